@@ -14,7 +14,7 @@ CFLAGS.release := -O2 -g -fno-plt -fno-semantic-interposition
 CFLAGS.debug   := -O0 -g3 -DWEFT_DEBUG=1
 CFLAGS.asan    := -O1 -g -Wno-format-truncation -DWEFT_DEBUG=1 -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 CFLAGS.tsan    := -O1 -g -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
-CFLAGS.fuzz    := -O1 -g -DWEFT_DEBUG=1 -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all
+CFLAGS.fuzz    := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all
 CFLAGS.sim     := -O2 -g -DWEFT_DEBUG=1 -DWEFT_SIM=1
 CFLAGS.sim-O0  := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
 CFLAGS.sim-clang := $(CFLAGS.sim)
@@ -24,10 +24,13 @@ ARCH    ?= -march=x86-64-v2
 ifneq ($(shell uname -m),x86_64)
 ARCH    :=
 endif
+# Structs of some hundred bytes are cleared in a few instructions: "rep stos", which gcc would take, needs 20 ns.
+CLEARS  := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
+CFLAGS.release += $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$(CLEARS)")
 CFLAGS  := -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
 LDFLAGS := $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
 # Lua is linked into the program: what is installed needs no package of it.
-LDLIBS  := -luring -lssl -lcrypto -lxxhash -l:liblua5.1.a -lm -lpthread
+LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -l:liblua5.1.a -lm -lpthread
 
 MAINS   := src/server/main.c src/maelstrom/main.c
 SRC     := $(filter-out $(MAINS),$(wildcard src/*/*.c)) build/gen/command_table.c build/gen/config_table.c
@@ -37,7 +40,7 @@ UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_te
 # Those that also run with drawn limits (src/types/limits.h), which only the simulator's build has.
 LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_limits.h test/unit/*_test.c))
 
-.PHONY: FORCE all run cluster test sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
+.PHONY: FORCE all run cluster test network upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
     deps-scan tls-scan
 .SECONDARY:
@@ -83,7 +86,7 @@ $(OUT)/history-check: $(patsubst %.c,$(OUT)/%.o,$(wildcard sim/history/*.c)) $(L
 $(OUT)/test/unit/maelstrom_%: LDLIBS += -ljansson
 # Of test/unit/starve.h.
 COMMA   := ,
-STARVED := malloc calloc realloc io_wait io_attach io_send io_send_lazy io_close io_wake
+STARVED := malloc calloc realloc aligned_alloc io_wait io_attach io_send io_send_lazy io_close io_wake
 $(patsubst %,$(OUT)/test/unit/%_test,script load log_cases log_recover client_pause): \
     LDLIBS += $(STARVED:%=-Wl,--wrap=%)
 $(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir_list io_dir_make \
@@ -104,7 +107,7 @@ $(OUT)/%.o: %.c | deps build/gen/command_table.c build/gen/config_table.c
 	$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 # Of bench/durability.py.
-build/bench/turns.so: bench/preload/turns.c | deps
+build/bench/%.so: bench/preload/%.c | deps
 	@mkdir -p $(@D)
 	$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl -lpthread
 # A disk whose power can be cut, for black-box tests (test/disk/disk.h).
@@ -145,6 +148,13 @@ cluster: deps-run build/weft-server ; @$(PY) tools/cluster.py $(ARGS)
 
 #: tls-scan            testssl.sh against the server's TLS port: a few minutes
 tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py
+
+#: network             kills nodes of a cluster and breaks its network for MINUTES=10, from SEED on
+network: deps-test build/weft-server
+	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/network_test.py --shards 2
+
+#: upgrade             nodes of an earlier version in one cluster with this one's; builds that once, in a minute
+upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2
 
 #: spin                checks the Promela models of what threads share, and that they find known bugs
 spin: deps-test ; $(PY) test/spin/run.py

@@ -5,8 +5,11 @@
 
 lag      from a SET on one node to its keyspace event on another: loopback, and 50 ms away (a relay delays the links)
 cpu      CPU of a node for a SET, with two peers and alone, with 1 and 16 requests in flight
+queue    CPU of a node for RPUSH and LPOP on one queue: alone, with two peers, and behind --keys jobs that one of them
+         has not heard of
 memory   bytes for a key of 14 + 8 bytes at rest, with a peer and alone
 wire     bytes to each peer for a SET of a 20-byte key and 100 bytes
+compress bytes and CPU for such a SET with cluster-compression and without: values of JSON, and random ones
 total    three nodes that take writes to their own keys at once, against three servers that know nothing of each other
 away     a node is out of reach while --keys keys change: what the others remember for it, and what its return takes
 join     a node joins --join-keys keys under load: how long it takes, what clients and memory feel
@@ -14,6 +17,7 @@ join     a node joins --join-keys keys under load: how long it takes, what clien
 import argparse
 import concurrent.futures
 import os
+import random
 import re
 import socket
 import statistics
@@ -24,6 +28,7 @@ from servers import ALL_CORES, ROOT, Server, free_port, weft_spec
 
 sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
 from relay import Network  # noqa: E402
+from resp import Conn  # noqa: E402
 
 
 def percentile(values, share):
@@ -35,10 +40,7 @@ class Cluster:
 
     def __init__(self, size, network=False, first=None, args=()):
         self.links = [free_port() for _ in range(size)]
-        self.network = Network(size) if network else None
-        if network:
-            for node, port in enumerate(self.links, 1):
-                self.network.listen(node, port)
+        self.network = Network(dict(enumerate(self.links, 1))) if network else None
         self.reached = [self.network.port(n) for n in range(1, size + 1)] if network else self.links
         self.args, self.nodes = args, []
         for _ in range(first or size):
@@ -131,6 +133,29 @@ def cpu(options):
                 pipeline, peers, single, 100 * (peers / single - 1)))
 
 
+def queue(options):
+    words = ['--mix', 'rpush:1,lpop:1', '--keys', 1, '--pipeline', 16]
+
+    def cost(server):
+        runs = [server.load(*words, '--duration', options.seconds)['run'] for _ in range(options.rounds)]
+        return statistics.median(run['server_cpu_ns_per_request'] for run in runs)
+
+    with alone() as other:
+        print('queue    alone                      %6.0f ns' % cost(other))
+    with Cluster(3, network=True) as cluster:
+        first = cluster.nodes[0]
+        print('queue    with two peers             %6.0f ns' % cost(first))
+        cluster.wait_settled()
+        cluster.network.isolate(3)
+        first.load(*words, '--requests', 2 * options.keys)
+        print('queue    %7d jobs behind        %6.0f ns; %.1f MB kept about them' % (
+            options.keys, cost(first), field(first, 'cluster_unsettled_bytes') / 1e6))
+        cluster.network.heal()
+        began = time.monotonic()
+        cluster.wait_settled()
+        print('queue    all have heard of them after %.1f s' % (time.monotonic() - began))
+
+
 def memory(options):
     words = ['--mix', 'set:1', '--keys', options.keys, '--key-size', 14, '--value-size', 8, '--requests', 0,
              '--preload=string']
@@ -147,7 +172,7 @@ def memory(options):
 
 
 def wire(options):
-    with Cluster(3, network=True) as cluster:
+    with Cluster(3, network=True, args=['--cluster-compression', 'no']) as cluster:
         before = dict(cluster.network.bytes)
         cluster.nodes[0].load('--mix', 'set:1', '--key-size', 20, '--value-size', 100, '--pipeline', 16,
                               '--requests', 100000)
@@ -155,6 +180,34 @@ def wire(options):
         for peer in 2, 3:
             sent = cluster.network.bytes[1, peer] - before.get((1, peer), 0)
             print('wire     to node %d    %.0f bytes a SET' % (peer, sent / 100000))
+
+
+def compress(options):
+    rng, count = random.Random(1), 100000
+
+    def json():
+        return '{"user":%d,"token":"%016x","role":"%s","seen":%d,"language":"en","n":%d}' % (
+            rng.randrange(10**6, 10**7), rng.getrandbits(64), rng.choice(['reader', 'writer']),
+            1700000000 + rng.randrange(10**5), rng.randrange(10))
+
+    def spent(cluster):
+        cluster.wait_settled()
+        return cluster.network.bytes[1, 2], *(node.cpu_ns() for node in cluster.nodes)
+
+    def cost(cluster, sets):
+        before = spent(cluster)
+        with Conn(cluster.nodes[0].port) as c:
+            for at in range(0, count, 500):
+                c.pipeline(sets[at:at + 500])
+        return [(now - then) / count for now, then in zip(spent(cluster), before)]
+
+    for name, value in ('JSON', json), ('random', lambda: rng.randbytes(100)):
+        sets = [('SET', 'session:%012d' % rng.randrange(10**6), value()) for _ in range(count)]
+        for mode in 'no', 'yes', 'auto':
+            with Cluster(2, network=True, args=['--cluster-compression', mode]) as cluster:
+                costs = [cost(cluster, sets) for _ in range(options.rounds)]
+            print('compress %-6s %-5s %4.0f bytes a SET; CPU %5.0f ns where it is made, %5.0f at the peer' % (
+                name, mode, *map(statistics.median, zip(*costs))))
 
 
 def total(options):
@@ -178,15 +231,15 @@ def away(options):
         cluster.wait_settled()
         for changed in 1, 10000, options.keys:
             cluster.network.isolate(3)
-            before = first.used_memory()
             first.load(*words, '--keys', changed, '--requests', changed, '--connections', 1)
             time.sleep(0.5)
-            grown, sent = first.used_memory() - before, cluster.network.bytes.get((1, 3), 0)
+            index, ring = (field(first, 'cluster_%s_bytes' % name) / 1e6 for name in ('unsettled', 'backlog'))
+            sent = cluster.network.bytes.get((1, 3), 0)
             cluster.network.heal()
             began = time.monotonic()
             cluster.wait_settled()
-            print('away     %7d keys changed: %.1f MB kept for it, %.1f KB sent, %.1f s' % (
-                changed, grown / 1e6, (cluster.network.bytes[1, 3] - sent) / 1e3, time.monotonic() - began))
+            print('away     %7d keys changed: %.1f MB index, %.1f MB to be sent; %.1f KB were sent in %.1f s' % (
+                changed, index, ring, (cluster.network.bytes[1, 3] - sent) / 1e3, time.monotonic() - began))
 
 
 def join(options):
@@ -195,6 +248,7 @@ def join(options):
         first = cluster.nodes[0]
         first.load('--mix', 'set:1', '--keys', options.join_keys, '--key-size', 14, '--value-size', 8, '--requests', 0,
                    '--preload=string')
+        cluster.wait_settled()
         quiet = first.load(*load, '--duration', 5)['run']['latency_us']['p99']
         before, most = first.used_memory(), 0
         with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -211,7 +265,7 @@ def join(options):
             options.join_keys, took, busy, quiet, busy / quiet, (most - before) / 1e6))
 
 
-SECTIONS = {f.__name__: f for f in (lag, cpu, memory, wire, total, away, join)}
+SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, compress, total, away, join)}
 
 
 def main():

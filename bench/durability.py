@@ -3,17 +3,20 @@
 
     bench/durability.py [--peers redis8,valkey9] [--rounds 5] [--seconds 1] [SECTION ...]      all of them
 
-always   50 connections, one SET each, `appendfsync always`: replies a second; how long one takes in syncs of the disk
+always   50 connections, one SET each, `appendfsync always`: replies a second; how long one takes in syncs of the disk.
+         With --sync-us each sync takes that much longer (preload/syncs.c), as on a slower disk
 price    CPU that the log adds to a SET of 64 bytes, 16 in flight, `appendfsync everysec`, and bytes on disk for each
 save     1 M keys: the memory that a save takes while all of them are written anew, the longest answer meanwhile
 load     ... and the CPU for each key when the server starts with them
 pauses   the longest turn of the event loop while it saves and is written to, in CPU time of its thread
          (preload/turns.c), and how many took more than 2 ms. 1 M keys; then also a sorted set and a list of --elements
          each, in use; then these are deleted in the middle of a save. In a virtual machine that clock also shows what
-         the host takes: the first line is a thread that does nothing but look at it, and the least of some rounds is
-         the server's own
+         the host takes, most of all while somebody writes to the disk. So the same load is also measured beside another
+         program that writes files, and the first line is a thread that does nothing but look at the clock. Undisturbed
+         is a turn during which nobody else ran on the thread's core
 """
 import argparse
+import contextlib
 import os
 import re
 import statistics
@@ -27,10 +30,12 @@ from servers import ROOT, SERVER_CORE, Server, Spec, find_peers, weft_spec
 
 SET = ['--mix', 'set:1', '--keys', 1000000, '--value-size', 64]
 KEYS = 1000000
+SETS = 300000  # of one slice
 
 
-def sync_us(growing):
-    """The median of fdatasync after 4 KiB, at a file's end or inside one that was written before."""
+def sync_us(growing, later_us=0):
+    """The median of fdatasync after 4 KiB, at a file's end or inside one that was written before. With a sleep before
+    it, as preload/syncs.c has: that lasts longer than was asked for, and the disk has fallen asleep, too."""
     times = []
     with tempfile.NamedTemporaryFile() as f:
         if not growing:
@@ -42,6 +47,8 @@ def sync_us(growing):
             f.write(b'y' * 4096)
             f.flush()
             began = time.perf_counter()
+            if later_us:
+                time.sleep(later_us / 1e6)
             os.fdatasync(f.fileno())
             times.append((time.perf_counter() - began) * 1e6)
     return statistics.median(times)
@@ -49,7 +56,7 @@ def sync_us(growing):
 
 def with_log(specs, policy):
     words = ['--appendonly', 'yes', '--appendfsync', policy, '--auto-aof-rewrite-percentage', '0']
-    return [Spec(s.name, s.binary, s.args + words, s.is_weft) for s in specs]
+    return [Spec(s.name, s.binary, s.args + words, s.is_weft, s.env) for s in specs]
 
 
 def log_bytes(server):
@@ -71,9 +78,25 @@ def medians(specs, rounds, measure):
             server.stop()
 
 
+def build_preload(name):
+    library = os.path.join(ROOT, 'build', 'bench', name)
+    subprocess.run(['make', '-s', '-C', ROOT, library[len(ROOT) + 1:]], check=True)
+    return library
+
+
+def before_libc(spec, library, **environment):
+    """The same server with that library; it has to do by calls of libc what others see there."""
+    return Spec(spec.name, spec.binary, spec.args + (['--io', 'epoll'] if spec.is_weft else []), spec.is_weft,
+                dict(environment, LD_PRELOAD=library))
+
+
 def always(specs, options):
-    sync = sync_us(False)
-    print('a sync of this disk: %.0f us, %.0f us where the file grows' % (sync, sync_us(True)))
+    sync = sync_us(False, options.sync_us)
+    print('a sync of this disk, after a sleep of %d us: %.0f us, %.0f us where the file grows' % (
+        options.sync_us, sync, sync_us(True, options.sync_us)))
+    if options.sync_us:
+        library = build_preload('syncs.so')
+        specs = [before_libc(spec, library, WEFT_SYNC_US=str(options.sync_us)) for spec in specs]
 
     def measure(server):
         run = server.load(*SET, '--warmup', 0.2, '--duration', options.seconds)['run']
@@ -86,19 +109,22 @@ def always(specs, options):
 
 
 def price(specs, options):
-    def cpu(server):
-        return server.slice(*SET, '--pipeline', 16, '--duration', options.seconds)['server_cpu_ns_per_request']
+    def ns(server):
+        """CPU of all its threads for a SET, until all is written and synced."""
+        before = server.cpu_ns()
+        server.load(*SET, '--pipeline', 16, '--requests', SETS)
+        time.sleep(0.5)
+        return (server.cpu_ns() - before) / SETS
 
-    def cpu_and_bytes(server):
-        before = log_bytes(server)
-        got = server.load(*SET, '--pipeline', 16, '--requests', 300000)['run']['server_cpu_ns_per_request']
-        time.sleep(0.3)
-        return got, (log_bytes(server) - before) / 300000
-    without = medians(specs, options.rounds, cpu)
-    with_it = medians(with_log(specs, 'everysec'), options.rounds, cpu_and_bytes)
-    for name, (ns, size) in with_it.items():
-        print('price    %-8s SET %5.0f ns, with the log %5.0f: %+5.0f ns   %3.0f bytes on disk' % (
-            name, without[name], ns, ns - without[name], size))
+    for spec in specs:
+        with Server(spec) as plain, Server(*with_log([spec], 'everysec')) as logged:
+            for server in plain, logged:
+                server.load(*SET, '--requests', 0, '--preload=string')
+            before = log_bytes(logged)
+            pairs = [(ns(plain), ns(logged)) for _ in range(options.rounds)]
+            print('price    %-8s SET %5.0f ns, the log %+5.0f ns   %3.0f bytes on disk' % (
+                spec.name, statistics.median(a for a, _ in pairs), statistics.median(b - a for a, b in pairs),
+                (log_bytes(logged) - before) / options.rounds / SETS))
 
 
 def tree_private(pid):
@@ -158,23 +184,21 @@ class Turns:
     """What preload/turns.c measures of one server."""
 
     def __init__(self):
-        self.library = os.path.join(ROOT, 'build', 'bench', 'turns.so')
-        subprocess.run(['make', '-s', '-C', ROOT, self.library[len(ROOT) + 1:]], check=True)
+        self.library = build_preload('turns.so')
         self.file = tempfile.NamedTemporaryFile(prefix='weft-turns-')
         self.begin()
 
     def begin(self):
-        os.pwrite(self.file.fileno(), bytes(24), 0)
+        os.pwrite(self.file.fileno(), bytes(32), 0)
 
     def read(self):
-        """Since begin(): (ms of the longest, how many there were, how many above 2 ms)."""
-        longest_ns, count, slow = struct.unpack('qqq', os.pread(self.file.fileno(), 24, 0))
+        """Since begin(): (ms of the longest, of the longest undisturbed one, how many there were, above 2 ms)."""
+        longest_ns, count, slow, undisturbed_ns = struct.unpack('4q', os.pread(self.file.fileno(), 32, 0))
         assert count, 'the server does not sleep in epoll'
-        return longest_ns / 1e6, count, slow
+        return longest_ns / 1e6, undisturbed_ns / 1e6, count, slow
 
     def watch(self, spec):
-        return Spec(spec.name, spec.binary, spec.args + (['--io', 'epoll'] if spec.is_weft else []), spec.is_weft,
-                    {'LD_PRELOAD': self.library, 'WEFT_TURNS': self.file.name})
+        return before_libc(spec, self.library, WEFT_TURNS=self.file.name)
 
 
 def idle_turn_ms(seconds):
@@ -191,6 +215,18 @@ def idle_turn_ms(seconds):
     return longest / 1e6
 
 
+@contextlib.contextmanager
+def another_writer(server):
+    """A program on the server's core that writes as an image is written: 8 MB, a sync, and again."""
+    loop = 'while :; do dd if=/dev/zero of="$0" bs=64k count=128 conv=fdatasync status=none; done'
+    writer = subprocess.Popen(['taskset', '-c', SERVER_CORE, 'sh', '-c', loop, os.path.join(server.dir, 'noise')])
+    try:
+        yield
+    finally:
+        writer.kill()
+        writer.wait()
+
+
 def pauses(specs, options):
     zset, items = 'zst:000000000000', 'lst:000000000000'
     few = ['--keys', 1, '--elements', options.elements, '--requests', 0, '--pipeline', 100]
@@ -201,14 +237,14 @@ def pauses(specs, options):
         large += ['--command', command]
     turns = Turns()
 
-    def watch(server, load, saves=True, meanwhile=()):
+    def watch(server, load, saves=True, meanwhile=(), seconds=options.seconds):
         turns.begin()
         if saves:
             server.ask('BGSAVE')
         for command in meanwhile:
             server.ask(*command)
         began, saving = time.monotonic(), saves
-        while saving or time.monotonic() < began + options.seconds:
+        while saving or time.monotonic() < began + seconds:
             server.load(*load)
             saving = 'rdb_bgsave_in_progress:1' in server.ask('INFO', 'persistence')
         return turns.read()
@@ -226,12 +262,14 @@ def pauses(specs, options):
                 measure('... and saved', strings)
                 server.load(*few, '--preload=zset,list')
                 measure('with two collections of %d in use' % options.elements, large, saves=False)
+                with another_writer(server):
+                    measure('... while another program writes', large, saves=False, seconds=10 * options.seconds)
                 measure('... and saved, too', large)
                 measure('... and deleted while they are saved', strings, meanwhile=[('DEL', zset, items)])
         for what, rounds in figures.items():
-            longest, counts, slow = zip(*rounds)
-            print('pauses   %-8s %-50s %5.2f ms, up to %.2f   %d of %d turns above 2 ms' % (
-                spec.name, what, min(longest), max(longest), sum(slow), sum(counts)), flush=True)
+            longest, undisturbed, counts, slow = zip(*rounds)
+            print('pauses   %-8s %-48s %.2f to %.2f ms, undisturbed %.2f; %d of %d turns above 2 ms' % (
+                spec.name, what, min(longest), max(longest), max(undisturbed), sum(slow), sum(counts)), flush=True)
 
 
 def main():
@@ -239,6 +277,7 @@ def main():
     parser.add_argument('--peers', default='redis8,valkey9')
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--seconds', type=float, default=1)
+    parser.add_argument('--sync-us', type=int, default=0, help='what each sync of "always" takes more')
     parser.add_argument('--shards', type=int, default=1)
     parser.add_argument('--elements', type=int, default=10000000, help='of each large collection of "pauses"')
     parser.add_argument('sections', nargs='*', default=['always', 'price', 'save', 'load', 'pauses'])

@@ -132,6 +132,10 @@ class Server:
             fields = f.read().rsplit(')', 1)[1].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf('SC_CLK_TCK')
 
+    def cpu_ns(self):
+        """The same, of a running one, to the nanosecond."""
+        return time.clock_gettime_ns(~self.pid << 3 | 2)
+
     def pause(self):
         self.process.send_signal(signal.SIGSTOP)
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -211,7 +212,7 @@ static pid_t start_child(const struct run_options *options, bool twice, int *fro
     struct told *told = calloc(1, sizeof *told);
     CHECK(told);
     double start = cpu_now();
-    alarm(300);
+    CHECK(setrlimit(RLIMIT_CPU, &(struct rlimit){300, 301}) == 0); /* a hang; a busy machine is none */
     run_simulation(options, &told->result);
     if (twice && !told->result.finding.found) {
         struct run_result again;
@@ -291,8 +292,7 @@ static void report(struct totals *totals)
     for (int i = 0; i < PROCESS_FAULTS; i++)
         printf("  %-24s %" PRIu64 "\n", process_fault_kinds[i].name, totals->process_fired[i]);
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++) {
-        enum io_sim_group group = io_sim_fault_row((enum io_sim_fault)i)->group;
-        if (group == IO_SIM_DISK || group == IO_SIM_STORE) continue; /* nothing uses them yet */
+        if (io_sim_fault_row((enum io_sim_fault)i)->group == IO_SIM_STORE) continue; /* nothing uses it yet */
         printf("  %-24s %" PRIu64 "\n", io_sim_fault_name((enum io_sim_fault)i), totals->world_fired[i]);
     }
     printf("litmus tests played:\n");
@@ -328,7 +328,7 @@ static void take_job(const struct hunt_options *hunt, struct job *job, struct to
     if (!heard) {
         totals->failed++;
         printf("seed %" PRIu64 " FAILED: oracle: %s (signal %d)\n  replay: %s\n", job->seed,
-               WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM ? "hang" : "crash",
+               WIFSIGNALED(status) && WTERMSIG(status) == SIGXCPU ? "hang" : "crash",
                WIFSIGNALED(status) ? WTERMSIG(status) : 0, replay);
     } else {
         add(totals, told);

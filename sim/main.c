@@ -29,7 +29,7 @@ static const char usage[] =
     "be repeated\n"
     "  --no-faults FAULT without this fault or group; \"all\": none\n"
     "  --workload FAMILIES   of: string bit key hash list set zset stream expire server flush register "
-    "append node connection litmus pubsub script bank jobs count\n"
+    "append node connection litmus pubsub script bank jobs count cause\n"
     "  --skew S          uniform, zipf, sequential or hot-set\n"
     "  --theme T         none, reshard, crowd, memory, litmus or calm\n"
     "  --cluster         the nodes are one cluster, and all take writes to the same data\n"
@@ -44,6 +44,7 @@ static const char usage[] =
     "  --jobs N          processes of a hunt (default 1)\n"
     "  --shrink          reduces a failing run\n"
     "  --mutant NAME     with this defect (builds with mutants only)\n"
+    "  --follow KEY      prints each change of this key on each node, between the nodes' logs\n"
     "  --canary          judges one reply wrongly: a finding that has to be reported\n"
     "  --quiet           only verdict and hash\n";
 
@@ -75,6 +76,7 @@ enum option_key {
     OPTION_END,
     OPTION_DROP,
     OPTION_CANARY,
+    OPTION_FOLLOW,
     OPTION_CLUSTER,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -102,6 +104,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"end", 1, 0, OPTION_END},
                                              {"drop", 1, 0, OPTION_DROP},
                                              {"canary", 0, 0, OPTION_CANARY},
+                                             {"follow", 1, 0, OPTION_FOLLOW},
                                              {"cluster", 0, 0, OPTION_CLUSTER},
                                              {0}};
 
@@ -199,6 +202,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_COUNT: hunt->count = strtoull(optarg, NULL, 0); break;
     case OPTION_JOBS: hunt->jobs = atoi(optarg); break;
     case OPTION_SHRINK: hunt->shrink = true; break;
+    case OPTION_FOLLOW: run->follow = optarg; break;
     case OPTION_CANARY: run->canary = true; break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
@@ -216,7 +220,7 @@ static void take_option(struct hunt_options *hunt, int key)
 
 static void check_limits(const struct plan_options *plan)
 {
-    if (plan->nodes < 0 || plan->nodes > PLAN_NODES_MAX) refuse("--nodes is at most", "7");
+    if (plan->nodes < 0 || plan->nodes > PLAN_NODES_MAX) refuse("--nodes is at most", "9");
     if (plan->shards < 0 || plan->shards > RUN_SHARDS_MAX) refuse("--shards is at most", "64");
     if (plan->clients < 0 || plan->clients > 100) refuse("--clients is at most", "100");
 }

@@ -4,13 +4,15 @@
     test/coverage.py [--seeds 40] [--first-seed 1] [--without-units] [--files]      `make coverage` builds what it needs
     test/coverage.py --again --missing src/command/sort.c       the simulator's counters of the last run, units afresh
     test/coverage.py --again --blackbox wire,server-commands    a third figure: suites of test/run.py, too
+    test/coverage.py --units log,log_cases,log_recover,load --missing src/log      these tests alone
 
-How it counts. A line counts as reached, and a branch as taken, when any run went there. A failed CHECK() or
-DCHECK() is a bug of the program, so a right program cannot fail one: the branches of those statements do not
-count, their lines do, but for lines which only say that nobody comes here (CHECK(false), CHECK(!"a reason")). Code
-of headers is not counted. Files that no program of these runs links (the mains) count as not reached. The kernel
-backends of io/ run in no simulation: what is reached of them is reached by the unit tests, which run over every
-backend.
+How it counts. A line counts as reached, and a branch as taken, when any run went there. A failed CHECK() or DCHECK()
+is a bug of the program, so a right program cannot fail one: the branches of those statements do not count, their
+lines do, but for lines which only say that nobody comes here (CHECK(false), CHECK(!"a reason")). Code of headers is
+not counted. Nor is the way past a `switch` without `default`: all of them are over enums, and the compiler sees to it
+that each value has its case (-Wswitch). Files that no program of these runs links (the mains) count as not reached.
+The kernel backends of io/ run in no simulation: what is reached of them is reached by the unit tests, which run over
+every backend.
 """
 import argparse
 import collections
@@ -44,6 +46,18 @@ def assertions(path):
     return lines, never
 
 
+def whole_switches(path):
+    """Lines of `switch` statements that have no `default`."""
+    with open(path, encoding='utf-8') as file:
+        text = file.read()
+    lines = set()
+    for found in re.finditer(r'\n( *)switch \(', text):
+        end = text.index('\n%s}' % found.group(1), found.end())
+        if '\n%sdefault:' % found.group(1) not in text[found.end():end]:
+            lines.add(text.count('\n', 0, found.start()) + 2)
+    return lines
+
+
 def measure():
     """{file: ({line: times reached}, {(line, branch): times taken})} of src/, from the counters that runs have left."""
     sums = {}
@@ -58,13 +72,15 @@ def measure():
                 if not file['file'].startswith('src/') or not file['file'].endswith('.c'):
                     continue
                 asserting, never = assertions(os.path.join(ROOT, file['file']))
+                whole = whole_switches(os.path.join(ROOT, file['file']))
                 lines, branches = sums[file['file']] = collections.Counter(), collections.Counter()
                 for row in file['lines']:
                     number = row['line_number']
                     if number in never:
                         continue
                     lines[number] += row['count']
-                    for i, branch in enumerate(row.get('branches', [])):
+                    ways = row.get('branches', [])
+                    for i, branch in enumerate(ways[:-1] if number in whole else ways):
                         if not branch['throw'] and number not in asserting:
                             branches[number, i] += branch['count']
     return sums
@@ -103,9 +119,13 @@ def show(title, counts, files):
         row(name, values)
 
 
-def run_simulator(first_seed, seeds):
+def forget():
     for data in glob.glob(os.path.join(OUT, '**', '*.gcda'), recursive=True):
         os.remove(data)
+
+
+def run_simulator(first_seed, seeds):
+    forget()
     for seed in range(first_seed, first_seed + seeds):
         subprocess.run([os.path.join(OUT, 'weft-sim'), '--seed', str(seed), '--quiet'], stdout=subprocess.DEVNULL)
     shutil.rmtree(KEPT, ignore_errors=True)
@@ -119,26 +139,16 @@ def copy_counters(source, target):
         shutil.copy(data, copy)
 
 
-def run_units():
-    for program in sorted(glob.glob(os.path.join(OUT, 'test', 'unit', '*_test'))):
+def run_units(names):
+    for program in sorted(os.path.join(OUT, 'test', 'unit', name + '_test') for name in names):
         got = subprocess.run([program], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=ROOT, timeout=600)
         if got.returncode != 0:
             print('%s failed' % os.path.basename(program), file=sys.stderr)
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument('--seeds', type=int, default=40)
-    parser.add_argument('--first-seed', type=int, default=1)
-    parser.add_argument('--without-units', action='store_true')
-    parser.add_argument('--files', action='store_true')
-    parser.add_argument('--again', action='store_true', help='begin with what the simulator reached in the last run')
-    parser.add_argument('--blackbox', metavar='SUITES', help='names, with commas')
-    parser.add_argument('--missing', metavar='PREFIX', help='list what is not reached of such files')
-    options = parser.parse_args()
+def measure_all(options):
     if options.again:
-        for data in glob.glob(os.path.join(OUT, '**', '*.gcda'), recursive=True):
-            os.remove(data)
+        forget()
         copy_counters(KEPT, OUT)
     else:
         run_simulator(options.first_seed, options.seeds)
@@ -146,9 +156,30 @@ def main():
     title = 'by the simulator' if options.again else 'by %d seeds of the simulator' % options.seeds
     show(title, counts, options.files)
     if not options.without_units:
-        run_units()
+        run_units(os.path.basename(path)[:-5] for path in glob.glob(os.path.join(OUT, 'test', 'unit', '*_test')))
         counts = measure()
         show('by the simulator and the unit tests', counts, options.files)
+    return counts
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument('--seeds', type=int, default=40)
+    parser.add_argument('--first-seed', type=int, default=1)
+    parser.add_argument('--without-units', action='store_true')
+    parser.add_argument('--units', metavar='NAMES', help='these unit tests alone; with commas')
+    parser.add_argument('--files', action='store_true')
+    parser.add_argument('--again', action='store_true', help='begin with what the simulator reached in the last run')
+    parser.add_argument('--blackbox', metavar='SUITES', help='names, with commas')
+    parser.add_argument('--missing', metavar='PREFIX', help='list what is not reached of such files')
+    options = parser.parse_args()
+    if options.units:
+        forget()
+        run_units(options.units.split(','))
+        counts = measure()
+        show('by ' + options.units, counts, options.files)
+    else:
+        counts = measure_all(options)
     if options.blackbox:
         words = ['--server', os.path.join(OUT, 'weft-server'), '--jobs', '1'] + options.blackbox.split(',')
         subprocess.run([os.path.join(ROOT, 'test', 'run.py')] + words, check=False)

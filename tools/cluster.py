@@ -32,21 +32,20 @@ HELP = """  cut 3          node 3 reaches no other, and none reaches it
 class Nodes:
     def __init__(self, count, port, args):
         self.dir, self.port, self.args = tempfile.mkdtemp(prefix='weft-cluster-'), port, args
-        self.network, self.processes = Network(count), {}
-        self.links = {}
+        self.processes, self.links = {}, {}
         for node in range(1, count + 1):
             with socket.socket() as s:
                 s.bind(('127.0.0.1', 0))
                 self.links[node] = s.getsockname()[1]
-            self.network.listen(node, self.links[node])
             os.mkdir(os.path.join(self.dir, str(node)))
+        self.network = Network(self.links)
         for node in self.links:
             self.start(node)
 
     def start(self, node):
         if node in self.processes and self.processes[node].poll() is None:
             return
-        seeds = ','.join('127.0.0.1:%d' % self.network.port(n) for n in self.links)
+        seeds = ','.join(map(self.network.address, self.links))
         folder = os.path.join(self.dir, str(node))
         words = ['--port', self.port + node - 1, '--dir', folder, '--cluster-node-id', node, '--cluster-port',
                  self.links[node], '--cluster-announce-bus-port', self.network.port(node), '--cluster-seeds', seeds,

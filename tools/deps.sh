@@ -2,10 +2,11 @@
 # Installs the Debian packages that are needed for something and missing. Usage: deps.sh build|run|test|dev|scan
 # With nothing missing it is one look at dpkg's list. Where there is no dpkg, it leaves packages to you.
 set -eu
-build="gcc make python3 liburing-dev libssl-dev libxxhash-dev libjansson-dev liblua5.1-0-dev"
+build="gcc make python3 liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev liblua5.1-0-dev"
 run="$build redis-tools"
 test="$run openssl chromium libcmocka-dev spin redis-server python3-redis python3-hypothesis python3-pytest"
-test="$test libfuse3-dev nodejs npm tcl tcl-tls procps ca-certificates ruby-sidekiq python3-celery python3-rq"
+test="$test libfuse3-dev iproute2 nodejs npm tcl tcl-tls procps ca-certificates ruby-sidekiq python3-celery python3-rq"
+test="$test libfaketime"
 dev="$test clang clang-format"
 scan="$build openssl testssl.sh"
 case "${1:-build}" in

@@ -9,7 +9,8 @@
                                     handler is written but no supported row names it
     --out DIR                       instead of build/gen
 
-A file of the table is one group: {"title", "group", "commands": [row ...]}. A row (also of "subcommands"):
+A file of the table is one group: {"title", "group", "commands": [row ...]}, with "own": true if Redis has no
+such commands. A row (also of "subcommands"):
 
     name        lower case; for a subcommand without its container
     since       version of Redis that brought it
@@ -56,7 +57,7 @@ PAGE = os.path.join(ROOT, "docs/compatibility.md")
 FLAGS = ("write readonly denyoom admin pubsub noscript blocking loading stale skip_monitor skip_slowlog "
          "asking fast no_auth no_mandatory_keys no_async_loading no_multi movablekeys allow_busy "
          "may_replicate protected unqueued runs_queue ends_watch unpaused looks touches subscriber "
-         "copies unmerged").split()
+         "copies unmerged claims").split()
 CATEGORIES = ("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin "
               "fast slow blocking dangerous connection transaction scripting").split()
 KEY_FLAGS = "RO RW OW RM access update insert delete not_key incomplete variable_flags".split()
@@ -72,7 +73,7 @@ SPECIAL_KEYS = {"set": "SET", "bitfield": "BITFIELD", "sort": "SORT", "sort_ro":
                 "xreadgroup": "XREAD"}
 # The files in the order of the compatibility page.
 FILES = ("string bitmap generic hash list set sorted_set transactions connection server acl stream pubsub "
-         "scripting hyperloglog geo cluster replication").split()
+         "scripting hyperloglog geo cluster replication weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
                  "args history deprecated_since replaced_by syscmd subcommands".split())
@@ -100,8 +101,9 @@ def bits(names, order, row):
 
 
 class Row:
-    def __init__(self, data, group, container=None):
+    def __init__(self, data, group, container=None, is_own=False):
         self.data = data
+        self.is_own = is_own
         self.container = container
         self.name = data["name"]
         self.full_name = f"{container.name}|{self.name}" if container else self.name
@@ -111,7 +113,7 @@ class Row:
         need(len(self.name) <= NAME_LEN_MAX, self, "name too long")
         for field in ("since", "arity", "summary", "complexity"):
             need(field in data, self, f"no {field}")
-        self.subs = [Row(sub, self.group, self) for sub in data.get("subcommands", [])]
+        self.subs = [Row(sub, self.group, self, is_own) for sub in data.get("subcommands", [])]
         need(not container or not self.subs, self, "a subcommand cannot be a container")
         # A container with a status of its own can also be called without a subcommand (COMMAND).
         self.callable = not self.subs or "status" in data
@@ -221,7 +223,8 @@ def read_table():
                 data = json.load(file)
             except json.JSONDecodeError as error:
                 raise Bad(f"{name}.json: {error}") from error
-        groups.append((data["title"], [Row(row, data["group"]) for row in data["commands"]]))
+        groups.append((data["title"], [Row(row, data["group"], is_own=data.get("own", False))
+                                       for row in data["commands"]]))
     return groups
 
 

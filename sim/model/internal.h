@@ -146,6 +146,8 @@ struct model_slot {
 struct model_db {
     struct model_slot **slots;
     size_t count, capacity;
+    struct model_slot **index; /* the same slots by their keys' hashes, at most half full; NULL: none */
+    size_t index_size;         /* a power of two */
     struct scan_watches *scans; /* owned, NULL before the first SCAN: iterations under way */
 };
 
@@ -198,6 +200,7 @@ struct model_context {
 /* The slot of a key, made if need be. */
 struct model_slot *model_slot(struct model_db *db, struct slice key);
 /* The slot, or NULL if the key was never heard of. */
+void model_db_index(struct model_db *db); /* anew, of its slots */
 struct model_slot *model_slot_find(const struct model_db *db, struct slice key);
 
 /* Removes the slot's value, if any, and touches. */

@@ -6,6 +6,8 @@
 
 #include <stdlib.h>
 
+#include "base/hash.h"
+
 struct slice bytes_copy(struct slice from)
 {
     char *to = malloc(from.len + 1);
@@ -27,19 +29,36 @@ int bytes_compare(struct slice a, struct slice b)
     return order ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-/* Where the key is or belongs. */
-static size_t position(const struct model_db *db, struct slice key, bool *found)
+/* Where the index has the key's slot, or has room for it. */
+static struct model_slot **place_of(const struct model_db *db, struct slice key)
+{
+    size_t at = hash_bytes(key.ptr, key.len, 0) & (db->index_size - 1);
+    while (db->index[at] != NULL && bytes_compare(db->index[at]->key, key) != 0)
+        at = (at + 1) & (db->index_size - 1);
+    return &db->index[at];
+}
+
+void model_db_index(struct model_db *db)
+{
+    free(db->index);
+    for (db->index_size = 64; db->index_size < 4 * db->count;) db->index_size *= 2;
+    db->index = calloc(db->index_size, sizeof(db->index[0]));
+    CHECK(db->index != NULL);
+    for (size_t i = 0; i < db->count; i++) *place_of(db, db->slots[i]->key) = db->slots[i];
+}
+
+struct model_slot *model_slot_find(const struct model_db *db, struct slice key)
+{
+    return db->count ? *place_of(db, key) : NULL;
+}
+
+/* Where a key that is not there belongs. */
+static size_t position(const struct model_db *db, struct slice key)
 {
     size_t low = 0, high = db->count;
-    *found = false;
     while (low < high) {
         size_t middle = (low + high) / 2;
-        int order = bytes_compare(db->slots[middle]->key, key);
-        if (order == 0) {
-            *found = true;
-            return middle;
-        }
-        if (order < 0)
+        if (bytes_compare(db->slots[middle]->key, key) < 0)
             low = middle + 1;
         else
             high = middle;
@@ -47,29 +66,26 @@ static size_t position(const struct model_db *db, struct slice key, bool *found)
     return low;
 }
 
-struct model_slot *model_slot_find(const struct model_db *db, struct slice key)
-{
-    bool found;
-    size_t at = position(db, key, &found);
-    return found ? db->slots[at] : NULL;
-}
-
 struct model_slot *model_slot(struct model_db *db, struct slice key)
 {
-    bool found;
-    size_t at = position(db, key, &found);
-    if (found) return db->slots[at];
+    struct model_slot *slot = model_slot_find(db, key);
+    if (slot != NULL) return slot;
     if (db->count == db->capacity) {
         db->capacity = db->capacity ? 2 * db->capacity : 16;
         db->slots = realloc(db->slots, db->capacity * sizeof(db->slots[0]));
         CHECK(db->slots != NULL);
     }
-    struct model_slot *slot = malloc(sizeof(*slot));
+    slot = malloc(sizeof(*slot));
     CHECK(slot != NULL);
     *slot = (struct model_slot){.db = db, .key = bytes_copy(key), .deadline_ms = -1};
+    size_t at = position(db, key);
     memmove(&db->slots[at + 1], &db->slots[at], (db->count - at) * sizeof(db->slots[0]));
     db->slots[at] = slot;
     db->count++;
+    if (db->index_size < 2 * db->count)
+        model_db_index(db);
+    else
+        *place_of(db, key) = slot;
     return slot;
 }
 

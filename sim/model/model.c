@@ -72,6 +72,7 @@ void model_destroy(struct model *model)
             free(db->slots[i]);
         }
         free(db->slots);
+        free(db->index);
         if (db->scans != NULL) scan_watches_free(db->scans);
         free(db->scans);
     }
@@ -127,8 +128,30 @@ struct model *model_clone(const struct model *model)
             to->object = copy_object(from->object);
             db->slots[i] = to;
         }
+        db->index = NULL;
+        if (db->count) model_db_index(db);
     }
     return copy;
+}
+
+/* They have come from another model. */
+static void own_slots(struct model *model)
+{
+    for (int d = 0; d < MODEL_DATABASES; d++)
+        for (size_t i = 0; i < model->dbs[d].count; i++) model->dbs[d].slots[i]->db = &model->dbs[d];
+}
+
+void model_become(struct model *model, const struct model *other)
+{
+    struct model *copy = model_clone(other);
+    for (int d = 0; d < MODEL_DATABASES; d++) {
+        struct model_db old = model->dbs[d];
+        model->dbs[d] = copy->dbs[d];
+        copy->dbs[d] = old;
+    }
+    own_slots(model);
+    model->fields_expire |= other->fields_expire;
+    model_destroy(copy);
 }
 
 void model_reset(struct model *model)
@@ -381,10 +404,8 @@ static void swap_models(struct model *a, struct model *b)
     struct model old = *a;
     *a = *b;
     *b = old;
-    for (int d = 0; d < MODEL_DATABASES; d++) {
-        for (size_t i = 0; i < a->dbs[d].count; i++) a->dbs[d].slots[i]->db = &a->dbs[d];
-        for (size_t i = 0; i < b->dbs[d].count; i++) b->dbs[d].slots[i]->db = &b->dbs[d];
-    }
+    own_slots(a);
+    own_slots(b);
 }
 
 /* Tries with the undecided hash there, then with it gone; what the server did decides. */

@@ -67,6 +67,8 @@ void model_reset(struct model *model);
 void model_loaded(struct model *model);
 /* A copy that lives on its own, e.g. to try something. */
 struct model *model_clone(const struct model *model);
+/* Its databases become those of the other one; counters of changes go on. */
+void model_become(struct model *model, const struct model *other);
 
 /* Executes the call. NULL: the reply is right (or the command is not modelled: see model_unknown). Otherwise
  * a complaint, valid until the next call with this model; the model's state then is what it expected. */

@@ -9,6 +9,7 @@
 #include "base/number.h"
 
 enum act { ACT_NONE, ACT_SET, ACT_ADD, ACT_REMOVE, ACT_DELETE };
+enum list_act { LIST_NONE, LIST_INSERT, LIST_SET, LIST_REMOVE };
 enum amount { AMOUNT_INTEGER, AMOUNT_REAL, AMOUNT_SCORE };
 
 /* With `bytes` behind it, to which the slices refer. */
@@ -21,7 +22,10 @@ struct change {
     enum act act;
     enum fold_type type;
     enum amount amount;
-    bool is_flush, clears, has_deadline, is_open;
+    enum list_act list;
+    int64_t index, elements, len; /* of a list: where, how many, and how long it was for its maker, or -1 */
+    bool is_flush, clears, has_deadline, is_open, is_gone;
+    bool is_of_group; /* of a stream: it decides about the key's type, no more */
     char bytes[];
 };
 
@@ -80,6 +84,14 @@ static void write_of(struct change *c, enum act act, enum fold_type type, struct
     c->value = value;
 }
 
+static void understand_list(struct change *c, const struct record *r)
+{
+    c->list = r->op == RECORD_LIST_INSERT ? LIST_INSERT : r->op == RECORD_LIST_SET ? LIST_SET : LIST_REMOVE;
+    c->index = record_arg_int(r, 0);
+    c->elements = r->op == RECORD_LIST_REMOVE ? record_arg_int(r, 1) : 1;
+    c->len = r->args_count > 2 ? record_arg_int(r, 2) : -1;
+}
+
 static void understand(struct change *c, const struct record *r)
 {
     const struct slice none = SLICE("");
@@ -105,7 +117,17 @@ static void understand(struct change *c, const struct record *r)
     case RECORD_STRING_APPEND:
     case RECORD_STRING_WRITE:
     case RECORD_STRING_BITS:
+    case RECORD_STRING_JOIN:
     case RECORD_HASH_EXPIRE: c->is_open = true; return;
+    case RECORD_LIST_INSERT:
+    case RECORD_LIST_SET:
+        write_of(c, ACT_SET, FOLD_LIST, none, r->args[1]);
+        understand_list(c, r);
+        return;
+    case RECORD_LIST_REMOVE:
+        write_of(c, ACT_REMOVE, FOLD_LIST, none, none);
+        understand_list(c, r);
+        return;
     case RECORD_HASH_SET:
         c->is_open = record_arg_int(r, 2) != INT64_MIN;
         write_of(c, ACT_SET, FOLD_HASH, r->args[0], r->args[1]);
@@ -123,6 +145,20 @@ static void understand(struct change *c, const struct record *r)
         write_of(c, ACT_ADD, FOLD_ZSET, r->args[0], r->args[1]);
         c->amount = AMOUNT_SCORE;
         return;
+    case RECORD_STREAM_APPEND: write_of(c, ACT_SET, FOLD_STREAM, r->args[0], r->args[1]); return;
+    case RECORD_STREAM_REMOVE: write_of(c, ACT_REMOVE, FOLD_STREAM, r->args[0], none); return;
+    case RECORD_STREAM_SET: /* an ID without an entry */
+        write_of(c, ACT_SET, FOLD_STREAM, (struct slice){r->args[0].ptr, FOLD_ID_BYTES}, none);
+        c->is_gone = true;
+        return;
+    case RECORD_GROUP_SET:
+    case RECORD_GROUP_DELIVER:
+    case RECORD_GROUP_SETTLE:
+        write_of(c, ACT_SET, FOLD_STREAM, none, none);
+        c->is_of_group = true;
+        return;
+    case RECORD_GROUP_REMOVE:
+    case RECORD_CONSUMER_REMOVE: return;
     case RECORD_ZSET_REMOVE: write_of(c, ACT_REMOVE, FOLD_ZSET, r->args[0], none); return;
     default: CHECK(!"a change that merges");
     }
@@ -149,6 +185,19 @@ bool fold_add(struct fold *fold, const struct record *record, uint8_t db)
     fold->changes = grow(fold->changes, &fold->room, fold->count, sizeof(struct change *));
     fold->changes[fold->count++] = change;
     return true;
+}
+
+void fold_lose(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS])
+{
+    size_t left = 0;
+    for (size_t i = 0; i < fold->count; i++) {
+        struct change *c = fold->changes[i];
+        if (fold_maker(c->stamp) == replica && c->stamp > kept[c->partition])
+            free(c);
+        else
+            fold->changes[left++] = c;
+    }
+    fold->count = left;
 }
 
 uint64_t fold_newest(const struct fold *fold, uint16_t replica, uint16_t partition)
@@ -236,6 +285,18 @@ static void add(struct fold *fold, struct fold_cell *cell, const struct change *
     if (!isnan(sum)) cell->score = sum;
 }
 
+/* Was its newest write made since the key was cleared last? */
+static bool was_there(struct change **changes, size_t count, const struct sight *cleared, uint64_t clash)
+{
+    uint64_t newest = 0, over = clash;
+    for (size_t i = 0; i < count; i++) {
+        if (changes[i]->act != ACT_SET) continue;
+        newest = changes[i]->stamp;
+        if (has_seen(cleared, changes[i]) && newest > over) over = newest;
+    }
+    return newest > over;
+}
+
 /* What concerns a cell, by stamp. `cleared`: what the key's clearing changes have seen; nothing up to `gone` is left.
  * False: the cell is not there. */
 static bool fold_cell(struct fold *fold, struct change **changes, size_t count, const struct sight *cleared,
@@ -255,6 +316,10 @@ static bool fold_cell(struct fold *fold, struct change **changes, size_t count, 
         if (changes[i]->act == ACT_SET && changes[i]->stamp > gone && changes[i]->stamp > clash) newest = changes[i];
     bool exists = newest;
     *cell = (struct fold_cell){.name = changes[0]->cell, .value = newest ? newest->value : SLICE("0")};
+    if (changes[0]->type == FOLD_STREAM) {
+        cell->is_gone = !newest || newest->is_gone;
+        return was_there(changes, count, cleared, clash);
+    }
     if (newest && newest->type == FOLD_ZSET) cell->score = score_of(newest->value);
     for (size_t i = 0; i < count; i++) {
         if (changes[i]->act != ACT_ADD || changes[i]->stamp <= clash || has_seen(&replaced, changes[i])) continue;
@@ -262,6 +327,113 @@ static bool fold_cell(struct fold *fold, struct change **changes, size_t count, 
         exists = true;
     }
     return exists;
+}
+
+/* ---- lists ---- */
+
+/* It stands where it was put: at the left, where the newest is the first, at the right, where it is the last, or behind
+ * another one, where the newest comes first, too. */
+struct element {
+    const struct element *parent;
+    const struct change *pushed, *written;
+    const struct change **removals; /* of those who saw it */
+    size_t depth, removal_count, removal_room;
+    bool is_left;
+};
+
+struct list {
+    struct element **items; /* also those that were removed, in their order */
+    struct element **seen;  /* by the maker of a change */
+    size_t count, room, seen_count, seen_room;
+};
+
+static int compare_elements(const struct element *a, const struct element *b)
+{
+    int deeper = (a->depth > b->depth) - (a->depth < b->depth);
+    while (a->depth > b->depth) a = a->parent;
+    while (b->depth > a->depth) b = b->parent;
+    if (a == b) return deeper;
+    for (; a->parent != b->parent; b = b->parent) a = a->parent;
+    if (!a->parent && a->is_left != b->is_left) return a->is_left ? -1 : 1;
+    bool newest_first = a->parent || a->is_left;
+    return (a->pushed->stamp > b->pushed->stamp) == newest_first ? -1 : 1;
+}
+
+/* Those that were there for who had seen this; NULL: in the end. */
+static void look_at_list(struct list *list, const struct sight *sight)
+{
+    list->seen_count = 0;
+    for (size_t i = 0; i < list->count; i++) {
+        struct element *e = list->items[i];
+        bool exists = !sight || has_seen(sight, e->pushed);
+        for (size_t r = 0; r < e->removal_count && exists; r++) exists = sight && !has_seen(sight, e->removals[r]);
+        if (!exists) continue;
+        list->seen = grow(list->seen, &list->seen_room, list->seen_count, sizeof(struct element *));
+        list->seen[list->seen_count++] = e;
+    }
+}
+
+static void remove_element(struct element *e, const struct change *c)
+{
+    e->removals = grow(e->removals, &e->removal_room, e->removal_count, sizeof(struct change *));
+    e->removals[e->removal_count++] = c;
+}
+
+static void insert_element(struct list *list, const struct change *c)
+{
+    struct element *e = calloc(1, sizeof *e);
+    size_t at = list->count;
+    CHECK(e);
+    e->pushed = e->written = c;
+    e->is_left = c->index == 0;
+    if (c->index > 0) {
+        e->parent = list->seen[c->index - 1];
+        e->depth = e->parent->depth + 1;
+    }
+    list->items = grow(list->items, &list->room, list->count, sizeof(struct element *));
+    for (; at > 0 && compare_elements(e, list->items[at - 1]) < 0; at--) list->items[at] = list->items[at - 1];
+    list->items[at] = e;
+    list->count++;
+}
+
+static void change_list(struct list *list, const struct change *c)
+{
+    struct sight sight = {0};
+    if (c->list == LIST_NONE && !c->clears && !c->is_flush) return;
+    see(&sight, c);
+    if (c->clears || c->len >= 0) look_at_list(list, &sight);
+    for (size_t i = 0; c->clears && i < list->seen_count; i++) remove_element(list->seen[i], c);
+    if (c->len >= 0 && (size_t)c->len != list->seen_count) return; /* some of what its maker saw is lost, with him */
+    if (c->list == LIST_INSERT) insert_element(list, c);
+    if (c->list == LIST_SET) list->seen[c->index]->written = c;
+    for (int64_t i = 0; c->list == LIST_REMOVE && i < c->elements; i++) remove_element(list->seen[c->index + i], c);
+}
+
+/* `changes` and `flushes` by stamp. Its elements become the cells. */
+static size_t fold_list(struct fold *fold, struct change **changes, size_t count, struct change **flushes,
+                        size_t flush_count)
+{
+    struct list list = {0};
+    for (size_t i = 0, f = 0; i < count || f < flush_count;) {
+        if (f < flush_count && (flushes[f]->partition != changes[0]->partition || flushes[f]->db != changes[0]->db)) {
+            f++;
+            continue;
+        }
+        bool is_flush = f < flush_count && (i == count || flushes[f]->stamp < changes[i]->stamp);
+        change_list(&list, is_flush ? flushes[f++] : changes[i++]);
+    }
+    look_at_list(&list, NULL);
+    for (size_t i = 0; i < list.seen_count; i++) {
+        fold->cells = grow(fold->cells, &fold->cells_room, i, sizeof *fold->cells);
+        fold->cells[i] = (struct fold_cell){.value = list.seen[i]->written->value};
+    }
+    for (size_t i = 0; i < list.count; i++) {
+        free(list.items[i]->removals);
+        free(list.items[i]);
+    }
+    free(list.items);
+    free(list.seen);
+    return list.seen_count;
 }
 
 /* ---- one key ---- */
@@ -335,8 +507,14 @@ static void fold_one(struct fold *fold, struct change **changes, size_t count, s
     struct fold_key key = {
         .db = changes[0]->db, .type = past.type, .name = changes[0]->key, .deadline_ms = past.deadline_ms};
     size_t of_type = 0;
+    if (past.type == FOLD_LIST) {
+        key.count = fold_list(fold, changes, count, flushes, flush_count);
+        key.cells = fold->cells;
+        if (key.count) tell(context, &key);
+        return;
+    }
     for (size_t i = 0; i < count; i++)
-        if (changes[i]->type == past.type && (is_write(changes[i]) || changes[i]->act == ACT_REMOVE))
+        if (changes[i]->type == past.type && !changes[i]->is_of_group && (is_write(changes[i]) || changes[i]->act == ACT_REMOVE))
             changes[of_type++] = changes[i]; /* the others are needed no more */
     qsort(changes, of_type, sizeof(struct change *), by_cell);
     for (size_t i = 0, end; i < of_type; i = end) {

@@ -7,7 +7,10 @@
  *  - Of a cell (a string, a field, a member) the newest write counts, unless a removal reaches it: that takes the
  *    newest write that its maker had seen, and all older ones. DEL of a string takes all that is older.
  *  - Increments add up on top of it, in the order of their stamps, but for those that a write or removal had seen.
+ *  - An element of a list stands where its maker saw its neighbours, and is there until somebody who saw it removes it.
  *  - The newest deadline counts.
+ *  - A stream also knows how many IDs it had since it was cleared, and the last one of these. Its consumer groups are
+ *    left to test/unit/group_fold.h.
  *
  * Changes may be lost with a node: who asks says which ones are. (test/unit/merge_test.c has a smaller one, for single keys.) */
 #ifndef WEFT_SIM_ORACLE_FOLD_H
@@ -20,12 +23,14 @@
 
 #define FOLD_REPLICAS   512 /* numbers of makers, in the last bits of stamps */
 #define FOLD_PARTITIONS 256
+#define FOLD_ID_BYTES   16 /* of a stream's entry */
 
-enum fold_type { FOLD_STRING, FOLD_HASH, FOLD_SET, FOLD_ZSET };
+enum fold_type { FOLD_STRING, FOLD_HASH, FOLD_SET, FOLD_ZSET, FOLD_LIST, FOLD_STREAM };
 
 struct fold_cell {
     struct slice name, value;
     double score;
+    bool is_gone; /* of a stream: there was such an ID */
 };
 
 struct fold_key {
@@ -43,6 +48,8 @@ void fold_free(struct fold *fold);
 /* One more change; `db`: the record's keyspace is its node's own. False: its maker has given that stamp before, or a
  * later one. */
 bool fold_add(struct fold *fold, const struct record *record, uint8_t db);
+/* Of this replica all that is later than `kept` says is lost for good: its number is used again. */
+void fold_lose(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS]);
 /* The newest change of a partition that this replica has made; 0: none. */
 uint64_t fold_newest(const struct fold *fold, uint16_t replica, uint16_t partition);
 

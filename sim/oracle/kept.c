@@ -31,6 +31,13 @@ struct recording { /* its file writes into it: it stays where it is */
     size_t len;
 };
 
+/* What the last restart has made of the model: the next one goes on from there, if it finds as much. */
+struct base {
+    struct model *model; /* NULL: there was none */
+    uint64_t epoch;
+    size_t bytes, changes; /* of the tape */
+};
+
 struct kept {
     struct ends partitions[PARTITIONS];
     struct begin *epochs;
@@ -38,6 +45,7 @@ struct kept {
     struct recording *tape;
     struct kept_change *changes; /* of each of its records */
     size_t change_count, change_capacity;
+    struct base base;
 };
 
 static void *grown(void *items, size_t count, size_t *capacity, size_t size)
@@ -56,16 +64,13 @@ static void begin_tape(struct kept *kept)
     tape->file = open_memstream(&tape->text, &tape->len);
     CHECK(tape->file);
     tape_begin(tape->file);
-    kept->changes = NULL;
-    kept->change_count = kept->change_capacity = 0;
 }
 
-static void free_tape(struct recording *tape, struct kept_change *changes)
+static void free_tape(struct recording *tape)
 {
     fclose(tape->file);
     free(tape->text);
     free(tape);
-    free(changes);
 }
 
 struct kept *kept_create(void)
@@ -80,8 +85,10 @@ void kept_free(struct kept *kept)
 {
     if (!kept) return;
     for (int p = 0; p < PARTITIONS; p++) free(kept->partitions[p].items);
-    free_tape(kept->tape, kept->changes);
+    free_tape(kept->tape);
+    free(kept->changes);
     free(kept->epochs);
+    if (kept->base.model) model_destroy(kept->base.model);
     free(kept);
 }
 
@@ -188,11 +195,27 @@ static bool is_torn(struct parts *parts, uint32_t unit, bool is_there)
     return (parts->seen[unit] |= is_there ? 1 : 2) == 3;
 }
 
+/* The new tape begins as the last one did, up to the base, and so does the model. Behind that `in` goes on. */
+static void start_at_base(struct kept *kept, const struct recording *was, FILE *in, struct model *model)
+{
+    const struct base *base = &kept->base;
+    size_t head = (size_t)ftell(kept->tape->file), bytes = base->bytes - head;
+    CHECK(fwrite(was->text + head, 1, bytes, kept->tape->file) == bytes);
+    CHECK(fseek(in, (long)base->bytes, SEEK_SET) == 0);
+    kept->change_count = base->changes;
+    model_become(model, base->model);
+}
+
+static void set_base(struct kept *kept, const struct model *model, uint64_t epoch)
+{
+    if (kept->base.model) model_destroy(kept->base.model);
+    kept->base = (struct base){model_clone(model), epoch, (size_t)ftell(kept->tape->file), kept->change_count};
+}
+
 const char *kept_recover(struct kept *kept, struct model *model, uint64_t epoch, FILE *tape)
 {
     struct recording *was = kept->tape;
     size_t count = kept->change_count;
-    struct kept_change *changes = kept->changes;
     struct tape_reader reader;
     struct tape_record record;
     struct value_arena arena = {0};
@@ -202,12 +225,15 @@ const char *kept_recover(struct kept *kept, struct model *model, uint64_t epoch,
     FILE *in = fmemopen(was->text, was->len, "rb");
     CHECK(in && !tape_open(&reader, in));
     begin_tape(kept);
-    for (size_t i = 0; i < count && !wrong; i++) {
+    kept->change_count = 0;
+    if (kept->base.model && kept->base.epoch <= epoch && !tape) start_at_base(kept, was, in, model);
+    for (size_t i = kept->change_count; i < count && !wrong; i++) {
+        struct kept_change change = kept->changes[i]; /* those that are left move up */
         CHECK(tape_read(&reader, &record) > 0);
-        bool is_there = kept_epoch(kept, changes[i]) <= epoch;
+        bool is_there = kept_epoch(kept, change) <= epoch;
         if (is_torn(&parts, record.session, is_there)) wrong = "it has half of a transaction or script";
         if (!is_there || wrong) continue;
-        kept_note(kept, changes[i], &record);
+        kept_note(kept, change, &record);
         if (tape) tape_write(tape, &record);
         wrong = play(model, &record, &arena);
     }
@@ -218,10 +244,11 @@ const char *kept_recover(struct kept *kept, struct model *model, uint64_t epoch,
     }
     while (kept->epoch_count && kept->epochs[kept->epoch_count - 1].epoch > epoch) kept->epoch_count--;
     model_loaded(model);
+    set_base(kept, model, epoch);
     free(parts.seen);
     value_arena_free(&arena);
     tape_close(&reader);
     fclose(in);
-    free_tape(was, changes);
+    free_tape(was);
     return wrong;
 }

@@ -19,7 +19,7 @@
 #define WINDOW_US   (10 * SECOND_US) /* between a refusal and its arrival, at most */
 #define LATE_US     SECOND_US        /* cron looks ten times a second */
 #define LATE_CRONS  4
-#define ALL_CRONS   20           /* runs that come to all clients: each looks after a tenth at least */
+#define ALL_CRONS   40           /* runs that come to all clients: each looks after a tenth of those left, rounded down */
 #define NETWORK_MAX (160 * 1024) /* bytes of one direction that are on their way */
 #define QUERY_SLACK 300000       /* what may come in one piece behind what is kept */
 
@@ -306,7 +306,7 @@ bool limits_may_close(const struct client *client)
                    300 * (int64_t)link_outstanding(link) + NETWORK_MAX;
     /* The refusal, or a part of it, is lost when the server closes before it has read what the client has
      * sent. */
-    if (is_recent(process, LIMIT_CLIENTS) && !link->session_id && !link->next_answer) return true;
+    if (is_recent(process, LIMIT_CLIENTS) && !link->session_id && !link->answered_end) return true;
     if (is_recent(process, LIMIT_OUTPUT) &&
         (link->has_monitored || link->was_cut || held > limits->least[LIMIT_OUTPUT]))
         return true;

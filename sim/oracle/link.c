@@ -551,7 +551,10 @@ void link_executed(struct process *process, const struct execution *x)
         complain(run, ORACLE_ORDER, link, op, "executed in another database than the selected one");
     link->was_cut |= x->is_cut;
     link->has_monitored |= slice_is_word(op->argv[0], "MONITOR"); /* its lines may come before the answer is read */
-    if (x->is_cut) return;
+    if (x->is_cut) {
+        listen_unanswered(run, link, op);
+        return;
+    }
     value_arena_reset(run->arena);
     if (len == 0 && slice_is_word(op->argv[0], "CONFIG")) return; /* SET shards answers when it is done */
     if (len == 0 && (is_reply_mode(op, "OFF") || is_reply_mode(op, "SKIP"))) return;
@@ -627,6 +630,7 @@ static bool surely_runs(const struct link *link, const struct op *op)
     const struct process *process = link->process;
     if (process->busy_tick >= op->sent_tick || process->loads_until_us >= op->sent_us) return false;
     const struct command *command = command_lookup(op->argv[0].ptr, op->argv[0].len);
+    if (slice_is_word(op->argv[0], "SAVE")) return false; /* it is never told as executed */
     return op->kind == OP_PLAIN && !op->litmus && command && !command->subcommand_count &&
            !(command->flags & (COMMAND_DENYOOM | (process->kept ? COMMAND_WRITE : 0))) && command_arity_fits(command, (size_t)op->argc);
 }
@@ -679,16 +683,18 @@ void link_removed(struct process *process, int64_t now_ms, int db, struct slice 
     if (complaint) run_fail(run, evicted ? ORACLE_MEMORY : ORACLE_TTL, &place, "%s", complaint);
 }
 
+#define JUST_DEAD_MS 5 /* such a key may still be counted */
+
 void link_model_counts(const struct process *process, int db, uint64_t *least, uint64_t *most,
                        uint64_t *timed)
 {
     int64_t now_ms = io_sim_realtime_us(process->world) / 1000;
     size_t cursor = 0;
     struct model_key key;
-    *least = *most = *timed = 0;
+    *least = *timed = 0;
+    *most = model_key_count(process->model, db, now_ms - JUST_DEAD_MS);
     while (model_next_key(process->model, db, now_ms, &cursor, &key)) {
         *least += !key.maybe;
-        *most += 1;
         *timed += key.deadline_ms >= 0;
     }
 }
@@ -901,7 +907,8 @@ void link_answered(struct run *run, struct link *link, const struct value *value
         return;
     }
     struct op *op = link->ops[link->next_answer++];
-    if (op->executed && is_refused_by_script(link, op, value)) pass_execution_on(link, op);
+    bool is_passing = is_refused_by_script(link, op, value) || (value_is_error(value) && strncmp(value->text.ptr, "LOADING", 7) == 0);
+    if (op->executed && is_passing) pass_execution_on(link, op);
     follow_reply_mode(link, op);
     pass_silent(link);
     link->answered_end = op->index + 1;

@@ -112,7 +112,7 @@ static const char *published(struct run *run, const struct process *process, con
             least += stays;
         }
     }
-    if (reply->kind != VALUE_INTEGER || reply->integer < least || reply->integer > most)
+    if (reply && (reply->kind != VALUE_INTEGER || reply->integer < least || reply->integer > most))
         return "it counts others than those who listen";
     return NULL;
 }
@@ -131,6 +131,11 @@ const char *listen_executed(struct run *run, struct link *link, struct op *op, c
     bool is_right = reply->count == 3 && slice_equal(reply->items[1].text, op->argv[1]) &&
                     reply->items[2].integer == topics;
     return is_right ? NULL : "the confirmation names another topic, or another number of them";
+}
+
+void listen_unanswered(struct run *run, struct link *link, const struct op *op)
+{
+    if (is_called(op, "PUBLISH")) published(run, link->process, op, NULL);
 }
 
 /* ---- what is heard ---- */

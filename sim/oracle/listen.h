@@ -21,6 +21,8 @@ struct value;
 bool listen_is_about(const struct op *op); /* one of these commands? The model does not know them. */
 /* These give a complaint or NULL. The command has run, with that reply. */
 const char *listen_executed(struct run *run, struct link *link, struct op *op, const struct value *reply);
+/* Any command has run whose reply an output limit has cut off: the others hear what it has published. */
+void listen_unanswered(struct run *run, struct link *link, const struct op *op);
 /* Before a subscription changes, what was on its way is written: the reply stands behind it. */
 struct slice listen_skip_messages(struct run *run, struct slice written);
 /* The client has got a message (true in *is_message), or something else. */

@@ -12,7 +12,9 @@
 #include "shard/take.h"
 #include "sim/oracle/fold.h"
 #include "types/hash.h"
+#include "types/list.h"
 #include "types/set.h"
+#include "types/stream_group.h"
 #include "types/zset.h"
 
 #define MOMENT_MS 1000 /* what dies so soon may be dead on another node's clock */
@@ -45,9 +47,10 @@ bool peers_are_settled(struct run *run, char *what, size_t size)
         if (!cluster) return false;
         for (int p = 0; p < PARTITION_COUNT; p++) {
             const struct cluster_place *place = &cluster->places[p];
-            if (merge_seems_settled(&place->merge) && !place->held) continue;
+            if (merge_seems_settled(&place->merge) && !place->held && !returns_any(&place->returns)) continue;
             snprintf(what, size, "node %d, partition %d remembers %llu keys%s", i, p,
-                     (unsigned long long)merge_unsettled_keys(&place->merge), place->held ? ", and changes wait there" : "");
+                     (unsigned long long)merge_unsettled_keys(&place->merge),
+                     place->held ? ", and changes wait there" : returns_any(&place->returns) ? ", and has to return some" : "");
             return false;
         }
     }
@@ -89,8 +92,10 @@ struct holding {
     size_t count, room;
     char who[40];
     struct run *run;
+    const struct cluster *cluster; /* of a node */
     uint8_t db;
-    int64_t dead_ms; /* keys with such a deadline, or an earlier one, count no more */
+    bool with_groups; /* of streams */
+    int64_t dead_ms;  /* keys with such a deadline, or an earlier one, count no more */
 };
 
 static int compare_bytes(const char *a, size_t a_len, const char *b, size_t b_len)
@@ -129,7 +134,52 @@ static void add_score(struct elements *all, struct slice name, double score)
     add_element(all, name, (struct slice){number, (size_t)snprintf(number, sizeof number, "%.17g", score)});
 }
 
-static void read_elements(const struct entry *entry, int64_t dead_ms, struct elements *all)
+static void add_last_id(struct elements *all, const void *id, uint64_t added)
+{
+    char text[60];
+    uint64_t words[2];
+    memcpy(words, id, sizeof words);
+    int len = snprintf(text, sizeof text, "%" PRIu64 "-%" PRIu64 " of %" PRIu64, words[0], words[1], added);
+    add_element(all, SLICE("last"), (struct slice){text, (size_t)len});
+}
+
+/* What is pending in it, and for whom; consumers of whom nothing is known but that; how far it is. */
+static void read_group(const struct value *stream, const struct stream_group *group, struct elements *all)
+{
+    add_element(all, stream_group_name(group), (struct slice){(const char *)&group->last_id, sizeof group->last_id});
+    for (uint32_t i = 0; i < group->consumers.count; i++)
+        add_element(all, stream_group_name(group), stream_consumer_name(stream_consumer_at(stream, group, i)));
+    for (uint32_t i = 0; i < group->pending.count; i++) {
+        const struct stream_pending *pending = stream_pending_at(stream, &group->pending, i);
+        add_element(all, (struct slice){(const char *)pending->id, sizeof pending->id},
+                    stream_consumer_name(stream_pending_consumer(stream, pending)));
+    }
+}
+
+static size_t count_in_groups(const struct value *stream)
+{
+    size_t count = 0;
+    for (uint32_t i = 0; i < stream_group_count(stream); i++) {
+        const struct stream_group *group = stream_group_at(stream, i);
+        count += 1 + group->consumers.count + group->pending.count;
+    }
+    return count;
+}
+
+/* Nothing, if no ID was ever used: then it may be there or not. */
+static void read_stream(const struct value *stream, bool with_groups, struct elements *all)
+{
+    struct stream_state state = stream_state(stream);
+    struct stream_iter iter;
+    struct stream_entry entry;
+    stream_iter_seek(stream, (struct stream_id){0}, false, &iter);
+    while (stream_iter_next(&iter, &entry)) add_element(all, (struct slice){(const char *)&entry.id, sizeof entry.id}, entry.fields);
+    if (state.added) add_last_id(all, &state.last, state.added);
+    for (uint32_t i = 0; with_groups && i < stream_group_count(stream); i++)
+        read_group(stream, stream_group_at(stream, i), all);
+}
+
+static void read_elements(const struct entry *entry, int64_t dead_ms, bool with_groups, struct elements *all)
 {
     struct hash_iter hash;
     struct hash_field field;
@@ -151,6 +201,7 @@ static void read_elements(const struct entry *entry, int64_t dead_ms, struct ele
         zset_iter_seek(&entry->value, 0, &zset);
         while (zset_iter_next(&zset, &member, &score)) add_score(all, member, score);
         break;
+    case ITEM_STREAM: read_stream(&entry->value, with_groups, all); break;
     default: CHECK(!"a type that merges");
     }
 }
@@ -195,12 +246,20 @@ static void end_elements(struct holding *h, struct elements *all)
     free(all->items);
 }
 
-static const char *const type_words[] = {" is the string ", " is the hash", " is the set", " is the sorted set"};
+static const char *const type_words[] = {" is the string ", " is the hash", " is the set", " is the sorted set",
+                                         " is the list",    " is the stream"};
+
+static void put_element(struct holding *h, struct slice element)
+{
+    put_word(&h->text, " ");
+    put(&h->text, element.ptr, element.len);
+}
 
 static void read_entry(void *context, struct entry *entry)
 {
     static const enum fold_type types[ITEM_TYPE_COUNT] = {
-        [ITEM_STRING] = FOLD_STRING, [ITEM_HASH] = FOLD_HASH, [ITEM_SET] = FOLD_SET, [ITEM_ZSET] = FOLD_ZSET};
+        [ITEM_STRING] = FOLD_STRING, [ITEM_HASH] = FOLD_HASH, [ITEM_SET] = FOLD_SET,
+        [ITEM_ZSET] = FOLD_ZSET,     [ITEM_LIST] = FOLD_LIST, [ITEM_STREAM] = FOLD_STREAM};
     struct holding *h = context;
     enum item_type type = item_type(entry->item);
     char scratch[NUMBER_LONG_DOUBLE_MAX];
@@ -208,9 +267,15 @@ static void read_entry(void *context, struct entry *entry)
     if (type == ITEM_STRING) {
         struct slice value = entry_string(entry, scratch);
         put(&h->text, value.ptr, value.len);
+    } else if (type == ITEM_LIST) {
+        struct list_iter iter;
+        struct slice element;
+        list_iter_seek(&entry->value, 0, &iter);
+        while (list_iter_next(&iter, &element)) put_element(h, element);
     } else {
-        struct elements all = begin_elements(h, entry_count(entry));
-        read_elements(entry, h->dead_ms, &all);
+        size_t beside = type == ITEM_STREAM ? 1 + count_in_groups(&entry->value) : 0;
+        struct elements all = begin_elements(h, entry_count(entry) + beside);
+        read_elements(entry, h->dead_ms, h->with_groups, &all);
         bool is_dead = all.count == 0; /* some nodes may not have dropped it yet */
         end_elements(h, &all);
         if (is_dead) {
@@ -232,9 +297,9 @@ static int compare_held(const void *a, const void *b, void *bytes)
     return compare_keys(bytes, a, bytes, b);
 }
 
-static struct holding read_node(struct process *process, int64_t dead_ms)
+static struct holding read_node(struct process *process, int64_t dead_ms, bool with_groups)
 {
-    struct holding h = {.dead_ms = dead_ms};
+    struct holding h = {.dead_ms = dead_ms, .with_groups = with_groups, .cluster = process->node->cluster};
     snprintf(h.who, sizeof h.who, "node %d has", process->index);
     for (int p = 0; p < PARTITION_COUNT; p++) {
         struct partition *partition = process->node->partitions[p];
@@ -242,7 +307,8 @@ static struct holding read_node(struct process *process, int64_t dead_ms)
         partition_hold(partition, &process->node->shards[0]->env); /* it knows how keys are hashed */
         for (unsigned db = 0; db < partition->databases; db++) {
             h.db = (uint8_t)db;
-            for (uint64_t cursor = 0; (cursor = partition_scan(partition, h.db, cursor, read_entry, &h)) != 0;) {
+            for (uint64_t cursor = 0;
+                 (cursor = partition_scan(partition, h.db, cursor, read_entry, &h)) != 0;) {
             }
         }
         partition_hold(partition, env);
@@ -279,15 +345,25 @@ static void complain(struct run *run, const struct holding *ours, const struct h
     const struct held *held = a ? a : b;
     char key[200], first[400], second[400];
     size_t same = 0;
-    while (a && b && same < a->len && same < b->len && ours->text.bytes[a->at + same] == theirs->text.bytes[b->at + same])
+    while (a && b && same < a->len && same < b->len &&
+           ours->text.bytes[a->at + same] == theirs->text.bytes[b->at + same])
         same++;
     size_t from = same > 40 ? same - 40 : 0;
     struct held name = {.at = held->at, .len = held->key_len};
-    struct trace_place place = {
-        .client = -1, .node = 0, .shard = -1, .db = held->db, .key = {one->text.bytes + held->at, held->key_len}};
+    struct trace_place place = {.client = -1,
+                                .node = 0,
+                                .shard = -1,
+                                .db = held->db,
+                                .key = {one->text.bytes + held->at, held->key_len}};
     run_fail(run, ORACLE_PEERS, &place, "database %d, key %s: %s\n  …%s\nand %s\n  …%s", held->db,
-             shown(one, &name, 0, key, sizeof key), ours->who, shown(ours, a, from, first, sizeof first), theirs->who,
-             shown(theirs, b, from, second, sizeof second));
+             shown(one, &name, 0, key, sizeof key), ours->who, shown(ours, a, from, first, sizeof first),
+             theirs->who, shown(theirs, b, from, second, sizeof second));
+}
+
+/* Something was evicted from the partition of the other one's key. */
+static bool may_lack(const struct holding *h, const struct holding *other, const struct held *key)
+{
+    return h->cluster && h->cluster->places[PARTITION_OF_SLOT(key_slot(other->text.bytes + key->at, key->key_len))].lacks_keys;
 }
 
 static void compare(struct run *run, const struct holding *ours, const struct holding *theirs)
@@ -295,12 +371,17 @@ static void compare(struct run *run, const struct holding *ours, const struct ho
     for (size_t i = 0, j = 0; i < ours->count || j < theirs->count;) {
         const struct held *a = i < ours->count ? &ours->items[i] : NULL, *b = j < theirs->count ? &theirs->items[j] : NULL;
         int order = !a ? 1 : !b ? -1 : compare_keys(ours->text.bytes, a, theirs->text.bytes, b);
-        if (order >= 0 && b->is_open) {
+        if (order < 0 && may_lack(theirs, ours, a)) {
+            i++;
+            continue;
+        }
+        if ((order >= 0 && b->is_open) || (order > 0 && may_lack(ours, theirs, b))) {
             i += order == 0;
             j++;
             continue;
         }
-        if (order == 0 && a->len == b->len && !memcmp(ours->text.bytes + a->at, theirs->text.bytes + b->at, a->len)) {
+        if (order == 0 && a->len == b->len &&
+            !memcmp(ours->text.bytes + a->at, theirs->text.bytes + b->at, a->len)) {
             i++;
             j++;
             continue;
@@ -318,6 +399,8 @@ struct peers {
     uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
     int lives[PLAN_NODES_MAX];         /* that have ended */
+    bool any_forgot;                   /* changes that it had made alone, for want of room */
+    bool any_returned;                 /* changes of a node that was given up: these come key by key */
 };
 
 void peers_remember(struct run *run)
@@ -337,22 +420,23 @@ void peers_forget(struct run *run)
 
 void peers_changed(struct process *process, const struct record *record, int db)
 {
-    const struct cluster *cluster = process->node->cluster;
-    uint16_t replica = atomic_load(&cluster->replica);
-    /* Others make changes, too, which are put in here; and some are of no life, as the node joins. */
-    if (!(record->flags & RECORD_STAMPED) || fold_maker(record->stamp) != replica || !atomic_load(&cluster->serves)) return;
+    /* Others make changes, too, which are put in here. */
+    if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || process->node->partitions[record->partition]->env->applied)
+        return;
     if (!fold_add(process->run->peers->fold, record, (uint8_t)db))
-        run_fail(process->run, ORACLE_PEERS, NULL, "node %d has given the stamp %" PRIx64 " after a later one, or twice",
-                 process->index, record->stamp);
+        run_fail(process->run, ORACLE_PEERS, NULL,
+                 "node %d has given the stamp %" PRIx64 " after a later one, or twice", process->index,
+                 record->stamp);
 }
 
 /* Up to where this node has what that replica has changed. */
 static uint64_t has_of(const struct process *process, uint16_t replica, uint16_t partition)
 {
     const struct cluster *cluster = process->up ? process->node->cluster : NULL;
-    if (!cluster || atomic_load(&cluster->places[partition].mode) != PLACE_SERVES) return 0;
+    if (!cluster || !atomic_load(&cluster->serves)) return 0;
     if (atomic_load(&cluster->replica) == replica) return UINT64_MAX;
     const struct merge *merge = &cluster->places[partition].merge;
+    if (merge->newest && fold_maker(merge->newest) == replica) return merge->newest;
     for (uint16_t i = 0; i < merge->vector_count; i++)
         if (fold_maker(merge->vector[i]) == replica) return merge->vector[i];
     return 0;
@@ -373,11 +457,12 @@ void peers_life_ends(struct process *process)
     struct run *run = process->run;
     struct peers *peers = run->peers;
     if (!peers || !peers->replicas[process->index]) return;
+    uint16_t own = peers->replicas[process->index]; /* a turn that runs may still make changes in its name */
     peers->replicas[process->index] = 0;
     peers->lives[process->index]++;
     for (uint16_t r = 1; r < FOLD_REPLICAS; r++)
         for (uint16_t p = 0; p < FOLD_PARTITIONS; p++) {
-            if (!fold_newest(peers->fold, r, p)) continue;
+            if (r != own && !fold_newest(peers->fold, r, p)) continue;
             uint64_t have = most_have(run, process, r, p);
             if (have < peers->kept[r][p]) peers->kept[r][p] = have;
         }
@@ -387,9 +472,16 @@ void peers_look_at(struct process *process)
 {
     uint16_t *seen = &process->run->peers->replicas[process->index],
              replica = atomic_load(&process->node->cluster->replica);
+    process->run->peers->any_returned |= atomic_load(&process->node->cluster->returned_changes) > 0;
+    process->run->peers->any_forgot |= process->node->cluster->shared_horizon != 0;
     if (*seen == replica) return;
     peers_life_ends(process); /* the others have gone on without it: it joins anew */
     *seen = replica;
+    uint64_t *kept = process->run->peers->kept[replica];
+    if (!replica) return;
+    for (uint16_t p = 0; p < FOLD_PARTITIONS; p++) kept[p] = most_have(process->run, process, replica, p);
+    fold_lose(process->run->peers->fold, replica, kept);
+    memset(kept, 0xff, FOLD_PARTITIONS * sizeof *kept);
 }
 
 bool peers_can_spare(const struct process *process)
@@ -419,9 +511,28 @@ static void check_losses(struct run *run)
             if (wanted > peers->kept[r][p]) wanted = peers->kept[r][p];
             if (has < wanted)
                 run_fail(run, ORACLE_PEERS, NULL,
-                         "changes of replica %d (node %d) in partition %d are lost from %" PRIx64 " on, but somebody had all up to %" PRIx64,
+                         "changes of replica %d (node %d) in partition %d are lost from %" PRIx64
+                         " on, but somebody had all up to %" PRIx64,
                          r, r / MEMBER_LIVES - 1, p, has, wanted);
         }
+}
+
+/* Of a stream's entries. */
+static int compare_ids(struct slice a, struct slice b)
+{
+    uint64_t x[2], y[2];
+    if (a.len != sizeof x || b.len != sizeof y) return 0;
+    memcpy(x, a.ptr, sizeof x);
+    memcpy(y, b.ptr, sizeof y);
+    int i = x[0] == y[0];
+    return (x[i] > y[i]) - (x[i] < y[i]);
+}
+
+/* XGROUP CREATE … MKSTREAM begins a stream with it. */
+static bool is_zero_id(struct slice id)
+{
+    static const char zero[FOLD_ID_BYTES];
+    return id.len == sizeof zero && !memcmp(id.ptr, zero, sizeof zero);
 }
 
 static void take_folded(void *context, const struct fold_key *key)
@@ -436,36 +547,61 @@ static void take_folded(void *context, const struct fold_key *key)
     if (!begin_key(h, key->name, key->deadline_ms, type_words[key->type])) return;
     if (key->type == FOLD_STRING) {
         put(&h->text, key->cells[0].value.ptr, key->cells[0].value.len);
+    } else if (key->type == FOLD_LIST) {
+        for (size_t i = 0; i < key->count; i++) put_element(h, key->cells[i].value);
     } else {
-        struct elements all = begin_elements(h, key->count);
+        struct elements all = begin_elements(h, key->count + 1);
+        const struct fold_cell *last = NULL;
+        size_t used = 0;
         for (size_t i = 0; i < key->count; i++) {
             const struct fold_cell *cell = &key->cells[i];
+            used += key->type == FOLD_STREAM && !is_zero_id(cell->name);
             if (key->type == FOLD_ZSET)
                 add_score(&all, cell->name, cell->score);
-            else
+            else if (!cell->is_gone)
                 add_element(&all, cell->name, cell->value);
+            if (!last || compare_ids(cell->name, last->name) > 0) last = cell;
         }
+        if (used) add_last_id(&all, last->name.ptr, used);
+        bool is_nothing = all.count == 0;
         end_elements(h, &all);
+        if (is_nothing) {
+            h->count--;
+            return;
+        }
     }
     end_key(h);
 }
 
+/* Nodes that mend each other hide what has made them differ. */
+static void check_mended(struct run *run)
+{
+    for (int i = 0; i < run->plan.nodes; i++) {
+        const struct cluster *cluster = run->processes[i].up ? run->processes[i].node->cluster : NULL;
+        uint64_t differ = cluster ? atomic_load(&cluster->differing_keys) : 0;
+        if (differ) run_fail(run, ORACLE_PEERS, NULL, "node %d has met %" PRIu64 " keys that differ", i, differ);
+    }
+}
+
 void peers_compare(struct run *run)
 {
+    check_mended(run);
     int64_t now_ms = 0;
     for (int i = 0; i < run->plan.nodes; i++) {
-        int64_t its_ms = io_sim_realtime_us(run->processes[i].world) / 1000,
+        int64_t its_ms = (io_sim_realtime_us(run->processes[i].world) - run->processes[i].clock_error_us) / 1000,
                 floor_ms = atomic_load(&run->processes[i].node->cluster->floor_ms);
         if (its_ms > now_ms) now_ms = its_ms;
         if (floor_ms > now_ms) now_ms = floor_ms; /* some clock was ahead */
     }
-    struct holding first = read_node(&run->processes[0], now_ms + MOMENT_MS);
+    struct holding first = read_node(&run->processes[0], now_ms + MOMENT_MS, true);
     for (int i = 1; i < run->plan.nodes && !run->result.finding.found; i++) {
-        struct holding other = read_node(&run->processes[i], now_ms + MOMENT_MS);
+        struct holding other = read_node(&run->processes[i], now_ms + MOMENT_MS, true);
         compare(run, &first, &other);
         free_holding(&other);
     }
     check_losses(run);
+    free_holding(&first);
+    first = read_node(&run->processes[0], now_ms + MOMENT_MS, false);
     struct holding folded = {.run = run, .dead_ms = now_ms + MOMENT_MS, .who = "all changes together make"};
     fold_all(run->peers->fold, is_known, take_folded, &folded);
     compare(run, &first, &folded);
@@ -502,7 +638,8 @@ static int64_t read_sum(struct process *process, int type, int number)
     char name[16], element[8], scratch[NUMBER_LONG_DOUBLE_MAX];
     struct store_env *env = &process->node->shards[0]->env;
     struct key key = {.name = {name, (size_t)snprintf(name, sizeof name, "%s", names[type])}};
-    if (type == COUNT_STRINGS) key.name.len = (size_t)snprintf(name, sizeof name, "%s%d", names[type], number);
+    if (type == COUNT_STRINGS)
+        key.name.len = (size_t)snprintf(name, sizeof name, "%s%d", names[type], number);
     struct slice which = {element, (size_t)snprintf(element, sizeof element, "%d", number)};
     struct partition *partition = process->node->partitions[PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len))];
     struct store_env *holder = partition->env;
@@ -521,20 +658,71 @@ static int64_t read_sum(struct process *process, int type, int number)
     return sum;
 }
 
+/* Does all that was answered outlive a process? */
+static bool is_durable(const struct run *run)
+{
+    const uint32_t *rate = run->plan.world_rate;
+    return run->plan.log == PLAN_LOG_ALWAYS && !rate[IO_SIM_DISK_WRITE_ERROR] && !rate[IO_SIM_DISK_SYNC_ERROR] &&
+           !rate[IO_SIM_DISK_NO_SPACE] && !rate[IO_SIM_DISK_NAME_ERROR];
+}
+
+/* No increment counts twice, and none is lost but with a process that had not made it durable. */
 void peers_check_counts(struct run *run)
 {
     static const char *const types[COUNT_TYPES] = {"strings", "fields of hashes", "scores"};
-    int64_t wanted[COUNT_TYPES][COUNT_SUMS] = {0};
-    for (int i = 0; i < run->plan.nodes; i++)
-        if (run->peers->lives[i]) return; /* and perhaps something was lost with it */
+    int64_t least[COUNT_TYPES][COUNT_SUMS] = {0}, most[COUNT_TYPES][COUNT_SUMS] = {0};
+    bool any_ended = false;
+    for (int i = 0; i < run->plan.nodes; i++) any_ended |= run->processes[i].life > 1;
     for (const struct link *link = run->links; link; link = link->next)
-        for (size_t i = 0; i < link->count; i++)
-            if (link->ops[i]->family == FAMILY_COUNT) add_up(link->ops[i], wanted);
+        for (size_t i = 0; i < link->count; i++) {
+            const struct op *op = link->ops[i];
+            if (op->family != FAMILY_COUNT) continue;
+            add_up(op, most);
+            if (!run->peers->any_forgot && (!any_ended || (is_durable(run) && op->answered))) add_up(op, least);
+        }
     for (int type = 0; type < COUNT_TYPES; type++)
         for (int i = 0; i < COUNT_SUMS; i++) {
             int64_t sum = read_sum(&run->processes[0], type, i);
-            if (sum != wanted[type][i])
-                run_fail(run, ORACLE_PEERS, NULL, "counters that are %s: number %d stands at %" PRId64 ", clients have added %" PRId64,
-                         types[type], i, sum, wanted[type][i]);
+            if (sum < least[type][i] || sum > most[type][i])
+                run_fail(run, ORACLE_PEERS, NULL,
+                         "counters that are %s: number %d stands at %" PRId64 ", clients have added %" PRId64 " to %" PRId64,
+                         types[type], i, sum, least[type][i], most[type][i]);
+        }
+}
+
+/* ---- causes ---- */
+
+enum { CAUSE_A, CAUSE_B, CAUSE_C, CAUSE_X, CAUSE_Y, CAUSES };
+
+/* The answer of MGET; false: it is an error. */
+static bool read_causes(const struct op *op, int64_t values[CAUSES])
+{
+    const char *at = op->reply, *end = at + op->reply_len;
+    if (!op->reply_len || *at != '*') return false;
+    for (int i = 0; i < CAUSES; i++) {
+        at = memchr(at, '\n', (size_t)(end - at)) + 1;
+        values[i] = 0;
+        if (at[0] != '$' || at[1] == '-') continue;
+        at = memchr(at, '\n', (size_t)(end - at)) + 1;
+        values[i] = strtoll(at, NULL, 10);
+    }
+    return true;
+}
+
+void peers_check_causes(struct run *run)
+{
+    int64_t v[CAUSES];
+    if (!run->plan.is_causal || run->peers->any_returned) return;
+    for (const struct link *link = run->links; link; link = link->next)
+        for (size_t i = 0; i < link->count; i++) {
+            const struct op *op = link->ops[i];
+            if (op->family != FAMILY_CAUSE || !op->executed || !slice_equal(op->argv[0], SLICE("MGET")) || !read_causes(op, v))
+                continue;
+            if (v[CAUSE_A] >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C] && v[CAUSE_X] == v[CAUSE_Y]) continue;
+            struct trace_place place = {.client = link->client, .node = link->process->index, .shard = -1, .op = op->number};
+            run_fail(run, ORACLE_PEERS, &place,
+                     "effects without their causes: a client has seen a %" PRId64 ", b %" PRId64 ", c %" PRId64
+                     "; x %" PRId64 ", y %" PRId64,
+                     v[CAUSE_A], v[CAUSE_B], v[CAUSE_C], v[CAUSE_X], v[CAUSE_Y]);
         }
 }

@@ -2,6 +2,7 @@
  *
  *  - All hold the same keys, types, values and deadlines, and these are what all changes together make (fold.h).
  *  - Increments that nothing takes back (FAMILY_COUNT) add up to what clients were told.
+ *  - With `consistency causal` nobody has seen an effect without its cause, or half a transaction (FAMILY_CAUSE).
  *  - Everything is settled: nothing is remembered of changes that everybody has.
  *
  * Files that know the store: the model's `struct value` is not theirs. */
@@ -24,5 +25,6 @@ bool peers_serve(struct run *run, char *what, size_t size);
 bool peers_are_settled(struct run *run, char *what, size_t size);
 void peers_compare(struct run *run);
 void peers_check_counts(struct run *run);
+void peers_check_causes(struct run *run);
 
 #endif

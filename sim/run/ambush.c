@@ -165,7 +165,7 @@ static void write_mayflies(struct run *run, const struct process *process)
 
 void ambush_keepers(struct run *run)
 {
-    if (run_now_us(run) < run->next_mayflies_us) return;
+    if (run_now_us(run) < run->next_mayflies_us || run->plan.workload.far_deadlines) return;
     for (int p = 0; p < run->plan.nodes; p++) {
         struct process *process = &run->processes[p];
         for (int s = 0; process->up && !process->stop_asked_us && s < process->shards_end; s++) {

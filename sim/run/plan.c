@@ -40,6 +40,7 @@ const struct process_fault_kind process_fault_kinds[PROCESS_FAULTS] = {
     [FAULT_PREEMPT] = {"process.preempt", "process"},
     [FAULT_SAVE] = {"process.save", "process"},
     [FAULT_FORGET] = {"cluster.forget", "cluster"},
+    [FAULT_CLOG] = {"cluster.clog", "cluster"},
 };
 /* Events per virtual minute, when a seed has the fault. */
 static const uint32_t process_rates[PROCESS_FAULTS] = {
@@ -94,8 +95,7 @@ static uint32_t world_rate(enum io_sim_fault fault, struct prng *prng)
 static bool concerns_us(enum io_sim_fault fault)
 {
     enum io_sim_group group = io_sim_fault_row(fault)->group;
-    if (group == IO_SIM_CLOCK) return true;
-    return group == IO_SIM_NETWORK && fault != IO_SIM_NET_CORRUPT; /* peers have no links yet */
+    return group == IO_SIM_CLOCK || group == IO_SIM_NETWORK;
 }
 
 /* A wall clock that goes back brings keys to life again that had expired but were not removed yet, here as in
@@ -205,7 +205,7 @@ static void draw_shape(struct plan *plan, const struct plan_options *options)
     if (options->nodes) plan->nodes = options->nodes;
     for (int i = 0; i < PLAN_NODES_MAX; i++) {
         static const int shards[] = {1, 2, 2, 3, 4, 4, 7, 8};
-        plan->shards[i] = shards[prng_below(&prng, ARRAY_LEN(shards))];
+        plan->shards[i] = i < 7 ? shards[prng_below(&prng, ARRAY_LEN(shards))] : i - 6; /* kept seeds had seven draws */
         if (options->shards) plan->shards[i] = options->shards;
     }
     plan->clients = 1 + (int)prng_below(&prng, plan->nodes > 1 ? 5 : 10);
@@ -549,11 +549,40 @@ static void draw_log(struct plan *plan, const struct plan_options *options)
     (1u << FAULT_PAUSE | 1u << FAULT_SLOW_CORE | 1u << FAULT_STARVE | 1u << FAULT_MAIL_LATE | 1u << FAULT_CLIENT_CUT | \
      1u << FAULT_CLIENT_SLOW | 1u << FAULT_PREEMPT | 1u << FAULT_RESHARD | 1u << FAULT_CLOCK_STEP | 1u << FAULT_CRASH | 1u << FAULT_STOP | 1u << FAULT_SAVE)
 
+/* A join takes 50 ms, and what a member has sent last is on its way for less: only where changes and faults are dense do
+ * they meet. */
+static void draw_churn(struct plan *plan, const struct plan_options *options)
+{
+    static const struct {
+        enum process_fault fault;
+        uint32_t rate;
+    } most[] = {{FAULT_CRASH, 80}, {FAULT_STOP, 30}, {FAULT_FORGET, 60}, {FAULT_CLOG, 1000}, {FAULT_SAVE, 200}};
+    struct prng prng;
+    stream(&prng, plan, "cluster, churn");
+    plan->is_churn = prng_below(&prng, 2);
+    if (options->theme) plan->is_churn = options->theme - 1 == THEME_CROWD;
+    if (!plan->is_churn) return;
+    if (!options->duration_us) plan->duration_us = 8 * SECOND_US;
+    if (!options->commands) plan->commands = 6000;
+    plan->depth_max = 1 + (int)prng_below(&prng, 6);
+    plan->rally_us = 0;
+    plan->workload.keys_per_type = 2 + (int)prng_below(&prng, 10);
+    if (plan->workload.value_len_max > 100) plan->workload.value_len_max = 100;
+    if (prng_below(&prng, 2)) calm_world(plan, options);
+    for (size_t i = 0; i < ARRAY_LEN(most); i++) {
+        const struct process_fault_kind *kind = &process_fault_kinds[most[i].fault];
+        uint32_t rate = 1 + (uint32_t)prng_below(&prng, most[i].rate);
+        if (allowed(options, kind->name, kind->group) && (plan->log || most[i].fault != FAULT_SAVE))
+            plan->process_rate[most[i].fault] = rate;
+    }
+    plan->process_rate[FAULT_MEMORY_EDGE] *= 10;
+}
+
 /* Nodes that hear of each other's changes. What one of them answers depends on what has arrived, so the model has no say;
  * what does not merge is refused. */
 static void draw_cluster(struct plan *plan, const struct plan_options *options)
 {
-    static const int sizes[] = {2, 3, 3, 5};
+    static const int sizes[] = {2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 9};
     struct prng prng;
     stream(&prng, plan, "cluster");
     plan->is_cluster = options->is_cluster;
@@ -572,8 +601,22 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
         if (prng_below(&prng, 100) < 65) w->families |= bit;
     if (prng_below(&prng, 4) == 0) w->families = (w->families & ~(uint32_t)FAMILY_COUNT) | FAMILY_FLUSH;
     if (options->families) w->families = options->families;
-    w->families &= FAMILY_COUNT | FAMILY_STRING | FAMILY_KEY | FAMILY_HASH | FAMILY_SET | FAMILY_ZSET | FAMILY_EXPIRE |
-                   FAMILY_FLUSH;
+    w->families &= FAMILY_COUNT | FAMILY_STRING | FAMILY_KEY | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET |
+                   FAMILY_EXPIRE | FAMILY_FLUSH | FAMILY_BIT | FAMILY_STREAM;
+    struct prng memory;
+    stream(&memory, plan, "cluster, memory");
+    const struct process_fault_kind *edge = &process_fault_kinds[FAULT_MEMORY_EDGE];
+    int may_evict = allowed(options, edge->name, edge->group);
+    bool evicts = (may_evict == 2 || (may_evict && prng_below(&memory, 6) == 0)) && w->families != FAMILY_COUNT;
+    if (evicts) w->families &= ~(uint32_t)FAMILY_COUNT;
+    if (evicts) plan->policy_name = "allkeys-lru";
+    struct prng compression;
+    stream(&compression, plan, "compression");
+    for (int i = 0; i < plan->nodes; i++) plan->compression[i] = (uint8_t)prng_below(&compression, 3);
+    struct prng causal;
+    stream(&causal, plan, "causal");
+    plan->is_causal = prng_below(&causal, 2);
+    if (plan->is_causal && w->families & FAMILY_COUNT) w->families |= FAMILY_CAUSE;
     if (w->value_len_max > 40000) w->value_len_max = 40000;
     plan->world_rate[IO_SIM_NET_LISTEN_ERROR] = 0; /* a node without its cluster-port does not start */
     for (int i = 0; i < PROCESS_FAULTS; i++)
@@ -586,6 +629,8 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
         int may = allowed(options, kind->name, kind->group);
         plan->process_rate[ends[i]] = may == 2 && !rate ? 1 : may ? rate : 0;
     }
+    if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
+    draw_churn(plan, options);
     reconcile(plan);
     pace(plan);
 }
@@ -628,7 +673,9 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
     for (int i = 0; i < plan->nodes; i++)
         n += snprintf(text + n, sizeof text - (size_t)n, "%s%d", i ? " + " : "", plan->shards[i]);
     line(context, "shards", text);
-    if (plan->is_cluster) line(context, "cluster", "all nodes take writes to the same data");
+    if (plan->is_cluster)
+        line(context, "cluster", plan->is_causal ? "all nodes take writes to the same data, in causal order"
+                                                 : "all nodes take writes to the same data");
     if (plan->theme) line(context, "theme", theme_names[plan->theme]);
     snprintf(text, sizeof text, "%d per node, up to %d commands at once, every %lld us%s", plan->clients,
              plan->depth_max, (long long)plan->think_us, plan->rally_us ? ", together" : "");

@@ -9,7 +9,7 @@
 #include "sim/workload/workload.h"
 #include "types/limits.h"
 
-#define PLAN_NODES_MAX   7
+#define PLAN_NODES_MAX   9
 #define PLAN_SHARDS_MAX  8
 #define PLAN_CLIENTS_MAX 12 /* per node */
 #define PLAN_POINTS      9  /* where a shard may stand still: enum node_point of shard/node.h */
@@ -73,6 +73,7 @@ enum process_fault {
     FAULT_PREEMPT,        /* a shard loses its core in the middle of a turn (turn.c) */
     FAULT_SAVE,           /* BGSAVE and its like */
     FAULT_FORGET,         /* CLUSTER FORGET */
+    FAULT_CLOG, /* what one node sends to another one waits */
     PROCESS_FAULTS
 };
 struct process_fault_kind {
@@ -101,6 +102,9 @@ struct plan {
     uint64_t seed;
     enum theme theme;
     bool is_cluster;    /* all nodes take writes to the same data: sim/oracle/peers.h */
+    bool is_causal;     /* consistency causal */
+    bool is_churn; /* of a cluster: a few seconds in which much is written, and members come and go */
+    uint8_t compression[PLAN_NODES_MAX]; /* enum config_compression */
     int64_t backlog;    /* cluster-backlog-size */
     int nodes, clients; /* clients per node */
     int shards[PLAN_NODES_MAX];

@@ -1,6 +1,7 @@
 /* Processes: the production node on the simulated world, and what can happen to a process. */
 #include "sim/oracle/evals.h"
 #include "sim/oracle/listen.h"
+#include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
 #include "sim/run/run.h"
 
@@ -21,6 +22,7 @@
 #include "sim/oracle/statistics.h"
 #include "sim/oracle/units.h"
 #include "sim/run/heap.h"
+#include "sim/trace/story.h"
 
 /* Of heap, when there are no keys, and what clients take is left out: some 140 to 200 KB and 58 KB are seen. */
 #define HEAP_NODE  250000
@@ -128,6 +130,7 @@ static void host_log(void *context, enum config_log level, const char *sentence)
 {
     struct process *process = context;
     struct heap *heap = heap_use(NULL);
+    if (process->run->options.follow) story_sentence(process, sentence);
     if (strncmp(sentence, "DB loaded from disk", 19) == 0) /* what was dead has been left out */
         has_loaded(process);
     if (strncmp(sentence, "Slow script detected", 20) == 0) process->busy_tick = ++process->run->tick;
@@ -343,6 +346,7 @@ static void host_logged(void *context, uint16_t partition, uint64_t epoch)
 static void host_record(void *context, const struct record *record)
 {
     struct process *process = context;
+    if (process->run->options.follow) story_record(process, record);
     if (load_is_under_way(process->node)) return;
     struct heap *heap = heap_use(NULL);
     if (process->run->peers) peers_changed(process, record, db_of(process, record));
@@ -354,7 +358,8 @@ static void host_record(void *context, const struct record *record)
         memcpy(&reason, record->args[0].ptr, sizeof reason);
         process->statistics->expired_keys += reason == RECORD_EXPIRED;
         process->statistics->evicted_keys += reason == RECORD_EVICTED;
-        if (reason == RECORD_EVICTED) judge_eviction(process, record->key);
+        bool is_copied = process->node->partitions[record->partition]->env->applied != NULL;
+        if (reason == RECORD_EVICTED && !is_copied) judge_eviction(process, record->key);
         if (reason == RECORD_EXPIRED || reason == RECORD_EVICTED)
             link_removed(process, now_ms, db_of(process, record), record->key, NULL, reason == RECORD_EVICTED, change);
     } else if (record->op == RECORD_HASH_REMOVE && record->args[1].len == sizeof reason) {
@@ -363,7 +368,8 @@ static void host_record(void *context, const struct record *record)
         if (reason == RECORD_EXPIRED)
             link_removed(process, now_ms, db_of(process, record), record->key, &record->args[0], false, change);
     }
-    if (reason == RECORD_EXPIRED || reason == RECORD_EVICTED) *made = before; /* no command's change */
+    /* No command's change. What has run empty belongs to the one before: that may be a field that has expired. */
+    if (reason == RECORD_EXPIRED || reason == RECORD_EVICTED || reason == RECORD_EMPTIED) *made = before;
     heap_use(heap);
 }
 
@@ -391,10 +397,14 @@ static bool load_config(struct process *process, struct io *io, int shards)
     snprintf(shards_text, sizeof shards_text, "%d", shards);
     snprintf(memory_text, sizeof memory_text, "%" PRId64, plan->maxmemory);
     char id_text[16] = "0", seeds_text[PLAN_NODES_MAX * 16] = "", name[16];
-    if (plan->is_cluster) snprintf(id_text, sizeof id_text, "%d", process->index + 1);
+    if (plan->is_cluster) {
+        snprintf(id_text, sizeof id_text, "%d", process->index + 1);
+        io_sim_net_peer_port(process->world, 7000);
+    }
     for (int i = 0, n = 0; i < plan->nodes; i++)
         n += snprintf(seeds_text + n, sizeof seeds_text - (size_t)n, "%snode-%d:7000", i ? "," : "", i);
     snprintf(name, sizeof name, "node-%d", process->index);
+    static char *const compressions[] = {"no", "yes", "auto"};
     char *argv[] = {"weft-server",
                     "--port",
                     "6379",
@@ -434,6 +444,10 @@ static bool load_config(struct process *process, struct io *io, int shards)
                     seeds_text,
                     "--cluster-announce-ip",
                     name,
+                    "--consistency",
+                    plan->is_causal ? "causal" : "eventual",
+                    "--cluster-compression",
+                    compressions[plan->compression[process->index]],
                     "--cluster-secret",
                     "of this simulation"};
     struct config_arguments arguments;
@@ -588,7 +602,7 @@ void process_crash(struct process *process)
 {
     struct run *run = process->run;
     TRACE(run->trace, node, run_now_us(run) - run->start_us, TRACE_NODE_CRASH, process->index, 0, "killed");
-    bool vanish = prng_below(&run->faults, 4) == 0, power = prng_below(&run->faults, 2);
+    bool vanish = prng_below(&run->faults, run->plan.is_churn ? 20 : 4) == 0, power = prng_below(&run->faults, 2);
     heal_allocation(process);
     turns_drop(process);
     note_durable(process);
@@ -741,6 +755,30 @@ static void forget(struct run *run, struct process *process)
     tell_operator(run, FAULT_FORGET, process, line);
 }
 
+static void clog_link(struct run *run, struct process *process)
+{
+    const struct process *other = any_process(run);
+    int64_t length = draw_us(run, 600000);
+    if (other == process) return;
+    process->clogged_until_us[other->index] = run_now_us(run) + length;
+    io_sim_clog(process->world, other->world, true);
+    fault_traced(run, FAULT_CLOG, process, -1, -1, length);
+}
+
+static void end_clogs(struct process *process, int64_t now)
+{
+    for (int i = 0; i < process->run->plan.nodes; i++) {
+        if (!process->clogged_until_us[i] || process->clogged_until_us[i] > now) continue;
+        process->clogged_until_us[i] = 0;
+        io_sim_clog(process->world, process->run->processes[i].world, false);
+    }
+}
+
+static int64_t draw_downtime_us(struct run *run)
+{
+    return draw_us(run, run->plan.is_churn ? 400000 : 5000000);
+}
+
 static void limit_clients(struct run *run, struct process *process)
 {
     char line[128];
@@ -785,7 +823,7 @@ void process_kill(struct process *process)
     if (!peers_can_spare(process)) return;
     fault_traced(run, FAULT_CRASH, process, -1, -1, 0);
     process_crash(process);
-    process->restart_at_us = run_now_us(run) + draw_us(run, 5000000);
+    process->restart_at_us = run_now_us(run) + draw_downtime_us(run);
     process->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
 }
 
@@ -827,6 +865,7 @@ static void fire(struct run *run, enum process_fault fault)
         int64_t step = draw_us(run, 20000000);
         if (prng_below(&run->faults, 2)) step = -step;
         io_sim_clock_step(process->world, step);
+        if (run->plan.is_cluster) clocks_break(process);
         fault_traced(run, fault, process, -1, -1, 0);
         break;
     }
@@ -849,7 +888,7 @@ static void fire(struct run *run, enum process_fault fault)
         if (!peers_can_spare(process)) break;
         fault_traced(run, fault, process, -1, -1, 0);
         process->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
-        process->restart_at_us = now + draw_us(run, 5000000);
+        process->restart_at_us = now + draw_downtime_us(run);
         process_stop(process);
         break;
     case FAULT_ALLOCATION: make_allocation_fail(run, process); break;
@@ -861,6 +900,7 @@ static void fire(struct run *run, enum process_fault fault)
     case FAULT_CONFIG: set_config(run, process); break;
     case FAULT_CLIENT_LIMIT: limit_clients(run, process); break;
     case FAULT_SAVE: save(run, process); break;
+    case FAULT_CLOG: clog_link(run, process); break;
     case FAULT_FORGET: forget(run, process); break;
     case FAULT_CLIENT_PAUSE: {
         int most_ms = prng_below(&run->faults, 2) ? 1000 : 5000;
@@ -982,6 +1022,7 @@ void process_faults(struct run *run)
     int64_t now = run_now_us(run);
     for (int i = 0; i < run->plan.nodes; i++) {
         struct process *process = &run->processes[i];
+        if (run->plan.is_churn) end_clogs(process, now);
         if (process->stop_asked_us) follow_stop(process);
         if (!process->up && process->restart_at_us <= now) process_start(process, process->next_shards);
         if (process->failing && process->failing_until_us <= now) heal_allocation(process);
@@ -1137,6 +1178,8 @@ void process_check_partition(struct process *process, int number)
     struct store_env *env = partition->env;
     char complaint[300];
     if (take_word(process->node, partition)) return; /* perhaps in the middle of a change */
+    const struct cluster *cluster = process->node->cluster;
+    if (cluster && place_mode(&cluster->places[number]) != PLACE_SERVES) return; /* filed by a clock that may be wrong */
     struct store_env latest = process->node->shards[0]->env; /* it knows how keys are hashed */
     for (int i = 0; i < process->shards_end; i++)
         if (process->running[i] && process->node->shards[i]->env.now_ms > latest.now_ms)

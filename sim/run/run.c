@@ -2,6 +2,7 @@
 #include "sim/oracle/bank.h"
 #include "sim/oracle/evals.h"
 #include "sim/oracle/listen.h"
+#include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
 #include "sim/run/run.h"
 
@@ -501,10 +502,12 @@ static void gather(struct run *run)
 static void judge_peers(struct run *run)
 {
     await_peers(run, peers_serve, "when faults have ended");
+    await_peers(run, clocks_agree, "when faults have ended");
     await_peers(run, peers_are_settled, "when nothing is written any more");
     for (int64_t end = run_now_us(run) + SECOND_US; goes_on(run) && run_now_us(run) < end;) schedule_step(run, end);
     if (goes_on(run)) peers_compare(run);
     if (goes_on(run)) peers_check_counts(run);
+    if (goes_on(run)) peers_check_causes(run);
     for (int i = 0; i < run->plan.nodes && goes_on(run); i++) {
         process_check_memory(&run->processes[i]);
         process_check_partitions(&run->processes[i]);

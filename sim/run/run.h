@@ -118,6 +118,8 @@ struct process {
     int64_t empty_bytes;    /* accounted when nothing was in it */
     int64_t quiet_since_ms; /* wall clock: no faults since */
     int64_t reloaded_ms;    /* ... DEBUG RELOAD has left out what was dead then; 0: never */
+    int64_t clogged_until_us[PLAN_NODES_MAX]; /* what it sends to each; 0: it is not */
+    int64_t clock_error_us; /* sim/oracle/clocks.h */
     int64_t memory_limit;   /* when last looked at */
     uint64_t limit_tick, room_tick; /* since when that; when was used less */
     int next_shards;                /* at the next start */
@@ -397,6 +399,7 @@ void ambush_logs(struct run *run);                       /* that have just faile
 struct run_options {
     struct plan_options plan;
     bool oracle_off[ORACLES];
+    const char *follow; /* a key whose changes are printed; NULL: none */
     bool canary; /* one reply is judged as if it were another: that must be found */
     struct trace *trace;
     FILE *tape; /* what was executed, for oracle 14; NULL: none */
@@ -457,6 +460,7 @@ struct run {
     int starved_process, starved_shard;
     int64_t change_points[3];
     struct value_arena *arena;
+    int64_t clock_lead_us; /* the most that a wall clock was ahead of virtual time, without its error */
     struct peers *peers; /* NULL: the nodes are no cluster */
     struct run_result result;
 };

@@ -9,6 +9,7 @@
  *
  * A crash leaves its stack as it is: each place where a turn stands still is a place to die, and AMBUSH_CRASH waits
  * for one. */
+#include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
 #include "sim/run/run.h"
 
@@ -212,4 +213,5 @@ void turn_cluster(struct process *process)
 {
     turn_whole(process, RUN_CLUSTER, process->node->cluster->io);
     peers_look_at(process);
+    clocks_look_at(process);
 }

@@ -21,7 +21,7 @@
 const char *const workload_family_names[] = {"string", "bit",    "key",        "hash",   "list",  "set",
                                              "zset",   "stream", "expire",     "server", "flush", "register",
                                              "append", "node",   "connection", "litmus", "pubsub",
-                                             "script", "bank", "jobs", "count", NULL};
+                                             "script", "bank", "jobs", "count", "cause", NULL};
 
 const struct workload_template workload_templates[] = {
     {FAMILY_STRING, 6, "GET $s"},

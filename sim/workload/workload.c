@@ -774,6 +774,29 @@ static void draw_count(struct draw *d)
     }
 }
 
+/* Whoever sees these in causal order finds a >= b >= c, and x = y. */
+static void draw_cause(struct draw *d)
+{
+    d->unit->family = FAMILY_CAUSE;
+    switch (below(d, 6)) {
+    case 0:
+    case 1:
+        put_line(d, "INCR cause:a");
+        put_line(d, "INCR cause:b");
+        return;
+    case 2: put_line(d, "COPY cause:b cause:c REPLACE"); return;
+    case 3:
+        d->unit->is_transaction = true;
+        put_line(d, "MULTI");
+        put_line(d, "INCR cause:x");
+        if (chance(d, 30)) put_line(d, "INFO clients"); /* it stands still */
+        put_line(d, "INCR cause:y");
+        put_line(d, "EXEC");
+        return;
+    default: put_line(d, "MGET cause:a cause:b cause:c cause:x cause:y");
+    }
+}
+
 static void draw_transaction(struct draw *d, uint32_t families)
 {
     d->unit->is_transaction = true;
@@ -894,7 +917,8 @@ void workload_draw(struct workload *workload, int client, uint64_t number, int64
     unit->rest_at = 0;
     unit->family = 0;
     uint32_t plain = workload->families &
-                     ~(uint32_t)(FAMILY_REGISTER | FAMILY_APPEND | FAMILY_CONNECTION | FAMILY_LITMUS | FAMILY_BANK | FAMILY_JOBS | FAMILY_COUNT);
+                     ~(uint32_t)(FAMILY_REGISTER | FAMILY_APPEND | FAMILY_CONNECTION | FAMILY_LITMUS | FAMILY_BANK | FAMILY_JOBS | FAMILY_COUNT |
+                       FAMILY_CAUSE);
     d.plain = plain & ~(uint32_t)FAMILY_SCRIPT;
     bool is_served_otherwise = workload->families & FAMILY_CONNECTION;
     uint32_t kind = (uint32_t)below(&d, 100);
@@ -906,6 +930,8 @@ void workload_draw(struct workload *workload, int client, uint64_t number, int64
         draw_bank(&d);
     } else if (workload->families & FAMILY_JOBS && (kind >= 84 || !plain)) {
         draw_jobs(&d);
+    } else if (workload->families & FAMILY_CAUSE && kind >= 70) {
+        draw_cause(&d);
     } else if (workload->families & FAMILY_COUNT && (kind < 15 || !plain)) {
         draw_count(&d);
     } else if (is_served_otherwise && chance(&d, 6)) {

@@ -36,7 +36,8 @@ enum workload_family {
     FAMILY_SCRIPT = 1 << 17, /* program.h, sim/oracle/evals.h */
     FAMILY_BANK = 1 << 18,   /* transfers between accounts: sim/oracle/bank.h */
     FAMILY_JOBS = 1 << 19,   /* each pushed once, and waited for: there, too */
-    FAMILY_COUNT = 1 << 20   /* increments that nothing takes back: sim/oracle/peers.h */
+    FAMILY_COUNT = 1 << 20,  /* increments that nothing takes back: sim/oracle/peers.h */
+    FAMILY_CAUSE = 1 << 21   /* changes that follow from others: there, too */
 };
 #define BANK_ACCOUNTS 8
 #define COUNT_SUMS    4 /* of each type */

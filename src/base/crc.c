@@ -103,29 +103,10 @@ static uint64_t crc64_by_tables(uint64_t crc, const uint8_t *p, size_t len)
     return crc;
 }
 
-#ifdef __x86_64__
-__attribute__((target("sse4.2"))) static uint32_t crc32c_by_cpu(uint32_t crc, const uint8_t *p, size_t len)
+static uint32_t crc32c_by_table(uint32_t crc, const uint8_t *p, size_t len)
 {
-    uint64_t sum = crc;
-    for (; len >= 8; len -= 8, p += 8) {
-        uint64_t word;
-        memcpy(&word, p, 8);
-        sum = __builtin_ia32_crc32di(sum, word);
-    }
-    for (; len; len--, p++) sum = __builtin_ia32_crc32qi((uint32_t)sum, *p);
-    return (uint32_t)sum;
-}
-#endif
-
-uint32_t crc32c(uint32_t crc, const void *ptr, size_t len)
-{
-    const uint8_t *p = ptr;
-    crc = ~crc;
-#ifdef __x86_64__
-    if (__builtin_cpu_supports("sse4.2")) return ~crc32c_by_cpu(crc, p, len);
-#endif
     for (; len; len--, p++) crc = table32c[(crc ^ *p) & 0xff] ^ crc >> 8;
-    return ~crc;
+    return crc;
 }
 
 #ifdef __x86_64__
@@ -141,16 +122,17 @@ __attribute__((target("pclmul"))) static inline __m128i fold(__m128i x, __m128i 
 /* Multiplication without carries: 64 bytes at a time are folded into the next 64, and in the end into 16 that
  * have the same checksum. Factors: x^(d + 63) and x^(d - 1) modulo the polynomial, for d = 512 and 128 bits,
  * the highest power in the lowest bit. Returns how many bytes have become `folded`. */
-__attribute__((target("pclmul"))) static size_t crc64_fold(uint64_t crc, const uint8_t *p, size_t len,
-                                                           uint8_t folded[16])
+__attribute__((target("pclmul"))) static size_t fold_all(const uint64_t factors[4], uint64_t crc,
+                                                         const uint8_t *p, size_t len, uint8_t folded[16])
 {
-    const __m128i by_64 = _mm_set_epi64x((int64_t)0xf49784a634f014e4u, (int64_t)0xaf86efb16d9ab4fbu),
-                  by_16 = _mm_set_epi64x((int64_t)0x381d0015c96f4444u, (int64_t)0xd9d7be7d505da32cu);
+    const __m128i by_64 = _mm_loadu_si128((const __m128i *)factors),
+                  by_16 = _mm_loadu_si128((const __m128i *)(factors + 2));
     __m128i lanes[4];
     size_t done = 64;
     for (int i = 0; i < 4; i++) lanes[i] = _mm_loadu_si128((const __m128i *)(p + 16 * i));
     lanes[0] = _mm_xor_si128(lanes[0], _mm_set_epi64x(0, (int64_t)crc));
     for (; len - done >= 64; done += 64)
+#pragma GCC unroll 4
         for (int i = 0; i < 4; i++)
             lanes[i] =
                 _mm_xor_si128(fold(lanes[i], by_64), _mm_loadu_si128((const __m128i *)(p + done + 16 * i)));
@@ -161,14 +143,44 @@ __attribute__((target("pclmul"))) static size_t crc64_fold(uint64_t crc, const u
 
 uint64_t crc64(uint64_t crc, const void *ptr, size_t len)
 {
+    static const uint64_t factors[] = {0xaf86efb16d9ab4fbu, 0xf49784a634f014e4u, 0xd9d7be7d505da32cu,
+                                       0x381d0015c96f4444u};
     uint8_t folded[16];
     if (len < FOLDED_MIN || !__builtin_cpu_supports("pclmul")) return crc64_by_tables(crc, ptr, len);
-    size_t done = crc64_fold(crc, ptr, len, folded);
+    size_t done = fold_all(factors, crc, ptr, len, folded);
     crc = crc64_by_tables(0, folded, sizeof folded);
     return crc64_by_tables(crc, (const uint8_t *)ptr + done, len - done);
 }
 
+__attribute__((target("sse4.2"))) static uint32_t crc32c_by_cpu(uint32_t crc, const uint8_t *p, size_t len)
+{
+    uint64_t sum = crc;
+    for (; len >= 8; len -= 8, p += 8) {
+        uint64_t word;
+        memcpy(&word, p, 8);
+        sum = __builtin_ia32_crc32di(sum, word);
+    }
+    for (; len; len--, p++) sum = __builtin_ia32_crc32qi((uint32_t)sum, *p);
+    return (uint32_t)sum;
+}
+
+uint32_t crc32c(uint32_t crc, const void *ptr, size_t len)
+{
+    static const uint64_t factors[] = {0x1c19243b00000000u, 0x75bba45b00000000u, 0x3743f7bd00000000u,
+                                       0x3171d43000000000u};
+    uint8_t folded[16];
+    if (!__builtin_cpu_supports("sse4.2")) return ~crc32c_by_table(~crc, ptr, len);
+    if (len < FOLDED_MIN || !__builtin_cpu_supports("pclmul")) return ~crc32c_by_cpu(~crc, ptr, len);
+    size_t done = fold_all(factors, ~crc, ptr, len, folded);
+    return ~crc32c_by_cpu(crc32c_by_cpu(0, folded, sizeof folded), (const uint8_t *)ptr + done, len - done);
+}
+
 #else
+
+uint32_t crc32c(uint32_t crc, const void *ptr, size_t len)
+{
+    return ~crc32c_by_table(~crc, ptr, len);
+}
 
 uint64_t crc64(uint64_t crc, const void *ptr, size_t len)
 {

@@ -42,6 +42,7 @@
  */
 #include "base/slab.h"
 #include "base/check.h"
+#include "base/prefetch.h"
 
 #include <string.h>
 
@@ -94,7 +95,10 @@
      << 20) /* held bytes at which huge pages are advised; half of it takes the advice back              \
                  */
 #define HUGE_BYTES (2u << 20)
-#define NO_SLOT    0xffffu
+/* More than is needed: reservations are neighbours. If they were a multiple of a large power of two apart,
+ * the same pages of all slabs would share few places in TLBs, and their page tables few in caches. */
+#define STAGGER (33u * HUGE_BYTES + 37u * PAGE_BYTES)
+#define NO_SLOT 0xffffu
 
 /* 1..224: head of a span of that class. Entries that have gone back themselves read as KIND_GONE. */
 enum { KIND_GONE = 0, KIND_FREE = 249, KIND_LARGE, KIND_MIXED, KIND_INNER };
@@ -879,6 +883,25 @@ slab_handle slab_alloc(struct slab *slab, size_t size)
     return alloc_slow(slab, size);
 }
 
+RACES void slab_prefetch(const struct slab *slab, size_t size)
+{
+    const struct slab_state *state = *(struct slab_state *const volatile *)&slab->state;
+    if (!state) return;
+    prefetch_to_write(&state->pages);
+    prefetch_to_write(&state->fail_after);
+    __builtin_prefetch(&state->partial[class_of(size)]);
+}
+
+void slab_prefetch_slot(const struct slab *slab, size_t size)
+{
+    const struct slab_state *state = slab->state;
+    uint32_t span = state ? state->partial[class_of(size)] : 0;
+    if (!span) return;
+    const struct page *head = &state->pages[span];
+    unsigned at = head->free != NO_SLOT ? head->free : head->bump;
+    prefetch_to_write(slab->base + ((size_t)span * PAGE_UNITS + at) * 8);
+}
+
 void slab_free(struct slab *slab, slab_handle handle, size_t size)
 {
     struct slab_state *state = slab->state;
@@ -1196,7 +1219,7 @@ int slab_init(struct slab *slab, const struct slab_memory *memory, size_t limit_
     if (pages < 4) pages = 4;
     uint32_t overdraft = overdraft_pages((uint32_t)pages), kept = kept_pages((uint32_t)pages) + overdraft;
     pages += overdraft;
-    size_t len = pages * (PAGE_BYTES + sizeof(struct page)) + PAGE_BYTES; /* the last: to align the base */
+    size_t len = pages * (PAGE_BYTES + sizeof(struct page)) + PAGE_BYTES /* to align the base */ + STAGGER;
     uint8_t *reserved = memory->reserve(len);
     memset(slab, 0, sizeof(*slab));
     if (!reserved) return -1;

@@ -1,31 +1,35 @@
 /* Closing: a replica is gone, and all members come to have the same of it. See cluster.h.
  *
- * Each member says how many of its frames it has put in (HAS), again and again until all say the same; who
- * has more sends the difference (RELAY), which it has kept, since nothing of it can be settled before. A
- * member that leaves meanwhile is no longer waited for, and what only it had is lost with it. */
+ * Each member says how many of its frames it has got (HAS), again and again until all say the same; who has
+ * more sends the difference (RELAY), which it has kept, since nothing of it can be settled before. A member
+ * that leaves meanwhile is no longer waited for, and what only it had is lost with it.
+ *
+ * A newcomer takes part as soon as another member has told it how many there are in the copy that it gets.
+ * It has none of these to relay. So somebody may lack what nobody can send any more: it joins anew. */
 #include "cluster/internal.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define TELL_US 100000
+#define TELL_US  100000
+#define STAND_US 5000000
 
 struct cluster_closing {
     struct cluster_closing *next;
     int64_t told_us;
     uint16_t replica;
     uint64_t has[MEMBER_NODES];  /* frames, + 1; 0: has not said */
+    uint64_t closed;             /* nodes for which that is the end: a bit each */
     uint64_t sent[MEMBER_NODES]; /* up to this one */
+    bool is_same;                /* all have got the same: no more will arrive */
+    /* This node lacks some, or has too many. */
+    uint64_t stands_at;
+    int64_t stands_us; /* since then it has got no more; 0: it lacks none */
 };
 
-struct has {
-    uint64_t number;
-    uint16_t replica;
-} __attribute__((packed));
-
-static void tell(struct cluster_link *link, uint16_t replica, uint64_t number)
+static void tell(struct cluster_link *link, enum has_kind kind, uint16_t replica, uint64_t number)
 {
-    struct has has = {number, replica};
+    struct has has = {number, replica, (uint8_t)kind};
     size_t begun = link_begin(link, MESSAGE_HAS);
     reply_raw(&link->out, &has, sizeof has);
     link_end(link, begun);
@@ -40,7 +44,36 @@ static struct cluster_closing *find(const struct cluster *c, uint16_t replica)
 
 void close_ask(struct cluster *c, uint16_t member, uint16_t replica)
 {
-    tell(c->peers[member].out, replica, HAS_WHAT);
+    tell(c->peers[member].out, HAS_WHAT, replica, 0);
+}
+
+/* Its frames up to there are in the copy that comes. A member that lives will not send again what this node
+ * had got of it already: then the copy has to wait for as many. */
+static void take_report(struct cluster *c, const struct has *has)
+{
+    struct cluster_peer *peer = &c->peers[has->replica];
+    bool is_all = has->number >= peer->received || member_is_out(&c->members, has->replica);
+    if (is_all) peer->received = peer->applied = has->number;
+    peer->is_counted = has->kind != HAS_CLOSED;
+    peer->is_reported = is_all;
+    peer->news = c->time; /* what is in the copy may not be everywhere */
+    peer->has_begun = true;
+}
+
+/* Its frames behind `has`, as far as they are kept. Returns the last one. */
+static uint64_t relay(struct cluster_link *link, uint16_t replica, uint64_t has)
+{
+    const struct cluster_peer *peer = &link->cluster->peers[replica];
+    for (const struct cluster_frame *f = peer->first; f; f = f->next) {
+        if (f->head.number > peer->received) continue; /* of before its copy began anew: it is not in that */
+        if (f->head.number != has + 1 && (has || !peer->is_whole || !peer->is_counted)) continue;
+        size_t offset = f->offset, begun = link_begin(link, MESSAGE_RELAY);
+        reply_raw(&link->out, &replica, sizeof replica);
+        reply_raw(&link->out, f->body + offset, f->len - offset);
+        link_end(link, begun);
+        has = f->head.number;
+    }
+    return has;
 }
 
 void close_take_has(struct cluster_link *link, const uint8_t *body, size_t len)
@@ -53,82 +86,110 @@ void close_take_has(struct cluster_link *link, const uint8_t *body, size_t len)
     struct cluster_closing *closing = find(c, has.replica);
     struct cluster_link *out = c->peers[link->replica].out;
     struct cluster_peer *peer = &c->peers[has.replica];
-    bool joins = c->life == CLUSTER_JOINS && peer->is_counted && !peer->has_begun && !link_works(peer->in);
-    if (has.number == HAS_WHAT) {
-        if (link_works(out)) tell(out, has.replica, peer->is_counted ? peer->applied : HAS_CLOSED);
-    } else if (joins) {
-        peer->is_counted = has.number != HAS_CLOSED;
-        peer->received = peer->applied = peer->is_counted ? has.number : 0;
-        peer->has_begun = true;
-    } else if (closing) {
-        closing->has[link->node] = has.number + 1;
-    } else if (!peer->is_counted && link_works(out) && member_is_out(&c->members, has.replica)) {
-        tell(out, has.replica, has.number); /* closed here: all had the same, or it was before our time */
+    bool is_open = peer->is_counted && peer->has_begun;
+    bool is_closed = !peer->is_counted && member_is_out(&c->members, has.replica);
+    if (has.kind != HAS_WHAT && peer->is_counted && !peer->has_begun) {
+        if (c->life == CLUSTER_JOINS && !link_works(peer->in) && !peer->next) take_report(c, &has);
+    } else if (has.kind != HAS_WHAT && closing) {
+        bool is_unknown = has.kind == HAS_CLOSED && !has.number;
+        closing->has[link->node] = (is_unknown ? peer->received : has.number) + 1;
+        if (has.kind == HAS_CLOSED) closing->closed |= UINT64_C(1) << link->node;
+    } else if (has.kind != HAS_CLOSED && link_works(out) &&
+               (is_closed || (is_open && has.kind == HAS_WHAT))) {
+        if (has.kind == HAS_FRAMES)
+            relay(out, has.replica, has.number); /* a newcomer, who was not waited for */
+        tell(out, is_closed ? HAS_CLOSED : HAS_FRAMES, has.replica, peer->received);
     }
 }
 
-static void relay(struct cluster *c, struct cluster_closing *closing, struct cluster_link *link)
+/* `differs`: from a member that serves. If nothing more comes, the difference cannot be sent any more. */
+static void look_whether_it_stands(struct cluster *c, struct cluster_closing *closing, bool differs)
 {
-    const struct cluster_peer *peer = &c->peers[closing->replica];
-    uint64_t *sent = &closing->sent[link->node], has = closing->has[link->node] - 1;
-    if (*sent < has) *sent = has;
-    for (const struct cluster_frame *f = peer->first; f && f != peer->next; f = f->next) {
-        if (f->head.number <= *sent) continue;
-        size_t offset = f->offset, begun = link_begin(link, MESSAGE_RELAY);
-        reply_raw(&link->out, &closing->replica, sizeof closing->replica);
-        reply_raw(&link->out, f->body + offset, f->len - offset);
-        link_end(link, begun);
-        *sent = f->head.number;
+    uint64_t received = c->peers[closing->replica].received;
+    if (!differs || !closing->stands_us || received != closing->stands_at) {
+        closing->stands_us = differs ? c->now_us : 0;
+        closing->stands_at = received;
+    } else if (c->now_us > closing->stands_us + STAND_US) {
+        closing->stands_us = c->now_us;
+        if (c->life == CLUSTER_JOINS) {
+            copy_begin_anew(c);
+            return;
+        }
+        cluster_say(c, CONFIG_LOG_WARNING,
+                    "Not all have the same changes of node %u, and nobody can send them any more: this node "
+                    "joins anew",
+                    member_node(closing->replica));
+        member_advance(&c->members, atomic_load(&c->replica), MEMBER_LOST);
     }
 }
 
-/* True: all have the same of it. */
+/* True: all have the same of it, and here it is in. */
 static bool compare(struct cluster *c, struct cluster_closing *closing)
 {
     if (MUTANT(closed_uncompared)) return true;
     const struct cluster_peer *peer = &c->peers[closing->replica];
-    bool tells = c->now_us >= closing->told_us + TELL_US, all_same = peer->next == NULL;
+    bool tells = c->now_us >= closing->told_us + TELL_US, all_same = true, differs = false;
     if (tells) closing->told_us = c->now_us;
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
         unsigned node = member_node(r);
         struct cluster_link *out = c->peers[r].out;
-        if (r == atomic_load(&c->replica) || c->members.of[r].state != MEMBER_SERVES) continue;
-        if (closing->has[node] != peer->applied + 1) all_same = false;
+        bool serves = c->members.of[r].state == MEMBER_SERVES;
+        if (r == atomic_load(&c->replica)) continue;
+        if (!serves && !link_works(out)) continue; /* it will ask */
+        if (closing->has[node] != peer->received + 1) all_same = false;
         if (!link_works(out)) continue;
+        if (serves && closing->has[node])
+            differs |= closing->closed >> node & 1 ? closing->has[node] != peer->received + 1
+                                                   : closing->has[node] > peer->received + 1;
         if (tells) {
-            tell(out, closing->replica, peer->applied);
+            tell(out, HAS_FRAMES, closing->replica, peer->received);
             closing->sent[node] = 0; /* what was sent is there by now, or was lost with a link */
         }
-        if (closing->has[node] && closing->has[node] <= peer->applied) relay(c, closing, out);
+        if (closing->has[node] && closing->has[node] <= peer->received)
+            closing->sent[node] =
+                relay(out, closing->replica, stamp_later(closing->sent[node], closing->has[node] - 1));
     }
-    return all_same;
+    look_whether_it_stands(c, closing, differs);
+    closing->is_same |= all_same;
+    return all_same && !peer->next;
+}
+
+static void begin(struct cluster *c, uint16_t replica)
+{
+    struct cluster_closing *closing = calloc(1, sizeof *closing);
+    if (!closing) return; /* the next time */
+    closing->replica = replica;
+    closing->next = c->closing;
+    c->closing = closing;
+    if (c->peers[replica].in) link_close(c->peers[replica].in);
+    if (c->peers[replica].out) link_close(c->peers[replica].out);
 }
 
 void close_step(struct cluster *c)
 {
-    if (c->life == CLUSTER_JOINS) return; /* the copy has what its source has */
     for (uint16_t r = 1; r < c->members.end; r++) {
-        if (!c->peers[r].is_counted || !member_is_out(&c->members, r) || find(c, r)) continue;
-        struct cluster_closing *closing = calloc(1, sizeof *closing);
-        if (!closing) return;
-        closing->replica = r;
-        closing->next = c->closing;
-        c->closing = closing;
-        if (c->peers[r].in) link_close(c->peers[r].in);
-        if (c->peers[r].out) link_close(c->peers[r].out);
+        const struct cluster_peer *peer = &c->peers[r];
+        bool is_known = peer->has_begun && (c->life != CLUSTER_JOINS || peer->is_reported);
+        if (peer->is_counted && is_known && member_is_out(&c->members, r) && !find(c, r)) begin(c, r);
     }
     for (struct cluster_closing **at = &c->closing, *closing; (closing = *at);) {
-        if (!compare(c, closing)) {
+        struct cluster_peer *peer = &c->peers[closing->replica];
+        if (peer->has_begun && !compare(c, closing)) {
             at = &closing->next;
             continue;
         }
-        c->peers[closing->replica].is_counted = false;
+        peer->is_counted &= !peer->has_begun; /* else the copy begins anew */
         *at = closing->next;
         free(closing);
     }
-    for (uint16_t r = 1; r < c->members.end; r++)
-        atomic_store_explicit(&c->reports[r].is_closed,
-                              member_is_out(&c->members, r) && !c->peers[r].is_counted, memory_order_release);
+    for (uint16_t r = 1; r < c->members.end; r++) {
+        const struct cluster_closing *closing = find(c, r);
+        bool is_closed = member_is_out(&c->members, r) && !c->peers[r].held &&
+                         (!c->peers[r].is_counted || (closing && closing->is_same));
+        if (is_closed == atomic_load_explicit(&c->reports[r].is_closed, memory_order_relaxed)) continue;
+        atomic_store(&c->reports[r].is_closed, is_closed);                      /* before shards look */
+        if (is_closed && member_node(r) == c->node) cluster_look_everywhere(c); /* own changes may return */
+    }
 }
 
 void close_free(struct cluster *c)

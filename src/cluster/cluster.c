@@ -6,15 +6,24 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define FLUSH_US   1500 /* changes wait so long for others to go with them, if some have gone just before */
-#define CONFIRM_US 5000
-#define WEIGH_US   100000
-#define ACTIVE_US  50000   /* ... and after the last one it looks for more, until shards have to wake it */
-#define MARK_US    10000   /* between frames without changes, while something is unsettled */
-#define IDLE_US    1000000 /* ... and while nothing is */
-#define BUSY_US    50      /* until the next look at a lane that a thread has left in the middle */
-#define RETRY_US   200000
-#define LEAVE_US   2000000 /* a node that stops waits so long for the others */
+#define FLUSH_US      1500 /* changes wait so long for others to go with them, if some have just gone */
+#define CONFIRM_US    5000
+#define WEIGH_US      100000
+#define ACTIVE_US     50000 /* ... and after the last one it looks for more, until shards have to wake it */
+#define FRAME_TIME    (UINT64_C(10) << STAMP_COUNTER_BITS) /* from a frame's first change to its last */
+#define MARK_US       10000   /* between frames without changes, while something is unsettled, */
+#define STUCK_US      100000  /* ... though nothing has changed for as long: somebody is far, or gone */
+#define IDLE_US       1000000 /* ... and while nothing is */
+#define BUSY_US       50      /* until the next look at a lane that a thread has left in the middle */
+#define RETRY_US      200000
+#define RETRY_LOST_US 5000000
+#define GREET_US      1000000  /* so long a newcomer may need all frames that there are, */
+#define JOIN_US       10000000 /* ... and hold the index */
+#define ALONE_SHARE   4
+#define HEAR_US       2000000 /* who is in reach says something within this time */
+#define RELIEF_US     1000000
+#define SILENT_TIME   (UINT64_C(2000) << STAMP_COUNTER_BITS)
+#define LEAVE_US      2000000 /* a node that stops waits so long for the others */
 
 void cluster_say(struct cluster *c, enum config_log level, const char *format, ...)
 {
@@ -51,12 +60,25 @@ static void look_at_members(struct cluster *c)
         bool lives = r != self && member_lives(&c->members, r) && self;
         if (MUTANT(join_counted_late)) lives &= c->members.of[r].state == MEMBER_SERVES;
         if (lives && !peer->is_counted) {
-            /* Who joins hears only what follows; a member wants all that a newcomer changes. */
-            bool is_newcomer = c->life == CLUSTER_JOINS;
-            *peer = (struct cluster_peer){
-                .out = peer->out, .in = peer->in, .is_counted = true, .has_begun = !is_newcomer};
+            /* Who joins hears only what follows; a member wants all that a newcomer changes, and so does who
+             * has begun to copy. */
+            bool is_newcomer = c->life == CLUSTER_JOINS && (!c->source || MUTANT(joiner_misses_joiner));
+            *peer = (struct cluster_peer){.out = peer->out,
+                                          .in = peer->in,
+                                          .is_counted = true,
+                                          .has_begun = !is_newcomer,
+                                          .is_whole = !is_newcomer,
+                                          .counted_us = c->now_us};
+            atomic_store(&c->reports[r].arrived, 0);
         }
     }
+}
+
+void cluster_look_everywhere(struct cluster *c)
+{
+    const struct bitmap256 all = bitmap_all();
+    for (int i = 0; i < 4; i++) atomic_store(&c->arrived[i], all.words[i]);
+    c->host.arrived(c->host.context, &all);
 }
 
 void cluster_begin_life(struct cluster *c, enum cluster_life life)
@@ -65,19 +87,44 @@ void cluster_begin_life(struct cluster *c, enum cluster_life life)
     c->life = life;
     c->born_us = c->now_us;
     c->born_number = c->number;
+    atomic_store(&c->apart, 0);
+    if (c->shared_horizon) atomic_store(&c->horizon, c->shared_horizon);
+    c->shared_horizon = 0;
     atomic_store(&c->serves, false);
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        atomic_store(&c->places[p].mode, life == CLUSTER_LIVES ? PLACE_SERVES : PLACE_DROPS);
+        atomic_store(&c->places[p].state, PLACE_STATE(life == CLUSTER_LIVES ? PLACE_SERVES : PLACE_DROPS, 0));
     atomic_store(&c->replica, replica);
+    for (struct cluster_link *link = c->links; link; link = link->next) link->has_told_taken = false;
     if (life == CLUSTER_LIVES) {
         member_serve(&c->members, replica);
+        c->is_torn = false;
+        for (uint16_t r = 1; r < c->members.end;
+             r++) /* what this node has of those who are gone is all there is */
+            if (member_is_out(&c->members, r)) c->peers[r].is_counted = false;
+        order_begin(c);
         atomic_store(&c->has_served, true);
         atomic_store(&c->serves, true);
+        cluster_look_everywhere(c); /* what was recalled is not needed */
     } else {
+        order_end(c);
         copy_begin(c);
     }
+    c->peers[replica].is_counted = false; /* its number may have been that of an old life */
     look_at_members(c);
     c->host.changed(c->host.context);
+}
+
+/* Where it is linked from, or to, as it does not say it itself. */
+static void take_host(struct cluster *c, const struct cluster_link *link, uint16_t replica)
+{
+    char address[IO_ADDRESS_MAX];
+    io_peer_address(link->conn, address);
+    char *port = strrchr(address, ':');
+    if (!port || address[0] == '?') return; /* the link has just ended: the next one will tell */
+    bool is_v6 = address[0] == '[';
+    port[-is_v6] = 0;
+    snprintf(c->members.of[replica].host, MEMBER_HOST_MAX, "%s", address + is_v6);
+    c->members.changes++;
 }
 
 bool cluster_take_table(struct cluster_link *link, const uint8_t *body, size_t len)
@@ -91,39 +138,43 @@ bool cluster_take_table(struct cluster_link *link, const uint8_t *body, size_t l
     seek_hear(c, link->node, &head);
     if (!head.cluster) return true; /* it looks for one, too */
     uint64_t own = atomic_load(&c->id);
-    if (own && own != head.cluster) {
-        cluster_say(c, CONFIG_LOG_WARNING, "Node %u belongs to another cluster: it is not linked",
-                    link->node);
+    if (own && own != head.cluster && !seek_yields(c, link->node, body + sizeof head, len - sizeof head)) {
+        cluster_complain(
+            c,
+            "Node %u belongs to another cluster, and is not linked. To join it to this one, restart it "
+            "while its cluster-seeds name only nodes of this one",
+            link->node);
         link_close(link);
         return true;
     }
     if (!members_merge(&c->members, body + sizeof head, len - sizeof head)) return false;
     atomic_store(&c->id, head.cluster);
-    struct member *member = &c->members.of[replica];
-    if (replica && !member->host[0] && !link->is_out) { /* where it comes from */
-        char address[IO_ADDRESS_MAX];
-        io_peer_address(link->conn, address);
-        *strrchr(address, ':') = 0;
-        bool is_v6 = address[0] == '[';
-        if (is_v6) *strrchr(address, ']') = 0;
-        snprintf(member->host, sizeof member->host, "%s", address + is_v6);
-        c->members.changes++;
-    }
+    if (replica && !c->members.of[replica].host[0]) take_host(c, link, replica);
     look_at_members(c);
     if (replica != link->replica) link_set_replica(link, replica);
     return true;
 }
 
+static void connect_to(struct cluster *c, uint16_t replica, int64_t retry_us)
+{
+    struct cluster_peer *peer = &c->peers[replica];
+    const struct member *member = &c->members.of[replica];
+    if (peer->out || c->now_us < peer->retry_us || !member->host[0]) return;
+    peer->retry_us = c->now_us + retry_us;
+    struct cluster_link *link = link_connect(c, member->host, member->port, NULL);
+    if (link) link_set_replica(link, replica);
+}
+
+/* Those who were given up may live, and not know it: or two parts of a cluster, each of which has given up
+ * the other, would never meet again. */
 static void connect_to_members(struct cluster *c)
 {
     uint16_t self = atomic_load(&c->replica);
-    for (uint16_t r = 0; self && (r = member_next(&c->members, r + 1)) != 0;) {
-        struct cluster_peer *peer = &c->peers[r];
-        const struct member *member = &c->members.of[r];
-        if (r == self || peer->out || c->now_us < peer->retry_us || !member->host[0]) continue;
-        peer->retry_us = c->now_us + RETRY_US;
-        struct cluster_link *link = link_connect(c, member->host, member->port, NULL);
-        if (link) link_set_replica(link, r);
+    for (uint16_t r = 0; self && (r = member_next(&c->members, r + 1)) != 0;)
+        if (r != self) connect_to(c, r, RETRY_US);
+    for (unsigned node = 1; self && node * MEMBER_LIVES < c->members.end && !MUTANT(member_unmet); node++) {
+        uint16_t last = member_last_life(&c->members, node);
+        if (last && node != c->node && member_is_out(&c->members, last)) connect_to(c, last, RETRY_LOST_US);
     }
 }
 
@@ -148,6 +199,7 @@ static void look_at_self(struct cluster *c)
     uint16_t self = atomic_load(&c->replica);
     if (!member_is_out(&c->members, self) || c->life == CLUSTER_REPLACED || atomic_load(&c->stop)) return;
     bool has_members = false;
+    atomic_store(&c->apart, self);
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
         bool is_linked = link_works(c->peers[r].in) || link_works(c->peers[r].out);
         has_members |= is_linked && c->members.of[r].state == MEMBER_SERVES;
@@ -178,6 +230,18 @@ void cluster_deliver(struct cluster *c, uint16_t partition, struct letter *lette
     atomic_fetch_or(&c->arrived[partition / 64], UINT64_C(1) << (partition & 63));
 }
 
+void cluster_deliver_frame(struct cluster *c, struct cluster_frame *frame)
+{
+    struct bitmap256 partitions = {0};
+    uint32_t count = frame->count; /* shards may be done with it at any time */
+    for (uint32_t i = 0; i < count; i++) {
+        struct cluster_batch *batch = &frame->batches[i];
+        bitmap_add(&partitions, batch->changes.partition);
+        cluster_deliver(c, batch->changes.partition, &batch->letter, PLACE_CHANGES);
+    }
+    if (count) c->host.arrived(c->host.context, &partitions);
+}
+
 static bool read_batches(struct cluster_frame *frame, const uint8_t *at, size_t len)
 {
     for (uint32_t i = 0; i < frame->count; i++) {
@@ -198,14 +262,22 @@ static void enqueue(struct cluster_peer *peer, struct cluster_frame *frame)
     if (!peer->next) peer->next = frame;
 }
 
+/* Before anybody can see what is in it. */
+static void note_arrival(struct cluster *c, uint16_t replica, const struct frame_head *head)
+{
+    c->peers[replica].news = head->time;
+    atomic_store(&c->reports[replica].arrived, head->epoch);
+}
+
 bool cluster_take_frame(struct cluster *c, uint16_t replica, uint8_t *body, size_t offset, size_t size)
 {
     struct cluster_peer *peer = replica < MEMBER_REPLICAS ? &c->peers[replica] : NULL;
     const uint8_t *at = body + offset;
     size_t len = size - offset;
     struct frame_head head;
-    int count = frame_read_head(&at, &len, &head);
-    bool is_news = peer && peer->is_counted && head.number > peer->received;
+    struct cluster_frame listed;
+    int count = order_read(&listed, &at, &len) ? frame_read_head(&at, &len, &head) : -1;
+    bool is_news = peer && peer->is_counted && head.number > peer->received && !c->shared_horizon;
     bool is_gap = is_news && peer->has_begun && peer->received && head.number != peer->received + 1;
     struct cluster_frame *frame = NULL;
     if (count >= 0 && is_news && !is_gap)
@@ -214,10 +286,12 @@ bool cluster_take_frame(struct cluster *c, uint16_t replica, uint8_t *body, size
         free(body);
         return count >= 0 && !is_news;
     }
+    note_arrival(c, replica, &head);
     *frame = (struct cluster_frame){.head = head,
                                     .body = body,
                                     .len = size,
                                     .offset = offset,
+                                    .heard = listed.heard,
                                     .replica = replica,
                                     .count = (uint32_t)count,
                                     .left = (uint32_t)count};
@@ -227,18 +301,16 @@ bool cluster_take_frame(struct cluster *c, uint16_t replica, uint8_t *body, size
         return false;
     }
     peer->received = head.number;
+    peer->is_reported &= !member_lives(&c->members, replica);
     if (MUTANT(arrived_counts)) peer->time = head.time;
     peer->has_begun = true;
     c->arrived_bytes += size;
     enqueue(peer, frame);
-    struct bitmap256 partitions = {0};
-    for (int i = 0; i < count; i++) {
-        struct cluster_batch *batch = &frame->batches[i];
-        bitmap_add(&partitions, batch->changes.partition);
-        cluster_deliver(c, batch->changes.partition, &batch->letter, PLACE_CHANGES);
+    if (count) {
+        c->active_us = c->now_us;
+        c->heard_until = stamp_later(c->heard_until, head.time + FRAME_TIME);
     }
-    if (count) c->host.arrived(c->host.context, &partitions);
-    if (count) c->active_us = c->now_us;
+    if (!order_take(c, frame)) cluster_deliver_frame(c, frame);
     return true;
 }
 
@@ -246,6 +318,7 @@ static void take_times(struct cluster_peer *peer, const struct frame_head *head)
 {
     peer->time = stamp_later(peer->time, head->time);
     peer->low = stamp_later(peer->low, head->low);
+    peer->epoch = stamp_later(peer->epoch, head->epoch);
     peer->asks |= head->asks;
 }
 
@@ -256,7 +329,11 @@ bool cluster_take_mark(struct cluster *c, uint16_t replica, const uint8_t *body,
     if (frame_read_head(&body, &len, &mark) != 0 || len) return false;
     if (!peer->is_counted) return true;
     bool is_first = !peer->has_begun || !peer->received;
-    if (is_first) peer->received = peer->applied = mark.number; /* all before it has gone */
+    if (is_first) {
+        peer->received = peer->applied = mark.number; /* all before it has gone, and may be in the copy */
+        note_arrival(c, replica, &mark);
+    }
+    peer->is_reported = false;
     peer->has_begun = true;
     peer->mark = mark;
     return true;
@@ -281,8 +358,8 @@ static void take_applied(struct cluster *c)
     for (uint16_t r = 1; r < c->members.end; r++) {
         struct cluster_peer *peer = &c->peers[r];
         for (struct cluster_frame *f;
-             (f = peer->next) && !atomic_load_explicit(&f->left, memory_order_acquire);) {
-            peer->applied = f->head.number;
+             (f = peer->next) && f != peer->held && !atomic_load_explicit(&f->left, memory_order_acquire);) {
+            peer->applied = stamp_later(peer->applied, f->head.number); /* a new life's first mark skips */
             take_times(peer, &f->head);
             peer->next = f->next;
             c->arrived_bytes -= f->len;
@@ -305,6 +382,9 @@ static void forget_frames(struct cluster *c, bool all)
             free(f->body);
             free(f);
         }
+        if (!peer->news || peer->first || peer->news >= c->passed) continue;
+        peer->news = 0;
+        atomic_store(&c->reports[r].arrived, 0);
     }
 }
 
@@ -342,7 +422,8 @@ static unsigned lane_count(const struct cluster *c)
  * caught up. */
 static void promise(struct cluster *c)
 {
-    int64_t floor_ms = atomic_load(&c->floor_ms), wall_ms = io_realtime_us(c->io) / 1000;
+    int64_t floor_ms = atomic_load(&c->floor_ms);
+    int64_t wall_ms = cluster_time_us(c, io_realtime_us(c->io), c->now_us) / 1000;
     int64_t passed_ms = (c->now_us - c->raised_us) * 15 / 16000;
     if (passed_ms > 0) {
         c->raised_us += passed_ms * 16000 / 15;
@@ -386,10 +467,13 @@ static void raise_horizon(struct cluster *c)
         if (late < most) holder = r;
         most = earlier(most, late);
     }
-    atomic_store_explicit(&c->horizon_holder, holder, memory_order_relaxed);
+    uint16_t lost = member_first_lost(&c->members);
+    atomic_store_explicit(&c->horizon_holder, lost ? lost : holder, memory_order_relaxed);
     c->passed = stamp_later(c->passed, horizon);
     /* What was changed since then is remembered for those that may return with changes of their own. */
-    if (!member_any_lost(&c->members)) atomic_store(&c->horizon, c->passed);
+    bool may_yield = seek_is_left_alone(c) && (int64_t)atomic_load(&c->index_bytes) < c->backlog_max;
+    if (!lost && !may_yield && !member_is_out(&c->members, atomic_load(&c->replica)))
+        atomic_store(&c->horizon, c->passed);
 }
 
 static bool has_listeners(const struct cluster *c)
@@ -401,30 +485,46 @@ static bool has_listeners(const struct cluster *c)
     return false;
 }
 
+static size_t largest_len(const struct cluster *c)
+{
+    return c->largest >= c->ring_first ? c->ring[c->largest & (c->ring_room - 1)].len : 0;
+}
+
 /* False: no memory. */
 static bool keep_frame(struct cluster *c)
 {
     struct reply out;
-    uint8_t head[MESSAGE_HEAD] = {0, 0, 0, 0, MESSAGE_FRAME};
     size_t capacity;
     reply_init(&out, 2);
-    reply_raw(&out, head, sizeof head);
+    size_t begun = message_begin(&out, MESSAGE_FRAME);
+    order_tell(c, &out);
     if (!make_ring_room(c) || !frame_write(&out, &c->head, &c->units, &c->sorter)) {
         reply_free(&out);
         return false;
     }
-    uint32_t len = (uint32_t)(reply_len(&out) - MESSAGE_HEAD);
-    memcpy(out.begin, &len, sizeof len);
+    message_end(&out, begun);
     struct cluster_kept *kept = &c->ring[++c->number & (c->ring_room - 1)];
-    *kept = (struct cluster_kept){.number = c->head.number, .epoch = c->taken, .cut_us = c->now_us};
+    *kept = (struct cluster_kept){
+        .number = c->head.number, .epoch = c->taken, .changes = c->changes, .cut_us = c->now_us};
+    c->changes += c->sorter.count;
     kept->message = reply_detach(&out, &kept->len, &capacity);
     c->ring_bytes += kept->len;
+    if (kept->len >= largest_len(c)) c->largest = c->number;
     return true;
 }
 
+/* Not all have everything, or not all know that this node has. */
 static bool is_unsettled(const struct cluster *c)
 {
-    return c->passed < c->busy_until;
+    uint64_t until = stamp_later(c->busy_until, c->heard_until);
+    return c->passed < until || (c->mark.low < until && has_listeners(c));
+}
+
+/* How long others may wait for a sign. */
+static int64_t mark_interval(const struct cluster *c)
+{
+    if (!is_unsettled(c)) return IDLE_US;
+    return c->now_us < c->active_us + STUCK_US ? MARK_US : STUCK_US;
 }
 
 /* Ends the epoch, and makes a frame of it. */
@@ -433,7 +533,10 @@ static void cut(struct cluster *c)
     if (c->now_us < c->flushed_us + FLUSH_US && !atomic_load(&c->waiters)) return;
     if (!c->cutting && !c->units.first) {
         promise(c);
-        c->head = (struct frame_head){c->number + 1, c->time, low_mark(c), atomic_load(&c->waiters) != 0};
+        c->head = (struct frame_head){.number = c->number + 1,
+                                      .time = c->time,
+                                      .low = low_mark(c),
+                                      .asks = atomic_load(&c->waiters) != 0};
     }
     if (!c->units.first) {
         if (!log_lanes_take(&c->epochs, c->lanes, lane_count(c), &c->cutting, &c->units)) return;
@@ -446,8 +549,10 @@ static void cut(struct cluster *c)
     if (has_news) {
         c->active_us = c->flushed_us = c->now_us;
         c->busy_until = time_of_ms(atomic_load(&c->floor_ms) + 2);
+        c->changed = c->taken;
     }
-    bool is_due = c->now_us >= c->cut_us + (is_unsettled(c) ? MARK_US : IDLE_US);
+    c->head.epoch = c->changed;
+    bool is_due = c->now_us >= c->cut_us + mark_interval(c);
     bool has_to_ask =
         c->head.asks && c->asking < c->number; /* somebody waits for frames that have gone already */
     if ((has_news || is_due || has_to_ask) && has_listeners(c)) {
@@ -486,7 +591,7 @@ static bool is_missing(const struct cluster *c, uint16_t replica)
 /* Is this node among those that the cluster goes on with, if it goes on without all that are out of reach?
  * More than half, or half with the least number. Who was given up still counts: or nodes that are all behind
  * would be given up one after the other. */
-static bool is_main_part(const struct cluster *c)
+static bool is_main_part(const struct cluster *c, int64_t since_us)
 {
     uint16_t self = atomic_load(&c->replica), first = 0;
     int here = 0, all = 0;
@@ -494,7 +599,8 @@ static bool is_main_part(const struct cluster *c)
     for (uint16_t r = 1; r < c->members.end; r++) all += is_missing(c, r);
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
         const struct cluster_peer *peer = &c->peers[r];
-        bool is_here = r == self || (link_works(peer->in) && link_works(peer->out));
+        bool is_here = r == self || (link_works(peer->in) && link_works(peer->out) &&
+                                     (peer->in->heard_us > since_us || peer->out->heard_us > since_us));
         if (!first) has_first = is_here;
         first = first ? first : r;
         here += is_here;
@@ -503,14 +609,13 @@ static bool is_main_part(const struct cluster *c)
     return 2 * here > all || (2 * here == all && has_first);
 }
 
-/* There is no room for what others have not confirmed. */
-static void give_up(struct cluster *c)
+/* There is no room for what it has not confirmed, or for what is remembered until it has that. A link
+ * that is cut seems to work for a while: in reach is who has been heard since there is none. */
+static void give_up(struct cluster *c, uint16_t last, int64_t since_us)
 {
-    uint16_t self = atomic_load(&c->replica), last = 0;
-    for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;)
-        if (r != self && (!last || c->peers[r].confirmed < c->peers[last].confirmed)) last = r;
-    if (!last) return;
-    bool goes_on = is_main_part(c);
+    uint16_t self = atomic_load(&c->replica);
+    bool goes_on = is_main_part(c, since_us);
+    if (!goes_on && c->now_us < since_us + HEAR_US && is_main_part(c, 0)) return;
     cluster_say(
         c, CONFIG_LOG_WARNING,
         goes_on
@@ -520,10 +625,41 @@ static void give_up(struct cluster *c)
               "them",
         member_node(last));
     member_advance(&c->members, goes_on ? last : self, MEMBER_LOST);
+    for (struct cluster_link *link = c->links; link && !goes_on; link = link->next)
+        if (link->heard_us <= since_us) link_close(link); /* or it would try to join by them */
+}
+
+/* Who is silent. If nobody is, two others do not reach each other: they have a while to decide themselves.
+ * 0: nobody, or it has just joined. */
+static uint16_t who_holds_index(const struct cluster *c)
+{
+    uint16_t silent = 0, behind = 0;
+    for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
+        if (r == atomic_load(&c->replica)) continue;
+        if (!silent || c->peers[r].time < c->peers[silent].time) silent = r;
+        if (!behind || c->peers[r].low < c->peers[behind].low) behind = r;
+    }
+    bool stands = c->peers[behind].low + SILENT_TIME < c->time && c->now_us > c->full_us + JOIN_US;
+    uint16_t who = c->peers[silent].time + SILENT_TIME < c->time ? silent : stands ? behind : 0;
+    return c->now_us > c->peers[who].counted_us + JOIN_US ? who : 0;
+}
+
+/* A node that is alone remembers only for its return. From then on it could not merge any more. */
+static void forget_oldest(struct cluster *c)
+{
+    uint64_t horizon = atomic_load(&c->horizon),
+             born = time_of_ms(stamp_ms(c->time << STAMP_REPLICA_BITS) - (c->now_us - c->born_us) / 1000);
+    if (!c->shared_horizon) c->shared_horizon = stamp_later(horizon, STAMP_SETTLED);
+    horizon = earlier(stamp_later(horizon, born), c->time);
+    atomic_store(&c->horizon, horizon + (c->time - horizon) / 16);
+    cluster_complain(c,
+                     "This node is alone, and has changed more than it can remember (%d times "
+                     "cluster-backlog-size): its oldest changes will not return to the cluster",
+                     ALONE_SHARE);
 }
 
 /* What is remembered of changed keys has a bound, too. First nobody waits any more for those who are lost,
- * then for who is furthest behind. */
+ * then for who holds the horizon. That takes a while to help: or all members would go, one by one. */
 static void bound_index(struct cluster *c)
 {
     uint64_t bytes = 0;
@@ -531,18 +667,32 @@ static void bound_index(struct cluster *c)
     c->weighed_us = c->now_us;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) bytes += merge_bytes(&c->places[p].merge);
     atomic_store_explicit(&c->index_bytes, bytes, memory_order_relaxed);
-    if ((int64_t)bytes <= c->backlog_max) return;
-    bool any_lost = false;
-    for (uint16_t r = 1; r < c->members.end; r++)
-        if (c->members.of[r].state == MEMBER_LOST) any_lost = member_advance(&c->members, r, MEMBER_GONE);
-    if (!any_lost) give_up(c);
+    if (atomic_load(&c->apart) && (int64_t)bytes / ALONE_SHARE > c->backlog_max) forget_oldest(c);
+    bool is_member = c->life == CLUSTER_LIVES && !member_is_out(&c->members, atomic_load(&c->replica));
+    bool is_full = (int64_t)bytes > c->backlog_max && is_member;
+    for (uint16_t r = 1; r < c->members.end && is_full; r++)
+        if (c->members.of[r].state == MEMBER_LOST) member_advance(&c->members, r, MEMBER_GONE);
+    if (!is_full || c->weighed != c->members.changes) c->full_us = c->now_us;
+    c->weighed = c->members.changes;
+    uint16_t who = c->now_us > c->full_us + RELIEF_US ? who_holds_index(c) : 0;
+    if (who) give_up(c, who, c->full_us);
 }
 
+/* Only who holds the oldest frame is given up for it. Who joins has a moment to say what it needs. */
 static void shorten_ring(struct cluster *c)
 {
     uint64_t after = needed_after(c);
+    uint16_t self = atomic_load(&c->replica);
     while (c->ring_first <= after) free_kept(c);
-    if ((int64_t)c->ring_bytes > c->backlog_max) give_up(c);
+    bool is_full = (int64_t)(c->ring_bytes - largest_len(c)) > c->backlog_max;
+    if (!is_full || !c->ring_full_us) c->ring_full_us = is_full ? c->now_us : 0;
+    if (!is_full) return;
+    for (struct cluster_link *link = c->links; link; link = link->next) /* a slow one would keep all frames */
+        if (link->sending_from && member_is_out(&c->members, link->replica)) link_close(link);
+    for (uint16_t r = 0; !member_is_out(&c->members, self) && (r = member_next(&c->members, r + 1)) != 0;)
+        if (r != self && c->peers[r].confirmed < c->ring_first &&
+            c->now_us >= c->peers[r].counted_us + GREET_US)
+            give_up(c, r, c->ring_full_us);
 }
 
 /* ---- the turn ---- */
@@ -557,7 +707,22 @@ static void report_member(struct cluster *c, uint16_t replica)
         atomic_store_explicit(&out->host[i], host[i], memory_order_relaxed);
     atomic_store_explicit(&out->port, member->port, memory_order_relaxed);
     atomic_store_explicit(&out->client_port, member->client_port, memory_order_relaxed);
+    atomic_store_explicit(&out->round, member->round, memory_order_relaxed);
     atomic_store_explicit(&out->state, member->state, memory_order_release);
+}
+
+/* What this node has of others. */
+static void report_taken(struct cluster *c)
+{
+    bool is_news = false;
+    for (uint16_t r = 1; r < c->members.end; r++) {
+        uint64_t has = c->peers[r].epoch;
+        if (has == atomic_load_explicit(&c->reports[r].has, memory_order_relaxed)) continue;
+        is_news = true;
+        atomic_store(&c->reports[r].has, has); /* before it looks who waits */
+    }
+    uint64_t seeking = is_news && atomic_load(&c->seekers) ? atomic_exchange(&c->seekers, 0) : 0;
+    if (seeking) c->host.confirmed(c->host.context, seeking);
 }
 
 static void report(struct cluster *c)
@@ -567,6 +732,7 @@ static void report(struct cluster *c)
         c->reported = c->members.changes;
     }
     atomic_store_explicit(&c->backlog_bytes, c->ring_bytes, memory_order_relaxed);
+    report_taken(c);
     bool is_news = false;
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
         const struct cluster_peer *peer = &c->peers[r];
@@ -574,7 +740,12 @@ static void report(struct cluster *c)
         struct cluster_report *out = &c->reports[r];
         atomic_store_explicit(&out->is_linked, link_works(peer->out) && link_works(peer->in),
                               memory_order_relaxed);
+        atomic_store_explicit(&out->is_compressed, peer->out && link_compresses(peer->out),
+                              memory_order_relaxed);
+        atomic_store_explicit(&out->trip_us, peer->out ? peer->out->trip_us : 0, memory_order_relaxed);
         atomic_store_explicit(&out->behind_frames, kept ? c->number - peer->confirmed : 0,
+                              memory_order_relaxed);
+        atomic_store_explicit(&out->behind_changes, kept ? c->changes - kept->changes : 0,
                               memory_order_relaxed);
         atomic_store_explicit(&out->behind_us, kept ? (uint64_t)(c->now_us - kept->cut_us) : 0,
                               memory_order_relaxed);
@@ -611,18 +782,51 @@ static bool has_left(struct cluster *c)
     return !self || c->members.of[self].state == MEMBER_GONE || is_late;
 }
 
-/* Somebody wants to be rid of these nodes. One that lives joins anew. */
+/* Somebody wants to be rid of these nodes. One that lives joins anew, and gives back what only it has. */
 static void forget_nodes(struct cluster *c)
 {
-    uint64_t nodes = atomic_exchange(&c->forgets, 0);
-    for (uint16_t r = 0; nodes && (r = member_next(&c->members, r + 1)) != 0;)
-        if (nodes >> member_node(r) & 1) member_advance(&c->members, r, MEMBER_GONE);
+    uint64_t nodes = atomic_load(&c->forgets) ? atomic_exchange(&c->forgets, 0) : 0;
+    for (unsigned node = 1; node * MEMBER_LIVES < c->members.end; node++) {
+        bool is_asked = nodes >> node & 1, is_due = c->forgets_us[node] && c->now_us > c->forgets_us[node];
+        if (!is_asked && !is_due) continue;
+        c->forgets_us[node] = is_asked ? c->now_us + JOIN_US : 0;
+        for (uint16_t r = (uint16_t)(node * MEMBER_LIVES); member_node(r) == node; r++) {
+            bool lives = member_lives(&c->members, r) && link_works(c->peers[r].in);
+            if (is_asked ? c->members.of[r].state != MEMBER_NONE : is_missing(c, r))
+                member_advance(&c->members, r, lives ? MEMBER_LOST : MEMBER_GONE);
+        }
+    }
+}
+
+/* The log gets it by partition 0. When all have ended, one of the main part shall begin anew (seek.c). */
+static void look_whether_aside(struct cluster *c)
+{
+    const struct bitmap256 first = {{1}};
+    bool is_aside = c->life != CLUSTER_LIVES || atomic_load(&c->apart) || !is_main_part(c, 0);
+    if (is_aside == (atomic_load(&c->aside_ms) != 0)) return;
+    atomic_store(&c->aside_ms, is_aside ? io_realtime_us(c->io) / 1000 : 0);
+    atomic_fetch_or(&c->arrived[0], 1);
+    c->host.arrived(c->host.context, &first);
+}
+
+static void warn_of_claims(struct cluster *c)
+{
+    const char *command = atomic_load(&c->claim);
+    if (!command || c->has_warned || !has_listeners(c)) return;
+    c->has_warned = true;
+    cluster_say(c, CONFIG_LOG_WARNING,
+                "A client uses '%s'. Pops, XREADGROUP and SET NX hold on one node only: clients of two nodes "
+                "may both get the same job or lock. Send them to one node (docs/replication.md)",
+                command);
 }
 
 static void step(struct cluster *c)
 {
+    clock_step(c);
     take_applied(c);
-    if (UNLIKELY(atomic_load_explicit(&c->forgets, memory_order_relaxed) != 0)) forget_nodes(c);
+    order_step(c);
+    seek_meet(c);
+    forget_nodes(c);
     if (c->life == CLUSTER_SEEKS) {
         if (atomic_load(&c->loaded)) seek_step(c);
     } else {
@@ -635,18 +839,22 @@ static void step(struct cluster *c)
         raise_horizon(c);
         forget_frames(c, false);
         shorten_ring(c);
+        if (c->now_us >= c->weighed_us + WEIGH_US || atomic_load(&c->aside_ms)) look_whether_aside(c);
         bound_index(c);
+        warn_of_claims(c);
     }
     for (struct cluster_link *link = c->links; link; link = link->next) link_step(link);
+    trouble_step(c);
     report(c);
 }
 
 static int64_t next_look(const struct cluster *c)
 {
     if (c->cutting || c->units.first) return c->now_us + BUSY_US;
-    if (c->arrived_bytes || c->pieces || c->now_us < c->active_us + ACTIVE_US) return c->now_us + FLUSH_US;
-    if (is_unsettled(c) || c->life != CLUSTER_LIVES || c->closing) return c->now_us + MARK_US;
-    return c->now_us + RETRY_US;
+    if (c->arrived_bytes || c->pieces || c->wants || c->now_us < c->active_us + ACTIVE_US)
+        return c->now_us + FLUSH_US;
+    if (c->life != CLUSTER_LIVES || c->closing) return c->now_us + MARK_US;
+    return c->now_us + sooner(mark_interval(c), RETRY_US);
 }
 
 int64_t cluster_lie_down(struct cluster *c)
@@ -712,14 +920,18 @@ static const char *configure(struct cluster *c, const struct config *config)
 {
     c->node = (unsigned)config->cluster_node_id;
     c->backlog_max = config->cluster_backlog_size;
+    c->skew_max_us = config->cluster_max_skew_ms * 1000;
+    c->compression = config->cluster_compression;
     c->join = config->cluster_join;
+    c->is_causal = config->consistency == CONFIG_CONSISTENCY_CAUSAL;
     if (!config->cluster_port) return "cluster-node-id needs a cluster-port";
     if (!config->cluster_secret.len) return "cluster-node-id needs a cluster-secret, which all nodes share";
     if (!seek_read_seeds(c, &config->cluster_seeds))
         return "cluster-seeds are addresses like host:port, with commas between";
     if (config->cluster_announce_ip.len >= MEMBER_HOST_MAX) return "cluster-announce-ip is too long";
     memcpy(c->address.host, config->cluster_announce_ip.ptr, config->cluster_announce_ip.len);
-    c->address.client_port = (uint16_t)(config->port ? config->port : config->tls_port);
+    int64_t announced = config->cluster_announce_port, port = config->port ? config->port : config->tls_port;
+    c->address.client_port = (uint16_t)(announced ? announced : port);
     c->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
     return c->secret.ptr ? NULL : "no memory";
 }
@@ -758,7 +970,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     c->ring_first = 1;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         merge_init(&places[p].merge, partitions[p], 0, host->hash_seed);
-        atomic_init(&places[p].mode, PLACE_DROPS);
+        atomic_init(&places[p].state, PLACE_STATE(PLACE_DROPS, 0));
     }
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&c->turns[i].since_ms, INT64_MAX);
     atomic_init(&c->epochs.now, 1);
@@ -766,6 +978,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     c->run |= 1;
     c->now_us = io_monotonic_us(io);
     const char *why = configure(c, config);
+    clock_begin(c);
     if (why) snprintf(error, error_len, "%s", why);
     if (!why && listen_at(c, config, error, error_len)) return c;
     cluster_destroy(c);

@@ -135,6 +135,7 @@ static bool sort(struct frame_sorter *sorter, const struct log_chunks *units, si
         for (size_t offset = 0; offset < chunk->len; count++) {
             struct record_place place;
             if (!make_room(sorter, count)) return false;
+            __builtin_prefetch(chunk->records + offset + 1024); /* another core has written it */
             record_locate(chunk->records + offset, &place);
             sorter->told[count] = (struct frame_told){chunk->records + offset, place.stamp,
                                                       (uint32_t)place.len, place.partition};
@@ -142,6 +143,7 @@ static bool sort(struct frame_sorter *sorter, const struct log_chunks *units, si
             offset += place.len;
         }
     }
+    sorter->count = count;
     for (unsigned p = 0; p < PARTITIONS; p++) {
         size_t many = starts[p];
         starts[p] = ends[p] = at;
@@ -158,16 +160,16 @@ static bool sort(struct frame_sorter *sorter, const struct log_chunks *units, si
 }
 
 /* Is `next` one more increment of the integer that `sum` has counted up? Then both are told as one: nobody
- * can have seen the first without the second. `total` keeps the amount. */
+ * has got the first without the second. `total` keeps the amount. */
 static bool join(struct record *sum, const struct record *next, int64_t *total)
 {
     int amount = next->op == RECORD_HASH_ADD; /* behind the field */
     int64_t both;
-    bool is_more = next->op == sum->op && (next->op == RECORD_STRING_ADD || next->op == RECORD_HASH_ADD) &&
-                   next->args_count == amount + 2 && !(next->flags & (RECORD_CREATES | RECORD_PART)) &&
-                   next->keyspace == sum->keyspace && slice_equal(next->key, sum->key) &&
-                   slice_equal(next->seen, sum->seen) &&
-                   (!amount || slice_equal(next->args[0], sum->args[0]));
+    bool is_more =
+        next->op == sum->op && (next->op == RECORD_STRING_ADD || next->op == RECORD_HASH_ADD) &&
+        next->args_count == amount + 2 && !(next->flags & (RECORD_CREATES | RECORD_PART | RECORD_APART)) &&
+        next->keyspace == sum->keyspace && slice_equal(next->key, sum->key) &&
+        slice_equal(next->seen, sum->seen) && (!amount || slice_equal(next->args[0], sum->args[0]));
     if (!is_more || __builtin_add_overflow(record_arg_int(sum, amount), record_arg_int(next, amount), &both))
         return false;
     uint8_t creates = sum->flags & RECORD_CREATES;
@@ -186,15 +188,16 @@ static void put_batch(struct reply *out, const struct frame_told *told, const st
     put_number(out, told->partition);
     size_t start = reply_len(out);
     reply_raw(out, &len, sizeof len);
-    struct record record = {0}, next;
+    struct record both[2], *record = NULL;
     int64_t total;
     for (; told < end; told++) {
-        CHECK(record_decode(told->record, told->len, &next) == (int64_t)told->len);
-        if (record.op && join(&record, &next, &total)) continue;
-        if (record.op) put_change(out, &state, &record);
+        struct record *next = &both[record == both];
+        CHECK(record_decode(told->record, told->len, next) == (int64_t)told->len);
+        if (record && join(record, next, &total)) continue;
+        if (record) put_change(out, &state, record);
         record = next;
     }
-    put_change(out, &state, &record);
+    if (record) put_change(out, &state, record);
     if (out->failed) return;
     len = (uint32_t)(reply_len(out) - start - sizeof len);
     memcpy(out->begin + start, &len, sizeof len);
@@ -235,7 +238,7 @@ int frame_read_head(const uint8_t **at, size_t *len, struct frame_head *head)
     uint16_t count;
     if (!take(at, len, head, HEAD_TIMES) || !take(at, len, &count, sizeof count)) return -1;
     head->asks = count & HEAD_ASKS;
-    return count & ~HEAD_ASKS;
+    return head->time > STAMP_TIME_MAX ? -1 : count & ~HEAD_ASKS;
 }
 
 bool frame_read_batch(const uint8_t **at, size_t *len, struct frame_batch *batch)
@@ -266,9 +269,10 @@ void frame_open_batch(struct frame_reader *reader, const struct frame_batch *bat
     reader->none = ITEM_NO_DEADLINE;
 }
 
-static uint64_t get_number(struct frame_reader *r)
+static inline uint64_t get_number(struct frame_reader *r)
 {
     uint64_t value = 0;
+    if (LIKELY(r->at < r->end && *r->at < 0x80)) return *r->at++;
     int used = varint_get(r->at, (size_t)(r->end - r->at), &value);
     r->is_bad |= used <= 0;
     r->at += used > 0 ? used : 0;
@@ -323,6 +327,7 @@ bool frame_next(struct frame_reader *r, struct record *record)
                               .partition = r->partition};
     if (flags & FLAG_KEYSPACE) record->keyspace = get_byte(r);
     r->time = get_time(r, r->time);
+    r->is_bad |= r->time > STAMP_TIME_MAX;
     record->stamp = r->time << STAMP_REPLICA_BITS | r->replica;
     if (flags & RECORD_SEEN) get_seen(r);
     record->seen = (struct slice){(const char *)r->seen, r->seen_count * sizeof *r->seen};
@@ -335,6 +340,7 @@ bool frame_next(struct frame_reader *r, struct record *record)
     record->key = get_bytes(r);
     r->is_bad |= record->op == 0 || record->op >= RECORD_OP_COUNT || record->args_count > RECORD_ARGS_MAX;
     for (int i = 0; i < record->args_count && !r->is_bad; i++) record->args[i] = get_bytes(r);
+    if (r->is_bad) return false;
     if (flags & FLAG_OWN_DEADLINE) {
         r->is_bad |= !record->args_count || record->args[record->args_count - 1].len != sizeof(int64_t);
         if (!r->is_bad) record->deadline_ms = record_arg_int(record, record->args_count - 1);
@@ -342,4 +348,14 @@ bool frame_next(struct frame_reader *r, struct record *record)
     }
     if (flags & (RECORD_DEADLINE | FLAG_OWN_DEADLINE)) record->flags |= RECORD_DEADLINE;
     return !r->is_bad;
+}
+
+int frame_next_some(struct frame_reader *r, struct record *records, int most)
+{
+    int count = 0;
+    while (count < most && frame_next(r, &records[count])) {
+        count++;
+        if (r->end - r->at > 1 && r->at[1] & RECORD_SEEN) break; /* that takes the place of theirs */
+    }
+    return count;
 }

@@ -1,8 +1,9 @@
 /* frame: what a node has changed between two cuts, on its way to the others.
  *
- *   frame = number | time | low | batches          batch = partition | bytes | changes
+ *   frame = number | time | low | epoch | batches          batch = partition | bytes | changes
  *
- * `number` counts a node's frames from 1 on. `time`: all changes that follow in later frames have later
+ * `number` counts a node's frames from 1 on. `epoch` (log/lane.h): all that the node had changed up to it is
+ * in this frame, or came before. `time`: all changes that follow in later frames have later
  * stamps. `low`: whatever follows has seen all changes up to there, whoever made them (cluster.h, the
  * horizon). Both are times of stamps.
  *
@@ -22,14 +23,14 @@
 #define FRAME_SEEN_MAX STAMP_REPLICA_MAX /* replicas that a change has seen something of */
 
 struct frame_head {
-    uint64_t number, time, low;
+    uint64_t number, time, low, epoch;
     bool asks; /* somebody waits for this frame to be confirmed */
 };
 
 /* Memory for sorting, of one writer; all zeros at first. */
 struct frame_sorter {
     struct frame_told *told, *sorted;
-    size_t capacity;
+    size_t capacity, count; /* count: of the changes in the last frame */
 };
 void frame_sorter_free(struct frame_sorter *sorter);
 
@@ -61,5 +62,7 @@ void frame_open_batch(struct frame_reader *reader, const struct frame_batch *bat
                       uint64_t frame_time);
 /* False: there are no more, or `is_bad`. Slices are valid until the next call. `keyspace` is a database. */
 bool frame_next(struct frame_reader *reader, struct record *record);
+/* Up to `most` that are good at the same time; returns how many. */
+int frame_next_some(struct frame_reader *reader, struct record *records, int most);
 
 #endif

@@ -10,14 +10,28 @@
  *
  * A proof is an HMAC-SHA256 by the secret over both nonces, both runs and the side that gives it, so it is
  * good for this connection and this direction only. Before it nobody gets memory for more than a greeting.
- * */
+ *
+ * Versions: a node speaks VERSION_OLDEST to VERSION, and says so first. Two that have one in common are
+ * linked, and speak the newest of these. What makes a new one: docs/decisions/012-cluster.md.
+ *
+ * Compression is up to who sends, and only on out links: all that goes at once is cut into blocks. The next
+ * one is made when the last has gone, so a large value takes neither a long turn nor its memory once more.
+ *
+ * A message whose checksum is wrong ends the link. What was on its way comes again on the next one: frames
+ * from the last that was confirmed on, copies of partitions from their beginning. */
 #include "cluster/internal.h"
 
 #include <stdlib.h>
 
+#include "base/crc.h"
 #include "io/hmac.h"
 
-#define VERSION        1
+#define TAKEN          "your cluster-node-id is taken by a node that lives"
+#define VERSION        7
+#define VERSION_OLDEST 5
+#define VERSION_CLOCKS 6 /* the first with MESSAGE_CLOCK */
+#define VERSION_BLOCKS 7
+#define FAR_US         5000 /* a round trip between two places */
 #define GREETING_MAX   512
 #define STRANGERS_MAX  64
 #define GREETING_US    5000000
@@ -31,6 +45,7 @@ struct greeting {
     uint16_t version, node;
     uint64_t run;
     uint8_t nonce[CLUSTER_NONCE];
+    uint16_t oldest; /* version; those that come may say more behind it */
 } __attribute__((packed));
 
 /* ---- life ---- */
@@ -96,15 +111,14 @@ void link_set_replica(struct cluster_link *link, uint16_t replica)
     if (!replica) return;
     struct cluster_link **place = link->is_out ? &peer->out : &peer->in, *other = *place;
     *place = link;
-    if (!other || other == link) return;
-    if (link->cluster->source == replica) link->cluster->source = 0; /* what was asked for may be lost */
-    link_close(other);
+    if (other && other != link) link_close(other);
 }
 
 void link_close(struct cluster_link *link)
 {
     if (link->state == LINK_ENDS) return;
     if (!link->is_out && link->state != LINK_IS_OPEN) link->cluster->strangers--;
+    copy_loses(link->cluster, link->replica);
     link->state = LINK_ENDS;
     link_set_replica(link, 0);
     if (link->seed && link->seed->link == link) link->seed->link = NULL;
@@ -118,28 +132,56 @@ static void destroy(struct cluster_link *link)
     *at = link->next;
     reply_free(&link->out);
     free(link->sending);
-    free(link->body);
+    free(link->outer.body);
+    free(link->inner.body);
+    squeeze_reader_free(&link->reader);
+    squeeze_writer_free(&link->writer);
     free(link);
 }
 
 /* ---- messages ---- */
 
-size_t link_begin(struct cluster_link *link, enum message kind)
+size_t message_begin(struct reply *out, enum message_kind kind)
 {
-    uint8_t head[MESSAGE_HEAD] = {0, 0, 0, 0, (uint8_t)kind};
-    size_t begun = reply_len(&link->out);
-    reply_raw(&link->out, head, sizeof head);
+    const struct message_head head = {.kind = (uint8_t)kind};
+    size_t begun = reply_len(out);
+    reply_raw(out, &head, sizeof head);
     return begun;
+}
+
+static uint32_t sum_head(const struct message_head *head)
+{
+    return crc32c(0, head, offsetof(struct message_head, head_sum));
+}
+
+static struct message_head head_of(uint8_t kind, const char *body, size_t len)
+{
+    struct message_head head = {.len = (uint32_t)len, .kind = kind, .body_sum = crc32c(0, body, len)};
+    head.head_sum = sum_head(&head);
+    return head;
+}
+
+void message_end(struct reply *out, size_t begun)
+{
+    struct message_head head;
+    if (out->failed) return;
+    const char *body = out->begin + begun + sizeof head;
+    memcpy(&head, out->begin + begun, sizeof head);
+    head = head_of(head.kind, body, reply_len(out) - begun - sizeof head);
+    memcpy(out->begin + begun, &head, sizeof head);
+}
+
+size_t link_begin(struct cluster_link *link, enum message_kind kind)
+{
+    return message_begin(&link->out, kind);
 }
 
 void link_end(struct cluster_link *link, size_t begun)
 {
-    if (link->out.failed) return; /* link_step() closes it */
-    uint32_t len = (uint32_t)(reply_len(&link->out) - begun - MESSAGE_HEAD);
-    memcpy(link->out.begin + begun, &len, sizeof len);
+    message_end(&link->out, begun); /* if it has failed, link_step() closes the link */
 }
 
-static void say(struct cluster_link *link, enum message kind, const void *body, size_t len)
+static void say(struct cluster_link *link, enum message_kind kind, const void *body, size_t len)
 {
     size_t begun = link_begin(link, kind);
     reply_raw(&link->out, body, len);
@@ -180,10 +222,11 @@ static bool is_proved(struct cluster_link *link, const uint8_t *given)
 
 /* ---- greetings ---- */
 
-static void greet(struct cluster_link *link, enum message kind)
+static void greet(struct cluster_link *link, enum message_kind kind)
 {
     const struct cluster *c = link->cluster;
-    struct greeting greeting = {.version = VERSION, .node = (uint16_t)c->node, .run = c->run};
+    struct greeting greeting = {
+        .version = VERSION, .node = (uint16_t)c->node, .run = c->run, .oldest = VERSION_OLDEST};
     uint8_t proof[HMAC_BYTES];
     memcpy(greeting.nonce, link->nonce, sizeof greeting.nonce);
     size_t begun = link_begin(link, kind);
@@ -195,6 +238,7 @@ static void greet(struct cluster_link *link, enum message kind)
     link_end(link, begun);
 }
 
+/* False: there is no version that both speak, or it is no greeting. */
 static bool take_greeting(struct cluster_link *link, const uint8_t *body, size_t len)
 {
     struct greeting greeting;
@@ -202,8 +246,11 @@ static bool take_greeting(struct cluster_link *link, const uint8_t *body, size_t
     memcpy(&greeting, body, sizeof greeting);
     link->run = greeting.run;
     link->node = greeting.node;
+    link->version = greeting.version < VERSION ? greeting.version : VERSION;
+    link->proved_us = link->cluster->now_us;
     memcpy(link->their_nonce, greeting.nonce, sizeof greeting.nonce);
-    return greeting.version == VERSION && greeting.node > 0 && greeting.node < MEMBER_NODES;
+    return greeting.version >= VERSION_OLDEST && greeting.oldest <= VERSION && greeting.node > 0 &&
+           greeting.node < MEMBER_NODES;
 }
 
 /* Another process with this number is linked. */
@@ -220,27 +267,39 @@ static void take_hello(struct cluster_link *link, const uint8_t *body, size_t le
 {
     struct cluster *c = link->cluster;
     if (!take_greeting(link, body, len)) {
-        refuse(link, "another version");
+        refuse(link, "it runs a version too far from this one's. Upgrade by one release at a time");
     } else if (link->run == c->run) {
         refuse(link, "this is myself");
     } else if (link->node == c->node) {
-        cluster_say(c, CONFIG_LOG_WARNING, "Another node has cluster-node-id %u, too", c->node);
+        cluster_complain(
+            c, "Another node has cluster-node-id %u, too, and is not linked. Give it one of its own",
+            c->node);
         refuse(link, "your cluster-node-id is taken");
     } else if (has_other_life(link)) {
-        refuse(link, "your cluster-node-id is taken by a node that lives");
+        refuse(link, TAKEN);
     } else {
         greet(link, MESSAGE_CHALLENGE);
         link->state = LINK_PROVES;
     }
 }
 
+static void complain_of_secret(const struct cluster_link *link)
+{
+    char address[IO_ADDRESS_MAX];
+    io_peer_address(link->conn, address);
+    *strrchr(address, ':') = 0; /* its port may be another one each time */
+    cluster_complain(
+        link->cluster,
+        "Node %u at %s has another cluster-secret, and is not linked. Start all nodes with the same one",
+        link->node, address);
+}
+
 static void take_challenge(struct cluster_link *link, const uint8_t *body, size_t len)
 {
-    struct cluster *c = link->cluster;
     uint8_t proof[HMAC_BYTES];
-    if (!take_greeting(link, body, len) || len != sizeof(struct greeting) + HMAC_BYTES ||
-        !is_proved(link, body + sizeof(struct greeting))) {
-        cluster_say(c, CONFIG_LOG_WARNING, "Node %u does not know this cluster-secret", link->node);
+    size_t said = len < HMAC_BYTES ? 0 : len - HMAC_BYTES;
+    if (!take_greeting(link, body, said) || !is_proved(link, body + said)) {
+        complain_of_secret(link);
         link_close(link);
         return;
     }
@@ -256,6 +315,7 @@ static void tell_table(struct cluster_link *link)
                                     .newest_ms = seek_newest_ms(c),
                                     .replica = atomic_load(&c->replica),
                                     .candidate = (uint16_t)c->candidate};
+    if (link->version >= VERSION_CLOCKS) clock_tell(link);
     size_t begun = link_begin(link, MESSAGE_TABLE);
     reply_raw(&link->out, &head, sizeof head);
     members_write(&c->members, &link->out);
@@ -274,8 +334,7 @@ static void open_link(struct cluster_link *link)
 static void take_proof(struct cluster_link *link, const uint8_t *body, size_t len)
 {
     if (len != HMAC_BYTES || !is_proved(link, body)) {
-        cluster_say(link->cluster, CONFIG_LOG_WARNING,
-                    "Somebody without the cluster-secret says that he is node %u", link->node);
+        complain_of_secret(link);
         refuse(link, "another cluster-secret");
         return;
     }
@@ -287,12 +346,12 @@ static void take_proof(struct cluster_link *link, const uint8_t *body, size_t le
 static void take_refusal(struct cluster_link *link, const uint8_t *body, size_t len)
 {
     struct cluster *c = link->cluster;
+    if (len == strlen(TAKEN) && !memcmp(body, TAKEN, len)) c->taken_us = c->now_us;
     if (link->run == 0 && link->seed && len == strlen("this is myself") &&
         !memcmp(body, "this is myself", len))
         link->seed->is_self = true;
     else
-        cluster_say(c, CONFIG_LOG_WARNING, "A node refuses to be linked: %.*s", (int)(len < 200 ? len : 200),
-                    body);
+        cluster_complain(c, "A node refuses to be linked: %.*s", (int)(len < 200 ? len : 200), body);
     link_close(link);
 }
 
@@ -318,7 +377,7 @@ static void take_confirm(struct cluster_link *link, const uint8_t *body, size_t 
 }
 
 /* Before a proof nothing but greetings counts. */
-static void take_message(struct cluster_link *link, enum message kind, uint8_t *body, size_t len)
+static void take_message(struct cluster_link *link, enum message_kind kind, uint8_t *body, size_t len)
 {
     bool is_open = link->state == LINK_IS_OPEN, good = true;
     if (kind == MESSAGE_HELLO && link->state == LINK_GREETS && !link->is_out)
@@ -335,6 +394,8 @@ static void take_message(struct cluster_link *link, enum message kind, uint8_t *
         good = false;
     else if (kind == MESSAGE_TABLE)
         good = cluster_take_table(link, body, len);
+    else if (kind == MESSAGE_CLOCK)
+        good = clock_take(link, body, len);
     else if (kind == MESSAGE_CONFIRM && link->is_out)
         take_confirm(link, body, len);
     else if (!link->replica || link->is_out)
@@ -346,6 +407,10 @@ static void take_message(struct cluster_link *link, enum message kind, uint8_t *
         copy_take_want(link, body, len);
     else if (kind == MESSAGE_PIECE)
         copy_take_piece(link, body, len);
+    else if (kind == MESSAGE_CHECK)
+        copy_take_check(link, body, len);
+    else if (kind == MESSAGE_END)
+        copy_take_end(link, body, len);
     else if (kind == MESSAGE_HAS)
         close_take_has(link, body, len);
     else if (kind == MESSAGE_FOLLOWS && len == sizeof link->listener)
@@ -354,13 +419,14 @@ static void take_message(struct cluster_link *link, enum message kind, uint8_t *
         good = false;
     free(body);
     if (good) return;
-    cluster_say(link->cluster, CONFIG_LOG_WARNING, "Node %u says what it may not; its link is closed",
-                link->node);
+    cluster_complain(link->cluster,
+                     "Node %u says what it may not; its link is closed. Does it run another version?",
+                     link->node);
     link_close(link);
 }
 
 /* Frames keep the memory that they came in. */
-static bool takes_over(struct cluster_link *link, enum message kind, uint8_t *body, size_t len)
+static bool takes_over(struct cluster_link *link, enum message_kind kind, uint8_t *body, size_t len)
 {
     struct cluster *c = link->cluster;
     uint16_t replica = link->replica;
@@ -369,6 +435,10 @@ static bool takes_over(struct cluster_link *link, enum message kind, uint8_t *bo
     if (kind == MESSAGE_RELAY && len > sizeof replica) {
         memcpy(&replica, body, sizeof replica);
         at = sizeof replica;
+        if (replica >= MEMBER_REPLICAS || !c->peers[replica].has_begun) { /* the copy will have it */
+            free(body);
+            return true;
+        }
     } else if (kind != MESSAGE_FRAME) {
         return false;
     } else if (!member_lives(&c->members, replica) || /* the others have gone on without it */
@@ -385,43 +455,82 @@ static size_t message_max(const struct cluster_link *link)
     return link->state == LINK_IS_OPEN ? UINT32_MAX : GREETING_MAX;
 }
 
-/* Takes up to `len` bytes of the message that is arriving; returns how many. */
-static size_t gather(struct cluster_link *link, const uint8_t *data, size_t len)
+static void close_damaged(struct cluster_link *link)
 {
-    if (link->have < MESSAGE_HEAD) {
-        size_t part = MESSAGE_HEAD - link->have < len ? MESSAGE_HEAD - link->have : len;
-        memcpy(link->head + link->have, data, part);
-        link->have += part;
-        if (link->have < MESSAGE_HEAD) return part;
-        uint32_t body;
-        memcpy(&body, link->head, sizeof body);
-        link->len = body;
-        link->body = body <= message_max(link) ? malloc(body + 1u) : NULL;
-        if (!link->body) link_close(link);
+    if (link->state == LINK_IS_OPEN)
+        cluster_complain(
+            link->cluster,
+            "What node %u has sent was damaged on its way, and is sent again. If this goes on, look at "
+            "the network between both",
+            link->node);
+    link_close(link);
+}
+
+/* Takes up to `len` bytes of the message that is arriving; returns how many. */
+static size_t gather(struct cluster_link *link, struct message_part *in, const uint8_t *data, size_t len)
+{
+    struct message_head *head = &in->head;
+    if (in->have < sizeof *head) {
+        size_t part = sizeof *head - in->have < len ? sizeof *head - in->have : len;
+        memcpy((uint8_t *)head + in->have, data, part);
+        in->have += part;
+        if (in->have < sizeof *head) return part;
+        if (head->head_sum != sum_head(head)) {
+            close_damaged(link);
+            return part;
+        }
+        in->body = head->len <= message_max(link) ? malloc((size_t)head->len + 1) : NULL;
+        if (!in->body) link_close(link);
         return part;
     }
-    size_t left = link->len + MESSAGE_HEAD - link->have, part = left < len ? left : len;
-    memcpy(link->body + link->have - MESSAGE_HEAD, data, part);
-    link->have += part;
+    size_t left = head->len + sizeof *head - in->have, part = left < len ? left : len;
+    memcpy(in->body + in->have - sizeof *head, data, part);
+    in->have += part;
     return part;
 }
 
-static void receive(struct cluster_link *link, const uint8_t *data, size_t len)
+/* The body of the next message, which is the caller's now; `data` gets shorter. NULL: it is not all here. */
+static uint8_t *next_message(struct cluster_link *link, struct message_part *in, struct slice *data)
 {
+    while (link->state != LINK_ENDS && in->have != in->head.len + sizeof in->head) {
+        if (!data->len) return NULL;
+        size_t taken = gather(link, in, (const uint8_t *)data->ptr, data->len);
+        *data = (struct slice){data->ptr + taken, data->len - taken};
+    }
+    if (link->state == LINK_ENDS) return NULL;
+    uint8_t *body = in->body;
+    if (crc32c(0, body, in->head.len) != in->head.body_sum) {
+        close_damaged(link);
+        return NULL;
+    }
+    in->body = NULL;
+    in->have = 0;
+    return body;
+}
+
+static void take(struct cluster_link *link, const struct message_head *head, uint8_t *body)
+{
+    if (!takes_over(link, head->kind, body, head->len)) take_message(link, head->kind, body, head->len);
+}
+
+static void take_block(struct cluster_link *link, uint8_t *block, size_t len)
+{
+    struct slice plain = {0};
+    if (!squeeze_read(&link->reader, (struct slice){(const char *)block, len}, &plain)) close_damaged(link);
+    free(block);
+    for (uint8_t *body; (body = next_message(link, &link->inner, &plain));)
+        take(link, &link->inner.head, body);
+}
+
+static void receive(struct cluster_link *link, struct slice data)
+{
+    const struct message_head *head = &link->outer.head;
     link->heard_us = link->cluster->now_us;
-    while (link->state != LINK_ENDS) {
-        if (link->have >= MESSAGE_HEAD && link->have == link->len + MESSAGE_HEAD) {
-            uint8_t *body = link->body;
-            link->body = NULL;
-            link->have = 0;
-            if (!takes_over(link, link->head[4], body, link->len))
-                take_message(link, link->head[4], body, link->len);
-            continue;
-        }
-        if (len == 0) return;
-        size_t taken = gather(link, data, len);
-        data += taken;
-        len -= taken;
+    for (uint8_t *body; (body = next_message(link, &link->outer, &data));) {
+        if (head->kind == MESSAGE_BLOCK && link->state == LINK_IS_OPEN)
+            take_block(link, body, head->len);
+        else
+            take(link, head, body);
     }
 }
 
@@ -451,6 +560,26 @@ static int add_frames(struct cluster_link *link, struct io_slice *slices)
     return count;
 }
 
+bool link_compresses(const struct cluster_link *link)
+{
+    enum config_compression wanted = link->cluster->compression;
+    return link_works(link) && link->is_out && link->version >= VERSION_BLOCKS &&
+           (wanted == CONFIG_COMPRESSION_AUTO ? link->trip_us >= FAR_US : wanted == CONFIG_COMPRESSION_YES);
+}
+
+static void send_block(struct cluster_link *link)
+{
+    struct slice block;
+    if (!squeeze_write(&link->writer, link->rest, link->rest_count, &block)) {
+        link_close(link);
+        return;
+    }
+    if (!link->rest[link->rest_count - 1].len) link->rest_count = 0;
+    link->block_head = head_of(MESSAGE_BLOCK, block.ptr, block.len);
+    const struct io_slice slices[] = {{&link->block_head, sizeof link->block_head}, {block.ptr, block.len}};
+    io_send(link->conn, slices, ARRAY_LEN(slices));
+}
+
 static void send_more(struct cluster_link *link)
 {
     struct io_slice slices[IO_SEND_SLICES_MAX];
@@ -469,7 +598,13 @@ static void send_more(struct cluster_link *link)
     if (has_listener) count += add_frames(link, slices + count);
     if (!count) return;
     link->is_sending = true;
-    io_send(link->conn, slices, count);
+    if (!link_compresses(link)) {
+        io_send(link->conn, slices, count);
+        return;
+    }
+    for (int i = 0; i < count; i++) link->rest[i] = (struct slice){slices[i].ptr, slices[i].len};
+    link->rest_count = count;
+    send_block(link);
 }
 
 /* When all frames before it have gone. */
@@ -507,9 +642,10 @@ static void add_pieces(struct cluster_link *link)
             continue;
         }
         if (reply_len(&link->out) > OUT_MAX) return;
-        uint8_t flags = (uint8_t)(piece->is_first | piece->is_index << 1);
-        size_t begun = link_begin(link, MESSAGE_PIECE);
-        reply_raw(&link->out, &piece->ticket, sizeof piece->ticket);
+        uint8_t flags = (uint8_t)(piece->is_first | piece->is_index << 1 | piece->lacks_keys << 2);
+        if (piece->check) flags = piece->check;
+        size_t begun = link_begin(link, piece->check ? MESSAGE_CHECK : MESSAGE_PIECE);
+        if (!piece->check) reply_raw(&link->out, &piece->ticket, sizeof piece->ticket);
         reply_raw(&link->out, &piece->partition, sizeof piece->partition);
         reply_raw(&link->out, &flags, sizeof flags);
         reply_raw(&link->out, piece->bytes, piece->len);
@@ -523,7 +659,9 @@ static void add_pieces(struct cluster_link *link)
 static void steer_input(struct cluster_link *link)
 {
     const struct cluster *c = link->cluster;
-    bool pauses = !link->is_out && c->arrived_bytes + (uint64_t)atomic_load(&c->piece_bytes) > ARRIVED_BYTES;
+    uint64_t bytes = c->arrived_bytes - c->held_bytes + (uint64_t)atomic_load(&c->piece_bytes);
+    bool waits = c->peers[link->replica].held && c->held_bytes > ARRIVED_BYTES; /* others bring its causes */
+    bool pauses = !link->is_out && (bytes > ARRIVED_BYTES || waits);
     if (pauses == link->is_paused) return;
     link->is_paused = pauses;
     (pauses ? io_recv_pause : io_recv_resume)(link->conn);
@@ -557,7 +695,9 @@ void link_complete(struct cluster *c, const struct io_completion *completion)
     switch ((enum io_op)completion->op) {
     case IO_CONNECT:
         if (link->state == LINK_ENDS) return;
+        if (link->seed) seek_try_ends(c, link->seed, -completion->result);
         if (completion->result < 0) {
+            if (link->is_meeting) seek_meeting_fails(c, -completion->result);
             link_close(link);
             return;
         }
@@ -570,9 +710,13 @@ void link_complete(struct cluster *c, const struct io_completion *completion)
         if (completion->result <= 0)
             link_close(link);
         else
-            receive(link, completion->data, (size_t)completion->result);
+            receive(link, (struct slice){(const char *)completion->data, (size_t)completion->result});
         return;
     case IO_SENT:
+        if (link->rest_count && link_works(link) && completion->result >= 0) {
+            send_block(link);
+            return;
+        }
         free(link->sending);
         link->sending = NULL;
         link->is_sending = false;

@@ -12,19 +12,35 @@ uint16_t member_next(const struct members *members, uint16_t replica)
     return 0;
 }
 
-static bool any_is(const struct members *members, enum member_state state)
+uint16_t member_last_life(const struct members *members, unsigned node)
+{
+    uint16_t first = (uint16_t)(node * MEMBER_LIVES), last = first;
+    for (uint16_t r = first; r < first + MEMBER_LIVES; r++) {
+        const struct member *member = &members->of[r], *newest = &members->of[last];
+        if (member->state && member->round >= newest->round) last = r;
+    }
+    return members->of[last].state == MEMBER_NONE ? 0 : last;
+}
+
+static uint16_t first_that_is(const struct members *members, enum member_state state)
 {
     for (uint16_t r = 0; r < members->end; r++)
-        if (members->of[r].state == state) return true;
-    return false;
+        if (members->of[r].state == state) return r;
+    return 0;
 }
 bool member_any_serves(const struct members *members)
 {
-    return any_is(members, MEMBER_SERVES);
+    return first_that_is(members, MEMBER_SERVES) != 0;
 }
-bool member_any_lost(const struct members *members)
+uint16_t member_first_lost(const struct members *members)
 {
-    return any_is(members, MEMBER_LOST);
+    return first_that_is(members, MEMBER_LOST);
+}
+bool member_any_but(const struct members *members, unsigned node)
+{
+    for (uint16_t r = 0; r < members->end; r++)
+        if (members->of[r].state && member_node(r) != node) return true;
+    return false;
 }
 
 static bool is_further(const struct member *a, const struct member *b)
@@ -58,14 +74,10 @@ void member_serve(struct members *members, uint16_t replica)
 
 uint16_t member_begin_life(struct members *members, unsigned node, const struct member *address)
 {
-    uint16_t first = (uint16_t)(node * MEMBER_LIVES), last = first;
-    for (uint16_t r = first; r < first + MEMBER_LIVES; r++) {
-        const struct member *member = &members->of[r], *newest = &members->of[last];
-        if (member->state && member->round >= newest->round) last = r;
-    }
+    uint16_t first = (uint16_t)(node * MEMBER_LIVES), last = member_last_life(members, node);
     for (uint16_t r = first; r < first + MEMBER_LIVES; r++)
         if (members->of[r].state) member_advance(members, r, MEMBER_LOST);
-    uint16_t next = members->of[last].state == MEMBER_NONE ? first : last + 1;
+    uint16_t next = last ? last + 1 : first;
     if (next == first + MEMBER_LIVES) next = first;
     const struct member *before = &members->of[next];
     struct member member = *address;
@@ -119,7 +131,12 @@ bool members_merge(struct members *members, const uint8_t *table, size_t len)
         if (!read_entry(&at, end, &replica, &member)) return false;
     for (const uint8_t *at = table; at < end;) {
         read_entry(&at, end, &replica, &member);
-        if (is_further(&member, &members->of[replica])) set(members, replica, &member);
+        const struct member *known = &members->of[replica];
+        if (!is_further(&member, known)) continue;
+        /* Of itself a node may say only what it is. */
+        if (!member.host[0] && member.round == known->round)
+            memcpy(member.host, known->host, MEMBER_HOST_MAX);
+        set(members, replica, &member);
     }
     return true;
 }

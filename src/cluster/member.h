@@ -57,9 +57,13 @@ static inline bool member_is_out(const struct members *members, uint16_t replica
 }
 /* The first living one from `replica` on; 0: none. */
 uint16_t member_next(const struct members *members, uint16_t replica);
+/* The node's newest one; 0: it was never a member. */
+uint16_t member_last_life(const struct members *members, unsigned node);
 /* Does anybody serve? */
 bool member_any_serves(const struct members *members);
-bool member_any_lost(const struct members *members);
+uint16_t member_first_lost(const struct members *members); /* 0: none is */
+/* Was another node than this one ever a member? */
+bool member_any_but(const struct members *members, unsigned node);
 
 /* Moves an entry forward; false: it is there already, or further. */
 bool member_advance(struct members *members, uint16_t replica, enum member_state state);

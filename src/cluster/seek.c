@@ -4,17 +4,20 @@
  * newest data, then with the least number. Who is named by more than half of the seeds begins the cluster,
  * and the others join. A node stays with its candidate for a while, so two cannot have a majority at the
  * same time. Members do the same when none of them serves any more: who was lost, and served on alone, has
- * the data. */
+ * the data.
+ *
+ * A founder may be cut off before its voters hear of it, and they choose another one. It joins them. */
 #include "cluster/internal.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #define SEED_RETRY_US 200000
-#define HEAR_US       1000000  /* so long it waits for all to answer, */
-#define HEAR_DATA_US  10000000 /* ... and if somebody has data: who is missing may have newer */
+#define HEAR_US       10000000 /* so long it waits for all to answer: who is missing may serve */
 #define STAY_US       10000000
 #define SILENT_US     3000000 /* who has said nothing for so long does not count */
 #define COMPLAIN_US   15000000
+#define UNANSWERED_US 5000000 /* all nodes may just be starting */
 
 /* "host:port,[::1]:port …" */
 bool seek_read_seeds(struct cluster *c, const struct config_text *text)
@@ -49,7 +52,7 @@ int64_t seek_newest_ms(const struct cluster *c)
 {
     int64_t loaded_ms = atomic_load(&c->newest_ms),
             changed_ms = stamp_ms(c->busy_until << STAMP_REPLICA_BITS);
-    if (c->life == CLUSTER_JOINS && c->source) return 0; /* parts of it are gone */
+    if (c->is_torn) return 0;
     return c->busy_until && changed_ms > loaded_ms ? changed_ms : loaded_ms;
 }
 
@@ -60,6 +63,36 @@ static void connect(struct cluster *c)
         if (seed->is_self || seed->link || c->now_us < seed->retry_us) continue;
         seed->retry_us = c->now_us + SEED_RETRY_US;
         seed->link = link_connect(c, seed->host, seed->port, seed);
+        if (!seed->link) seek_try_ends(c, seed, EHOSTUNREACH);
+    }
+}
+
+void seek_try_ends(struct cluster *c, struct cluster_seed *seed, int error)
+{
+    if (!error || !seed->silent_us) seed->silent_us = error ? c->now_us : 0;
+    if (error && c->now_us > seed->silent_us + UNANSWERED_US)
+        cluster_complain(
+            c, "%s:%u of cluster-seeds cannot be reached (%s). Start that node, or correct cluster-seeds",
+            seed->host, seed->port, strerror(error));
+}
+
+void seek_meeting_fails(struct cluster *c, int error)
+{
+    cluster_complain(c, "CLUSTER MEET has reached nobody (%s). Name that node's cluster-port, too",
+                     strerror(error));
+}
+
+void seek_meet(struct cluster *c)
+{
+    for (struct letter *letter = inbox_take(&c->meetings), *next; letter; letter = next) {
+        struct cluster_meeting *meeting = OWNER_OF(letter, struct cluster_meeting, letter);
+        struct cluster_link *link = link_connect(c, meeting->host, meeting->port, NULL);
+        if (link)
+            link->is_meeting = true;
+        else
+            seek_meeting_fails(c, EHOSTUNREACH);
+        next = letter->next;
+        free(meeting);
     }
 }
 
@@ -68,6 +101,20 @@ static unsigned count_seeds(const struct cluster *c)
     unsigned nodes = 1;
     for (unsigned i = 0; i < c->seed_count; i++) nodes += !c->seeds[i].is_self;
     return nodes;
+}
+
+bool seek_is_left_alone(const struct cluster *c)
+{
+    return c->was_voted && !member_any_but(&c->members, c->node);
+}
+
+bool seek_yields(struct cluster *c, unsigned node, const uint8_t *table, size_t len)
+{
+    struct members *theirs = seek_is_left_alone(c) ? calloc(1, sizeof *theirs) : NULL;
+    bool yields = theirs && members_merge(theirs, table, len) && member_any_but(theirs, node);
+    free(theirs);
+    if (yields) member_advance(&c->members, atomic_load(&c->replica), MEMBER_LOST);
+    return yields;
 }
 
 static bool is_heard(const struct cluster *c, unsigned node)
@@ -88,14 +135,15 @@ static unsigned choose(const struct cluster *c)
         best = node;
         newest_ms = vote->newest_ms;
     }
-    int64_t patience_us = heard >= nodes ? 0 : newest_ms ? HEAR_DATA_US : HEAR_US;
+    int64_t patience_us = heard >= nodes ? 0 : HEAR_US;
     return 2 * heard > nodes && c->now_us >= c->alone_us + patience_us ? best : 0;
 }
 
 /* More than half of the seeds want this node to begin one. */
 static bool is_wanted(const struct cluster *c)
 {
-    unsigned wanted = c->candidate == c->node;
+    unsigned wanted = 1;
+    if (c->candidate != c->node) return false;
     for (unsigned node = 1; node < MEMBER_NODES; node++)
         wanted += is_heard(c, node) && c->votes[node].candidate == c->node;
     return 2 * wanted > count_seeds(c);
@@ -103,8 +151,10 @@ static bool is_wanted(const struct cluster *c)
 
 static void decide(struct cluster *c)
 {
-    if (c->candidate && c->now_us <= c->decided_us + STAY_US) return;
-    unsigned candidate = choose(c);
+    /* Somebody still waits for this node's last process, so there is a cluster: nobody may begin one. */
+    bool is_taken = c->taken_us && c->now_us < c->taken_us + SILENT_US && !MUTANT(founds_beside);
+    if (!is_taken && c->candidate && c->now_us <= c->decided_us + STAY_US) return;
+    unsigned candidate = is_taken ? 0 : choose(c);
     if (candidate != c->candidate) c->members.changes++; /* links tell it */
     c->candidate = candidate;
     c->decided_us = c->now_us;
@@ -112,12 +162,10 @@ static void decide(struct cluster *c)
 
 static void complain(struct cluster *c)
 {
-    if (c->has_complained || c->now_us <= c->alone_us + COMPLAIN_US) return;
-    c->has_complained = true;
-    cluster_say(c, CONFIG_LOG_WARNING,
-                "No cluster is found, and less than half of cluster-seeds answer. To begin without those "
-                "that are gone, "
-                "start with cluster-seeds that name the others only");
+    if (c->now_us > c->alone_us + COMPLAIN_US)
+        cluster_complain(
+            c, "No cluster is found, and less than half of cluster-seeds answer. To begin without those "
+               "that are gone, start with cluster-seeds that name the others only");
 }
 
 void seek_step(struct cluster *c)
@@ -126,7 +174,10 @@ void seek_step(struct cluster *c)
     if (member_any_serves(&c->members)) {
         c->alone_us = 0;
         c->candidate = 0;
+        if (seek_is_left_alone(c)) connect(c);
         if (!seeks) return;
+        atomic_store(&c->is_forgotten,
+                     c->members.of[member_last_life(&c->members, c->node)].state == MEMBER_GONE);
         cluster_say(c, CONFIG_LOG_NOTICE, "Joining the cluster");
         cluster_begin_life(c, CLUSTER_JOINS);
         return;
@@ -137,6 +188,7 @@ void seek_step(struct cluster *c)
     decide(c);
     if (seeks) complain(c);
     if (!is_wanted(c)) return;
+    c->was_voted = count_seeds(c) > 1;
     if (!atomic_load(&c->id)) atomic_store(&c->id, c->run);
     cluster_say(c, CONFIG_LOG_NOTICE,
                 seeks ? "This node begins a cluster" : "Nobody serves: the cluster goes on from here");

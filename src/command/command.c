@@ -238,13 +238,6 @@ void command_error_syntax(struct command_context *ctx)
 const char command_unmerged[] =
     "ERR This does not merge yet between nodes that all take writes (see docs/replication.md)";
 
-bool command_merges(struct command_context *ctx, enum item_type type)
-{
-    if (LIKELY(!ctx->env->peers) || (type != ITEM_LIST && type != ITEM_STREAM)) return true;
-    reply_error(ctx->reply, command_unmerged);
-    return false;
-}
-
 void command_error_wrong_type(struct command_context *ctx)
 {
     reply_error(ctx->reply, "WRONGTYPE Operation against a key holding the wrong kind of value");

@@ -50,6 +50,7 @@ struct command_wait {
     uint64_t epoch;       /* the log has to be durable up to there (shard/persist_commands.c); 0: no matter */
     uint32_t image;       /* that has to be written; 0: none */
     int64_t peers;        /* so many have to have what the session has changed (shard/peers_commands.c) */
+    uint32_t seen;        /* `state` has so many entries of a token (cluster/token.h): all has to be here */
 };
 
 struct command_context {
@@ -175,8 +176,6 @@ bool command_reads_all_keys(const struct command_context *ctx);
 /* ---- a cluster ---- */
 /* The error for what does not merge yet between nodes that all take writes (COMMAND_UNMERGED). */
 extern const char command_unmerged[];
-/* May a whole value of this type be stored? False: replied that it does not merge. */
-bool command_merges(struct command_context *ctx, enum item_type type);
 
 /* ---- replies that need more than reply.h ---- */
 void command_error_syntax(struct command_context *ctx); /* ERR syntax error */

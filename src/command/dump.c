@@ -87,18 +87,6 @@ static int restore_nothing(struct entry *entry, struct slice payload)
     return RDB_OK;
 }
 
-/* False: replied that its type does not merge between nodes. */
-static bool payload_merges(struct command_context *ctx, struct slice payload)
-{
-    const uint64_t lists = 1 << RDB_LIST | 1 << RDB_LIST_ZIPLIST | 1 << RDB_LIST_QUICKLIST |
-                           1 << RDB_LIST_QUICKLIST_2,
-                   streams =
-                       1 << RDB_STREAM_LISTPACKS | 1 << RDB_STREAM_LISTPACKS_2 | 1 << RDB_STREAM_LISTPACKS_3;
-    uint8_t type = payload.len ? (uint8_t)payload.ptr[0] : 0;
-    if (type >= RDB_TYPES || !((lists | streams) >> type & 1)) return true;
-    return command_merges(ctx, lists >> type & 1 ? ITEM_LIST : ITEM_STREAM);
-}
-
 void cmd_restore(struct command_context *ctx)
 {
     struct options options = {0};
@@ -110,7 +98,7 @@ void cmd_restore(struct command_context *ctx)
         reply_error(ctx->reply, "BUSYKEY Target key name already exists.");
         return;
     }
-    if (!parse_ttl(ctx, options.absolute, &deadline_ms) || !payload_merges(ctx, payload)) return;
+    if (!parse_ttl(ctx, options.absolute, &deadline_ms)) return;
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= ctx->now_ms;
     switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
     case RDB_OK:

@@ -76,6 +76,29 @@ static void add_to_dense(struct command_context *ctx, struct entry *entry, struc
     reply_integer(ctx->reply, changed);
 }
 
+/* Other nodes take writes, too: they are told what was counted, also what was counted before, as a removal
+ * elsewhere has not seen it. `string` may be absent. */
+static void join(struct command_context *ctx, struct entry *entry, struct slice string,
+                 const struct hll *added, bool is_merge)
+{
+    enum hll_result result;
+    bool created = !string.ptr;
+    if (mutate_string_join(entry, hll_string(added), &result) != VALUE_OK) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    if (result == HLL_CORRUPT) {
+        reply_corrupt(ctx);
+        return;
+    }
+    bool changed = created || result == HLL_CHANGED;
+    if (changed || is_merge) entry_notify(entry, CONFIG_EVENT_STRING, "pfadd");
+    if (is_merge)
+        reply_ok(ctx->reply);
+    else
+        reply_integer(ctx->reply, changed);
+}
+
 /* `string` may be absent. */
 static void add_to_copy(struct command_context *ctx, struct entry *entry, struct slice string,
                         struct hll *hll)
@@ -109,7 +132,11 @@ void cmd_pfadd(struct command_context *ctx)
     struct slice string;
     struct hll *copy = NULL;
     if (!open_hll(ctx, 1, false, &entry, &string)) return;
-    if (string.ptr && !make_editable(&entry, &string)) {
+    if (ctx->env->peers && (copy = malloc(sizeof *copy))) {
+        hll_init(copy);
+        for (int i = 2; i < ctx->argc; i++) hll_raise(copy, hll_rank_of(ctx->argv[i]), HLL_SPARSE_LEN_MAX);
+        join(ctx, &entry, string, copy, false);
+    } else if (ctx->env->peers || (string.ptr && !make_editable(&entry, &string))) {
         command_out_of_memory(ctx);
     } else if (string.ptr && hll_is_dense(string)) {
         add_to_dense(ctx, &entry, string);
@@ -188,16 +215,19 @@ void cmd_pfmerge(struct command_context *ctx)
     uint8_t registers[HLL_REGISTERS] = {0};
     struct entry target;
     struct slice string;
-    bool dense = false;
-    if (!merge_keys(ctx, 1, registers, &dense) || !open_hll(ctx, 1, false, &target, &string)) return;
+    bool dense = false, joins = ctx->env->peers != NULL;
+    if (!merge_keys(ctx, 1 + joins, registers, &dense) || !open_hll(ctx, 1, false, &target, &string)) return;
     struct hll *hll = malloc(sizeof *hll);
     if (!hll) {
         command_out_of_memory(ctx);
         return;
     }
-    if (!string.ptr) hll_init(hll);
-    if ((string.ptr && !hll_load(hll, string)) ||
-        !take_registers(hll, registers, dense, (uint64_t)ctx->config->hll_sparse_max_bytes)) {
+    if (!string.ptr || joins) hll_init(hll);
+    if (joins) {
+        take_registers(hll, registers, dense, HLL_SPARSE_LEN_MAX);
+        join(ctx, &target, string, hll, true);
+    } else if ((string.ptr && !hll_load(hll, string)) ||
+               !take_registers(hll, registers, dense, (uint64_t)ctx->config->hll_sparse_max_bytes)) {
         reply_corrupt(ctx);
     } else if (store(ctx, &target, hll)) {
         entry_notify(&target, CONFIG_EVENT_STRING, "pfadd");

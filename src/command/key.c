@@ -113,7 +113,6 @@ void cmd_copy(struct command_context *ctx)
         reply_integer(ctx->reply, 0);
         return;
     }
-    if (!command_merges(ctx, item_type(from.item))) return;
     bool replaces = to.item;
     if (mutate_key_copy(&from, &to) != VALUE_OK) {
         command_out_of_memory(ctx);
@@ -147,7 +146,6 @@ void cmd_move(struct command_context *ctx)
     struct entry from, to;
     command_open_in_db(ctx, ctx->argv[1], db, &to);
     bool movable = command_open(ctx, 1, &from) && !to.item;
-    if (movable && !command_merges(ctx, item_type(from.item))) return;
     if (movable && !rename_as(&from, &to, "move_from", "move_to"))
         command_out_of_memory(ctx);
     else
@@ -167,7 +165,6 @@ static enum renamed rename_key(struct command_context *ctx, bool overwrite)
     }
     if (slice_equal(ctx->argv[1], ctx->argv[2])) return overwrite ? RENAMED : RENAME_TAKEN;
     if (to.item && !overwrite) return RENAME_TAKEN;
-    if (!command_merges(ctx, item_type(from.item))) return RENAME_FAILED;
     if (rename_as(&from, &to, "rename_from", "rename_to")) return RENAMED;
     command_out_of_memory(ctx);
     return RENAME_FAILED;

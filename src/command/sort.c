@@ -138,7 +138,6 @@ static bool parse_options(struct sort *sort)
                 return false;
             i += 2;
         } else if (!sort->read_only && command_arg_is(ctx, i, "STORE") && left >= 1) {
-            if (!command_merges(ctx, ITEM_LIST)) return false;
             sort->store_at = ++i;
         } else if (command_arg_is(ctx, i, "BY") && left >= 1) {
             sort->by = ctx->argv[++i];

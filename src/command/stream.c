@@ -2,6 +2,7 @@
  * Compared with a real Redis by test/blackbox/stream_test.py. */
 #include "command/stream.h"
 
+#include "crdt/stamp.h"
 #include "store/mutate_stream.h"
 
 /* What one call trims with '~' when LIMIT does not say: a hundred chunks, in bounds. */
@@ -177,30 +178,58 @@ static bool parse_options(struct command_context *ctx, struct options *options, 
     return check_options(ctx, options, xadd);
 }
 
+/* Beside peers the last bits of each sequence that XADD gives say who gives it: all IDs differ. */
+#define REPLICA_IDS (1u << STAMP_REPLICA_BITS)
+
+static uint64_t first_seq(const struct command_context *ctx)
+{
+    return ctx->env->peers ? ctx->env->replica : 0;
+}
+
+/* The next one of the same millisecond; false: there is none. */
+static bool next_seq(const struct command_context *ctx, uint64_t *seq)
+{
+    if (!ctx->env->peers) return ++*seq != 0;
+    uint64_t next = (*seq & ~(uint64_t)(REPLICA_IDS - 1)) | ctx->env->replica;
+    if (next <= *seq && __builtin_add_overflow(next, REPLICA_IDS, &next)) return false;
+    *seq = next;
+    return true;
+}
+
 /* The ID that XADD gives behind `last`; false: there is none, or the client's is not greater. */
 static bool choose_id(const struct command_context *ctx, const struct options *options, struct stream_id last,
                       struct stream_id *id)
 {
     *id = last;
     if (!options->id_given) {
-        if ((uint64_t)ctx->now_ms <= last.ms) return stream_id_next(id);
-        *id = (struct stream_id){(uint64_t)ctx->now_ms, 0};
-        return true;
+        if ((uint64_t)ctx->now_ms <= last.ms && next_seq(ctx, &id->seq)) return true;
+        id->ms = (uint64_t)ctx->now_ms <= last.ms ? last.ms + 1 : (uint64_t)ctx->now_ms;
+        id->seq = first_seq(ctx);
+        return id->ms != 0;
     }
-    if (options->auto_seq && options->id.ms == last.ms) {
-        id->seq++;
-        return last.seq != UINT64_MAX;
-    }
+    if (options->auto_seq && options->id.ms == last.ms) return next_seq(ctx, &id->seq);
     *id = options->id;
+    if (options->auto_seq) id->seq = first_seq(ctx);
     return stream_id_compare(*id, last) > 0;
+}
+
+/* New IDs are behind this one; beside peers a group may be further than what is left of its stream. */
+static struct stream_id last_used(const struct command_context *ctx, const struct entry *entry)
+{
+    struct stream_id last = {0};
+    if (entry->item) last = stream_last_id(&entry->value);
+    for (uint32_t i = entry->item && ctx->env->peers ? stream_group_count(&entry->value) : 0; i-- > 0;) {
+        struct stream_id read = stream_group_at(&entry->value, i)->last_id;
+        if (stream_id_compare(read, last) > 0) last = read;
+    }
+    return last;
 }
 
 /* The stream can take the entry; else replies why not. */
 static bool may_add(struct command_context *ctx, const struct options *options, const struct entry *entry,
                     struct stream_id *id)
 {
-    struct stream_id last = {0};
-    if (entry->item) last = stream_last_id(&entry->value);
+    struct stream_id last = last_used(ctx, entry);
     uint32_t strings = (uint32_t)(ctx->argc - options->next - 1);
     const char *error = NULL;
     if (stream_id_compare(last, STREAM_ID_MAX) == 0)
@@ -313,6 +342,10 @@ void cmd_xsetid(struct command_context *ctx)
         return;
     }
     struct stream_state state = stream_state(&entry.value);
+    if (ctx->env->peers && (ctx->argc > 3 || stream_id_compare(id, state.last) < 0)) {
+        reply_error(ctx->reply, command_unmerged);
+        return;
+    }
     if (stream_id_compare(id, state.max_deleted) < 0)
         error = "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id";
     else if (stream_last(&entry.value, &last) && stream_id_compare(id, last.id) < 0)
@@ -326,7 +359,10 @@ void cmd_xsetid(struct command_context *ctx)
     state.last = id;
     if (added >= 0) state.added = (uint64_t)added;
     if (max_deleted.ms || max_deleted.seq) state.max_deleted = max_deleted;
-    CHECK(mutate_stream_set(&entry, &state) == VALUE_OK); /* it is there */
+    if (!ctx->env->peers)
+        CHECK(mutate_stream_set(&entry, &state) == VALUE_OK); /* it is there */
+    else if (stream_id_compare(id, stream_last_id(&entry.value)) > 0)
+        CHECK(mutate_stream_use(&entry, id) == VALUE_OK);
     entry_notify(&entry, CONFIG_EVENT_STREAM, "xsetid");
     reply_ok(ctx->reply);
 }

@@ -22,6 +22,8 @@ void stream_reply_entry(struct reply *reply, struct stream_entry *entry);
 /* Opens the stream at argv[1] and its group argv[2]. False: replied that one of them is not there, or
  * WRONGTYPE. */
 bool stream_open_group(struct command_context *ctx, struct entry *entry, struct stream_group **group);
+/* May the consumer at this argument have something? Replies if it is the name that stands for none. */
+bool stream_consumer_arg(struct command_context *ctx, int index);
 /* NOGROUP, of XGROUP and XINFO, where both stand one further on. */
 void stream_error_no_group(struct command_context *ctx);
 

@@ -27,7 +27,13 @@ static bool begin(struct command_context *ctx, struct claim *claim, uint64_t cou
 {
     uint64_t changes = ctx->env->stats.dirty;
     bool created;
-    if (mutate_reserve_pending(&claim->entry, 1, ctx->argv[3].len, count) != VALUE_OK) {
+    uint64_t names = 1;
+    if (ctx->env->peers && claim->force) { /* what the group passes by is nobody's */
+        count += stream_count(&claim->entry.value);
+        names++;
+    }
+    if (mutate_reserve_pending(&claim->entry, names, ctx->argv[3].len + STREAM_NOBODY.len, count) !=
+        VALUE_OK) {
         command_out_of_memory(ctx);
         return false;
     }
@@ -42,6 +48,7 @@ static void end(struct command_context *ctx, struct claim *claim)
 {
     mutate_batch_end(&claim->taken);
     mutate_batch_end(&claim->lost);
+    mutate_group_tidy(&claim->entry, claim->group);
     ctx->env->stats.dirty = claim->changes;
     mutate_release(ctx->env);
 }
@@ -57,6 +64,7 @@ static bool take(struct command_context *ctx, struct claim *claim, struct stream
         deliveries = (uint64_t)claim->deliveries;
     else if (!claim->just_id)
         deliveries++;
+    if (ctx->env->peers) mutate_group_reach(&claim->entry, claim->group, found->id);
     mutate_delivery_add(&claim->taken, found->id, claim->delivered_ms, deliveries);
     claim->taken.consumer->active_ms = ctx->now_ms;
     claim->changes++;
@@ -125,11 +133,15 @@ void cmd_xclaim(struct command_context *ctx)
     struct stream_id id, last_id = {0};
     int64_t time_ms = -1;
     int ids_end = 5;
-    if (!stream_open_group(ctx, &claim.entry, &claim.group)) return;
+    if (!stream_consumer_arg(ctx, 3) || !stream_open_group(ctx, &claim.entry, &claim.group)) return;
     if (!parse_idle(ctx, "ERR Invalid min-idle-time argument for XCLAIM", &claim)) return;
     while (ids_end < ctx->argc && stream_id_parse(ctx->argv[ids_end], 0, &id, NULL)) ids_end++;
     for (int i = ids_end; i < ctx->argc; i++)
         if (!parse_option(ctx, &i, &claim, &time_ms, &last_id)) return;
+    if (ctx->env->peers && (last_id.ms || last_id.seq)) {
+        reply_error(ctx->reply, command_unmerged);
+        return;
+    }
     claim.delivered_ms = time_ms < 0 || time_ms > ctx->now_ms ? ctx->now_ms : time_ms;
     if (!begin(ctx, &claim, (uint64_t)(ids_end - 5))) return;
     if (stream_id_compare(last_id, claim.group->last_id) > 0) {
@@ -209,7 +221,7 @@ void cmd_xautoclaim(struct command_context *ctx)
             return;
         }
     }
-    if (!stream_open_group(ctx, &claim.entry, &claim.group)) return;
+    if (!stream_consumer_arg(ctx, 3) || !stream_open_group(ctx, &claim.entry, &claim.group)) return;
     uint64_t pending = claim.group->pending.count;
     if (!begin(ctx, &claim, (uint64_t)count < pending ? (uint64_t)count : pending)) return;
     claim_some(ctx, &claim, start, count);

@@ -15,6 +15,13 @@ bool stream_open_group(struct command_context *ctx, struct entry *entry, struct 
     return *group != NULL;
 }
 
+bool stream_consumer_arg(struct command_context *ctx, int index)
+{
+    bool is_none = ctx->env->peers && slice_equal(ctx->argv[index], STREAM_NOBODY);
+    if (is_none) reply_error(ctx->reply, "ERR This name stands for entries that no consumer has got yet");
+    return !is_none;
+}
+
 void stream_error_no_group(struct command_context *ctx)
 {
     struct slice key = ctx->argv[2], name = ctx->argv[3];
@@ -74,11 +81,19 @@ static bool is_last_id(const struct command_context *ctx, int index)
     return ctx->argv[index].len == 1 && *ctx->argv[index].ptr == '$';
 }
 
+/* Beside peers nothing that comes is behind a new group: it could not tell that from what is late. */
+static struct stream_id within(const struct value *stream, struct stream_id id)
+{
+    struct stream_id last = stream_last_id(stream);
+    return stream_id_compare(id, last) > 0 ? last : id;
+}
+
 static int create_group(struct entry *entry, struct slice name, struct stream_id id, int64_t entries_read)
 {
     static const struct stream_state empty;
     int result = mutate_reserve_pending(entry, 1, name.len, 0);
     if (result == VALUE_OK && !entry->item) result = mutate_stream_set(entry, &empty);
+    if (result == VALUE_OK && entry->partition->env->peers) id = within(&entry->value, id);
     if (result == VALUE_OK) result = mutate_group_create(entry, name, id, entries_read);
     mutate_release(entry->partition->env);
     return result;
@@ -109,6 +124,21 @@ void cmd_xgroup_create(struct command_context *ctx)
     }
 }
 
+/* False: there is no memory. */
+static bool set_group(struct entry *entry, struct stream_group *group, struct stream_id id,
+                      int64_t entries_read)
+{
+    const struct value *stream = &entry->value;
+    if (LIKELY(!entry->partition->env->peers)) {
+        mutate_group_set(entry, group, id, entries_read);
+        return true;
+    }
+    if (mutate_reserve_pending(entry, 1, STREAM_NOBODY.len, stream_count(stream)) != VALUE_OK) return false;
+    mutate_group_begin_anew(entry, group, within(stream, id));
+    mutate_release(entry->partition->env);
+    return true;
+}
+
 void cmd_xgroup_setid(struct command_context *ctx)
 {
     struct options options;
@@ -125,7 +155,10 @@ void cmd_xgroup_setid(struct command_context *ctx)
         id = stream_last_id(&entry.value);
     else if (!stream_id_or_end_arg(ctx, 4, &id))
         return;
-    mutate_group_set(&entry, group, id, options.entries_read);
+    if (!set_group(&entry, group, id, options.entries_read)) {
+        command_out_of_memory(ctx);
+        return;
+    }
     entry_notify(&entry, CONFIG_EVENT_STREAM, "xgroup-setid");
     reply_ok(ctx->reply);
 }
@@ -148,7 +181,7 @@ void cmd_xgroup_createconsumer(struct command_context *ctx)
     struct mutate_batch batch;
     struct stream_group *group = open_group(ctx, &entry);
     bool created;
-    if (!group) return;
+    if (!group || !stream_consumer_arg(ctx, 4)) return;
     if (stream_consumer_find(&entry.value, group, ctx->argv[4])) {
         reply_integer(ctx->reply, 0);
         return;
@@ -204,6 +237,7 @@ void cmd_xack(struct command_context *ctx)
         settled++;
     }
     mutate_batch_end(&batch);
+    if (ctx->env->peers) mutate_group_tidy(&entry, group);
     ctx->env->stats.dirty = changes + (uint64_t)settled;
     reply_integer(ctx->reply, settled);
 }

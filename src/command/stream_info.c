@@ -20,9 +20,18 @@ static void field_id(struct reply *reply, const char *name, struct stream_id id)
     stream_reply_id(reply, id);
 }
 
-/* How far a group is: entries-read and lag. */
-static void reply_progress(struct reply *reply, const struct value *stream, const struct stream_group *group)
+/* Beside peers what was read is not counted, so entries are. */
+static int64_t count_lag(const struct value *stream, const struct stream_group *group)
 {
+    const struct stream_consumer *nobody = stream_consumer_find(stream, group, STREAM_NOBODY);
+    return (int64_t)stream_count_behind(stream, group->last_id) + (nobody ? nobody->pending.count : 0);
+}
+
+/* How far a group is: entries-read and lag. */
+static void reply_progress(struct command_context *ctx, const struct value *stream,
+                           const struct stream_group *group)
+{
+    struct reply *reply = ctx->reply;
     int64_t lag;
     reply_bulk_text(reply, "entries-read");
     if (group->entries_read == STREAM_READ_UNKNOWN)
@@ -30,7 +39,9 @@ static void reply_progress(struct reply *reply, const struct value *stream, cons
     else
         reply_integer(reply, group->entries_read);
     reply_bulk_text(reply, "lag");
-    if (stream_group_lag(stream, group, &lag))
+    if (ctx->env->peers)
+        reply_integer(reply, count_lag(stream, group));
+    else if (stream_group_lag(stream, group, &lag))
         reply_integer(reply, lag);
     else
         reply_null(reply);
@@ -68,13 +79,14 @@ static void reply_pending(struct reply *reply, const struct value *stream, const
     }
 }
 
-static void reply_group(struct reply *reply, const struct value *stream, const struct stream_group *group,
-                        uint64_t limit)
+static void reply_group(struct command_context *ctx, const struct value *stream,
+                        const struct stream_group *group, uint64_t limit)
 {
+    struct reply *reply = ctx->reply;
     reply_map(reply, 7);
     field_text(reply, "name", stream_group_name(group));
     field_id(reply, "last-delivered-id", group->last_id);
-    reply_progress(reply, stream, group);
+    reply_progress(ctx, stream, group);
     field(reply, "pel-count", group->pending.count);
     reply_pending(reply, stream, &group->pending, true, limit);
     reply_bulk_text(reply, "consumers");
@@ -90,8 +102,9 @@ static void reply_group(struct reply *reply, const struct value *stream, const s
     }
 }
 
-static void reply_everything(struct reply *reply, const struct value *stream, uint64_t limit)
+static void reply_everything(struct command_context *ctx, const struct value *stream, uint64_t limit)
 {
+    struct reply *reply = ctx->reply;
     struct stream_iter iter;
     struct stream_entry entry;
     uint32_t n = shown(stream_count(stream), limit);
@@ -102,7 +115,7 @@ static void reply_everything(struct reply *reply, const struct value *stream, ui
     reply_bulk_text(reply, "groups");
     reply_array(reply, stream_group_count(stream));
     for (uint32_t i = 0; i < stream_group_count(stream); i++)
-        reply_group(reply, stream, stream_group_at(stream, i), limit);
+        reply_group(ctx, stream, stream_group_at(stream, i), limit);
 }
 
 static void reply_edges(struct reply *reply, const struct value *stream)
@@ -155,7 +168,7 @@ void cmd_xinfo_stream(struct command_context *ctx)
     field(ctx->reply, "entries-added", (int64_t)state.added);
     field_id(ctx->reply, "recorded-first-entry-id", first.id);
     if (full)
-        reply_everything(ctx->reply, stream, (uint64_t)limit);
+        reply_everything(ctx, stream, (uint64_t)limit);
     else
         reply_edges(ctx->reply, stream);
 }
@@ -175,7 +188,7 @@ void cmd_xinfo_groups(struct command_context *ctx)
         field(ctx->reply, "consumers", group->consumers.count);
         field(ctx->reply, "pending", group->pending.count);
         field_id(ctx->reply, "last-delivered-id", group->last_id);
-        reply_progress(ctx->reply, &entry.value, group);
+        reply_progress(ctx, &entry.value, group);
     }
 }
 

@@ -6,6 +6,9 @@
 #include "base/mutant.h"
 #include "store/mutate_group.h"
 
+#define PEERS_MOST                                                                                           \
+    (1u << 20) /* entries that one command delivers beside peers: each is remembered for a while */
+
 struct read {
     bool by_group, noack, block;
     int group;          /* argv: its name; the consumer's is behind it. 0: not given */
@@ -152,6 +155,15 @@ static void begin_stream(struct command_context *ctx, const struct read *read, i
     reply_bulk_slice(ctx->reply, ctx->argv[read->first + i]);
 }
 
+/* The next one that may be given. Beside peers others may still come before a new one. */
+static bool next_ripe(const struct entry *entry, struct stream_iter *iter, struct stream_entry *each)
+{
+    const struct store_peers *peers = entry->partition->env->peers;
+    if (!stream_iter_next(iter, each)) return false;
+    return LIKELY(!peers) || !peers->holds_back(peers->context, entry,
+                                                (struct slice){(const char *)&each->id, sizeof each->id});
+}
+
 static void read_plainly(struct command_context *ctx, const struct read *read, int i, struct opened *opened,
                          struct answer *answer)
 {
@@ -160,30 +172,70 @@ static void read_plainly(struct command_context *ctx, const struct read *read, i
     struct stream_entry each;
     if (!opened->entry.item || stream_id_compare(stream_last_id(stream), opened->after) <= 0) return;
     stream_iter_seek(stream, opened->after, true, &iter);
-    if (!stream_iter_next(&iter, &each)) return;
+    if (!next_ripe(&opened->entry, &iter, &each)) return;
     begin_stream(ctx, read, i, answer);
     size_t mark = reply_defer(ctx->reply, read->count);
     uint64_t n = 0;
     do stream_reply_entry(ctx->reply, &each);
-    while (++n < read->count && stream_iter_next(&iter, &each));
+    while (++n < read->count && next_ripe(&opened->entry, &iter, &each));
     reply_close_array(ctx->reply, mark, n);
 }
 
-/* What is new to the group, from `iter` on. */
+/* Peers have to know which entries the group has got, if only for a moment: one by one. */
+static void pass_by(struct mutate_batch *batch, struct stream_id id)
+{
+    struct mutate_batch done;
+    mutate_batch_end(batch);
+    mutate_settling_begin(&done, batch->entry, batch->group);
+    mutate_settling_add(&done, stream_pending_find(&batch->entry->value, batch->group, id));
+    mutate_batch_end(&done);
+}
+
+/* `is_late`: it is pending for nobody so far. */
+static void deliver(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
+                    struct stream_entry *entry, bool is_late)
+{
+    struct stream_id id = entry->id;
+    if (!read->noack || is_late || ctx->env->peers) {
+        mutate_delivery_add(batch, id, ctx->now_ms, 1);
+        batch->consumer->active_ms = ctx->now_ms;
+        if (read->noack) pass_by(batch, id);
+    }
+    stream_reply_entry(ctx->reply, entry);
+}
+
+/* What other nodes have added behind the group's back. Entries that are gone (no peers are left, or a client
+ * has made this up) are only forgotten. */
+static uint64_t deliver_late(struct command_context *ctx, const struct read *read, struct mutate_batch *batch)
+{
+    const struct value *stream = &batch->entry->value;
+    const struct stream_consumer *nobody = stream_consumer_find(stream, batch->group, STREAM_NOBODY);
+    struct stream_entry each;
+    uint64_t n = 0;
+    if (LIKELY(!nobody) || nobody == batch->consumer) return 0;
+    while (n < read->count && nobody->pending.count > 0) {
+        struct stream_id id = stream_pending_id(stream_pending_at(stream, &nobody->pending, 0));
+        if (stream_find(stream, id, &each)) {
+            deliver(ctx, read, batch, &each, true);
+            n++;
+        } else {
+            pass_by(batch, id);
+        }
+    }
+    mutate_group_tidy(batch->entry, batch->group);
+    return n;
+}
+
+/* What is new to the group, from `iter` on, if `n` were delivered already. */
 static uint64_t deliver_new(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
-                            struct stream_iter *iter)
+                            struct stream_iter *iter, uint64_t n)
 {
     const struct value *stream = &batch->entry->value;
     struct stream_entry each;
-    uint64_t n = 0;
     for (; n < read->count && stream_iter_next(iter, &each); n++) {
         if (!read->noack || !MUTANT(noack_delivers_again))
             stream_group_advance(stream, batch->group, each.id);
-        if (!read->noack) {
-            mutate_delivery_add(batch, each.id, ctx->now_ms, 1);
-            batch->consumer->active_ms = ctx->now_ms;
-        }
-        stream_reply_entry(ctx->reply, &each);
+        deliver(ctx, read, batch, &each, false);
     }
     return n;
 }
@@ -215,6 +267,12 @@ static uint64_t deliver_again(struct command_context *ctx, const struct read *re
     return n;
 }
 
+static uint32_t count_late(const struct entry *entry, const struct stream_group *group)
+{
+    const struct stream_consumer *nobody = stream_consumer_find(&entry->value, group, STREAM_NOBODY);
+    return UNLIKELY(nobody != NULL) ? nobody->pending.count : 0;
+}
+
 static void read_group(struct command_context *ctx, const struct read *read, int i, struct opened *opened,
                        struct answer *answer)
 {
@@ -229,7 +287,7 @@ static void read_group(struct command_context *ctx, const struct read *read, int
     if (only_new) {
         stream_iter_seek(&opened->entry.value, group->last_id, true, &iter);
         struct stream_iter ahead = iter;
-        if (!stream_iter_next(&ahead, &each)) {
+        if (!stream_iter_next(&ahead, &each) && !count_late(&opened->entry, group)) {
             mutate_batch_end(&batch);
             ctx->env->stats.dirty = changes + created;
             return;
@@ -237,8 +295,8 @@ static void read_group(struct command_context *ctx, const struct read *read, int
     }
     begin_stream(ctx, read, i, answer);
     size_t mark = reply_defer(ctx->reply, read->count);
-    uint64_t n =
-        only_new ? deliver_new(ctx, read, &batch, &iter) : deliver_again(ctx, read, &batch, opened->after);
+    uint64_t n = only_new ? deliver_late(ctx, read, &batch) : deliver_again(ctx, read, &batch, opened->after);
+    if (only_new) n = deliver_new(ctx, read, &batch, &iter, n);
     reply_close_array(ctx->reply, mark, n);
     mutate_batch_end(&batch);
     ctx->env->stats.dirty =
@@ -280,10 +338,12 @@ static bool reserve(struct command_context *ctx, const struct read *read, int i,
 {
     struct entry *entry = &opened->entry;
     uint64_t count = stream_count(&entry->value);
-    bool any_new = arg_is(ctx, read->first + read->streams + i, '>') &&
-                   stream_id_compare(stream_last_id(&entry->value), opened->group->last_id) > 0;
+    bool only_new = arg_is(ctx, read->first + read->streams + i, '>');
+    bool any_late = only_new && count_late(entry, opened->group);
+    bool any_new = only_new && stream_id_compare(stream_last_id(&entry->value), opened->group->last_id) > 0;
+    bool keeps_new = any_new && (!read->noack || ctx->env->peers);
     if (count > read->count) count = read->count;
-    if (read->noack || !any_new) count = 0;
+    if (!any_late && !keeps_new) count = 0;
     if (mutate_reserve_pending(entry, 1, ctx->argv[read->group + 1].len, count) == VALUE_OK) return true;
     command_out_of_memory(ctx);
     return false;
@@ -307,11 +367,13 @@ static void read_streams(struct command_context *ctx, bool by_group)
     struct answer answer = {0};
     struct opened opened;
     if (!parse_options(ctx, &read)) return;
+    if (by_group && ctx->env->peers && read.count > PEERS_MOST) read.count = PEERS_MOST;
     if (by_group && !read.group) {
         reply_error(ctx->reply, "ERR Missing GROUP option for XREADGROUP");
         return;
     }
-    if (!check_streams(ctx, &read, &opened)) return;
+    if ((by_group && !stream_consumer_arg(ctx, read.group + 1)) || !check_streams(ctx, &read, &opened))
+        return;
     for (int i = 0; i < read.streams; i++) {
         if (!command_holds(ctx, read.first + i)) continue;
         if (read.streams > 1) CHECK(open_stream(ctx, &read, i, &opened));

@@ -60,8 +60,9 @@ enum command_flag {
     COMMAND_SUBSCRIBER = 1u << 27,    /* all that a RESP2 client who listens may say */
     COMMAND_COPIES = 1u << 28,        /* a whole value, perhaps in steps: command_carry() */
     COMMAND_UNMERGED = 1u << 29,      /* refused while other nodes take writes, too: store/merge.h */
+    COMMAND_CLAIMS = 1u << 30,        /* gives something to one client only, which holds on one node only */
 };
-#define COMMAND_FLAG_COUNT   30
+#define COMMAND_FLAG_COUNT   31
 #define COMMAND_HIDDEN_FIRST 19
 
 /* ACL categories, in the order of ACL CAT; a command's set has the implied ones (write, read, fast, slow

@@ -41,6 +41,8 @@ enum config_policy {
     CONFIG_POLICY_NOEVICTION,
 };
 enum config_join { CONFIG_JOIN_MERGE, CONFIG_JOIN_DISCARD };
+enum config_compression { CONFIG_COMPRESSION_NO, CONFIG_COMPRESSION_YES, CONFIG_COMPRESSION_AUTO };
+enum config_consistency { CONFIG_CONSISTENCY_EVENTUAL, CONFIG_CONSISTENCY_CAUSAL };
 enum config_fsync { CONFIG_FSYNC_EVERYSEC, CONFIG_FSYNC_ALWAYS, CONFIG_FSYNC_NO };
 enum config_log {
     CONFIG_LOG_DEBUG,
@@ -138,8 +140,11 @@ struct config {
     struct config_text pidfile, logfile, dir;
     bool aof_load_truncated;
     struct config_text appendfilename, appenddirname;
-    int64_t cluster_node_id, cluster_port, cluster_announce_bus_port, cluster_backlog_size;
+    int64_t cluster_node_id, cluster_port, cluster_announce_port, cluster_announce_bus_port,
+        cluster_backlog_size, cluster_max_skew_ms;
     enum config_join cluster_join;
+    enum config_compression cluster_compression;
+    enum config_consistency consistency;
     bool tls_cluster;
     struct config_text cluster_seeds, cluster_secret, cluster_announce_ip;
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
@@ -162,7 +167,8 @@ struct config {
     int64_t set_max_intset_entries, set_max_listpack_entries, set_max_listpack_value_bytes;
     int64_t zset_max_listpack_entries, zset_max_listpack_value_bytes;
     int64_t stream_node_max_entries; /* 0: no limit */
-    uint32_t notify_events;          /* CONFIG_EVENT_… */
+    int64_t stream_holdback_ms;
+    uint32_t notify_events; /* CONFIG_EVENT_… */
     /* memory */
     uint64_t maxmemory_bytes;  /* 0: no limit */
     int64_t maxmemory_clients; /* bytes; a negative number: percent of maxmemory; 0: no limit */

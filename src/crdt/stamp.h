@@ -27,6 +27,9 @@
 #define STAMP_NEVER   UINT64_C(0) /* before everything */
 #define STAMP_SETTLED UINT64_C(1) /* of all that no longer has one: everybody has seen it */
 
+/* No clock is there; it leaves a year until stamps end. */
+#define STAMP_TIME_MAX (((UINT64_C(1) << 41) - (UINT64_C(1) << 35)) << STAMP_COUNTER_BITS)
+
 static inline uint16_t stamp_replica(uint64_t stamp)
 {
     return stamp & STAMP_REPLICA_MAX;

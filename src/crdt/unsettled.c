@@ -2,6 +2,8 @@
 #include "crdt/unsettled.h"
 
 #include "base/hash.h"
+#include "crdt/sequence.h"
+#include "types/limits.h"
 
 #define KEPT_BYTES  (256u << 10) /* an empty index that holds more gives it back at once */
 #define REST_TIME   (UINT64_C(1000) << STAMP_COUNTER_BITS)
@@ -29,9 +31,14 @@ static crdt_ref ref_of(const struct unsettled *u, const void *object)
     return slab_handle_of(&u->slab, object);
 }
 
+crdt_ref crdt_get(struct unsettled *u, size_t size)
+{
+    return ref_of(u, get(u, size));
+}
+
 void unsettled_init(struct unsettled *u, const struct slab *model, uint64_t seed)
 {
-    *u = (struct unsettled){.model = model, .seed = seed};
+    *u = (struct unsettled){.model = model, .seed = seed, .largest = slab_limit(model) / SHARE / 2};
 }
 
 void unsettled_free(struct unsettled *u)
@@ -50,11 +57,6 @@ bool unsettled_reserve(struct unsettled *u)
     if (!slab_reserve(&u->slab, 2 * share)) return false;
     u->enough = u->slab.used_bytes + share;
     return true;
-}
-
-size_t unsettled_largest(const struct unsettled *u)
-{
-    return slab_limit(u->model) / SHARE / 2;
 }
 
 void unsettled_rest(struct unsettled *u, uint64_t time)
@@ -253,12 +255,14 @@ void note_add(struct unsettled *u, crdt_ref *ring, uint64_t stamp, enum crdt_kin
     if (bytes.len) memcpy(to, bytes.ptr, bytes.len);
 }
 
-char *note_make(struct unsettled *u, crdt_ref *ring, uint64_t stamp, enum crdt_kind kind, size_t len)
+/* `from`: one that is not newer, or NULL. */
+static char *make_behind(struct unsettled *u, crdt_ref *ring, struct crdt_note *from, uint64_t stamp,
+                         enum crdt_kind kind, size_t len)
 {
     struct crdt_note *note = get(u, offsetof(struct crdt_note, bytes) + len);
     crdt_ref ref = ref_of(u, note), before = *ring;
     *note = (struct crdt_note){.stamp = stamp, .next = ref, .len = (uint32_t)len, .kind = (uint8_t)kind};
-    struct crdt_note *last = crdt_at(u, before), *at = last;
+    struct crdt_note *last = crdt_at(u, before), *at = from ? from : last;
     if (!last) {
         *ring = ref;
         return note->bytes;
@@ -266,10 +270,17 @@ char *note_make(struct unsettled *u, crdt_ref *ring, uint64_t stamp, enum crdt_k
     /* The first one that is newer has it before it; nearly always it is the newest itself. */
     if (last->stamp > stamp)
         for (struct crdt_note *next; (next = crdt_at(u, at->next))->stamp <= stamp;) at = next;
+    else
+        at = last;
     note->next = at->next;
     at->next = ref;
     if (last->stamp <= stamp) *ring = ref;
     return note->bytes;
+}
+
+char *note_make(struct unsettled *u, crdt_ref *ring, uint64_t stamp, enum crdt_kind kind, size_t len)
+{
+    return make_behind(u, ring, NULL, stamp, kind, len);
 }
 
 const struct crdt_note *note_first(const struct unsettled *u, crdt_ref ring)
@@ -341,6 +352,11 @@ static bool is_older_edit(const struct crdt_note *note, const void *stamp)
     return note->kind != NOTE_VALUE && note->stamp <= *(const uint64_t *)stamp;
 }
 
+static bool is_settled_edit(const struct crdt_note *note, const void *horizon)
+{
+    return note->kind != NOTE_VALUE && stamp_time(note->stamp) <= *(const uint64_t *)horizon;
+}
+
 static bool has_name(const struct crdt_entry *entry, const char *its, struct slice name)
 {
     return entry->name_len == name.len && slice_same_name(its, name.ptr, name.len);
@@ -368,17 +384,25 @@ struct crdt_key *unsettled_key(const struct unsettled *u, uint8_t db, struct sli
     return key;
 }
 
-RACES void unsettled_prefetch(const struct unsettled *u, uint64_t hash)
+/* Of a brief key. */
+static size_t brief_size(struct slice name)
+{
+    return key_head(KEY_BRIEF) + (name.len < SLAB_SMALL_MAX / 2 ? name.len : 0);
+}
+
+RACES void unsettled_prefetch_bucket(const struct unsettled *u, struct slice name, uint64_t hash)
 {
     const struct crdt_map map = *(const volatile struct crdt_map *)&u->keys;
     const uint8_t *base = *(uint8_t *const volatile *)&u->slab.base;
     if (map.count)
         __builtin_prefetch(base + ((size_t)map.table << 3) +
                            bucket_of(&map, hash) * sizeof(struct crdt_bucket));
+    slab_prefetch(&u->slab, brief_size(name));
 }
 
-void unsettled_prefetch_key(const struct unsettled *u, uint64_t hash)
+void unsettled_prefetch_key(const struct unsettled *u, struct slice name, uint64_t hash)
 {
+    slab_prefetch_slot(&u->slab, brief_size(name));
     const char *key = u->keys.count ? map_find(u, &u->keys, hash) : NULL;
     __builtin_prefetch(key);
     __builtin_prefetch(key + offsetof(struct crdt_key, last)); /* of a brief key: its name */
@@ -470,6 +494,8 @@ void unsettled_drop_key(struct unsettled *u, struct crdt_key *key)
     if (!key_is_brief(key)) {
         while (key->cells.first) unsettled_drop_cell(u, crdt_at(u, key->cells.first));
         note_drop_all(u, &key->missing);
+        note_drop_all(u, &key->own);
+        sequence_free(u, key->sequence);
     }
     map_remove(u, &u->keys, hash_of_key(u, ref_of(u, key)), ref_of(u, key));
     free_key(u, key);
@@ -479,6 +505,25 @@ void unsettled_note_key(struct unsettled *u, struct crdt_key *key, uint64_t stam
 {
     if (!key_is_brief(key)) key->last = stamp_later(key->last, stamp);
     note_age(u, &u->keys_by_age, key, stamp);
+}
+
+void key_note_own(struct unsettled *u, struct crdt_key *key, uint64_t stamp, uint8_t what,
+                  struct slice element, uint64_t horizon)
+{
+    struct crdt_note *last = crdt_at(u, key->own), *first;
+    if (last && (uint8_t)last->bytes[0] == what &&
+        slice_equal((struct slice){last->bytes + 1, last->len - 1}, element)) {
+        last->stamp = stamp;
+        return;
+    }
+    char *bytes = note_make(u, &key->own, stamp, NOTE_OWN, 1 + element.len);
+    bytes[0] = (char)what;
+    if (element.len) memcpy(bytes + 1, element.ptr, element.len);
+    last = crdt_at(u, key->own);
+    while ((first = crdt_at(u, last->next)) != last && stamp_time(first->stamp) <= horizon) {
+        last->next = first->next;
+        slab_free(&u->slab, ref_of(u, first), offsetof(struct crdt_note, bytes) + first->len);
+    }
 }
 
 void key_miss(struct unsettled *u, struct crdt_key *key, uint64_t stamp)
@@ -520,6 +565,25 @@ struct crdt_cell *unsettled_cell(const struct unsettled *u, const struct crdt_ke
     return cell;
 }
 
+/* Something changes before what has this stamp. */
+static void drop_sums(struct unsettled *u, crdt_ref *sums, uint64_t stamp)
+{
+    for (struct crdt_sum *sum; (sum = crdt_at(u, *sums)) && sum->stamp >= stamp;) {
+        crdt_ref older = sum->older;
+        slab_free(&u->slab, *sums, sizeof *sum);
+        *sums = older;
+    }
+}
+
+static void drop_notes(struct unsettled *u, struct crdt_cell *cell, note_is_over *is_over,
+                       const void *context)
+{
+    struct crdt_note *last = crdt_at(u, cell->notes);
+    if (!last) return;
+    drop_sums(u, &last->sums, STAMP_NEVER);
+    note_drop(u, &cell->notes, is_over, context);
+}
+
 struct crdt_cell *unsettled_add_cell(struct unsettled *u, struct crdt_key *key, struct slice name)
 {
     struct crdt_cell *cell = get(u, offsetof(struct crdt_cell, name) + name.len);
@@ -536,10 +600,10 @@ void unsettled_drop_cell(struct unsettled *u, struct crdt_cell *cell)
 {
     crdt_ref ref = ref_of(u, cell);
     struct crdt_key *key = crdt_at(u, cell->key);
-    note_drop_all(u, &cell->notes);
+    drop_notes(u, cell, is_any, NULL);
     if (UNLIKELY(u->cursors)) {
         cell->stamp = STAMP_NEVER;
-        cell->written = cell->is_stored = false;
+        cell->written = cell->is_stored = cell->was_used = false;
         touch(u, &u->cells_by_age, cell);
         return;
     }
@@ -563,7 +627,7 @@ bool cell_has_edits(const struct unsettled *u, const struct crdt_cell *cell)
 
 void cell_disown(struct unsettled *u, struct crdt_cell *cell, bool is_stored)
 {
-    if (cell->notes) note_drop(u, &cell->notes, is_value, NULL);
+    drop_notes(u, cell, is_value, NULL);
     cell->is_stored = is_stored;
     touch(u, &u->cells_by_age, cell);
 }
@@ -576,18 +640,76 @@ void cell_own(struct unsettled *u, struct crdt_cell *cell, struct slice value)
 
 bool cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen)
 {
-    if (cell->notes) note_drop(u, &cell->notes, is_seen_edit, seen); /* those it did not see survive it */
+    drop_notes(u, cell, is_seen_edit, seen); /* those it did not see survive it */
     note_age(u, &u->cells_by_age, cell, seen->by);
     if (seen->by <= cell->stamp) return false;
     cell->stamp = seen->by;
-    cell->written = true;
+    cell->written = cell->was_used = true;
     return true;
 }
 
 char *cell_add(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp, enum crdt_kind kind, size_t len)
 {
     note_age(u, &u->cells_by_age, cell, stamp);
-    return note_make(u, &cell->notes, stamp, kind, len);
+    struct crdt_note *last = crdt_at(u, cell->notes);
+    crdt_ref sums = last ? last->sums : 0;
+    drop_sums(u, &sums, stamp);
+    const struct crdt_sum *sum = crdt_at(u, sums);
+    if (last) last->sums = 0;
+    char *bytes = make_behind(u, &cell->notes, sum ? crdt_at(u, sum->upto) : NULL, stamp, kind, len);
+    last = crdt_at(u, cell->notes);
+    last->sums = sums;
+    return bytes;
+}
+
+bool cell_add_more(struct unsettled *u, struct crdt_cell *cell, uint64_t after, uint64_t stamp,
+                   struct slice amount)
+{
+    struct crdt_note *last = crdt_at(u, cell->notes);
+    int64_t sum, more;
+    if (!last || last->kind != NOTE_INTEGER || last->stamp <= after ||
+        stamp_replica(last->stamp) != stamp_replica(stamp))
+        return false;
+    memcpy(&sum, last->bytes, sizeof sum);
+    memcpy(&more, amount.ptr, sizeof more);
+    if (__builtin_add_overflow(sum, more, &sum)) return false;
+    drop_sums(u, &last->sums, last->stamp);
+    memcpy(last->bytes, &sum, sizeof sum);
+    last->stamp = stamp;
+    note_age(u, &u->cells_by_age, cell, stamp);
+    return true;
+}
+
+void cell_keep_sum(struct unsettled *u, struct crdt_cell *cell, const struct crdt_note *upto, uint8_t count,
+                   struct slice value, int64_t deadline_ms)
+{
+    struct crdt_note *last = crdt_at(u, cell->notes);
+    struct crdt_sum *sum = crdt_at(u, last->sums);
+    if (value.len > CRDT_SUM_MAX) return;
+    if (sum && sum->count + count <= LIMIT(edits_sum)) { /* the end moves on */
+        count += sum->count;
+    } else {
+        if (!unsettled_reserve(u)) return;
+        sum = get(u, sizeof *sum);
+        sum->older = last->sums;
+        last->sums = ref_of(u, sum);
+    }
+    sum->stamp = upto->stamp;
+    sum->upto = ref_of(u, upto);
+    sum->deadline_ms = deadline_ms;
+    sum->count = count;
+    sum->len = (uint8_t)value.len;
+    if (value.len) memcpy(sum->value, value.ptr, value.len);
+}
+
+void cell_settle(struct unsettled *u, struct crdt_cell *cell, uint64_t horizon, bool has_value)
+{
+    uint64_t newest = STAMP_NEVER;
+    for (const struct crdt_note *n = note_first(u, cell->notes); n; n = note_next(u, cell->notes, n))
+        if (is_settled_edit(n, &horizon)) newest = n->stamp;
+    drop_notes(u, cell, is_settled_edit, &horizon);
+    if (has_value && !cell->written) cell->stamp = newest;
+    cell->written |= has_value;
 }
 
 /* Nothing that was written up to then is left. */
@@ -606,7 +728,7 @@ void cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp
     if (stamp_was_seen(seen, cell->stamp)) floor = stamp_later(floor, cell->stamp);
     for (const struct crdt_note *n = note_first(u, cell->notes); n; n = note_next(u, cell->notes, n))
         if (stamp_was_seen(seen, n->stamp)) floor = stamp_later(floor, n->stamp);
-    if (cell->notes) note_drop(u, &cell->notes, is_seen_edit, seen);
+    drop_notes(u, cell, is_seen_edit, seen);
     remove_up_to(u, cell, floor);
     if (floor > STAMP_SETTLED) note_age(u, &u->cells_by_age, cell, seen->by);
 }
@@ -614,7 +736,8 @@ void cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp
 void cell_cut(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp)
 {
     touch(u, &u->cells_by_age, cell);
-    if (cell->notes) note_drop(u, &cell->notes, is_older_edit, &stamp);
+    cell->was_used &= cell->stamp > stamp;
+    drop_notes(u, cell, is_older_edit, &stamp);
     remove_up_to(u, cell, stamp);
 }
 

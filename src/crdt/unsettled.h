@@ -18,6 +18,8 @@
  *  U1  `notes` are in the order of their stamps, and none was seen by a write or removal that was put in.
  *  U2  A cell with notes has its written value there, or none was written.
  *  U3  A brief key is a string whose newest change is a SET; the partition has its value.
+ *  U4  Sums say what a cell held behind some of its notes, so that many are not added up each time. They go
+ *      with whatever they stand on.
  *
  * Memory: a slab of its own, made when it is needed and given back when nothing is left. unsettled_reserve()
  * before a change that must not fail half way: then all that follows finds room. Pointers stay good until
@@ -28,6 +30,7 @@
 
 #include "crdt/stamp.h"
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "base/slab.h"
 
 typedef slab_handle crdt_ref; /* 0: none */
@@ -65,15 +68,19 @@ enum crdt_kind {
     NOTE_APPEND,   /* edits of text count only if they are newer than what was written */
     NOTE_WRITE,    /* offset, bytes */
     NOTE_BITS,     /* offset, bytes, mask */
+    NOTE_JOIN,     /* a HyperLogLog; counts as they do */
     NOTE_DEADLINE, /* of a field: counts if it is not older than what was written */
     NOTE_MISSING,
-    NOTE_FLUSH
+    NOTE_FLUSH,
+    NOTE_DONE, /* of consumer groups (store/merge_group.h); counts as increments do */
+    NOTE_OWN   /* a byte for what was done, and the element */
 };
 
 /* One of a ring, which is referred to by its last one. A written value has the stamp 0: it comes first. */
 struct crdt_note {
     uint64_t stamp;
     crdt_ref next;
+    crdt_ref sums; /* of the last one of a cell: its newest struct crdt_sum */
     uint32_t len;
     uint8_t kind;
     char bytes[];
@@ -86,7 +93,18 @@ struct crdt_cell {
     crdt_ref key, notes;
     bool written;   /* `stamp` is a write's: there is a value */
     bool is_stored; /* ... which is in the partition, not in a note */
+    bool was_used;  /* it was written, and no clearing of its key has seen that, though a removal may have */
     char name[];
+};
+
+#define CRDT_SUM_MAX 40
+struct crdt_sum {
+    uint64_t stamp; /* of the last note that counts, */
+    crdt_ref upto;  /* ... and itself */
+    crdt_ref older;
+    int64_t deadline_ms;
+    uint8_t count, len; /* count: of notes behind the older sum */
+    char value[CRDT_SUM_MAX];
 };
 
 #define CRDT_NO_TYPE 0xff
@@ -108,7 +126,9 @@ struct crdt_key {
     uint64_t deleted;       /* newest DEL: a string's older writes are gone, seen or not */
     uint64_t deadline_from; /* who has set the deadline */
     struct crdt_list cells;
-    crdt_ref missing; /* newest stamps, by replica, of what was evicted here: while there are any, the key is
+    crdt_ref own;      /* changes of this node that leave no other trace, should they have to return */
+    crdt_ref sequence; /* of a list: crdt/sequence.h */
+    crdt_ref missing;  /* newest stamps, by replica, of what was evicted here: while there are any, the key is
                          hidden, and its cells have their values themselves */
     char name[];
 };
@@ -126,7 +146,8 @@ struct unsettled {
     const struct slab *model; /* where the slab's memory comes from */
     uint64_t seed, last;      /* of hashes; the newest stamp that was noted */
     uint64_t enough;          /* while less is used, there is room for a command */
-    uint64_t settles_from;    /* until the horizon is there, nothing is settled */
+    size_t largest;
+    uint64_t settles_from; /* until the horizon is there, nothing is settled */
     struct crdt_map keys, cells;
     struct crdt_list keys_by_age, cells_by_age;
     struct crdt_cursor *cursors;
@@ -138,11 +159,14 @@ void unsettled_free(struct unsettled *u);
 /* Room for all that one command may change. False: there is none; nothing has changed. */
 bool unsettled_reserve(struct unsettled *u);
 /* So much can be put in at once then. */
-size_t unsettled_largest(const struct unsettled *u);
-/* A key will be looked for soon: by anybody who may read what its holder changes. The second step, behind the
- * first, only by the holder. */
-void unsettled_prefetch(const struct unsettled *u, uint64_t hash);
-void unsettled_prefetch_key(const struct unsettled *u, uint64_t hash);
+static inline size_t unsettled_largest(const struct unsettled *u)
+{
+    return u->largest;
+}
+/* A key will be looked for soon, and added if it is not there. Two steps: the first by anybody who may
+ * read what its holder changes, the second only by the holder. */
+void unsettled_prefetch_bucket(const struct unsettled *u, struct slice name, uint64_t hash);
+void unsettled_prefetch_key(const struct unsettled *u, struct slice name, uint64_t hash);
 /* Drops what has not changed since this time. False: there was nothing. */
 bool unsettled_settle(struct unsettled *u, uint64_t horizon);
 /* After something has gone. When nothing is left, and nothing has come for a second (`time` as in stamps), or
@@ -161,6 +185,8 @@ static inline void *crdt_at(const struct unsettled *u, crdt_ref ref)
 {
     return ref ? slab_ptr(&u->slab, ref) : NULL;
 }
+/* Memory in the index, to be freed by slab_free(). unsettled_reserve() has asked before. */
+crdt_ref crdt_get(struct unsettled *u, size_t size);
 
 /* ---- keys ---- */
 static inline bool key_is_brief(const struct crdt_key *key)
@@ -202,6 +228,9 @@ static inline bool key_is_hidden(const struct crdt_key *key)
 {
     return key->missing != 0;
 }
+/* Those up to the horizon go. */
+void key_note_own(struct unsettled *u, struct crdt_key *key, uint64_t stamp, uint8_t what,
+                  struct slice element, uint64_t horizon);
 void key_miss(struct unsettled *u, struct crdt_key *key, uint64_t stamp);
 /* A change has cleared the key: what it had seen is missed no longer. */
 void key_find_again(struct unsettled *u, struct crdt_key *key, const struct stamp_seen *seen);
@@ -265,6 +294,21 @@ void cell_own(struct unsettled *u, struct crdt_cell *cell, struct slice value);
 void cell_disown(struct unsettled *u, struct crdt_cell *cell, bool is_stored);
 /* Returns the note's bytes, to be filled. */
 char *cell_add(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp, enum crdt_kind kind, size_t len);
+/* An integer is added to the last note, if that is one of the same replica, later than `after`. */
+bool cell_add_more(struct unsettled *u, struct crdt_cell *cell, uint64_t after, uint64_t stamp,
+                   struct slice amount);
+/* Behind the newest sum come `count` notes, the last of them `upto`, and then it holds `value`. Nothing
+ * happens if that is long, or without memory. */
+void cell_keep_sum(struct unsettled *u, struct crdt_cell *cell, const struct crdt_note *upto, uint8_t count,
+                   struct slice value, int64_t deadline_ms);
+static inline const struct crdt_sum *cell_sum(const struct unsettled *u, const struct crdt_cell *cell)
+{
+    const struct crdt_note *last = crdt_at(u, cell->notes);
+    return last ? crdt_at(u, last->sums) : NULL;
+}
+/* What was written is settled, and all edits up to this time, which go. The caller gives it the value that
+ * they have made, if there is one. */
+void cell_settle(struct unsettled *u, struct crdt_cell *cell, uint64_t horizon, bool has_value);
 /* `all_older`: a deletion, which also beats older writes that it has not seen. */
 void cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen, bool all_older);
 /* All that is older goes, seen or not: a newer write was of another type. */

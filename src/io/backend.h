@@ -49,6 +49,7 @@ struct io_ops {
     void (*file_store)(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
                        void *user);
     void (*file_sync)(struct io_file *file, void *user);
+    void (*file_forget)(struct io_file *file, uint64_t offset, uint64_t len);
     void (*file_close)(struct io_file *file, void *user);
     void (*file_rename)(struct io *io, const char *from, const char *to, void *user);
     void (*file_unlink)(struct io *io, const char *path, void *user);

@@ -101,6 +101,10 @@ void epoll_file_sync(struct io_file *file, void *user)
 {
     submit_file(file, file_operation(file, FILE_SYNC, user));
 }
+void epoll_file_forget(struct io_file *file, uint64_t offset, uint64_t len)
+{
+    posix_forget(((struct epoll_file *)file)->fd, offset, len);
+}
 void epoll_file_close(struct io_file *file, void *user)
 {
     submit_file(file, file_operation(file, FILE_CLOSE, user));

@@ -130,6 +130,10 @@ void io_file_sync(struct io_file *file, void *user)
 {
     file->io->ops->file_sync(file, user);
 }
+void io_file_forget(struct io_file *file, uint64_t offset, uint64_t len)
+{
+    file->io->ops->file_forget(file, offset, len);
+}
 void io_file_close(struct io_file *file, void *user)
 {
     file->io->ops->file_close(file, user);

@@ -153,6 +153,8 @@ void io_file_write(struct io_file *file, const struct io_slice *slices, int coun
 void io_file_store(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
                    void *user);
 void io_file_sync(struct io_file *file, void *user); /* fdatasync */
+/* Nobody will read these bytes soon, which are synced: the system need not keep them in memory. A hint. */
+void io_file_forget(struct io_file *file, uint64_t offset, uint64_t len);
 void io_file_close(struct io_file *file, void *user);
 /* and syncs the directory of `to` */
 void io_file_rename(struct io *io, const char *from, const char *to, void *user);

@@ -171,6 +171,7 @@ static const struct io_ops epoll_ops = {
     .file_write = epoll_file_write,
     .file_store = epoll_file_store,
     .file_sync = epoll_file_sync,
+    .file_forget = epoll_file_forget,
     .file_close = epoll_file_close,
     .file_rename = epoll_file_rename,
     .file_unlink = epoll_file_unlink,

@@ -1,9 +1,9 @@
 /* The world of lines.h: a thin layer over a real backend.
  *
  * An io of this world forwards to one of the world below. Connections and files are made by that one and
- * belong to it, so nothing but listening, accepting and waiting passes through here. A connection is a socket
- * pair: one end is handed to the listening io through a ring and comes out of its io_wait() as IO_ACCEPT;
- * from there on it is an ordinary socket, which actors may move among themselves.
+ * belong to it, so nothing but listening, connecting and waiting passes through here. A connection is a
+ * socket pair: one end is handed to the listening io through a ring and comes out of its io_wait() as
+ * IO_ACCEPT; from there on it is an ordinary socket, which actors may move among themselves.
  *
  * Standard input need not be a socket (Maelstrom's is a pipe), and io receives from sockets only: a thread
  * copies it into a socket pair.
@@ -27,11 +27,17 @@
 
 struct lines_io;
 
+enum door_kind { DOOR_CLIENTS, DOOR_LINKS, DOOR_CALLS, DOORS };
+
+struct door {
+    struct ring *accepts;                /* from the one thread that connects to the one that listens */
+    _Atomic(struct lines_io *) acceptor; /* NULL: nobody listens */
+};
+
 struct lines_world {
     struct io_world base;
     struct io_world *below;
-    struct ring *accepts;                /* from the bridge's thread to the one that listens */
-    _Atomic(struct lines_io *) acceptor; /* NULL: nobody listens */
+    struct door doors[DOORS];
     struct io_thread *pump;
     int pump_fd;
     atomic_bool pump_ended;
@@ -47,6 +53,9 @@ struct lines_io {
     struct io base;
     struct io *below;
     struct lines_listener *listener; /* the one that accepts */
+    struct door *door;               /* where it does */
+    void *callers[ACCEPTS_MAX];      /* users of connections whose IO_CONNECT is due */
+    int caller_count;
 };
 
 static struct lines_io *lines_of(struct io *io)
@@ -64,7 +73,8 @@ static struct io *below(struct io *io)
 
 /* ---- listening and accepting ---- */
 
-static int listen_here(struct io *io, uint16_t port, void *user, struct io_listener **out)
+static int listen_here(struct io *io, enum door_kind kind, uint16_t port, void *user,
+                       struct io_listener **out)
 {
     struct lines_io *self = lines_of(io), *nobody = NULL;
     struct lines_listener *l = calloc(1, sizeof(*l));
@@ -72,8 +82,11 @@ static int listen_here(struct io *io, uint16_t port, void *user, struct io_liste
     l->base.io = io;
     l->user = user;
     l->port = port;
-    if (self->listener == NULL && atomic_compare_exchange_strong(&world_of(io)->acceptor, &nobody, self))
+    struct door *door = &world_of(io)->doors[kind];
+    if (self->listener == NULL && atomic_compare_exchange_strong(&door->acceptor, &nobody, self)) {
         self->listener = l;
+        self->door = door;
+    }
     *out = &l->base;
     return 0;
 }
@@ -81,20 +94,28 @@ static int listen_here(struct io *io, uint16_t port, void *user, struct io_liste
 static int lines_listen_tcp(struct io *io, const char *address, uint16_t port, int backlog, void *user,
                             struct io_listener **out)
 {
-    return listen_here(io, port, user, out);
+    return listen_here(io, port == IO_LINES_LINK_PORT ? DOOR_LINKS : DOOR_CLIENTS, port, user, out);
 }
 
 static int lines_listen_unix(struct io *io, const char *path, uint32_t mode, int backlog, void *user,
                              struct io_listener **out)
 {
-    return listen_here(io, 0, user, out);
+    return listen_here(io, DOOR_CLIENTS, 0, user, out);
+}
+
+int io_lines_take_calls(struct io *io)
+{
+    struct io_listener *listener; /* goes with the io */
+    CHECK(lines_of(io)->listener == NULL && atomic_load(&world_of(io)->doors[DOOR_CALLS].acceptor) == NULL);
+    return listen_here(io, DOOR_CALLS, 0, NULL, &listener);
 }
 
 static void lines_unlisten(struct io_listener *listener)
 {
     struct lines_io *self = lines_of(listener->io);
     if ((struct lines_listener *)listener == self->listener) {
-        atomic_store(&world_of(listener->io)->acceptor, NULL);
+        atomic_store(&self->door->acceptor, NULL);
+        self->door = NULL;
         self->listener = NULL;
     }
     free(listener);
@@ -107,12 +128,15 @@ static uint16_t lines_listener_port(const struct io_listener *listener)
 
 static int accept_all(struct lines_io *self, struct io_completion *out, int max)
 {
-    struct ring *ring = world_of(&self->base)->accepts;
+    if (self->listener == NULL) return 0;
+    struct ring *ring = self->door->accepts;
     struct message *m;
     int n = 0;
-    for (; self->listener != NULL && n < max && (m = ring_peek(ring)) != NULL; ring_release(ring))
-        out[n++] = (struct io_completion){
-            .user = self->listener->user, .op = IO_ACCEPT, .socket = (io_socket)m->words[0]};
+    for (; n < max && (m = ring_peek(ring)) != NULL; ring_release(ring))
+        out[n++] = (struct io_completion){.user = self->listener->user,
+                                          .op = IO_ACCEPT,
+                                          .socket = (io_socket)m->words[0],
+                                          .result = m->small};
     return n;
 }
 
@@ -121,6 +145,8 @@ static int lines_wait(struct io *io, int64_t deadline_us, struct io_completion *
     struct lines_io *self = lines_of(io);
     CHECK(max > 0);
     int n = accept_all(self, out, max);
+    while (n < max && self->caller_count > 0)
+        out[n++] = (struct io_completion){.user = self->callers[--self->caller_count], .op = IO_CONNECT};
     /* The world below sees to the rest; it does not sleep when there is something to tell already. */
     return n == max ? n : n + io_wait(self->below, n > 0 ? 0 : deadline_us, out + n, max - n);
 }
@@ -136,18 +162,48 @@ static int make_pair(struct lines_world *w, int fds[2])
 
 static struct lines_world *of_world(struct io_world *world);
 
-io_socket io_lines_connect(struct io_world *world, int *error)
+static io_socket knock(struct lines_world *w, enum door_kind kind, uint16_t port, int *error)
 {
-    struct lines_world *w = of_world(world);
-    struct lines_io *acceptor = atomic_load(&w->acceptor);
+    struct lines_io *acceptor = atomic_load(&w->doors[kind].acceptor);
+    struct ring *accepts = w->doors[kind].accepts;
     int fds[2];
-    *error = acceptor == NULL ? -ECONNREFUSED : !ring_has_room(w->accepts, 1) ? -EAGAIN : make_pair(w, fds);
+    *error = acceptor == NULL ? -ECONNREFUSED : !ring_has_room(accepts, 1) ? -EAGAIN : make_pair(w, fds);
     if (*error < 0) return IO_SOCKET_NONE;
-    struct message *m = ring_reserve(w->accepts);
+    struct message *m = ring_reserve(accepts);
     m->words[0] = (uint64_t)fds[0];
-    ring_publish(w->accepts);
+    m->small = port;
+    ring_publish(accepts);
     io_wake(&acceptor->base);
     return fds[1];
+}
+
+io_socket io_lines_connect(struct io_world *world, int *error)
+{
+    return knock(of_world(world), DOOR_CLIENTS, 0, error);
+}
+
+io_socket io_lines_link(struct io_world *world, int *error)
+{
+    return knock(of_world(world), DOOR_LINKS, 0, error);
+}
+
+static struct io_conn *lines_connect(struct io *io, const char *address, uint16_t port, void *user,
+                                     int *error)
+{
+    struct lines_io *self = lines_of(io);
+    bool may = self->door == &world_of(io)->doors[DOOR_LINKS];
+    *error = may ? -EAGAIN : -ENETUNREACH;
+    if (!may || self->caller_count == ACCEPTS_MAX) return NULL;
+    io_socket socket = knock(world_of(io), DOOR_CALLS, port, error);
+    if (socket == IO_SOCKET_NONE) return NULL;
+    struct io_conn *conn = io_attach(self->below, socket, user);
+    if (conn == NULL) {
+        io_discard(self->below, socket);
+        *error = -ENOMEM;
+        return NULL;
+    }
+    self->callers[self->caller_count++] = user;
+    return conn;
 }
 
 static bool write_all(int fd, const char *bytes, ssize_t len)
@@ -221,11 +277,6 @@ static void lines_wake(struct io *target)
 static struct io_conn *lines_attach(struct io *io, io_socket socket, void *user)
 {
     return io_attach(below(io), socket, user);
-}
-static struct io_conn *lines_connect(struct io *io, const char *address, uint16_t port, void *user,
-                                     int *error)
-{
-    return io_connect(below(io), address, port, user, error);
 }
 static void lines_discard(struct io *io, io_socket socket)
 {
@@ -338,11 +389,20 @@ static struct io *lines_create_io(struct io_world *world, int *error)
     return NULL;
 }
 
+static void free_doors(struct lines_world *w)
+{
+    for (int i = 0; i < DOORS; i++) {
+        struct ring *ring = w->doors[i].accepts;
+        struct message *m;
+        for (; ring != NULL && (m = ring_peek(ring)) != NULL; ring_release(ring)) close((int)m->words[0]);
+        free(ring);
+    }
+}
+
 static void lines_world_destroy(struct io_world *world)
 {
     struct lines_world *w = of_world(world);
-    struct message *m;
-    for (; (m = ring_peek(w->accepts)) != NULL; ring_release(w->accepts)) close((int)m->words[0]);
+    free_doors(w);
     /* The pump may sleep in read() for as long as our parent likes: it can only end with the process. */
     if (w->pump != NULL && !atomic_load(&w->pump_ended)) return;
     if (w->pump != NULL) {
@@ -350,7 +410,6 @@ static void lines_world_destroy(struct io_world *world)
         close(w->pump_fd);
     }
     io_world_destroy(w->below);
-    free(w->accepts);
     free(w);
 }
 
@@ -372,10 +431,11 @@ struct io_world *io_lines_world_create(enum io_backend backend, int *error)
     *error = -ENOMEM;
     if (w == NULL) return NULL;
     w->base.ops = &lines_world_ops;
-    w->accepts = ring_create(ACCEPTS_MAX);
-    w->below = w->accepts != NULL ? io_world_create(backend, error) : NULL;
+    bool has_doors = true;
+    for (int i = 0; i < DOORS; i++) has_doors &= (w->doors[i].accepts = ring_create(ACCEPTS_MAX)) != NULL;
+    w->below = has_doors ? io_world_create(backend, error) : NULL;
     if (w->below != NULL) return &w->base;
-    free(w->accepts);
+    free_doors(w);
     free(w);
     return NULL;
 }

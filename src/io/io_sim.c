@@ -425,6 +425,7 @@ static const struct io_ops sim_ops = {
     .file_write = sim_file_write,
     .file_store = sim_file_store,
     .file_sync = sim_file_sync,
+    .file_forget = sim_file_forget,
     .file_close = sim_file_close,
     .file_rename = sim_file_rename,
     .file_unlink = sim_file_unlink,

@@ -179,6 +179,7 @@ static const struct io_ops uring_ops = {
     .file_write = uring_file_write,
     .file_store = uring_file_store,
     .file_sync = uring_file_sync,
+    .file_forget = uring_file_forget,
     .file_close = uring_file_close,
     .file_rename = uring_file_rename,
     .file_unlink = uring_file_unlink,

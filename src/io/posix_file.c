@@ -59,6 +59,11 @@ int64_t posix_store(int fd, const struct io_slice *slices, int count, uint64_t o
     return done >= 0 && fdatasync(fd) < 0 ? -errno : done;
 }
 
+void posix_forget(int fd, uint64_t offset, uint64_t len)
+{
+    posix_fadvise(fd, (off_t)offset, (off_t)len, POSIX_FADV_DONTNEED); /* a pity if it cannot */
+}
+
 /* Reads to the end without trusting st_size: /proc files and pipes say 0. A pipe that is empty but has a
  * writer is waited for. */
 static char *read_whole(int fd, size_t limit, size_t *len, int *error)

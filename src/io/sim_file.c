@@ -346,6 +346,7 @@ void sim_file_sync(struct io_file *file, void *user)
 {
     operation(file, (struct sim_op){.step = SIM_SYNC, .user = user});
 }
+void sim_file_forget(struct io_file *file, uint64_t offset, uint64_t len) {}
 void sim_file_close(struct io_file *file, void *user)
 {
     operation(file, (struct sim_op){.step = SIM_CLOSE, .user = user});

@@ -208,6 +208,10 @@ void uring_file_sync(struct io_file *file, void *user)
 {
     operation(file, STEP_SYNC, NULL, 0, 0, user);
 }
+void uring_file_forget(struct io_file *file, uint64_t offset, uint64_t len)
+{
+    posix_forget(((struct uring_file *)file)->fd, offset, len);
+}
 void uring_file_close(struct io_file *file, void *user)
 {
     operation(file, STEP_CLOSE, NULL, 0, 0, user);

@@ -33,6 +33,9 @@ void log_file_done(struct log *log, struct log_file *file, int64_t result)
 
 /* ---- writing ---- */
 
+/* Of one operation, about: the kernel may let nobody else run on this core before it is over. */
+#define WRITE_BYTES (256u << 10)
+
 static void write_some(struct log *log, struct log_file *file);
 
 static void wrote(struct log *log, struct log_file *file, int64_t result)
@@ -56,14 +59,16 @@ static void write_some(struct log *log, struct log_file *file)
     struct io_slice slices[IO_FILE_SLICES_MAX];
     int64_t time_ms = io_realtime_us(log->io) / 1000;
     int count = 0;
+    uint64_t bytes = 0;
     struct log_chunk *chunk = file->chunks.first;
-    for (; chunk && count < IO_FILE_SLICES_MAX; chunk = chunk->next) {
+    for (; chunk && count < IO_FILE_SLICES_MAX && bytes < WRITE_BYTES; chunk = chunk->next) {
         chunk->block.run = file->name.run;
         chunk->block.number = file->next_number++;
         chunk->block.durable = log->synced_number;
         chunk->block.time_ms = time_ms;
         log_block_seal(&chunk->block, chunk->len);
-        slices[count++] = (struct io_slice){&chunk->block, sizeof chunk->block + chunk->len};
+        slices[count] = (struct io_slice){&chunk->block, sizeof chunk->block + chunk->len};
+        bytes += slices[count++].len;
     }
     file->writing = (unsigned)count;
     ask(file, NULL, wrote);

@@ -5,9 +5,11 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/prefetch.h"
 #include "base/relax.h"
 
 #define COPY_MAX (LOG_CHUNK_BYTES / 4) /* a unit that is larger keeps its chunks */
+#define AHEAD    3                     /* cache lines: stores that miss hold up those behind them */
 #define SPINS    1000
 
 /* ---- chunks ---- */
@@ -26,15 +28,13 @@ static struct log_chunk *take_spare(struct log_epochs *epochs)
     return chunk;
 }
 
-static bool put_spare(struct log_epochs *epochs, struct log_chunk *chunk)
+/* Returns what there is no place for; NULL: there was one. */
+static struct log_chunk *put_spare(struct log_epochs *epochs, struct log_chunk *chunk)
 {
-    for (int i = 0; i < LOG_SPARES; i++) {
-        struct log_chunk *none = NULL;
-        if (!atomic_load_explicit(&epochs->spares[i], memory_order_relaxed) &&
-            atomic_compare_exchange_strong(&epochs->spares[i], &none, chunk))
-            return true;
-    }
-    return false;
+    for (int i = 0; i < LOG_SPARES && chunk; i++)
+        if (!atomic_load_explicit(&epochs->spares[i], memory_order_relaxed))
+            chunk = atomic_exchange(&epochs->spares[i], chunk);
+    return chunk;
 }
 
 void log_epochs_free(struct log_epochs *epochs)
@@ -56,7 +56,7 @@ struct log_chunk *log_chunk_create(struct log_epochs *epochs, size_t bytes)
 void log_chunk_free(struct log_epochs *epochs, struct log_chunk *chunk)
 {
     count(epochs, -(int64_t)(sizeof *chunk + chunk->capacity));
-    if (chunk->capacity != LOG_CHUNK_BYTES || !put_spare(epochs, chunk)) free(chunk);
+    free(chunk->capacity == LOG_CHUNK_BYTES ? put_spare(epochs, chunk) : chunk);
 }
 
 void log_chunks_add(struct log_chunks *list, struct log_chunk *chunk)
@@ -80,14 +80,16 @@ void log_chunks_free(struct log_epochs *epochs, struct log_chunks *list)
 
 bool log_chunks_write(struct log_epochs *epochs, struct log_chunks *list, const struct record *record)
 {
-    size_t most = record_size_max(record);
     struct log_chunk *chunk = list->last;
-    if (!chunk || chunk->capacity - chunk->len < most) {
-        chunk = log_chunk_create(epochs, most);
+    size_t len =
+        chunk ? record_encode_in(record, chunk->records + chunk->len, chunk->capacity - chunk->len) : 0;
+    if (UNLIKELY(!len)) {
+        chunk = log_chunk_create(epochs, record_size_max(record));
         if (!chunk) return false;
         log_chunks_add(list, chunk);
+        len = record_encode(record, chunk->records);
     }
-    chunk->len += record_encode(record, chunk->records + chunk->len);
+    chunk->len += len;
     return true;
 }
 
@@ -102,6 +104,7 @@ static void append(struct log_lane *lane, struct log_chunks *ended)
         memcpy(last->records + last->len, unit->records, unit->len);
         last->len += unit->len;
         unit->len = 0; /* the next unit's */
+        for (int line = 1; line <= AHEAD; line++) prefetch_to_write(last->records + last->len + line * 64);
         return;
     }
     if (last)

@@ -30,7 +30,7 @@
 
 #define LOG_LANES_MAX   64
 #define LOG_CHUNK_BYTES (64u << 10) /* of records, but for what is larger */
-#define LOG_SPARES      8
+#define LOG_SPARES      32
 
 struct log_chunk {
     struct letter letter; /* images: on its way to the writer */

@@ -12,9 +12,12 @@
 
 #define SEGMENT_BYTES (64u << 20)         /* as shipped: tests have smaller ones */
 #define BLOCKS_MAX    (UINT64_C(1) << 32) /* of a segment */
-#define TAKE_US       50000               /* between two looks for units, where they are not synced at once */
-#define SYNC_US       400000              /* "everysec": a sync begins when changes are so old */
-#define LATE_US       900000              /* ... and replies wait from here on */
+#define TAKE_US       50000      /* between two looks for units, where they are not synced at once, */
+#define TAKE_BYTES    (1u << 20) /* or as long as about so many take to come: */
+#define TAKE_MIN_US   5000       /* memory is used again while processors have it in their caches */
+#define FORGET_BYTES  (1u << 20) /* of a segment, together */
+#define SYNC_US       400000     /* "everysec": a sync begins when changes are so old */
+#define LATE_US       900000     /* ... and replies wait from here on */
 #define RETRY_US      1000000
 #define GATHER_PART   3    /* ... of the time of a sync: the next group may gather for so long, */
 #define GATHER_US     5000 /* but no longer, when a disk has stood still */
@@ -118,16 +121,14 @@ static void begin_segment(struct log *log, log_then *then)
 {
     log->rotated = then;
     log->segment.name.number = log->segment.next_number;
+    log->forgotten = 0;
     log_file_begin(log, &log->segment, begun);
 }
 
 static void last_is_closed(struct log *log, int64_t result)
 {
-    log_then *then = log->rotated;
-    if (result < 0)
-        named(log, result);
-    else
-        begin_segment(log, then);
+    (void)result; /* it is synced */
+    begin_segment(log, log->rotated);
 }
 
 static void synced(struct log *log, int64_t result);
@@ -169,8 +170,15 @@ static void went_on(struct log *log, int64_t result)
 
 static unsigned lane_count(const struct log *log)
 {
-    uint64_t used = atomic_load(&log->lanes_used);
-    return used ? 64u - (unsigned)__builtin_clzll(used) : 0;
+    return 64u - (unsigned)__builtin_clzll(atomic_load(&log->lanes_used) | 1);
+}
+
+/* A shard had no memory for a change of what has been taken: the log has a hole. */
+static bool has_lost(struct log *log)
+{
+    bool lost = false;
+    for (unsigned i = 0; i < lane_count(log); i++) lost |= atomic_exchange(&log->lanes[i].lost, false);
+    return lost;
 }
 
 /* Ends the epoch. True: log->segment.chunks are its units. */
@@ -183,16 +191,25 @@ static bool take(struct log *log)
     int64_t since_us = log->taken_us;
     log->taken_us = log->now_us;
     log->is_active = units.first != NULL;
+    if (has_lost(log) && log->state == LOG_ON) {
+        log_chunks_free(&log->epochs, &units);
+        log_fail(log, "cannot keep a change", -ENOMEM);
+        return false;
+    }
     if (!units.first) {
         log->written = log->taken;
         if (!log->unsynced_us && log->state == LOG_ON) log_set_synced(log, log->taken);
         return false;
     }
+    int64_t bytes = 0;
     for (struct log_chunk *chunk = units.first; chunk; chunk = chunk->next) {
+        bytes += (int64_t)(sizeof chunk->block + chunk->len);
         chunk->block.kind = LOG_BLOCK_UNITS;
         chunk->block.epoch = log->taken;
     }
     units.last->block.flags = LOG_BLOCK_EPOCH_ENDS;
+    log->take_us = sooner(sooner(log->now_us - since_us, IDLE_US) * TAKE_BYTES / bytes, TAKE_US);
+    if (log->take_us < TAKE_MIN_US) log->take_us = TAKE_MIN_US;
     log->segment.chunks = units;
     if (!log->unsynced_us) log->unsynced_us = since_us;
     return true;
@@ -209,6 +226,16 @@ static void wrote(struct log *log, int64_t result)
         log_set_synced(log, log->written);
 }
 
+/* Memory that the next bytes can use: new pages cost more than writing to them. Under "always" old segments
+ * stay, as they are written to again: a write into a part of a page that is not there has to read it. */
+static void forget_synced(struct log *log)
+{
+    uint64_t end = log->segment.bytes / FORGET_BYTES * FORGET_BYTES;
+    if (end <= log->forgotten || atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS) return;
+    io_file_forget(log->segment.file, log->forgotten, end - log->forgotten);
+    log->forgotten = end;
+}
+
 static void synced(struct log *log, int64_t result)
 {
     if (log->state == LOG_FAILED) return; /* L4 */
@@ -219,6 +246,7 @@ static void synced(struct log *log, int64_t result)
         return;
     }
     note_place(log);
+    forget_synced(log);
     log->unsynced_us = 0;
     atomic_fetch_add_explicit(&log->report.syncs, 1, memory_order_relaxed);
     log_set_synced(log, log->written);
@@ -241,9 +269,8 @@ static bool syncs_at_once(struct log *log)
 
 static bool sync_is_due(struct log *log)
 {
-    if (!log->unsynced_us) return false;
-    if (syncs_at_once(log)) return true;
-    return atomic_load_explicit(&log->fsync, memory_order_relaxed) == CONFIG_FSYNC_EVERYSEC &&
+    return log->unsynced_us &&
+           atomic_load_explicit(&log->fsync, memory_order_relaxed) == CONFIG_FSYNC_EVERYSEC &&
            log->now_us >= log->unsynced_us + SYNC_US;
 }
 
@@ -300,25 +327,16 @@ static void drop_units(struct log *log)
     if (log->segment.file) log_file_close(log, &log->segment, abandoned);
 }
 
-/* A shard had no memory for a change: the log has a hole. */
-static bool has_lost(struct log *log)
-{
-    bool lost = false;
-    for (unsigned i = 0; i < lane_count(log); i++) lost |= atomic_exchange(&log->lanes[i].lost, false);
-    if (lost) log_fail(log, "cannot keep a change", -ENOMEM);
-    return lost;
-}
-
 /* `looks`: whatever the time is. */
 static void flow(struct log *log, bool looks)
 {
     struct log_file *file = &log->segment;
-    if (file->then || log->state == LOG_OPENS || log->goes_on) return;
+    if (file->then || log->goes_on) return;
+    CHECK(log->state != LOG_OPENS); /* as long as an operation is under way */
     if (log->state != LOG_ON) {
         drop_units(log);
         return;
     }
-    if (has_lost(log)) return;
     if (file->bytes >= log->segment_bytes) {
         log_rotate(log, went_on);
         return;
@@ -330,15 +348,11 @@ static void flow(struct log *log, bool looks)
         }
         if (gathers(log)) return;
     }
-    bool takes = looks || log->ended || syncs_at_once(log) || log->now_us >= log->taken_us + TAKE_US;
-    if (takes && take(log)) {
-        if (has_lost(log)) /* it is a hole in what was taken, perhaps */
-            log_chunks_free(&log->epochs, &file->chunks);
-        else
-            write_units(log);
-    } else if (sync_is_due(log)) {
+    bool takes = looks || log->ended || syncs_at_once(log) || log->now_us >= log->taken_us + log->take_us;
+    if (takes && take(log))
+        write_units(log);
+    else if (log->state == LOG_ON && sync_is_due(log))
         begin_sync(log, synced);
-    }
 }
 
 /* ---- runs ---- */
@@ -399,7 +413,7 @@ static void ended(struct log *log, int64_t result)
 
 static void last_sync(struct log *log, int64_t result)
 {
-    if (result >= 0) synced(log, 0);
+    synced(log, result);
     log_file_close(log, &log->segment, ended);
 }
 
@@ -413,7 +427,10 @@ static void start_run(struct log *log)
             log->segment.next_number = other.number + BLOCKS_MAX;
     struct log_name *name = &log->segment.name;
     uint32_t last = name->run;
-    while (name->run == last || !name->run) io_entropy(log->io, &name->run, sizeof name->run);
+    while (name->run == last) {
+        io_entropy(log->io, &name->run, sizeof name->run);
+        name->run |= 1; /* 0: none */
+    }
     name->before = 0;
     atomic_store(&log->has_base, false);
 }
@@ -541,7 +558,7 @@ static int64_t next_look(const struct log *log)
     if (log->ended || log->gathers || (log->ends && !log->segment.then))
         at = sooner(at, log->now_us + BUSY_US);
     if (log->state == LOG_FAILED || log->state == LOG_ASKS) at = sooner(at, log->now_us + RETRY_US / 10);
-    if (log->is_active) at = sooner(at, log->taken_us + TAKE_US);
+    if (log->is_active) at = sooner(at, log->taken_us + log->take_us);
     static const int64_t ages_us[] = {SYNC_US, LATE_US};
     int64_t since_us = oldest_us(log);
     bool counts =
@@ -584,9 +601,9 @@ bool log_get_up(struct log *log, int64_t until_us)
     log_clean_some(log);
     log_spare_step(log);
     log_set_gates(log);
-    bool works = log->segment.then || log->segment.file || log->image.then || log->image.file ||
-                 log->trash.file.then || log->spares.made.then || log->spares.made.file ||
-                 atomic_load(&log->image_state) == LOG_IMAGE_BACKED_UP;
+    const struct log_file *files[] = {&log->segment, &log->image, &log->trash.file, &log->spares.made};
+    bool works = atomic_load(&log->image_state) == LOG_IMAGE_BACKED_UP;
+    for (int i = 0; i < 4; i++) works |= files[i]->then || files[i]->file;
     return works || !atomic_load(&log->stop) || log->state != LOG_OFF;
 }
 
@@ -632,6 +649,7 @@ struct log *log_create(const struct log_host *host, struct io *io, const char *d
     atomic_init(&log->report.image_took_s, -1);
     log->segment.next_number = place->number + 1;
     log->segment_bytes = SEGMENT_BYTES;
+    log->take_us = TAKE_US;
     log->found = *place;
     log->segment.name = place->segment;
     log->segment.bytes = place->bytes;

@@ -140,6 +140,7 @@ struct log {
     struct log_file segment;
     uint64_t segment_bytes; /* from here on the next one begins */
     struct log_spares spares;
+    uint64_t forgotten;     /* so many of its first bytes the system need not keep in memory */
     uint64_t earlier_bytes; /* in segments before this one, since the newest image that is whole began; */
     uint64_t imaged_bytes;  /* of these, what the one that is under way makes superfluous */
     void (*rotated)(struct log *log, int64_t result); /* whoever has asked for a new one */
@@ -151,6 +152,7 @@ struct log {
     uint32_t units, group;
     int64_t sync_began_us, sync_us, synced_us;
     bool gathers;                  /* the next group is on its way */
+    int64_t take_us;               /* from one look for units to the next */
     int64_t taken_us, unsynced_us; /* when units were taken last; what is not durable is so old, 0: all is */
     int64_t rotates_us;            /* since then a new segment is on its way */
     int64_t retry_us;

@@ -64,14 +64,15 @@ static bool send(struct log_save *save, bool is_last)
     return save->chunks.first != first;
 }
 
-/* The partition's sequence stands behind the last record; an empty partition has no chunk yet. */
+/* The partition's sequence stands behind the last record. */
 static bool finish(struct log_save *save)
 {
-    image_tell_heard(&save->image);
+    save->failed |= !image_tell_heard(&save->image);
     if (save->failed) return false;
     const uint64_t *sequence = &save->image.partition->sequence;
     struct log_chunk *last = save->chunks.last;
-    if (!last || last->capacity - last->len < sizeof *sequence) {
+    size_t room = last ? last->capacity - last->len : 0;
+    if (room < sizeof *sequence) {
         last = log_chunk_create(&save->log->epochs, sizeof *sequence);
         if (!last) return false;
         log_chunks_add(&save->chunks, last);
@@ -103,10 +104,9 @@ static bool is_over(struct log *log, const struct log_save *save)
            atomic_load(&log->image_round) != save->round;
 }
 
-bool log_save_follow(struct log *log, struct log_saves *saves, const struct record *record)
+bool log_save_tell(struct log *log, struct log_saves *saves, const struct record *record)
 {
     struct log_save *save = saves->under_way[record->partition];
-    if (__builtin_expect(!save, 1)) return false;
     if (is_over(log, save)) {
         end(log, saves, record->partition);
         return false;

@@ -15,7 +15,11 @@ struct log_saves {
 /* Goes on with it, between units. True: it is done, or there was no memory, and the image fails. */
 bool log_save_some(struct log *log, struct log_saves *saves, struct partition *partition, uint32_t round);
 /* It has changed. True: the log is to be woken when the partition is not held any more. */
-bool log_save_follow(struct log *log, struct log_saves *saves, const struct record *record);
+bool log_save_tell(struct log *log, struct log_saves *saves, const struct record *record);
+static inline bool log_save_follow(struct log *log, struct log_saves *saves, const struct record *record)
+{
+    return UNLIKELY(saves->under_way[record->partition] != NULL) && log_save_tell(log, saves, record);
+}
 void log_saves_free(struct log *log, struct log_saves *saves);
 
 #endif

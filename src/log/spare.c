@@ -1,8 +1,8 @@
 /* Spares: segments that have been written before, so that a sync has less to do than on a file that grows
  * (a fifth to a half of its time, where the disk is fast). They are old segments that an image has made
- * superfluous, or, where there are none, files of zeros. Such a file is written while the segment before it
- * is, twice as fast: who logs little has none. Until it is used a spare has the name of a segment that is not
- * finished. What it holds is no danger: recover.c knows a segment's own blocks.
+ * superfluous, or, where there are none and answers wait for syncs, files of zeros. Such a file is written
+ * while the segment before it is, twice as fast: who logs little has none. Until it is used a spare has the
+ * name of a segment that is not finished. What it holds is no danger: recover.c knows a segment's own blocks.
  *
  * None are kept while the disk is full, or without `appendonly`. */
 #include "log/internal.h"
@@ -19,7 +19,7 @@ bool log_spare_is(const struct log *log, const struct log_name *name)
     const struct log_spares *spares = &log->spares;
     for (unsigned i = 0; i < spares->count; i++)
         if (log_name_same(&spares->ready[i], name)) return true;
-    return (spares->made.file || spares->made.then) && log_name_same(&spares->made.name, name);
+    return spares->made.file && log_name_same(&spares->made.name, name);
 }
 
 static void add(struct log *log, struct log_name name)
@@ -70,7 +70,8 @@ bool log_spare_keep(struct log *log, const struct log_name *name, uint64_t bytes
 static void made(struct log *log, int64_t result)
 {
     struct log_file *file = &log->spares.made;
-    bool is_whole = result >= 0 && !log->spares.failed && file->bytes >= log->segment_bytes;
+    bool is_whole = !log->spares.failed && file->bytes >= log->segment_bytes;
+    (void)result; /* it is synced */
     file->bytes = 0;
     if (is_whole)
         add(log, file->name);
@@ -109,7 +110,7 @@ void log_spare_step(struct log *log)
     struct log_file *file = &spares->made;
     if (file->then) return;
     bool needed = log->state == LOG_ON && !spares->count && !spares->failed && wants(log) &&
-                  atomic_load(&log->fsync) != CONFIG_FSYNC_NO;
+                  atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS;
     uint64_t left = file->bytes < log->segment_bytes ? log->segment_bytes - file->bytes : 0;
     uint64_t next = left < LOG_ZEROS_MAX ? left : LOG_ZEROS_MAX;
     if (file->file && (!needed || !left)) {

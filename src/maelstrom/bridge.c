@@ -19,6 +19,7 @@
 
 #include "base/check.h"
 #include "maelstrom/request.h"
+#include "maelstrom/tunnel.h"
 
 #define COMPLETIONS_MAX  64
 #define CONNECT_AGAIN_US 1000
@@ -48,11 +49,14 @@ struct bridge {
     struct io *io;
     struct bridge_host host;
     struct io_conn *input;
-    bool input_ended, input_closed, initialised;
+    bool input_ended, input_closed;
     atomic_bool stop;
     struct bytes line;
     bool line_too_long;
-    char *node_id;
+    json_t *node_ids; /* NULL before "init" */
+    unsigned node;
+    json_t *init; /* the message, until it is answered */
+    struct tunnels tunnels;
     struct source *sources;
     size_t source_count; /* that are not closing */
     uint64_t clock;
@@ -72,15 +76,15 @@ static void note(struct bridge *b, const char *format, ...)
     b->host.log(b->host.context, text);
 }
 
-/* Takes `answer`, the body without its numbers. */
-static void reply_to(struct bridge *b, const char *source, const json_t *request_body, json_t *answer)
+static const char *name_of(const struct bridge *b, unsigned node)
 {
-    const json_t *msg_id = json_object_get(request_body, "msg_id");
-    CHECK(answer != NULL);
-    if (msg_id) json_object_set(answer, "in_reply_to", (json_t *)(uintptr_t)msg_id);
-    json_object_set_new(answer, "msg_id", json_integer(b->next_msg_id++));
-    json_t *message =
-        json_pack("{s:s, s:s, s:o}", "src", b->node_id ? b->node_id : "", "dest", source, "body", answer);
+    return node ? json_string_value(json_array_get(b->node_ids, node - 1)) : "";
+}
+
+/* Takes `body`. */
+static void send_to(struct bridge *b, const char *dest, json_t *body)
+{
+    json_t *message = json_pack("{s:s, s:s, s:o}", "src", name_of(b, b->node), "dest", dest, "body", body);
     CHECK(message != NULL);
     char *text = json_dumps(message, JSON_COMPACT);
     json_decref(message);
@@ -89,6 +93,21 @@ static void reply_to(struct bridge *b, const char *source, const json_t *request
     text[len] = '\n'; /* in the NUL's place */
     b->host.write_line(b->host.context, text, len + 1);
     free(text);
+}
+
+static void send_to_node(void *bridge, unsigned node, json_t *body)
+{
+    send_to(bridge, name_of(bridge, node), body);
+}
+
+/* Takes `answer`, the body without its numbers. */
+static void reply_to(struct bridge *b, const char *source, const json_t *request_body, json_t *answer)
+{
+    const json_t *msg_id = json_object_get(request_body, "msg_id");
+    CHECK(answer != NULL);
+    if (msg_id) json_object_set(answer, "in_reply_to", (json_t *)(uintptr_t)msg_id);
+    json_object_set_new(answer, "msg_id", json_integer(b->next_msg_id++));
+    send_to(b, source, answer);
 }
 
 /* ---- sources and their connections ---- */
@@ -182,7 +201,7 @@ static void source_begin(struct source *s)
         s->first = w->next;
         if (!s->first) s->last = &s->first;
         s->waiting_count--;
-        json_t *answer = request_begin(&s->request, w->body, &s->out);
+        json_t *answer = request_begin(&s->request, s->bridge->host.workload, w->body, &s->out);
         if (answer)
             reply_to(s->bridge, s->name, w->body, answer);
         else
@@ -270,23 +289,49 @@ static void take_request(struct bridge *b, const char *name, json_t *body)
         source_connect(s);
 }
 
-static void take_init(struct bridge *b, const char *source, const json_t *body)
+/* ---- init ---- */
+
+/* 0: it is not among them, or they are not all names. */
+static unsigned number_of(const json_t *node_ids, const char *name)
 {
-    const char *id = json_string_value(json_object_get(body, "node_id"));
-    size_t nodes = json_array_size(json_object_get(body, "node_ids"));
-    if (!id || nodes == 0) {
+    unsigned node = 0;
+    for (unsigned i = 0; name && i < json_array_size(node_ids); i++) {
+        const char *id = json_string_value(json_array_get(node_ids, i));
+        if (!id) return 0;
+        if (strcmp(id, name) == 0) node = i + 1;
+    }
+    return node;
+}
+
+static void answer_init(struct bridge *b)
+{
+    if (!b->init || !b->host.serves(b->host.context)) return;
+    reply_to(b, json_string_value(json_object_get(b->init, "src")), json_object_get(b->init, "body"),
+             json_pack("{s:s}", "type", "init_ok"));
+    json_decref(b->init);
+    b->init = NULL;
+}
+
+static void take_init(struct bridge *b, const char *source, json_t *message)
+{
+    json_t *body = json_object_get(message, "body"), *node_ids = json_object_get(body, "node_ids");
+    unsigned node = number_of(node_ids, json_string_value(json_object_get(body, "node_id")));
+    if (!node) {
         reply_to(b, source, body, request_error(ERROR_MALFORMED, "init needs node_id and node_ids"));
         return;
     }
-    if (!b->node_id) b->node_id = strdup(id);
-    if (nodes > 1) {
-        reply_to(b, source, body,
-                 request_error(ERROR_NOT_SUPPORTED,
-                               "weft nodes do not replicate yet: run with --node-count 1, not %zu", nodes));
+    if (json_array_size(node_ids) > BRIDGE_NODES_MAX) {
+        reply_to(b, source, body, request_error(ERROR_NOT_SUPPORTED, "more than %d nodes", BRIDGE_NODES_MAX));
         return;
     }
-    b->initialised = true;
-    reply_to(b, source, body, json_pack("{s:s}", "type", "init_ok"));
+    if (!b->node) {
+        b->node = node;
+        b->node_ids = json_incref(node_ids);
+        b->host.start(b->host.context, node, (unsigned)json_array_size(node_ids));
+    }
+    json_decref(b->init);
+    b->init = json_incref(message);
+    answer_init(b);
 }
 
 /* ---- in ---- */
@@ -302,11 +347,17 @@ static void take_line(struct bridge *b, const char *line, size_t len)
              len < 200 ? (int)len : 200, line);
     } else {
         const char *type = json_string_value(json_object_get(body, "type"));
-        if (json_object_get(body, "in_reply_to"))
+        bool is_link = type && strcmp(type, "link") == 0;
+        unsigned node = number_of(b->node_ids, source);
+        if (is_link && node)
+            tunnels_hear(&b->tunnels, node, body);
+        else if (is_link)
+            note(b, "%s is not known as a node yet", source);
+        else if (json_object_get(body, "in_reply_to"))
             note(b, "a reply from %s to a message that was never sent", source);
         else if (type && strcmp(type, "init") == 0)
-            take_init(b, source, body);
-        else if (!b->initialised)
+            take_init(b, source, message);
+        else if (!b->node)
             reply_to(b, source, body, request_error(ERROR_UNAVAILABLE, "the node has not been initialised"));
         else
             take_request(b, source, body);
@@ -343,8 +394,13 @@ static void forget(struct bridge *b, struct source *s)
 
 static void take_completion(struct bridge *b, const struct io_completion *c)
 {
+    if (tunnels_complete(&b->tunnels, c)) return;
     struct source *s = c->user == b ? NULL : c->user;
     switch (c->op) {
+    case IO_ACCEPT:
+        CHECK(c->result > 0 && (size_t)c->result <= json_array_size(b->node_ids));
+        tunnels_call(&b->tunnels, (unsigned)c->result, c->socket);
+        break;
     case IO_RECV:
         if (s && c->result > 0 && !s->closing) {
             source_received(s, c->data, (size_t)c->result);
@@ -395,6 +451,7 @@ struct bridge *bridge_create(struct io *io, io_socket input, const struct bridge
     }
     b->io = io;
     b->host = *host;
+    b->tunnels = (struct tunnels){.io = io, .host = &b->host, .owner = b, .send = send_to_node};
     return b;
 }
 
@@ -414,13 +471,16 @@ static bool see_to_unconnected(struct bridge *b)
 bool bridge_turn(struct bridge *b, int64_t max_wait_us)
 {
     struct io_completion done[COMPLETIONS_MAX];
-    if (see_to_unconnected(b) && max_wait_us > CONNECT_AGAIN_US) max_wait_us = CONNECT_AGAIN_US;
-    int count = io_wait(b->io, io_monotonic_us(b->io) + max_wait_us, done, COMPLETIONS_MAX);
+    if ((see_to_unconnected(b) || b->init) && max_wait_us > CONNECT_AGAIN_US) max_wait_us = CONNECT_AGAIN_US;
+    int64_t until_us = tunnels_step(&b->tunnels, io_monotonic_us(b->io) + max_wait_us);
+    int count = io_wait(b->io, until_us, done, COMPLETIONS_MAX);
+    answer_init(b);
     for (int i = 0; i < count; i++) take_completion(b, &done[i]);
     if (atomic_load(&b->stop)) return false;
     if (b->input_ended && is_idle(b))
         for (struct source *s = b->sources; s; s = s->next) source_close(s);
-    return !b->input_closed || b->sources;
+    bool will_serve = b->init && json_array_size(b->node_ids) == 1; /* a cluster needs input for that */
+    return !b->input_closed || b->sources || will_serve;
 }
 
 void bridge_stop(struct bridge *b)
@@ -433,6 +493,8 @@ void bridge_destroy(struct bridge *b)
 {
     while (b->sources) forget(b, b->sources);
     bytes_free(&b->line);
-    free(b->node_id);
+    tunnels_free(&b->tunnels);
+    json_decref(b->node_ids);
+    json_decref(b->init);
     free(b);
 }

@@ -6,9 +6,9 @@
  * and msg_id among the last BRIDGE_RECENT) is dropped: a request must not run twice, though Maelstrom's own
  * network never does that.
  *
- * "init" and what cannot be understood are answered here. This node keeps no copies on others: with more than
- * one node id, init is refused with error 10, and the test says so, instead of passing without having tested
- * anything.
+ * What cannot be understood is answered here. So is "init", which starts the node, as soon as that serves.
+ * Nodes are numbered from 1, in the order of its "node_ids". An IO_ACCEPT on the bridge's io is a link that
+ * the node makes, to the one whose number is the result (tunnel.h).
  *
  * It owns its io; it runs on one thread, but bridge_stop(), which any thread may call. Everything to the
  * outside goes through io and the host. Tests: test/unit/maelstrom_bridge_test.c, test/maelstrom/run.py. */
@@ -16,17 +16,23 @@
 #define WEFT_MAELSTROM_BRIDGE_H
 
 #include "io/io.h"
+#include "maelstrom/workload.h"
 
 #define BRIDGE_LINE_MAX    (1 << 20)
 #define BRIDGE_SOURCES_MAX 1024 /* with a connection; beyond, the one idle for longest gives way */
 #define BRIDGE_WAITING_MAX 1024 /* requests of one source; beyond, error 11 */
 #define BRIDGE_RECENT      256
+#define BRIDGE_NODES_MAX   63
 
 struct bridge;
 
 struct bridge_host {
     void *context;
-    io_socket (*connect)(void *context, int *error); /* to the node */
+    enum workload workload;
+    void (*start)(void *context, unsigned node, unsigned node_count); /* once; need not wait for it */
+    bool (*serves)(void *context);
+    io_socket (*connect)(void *context, int *error); /* to the node, as a client; -EAGAIN: later */
+    io_socket (*link)(void *context, int *error);    /* the same as another node */
     void (*write_line)(void *context, const char *line, size_t len);
     void (*log)(void *context, const char *sentence);
 };

@@ -7,6 +7,14 @@
  *                   nil; else UNWATCH
  *     txn           MULTI, for each operation LRANGE or RPUSH, EXEC
  *
+ * Other workloads use the same words for other things (to read nothing gives 0 in one, [] in another), so the
+ * node has to be told which one runs:
+ *
+ *     broadcast              broadcast: SADD · read: SMEMBERS · topology: nothing, all nodes are linked
+ *     g-set                  add: SADD · read: SMEMBERS
+ *     g-counter, pn-counter  add: INCRBY · read: GET
+ *     txn-rw-register        txn: MULTI, for each operation GET or SET, EXEC
+ *
  * Keys and values are stored as their JSON text with sorted keys and no blanks, so 1 and "1" differ. A
  * request runs in *stages*: commands are sent in one pipeline, and all their replies come before the next
  * stage. It needs a connection of its own meanwhile (WATCH, MULTI). Pure: bytes and JSON in, bytes and JSON
@@ -22,6 +30,7 @@
 #include <stdbool.h>
 
 #include "maelstrom/wire.h"
+#include "maelstrom/workload.h"
 
 enum request_error {
     ERROR_NOT_SUPPORTED = 10,
@@ -34,11 +43,9 @@ enum request_error {
 
 #define REQUEST_CAS_TRIES_MAX 64
 
-enum request_kind { REQUEST_ECHO, REQUEST_READ, REQUEST_WRITE, REQUEST_CAS, REQUEST_TXN };
-
 struct request {
     json_t *body; /* a reference */
-    enum request_kind kind;
+    const struct request_form *form;
     int stage;
     int tries;             /* of cas */
     size_t awaited;        /* replies of this stage */
@@ -47,7 +54,7 @@ struct request {
 
 /* Takes the body of a client's message. NULL: the request has begun, its first commands were appended to
  * `out`. Otherwise the answer's body (there was nothing to do), and the request need not be ended. */
-json_t *request_begin(struct request *r, json_t *body, struct bytes *out);
+json_t *request_begin(struct request *r, enum workload workload, json_t *body, struct bytes *out);
 /* All `awaited` replies (an array) of the stage have come. NULL: another stage has begun, its commands were
  * appended to `out`. Otherwise the answer's body. */
 json_t *request_go_on(struct request *r, const json_t *replies, struct bytes *out);

@@ -38,6 +38,7 @@ bool session_queue(struct session *s, const struct command *command, const struc
     multi->items[multi->count++] = (struct session_queued){command, copy, argc};
     multi->bytes += bytes + sizeof *multi->items;
     multi->any_flags |= command->flags;
+    multi->lacked_flags |= ~command->flags;
     return true;
 }
 
@@ -53,7 +54,7 @@ void session_multi_reset(struct session *s)
     }
     s->multi.count = s->multi.next = 0;
     s->multi.bytes = 0;
-    s->multi.any_flags = 0;
+    s->multi.any_flags = s->multi.lacked_flags = 0;
     s->multi.dirty = s->multi.running = s->multi.cut = s->multi.closes = false;
     s->in_multi = false;
 }

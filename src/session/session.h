@@ -75,7 +75,13 @@ struct log_chunk;
 /* What a unit has changed so far, while it stands still (shard/persist.h). */
 struct session_unit {
     struct log_chunk *first, *last;
-    struct bitmap256 changed; /* partitions */
+    struct bitmap256 changed;        /* partitions */
+    struct session_untold {          /* the same for other nodes */
+        struct session_untold *next; /* of its shard */
+        struct log_chunk *first, *last;
+        int64_t since_ms; /* its stamps are not older */
+        uint16_t replica;
+    } untold;
 };
 
 struct session_multi {
@@ -83,6 +89,7 @@ struct session_multi {
     uint32_t count, capacity;
     uint64_t bytes;            /* of memory, accounted */
     unsigned any_flags;        /* union of the commands' flags */
+    unsigned lacked_flags;     /* ... and of those that they do not have */
     bool dirty;                /* a command was refused while queueing: EXECABORT */
     bool running;              /* EXEC has begun; it may wait for other shards */
     bool cut;                  /* ... and its replies did not fit */

@@ -8,10 +8,11 @@
 #include "io/world.h"
 #include "log/recover.h"
 #include "shard/export.h"
+#include "shard/peers.h"
 #include "store/rdb_entry.h"
 
 #define PASS_BYTES  (64u << 20)  /* of the image, whose partitions are in memory at once */
-#define PIECE_BYTES (256u << 10) /* that are read or written at once, or somewhat more */
+#define SLICE_BYTES (256u << 10) /* that are read or written at once, or somewhat more */
 #define SYNC_BYTES  (8u << 20)   /* a longer sync would hold up the log's, on the same disk */
 
 struct backup {
@@ -81,7 +82,7 @@ static int64_t close_file(struct backup *b, struct io_file **file)
 static const uint8_t *look(struct backup *b, uint64_t at, size_t len)
 {
     if (at < b->piece_at || at + len > b->piece_at + b->piece_len) {
-        size_t wanted = len > PIECE_BYTES ? len : PIECE_BYTES;
+        size_t wanted = len > SLICE_BYTES ? len : SLICE_BYTES;
         uint8_t *larger = wanted > b->piece_room ? realloc(b->piece, wanted) : b->piece;
         if (!larger) {
             fail(b, "reading", -ENOMEM);
@@ -185,7 +186,7 @@ static void write_key(void *context, struct entry *entry)
     struct backup *b = context;
     if (b->why[0]) return;
     rdb_object_save(&b->writer, entry);
-    if (rdb_writer_len(&b->writer.out) >= PIECE_BYTES) write_out(b);
+    if (rdb_writer_len(&b->writer.out) >= SLICE_BYTES) write_out(b);
 }
 
 static void write_partition(struct backup *b, struct partition *partition)
@@ -241,7 +242,7 @@ static bool write_all(struct backup *b)
     struct partition *memory = aligned_alloc(64, step * sizeof *memory);
     if (!memory) return fail(b, "loading", -ENOMEM);
     b->written = b->synced = 0;
-    export_write_head(&b->writer, b->node, io_realtime_us(b->io), b->has_timed_hashes);
+    export_write_head(&b->writer, b->node, peers_time_us(b->node, b->io), b->has_timed_hashes);
     bool good = true;
     for (unsigned p = 0; p < PARTITION_COUNT && good; p += step)
         good = pass(b, memory, p, p + step < PARTITION_COUNT ? p + step : PARTITION_COUNT);
@@ -319,7 +320,7 @@ static void run(void *argument)
     struct backup *b = argument;
     struct log *log = b->node->log;
     io_thread_give_way();
-    b->env.now_ms = io_realtime_us(b->io) / 1000;
+    b->env.now_ms = peers_time_us(b->node, b->io) / 1000;
     make(b);
     end(b);
     log_wake(log);

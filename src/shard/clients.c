@@ -189,10 +189,8 @@ struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id
 static void stop_waiting(struct shard *shard, struct session *s)
 {
     wait_interrupt(shard, s);
-    if (s->block == SESSION_WAITS_PARTITION || take_gathers(shard, s)) { /* it may need lower ones now (T1) */
-        take_end(shard, s);
-        s->gathers_since_us = 0;
-    }
+    if (s->block == SESSION_WAITS_PARTITION || take_gathers(shard, s)) /* it may need lower ones now (T1) */
+        take_give_up(shard, s);
     shard_wait_end(s);
     s->block = SESSION_RUNNING;
 }
@@ -306,7 +304,7 @@ void clients_closed(struct shard *shard, struct session *s)
 static void mute(struct shard *shard, struct session *s)
 {
     if (s->flags & (SESSION_CLOSING | SESSION_MUTE)) return;
-    if (s->block == SESSION_WAITS_KEYS) {
+    if (wait_ends_with_client(s)) {
         clients_close(shard, s);
         return;
     }
@@ -342,7 +340,7 @@ void clients_received(struct shard *shard, struct session *s, const struct io_co
     }
     if (completion->result == 0) {
         s->flags |= SESSION_PEER_END;
-        if (s->block == SESSION_WAITS_KEYS) clients_close(shard, s);
+        if (wait_ends_with_client(s)) clients_close(shard, s);
         clients_release_if_done(shard, s);
         return;
     }

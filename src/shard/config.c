@@ -6,6 +6,7 @@
  * that two clients who change the same directive at once leave all copies equal (config_follow). Shard 0 does
  * what there is to do once: listening, resharding, the log.
  */
+#include "shard/peers.h"
 #include "shard/persist.h"
 
 #include "base/mutant.h"
@@ -102,6 +103,11 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
     struct node *node = shard->node;
     const struct node_host *host = &node->host;
     bool reshards = next->shards != old->shards;
+    *name = peers_find_fixed(node, old, next);
+    if (*name) {
+        snprintf(reason, CONFIG_ERROR_MAX, "the node is in a cluster, which knows it as it was started");
+        return false;
+    }
     if (reshards && next->shards < 1) { /* 0 chooses at start-up only */
         *name = "shards";
         snprintf(reason, CONFIG_ERROR_MAX, "argument must be between 1 and %d inclusive", SHARDS_MAX);

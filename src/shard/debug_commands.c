@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include "base/glob.h"
+#include "cluster/cluster.h"
 #include "command/digest.h"
 #include "store/rdb_entry.h"
 
@@ -16,6 +17,46 @@ static bool open_key(struct command_context *ctx, struct entry *entry)
     if (command_open(ctx, 2, entry)) return true;
     command_error_no_such_key(ctx);
     return false;
+}
+
+/* ---- the cluster ---- */
+
+static struct merge *merge_of(struct command_context *ctx, struct key *key)
+{
+    struct cluster *cluster = ctx->shard->node->cluster;
+    if (!cluster) {
+        reply_error(ctx->reply, "ERR This node is in no cluster");
+        return NULL;
+    }
+    *key = command_key(ctx, ctx->argv[2]);
+    return &cluster->places[command_partition(ctx, key)->id].merge;
+}
+
+static void debug_why(struct command_context *ctx)
+{
+    struct key key;
+    struct reply text;
+    const struct merge *merge = merge_of(ctx, &key);
+    if (!merge) return;
+    reply_init(&text, 2);
+    merge_why(merge, &key, &text);
+    reply_bulk(ctx->reply, text.begin, reply_len(&text));
+    reply_free(&text);
+}
+
+static void debug_lose(struct command_context *ctx)
+{
+    struct key key;
+    struct entry entry;
+    struct merge *merge = merge_of(ctx, &key);
+    if (!merge || !open_key(ctx, &entry)) return;
+    merge->puts = true; /* nobody is told */
+    int result = mutate_key_delete(&entry, RECORD_DELETED);
+    merge->puts = false;
+    if (result == VALUE_OK)
+        reply_ok(ctx->reply);
+    else
+        command_out_of_memory(ctx);
 }
 
 /* ---- the server ---- */
@@ -412,6 +453,7 @@ static const struct debug_row {
     {"digest-value", 2, INT32_MAX, debug_digest_value, " <key> [<key> ...]|A signature of each value."},
     {"error", 3, 3, debug_error, " <string>|Reply with this error."},
     {"htstats", 3, 4, debug_htstats, " <db> [full]|Statistics of a database's tables."},
+    {"lose", 3, 3, debug_lose, " <key>|Drop it on this node of a cluster only, as a fault would."},
     {"listpack", 3, 3, debug_listpack, " <key>|Is it encoded as a listpack?"},
     {"log", 3, 3, debug_log, " <message>|Write a line to the log."},
     {"object", 3, 3, debug_object, " <key>|Low-level facts about a value."},
@@ -431,6 +473,8 @@ static const struct debug_row {
     {"sleep", 3, 3, debug_sleep, " <seconds>|Stop serving for that long."},
     {"stringmatch-len", 4, 4, debug_stringmatch_len, " <pattern> <string>|Does the glob match?"},
     {"stringmatch-test", 2, 2, debug_stringmatch_test, "|Try random globs."},
+    {"why", 3, 3, debug_why,
+     " <key>|Which changes made it what it is, as long as some node may not know them."},
 };
 #define ROW_COUNT (sizeof rows / sizeof rows[0])
 

@@ -1,10 +1,10 @@
 /* Dispatch: from the bytes of ready sessions to executed commands.
  *
  * A round takes up to BATCH_MAX commands from the sessions that have input, in stages, so that cache and TLB
- * misses of different commands overlap: parse, hash and prefetch the directory; the bucket; the item; execute
- * in order. A command that has to wait blocks its session: its input is rewound to that command and parsed
- * again when the session is woken. So nothing but raw bytes is kept for waiting sessions, and a command
- * handler never suspends.
+ * misses of different commands overlap: parse, hash and prefetch the partition; the directory; the bucket;
+ * the item; execute in order. A command that has to wait blocks its session: its input is rewound to that
+ * command and parsed again when the session is woken. So nothing but raw bytes is kept for waiting sessions,
+ * and a command handler never suspends.
  *
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
@@ -125,7 +125,8 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     struct stats_span *span = &shard->span;
     uint32_t errors = ctx->reply->errors;
     size_t reply_start = reply_len(ctx->reply);
-    if (UNLIKELY(shard->tells) && command->flags & COMMAND_WRITE && !peers_reserve(shard, session, ctx)) {
+    if (UNLIKELY(shard->env.replica != 0) && command->flags & COMMAND_WRITE &&
+        !peers_reserve(shard, session, ctx)) {
         command_out_of_memory(ctx);
         stats->rejected++;
         meter_error(shard, ctx->reply);
@@ -150,8 +151,7 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
         meter_call_alone(shard, ctx);
     }
     if (UNLIKELY(shard->config.maxmemory_bytes != 0) && command->flags & COMMAND_WRITE)
-        atomic_store_explicit(&shard->node->doors[shard->index].changes, shard->env.stats.dirty,
-                              memory_order_relaxed);
+        memory_tell_changes(shard);
     if (UNLIKELY(is_unit)) mutate_unit_end(&shard->env);
     if (UNLIKELY(ctx->reply->errors != errors)) {
         stats->failed++;
@@ -292,6 +292,11 @@ static bool may_debug(const struct shard *shard, const struct session *session)
     return allow == CONFIG_ALLOW_YES || (allow == CONFIG_ALLOW_LOCAL && session_is_local(session));
 }
 
+static bool needs_data(const struct session *session, const struct command *command)
+{
+    return (is_exec(command) ? session->multi.lacked_flags : ~command->flags) & COMMAND_LOADING;
+}
+
 /* Whoever asks. */
 static inline const char *reason_by_command(const struct shard *shard, const struct session *session,
                                             const struct command *command)
@@ -302,9 +307,9 @@ static inline const char *reason_by_command(const struct shard *shard, const str
                "configuration file, and then restart the server.";
     if (session->in_multi && command->flags & COMMAND_NO_MULTI)
         return "ERR Command not allowed inside a transaction";
-    if (UNLIKELY(shard->loader != NULL) && !(command->flags & COMMAND_LOADING))
+    if (UNLIKELY(shard->loader != NULL) && needs_data(session, command))
         return "LOADING Redis is loading the dataset in memory";
-    if (UNLIKELY(shard->joins) && !(command->flags & COMMAND_LOADING))
+    if (UNLIKELY(shard->joins) && needs_data(session, command))
         return "LOADING This node is joining its cluster, and has not got all data yet";
     if (UNLIKELY(command->flags & COMMAND_UNMERGED) && shard->env.peers) return command_unmerged;
     return NULL;
@@ -676,9 +681,8 @@ static bool refuse_busy(struct shard *shard, struct session *session, const stru
     if (cannot_fail || session->flags & SESSION_WAITED) return false;
     shard_wait_end(session);
     session->block = SESSION_RUNNING;
-    session->gathers_since_us = 0;
     session->also = (struct bitmap256){0};
-    take_end(shard, session);
+    take_give_up(shard, session);
     shard->command_stats[command->id].rejected++;
     if (is_exec(command))
         refuse_exec(shard, session, EVAL_BUSY);
@@ -726,6 +730,7 @@ static void execute(struct shard *shard, struct request *request)
     } else {
         enum verdict verdict = WAIT;
         bool waited = session->flags & SESSION_WAITED;
+        if (UNLIKELY(shard->joins) && take_gathers(shard, session)) take_give_up(shard, session);
         if (UNLIKELY(session->flags & SESSION_MUTE)) reply_clear(&session->out); /* nobody hears it */
         shard->executing = session;
         /* What holds partitions goes on: an EXEC that has waited for answers. */
@@ -764,7 +769,7 @@ static void stage(struct shard *shard, struct request *request)
     request->key =
         (struct key){.name = name, .hash = key_hash(&shard->env, name), .db = request->session->db};
     request->staged = true;
-    partition_prefetch_directory(shard->node->partitions[request->partition], &request->key);
+    partition_prefetch(shard->node->partitions[request->partition]);
 }
 
 /* Parses commands of one session into the round. True when all its input is taken. */
@@ -807,7 +812,7 @@ static void settle(struct shard *shard, struct session *session)
 {
     if (session->flags & SESSION_READY && !session->block) return; /* still at the head with more input */
     /* Who has ended its side and waits is served no more, and what it sent besides does not run. */
-    if (UNLIKELY(session->block == SESSION_WAITS_KEYS) && session->flags & SESSION_PEER_END)
+    if (UNLIKELY(session->flags & SESSION_PEER_END) && wait_ends_with_client(session))
         clients_close(shard, session);
     if (!session_keep_input(session)) clients_close(shard, session);
     if (UNLIKELY(session->moving_socket != IO_SOCKET_NONE))
@@ -853,6 +858,14 @@ static inline void prefetch(struct shard *shard, void (*stage_of)(struct partiti
     }
 }
 
+/* Late: what is fetched for a whole round, another shard has taken away again by the time it is needed. */
+#define HOLDERS_AHEAD 3
+static inline void prefetch_holder(const struct shard *shard, uint32_t at)
+{
+    if (at < shard->request_count)
+        prefetch_to_write(&shard->node->partitions[shard->requests[at].partition]->holder);
+}
+
 void dispatch_ready(struct shard *shard)
 {
     struct session *round[BATCH_MAX];
@@ -860,10 +873,15 @@ void dispatch_ready(struct shard *shard)
         shard->request_count = 0;
         resp_args_clear(&shard->args);
         int sessions = collect(shard, round);
+        prefetch(shard, partition_prefetch_directory);
         prefetch(shard, partition_prefetch_bucket);
         prefetch(shard, partition_prefetch_item);
         if (UNLIKELY(shard->tells)) peers_prefetch(shard);
-        for (uint32_t i = 0; i < shard->request_count; i++) execute(shard, &shard->requests[i]);
+        for (uint32_t i = 0; i < HOLDERS_AHEAD; i++) prefetch_holder(shard, i);
+        for (uint32_t i = 0; i < shard->request_count; i++) {
+            prefetch_holder(shard, i + HOLDERS_AHEAD);
+            execute(shard, &shard->requests[i]);
+        }
         meter_round_end(shard);
         for (int i = 0; i < sessions; i++) settle(shard, round[i]);
     }

@@ -138,10 +138,15 @@ struct shard {
     int64_t uncounted_bytes; /* what it takes more, or less, than it has told the node's budget */
     uint64_t evict_cursor;
     uint32_t free_cursor, decay_cursor;
-    uint64_t spent_at;           /* what memory.c found nothing to evict at */
-    bool memory_is_full;         /* as of the last command, while there is a limit */
-    bool evicts_more;            /* did not finish the backlog in this turn */
-    struct bitmap256 cuts;       /* partitions that it holds until what was cut there has gone */
+    uint64_t spent_at;                /* what memory.c found nothing to evict at */
+    struct session_untold *suspended; /* units of which other nodes have yet to hear */
+    int64_t untold_since_ms;          /* stamps of the one that runs are not older */
+    unsigned settle_cursor;           /* partition */
+    bool is_apart;                    /* its node goes on alone */
+    uint64_t arrivals;                /* times that it has put in something of other nodes */
+    bool memory_is_full;              /* as of the last command, while there is a limit */
+    bool evicts_more;                 /* did not finish the backlog in this turn */
+    struct bitmap256 cuts;            /* partitions that it holds until what was cut there has gone */
     int64_t over_limit_since_us; /* monotonic: memory is above maxmemory in each turn since; 0: it is not */
     /* periodic work */
     int64_t next_cron_us;
@@ -168,6 +173,7 @@ struct shard {
     struct session *held_back;            /* sessions whose output waits for that, by output_next */
     bool awaits_log, awaits_log_anew;     /* so do commands of sessions: WAITAOF, SAVE */
     bool awaits_peers, awaits_peers_anew; /* ... for other nodes: WAIT */
+    bool awaits_news;                     /* ... for what these have changed: SESSION WAIT */
     uint64_t answered_durable;            /* as of the last look at these */
     uint32_t answered_images;
     bool log_is_full; /* writes wait */
@@ -180,7 +186,6 @@ struct shard {
     bool merges_soon;   /* something waits for partitions of its share */
     bool unsettled;     /* ... or has to be forgotten there */
     int64_t settles_at_us, copies_at_us;
-    uint16_t replica; /* that changes of this turn are made by */
     /* telemetry (meter.c) */
     struct command_stats *command_stats; /* by command id */
     struct error_stats errors;
@@ -262,6 +267,8 @@ void wait_served(struct shard *shard, struct letter *letter); /* another shard h
 void wait_interrupt(struct shard *shard, struct session *session);
 /* It is closed. False: it waits for a partition first. */
 bool wait_forget(struct shard *shard, struct session *session);
+/* It waits, and not in SAVE: for a client that is a slow command, and what was sent behind it runs. */
+bool wait_ends_with_client(const struct session *session);
 /* Answers a command that waits for no key, with a text in RESP. */
 void wait_answer_now(struct shard *shard, struct waiter *waiter, const char *text);
 /* CLIENT UNBLOCK. False: it does not wait, or is being served. */
@@ -477,6 +484,12 @@ static inline void memory_change(struct shard *shard, int64_t bytes)
     shard->uncounted_bytes += bytes;
     if (UNLIKELY((uint64_t)(shard->uncounted_bytes + MEMORY_UNCOUNTED_MAX) > 2 * MEMORY_UNCOUNTED_MAX))
         memory_count(shard);
+}
+/* There may be something to evict again. Before what was changed is given back. */
+static inline void memory_tell_changes(struct shard *shard)
+{
+    atomic_store_explicit(&shard->node->doors[shard->index].changes, shard->env.stats.dirty + shard->arrivals,
+                          memory_order_relaxed);
 }
 void memory_count_clients(struct shard *shard, uint64_t bytes); /* what its clients take now */
 void memory_decay(struct shard *shard); /* free pages that nobody reuses go back to the system */

@@ -229,7 +229,8 @@ void memory_turn(struct shard *shard)
     shard->evicts_more = false;
     if (LIKELY(!shard->config.maxmemory_bytes)) {
         note_over_limit(shard, false);
-        shard->spent_at = 0; /* changes are not noted now */
+        shard->spent_at = 0;        /* changes are not noted at once now */
+        memory_tell_changes(shard); /* others may have a new limit already */
         return;
     }
     memory_count(shard);

@@ -1,6 +1,7 @@
 /* Meter: what is counted and timed around the commands of a shard (how: stats.h), and what follows when one
  * took long: the slow log and the latency series. */
 #include "shard/internal.h"
+#include "shard/peers.h"
 
 #include <stdio.h>
 
@@ -82,7 +83,7 @@ void meter_notable(struct shard *shard, const struct command_context *ctx, int64
 void meter_renew_time(struct shard *shard)
 {
     shard->now_monotonic_us = shard->span.start_us;
-    shard_set_time(shard, io_realtime_us(shard->io));
+    shard_set_time(shard, peers_time_us(shard->node, shard->io));
 }
 
 static int64_t end_span(struct shard *shard, bool last_is_big, int64_t *own_us)

@@ -114,7 +114,7 @@ struct node_door {
     _Atomic int64_t
         next_expiry_ms;        /* not later than the first deadline in the partitions it keeps house for */
     _Atomic bool frees;        /* it has left large values to be freed, while there is a limit to memory */
-    _Atomic uint64_t changes;  /* of data that it has made, while there is a limit to memory */
+    _Atomic uint64_t changes;  /* of data that it has made; without a limit to memory until its last turn */
     _Atomic uint32_t heaviest; /* among them, while there is maxmemory-clients (client_eviction.c) */
     _Atomic uint32_t clients;  /* that it serves, or that are on their way to it */
     _Atomic(struct acl *) acl; /* users that it has not seen yet; a reference (users.c) */

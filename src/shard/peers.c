@@ -6,16 +6,20 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "config/config_text.h"
 #include "session/waiter.h"
 #include "shard/load.h"
 #include "shard/pubsub.h"
 #include "shard/take.h"
 #include "store/apply.h"
+#include "store/follow.h"
 #include "store/internal.h"
 
-#define STEP_US    500         /* of a turn, for what others have changed */
-#define SETTLE_US  10000       /* between two sweeps over partitions that have something unsettled */
-#define PIECES_MAX (16u << 20) /* bytes on their way out: copies wait above that */
+#define STEP_US       500          /* of a turn, for what others have changed */
+#define CHANGES_AHEAD 16           /* are read before the first of them is put in */
+#define SETTLE_US     10000        /* between two sweeps over partitions that have something unsettled */
+#define SETTLE_BYTES  (256u << 10) /* of the index: then a sweep goes on in the next turn */
+#define PIECES_MAX    (16u << 20)  /* bytes on their way out: copies wait above that */
 
 /* ---- what is changed here ---- */
 
@@ -24,58 +28,40 @@ static bool is_eviction(const struct record *record)
     return record->op == RECORD_KEY_DELETE && record_arg_int(record, 0) == RECORD_EVICTED;
 }
 
-static void tell_heard(void *context, const struct partition *partition, struct record *record)
+/* A transaction may still run when the others have given this node up: what it changes returns later. */
+static struct merge *merge_of(const struct shard *shard, uint16_t partition)
 {
-    const struct node *node = context;
-    const struct merge *merge = &node->cluster->places[partition->id].merge;
-    record->stamp = merge->newest;
-    record->seen = (struct slice){(const char *)merge->vector, merge->vector_count * sizeof *merge->vector};
-    record->flags |= RECORD_STAMPED | RECORD_SEEN;
-}
-
-static void hear(void *context, const struct partition *partition, const struct record *record)
-{
-    const struct node *node = context;
-    struct cluster_place *place = &node->cluster->places[partition->id];
-    struct merge *merge = &place->merge;
-    place->has_heard = true;
-    if (record->stamp) merge_hear(merge, record->stamp);
-    for (size_t at = 0; at + sizeof(uint64_t) <= record->seen.len; at += sizeof(uint64_t)) {
-        uint64_t stamp;
-        memcpy(&stamp, record->seen.ptr + at, sizeof stamp);
-        merge_hear(merge, stamp);
-    }
-}
-
-/* The log is being played: this node may have made the change in an earlier life. */
-static void recall(struct shard *shard, struct cluster_place *place, const struct record *record)
-{
-    const struct cluster *cluster = shard->node->cluster;
-    uint8_t db;
-    if (record->flags & RECORD_STAMPED) merge_hear(&place->merge, record->stamp);
-    place->has_heard |= (record->flags & RECORD_STAMPED) != 0;
-    if (!(record->flags & RECORD_STAMPED) || member_node(stamp_replica(record->stamp)) != cluster->node ||
-        !record->key.ptr || !partition_database_of(place->merge.partition, record->keyspace, &db))
-        return;
-    returns_recall(&place->returns, &place->merge, db, record,
-                   (size_t)cluster->backlog_max / PARTITION_COUNT);
+    struct cluster *cluster = shard->node->cluster;
+    struct merge *merge = &cluster->places[partition].merge;
+    bool ends = !merge->clock.replica && !merge->puts && atomic_load(&cluster->has_served) && !shard->loader;
+    if (shard->tells || ends) merge_set_replica(merge, shard->env.replica);
+    return merge;
 }
 
 void peers_tell(struct shard *shard, struct record *record)
 {
     struct cluster *cluster = shard->node->cluster;
     struct cluster_place *place = &cluster->places[record->partition];
+    if (UNLIKELY(record->op == RECORD_HEARD)) {
+        peers_add_heard(&place->merge, record);
+        return;
+    }
     for (struct cluster_copy *copy = place->copies; copy; copy = copy->next)
         if (copy->has_begun && !MUTANT(copy_misses_changes)) image_follow(&copy->image, record);
     uint8_t db;
-    if (UNLIKELY(shard->loader != NULL)) recall(shard, place, record);
-    if (!shard->tells && !is_eviction(record)) return;
-    if (shard->tells) place->merge.clock.replica = shard->replica;
-    if (!merge_note(&place->merge, record)) return;
-    struct record told = *record;
+    if (UNLIKELY(shard->loader != NULL)) peers_recall(shard, place);
+    place->lacks_keys |= is_eviction(record);
+    struct merge *merge = merge_of(shard, record->partition);
+    merge_set_apart(merge, shard->is_apart && !place->copies && !place->was_copied);
+    if (!merge_note(merge, record) || !shard->tells) return;
+    uint8_t keyspace = record->keyspace, flags = record->flags;
     CHECK(partition_database_of(shard->node->partitions[record->partition], record->keyspace, &db));
-    told.keyspace = db; /* keyspaces are numbered as each node likes */
-    log_lane_add(&cluster->epochs, &cluster->lanes[shard->index], &told);
+    record->keyspace = db; /* keyspaces are numbered as each node likes */
+    if (UNLIKELY(place->was_copied) && !MUTANT(sums_over_copies)) record->flags |= RECORD_APART;
+    place->was_copied = false;
+    log_lane_add(&cluster->epochs, &cluster->lanes[shard->index], record);
+    record->keyspace = keyspace;
+    record->flags = flags;
     shard->untold = true;
 }
 
@@ -88,16 +74,25 @@ void peers_publish(struct shard *shard, enum topic_kind kind, struct slice chann
                             .args = {message},
                             .args_count = kind == TOPIC_SHARD_CHANNEL ? 2 : 1};
     struct merge *merge = &cluster->places[record.partition].merge;
-    merge->clock.replica = shard->replica;
+    merge_set_replica(merge, shard->env.replica);
     merge_stamp(merge, &record);
     log_lane_add(&cluster->epochs, &cluster->lanes[shard->index], &record);
     shard->untold = true;
+}
+
+static void note_claim(struct cluster *cluster, const struct command_context *ctx)
+{
+    if (atomic_load_explicit(&cluster->claim, memory_order_relaxed)) return;
+    bool claims = ctx->command->handler != cmd_set;
+    for (size_t i = 3; !claims && i < (size_t)ctx->argc; i++) claims = slice_is_word(ctx->argv[i], "nx");
+    if (claims) atomic_store(&cluster->claim, ctx->command->full_name);
 }
 
 bool peers_reserve(const struct shard *shard, const struct session *session,
                    const struct command_context *ctx)
 {
     struct cluster_place *places = shard->node->cluster->places;
+    if (ctx->command->flags & COMMAND_CLAIMS) note_claim(shard->node->cluster, ctx);
     if (ctx->partition) return merge_reserve(&places[ctx->partition->id].merge);
     struct bitmap256 partitions = {0};
     bool has_room = true;
@@ -108,15 +103,25 @@ bool peers_reserve(const struct shard *shard, const struct session *session,
     return has_room;
 }
 
+static void prefetch_place(const struct cluster_place *place)
+{
+    for (size_t at = 0; at < offsetof(struct cluster_place, returns) + 64; at += 64)
+        prefetch_to_write((const char *)place + at);
+}
+
 void peers_prefetch(const struct shard *shard)
 {
     const struct cluster_place *places = shard->node->cluster->places;
-    for (int step = 0; step < 1 + shard->alone; step++) {
+    for (int step = 0; step < 2 + shard->alone; step++) {
         for (uint32_t i = 0; i < shard->request_count; i++) {
             const struct request *request = &shard->requests[i];
             if (!request->staged || !(request->command->flags & COMMAND_WRITE)) continue;
             const struct unsettled *index = &places[request->partition].merge.unsettled;
-            (step ? unsettled_prefetch_key : unsettled_prefetch)(index, request->key.hash);
+            if (step == 0)
+                prefetch_place(&places[request->partition]);
+            else
+                (step == 1 ? unsettled_prefetch_bucket : unsettled_prefetch_key)(index, request->key.name,
+                                                                                 request->key.hash);
         }
     }
 }
@@ -125,16 +130,60 @@ void peers_unit_ends(struct shard *shard)
 {
     struct cluster *cluster = shard->node->cluster;
     uint64_t epoch = log_lane_end(&cluster->epochs, &cluster->lanes[shard->index]);
+    atomic_store_explicit(&cluster->turns[shard->index].changed, epoch, memory_order_relaxed);
     if (shard->executing) shard->executing->told = epoch;
     shard->untold = false;
+    shard->untold_since_ms = shard->env.floor_ms;
+}
+
+void peers_suspend(struct shard *shard, struct session_untold *unit)
+{
+    struct cluster *cluster = shard->node->cluster;
+    struct log_lane *lane = &cluster->lanes[shard->index];
+    if (!lane->open.first || MUTANT(unit_told_in_parts)) {
+        peers_unit_ends(shard);
+        return;
+    }
+    *unit = (struct session_untold){shard->suspended, lane->open.first, lane->open.last,
+                                    shard->untold_since_ms, shard->env.replica};
+    shard->suspended = unit;
+    lane->open = (struct log_chunks){0};
+    lane->is_open = shard->untold = false;
+    shard->untold_since_ms = shard->env.floor_ms;
+}
+
+void peers_resume(struct shard *shard, struct session_untold *unit)
+{
+    struct cluster *cluster = shard->node->cluster;
+    struct log_lane *lane = &cluster->lanes[shard->index];
+    struct session_untold **at = &shard->suspended;
+    while (*at != unit) at = &(*at)->next;
+    *at = unit->next;
+    CHECK(!shard->untold);
+    log_chunks_free(&cluster->epochs, &lane->open); /* empty: kept for the next unit */
+    lane->open = (struct log_chunks){unit->first, unit->last};
+    lane->is_open = shard->untold = unit->replica == shard->env.replica;
+    if (shard->untold)
+        shard->untold_since_ms = unit->since_ms;
+    else
+        log_chunks_free(&cluster->epochs, &lane->open); /* of a life that has ended: it returns */
+    *unit = (struct session_untold){0};
+}
+
+/* Stamps of units that stand still are not older. */
+static int64_t suspended_since_ms(const struct shard *shard)
+{
+    int64_t since_ms = INT64_MAX;
+    for (const struct session_untold *unit = shard->suspended; unit; unit = unit->next)
+        if (unit->since_ms < since_ms) since_ms = unit->since_ms;
+    return since_ms;
 }
 
 static void adds(void *context, const struct entry *entry, struct slice element)
 {
-    const struct node *node = context;
+    (void)context;
     const struct shard *shard = OWNER_OF(entry->partition->env, struct shard, env);
-    if (!shard->tells) return;
-    merge_keep(&node->cluster->places[entry->partition->id].merge, entry, element);
+    merge_keep(merge_of(shard, entry->partition->id), entry, element);
 }
 
 static bool outlives(void *context, const struct entry *entry)
@@ -142,8 +191,7 @@ static bool outlives(void *context, const struct entry *entry)
     const struct node *node = context;
     const struct cluster_place *place = &node->cluster->places[entry->partition->id];
     uint64_t horizon = atomic_load_explicit(&node->cluster->horizon, memory_order_relaxed);
-    return (atomic_load_explicit(&place->mode, memory_order_relaxed) == PLACE_HOLDS &&
-            !MUTANT(copy_expires)) ||
+    return (place_mode(place) == PLACE_HOLDS && !MUTANT(copy_expires)) ||
            merge_outlives(&place->merge, entry, horizon);
 }
 
@@ -151,14 +199,52 @@ static int64_t settled_ms(void *context, const struct partition *partition)
 {
     const struct node *node = context;
     const struct cluster_place *place = &node->cluster->places[partition->id];
-    if (atomic_load_explicit(&place->mode, memory_order_relaxed) == PLACE_HOLDS) return INT64_MIN;
+    if (place_mode(place) == PLACE_HOLDS) return INT64_MIN;
     return merge_settled_ms(atomic_load_explicit(&node->cluster->horizon, memory_order_relaxed));
+}
+
+static bool holds_back(void *context, const struct entry *entry, struct slice id)
+{
+    const struct node *node = context;
+    struct store_env *env = entry->partition->env;
+    struct cluster_place *place = &node->cluster->places[entry->partition->id];
+    int64_t since_ms = env->now_ms - env->config->stream_holdback_ms;
+    if (!env->config->stream_holdback_ms || !merge_is_new(&place->merge, &entry->key, id, since_ms))
+        return false;
+    atomic_store(&place->holds_back, true);
+    OWNER_OF(env, struct shard, env)->unsettled = true;
+    return true;
+}
+
+struct followers {
+    struct partition *partition;
+    struct store_env *env;
+    uint8_t db;
+};
+
+static bool wake_follower(void *context, struct slice key, uint64_t hash)
+{
+    const struct followers *all = context;
+    follow_wake(all->partition->follows, &all->env->ready, key, hash, all->db);
+    return false;
+}
+
+/* Who waits here looks whether what was held back may be given now. */
+static void look_again(struct shard *shard, struct cluster_place *place, struct partition *partition)
+{
+    struct followers all = {partition, &shard->env, 0};
+    atomic_store(&place->holds_back, false);
+    for (unsigned db = 0; db < partition->databases; db++) {
+        all.db = (uint8_t)db;
+        follow_each(partition->follows, &shard->env.ready, all.db, wake_follower, &all);
+    }
+    shard->env.has_effects |= shard->env.ready.first != NULL;
 }
 
 bool peers_let_evict(const struct node *node, const struct partition *partition)
 {
     const struct cluster *cluster = node->cluster;
-    return LIKELY(!cluster) || atomic_load(&cluster->places[partition->id].mode) != PLACE_HOLDS;
+    return LIKELY(!cluster) || place_mode(&cluster->places[partition->id]) != PLACE_HOLDS;
 }
 
 /* ---- what others have changed ---- */
@@ -172,6 +258,33 @@ static void show_message(struct shard *shard, const struct record *record)
 {
     enum topic_kind kind = record->args_count > 1 ? TOPIC_SHARD_CHANNEL : TOPIC_CHANNEL;
     if (pubsub_publish(shard, kind, record->key, record->args[0]) < 0) pubsub_lose(shard);
+}
+
+/* By where in the list it was made (store/merge_list.h). */
+static const char *list_event(const struct record *record)
+{
+    int64_t index = record_arg_int(record, 0);
+    if (record->op == RECORD_LIST_INSERT) return index == 0 ? "lpush" : index < 0 ? "rpush" : "linsert";
+    return index == 0                                                       ? "lpop"
+           : index + record_arg_int(record, 1) == record_arg_int(record, 2) ? "rpop"
+                                                                            : "lrem";
+}
+
+/* The event that follows a change's own one. */
+static void show_consequence(struct partition *partition, uint8_t db, const struct record *record)
+{
+    struct store_env *env = partition->env;
+    struct entry entry;
+    if (record->op == RECORD_STRING_SET && record_arg_int(record, 1) != ITEM_NO_DEADLINE)
+        env->notify(env, "expire", record->key, db);
+    if (record->op != RECORD_HASH_REMOVE && record->op != RECORD_SET_REMOVE &&
+        record->op != RECORD_ZSET_REMOVE && record->op != RECORD_LIST_REMOVE)
+        return;
+    const struct key key = {.name = record->key, .hash = key_hash(env, record->key), .db = db};
+    bool paused = env->expiry_paused;
+    env->expiry_paused = true; /* this look changes nothing */
+    if (!entry_find(&entry, partition, &key)) env->notify(env, "del", record->key, db);
+    env->expiry_paused = paused;
 }
 
 /* As if a client had made the change here, but that elements of one command are one event each. */
@@ -188,6 +301,7 @@ static void show_event(struct store_env *env, uint8_t db, const struct record *r
         [RECORD_STRING_WRITE] = {CONFIG_EVENT_STRING, "setrange"},
         [RECORD_STRING_APPEND] = {CONFIG_EVENT_STRING, "append"},
         [RECORD_STRING_BITS] = {CONFIG_EVENT_STRING, "setbit"},
+        [RECORD_STRING_JOIN] = {CONFIG_EVENT_STRING, "pfadd"},
         [RECORD_STRING_ADD] = {CONFIG_EVENT_STRING, "incrby"},
         [RECORD_STRING_ADD_FLOAT] = {CONFIG_EVENT_STRING, "incrbyfloat"},
         [RECORD_HASH_SET] = {CONFIG_EVENT_HASH, "hset"},
@@ -206,18 +320,34 @@ static void show_event(struct store_env *env, uint8_t db, const struct record *r
         [RECORD_STREAM_APPEND] = {CONFIG_EVENT_STREAM, "xadd"},
         [RECORD_STREAM_REMOVE] = {CONFIG_EVENT_STREAM, "xdel"},
         [RECORD_STREAM_TRIM] = {CONFIG_EVENT_STREAM, "xtrim"},
+        [RECORD_STREAM_SET] = {CONFIG_EVENT_STREAM, "xsetid"},
+        [RECORD_GROUP_SET] = {CONFIG_EVENT_STREAM, "xgroup-create"},
+        [RECORD_GROUP_REMOVE] = {CONFIG_EVENT_STREAM, "xgroup-destroy"},
+        [RECORD_CONSUMER_REMOVE] = {CONFIG_EVENT_STREAM, "xgroup-delconsumer"},
     };
     const char *name = events[record->op].name;
     if (!name || !(env->event_classes & events[record->op].class)) return;
     if (record->op == RECORD_KEY_EXPIRE && record_arg_int(record, 0) == ITEM_NO_DEADLINE) name = "persist";
+    if (record->op == RECORD_LIST_INSERT || record->op == RECORD_LIST_REMOVE) name = list_event(record);
     env->notify(env, name, record->key, db);
 }
 
-/* The maker had seen changes of replicas that are gone, and so are these changes: all that is here has to be
- * enough. False: there are none. `seen`: room for what the record refers to then. */
-static bool expect_less(const struct cluster *cluster, const struct merge *merge, struct record *record,
-                        char seen[MERGE_SEEN_MAX])
+bool place_has_all(const struct cluster_place *place, uint16_t replica)
 {
+    if (!inbox_is_empty(&place->inbox)) return false;
+    for (const struct letter *letter = place->held; letter; letter = letter->next)
+        if (letter->kind == PLACE_CHANGES &&
+            OWNER_OF(letter, struct cluster_batch, letter)->frame->replica == replica)
+            return false;
+    return true;
+}
+
+/* The maker had seen changes of replicas that are gone, and so are these changes: all that is here has to
+ * be enough. False: there are none. `seen`: room for what the record refers to then. */
+static bool expect_less(const struct cluster *cluster, const struct cluster_place *place,
+                        struct record *record, char seen[MERGE_SEEN_MAX])
+{
+    const struct merge *merge = &place->merge;
     bool any = false;
     if (MUTANT(lost_is_awaited)) return false;
     if (record->seen.len) memcpy(seen, record->seen.ptr, record->seen.len);
@@ -226,7 +356,8 @@ static bool expect_less(const struct cluster *cluster, const struct merge *merge
         memcpy(&stamp, seen + at, sizeof stamp);
         has = merge_heard(merge, stamp_replica(stamp));
         if (stamp <= has ||
-            !atomic_load_explicit(&cluster->reports[stamp_replica(stamp)].is_closed, memory_order_acquire))
+            !atomic_load_explicit(&cluster->reports[stamp_replica(stamp)].is_closed, memory_order_acquire) ||
+            !place_has_all(place, stamp_replica(stamp)))
             continue;
         memcpy(seen + at, &has, sizeof has);
         any = true;
@@ -235,33 +366,61 @@ static bool expect_less(const struct cluster *cluster, const struct merge *merge
     return any;
 }
 
+/* In stages, as for commands (dispatch.c). */
+static void prefetch_changes(const struct merge *merge, const struct record *records, int count)
+{
+    struct partition *partition = merge->partition;
+    struct key keys[CHANGES_AHEAD];
+    for (int i = 0; i < count; i++) {
+        uint8_t db = records[i].keyspace < partition->databases ? records[i].keyspace : 0;
+        keys[i] = (struct key){records[i].key, key_hash(partition->env, records[i].key), db};
+        unsettled_prefetch_bucket(&merge->unsettled, keys[i].name, keys[i].hash);
+        partition_prefetch_bucket(partition, &keys[i]);
+    }
+    for (int i = 0; i < count; i++) {
+        unsettled_prefetch_key(&merge->unsettled, keys[i].name, keys[i].hash);
+        partition_prefetch_item(partition, &keys[i]);
+    }
+}
+
+static enum merge_result put_change(struct shard *shard, struct cluster_place *place, struct record *record)
+{
+    const struct partition *partition = place->merge.partition;
+    char seen[MERGE_SEEN_MAX];
+    uint8_t db = record->keyspace;
+    if (db >= partition->databases) return MERGE_REFUSED;
+    record->keyspace = partition->keyspace_of_db[db];
+    enum merge_result result = merge_put(&place->merge, record);
+    if (UNLIKELY(result == MERGE_WAITS) && expect_less(shard->node->cluster, place, record, seen))
+        result = merge_put(&place->merge, record);
+    if (result != MERGE_DONE) return result;
+    if (UNLIKELY(record->op == RECORD_MESSAGE)) show_message(shard, record);
+    if (UNLIKELY(shard->env.event_classes != 0)) show_event(&shard->env, db, record);
+    if (UNLIKELY(shard->env.event_classes & CONFIG_EVENT_GENERIC))
+        show_consequence(place->merge.partition, db, record);
+    return MERGE_DONE;
+}
+
 /* True: it is in. False: a change in it was made by somebody who had seen what is not here yet, or there is
  * no memory for it. */
-static bool put_in(struct shard *shard, struct cluster_place *place, const struct partition *partition,
-                   struct cluster_batch *batch)
+static bool put_in(struct shard *shard, struct cluster_place *place, struct cluster_batch *batch)
 {
     struct cluster *cluster = shard->node->cluster;
     struct frame_reader reader;
-    struct record record;
-    char seen[MERGE_SEEN_MAX];
+    struct record records[CHANGES_AHEAD];
     uint64_t done = 0, refused = 0;
     bool stands = false;
+    for (size_t at = 0; at < batch->changes.len && at < 2048; at += 64)
+        __builtin_prefetch(batch->changes.changes + at);
     frame_open_batch(&reader, &batch->changes, batch->frame->replica, batch->frame->head.time);
-    while (!stands && frame_next(&reader, &record)) {
-        enum merge_result result = MERGE_REFUSED;
-        uint8_t db = record.keyspace;
-        if (db < partition->databases) {
-            record.keyspace = partition->keyspace_of_db[db];
-            result = merge_put(&place->merge, &record);
-            if (UNLIKELY(result == MERGE_WAITS) && expect_less(cluster, &place->merge, &record, seen))
-                result = merge_put(&place->merge, &record);
+    for (int n; !stands && (n = frame_next_some(&reader, records, CHANGES_AHEAD)) > 0;) {
+        prefetch_changes(&place->merge, records, n);
+        for (int i = 0; i < n && !stands; i++) {
+            enum merge_result result = put_change(shard, place, &records[i]);
+            done += result == MERGE_DONE;
+            refused += result == MERGE_REFUSED;
+            stands = result == MERGE_WAITS || result == MERGE_NO_MEMORY;
         }
-        if (UNLIKELY(record.op == RECORD_MESSAGE) && result == MERGE_DONE) show_message(shard, &record);
-        if (UNLIKELY(shard->env.event_classes != 0) && result == MERGE_DONE)
-            show_event(&shard->env, db, &record);
-        done += result == MERGE_DONE;
-        refused += result == MERGE_REFUSED;
-        stands = result == MERGE_WAITS || result == MERGE_NO_MEMORY;
     }
     count(&cluster->merged_changes, done);
     count(&cluster->refused_changes, refused + reader.is_bad);
@@ -285,42 +444,35 @@ static bool take_records(struct cluster *cluster, struct partition *partition,
     return true;
 }
 
-/* What the copy may lack. False: no memory. */
-static bool keep_own(const struct cluster *cluster, struct cluster_place *place)
-{
-    struct merge *merge = &place->merge;
-    struct returns *returns = &place->returns;
-    if (returns->are_recalled) return returns_collect(returns, merge);
-    if (returns_any(returns)) return true; /* of a copy that has failed */
-    if (!place->has_heard && !atomic_load(&cluster->has_served))
-        return cluster->join == CONFIG_JOIN_DISCARD || returns_keep_all(returns, merge);
-    return !merge->clock.replica || merge_seems_settled(merge) ||
-           returns_keep(returns, merge, atomic_load(&cluster->is_forgotten));
-}
-
-static void take_piece(struct cluster *cluster, struct cluster_place *place, struct partition *partition,
+static void take_piece(struct shard *shard, struct cluster_place *place, struct partition *partition,
                        struct cluster_piece *piece)
 {
+    struct cluster *cluster = shard->node->cluster;
     struct merge *merge = &place->merge;
     bool is_last = false;
-    if (atomic_load(&place->mode) != PLACE_HOLDS ||
-        piece->ticket != atomic_load(&cluster->tickets[partition->id])) {
+    uint32_t holds = PLACE_STATE(PLACE_HOLDS, piece->ticket);
+    if (atomic_load(&place->state) != holds) {
         cluster_free_piece(cluster, piece);
         return;
     }
     if (piece->is_first) {
+        place->lacks_keys = false;
+        place->is_new = true;
         merge->puts = true; /* nobody has to be told */
-        if (!keep_own(cluster, place))
+        if (!peers_keep_own(cluster, place))
             cluster->host.say(cluster->host.context, CONFIG_LOG_WARNING,
                               "No memory to keep what only this node had changed: it is lost");
+        place->has_heard = true;
         merge_free(merge);
         merge_init(merge, partition, 0, cluster->host.hash_seed);
+        peers_log_own(shard, place, &place->returns);
         merge->puts = true;
         for (unsigned db = 0; db < partition->databases; db++)
             CHECK(mutate_flush(partition, (uint8_t)db) == VALUE_OK);
         applier_start(&cluster->copied, partition->id, 0);
         place->has_failed = false;
     }
+    place->lacks_keys |= piece->lacks_keys;
     merge->puts = true;
     if (!place->has_failed &&
         !(piece->is_index
@@ -328,10 +480,12 @@ static void take_piece(struct cluster *cluster, struct cluster_place *place, str
               : take_records(cluster, partition, piece))) {
         count(&cluster->refused_changes, 1);
         place->has_failed = true;
-        atomic_store(&place->mode, PLACE_DROPS);
+        atomic_compare_exchange_strong(&place->state, &holds, PLACE_STATE(PLACE_DROPS, piece->ticket));
     }
     merge->puts = false;
-    if (is_last && !place->has_failed) atomic_store(&place->mode, PLACE_SERVES);
+    if (is_last) peers_log_own(shard, place, &place->returns);
+    if (is_last && !place->has_failed)
+        atomic_compare_exchange_strong(&place->state, &holds, PLACE_STATE(PLACE_SERVES, piece->ticket));
     cluster_free_piece(cluster, piece);
 }
 
@@ -349,7 +503,8 @@ static bool open_piece(struct cluster *cluster, struct cluster_copy *copy, size_
                                    .replica = copy->replica,
                                    .capacity = capacity,
                                    .is_first = !piece,
-                                   .is_index = is_index};
+                                   .is_index = is_index,
+                                   .lacks_keys = cluster->places[copy->partition].lacks_keys};
     copy->piece = next;
     if (piece) cluster_send_piece(cluster, piece);
     return true;
@@ -371,7 +526,7 @@ static bool tell_index(struct cluster *cluster, struct cluster_place *place, str
 {
     struct reply out;
     reply_init(&out, 2);
-    bool more = merge_write(&copy->index, &place->merge, &out, PIECE_BYTES);
+    bool more = merge_write(&copy->index, &place->merge, &out, 4 * LIMIT(image_bytes));
     if (out.failed || !open_piece(cluster, copy, reply_len(&out), true)) {
         copy->has_failed = true;
     } else {
@@ -385,6 +540,7 @@ static bool tell_index(struct cluster *cluster, struct cluster_place *place, str
 static void end_copy(struct cluster *cluster, struct cluster_place *place, struct cluster_copy *copy)
 {
     merge_write_end(&copy->index, &place->merge);
+    place->was_copied = true;
     image_end(&copy->image);
     if (copy->has_failed)
         free(copy->piece);
@@ -402,7 +558,7 @@ static bool copy_some(struct cluster *cluster, struct cluster_place *place, stru
             return true;
         if (!copy->has_begun) image_begin(&copy->image, partition, take_told, copy);
         copy->has_begun = true;
-        bool more = image_some(&copy->image, PIECE_BYTES) || tell_index(cluster, place, copy);
+        bool more = image_some(&copy->image, 4 * LIMIT(image_bytes)) || tell_index(cluster, place, copy);
         if (more && !copy->has_failed) return true;
         end_copy(cluster, place, copy);
         if (copy->has_failed) { /* there was no memory: it begins anew */
@@ -418,15 +574,28 @@ static bool copy_some(struct cluster *cluster, struct cluster_place *place, stru
 
 /* ---- places ---- */
 
+/* Replicas of whom a change waits, a bit for each life: what they have changed after that waits, too. An
+ * earlier life of the same node does not: what waits may have seen its changes. */
+struct late {
+    uint8_t lives[MEMBER_NODES];
+};
+
 static bool take_letter(struct shard *shard, struct cluster_place *place, struct partition *partition,
-                        struct letter *letter, uint64_t *late)
+                        struct letter *letter, struct late *late)
 {
     struct cluster *cluster = shard->node->cluster;
     struct cluster_batch *batch;
+    struct cluster_piece *piece;
     struct cluster_copy *copy;
     switch ((enum place_letter)letter->kind) {
     case PLACE_PIECE:
-        take_piece(cluster, place, partition, OWNER_OF(letter, struct cluster_piece, letter));
+        piece = OWNER_OF(letter, struct cluster_piece, letter);
+        if (piece->check) {
+            peers_check(shard, place, partition, piece);
+            cluster_free_piece(cluster, piece);
+        } else {
+            take_piece(shard, place, partition, piece);
+        }
         break;
     case PLACE_COPY:
         copy = OWNER_OF(letter, struct cluster_copy, letter);
@@ -436,23 +605,26 @@ static bool take_letter(struct shard *shard, struct cluster_place *place, struct
         break;
     case PLACE_CHANGES:
         batch = OWNER_OF(letter, struct cluster_batch, letter);
-        uint64_t node = UINT64_C(1) << member_node(batch->frame->replica);
-        uint8_t mode = atomic_load(&place->mode);
+        unsigned node = member_node(batch->frame->replica);
+        uint8_t life =
+            MUTANT(lives_wait_together) ? 1 : (uint8_t)(1u << batch->frame->replica % MEMBER_LIVES);
+        enum place_mode mode = place_mode(place);
         if (mode == PLACE_DROPS || (MUTANT(held_is_dropped) && mode == PLACE_HOLDS)) {
             cluster_batch_done(cluster, shard->index, batch);
-        } else if (mode == PLACE_HOLDS || *late & node || !put_in(shard, place, partition, batch)) {
-            if (!MUTANT(later_overtakes)) *late |= node; /* what it has changed after that waits, too */
+        } else if (mode == PLACE_HOLDS || late->lives[node] & life || !put_in(shard, place, batch)) {
+            if (!MUTANT(later_overtakes)) late->lives[node] |= life;
             return false;
         }
     }
     return true;
 }
 
-/* What was changed when is needed until all that this node had changed alone has returned. */
+/* What was changed when is needed until all that this node had changed alone is kept, and has returned. */
 static void settle_place(const struct cluster *cluster, struct cluster_place *place)
 {
-    uint64_t horizon = atomic_load_explicit(&cluster->horizon, memory_order_relaxed);
-    if (LIKELY(!returns_any(&place->returns))) merge_settle(&place->merge, horizon);
+    uint64_t horizon = atomic_load(&cluster->horizon); /* first: that of a new life comes behind the mode */
+    bool serves = place_mode(place) == PLACE_SERVES || MUTANT(joiner_forgets_own);
+    if (LIKELY(serves && !returns_any(&place->returns))) merge_settle(&place->merge, horizon);
 }
 
 /* Clients come first: of its time a shard gives a quarter to newcomers. */
@@ -468,34 +640,87 @@ static bool copy_in_time(struct shard *shard, struct cluster_place *place, struc
     return more;
 }
 
+/* The copy is whole, perhaps: its keys are there for who waits for them, and what this node had changed
+ * returns. True: there is more to do. */
+static bool begin_to_serve(struct shard *shard, struct cluster_place *place, int64_t until_us)
+{
+    if (!shard->tells) return atomic_load(&shard->node->cluster->serves); /* since this turn began */
+    if (place->is_new) {
+        place->is_new = false;
+        mutate_touch_all(place->merge.partition);
+        peers_log_own(shard, place, &place->returns);
+    }
+    return returns_any(&place->returns) && peers_return(shard, place, until_us);
+}
+
 /* The partition is held. True: there is more to do. */
 static bool look_into(struct shard *shard, struct cluster_place *place, struct partition *partition,
                       int64_t until_us)
 {
     struct cluster *cluster = shard->node->cluster;
     struct letter **end = &place->held;
-    uint64_t late = 0;
+    struct late late = {0};
     while (*end) end = &(*end)->next;
     *end = inbox_take(&place->inbox);
     settle_place(cluster, place);
+    if (UNLIKELY(atomic_load(&place->holds_back))) look_again(shard, place, partition);
     for (struct letter **at = &place->held, *letter; (letter = *at);) {
         struct letter *next = letter->next; /* it is gone when it is done */
-        bool held = atomic_load(&place->mode) == PLACE_HOLDS;
+        bool held = place_mode(place) == PLACE_HOLDS;
         if (!take_letter(shard, place, partition, letter, &late)) {
             at = &letter->next;
             continue;
         }
         *at = next;
-        if (held && atomic_load(&place->mode) != PLACE_HOLDS) { /* the copy is here: what was held goes in */
+        if (held && place_mode(place) != PLACE_HOLDS) { /* the copy is here: what was held goes in */
             at = &place->held;
-            late = 0;
+            late = (struct late){0};
             cluster->lanes[shard->index].wakes = true; /* it asks for the next one, or for this one again */
         }
         if (io_monotonic_us(shard->io) >= until_us) return true;
     }
+    if (partition->id == 0 && place->aside_ms != atomic_load(&cluster->aside_ms)) {
+        place->aside_ms = atomic_load(&cluster->aside_ms);
+        if (place->has_heard || atomic_load(&cluster->has_served))
+            peers_log_own(shard, place, &place->returns);
+    }
     bool more = place->copies && copy_in_time(shard, place, partition);
-    if (UNLIKELY(returns_any(&place->returns)) && shard->tells) more |= peers_return(shard, place, until_us);
+    if (UNLIKELY(place->is_new || returns_any(&place->returns)))
+        more |= begin_to_serve(shard, place, until_us);
     return more || place->held;
+}
+
+static void note_arrival(struct shard *shard)
+{
+    shard->arrivals++;
+    if (shard->config.maxmemory_bytes && !MUTANT(merged_not_evicted)) memory_tell_changes(shard);
+}
+
+static void leave(struct shard *shard, const struct bitmap256 *held)
+{
+    for (int p = bitmap_next(held, 0); p >= 0; p = bitmap_next(held, (unsigned)p + 1))
+        take_leave(shard, shard->node->partitions[p]);
+}
+
+/* With those to which clients that wait there may move what arrives (BLMOVE), and so on. False: one is busy,
+ * and none is held. */
+static bool take_with_targets(struct shard *shard, unsigned partition, struct bitmap256 *held)
+{
+    struct bitmap256 wanted = {0};
+    *held = wanted;
+    bitmap_add(&wanted, partition);
+    for (struct bitmap256 left = wanted; !bitmap_is_empty(&left); left = bitmap_without(wanted, *held)) {
+        unsigned p = (unsigned)bitmap_next(&left, 0);
+        struct partition *next = shard->node->partitions[p];
+        if (!take_try(shard, next)) {
+            leave(shard, held);
+            return false;
+        }
+        bitmap_add(held, p);
+        const struct bitmap256 *targets = follow_targets(next->follows);
+        if (UNLIKELY(targets != NULL)) wanted = bitmap_or(wanted, *targets);
+    }
+    return true;
 }
 
 /* Puts in what waits for partitions of its share. */
@@ -512,9 +737,14 @@ static void take_in(struct shard *shard)
             if (p < first || p >= end) continue;
             struct partition *partition = shard->node->partitions[p];
             uint64_t bit = UINT64_C(1) << (p & 63);
+            if (bits & bit << 1 && p + 1 < end) {
+                prefetch_place(&cluster->places[p + 1]);
+                partition_prefetch(shard->node->partitions[p + 1]);
+            }
             int64_t now_us = io_monotonic_us(shard->io);
             if (!until_us) until_us = now_us + STEP_US;
-            if (now_us >= until_us || !take_try(shard, partition)) {
+            struct bitmap256 held;
+            if (now_us >= until_us || !take_with_targets(shard, p, &held)) {
                 shard->merges_soon = true;
                 continue;
             }
@@ -523,10 +753,69 @@ static void take_in(struct shard *shard)
                 atomic_fetch_or(&cluster->arrived[word], bit);
                 shard->merges_soon = true;
             }
-            if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partition);
-            take_leave(shard, partition);
+            if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
+            note_arrival(shard);
+            leave(shard, &held);
         }
     }
+}
+
+/* ---- whole frames (consistency causal) ---- */
+
+/* False: it goes on later. */
+static bool put_frame(struct shard *shard, struct cluster_frame *frame)
+{
+    struct cluster *cluster = shard->node->cluster;
+    uint32_t count = frame->count; /* with its last batch the frame is the actor's again */
+    for (uint32_t i = frame->done; i < count; i++) {
+        struct cluster_batch *batch = &frame->batches[i];
+        unsigned p = batch->changes.partition;
+        struct cluster_place *place = &cluster->places[p];
+        frame->done = i;
+        if (place_mode(place) != PLACE_SERVES) /* the node joins anew: the copy will have it */
+            cluster_batch_done(cluster, shard->index, batch);
+        else if ((MUTANT(whole_in_parts) && i > 0 && io_monotonic_us(shard->io) % 65536 > 4096) ||
+                 !put_in(shard, place, batch))
+            return false;
+    }
+    return true;
+}
+
+static void use_frame(struct shard *shard, const struct cluster_frame *frame, struct bitmap256 *used)
+{
+    for (uint32_t i = 0; i < frame->count; i++) bitmap_add(used, frame->batches[i].changes.partition);
+    if (shard->excludes) take_use(shard, used);
+}
+
+/* Holds all partitions meanwhile, as a script does: others see all of a frame, or nothing. */
+static void take_whole(struct shard *shard)
+{
+    struct cluster *cluster = shard->node->cluster;
+    struct bitmap256 used = {0};
+    if (!cluster->coming) cluster->coming = inbox_take(&cluster->whole);
+    if (LIKELY(!cluster->coming)) return;
+    shard->merges_soon = true;
+    bool is_busy = shard->alone ? shard->holders || !bitmap_is_empty(&shard->cuts) : !take_all(shard);
+    atomic_store_explicit(&cluster->awaits_all, is_busy, memory_order_relaxed);
+    if (is_busy) return;
+    int64_t until_us = io_monotonic_us(shard->io) + STEP_US;
+    do {
+        struct letter *next = cluster->coming->next;
+        struct cluster_frame *frame = OWNER_OF(cluster->coming, struct cluster_frame, letter);
+        use_frame(shard, frame, &used);
+        if (!put_frame(shard, frame)) break;
+        cluster->coming = next;
+    } while (cluster->coming && io_monotonic_us(shard->io) < until_us);
+    if (UNLIKELY(shard->env.has_effects)) {
+        used = bitmap_all();
+        if (shard->excludes) take_use(shard, &used);
+        wait_unit_ends(shard, &used);
+    }
+    note_arrival(shard);
+    if (shard->excludes)
+        take_end_exclusive(shard, &used);
+    else
+        leave(shard, &used);
 }
 
 static void settle(struct shard *shard)
@@ -534,14 +823,31 @@ static void settle(struct shard *shard)
     struct cluster *cluster = shard->node->cluster;
     unsigned first, end;
     shard->settles_at_us = shard->now_monotonic_us + SETTLE_US;
-    shard->unsettled = false;
+    if (UNLIKELY(atomic_load_explicit(&cluster->awaits_all, memory_order_relaxed))) return;
     shard_share(shard, &first, &end);
+    bool goes_on = shard->settle_cursor > first && shard->settle_cursor < end;
+    uint64_t dropped = 0;
+    shard->unsettled = goes_on;
+    if (goes_on) first = shard->settle_cursor;
+    shard->settle_cursor = 0;
     for (unsigned p = first; p < end; p++) {
+        if (dropped > SETTLE_BYTES) {
+            shard->settle_cursor = p;
+            shard->settles_at_us = shard->now_monotonic_us;
+            shard->unsettled = true;
+            return;
+        }
         struct partition *partition = shard->node->partitions[p];
         struct merge *merge = &cluster->places[p].merge;
-        if (merge_seems_settled(merge)) continue;
+        if (UNLIKELY(atomic_load_explicit(&cluster->places[p].holds_back, memory_order_relaxed))) {
+            atomic_fetch_or(&cluster->arrived[p / 64], UINT64_C(1) << (p & 63)); /* for the next turn */
+            shard->merges_soon = shard->unsettled = true;
+        }
+        if (!merge_bytes(merge)) continue; /* an index that is empty keeps its tables for a second */
         if (take_try(shard, partition)) {
+            dropped += merge_bytes(merge);
             settle_place(cluster, &cluster->places[p]);
+            dropped -= merge_bytes(merge);
             take_leave(shard, partition);
         }
         shard->unsettled |= !merge_seems_settled(merge);
@@ -553,7 +859,9 @@ void peers_step(struct shard *shard)
     if (LIKELY(!shard->node->cluster)) return;
     shard->merges_soon = false;
     take_in(shard);
+    if (shard->index == 0) take_whole(shard);
     if (shard->now_monotonic_us >= shard->settles_at_us) settle(shard);
+    peers_verify(shard);
 }
 
 /* ---- turns ---- */
@@ -580,22 +888,71 @@ int64_t peers_with(const struct node *node, uint64_t epoch)
     return count;
 }
 
-/* Who waits with WAIT. */
+void peers_token(const struct node *node, struct token *token)
+{
+    const struct cluster *cluster = node->cluster;
+    uint16_t self = atomic_load(&cluster->replica);
+    uint64_t own = 0;
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
+        uint64_t changed = atomic_load(&cluster->turns[i].changed);
+        if (changed > own) own = changed;
+    }
+    token->count = 0;
+    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
+        const struct cluster_report *report = &cluster->reports[r];
+        uint64_t epoch = r == self ? own : atomic_load(&report->arrived);
+        if (epoch)
+            token->entries[token->count++] = (struct token_entry){epoch, atomic_load(&report->round), r};
+    }
+}
+
+enum peers_seen peers_see(const struct node *node, const struct token_entry *entries, size_t count)
+{
+    const struct cluster *cluster = node->cluster;
+    enum peers_seen seen = PEERS_SEEN;
+    for (size_t i = 0; i < count; i++) {
+        const struct cluster_report *report = &cluster->reports[entries[i].replica];
+        bool is_closed = atomic_load(&report->is_closed); /* first: what it has does not change any more */
+        uint64_t arrived = atomic_load(&report->arrived), has = atomic_load(&report->has);
+        uint32_t round = atomic_load(&report->round);
+        bool is_self = entries[i].replica == atomic_load(&cluster->replica);
+        if (round > entries[i].round || (is_closed && has >= arrived && has < entries[i].epoch))
+            return PEERS_GONE;
+        if (round != entries[i].round || (!is_self && has < entries[i].epoch)) seen = PEERS_AWAITED;
+    }
+    return seen;
+}
+
+/* What a client that waits for other nodes is answered; NULL: it waits on. */
+static const char *answer_of(const struct shard *shard, const struct session *session, char text[24])
+{
+    const struct command_wait *wants = &session->waiter->wants;
+    if (wants->seen) {
+        enum peers_seen seen = peers_see(shard->node, wants->state, wants->seen);
+        return seen == PEERS_AWAITED ? NULL : seen == PEERS_SEEN ? ":1\r\n" : "-" PEERS_GONE_ERROR "\r\n";
+    }
+    int64_t count = peers_with(shard->node, session->told);
+    snprintf(text, 24, ":%lld\r\n", (long long)count);
+    return count >= wants->peers ? text : NULL;
+}
+
+/* Who waits with WAIT or SESSION WAIT. */
 static void answer_waiters(struct shard *shard)
 {
     struct cluster *cluster = shard->node->cluster;
-    char answer[24];
-    atomic_fetch_or(&cluster->waiters, UINT64_C(1) << shard->index); /* before it looks */
+    uint64_t own = UINT64_C(1) << shard->index;
+    char text[24];
+    if (shard->awaits_peers) atomic_fetch_or(&cluster->waiters, own); /* before it looks */
+    if (shard->awaits_news) atomic_fetch_or(&cluster->seekers, own);
     cluster->lanes[shard->index].wakes |= shard->awaits_peers_anew;
-    shard->awaits_peers = shard->awaits_peers_anew = false;
+    shard->awaits_peers = shard->awaits_peers_anew = shard->awaits_news = false;
     for (struct session *s = shard->sessions; s; s = s->all_next) {
-        if (s->block != SESSION_WAITS_KEYS || !s->waiter->wants.peers) continue;
-        int64_t count = peers_with(shard->node, s->told);
-        snprintf(answer, sizeof answer, ":%lld\r\n", (long long)count);
-        if (count >= s->waiter->wants.peers)
+        if (s->block != SESSION_WAITS_KEYS || !(s->waiter->wants.peers || s->waiter->wants.seen)) continue;
+        const char *answer = answer_of(shard, s, text);
+        if (answer)
             wait_answer_now(shard, s->waiter, answer);
         else
-            shard->awaits_peers = true;
+            *(s->waiter->wants.seen ? &shard->awaits_news : &shard->awaits_peers) = true;
     }
 }
 
@@ -603,20 +960,19 @@ void peers_look(struct shard *shard)
 {
     struct cluster *cluster = shard->node->cluster;
     if (LIKELY(!cluster)) return;
-    if (UNLIKELY(shard->awaits_peers)) answer_waiters(shard);
-    shard->env.floor_ms = cluster_turn_begins(cluster, shard->index);
-    shard_set_time(shard, shard->now_us);
-    shard->replica =
+    if (UNLIKELY(shard->awaits_peers || shard->awaits_news)) answer_waiters(shard);
+    shard->untold_since_ms = shard->env.floor_ms =
+        cluster_turn_begins(cluster, shard->index, suspended_since_ms(shard));
+    shard->env.replica =
         atomic_load(&cluster->replica); /* first: a new life begins when the old one serves no more */
     shard->tells = atomic_load(&cluster->serves) && !shard->loader;
     shard->joins = !shard->tells;
+    shard->is_apart = shard->tells && atomic_load(&cluster->apart) == shard->env.replica;
+    /* Last: who sees that the node serves sees the time that it has taken from its cluster. */
+    shard_set_time(shard, cluster_time_us(cluster, shard->now_us, shard->now_monotonic_us));
     if (UNLIKELY(!atomic_load_explicit(&cluster->loaded, memory_order_relaxed)) && shard->index == 0 &&
-        !load_is_under_way(shard->node)) {
-        const struct node_loading *loading = &shard->node->loading;
-        int64_t newest_ms = atomic_load(&loading->newest_ms);
-        atomic_store(&cluster->newest_ms, newest_ms ? newest_ms : atomic_load(&loading->keys) > 0);
-        atomic_store(&cluster->loaded, true);
-    }
+        !load_is_under_way(shard->node))
+        peers_loaded(shard);
 }
 
 void peers_rest(struct shard *shard)
@@ -624,7 +980,7 @@ void peers_rest(struct shard *shard)
     struct cluster *cluster = shard->node->cluster;
     if (LIKELY(!cluster)) return;
     struct log_lane *lane = &cluster->lanes[shard->index];
-    cluster_turn_ends(cluster, shard->index);
+    cluster_turn_ends(cluster, shard->index, suspended_since_ms(shard));
     if (LIKELY(!lane->wakes)) return;
     lane->wakes = false;
     cluster_wake(cluster);
@@ -672,13 +1028,24 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
     struct io *io = node->host.io_create(node->host.context, &code);
     bool good = io && secure_links(io, config, &host.tls_in, &host.tls_out, error, error_len);
     if (good) node->cluster = cluster_create(&host, io, config, node->partitions, error, error_len);
-    node->peers = (struct store_peers){adds, outlives, tell_heard, hear, settled_ms, node};
+    node->peers =
+        (struct store_peers){adds, outlives, peers_tell_heard, peers_hear, settled_ms, holds_back, node};
     if (node->cluster) return true;
     if (io)
         node->host.io_destroy(node->host.context, io);
     else
         snprintf(error, error_len, "no descriptors for the cluster");
     return false;
+}
+
+const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next)
+{
+    struct slice ip = config_text_slice(&old->cluster_announce_ip);
+    if (!node->cluster) return NULL;
+    if (!slice_equal(ip, config_text_slice(&next->cluster_announce_ip))) return "cluster-announce-ip";
+    if (old->cluster_announce_port != next->cluster_announce_port) return "cluster-announce-port";
+    return old->cluster_announce_bus_port != next->cluster_announce_bus_port ? "cluster-announce-bus-port"
+                                                                             : NULL;
 }
 
 void peers_stop(struct node *node)

@@ -12,12 +12,22 @@
 #define WEFT_SHARD_PEERS_H
 
 #include "cluster/cluster.h"
+#include "cluster/token.h"
 #include "shard/internal.h"
 
 /* Start-up, before there are shards. False: `error`. Nothing happens without cluster-node-id. */
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len);
+/* The name of a directive that has changed, and cannot while the node is in a cluster; else NULL. */
+const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next);
 void peers_stop(struct node *node);  /* the shards have ended: the others get what they have changed */
 void peers_close(struct node *node); /* no actor runs any more */
+
+/* The wall clock, or the cluster's time if that is wrong. Any thread, with its own `io`. */
+static inline int64_t peers_time_us(const struct node *node, struct io *io)
+{
+    int64_t wall_us = io_realtime_us(io);
+    return LIKELY(!node->cluster) ? wall_us : cluster_time_us(node->cluster, wall_us, io_monotonic_us(io));
+}
 
 void peers_begin(struct shard *shard); /* before its first turn */
 void peers_look(struct shard *shard);  /* at the beginning of each turn */
@@ -34,13 +44,51 @@ void peers_publish(struct shard *shard, enum topic_kind kind, struct slice chann
 /* Is there room to remember what this command, a write, will change? False: it must not run. */
 bool peers_reserve(const struct shard *shard, const struct session *session,
                    const struct command_context *ctx);
+/* It stands still while others have their turns, and goes on: other nodes get it as a whole. */
+void peers_suspend(struct shard *shard, struct session_untold *unit);
+void peers_resume(struct shard *shard, struct session_untold *unit);
 /* Commands that may change these keys come next. */
 void peers_prefetch(const struct shard *shard);
 
+/* ---- peers_return.c ---- */
+/* Of struct store_peers; `context` is the node. */
+void peers_tell_heard(void *context, const struct partition *partition, struct record *record,
+                      struct reply *room);
+void peers_hear(void *context, const struct partition *partition, const struct record *record);
+/* A change of the log is being played: this node may have made it in an earlier life. */
+void peers_recall(struct shard *shard, struct cluster_place *place);
+/* All is loaded: the node may look for its cluster. By shard 0. */
+void peers_loaded(struct shard *shard);
+/* A RECORD_HEARD for the log, and what that gets on its way. */
+void peers_log_own(const struct shard *shard, const struct cluster_place *place,
+                   const struct returns *returns);
+void peers_add_heard(const struct merge *merge, struct record *record);
+/* A copy begins, which may lack what this node has changed. False: no memory, and that is lost. */
+bool peers_keep_own(const struct cluster *cluster, struct cluster_place *place);
 /* Makes what the place has kept of changes that the cluster lacks. True: there is more. */
 bool peers_return(struct shard *shard, struct cluster_place *place, int64_t until_us);
 
+/* One of these commands, made by the node itself; `record` has its key and arguments. */
+bool peers_make(struct shard *shard, const struct record *record);
+
+/* ---- peers_verify.c ---- */
+void peers_verify(struct shard *shard);                /* keeps house */
+int64_t peers_verify_at_us(const struct shard *shard); /* when it has to; INT64_MAX: at any time */
+/* Another node has told what it holds. The partition is held. */
+void peers_check(struct shard *shard, struct cluster_place *place, struct partition *partition,
+                 const struct cluster_piece *piece);
+
 /* How many other nodes have all that this one had changed up to this epoch? */
 int64_t peers_with(const struct node *node, uint64_t epoch);
+
+/* ---- what a client may have seen here, for other nodes (cluster/token.h) ---- */
+void peers_token(const struct node *node, struct token *token);
+enum peers_seen {
+    PEERS_SEEN, /* all of it is in here */
+    PEERS_AWAITED,
+    PEERS_GONE /* who has made it is gone, and what others have of it is here: perhaps not all */
+};
+#define PEERS_GONE_ERROR "GONE A node that this token names has left. What others have of its changes is here"
+enum peers_seen peers_see(const struct node *node, const struct token_entry *entries, size_t count);
 
 #endif

@@ -1,6 +1,6 @@
-/* WAIT; CLUSTER INFO, NODES, MYID, FORGET: nodes that all take writes, in the words that tools of Redis
- * Cluster know. A node that is alone answers as a Redis without cluster mode. Tests:
- * test/blackbox/cluster_test.py. */
+/* WAIT; SESSION TOKEN and WAIT; CLUSTER INFO, NODES, MYID, MEET, FORGET: nodes that all take writes, in the
+ * words that tools of Redis Cluster know. A node that is alone answers as a Redis without cluster mode.
+ * Tests: test/blackbox/cluster_test.py, links_test.py. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,7 +8,8 @@
 #include "cluster/cluster.h"
 #include "shard/peers.h"
 
-#define ID_LEN 40
+#define ID_LEN     40
+#define BUS_OFFSET 10000 /* from the port of clients to that of links, as in Redis Cluster */
 
 /* WAIT numreplicas timeout: other nodes are meant. */
 void cmd_wait(struct command_context *ctx)
@@ -17,6 +18,42 @@ void cmd_wait(struct command_context *ctx)
     if (!command_arg_int(ctx, 1, &wait.peers) || !command_arg_timeout_ms(ctx, 2, &wait.timeout_ms)) return;
     int64_t count = peers_with(ctx->shard->node, ctx->session->told);
     if (count >= wait.peers || !command_wait(ctx, &wait)) reply_integer(ctx->reply, count);
+}
+
+/* What its client may have seen on this node. One that is alone has nothing to tell others. */
+void cmd_session_token(struct command_context *ctx)
+{
+    const struct cluster *cluster = ctx->shard->node->cluster;
+    struct token token = {0};
+    char text[TOKEN_TEXT_MAX];
+    if (cluster) peers_token(ctx->shard->node, &token);
+    reply_bulk(ctx->reply, text, token_write(&token, cluster ? atomic_load(&cluster->id) : 0, text));
+}
+
+/* SESSION WAIT token timeout: 1 when this node has all that it names, 0 when the time is over. */
+void cmd_session_wait(struct command_context *ctx)
+{
+    const struct cluster *cluster = ctx->shard->node->cluster;
+    struct command_wait wait = {.too_late = ":0\r\n"};
+    struct token token;
+    if (!command_arg_timeout_ms(ctx, 3, &wait.timeout_ms)) return;
+    if (!token_read(&token, cluster ? atomic_load(&cluster->id) : 0, ctx->argv[2])) {
+        reply_error(ctx->reply, "ERR This is no token of this cluster");
+        return;
+    }
+    enum peers_seen seen = token.count ? peers_see(ctx->shard->node, token.entries, token.count) : PEERS_SEEN;
+    if (seen == PEERS_GONE) {
+        reply_error(ctx->reply, PEERS_GONE_ERROR);
+        return;
+    }
+    size_t bytes = token.count * sizeof token.entries[0];
+    if (seen == PEERS_AWAITED && (wait.state = malloc(bytes))) {
+        memcpy(wait.state, token.entries, bytes);
+        wait.seen = token.count;
+        if (command_wait(ctx, &wait)) return;
+        free(wait.state);
+    }
+    reply_integer(ctx->reply, seen == PEERS_SEEN);
 }
 
 static struct cluster *cluster_of(struct command_context *ctx)
@@ -89,13 +126,37 @@ void cmd_cluster_nodes(struct command_context *ctx)
     command_reply_text(ctx, &text);
 }
 
+/* CLUSTER MEET host port [cluster-port] */
+void cmd_cluster_meet(struct command_context *ctx)
+{
+    struct cluster *cluster = cluster_of(ctx);
+    struct slice host = ctx->argv[2];
+    int64_t port, offset = ctx->argc == 4 ? BUS_OFFSET : 0;
+    if (!cluster || !command_arg_int(ctx, 3, &port) || (!offset && !command_arg_int(ctx, 4, &port))) return;
+    if (ctx->argc > 5 || !host.len || host.len >= MEMBER_HOST_MAX || port < 1 || port > UINT16_MAX - offset) {
+        reply_error(ctx->reply, "ERR Invalid node address specified");
+        return;
+    }
+    struct cluster_meeting *meeting = calloc(1, sizeof *meeting);
+    if (!meeting) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    memcpy(meeting->host, host.ptr, host.len);
+    meeting->port = (uint16_t)(port + offset);
+    inbox_push(&cluster->meetings, &meeting->letter);
+    cluster_wake(cluster);
+    reply_ok(ctx->reply);
+}
+
 /* The node's number, or its ID. 0: it is none. */
 static unsigned find_node(const struct cluster *cluster, struct slice name)
 {
     char id[ID_LEN + 1];
     int64_t number;
     for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
-        if (!cluster_report_lives(cluster, r)) continue;
+        if (!cluster_report_lives(cluster, r) && atomic_load(&cluster->reports[r].state) != MEMBER_LOST)
+            continue;
         write_id(cluster, member_node(r), id);
         if (slice_is_word(name, id) ||
             (number_parse_i64(name.ptr, name.len, &number) && number == member_node(r)))

@@ -55,21 +55,25 @@ void persist_unit_ends(struct shard *shard)
     } else {
         epoch = log_lane_end(&node->log->epochs, lane);
     }
-    for (int p = bitmap_next(&shard->changed, 0); p >= 0; p = bitmap_next(&shard->changed, (unsigned)p + 1)) {
-        node->partitions[p]->epoch = epoch;
-        if (UNLIKELY(node->host.logged != NULL)) node->host.logged(node->host.context, (uint16_t)p, epoch);
+    for (unsigned word = 0; word < 4; word++) {
+        for (uint64_t bits = shard->changed.words[word]; bits; bits &= bits - 1) {
+            unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
+            node->partitions[p]->epoch = epoch;
+            if (UNLIKELY(node->host.logged != NULL))
+                node->host.logged(node->host.context, (uint16_t)p, epoch);
+        }
+        shard->changed.words[word] = 0;
     }
-    shard->changed = (struct bitmap256){0};
     shard->unlogged = false;
 }
 
 void persist_suspend(struct shard *shard, struct session_unit *unit)
 {
-    if (shard->untold) peers_unit_ends(shard);
+    if (shard->untold) peers_suspend(shard, &unit->untold);
     if (!shard->unlogged) return;
     if (MUTANT(exec_logged_in_parts)) persist_unit_ends(shard);
     struct log_lane *lane = &shard->node->log->lanes[shard->index];
-    *unit = (struct session_unit){lane->open.first, lane->open.last, shard->changed};
+    *unit = (struct session_unit){lane->open.first, lane->open.last, shard->changed, unit->untold};
     lane->open = (struct log_chunks){0};
     lane->is_open = shard->unlogged = false;
     shard->changed = (struct bitmap256){0};
@@ -77,6 +81,7 @@ void persist_suspend(struct shard *shard, struct session_unit *unit)
 
 void persist_resume(struct shard *shard, struct session_unit *unit)
 {
+    if (unit->untold.first) peers_resume(shard, &unit->untold);
     if (!unit->first) return;
     struct log_lane *lane = &shard->node->log->lanes[shard->index];
     CHECK(!shard->unlogged);

@@ -14,17 +14,22 @@ static struct log *log_of(struct command_context *ctx)
     return log;
 }
 
+static bool owes_image(struct log *log)
+{
+    return atomic_load(&log->image_asked) != atomic_load(&log->image_done);
+}
+
+/* Also the image that a log begins with, which nobody has asked for. */
 static bool is_saving(struct log *log)
 {
-    return atomic_load(&log->image_asked) != atomic_load(&log->image_done) ||
-           atomic_load(&log->image_state) != LOG_IMAGE_NONE;
+    return owes_image(log) || atomic_load(&log->image_state) != LOG_IMAGE_NONE;
 }
 
 void cmd_save(struct command_context *ctx)
 {
     struct log *log = log_of(ctx);
     if (!log) return;
-    if (is_saving(log)) {
+    if (owes_image(log)) {
         reply_error(ctx->reply, "ERR Background save already in progress");
         return;
     }
@@ -116,7 +121,7 @@ void persist_cron(struct shard *shard)
     if (shard->index != 0) return;
     meter_spike(shard, LATENCY_AOF_FSYNC, atomic_exchange(&log->report.slowest_sync_us, 0));
     if (is_saving(log)) return;
-    int64_t now_s = shard->now_us / 1000000, began_s = atomic_load(&log->report.image_began_s);
+    int64_t now_s = io_realtime_us(shard->io) / 1000000, began_s = atomic_load(&log->report.image_began_s);
     if (atomic_load(&log->report.image_failed) && now_s - began_s < RETRY_S) return;
     uint64_t changes = atomic_load(&log->report.changes) - atomic_load(&log->report.saved_changes);
     if (is_due(&shard->config, changes, now_s - persist_saved_s(shard->node)) ||

@@ -22,9 +22,12 @@ struct question {
 
 static void count_sessions(struct shard *shard, struct report_numbers *out, struct report_most *most)
 {
+    /* Who is about to go must not count against maxmemory: keys would be evicted for him. */
+    for (struct session *s = shard->output; s; s = s->output_next) client_eviction_weigh(shard, s);
+    client_eviction_settle(shard);
     out->client_bytes = clients_pool_bytes(shard);
     for (struct session *s = shard->sessions; s; s = s->all_next) {
-        s->weight = s->id ? session_memory(s) : 0;
+        s->weight = s->id && !(s->flags & SESSION_CLOSING) ? session_memory(s) : 0;
         if (s->id == 0) continue;
         uint64_t input = s->input ? s->input_len : s->tail_len, output = session_output_bytes(s);
         out->clients++;

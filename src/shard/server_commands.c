@@ -1,5 +1,6 @@
 /* Commands about the process: TIME, ROLE, LOLWUT, SHUTDOWN, CONFIG RESETSTAT, MEMORY PURGE. Tests:
  * test/blackbox/server_commands_test.py. */
+#include "shard/peers.h"
 #include "shard/persist.h"
 #include "shard/take.h"
 
@@ -10,7 +11,8 @@
 /* Never the same twice, as if one thread had asked: people make names of it that have to be unique. */
 static int64_t new_time_us(struct shard *shard)
 {
-    int64_t now_us = io_realtime_us(shard->io), last_us = atomic_load(&shard->node->time_told_us), told_us;
+    int64_t now_us = peers_time_us(shard->node, shard->io), last_us = atomic_load(&shard->node->time_told_us),
+            told_us;
     do {
         bool is_new = now_us > last_us || last_us - now_us > CLOCK_SET_BACK_US;
         told_us = is_new ? now_us : last_us + 1;

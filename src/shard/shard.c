@@ -281,7 +281,7 @@ void shard_set_time(struct shard *shard, int64_t now_us)
 
 static void read_time(struct shard *shard)
 {
-    shard_set_time(shard, io_realtime_us(shard->io));
+    shard_set_time(shard, peers_time_us(shard->node, shard->io));
     shard->now_monotonic_us = shard->turn_start_us = io_monotonic_us(shard->io);
     shard->active_expire_off = atomic_load_explicit(&shard->node->active_expire_off, memory_order_relaxed);
     shard_read_pause(shard);
@@ -321,6 +321,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     int64_t at = sooner(shard->next_cron_us, next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
     if (UNLIKELY(shard->unsettled)) at = sooner(at, shard->settles_at_us);
+    if (UNLIKELY(shard->node->cluster != NULL)) at = sooner(at, peers_verify_at_us(shard));
     if (UNLIKELY(shard->saves_soon || shard->merges_soon)) at = sooner(at, now + EXPIRE_LOOK_US);
     if (shard->wait_deadlines) at = sooner(at, shard->wait_deadlines->key);
     return sooner(at, now + max_wait_us);
@@ -371,9 +372,10 @@ static void keep_house(struct shard *shard)
 static void set_intake(struct shard *shard, int taken)
 {
     int64_t busy_us = shard->span.start_us - shard->turn_start_us;
+    int64_t enough_us = shard->saves ? BUSY_US / 2 : BUSY_US; /* an image takes the rest */
     int intake = shard->intake;
-    if (busy_us > BUSY_US)
-        intake = (int)(taken * BUSY_US / busy_us);
+    if (busy_us > enough_us)
+        intake = (int)(taken * enough_us / busy_us);
     else if (taken == intake)
         intake += intake / 4;
     shard->intake = intake < INTAKE_LEAST      ? INTAKE_LEAST

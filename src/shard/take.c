@@ -184,6 +184,12 @@ bool take_gathers(const struct shard *shard, const struct session *session)
            !session->multi.running && !eval_is_under_way(shard, session);
 }
 
+void take_give_up(struct shard *shard, struct session *session)
+{
+    session->gathers_since_us = 0;
+    take_end(shard, session);
+}
+
 void take_end(struct shard *shard, struct session *session)
 {
     struct bitmap256 held = session->held;

@@ -51,6 +51,8 @@ void take_wake(struct shard *shard);
 bool take_several(struct shard *shard, struct session *session, const struct bitmap256 *wanted);
 /* Has its command waited for partitions, and not begun yet? */
 bool take_gathers(const struct shard *shard, const struct session *session);
+/* ... then it has to be let in again. */
+void take_give_up(struct shard *shard, struct session *session);
 /* Gives back all that the session holds, but for what take_keep keeps. */
 void take_end(struct shard *shard, struct session *session);
 /* ... that it held: it has gone. */

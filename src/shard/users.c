@@ -220,9 +220,7 @@ static void follow_default(struct session *s, bool is_open)
 /* Its command has been let in, and waits for partitions: by the new rights it has to be let in again. */
 static void look_again(struct shard *shard, struct session *s)
 {
-    if (!take_gathers(shard, s)) return;
-    take_end(shard, s);
-    s->gathers_since_us = 0;
+    if (take_gathers(shard, s)) take_give_up(shard, s);
 }
 
 void users_hear(struct shard *shard)

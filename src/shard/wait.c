@@ -132,6 +132,7 @@ static void wait_here(struct shard *shard, struct session *session)
     if (UNLIKELY(w->wants.epoch || w->wants.image)) shard->awaits_log = shard->awaits_log_anew = true;
     if (UNLIKELY(w->wants.peers && shard->node->cluster))
         shard->awaits_peers = shard->awaits_peers_anew = true;
+    if (UNLIKELY(w->wants.seen)) shard->awaits_news = shard->awaits_peers_anew = true;
     atomic_store_explicit(&w->shard, shard->index, memory_order_relaxed);
     if (w->deadline.key != INT64_MAX) heap_push(&shard->wait_deadlines, &w->deadline, w->deadline.key);
 }
@@ -257,6 +258,11 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     ctx.in_multi = ctx.waits = false;
     ctx.resumes = &w->wants;
     ctx.held = held;
+    if (UNLIKELY(shard->env.replica != 0) && w->command->flags & COMMAND_WRITE &&
+        !peers_reserve(shard, NULL, &ctx)) {
+        command_out_of_memory(&ctx);
+        return true;
+    }
     meter_start(shard);
     w->command->handler(&ctx);
     if (ctx.waits) return false;
@@ -273,7 +279,9 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
     key.name = follow_name(followed, &key.hash, &key.db);
     struct partition *partition =
         shard->node->partitions[PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len))];
-    for (struct follow_place *place = follow_places(followed), *next; place; place = next) {
+    /* While the node joins nobody is served: peers.c wakes them when it has all. */
+    struct follow_place *place = shard->joins ? NULL : follow_places(followed);
+    for (struct follow_place *next; place; place = next) {
         struct waiter *w = place->owner;
         struct entry entry;
         next = place->next;
@@ -461,4 +469,9 @@ bool wait_unblock(struct shard *shard, struct session *session, bool with_error)
     enum outcome outcome = give_up(session->waiter);
     if (outcome == GIVEN_UP) wake(shard, session);
     return outcome != SERVED;
+}
+
+bool wait_ends_with_client(const struct session *session)
+{
+    return session->block == SESSION_WAITS_KEYS && !session->waiter->wants.image;
 }

@@ -32,8 +32,15 @@ static size_t body_size(const struct record *record)
 
 size_t record_encode(const struct record *record, uint8_t *out)
 {
+    return record_encode_in(record, out, SIZE_MAX);
+}
+
+size_t record_encode_in(const struct record *record, uint8_t *out, size_t room)
+{
     CHECK(record->args_count <= RECORD_ARGS_MAX && record->op > 0 && record->op < RECORD_OP_COUNT);
-    uint8_t *p = varint_put(out, body_size(record));
+    size_t body = body_size(record);
+    if (body + VARINT_MAX > room) return 0;
+    uint8_t *p = varint_put(out, body);
     *p++ = RECORD_VERSION;
     *p++ = record->op;
     *p++ = record->flags;

@@ -53,7 +53,8 @@ enum record_flag {
     RECORD_SEEN = 4,
     RECORD_CREATES = 8,
     RECORD_DEADLINE = 16,
-    RECORD_PART = 32 /* with CREATES: more of a value that the record before has begun */
+    RECORD_PART = 32, /* with CREATES: more of a value that the record before has begun */
+    RECORD_APART = 64 /* for other nodes: somebody has got what was before it, and not this one */
 };
 
 /* Arguments in order behind each op. A deadline is absolute ms, INT64_MIN when there is none. */
@@ -94,9 +95,11 @@ enum record_op {
     RECORD_SWAP,             /* the other keyspace id: db -> keyspace mapping swapped; no key */
     RECORD_MESSAGE,          /* message: was published to the channel `key`; a second argument: of shards. No
                                 change, and in no log: only for other nodes */
-    RECORD_HEARD,            /* of images: all changes up to `stamp` and `seen` are in what came before */
+    RECORD_HEARD,            /* all changes up to `stamp` and `seen` are in what came before. In place
+                                of a key: which of them others may lack (shard/peers_return.c) */
     RECORD_STRING_APPEND,    /* as STRING_WRITE, but where the string ended; told where peers merge it */
     RECORD_STRING_BITS,      /* as STRING_WRITE, and which bits of the bytes were meant: the same */
+    RECORD_STRING_JOIN,      /* a HyperLogLog, to whose registers the value's are raised: the same */
     RECORD_OP_COUNT
 };
 
@@ -134,6 +137,8 @@ static inline int64_t record_arg_int(const struct record *record, int index)
 size_t record_size_max(const struct record *record);
 /* Encodes into `out` (at least record_size_max bytes); returns the bytes written. */
 size_t record_encode(const struct record *record, uint8_t *out);
+/* The same, if it fits into `room` bytes for certain; else 0. */
+size_t record_encode_in(const struct record *record, uint8_t *out, size_t room);
 /* Takes MORE from a record as it was encoded: it turned out to be its unit's last one. */
 void record_clear_more(uint8_t *encoded);
 /* Where one that was encoded here, with a stamp, belongs, without a look at the rest. */

@@ -68,13 +68,16 @@ static const struct form {
     [RECORD_HEARD] = {true, 0, {ANY}},
     [RECORD_STRING_APPEND] = {true, 2, {INT, ANY}},
     [RECORD_STRING_BITS] = {true, 3, {INT, ANY, ANY}},
+    [RECORD_STRING_JOIN] = {true, 1, {ANY}},
 };
 
-static bool is_well_formed(const struct record *record)
+bool record_is_well_formed(const struct record *record)
 {
     if (record->op >= RECORD_OP_COUNT || !forms[record->op].known) return false;
     const struct form *form = &forms[record->op];
-    if (record->args_count != form->args_count) return false;
+    bool is_told = record->op >= RECORD_LIST_INSERT && record->op <= RECORD_LIST_REMOVE; /* merge_list.h */
+    if (record->args_count != form->args_count && !(is_told && record->args_count == form->args_count + 1))
+        return false;
     for (int i = 0; i < form->args_count; i++)
         if (form->lens[i] != ANY && record->args[i].len != form->lens[i]) return false;
     return true;
@@ -127,6 +130,11 @@ static enum apply_result apply_string(struct entry *entry, const struct record *
         return of_value(mutate_string_set(entry, args[0], deadline_ms));
     }
     if (entry->item && item_type(entry->item) != ITEM_STRING) return APPLY_CORRUPT;
+    if (record->op == RECORD_STRING_JOIN) {
+        enum hll_result joined = HLL_CORRUPT;
+        int result = hll_is(args[0]) ? mutate_string_join(entry, args[0], &joined) : VALUE_OK;
+        return joined == HLL_CORRUPT ? APPLY_CORRUPT : of_value(result);
+    }
     if (record->op != RECORD_STRING_ADD && record->op != RECORD_STRING_ADD_FLOAT) {
         int64_t offset = record_arg_int(record, 0);
         if (offset < 0 || (uint64_t)offset + args[1].len > UINT32_MAX) return APPLY_CORRUPT;
@@ -264,9 +272,13 @@ static enum apply_result apply_stream(struct entry *entry, const struct record *
     if (record->op == RECORD_STREAM_TRIM) return trim_up_to(entry, id) ? APPLY_DONE : APPLY_CORRUPT;
     if (record->op == RECORD_STREAM_REMOVE)
         return mutate_stream_remove(entry, id, record_arg_int(record, 1) != 0) ? APPLY_DONE : APPLY_CORRUPT;
+    if (!stream_fields_check(record->args[1])) return APPLY_CORRUPT;
     if (entry->item) last = stream_last_id(&entry->value);
-    if (stream_id_compare(id, last) <= 0 || !stream_fields_check(record->args[1])) return APPLY_CORRUPT;
-    return of_value(mutate_stream_append_packed(entry, id, record->args[1]));
+    if (stream_id_compare(id, last) > 0)
+        return of_value(mutate_stream_append_packed(entry, id, record->args[1]));
+    struct stream_entry other; /* what came from a peer may be older */
+    if (!entry->item || stream_find(&entry->value, id, &other)) return APPLY_CORRUPT;
+    return of_value(mutate_stream_insert(entry, id, record->args[1], false));
 }
 
 /* ---- groups ---- */
@@ -377,6 +389,7 @@ static enum apply_result apply_to_key(struct partition *partition, const struct 
     case RECORD_STRING_WRITE:
     case RECORD_STRING_APPEND:
     case RECORD_STRING_BITS:
+    case RECORD_STRING_JOIN:
     case RECORD_STRING_ADD:
     case RECORD_STRING_ADD_FLOAT: return apply_string(&entry, record);
     case RECORD_SET_ADD:
@@ -403,7 +416,7 @@ static enum apply_result apply_to_key(struct partition *partition, const struct 
 static enum apply_result apply(struct partition *partition, const struct record *record)
 {
     uint8_t db, other;
-    if (!is_well_formed(record) || !partition_database_of(partition, record->keyspace, &db))
+    if (!record_is_well_formed(record) || !partition_database_of(partition, record->keyspace, &db))
         return APPLY_CORRUPT;
     if (record->op == RECORD_HEARD) {
         const struct store_peers *peers = partition->env->peers;

@@ -67,6 +67,7 @@ int build_store_until(struct build *build, struct entry *entry, int64_t deadline
     int64_t file_ms = deadline_ms, earliest_ms = INT64_MAX;
     if (build->type == ITEM_HASH) earliest_ms = hash_earliest_ms(&build->value);
     if (earliest_ms != INT64_MAX && deadline_ms == ITEM_NO_DEADLINE) file_ms = earliest_ms;
+    if (entry->item) entry_replaces(entry);
     bool placed = entry->item ? replace_item(entry, build, file_ms)
                               : entry_insert(entry, build->type, ITEM_COLLECTION, build->value.len, file_ms);
     if (!placed) return VALUE_NO_MEMORY;

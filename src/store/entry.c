@@ -312,8 +312,8 @@ static struct slice name_of(const struct entry *entry)
     return entry->item ? item_key(entry->item) : entry->key.name;
 }
 
-static void hand_on(struct entry *entry, enum record_op op, const struct slice *args, int args_count,
-                    uint8_t flags)
+static void hand_on(struct entry *entry, enum record_op op, struct slice name, const struct slice *args,
+                    int args_count, uint8_t flags)
 {
     struct partition *partition = entry->partition;
     struct store_env *env = partition->env;
@@ -324,18 +324,32 @@ static void hand_on(struct entry *entry, enum record_op op, const struct slice *
     if (partition->creation == partition->sequence) flags |= RECORD_CREATES;
     if (applied) flags |= applied->flags & (RECORD_STAMPED | RECORD_SEEN);
     struct record record = {.sequence = partition->sequence,
-                            .key = name_of(entry),
+                            .key = name,
                             .partition = partition->id,
                             .op = (uint8_t)op,
                             .flags = flags,
                             .keyspace = partition->keyspace_of_db[entry->key.db],
                             .args_count = (uint8_t)args_count};
-    if (args_count) memcpy(record.args, args, (size_t)args_count * sizeof *args);
+    for (int i = 0; i < args_count; i++) record.args[i] = args[i];
     if (applied) {
         record.stamp = applied->stamp;
         record.seen = applied->seen;
     }
     env->record_sink(env->record_sink_context, &record);
+}
+
+static void tell_followers(const struct entry *entry, enum record_op op, struct slice name)
+{
+    struct partition *partition = entry->partition;
+    struct store_env *env = partition->env;
+    if (op == RECORD_KEY_DELETE)
+        follow_bury(partition->follows, &env->ready, name, entry->key.hash, entry->key.db);
+    else if (op == RECORD_GROUP_REMOVE) /* who reads by it is told */
+        follow_wake(partition->follows, &env->ready, name, entry->key.hash, entry->key.db);
+    else if (!is_beside_value(op))
+        follow_touch(partition->follows, takes_entries(op) ? NULL : &env->ready, name, entry->key.hash,
+                     entry->key.db);
+    env->has_effects |= env->ready.first != NULL;
 }
 
 void entry_emit(struct entry *entry, enum record_op op, const struct slice *args, int args_count)
@@ -346,21 +360,14 @@ void entry_emit(struct entry *entry, enum record_op op, const struct slice *args
     env->stats.dirty++;
     if (LIKELY(!partition->follows && !env->record_sink)) return;
     struct slice name = name_of(entry);
-    if (op == RECORD_KEY_DELETE)
-        follow_bury(partition->follows, &env->ready, name, entry->key.hash, entry->key.db);
-    else if (op == RECORD_GROUP_REMOVE) /* who reads by it is told */
-        follow_wake(partition->follows, &env->ready, name, entry->key.hash, entry->key.db);
-    else if (!is_beside_value(op))
-        follow_touch(partition->follows, takes_entries(op) ? NULL : &env->ready, name, entry->key.hash,
-                     entry->key.db);
-    env->has_effects |= env->ready.first != NULL;
-    if (env->record_sink) hand_on(entry, op, args, args_count, 0);
+    if (UNLIKELY(partition->follows != NULL)) tell_followers(entry, op, name);
+    if (env->record_sink) hand_on(entry, op, name, args, args_count, 0);
 }
 
 void entry_emit_part(struct entry *entry, enum record_op op, const struct slice *args, int args_count)
 {
     entry->partition->sequence++;
-    hand_on(entry, op, args, args_count, RECORD_CREATES | RECORD_PART);
+    hand_on(entry, op, name_of(entry), args, args_count, RECORD_CREATES | RECORD_PART);
 }
 
 bool entry_emit_unseen(struct entry *entry, uint32_t count)

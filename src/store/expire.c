@@ -13,7 +13,7 @@ static bool match_handle(void *context, slab_handle handle, const void *wanted)
 }
 
 /* An item knows its name but not its keyspace; most nodes use one. */
-static bool open_item(struct entry *entry, struct partition *partition, slab_handle handle)
+bool entry_of_item(struct entry *entry, struct partition *partition, slab_handle handle)
 {
     struct item *item = slab_ptr(&partition->slab, handle);
     struct key key = {.name = item_key(item)};
@@ -42,7 +42,7 @@ void store_expire_item(struct partition *partition, slab_handle handle, int *ste
     struct entry entry;
     /* It is in no list now; file it (far) first, so that every path below finds W1 true. */
     partition_file(partition, handle, INT64_MAX);
-    if (!open_item(&entry, partition, handle)) {
+    if (!entry_of_item(&entry, partition, handle)) {
         CHECK(partition->pending); /* of a flushed keyspace, and about to go */
         return;
     }

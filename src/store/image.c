@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 #include "base/mark.h"
+#include "resp/reply.h"
 #include "store/internal.h"
 #include "store/tell.h"
 
@@ -64,13 +65,17 @@ static void tell_databases(struct image *image)
     }
 }
 
-void image_tell_heard(struct image *image)
+bool image_tell_heard(struct image *image)
 {
     const struct store_peers *peers = image->partition->env->peers;
     struct record record = {.op = RECORD_HEARD, .partition = image->partition->id, .key = {"", 0}};
-    if (!peers) return;
-    peers->tell_heard(peers->context, image->partition, &record);
-    pass_on(image, &record);
+    struct reply room = {0};
+    if (!peers) return true;
+    peers->tell_heard(peers->context, image->partition, &record, &room);
+    bool is_told = !room.failed;
+    if (is_told) pass_on(image, &record);
+    reply_free(&room);
+    return is_told;
 }
 
 void image_begin(struct image *image, struct partition *partition,
@@ -198,7 +203,7 @@ void image_follow(struct image *image, const struct record *record)
         pass_on(image, record);
     else if (record->op == RECORD_FLUSH)
         follow_flush(image, record);
-    else
+    else if (record->op != RECORD_HEARD)
         follow_key(image, record);
 }
 

@@ -37,11 +37,16 @@ static inline bool entry_outlives(const struct entry *entry)
     const struct store_peers *peers = entry->partition->env->peers;
     return UNLIKELY(peers != NULL) && peers->outlives(peers->context, entry);
 }
-/* Before an increment, or a new deadline of a field. */
+/* Before an increment, or a new deadline of a field; and before a list changes, or something takes its
+ * place. */
 static inline void entry_adds(const struct entry *entry, struct slice element)
 {
     const struct store_peers *peers = entry->partition->env->peers;
     if (UNLIKELY(peers != NULL)) peers->adds(peers->context, entry, element);
+}
+static inline void entry_replaces(const struct entry *entry)
+{
+    if (item_type(entry->item) == ITEM_LIST) entry_adds(entry, SLICE(""));
 }
 /* partition.c: a new item takes the place of one that is hidden. */
 void partition_bury(const struct entry *entry);
@@ -61,6 +66,9 @@ static inline void partition_file(struct partition *partition, slab_handle handl
     }
     if (time_ms < env->next_expiry_ms) env->next_expiry_ms = time_ms;
 }
+
+/* False: it is of a keyspace that was flushed, and about to go. */
+bool entry_of_item(struct entry *entry, struct partition *partition, slab_handle handle);
 
 /* What entry_memory() adds to an item's own bytes: its share of a bucket. */
 #define ENTRY_TABLE_SHARE 6u

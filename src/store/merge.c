@@ -7,6 +7,10 @@
 #include "base/mutant.h"
 #include "base/number.h"
 #include "store/internal.h"
+#include "store/merge_group.h"
+#include "store/merge_list.h"
+#include "store/merge_stream.h"
+#include "store/merge_text.h"
 #include "store/mutate_hash.h"
 #include "store/mutate_set.h"
 #include "store/mutate_zset.h"
@@ -25,6 +29,7 @@ static const struct rule {
     [RECORD_STRING_APPEND] = {ADD, ITEM_STRING, 1, NOTE_APPEND},
     [RECORD_STRING_WRITE] = {ADD, ITEM_STRING, 1, NOTE_WRITE},
     [RECORD_STRING_BITS] = {ADD, ITEM_STRING, 1, NOTE_BITS},
+    [RECORD_STRING_JOIN] = {ADD, ITEM_STRING, 0, NOTE_JOIN},
     [RECORD_STRING_ADD] = {ADD, ITEM_STRING, 0, NOTE_INTEGER},
     [RECORD_STRING_ADD_FLOAT] = {ADD, ITEM_STRING, 0, NOTE_REAL},
     [RECORD_HASH_SET] = {WRITE, ITEM_HASH, 1},
@@ -37,6 +42,17 @@ static const struct rule {
     [RECORD_ZSET_SET] = {WRITE, ITEM_ZSET, 1},
     [RECORD_ZSET_ADD] = {ADD, ITEM_ZSET, 1, NOTE_SCORE},
     [RECORD_ZSET_REMOVE] = {REMOVE, ITEM_ZSET},
+    [RECORD_LIST_INSERT] = {WRITE, ITEM_LIST, 1},
+    [RECORD_LIST_SET] = {WRITE, ITEM_LIST, 1},
+    [RECORD_LIST_REMOVE] = {REMOVE, ITEM_LIST, 1},
+    [RECORD_STREAM_APPEND] = {WRITE, ITEM_STREAM, 1},
+    [RECORD_STREAM_SET] = {WRITE, ITEM_STREAM, 0},
+    [RECORD_STREAM_REMOVE] = {REMOVE, ITEM_STREAM},
+    [RECORD_GROUP_SET] = {WRITE, ITEM_STREAM, 1},
+    [RECORD_GROUP_REMOVE] = {REMOVE, ITEM_STREAM},
+    [RECORD_GROUP_DELIVER] = {WRITE, ITEM_STREAM, 3},
+    [RECORD_GROUP_SETTLE] = {ADD, ITEM_STREAM, 1, NOTE_DONE},
+    [RECORD_CONSUMER_REMOVE] = {REMOVE, ITEM_STREAM},
 };
 
 bool merge_can(enum record_op op)
@@ -44,16 +60,8 @@ bool merge_can(enum record_op op)
     return op == RECORD_FLUSH || rules[op].action != REFUSE;
 }
 
-/* An edit of text. */
-struct edit {
-    int64_t offset; /* EDIT_END: where the string ends */
-    struct slice bytes, mask;
-};
-
-#define EDIT_END      (-1)
-#define EDIT_MASK_MAX 16
-
 struct change {
+    const struct record *record;
     struct key key;
     struct stamp_seen seen;
     enum action action;
@@ -66,6 +74,8 @@ struct change {
     int64_t deadline_ms, field_deadline_ms;
 };
 
+#define REST_BYTES (64u << 10) /* of a value for which edits lie beside it once as long */
+
 /* Where a change is put in. */
 struct place {
     struct merge *merge;
@@ -73,9 +83,12 @@ struct place {
     struct entry entry;      /* only looked for where the index does not know what it has to */
     struct crdt_cell *fresh; /* its value is `coming`, and neither in the partition nor in a note yet */
     const struct change *coming;
-    bool own;      /* the partition has it already */
-    bool is_last;  /* the change is an edit of text that comes behind all that made the string */
-    crdt_ref text; /* where read_cell() makes one */
+    bool own;               /* the partition has it already */
+    bool is_last;           /* the change is an edit of a string that may come behind all that made it */
+    crdt_ref text;          /* where read_cell() makes one */
+    bool is_corrupt;        /* nobody makes such a change */
+    bool was_used, uses_id; /* of a stream: the ID was used before; it is used now, without an entry */
+    bool groups;            /* a consumer group of it has changed */
     bool rebuilds; /* more than one cell may have changed: of the value only what the cells say is left */
 };
 
@@ -91,6 +104,14 @@ void merge_free(struct merge *m)
     free(m->vector);
 }
 
+void merge_begin_life(struct merge *m, uint16_t replica)
+{
+    uint64_t last = m->newest;
+    m->clock.replica = replica;
+    m->newest = m->apart = 0;
+    if (last) merge_hear(m, last);
+}
+
 bool merge_reserve(struct merge *m)
 {
     return unsettled_reserve(&m->unsettled);
@@ -98,31 +119,15 @@ bool merge_reserve(struct merge *m)
 
 /* ---- records ---- */
 
-static bool is_text_edit(enum crdt_kind kind)
-{
-    return kind == NOTE_APPEND || kind == NOTE_WRITE || kind == NOTE_BITS;
-}
-
-/* False: nobody makes such ones. */
-static bool read_edit(const struct record *record, struct edit *edit)
-{
-    int64_t offset = record_arg_int(record, 0);
-    edit->offset = record->op == RECORD_STRING_APPEND ? EDIT_END : offset;
-    edit->bytes = record->args[1];
-    edit->mask = record->op == RECORD_STRING_BITS ? record->args[2] : SLICE("");
-    return offset >= 0 && (uint64_t)offset + edit->bytes.len <= ITEM_STRING_MAX &&
-           (record->op != RECORD_STRING_BITS ||
-            (edit->mask.len == edit->bytes.len && edit->mask.len <= EDIT_MASK_MAX));
-}
-
 /* False: it does not merge yet, or is of no database. */
 static bool read_change(const struct merge *m, const struct record *record, struct change *c)
 {
     const struct rule *rule = &rules[record->op];
     if (rule->action == REFUSE || !partition_database_of(m->partition, record->keyspace, &c->key.db))
         return false;
-    bool has_element = rule->type != CRDT_NO_TYPE && rule->type != ITEM_STRING;
+    bool has_element = rule->type != CRDT_NO_TYPE && rule->type != ITEM_STRING && rule->type != ITEM_LIST;
     bool creates = (record->flags & (RECORD_CREATES | RECORD_PART)) == RECORD_CREATES;
+    c->record = record;
     c->key.name = record->key;
     c->key.hash = key_hash(m->partition->env, record->key);
     c->seen = (struct stamp_seen){record->stamp, record->seen};
@@ -137,8 +142,15 @@ static bool read_change(const struct merge *m, const struct record *record, stru
     c->field_deadline_ms = record->op == RECORD_HASH_SET      ? record_arg_int(record, 2)
                            : record->op == RECORD_HASH_EXPIRE ? record_arg_int(record, 1)
                                                               : HASH_NO_DEADLINE;
-    if (is_text_edit(c->kind) && !read_edit(record, &c->edit)) return false;
-    return hash_is_deadline(c->field_deadline_ms) && (rule->action != CLEAR || record->args[0].len == 0);
+    if (c->kind == NOTE_JOIN && !hll_is(c->value)) return false;
+    if (record->op == RECORD_STREAM_SET) { /* its last ID is used, without an entry */
+        c->value = SLICE("");
+        if (c->element.len == sizeof(struct stream_state)) c->element.len = sizeof(struct stream_id);
+    }
+    if (rule->type == ITEM_STREAM && !merge_is_of_group(record->op) &&
+        !merge_stream_is_entry(c->element, rule->action == WRITE ? c->value : SLICE("")))
+        return false;
+    return !merge_text_is_edit(c->kind) || merge_text_read(record, &c->edit);
 }
 
 /* ---- what a cell holds ---- */
@@ -171,6 +183,7 @@ static void read_stored(const struct entry *entry, struct slice element, struct 
         out->deadline_ms = field.deadline_ms;
         return;
     case ITEM_SET: out->exists = set_has(&entry->value, element); return;
+    case ITEM_STREAM: out->exists = merge_stream_find(entry, element, &out->bytes); return;
     case ITEM_ZSET:
         out->exists = zset_score(&entry->value, element, &out->score);
         out->bytes = (struct slice){(const char *)&out->score, sizeof out->score};
@@ -229,77 +242,15 @@ static void add_number(struct content *value, const struct crdt_note *note)
 
 /* ---- text ---- */
 
-static void keep_edit(char *to, const struct edit *edit)
-{
-    if (edit->offset != EDIT_END) {
-        memcpy(to, &edit->offset, sizeof edit->offset);
-        to += sizeof edit->offset;
-    }
-    if (edit->bytes.len) memcpy(to, edit->bytes.ptr, edit->bytes.len);
-    if (edit->mask.len) memcpy(to + edit->bytes.len, edit->mask.ptr, edit->mask.len);
-}
-
-static size_t kept_len(const struct edit *edit)
-{
-    return (edit->offset == EDIT_END ? 0 : sizeof edit->offset) + edit->bytes.len + edit->mask.len;
-}
-
-static struct edit kept_edit(const struct crdt_note *note)
-{
-    struct edit edit = {EDIT_END, {note->bytes, note->len}, SLICE("")};
-    if (note->kind == NOTE_APPEND) return edit;
-    memcpy(&edit.offset, note->bytes, sizeof edit.offset);
-    edit.bytes = (struct slice){note->bytes + sizeof edit.offset, note->len - sizeof edit.offset};
-    if (note->kind == NOTE_WRITE) return edit;
-    edit.bytes.len /= 2;
-    edit.mask = (struct slice){edit.bytes.ptr + edit.bytes.len, edit.bytes.len};
-    return edit;
-}
-
-/* How long a string is after an edit. What would make it too long does nothing. */
-static size_t edited_len(size_t len, const struct edit *edit)
-{
-    size_t end = (edit->offset == EDIT_END ? len : (size_t)edit->offset) + edit->bytes.len;
-    return end > len && end <= ITEM_STRING_MAX ? end : len;
-}
-
-/* `text` has room for it. */
-static size_t edit_text(char *text, size_t len, const struct edit *edit)
-{
-    size_t at = edit->offset == EDIT_END ? len : (size_t)edit->offset, end = edited_len(len, edit);
-    if (at + edit->bytes.len > end) return len;
-    memset(text + len, 0, end - len);
-    for (size_t i = 0; i < edit->mask.len; i++)
-        text[at + i] = (char)((text[at + i] & ~edit->mask.ptr[i]) | (edit->bytes.ptr[i] & edit->mask.ptr[i]));
-    if (edit->mask.len == 0 && edit->bytes.len) memcpy(text + at, edit->bytes.ptr, edit->bytes.len);
-    return end;
-}
-
-/* The same in the partition. The memory is reserved. */
-static void edit_stored(struct entry *entry, const struct edit *edit)
-{
-    char scratch[NUMBER_I64_MAX + 1], bytes[EDIT_MASK_MAX] = {0};
-    size_t len = entry->item ? entry_string_len(entry) : 0;
-    size_t at = edit->offset == EDIT_END ? len : (size_t)edit->offset;
-    struct slice written = edit->bytes;
-    if (at + written.len > ITEM_STRING_MAX) return;
-    if (edit->mask.len) {
-        struct slice old = len ? entry_string(entry, scratch) : SLICE("");
-        if (at < len) memcpy(bytes, old.ptr + at, len - at < written.len ? len - at : written.len);
-        edit_text(bytes, written.len, &(struct edit){0, edit->bytes, edit->mask});
-        written.ptr = bytes;
-    }
-    CHECK(mutate_string_write(entry, at, written) == VALUE_OK);
-}
-
 /* Makes room for all edits on top of what was written; its bytes stand there then. */
 static void open_text(struct place *place, const struct crdt_cell *cell, struct content *value)
 {
     struct unsettled *u = &place->merge->unsettled;
     size_t len = value->bytes.len;
     for (const struct crdt_note *n = note_first(u, cell->notes); n; n = note_next(u, cell->notes, n)) {
-        struct edit edit = is_text_edit(n->kind) ? kept_edit(n) : (struct edit){0};
-        len = is_text_edit(n->kind) ? edited_len(len, &edit) : len + NUMBER_LONG_DOUBLE_MAX;
+        struct edit edit = merge_text_is_edit(n->kind) ? merge_text_kept(n) : (struct edit){0};
+        len = merge_text_is_edit(n->kind) ? merge_text_len(len, &edit) : len + NUMBER_LONG_DOUBLE_MAX;
+        if (n->kind == NOTE_JOIN && len < HLL_DENSE_LEN) len = HLL_DENSE_LEN;
     }
     value->room = note_make(u, &place->text, STAMP_NEVER, NOTE_VALUE, len);
 }
@@ -307,12 +258,29 @@ static void open_text(struct place *place, const struct crdt_cell *cell, struct 
 static void edit_content(struct place *place, const struct crdt_cell *cell, const struct crdt_note *note,
                          struct content *value)
 {
-    const struct edit edit = kept_edit(note);
+    const struct edit edit = merge_text_kept(note);
     if (note->stamp < cell->stamp) return;
     if (!value->room) open_text(place, cell, value);
     if (value->bytes.ptr != value->room && value->bytes.len)
         memmove(value->room, value->bytes.ptr, value->bytes.len);
-    value->bytes = (struct slice){value->room, edit_text(value->room, value->bytes.len, &edit)};
+    value->bytes = (struct slice){value->room, merge_text_edit(value->room, value->bytes.len, &edit)};
+    value->exists = true;
+}
+
+/* What is no HyperLogLog stays. */
+static void join_content(struct place *place, const struct crdt_cell *cell, const struct crdt_note *note,
+                         struct content *value)
+{
+    struct hll hll;
+    if (note->stamp < cell->stamp) return;
+    if (!value->exists)
+        hll_init(&hll);
+    else if (!hll_is(value->bytes) || !hll_load(&hll, value->bytes))
+        return;
+    if (hll_join(&hll, (struct slice){note->bytes, note->len}) == HLL_CORRUPT) return;
+    if (!value->room) open_text(place, cell, value);
+    memcpy(value->room, hll.bytes, hll.len);
+    value->bytes = (struct slice){value->room, hll.len};
     value->exists = true;
 }
 
@@ -320,6 +288,7 @@ static void put_on_top(struct place *place, struct content *value, const struct 
                        const struct crdt_note *note)
 {
     switch ((enum crdt_kind)note->kind) {
+    case NOTE_DONE: return;
     case NOTE_DEADLINE:
         if (note->stamp >= cell->stamp) memcpy(&value->deadline_ms, note->bytes, sizeof value->deadline_ms);
         return;
@@ -327,18 +296,26 @@ static void put_on_top(struct place *place, struct content *value, const struct 
     case NOTE_APPEND:
     case NOTE_WRITE:
     case NOTE_BITS: edit_content(place, cell, note, value); return;
+    case NOTE_JOIN: join_content(place, cell, note, value); return;
     default: add_number(value, note);
     }
 }
 
-static void read_cell(struct place *place, const struct crdt_cell *cell, struct content *out)
+/* With the notes up to this time. */
+static void read_cell_at(struct place *place, struct crdt_cell *cell, uint64_t time, struct content *out)
 {
-    const struct unsettled *u = &place->merge->unsettled;
+    struct unsettled *u = &place->merge->unsettled;
     const struct crdt_note *note = note_first(u, cell->notes);
     out->deadline_ms = HASH_NO_DEADLINE;
     out->room = NULL;
-    note_drop_all(&place->merge->unsettled, &place->text);
-    if (cell->is_stored) {
+    note_drop_all(u, &place->text);
+    const struct crdt_sum *sum = time == UINT64_MAX ? cell_sum(u, cell) : NULL;
+    if (sum) {
+        out->exists = true;
+        out->bytes = (struct slice){sum->value, sum->len};
+        out->deadline_ms = sum->deadline_ms;
+        note = note_next(u, cell->notes, crdt_at(u, sum->upto));
+    } else if (cell->is_stored) {
         read_stored(&place->entry, cell_name(cell), out);
     } else if (note && note->kind == NOTE_VALUE) {
         out->exists = true;
@@ -349,7 +326,20 @@ static void read_cell(struct place *place, const struct crdt_cell *cell, struct 
         out->bytes = out->exists ? place->coming->value : SLICE("");
         if (out->exists) out->deadline_ms = place->coming->field_deadline_ms;
     }
-    for (; note; note = note_next(u, cell->notes, note)) put_on_top(place, out, cell, note);
+    for (uint8_t count = 1; note && stamp_time(note->stamp) <= time; count++) {
+        const struct crdt_note *next = note_next(u, cell->notes, note);
+        put_on_top(place, out, cell, note);
+        if ((count == LIMIT(edits_sum) || !next) && time == UINT64_MAX && out->exists && !out->room) {
+            cell_keep_sum(u, cell, note, count, out->bytes, out->deadline_ms);
+            count = 0;
+        }
+        note = next;
+    }
+}
+
+static void read_cell(struct place *place, struct crdt_cell *cell, struct content *out)
+{
+    read_cell_at(place, cell, UINT64_MAX, out);
 }
 
 /* ---- writing it into the partition ---- */
@@ -395,6 +385,7 @@ static void remove_element(struct entry *entry, uint8_t type, struct slice eleme
     case ITEM_STRING: CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK); return;
     case ITEM_HASH: mutate_hash_remove(entry, element, RECORD_DELETED); return;
     case ITEM_SET: mutate_set_remove(entry, element); return;
+    case ITEM_STREAM: merge_stream_remove(entry, element); return;
     default: mutate_zset_remove(entry, element);
     }
 }
@@ -410,7 +401,10 @@ static void show_cell(struct place *place, struct crdt_cell *cell)
         return;
     }
     int64_t deadline_ms = place->key->type == ITEM_STRING ? place->key->deadline.ms : value.deadline_ms;
-    write_element(&place->entry, place->key->type, cell_name(cell), value.bytes, deadline_ms);
+    if (place->key->type == ITEM_STREAM)
+        merge_stream_put(&place->entry, cell_name(cell), value.bytes, place->was_used);
+    else
+        write_element(&place->entry, place->key->type, cell_name(cell), value.bytes, deadline_ms);
     if (!cell_has_edits(u, cell)) cell_disown(u, cell, true);
 }
 
@@ -439,32 +433,65 @@ static void keep_values(struct place *place)
         if (cell->is_stored) keep_value(u, &place->entry, cell);
 }
 
+static struct group_place groups_of(struct place *place)
+{
+    return (struct group_place){&place->merge->unsettled, place->key, &place->entry};
+}
+
+static void show_stream_again(struct place *place)
+{
+    const struct group_place groups = groups_of(place);
+    merge_stream_use_all(groups.unsettled, groups.key, groups.entry);
+    merge_group_show_all(&groups);
+}
+
 /* The key goes, and what its cells have comes again. */
 static void rebuild(struct place *place)
 {
     struct unsettled *u = &place->merge->unsettled;
     struct entry *entry = &place->entry;
     struct crdt_cell *cell;
+    place->was_used = false;
     keep_values(place);
     bool stays = entry->item && item_type(entry->item) == ITEM_STRING && place->key->type == ITEM_STRING &&
                  cell_first(u, place->key);
     if (entry->item && !stays) CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK);
-    for (cell = cell_first(u, place->key); cell; cell = cell_next(u, cell)) show_cell(place, cell);
+    bool is_stream = place->key->type == ITEM_STREAM;
+    for (cell = cell_first(u, place->key); cell; cell = cell_next(u, cell))
+        if (!is_stream || !merge_is_group_cell(cell_name(cell))) show_cell(place, cell);
+    if (is_stream) show_stream_again(place);
+}
+
+static void show_last(struct entry *entry, const struct change *c)
+{
+    enum hll_result result;
+    if (c->kind != NOTE_JOIN)
+        merge_text_edit_stored(entry, &c->edit);
+    else
+        CHECK(mutate_string_join(entry, c->value, &result) == VALUE_OK);
 }
 
 static void show(struct place *place, const struct change *c, struct crdt_cell *cell)
 {
     struct crdt_key *key = place->key;
     struct entry *entry = &place->entry;
+    const struct group_place groups = groups_of(place);
     if (key_is_hidden(key)) return;
-    if (place->rebuilds)
+    if (key->type == ITEM_LIST)
+        merge_list_show(&(struct list_place){place->merge, key, entry});
+    else if (place->rebuilds)
         rebuild(place);
+    else if (place->groups)
+        merge_group_show(&groups, c->record);
     else if (cell && place->is_last)
-        edit_stored(entry, &c->edit);
+        show_last(entry, c);
     else if (cell)
         show_cell(place, cell);
-    else if (c->action == REMOVE)
+    else if (c->action == REMOVE && !merge_is_of_group(c->record->op))
         remove_element(entry, c->type, c->element);
+    if (cell && cell == place->fresh && c->type == ITEM_STREAM && !place->rebuilds)
+        merge_group_meet(&groups, c->element, &c->seen);
+    if (place->uses_id && !place->rebuilds) merge_stream_use(entry, c->element);
     if (entry->item && item_deadline(entry->item) != key->deadline.ms)
         CHECK(mutate_key_expire(entry, key->deadline.ms) == VALUE_OK);
 }
@@ -477,25 +504,37 @@ static bool reserve_shown(struct place *place, const struct change *c)
     uint64_t count = 1, bytes = c->element.len + c->value.len;
     bool is_string = place->entry.item && item_type(place->entry.item) == ITEM_STRING;
     if (c->action == ADD) bytes += NUMBER_LONG_DOUBLE_MAX + (is_string ? entry_string_len(&place->entry) : 0);
-    if (is_text_edit(c->kind)) { /* it may grow, as strings do, to twice as much, or 1 MiB more */
-        size_t len = edited_len(is_string ? entry_string_len(&place->entry) : 0, &c->edit);
+    if (merge_text_is_edit(c->kind)) { /* it may grow, as strings do, to twice as much, or 1 MiB more */
+        size_t len = merge_text_len(is_string ? entry_string_len(&place->entry) : 0, &c->edit);
         bytes += len + (len < 1u << 20 ? len : 1u << 20);
     }
+    if (c->kind == NOTE_JOIN) bytes += HLL_DENSE_LEN;
+    if (c->type == ITEM_STREAM) bytes += MERGE_STREAM_ENTRY_MAX;
     if (c->kind == NOTE_DEADLINE) {
         read_stored(&place->entry, c->element, &value);
         bytes += value.bytes.len;
     }
     bool one = !c->clears && (c->type == place->key->type || c->type == CRDT_NO_TYPE);
-    for (const struct crdt_cell *cell = one ? NULL : cell_first(u, place->key); cell;
-         cell = cell_next(u, cell)) {
+    for (struct crdt_cell *cell = one ? NULL : cell_first(u, place->key); cell; cell = cell_next(u, cell)) {
         read_cell(place, cell, &value);
         bytes += cell->entry.name_len + value.bytes.len + NUMBER_I64_MAX;
+        if (place->key->type == ITEM_STREAM) bytes += MERGE_STREAM_ENTRY_MAX;
         count++;
     }
-    return mutate_reserve_elements(&place->entry, count, bytes) == VALUE_OK;
+    merge_list_demand(&(struct list_place){place->merge, place->key, &place->entry}, &count, &bytes);
+    if (mutate_reserve_elements(&place->entry, count, bytes) != VALUE_OK) return false;
+    const struct group_place groups = groups_of(place);
+    return (c->type != ITEM_STREAM && place->key->type != ITEM_STREAM) ||
+           merge_group_reserve(&groups, c->record, !one);
 }
 
 /* ---- rules of a key ---- */
+
+static struct key name_of(const struct merge *m, const struct crdt_key *key)
+{
+    struct slice name = key_name(key);
+    return (struct key){name, key_hash(m->partition->env, name), key->db};
+}
 
 static void add_key(struct place *place, const struct key *key)
 {
@@ -519,7 +558,7 @@ static void open_place(struct place *place, struct merge *m, const struct key *n
     struct unsettled *u = &m->unsettled;
     place->merge = m;
     place->own = own;
-    place->rebuilds = place->is_last = false;
+    place->rebuilds = place->is_last = place->is_corrupt = place->uses_id = place->groups = false;
     place->text = 0;
     place->fresh = NULL;
     place->key = key;
@@ -542,14 +581,34 @@ static struct crdt_key *known_key(const struct merge *m, const struct key *key)
     return unsettled_key(&m->unsettled, key->db, key->name, key->hash);
 }
 
+static struct list_place list_of(struct place *place)
+{
+    return (struct list_place){place->merge, place->key, place->own ? NULL : &place->entry};
+}
+
+/* This node's own DEL is told before the value goes; what else clears a list has called merge_keep(). */
+static void clear_list(struct place *place, const struct stamp_seen *seen, bool deletes)
+{
+    struct merge *m = place->merge;
+    const struct list_place list = list_of(place);
+    if (place->own && deletes && !place->key->sequence) {
+        struct key name = name_of(m, place->key);
+        entry_find(&place->entry, m->partition, &name);
+    }
+    merge_list_open(m, place->key, place->own && !deletes ? NULL : &place->entry);
+    merge_list_clear(&list, seen);
+}
+
 static void clear(struct place *place, const struct stamp_seen *seen, bool deletes)
 {
     struct unsettled *u = &place->merge->unsettled;
     struct crdt_key *key = place->key;
+    if (key->sequence || key->type == ITEM_LIST) clear_list(place, seen, deletes);
     key_find_again(u, key, seen);
     if (deletes && !MUTANT(del_beats_nothing)) key->deleted = stamp_later(key->deleted, seen->by);
     for (struct crdt_cell *cell = cell_first(u, key), *next; cell; cell = next) {
         next = cell_next(u, cell);
+        cell->was_used &= !stamp_was_seen(seen, cell->stamp);
         cell_remove(u, cell, seen, deletes && key->type == ITEM_STRING);
         if (cell_is_blank(cell)) unsettled_drop_cell(u, cell);
     }
@@ -566,6 +625,8 @@ static bool fits(struct place *place, const struct change *c)
     if (c->type == key->type) return stamp > key->clash;
     place->rebuilds = true;
     if (stamp > key->newest || MUTANT(type_by_arrival)) {
+        const struct list_place list = list_of(place);
+        if (key->type == ITEM_LIST) merge_list_stow(&list);
         for (struct crdt_cell *cell = cell_first(u, key), *next; cell; cell = next) {
             next = cell_next(u, cell);
             unsettled_drop_cell(u, cell);
@@ -588,7 +649,9 @@ static struct crdt_cell *open_cell(struct place *place, struct slice element)
     if (cell && !cell_is_blank(cell)) return cell;
     if (!cell) cell = unsettled_add_cell(u, place->key, element);
     if (place->key->type == ITEM_STRING) cell->stamp = place->key->deleted;
-    if (place->own || place->rebuilds || cell->stamp > STAMP_SETTLED) return cell;
+    if (place->own || place->rebuilds || (MUTANT(deleted_for_long) && cell->stamp > STAMP_SETTLED))
+        return cell;
+    /* What is there is newer than the last DEL, which may be remembered for longer. */
     read_stored(&place->entry, element, &value);
     cell->written = cell->is_stored = value.exists;
     if (value.exists) cell->stamp = STAMP_SETTLED;
@@ -598,7 +661,14 @@ static struct crdt_cell *open_cell(struct place *place, struct slice element)
 static void write_cell(struct place *place, const struct change *c, struct crdt_cell *cell)
 {
     struct unsettled *u = &place->merge->unsettled;
+    place->was_used = cell->was_used;
     if (!cell_write(u, cell, &c->seen)) return;
+    if (c->type == ITEM_STREAM && c->value.len == 0) {
+        cell_disown(u, cell, false);
+        cell->written = false;
+        place->uses_id = !place->was_used;
+        return;
+    }
     if (!place->own && (key_is_hidden(place->key) || cell_has_edits(u, cell))) {
         own_value(u, cell, c->value, c->field_deadline_ms);
         return;
@@ -610,13 +680,45 @@ static void write_cell(struct place *place, const struct change *c, struct crdt_
 }
 
 /* Its maker had seen this field die, and had it no more. */
-static bool begins_anew(struct place *place, const struct change *c, const struct crdt_cell *cell)
+static bool begins_anew(struct place *place, const struct change *c, struct crdt_cell *cell)
 {
     struct content value;
-    if (place->own || c->type != ITEM_HASH) return false;
+    if (place->own || c->type != ITEM_HASH || !stamp_was_seen(&c->seen, cell->stamp)) return false;
     read_cell(place, cell, &value);
     return value.deadline_ms != HASH_NO_DEADLINE &&
            value.deadline_ms < merge_settled_ms(stamp_time(c->seen.by));
+}
+
+/* HyperLogLogs are joined in any order. */
+static bool comes_last(const struct unsettled *u, const struct crdt_cell *cell, const struct change *c)
+{
+    if (c->kind != NOTE_JOIN) return merge_text_is_edit(c->kind) && c->seen.by > cell_last(u, cell);
+    for (const struct crdt_note *n = note_first(u, cell->notes); n; n = note_next(u, cell->notes, n))
+        if (n->stamp > c->seen.by && n->kind != NOTE_JOIN) return false;
+    return c->seen.by > cell->stamp;
+}
+
+/* What is settled of its notes becomes its written value: a cell that changes all the time never rests. */
+static void settle_notes(struct place *place, struct crdt_cell *cell)
+{
+    struct unsettled *u = &place->merge->unsettled;
+    uint64_t horizon = place->merge->horizon;
+    const struct crdt_note *written = note_first(u, cell->notes), *oldest = written;
+    struct content value;
+    if (written && written->kind == NOTE_VALUE) oldest = note_next(u, cell->notes, written);
+    if (oldest && oldest->stamp == cell->stamp) oldest = note_next(u, cell->notes, oldest); /* a deadline */
+    if (!oldest || u->cursors || stamp_time(cell->stamp) > horizon) return;
+    uint64_t rest_ms = (uint64_t)LIMIT(edits_rest) * (1 + written->len / REST_BYTES);
+    if (stamp_time(oldest->stamp) + (rest_ms << STAMP_COUNTER_BITS) > horizon) return;
+    read_cell_at(place, cell, horizon, &value);
+    if (value.exists && !value.room) { /* it may be in a note that goes */
+        value.room = note_make(u, &place->text, STAMP_NEVER, NOTE_VALUE, value.bytes.len);
+        if (value.bytes.len) memcpy(value.room, value.bytes.ptr, value.bytes.len);
+        value.bytes.ptr = value.room;
+    }
+    cell_settle(u, cell, horizon, value.exists);
+    if (value.exists) own_value(u, cell, value.bytes, value.deadline_ms);
+    note_drop_all(u, &place->text);
 }
 
 static void add_to_cell(struct place *place, const struct change *c, struct crdt_cell *cell)
@@ -627,16 +729,42 @@ static void add_to_cell(struct place *place, const struct change *c, struct crdt
         CHECK(!place->own); /* merge_keep() has kept it */
         keep_value(u, &place->entry, cell);
     }
-    if (is_text_edit(c->kind)) {
-        place->is_last = !place->rebuilds && c->seen.by > cell_last(u, cell);
-        keep_edit(cell_add(u, cell, c->seen.by, c->kind, kept_len(&c->edit)), &c->edit);
+    settle_notes(place, cell);
+    place->is_last = !place->rebuilds && comes_last(u, cell, c);
+    if (merge_text_is_edit(c->kind)) {
+        merge_text_keep(cell_add(u, cell, c->seen.by, c->kind, merge_text_kept_len(&c->edit)), &c->edit);
         return;
     }
+    uint64_t apart = place->merge->apart;
+    if (UNLIKELY(apart) && place->own && c->kind == NOTE_INTEGER &&
+        cell_add_more(u, cell, apart, c->seen.by, c->value))
+        return;
     char *amount = cell_add(u, cell, c->seen.by, c->kind, c->value.len);
     if (c->value.len) memcpy(amount, c->value.ptr, c->value.len);
 }
 
-/* False: there is no memory; nothing has changed. */
+/* The list is where it belongs before it changes: in the partition, if the key is one. */
+static void change_list(struct place *place, const struct change *c)
+{
+    struct crdt_key *key = place->key;
+    const struct list_place list = list_of(place);
+    if (c->action == WRITE && fits(place, c)) key->newest = stamp_later(key->newest, c->seen.by);
+    if (!place->own && !key_is_hidden(key))
+        (key->type == ITEM_LIST ? merge_list_show : merge_list_stow)(&list);
+    merge_list_change(&list, c->record);
+}
+
+static void change_group(struct place *place, const struct change *c)
+{
+    struct crdt_key *key = place->key;
+    const struct group_place groups = groups_of(place);
+    place->groups = c->action == REMOVE ? key->type == c->type : fits(place, c);
+    if (!place->groups) return;
+    if (c->action != REMOVE) key->newest = stamp_later(key->newest, c->seen.by);
+    merge_group_change(&groups, c->record, &c->seen);
+}
+
+/* False: there is no memory, or the change is corrupt; nothing has changed. */
 static bool put_in(struct place *place, const struct change *c)
 {
     struct unsettled *u = &place->merge->unsettled;
@@ -646,6 +774,15 @@ static bool put_in(struct place *place, const struct change *c)
     bool has_room = place->own || reserve_shown(place, c);
     note_drop_all(u, &place->text);
     if (!has_room) return false;
+    if (c->type == ITEM_LIST) {
+        const struct list_place list = list_of(place);
+        merge_list_open(place->merge, key, list.entry);
+        place->is_corrupt = !place->own && !merge_list_fits(&list, c->record);
+        if (place->is_corrupt) {
+            mutate_release(place->merge->partition->env);
+            return false;
+        }
+    }
     if (c->deadline_from > key->deadline_from ||
         (MUTANT(deadline_by_arrival) && c->deadline_from > STAMP_SETTLED)) {
         key->deadline_from = c->deadline_from;
@@ -653,11 +790,16 @@ static bool put_in(struct place *place, const struct change *c)
     }
     if (c->clears) {
         clear(place, &c->seen, c->action == DELETE);
-    } else if (c->action == REMOVE && c->type == key->type) {
+    } else if (c->action == REMOVE && c->type == key->type && c->type != ITEM_LIST &&
+               !merge_is_of_group(c->record->op)) {
         cell = unsettled_cell(u, key, c->element);
         if (cell) cell_remove(u, cell, &c->seen, MUTANT(removal_takes_unseen));
     }
-    if ((c->action == WRITE || c->action == ADD) && fits(place, c)) {
+    if (c->type == ITEM_LIST) {
+        change_list(place, c);
+    } else if (merge_is_of_group(c->record->op)) {
+        change_group(place, c);
+    } else if ((c->action == WRITE || c->action == ADD) && fits(place, c)) {
         cell = open_cell(place, c->element);
         key->newest = stamp_later(key->newest, c->seen.by);
         (c->action == WRITE ? write_cell : add_to_cell)(place, c, cell);
@@ -686,23 +828,15 @@ static void note_brief_set(struct merge *m, const struct change *c, struct crdt_
                         c->deadline_ms);
 }
 
-static bool put_brief_set(struct merge *m, const struct change *c, struct crdt_key *key)
+static bool put_brief_set(struct merge *m, const struct change *c, struct crdt_key *key, struct entry *entry)
 {
-    struct entry entry;
     if (key && c->seen.by < key->newest && !MUTANT(last_to_arrive_wins)) return true;
-    entry_find(&entry, m->partition, &c->key);
-    if (mutate_string_set(&entry, c->value, c->deadline_ms) != VALUE_OK) return false;
+    if (mutate_string_set(entry, c->value, c->deadline_ms) != VALUE_OK) return false;
     note_brief_set(m, c, key);
     return true;
 }
 
 /* ---- whole databases ---- */
-
-static struct key name_of(const struct merge *m, const struct crdt_key *key)
-{
-    struct slice name = key_name(key);
-    return (struct key){name, key_hash(m->partition->env, name), key->db};
-}
 
 /* The keys that have something unsettled are cleared one by one; one note meets all others if they come. */
 static void clear_all(struct merge *m, const struct record *record, uint8_t db, bool own)
@@ -719,7 +853,9 @@ static void clear_all(struct merge *m, const struct record *record, uint8_t db, 
         open_place(&place, m, &name, key, own);
         unsettled_note_key(u, place.key, record->stamp);
         clear(&place, &seen, true);
+        const struct list_place list = list_of(&place);
         if (!own) keep_values(&place);
+        if (!own && place.key->type == ITEM_LIST) merge_list_stow(&list);
     }
 }
 
@@ -759,6 +895,7 @@ static void evict(struct merge *m, const struct change *c)
             if (n->kind != NOTE_VALUE) key_miss(u, key, n->stamp);
         cell_disown(u, cell, false);
     }
+    merge_list_evict(m, key);
 }
 
 /* A field that was dead for everybody has gone from here. */
@@ -795,6 +932,14 @@ void merge_stamp(struct merge *m, struct record *record)
     record->flags |= RECORD_STAMPED | RECORD_SEEN;
 }
 
+/* Merging does not have to remember who made these, or anything at all. A return does (returns.h). */
+static bool leaves_no_trace(const struct change *c)
+{
+    if (c->type == ITEM_LIST) return !merge_list_is_push(c->record);
+    if (c->action == REMOVE) return !merge_is_of_group(c->record->op);
+    return c->action == CLEAR || (c->action == EXPIRE && c->deadline_ms == ITEM_NO_DEADLINE);
+}
+
 static void note_change(struct merge *m, struct record *record, struct change *c)
 {
     struct place place;
@@ -806,6 +951,12 @@ static void note_change(struct merge *m, struct record *record, struct change *c
     }
     open_place(&place, m, &c->key, key, true);
     add_deadline(record, c, place.key);
+    if (c->type == ITEM_LIST) {
+        merge_list_open(m, place.key, NULL);
+        merge_list_tell(m, place.key, record);
+    }
+    if (leaves_no_trace(c))
+        key_note_own(&m->unsettled, place.key, record->stamp, record->op, c->element, m->horizon);
     put_in(&place, c);
 }
 
@@ -824,6 +975,8 @@ bool merge_note(struct merge *m, struct record *record)
         if (read_change(m, record, &c)) forget_field(m, &c);
         return false;
     }
+    if (!m->clock.replica) return false;
+    if (merge_is_of_group(record->op) && merge_group_is_local(record)) return false;
     merge_stamp(m, record);
     bool paused = env->expiry_paused;
     env->expiry_paused = true;
@@ -841,8 +994,14 @@ void merge_keep(struct merge *m, const struct entry *entry, struct slice element
 {
     struct unsettled *u = &m->unsettled;
     struct place place;
-    if (m->puts) return;
-    open_place(&place, m, &entry->key, known_key(m, &entry->key), true);
+    if (m->puts || !m->clock.replica) return;
+    struct crdt_key *key = known_key(m, &entry->key);
+    if (is_list(entry) && key && !key_is_brief(key) && key->sequence) return;
+    open_place(&place, m, &entry->key, key, true);
+    if (is_list(entry)) {
+        merge_list_open(m, place.key, entry);
+        return;
+    }
     struct crdt_cell *cell = unsettled_cell(u, place.key, element);
     if (cell && cell->notes) return;
     if (!cell || cell_is_blank(cell)) {
@@ -881,25 +1040,38 @@ static bool is_covered(struct merge *m, const struct record *record)
     return true;
 }
 
-static bool put_record(struct merge *m, const struct record *record, const struct change *c)
+static void count_conflict(struct merge *m, const struct change *c, const struct crdt_key *key)
+{
+    static const uint8_t kinds[] = {
+        [WRITE] = CONFLICT_WRITE,    [CLEAR] = CONFLICT_WRITE,    [ADD] = CONFLICT_EDIT,
+        [REMOVE] = CONFLICT_REMOVAL, [DELETE] = CONFLICT_REMOVAL, [EXPIRE] = CONFLICT_DEADLINE};
+    bool clashes = c->type != CRDT_NO_TYPE && key->type != CRDT_NO_TYPE && c->type != key->type;
+    __atomic_fetch_add(&m->conflicts[clashes ? CONFLICT_TYPE : kinds[c->action]], 1, __ATOMIC_RELAXED);
+}
+
+static enum merge_result put_record(struct merge *m, const struct record *record, const struct change *c)
 {
     struct place place;
-    if (record->op == RECORD_MESSAGE) return true;
-    if (!unsettled_reserve(&m->unsettled)) return false;
-    if (record->op == RECORD_FLUSH) return put_flush(m, record, c->key.db);
+    struct entry entry;
+    if (record->op == RECORD_MESSAGE) return MERGE_DONE;
+    if (!unsettled_reserve(&m->unsettled)) return MERGE_NO_MEMORY;
+    if (record->op == RECORD_FLUSH) return put_flush(m, record, c->key.db) ? MERGE_DONE : MERGE_NO_MEMORY;
     struct crdt_key *key = known_key(m, &c->key);
-    if (is_brief_set(m, c, key)) return put_brief_set(m, c, key);
+    if (key && !stamp_was_seen(&c->seen, key_last(key))) count_conflict(m, c, key);
+    if (is_brief_set(m, c, key)) {
+        entry_find(&entry, m->partition, &c->key);
+        if (!is_list(&entry)) return put_brief_set(m, c, key, &entry) ? MERGE_DONE : MERGE_NO_MEMORY;
+    }
     open_place(&place, m, &c->key, key, false);
-    return put_in(&place, c);
+    if (put_in(&place, c)) return MERGE_DONE;
+    return place.is_corrupt ? MERGE_REFUSED : MERGE_NO_MEMORY;
 }
 
 enum merge_result merge_put(struct merge *m, const struct record *record)
 {
     struct change c;
     struct store_env *env = m->partition->env;
-    if (!(record->flags & RECORD_STAMPED) || stamp_replica(record->stamp) == m->clock.replica ||
-        record->op >= RECORD_OP_COUNT || record->seen.len > MERGE_SEEN_MAX)
-        return MERGE_REFUSED;
+    if (stamp_replica(record->stamp) == m->clock.replica || !merge_is_sound(m, record)) return MERGE_REFUSED;
     uint64_t *newest = newest_of(m, record->stamp);
     if (!newest) return MERGE_NO_MEMORY;
     if (record->stamp <= *newest) return MERGE_COVERED;
@@ -911,11 +1083,11 @@ enum merge_result merge_put(struct merge *m, const struct record *record)
     bool paused = env->expiry_paused;
     env->expiry_paused = m->puts = true;
     env->applied = record;
-    bool done = put_record(m, record, &c);
+    enum merge_result result = put_record(m, record, &c);
     env->applied = NULL;
     env->expiry_paused = paused;
     m->puts = false;
-    if (!done) return MERGE_NO_MEMORY;
+    if (result != MERGE_DONE) return result;
     *newest_of(m, record->stamp) = record->stamp;
     stamp_meet(&m->clock, record->stamp);
     return MERGE_DONE;
@@ -957,6 +1129,7 @@ void merge_settle(struct merge *m, uint64_t horizon)
     if (MUTANT(forgotten_early)) horizon += UINT64_C(20) << STAMP_COUNTER_BITS;
     struct unsettled *u = &m->unsettled;
     if (u->cursors) return;
+    m->horizon = horizon;
     bool has_dropped = unsettled_settle(u, horizon);
     if (m->flushes) note_drop(u, &m->flushes, is_settled, &horizon);
     if (!m->flushes && (has_dropped || unsettled_is_empty(u)))
@@ -967,6 +1140,14 @@ bool merge_seems_settled(const struct merge *m)
 {
     return __atomic_load_n(&m->unsettled.keys.count, __ATOMIC_RELAXED) == 0 &&
            __atomic_load_n(&m->flushes, __ATOMIC_RELAXED) == 0;
+}
+
+bool merge_is_new(const struct merge *m, const struct key *name, struct slice element, int64_t ms)
+{
+    const struct crdt_key *key = known_key(m, name);
+    const struct crdt_cell *cell =
+        key && !key_is_brief(key) ? unsettled_cell(&m->unsettled, key, element) : NULL;
+    return cell && cell->written && stamp_ms(cell->stamp) > ms;
 }
 
 bool merge_outlives(const struct merge *m, const struct entry *entry, uint64_t horizon)

@@ -6,11 +6,15 @@
 #include "base/crc.h"
 #include "base/varint.h"
 #include "store/internal.h"
+#include "store/merge_group.h"
+#include "store/merge_list.h"
+#include "store/merge_stream.h"
 #include "types/hash.h"
+#include "types/list.h"
 
 #define NOTES_END 0xff
 
-enum { CELL_WRITTEN = 1, CELL_STORED = 2 };
+enum { CELL_WRITTEN = 1, CELL_STORED = 2, CELL_USED = 4 };
 
 /* ---- writing ---- */
 
@@ -65,11 +69,42 @@ static void put_key(struct reply *out, const struct unsettled *u, const struct c
     if (!key_is_brief(key)) put_notes(out, u, key->missing);
 }
 
+struct writing {
+    struct reply *out;
+    const struct unsettled *u;
+};
+
+static void put_run(void *context, const struct crdt_run *run)
+{
+    const struct writing *w = context;
+    put_byte(w->out, run->place);
+    put_byte(w->out, run->state);
+    put_byte(w->out, run->is_lost);
+    put_word(w->out, run->count);
+    put_word(w->out, run->pushed);
+    put_word(w->out, run->changed);
+    put_notes(w->out, w->u, run->others);
+}
+
+static void put_sequence(struct reply *out, const struct unsettled *u, const struct crdt_sequence *s)
+{
+    struct writing writing = {out, u};
+    put_byte(out, 'l');
+    put_byte(out, s->is_stowed);
+    put_word(out, s->cleared);
+    put_word(out, s->is_stowed ? s->root.sums.held : 0);
+    for (const struct crdt_note *n = note_first(u, s->values); n; n = note_next(u, s->values, n))
+        put_bytes(out, n->bytes, n->len);
+    sequence_each(u, s, put_run, &writing);
+    put_byte(out, NOTES_END);
+}
+
 static void put_cell(struct reply *out, const struct unsettled *u, const struct crdt_cell *cell)
 {
     put_byte(out, 'c');
     put_bytes(out, cell->name, cell->entry.name_len);
-    put_byte(out, (cell->written ? CELL_WRITTEN : 0) | (cell->is_stored ? CELL_STORED : 0));
+    put_byte(out, (cell->written ? CELL_WRITTEN : 0) | (cell->is_stored ? CELL_STORED : 0) |
+                      (cell->was_used ? CELL_USED : 0));
     put_word(out, cell->stamp);
     put_notes(out, u, cell->notes);
 }
@@ -93,6 +128,9 @@ static bool write_some(struct merge_writer *w, const struct merge *m, struct rep
     put_vector(out, m);
     while ((key = cursor_next_key(u, &w->cursor))) {
         put_key(out, u, key);
+        size_t before = reply_len(out);
+        if (!key_is_brief(key) && key->sequence) put_sequence(out, u, crdt_at(u, key->sequence));
+        if (reply_len(out) - before > bytes) enough += reply_len(out) - before; /* or a busy one never ends */
         if (reply_len(out) >= enough || out->failed) return true;
     }
     while ((cell = cursor_next_cell(u, &w->cursor))) {
@@ -130,6 +168,7 @@ struct reader {
     bool is_bad; /* it has ended too early */
     struct crdt_key *key;
     struct entry entry; /* of the key */
+    struct slice cell;  /* whose notes are read */
 };
 
 static const void *take(struct reader *r, uint64_t len)
@@ -184,7 +223,8 @@ static struct slice take_bytes(struct reader *r)
     return (struct slice){ptr, r->is_bad ? 0 : (size_t)len};
 }
 
-static bool is_fit(enum crdt_kind kind, uint8_t type, struct slice bytes)
+/* `largest`: what the index can take at once. */
+static bool is_fit(enum crdt_kind kind, uint8_t type, struct slice bytes, size_t largest)
 {
     double score = 0;
     int64_t deadline_ms = 0;
@@ -193,6 +233,7 @@ static bool is_fit(enum crdt_kind kind, uint8_t type, struct slice bytes)
     bool is_text = type == ITEM_STRING || type == ITEM_HASH;
     switch (kind) {
     case NOTE_VALUE:
+        if (type == ITEM_STREAM) return stream_fields_check(bytes);
         if (type == ITEM_ZSET) return bytes.len == sizeof score && !isnan(score);
         return is_text || (type == ITEM_SET && bytes.len == 0);
     case NOTE_INTEGER: return is_text && bytes.len == sizeof(int64_t);
@@ -202,7 +243,8 @@ static bool is_fit(enum crdt_kind kind, uint8_t type, struct slice bytes)
     case NOTE_BITS:
         if (type != ITEM_STRING || bytes.len < sizeof offset) return false;
         memcpy(&offset, bytes.ptr, sizeof offset);
-        return offset <= ITEM_STRING_MAX && (kind == NOTE_WRITE || bytes.len % 2 == 0);
+        return offset <= largest && (kind == NOTE_WRITE || bytes.len % 2 == 0);
+    case NOTE_JOIN: return type == ITEM_STRING && hll_is(bytes);
     case NOTE_DEADLINE:
         memcpy(&deadline_ms, bytes.ptr, bytes.len == sizeof deadline_ms ? bytes.len : 0);
         return type == ITEM_HASH && bytes.len == sizeof deadline_ms && hash_is_deadline(deadline_ms);
@@ -231,7 +273,9 @@ static bool read_notes(struct reader *r, crdt_ref *ring,
 
 static bool is_of_cell(const struct reader *r, uint8_t kind, struct slice bytes)
 {
-    return is_fit(kind, r->key->type, bytes);
+    if (r->key->type != ITEM_STREAM || !merge_is_group_cell(r->cell))
+        return is_fit(kind, r->key->type, bytes, unsettled_largest(&r->merge->unsettled));
+    return kind == NOTE_DONE ? bytes.len == 0 : kind == NOTE_VALUE && merge_group_is_cell(r->cell, &bytes);
 }
 
 static bool is_of_missing(const struct reader *r, uint8_t kind, struct slice bytes)
@@ -291,12 +335,52 @@ static bool read_wide(struct reader *r)
     uint64_t last = take_stamp(r);
     key->clash = take_stamp(r);
     key->deleted = take_stamp(r);
-    key->deadline_from = take_stamp(r);
+    key->deadline_from = take_word(r); /* changes pass it on, also when the one that has set it is lost */
     key->deadline.ms = take_deadline(r);
     unsettled_note_key(u, key, last);
     note_drop_all(u, &key->missing);
+    sequence_free(u, key->sequence);
+    key->sequence = 0;
     if (!read_notes(r, &key->missing, is_of_missing)) return false;
     return key_is_hidden(key) ? !r->entry.item : !r->entry.item || has_type(r, type);
+}
+
+static bool read_run(struct reader *r, uint8_t place, struct crdt_sequence *s)
+{
+    struct unsettled *u = &r->merge->unsettled;
+    struct crdt_run run = {.place = place};
+    run.state = take_byte(r);
+    run.is_lost = take_byte(r) != 0;
+    uint64_t count = take_word(r);
+    run.count = (uint32_t)count;
+    run.pushed = take_stamp(r);
+    run.changed = take_stamp(r);
+    if (!unsettled_reserve(u) || !read_notes(r, &run.others, is_of_missing)) return false;
+    bool is_good = place <= RUN_CHILD && run.state <= RUN_REMOVED && run.pushed >= STAMP_SETTLED &&
+                   (count || run.is_lost) && count <= UINT32_MAX - s->root.sums.alive &&
+                   (!run.is_lost || run.state != RUN_HELD);
+    if (is_good) sequence_append(u, s, &run);
+    return is_good;
+}
+
+static bool read_sequence(struct reader *r)
+{
+    struct unsettled *u = &r->merge->unsettled;
+    if (!r->key || r->key->sequence || !unsettled_reserve(u)) return false;
+    r->key->sequence = sequence_new(u, 0, false);
+    struct crdt_sequence *s = crdt_at(u, r->key->sequence);
+    s->is_stowed = take_byte(r) != 0;
+    s->cleared = take_stamp(r);
+    uint64_t stowed = take_word(r), held = stowed;
+    for (uint64_t i = 0; i < stowed && !r->is_bad; i++) {
+        struct slice value = take_bytes(r);
+        if (!unsettled_reserve(u)) return false;
+        note_add(u, &s->values, STAMP_NEVER, NOTE_VALUE, value);
+    }
+    for (uint8_t place; (place = take_byte(r)) != NOTES_END;)
+        if (r->is_bad || !read_run(r, place, s)) return false;
+    if (!s->is_stowed) held = is_list(&r->entry) ? list_count(&r->entry.value) : 0;
+    return !r->is_bad && held == s->root.sums.held;
 }
 
 static bool read_owner(struct reader *r)
@@ -316,12 +400,20 @@ static bool read_cell(struct reader *r)
     uint8_t flags = take_byte(r);
     cell->written = flags & CELL_WRITTEN;
     cell->is_stored = flags & CELL_STORED;
+    cell->was_used = flags & CELL_USED;
     cell->stamp = take_stamp(r);
+    r->cell = name;
     if (!read_notes(r, &cell->notes, is_of_cell)) return false;
+    if (cell_is_blank(cell)) {
+        unsettled_drop_cell(u, cell);
+        return true;
+    }
+    if (r->key->type == ITEM_STREAM && !merge_stream_is_entry(name, SLICE("")) &&
+        !merge_group_is_cell(name, NULL))
+        return false;
     if (cell->is_stored &&
         (!cell->written || cell->notes || !has_type(r, r->key->type) || !entry_has_element(&r->entry, name)))
         return false;
-    if (cell_is_blank(cell)) unsettled_drop_cell(u, cell);
     return true;
 }
 
@@ -329,9 +421,11 @@ static bool read_vector(struct reader *r)
 {
     struct merge *m = r->merge;
     uint64_t time = take_word(r), count = take_word(r);
+    if (time > STAMP_TIME_MAX) return false;
     if (time > m->clock.time) m->clock.time = time;
     for (; count > 0 && !r->is_bad; count--) {
         uint64_t stamp = take_word(r);
+        if (stamp_time(stamp) > STAMP_TIME_MAX) return false;
         if (stamp && stamp_replica(stamp) != m->clock.replica && !merge_hear(m, stamp)) return false;
     }
     return !r->is_bad;
@@ -344,6 +438,7 @@ static bool read_item(struct reader *r, char letter)
     case 's':
     case 't': return read_brief(r, letter == 't');
     case 'k': return read_wide(r);
+    case 'l': return read_sequence(r);
     case 'o': return read_owner(r);
     case 'c': return read_cell(r);
     case 'f':

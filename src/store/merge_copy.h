@@ -14,6 +14,9 @@
  *     t  db u8, name, stamp u64, deadline i64   ... with a deadline
  *     k  db u8, name, type u8, stamps u64: newest, last, clash, deleted, deadline_from; deadline i64,
  *        missing: notes                         another key (struct crdt_key)
+ *     l  is_stowed u8, cleared stamp u64,       what belongs to the list of the key before it
+ *        count u64, { value }, { run }, 0xff    (crdt/sequence.h). A run: place u8, state u8, is_lost u8,
+ *                                               count u64, stamps u64: pushed, changed; others: notes
  *     o  db u8, name                            the cells that follow in this piece are this key's
  *     c  name, flags u8, stamp u64, notes       a cell: 1: written, 2: is_stored; blank: there is none
  *     f  notes                                  unsettled FLUSHDBs

@@ -10,6 +10,7 @@
 #define WEFT_STORE_MUTATE_H
 
 #include "store/partition.h"
+#include "types/hyperloglog.h"
 
 /* ---- several changes of which all or none shall happen ----
  * First reserve for every key that will be changed, then change, then mutate_release(). In between, mutators
@@ -22,8 +23,8 @@
 int mutate_reserve_elements(struct entry *entry, uint64_t count, uint64_t bytes);
 /* A string of `len` bytes is set as the value of this key, whatever it holds now. */
 int mutate_reserve_string(struct partition *partition, const struct key *key, size_t len);
-/* In the stream of this key, which may be absent, `names` groups or consumers with names of `bytes` bytes in
- * sum are made, and `count` entries become pending. */
+/* In the stream of this key, which may be absent or about to replace something else, `names` groups or
+ * consumers with names of `bytes` bytes in sum are made, and `count` entries become pending. */
 int mutate_reserve_pending(struct entry *entry, uint64_t names, uint64_t bytes, uint64_t count);
 /* All that the partition holds now, and `bytes` more, is written anew after it was flushed. */
 int mutate_reserve_again(struct partition *partition, uint64_t bytes);
@@ -56,7 +57,11 @@ int mutate_key_copy(const struct entry *from, struct entry *to);
 void mutate_key_touch(const struct entry *entry);
 /* Everything of a database in this partition. */
 int mutate_flush(struct partition *partition, uint8_t db);
+/* No change: a note for the log. */
+void mutate_tell_heard(struct partition *partition, struct slice note);
 int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b);
+/* All keys have perhaps changed, and nobody was told. */
+void mutate_touch_all(struct partition *partition);
 
 /* ---- strings: any previous value is replaced by set; write and add need a string or an absent key ---- */
 int mutate_string_set(struct entry *entry, struct slice value, int64_t deadline_ms);
@@ -70,6 +75,9 @@ int mutate_string_write(struct entry *entry, uint64_t offset, struct slice bytes
 int mutate_string_append(struct entry *entry, struct slice bytes);
 /* `mask`: the bits that are meant; the others stand there. */
 int mutate_string_write_bits(struct entry *entry, uint64_t offset, struct slice bytes, struct slice mask);
+/* Raises the registers of a HyperLogLog, present or not, to those of another one. *result: what that changed;
+ * HLL_CORRUPT: one of them is none, and nothing has changed. */
+int mutate_string_join(struct entry *entry, struct slice registers, enum hll_result *result);
 /* Makes a string, present or not, one that was edited ("raw") and at least `len` bytes long, with zeros
  * behind its own. No record: a write that covers what was added must follow if anything was. */
 int mutate_string_prepare(struct entry *entry, uint64_t len);

@@ -9,6 +9,7 @@
 
 #include "base/varint.h"
 #include "store/internal.h"
+#include "store/tell.h"
 
 #define ENTRY_MAX (4 * VARINT_MAX)
 
@@ -35,11 +36,18 @@ int mutate_group_create(struct entry *entry, struct slice name, struct stream_id
     return VALUE_OK;
 }
 
+/* Beside peers nobody counts what a group has read: it depends on what came first. */
+static void forget_count(const struct entry *entry, struct stream_group *group)
+{
+    if (UNLIKELY(entry->partition->env->peers != NULL)) group->entries_read = STREAM_READ_UNKNOWN;
+}
+
 void mutate_group_set(struct entry *entry, struct stream_group *group, struct stream_id last_id,
                       int64_t entries_read)
 {
     group->last_id = last_id;
     group->entries_read = entries_read;
+    forget_count(entry, group);
     emit_group(entry, group);
 }
 
@@ -52,8 +60,20 @@ void mutate_group_remove(struct entry *entry, struct stream_group *group)
     pending_take_part(entry->partition, ITEM_STREAM, cut, sizeof cut);
 }
 
+/* Peers are told entry by entry: they may know of others that the consumer has. */
+static void settle_all(struct entry *entry, struct stream_group *group,
+                       const struct stream_consumer *consumer)
+{
+    struct mutate_batch batch;
+    mutate_settling_begin(&batch, entry, group);
+    while (consumer->pending.count > 0)
+        mutate_settling_add(&batch, stream_pending_at(&entry->value, &consumer->pending, 0));
+    mutate_batch_end(&batch);
+}
+
 void mutate_consumer_remove(struct entry *entry, struct stream_group *group, struct stream_consumer *consumer)
 {
+    if (UNLIKELY(entry->partition->env->peers != NULL)) settle_all(entry, group, consumer);
     struct slice args[2] = {stream_group_name(group), stream_consumer_name(consumer)};
     entry_emit(entry, RECORD_CONSUMER_REMOVE, args, 2);
     stream_consumer_remove(&entry->value, group, consumer);
@@ -75,6 +95,7 @@ static void batch_init(struct mutate_batch *batch, struct entry *entry, struct s
 static void flush(struct mutate_batch *batch)
 {
     struct slice packed = {(const char *)batch->packed, batch->len}, name = stream_group_name(batch->group);
+    forget_count(batch->entry, batch->group);
     if (batch->consumer) {
         struct delivery_state state = {.group = state_of(batch->group),
                                        .seen_ms = batch->consumer->seen_ms,
@@ -141,6 +162,83 @@ void mutate_batch_end(struct mutate_batch *batch)
     struct group_state now = state_of(batch->group);
     bool moved = batch->consumer && memcmp(&now, &batch->before, sizeof now) != 0;
     if (batch->pending || moved) flush(batch);
+}
+
+/* ---- what a group lacks ---- */
+
+static void give_to_nobody(struct mutate_batch *late, struct entry *entry, struct stream_group *group,
+                           struct stream_id id)
+{
+    bool created;
+    if (!late->consumer) CHECK(mutate_delivery_begin(late, entry, group, STREAM_NOBODY, &created));
+    mutate_delivery_add(late, id, entry->partition->env->now_ms, 0);
+}
+
+bool mutate_group_reach(struct entry *entry, struct stream_group *group, struct stream_id id)
+{
+    struct stream_iter iter;
+    struct stream_entry each;
+    struct mutate_batch late;
+    if (stream_id_compare(id, group->last_id) <= 0) return false;
+    late.consumer = NULL;
+    stream_iter_seek(&entry->value, group->last_id, true, &iter);
+    while (stream_iter_next(&iter, &each) && stream_id_compare(each.id, id) < 0 && !MUTANT(late_is_read))
+        if (!stream_pending_find(&entry->value, group, each.id)) give_to_nobody(&late, entry, group, each.id);
+    if (late.consumer) mutate_batch_end(&late);
+    group->last_id = id;
+    return true;
+}
+
+void mutate_group_miss(struct entry *entry, struct stream_group *group, struct stream_id id)
+{
+    struct mutate_batch late;
+    late.consumer = NULL;
+    give_to_nobody(&late, entry, group, id);
+    mutate_batch_end(&late);
+}
+
+void mutate_groups_forget(struct entry *entry, struct stream_id id)
+{
+    struct value *stream = &entry->value;
+    struct mutate_batch batch;
+    for (uint32_t i = 0; i < stream_group_count(stream); i++) {
+        struct stream_group *group = stream_group_at(stream, i);
+        const struct stream_consumer *nobody = stream_consumer_find(stream, group, STREAM_NOBODY);
+        struct stream_pending *pending = nobody ? stream_pending_find(stream, group, id) : NULL;
+        if (!pending || stream_pending_consumer(stream, pending) != nobody) continue;
+        mutate_settling_begin(&batch, entry, group);
+        mutate_settling_add(&batch, pending);
+        mutate_batch_end(&batch);
+        mutate_group_tidy(entry, group);
+    }
+}
+
+void mutate_group_tidy(struct entry *entry, struct stream_group *group)
+{
+    struct stream_consumer *nobody = stream_consumer_find(&entry->value, group, STREAM_NOBODY);
+    if (nobody && nobody->pending.count == 0) mutate_consumer_remove(entry, group, nobody);
+}
+
+static void emit_told(void *context, struct entry *entry, enum record_op op, const struct slice *args,
+                      int args_count)
+{
+    entry_emit(entry, op, args, args_count);
+}
+
+/* Told as another group of this name, which has got what is pending. */
+void mutate_group_begin_anew(struct entry *entry, struct stream_group *group, struct stream_id last_id)
+{
+    struct value *stream = &entry->value;
+    struct slice args[1] = {stream_group_name(group)};
+    struct stream_consumer *nobody = stream_consumer_find(stream, group, STREAM_NOBODY);
+    entry_emit(entry, RECORD_GROUP_REMOVE, args, 1);
+    if (nobody) stream_consumer_remove(stream, group, nobody);
+    mutate_group_set(entry, group, last_id, STREAM_READ_UNKNOWN);
+    if (group->pending.count > 0)
+        mutate_group_reach(
+            entry, group,
+            stream_pending_id(stream_pending_at(stream, &group->pending, group->pending.count - 1)));
+    tell_consumers(entry, group, emit_told, NULL);
 }
 
 /* ---- packed entries ---- */

@@ -16,10 +16,28 @@ int mutate_group_create(struct entry *entry, struct slice name, struct stream_id
                         int64_t entries_read);
 void mutate_group_set(struct entry *entry, struct stream_group *group, struct stream_id last_id,
                       int64_t entries_read);
+/* The same beside peers, where a group begins anew: what is pending stays. Memory is reserved for as many
+ * entries as the stream has. */
+void mutate_group_begin_anew(struct entry *entry, struct stream_group *group, struct stream_id last_id);
 /* What is pending in it is freed later. */
 void mutate_group_remove(struct entry *entry, struct stream_group *group);
 void mutate_consumer_remove(struct entry *entry, struct stream_group *group,
                             struct stream_consumer *consumer);
+
+/* ---- beside peers: what a group has not got, though it has read further ----
+ * Such entries are pending for STREAM_NOBODY, a consumer that is there as long as it has any. So they are in
+ * copies and files, and whoever reads by '>', or claims what others have left, gets them. */
+
+/* The group has got this entry, by whatever way. Those before it that it lacks are nobody's then: as many as
+ * the stream has in between, at most. Memory is reserved. True: the group has moved, and the caller tells how
+ * far it is. */
+bool mutate_group_reach(struct entry *entry, struct stream_group *group, struct stream_id id);
+/* An entry has got its place behind what the group has read. Memory is reserved. */
+void mutate_group_miss(struct entry *entry, struct stream_group *group, struct stream_id id);
+/* The entry is about to leave the stream: no group lacks it any more. */
+void mutate_groups_forget(struct entry *entry, struct stream_id id);
+/* Something was delivered or settled: nobody may have nothing left. */
+void mutate_group_tidy(struct entry *entry, struct stream_group *group);
 
 /* ---- batches ---- */
 struct group_state {

@@ -8,6 +8,7 @@
 #include "store/build.h"
 #include "store/event.h"
 #include "store/follow.h"
+#include "store/mutate_stream.h"
 #include "store/tell.h"
 
 int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
@@ -45,9 +46,17 @@ static int copy_value(const struct entry *from, struct entry *to)
     return collection_store_copy(from, to);
 }
 
+/* Peers are about to learn of this value. */
+static bool is_shared_stream(const struct entry *entry)
+{
+    const struct store_env *env = entry->partition->env;
+    return env->peers && !env->applied && item_type(entry->item) == ITEM_STREAM;
+}
+
 static void emit_told(void *context, struct entry *entry, enum record_op op, const struct slice *args,
                       int args_count)
 {
+    if (op >= RECORD_STREAM_APPEND && is_shared_stream(entry) && !mutate_stream_shares(entry, op)) return;
     (op == RECORD_KEY_STORE ? entry_emit : entry_emit_part)(entry, op, args, args_count);
 }
 
@@ -58,6 +67,7 @@ void mutate_key_stored(struct entry *entry)
         entry_emit(entry, RECORD_KEY_STORE, NULL, 0);
         return;
     }
+    if (is_shared_stream(entry)) mutate_stream_share(entry);
     mutate_unit_begin(env); /* it may take several records */
     (env->peers ? tell_elements : tell_value)(entry, emit_told, NULL);
     mutate_unit_end(env);
@@ -93,6 +103,7 @@ int mutate_key_rename(struct entry *from, struct entry *to)
     struct partition *from_partition = from->partition, *to_partition = to->partition;
     bool owns_nodes = item_representation(from->item) >= ITEM_LARGE,
          shares = owns_nodes && from_partition == to_partition;
+    entry_replaces(from);
     int result = shares ? share_value(from, to) : copy_value(from, to);
     if (result != VALUE_OK) return result;
     entry_find(from, from_partition, &from_key); /* the new item may have moved its slot */
@@ -134,12 +145,18 @@ static void touch_followed(struct partition *partition, uint8_t db, uint8_t foll
     env->has_effects |= env->ready.first != NULL;
 }
 
-static void emit_keyspace(struct partition *partition, uint8_t db, enum record_op op,
+void mutate_touch_all(struct partition *partition)
+{
+    for (unsigned db = 0; db < partition->databases; db++)
+        touch_followed(partition, (uint8_t)db, (uint8_t)db);
+}
+
+static void emit_keyspace(struct partition *partition, uint8_t db, enum record_op op, struct slice note,
                           const struct slice *args, int args_count)
 {
     struct follow_table *follows = partition->follows;
     partition->follows = NULL; /* told key by key already */
-    struct entry nameless = {.partition = partition, .key = {.name = {"", 0}, .db = db}};
+    struct entry nameless = {.partition = partition, .key = {.name = note, .db = db}};
     entry_emit(&nameless, op, args, args_count);
     partition->follows = follows;
 }
@@ -161,8 +178,13 @@ int mutate_flush(struct partition *partition, uint8_t db)
     touch_followed(partition, db, db);
     remove_all(partition, db);
     wheel_release_if_empty(&partition->wheel, &partition->slab);
-    emit_keyspace(partition, db, RECORD_FLUSH, NULL, 0);
+    emit_keyspace(partition, db, RECORD_FLUSH, SLICE(""), NULL, 0);
     return VALUE_OK;
+}
+
+void mutate_tell_heard(struct partition *partition, struct slice note)
+{
+    emit_keyspace(partition, 0, RECORD_HEARD, note, NULL, 0);
 }
 
 int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b)
@@ -175,7 +197,7 @@ int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b)
     }
     int64_t other = partition->keyspace_of_db[b];
     struct slice args[1] = {record_int(&other)};
-    emit_keyspace(partition, a, RECORD_SWAP, args, 1);
+    emit_keyspace(partition, a, RECORD_SWAP, SLICE(""), args, 1);
     uint8_t keyspace = partition->keyspace_of_db[a];
     partition->keyspace_of_db[a] = partition->keyspace_of_db[b];
     partition->keyspace_of_db[b] = keyspace;

@@ -17,6 +17,7 @@ void mutate_list_expect(struct entry *entry, struct slice element)
 int mutate_list_push(struct entry *entry, enum list_end end, const struct slice *elements, uint32_t n)
 {
     bool fresh = entry->item == NULL;
+    if (!fresh) entry_adds(entry, SLICE(""));
     if (fresh && entry_create_collection(entry, ITEM_LIST, LIST_EMPTY_AREA) != VALUE_OK)
         return VALUE_NO_MEMORY;
     bool is_quicklist = list_is_quicklist(&entry->value);
@@ -40,6 +41,7 @@ int mutate_list_push(struct entry *entry, enum list_end end, const struct slice 
 
 int mutate_list_insert(struct entry *entry, uint32_t index, struct slice element)
 {
+    entry_adds(entry, SLICE(""));
     mutate_list_expect(entry, element);
     if (list_insert(&entry->value, index, element) != VALUE_OK) return VALUE_NO_MEMORY;
     int64_t at = index;
@@ -50,6 +52,7 @@ int mutate_list_insert(struct entry *entry, uint32_t index, struct slice element
 
 int mutate_list_set(struct entry *entry, uint32_t index, struct slice element)
 {
+    entry_adds(entry, SLICE(""));
     mutate_list_expect(entry, element);
     if (list_set(&entry->value, index, element) != VALUE_OK) return VALUE_NO_MEMORY;
     list_encoding_shrink(&entry->value, fill_of(entry));
@@ -71,6 +74,7 @@ static void remove_range(struct entry *entry, uint32_t index, uint32_t n)
 void mutate_list_remove(struct entry *entry, uint32_t index, uint32_t n)
 {
     if (n == 0) return;
+    entry_adds(entry, SLICE(""));
     bool all = n == list_count(&entry->value);
     if (!all) {
         remove_range(entry, index, n);

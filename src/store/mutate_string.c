@@ -95,6 +95,7 @@ static bool replace_item(struct entry *entry, const struct shape *shape, int64_t
 static bool store_shape(struct entry *entry, const struct shape *shape, int64_t deadline_ms)
 {
     if (entry->item) {
+        entry_replaces(entry);
         int64_t old_deadline = item_deadline(entry->item);
         bool expiry_stays = item_has_expiry(entry->item) == (deadline_ms != ITEM_NO_DEADLINE);
         if (expiry_stays && set_in_place(entry, shape)) {
@@ -164,11 +165,36 @@ int mutate_string_adopt(struct entry *entry, const struct item_large *large, int
     return VALUE_OK;
 }
 
+static struct shape shape_raw(struct slice value)
+{
+    if (value.len <= ITEM_INLINE_MAX) return (struct shape){ITEM_RAW, (uint32_t)value.len, value.ptr, 0};
+    return (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0};
+}
+
 int mutate_string_set_raw(struct entry *entry, struct slice value, int64_t deadline_ms)
 {
-    struct shape shape = {ITEM_LARGE, sizeof(struct item_large), NULL, 0};
-    if (value.len <= ITEM_INLINE_MAX) shape = (struct shape){ITEM_RAW, (uint32_t)value.len, value.ptr, 0};
-    return set_value(entry, value, shape, deadline_ms);
+    return set_value(entry, value, shape_raw(value), deadline_ms);
+}
+
+int mutate_string_join(struct entry *entry, struct slice registers, enum hll_result *result)
+{
+    char scratch[NUMBER_I64_MAX + 1];
+    struct hll hll;
+    struct slice old = entry->item ? entry_string(entry, scratch) : SLICE("");
+    int64_t deadline_ms = entry->item ? item_deadline(entry->item) : ITEM_NO_DEADLINE;
+    *result = HLL_CORRUPT;
+    if (!entry->item)
+        hll_init(&hll);
+    else if (!hll_is(old) || !hll_load(&hll, old))
+        return VALUE_OK;
+    *result = hll_join(&hll, registers);
+    if (*result == HLL_CORRUPT) return VALUE_OK;
+    struct slice joined = hll_string(&hll);
+    entry_adds(entry, SLICE(""));
+    if (!slice_equal(joined, old) && store_value(entry, joined, shape_raw(joined), deadline_ms) != VALUE_OK)
+        return VALUE_NO_MEMORY;
+    entry_emit(entry, RECORD_STRING_JOIN, &registers, 1);
+    return VALUE_OK;
 }
 
 /* Room for growth, as sds: double up to 1 MiB, then 1 MiB more. */

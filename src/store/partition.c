@@ -216,6 +216,7 @@ void partition_bury(const struct entry *entry)
     entry_at(
         &dead, partition,
         table_find(&keyspace->table, &partition->slab, entry->key.hash, key_matches, partition, &entry->key));
+    if (dead.item) entry_replaces(&dead);
     if (dead.item) entry_expire(&dead); /* those who follow the records have it, too */
 }
 

@@ -23,6 +23,7 @@
 
 #include <stdatomic.h>
 
+#include "base/prefetch.h"
 #include "base/prng.h"
 #include "config/config.h"
 #include "stamp/record.h"
@@ -48,16 +49,22 @@ struct store_stats {
 struct entry;
 
 /* What has to be known before it happens where other nodes take writes, too (store/merge.h). */
+struct reply;
 struct store_peers {
     /* An increment is about to change the value of the key, or of this element. */
     void (*adds)(void *context, const struct entry *entry, struct slice element);
     /* The key's deadline has passed: must it stay, hidden, since a peer may have moved the deadline? */
     bool (*outlives)(void *context, const struct entry *entry);
-    /* What the partition has of others, for its image; and from there, when it is loaded. */
-    void (*tell_heard)(void *context, const struct partition *partition, struct record *record);
+    /* What the partition has of others, for its image; and from there, when it is loaded. `room`: for
+     * what the record refers to. */
+    void (*tell_heard)(void *context, const struct partition *partition, struct record *record,
+                       struct reply *room);
     void (*hear)(void *context, const struct partition *partition, const struct record *record);
     /* Fields that were dead by then are dead for everybody: they may go. Others are only hidden. */
     int64_t (*settled_ms)(void *context, const struct partition *partition);
+    /* An entry of a stream, named by its ID, is so new that others may still come before it. Those who wait
+     * in this partition look again soon. */
+    bool (*holds_back)(void *context, const struct entry *entry, struct slice id);
     void *context;
 };
 
@@ -87,6 +94,7 @@ struct store_env {
      * record carries it. */
     void (*record_unit_end)(void *context);
     const struct store_peers *peers; /* NULL: there are none */
+    uint16_t replica;                /* that changes of this turn are made by: crdt/stamp.h */
     /* Keyspace events (event.h): the classes that are told, as in notify-keyspace-events; none while neither
      * K nor E is on. */
     uint32_t event_classes;
@@ -122,23 +130,24 @@ struct cut {
     uint32_t from, to;
 };
 
-/* The first two cache lines are what a look-up reads. */
+/* A look-up reads the first two cache lines, which all cores may keep. What each holder writes is in one line
+ * of its own, the only one that has to travel with the partition. */
 struct partition {
     struct slab slab;
     struct keyspace first;        /* keyspace 0: the only one most nodes use */
-    struct store_env *env;        /* the holder's; NULL while nobody holds it */
-    _Atomic uint64_t holder;      /* who has it now, and who waits (shard/take.h); 0: free */
-    uint64_t counted_bytes;       /* of partition_memory: what holders have told */
-    uint64_t sequence;            /* of the last change record */
-    uint64_t epoch;               /* of the last change that was logged: log/lane.h */
     struct follow_table *follows; /* NULL when nobody follows a key */
     struct keyspace *others;      /* keyspaces 1 … databases - 1 */
-    uint8_t keyspace_of_db[PARTITION_DATABASES_MAX]; /* SWAPDB exchanges two of these */
-    struct wheel wheel;
-    uint64_t clock_hand;             /* eviction: where CLOCK goes on */
-    uint64_t creation;               /* sequence of the change that makes the newest key; 0: none */
-    struct partition *reserved_next; /* of env->reserved */
     uint16_t id, databases;
+    uint8_t keyspace_of_db[PARTITION_DATABASES_MAX]; /* SWAPDB exchanges two of these */
+    _Alignas(64) _Atomic uint64_t holder; /* who has it now, and who waits (shard/take.h); 0: free */
+    struct store_env *env;                /* the holder's; NULL while nobody holds it */
+    uint64_t counted_bytes;               /* of partition_memory: what holders have told */
+    uint64_t sequence;                    /* of the last change record */
+    uint64_t epoch;                       /* of the last change that was logged: log/lane.h */
+    uint64_t creation;                    /* sequence of the change that makes the newest key; 0: none */
+    struct partition *reserved_next;      /* of env->reserved */
+    uint64_t clock_hand;                  /* eviction: where CLOCK goes on */
+    struct wheel wheel;
     size_t limit_bytes;       /* of address space that the slab has */
     slab_handle pending;      /* pending.c */
     uint32_t pending_objects; /* keys whose values wait to be freed */
@@ -193,9 +202,15 @@ struct entry {
     struct key key;
 };
 
-/* Warm the caches for a look-up that follows soon, each a stage after the one before: first the directory,
- * then the bucket, then the item. Somebody else may hold the partition and change it at this very moment:
- * what is read may be nonsense, so it is kept inside the slab's address space, and only caches notice. */
+/* Warm the caches for a look-up that follows soon, each a stage after the one before: first the partition's
+ * own lines, then the directory, the bucket, the item. Somebody else may hold the partition and change it at
+ * this very moment: what is read may be nonsense, so it is kept inside the slab's address space, and only
+ * caches notice. */
+static inline void partition_prefetch(const struct partition *partition)
+{
+    __builtin_prefetch(partition);
+    __builtin_prefetch(partition->keyspace_of_db);
+}
 void partition_prefetch_directory(struct partition *partition, const struct key *key);
 void partition_prefetch_bucket(struct partition *partition, const struct key *key);
 void partition_prefetch_item(struct partition *partition, const struct key *key);

@@ -66,7 +66,8 @@ int mutate_reserve_elements(struct entry *entry, uint64_t count, uint64_t bytes)
 
 int mutate_reserve_pending(struct entry *entry, uint64_t names, uint64_t bytes, uint64_t count)
 {
-    uint64_t present = entry->item ? stream_pending_count(&entry->value) : 0;
+    bool is_stream = entry->item && item_type(entry->item) == ITEM_STREAM;
+    uint64_t present = is_stream ? stream_pending_count(&entry->value) : 0;
     uint64_t items = rounded(bytes) + (2 * names + count) * ELEMENT_EXTRA + names * TREE_STEP;
     if (mutate_reserve_elements(entry, 0, 0) != VALUE_OK) return VALUE_NO_MEMORY;
     return reserve(entry->partition, items + 2 * order_growth(present, count));

@@ -1,52 +1,53 @@
-/* returns: what a node changed while its cluster had gone on without it. It is kept aside before the
- * partition is copied anew, and made once more behind the copy, as changes of now.
+/* returns: what a node changed while its cluster had gone on without it, or before it was killed. It is
+ * kept aside before the partition is copied anew, and made once more behind the copy, as changes of now.
  *
- * Of each key that this node has changed there is the whole value, and each increment by itself. Then
+ *   index, or log ──▶ recalled (recall.h) ── with their values ──▶ kept ── what the copy lacks ──▶ changes
  *
- *   a write that the others lack     makes the whole value as it was here, unless they have changed the key
- * later
- *   only increments that they lack   are added to what they have: all count
+ *   SET, DEL, edits of text       the key as it was here, unless the others have changed it later
+ *   a list, a collection that was stored whole
+ *                                 the same, unless the others have changed it at all. Then what follows:
+ *   fields and members            each as it was here, or removed, unless the others have changed it later
+ *   increments, pushes, entries of streams and what groups did with them, PFADDs
+ *                                 are added to what the others have: all count
+ *   the deadline                  unless the others have set one later
  *
  * "Later" is known as long as the others remember when keys were changed (member.h: LOST). If they have
- * forgotten that, only increments return.
+ * forgotten that, only what is added returns.
  *
- * Threading: the partition's holder. Tests: test/blackbox/cluster_test.py. */
+ * Threading: the partition's holder. Tests: test/blackbox/cluster_test.py, the simulator. */
 #ifndef WEFT_STORE_RETURNS_H
 #define WEFT_STORE_RETURNS_H
 
-#include "resp/reply.h"
-#include "store/merge.h"
+#include "store/recall.h"
 
-/* Records (stamp/record.h) without sequences; their keyspace is a database, and amounts are text. */
+/* All zeros: there is nothing. */
 struct returns {
-    struct reply records;
-    size_t done; /* bytes of it */
-    size_t
-        covers; /* where the last write is that the others lack, + 1: increments of its key are part of it */
-    uint16_t replica;   /* that this node was */
-    bool are_recalled;  /* so far they are only changes, in their order, without values */
-    bool are_foreign;   /* from before there was a cluster: only keys that it lacks return */
-    bool are_forgotten; /* the others do not know any more when they have changed a key */
+    struct reply recalled; /* from the log */
+    struct reply kept;     /* of one life or several */
+    size_t done;           /* bytes of it */
+    size_t covers;         /* where the last key or element is that has returned whole, + 1 */
+    uint64_t began;        /* the node's last stamp before the first one was made */
+    uint64_t made;         /* what is not later than this stamp may have returned already */
+    struct returns_origin {
+        uint64_t
+            logged; /* they have come through a start, and this was the node's last stamp in the log; 0: no */
+        bool are_forgotten; /* the others do not know any more when they have changed a key */
+    } __attribute__((packed)) origin;
 };
 
-/* Before the first piece of a copy replaces the values. False: no memory, and nothing is kept. */
-bool returns_keep(struct returns *returns, const struct merge *merge, bool are_forgotten);
-/* The same for all keys of a server that was alone so far. */
+/* Before the first piece of a copy replaces the values: keeps what was recalled and what the index has.
+ * False: no memory, and nothing is kept. */
+bool returns_keep(struct returns *returns, const struct merge *merge);
+/* The same for all keys of a server that was alone so far: those that the cluster lacks return. */
 bool returns_keep_all(struct returns *returns, const struct merge *merge);
-/* The same after a start, when the index is gone. First, while the log is played: a change of a key that
- * this node has made. The newest `most` bytes are kept. Then, before the first piece, with what was
- * recalled: */
-void returns_recall(struct returns *returns, const struct merge *merge, uint8_t db,
-                    const struct record *change, size_t most);
-bool returns_collect(struct returns *returns, const struct merge *merge);
 /* The next change to be made; the copy is complete. False: there is none any more, and nothing is kept.
- * *outdated counts keys that stay as the others have them. */
+ * *outdated counts keys and elements that stay as the others have them. */
 bool returns_next(struct returns *returns, const struct merge *merge, struct record *record,
                   uint64_t *outdated);
 void returns_free(struct returns *returns);
 static inline bool returns_any(const struct returns *returns)
 {
-    return returns->records.begin != NULL;
+    return reply_len(&returns->kept) || reply_len(&returns->recalled);
 }
 
 #endif

@@ -113,6 +113,16 @@ static void tell_consumer(struct telling *telling, const struct stream_group *gr
     } while (at < consumer->pending.count);
 }
 
+void tell_consumers(struct entry *entry, const struct stream_group *group, tell_record *tell, void *context)
+{
+    struct telling telling = {entry, tell, context, 0, UINT64_MAX};
+    for (uint32_t i = 0; i < group->consumers.count; i++) {
+        const struct stream_consumer *consumer = stream_consumer_at(&entry->value, group, i);
+        if (!slice_equal(stream_consumer_name(consumer), STREAM_NOBODY))
+            tell_consumer(&telling, group, consumer);
+    }
+}
+
 static void tell_beside_entries(struct telling *telling)
 {
     const struct value *stream = &telling->entry->value;
@@ -218,7 +228,7 @@ static bool concerns_entries(const struct tell_place *place, struct record *reco
 {
     struct stream_id id;
     memcpy(&id, record->args[0].ptr, sizeof id);
-    if (record->op == RECORD_STREAM_REMOVE) return stream_id_compare(id, place->id) < 0;
+    if (record->op != RECORD_STREAM_TRIM) return stream_id_compare(id, place->id) < 0;
     if (stream_id_next(&id) && stream_id_compare(id, place->id) < 0) return true;
     /* All that was told is gone, if it was not before. */
     static const int64_t emptied = RECORD_EMPTIED;
@@ -233,10 +243,10 @@ bool tell_concerns(struct tell_place *place, const struct store_env *env, struct
     case RECORD_LIST_INSERT:
     case RECORD_LIST_SET:
     case RECORD_LIST_REMOVE: return concerns_list(place, record);
+    case RECORD_STREAM_APPEND:
     case RECORD_STREAM_REMOVE:
     case RECORD_STREAM_TRIM: return concerns_entries(place, record);
     case RECORD_KEY_EXPIRE:
-    case RECORD_STREAM_APPEND:
     case RECORD_STREAM_SET:
     case RECORD_GROUP_SET:
     case RECORD_GROUP_REMOVE:

@@ -32,6 +32,10 @@ typedef void tell_record(void *context, struct entry *entry, enum record_op op, 
 /* All of it: RECORD_STRING_SET, or RECORD_KEY_STORE and, if that is empty, what follows it. */
 void tell_value(struct entry *entry, tell_record *tell, void *context);
 
+/* The consumers of a group, but for STREAM_NOBODY, with what is pending for each: RECORD_GROUP_DELIVER. */
+struct stream_group;
+void tell_consumers(struct entry *entry, const struct stream_group *group, tell_record *tell, void *context);
+
 /* A collection element by element, however small. */
 void tell_elements(struct entry *entry, tell_record *tell, void *context);
 

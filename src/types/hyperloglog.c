@@ -271,6 +271,64 @@ bool hll_make_dense(struct hll *hll)
     return true;
 }
 
+static bool fits_sparse(const uint8_t *registers)
+{
+    uint32_t used = 0, high = 0;
+    for (int i = 0; i < HLL_REGISTERS; i++) {
+        used += registers[i] > 0;
+        high += registers[i] > VALUE_MAX;
+    }
+    return used <= HLL_JOIN_USED_MAX && high == 0;
+}
+
+/* Each run as long as it can be. */
+static void pack_sparse(struct hll *hll, const uint8_t *registers)
+{
+    uint8_t *to = hll->bytes + HLL_HEADER_LEN;
+    for (uint32_t i = 0, end; i < HLL_REGISTERS; i = end) {
+        uint32_t most = registers[i] ? i + VALUE_RUN_MAX : HLL_REGISTERS;
+        for (end = i + 1; end < most && end < HLL_REGISTERS && registers[end] == registers[i];) end++;
+        to = put_run(to, registers[i], end - i);
+    }
+    hll->len = (uint32_t)(to - hll->bytes);
+}
+
+static enum hll_result join_registers(struct hll *hll, struct slice other)
+{
+    uint8_t before[HLL_REGISTERS] = {0}, joined[HLL_REGISTERS];
+    bool was_dense = hll_is_dense(hll_string(hll)), is_dense = was_dense || hll_is_dense(other);
+    if (!hll_merge(before, hll_string(hll))) return HLL_CORRUPT;
+    memcpy(joined, before, sizeof joined);
+    if (!hll_merge(joined, other)) return HLL_CORRUPT;
+    if (!is_dense && fits_sparse(joined))
+        pack_sparse(hll, joined);
+    else
+        hll_pack(hll, joined);
+    return memcmp(joined, before, sizeof joined) == 0 ? HLL_SAME : HLL_CHANGED;
+}
+
+/* The same where only few registers rise. */
+static enum hll_result join_to_dense(struct hll *hll, struct slice sparse)
+{
+    enum hll_result result = HLL_SAME;
+    struct hll_run run;
+    uint32_t index = 0, offset = HLL_HEADER_LEN;
+    for (; hll_run_next(sparse, &offset, &run); index += run.len) {
+        if (run.len > HLL_REGISTERS - index) return HLL_CORRUPT;
+        for (uint32_t i = 0; i < run.len && run.value; i++)
+            if (raise_dense(hll, (struct hll_rank){(uint16_t)(index + i), run.value}) == HLL_CHANGED)
+                result = HLL_CHANGED;
+    }
+    return index == HLL_REGISTERS && offset == sparse.len ? result : HLL_CORRUPT;
+}
+
+enum hll_result hll_join(struct hll *hll, struct slice other)
+{
+    bool is_dense = hll_is_dense(hll_string(hll));
+    hll_drop_cache(hll);
+    return (is_dense && !hll_is_dense(other) ? join_to_dense : join_registers)(hll, other);
+}
+
 /* ---- the estimate ---- */
 
 /* Ertl's sigma and tau: what registers at 0, and at the highest rank, stand for. */

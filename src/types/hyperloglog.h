@@ -75,6 +75,11 @@ static inline struct slice hll_string(const struct hll *hll)
 }
 /* A sparse one becomes dense when it would be longer than `sparse_max`, or the rank is above 32. */
 enum hll_result hll_raise(struct hll *hll, struct hll_rank rank, uint64_t sparse_max);
+/* Raises its registers to the other's; the cached estimate goes. Whatever is joined, in whatever order, and
+ * whatever this node's settings are: the same bytes. It is dense if one of them was, or more than so many
+ * registers are used. HLL_CORRUPT: one of them is, and `hll` is of no use now. */
+#define HLL_JOIN_USED_MAX 994u /* so 3000 bytes, which is what Redis allows, are enough for a sparse one */
+enum hll_result hll_join(struct hll *hll, struct slice other);
 /* False: corrupt, and as it was. */
 bool hll_make_dense(struct hll *hll);
 /* Makes it a dense one with these registers, whatever it was. */

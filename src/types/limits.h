@@ -32,6 +32,8 @@ struct prng;
     L(packed_bytes, 2048, 64, "bytes of a small list, hash, set, sorted set; at most half a list's chunk")   \
     L(packed_count, 128, 2, "members of a small hash, set, sorted set")                                      \
     L(set_ints, 4096, 32, "bytes of a set of integers")                                                      \
+    L(sequence_leaf, 64, 2, "runs of a list whose order is not settled, in a leaf of their tree")            \
+    L(sequence_node, 32, 3, "branches of a node above them")                                                 \
     L(table_sizes, 18, 2, "sizes through which a table's segment grows before it splits")                    \
     L(stream_small, 1024, 32, "bytes of a small stream")                                                     \
     L(stream_chunk, 4096, 128, "bytes of a stream's chunk")                                                  \
@@ -55,7 +57,9 @@ struct prng;
     L(list_cut, 2048, 16, "elements of a list that are cut out in whole chunks, and freed later")            \
     L(stream_cut, 8, 1, "chunks of a stream that are freed at once when it is trimmed")                      \
     L(consumer_moves, 256, 1, "pending entries of a consumer that still moves when memory is compacted")     \
-    L(image_bytes, 16384, 64, "bytes of an image that are told at once, while the partition is held")
+    L(image_bytes, 16384, 64, "bytes of an image that are told at once, while the partition is held")        \
+    L(edits_rest, 100, 0, "ms that settled increments lie beside a value that is changed all the time")      \
+    L(edits_sum, 16, 1, "increments that are added up anew when an older one arrives")
 
 #define LIMIT_MOST_OF(name, most, least, what) LIMIT_MOST_##name = most,
 enum { LIMITS(LIMIT_MOST_OF) };

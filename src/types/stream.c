@@ -174,14 +174,18 @@ static const uint8_t *read_entry(const uint8_t *at, uint64_t base_ms, struct str
 
 /* ---- chunks and their directory ---- */
 
-static slab_handle new_chunk(struct slab *slab, uint64_t base_ms, uint32_t need)
+static slab_handle make_chunk(struct slab *slab, uint64_t base_ms, uint32_t cap)
 {
-    uint32_t cap = need > DATA_BYTES ? need : DATA_BYTES;
     slab_handle handle = slab_alloc(slab, stream_chunk_size(cap));
     if (handle)
         *(struct stream_chunk *)slab_ptr(slab, handle) =
             (struct stream_chunk){.base_ms = base_ms, .cap = cap};
     return handle;
+}
+
+static slab_handle new_chunk(struct slab *slab, uint64_t base_ms, uint32_t need)
+{
+    return make_chunk(slab, base_ms, need > DATA_BYTES ? need : DATA_BYTES);
 }
 
 /* Makes room for one more slot behind the last. */
@@ -208,19 +212,26 @@ static bool directory_reserve(struct slab *slab, slab_handle *handle)
     return true;
 }
 
+static void directory_put(const struct slab *slab, struct stream_directory *directory, uint32_t index,
+                          struct stream_id lowest, slab_handle handle)
+{
+    const struct stream_chunk *chunk = slab_ptr(slab, handle);
+    struct slot *slot = slot_at(directory, index);
+    directory->bytes += slab_rounded(stream_chunk_size(chunk->cap));
+    memmove(slot + 1, slot, (directory->count++ - index) * sizeof *slot);
+    *slot = (struct slot){.lowest = lowest, .chunk = handle};
+}
+
 static void directory_push(const struct slab *slab, struct stream_directory *directory,
                            struct stream_id lowest, slab_handle handle)
 {
-    const struct stream_chunk *chunk = slab_ptr(slab, handle);
-    directory->bytes += slab_rounded(stream_chunk_size(chunk->cap));
-    *slot_at(directory, directory->count++) = (struct slot){.lowest = lowest, .chunk = handle};
+    directory_put(slab, directory, directory->count, lowest, handle);
 }
 
-/* Moves the last chunk, which gets no more entries, to a place that fits. */
-static void seal(struct slab *slab, struct stream_directory *directory)
+/* Moves a chunk that gets no more entries to a place that fits. */
+static void seal(struct slab *slab, struct stream_directory *directory, uint32_t index)
 {
-    if (directory->count == 0) return;
-    struct slot *slot = slot_at(directory, directory->count - 1);
+    struct slot *slot = slot_at(directory, index);
     struct stream_chunk *chunk = slab_ptr(slab, slot->chunk);
     uint32_t used = chunk->end - chunk->begin, cap = chunk->cap;
     if (cap - used <= SEAL_SPARE) return;
@@ -334,7 +345,8 @@ static int append_chunk(struct value *stream, const struct draft *draft, struct 
     root_at(stream)->directory = directory;
     slab_handle handle = new_chunk(slab, draft->id.ms, need);
     if (!handle) return VALUE_NO_MEMORY;
-    seal(slab, directory_at(slab, directory));
+    uint32_t count = directory_at(slab, directory)->count;
+    if (count > 0) seal(slab, directory_at(slab, directory), count - 1);
     write_behind(slab_ptr(slab, handle), draft, need, stored);
     directory_push(slab, directory_at(slab, directory), draft->id, handle);
     root_at(stream)->newest = handle;
@@ -409,6 +421,122 @@ int stream_append_packed(struct value *stream, uint32_t chunk_entries, struct st
     struct draft draft = {
         .id = id, .packed = fields.ptr, .fields_len = (uint32_t)fields.len, .chunk_entries = chunk_entries};
     return append(stream, &draft, &stored);
+}
+
+/* ---- inserting ---- */
+
+static struct draft draft_again(const struct stream_entry *entry)
+{
+    return (struct draft){
+        .id = entry->id, .packed = entry->fields.ptr, .fields_len = (uint32_t)entry->fields.len};
+}
+
+/* Makes room at `at`, in a run that has it behind its end. */
+static void insert_at(const struct draft *draft, uint64_t base_ms, uint8_t *at, const uint8_t *end)
+{
+    memmove(at + entry_size(draft_content(draft, base_ms)), at, (size_t)(end - at));
+    draft_write(draft, base_ms, at);
+}
+
+/* The entry gets a chunk of its own, with those behind it from within a chunk, and some room for more that
+ * come late. */
+static int split(struct value *stream, const struct draft *draft, const struct stream_iter *iter)
+{
+    struct slab *slab = stream->slab;
+    struct stream_entry entry;
+    bool is_first = iter->at == iter->begin;
+    const uint8_t *tail = is_first ? iter->end : iter->at;
+    uint32_t used = (uint32_t)entry_size(draft_content(draft, draft->id.ms)), moved = 0;
+    for (const uint8_t *at = tail; at != iter->end; moved++) {
+        at = read_entry(at, iter->base_ms, &entry);
+        struct draft again = draft_again(&entry);
+        used += (uint32_t)entry_size(draft_content(&again, draft->id.ms));
+    }
+    slab_handle handle = root_at(stream)->directory;
+    if (!directory_reserve(slab, &handle)) return VALUE_NO_MEMORY;
+    root_at(stream)->directory = handle;
+    struct stream_directory *directory = directory_at(slab, handle);
+    bool is_last = !is_first && iter->index + 1 == directory->count;
+    handle = (is_last ? new_chunk : make_chunk)(slab, draft->id.ms, used + CHUNK_BYTES / 8);
+    if (!handle) return VALUE_NO_MEMORY;
+    struct stream_chunk *chunk = slab_ptr(slab, handle), *old = chunk_of(slab, directory, iter->index);
+    struct slice stored;
+    write_behind(chunk, draft, entry_size(draft_content(draft, draft->id.ms)), &stored);
+    for (const uint8_t *at = tail; at != iter->end;) {
+        at = read_entry(at, iter->base_ms, &entry);
+        struct draft again = draft_again(&entry);
+        write_behind(chunk, &again, entry_size(draft_content(&again, draft->id.ms)), &stored);
+    }
+    old->end = (uint32_t)(tail - old->data);
+    old->count -= moved;
+    if (is_first) {
+        read_entry(iter->at, iter->base_ms, &entry);
+        slot_at(directory, iter->index)->lowest = entry.id;
+    }
+    directory_put(slab, directory, iter->index + !is_first, draft->id, handle);
+    if (!is_first) seal(slab, directory, iter->index);
+    return VALUE_OK;
+}
+
+static int insert_large(struct value *stream, const struct draft *draft)
+{
+    struct stream_iter iter;
+    stream_iter_seek(stream, draft->id, false, &iter);
+    struct stream_chunk *chunk = chunk_of(stream->slab, iter.directory, iter.index);
+    struct slot *slot = slot_at(iter.directory, iter.index);
+    if (draft->id.ms < chunk->base_ms || chunk->count >= draft->chunk_entries ||
+        chunk->cap - chunk->end < entry_size(draft_content(draft, chunk->base_ms)))
+        return split(stream, draft, &iter);
+    size_t at = (size_t)(iter.at - chunk->data);
+    insert_at(draft, chunk->base_ms, chunk->data + at, chunk->data + chunk->end);
+    chunk->end += (uint32_t)entry_size(draft_content(draft, chunk->base_ms));
+    chunk->count++;
+    if (stream_id_compare(draft->id, slot->lowest) < 0) slot->lowest = draft->id;
+    return VALUE_OK;
+}
+
+/* *fits: the small form can take it. */
+static int insert_small(struct value *stream, const struct draft *draft, bool *fits)
+{
+    struct stream_iter iter;
+    uint64_t base_ms = root_at(stream)->base_ms;
+    size_t need = entry_size(draft_content(draft, base_ms));
+    uint32_t len = stream->len;
+    *fits = root_at(stream)->count > 0 && root_at(stream)->count < draft->chunk_entries &&
+            draft->id.ms >= base_ms && len - STREAM_EMPTY_AREA + need <= STREAM_SMALL_MAX;
+    if (!*fits) return VALUE_OK;
+    stream_iter_seek(stream, draft->id, false, &iter);
+    size_t at = (size_t)(iter.at - stream->bytes);
+    if (!stream->resize(stream, len + (uint32_t)need)) return VALUE_NO_MEMORY;
+    insert_at(draft, base_ms, stream->bytes + at, stream->bytes + len);
+    return VALUE_OK;
+}
+
+int stream_insert_packed(struct value *stream, uint32_t chunk_entries, struct stream_id id,
+                         struct slice fields)
+{
+    bool fits = false;
+    CHECK(fields.len <= STREAM_FIELDS_MAX);
+    if (stream_id_compare(id, root_at(stream)->last) > 0)
+        return stream_append_packed(stream, chunk_entries, id, fields);
+    struct draft draft = {
+        .id = id, .packed = fields.ptr, .fields_len = (uint32_t)fields.len, .chunk_entries = chunk_entries};
+    if (root_at(stream)->tag == TAG_SMALL) {
+        if (insert_small(stream, &draft, &fits) != VALUE_OK) return VALUE_NO_MEMORY;
+        if (!fits && become_large(stream) != VALUE_OK) return VALUE_NO_MEMORY;
+    }
+    struct slice stored;
+    bool is_empty = root_at(stream)->count == 0;
+    if (!fits &&
+        (is_empty ? append_chunk(stream, &draft, &stored) : insert_large(stream, &draft)) != VALUE_OK) {
+        become_small(stream);
+        return VALUE_NO_MEMORY;
+    }
+    struct root *root = root_at(stream);
+    root->count++;
+    root->added++;
+    root_forget(root);
+    return VALUE_OK;
 }
 
 /* ---- removing ---- */
@@ -703,6 +831,20 @@ bool stream_find(const struct value *stream, struct stream_id id, struct stream_
     struct stream_iter iter;
     stream_iter_seek(stream, id, false, &iter);
     return stream_iter_next(&iter, entry) && stream_id_compare(entry->id, id) == 0;
+}
+
+uint64_t stream_count_behind(const struct value *stream, struct stream_id id)
+{
+    struct stream_iter iter;
+    struct stream_entry entry;
+    uint64_t count = 0;
+    bool more;
+    stream_iter_seek(stream, id, true, &iter);
+    const uint32_t run = iter.index;
+    while ((more = stream_iter_next(&iter, &entry)) && iter.index == run) count++;
+    for (uint32_t i = iter.index; more && i < iter.directory->count; i++)
+        count += chunk_of(stream->slab, iter.directory, i)->count;
+    return count;
 }
 
 uint32_t stream_chunks(const struct value *stream)

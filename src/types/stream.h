@@ -95,6 +95,10 @@ int stream_append(struct value *stream, uint32_t chunk_entries, struct stream_id
                   const struct slice *strings, uint32_t n, struct slice *stored);
 int stream_append_packed(struct value *stream, uint32_t chunk_entries, struct stream_id id,
                          struct slice fields);
+/* The same for an entry that was made elsewhere: `id`, which is not there, may be anywhere, and it gets its
+ * place among the others. Costs a move of less than a chunk. */
+int stream_insert_packed(struct value *stream, uint32_t chunk_entries, struct stream_id id,
+                         struct slice fields);
 /* False: no such entry. `deleted`, not trimmed: counts for the highest ID deleted. */
 bool stream_remove(struct value *stream, struct stream_id id, bool deleted);
 
@@ -133,6 +137,8 @@ bool stream_iter_prev(struct stream_iter *iter, struct stream_entry *entry);
 bool stream_first(const struct value *stream, struct stream_entry *entry);
 bool stream_last(const struct value *stream, struct stream_entry *entry);
 bool stream_find(const struct value *stream, struct stream_id id, struct stream_entry *entry);
+/* Entries whose IDs are > id: O(a chunk and the number of chunks). */
+uint64_t stream_count_behind(const struct value *stream, struct stream_id id);
 /* The number of runs that its entries are in, a small stream's included. */
 uint32_t stream_chunks(const struct value *stream);
 

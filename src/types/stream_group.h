@@ -21,6 +21,9 @@
 #include "types/zset_tree.h"
 
 #define STREAM_READ_UNKNOWN ((int64_t)-1)
+/* The consumer that stands for none: what is pending for it came late from another node, behind what its
+ * group had read, and nobody has got it yet. */
+#define STREAM_NOBODY       SLICE("weft:nobody")
 #define STREAM_NEVER_ACTIVE ((int64_t)-1)
 
 struct stream_group {

@@ -201,7 +201,8 @@ TABLE_INLINE static inline void table_prefetch_items(struct table_segment segmen
         do {
             const char *item = slab_ptr(slab, buckets[home].handles[__builtin_ctz(mask)]);
             __builtin_prefetch(item);
-            __builtin_prefetch(item + 64);
+            __builtin_prefetch(item + 48);
+            __builtin_prefetch(item + 96);
             mask &= mask - 1;
         } while (mask);
     } else if (buckets[home].control & TABLE_NEIGHBOUR) {

@@ -1,147 +1,27 @@
 #!/usr/bin/python3
 """Several nodes that all take writes (src/cluster/): whatever happens between them, they come to the same values, and
 counters add up."""
-import concurrent.futures
 import os
-import random
 import shutil
+import socket
+import struct
+import subprocess
 import sys
 import tempfile
 import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Suite, equal, true, wait_until  # noqa: E402
-from relay import Network  # noqa: E402
+from cluster import Cluster, Writers, at_once  # noqa: E402
+from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('cluster')
 
 
-def at_once(function, nodes):
-    """Nodes that start need each other to find out who begins."""
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(function, nodes))
-
-
-class Cluster:
-    """`size` nodes behind a network of their own. Use: with Cluster(t, 3) as c."""
-
-    def __init__(self, t, size, args=(), first=None):
-        self.t, self.args = t, list(args)
-        self.network = Network(size)
-        self.nodes = {}
-        self.first = range(1, (first or size) + 1)
-        at_once(self.add, self.first)
-        self.wait_joined()
-
-    def add(self, node, *args):
-        links = servers.free_port()
-        self.network.listen(node, links)
-        seeds = ','.join('127.0.0.1:%d' % self.network.port(n) for n in sorted({*self.first, node}))
-        self.nodes[node] = self.t.start(args=[
-            '--cluster-node-id', node, '--cluster-port', links, '--cluster-announce-bus-port', self.network.port(node),
-            '--cluster-seeds', seeds, '--cluster-secret', 'shared', *self.args, *args])
-        return self.nodes[node]
-
-    def wait_joined(self, seconds=20):
-        for node, s in sorted(self.nodes.items()):
-            wait_until(lambda s=s: s.conn().call('DBSIZE')[0] == ':', seconds, 'node %d serves' % node)
-
-    def info(self, node):
-        with self.nodes[node].conn() as c:
-            return dict(x.split(':', 1) for x in c('INFO', 'cluster').decode().splitlines() if ':' in x)
-
-    def peer(self, node, other):
-        return dict(x.split('=', 1) for x in self.info(node)['peer%d' % other].split(','))
-
-    def contents(self, node):
-        """All keys with their values, and whether they have a deadline."""
-        read = {b'string': ('GET',), b'hash': ('HGETALL',), b'set': ('SMEMBERS',),
-                b'zset': ('ZRANGE', 0, -1, 'WITHSCORES')}
-        out = {}
-        with self.nodes[node].conn() as c:
-            keys = c('KEYS', '*')
-            kinds = [kind for _, kind in c.pipeline([('TYPE', key) for key in keys])]
-            ask = [(read[kind][0], key, *read[kind][1:]) for key, kind in zip(keys, kinds) if kind in read]
-            values = dict(zip((words[1] for words in ask), map(plain, c.pipeline(ask))))
-            deadlines = c.pipeline([('PEXPIRETIME', key) for key in keys])
-        for key, kind, (_, deadline) in zip(keys, kinds, deadlines):
-            value = values.get(key)
-            if kind == b'hash' and not value:
-                continue  # its fields are dead, which some may not know yet
-            if kind == b'hash' and value:
-                value = tuple(sorted(zip(value[::2], value[1::2])))
-            elif kind == b'set' and value:
-                value = tuple(sorted(value))
-            out[key] = (kind, value, deadline)
-        return out
-
-    def wait_equal(self, seconds=20):
-        """All nodes come to the same. Returns it."""
-        def compare():
-            self.last = [self.contents(n) for n in self.nodes]
-            return all(x == self.last[0] for x in self.last)
-        try:
-            wait_until(compare, seconds, 'all nodes have the same')
-        except AssertionError:
-            for key in sorted(set().union(*self.last)):
-                values = [x.get(key) for x in self.last]
-                if any(v != values[0] for v in values):
-                    print('    differs: %r: %.300r' % (key, values), flush=True)
-            raise
-        return self.last[0]
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.network.close()
-
-
-def random_write(rng, c):
-    key = '%d' % rng.randrange(12)
-    member = 'm%d' % rng.randrange(5)
-    c.call(*rng.choice([
-        ('SET', 's' + key, rng.randrange(100)), ('SET', 's' + key, rng.randrange(100), 'EX', 1000), ('INCR', 's' + key),
-        ('APPEND', 's' + key, 7), ('SETRANGE', 's' + key, 3, member), ('SETBIT', 's' + key, rng.randrange(99), 1),
-        ('BITFIELD', 's' + key, 'INCRBY', 'u5', rng.randrange(99), 3),
-        ('DEL', 's' + key), ('HSET', 'h' + key, member, rng.randrange(100)), ('HDEL', 'h' + key, member),
-        ('HINCRBY', 'h' + key, member, 3), ('HEXPIRE', 'h' + key, 900, 'FIELDS', 1, member),
-        ('HPERSIST', 'h' + key, 'FIELDS', 1, member), ('HSETEX', 'h' + key, 'EX', 800, 'FIELDS', 1, member, 5),
-        ('SADD', 'S' + key, member), ('SREM', 'S' + key, member),
-        ('ZADD', 'z' + key, rng.randrange(9), member), ('ZINCRBY', 'z' + key, 2, member), ('ZREM', 'z' + key, member),
-        ('DEL', rng.choice('hSz') + key), ('EXPIRE', rng.choice('shSz') + key, 900),
-        ('PERSIST', rng.choice('shSz') + key), ('RENAME', 's' + key, 's%d' % rng.randrange(12)),
-        ('SUNIONSTORE', 'S' + key, 'S1', 'S2'),
-    ]))
-
-
-class Writers:
-    """A thread for each node that writes until the end of the block, and counts what was answered."""
-
-    def __init__(self, cluster, seed=1):
-        self.cluster, self.running, self.sum = cluster, True, 0
-        self.threads = [threading.Thread(target=self._write, args=(node, seed * 100 + node)) for node in cluster.nodes]
-
-    def _write(self, node, seed):
-        rng, done = random.Random(seed), 0
-        with self.cluster.nodes[node].conn() as c:
-            while self.running:
-                random_write(rng, c)
-                done += c.call('INCR', 'counter')[0] == ':'
-        self.sum += done
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.running = False
-        for thread in self.threads:
-            thread.join()
+def stream_id(text):
+    return tuple(map(int, text.split(b'-')))
 
 
 @suite.test
@@ -152,6 +32,7 @@ def what_one_takes_all_have(t):
             for i in range(200):
                 c('SET', 'k%d-%d' % (node, i), i)
         equal(len(cluster.wait_equal()), 600)
+        wait_until(lambda: cluster.info(1)['cluster_unsettled_bytes'] == '0', 10, 'nothing is remembered at rest')
 
 
 @suite.test
@@ -161,6 +42,42 @@ def writes_on_all_nodes_converge(t):
             time.sleep(3)
         both = cluster.wait_equal()
         equal(both[b'counter'][1], b'%d' % writers.sum)
+
+
+@suite.test
+def a_queue_between_nodes(t):
+    with Cluster(t, 3) as cluster:
+        with cluster.nodes[1].conn() as c, cluster.nodes[2].conn() as other, cluster.nodes[3].conn() as third:
+            c('RPUSH', 'done', 0)
+            other.send([('BLMOVE', 'jobs', 'done', 'LEFT', 'RIGHT', 10)])
+            c('RPUSH', 'jobs', 'a')
+            equal(plain(other.read()), b'a')       # a push on one node wakes who waits on another
+            cluster.wait_equal()
+            equal(third('LRANGE', 'done', 0, -1), [b'0', b'a'])
+            cluster.network.isolate(3)
+            taken = 0
+            for i in range(900):
+                c('RPUSH', 'jobs', i)
+                third('RPUSH', 'jobs', -i)
+                if i % 3:
+                    equal([c('LPOP', 'jobs'), third('LPOP', 'jobs')], [b'%d' % taken, b'%d' % -taken])
+                    taken += 1
+            cluster.network.heal()
+            left = cluster.wait_equal()[b'jobs'][1]
+            equal(sorted(map(int, left)), sorted([*range(-899, -599), *range(600, 900)]))
+            wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 10, 'nothing is remembered')
+
+
+@suite.test
+def what_all_have_is_forgotten_at_once(t):
+    with Cluster(t, 3) as cluster, cluster.nodes[1].conn() as c:
+        took = []
+        for _ in range(5):
+            c('SET', 'k', 1)
+            began = time.monotonic()
+            wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 10, 'all have it')
+            took.append(time.monotonic() - began)
+        true(min(took) < 0.3, 'they tell each other without being asked: %s' % took)
 
 
 @suite.test
@@ -175,6 +92,135 @@ def a_partition_heals(t):
             time.sleep(1.5)
             cluster.network.heal()
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
+
+
+@suite.test
+def damaged_bytes_are_sent_again(t):
+    with Cluster(t, 3) as cluster:
+        cluster.network.damage = 0.01
+        with Writers(cluster) as writers:
+            wait_until(lambda: all(b'damaged on its way' in s.log() for s in cluster.nodes.values()), 20, 'all notice')
+        cluster.network.damage = 0
+        equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
+
+
+@suite.test
+def what_two_nodes_count_apart_a_redis_reads(t):
+    with Cluster(t, 2) as cluster, reference().conn() as redis:
+        one, two = (s.conn() for s in cluster.nodes.values())
+        for few, many in ('sparse', 100), ('dense', 20000):
+            one('PFADD', few, 'both')
+            cluster.wait_equal()
+            cluster.network.isolate(2)
+            for c, name in (one, 'a'), (two, 'b'):
+                c.pipeline([('PFADD', few, *['%s%d' % (name, i + j) for j in range(20)]) for i in range(0, many, 20)])
+            cluster.network.heal()
+            value = cluster.wait_equal()[few.encode()][1]
+            redis('SET', few, value)
+            redis('DEL', 'all')
+            redis('PFADD', 'all', 'both', *['%s%d' % (name, i) for name in 'ab' for i in range(many)])
+            equal(redis('PFCOUNT', few), redis('PFCOUNT', 'all'))
+            equal(two('PFCOUNT', few), redis('PFCOUNT', 'all'))
+
+
+@suite.test
+def streams_merge(t):
+    with Cluster(t, 2) as cluster:
+        one, two = (s.conn() for s in cluster.nodes.values())
+        one('XADD', 'ahead', '%d-7' % 2**42, 'from', 'one')  # so clocks do not tell IDs apart
+        cluster.wait_equal()
+        cluster.network.isolate(2)
+        given = {key: [] for key in ('x', 'ahead')}
+        for key, ids in given.items():
+            for c in one, two:
+                ids += map(plain, c.pipeline([('XADD', key, '*', 'n', i) for i in range(300)]))
+        gone = given['x'][0], given['x'][-1]
+        equal([one('XDEL', 'x', gone[0]), two('XDEL', 'x', gone[1])], [1, 1])
+        equal(two('XTRIM', 'ahead', 'MAXLEN', 300), 1)  # what it has seen
+        cluster.network.heal()
+        both = cluster.wait_equal()
+        equal([entry[0] for entry in both[b'x'][1]], sorted(set(given['x']) - set(gone), key=stream_id))
+        equal([entry[0] for entry in both[b'ahead'][1]], sorted(set(given['ahead']), key=stream_id))
+        equal(len(both[b'ahead'][1]), 600)
+
+
+@suite.test
+def consumer_groups_merge(t):
+    """Workers on two nodes get every entry, also those that come late; what is acknowledged stays so."""
+    def read(c, consumer, *options):
+        got = plain(c.call('XREADGROUP', 'GROUP', 'g', consumer, *options, 'STREAMS', 'x', '>'))
+        return [entry for entry, _ in got[0][1]] if got else []
+
+    with Cluster(t, 3, first=2) as cluster:
+        one, two = (s.conn() for s in cluster.nodes.values())
+        equal(one('XGROUP', 'CREATE', 'x', 'g', '$', 'MKSTREAM'), b'OK')
+        old = [one('XADD', 'x', '*', 'n', i) for i in range(10)]
+        cluster.wait_equal()
+        true(two.call('XGROUP', 'CREATE', 'x', 'g', 0)[1].startswith(b'BUSYGROUP'), 'it is there')
+        true(two.call('XCLAIM', 'x', 'g', 'b', 0, '1-1', 'LASTID', '9-9')[1].startswith(b'ERR This does not'), 'LASTID')
+        equal(read(one, 'a', 'COUNT', 4), old[:4])
+        cluster.wait_equal()
+        equal([dict(zip(x[::2], x[1::2]))[b'lag'] for x in plain(two.call('XINFO', 'GROUPS', 'x'))], [6])
+        true(b'stands for' in two.call('XREADGROUP', 'GROUP', 'g', 'weft:nobody', 'STREAMS', 'x', '>')[1], 'reserved')
+        equal(read(two, 'b', 'COUNT', 3), old[4:7])
+        cluster.wait_equal()
+        cluster.network.isolate(2)
+        given = [c('XADD', 'x', '*', 'n', i) for i in range(20) for c in (one, two)]
+        first, second = read(one, 'a'), read(two, 'b')
+        equal([first, second], [old[7:] + given[::2], old[7:] + given[1::2]])
+        equal(two('XACK', 'x', 'g', *second), 23)
+        cluster.network.heal()
+        groups = cluster.wait_equal()[b'x'][3]
+        equal([(entry, who) for entry, who, _ in groups[0][3]],  # those that node 2 has not acknowledged
+              [(entry, b'a') for entry in old[:4]] + [(entry, b'b') for entry in old[4:7]] +
+              [(entry, b'a') for entry in given[::2]])
+        cluster.network.isolate(2)
+        late = two('XADD', 'x', '*', 'late', 1)
+        time.sleep(0.005)
+        newer = one('XADD', 'x', '*', 'n', 1)
+        equal(read(one, 'a'), [newer])
+        cluster.network.heal()
+        cluster.wait_equal()
+        with t.start().conn() as alone:     # what nobody has got goes where the stream goes
+            equal(alone('RESTORE', 'x', 0, two('DUMP', 'x')), b'OK')
+            equal([read(alone, 'c', 'NOACK'), read(alone, 'c', 'NOACK')], [[late], []])
+        equal(read(two, 'b'), [late])
+        cluster.add(3)
+        cluster.wait_joined()
+        cluster.wait_equal()
+        equal(read(cluster.nodes[3].conn(), 'c'), [])
+        equal(cluster.nodes[3].conn()('XACK', 'x', 'g', late, newer), 2)
+        cluster.wait_equal()
+        blocked = cluster.nodes[3].conn()
+        blocked.send([('XREADGROUP', 'GROUP', 'g', 'c', 'BLOCK', 0, 'STREAMS', 'x', '>')])
+        entry = one('XADD', 'x', '*', 'n', 2)
+        equal(plain(blocked.read())[0][1][0][0], entry)
+
+
+@suite.test
+def who_reads_a_stream_waits_for_others(t):
+    """With a holdback XREAD skips nothing that another node has added a little earlier."""
+    with Cluster(t, 2, ['--stream-holdback-ms', 20000]) as cluster:
+        one, two, reader = cluster.nodes[1].conn(), cluster.nodes[2].conn(), cluster.nodes[1].conn()
+        first = one('XADD', 'x', '*', 'n', 0)
+        cluster.wait_equal()
+        wait_until(lambda: one.call('XREAD', 'STREAMS', 'x', 0)[1], 10, 'all nodes have it')
+        cluster.network.isolate(2)
+        early = two('XADD', 'x', '*', 'n', 1)
+        time.sleep(0.005)       # or their nodes' numbers decide
+        late = one('XADD', 'x', '*', 'n', 2)
+        reader.send([('XREAD', 'BLOCK', 0, 'STREAMS', 'x', first)])
+        time.sleep(0.2)
+        equal(one('XREAD', 'STREAMS', 'x', first), None)
+        cluster.network.heal()
+        equal([entry for entry, _ in plain(reader.read())[0][1]], [early, late])
+        cluster.network.isolate(2)
+        one('CONFIG', 'SET', 'stream-holdback-ms', 300)
+        began = time.monotonic()
+        alone = one('XADD', 'x', '*', 'n', 3)
+        reader.send([('XREAD', 'BLOCK', 0, 'STREAMS', 'x', late)])
+        equal(plain(reader.read())[0][1][0][0], alone)
+        true(0.25 < time.monotonic() - began < 5, 'it waits no longer for who is out of reach')
 
 
 @suite.test
@@ -217,16 +263,33 @@ def a_lost_node_gives_back(t):
         with cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as lost:
             one('MSET', 'n', 10, 'stays', 1, 'here', 1, 'there', 1, 'gone', 1)
             one('HSET', 'h', 'a', 1, 'b', 1)
+            one('HSET', 'both', 'a', 1, 'b', 1)
             one('ZADD', 'z', 5, 'm')
+            one('RPUSH', 'jobs', 1, 2)
+            one('XADD', 'x', '5-5', 'f', 1)
+            one('XADD', 'x', '5-6', 'f', 1)
+            one('XGROUP', 'CREATE', 'x', 'g', 0)
+            one('XREADGROUP', 'GROUP', 'g', 'one', 'COUNT', 1, 'STREAMS', 'x', '>')
+            one('PFADD', 'p', 'a')
             cluster.wait_equal()
             cluster.network.isolate(3)
             for command in ('INCRBY n 5', 'SET early lost', 'SET here lost EX 1000', 'HINCRBY h a 2', 'DEL gone',
-                            'SADD s x y', 'ZINCRBY z 0.5 m', 'INCRBYFLOAT f 1.5'):
+                            'SADD s x y', 'ZINCRBY z 0.5 m', 'INCRBYFLOAT f 1.5', 'XADD x 6-6 f lost', 'PFADD p b',
+                            'RPUSH jobs 3 4', 'LPUSH jobs 0 -1', 'RPUSH list a b c', 'LPOP list',
+                            'HSET both a lost b lost', 'HSETEX both EX 1000 FIELDS 1 timed 1', 'ZADD z 1 lost',
+                            'XREADGROUP GROUP g lost STREAMS x >', 'XACK x g 5-5 5-6', 'XGROUP CREATE x new 5-5'):
                 lost(*command.split())
             time.sleep(0.05)
             one('MSET', 'early', 'one', 'there', 'one')
             one('INCR', 'n')
             one('HINCRBY', 'h', 'a', 4)
+            one('HSET', 'both', 'b', 'one', 'c', 'one')
+            one('SADD', 's', 'z')
+            one('ZADD', 'z', 2, 'one')
+            one('LMOVE', 'jobs', 'jobs', 'LEFT', 'RIGHT')
+            one('XADD', 'x', '7-7', 'f', 'one')
+            one('XREADGROUP', 'GROUP', 'g', 'one', 'STREAMS', 'x', '>')
+            one('PFADD', 'p', 'c')
             for i in range(60):
                 one('SET', 'much%d' % i, 'x' * 40000)
             wait_until(lambda: cluster.info(1)['cluster_peers'] == '1', 20, 'the others go on without it')
@@ -235,14 +298,24 @@ def a_lost_node_gives_back(t):
             wait_until(lambda: cluster.info(3)['cluster_state'] == 'joining' or
                        cluster.info(3)['cluster_returned_changes'] != '0', 20, 'it joins anew')
         cluster.wait_joined()
-        wanted = {'n': b'16', 'stays': b'1', 'here': b'lost', 'there': b'one', 'early': b'one', 'f': b'1.5',
-                  'h': ((b'a', b'7'), (b'b', b'1')), 's': (b'x', b'y'), 'z': [b'm', b'5.5']}
+        log = [[b'5-5', [b'f', b'1']], [b'5-6', [b'f', b'1']], [b'6-6', [b'f', b'lost']], [b'7-7', [b'f', b'one']]]
+        wanted = {'x': log, 'n': b'16', 'stays': b'1', 'here': b'lost', 'there': b'one', 'early': b'one', 'f': b'1.5',
+                  'h': ((b'a', b'7'), (b'b', b'1')), 's': (b'x', b'y', b'z'),
+                  'z': [b'lost', b'1', b'one', b'2', b'm', b'5.5'],
+                  'both': ((b'a', b'lost'), (b'b', b'one'), (b'c', b'one'), (b'timed', b'1')),
+                  'jobs': [b'-1', b'0', b'2', b'1', b'3', b'4'], 'list': [b'b', b'c']}
 
         def values():
-            return {k.decode(): v[1] for k, v in cluster.contents(3).items() if not k.startswith(b'much')}
+            return {k.decode(): v[1] for k, v in cluster.contents(3).items() if not k.startswith((b'much', b'p'))}
         wait_until(lambda: values() == wanted, 10, 'all has returned')
         both = cluster.wait_equal()
         true(both[b'here'][2] > 0, 'with its deadline')
+        # What it had acknowledged is done; what it had read, and the others had not heard of, is still its own.
+        pending = [(b'g', [(b'6-6', b'lost'), (b'7-7', b'one')]), (b'new', [])]
+        wait_until(lambda: [(group[0], [x[:2] for x in group[3]]) for group in cluster.wait_equal()[b'x'][3]] ==
+                   pending, 10, 'so have its groups')
+        equal(cluster.nodes[1].conn()('PFCOUNT', 'p'), 3)
+        true(cluster.nodes[1].conn()('HTTL', 'both', 'FIELDS', 1, 'timed')[0] > 0, 'the field with its deadline')
 
 
 @suite.test
@@ -266,21 +339,123 @@ def a_killed_node_gives_back_what_it_has_logged(t):
         with cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as killed:
             one('MSET', 'n', 10, 'both', 1)
             one('HSET', 'h', 'a', 1)
+            one('XADD', 'x', '1-1', 'f', 1)
+            one('XADD', 'x', '2-2', 'f', 2)
+            one('XGROUP', 'CREATE', 'x', 'g', 0)
             cluster.wait_equal()
             cluster.network.isolate(3)
-            for command in ('INCRBY n 5', 'INCRBY n 5', 'SET mine 1', 'SET mine 2', 'SET both killed', 'HINCRBY h a 2',
+            for command in ('XREADGROUP GROUP g killed STREAMS x >', 'XACK x g 1-1',
+                            'INCRBY n 5', 'INCRBY n 5', 'SET mine 1', 'SET mine 2', 'SET both killed', 'HINCRBY h a 2',
                             'HSET h b 3', 'SADD s x', 'INCRBYFLOAT f 1.5'):
                 killed(*command.split())
             time.sleep(0.05)
             one('SET', 'both', 'one')
             one('INCR', 'n')
+            one('HSET', 'h', 'c', 1)
+            one('XADD', 'x', '3-3', 'f', 3)
         cluster.nodes[3].kill()
         cluster.network.heal()
         cluster.nodes[3].start()
         cluster.wait_joined()
-        wanted = {b'n': b'21', b'both': b'one', b'mine': b'2', b'f': b'1.5', b'h': ((b'a', b'3'), (b'b', b'3')),
-                  b's': (b'x',)}
-        wait_until(lambda: {k: v[1] for k, v in cluster.contents(3).items()} == wanted, 10, 'all has returned')
+        wanted = {b'n': b'21', b'both': b'one', b'mine': b'2', b'f': b'1.5',
+                  b'h': ((b'a', b'3'), (b'b', b'3'), (b'c', b'1')), b's': (b'x',),
+                  b'x': [[b'%d-%d' % (i, i), [b'f', b'%d' % i]] for i in (1, 2, 3)]}
+        wait_until(lambda: {k: v[1] for k, v in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
+        wait_until(lambda: cluster.wait_equal()[b'x'][3] == [(b'g', b'2-2', [b'killed'], [(b'2-2', b'killed', 1)])],
+                   10, 'so has its group')
+
+
+def both_sides_change(t, end_life):
+    """Node 3 is cut off, both sides change the same keys, and end_life(cluster) makes node 3 join anew."""
+    def run(node, *lines):
+        with cluster.nodes[node].conn() as c:
+            for line in lines:
+                c(*line.split())
+        time.sleep(0.05)
+
+    with Cluster(t, 3, ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb']) as cluster:
+        run(1, 'HSET h gone 1 again 1 stays 1', 'SADD s gone stays', 'ZADD z 1 gone 2 stays', 'SADD alone gone stays',
+            'SET kept 1 EX 1000', 'SET rate 1', 'RPUSH jobs old', 'XADD x 1-1 f 1', 'XADD x 2-2 f 2', 'SADD deleted a')
+        cluster.wait_equal()
+        wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in cluster.nodes), 20, 'settled')
+        cluster.network.isolate(3)
+        run(1, 'INCR rate', 'RPUSH jobs theirs', 'XADD x 3-3 f 3', 'HINCRBY h stays 4')
+        run(3, 'HDEL h gone again', 'SREM s gone', 'ZREM z gone', 'SREM alone gone', 'PERSIST kept', 'DEL deleted',
+            'HSET h n 1', 'HINCRBY h n 2', 'ZADD z 5 n', 'ZINCRBY z 2 n', 'INCR rate', 'EXPIRE rate 1000',
+            'RPUSH jobs ours done', 'RPOP jobs', 'XDEL x 1-1', 'RPUSH jobs ours', 'RPOP jobs', 'INCRBY window 7',
+            'PEXPIRE window 10', 'HEXPIRE h 1000 FIELDS 1 stays', 'SELECT 1', 'SET flushed 1')
+        run(3, 'INCR window')
+        run(1, 'HSET h again 2', 'SADD s new', 'ZADD z 3 new', 'SELECT 1', 'FLUSHDB')
+        end_life(cluster)
+        wanted = {b'h': ((b'again', b'2'), (b'n', b'3'), (b'stays', b'5')), b's': (b'new', b'stays'), b'kept': b'1',
+                  b'z': [b'stays', b'2', b'new', b'3', b'n', b'7'], b'alone': (b'stays',), b'rate': b'3',
+                  b'window': b'1',
+                  b'jobs': [b'old', b'theirs', b'ours'], b'x': [[b'2-2', [b'f', b'2']], [b'3-3', [b'f', b'3']]]}
+        wait_until(lambda: {k: v[1] for k, v in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
+        cluster.wait_joined()
+        equal([key for key, value in cluster.wait_equal().items() if value[2] > 0], [b'rate'])
+        ttl, _, flushed = map(plain, cluster.nodes[1].conn().pipeline([
+            ('HTTL', 'h', 'FIELDS', 1, 'stays'), ('SELECT', 1), ('GET', 'flushed')]))
+        equal((ttl[0] > 0, flushed), (True, None))
+
+
+def kill_and_start(cluster):
+    cluster.nodes[3].kill()
+    cluster.network.heal()
+    cluster.nodes[3].start()
+
+
+@suite.test
+def removals_and_deadlines_return_with_a_lost_node(t):
+    def give_up(cluster):
+        with cluster.nodes[1].conn() as c:
+            wait_until(lambda: c('SET', 'much', 'x' * 100000) and cluster.info(1)['cluster_peers'] == '1', 20, 'lost')
+            c('DEL', 'much')
+        cluster.network.heal()
+    both_sides_change(t, give_up)
+
+
+@suite.test
+def removals_and_deadlines_return_from_the_log(t):
+    both_sides_change(t, kill_and_start)
+
+
+@suite.test
+def removals_and_deadlines_return_from_an_image(t):
+    def save_and_kill(cluster):
+        cluster.nodes[3].conn()('SAVE')
+        kill_and_start(cluster)
+    both_sides_change(t, save_and_kill)
+
+
+@suite.test
+def a_full_index_costs_only_the_silent_member(t):
+    with Cluster(t, 5, ['--cluster-backlog-size', '2mb']) as cluster:
+        cluster.network.isolate(5)
+        for node in 1, 2, 3, 4:
+            with cluster.nodes[node].conn() as c:
+                c('SADD', 'set%d' % node, *range(15000))
+        wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 40, 'the others go on without it')
+        for node in 1, 2, 3, 4:
+            equal(cluster.info(node)['cluster_peers'], '3')
+            true(b'joins anew' not in cluster.nodes[node].log(), 'node %d stays a member' % node)
+
+
+@suite.test
+def being_alone_never_fills_a_node(t):
+    with Cluster(t, 3, ['--cluster-backlog-size', '1mb']) as cluster, cluster.nodes[3].conn() as c:
+        def remembered():
+            time.sleep(0.3)
+            return int(cluster.info(3)['cluster_unsettled_bytes'])
+        cluster.network.isolate(3)
+        wait_until(lambda: c('SET', 'much', 'x' * 100000) and b'goes on alone' in cluster.nodes[3].log(), 30, 'alone')
+        c('EVAL', "for i = 1, 200000 do redis.call('INCR', 'n') end", 0)
+        true(remembered() < 100000, 'a counter takes no more for being counted')
+        c('EVAL', "for i = 1, 200000 do redis.call('SET', i, i) redis.call('DEL', i) end redis.call('INCR', 'n')", 0)
+        wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 4 << 20, 30, 'the oldest is forgotten')
+        true(b'will not return' in cluster.nodes[3].log(), 'and that is told')
+        cluster.network.heal()
+        wait_until(lambda: cluster.nodes[1].conn()('GET', 'n') == b'200001', 30, 'the counter returns')
         cluster.wait_equal()
 
 
@@ -300,7 +475,8 @@ def all_lose_their_power(t):
                 cluster.nodes[node].kill()
             at_once(lambda node: cluster.nodes[node].start(), cluster.nodes)
             cluster.wait_joined()
-            equal({k: v[1] for k, v in cluster.wait_equal().items()}, {k: v[1] for k, v in before.items()})
+            equal({k: (v[1], v[3]) for k, v in cluster.wait_equal().items()},
+                  {k: (v[1], v[3]) for k, v in before.items()})
             true(writers.sum > 0, 'they have written')
 
 
@@ -311,6 +487,10 @@ def a_server_with_data_joins(t):
         with alone.conn() as c:
             c('MSET', 'own', 1, 'both', 'own')
             c('HSET', 'h', 'a', 1)
+            c('RPUSH', 'list', 'a', 'b')
+            c('XADD', 'x', '5-5', 'a', 1)
+            c('XGROUP', 'CREATE', 'x', 'g', 0)
+            c('XREADGROUP', 'GROUP', 'g', 'own', 'STREAMS', 'x', '>')
             c('SAVE')
         with Cluster(t, 2, first=1) as cluster, tempfile.TemporaryDirectory(prefix='weft-test-') as data:
             shutil.copytree(os.path.join(alone.dir, 'weft-data'), os.path.join(data, 'weft-data'))
@@ -320,9 +500,12 @@ def a_server_with_data_joins(t):
             cluster.wait_joined()
             wanted = {b'both': b'theirs'}
             if join == 'merge':
-                wanted.update({b'own': b'1', b'h': ((b'a', b'1'),)})
+                wanted.update({b'own': b'1', b'h': ((b'a', b'1'),), b'list': [b'a', b'b'],
+                               b'x': [[b'5-5', [b'a', b'1']]]})
             wait_until(lambda: {k: v[1] for k, v in cluster.contents(1).items()} == wanted, 10, join)
-            cluster.wait_equal()
+            both = cluster.wait_equal()
+            if join == 'merge':
+                equal(both[b'x'][3], [(b'g', b'5-5', [b'own'], [(b'5-5', b'own', 1)])])
 
 
 @suite.test
@@ -348,6 +531,125 @@ def wait_counts_nodes(t):
 
 
 @suite.test
+def a_session_goes_from_node_to_node(t):
+    """A client that carries its token reads what it wrote, and never older values than it has read."""
+    with Cluster(t, 3) as cluster:
+        cluster.network.delay_s = 0.005
+        conns = [cluster.nodes[node].conn() for node in (1, 2, 3)]
+        token, stale, counted = conns[0]('SESSION', 'TOKEN'), 0, 0
+        for i in range(300):
+            here, there = conns[i % 3], conns[(i + 1) % 3]
+            for c in conns:
+                c.pipeline([('INCR', 'counter'), *(('SET', 'k%d' % j, i) for j in range(20))])
+            equal(here('SESSION', 'WAIT', token, 0), 1)
+            here('SET', 'own%d' % (i % 7), i)
+            read = int(here('GET', 'counter'))
+            true(read >= counted, 'it has read %d before, and now %d' % (counted, read))
+            counted, token = read, here('SESSION', 'TOKEN')
+            stale += there('GET', 'own%d' % (i % 7)) != b'%d' % i
+            equal(there('SESSION', 'WAIT', token, 0), 1)
+            equal(there('GET', 'own%d' % (i % 7)), b'%d' % i)
+        true(stale > 100, 'without waiting it would have missed more than %d' % stale)
+        cluster.wait_equal()
+        conns[0]('SET', 'k', 0)
+        true(len(conns[0]('SESSION', 'TOKEN')) <= 32, 'short')
+        began = time.monotonic()
+        wait_until(lambda: conns[1]('SESSION', 'WAIT', conns[0]('SESSION', 'TOKEN'), 0) == 1, 1, 'nothing is missing')
+        true(time.monotonic() - began < 0.1, 'and nobody waits')
+
+
+@suite.test
+def a_session_waits_for_what_is_missing(t):
+    with Cluster(t, 3) as cluster:
+        one, two, three = (cluster.nodes[node].conn() for node in (1, 2, 3))
+        alone = t.start().conn()
+        nothing = alone('SESSION', 'TOKEN')
+        equal(alone('SESSION', 'WAIT', nothing, 0), 1)
+        for bad in '', 'x', nothing, one('SESSION', 'TOKEN')[:-1], 'A' * 100000:
+            equal(one.call('SESSION', 'WAIT', bad, 10), ('-', b'ERR This is no token of this cluster'))
+        equal(one.call('SESSION', 'WAIT', one('SESSION', 'TOKEN'), 'x')[0], '-')
+        cluster.network.cut(1, 2)
+        one('SET', 'k', 1)
+        token = one('SESSION', 'TOKEN')
+        equal([two('SESSION', 'WAIT', token, 50), one('SESSION', 'WAIT', token, 0)], [0, 1])
+        equal(three('SESSION', 'WAIT', token, 0), 1)
+        equal(three('GET', 'k'), b'1')
+        token = three('SESSION', 'TOKEN')   # what it has read there is missing, too
+        two.send([('SESSION', 'WAIT', token, 0)])
+        with cluster.nodes[2].conn() as other:
+            equal(other('SESSION', 'WAIT', token, 50), 0)
+            other('SET', 'a node waits for nobody', 1)
+        cluster.network.heal()
+        equal(plain(two.read()), 1)
+        equal(two('GET', 'k'), b'1')
+        cluster.network.isolate(3)
+        three('SET', 'lost', 1)
+        token = three('SESSION', 'TOKEN')
+        cluster.nodes[3].kill()
+        equal(one('SESSION', 'WAIT', token, 50), 0)
+        two.send([('SESSION', 'WAIT', token, 0)])
+        equal(one('CLUSTER', 'FORGET', 3), b'OK')
+        gone = ('-', b'GONE A node that this token names has left. What others have of its changes is here')
+        equal(two.read(), gone)
+        equal(one.call('SESSION', 'WAIT', token, 0), gone)
+
+
+@suite.test
+def effects_come_after_their_causes(t):
+    """Node 3 does not hear of node 1, whose write node 2 has seen before its own."""
+    for mode in 'eventual', 'causal':
+        with Cluster(t, 3, ['--consistency', mode]) as cluster:
+            one, two, three = (cluster.nodes[node].conn() for node in (1, 2, 3))
+            cluster.network.cut(1, 3)
+            one('SET', 'cause', 1)
+            wait_until(lambda: two('GET', 'cause') == b'1', 5, 'node 2 has it')
+            two('SET', 'effect', 1)
+            two('SET', 'effect', 2)
+            if mode == 'eventual':
+                wait_until(lambda: three('GET', 'effect') == b'2', 5, 'nobody waits')
+                equal(three('GET', 'cause'), None)
+                continue
+            time.sleep(0.3)
+            equal(three('MGET', 'effect', 'cause'), [None, None])
+            cluster.network.heal()
+            seen = [None, None]
+            while seen != [b'2', b'1']:
+                seen = three('MGET', 'effect', 'cause')
+                true(seen[1] or not seen[0], seen)
+
+
+@suite.test
+def transactions_of_others_appear_at_once(t):
+    keys = ['k%d' % i for i in range(20)]
+    with Cluster(t, 2, ['--consistency', 'causal']) as cluster, cluster.nodes[1].conn() as c:
+        def write():
+            with cluster.nodes[2].conn() as other:
+                for i in range(1500):
+                    other.pipeline([('MULTI',), *(('SET', key, i) for key in keys), ('EXEC',)])
+                    other('EVAL', "for _, k in ipairs(KEYS) do redis.call('INCRBY', k, ARGV[1]) end", 20, *keys, i)
+                for i in range(20):     # these stand still in their middle
+                    other.pipeline([('MULTI',), ('INCR', keys[0]), *[('INFO', 'clients')] * 20,
+                                    *(('INCR', key) for key in keys[1:]), ('EXEC',)])
+                    other('EVAL', "for _, k in ipairs(KEYS) do redis.call('DECR', k) for i = 1, 1e5 do end end",
+                          20, *keys)
+                other('RPUSH', 'end', 1)
+        writer = threading.Thread(target=write)
+        writer.start()
+        c.send([('BLPOP', 'end', 0)])
+        states = set()
+        with cluster.nodes[1].conn() as reader:
+            while writer.is_alive():
+                state = reader('MGET', *keys)
+                equal(len(set(state)), 1, repr(state))
+                states.add(state[0])
+        equal(plain(c.read())[1], b'1')
+        equal(c('MGET', *keys), [b'2998'] * 20)
+        true(len(states) > 50, 'it has seen only %d states' % len(states))
+        writer.join()
+        cluster.wait_equal()
+
+
+@suite.test
 def messages_reach_all_nodes(t):
     with Cluster(t, 3) as cluster:
         listeners = [s.conn() for s in cluster.nodes.values()]
@@ -364,6 +666,87 @@ def messages_reach_all_nodes(t):
             equal([m[2] for m in got if m[0] == b'message'], [b'%d' % i for i in range(100)])
             equal([m[3] for m in got if m[0] == b'pmessage'], [b'%d' % i for i in range(100)])
             equal(tuple(got[-1]), (b'smessage', b'news', b'end'))
+
+
+@suite.test
+def what_differs_is_named_and_mended(t):
+    def compare():
+        tool = os.path.join(servers.ROOT, 'tools', 'compare')
+        ran = subprocess.run([sys.executable, tool, '--patience', '0.2', *(
+            s.address for s in cluster.nodes.values())], capture_output=True, text=True)
+        return ran.returncode, ran.stdout + ran.stderr
+
+    with Cluster(t, 3) as cluster:
+        with cluster.nodes[1].conn() as c:
+            c.pipeline([('SET', 'k%d' % i, i) for i in range(1000)])
+            c('HSET', 'h', 'a', 1, 'b', 2)
+            c('ZADD', 'z', 1.5, 'm')
+            true(b'newest write by node 1' in c('DEBUG', 'WHY', 'h') or c('DEBUG', 'WHY', 'h') == b'settled', 'why')
+        cluster.wait_equal()
+        equal(compare()[0], 0)
+        for node, key in (2, 'k7'), (3, 'h'), (1, 'z'):
+            equal(cluster.nodes[node].conn()('DEBUG', 'LOSE', key), b'OK')
+        status, text = compare()
+        true(status == 1 and 'k7' in text and '3 differ' in text, text)
+        cluster.wait_equal(60)
+        equal(len(cluster.contents(3)), 1002)
+        equal(compare()[0], 0)
+        true(sum(int(cluster.info(n)['cluster_mended_keys']) for n in cluster.nodes) >= 3, 'counted')
+        true(any(b'differ in database 0, key k7' in s.log() for s in cluster.nodes.values()), 'named')
+        wait_until(lambda: cluster.nodes[1].conn()('DEBUG', 'WHY', 'h') == b'settled', 10, 'settled')
+
+
+@suite.test
+def troubles_are_told_once(t):
+    with Cluster(t, 2) as cluster:
+        with cluster.nodes[1].conn() as c:
+            refused = c.call('CONFIG', 'SET', 'cluster-announce-ip', '10.0.0.9')
+            true(refused[0] == '-' and b'is in a cluster' in refused[1], refused)
+        seeds = '%s,127.0.0.1:1' % cluster.network.address(1)
+        lost = t.start(start=False, port=servers.free_port(), args=[
+            '--cluster-node-id', 3, '--cluster-port', servers.free_port(), '--cluster-secret', 'another',
+            '--cluster-seeds', seeds])
+        with open(lost.log_path, 'ab') as log:  # start() would wait until it serves
+            lost.process = subprocess.Popen(lost.command(), stdout=log, stderr=log, cwd=lost.dir)
+        sentences = 'Node 1 at 127.0.0.1 has another cluster-secret', '127.0.0.1:1 of cluster-seeds cannot be reached'
+        wait_until(lambda: all(x.encode() in lost.log() for x in sentences), 20, 'it says what is wrong')
+        time.sleep(1)
+        with lost.conn() as c:
+            shown = c('INFO', 'cluster').decode()
+        true('cluster_horizon_age_ms:0\r' in shown, shown)
+        for sentence in sentences:
+            true(sentence in shown, shown)
+            equal(lost.log().count(sentence.encode()), 1, sentence)
+
+
+def crc32c(data):
+    crc = 0xffffffff
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
+    return crc ^ 0xffffffff
+
+
+@suite.test
+def versions_that_have_one_in_common_talk(t):
+    """Greetings as in src/cluster/link.c."""
+    def greet(newest, oldest, more=b''):
+        body = struct.pack('<HHQ16sH', newest, 9, 12345, b'nonce', oldest) + more
+        head = struct.pack('<IBI', len(body), 1, crc32c(body))
+        with socket.create_connection(('127.0.0.1', cluster.links[1])) as s:
+            s.sendall(head + struct.pack('<I', crc32c(head)) + body)
+            length, kind = struct.unpack('<IB8x', s.recv(13, socket.MSG_WAITALL))
+            return kind, s.recv(length, socket.MSG_WAITALL)
+
+    with Cluster(t, 1) as cluster:
+        kind, challenge = greet(999, 1, b'what later versions say')
+        equal(kind, 2)
+        newest, oldest = struct.unpack('<H26xH', challenge[:30])
+        equal([greet(*both)[0] for both in ((oldest, 1), (999, newest))], [2, 2])
+        for both in (oldest - 1, 1), (999, newest + 1):
+            kind, why = greet(*both)
+            true(kind == 5 and b'Upgrade by one release' in why, why)
 
 
 @suite.test

@@ -97,10 +97,12 @@ def neutral_info(node, supported):
 
 
 def rows_of(groups):
+    """But those that Redis does not have."""
     for _, rows in groups:
         for top in rows:
-            yield top
-            yield from top.subs
+            if not top.is_own:
+                yield top
+                yield from top.subs
 
 
 def is_module_command(doc):
@@ -211,6 +213,9 @@ class Introspection:
         for conn in (cls.weft, cls.real):
             conn('HELLO', cls.protocol)
         cls.supported = set(cls.weft('COMMAND', 'LIST'))
+        theirs = {row.full_name.encode() for row in rows_of(gen_commands.read_table())}
+        cls.own = {name for name in cls.supported if name not in theirs}
+        cls.supported -= cls.own
 
     @classmethod
     def tearDownClass(cls):
@@ -229,7 +234,7 @@ class Introspection:
         kind, infos = self.weft.call('COMMAND')
         self.assertEqual(kind, '*')
         names = {info[1][0][1] for info in infos}
-        self.assertEqual(names, {name for name in self.supported if b'|' not in name})
+        self.assertEqual(names, {name for name in self.supported | self.own if b'|' not in name})
         self.assertEqual(self.weft('COMMAND', 'COUNT'), len(names))
         self.assertEqual(self.weft.call('COMMAND', 'INFO'), (kind, infos))
         kind, docs = self.weft.call('COMMAND', 'DOCS')
@@ -260,7 +265,8 @@ class Introspection:
             words = ['COMMAND', 'LIST', 'FilterBy', *filter_by.split(' ')]
             mine, theirs = (conn.call(*words) for conn in (self.weft, self.real))
             self.assertEqual(mine[0], theirs[0])
-            self.assertEqual(sorted(mine[1]), sorted(item for item in theirs[1] if item[1] in self.supported))
+            self.assertEqual(sorted(item for item in mine[1] if item[1] not in self.own),
+                             sorted(item for item in theirs[1] if item[1] in self.supported))
 
     def test_errors(self):
         for line in ('COMMAND LIST FILTERBY', 'COMMAND LIST FILTERBY ACLCAT', 'COMMAND LIST FILTERBY nosuch x',

@@ -76,6 +76,8 @@ def replies_pass_through_scripts(t):
                 name = compare.name_of(words)
                 # XTRIM ~ takes whole chunks, which differ. Of places that are equally far any may be among the first.
                 is_open = b'~' in words or name.startswith(b'GEO') and b'COUNT' in [w.upper() for w in words]
+                # Which of two deadlines is the later depends on the millisecond.
+                is_open |= name.endswith(b'EXPIRE') and any(w.upper() in (b'GT', b'LT') for w in words)
                 if runner.is_special(words) or name in UNSTEADY or name in TIMES or is_open:
                     continue
                 caller = chance.pick(CALLERS)

@@ -166,5 +166,32 @@ def clients_that_take_most_are_evicted(t):
     equal(control.call('DBSIZE'), (':', 50))
 
 
+@suite.test
+def what_is_over_counts_no_more(t):
+    """A connection that lives for long meets no limit with many small things."""
+    c = t.start(['--client-query-buffer-limit', '1mb', '--client-output-buffer-limit', 'normal 1mb 0 0',
+                 '--maxmemory-clients', '1mb']).conn()
+    value = b'v' * 20000
+    for unit in ([['MULTI'], ['SET', 'k', value], ['GET', 'k'], ['EXEC']],
+                 [['MULTI'], ['SET', 'k', value], ['DISCARD']],
+                 [['MULTI'], ['SET', 'k', value], ['RESET']], [['MULTI'], ['SET', 'k', value], ['nonsense'], ['EXEC']],
+                 [['WATCH', value], ['UNWATCH']], [['SUBSCRIBE', value], ['UNSUBSCRIBE']]):
+        for _ in range(100):
+            c.pipeline(unit)
+    equal(c.call('PING'), ('+', b'PONG'))
+
+
+@suite.test
+def a_new_policy_makes_room(t):
+    c = t.start(['--save', '']).conn()
+    for before in 'noeviction', 'volatile-lru':
+        c('CONFIG', 'SET', 'maxmemory', 0, 'maxmemory-policy', before)
+        c.pipeline([['SET', 'k%d' % i, b'v' * MB] for i in range(20)])
+        c('CONFIG', 'SET', 'maxmemory', '15mb')
+        true(c.call('SET', 'k', 1)[1].startswith(b'OOM'), 'there is no room under ' + before)
+        c('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru')
+        equal(c.call('SET', 'k', 1), ('+', b'OK'))
+
+
 if __name__ == '__main__':
     suite.main()

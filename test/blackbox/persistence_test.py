@@ -7,6 +7,7 @@ import glob
 import os
 import random
 import resource
+import socket
 import subprocess
 import sys
 import threading
@@ -448,6 +449,16 @@ def units_that_stand_still(t):
 
 
 @suite.test
+def save_waits_for_the_first_image_of_the_log(t):
+    s = start(t)
+    c = s.conn()
+    c('DEBUG', 'POPULATE', 1000000)
+    c('CONFIG', 'SET', 'appendonly', 'yes')
+    time.sleep(0.02)
+    equal(c('SAVE'), b'OK')
+
+
+@suite.test
 def large_values_and_odd_folders(t):
     s = start(t, '--appendonly', 'yes', '--appendfsync', 'always')
     c = s.conn()
@@ -556,6 +567,15 @@ def nothing_to_do(t):
     before = s.cpu_s()
     time.sleep(3)
     true(s.cpu_s() - before <= 0.031, 'an idle log takes no CPU: %.0f ms in 3 s' % ((s.cpu_s() - before) * 1000))
+
+
+@suite.test
+def what_was_sent_behind_save_runs(t):
+    s = t.start(['--save', ''])
+    with socket.create_connection((s.host, s.port), 30) as c:
+        c.sendall(b'SAVE\r\nSET behind 1\r\n')
+        c.shutdown(socket.SHUT_WR)
+        equal(c.makefile('rb').read(), b'+OK\r\n+OK\r\n')
 
 
 if __name__ == '__main__':

@@ -1,38 +1,44 @@
 """A network between nodes of a cluster: every link goes through a relay, which can delay it, cut it, or let it hang.
 
-    net = Network(3)             # nodes are numbered from 1 on
-    net.port(2)                  # where the others reach node 2
-    net.listen(2, 7102)          # ... which listens there
+    net = Network({1: 7101, 2: 7102, 3: 7103})  # nodes, and where they listen
+    net.address(2)               # where the others reach node 2
     net.cut(1, 2)                # both ways: nothing passes, and connections seem to live
     net.heal()
     net.delay_s = 0.05           # each way
+    net.rates[1, 2] = 1e6        # bytes a second
+    net.damage = 0.01            # of what passes is changed
 
 Who has connected is read from its greeting (src/cluster/link.c): the relay is no part of the protocol."""
-import heapq
-import selectors
+import collections
+import random
+import select
 import socket
 import threading
 import time
 
-HEAD = 5 + 2 + 2  # of the greeting: length, kind, version, node
+HEAD = 13 + 2 + 2  # of the greeting: message head, version, node
 
 
 class _Way:
     """One direction of a connection."""
 
-    def __init__(self, source, target):
+    def __init__(self, source, target, name):
         self.source, self.target = source, target
-        self.queue = []  # (due, bytes)
+        self.name = name        # (from, to)
+        self.waiting = collections.deque()  # (due, bytes)
+        self.reads_at = 0       # a slow one takes nothing until then
 
 
 class Network:
-    def __init__(self, nodes):
-        self.delay_s = 0
+    def __init__(self, links):
+        self.delay_s = self.damage = 0
+        self._random = random.Random(1)
         self.cuts = set()
+        self.rates = {}
         self.bytes = {}  # (from, to): passed
-        self._targets = {}
+        self._targets = links
         self._listeners = {}
-        for node in range(1, nodes + 1):
+        for node in links:
             listener = socket.socket()
             listener.bind(('127.0.0.1', 0))
             listener.listen(64)
@@ -41,11 +47,15 @@ class Network:
         for node in self._listeners:
             threading.Thread(target=self._accept, args=(node,), daemon=True).start()
 
+    def address(self, node):
+        return '127.0.0.1:%d' % self.port(node)
+
     def port(self, node):
         return self._listeners[node].getsockname()[1]
 
-    def listen(self, node, port):
-        self._targets[node] = port
+    def place(self, node):
+        """Where its server runs: words for server.Server."""
+        return {}
 
     def cut(self, a, b, both=True):
         self.cuts |= {(a, b), (b, a)} if both else {(a, b)}
@@ -81,7 +91,7 @@ class Network:
                 if not part:
                     return
                 head += part
-            source = head[7] | head[8] << 8
+            source = head[-2] | head[-1] << 8
             server = socket.create_connection(('127.0.0.1', self._targets[node]), 5)
             self._pass(client, server, source, node, head)
         except OSError:
@@ -95,25 +105,37 @@ class Network:
         for s in (client, server):
             s.setblocking(True)
             s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        selector = selectors.DefaultSelector()
-        selector.register(client, selectors.EVENT_READ, (server, (source, node)))
-        selector.register(server, selectors.EVENT_READ, (client, (node, source)))
-        due = [(time.monotonic() + self.delay_s, 0, server, head, (source, node))]
-        count = 0
+        there, back = _Way(client, server, (source, node)), _Way(server, client, (node, source))
+        there.waiting.append((time.monotonic() + self.delay_s, head))
         while self._running:
+            wait = min(self._send_due(there), self._send_due(back))
             now = time.monotonic()
-            while due and due[0][0] <= now and due[0][4] not in self.cuts:
-                _, _, target, data, way = heapq.heappop(due)
-                target.sendall(data)
-                self.bytes[way] = self.bytes.get(way, 0) + len(data)
-            wait = 0.02 if due and due[0][4] in self.cuts else max(0, due[0][0] - now) if due else 0.2
-            if len(due) > 5000:
-                time.sleep(wait)
-                continue
-            for key, _ in selector.select(wait):
-                target, way = key.data
-                data = key.fileobj.recv(1 << 18)
-                if not data:
-                    return
-                count += 1
-                heapq.heappush(due, (time.monotonic() + self.delay_s, count, target, data, way))
+            wait = min([wait] + [way.reads_at - now for way in (there, back) if way.reads_at > now])
+            taken = [way.source for way in (there, back) if len(way.waiting) < 5000 and way.reads_at <= now]
+            ready = select.select(taken, [], [], wait)[0]
+            for way in there, back:
+                if way.source in ready:
+                    data = way.source.recv(1 << 18)
+                    if not data:
+                        return
+                    way.reads_at = time.monotonic() + len(data) / self.rates.get(way.name, float('inf'))
+                    way.waiting.append((time.monotonic() + self.delay_s, self._hurt(data)))
+
+    def _send_due(self, way):
+        """What has arrived; returns how long the next may wait."""
+        while way.waiting:
+            wait = way.waiting[0][0] - time.monotonic()
+            if way.name in self.cuts:
+                return 0.02
+            if wait > 0:
+                return wait
+            _, data = way.waiting.popleft()
+            way.target.sendall(data)
+            self.bytes[way.name] = self.bytes.get(way.name, 0) + len(data)
+        return 0.2
+
+    def _hurt(self, data):
+        if self._random.random() >= self.damage:
+            return data
+        at = self._random.randrange(len(data))
+        return data[:at] + bytes([data[at] ^ 1 << self._random.randrange(8)]) + data[at + 1:]

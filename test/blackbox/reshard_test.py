@@ -11,7 +11,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Skip, Suite, equal, out_of_bounds, true  # noqa: E402
+from harness import Skip, Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
 from server import Machine  # noqa: E402
 
 suite = Suite('reshard')
@@ -208,6 +208,21 @@ def wrong_numbers(t):
     for n in ('0', '-1', 'x', '1000000', ''):
         equal(c.call('CONFIG', 'SET', 'shards', n)[0], '-', 'shards %r' % n)
     equal(c('CONFIG', 'GET', 'shards'), before)
+
+
+@suite.test
+def clients_are_spread_over_new_shards(t):
+    s = t.start(['--shards', '1'])
+    conns = [s.conn() for _ in range(40)]
+
+    def counts():
+        lines = conns[0]('CLIENT', 'LIST').decode().split()
+        return [lines.count('io-thread=%d' % i) for i in range(shards)]
+    for shards in 4, 2, 5:
+        for c in conns:
+            c('PING')
+        conns[0]('CONFIG', 'SET', 'shards', shards)
+        wait_until(lambda: min(counts()) >= 40 // shards - 2, 10, 'each of %d shards has its share' % shards)
 
 
 if __name__ == '__main__':

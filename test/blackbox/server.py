@@ -131,10 +131,11 @@ def find_reference():
 
 
 class Server:
-    """One server process. args: further command line words; shards is passed on to weft only."""
+    """One server process. args: further command line words; shards is passed on to weft only. host: where clients reach
+    it."""
 
     def __init__(self, binary=WEFT, shards=None, args=(), port=None, config=None, start=True, timeout=60,
-                 defaults=True, env=None):
+                 defaults=True, env=None, host='127.0.0.1', prefix=()):
         self.binary = os.path.abspath(binary)
         self.version = version(self.binary)
         self.is_weft = 'weft' in self.version.lower()
@@ -148,12 +149,14 @@ class Server:
         self.defaults = defaults
         self.timeout = timeout
         self.env = env
+        self.host = host
+        self.prefix = list(prefix)      # words before the command
         self.process = None
         if start:
             self.start()
 
     def command(self):
-        words = [self.binary]
+        words = [*self.prefix, self.binary]
         if self.config:
             words.append(self.config)
         if self.defaults:
@@ -190,7 +193,7 @@ class Server:
                                    (' '.join(self.command()), self.process.returncode, self.log_tail()))
             if b'eady to accept connections' in log:
                 try:
-                    with resp.Conn(self.port, timeout=5) as c:
+                    with self.conn(timeout=5) as c:
                         reply = c.call('PING')
                         if reply[0] in '+-' and not reply[1].startswith(b'LOADING'):
                             return True
@@ -206,6 +209,10 @@ class Server:
     def pid(self):
         return self.process.pid
 
+    @property
+    def address(self):
+        return '%s:%d' % (self.host, self.port)
+
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
@@ -215,7 +222,7 @@ class Server:
         return 'signal %d' % -status if status is not None and status < 0 else 'status %s' % status
 
     def conn(self, **kw):
-        return resp.Conn(self.port, **kw)
+        return resp.Conn(self.port, **{'host': self.host, **kw})
 
     def log(self):
         try:

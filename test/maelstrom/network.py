@@ -1,11 +1,12 @@
-"""The network of a Maelstrom test, as far as one node needs it: a child process that speaks JSON lines, clients, and a
-network between them that delays, reorders, loses and repeats messages and cuts clients off.
+"""The network of a Maelstrom test: child processes that speak JSON lines, clients, and a network between them that
+delays, reorders, loses and repeats messages, cuts clients off, and parts nodes from each other.
 
 Everything runs in one thread on real time; chance comes from one seeded generator. A client has one request under way.
 If no answer has come within the timeout its outcome is unknown, and the client is replaced by one with a new name, as
 Jepsen does; answers to the old one are thrown away.
 """
 import collections
+import concurrent.futures
 import heapq
 import json
 import os
@@ -17,6 +18,7 @@ import time
 # Maelstrom's errors which say that nothing was done, and never will be.
 DEFINITE = {1, 10, 11, 12, 14, 20, 21, 22, 30}
 INIT_TIMEOUT_S = 20
+END_TIMEOUT_S = 20
 LINE_MAX = 1 << 22
 
 
@@ -36,29 +38,79 @@ class Faults:
 
 
 class Client:
-    def __init__(self, name, process):
-        self.name, self.process = name, process
+    def __init__(self, name, process, node):
+        self.name, self.process, self.node = name, process, node
         self.next_msg_id = 0
         self.waiting = None  # (msg_id, what to call with the body of the answer, or None when none came)
 
 
+class Node:
+    """A child process; `take` gets each of its messages."""
+
+    def __init__(self, command, log, selector, take):
+        self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0)
+        self.selector, self.take = selector, take
+        # Neither side may block: two full pipes would wait for each other for ever.
+        for pipe in (self.child.stdin, self.child.stdout):
+            os.set_blocking(pipe.fileno(), False)
+        selector.register(self.child.stdout, selectors.EVENT_READ, self.read)
+        self.unread, self.unwritten = b'', b''
+
+    def read(self):
+        data = self.child.stdout.read(1 << 16)
+        if not data:
+            raise NodeDied('the node has closed its output; status %s' % self.child.poll())
+        lines = (self.unread + data).split(b'\n')
+        self.unread = lines.pop()
+        if len(self.unread) > LINE_MAX:
+            raise NodeDied('the node writes a line without end')
+        for line in lines:
+            message = json.loads(line)  # what is no JSON is the node's fault
+            for field, kind in (('src', str), ('dest', str), ('body', dict)):
+                if not isinstance(message[field], kind):
+                    raise NodeDied('the node wrote a malformed message: %r' % message)
+            self.take(message)
+
+    def write_line(self, line):
+        was_empty = not self.unwritten
+        self.unwritten += line + b'\n'
+        if was_empty:
+            self.selector.register(self.child.stdin, selectors.EVENT_WRITE, self.write)
+            self.write()
+
+    def write(self):
+        try:
+            self.unwritten = self.unwritten[os.write(self.child.stdin.fileno(), self.unwritten):]
+        except BlockingIOError:
+            return
+        except BrokenPipeError:
+            raise NodeDied('the node reads no more; status %s' % self.child.poll())
+        if not self.unwritten:
+            self.selector.unregister(self.child.stdin)
+
+    def end(self):
+        """Ends the input; returns the exit status (None: it had to be killed)."""
+        try:
+            self.child.communicate(timeout=END_TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            self.child.kill()
+            self.child.wait()
+            return None
+        return self.child.returncode
+
+
 class Network:
-    def __init__(self, command, seed, faults, log_path):
+    def __init__(self, command, seed, faults, log_path, node_count=1):
         self.random = random.Random(seed)
-        self.faults = faults
+        self.faults, self.node_faults = faults, Faults.none()  # of clients' messages; of those between nodes
+        self.parted = set()  # (from, to): nodes between which nothing passes
         self.counts = collections.Counter()
         self.timers, self.sequence = [], 0
         self.clients, self.client_count = {}, 0
         self.cut = set()
         self.log = open(log_path, 'ab')
-        self.node = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log,
-                                     bufsize=0)
-        # Neither side may block: two full pipes would wait for each other for ever.
-        for pipe in (self.node.stdin, self.node.stdout):
-            os.set_blocking(pipe.fileno(), False)
         self.selector = selectors.DefaultSelector()
-        self.selector.register(self.node.stdout, selectors.EVENT_READ)
-        self.unread, self.unwritten = b'', b''
+        self.nodes = {'n%d' % (i + 1): Node(command, self.log, self.selector, self.take) for i in range(node_count)}
 
     # ---- time ----
 
@@ -74,52 +126,27 @@ class Network:
             heapq.heappop(self.timers)[2]()
         # What was due may have been what the caller waits for: then this only looks.
         for key, _ in self.selector.select(max(0, wake - now)):
-            if key.fileobj is self.node.stdout:
-                self.read_node()
-            else:
-                self.write_node()
+            key.data()
 
     def run(self, seconds, done=lambda: False):
         until = time.monotonic() + seconds
         while time.monotonic() < until and not done():
             self.turn(until)
 
-    # ---- the node ----
+    # ---- messages ----
 
-    def read_node(self):
-        data = self.node.stdout.read(1 << 16)
-        if not data:
-            raise NodeDied('the node has closed its output; status %s' % self.node.poll())
-        lines = (self.unread + data).split(b'\n')
-        self.unread = lines.pop()
-        if len(self.unread) > LINE_MAX:
-            raise NodeDied('the node writes a line without end')
-        for line in lines:
-            message = json.loads(line)  # what is no JSON is the node's fault
-            for field, kind in (('src', str), ('dest', str), ('body', dict)):
-                if not isinstance(message[field], kind):
-                    raise NodeDied('the node wrote a malformed message: %r' % message)
-            self.carry(message, self.to_client)
+    def take(self, message):
+        """What a node has said."""
+        self.counts['links ended'] += 'end' in message['body']
+        if message['dest'] not in self.nodes:
+            self.carry(message, self.to_client, self.faults)
+        elif (message['src'], message['dest']) in self.parted:
+            self.counts['parted'] += 1
+        else:
+            self.carry(message, self.to_node, self.node_faults)
 
     def to_node(self, message):
-        self.write_line(json.dumps(message).encode())
-
-    def write_line(self, line):
-        was_empty = not self.unwritten
-        self.unwritten += line + b'\n'
-        if was_empty:
-            self.selector.register(self.node.stdin, selectors.EVENT_WRITE)
-            self.write_node()
-
-    def write_node(self):
-        try:
-            self.unwritten = self.unwritten[os.write(self.node.stdin.fileno(), self.unwritten):]
-        except BlockingIOError:
-            return
-        except BrokenPipeError:
-            raise NodeDied('the node reads no more; status %s' % self.node.poll())
-        if not self.unwritten:
-            self.selector.unregister(self.node.stdin)
+        self.nodes[message['dest']].write_line(json.dumps(message).encode())
 
     def to_client(self, message):
         client = self.clients.get(message['dest'])
@@ -131,9 +158,8 @@ class Network:
         else:
             self.counts['late'] += 1
 
-    def carry(self, message, deliver):
-        """Takes a message from one side to the other, or does not."""
-        f = self.faults
+    def carry(self, message, deliver, f):
+        """Takes a message from one side to the other, or does not, by the faults `f`."""
         self.counts['messages'] += 1
         if message['src'] in self.cut or message['dest'] in self.cut:
             self.counts['cut'] += 1
@@ -154,9 +180,9 @@ class Network:
 
     # ---- clients ----
 
-    def client(self, process):
+    def client(self, process, node='n1'):
         self.client_count += 1
-        client = Client('c%d' % self.client_count, process)
+        client = Client('c%d' % self.client_count, process, node)
         self.clients[client.name] = client
         return client
 
@@ -170,7 +196,8 @@ class Network:
         msg_id = client.next_msg_id
         assert client.waiting is None
         client.waiting = (msg_id, call)
-        self.carry({'src': client.name, 'dest': 'n1', 'body': dict(body, msg_id=msg_id)}, self.to_node)
+        message = {'src': client.name, 'dest': client.node, 'body': dict(body, msg_id=msg_id)}
+        self.carry(message, self.to_node, self.faults)
         self.after(timeout_s, lambda: self.time_out(client, msg_id))
 
     def time_out(self, client, msg_id):
@@ -190,8 +217,8 @@ class Network:
         self.faults = faults
         return answers[0] if answers else None
 
-    def init(self, node_ids=('n1',)):
-        return self.ask({'type': 'init', 'node_id': 'n1', 'node_ids': list(node_ids)})
+    def init(self):
+        return self.ask({'type': 'init', 'node_id': 'n1', 'node_ids': ['n1']})
 
     # ---- cuts ----
 
@@ -210,17 +237,9 @@ class Network:
         self.cut.clear()
 
     def close(self):
-        """Ends the input; returns the node's exit status (None: it had to be killed)."""
-        if self.unwritten:
-            self.selector.unregister(self.node.stdin)
-        self.node.stdin.close()
-        try:
-            status = self.node.wait(10)
-        except subprocess.TimeoutExpired:
-            self.node.kill()
-            self.node.wait()
-            status = None
+        """Ends all nodes; returns an exit status that is not 0, if one of them has such."""
         self.selector.close()
-        self.node.stdout.close()
+        with concurrent.futures.ThreadPoolExecutor(len(self.nodes)) as pool:
+            status = next((s for s in list(pool.map(Node.end, self.nodes.values())) if s != 0), 0)
         self.log.close()
         return status

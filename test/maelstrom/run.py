@@ -1,10 +1,10 @@
 #!/usr/bin/python3
-"""weft-maelstrom under a network like Maelstrom's, its histories judged by our own checkers.
+"""One weft-maelstrom under a network like Maelstrom's, its histories judged by our own checkers.
 
     test/maelstrom/run.py [--bin build/weft-maelstrom] [--seed N] [--seconds S] [name ...]
     test/maelstrom/run.py --selftest        nodes that break a promise must be caught (broken_node.py)
 
-Every line is one check; the last one is "N passed, N failed". Needs build/history-check.
+Every line is one check; the last one is "N passed, N failed". Needs build/history-check. Several nodes: cluster.py.
 """
 import argparse
 import collections
@@ -117,8 +117,8 @@ class Tests:
                        ask({'type': 'txn', 'txn': [['r', 9, None], ['append', 9, 'v'], ['r', 9, None]]})
                        .get('txn') == [['r', 9, None], ['append', 9, 'v'], ['r', 9, ['v']]])
             for line in (b'nonsense', b'{}', b'[1]', b'', b'{"src":"c1","dest":"n1","body":7}', b'"x"', b'\xff\xfe{'):
-                net.write_line(line)
-            net.write_line(b'{"src": "c1", "x": "' + b'y' * (2 << 20) + b'"}')
+                net.nodes['n1'].write_line(line)
+            net.nodes['n1'].write_line(b'{"src": "c1", "x": "' + b'y' * (2 << 20) + b'"}')
             self.check('nonsense is ignored', ask({'type': 'read', 'key': 'k'}).get('value') == 7)
             big = 'z' * 500000
             ask({'type': 'write', 'key': 'big', 'value': big})
@@ -157,20 +157,12 @@ class Tests:
         self.check('3000 sources at once: served, or error 11', answers.count(True) >= 1024 and
                    answers.count(True) + answers.count(11) == 3000, collections.Counter(answers))
 
-    def several_nodes(self):
-        net = self.network([self.options.bin], 1, network.Faults.none())
-        try:
-            self.check('several nodes are refused: error 10', net.init(['n1', 'n2', 'n3']).get('code') == 10)
-        except Exception as error:
-            self.check('several nodes are refused', False, repr(error))
-        net.close()
-
     def stops_at_a_signal(self):
         net = self.network([self.options.bin], 1, network.Faults.none())
         net.init()
-        net.node.terminate()
+        net.nodes['n1'].child.terminate()
         try:
-            self.check('SIGTERM ends it', net.node.wait(10) == 0)
+            self.check('SIGTERM ends it', net.nodes['n1'].child.wait(10) == 0)
         except subprocess.TimeoutExpired:
             self.check('SIGTERM ends it', False, 'still there')
         net.close()
@@ -217,7 +209,6 @@ def main():
             wanted = options.names or ['protocol', 'echo', 'lin-kv', 'txn-list-append']
             if 'protocol' in wanted:
                 tests.protocol(['--shards', '3'])
-                tests.several_nodes()
                 tests.stops_at_a_signal()
             for name in workloads.WORKLOADS:
                 for words in (['--shards', '1'], ['--shards', '4', '--io', 'epoll']):

@@ -71,10 +71,8 @@ def main():
     count.passed += options.count - failed
     count.failed += failed
     clusters = options.count // 8
-    # Not all seeds in which nodes go and return hold yet: docs/simulator.md, Clusters.
-    ends = ['--no-faults', 'process.crash', '--no-faults', 'process.stop', '--no-faults', 'cluster']
-    status, text = run(options, '--cluster', *ends, '--seed', str(options.first_seed), '--count', str(clusters),
-                       '--jobs', options.jobs)
+    status, text = run(options, '--cluster', '--seed', str(options.first_seed), '--count', str(clusters), '--jobs',
+                       options.jobs)
     count.check(status == 0, '%d clusters' % clusters, text)
     status, text = run(options, '--seed', str(options.first_seed), '--count', str(max(3, options.count // 20)),
                        '--twice')

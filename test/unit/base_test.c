@@ -23,9 +23,8 @@ static uint16_t bitwise16(const uint8_t *p, size_t len)
     return crc;
 }
 
-static uint64_t bitwise64(uint64_t crc, const uint8_t *p, size_t len)
+static uint64_t bitwise_reflected(uint64_t reversed, uint64_t crc, const uint8_t *p, size_t len)
 {
-    const uint64_t reversed = 0x95ac9329ac4bc9b5u;
     for (; len; len--, p++) {
         crc ^= *p;
         for (int i = 0; i < 8; i++) crc = crc & 1 ? crc >> 1 ^ reversed : crc >> 1;
@@ -37,6 +36,7 @@ static void checksums(void **state)
 {
     assert_int_equal(crc16("123456789", 9), 0x31c3);
     assert_true(crc64(0, "123456789", 9) == 0xe9c6d914c4b8d9cau);
+    assert_int_equal(crc32c(0, "123456789", 9), 0xe3069283u);
     struct prng g;
     prng_seed(&g, 1);
     uint8_t bytes[1000];
@@ -44,9 +44,11 @@ static void checksums(void **state)
         size_t len = prng_below(&g, sizeof bytes + 1), cut = prng_below(&g, len + 1);
         for (size_t k = 0; k < len; k++) bytes[k] = (uint8_t)prng_next(&g);
         assert_int_equal(crc16(bytes, len), bitwise16(bytes, len));
-        uint64_t want = bitwise64(0, bytes, len);
+        uint64_t want = bitwise_reflected(0x95ac9329ac4bc9b5u, 0, bytes, len);
         assert_true(crc64(0, bytes, len) == want);
         assert_true(crc64(crc64(0, bytes, cut), bytes + cut, len - cut) == want);
+        want = (uint32_t)~bitwise_reflected(0x82f63b78u, UINT32_MAX, bytes, len);
+        assert_int_equal(crc32c(crc32c(0, bytes, cut), bytes + cut, len - cut), want);
     }
 }
 

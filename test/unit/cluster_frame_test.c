@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -260,9 +261,82 @@ static void test_sums(void **state)
     free(epochs);
 }
 
+/* A frame as version 4 of what nodes say has it (cluster/link.c). Who changes these bytes makes a new
+ * version, and reads both as long as the older one is spoken. RECORD=1 prints them. */
+static void test_recorded(void **state)
+{
+    static const uint8_t recorded[] = {
+        0x01, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x63, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
+        0x62, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x04, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
+        0x03, 0x80, 0x00, 0x29, 0x00, 0x00, 0x00, 0x44, 0x00, 0x02, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x06,
+        0x76, 0x61, 0x6c, 0x75, 0x65, 0x00, 0x46, 0x00, 0x02, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x09, 0x05,
+        0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x09, 0x05, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
+        0x07, 0x2f, 0x00, 0x00, 0x00, 0x68, 0x4c, 0x03, 0x06, 0x01, 0x10, 0x17, 0x05, 0x6e, 0x61, 0x6d,
+        0x65, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x06, 0x76, 0x61, 0x6c, 0x75, 0x65, 0x00, 0x4f, 0x00, 0x02,
+        0x06, 0x76, 0x61, 0x6c, 0x75, 0x65, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x09, 0x00, 0x00, 0x00, 0x00,
+        0x00, 0x00, 0xf8, 0x3f, 0xff, 0x01, 0x11, 0x00, 0x00, 0x00, 0x22, 0x80, 0x0a, 0x05, 0x6e, 0x61,
+        0x6d, 0x65, 0x09, 0x00, 0x38, 0xd3, 0x60, 0xba, 0x01, 0x00, 0x00};
+    const int64_t five = 5, deadline_ms = INT64_C(1900000000000);
+    const double score = 1.5;
+    const uint64_t seen = UINT64_C(90) << STAMP_REPLICA_BITS | 16, self = SELF;
+    const struct slice name = SLICE("name"), value = SLICE("value");
+    const struct slice real = {(const char *)&score, sizeof score}, saw = {(const char *)&seen, sizeof seen};
+    struct record records[] = {
+        {.op = RECORD_STRING_SET, .key = name, .args = {value, record_int(&no_deadline)}, .args_count = 2},
+        {.op = RECORD_STRING_ADD,
+         .key = name,
+         .args = {record_int(&five), record_int(&five)},
+         .args_count = 2},
+        {.op = RECORD_HASH_SET,
+         .partition = 7,
+         .keyspace = 3,
+         .flags = RECORD_CREATES,
+         .seen = saw,
+         .key = name,
+         .args = {name, value, record_int(&no_deadline)},
+         .args_count = 3},
+        {.op = RECORD_ZSET_SET,
+         .partition = 7,
+         .seen = saw,
+         .key = value,
+         .args = {name, real},
+         .args_count = 2},
+        {.op = RECORD_KEY_EXPIRE,
+         .partition = 255,
+         .flags = RECORD_DEADLINE,
+         .deadline_from = UINT64_C(104) << STAMP_REPLICA_BITS | self,
+         .deadline_ms = deadline_ms,
+         .key = name,
+         .args = {record_int(&deadline_ms)},
+         .args_count = 1}};
+    struct log_epochs *epochs = aligned_alloc(64, (sizeof *epochs + 63) & ~(size_t)63);
+    struct log_chunks units = {0};
+    struct frame_sorter sorter = {0};
+    struct reply out;
+    assert_non_null(epochs);
+    memset(epochs, 0, sizeof *epochs);
+    for (size_t i = 0; i < ARRAY_LEN(records); i++) {
+        records[i].flags |= RECORD_STAMPED | RECORD_SEEN;
+        records[i].stamp = (100 + i) << STAMP_REPLICA_BITS | self;
+        assert_true(log_chunks_write(epochs, &units, &records[i]));
+    }
+    reply_init(&out, 2);
+    const struct frame_head head = {.number = 1, .time = 99, .low = 98, .epoch = 4, .asks = true};
+    assert_true(frame_write(&out, &head, &units, &sorter));
+    for (size_t i = 0; getenv("RECORD") && i < reply_len(&out); i++)
+        printf("0x%02x, ", (uint8_t)out.begin[i]);
+    assert_int_equal(reply_len(&out), sizeof recorded);
+    assert_memory_equal(out.begin, recorded, sizeof recorded);
+    reply_free(&out);
+    frame_sorter_free(&sorter);
+    log_chunks_free(epochs, &units);
+    log_epochs_free(epochs);
+    free(epochs);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_round_trip), cmocka_unit_test(test_sums),
-                                       cmocka_unit_test(test_damaged)};
+                                       cmocka_unit_test(test_damaged), cmocka_unit_test(test_recorded)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -87,6 +87,38 @@ static void merging_keeps_the_greater(void **state)
         assert_int_equal(merged[i], plain[0][i] > plain[1][i] ? plain[0][i] : plain[1][i]);
 }
 
+/* Counted apart and joined, or all at once: the same registers. What was joined already changes nothing. */
+static void joining_counts_what_both_counted(void **state)
+{
+    static struct hll parts[2], whole, other;
+    uint8_t registers[2][HLL_REGISTERS] = {{0}};
+    uint64_t estimate;
+    (void)state;
+    for (uint64_t count = 1; count < 100000; count *= 7) {
+        for (int i = 0; i < 2; i++) hll_init(&parts[i]);
+        hll_init(&whole);
+        for (uint64_t i = 0; i < count; i++) {
+            hll_raise(&parts[i % 2], rank_of_number(i), 3000);
+            hll_raise(&whole, rank_of_number(i), 3000);
+        }
+        other = parts[1];
+        hll_join(&other, hll_string(&parts[0]));
+        assert_int_equal(hll_join(&parts[0], hll_string(&parts[1])), count > 1 ? HLL_CHANGED : HLL_SAME);
+        assert_int_equal(hll_join(&parts[0], hll_string(&parts[1])), HLL_SAME);
+        assert_true(slice_equal(hll_string(&parts[0]), hll_string(&other)));
+        assert_false(hll_cached(hll_string(&parts[0]), &estimate));
+        memset(registers, 0, sizeof registers);
+        assert_true(hll_merge(registers[0], hll_string(&parts[0])) &&
+                    hll_merge(registers[1], hll_string(&whole)));
+        assert_memory_equal(registers[0], registers[1], HLL_REGISTERS);
+    }
+    for (int dense = 1; dense >= 0; dense--, hll_init(&whole)) {
+        assert_int_equal(hll_join(&whole, SLICE("HYLL\1...........\x7f\xff")), HLL_SAME);
+        assert_int_equal(hll_join(&whole, SLICE("HYLL\1...........\x7f\xfe")), HLL_CORRUPT);
+        assert_int_equal(hll_join(&whole, SLICE("HYLL\1...........\x7f\xff\x80")), HLL_CORRUPT);
+    }
+}
+
 static void estimates_are_near(void **state)
 {
     struct hll hll;
@@ -151,6 +183,7 @@ int main(void)
         cmocka_unit_test(known_bytes),
         cmocka_unit_test(same_as_plain_registers),
         cmocka_unit_test(merging_keeps_the_greater),
+        cmocka_unit_test(joining_counts_what_both_counted),
         cmocka_unit_test(estimates_are_near),
         cmocka_unit_test(hostile_strings),
     };

@@ -127,6 +127,9 @@ static void write_slices(void (*write)(struct io_file *file, const struct io_sli
     write(f, slices, IO_FILE_SLICES_MAX, 20, &d->user);
     memset(slices, 0, sizeof(slices)); /* it was copied */
     assert_int_equal(result(d), len);
+    io_file_sync(f, &d->user);
+    assert_int_equal(result(d), 0);
+    io_file_forget(f, 0, len);
     io_file_read(f, back, len + 20, 0, &d->user);
     assert_int_equal(result(d), len + 20);
     assert_memory_equal(back + 20, bytes, len);

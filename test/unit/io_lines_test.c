@@ -139,6 +139,25 @@ static void nobody_listens(struct fixture *f)
     assert_int_equal(error, -ECONNREFUSED);
 }
 
+static void links(struct fixture *f)
+{
+    int error = 0, caller, called;
+    assert_null(io_connect(f->node, "anywhere", 7, &caller, &error));
+    assert_int_equal(error, -ENETUNREACH);
+    assert_int_equal(io_listen_tcp(f->node, "*", IO_LINES_LINK_PORT, 10, f, &f->listener), 0);
+    assert_int_equal(io_lines_connect(f->world, &error), IO_SOCKET_NONE); /* it is not for clients */
+    io_discard(f->bridge, io_lines_link(f->world, &error));
+    io_discard(f->node, expect(f->node, IO_ACCEPT).socket);
+    assert_int_equal(io_lines_take_calls(f->bridge), 0);
+    struct io_conn *conn = io_connect(f->node, "anywhere", 7, &caller, &error);
+    assert_ptr_equal(expect(f->node, IO_CONNECT).user, &caller);
+    struct io_completion call = expect(f->bridge, IO_ACCEPT);
+    assert_int_equal(call.result, 7);
+    assert_non_null(io_attach(f->bridge, call.socket, &called));
+    send_text(f->node, conn, "hello");
+    expect_text(f->bridge, &called, "hello");
+}
+
 static void too_many_wait(struct fixture *f)
 {
     int error = 0, made = 0, accepted = 0;
@@ -231,6 +250,7 @@ static void over_both(void (*test)(struct fixture *))
 OVER_BOTH(talks)
 OVER_BOTH(nobody_listens)
 OVER_BOTH(too_many_wait)
+OVER_BOTH(links)
 OVER_BOTH(wakes)
 OVER_BOTH(standard_input)
 
@@ -239,7 +259,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(talks_over_both),          cmocka_unit_test(nobody_listens_over_both),
         cmocka_unit_test(too_many_wait_over_both),  cmocka_unit_test(wakes_over_both),
-        cmocka_unit_test(standard_input_over_both),
+        cmocka_unit_test(standard_input_over_both), cmocka_unit_test(links_over_both),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

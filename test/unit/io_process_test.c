@@ -113,7 +113,8 @@ static void a_helper_makes_pages_ready(void **state)
     io_memory_prepare(p, len); /* nobody there who would do it */
     assert_int_equal(io_memory_helper_start(), 0);
     io_memory_prepare(p + len, len);
-    while (!io_memory_decommit(p, 4096, &ticket) || !io_memory_is_back(ticket)) sched_yield();
+    assert_true(io_memory_decommit(p, 4096, &ticket)); /* the helper works in order */
+    while (!io_memory_is_back(ticket)) sched_yield();
     assert_int_equal(mincore(p, len, resident), 0);
     assert_int_equal(resident[1] & 1, 0);
     assert_int_equal(mincore(p + len, len, resident), 0);

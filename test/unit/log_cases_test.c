@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "io/sim_fault.h"
 #include "io/world.h"
@@ -45,9 +46,15 @@ struct node {
     struct log_found found;
     char reason[LOG_REASON_MAX], said[400];
     uint64_t sequence;
-    bool is_off;         /* it has no log but for images */
-    bool shares_folders; /* there are other processes */
-    size_t image_bytes;  /* more of each partition */
+    const char *dir;       /* NULL: where it is */
+    bool is_off;           /* it has no log but for images */
+    bool shares_folders;   /* there are other processes, */
+    bool is_shut_out;      /* ... and one of them has its folder */
+    bool has_no_memory;    /* for images */
+    bool sends_old_images; /* before the one that is asked for */
+    bool lacks_backups;    /* nobody writes snapshots, */
+    bool backups_fail;     /* ... or they cannot begin */
+    size_t image_bytes;    /* more of each partition */
     bool has_ended;
 };
 
@@ -63,19 +70,31 @@ static void say(void *context, enum config_log level, const char *sentence)
     snprintf(node->said, sizeof node->said, "%s", sentence);
 }
 
+static bool is_there(struct node *node, const char *path)
+{
+    size_t len;
+    int error;
+    char *text = io_file_load(node->io, path, 100, &len, &error);
+    free(text);
+    return text != NULL;
+}
+
 #define SELF 42
 
 /* Whatever is below "taken" belongs to somebody else. */
 static int64_t owner(void *context, const char *path, int64_t *self)
 {
+    struct node *node = context;
     *self = SELF;
-    return strncmp(path, "taken/", 6) == 0 ? SELF + 1 : 0;
+    if (node->is_shut_out || strncmp(path, "taken/", 6) == 0) return SELF + 1;
+    return is_there(node, path) ? SELF : 0;
 }
 
 /* Somebody else writes the snapshot: the test says when that is done. */
 static bool back_up(void *context)
 {
     struct node *node = context;
+    if (node->backups_fail) return false;
     atomic_store(&node->log->backup_runs, true);
     return true;
 }
@@ -85,17 +104,23 @@ static bool look(struct node *node, bool repairs)
 {
     int error;
     node->io = io_create(node->world, &error);
-    return log_find(node->io, "", repairs, &node->found, node->reason);
+    return log_find(node->io, node->dir ? node->dir : "", repairs, &node->found, node->reason);
 }
 
-static void begin(struct node *node, enum config_fsync fsync)
+/* NULL: no memory. */
+static struct log *make_log(struct node *node)
 {
     const struct log_host host = {.context = node,
                                   .changed = changed,
                                   .say = say,
                                   .owner = node->shares_folders ? owner : NULL,
-                                  .back_up = back_up};
-    node->log = log_create(&host, node->io, "", &node->found.place, !node->is_off);
+                                  .back_up = node->lacks_backups ? NULL : back_up};
+    return log_create(&host, node->io, node->dir ? node->dir : "", &node->found.place, !node->is_off);
+}
+
+static void begin(struct node *node, enum config_fsync fsync)
+{
+    node->log = make_log(node);
     assert_non_null(node->log);
     log_found_free(&node->found);
     atomic_store(&node->log->fsync, (int)fsync);
@@ -130,7 +155,7 @@ static void crash(struct node *node, enum io_sim_crash how)
 }
 
 /* An image of partitions in which nothing is. */
-static void write_image(struct node *node)
+static void write_image(struct node *node, uint32_t round)
 {
     struct log *log = node->log;
     for (uint16_t p = 0; p < LOG_PARTITIONS; p++) {
@@ -139,8 +164,7 @@ static void write_image(struct node *node)
         assert_non_null(chunk);
         memset(chunk->records, 0, len);
         chunk->len = len;
-        chunk->block = (struct log_block){
-            .kind = LOG_BLOCK_IMAGED, .partition = p, .epoch = atomic_load(&log->image_round)};
+        chunk->block = (struct log_block){.kind = LOG_BLOCK_IMAGED, .partition = p, .epoch = round};
         log_send_image(log, chunk);
     }
     log_wake(log);
@@ -161,26 +185,43 @@ static void run(struct node *node, int64_t us)
         bool gathers = atomic_load(&node->log->image_state) == LOG_IMAGE_GATHERS;
         if (gathers && round != atomic_load(&node->log->image_round)) {
             round = atomic_load(&node->log->image_round);
-            write_image(node);
+            if (node->sends_old_images) write_image(node, round - 1);
+            if (node->has_no_memory) atomic_store(&node->log->image_broken, true);
+            write_image(node, round);
         }
         if (!io_sim_ready(node->io)) io_sim_step(node->world, until_us);
     }
 }
 
-/* A unit with one change; its epoch. */
-static uint64_t change(struct node *node)
+#define RUN_UNTIL(node, condition)                                                                           \
+    for (int steps = 0; !(condition); steps++) {                                                             \
+        assert_true(steps < 1000000);                                                                        \
+        run(node, 10);                                                                                       \
+    }
+
+/* A unit with so many changes, of so many bytes each; its epoch. */
+static uint64_t change_much(struct node *node, int changes, size_t bytes)
 {
+    static const char text[200000];
     struct log_lane *lane = &node->log->lanes[0];
-    const struct record record = {.op = RECORD_KEY_DELETE,
-                                  .key = SLICE("key"),
-                                  .sequence = ++node->sequence,
-                                  .args = {SLICE("12345678")},
-                                  .args_count = 1};
-    log_lane_add(&node->log->epochs, lane, &record);
+    assert_true(bytes <= sizeof text);
+    while (changes--) {
+        const struct record record = {.op = RECORD_KEY_DELETE,
+                                      .key = SLICE("key"),
+                                      .sequence = ++node->sequence,
+                                      .args = {{text, bytes}},
+                                      .args_count = 1};
+        log_lane_add(&node->log->epochs, lane, &record);
+    }
     uint64_t epoch = log_lane_end(&node->log->epochs, lane);
     if (lane->wakes) log_wake(node->log);
     lane->wakes = false;
     return epoch;
+}
+
+static uint64_t change(struct node *node)
+{
+    return change_much(node, 1, 8);
 }
 
 /* It has a run with an image. */
@@ -358,15 +399,6 @@ static void move(struct node *node, const char *dir)
     run(node, 5 * SECOND_US);
 }
 
-static bool is_there(struct node *node, const char *path)
-{
-    size_t len;
-    int error;
-    char *text = io_file_load(node->io, path, 100, &len, &error);
-    free(text);
-    return text != NULL;
-}
-
 /* `dir` is changed: the log goes on there with an image of its own, if nobody else is there. */
 static void test_the_folder_moves(void **state)
 {
@@ -386,6 +418,28 @@ static void test_the_folder_moves(void **state)
     uint64_t epoch = change(&node);
     run(&node, SECOND_US);
     assert_true(atomic_load(&node.log->durable) >= epoch);
+    atomic_store(&node.log->lanes[0].lost, true);
+    change(&node);
+    run(&node, SECOND_US / 10);
+    assert_int_equal(atomic_load(&node.log->error), -ENOMEM);
+    run(&node, 5 * SECOND_US); /* it begins anew where it is */
+    assert_int_equal(atomic_load(&node.log->error), 0);
+    assert_true(is_there(&node, "new/" LOG_FOLDER "/pid"));
+    destroy(&node);
+}
+
+static void test_the_folder_moves_alone(void **state)
+{
+    struct node node;
+    size_t count;
+    struct io_dir_entry *entries;
+    create(&node, CONFIG_FSYNC_ALWAYS);
+    assert_int_equal(io_dir_make(node.io, "new"), 0);
+    move(&node, "new");
+    assert_true(atomic_load(&node.log->has_base));
+    assert_int_equal(io_dir_list(node.io, "new/" LOG_FOLDER, &entries, &count), 0);
+    assert_int_equal(count, 2); /* an image and a segment */
+    io_dir_free(entries, count);
     destroy(&node);
 }
 
@@ -506,15 +560,463 @@ static void test_a_small_disk(void **state)
     }
 }
 
+/* ---- where, and for whom ---- */
+
+static void test_a_folder_elsewhere(void **state)
+{
+    struct node node = {.world = io_sim_world_create(1), .dir = "there"};
+    assert_true(look(&node, false));
+    assert_int_equal(io_dir_make(node.io, "there"), 0);
+    begin(&node, CONFIG_FSYNC_ALWAYS);
+    assert_recovers(&node);
+    assert_int_equal(io_dir_list(node.io, LOG_FOLDER, &(struct io_dir_entry *){NULL}, &(size_t){0}), -ENOENT);
+    destroy(&node);
+}
+
+static void test_no_memory_for_a_log(void **state)
+{
+    struct node node = {.world = io_sim_world_create(1)};
+    assert_true(look(&node, false));
+    starve.after = 1;
+    starve.in_turn = true;
+    struct log *log = make_log(&node);
+    starve.in_turn = false;
+    assert_null(log);
+    log_destroy(log); /* nothing to do */
+    begin(&node, CONFIG_FSYNC_ALWAYS);
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+/* As in a server: its own thread, real files. */
+static void test_a_real_thread(void **state)
+{
+    char dir[] = "/tmp/weft-log-XXXXXX", command[100];
+    int error;
+    assert_non_null(mkdtemp(dir));
+    struct node node = {.world = io_world_create(IO_BACKEND_AUTO, &error), .dir = dir};
+    start(&node, CONFIG_FSYNC_ALWAYS);
+    struct io_thread *thread = io_thread_start("log", log_run, node.log, &error);
+    assert_non_null(thread);
+    while (atomic_load(&node.log->image_state) != LOG_IMAGE_GATHERS) usleep(100);
+    write_image(&node, atomic_load(&node.log->image_round));
+    while (!atomic_load(&node.log->has_base)) usleep(100);
+    uint64_t epoch = change(&node);
+    while (atomic_load(&node.log->durable) < epoch) usleep(100);
+    atomic_store(&node.log->stop, true);
+    log_wake(node.log);
+    io_thread_join(thread);
+    end(&node);
+    assert_true(look(&node, false));
+    assert_true(node.found.place.epoch >= epoch);
+    free(node.found.place.tail);
+    log_found_free(&node.found);
+    io_destroy(node.io);
+    io_world_destroy(node.world);
+    snprintf(command, sizeof command, "rm -r %s", dir);
+    assert_int_equal(system(command), 0);
+}
+
+/* WAITAOF: sooner than "everysec" would have it. */
+static void test_somebody_waits(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_EVERYSEC);
+    change(&node);
+    run(&node, 10000); /* it has slept, so this one counts as old */
+    uint64_t epoch = change(&node);
+    run(&node, SECOND_US / 5);
+    assert_true(atomic_load(&node.log->durable) < epoch);
+    atomic_store(&node.log->awaited, epoch);
+    log_wake(node.log);
+    run(&node, 50000);
+    assert_true(atomic_load(&node.log->durable) >= epoch);
+    destroy(&node);
+}
+
+/* A node without a log is about to stop: what is changed while its last image is written is kept. */
+static void test_a_log_for_a_while(void **state)
+{
+    struct node node = {.world = io_sim_world_create(1), .is_off = true};
+    start(&node, CONFIG_FSYNC_EVERYSEC);
+    for (int lasts = 1; lasts >= 0; lasts--) {
+        atomic_store(&node.log->lasts, lasts);
+        log_wake(node.log);
+        run(&node, SECOND_US);
+        assert_int_equal(node.log->state, lasts ? LOG_ON : LOG_OFF);
+        assert_int_equal(atomic_load(&node.log->image_state), LOG_IMAGE_NONE); /* nobody wants one yet */
+    }
+    destroy(&node);
+}
+
+/* ---- units that are large, or many ---- */
+
+static void test_large_units(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_ALWAYS);
+    uint64_t bytes = node.log->segment.bytes, epoch = 0;
+    for (int i = 0; i < 100; i++) epoch = change_much(&node, 1, 20000); /* each in a chunk of its own */
+    change_much(&node, 10, 20000);
+    epoch = change_much(&node, 1, 200000);
+    log_wake(node.log);
+    run(&node, SECOND_US);
+    assert_true(atomic_load(&node.log->durable) >= epoch);
+    assert_true(node.log->segment.bytes - bytes >= 110 * 20000 + 200000);
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+/* Nothing of the unit is left, and no other one follows: it must not seem durable. */
+static void test_a_lost_unit(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_ALWAYS);
+    starve.after = 1;
+    starve.in_turn = true;
+    uint64_t epoch = change_much(&node, 1, 200000);
+    starve.in_turn = false;
+    assert_int_equal(starve.after, 0);
+    run(&node, SECOND_US / 10);
+    assert_true(atomic_load(&node.log->durable) < epoch);
+    assert_int_equal(atomic_load(&node.log->error), -ENOMEM);
+    atomic_store(&node.log->lanes[0].lost, true); /* now it does not matter: the next run's image has all */
+    run(&node, SECOND_US / 10);
+    assert_false(atomic_load(&node.log->lanes[0].lost));
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+/* ---- beginnings ---- */
+
+/* The log that was found goes on when all shards tell their changes; before that anything may happen. */
+static void test_before_all_follow(void **state)
+{
+    enum { FOLLOWS, STOPS, STOPS_SHUT_OUT, SWITCHED_OFF, CASES };
+    for (int how = 0; how < CASES; how++) {
+        struct node node;
+        create(&node, CONFIG_FSYNC_ALWAYS);
+        change(&node);
+        run(&node, SECOND_US);
+        crash(&node, IO_SIM_KILL);
+        node.shares_folders = node.is_shut_out = how == STOPS_SHUT_OUT;
+        start(&node, CONFIG_FSYNC_ALWAYS);
+        atomic_store(&node.log->followers, 0);
+        uint64_t epoch = change(&node);
+        run(&node, SECOND_US);
+        assert_int_equal(node.log->state, LOG_ASKS);
+        assert_true(atomic_load(&node.log->durable) < epoch);
+        atomic_store(&node.log->followers, how == FOLLOWS);
+        atomic_store(&node.log->stop, how == STOPS || how == STOPS_SHUT_OUT);
+        atomic_store(&node.log->wanted, how != SWITCHED_OFF);
+        log_wake(node.log);
+        run(&node, SECOND_US);
+        assert_int_equal(atomic_load(&node.log->durable) >= epoch, how == FOLLOWS || how == STOPS);
+        assert_int_equal(node.log->state, how == FOLLOWS ? LOG_ON : LOG_OFF);
+        assert_int_equal(node.has_ended, how == STOPS || how == STOPS_SHUT_OUT);
+        destroy(&node);
+    }
+}
+
+/* A disk that does nothing for seconds after the log has failed: the next run waits for it. */
+static void test_a_slow_disk_after_a_failure(void **state)
+{
+    for (int64_t s = 5; s < 50; s += 5) {
+        struct node node;
+        create(&node, CONFIG_FSYNC_ALWAYS);
+        node.image_bytes = 50000;
+        log_ask_image(node.log);
+        RUN_UNTIL(&node, atomic_load(&node.log->image_state) == LOG_IMAGE_CLOSES);
+        io_sim_fault_set_value(node.world, IO_SIM_DISK_STALL, s * SECOND_US);
+        io_sim_fault_set(node.world, IO_SIM_DISK_STALL, 1000000);
+        atomic_store(&node.log->lanes[0].lost, true);
+        change(&node);
+        log_wake(node.log);
+        run(&node, 2 * SECOND_US);
+        assert_int_equal(atomic_load(&node.log->error), -ENOMEM);
+        assert_false(atomic_load(&node.log->has_base));
+        io_sim_faults_freeze(node.world);
+        run(&node, s * SECOND_US);
+        assert_recovers(&node);
+        destroy(&node);
+    }
+}
+
+/* Nobody wants it any more, and somebody does before it has ended. */
+static void test_switched_off_and_on(void **state)
+{
+    for (int64_t us = 0; us < 3000; us += 100) {
+        struct node node;
+        create(&node, CONFIG_FSYNC_ALWAYS);
+        change(&node);
+        for (int is_wanted = 0; is_wanted < 2; is_wanted++) {
+            atomic_store(&node.log->wanted, is_wanted);
+            log_wake(node.log);
+            run(&node, us);
+        }
+        assert_recovers(&node);
+        destroy(&node);
+    }
+}
+
+/* ---- ends ---- */
+
+/* The last sync fails: who stops hears of it. */
+static void test_a_bad_disk_at_the_end(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_NO);
+    uint64_t epoch = change(&node);
+    run(&node, SECOND_US);
+    io_sim_fault_set(node.world, IO_SIM_DISK_SYNC_ERROR, 1000000);
+    atomic_store(&node.log->stop, true);
+    log_wake(node.log);
+    run(&node, SECOND_US);
+    assert_true(node.has_ended);
+    assert_true(atomic_load(&node.log->durable) < epoch);
+    assert_non_null(strstr(node.said, "cannot sync"));
+    destroy(&node);
+}
+
+/* What is written last fills the segment: the next one begins although nothing follows. */
+static void test_an_end_in_a_full_segment(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_EVERYSEC);
+    node.log->segment_bytes = node.log->segment.bytes + 1;
+    uint64_t epoch = change(&node);
+    atomic_store(&node.log->stop, true);
+    log_wake(node.log);
+    run(&node, SECOND_US);
+    assert_true(node.has_ended);
+    assert_true(atomic_load(&node.log->durable) >= epoch);
+    destroy(&node);
+}
+
+static void test_no_next_segment(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_ALWAYS);
+    node.log->segment_bytes = node.log->segment.bytes + 1;
+    change(&node);
+    io_sim_fault_set(node.world, IO_SIM_DISK_OPEN_ERROR, 1000000);
+    run(&node, SECOND_US / 10);
+    assert_int_equal(atomic_load(&node.log->error), -EMFILE);
+    io_sim_faults_freeze(node.world);
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+/* ---- images that fail, and those that come too late ---- */
+
+static void test_an_image_without_memory(void **state)
+{
+    struct node node = {.world = io_sim_world_create(1), .is_off = true, .has_no_memory = true};
+    start(&node, CONFIG_FSYNC_EVERYSEC);
+    uint32_t ticket = log_ask_image(node.log);
+    run(&node, 2 * SECOND_US);
+    assert_int_equal(atomic_load(&node.log->image_done), ticket);
+    assert_true(atomic_load(&node.log->report.image_failed));
+    assert_int_equal(atomic_load(&node.log->error), 0); /* nobody wanted a log */
+    assert_int_equal(node.log->state, LOG_OFF);
+    destroy(&node);
+}
+
+static void test_parts_of_old_images(void **state)
+{
+    uint64_t bytes[2];
+    for (int old = 0; old < 2; old++) {
+        struct node node;
+        create(&node, CONFIG_FSYNC_ALWAYS);
+        node.sends_old_images = old;
+        uint32_t ticket = log_ask_image(node.log);
+        run(&node, SECOND_US);
+        assert_int_equal(atomic_load(&node.log->image_done), ticket);
+        bytes[old] = atomic_load(&node.log->report.image_bytes);
+        destroy(&node);
+    }
+    assert_int_equal(bytes[0], bytes[1]);
+}
+
+/* A part of it cannot be synced: it fails, unless it was given up meanwhile. */
+static void test_an_image_on_a_bad_disk(void **state)
+{
+    for (int stops = 0; stops < 2; stops++) {
+        struct node node = {.world = io_sim_world_create(1), .is_off = true, .image_bytes = 50000};
+        start(&node, CONFIG_FSYNC_EVERYSEC);
+        io_sim_fault_set(node.world, IO_SIM_DISK_LATENCY, 1000000);
+        uint32_t ticket = log_ask_image(node.log);
+        RUN_UNTIL(&node, node.log->image_synced > 0);
+        io_sim_fault_set(node.world, IO_SIM_DISK_SYNC_ERROR, 1000000);
+        atomic_store(&node.log->stop, stops);
+        log_wake(node.log);
+        run(&node, SECOND_US);
+        assert_int_equal(node.has_ended, stops);
+        assert_int_equal(atomic_load(&node.log->image_done), ticket);
+        assert_true(atomic_load(&node.log->report.image_failed));
+        destroy(&node);
+    }
+}
+
+static void test_no_snapshots(void **state)
+{
+    for (int fail = 0; fail < 2; fail++) {
+        struct node node = {.world = io_sim_world_create(1), .lacks_backups = !fail, .backups_fail = fail};
+        start(&node, CONFIG_FSYNC_ALWAYS);
+        atomic_store(&node.log->backs_up, true);
+        uint32_t ticket = log_ask_image(node.log);
+        run(&node, SECOND_US);
+        assert_int_equal(atomic_load(&node.log->image_done), ticket);
+        assert_int_equal(atomic_load(&node.log->image_state), LOG_IMAGE_NONE);
+        destroy(&node);
+    }
+}
+
+/* The log fails while a snapshot is written, and somebody waits for another image. */
+static void test_a_failure_beside_a_snapshot(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_ALWAYS);
+    atomic_store(&node.log->backs_up, true);
+    log_ask_image(node.log);
+    run(&node, SECOND_US);
+    assert_int_equal(atomic_load(&node.log->image_state), LOG_IMAGE_BACKED_UP);
+    uint32_t ticket = log_ask_image(node.log);
+    atomic_store(&node.log->lanes[0].lost, true);
+    change(&node);
+    run(&node, SECOND_US / 10);
+    assert_int_equal(atomic_load(&node.log->error), -ENOMEM);
+    assert_true(atomic_load(&node.log->backup_ends)); /* it is in the way of an image */
+    assert_int_not_equal(atomic_load(&node.log->image_done), ticket);
+    atomic_store(&node.log->backs_up, false);
+    atomic_store(&node.log->backup_runs, false);
+    log_wake(node.log);
+    run(&node, 5 * SECOND_US);
+    assert_int_equal(atomic_load(&node.log->image_done), ticket);
+    assert_false(atomic_load(&node.log->report.image_failed));
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+/* ---- segments that are made in advance ---- */
+
+static void create_with_spares(struct node *node)
+{
+    create(node, CONFIG_FSYNC_ALWAYS);
+    node->log->segment_bytes = 128 << 10;
+    uint64_t epoch = change_much(node, 1, 100000);
+    RUN_UNTIL(node, atomic_load(&node->log->durable) >= epoch && node->log->spares.made.file);
+}
+
+static void test_no_spares_on_a_bad_disk(void **state)
+{
+    struct node node;
+    create_with_spares(&node);
+    io_sim_fault_set(node.world, IO_SIM_DISK_WRITE_ERROR, 1000000);
+    run(&node, SECOND_US);
+    assert_true(node.log->spares.failed);
+    assert_int_equal(node.log->spares.count, 0);
+    assert_int_equal(atomic_load(&node.log->error), 0); /* the log itself is well */
+    io_sim_faults_freeze(node.world);
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+static void test_enough_spares(void **state)
+{
+    struct node node;
+    create_with_spares(&node);
+    RUN_UNTIL(&node, node.log->spares.made.bytes >= node.log->segment_bytes);
+    node.log->spares.count = LOG_SPARES_MAX; /* old segments have come meanwhile */
+    run(&node, SECOND_US);
+    assert_int_equal(node.log->spares.count, LOG_SPARES_MAX);
+    assert_null(node.log->spares.made.file);
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+/* An old segment cannot become one: it stays for the next time. */
+static void test_an_old_segment_stays(void **state)
+{
+    for (int fails = 0; fails < 2; fails++) {
+        struct node node;
+        create_with_spares(&node);
+        change_much(&node, 1, 100000);
+        run(&node, SECOND_US);
+        uint32_t ticket = log_ask_image(node.log);
+        RUN_UNTIL(&node, atomic_load(&node.log->image_done) == ticket);
+        unsigned spares = node.log->spares.count;
+        io_sim_fault_set(node.world, IO_SIM_DISK_NAME_ERROR, fails * 1000000);
+        run(&node, SECOND_US / 10);
+        assert_int_equal(node.log->spares.count > spares, !fails);
+        io_sim_faults_freeze(node.world);
+        assert_recovers(&node);
+        destroy(&node);
+    }
+}
+
+static void test_synced_pages_are_given_back(void **state)
+{
+    for (int always = 0; always < 2; always++) {
+        struct node node;
+        create(&node, always ? CONFIG_FSYNC_ALWAYS : CONFIG_FSYNC_EVERYSEC);
+        change_much(&node, 12, 200000);
+        run(&node, 2 * SECOND_US);
+        assert_int_equal(node.log->forgotten, always ? 0 : 2 << 20);
+        assert_recovers(&node);
+        destroy(&node);
+    }
+}
+
+static void test_parts_after_their_image(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_ALWAYS);
+    write_image(&node, atomic_load(&node.log->image_round));
+    run(&node, SECOND_US);
+    assert_null(node.log->image.chunks.first);
+    assert_recovers(&node);
+    destroy(&node);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_a_slow_start_counts),  cmocka_unit_test(test_every_allocation_fails_once),
-        cmocka_unit_test(test_a_bad_disk_gets_well), cmocka_unit_test(test_a_bad_disk_at_the_start),
-        cmocka_unit_test(test_a_lost_change),        cmocka_unit_test(test_an_end_in_a_save),
-        cmocka_unit_test(test_the_folder_moves),     cmocka_unit_test(test_switched_off),
-        cmocka_unit_test(test_images_alone),         cmocka_unit_test(test_snapshots),
-        cmocka_unit_test(test_a_busy_lane),          cmocka_unit_test(test_a_short_life),
-        cmocka_unit_test(test_a_small_disk)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_a_slow_start_counts),
+                                       cmocka_unit_test(test_every_allocation_fails_once),
+                                       cmocka_unit_test(test_a_bad_disk_gets_well),
+                                       cmocka_unit_test(test_a_bad_disk_at_the_start),
+                                       cmocka_unit_test(test_a_lost_change),
+                                       cmocka_unit_test(test_an_end_in_a_save),
+                                       cmocka_unit_test(test_the_folder_moves),
+                                       cmocka_unit_test(test_the_folder_moves_alone),
+                                       cmocka_unit_test(test_switched_off),
+                                       cmocka_unit_test(test_images_alone),
+                                       cmocka_unit_test(test_snapshots),
+                                       cmocka_unit_test(test_a_busy_lane),
+                                       cmocka_unit_test(test_a_short_life),
+                                       cmocka_unit_test(test_a_small_disk),
+                                       cmocka_unit_test(test_a_folder_elsewhere),
+                                       cmocka_unit_test(test_no_memory_for_a_log),
+                                       cmocka_unit_test(test_a_real_thread),
+                                       cmocka_unit_test(test_somebody_waits),
+                                       cmocka_unit_test(test_a_log_for_a_while),
+                                       cmocka_unit_test(test_large_units),
+                                       cmocka_unit_test(test_a_lost_unit),
+                                       cmocka_unit_test(test_before_all_follow),
+                                       cmocka_unit_test(test_a_slow_disk_after_a_failure),
+                                       cmocka_unit_test(test_switched_off_and_on),
+                                       cmocka_unit_test(test_a_bad_disk_at_the_end),
+                                       cmocka_unit_test(test_an_end_in_a_full_segment),
+                                       cmocka_unit_test(test_no_next_segment),
+                                       cmocka_unit_test(test_an_image_without_memory),
+                                       cmocka_unit_test(test_parts_of_old_images),
+                                       cmocka_unit_test(test_an_image_on_a_bad_disk),
+                                       cmocka_unit_test(test_no_snapshots),
+                                       cmocka_unit_test(test_a_failure_beside_a_snapshot),
+                                       cmocka_unit_test(test_no_spares_on_a_bad_disk),
+                                       cmocka_unit_test(test_enough_spares),
+                                       cmocka_unit_test(test_synced_pages_are_given_back),
+                                       cmocka_unit_test(test_parts_after_their_image),
+                                       cmocka_unit_test(test_an_old_segment_stays)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

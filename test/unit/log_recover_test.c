@@ -2,6 +2,8 @@
  * no memory. Files are made by hand, block by block; log_test.c is about what crashes leave. */
 #include "store_node.h"
 
+#include <errno.h>
+
 #include "io/sim_fault.h"
 #include "io/world.h"
 #include "log/recover.h"
@@ -87,7 +89,12 @@ static void fill(struct folder *folder, size_t first, size_t second)
     if (second) files[1].bytes[second] ^= 1;
     store(folder, (struct log_name){.number = 10}, &files[0]);
     store(folder, (struct log_name){.number = 13, .before = files[0].len}, &files[1]);
-    assert_int_equal(io_file_store_atomic(folder->io, LOG_FOLDER "/notes", "", 0), 0); /* not the log's */
+    static const char *const others[] = {"notes", "000000000000000a-00000007-0.txt"};
+    for (int i = 0; i < 2; i++) {
+        char path[100];
+        snprintf(path, sizeof path, LOG_FOLDER "/%s", others[i]);
+        assert_int_equal(io_file_store_atomic(folder->io, path, "", 0), 0);
+    }
 }
 
 #define IN_FIRST_BLOCK  offsetof(struct log_block, epoch)
@@ -183,6 +190,117 @@ static void test_missing_files(void **state)
     folder_free(&folder);
 }
 
+/* ---- what a recycled segment, or a crash, leaves behind the last good block ---- */
+
+/* Writes the block at `at` anew, as if it were of another run, or had been made when less was durable. */
+static void alter(struct file *file, size_t at, uint32_t run, uint64_t durable)
+{
+    struct log_block *block = (struct log_block *)(file->bytes + at);
+    block->run = run;
+    block->durable = durable;
+    log_block_seal(block, block->bytes);
+}
+
+/* Blocks 10 to 12; the last two are altered by the caller. Where they begin. */
+static void begin_segment(struct folder *folder, struct file *file, size_t at[2])
+{
+    struct file image = {.len = 0};
+    folder_make(folder);
+    put(&image, LOG_BLOCK_BEGIN, 1, 0, NULL, 0);
+    store(folder, (struct log_name){.number = 10, .is_image = true}, &image);
+    put(file, LOG_BLOCK_BEGIN, 10, 9, NULL, 0);
+    for (uint64_t i = 0; i < 2; i++) {
+        at[i] = file->len;
+        put(file, LOG_BLOCK_UNITS, 11 + i, 10 + i, "12345678", 8);
+    }
+}
+
+static void test_blocks_of_another_run(void **state)
+{
+    struct folder folder;
+    struct file file = {.len = 0};
+    size_t at[2];
+    begin_segment(&folder, &file, at);
+    alter(&file, at[1], RUN + 1, 11);
+    memcpy(file.bytes + file.len, &(uint32_t){LOG_BLOCK_MAGIC}, 4); /* and the beginning of one more */
+    file.len += 8;
+    store(&folder, (struct log_name){.number = 10}, &file);
+    assert_true(find(&folder, false));
+    assert_int_equal(folder.found.place.number, 11);
+    assert_int_equal(folder.found.place.bytes, at[1]);
+    folder_free(&folder);
+}
+
+/* A power cut has kept the later one of two blocks that were not synced: that is no damage. */
+static void test_torn_before_a_whole_block(void **state)
+{
+    for (uint64_t durable = 10; durable < 12; durable++) {
+        struct folder folder;
+        struct file file = {.len = 0};
+        size_t at[2];
+        begin_segment(&folder, &file, at);
+        alter(&file, at[1], RUN, durable);
+        file.bytes[at[0] + IN_FIRST_BLOCK] ^= 1;
+        store(&folder, (struct log_name){.number = 10}, &file);
+        assert_int_equal(find(&folder, false), durable < 11); /* the torn one's number */
+        assert_true(durable == 11 || folder.found.cut_bytes == file.len - at[0]);
+        folder_free(&folder);
+    }
+}
+
+static void test_unreadable_bytes(void **state)
+{
+    struct folder folder;
+    fill(&folder, 0, 0);
+    io_sim_fault_set(folder.world, IO_SIM_DISK_READ_ERROR, 1000000);
+    for (int repairs = 0; repairs < 2; repairs++) {
+        assert_false(find(&folder, repairs));
+        assert_non_null(strstr(folder.reason, strerror(EIO)));
+    }
+    io_sim_faults_freeze(folder.world);
+    folder_free(&folder);
+}
+
+/* ---- the log of a node that runs, for a snapshot ---- */
+
+static bool find_place(struct folder *folder, uint64_t segment)
+{
+    const struct log_place place = {.image = 10, .segment = {.number = segment, .run = RUN}, .bytes = 100};
+    log_found_free(&folder->found);
+    return log_find_place(folder->io, LOG_FOLDER, &place, &folder->found, folder->reason);
+}
+
+static void test_places(void **state)
+{
+    struct folder folder;
+    fill(&folder, 0, 0);
+    assert_true(find_place(&folder, 10)); /* the one behind it does not matter */
+    assert_int_equal(folder.found.count, 2);
+    assert_int_equal(folder.found.files[1].bytes, 100);
+    assert_true(find_place(&folder, 13));
+    assert_int_equal(folder.found.count, 3);
+    assert_false(find_place(&folder, 16));
+    assert_non_null(strstr(folder.reason, "is missing"));
+    io_sim_fault_set(folder.world, IO_SIM_DISK_OPEN_ERROR, 1000000);
+    assert_false(find_place(&folder, 13));
+    io_sim_faults_freeze(folder.world);
+    uint64_t failed = 1;
+    for (uint64_t n = 1; failed; n++) {
+        starve.after = n;
+        starve.failed = 0;
+        starve.in_turn = true;
+        bool good = find_place(&folder, 13);
+        starve.in_turn = false;
+        failed = starve.failed;
+        starve.after = 0;
+        assert_int_equal(good, !failed);
+    }
+    folder_free(&folder);
+    folder_make(&folder);
+    assert_false(find_place(&folder, 10)); /* nothing is there */
+    folder_free(&folder);
+}
+
 /* Whoever reads "damaged" repairs, and loses what is there: no memory is another reason. */
 static void test_no_memory_is_no_damage(void **state)
 {
@@ -258,6 +376,25 @@ static const char *play_one(enum log_block_kind kind, const void *records, size_
     return reason;
 }
 
+static void test_what_is_no_block(void **state)
+{
+    struct log_block block;
+    struct file file = {.len = 0};
+    put(&file, LOG_BLOCK_UNITS, 1, 0, "12345678", 8);
+    assert_int_equal(log_block_read(file.bytes, file.len, &block), file.len);
+    assert_int_equal(log_block_read(file.bytes, file.len - 1, &block), 0); /* more is to come */
+    struct log_block *changed = (struct log_block *)file.bytes;
+    static const uint8_t kinds[] = {0, LOG_BLOCK_KINDS};
+    for (int i = 0; i < 2; i++) {
+        changed->kind = kinds[i];
+        log_block_seal(changed, 8);
+        assert_int_equal(log_block_read(file.bytes, file.len, &block), -1);
+    }
+    changed->kind = LOG_BLOCK_UNITS;
+    changed->bytes = UINT64_MAX;
+    assert_int_equal(log_block_read(file.bytes, file.len, &block), -1);
+}
+
 static const char *play_record(enum log_block_kind kind, const struct record *record)
 {
     uint8_t bytes[1000];
@@ -292,6 +429,12 @@ static void test_records_that_make_no_sense(void **state)
     assert_non_null(strstr(play_one(LOG_BLOCK_UNITS, "\x02\xff\xff", 3), "cannot be read"));
     assert_non_null(strstr(play_record(LOG_BLOCK_UNITS, &record), "missing before it"));
     assert_non_null(strstr(play_record(LOG_BLOCK_IMAGE, &record), "missing before it"));
+    uint8_t bytes[1000];
+    size_t len = record_encode(&record, bytes);
+    record.sequence++;
+    len += record_encode(&record, bytes + len);
+    assert_non_null(
+        strstr(play_one(LOG_BLOCK_UNITS, bytes, len), "missing before it")); /* nor the next one */
     record.sequence = 1;
     assert_string_equal(play_record(LOG_BLOCK_UNITS, &record), "");
     record.op = RECORD_STRING_SET; /* without a value */
@@ -307,7 +450,7 @@ static void test_partitions_of_others(void **state)
     static const uint16_t partitions[] = {2, 3, 4, 5};
     struct log_replay *replay = replay_new();
     struct file file = {.len = 0};
-    uint8_t bytes[1000];
+    uint8_t bytes[1000] = {0};
     size_t len = 0;
     replay->first = 3;
     replay->end = 5;
@@ -317,6 +460,12 @@ static void test_partitions_of_others(void **state)
     }
     put(&file, LOG_BLOCK_BEGIN, 1, 0, NULL, 0);
     put(&file, LOG_BLOCK_UNITS, 2, 0, bytes, len);
+    for (uint64_t i = 0; i < 4; i++) { /* what is in it is not even looked at */
+        struct log_block *block = (struct log_block *)(file.bytes + file.len);
+        put(&file, LOG_BLOCK_IMAGE, 3 + i, 0, "no changes", i % 3 ? 0 : 8);
+        block->partition = partitions[i];
+        log_block_seal(block, block->bytes);
+    }
     assert_string_equal(play(replay, &file), "");
     assert_int_equal(replay->changes, 2);
     char reason[LOG_REASON_MAX];
@@ -341,43 +490,165 @@ static void test_no_memory_for_a_value(void **state)
     assert_string_equal(play_record(LOG_BLOCK_UNITS, &record), "");
 }
 
+/* ---- images of partitions ---- */
+
 static void changed(void *context)
 {
     (void)context;
 }
 
-/* An image that lacks something is none: the log has to know. */
-static void test_no_memory_for_an_image(void **state)
+struct gathering {
+    struct folder folder;
+    struct log *log;
+    struct log_saves *saves;
+};
+
+static void gathering_begin(struct gathering *g)
 {
     static const struct log_host host = {.changed = changed};
-    struct folder folder;
-    folder_make(&folder);
-    struct log *log = log_create(&host, folder.io, "", &folder.found.place, false);
-    struct log_saves *saves = calloc(1, sizeof *saves);
-    uint64_t failed = 1;
-    assert_true(log && saves);
-    for (uint32_t round = 1; failed; round++) {
-        bool done = false;
-        starve.after = round;
-        starve.failed = 0;
-        atomic_store(&log->image_broken, false);
-        while (!done) {
-            starve.in_turn = true;
-            done = log_save_some(log, saves, node->partitions[3], round); /* it has a key by now */
-            starve.in_turn = false;
-        }
-        failed = starve.failed;
-        starve.after = 0;
-        assert_int_equal(atomic_load(&log->image_broken), failed > 0);
-    }
-    for (struct letter *letter = inbox_take(&log->inbox), *next; letter; letter = next) {
+    folder_make(&g->folder);
+    g->log = log_create(&host, g->folder.io, "", &g->folder.found.place, false);
+    g->saves = calloc(1, sizeof *g->saves);
+    assert_true(g->log && g->saves);
+    atomic_store(&g->log->image_state, LOG_IMAGE_GATHERS);
+}
+
+/* Plays what has been sent, from `round` on, into the store. */
+static void gathering_take(struct gathering *g, uint32_t round, struct store_node *into)
+{
+    struct log_replay *replay = replay_new();
+    char reason[LOG_REASON_MAX];
+    replay->partitions = into->partitions;
+    replay->number = 1;
+    for (struct letter *letter = inbox_take(&g->log->inbox), *next; letter; letter = next) {
         next = letter->next;
-        free(OWNER_OF(letter, struct log_chunk, letter));
+        struct log_chunk *chunk = OWNER_OF(letter, struct log_chunk, letter);
+        if (chunk->block.epoch >= round) {
+            chunk->block.number = replay->number;
+            log_block_seal(&chunk->block, chunk->len);
+            assert_true(
+                log_replay(replay, (uint8_t *)&chunk->block, sizeof chunk->block + chunk->len, reason) > 0);
+        }
+        free(chunk);
     }
-    log_saves_free(log, saves);
-    free(saves);
-    log_destroy(log);
-    folder_free(&folder);
+    log_replay_free(replay);
+    free(replay);
+}
+
+static void gathering_end(struct gathering *g)
+{
+    gathering_take(g, UINT32_MAX, node);
+    log_saves_free(g->log, g->saves);
+    free(g->saves);
+    log_destroy(g->log);
+    folder_free(&g->folder);
+}
+
+static void tell_heard(void *context, const struct partition *partition, struct record *record,
+                       struct reply *room)
+{
+    (void)context;
+    (void)partition;
+    (void)record;
+}
+
+/* An image that lacks something is none: the log has to know. A partition with a key, one without, and one
+ * that has something of other nodes to tell. */
+static void test_no_memory_for_an_image(void **state)
+{
+    static const struct store_peers peers = {.tell_heard = tell_heard};
+    static const unsigned partitions[] = {3, 4, 4};
+    uint32_t round = 0;
+    struct gathering g;
+    gathering_begin(&g);
+    for (int i = 0; i < 3; i++) {
+        uint64_t failed = 1;
+        node->env.peers = i == 2 ? &peers : NULL;
+        for (uint64_t n = 1; failed; n++) {
+            bool done = false;
+            starve.after = n;
+            starve.failed = 0;
+            atomic_store(&g.log->image_broken, false);
+            round++;
+            while (!done) {
+                starve.in_turn = true;
+                done = log_save_some(g.log, g.saves, node->partitions[partitions[i]], round);
+                starve.in_turn = false;
+            }
+            failed = starve.failed;
+            starve.after = 0;
+            assert_int_equal(atomic_load(&g.log->image_broken), failed > 0);
+        }
+    }
+    node->env.peers = NULL;
+    gathering_end(&g);
+}
+
+/* Small values and large ones: chunks of each kind, in the middle and at the end. */
+static void set_values(struct partition *partition, int count)
+{
+    static char value[100000];
+    static const int64_t never = INT64_MIN;
+    struct applier *applier = calloc(1, sizeof *applier);
+    for (int i = 0; i < count; i++) {
+        char name[20];
+        struct record record = {.op = RECORD_STRING_SET,
+                                .sequence = (uint64_t)i + 1,
+                                .partition = partition->id,
+                                .key = {name, (size_t)snprintf(name, sizeof name, "key %d", i)},
+                                .args = {{value, i % 2 ? sizeof value : 1000}, record_int(&never)},
+                                .args_count = 2};
+        assert_int_equal(record_apply(applier, partition, &record), APPLY_DONE);
+    }
+    free(applier);
+}
+
+/* The partition's sequence stands behind its last record, however little room that has left. */
+static void test_an_image_that_fills_its_chunk(void **state)
+{
+    static const char value[LOG_CHUNK_BYTES];
+    struct partition *partition = node->partitions[9];
+    const struct key small = {SLICE("k"), key_hash(partition->env, SLICE("k")), 0};
+    const struct key large = {small.name, small.hash, 1};
+    struct entry entry;
+    struct gathering g;
+    gathering_begin(&g);
+    for (uint32_t round = 1; round < 100; round++) {
+        entry_find(&entry, partition, &small);
+        assert_int_equal(mutate_string_set(&entry, (struct slice){value, 100}, ITEM_NO_DEADLINE), VALUE_OK);
+        entry_find(&entry, partition, &large);
+        assert_int_equal(
+            mutate_string_set(&entry, (struct slice){value, sizeof value - 100 - round}, ITEM_NO_DEADLINE),
+            VALUE_OK);
+        while (!log_save_some(g.log, g.saves, partition, round)) continue;
+        assert_false(atomic_load(&g.log->image_broken));
+    }
+    gathering_end(&g);
+}
+
+/* It was given up, and another one begins: it has all of the partition, and only once. */
+static void test_an_image_after_another(void **state)
+{
+    struct store_node *copy = node_new(1, false);
+    struct partition *partition = node->partitions[7];
+    struct record record = {.op = RECORD_KEY_DELETE, .partition = 7, .key = SLICE("none")};
+    struct gathering g;
+    gathering_begin(&g);
+    set_values(partition, 20);
+    atomic_store(&g.log->image_round, 1);
+    assert_false(log_save_some(g.log, g.saves, partition, 1));
+    assert_non_null(g.saves->under_way[7]);
+    assert_false(log_save_some(g.log, g.saves, partition, 2));
+    atomic_store(&g.log->image_round, 3);
+    assert_false(log_save_follow(g.log, g.saves, &record)); /* nobody wants the second one any more */
+    assert_null(g.saves->under_way[7]);
+    while (!log_save_some(g.log, g.saves, partition, 3)) {
+    }
+    assert_false(atomic_load(&g.log->image_broken));
+    gathering_take(&g, 3, copy);
+    assert_same_partition(partition, copy->partitions[7]);
+    gathering_end(&g);
+    node_free(copy);
 }
 
 /* Two changes of a partition, the second one first: it has to be kept meanwhile. */
@@ -407,12 +678,19 @@ int main(void)
                                        cmocka_unit_test(test_segment_without_a_good_block),
                                        cmocka_unit_test(test_unreadable_files),
                                        cmocka_unit_test(test_missing_files),
+                                       cmocka_unit_test(test_blocks_of_another_run),
+                                       cmocka_unit_test(test_torn_before_a_whole_block),
+                                       cmocka_unit_test(test_unreadable_bytes),
+                                       cmocka_unit_test(test_places),
                                        cmocka_unit_test(test_no_memory_is_no_damage),
+                                       cmocka_unit_test(test_what_is_no_block),
                                        cmocka_unit_test(test_blocks_that_do_not_follow),
                                        cmocka_unit_test(test_records_that_make_no_sense),
                                        cmocka_unit_test(test_partitions_of_others),
                                        cmocka_unit_test(test_no_memory_for_a_value),
                                        cmocka_unit_test(test_no_memory_for_an_image),
+                                       cmocka_unit_test(test_an_image_that_fills_its_chunk),
+                                       cmocka_unit_test(test_an_image_after_another),
                                        cmocka_unit_test(test_no_memory_for_what_comes_early)};
     return cmocka_run_group_tests(tests, begin, end);
 }

@@ -32,6 +32,8 @@ struct rig {
     int refuse;    /* an errno with which connect fails from now on; 0: none */
     char *written; /* lines that nobody has looked at yet */
     char *log;
+    unsigned node, node_count; /* as which it was started */
+    bool joins;                /* it does not serve yet */
 };
 
 static void append(char **text, const char *more, size_t len)
@@ -63,6 +65,17 @@ static io_socket host_connect(void *context, int *error)
     rig->conns[rig->conn_count++] = pair(&other);
     return other;
 }
+static void host_start(void *context, unsigned node, unsigned node_count)
+{
+    struct rig *rig = context;
+    assert_int_equal(rig->node, 0);
+    rig->node = node;
+    rig->node_count = node_count;
+}
+static bool host_serves(void *context)
+{
+    return !((struct rig *)context)->joins;
+}
 static void host_write_line(void *context, const char *line, size_t len)
 {
     append(&((struct rig *)context)->written, line, len);
@@ -79,7 +92,13 @@ static int set_up(void **state)
     rig->world = io_world_create(IO_BACKEND_EPOLL, &error);
     rig->io = io_create(rig->world, &error);
     rig->input = pair(&other);
-    struct bridge_host host = {rig, host_connect, host_write_line, host_log};
+    struct bridge_host host = {.context = rig,
+                               .start = host_start,
+                               .serves = host_serves,
+                               .connect = host_connect,
+                               .link = host_connect,
+                               .write_line = host_write_line,
+                               .log = host_log};
     rig->bridge = bridge_create(rig->io, other, &host);
     *state = rig;
     return rig->bridge ? 0 : -1;
@@ -185,17 +204,43 @@ static void init(void **state)
     answered(rig, "{\"src\":\"\",\"dest\":\"c1\",\"body\":{\"type\":\"error\",\"code\":12,\"text\":\"init "
                   "needs node_id and "
                   "node_ids\",\"msg_id\":2}}\n");
-    request(rig, "c1", "{\"type\":\"init\",\"msg_id\":7,\"node_id\":\"n1\",\"node_ids\":[\"n1\",\"n2\"]}");
-    answered(rig, "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"error\",\"code\":10,\"text\":\"weft "
-                  "nodes do not replicate "
-                  "yet: run with --node-count 1, not 2\",\"in_reply_to\":7,\"msg_id\":3}}\n");
-    request(rig, "c1", "{\"type\":\"echo\",\"echo\":1}");
-    assert_non_null(strstr(rig->written, "has not been initialised"));
-    free(rig->written);
-    rig->written = NULL;
-    request(rig, "c1", "{\"type\":\"init\",\"node_id\":\"other\",\"node_ids\":[\"n1\"]}");
-    answered(rig, "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"init_ok\",\"msg_id\":5}}\n");
+    rig->joins = true;
+    for (int i = 0; i < 2; i++)
+        request(rig, "c1", "{\"type\":\"init\",\"node_id\":\"n1\",\"node_ids\":[\"n0\",\"n1\",\"n2\"]}");
+    assert_true(rig->node == 2 && rig->node_count == 3);
+    answered(rig, "");
+    rig->joins = false;
+    turns(rig, 1);
+    answered(rig, "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"init_ok\",\"msg_id\":3}}\n");
     assert_int_equal(rig->conn_count, 0);
+}
+
+static void comes_to_say(struct rig *rig, const char *words)
+{
+    for (int left = 50000; !rig->written || !strstr(rig->written, words); turns(rig, 1))
+        assert_true(left-- > 0);
+    *rig->written = 0;
+}
+
+static void another_node_calls(void **state)
+{
+    struct rig *rig = *state;
+    const char *first = "{\"type\":\"link\",\"id\":7,\"at\":0,\"data\":\"61\",\"has\":0}";
+    const char *end = "\"dest\":\"n2\",\"body\":{\"end\":true,\"type\":\"link\",\"id\":-7}";
+    request(rig, "n2", first);
+    answered(rig, "");
+    request(rig, "c0", "{\"type\":\"init\",\"node_id\":\"n1\",\"node_ids\":[\"n1\",\"n2\"]}");
+    request(rig, "n2", "{\"type\":\"link\",\"id\":7,\"at\":1,\"data\":\"62\",\"has\":0}");
+    request(rig, "n2", first);
+    node_got(rig, 0, "ab");
+    node_says(rig, 0, "c");
+    shutdown(rig->conns[0], SHUT_WR);
+    comes_to_say(rig, "\"at\":0,\"data\":\"63\",\"has\":2");
+    request(rig, "n2", "{\"type\":\"link\",\"id\":7,\"at\":2,\"data\":\"\",\"has\":1}");
+    comes_to_say(rig, end);
+    request(rig, "n2", first); /* late */
+    comes_to_say(rig, end);
+    assert_int_equal(rig->conn_count, 1);
 }
 
 static void requests_of_a_source_run_one_by_one(void **state)
@@ -226,7 +271,7 @@ static void requests_of_a_source_run_one_by_one(void **state)
     answered(rig, "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"read_ok\",\"value\":2,\"in_reply_"
                   "to\":2,\"msg_id\":3}}\n"
                   "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"error\",\"code\":10,\"text\":\""
-                  "weft does not know requests of type "
+                  "this --workload has no requests of type "
                   "frob\",\"in_reply_to\":3,\"msg_id\":4}}\n");
     /* Stages: the second one begins when all replies of the first have come. */
     request(rig, "c1", "{\"type\":\"cas\",\"key\":1,\"from\":2,\"to\":3,\"msg_id\":4}");
@@ -386,6 +431,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(init, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(another_node_calls, set_up, tear_down),
         cmocka_unit_test_setup_teardown(requests_of_a_source_run_one_by_one, set_up, tear_down),
         cmocka_unit_test_setup_teardown(lines_that_are_none, set_up, tear_down),
         cmocka_unit_test_setup_teardown(connections_that_fail, set_up, tear_down),

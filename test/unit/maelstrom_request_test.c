@@ -121,14 +121,19 @@ static void expect_error(json_t *answer, int code)
     json_decref(answer);
 }
 
-static json_t *begin(struct talk *t, const char *body)
+static json_t *begin_in(struct talk *t, enum workload workload, const char *body)
 {
     memset(t, 0, sizeof *t);
     json_t *json = json_loads(body, 0, NULL);
     assert_non_null(json);
-    json_t *answer = request_begin(&t->request, json, &t->out);
+    json_t *answer = request_begin(&t->request, workload, json, &t->out);
     json_decref(json);
     return answer;
+}
+
+static json_t *begin(struct talk *t, const char *body)
+{
+    return begin_in(t, WORKLOAD_USUAL, body);
 }
 
 static json_t *go_on(struct talk *t, const char *bytes)
@@ -276,11 +281,35 @@ static void transactions(void **state)
     end(&t);
 }
 
+static void nothing_is_read_as_the_workload_wants(void **state)
+{
+    static const struct {
+        enum workload workload;
+        const char *command, *reply, *answer;
+    } cases[] = {
+        {WORKLOAD_BROADCAST, "SMEMBERS all", "*0\r\n", "{\"messages\":[],\"type\":\"read_ok\"}"},
+        {WORKLOAD_SET, "SMEMBERS all", "*0\r\n", "{\"type\":\"read_ok\",\"value\":[]}"},
+        {WORKLOAD_COUNTER, "GET all", "$-1\r\n", "{\"type\":\"read_ok\",\"value\":0}"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct talk t;
+        assert_null(begin_in(&t, cases[i].workload, "{\"type\":\"read\"}"));
+        assert_string_equal(sent(&t), cases[i].command);
+        expect_answer(go_on(&t, cases[i].reply), cases[i].answer);
+        end(&t);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(commands), cmocka_unit_test(replies), cmocka_unit_test(single_commands),
-        cmocka_unit_test(errors),   cmocka_unit_test(cas),     cmocka_unit_test(transactions),
+        cmocka_unit_test(commands),
+        cmocka_unit_test(replies),
+        cmocka_unit_test(single_commands),
+        cmocka_unit_test(errors),
+        cmocka_unit_test(cas),
+        cmocka_unit_test(transactions),
+        cmocka_unit_test(nothing_is_read_as_the_workload_wants),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,6 +7,7 @@
  *    all changes ever made says. The fold knows no horizon and no order of arrival, and shares no code with
  *    what it judges. */
 #include "store_node.h"
+#include "drawn_limits.h"
 
 #include <time.h>
 
@@ -15,6 +16,7 @@
 #include "store/apply.h"
 #include "store/image.h"
 #include "store/merge_copy.h"
+#include "store/mutate_group.h"
 
 #define NODES_MAX 5
 #define LIVES_MAX 9     /* ... and those that have come later, or have gone */
@@ -91,6 +93,11 @@ static int64_t settled_ms(void *context, const struct partition *partition)
     return m->joins ? INT64_MIN : merge_settled_ms(m->horizon);
 }
 
+static bool holds_back(void *context, const struct entry *entry, struct slice id)
+{
+    return false;
+}
+
 /* FLUSHALL has given each partition a number, and most of them nothing else. */
 static void renew(struct store_node *store, const struct partition *used, uint64_t seed)
 {
@@ -114,11 +121,12 @@ static void member_begin(struct member *m, int number, uint64_t seed)
         .store = store, .bytes = bytes, .room = room, .units = units, .units_room = units_room};
     m->partition = store->partitions[PARTITION_OF_SLOT(key_slot(TAG, 3))];
     merge_init(&m->merge, m->partition, (uint16_t)(number + 1), store->env.hash_seed);
-    m->peers =
-        (struct store_peers){.adds = adds, .outlives = outlives, .settled_ms = settled_ms, .context = m};
+    m->peers = (struct store_peers){
+        .adds = adds, .outlives = outlives, .settled_ms = settled_ms, .holds_back = holds_back, .context = m};
     store->env.record_sink = sink;
     store->env.record_sink_context = m;
     store->env.peers = &m->peers;
+    store->env.replica = m->merge.clock.replica;
     store->env.now_ms = START_MS + 3 * number;
 }
 
@@ -350,11 +358,103 @@ static int compare_texts(const void *a, const void *b)
 #define SHOWN_MAX 64
 #define ZERO      '\1' /* stands for a byte that is 0 */
 
+/* "hll" and its registers; what shows them so and is no HyperLogLog stays. */
+static void join_text(char *out, size_t size, struct slice hll)
+{
+    static uint8_t registers[HLL_REGISTERS];
+    int index, rank, used;
+    if (strncmp(out, "hll", 3) != 0) return;
+    memset(registers, 0, sizeof registers);
+    for (const char *at = out + 3; sscanf(at, " %d=%d%n", &index, &rank, &used) == 2; at += used)
+        registers[index] = (uint8_t)rank;
+    assert_true(hll_merge(registers, hll));
+    size_t len = 3;
+    for (int i = 0; i < HLL_REGISTERS; i++)
+        if (registers[i]) len += (size_t)snprintf(out + len, size - len, " %d=%d", i, registers[i]);
+    assert_true(len < size);
+}
+
 static void take_text(char *out, size_t size, struct slice text)
 {
+    if (hll_is(text)) {
+        strcpy(out, "hll");
+        join_text(out, size, text);
+        return;
+    }
     size_t len = text.len < size ? text.len : size - 1;
     for (size_t i = 0; i < len; i++) out[i] = text.ptr[i] ? text.ptr[i] : ZERO;
     out[len] = 0;
+}
+
+static void show_list(const struct entry *entry, char *out, size_t size)
+{
+    struct list_iter iter;
+    struct slice value;
+    size_t len = 0;
+    list_iter_seek(&entry->value, 0, &iter);
+    while (list_iter_next(&iter, &value))
+        len += (size_t)snprintf(out + len, size - len, "%s%.*s", len ? " " : "[", (int)value.len, value.ptr);
+    snprintf(out + len, size - len, "]");
+}
+
+static int print_id(char *out, size_t size, struct stream_id id)
+{
+    uint64_t from = id.ms >= START_MS ? START_MS : 0;
+    return snprintf(out, size, "%llu-%llu", (unsigned long long)(id.ms - from), (unsigned long long)id.seq);
+}
+
+/* The value of the first field. */
+static void print_stream_entry(char *out, size_t size, struct stream_id id, struct slice fields)
+{
+    size_t len = (size_t)print_id(out, size, id);
+    stream_fields_count(&fields);
+    stream_fields_take(&fields);
+    struct slice value = stream_fields_take(&fields);
+    snprintf(out + len, size - len, ":%.*s", (int)value.len, value.ptr);
+}
+
+/* Who has an entry of a group. */
+static void print_pending(char *out, size_t size, struct stream_id id, struct slice consumer, uint64_t times)
+{
+    size_t len = (size_t)print_id(out, size, id);
+    if (slice_equal(consumer, STREAM_NOBODY))
+        snprintf(out + len, size - len, ">nobody");
+    else
+        snprintf(out + len, size - len, ">%.*s*%llu", (int)consumer.len, consumer.ptr,
+                 (unsigned long long)times);
+}
+
+static void show_groups(const struct value *stream, char *out, size_t size)
+{
+    size_t len = strlen(out);
+    for (uint32_t i = 0; i < stream_group_count(stream); i++) {
+        const struct stream_group *group = stream_group_at(stream, i);
+        struct slice name = stream_group_name(group);
+        len += (size_t)snprintf(out + len, size - len, " %.*s@", (int)name.len, name.ptr);
+        len += (size_t)print_id(out + len, size - len, group->last_id);
+        for (uint32_t k = 0; k < group->consumers.count; k++) {
+            name = stream_consumer_name(stream_consumer_at(stream, group, k));
+            if (!slice_equal(name, STREAM_NOBODY))
+                len += (size_t)snprintf(out + len, size - len, " %.*s", (int)name.len, name.ptr);
+        }
+        for (uint32_t k = 0; k < group->pending.count; k++) {
+            const struct stream_pending *pending = stream_pending_at(stream, &group->pending, k);
+            out[len++] = ' ';
+            print_pending(out + len, size - len, stream_pending_id(pending),
+                          stream_consumer_name(stream_pending_consumer(stream, pending)),
+                          pending->deliveries);
+            len = strlen(out);
+        }
+    }
+}
+
+/* What a stream knows beside its entries. */
+static void print_used(char *out, size_t size, struct stream_id last, uint64_t added)
+{
+    size_t len = strlen(out);
+    len += (size_t)snprintf(out + len, size - len, " last ");
+    len += (size_t)print_id(out + len, size - len, last);
+    snprintf(out + len, size - len, " of %llu", (unsigned long long)added);
 }
 
 /* A field with a deadline ends with ~. */
@@ -367,12 +467,20 @@ static void show_entry(struct entry *entry, int64_t now_ms, char *out, size_t si
     struct hash_iter hash;
     struct set_iter set;
     struct zset_iter zset;
+    struct stream_iter stream;
+    struct stream_entry each;
     double score;
     switch (item_type(entry->item)) {
+    case ITEM_STREAM:
+        stream_iter_seek(&entry->value, (struct stream_id){0}, false, &stream);
+        while (stream_iter_next(&stream, &each))
+            print_stream_entry(elements[count++], 160, each.id, each.fields);
+        break;
     case ITEM_STRING:
         member = entry_string(entry, scratch);
         take_text(out, size, member);
         return;
+    case ITEM_LIST: show_list(entry, out, size); return;
     case ITEM_HASH:
         hash_iter_begin(&hash, &entry->value);
         while (hash_iter_next(&hash, &field))
@@ -392,12 +500,18 @@ static void show_entry(struct entry *entry, int64_t now_ms, char *out, size_t si
             snprintf(elements[count++], 160, "%.*s:%.12g", (int)member.len, member.ptr, score);
     }
     out[0] = 0;
-    if (count == 0) return;
+    bool is_stream = item_type(entry->item) == ITEM_STREAM;
+    if (count == 0 && !is_stream) return;
+    /* A stream of which nothing was ever used is as good as none. */
+    if (is_stream && !stream_state(&entry->value).added && !stream_group_count(&entry->value)) return;
     qsort(elements, (size_t)count, sizeof *elements, compare_texts);
     size_t len = (size_t)snprintf(out, size, "{");
     for (int i = 0; i < count; i++)
         len += (size_t)snprintf(out + len, size - len, "%s%s", i ? " " : "", elements[i]);
     snprintf(out + len, size - len, "}");
+    if (!is_stream) return;
+    print_used(out, size, stream_last_id(&entry->value), stream_state(&entry->value).added);
+    show_groups(&entry->value, out, size);
 }
 
 /* "": no such key. */
@@ -480,6 +594,20 @@ static const struct story {
      "A SET k 00; *; A SETBIT k 9 1; B SETBIT k 10 0; C BITFIELD k SET u2 14 3",
      {"k"},
      {"0S"}},
+    {"two PFADDs: all is counted", "A PFADD k a; B PFADD k b; C PFADD k a", {"k"}, {"hll 12711=2 15780=1"}},
+    {"... on top of what was there",
+     "A PFADD k a; *; A PFADD k b; B PFADD k c",
+     {"k"},
+     {"hll 8436=1 12711=2 15780=1"}},
+    {"PFADD of what was counted before, beside an older DEL",
+     "A PFADD k a; *; B DEL k; A PFADD k a",
+     {"k"},
+     {"hll 12711=2"}},
+    {"PFMERGE beside PFADD",
+     "A PFADD k a; A PFADD j b; *; A PFMERGE k j; B PFADD k c",
+     {"k"},
+     {"hll 8436=1 12711=2 15780=1"}},
+    {"PFADD beside a newer SET", "A PFADD k a; *; A PFADD k b; B SET k 1", {"k"}, {"1"}},
     {"who harvests a log loses none of it", "A SET k x; *; A GETDEL k; B APPEND k b", {"k"}, {"b"}},
     {"INCR beside APPEND", "A SET k 5; *; A INCR k; B APPEND k 0; C INCRBY k 3", {"k"}, {"63"}},
     {"DEL beats an older SET that it has not seen", "A SET k 1; *; B SET k 2; A DEL k", {"k"}, {""}},
@@ -560,6 +688,113 @@ static const struct story {
      "A HSETEX k PX 50 FIELDS 1 f 7; *; later 1200; *; A expires; B HSET k g 2",
      {"k"},
      {"{g:2}"}},
+    {"two XADDs: both entries, in their order",
+     "A XADD k 5-1 f a; B XADD k 3-1 f b",
+     {"k"},
+     {"{3-1:b 5-1:a} last 5-1 of 2"}},
+    {"two XADDs with one ID: the newest",
+     "A XADD k 5-1 f a; B XADD k 5-1 f b",
+     {"k"},
+     {"{5-1:b} last 5-1 of 1"}},
+    {"no two nodes give the same ID",
+     "A XADD k 9-1 f a; *; A XADD k 9-* f b; B XADD k 9-* f c",
+     {"k"},
+     {"{9-1:a 9-2:c 9-513:b} last 9-513 of 3"}},
+    {"XDEL beside XADD",
+     "A XADD k 5-1 f a; *; A XDEL k 5-1; B XADD k 6-1 f b",
+     {"k"},
+     {"{6-1:b} last 6-1 of 2"}},
+    {"XTRIM takes what it has seen",
+     "A XADD k 5-1 f a; *; A XADD k 8-1 f b; A XTRIM k MAXLEN 0; B XADD k 6-1 f c",
+     {"k"},
+     {"{6-1:c} last 8-1 of 3"}},
+    {"XSETID beside XADD",
+     "A XADD k 5-1 f a; *; A XSETID k 9-9; B XADD k 6-1 f b",
+     {"k"},
+     {"{5-1:a 6-1:b} last 9-9 of 3"}},
+    {"DEL beside an entry that came and went",
+     "A XADD k 5-1 f a; *; A DEL k; B XADD k 6-1 f b; B XDEL k 6-1",
+     {"k"},
+     {"{} last 6-1 of 1"}},
+    {"COPY of a stream whose newest entry is gone",
+     "A XADD k 5-1 f a; A XADD k 6-1 f b; A XDEL k 6-1; *; A COPY k j; B XADD j 2-2 f c",
+     {"j"},
+     {"{2-2:c 5-1:a} last 6-1 of 3"}},
+    {"a group that two nodes create is one",
+     "A XADD k 5-1 f a; *; A XGROUP CREATE k g 0; B XGROUP CREATE k g 0; A XREADGROUP GROUP g a STREAMS k >",
+     {"k"},
+     {"{5-1:a} last 5-1 of 1 g@5-1 a 5-1>a*1"}},
+    {"an entry that comes late is not skipped",
+     "A XGROUP CREATE k g 0 MKSTREAM; *; B XADD k 3-1 f b; A XADD k 5-1 f a; A XREADGROUP GROUP g a "
+     "STREAMS k >",
+     {"k"},
+     {"{3-1:b 5-1:a} last 5-1 of 2 g@5-1 a 3-1>nobody 5-1>a*1"}},
+    {"... and is the next one that is read",
+     "A XGROUP CREATE k g 0 MKSTREAM; *; B XADD k 3-1 f b; A XADD k 5-1 f a; A XREADGROUP GROUP g a "
+     "STREAMS k >; "
+     "*; A XREADGROUP GROUP g b STREAMS k >",
+     {"k"},
+     {"{3-1:b 5-1:a} last 5-1 of 2 g@5-1 a b 3-1>b*1 5-1>a*1"}},
+    {"two nodes deliver one entry: the newer one's consumer has it",
+     "A XADD k 5-1 f a; A XGROUP CREATE k g 0; *; A XREADGROUP GROUP g a STREAMS k >; B XREADGROUP GROUP g b "
+     "STREAMS k >",
+     {"k"},
+     {"{5-1:a} last 5-1 of 1 g@5-1 a b 5-1>b*1"}},
+    {"XACK is final, though the entry is claimed beside it",
+     "A XADD k 5-1 f a; A XGROUP CREATE k g 0; A XREADGROUP GROUP g a STREAMS k >; *; A XACK k g 5-1; B "
+     "XCLAIM k "
+     "g b 0 5-1",
+     {"k"},
+     {"{5-1:a} last 5-1 of 1 g@5-1 a b"}},
+    {"XCLAIM FORCE takes back what was done, but not what is done beside it",
+     "A XADD k 5-1 f a; A XADD k 6-1 f b; A XGROUP CREATE k g 0; A XREADGROUP GROUP g a STREAMS k >; A XACK "
+     "k g "
+     "5-1; *; A XCLAIM k g b 0 5-1 6-1 FORCE; B XACK k g 6-1",
+     {"k"},
+     {"{5-1:a 6-1:b} last 6-1 of 2 g@6-1 a b 5-1>b*2"}},
+    {"who reads beside XGROUP DESTROY does not bring the group back",
+     "A XADD k 5-1 f a; A XGROUP CREATE k g 0; *; A XGROUP DESTROY k g; B XREADGROUP GROUP g b STREAMS k >",
+     {"k"},
+     {"{5-1:a} last 5-1 of 1"}},
+    {"... unless somebody makes it anew beside that",
+     "A XADD k 5-1 f a; A XADD k 6-1 f b; A XGROUP CREATE k g 0; *; A XGROUP DESTROY k g; A XGROUP CREATE "
+     "k g 0; "
+     "B XREADGROUP GROUP g b COUNT 1 STREAMS k >",
+     {"k"},
+     {"{5-1:a 6-1:b} last 6-1 of 2 g@5-1 b 5-1>b*1"}},
+    {"XGROUP SETID: a group begins anew, and keeps what is pending",
+     "A XADD k 5-1 f a; A XADD k 6-1 f b; A XGROUP CREATE k g 0; A XREADGROUP GROUP g a STREAMS k >; A XACK "
+     "k g "
+     "5-1; *; B XGROUP SETID k g 0; A XADD k 7-1 f c",
+     {"k"},
+     {"{5-1:a 6-1:b 7-1:c} last 7-1 of 3 g@6-1 a 5-1>nobody 6-1>a*1"}},
+    {"XGROUP SETID beside XREADGROUP",
+     "A XADD k 5-1 f a; A XADD k 6-1 f b; A XGROUP CREATE k g 0; *; A XGROUP SETID k g $; B XREADGROUP GROUP "
+     "g b "
+     "COUNT 1 STREAMS k >",
+     {"k"},
+     {"{5-1:a 6-1:b} last 6-1 of 2 g@6-1 b 5-1>b*1"}},
+    {"a consumer that goes leaves nothing pending",
+     "A XADD k 5-1 f a; A XGROUP CREATE k g 0; A XREADGROUP GROUP g a STREAMS k >; *; B XGROUP "
+     "DELCONSUMER k g a",
+     {"k"},
+     {"{5-1:a} last 5-1 of 1 g@5-1"}},
+    {"NOACK reads once, everywhere",
+     "A XADD k 5-1 f a; A XGROUP CREATE k g 0; *; A XREADGROUP GROUP g a NOACK STREAMS k >; *; B "
+     "XREADGROUP GROUP "
+     "g b STREAMS k >",
+     {"k"},
+     {"{5-1:a} last 5-1 of 1 g@5-1 a b"}},
+    {"DEL takes the groups that it has seen",
+     "A XADD k 5-1 f a; A XGROUP CREATE k g 0; *; A DEL k; B XADD k 6-1 f b; B XGROUP CREATE k h 0",
+     {"k"},
+     {"{6-1:b} last 6-1 of 1 h@0-0"}},
+    {"COPY takes groups along, and what nobody has got",
+     "A XGROUP CREATE k g 0 MKSTREAM; *; B XADD k 3-1 f b; A XADD k 5-1 f a; A XREADGROUP GROUP g a "
+     "STREAMS k >; *; "
+     "B COPY k j",
+     {"j"},
+     {"{3-1:b 5-1:a} last 5-1 of 2 g@5-1 a 3-1>nobody 5-1>a*1"}},
     {"the newest type shows", "A HSET k f 1; B SET k 2", {"k"}, {"2"}},
     {"what was of another type does not come back", "A HSET k f 1; B SET k 2; B DEL k", {"k"}, {""}},
     {"FLUSHALL beats an older SET", "A SET k 1; *; B SET j 2; A FLUSHALL", {"k", "j"}, {"", ""}},
@@ -587,6 +822,38 @@ static const struct story {
      "A SADD k f; A SADD j g; A PEXPIRE j 500; *; A SUNIONSTORE j k j",
      {"j"},
      {"{f g}"}},
+    {"two RPUSHes: the newest last", "A RPUSH k x; *; A RPUSH k a; B RPUSH k b", {"k"}, {"[x a b]"}},
+    {"two LPUSHes: the newest first", "A RPUSH k x; *; A LPUSH k a; B LPUSH k b", {"k"}, {"[b a x]"}},
+    {"... also on a new key", "A RPUSH k a; B LPUSH k b; C RPUSH k c d", {"k"}, {"[b a c d]"}},
+    {"two nodes pop the same element", "A RPUSH k a b c; *; A LPOP k; B LPOP k", {"k"}, {"[b c]"}},
+    {"each pops what it sees", "A RPUSH k a b c; *; A LPOP k; A LPOP k; B RPOP k", {"k"}, {""}},
+    {"a capped list",
+     "A RPUSH k a b; *; A LPUSH k x; A LTRIM k 0 1; B LPUSH k y; B LTRIM k 0 1",
+     {"k"},
+     {"[y x a]"}},
+    {"LINSERT at the same place: the newest first, each with its own",
+     "A RPUSH k a z; *; A LINSERT k AFTER a b; A LINSERT k AFTER b c; B LINSERT k AFTER a d",
+     {"k"},
+     {"[a d b c z]"}},
+    {"LINSERT beside RPUSH",
+     "A RPUSH k a; *; A LINSERT k AFTER a b; B RPUSH k c; A RPUSH k d",
+     {"k"},
+     {"[a b c d]"}},
+    {"LINSERT behind what goes meanwhile",
+     "A RPUSH k a b c; *; A LINSERT k AFTER b x; B LREM k 0 b",
+     {"k"},
+     {"[a x c]"}},
+    {"LSET: the newest", "A RPUSH k a b; *; A LSET k 1 x; B LSET k 1 y; C LPOP k", {"k"}, {"[y]"}},
+    {"LSET of what goes meanwhile", "A RPUSH k a b; *; A LSET k 0 x; B LPOP k", {"k"}, {"[b]"}},
+    {"DEL leaves what is pushed beside it",
+     "A RPUSH k a b; *; A DEL k; B RPUSH k c; B LPOP k",
+     {"k"},
+     {"[c]"}},
+    {"FLUSHALL, too",
+     "A RPUSH k a b; *; A FLUSHALL; B RPUSH k c; B LSET k 1 x; B LINSERT k BEFORE c d",
+     {"k"},
+     {"[d c]"}},
+    {"an older list comes back with a newer push", "A RPUSH k a; B SET k 1; A RPUSH k b", {"k"}, {"[a b]"}},
     {"evicted somewhere: whole or absent",
      "A HSET k f 1; *; C evicts k; B HSET k g 2",
      {"k"},
@@ -737,6 +1004,7 @@ static struct fact fact_of(const struct record *r)
     case RECORD_STRING_APPEND:
     case RECORD_STRING_WRITE:
     case RECORD_STRING_BITS:
+    case RECORD_STRING_JOIN:
         fact.adds = true;
         fact.type = ITEM_STRING;
         break;
@@ -753,6 +1021,16 @@ static struct fact fact_of(const struct record *r)
         fact.type = ITEM_ZSET;
         break;
     case RECORD_ZSET_SET: fact.type = ITEM_ZSET; break;
+    case RECORD_LIST_INSERT:
+    case RECORD_LIST_SET: fact.type = ITEM_LIST; break;
+    case RECORD_GROUP_SETTLE:
+        fact.adds = true;
+        fact.type = ITEM_STREAM;
+        break;
+    case RECORD_GROUP_SET:
+    case RECORD_GROUP_DELIVER:
+    case RECORD_STREAM_APPEND:
+    case RECORD_STREAM_SET: fact.type = ITEM_STREAM; break;
     default: break;
     }
     return fact;
@@ -785,20 +1063,30 @@ static struct facts facts_of(const struct cluster *c, const char *name)
     return all;
 }
 
+/* A stream's last ID stands for itself. */
+static struct slice element_of(const struct fact *f)
+{
+    struct slice element = f->type == ITEM_STRING ? SLICE("") : f->record.args[0];
+    if (f->record.op == RECORD_STREAM_SET) element.len = sizeof(struct stream_id);
+    return element;
+}
+
 static bool is_of_cell(const struct fact *f, struct slice element)
 {
-    return f->type == ITEM_STRING || slice_equal(f->record.args[0], element);
+    return slice_equal(element_of(f), element);
 }
 
 static bool removes_element(const struct fact *f, int type, struct slice element)
 {
-    static const int ops[] = {
-        [ITEM_HASH] = RECORD_HASH_REMOVE, [ITEM_SET] = RECORD_SET_REMOVE, [ITEM_ZSET] = RECORD_ZSET_REMOVE};
+    static const int ops[] = {[ITEM_HASH] = RECORD_HASH_REMOVE,
+                              [ITEM_SET] = RECORD_SET_REMOVE,
+                              [ITEM_ZSET] = RECORD_ZSET_REMOVE,
+                              [ITEM_STREAM] = RECORD_STREAM_REMOVE};
     return type != ITEM_STRING && f->record.op == ops[type] && slice_equal(f->record.args[0], element);
 }
 
 struct sum {
-    bool exists;
+    bool exists, was_used; /* a stream had this ID since it was cleared */
     char text[100];
     double score;
     int64_t deadline_ms; /* of a field */
@@ -807,11 +1095,18 @@ struct sum {
 static bool edits_text(const struct fact *f)
 {
     int op = f->record.op;
-    return op == RECORD_STRING_APPEND || op == RECORD_STRING_WRITE || op == RECORD_STRING_BITS;
+    return op == RECORD_STRING_APPEND || op == RECORD_STRING_WRITE || op == RECORD_STRING_BITS ||
+           op == RECORD_STRING_JOIN;
 }
 
 static void write_text(struct sum *sum, const struct record *r)
 {
+    if (r->op == RECORD_STRING_JOIN) {
+        if (!sum->exists) strcpy(sum->text, "hll");
+        sum->exists = true;
+        join_text(sum->text, sizeof sum->text, r->args[0]);
+        return;
+    }
     size_t len = sum->exists ? strlen(sum->text) : 0;
     size_t at = r->op == RECORD_STRING_APPEND ? len : (size_t)record_arg_int(r, 0);
     sum->exists = true;
@@ -864,8 +1159,12 @@ static struct sum fold_cell(const struct facts *all, int type, struct slice elem
 {
     struct sum sum = {.deadline_ms = HASH_NO_DEADLINE};
     const struct fact *winner = NULL;
-    uint64_t floor = 0;
+    uint64_t floor = 0, cleared = clash;
     for (const struct fact *x = all->items; x < all->items + all->count; x++) {
+        for (const struct fact *w = all->items; x->clears && w < all->items + all->count; w++)
+            if (w->type == type && is_of_cell(w, element) && has_seen(x, w->record.stamp) &&
+                w->record.stamp > cleared)
+                cleared = w->record.stamp;
         bool anew = x->anew && x->type == type && is_of_cell(x, element);
         if (!x->clears && !removes_element(x, type, element) && !anew) continue;
         bool is_deletion = x->record.op == RECORD_KEY_DELETE || x->record.op == RECORD_FLUSH;
@@ -879,6 +1178,12 @@ static struct sum fold_cell(const struct facts *all, int type, struct slice elem
         if (w->type == type && !w->adds && is_of_cell(w, element) && w->record.stamp > floor &&
             w->record.stamp > clash)
             winner = w;
+    for (const struct fact *w = all->items; w < all->items + all->count; w++)
+        sum.was_used |= w->type == type && is_of_cell(w, element) && w->record.stamp > cleared;
+    if (winner && type == ITEM_STREAM) {
+        sum.exists = winner->record.op == RECORD_STREAM_APPEND;
+        return sum;
+    }
     if (winner) {
         struct slice value = winner->record.args[type == ITEM_STRING ? 0 : 1];
         sum.exists = true;
@@ -932,6 +1237,9 @@ static void find_those_anew(struct facts *all)
     free(seen.items);
 }
 
+#include "list_fold.h"
+#include "group_fold.h"
+
 /* As show() tells it. */
 static void fold(const struct facts *all, int64_t now_ms, char *out, size_t size)
 {
@@ -948,16 +1256,36 @@ static void fold(const struct facts *all, int64_t now_ms, char *out, size_t size
         deadline_ms = f->record.deadline_ms;
     }
     if (type < 0 || (deadline_ms != ITEM_NO_DEADLINE && deadline_ms < now_ms)) return;
-    uint64_t clash = clash_of(all, type);
+    if (type == ITEM_LIST) {
+        fold_list(all, out, size);
+        if (out[0] && deadline_ms != ITEM_NO_DEADLINE) strncat(out, " ttl", size - strlen(out) - 1);
+        return;
+    }
+    uint64_t clash = clash_of(all, type), used = 0;
+    struct stream_id last = {0}, id = {0}, present[SHOWN_MAX];
+    char groups[400] = "";
     for (size_t i = 0; i < all->count; i++) {
         const struct fact *f = &all->items[i];
-        if (f->type != type) continue;
-        struct slice element = type == ITEM_STRING ? SLICE("") : f->record.args[0];
+        if (f->type != type || is_of_group(f)) continue;
+        struct slice element = element_of(f);
         bool is_first = true;
         for (size_t j = 0; j < i; j++)
             is_first &= all->items[j].type != type || !is_of_cell(&all->items[j], element);
         struct sum sum = is_first ? fold_cell(all, type, element, clash) : (struct sum){0};
+        if (type == ITEM_STREAM && sum.was_used) {
+            memcpy(&id, element.ptr, sizeof id);
+            if (stream_id_compare(id, last) > 0) last = id;
+            used += id.ms || id.seq;
+        }
         if (!sum.exists) continue;
+        if (type == ITEM_STREAM) {
+            const struct fact *newest = f;
+            for (const struct fact *g = f; g < all->items + all->count; g++)
+                if (g->record.op == RECORD_STREAM_APPEND && is_of_cell(g, element)) newest = g;
+            present[count] = id;
+            print_stream_entry(elements[count++], 160, id, newest->record.args[1]);
+            continue;
+        }
         int len = (int)element.len;
         if (type == ITEM_STRING) snprintf(elements[count++], 160, "%s", sum.text);
         bool dies = sum.deadline_ms != HASH_NO_DEADLINE;
@@ -966,32 +1294,62 @@ static void fold(const struct facts *all, int64_t now_ms, char *out, size_t size
         if (type == ITEM_SET) snprintf(elements[count++], 160, "%.*s", len, element.ptr);
         if (type == ITEM_ZSET) snprintf(elements[count++], 160, "%.*s:%.12g", len, element.ptr, sum.score);
     }
-    if (!count) return;
+    if (type == ITEM_STREAM) fold_groups(all, clash, present, count, groups, sizeof groups);
+    if (!count && !used && !groups[0]) return;
     qsort(elements, (size_t)count, sizeof *elements, compare_texts);
     size_t len = 0;
     const char *open = type == ITEM_STRING ? "" : "{", *close = type == ITEM_STRING ? "" : "}";
     for (int i = 0; i < count; i++)
         len += (size_t)snprintf(out + len, size - len, "%s%s", i ? " " : open, elements[i]);
+    if (!count) len += (size_t)snprintf(out, size, "{");
+    if (type == ITEM_STREAM) {
+        snprintf(out + len, size - len, "}");
+        print_used(out, size, last, used);
+        strncat(out, groups, size - strlen(out) - 1);
+        len = strlen(out);
+        close = "";
+    }
     snprintf(out + len, size - len, "%s%s", close, deadline_ms != ITEM_NO_DEADLINE ? " ttl" : "");
 }
 
 /* ---- histories ---- */
 
-/* $: a small number; ?: f or g. The key is added behind the first word. */
-static const char *const commands[][16] = {
+#define COUNTING 5u /* which of these are of HyperLogLogs, */
+#define STREAMS  6u /* which of streams, */
+#define GROUPS   7u /* which of their groups, */
+#define COMMON   8u /* and which are of all types */
+
+/* $: a small number; ?: f or g; !: $. The key is added behind the first word, or where a # is. */
+static const char *const commands[][18] = {
     {"SET $", "SET $ PX 2$", "INCRBY $", "INCRBY $", "INCRBYFLOAT 0.$", "GETDEL", "GETSET 0", "SET x",
      "APPEND $", "APPEND b", "SETRANGE 2 yb", "SETBIT 9 1", "SETBIT 10 0", "BITFIELD SET u3 9 2", NULL},
     {"HSET ? $", "HSET ? $ g 7", "HDEL ?", "HINCRBY ? $", "HINCRBYFLOAT ? 0.$", "HDEL f g",
      "HPEXPIRE 5$ FIELDS 1 ?", "HSETEX PX 3$ FIELDS 1 ? $", "HPERSIST FIELDS 1 ?", NULL},
     {"SADD ?", "SADD f g", "SREM ?", "SPOP", NULL},
     {"ZADD $ ?", "ZADD GT $ ?", "ZREM ?", "ZINCRBY 0.$ ?", "ZPOPMIN", NULL},
+    {"RPUSH $", "RPUSH f g h", "LPUSH $", "LPUSH a b", "LPOP", "RPOP", "LINSERT AFTER g $",
+     "LINSERT BEFORE h $", "LSET 0 s", "LSET -1 e", "LSET 2 m", "LREM 0 $", "LTRIM 1 -2",
+     "LMOVE k LEFT RIGHT", "LMOVE j RIGHT LEFT", NULL},
+    {"PFADD $", "PFADD $", "PFADD $ 3", "PFADD", "PFMERGE j", "SET x", "GETDEL", "INCRBY $", NULL},
+    {"XADD * f $", "XADD * f $", "XADD 170000000$000-1 f $", "XADD 170000000$000-* f $",
+     "XADD MAXLEN 2 * f $", "XDEL 170000000$000-1", "XDEL 170000000$000-1", "XTRIM MAXLEN 1",
+     "XTRIM MINID 170000000$000", "XSETID 170000000$000-1", NULL},
+    {"XGROUP CREATE # g 0 MKSTREAM", "XGROUP CREATE # g ! MKSTREAM", "XGROUP CREATE # h 170000000$000-2",
+     "XGROUP DESTROY # g", "XGROUP SETID # g 0", "XGROUP CREATECONSUMER # g c$", "XGROUP DELCONSUMER # g a",
+     "XREADGROUP GROUP g a COUNT 2 STREAMS # >", "XREADGROUP GROUP g b COUNT 1 STREAMS # >",
+     "XREADGROUP GROUP g b STREAMS # >", "XREADGROUP GROUP g a NOACK COUNT 1 STREAMS # >",
+     "XREADGROUP GROUP g a STREAMS # 0", "XACK # g 170000000$000-1", "XACK # g 170000000$000-1",
+     "XCLAIM # g b 0 170000000$000-1", "XCLAIM # g a 0 170000000$000-1 FORCE", "XAUTOCLAIM # g a 0 0 COUNT 1",
+     NULL},
     {"DEL", "PEXPIRE 5$", "PEXPIRE 9$00", "PERSIST", "FLUSHALL", "RENAME j", "COPY j REPLACE", NULL},
 };
 
 static void random_command(struct prng *prng, unsigned types, char *out)
 {
-    unsigned group = (unsigned)prng_below(prng, 4), count = 0;
-    if (!(types >> group & 1) || prng_below(prng, 5) == 0) group = 4;
+    unsigned group = (unsigned)prng_below(prng, COUNTING), count = 0;
+    for (unsigned late = COUNTING; late < COMMON; late++)
+        if (types >> late & 1 && prng_below(prng, 3)) group = late;
+    if (!(types >> group & 1) || prng_below(prng, 5) == 0) group = COMMON;
     while (commands[group][count]) count++;
     const char *template = commands[group][prng_below(prng, count)];
     if (!strcmp(template, "FLUSHALL")) {
@@ -999,12 +1357,36 @@ static void random_command(struct prng *prng, unsigned types, char *out)
         return;
     }
     size_t word = strcspn(template, " ");
-    out += sprintf(out, "%.*s %c", (int)word, template, "kj"[prng_below(prng, 4) == 0]);
+    char key = "kj"[prng_below(prng, 4) == 0];
+    out += sprintf(out, "%.*s", (int)word, template);
+    if (!strchr(template, '#')) out += sprintf(out, " %c", key);
     for (const char *at = template + word; *at; at++)
         *out++ = *at == '$'   ? (char)('1' + prng_below(prng, 9))
                  : *at == '?' ? "fg"[prng_below(prng, 2)]
+                 : *at == '#' ? key
+                 : *at == '!' ? '$'
                               : *at;
     *out = 0;
+}
+
+/* Of a string: what clients get is the same on all nodes, whatever came in which order. */
+static void compare_bytes(struct cluster *c, const char *name, uint64_t seed)
+{
+    char text[40], scratch[2][NUMBER_LONG_DOUBLE_MAX];
+    struct slice first = {NULL, 0};
+    for (int i = 0; i < c->size; i++) {
+        struct member *m = &c->members[i];
+        struct entry entry;
+        struct key key = {.name = {text, (size_t)snprintf(text, sizeof text, TAG "%s", name)}};
+        key.hash = key_hash(&m->store->env, key.name);
+        if (m->is_gone || !entry_find(&entry, m->partition, &key) || item_type(entry.item) != ITEM_STRING)
+            continue;
+        struct slice bytes = entry_string(&entry, scratch[first.ptr != NULL]);
+        if (!first.ptr)
+            first = bytes;
+        else if (!slice_equal(first, bytes))
+            fail_msg("seed %llu: %c has other bytes at %s", (unsigned long long)seed, 'A' + i, name);
+    }
 }
 
 static void judge(struct cluster *c, uint64_t seed)
@@ -1014,6 +1396,7 @@ static void judge(struct cluster *c, uint64_t seed)
         const char *name = k ? "j" : "k";
         struct facts all = facts_of(c, name);
         find_those_anew(&all);
+        compare_bytes(c, name, seed);
         for (int i = 0; i < c->size; i++) {
             struct member *m = &c->members[i];
             if (m->is_gone) continue;
@@ -1038,7 +1421,13 @@ static void history(struct cluster *c, uint64_t seed)
     char command[80];
     bool tells = getenv("SEED") != NULL;
     prng_seed(&prng, seed);
-    unsigned types = 1 + (unsigned)prng_below(&prng, 15), steps = 10 + (unsigned)prng_below(&prng, 80);
+    unsigned types = 1 + (unsigned)prng_below(&prng, 31), steps = 10 + (unsigned)prng_below(&prng, 80);
+    if (prng_below(&prng, 3) == 0) types |= 1 << STREAMS;
+    if (prng_below(&prng, 6) == 0) types = 1 << STREAMS;
+    if (types >> STREAMS & 1 && prng_below(&prng, 2)) types |= 1 << GROUPS;
+    if (getenv("TYPES")) types = (unsigned)atoi(getenv("TYPES")); /* 16: only lists */
+    if (types & 1 && prng_below(&prng, 4) == 0)
+        types ^= 1 | 1 << COUNTING; /* edits of text would spoil them */
     bool evicts = prng_below(&prng, 3) == 0, joins = prng_below(&prng, 2) == 0;
     cluster_begin(c, 2 + (int)prng_below(&prng, NODES_MAX - 1), seed);
     c->members[0].starves = prng_below(&prng, 4) == 0;
@@ -1083,8 +1472,9 @@ static void spoiled_copy(struct cluster *c, uint64_t seed)
     char command[80];
     prng_seed(&prng, seed);
     cluster_begin(c, 3, seed);
+    const unsigned types = seed % 2 ? 31 : 1 << STREAMS | 1 << GROUPS;
     for (int i = 0; i < 12; i++) {
-        random_command(&prng, 15, command);
+        random_command(&prng, types, command);
         run(&c->members[i % 3], command);
         commit(&c->members[i % 3]);
         if (i < 9) deliver(c, i % 3, 0);
@@ -1097,7 +1487,7 @@ static void spoiled_copy(struct cluster *c, uint64_t seed)
     m->joins = false;
     for (int i = 0; join->member && i < 3; i++) {
         const struct member *other = &c->members[i];
-        random_command(&prng, 15, command);
+        random_command(&prng, types, command);
         run(m, command);
         for (size_t at = 0; at < other->len;) {
             at += (size_t)record_decode(other->bytes + at, other->len - at, &record);
@@ -1213,6 +1603,120 @@ static void measure(const char *what, bool is_field, double bytes_max)
     free(cost);
 }
 
+/* A job comes, and one goes. */
+static void work_on_queue(struct member *m, int jobs)
+{
+    struct entry entry;
+    struct slice job = SLICE("0123456789");
+    struct key key = {.name = SLICE(TAG "k")};
+    key.hash = key_hash(&m->store->env, key.name);
+    for (int i = 0; i < jobs; i++) {
+        assert_true(merge_reserve(&m->merge));
+        entry_find(&entry, m->partition, &key);
+        assert_int_equal(mutate_list_push(&entry, LIST_TAIL, &job, 1), VALUE_OK);
+        if (i > 0) mutate_list_remove(&entry, 0, 1);
+        if (i % 100 == 99) commit(m);
+    }
+}
+
+static double deliver_all(struct cluster *c, int from, int to)
+{
+    double began = now_ns();
+    while (deliver(c, from, to)) continue;
+    return now_ns() - began;
+}
+
+/* Two nodes work on one queue while they do not hear of each other, and a third one hears of the first. */
+static void test_cost_of_a_queue(void **state)
+{
+    struct cluster *c = calloc(1, sizeof *c);
+    const char *many = getenv("COST");
+    int jobs = many && atoi(many) > 1 ? atoi(many) : 2000;
+    double changes = 2.0 * jobs, began, ns[5];
+    char texts[2][600];
+    cluster_begin(c, 3, 1);
+    for (int i = 0; i < 2; i++) {
+        began = now_ns();
+        work_on_queue(&c->members[i], jobs);
+        ns[i] = now_ns() - began;
+    }
+    double bytes = (double)unsettled_bytes(&c->members[0].merge.unsettled) / jobs;
+    ns[2] = deliver_all(c, 0, 2);
+    ns[3] = deliver_all(c, 0, 1);
+    ns[4] = deliver_all(c, 1, 0);
+    if (many)
+        printf("queue: %.1f bytes a job; %.0f ns a change of the own node, %.0f ns of another one; "
+               "%.0f and %.0f ns when both have changed it\n",
+               bytes, ns[0] / changes, ns[2] / changes, ns[3] / changes, ns[4] / changes);
+    assert_true(LIMITS_ROUNDS > 1 || bytes <= 80); /* else nodes are small */
+    finish(c);
+    for (int i = 0; i < 2; i++) show(&c->members[i], "k", texts[i], sizeof texts[i]);
+    assert_string_equal(texts[0], texts[1]);
+    cluster_end(c);
+    cluster_free(c);
+}
+
+/* Workers on one node read and acknowledge; another one hears of it. */
+static void test_cost_of_a_group(void **state)
+{
+    struct cluster *c = calloc(1, sizeof *c);
+    const int rounds = getenv("COST") ? 20000 : 500;
+    char command[100], id[40];
+    double ns[3], began;
+    cluster_begin(c, 2, 1);
+    run(&c->members[0], "XGROUP CREATE k workers 0 MKSTREAM");
+    for (int step = 0; step < 3; step++) {
+        began = now_ns();
+        for (int i = 1; i <= rounds; i++) {
+            snprintf(id, sizeof id, "%d-1", i);
+            if (step == 0) snprintf(command, sizeof command, "XADD k %s field 0123456789", id);
+            if (step == 1) strcpy(command, "XREADGROUP GROUP workers worker-1 COUNT 1 STREAMS k >");
+            if (step == 2) snprintf(command, sizeof command, "XACK k workers %s", id);
+            run(&c->members[0], command);
+        }
+        commit(&c->members[0]);
+        ns[step] = (now_ns() - began) / rounds;
+    }
+    double bytes = (double)unsettled_bytes(&c->members[0].merge.unsettled) / rounds;
+    double heard = deliver_all(c, 0, 1) / rounds;
+    if (getenv("COST"))
+        printf("group: %.0f bytes an entry; XADD %.0f ns, XREADGROUP %.0f ns, XACK %.0f ns; %.0f ns for all "
+               "three on "
+               "another node\n",
+               bytes, ns[0], ns[1], ns[2], heard);
+    assert_true(bytes <= 400);
+    cluster_end(c);
+    cluster_free(c);
+}
+
+/* Two nodes add to a counter without a pause: what all of them have is not remembered. */
+static void test_cost_of_a_counter(void **state)
+{
+    struct cluster *c = calloc(1, sizeof *c);
+    const int count = 10000;
+    const char *const adds[] = {"INCR k", "INCRBYFLOAT k 0.5", "HINCRBY j f 1", "ZINCRBY l 1 m"};
+    char text[600];
+    cluster_begin(c, 2, 1);
+    for (int i = 0; i < count; i++) {
+        struct member *m = &c->members[i % 2];
+        for (int j = 0; j < 2; j++) c->members[j].store->env.now_ms++;
+        for (size_t k = 0; k < sizeof adds / sizeof *adds; k++) run(m, adds[k]);
+        commit(m);
+        if (i % 10 < 8) continue;
+        deliver_all(c, 0, 1);
+        deliver_all(c, 1, 0);
+        settle(c, m);
+    }
+    for (int i = 0; i < 2; i++) assert_in_range(unsettled_bytes(&c->members[i].merge.unsettled), 1, 200000);
+    finish(c);
+    for (int i = 0; i < 2; i++) {
+        show(&c->members[i], "l", text, sizeof text);
+        assert_non_null(strstr(text, "10000"));
+    }
+    cluster_end(c);
+    cluster_free(c);
+}
+
 static void test_cost(void **state)
 {
     measure("SET", false, 60);
@@ -1221,8 +1725,12 @@ static void test_cost(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_stories), cmocka_unit_test(test_histories),
-                                       cmocka_unit_test(test_spoiled_copies), cmocka_unit_test(test_cost)};
-    if (getenv("COST")) cmocka_set_test_filter("test_cost");
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_stories),          cmocka_unit_test(test_histories),
+        cmocka_unit_test(test_spoiled_copies),   cmocka_unit_test(test_cost),
+        cmocka_unit_test(test_cost_of_a_queue),  cmocka_unit_test(test_cost_of_a_group),
+        cmocka_unit_test(test_cost_of_a_counter)};
+    if (getenv("COST")) cmocka_set_test_filter("test_cost*");
+    limits_round(LIMITS_ROUNDS > 1, 1); /* small nodes: a list of ten elements has a tree */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

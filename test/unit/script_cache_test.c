@@ -11,6 +11,8 @@
 #include "base/prng.h"
 #include "script/cache.h"
 
+#define TEXTS 600 /* more than EVAL may leave */
+
 static void name_of(int i, char text[32], char name[SCRIPT_NAME_LEN])
 {
     int len = snprintf(text, 32, "return %d", i);
@@ -62,7 +64,7 @@ static void slots_are_used_again(void **state)
 {
     (void)state;
     struct script_cache cache = {0};
-    bool used[SCRIPT_EVAL_MAX + 1] = {false};
+    bool used[TEXTS] = {false};
     for (int i = 0; i < 5000; i++) {
         uint64_t id = add(&cache, i, false)->id;
         assert_int_equal(id, i + 1);
@@ -86,14 +88,12 @@ static void slots_are_used_again(void **state)
     script_cache_free(&cache);
 }
 
-#define TEXTS (SCRIPT_EVAL_MAX + 100)
-
 /* The longest unused text that only EVAL brought; -1: there are not too many of them. */
 static int one_too_many(const int64_t *used, const bool *loaded)
 {
     int oldest = -1;
     unsigned count = 0;
-    for (int i = 0; i < (int)TEXTS; i++) {
+    for (int i = 0; i < TEXTS; i++) {
         if (!used[i] || loaded[i]) continue;
         count++;
         if (oldest < 0 || used[i] < used[oldest]) oldest = i;

@@ -1,6 +1,6 @@
-/* Memory that runs out: with the linker's --wrap (STARVED in the Makefile), the n-th malloc(), calloc() or
- * realloc() of a shard's turn returns NULL once. What io allocates meanwhile is the simulated kernel's and
- * does not count. Included once per program. */
+/* Memory that runs out: with the linker's --wrap (STARVED in the Makefile), the n-th malloc(), calloc(),
+ * realloc() or aligned_alloc() of a shard's turn returns NULL once. What io allocates meanwhile is the
+ * simulated kernel's and does not count. Included once per program. */
 #ifndef WEFT_TEST_STARVE_H
 #define WEFT_TEST_STARVE_H
 
@@ -26,9 +26,11 @@ static bool starves(void)
 void *__real_malloc(size_t size);
 void *__real_calloc(size_t count, size_t size);
 void *__real_realloc(void *old, size_t size);
+void *__real_aligned_alloc(size_t alignment, size_t size);
 void *__wrap_malloc(size_t size);
 void *__wrap_calloc(size_t count, size_t size);
 void *__wrap_realloc(void *old, size_t size);
+void *__wrap_aligned_alloc(size_t alignment, size_t size);
 
 void *__wrap_malloc(size_t size)
 {
@@ -41,6 +43,10 @@ void *__wrap_calloc(size_t count, size_t size)
 void *__wrap_realloc(void *old, size_t size)
 {
     return starves() ? NULL : __real_realloc(old, size);
+}
+void *__wrap_aligned_alloc(size_t alignment, size_t size)
+{
+    return starves() ? NULL : __real_aligned_alloc(alignment, size);
 }
 
 /* The doors into io that a turn goes through. */

@@ -10,6 +10,7 @@
 #include "copy_steps.h"
 #include "drawn_limits.h"
 #include "ordered_util.h"
+#include "base/varint.h"
 #include "types/stream.h"
 
 #define MODEL_MAX 5000
@@ -121,6 +122,41 @@ static void do_append(struct model *m, bool failing)
     m->added++;
 }
 
+/* Between two others, or before all. */
+static void do_insert(struct model *m, bool failing)
+{
+    static uint8_t packed[20020];
+    if (m->count == MODEL_MAX || m->count == 0) return;
+    uint32_t at = (uint32_t)prng_below(&m->prng, m->count);
+    if (prng_below(&m->prng, 2)) at = m->count - 1 - at / 20;
+    struct known known = {.id = m->entries[at].id, .len = draw_length(m)};
+    struct stream_id before = at ? m->entries[at - 1].id : (struct stream_id){0};
+    if (prng_below(&m->prng, 2)) {
+        stream_id_previous(&known.id);
+    } else {
+        known.id.ms = before.ms + (known.id.ms - before.ms) / 2;
+        if (known.id.ms == before.ms) known.id.seq = before.seq + 1;
+    }
+    if (stream_id_compare(known.id, before) <= 0 || stream_id_compare(known.id, m->entries[at].id) >= 0)
+        return;
+    uint8_t *end = varint_put(varint_put(packed, 2), 5);
+    end = varint_put((uint8_t *)memcpy(end, "field", 5) + 5, known.len);
+    memset(end, filler(known.id), known.len);
+    struct slice fields = {(const char *)packed, (size_t)(end - packed) + known.len};
+    if (failing) {
+        slab_inject_failure(&m->slab, 1 + prng_below(&m->prng, 3), true);
+        m->stream.fail = prng_below(&m->prng, 2);
+    }
+    int done = stream_insert_packed(&m->stream.value, CHUNK_ENTRIES, known.id, fields);
+    slab_inject_failure(&m->slab, 0, false);
+    m->stream.fail = false;
+    assert_true(done == VALUE_OK || failing);
+    if (done != VALUE_OK) return;
+    memmove(m->entries + at + 1, m->entries + at, (m->count++ - at) * sizeof *m->entries);
+    m->entries[at] = known;
+    m->added++;
+}
+
 static void do_remove(struct model *m)
 {
     if (m->count == 0) return;
@@ -186,6 +222,7 @@ static void do_questions(struct model *m)
     bool after = prng_below(&m->prng, 2);
     uint32_t at = 0;
     while (at < m->count && stream_id_compare(m->entries[at].id, id) < (after ? 1 : 0)) at++;
+    if (after) assert_int_equal(stream_count_behind(&m->stream.value, id), m->count - at);
     stream_iter_seek(&m->stream.value, id, after, &iter); /* to and fro, mostly one way */
     uint64_t ahead = prng_below(&m->prng, 11);
     for (uint32_t steps = 0; steps < 30; steps++) {
@@ -228,11 +265,12 @@ static void run_model(uint64_t seed, unsigned lengths)
     prng_seed(&m->prng, seed);
     m->lengths = lengths;
     unsigned grow = 60;
+    bool inserts = seed % 2;
     for (unsigned step = 0; step < 6000; step++) {
         if (step % 500 == 0) grow = 10 + (unsigned)prng_below(&m->prng, 85);
         bool failing = prng_below(&m->prng, 10) == 0;
         if (prng_below(&m->prng, 100) < grow)
-            do_append(m, failing);
+            (inserts && prng_below(&m->prng, 3) ? do_insert : do_append)(m, failing);
         else
             do_remove(m);
         do_questions(m);

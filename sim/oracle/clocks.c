@@ -1,0 +1,57 @@
+/* See clocks.h. */
+#include "sim/oracle/clocks.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "shard/peers.h"
+
+#define SECOND_US INT64_C(1000000)
+#define HOUR_US   (3600 * SECOND_US)
+#define SLACK_US  (60 * SECOND_US) /* a round trip under faults, */
+#define NEAR_US   (2 * SECOND_US)  /* and without, with cluster-max-skew-ms */
+
+void clocks_break(struct process *process)
+{
+    struct run *run = process->run;
+    if ((uint64_t)process->index != run->plan.seed % (uint64_t)run->plan.nodes) return;
+    static const int signs[] = {1, 1, -1, 0};
+    int64_t error_us = HOUR_US << prng_below(&run->faults, 14);
+    error_us *= signs[prng_below(&run->faults, ARRAY_LEN(signs))];
+    io_sim_clock_step(process->world, error_us - process->clock_error_us);
+    process->clock_error_us = error_us;
+}
+
+void clocks_look_at(struct process *process)
+{
+    struct run *run = process->run;
+    int64_t now_us = run_now_us(run);
+    for (int i = 0; i < run->plan.nodes; i++) {
+        const struct process *other = &run->processes[i];
+        int64_t lead_us = io_sim_realtime_us(other->world) - other->clock_error_us - now_us;
+        if (lead_us > run->clock_lead_us) run->clock_lead_us = lead_us;
+    }
+    int64_t ahead_us = atomic_load(&process->node->cluster->floor_ms) * 1000 - now_us - run->clock_lead_us;
+    if (ahead_us > SLACK_US)
+        run_fail(run, ORACLE_PEERS, NULL, "node %d follows a wrong clock: it is %" PRId64 " s ahead of all others",
+                 process->index, ahead_us / SECOND_US);
+}
+
+bool clocks_agree(struct run *run, char *what, size_t size)
+{
+    for (int i = 0; i < run->plan.nodes; i++) {
+        const struct process *process = &run->processes[i];
+        if (!process->up) return false;
+        int64_t time_us = cluster_time_us(process->node->cluster, io_sim_realtime_us(process->world), run_now_us(run));
+        int ahead = 0, behind = 0;
+        for (int k = 0; k < run->plan.nodes; k++) {
+            int64_t wall_us = io_sim_realtime_us(run->processes[k].world);
+            ahead += wall_us > time_us + NEAR_US;
+            behind += wall_us < time_us - NEAR_US;
+        }
+        if (2 * ahead <= run->plan.nodes && 2 * behind <= run->plan.nodes) continue;
+        snprintf(what, size, "node %d goes by a time that %d clocks are ahead of, and %d behind", i, ahead, behind);
+        return false;
+    }
+    return true;
+}

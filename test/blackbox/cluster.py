@@ -1,0 +1,193 @@
+"""Clusters of nodes for tests, and what is written to them.
+
+    with Cluster(t, 3) as cluster:              # t: a test's context (harness.py)
+        with Writers(cluster) as writers:
+            cluster.network.isolate(3)          # relay.py; or wires.py, with nodes as if on machines of their own
+            cluster.network.heal()
+        equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
+"""
+import concurrent.futures
+import random
+import threading
+
+from harness import wait_until
+from relay import Network
+import resp
+from resp import plain
+import server as servers
+
+
+def groups_of(c, key):
+    """Name, how far, consumers and what is pending, of each consumer group; times may differ."""
+    reply = c.call('XINFO', 'STREAM', key, 'FULL', 'COUNT', 0)
+    if reply[0] == '-':
+        return None  # it has gone meanwhile
+    info = plain(reply)
+    groups = []
+    for group in dict(zip(info[::2], info[1::2]))[b'groups']:
+        group = dict(zip(group[::2], group[1::2]))
+        groups.append((group[b'name'], group[b'last-delivered-id'], sorted(x[1] for x in group[b'consumers']),
+                       [(entry, consumer, times) for entry, consumer, _, times in group[b'pending']]))
+    return groups
+
+
+def at_once(function, nodes):
+    """Nodes that start need each other to find out who begins."""
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(function, nodes))
+
+
+class Cluster:
+    """`size` nodes, of which the `first` ones start, behind a network of their own."""
+
+    def __init__(self, t, size, args=(), first=None, network=Network, binary=None):
+        self.t, self.args, self.binary = t, list(args), binary or t.options.server
+        self.links = {node: servers.free_port() for node in range(1, size + 1)}
+        self.network = network(self.links)
+        self.nodes = {}
+        self.first = range(1, (first or size) + 1)
+        at_once(self.add, self.first)
+        self.wait_joined()
+
+    def add(self, node, *args):
+        seeds = ','.join(map(self.network.address, sorted({*self.first, node})))
+        self.nodes[node] = self.t.start(**self.network.place(node), binary=self.binary, args=[
+            '--cluster-node-id', node, '--cluster-port', self.links[node], '--cluster-seeds', seeds,
+            '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'shared',
+            '--protected-mode', 'no', *self.args, *args])
+        return self.nodes[node]
+
+    def wait_joined(self, seconds=20):
+        for node, s in sorted(self.nodes.items()):
+            wait_until(lambda s=s: s.conn().call('DBSIZE')[0] == ':', seconds, 'node %d serves' % node)
+
+    def info(self, node):
+        with self.nodes[node].conn() as c:
+            return dict(x.split(':', 1) for x in c('INFO', 'cluster').decode().splitlines() if ':' in x)
+
+    def peer(self, node, other):
+        return dict(x.split('=', 1) for x in self.info(node)['peer%d' % other].split(','))
+
+    def contents(self, node):
+        """All keys with their values, and whether they have a deadline."""
+        read = {b'string': ('GET',), b'hash': ('HGETALL',), b'set': ('SMEMBERS',),
+                b'zset': ('ZRANGE', 0, -1, 'WITHSCORES'), b'list': ('LRANGE', 0, -1), b'stream': ('XRANGE', '-', '+')}
+        out = {}
+        with self.nodes[node].conn() as c:
+            keys = c('KEYS', '*')
+            kinds = [kind for _, kind in c.pipeline([('TYPE', key) for key in keys])]
+            ask = [(read[kind][0], key, *read[kind][1:]) for key, kind in zip(keys, kinds) if kind in read]
+            values = dict(zip((words[1] for words in ask), map(plain, c.pipeline(ask))))
+            deadlines = c.pipeline([('PEXPIRETIME', key) for key in keys])
+            groups = {key: groups_of(c, key) for key, kind in zip(keys, kinds) if kind == b'stream'}
+        for key, kind, (_, deadline) in zip(keys, kinds, deadlines):
+            value = values.get(key)
+            if kind == b'hash' and not value:
+                continue  # its fields are dead, which some may not know yet
+            if kind == b'hash' and value:
+                value = tuple(sorted(zip(value[::2], value[1::2])))
+            elif kind == b'set' and value:
+                value = tuple(sorted(value))
+            out[key] = (kind, value, deadline, groups.get(key))
+        return out
+
+    def wait_equal(self, seconds=20):
+        """All nodes come to the same. Returns it."""
+        self.last = [{}]
+
+        def compare():
+            try:
+                self.last = [self.contents(n) for n in self.nodes]
+            except resp.ReplyError:     # a key has gone meanwhile, or a node joins anew: nobody can send what it lacks
+                return False
+            return all(x == self.last[0] for x in self.last)
+        try:
+            wait_until(compare, seconds, 'all nodes have the same')
+        except AssertionError:
+            for key in sorted(set().union(*self.last)):
+                values = [x.get(key) for x in self.last]
+                if any(v != values[0] for v in values):
+                    print('    differs: %r: %.1500r' % (key, values), flush=True)
+            raise
+        return self.last[0]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, *_):
+        if kind:
+            for node in self.nodes:
+                self._show(node)
+        self.network.close()
+
+    def _show(self, node):
+        """What it says of a test that has failed."""
+        try:
+            state = ['%s:%s' % item for item in self.info(node).items()]
+        except (OSError, resp.ConnectionClosed, RuntimeError) as error:
+            state = [repr(error)]
+        print('    node %d: %s\n%s' % (node, ' '.join(state), self.nodes[node].log_tail(20)), flush=True)
+
+
+ACK_ONE = """
+local pending = redis.pcall('XPENDING', KEYS[1], 'g', '-', '+', 1)
+return pending[1] and redis.call('XACK', KEYS[1], 'g', pending[1][1])"""
+
+
+def random_write(rng):
+    """A command."""
+    key = '%d' % rng.randrange(12)
+    member = 'm%d' % rng.randrange(5)
+    return rng.choice([
+        ('SET', 's' + key, rng.randrange(100)), ('SET', 's' + key, rng.randrange(100), 'EX', 1000), ('INCR', 's' + key),
+        ('APPEND', 's' + key, 7), ('SETRANGE', 's' + key, 3, member), ('SETBIT', 's' + key, rng.randrange(99), 1),
+        ('BITFIELD', 's' + key, 'INCRBY', 'u5', rng.randrange(99), 3),
+        ('PFADD', 'p' + key, member, rng.randrange(999)), ('PFMERGE', 'p' + key, 'p1', 'p2'), ('DEL', 'p' + key),
+        ('XADD', 'x' + key, '*', member, 1), ('XADD', 'x' + key, 'MAXLEN', 5, '*', member, 2), ('DEL', 'x' + key),
+        ('XADD', 'x' + key, '%d-*' % (2**42 + rng.randrange(99)), member, 3), ('XTRIM', 'x' + key, 'MAXLEN', 2),
+        ('XGROUP', 'CREATE', 'x' + key, 'g', rng.choice('0$'), 'MKSTREAM'), ('XGROUP', 'DESTROY', 'x' + key, 'g'),
+        ('XREADGROUP', 'GROUP', 'g', member, 'COUNT', 3, 'STREAMS', 'x' + key, '>'),
+        ('XREADGROUP', 'GROUP', 'g', member, 'NOACK', 'STREAMS', 'x' + key, '>'),
+        ('XAUTOCLAIM', 'x' + key, 'g', member, 0, 0, 'COUNT', 2), ('XGROUP', 'DELCONSUMER', 'x' + key, 'g', member),
+        ('EVAL', ACK_ONE, 1, 'x' + key),
+        ('COPY', 'x' + key, 'x1', 'REPLACE'), ('DEL', 's' + key),
+        ('HSET', 'h' + key, member, rng.randrange(100)), ('HDEL', 'h' + key, member),
+        ('HINCRBY', 'h' + key, member, 3), ('HEXPIRE', 'h' + key, 900, 'FIELDS', 1, member),
+        ('HPERSIST', 'h' + key, 'FIELDS', 1, member), ('HSETEX', 'h' + key, 'EX', 800, 'FIELDS', 1, member, 5),
+        ('SADD', 'S' + key, member), ('SREM', 'S' + key, member),
+        ('ZADD', 'z' + key, rng.randrange(9), member), ('ZINCRBY', 'z' + key, 2, member), ('ZREM', 'z' + key, member),
+        ('RPUSH', 'l' + key, member, 'x'), ('LPUSH', 'l' + key, member), ('LPOP', 'l' + key), ('RPOP', 'l' + key, 2),
+        ('LINSERT', 'l' + key, 'AFTER', 'x', member), ('LSET', 'l' + key, rng.randrange(-2, 3), member),
+        ('LTRIM', 'l' + key, 0, 30), ('LREM', 'l' + key, 1, 'x'),
+        ('LMOVE', 'l' + key, 'l%d' % rng.randrange(12), 'LEFT', 'RIGHT'),
+        ('SORT', 'S' + key, 'ALPHA', 'STORE', 'l' + key),
+        ('DEL', rng.choice('hSzl') + key), ('EXPIRE', rng.choice('shSzl') + key, 900),
+        ('PERSIST', rng.choice('shSzl') + key), ('RENAME', 's' + key, 's%d' % rng.randrange(12)),
+        ('SUNIONSTORE', 'S' + key, 'S1', 'S2'),
+    ])
+
+
+class Writers:
+    """A thread for each node that writes until the end of the block, and counts what was answered."""
+
+    def __init__(self, cluster, seed=1):
+        self.cluster, self.running, self.sum = cluster, True, 0
+        self.threads = [threading.Thread(target=self._write, args=(node, seed * 100 + node)) for node in cluster.nodes]
+
+    def _write(self, node, seed):
+        rng, done = random.Random(seed), 0
+        with self.cluster.nodes[node].conn() as c:
+            while self.running:
+                c.call(*random_write(rng))
+                done += c.call('INCR', 'counter')[0] == ':'
+        self.sum += done
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.running = False
+        for thread in self.threads:
+            thread.join()

@@ -1,0 +1,201 @@
+#!/usr/bin/python3
+"""What lies between the nodes of a cluster (src/cluster/), and what operators see of it."""
+import glob
+import os
+import sys
+import tempfile
+import threading
+import time
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from cluster import Cluster  # noqa: E402
+from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
+from relay import Network  # noqa: E402
+from resp import plain  # noqa: E402
+
+suite = Suite('links')
+HOUR = 3600
+
+
+class Clocks(Network):
+    """Each node has a wall clock of its own, by libfaketime."""
+
+    def __init__(self, links, hours):
+        self.library = glob.glob('/usr/lib/*/faketime/libfaketimeMT.so.1')
+        if not self.library:
+            raise Skip('libfaketime is not installed')
+        super().__init__(links)
+        self.folder = tempfile.TemporaryDirectory(prefix='weft-test-')
+        for node in links:
+            self.set(node, hours.get(node, 0))
+
+    def set(self, node, hours):
+        path = os.path.join(self.folder.name, str(node))
+        with open(path + '.new', 'w') as f:
+            f.write('%+d\n' % (hours * HOUR))
+        os.rename(path + '.new', path)
+
+    def place(self, node):
+        return {'env': {'LD_PRELOAD': self.library[0], 'FAKETIME_DONT_FAKE_MONOTONIC': '1', 'FAKETIME_NO_CACHE': '1',
+                        'FAKETIME_TIMESTAMP_FILE': os.path.join(self.folder.name, str(node)),
+                        'ASAN_OPTIONS': 'verify_asan_link_order=0'}}
+
+
+def hours_ahead(cluster):
+    """Of all nodes, by TIME and by the deadlines that they give."""
+    times = []
+    for node, s in cluster.nodes.items():
+        with s.conn() as c:
+            c('SET', node, 1, 'EX', 60)
+            times += [c('EXPIRETIME', node), int(c('TIME')[0])]
+    return {round((x - time.time()) / HOUR) for x in times}
+
+
+@suite.test
+def one_wrong_clock_stops_nobody(t):
+    with Cluster(t, 3, network=lambda links: Clocks(links, {1: 5})) as cluster:  # node 1 begins the cluster
+        equal(hours_ahead(cluster), {0})
+        cluster.nodes[2].conn()('SET', 'session', 1, 'EX', 600)
+        for hours in -3, 24:
+            cluster.network.set(1, hours)
+            wait_until(lambda: round(int(cluster.peer(2, 1)['skew_ms']) / 1000 / HOUR) == hours, 20, 'it is seen')
+            equal(hours_ahead(cluster), {0})
+        true(b'session' in cluster.wait_equal(), 'it lives')
+        true('The clock of node 1 is ahead' in str(cluster.info(2)), 'a trouble')
+        for node in 2, 3:
+            cluster.network.set(node, 24)
+        wait_until(lambda: hours_ahead(cluster) == {24}, 20, 'all clocks together are right')
+
+
+@suite.test
+def one_of_two_clocks_moves_nothing(t):
+    with Cluster(t, 2, first=1, network=lambda links: Clocks(links, {2: 5})) as cluster:
+        cluster.add(2)
+        cluster.wait_joined()
+        equal(hours_ahead(cluster), {0})
+        equal(round(int(cluster.info(2)['cluster_skew_ms']) / 1000 / HOUR), 5)
+
+
+def share_sent(cluster, source, target):
+    """Of the bytes of small values and a large one."""
+    before = cluster.network.bytes[source, target]
+    values = ['{"user": %d, "role": "reader"}' % i * 5 for i in range(3000)]
+    values.append(''.join(values))
+    with cluster.nodes[source].conn() as c:
+        c.pipeline([('SET', '%d:%d' % (source, i), value) for i, value in enumerate(values)])
+    cluster.wait_equal()
+    return (cluster.network.bytes[source, target] - before) / sum(map(len, values))
+
+
+@suite.test
+def near_links_are_compressed_on_demand(t):
+    with Cluster(t, 2, first=1) as cluster:
+        cluster.add(2, '--cluster-compression', 'yes')
+        wait_until(lambda: cluster.peer(1, 2)['compressed'] == 'no', 60, 'one round trip was short')
+        true(share_sent(cluster, 1, 2) > 1, 'auto')
+        true(share_sent(cluster, 2, 1) < 0.5, 'yes')
+
+
+@suite.test
+def far_links_are_compressed_by_default(t):
+    with Cluster(t, 2, first=1) as cluster:
+        cluster.network.delay_s = 0.005
+        cluster.add(2, '--cluster-compression', 'no')
+        true(share_sent(cluster, 1, 2) < 0.5, 'auto')
+        true(share_sent(cluster, 2, 1) > 1, 'no')
+        equal(cluster.peer(1, 2)['compressed'], 'yes')
+
+
+@suite.test
+def a_large_value_makes_nobody_start_over(t):
+    with Cluster(t, 2, ['--cluster-backlog-size', '1mb']) as cluster, cluster.nodes[1].conn() as c:
+        cluster.network.rates[1, 2] = 2e6       # longer than a link may be silent, or a newcomer is spared
+        c('SET', 'large', os.urandom(21 * 10**6))
+        wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'it has arrived')
+        for _ in range(20):
+            c('APPEND', 'large', 'x')           # remembers all of it for a moment
+            time.sleep(0.01)
+        cluster.wait_equal()
+        true(cluster.network.bytes[1, 2] < 22e6, 'it was sent once')
+        equal([b'cluster-backlog-size' in s.log() for s in cluster.nodes.values()], [False] * 2)
+
+
+@suite.test
+def only_the_slow_one_is_given_up(t):
+    with Cluster(t, 3, ['--cluster-backlog-size', '40mb']) as cluster, cluster.nodes[1].conn() as c:
+        time.sleep(1)                           # nobody is a newcomer
+        cluster.network.rates[1, 3] = 2e5
+        for _ in range(4):
+            c('SET', 'large', os.urandom(20 * 10**6))
+            wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'node 2 has it')
+        equal([b'Node %d is behind' % node in cluster.nodes[1].log() for node in (2, 3)], [False, True])
+        wait_until(lambda: int(cluster.info(1)['cluster_backlog_bytes']) < 50e6, 20, 'its link keeps nothing')
+        cluster.network.rates.clear()
+
+
+@suite.test
+def info_counts_lag_conflicts_and_copies(t):
+    changes = {'write': ('SET', 2), 'edit': ('INCR',), 'removal': ('DEL',), 'deadline': ('EXPIRE', 900),
+               'type': ('SADD', 1)}
+    with Cluster(t, 2, first=1) as cluster:
+        one, two = cluster.nodes[1].conn(), cluster.add(2).conn()
+        for _ in range(3):
+            one('MSET', 'removal', 0, 'deadline', 0)
+        wait_until(lambda: one('WAIT', 1, 100) == 1, 20, 'both have them')
+        cluster.network.isolate(2)
+        for key, (command, *args) in changes.items():
+            one('SET', key, 1)
+            two(command, key, *args)
+        wait_until(lambda: cluster.peer(1, 2)['lag_changes'] == '5', 20, 'it is behind')
+        cluster.network.heal()
+        wait_until(lambda: two('WAIT', 1, 100) == 1, 20, 'they have met')
+        cluster.wait_equal()
+        counts = [[int(cluster.info(node)['cluster_%s_conflicts' % kind]) for kind in changes] for node in (1, 2)]
+        equal(counts, [[1, 1, 1, 1, 1], [4, 0, 0, 0, 1]])
+        equal([cluster.info(1)['cluster_copies_given'], cluster.info(2)['cluster_copies_taken']], ['1', '1'])
+
+
+@suite.test
+def what_holds_on_one_node_only_is_warned_of_once(t):
+    with Cluster(t, 2) as cluster:
+        for s, words in zip(cluster.nodes.values(), [('set', 'k', 1, 'PX', 9, 'NX'), ('lpop', 'jobs')]):
+            with s.conn() as c:
+                c('SET', 'nx', 'nx', 'EX', 100)
+                c(*words)
+                wait_until(lambda: ("A client uses '%s'" % words[0]).encode() in s.log(), 20, 'it warns')
+                c('SETNX', words[0], 1)
+                cluster.wait_equal()
+                equal(s.log().count(b'A client uses'), 1)
+
+
+@suite.test
+def events_have_the_same_names_on_other_nodes(t):
+    with Cluster(t, 2, ['--notify-keyspace-events', 'KA']) as cluster, cluster.nodes[1].conn() as c:
+        listeners = [s.conn() for s in cluster.nodes.values()]
+        for listener in listeners:
+            listener('SUBSCRIBE', '__keyspace@0__:k')
+        for line in ('LPUSH k a', 'RPUSH k c', 'LINSERT k AFTER a b', 'LREM k 1 b', 'RPOP k', 'LPOP k', 'HSET k a 1',
+                     'HDEL k a', 'SET k 1', 'SET k 1 EX 100', 'PERSIST k'):
+            c(*line.split())
+        equal(*[list(iter(lambda: plain(x.read())[2], b'persist')) for x in listeners])
+
+
+@suite.test
+def a_member_meets_who_finds_no_seed(t):
+    with Cluster(t, 2, first=1) as cluster, cluster.nodes[1].conn() as c:
+        c('SET', 'k', 1)
+        equal(c.call('CLUSTER', 'MEET', '127.0.0.1', 60000), ('-', b'ERR Invalid node address specified'))
+        c('CLUSTER', 'MEET', '127.0.0.1', 1, 1)
+        wait_until(lambda: 'MEET has reached nobody' in str(cluster.info(1)), 20, 'it says so')
+        threading.Thread(target=cluster.add, args=(2, '--cluster-seeds', '127.0.0.1:1')).start()
+
+        def has_joined():
+            if cluster.info(1)['cluster_peers'] == '0':
+                c('CLUSTER', 'MEET', '127.0.0.1', cluster.links[2] - 10000)
+            return 2 in cluster.nodes
+        wait_until(has_joined, 30, 'it serves')
+        equal(list(cluster.wait_equal()), [b'k'])
+
+
+if __name__ == '__main__':
+    suite.main()
