@@ -42,7 +42,6 @@
  */
 #include "base/slab.h"
 #include "base/check.h"
-#include "base/prefetch.h"
 
 #include <string.h>
 
@@ -881,25 +880,6 @@ slab_handle slab_alloc(struct slab *slab, size_t size)
         if (LIKELY(span)) return span_alloc(slab, span, class);
     }
     return alloc_slow(slab, size);
-}
-
-RACES void slab_prefetch(const struct slab *slab, size_t size)
-{
-    const struct slab_state *state = *(struct slab_state *const volatile *)&slab->state;
-    if (!state) return;
-    prefetch_to_write(&state->pages);
-    prefetch_to_write(&state->fail_after);
-    __builtin_prefetch(&state->partial[class_of(size)]);
-}
-
-void slab_prefetch_slot(const struct slab *slab, size_t size)
-{
-    const struct slab_state *state = slab->state;
-    uint32_t span = state ? state->partial[class_of(size)] : 0;
-    if (!span) return;
-    const struct page *head = &state->pages[span];
-    unsigned at = head->free != NO_SLOT ? head->free : head->bump;
-    prefetch_to_write(slab->base + ((size_t)span * PAGE_UNITS + at) * 8);
 }
 
 void slab_free(struct slab *slab, slab_handle handle, size_t size)

@@ -51,10 +51,6 @@ void slab_reset(struct slab *slab); /* frees everything at once; ~1 ns a page */
 
 slab_handle slab_alloc(struct slab *slab, size_t size);
 slab_handle slab_alloc_aligned64(struct slab *slab, size_t size); /* size a multiple of 64 */
-/* A small allocation follows soon. First where it will look, which anybody may ask for; then, by the owner,
- * what it will get. */
-void slab_prefetch(const struct slab *slab, size_t size);
-void slab_prefetch_slot(const struct slab *slab, size_t size);
 void slab_free(struct slab *slab, slab_handle handle, size_t size);
 void slab_free_aligned64(struct slab *slab, slab_handle handle, size_t size);
 /* The size an allocation of `size` really takes: two sizes with the same answer can be exchanged in place. */

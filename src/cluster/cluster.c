@@ -956,7 +956,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
                                struct partition *const *partitions, char *error, size_t error_len)
 {
     struct cluster *c = aligned_alloc(64, (sizeof *c + 63) & ~(size_t)63);
-    struct cluster_place *places = calloc(PARTITION_COUNT, sizeof *places);
+    struct cluster_place *places = aligned_alloc(64, PARTITION_COUNT * sizeof *places);
     if (!c || !places) {
         snprintf(error, error_len, "no memory for the cluster");
         free(c);
@@ -964,6 +964,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
         return NULL;
     }
     memset(c, 0, sizeof *c);
+    memset(places, 0, PARTITION_COUNT * sizeof *places);
     c->host = *host;
     c->io = io;
     c->places = places;

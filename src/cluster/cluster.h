@@ -136,7 +136,7 @@ struct cluster_sums {
 #define PLACE_STATE(mode, ticket) ((uint32_t)(ticket) << 2 | (uint32_t)(mode))
 
 struct cluster_place {
-    struct inbox inbox; /* from the actor */
+    _Alignas(64) struct inbox inbox; /* from the actor */
     /* enum place_mode, and the ticket of the copy that was asked for last: PLACE_STATE(). The holder ends
      * HOLDS, the actor sets what it likes. */
     _Atomic uint32_t state;

@@ -45,6 +45,7 @@ void unsettled_free(struct unsettled *u)
 {
     while (u->cursors) cursor_close(u, u->cursors);
     slab_destroy(&u->slab);
+    recent_free(&u->recent);
     unsettled_init(u, u->model, u->seed);
 }
 
@@ -61,10 +62,7 @@ bool unsettled_reserve(struct unsettled *u)
 
 void unsettled_rest(struct unsettled *u, uint64_t time)
 {
-    if (u->slab.base == NULL) return;
-    slab_release(&u->slab); /* so that it gives back what is free */
-    u->enough = 0;
-    if (!unsettled_is_empty(u)) return;
+    if ((u->slab.base == NULL && !recent_bytes(&u->recent)) || !unsettled_is_empty(u)) return;
     if (u->slab.held_bytes > KEPT_BYTES || time > stamp_time(u->last) + REST_TIME) unsettled_free(u);
 }
 
@@ -122,6 +120,7 @@ static void touch(struct unsettled *u, struct crdt_list *list, void *object)
 
 void cursor_open(struct unsettled *u, struct crdt_cursor *cursor)
 {
+    unsettled_enter(u);
     *cursor = (struct crdt_cursor){.next = u->cursors, .is_open = true};
     u->cursors = cursor;
 }
@@ -142,8 +141,9 @@ static void *next_by_age(const struct unsettled *u, const struct crdt_list *list
     return crdt_at(u, next);
 }
 
-struct crdt_key *cursor_next_key(const struct unsettled *u, struct crdt_cursor *cursor)
+struct crdt_key *cursor_next_key(struct unsettled *u, struct crdt_cursor *cursor)
 {
+    unsettled_enter(u); /* for one that is not open */
     return next_by_age(u, &u->keys_by_age, &cursor->key);
 }
 
@@ -375,7 +375,8 @@ static uint64_t hash_of_key(const struct unsettled *u, crdt_ref ref)
     return hash_bytes(name.ptr, name.len, u->seed);
 }
 
-struct crdt_key *unsettled_key(const struct unsettled *u, uint8_t db, struct slice name, uint64_t hash)
+struct crdt_key *unsettled_entered_key(const struct unsettled *u, uint8_t db, struct slice name,
+                                       uint64_t hash)
 {
     if (u->keys.count == 0) return NULL;
     struct crdt_key *key = map_find(u, &u->keys, hash);
@@ -384,26 +385,29 @@ struct crdt_key *unsettled_key(const struct unsettled *u, uint8_t db, struct sli
     return key;
 }
 
-/* Of a brief key. */
-static size_t brief_size(struct slice name)
+struct crdt_key *unsettled_key(struct unsettled *u, uint8_t db, struct slice name, uint64_t hash)
 {
-    return key_head(KEY_BRIEF) + (name.len < SLAB_SMALL_MAX / 2 ? name.len : 0);
+    if (recent_count(&u->recent) && recent_find(&u->recent, db, name, hash, 0)) unsettled_enter(u);
+    return unsettled_entered_key(u, db, name, hash);
 }
 
-RACES void unsettled_prefetch_bucket(const struct unsettled *u, struct slice name, uint64_t hash)
+RACES void unsettled_prefetch_bucket(const struct unsettled *u, uint64_t hash)
 {
     const struct crdt_map map = *(const volatile struct crdt_map *)&u->keys;
+    const struct recent_run run = *(const volatile struct recent_run *)&u->recent.runs[RECENT_YOUNG];
     const uint8_t *base = *(uint8_t *const volatile *)&u->slab.base;
     if (map.count)
         __builtin_prefetch(base + ((size_t)map.table << 3) +
                            bucket_of(&map, hash) * sizeof(struct crdt_bucket));
-    slab_prefetch(&u->slab, brief_size(name));
+    if (!run.bytes) return;
+    prefetch_to_write(run.bytes + run.len);
+    prefetch_to_write(run.bytes + run.len + 63);
 }
 
-void unsettled_prefetch_key(const struct unsettled *u, struct slice name, uint64_t hash)
+void unsettled_prefetch_key(const struct unsettled *u, uint64_t hash)
 {
-    slab_prefetch_slot(&u->slab, brief_size(name));
     const char *key = u->keys.count ? map_find(u, &u->keys, hash) : NULL;
+    if (!key) return;
     __builtin_prefetch(key);
     __builtin_prefetch(key + offsetof(struct crdt_key, last)); /* of a brief key: its name */
 }
@@ -452,18 +456,42 @@ static struct crdt_key *reshape(struct unsettled *u, struct crdt_key *key, enum 
     return other;
 }
 
-void unsettled_set_brief(struct unsettled *u, struct crdt_key *key, uint8_t db, struct slice name,
-                         uint64_t hash, uint8_t type, uint64_t stamp, int64_t deadline_ms)
+static void enter_set(struct unsettled *u, struct crdt_key *key, const struct recent_set *set, uint64_t hash)
 {
-    bool is_timed = deadline_ms != INT64_MIN;
+    bool is_timed = set->deadline_ms != INT64_MIN;
     if (!key)
-        key = unsettled_add_key(u, db, name, hash, is_timed ? KEY_TIMED : KEY_BRIEF);
+        key = unsettled_add_key(u, set->db, set->name, hash, is_timed ? KEY_TIMED : KEY_BRIEF);
     else if (is_timed && key->shape == KEY_BRIEF)
         key = reshape(u, key, KEY_TIMED);
-    if (key->shape == KEY_TIMED) key->deadline.ms = deadline_ms;
-    key->type = type;
-    key->newest = stamp;
-    note_age(u, &u->keys_by_age, key, stamp);
+    if (key->shape == KEY_TIMED) key->deadline.ms = set->deadline_ms;
+    key->type = set->type;
+    key->newest = set->stamp;
+    note_age(u, &u->keys_by_age, key, set->stamp);
+}
+
+static void enter_recent(void *context, const struct recent_set *set)
+{
+    struct unsettled *u = context;
+    uint64_t hash = hash_bytes(set->name.ptr, set->name.len, u->seed);
+    enter_set(u, unsettled_entered_key(u, set->db, set->name, hash), set, hash);
+}
+
+void unsettled_enter(struct unsettled *u)
+{
+    if (recent_count(&u->recent)) recent_take_all(&u->recent, enter_recent, u);
+}
+
+void unsettled_set_brief(struct unsettled *u, struct crdt_key *key, const struct recent_set *set,
+                         uint64_t hash)
+{
+    if (key) {
+        enter_set(u, key, set, hash);
+    } else if (LIKELY(!u->cursors && recent_add(&u->recent, set, hash))) {
+        u->last = stamp_later(u->last, set->stamp);
+    } else {
+        unsettled_enter(u);
+        enter_recent(u, set);
+    }
 }
 
 struct crdt_key *unsettled_widen(struct unsettled *u, struct crdt_key *key)
@@ -475,10 +503,13 @@ struct crdt_key *unsettled_widen(struct unsettled *u, struct crdt_key *key)
     return wide;
 }
 
-struct crdt_key *unsettled_next_key(const struct unsettled *u, uint8_t db, struct crdt_walk *walk)
+struct crdt_key *unsettled_next_key(struct unsettled *u, uint8_t db, struct crdt_walk *walk)
 {
     /* A key that is changed goes to the end of the list: their number says when all have been seen. */
-    if (walk->passed == 0) walk->next = u->keys_by_age.first;
+    if (walk->passed == 0) {
+        unsettled_enter(u);
+        walk->next = u->keys_by_age.first;
+    }
     while (walk->passed < u->keys.count) {
         struct crdt_key *key = crdt_at(u, walk->next);
         walk->next = key->entry.age.next;
@@ -772,15 +803,18 @@ static void *next_settled(struct unsettled *u, struct crdt_list *list, time_of *
     return NULL;
 }
 
-bool unsettled_settle(struct unsettled *u, uint64_t horizon)
+void unsettled_settle(struct unsettled *u, uint64_t horizon)
 {
     uint32_t count = u->keys.count + u->cells.count;
     struct crdt_cell *cell;
     struct crdt_key *key;
-    if (count == 0 || horizon < u->settles_from) return false;
+    if (recent_count(&u->recent)) recent_settle(&u->recent, horizon);
+    if (count == 0 || horizon < u->settles_from) return;
     u->settles_from = UINT64_MAX;
     while ((cell = next_settled(u, &u->cells_by_age, time_of_cell, horizon))) unsettled_drop_cell(u, cell);
     while ((key = next_settled(u, &u->keys_by_age, time_of_key, horizon))) unsettled_drop_key(u, key);
-    if (unsettled_is_empty(u)) u->settles_from = 0;
-    return u->keys.count + u->cells.count < count;
+    if (u->keys.count + u->cells.count == 0) u->settles_from = 0;
+    if (u->keys.count + u->cells.count == count) return;
+    slab_release(&u->slab); /* so that it gives back what is free */
+    u->enough = 0;
 }

@@ -9,7 +9,8 @@
  *
  * There are no losers: a removal reaches the newest write that it saw, and all older ones, which would have
  * lost anyway. What is settled has no entry here, only its plain value in the partition. A key that was only
- * SET is *brief*: it stands for its cell, too, and takes ~50 bytes for a name of 14.
+ * SET is *brief*: it stands for its cell, too, and takes ~50 bytes for a name of 14. At first it is
+ * not even that, but *recent* (recent.h): it gets its entry when somebody asks for it, or there are too many.
  *
  * After "Making operation-based CRDTs pure" (Baquero, Almeida, Shoker 2017): metadata goes when it is
  * causally stable.
@@ -20,6 +21,7 @@
  *  U3  A brief key is a string whose newest change is a SET; the partition has its value.
  *  U4  Sums say what a cell held behind some of its notes, so that many are not added up each time. They go
  *      with whatever they stand on.
+ *  U5  No key is recent and has an entry, too. Beside a cursor none is recent.
  *
  * Memory: a slab of its own, made when it is needed and given back when nothing is left. unsettled_reserve()
  * before a change that must not fail half way: then all that follows finds room. Pointers stay good until
@@ -28,6 +30,7 @@
 #ifndef WEFT_CRDT_UNSETTLED_H
 #define WEFT_CRDT_UNSETTLED_H
 
+#include "crdt/recent.h"
 #include "crdt/stamp.h"
 #include "base/check.h"
 #include "base/prefetch.h"
@@ -143,14 +146,17 @@ struct crdt_cursor {
 
 struct unsettled {
     struct slab slab;
-    const struct slab *model; /* where the slab's memory comes from */
-    uint64_t seed, last;      /* of hashes; the newest stamp that was noted */
-    uint64_t enough;          /* while less is used, there is room for a command */
+    uint64_t enough; /* while less is used, there is room for a command */
+    uint64_t last;   /* the newest stamp that was noted */
     size_t largest;
-    uint64_t settles_from; /* until the horizon is there, nothing is settled */
-    struct crdt_map keys, cells;
-    struct crdt_list keys_by_age, cells_by_age;
     struct crdt_cursor *cursors;
+    struct crdt_map keys, cells;
+    struct recent recent;
+    /* A plain SET needs only what is above. */
+    const struct slab *model; /* where the slab's memory comes from */
+    uint64_t seed;            /* of hashes */
+    uint64_t settles_from;    /* until the horizon is there, no entry is settled */
+    struct crdt_list keys_by_age, cells_by_age;
 };
 
 /* `seed`: that of the keys' hashes. */
@@ -163,22 +169,32 @@ static inline size_t unsettled_largest(const struct unsettled *u)
 {
     return u->largest;
 }
-/* A key will be looked for soon, and added if it is not there. Two steps: the first by anybody who may
- * read what its holder changes, the second only by the holder. */
-void unsettled_prefetch_bucket(const struct unsettled *u, struct slice name, uint64_t hash);
-void unsettled_prefetch_key(const struct unsettled *u, struct slice name, uint64_t hash);
-/* Drops what has not changed since this time. False: there was nothing. */
-bool unsettled_settle(struct unsettled *u, uint64_t horizon);
-/* After something has gone. When nothing is left, and nothing has come for a second (`time` as in stamps), or
- * it was much, all memory is given back. */
+/* A key will be looked for soon, and added if it is not there. Two steps, by anybody who may read what its
+ * holder changes; a third one only by the holder. */
+static inline void unsettled_prefetch_filter(const struct unsettled *u, uint64_t hash)
+{
+    prefetch_to_write(u->recent.filters[hash % RECENT_WORDS]);
+}
+void unsettled_prefetch_bucket(const struct unsettled *u, uint64_t hash);
+void unsettled_prefetch_key(const struct unsettled *u, uint64_t hash);
+/* Drops what has not changed since this time; what is recent, a little later. */
+void unsettled_settle(struct unsettled *u, uint64_t horizon);
+/* When nothing is left, and nothing has come for a second (`time` as in stamps), or it was much, all memory
+ * is given back. */
 void unsettled_rest(struct unsettled *u, uint64_t time);
+/* These two also for who does not hold the partition: then they are hints. A key that is recent counts as
+ * often as it was SET. */
 static inline size_t unsettled_bytes(const struct unsettled *u)
 {
-    return u->slab.used_bytes;
+    return __atomic_load_n(&u->slab.used_bytes, __ATOMIC_RELAXED) + recent_bytes(&u->recent);
+}
+static inline uint32_t unsettled_key_count(const struct unsettled *u)
+{
+    return __atomic_load_n(&u->keys.count, __ATOMIC_RELAXED) + recent_count(&u->recent);
 }
 static inline bool unsettled_is_empty(const struct unsettled *u)
 {
-    return u->keys.count + u->cells.count == 0;
+    return unsettled_key_count(u) + u->cells.count == 0;
 }
 
 static inline void *crdt_at(const struct unsettled *u, crdt_ref ref)
@@ -203,12 +219,18 @@ static inline struct slice key_name(const struct crdt_key *key)
 {
     return (struct slice){(const char *)key + key_head(key->shape), key->entry.name_len};
 }
-struct crdt_key *unsettled_key(const struct unsettled *u, uint8_t db, struct slice name, uint64_t hash);
+/* All that is recent gets its entry. Nothing moves, and what unsettled_reserve() keeps free is enough. */
+void unsettled_enter(struct unsettled *u);
+/* NULL: it is settled. If it is recent, it gets its entry now. */
+struct crdt_key *unsettled_key(struct unsettled *u, uint8_t db, struct slice name, uint64_t hash);
+/* NULL: it is settled, or recent. */
+struct crdt_key *unsettled_entered_key(const struct unsettled *u, uint8_t db, struct slice name,
+                                       uint64_t hash);
 struct crdt_key *unsettled_add_key(struct unsettled *u, uint8_t db, struct slice name, uint64_t hash,
                                    enum crdt_shape shape);
-/* The newest change of a string of which nothing else is known, and which may be NULL, is this SET. */
-void unsettled_set_brief(struct unsettled *u, struct crdt_key *key, uint8_t db, struct slice name,
-                         uint64_t hash, uint8_t type, uint64_t stamp, int64_t deadline_ms);
+/* The newest change of a string of which nothing else is known is this SET. `key`: its entry, if it has one. */
+void unsettled_set_brief(struct unsettled *u, struct crdt_key *key, const struct recent_set *set,
+                         uint64_t hash);
 /* A brief key gets its cell, and room for more. */
 struct crdt_key *unsettled_widen(struct unsettled *u, struct crdt_key *key);
 /* The next one of a database, which may then be changed, not dropped. Begins with a walk of zeros. */
@@ -216,7 +238,7 @@ struct crdt_walk {
     crdt_ref next;
     uint64_t passed;
 };
-struct crdt_key *unsettled_next_key(const struct unsettled *u, uint8_t db, struct crdt_walk *walk);
+struct crdt_key *unsettled_next_key(struct unsettled *u, uint8_t db, struct crdt_walk *walk);
 void unsettled_drop_key(struct unsettled *u, struct crdt_key *key); /* with its cells; not beside a cursor */
 /* The stamp of a change that the entry has to remember. */
 void unsettled_note_key(struct unsettled *u, struct crdt_key *key, uint64_t stamp);
@@ -283,7 +305,7 @@ void cursor_open(struct unsettled *u, struct crdt_cursor *cursor);
 /* Does nothing when it is not open: unsettled_free() closes them all. */
 void cursor_close(struct unsettled *u, struct crdt_cursor *cursor);
 /* The one that comes next, or NULL: all are behind the cursor. It moves. */
-struct crdt_key *cursor_next_key(const struct unsettled *u, struct crdt_cursor *cursor);
+struct crdt_key *cursor_next_key(struct unsettled *u, struct crdt_cursor *cursor);
 struct crdt_cell *cursor_next_cell(const struct unsettled *u, struct crdt_cursor *cursor);
 
 /* ---- rules ---- */

@@ -36,7 +36,7 @@ static void debug_why(struct command_context *ctx)
 {
     struct key key;
     struct reply text;
-    const struct merge *merge = merge_of(ctx, &key);
+    struct merge *merge = merge_of(ctx, &key);
     if (!merge) return;
     reply_init(&text, 2);
     merge_why(merge, &key, &text);

@@ -103,9 +103,10 @@ bool peers_reserve(const struct shard *shard, const struct session *session,
     return has_room;
 }
 
+/* What a plain SET needs of it. */
 static void prefetch_place(const struct cluster_place *place)
 {
-    for (size_t at = 0; at < offsetof(struct cluster_place, returns) + 64; at += 64)
+    for (size_t at = 0; at < offsetof(struct cluster_place, merge.unsettled.recent.filters); at += 64)
         prefetch_to_write((const char *)place + at);
 }
 
@@ -116,12 +117,8 @@ void peers_prefetch(const struct shard *shard)
         for (uint32_t i = 0; i < shard->request_count; i++) {
             const struct request *request = &shard->requests[i];
             if (!request->staged || !(request->command->flags & COMMAND_WRITE)) continue;
-            const struct unsettled *index = &places[request->partition].merge.unsettled;
-            if (step == 0)
-                prefetch_place(&places[request->partition]);
-            else
-                (step == 1 ? unsettled_prefetch_bucket : unsettled_prefetch_key)(index, request->key.name,
-                                                                                 request->key.hash);
+            if (step == 0) prefetch_place(&places[request->partition]);
+            merge_prefetch(&places[request->partition].merge, request->key.hash, step);
         }
     }
 }
@@ -374,11 +371,12 @@ static void prefetch_changes(const struct merge *merge, const struct record *rec
     for (int i = 0; i < count; i++) {
         uint8_t db = records[i].keyspace < partition->databases ? records[i].keyspace : 0;
         keys[i] = (struct key){records[i].key, key_hash(partition->env, records[i].key), db};
-        unsettled_prefetch_bucket(&merge->unsettled, keys[i].name, keys[i].hash);
+        merge_prefetch(merge, keys[i].hash, 0);
+        merge_prefetch(merge, keys[i].hash, 1);
         partition_prefetch_bucket(partition, &keys[i]);
     }
     for (int i = 0; i < count; i++) {
-        unsettled_prefetch_key(&merge->unsettled, keys[i].name, keys[i].hash);
+        merge_prefetch(merge, keys[i].hash, 2);
         partition_prefetch_item(partition, &keys[i]);
     }
 }

@@ -60,8 +60,7 @@ void peers_recall(struct shard *shard, struct cluster_place *place);
 /* All is loaded: the node may look for its cluster. By shard 0. */
 void peers_loaded(struct shard *shard);
 /* A RECORD_HEARD for the log, and what that gets on its way. */
-void peers_log_own(const struct shard *shard, const struct cluster_place *place,
-                   const struct returns *returns);
+void peers_log_own(const struct shard *shard, struct cluster_place *place, const struct returns *returns);
 void peers_add_heard(const struct merge *merge, struct record *record);
 /* A copy begins, which may lack what this node has changed. False: no memory, and that is lost. */
 bool peers_keep_own(const struct cluster *cluster, struct cluster_place *place);

@@ -35,8 +35,7 @@ static void append(struct reply *records, const char *bytes, size_t len)
 }
 
 /* Empty without memory. */
-static struct slice describe(struct reply *room, const struct cluster_place *place,
-                             const struct returns *returns)
+static struct slice describe(struct reply *room, struct cluster_place *place, const struct returns *returns)
 {
     const struct own_head head = {returns->origin, returns->done ? 0 : reply_len(&returns->kept),
                                   place->aside_ms, place->is_new};
@@ -47,8 +46,7 @@ static struct slice describe(struct reply *room, const struct cluster_place *pla
     return room->failed ? SLICE("") : (struct slice){room->begin, reply_len(room)};
 }
 
-void peers_log_own(const struct shard *shard, const struct cluster_place *place,
-                   const struct returns *returns)
+void peers_log_own(const struct shard *shard, struct cluster_place *place, const struct returns *returns)
 {
     struct reply room = {0};
     if (!shard->follows) return;
@@ -67,7 +65,7 @@ void peers_tell_heard(void *context, const struct partition *partition, struct r
                       struct reply *room)
 {
     const struct node *node = context;
-    const struct cluster_place *place = &node->cluster->places[partition->id];
+    struct cluster_place *place = &node->cluster->places[partition->id];
     peers_add_heard(&place->merge, record);
     record->key = describe(room, place, &place->returns);
 }

@@ -117,6 +117,18 @@ bool merge_reserve(struct merge *m)
     return unsettled_reserve(&m->unsettled);
 }
 
+RACES void merge_prefetch(const struct merge *m, uint64_t hash, int step)
+{
+    if (step == 0) {
+        unsettled_prefetch_filter(&m->unsettled, hash);
+    } else if (step == 1) {
+        __builtin_prefetch(*(uint64_t *const volatile *)&m->vector);
+        unsettled_prefetch_bucket(&m->unsettled, hash);
+    } else {
+        unsettled_prefetch_key(&m->unsettled, hash);
+    }
+}
+
 /* ---- records ---- */
 
 /* False: it does not merge yet, or is of no database. */
@@ -576,9 +588,14 @@ static void open_place(struct place *place, struct merge *m, const struct key *n
     }
 }
 
-static struct crdt_key *known_key(const struct merge *m, const struct key *key)
+static struct crdt_key *known_key(struct merge *m, const struct key *key)
 {
     return unsettled_key(&m->unsettled, key->db, key->name, key->hash);
+}
+
+static struct crdt_key *entered_key(const struct merge *m, const struct key *key)
+{
+    return unsettled_entered_key(&m->unsettled, key->db, key->name, key->hash);
 }
 
 static struct list_place list_of(struct place *place)
@@ -815,22 +832,33 @@ static bool put_in(struct place *place, const struct change *c)
 
 /* ---- SET of a key of which nothing else is unsettled: the newest stays, and no more has to be known ---- */
 
-static bool is_brief_set(const struct merge *m, const struct change *c, const struct crdt_key *key)
+/* `key`: its entry, if it has one. */
+static bool is_brief_set(const struct merge *m, const struct change *c, struct crdt_key **key)
 {
     const struct crdt_note *flush = crdt_at(&m->unsettled, m->flushes);
-    return c->type == ITEM_STRING && c->action == WRITE && (!key || key_is_brief(key)) &&
-           (!flush || flush->stamp < c->seen.by);
+    if (c->type != ITEM_STRING || c->action != WRITE || (flush && flush->stamp >= c->seen.by)) return false;
+    *key = entered_key(m, &c->key);
+    return !*key || key_is_brief(*key);
 }
 
 static void note_brief_set(struct merge *m, const struct change *c, struct crdt_key *key)
 {
-    unsettled_set_brief(&m->unsettled, key, c->key.db, c->key.name, c->key.hash, ITEM_STRING, c->seen.by,
-                        c->deadline_ms);
+    const struct recent_set set = {c->key.name, c->seen.by, c->deadline_ms, c->key.db, ITEM_STRING};
+    unsettled_set_brief(&m->unsettled, key, &set, c->key.hash);
+}
+
+static void count_conflict(struct merge *m, enum merge_conflict kind)
+{
+    __atomic_fetch_add(&m->conflicts[kind], 1, __ATOMIC_RELAXED);
 }
 
 static bool put_brief_set(struct merge *m, const struct change *c, struct crdt_key *key, struct entry *entry)
 {
-    if (key && c->seen.by < key->newest && !MUTANT(last_to_arrive_wins)) return true;
+    uint64_t newest = key ? key->newest
+                          : recent_find(&m->unsettled.recent, c->key.db, c->key.name, c->key.hash,
+                                        stamp_replica(c->seen.by)); /* what it has made itself is older */
+    if (!stamp_was_seen(&c->seen, newest)) count_conflict(m, CONFLICT_WRITE);
+    if (c->seen.by < newest && !MUTANT(last_to_arrive_wins)) return true;
     if (mutate_string_set(entry, c->value, c->deadline_ms) != VALUE_OK) return false;
     note_brief_set(m, c, key);
     return true;
@@ -865,6 +893,7 @@ static bool put_flush(struct merge *m, const struct record *record, uint8_t db)
     struct unsettled *u = &m->unsettled;
     struct crdt_walk walk = {0};
     struct place place;
+    unsettled_enter(u);
     bool survive = u->keys.count > 0; /* some, perhaps */
     if (survive && mutate_reserve_again(m->partition, unsettled_bytes(u)) != VALUE_OK) return false;
     clear_all(m, record, db, false);
@@ -943,13 +972,13 @@ static bool leaves_no_trace(const struct change *c)
 static void note_change(struct merge *m, struct record *record, struct change *c)
 {
     struct place place;
-    struct crdt_key *key = known_key(m, &c->key);
-    if (is_brief_set(m, c, key)) {
+    struct crdt_key *key;
+    if (is_brief_set(m, c, &key)) {
         add_deadline(record, c, NULL);
         note_brief_set(m, c, key);
         return;
     }
-    open_place(&place, m, &c->key, key, true);
+    open_place(&place, m, &c->key, known_key(m, &c->key), true);
     add_deadline(record, c, place.key);
     if (c->type == ITEM_LIST) {
         merge_list_open(m, place.key, NULL);
@@ -1040,13 +1069,13 @@ static bool is_covered(struct merge *m, const struct record *record)
     return true;
 }
 
-static void count_conflict(struct merge *m, const struct change *c, const struct crdt_key *key)
+static enum merge_conflict conflict_of(const struct change *c, const struct crdt_key *key)
 {
     static const uint8_t kinds[] = {
         [WRITE] = CONFLICT_WRITE,    [CLEAR] = CONFLICT_WRITE,    [ADD] = CONFLICT_EDIT,
         [REMOVE] = CONFLICT_REMOVAL, [DELETE] = CONFLICT_REMOVAL, [EXPIRE] = CONFLICT_DEADLINE};
     bool clashes = c->type != CRDT_NO_TYPE && key->type != CRDT_NO_TYPE && c->type != key->type;
-    __atomic_fetch_add(&m->conflicts[clashes ? CONFLICT_TYPE : kinds[c->action]], 1, __ATOMIC_RELAXED);
+    return clashes ? CONFLICT_TYPE : kinds[c->action];
 }
 
 static enum merge_result put_record(struct merge *m, const struct record *record, const struct change *c)
@@ -1056,12 +1085,13 @@ static enum merge_result put_record(struct merge *m, const struct record *record
     if (record->op == RECORD_MESSAGE) return MERGE_DONE;
     if (!unsettled_reserve(&m->unsettled)) return MERGE_NO_MEMORY;
     if (record->op == RECORD_FLUSH) return put_flush(m, record, c->key.db) ? MERGE_DONE : MERGE_NO_MEMORY;
-    struct crdt_key *key = known_key(m, &c->key);
-    if (key && !stamp_was_seen(&c->seen, key_last(key))) count_conflict(m, c, key);
-    if (is_brief_set(m, c, key)) {
+    struct crdt_key *key;
+    if (is_brief_set(m, c, &key)) {
         entry_find(&entry, m->partition, &c->key);
         if (!is_list(&entry)) return put_brief_set(m, c, key, &entry) ? MERGE_DONE : MERGE_NO_MEMORY;
     }
+    key = known_key(m, &c->key);
+    if (key && !stamp_was_seen(&c->seen, key_last(key))) count_conflict(m, conflict_of(c, key));
     open_place(&place, m, &c->key, key, false);
     if (put_in(&place, c)) return MERGE_DONE;
     return place.is_corrupt ? MERGE_REFUSED : MERGE_NO_MEMORY;
@@ -1130,21 +1160,19 @@ void merge_settle(struct merge *m, uint64_t horizon)
     struct unsettled *u = &m->unsettled;
     if (u->cursors) return;
     m->horizon = horizon;
-    bool has_dropped = unsettled_settle(u, horizon);
+    unsettled_settle(u, horizon);
     if (m->flushes) note_drop(u, &m->flushes, is_settled, &horizon);
-    if (!m->flushes && (has_dropped || unsettled_is_empty(u)))
-        unsettled_rest(u, horizon); /* they lie there, too */
+    if (!m->flushes) unsettled_rest(u, horizon); /* they lie there, too */
 }
 
 bool merge_seems_settled(const struct merge *m)
 {
-    return __atomic_load_n(&m->unsettled.keys.count, __ATOMIC_RELAXED) == 0 &&
-           __atomic_load_n(&m->flushes, __ATOMIC_RELAXED) == 0;
+    return unsettled_key_count(&m->unsettled) == 0 && __atomic_load_n(&m->flushes, __ATOMIC_RELAXED) == 0;
 }
 
 bool merge_is_new(const struct merge *m, const struct key *name, struct slice element, int64_t ms)
 {
-    const struct crdt_key *key = known_key(m, name);
+    const struct crdt_key *key = entered_key(m, name);
     const struct crdt_cell *cell =
         key && !key_is_brief(key) ? unsettled_cell(&m->unsettled, key, element) : NULL;
     return cell && cell->written && stamp_ms(cell->stamp) > ms;
@@ -1152,5 +1180,7 @@ bool merge_is_new(const struct merge *m, const struct key *name, struct slice el
 
 bool merge_outlives(const struct merge *m, const struct entry *entry, uint64_t horizon)
 {
-    return item_deadline(entry->item) >= stamp_ms(horizon << STAMP_REPLICA_BITS) || known_key(m, &entry->key);
+    const struct key *key = &entry->key;
+    return item_deadline(entry->item) >= stamp_ms(horizon << STAMP_REPLICA_BITS) || entered_key(m, key) ||
+           recent_find(&m->unsettled.recent, key->db, key->name, key->hash, 0);
 }

@@ -51,13 +51,13 @@ struct merge {
     uint64_t
         *vector; /* the newest stamp that was put in of each other replica: what a change here has seen */
     uint16_t vector_count;
-    uint64_t newest; /* change that was made here */
-    uint64_t apart;  /* nobody will be told of own changes after this stamp; 0: they are */
-    struct unsettled unsettled;
-    crdt_ref flushes; /* unsettled FLUSHDBs: they also meet what arrives later */
-    uint64_t horizon; /* when something was forgotten last */
-    int64_t list_len; /* backs an argument of a record that was noted */
     bool puts;        /* a peer's change is being put in: its records are not this node's */
+    crdt_ref flushes; /* unsettled FLUSHDBs: they also meet what arrives later */
+    uint64_t newest;  /* change that was made here */
+    uint64_t apart;   /* nobody will be told of own changes after this stamp; 0: they are */
+    uint64_t horizon; /* when something was forgotten last */
+    struct unsettled unsettled;
+    int64_t list_len; /* backs an argument of a record that was noted */
     uint64_t conflicts[CONFLICT_KINDS];
 };
 
@@ -91,6 +91,10 @@ bool merge_can(enum record_op op);
  * run; nothing has changed. ~10 ns. merge_note() and merge_keep() cannot fail then. */
 bool merge_reserve(struct merge *merge);
 
+/* A key will change soon: steps 0, 1 and 2, each a while after the one before. The last one only by the
+ * holder. */
+void merge_prefetch(const struct merge *merge, uint64_t hash, int step);
+
 /* The partition's sink has got a record, and hands it on. True: it is this node's change, and has a stamp
  * now, which the peers need; `seen` refers to the vector. False: it is none of theirs. */
 bool merge_note(struct merge *merge, struct record *record);
@@ -111,16 +115,16 @@ uint64_t merge_low_mark(const struct merge *merge);
 /* Everything up to this time has been seen by everybody. */
 void merge_settle(struct merge *merge, uint64_t horizon);
 /* What is remembered of a key, as text: which change won, when, and from which node; "settled": nothing. */
-void merge_why(const struct merge *merge, const struct key *key, struct reply *out);
+void merge_why(struct merge *merge, const struct key *key, struct reply *out);
 /* Is there nothing to settle? Also for those who do not hold the partition: then it is a hint. */
 bool merge_seems_settled(const struct merge *merge);
 static inline uint64_t merge_unsettled_keys(const struct merge *merge) /* the same */
 {
-    return __atomic_load_n(&merge->unsettled.keys.count, __ATOMIC_RELAXED);
+    return unsettled_key_count(&merge->unsettled);
 }
 static inline uint64_t merge_bytes(const struct merge *merge) /* that are remembered; the same */
 {
-    return __atomic_load_n(&merge->unsettled.slab.used_bytes, __ATOMIC_RELAXED);
+    return unsettled_bytes(&merge->unsettled);
 }
 static inline uint64_t merge_conflicts(const struct merge *merge, enum merge_conflict kind) /* the same */
 {

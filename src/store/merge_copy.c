@@ -118,9 +118,9 @@ static void put_vector(struct reply *out, const struct merge *m)
     reply_raw(out, m->vector, m->vector_count * sizeof *m->vector);
 }
 
-static bool write_some(struct merge_writer *w, const struct merge *m, struct reply *out, size_t bytes)
+static bool write_some(struct merge_writer *w, struct merge *m, struct reply *out, size_t bytes)
 {
-    const struct unsettled *u = &m->unsettled;
+    struct unsettled *u = &m->unsettled;
     const struct crdt_key *key;
     const struct crdt_cell *cell;
     size_t enough = reply_len(out) + bytes;
@@ -314,8 +314,8 @@ static bool read_brief(struct reader *r, bool is_timed)
     if (!read_name(r, &name) || !has_type(r, ITEM_STRING) || (r->key && !key_is_brief(r->key))) return false;
     uint64_t stamp = take_stamp(r);
     int64_t deadline_ms = is_timed ? take_deadline(r) : ITEM_NO_DEADLINE;
-    unsettled_set_brief(&r->merge->unsettled, r->key, name.db, name.name, name.hash, ITEM_STRING, stamp,
-                        deadline_ms);
+    const struct recent_set set = {name.name, stamp, deadline_ms, name.db, ITEM_STRING};
+    unsettled_set_brief(&r->merge->unsettled, r->key, &set, name.hash);
     r->key = NULL; /* it has no cells */
     return !r->is_bad;
 }

@@ -40,9 +40,9 @@ static void put_cell(struct reply *out, const struct merge *m, const struct crdt
     if (edits) put(out, "  %u changes on top of that\n", edits);
 }
 
-void merge_why(const struct merge *m, const struct key *name, struct reply *out)
+void merge_why(struct merge *m, const struct key *name, struct reply *out)
 {
-    const struct unsettled *u = &m->unsettled;
+    struct unsettled *u = &m->unsettled;
     const struct crdt_key *key = unsettled_key(u, name->db, name->name, name->hash);
     int count = 0;
     if (!key) {

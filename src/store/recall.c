@@ -207,7 +207,7 @@ static void tell_key(struct teller *t, const struct merge *m, const struct crdt_
     if (key->deadline.ms != ITEM_NO_DEADLINE) tell(t, RECORD_KEY_EXPIRE, NULL, 0, key->deadline_from);
 }
 
-void recall_unsettled(struct reply *out, const struct merge *m)
+void recall_unsettled(struct reply *out, struct merge *m)
 {
     struct teller t = {.out = out, .replica = m->clock.replica};
     struct crdt_cursor cursor = {0}; /* not open: nothing changes meanwhile */

@@ -25,7 +25,7 @@ enum recall_kind recall_kind(const struct record *record);
 /* The field or member that it is about; ptr NULL: none. */
 struct slice recall_element(const struct record *record);
 
-void recall_unsettled(struct reply *out, const struct merge *merge);
+void recall_unsettled(struct reply *out, struct merge *merge);
 void recall_logged(struct reply *out, uint8_t db, const struct record *change);
 void recall_drop_older_half(struct reply *records);
 

@@ -211,7 +211,7 @@ static bool has_kept(struct returns *r)
     return false;
 }
 
-bool returns_keep(struct returns *r, const struct merge *m)
+bool returns_keep(struct returns *r, struct merge *m)
 {
     struct record record;
     size_t count = 0;
@@ -270,9 +270,9 @@ static bool is_shared(const struct merge *m, const struct crdt_key *key, uint16_
 }
 
 /* A key or an element stays as the others have it. */
-static bool is_outdated(const struct returns *r, const struct merge *m, const struct record *record)
+static bool is_outdated(const struct returns *r, struct merge *m, const struct record *record)
 {
-    const struct unsettled *u = &m->unsettled;
+    struct unsettled *u = &m->unsettled;
     const struct key name = key_of(m, record);
     const struct crdt_key *key = unsettled_key(u, name.db, name.name, name.hash);
     struct entry entry;
@@ -294,7 +294,7 @@ static bool is_outdated(const struct returns *r, const struct merge *m, const st
 }
 
 /* Also one that the others know, if what has returned has made the key anew: it would live for ever. */
-static bool sets_deadline(const struct returns *r, const struct merge *m, const struct record *record,
+static bool sets_deadline(const struct returns *r, struct merge *m, const struct record *record,
                           bool is_known)
 {
     const struct key name = key_of(m, record);
@@ -305,7 +305,7 @@ static bool sets_deadline(const struct returns *r, const struct merge *m, const 
     return is_anew || (!is_known && !r->origin.are_forgotten && from < record->stamp);
 }
 
-bool returns_next(struct returns *r, const struct merge *m, struct record *record, uint64_t *outdated)
+bool returns_next(struct returns *r, struct merge *m, struct record *record, uint64_t *outdated)
 {
     if (!r->done) r->began = m->newest;
     for (size_t at = r->done; recall_next(&r->kept, &r->done, record); at = r->done) {

@@ -37,13 +37,12 @@ struct returns {
 
 /* Before the first piece of a copy replaces the values: keeps what was recalled and what the index has.
  * False: no memory, and nothing is kept. */
-bool returns_keep(struct returns *returns, const struct merge *merge);
+bool returns_keep(struct returns *returns, struct merge *merge);
 /* The same for all keys of a server that was alone so far: those that the cluster lacks return. */
 bool returns_keep_all(struct returns *returns, const struct merge *merge);
 /* The next change to be made; the copy is complete. False: there is none any more, and nothing is kept.
  * *outdated counts keys and elements that stay as the others have them. */
-bool returns_next(struct returns *returns, const struct merge *merge, struct record *record,
-                  uint64_t *outdated);
+bool returns_next(struct returns *returns, struct merge *merge, struct record *record, uint64_t *outdated);
 void returns_free(struct returns *returns);
 static inline bool returns_any(const struct returns *returns)
 {
