@@ -16,6 +16,7 @@
 #include "sim/model/tape.h"
 #include "sim/model/value.h"
 #include "sim/oracle/units.h"
+#include "sim/trace/story.h"
 
 #define SECOND_US INT64_C(1000000)
 #define LIMIT_US  (600 * SECOND_US) /* for the commands of a run, whatever the faults */
@@ -46,6 +47,7 @@ void run_fail(struct run *run, enum oracle oracle, const struct trace_place *pla
     vsnprintf(finding->complaint, sizeof finding->complaint, format, args);
     va_end(args);
     TRACE(run->trace, verdict, finding->at_us, oracle_names[oracle], false, 0, finding->complaint, place);
+    for (int i = 0; run->options.follow && i < run->plan.nodes; i++) story_members(&run->processes[i]);
 }
 
 /* ---- begin and end ---- */

@@ -44,3 +44,26 @@ void story_sentence(const struct process *process, const char *sentence)
     print_who(process);
     puts(sentence);
 }
+
+static double seconds_of(const struct process *process, uint64_t time)
+{
+    return time ? (double)(stamp_ms(time << STAMP_REPLICA_BITS) - io_sim_realtime_us(process->world) / 1000) / 1e3 : 0;
+}
+
+void story_members(const struct process *process)
+{
+    static const char *const states[] = {"", "joins", "serves", "is lost", "is gone"};
+    const struct cluster *c = process->up ? process->node->cluster : NULL;
+    if (!c) return;
+    print_who(process);
+    printf("frames %" PRIu64 " to %" PRIu64 ", horizon %.3f s, source %d\n", c->ring_first, c->number,
+           seconds_of(process, atomic_load(&c->horizon)), c->source);
+    for (uint16_t r = 1; r < c->members.end; r++) {
+        const struct cluster_peer *peer = &c->peers[r];
+        if (!peer->is_counted && c->members.of[r].state % MEMBER_GONE == 0) continue;
+        printf("    %d %s%s%s%s%s%s%s: received %" PRIu64 ", applied %" PRIu64 ", confirmed %" PRIu64 ", time %.3f, low %.3f\n", r,
+               states[c->members.of[r].state], peer->is_counted ? ", counted" : "", peer->has_begun ? ", begun" : "",
+               peer->is_reported ? ", reported" : "", peer->held ? ", held" : "", peer->in ? ", in" : "", peer->out ? ", out" : "",
+               peer->received, peer->applied, peer->confirmed, seconds_of(process, peer->time), seconds_of(process, peer->low));
+    }
+}

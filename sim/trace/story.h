@@ -12,5 +12,7 @@ struct record;
 
 void story_record(const struct process *process, const struct record *record); /* of any key */
 void story_sentence(const struct process *process, const char *sentence);
+/* What it knows of the others; times count from now. */
+void story_members(const struct process *process);
 
 #endif
