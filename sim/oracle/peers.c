@@ -398,7 +398,6 @@ struct peers {
     /* Of each replica that is gone, up to which change none may be lost: there always was a node that had it. */
     uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
-    int lives[PLAN_NODES_MAX];         /* that have ended */
     bool any_forgot;                   /* changes that it had made alone, for want of room */
     bool any_returned;                 /* changes of a node that was given up: these come key by key */
 };
@@ -459,7 +458,6 @@ void peers_life_ends(struct process *process)
     if (!peers || !peers->replicas[process->index]) return;
     uint16_t own = peers->replicas[process->index]; /* a turn that runs may still make changes in its name */
     peers->replicas[process->index] = 0;
-    peers->lives[process->index]++;
     for (uint16_t r = 1; r < FOLD_REPLICAS; r++)
         for (uint16_t p = 0; p < FOLD_PARTITIONS; p++) {
             if (r != own && !fold_newest(peers->fold, r, p)) continue;
@@ -493,7 +491,7 @@ bool peers_can_spare(const struct process *process)
         const struct cluster *cluster = other != process && other->up && !other->stop_asked_us ? other->node->cluster : NULL;
         others += cluster && atomic_load(&cluster->serves) && !member_is_out(&cluster->members, atomic_load(&cluster->replica));
     }
-    return !run->peers || (others && run->peers->lives[process->index] < MEMBER_LIVES - 2);
+    return !run->peers || others;
 }
 
 static uint64_t is_known(void *context, uint16_t replica, uint16_t partition)
@@ -580,6 +578,8 @@ static void check_mended(struct run *run)
         const struct cluster *cluster = run->processes[i].up ? run->processes[i].node->cluster : NULL;
         uint64_t differ = cluster ? atomic_load(&cluster->differing_keys) : 0;
         if (differ) run_fail(run, ORACLE_PEERS, NULL, "node %d has met %" PRIu64 " keys that differ", i, differ);
+        if (cluster && atomic_load(&cluster->refused_changes))
+            run_fail(run, ORACLE_PEERS, NULL, "node %d has refused changes of others", i);
     }
 }
 

@@ -71,6 +71,7 @@ static int64_t prompt_us(const struct plan *plan)
     int64_t stop_us = 0; /* per command, if it comes to each point */
     for (int i = 0; i < PLAN_POINTS && rate[FAULT_PREEMPT]; i++)
         stop_us += (int64_t)plan->preempt[i] * plan->preempt_us / 2000;
+    if (plan->is_cluster) stop_us *= 80; /* its few clients have commands that come to each of 256 partitions */
     return SECOND_US / 2 +
            3 * commands *
                (plan->command_cost_ns / 1000 + plan->turn_cost_us + 6 * plan->look_cost_us + stop_us);

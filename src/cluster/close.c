@@ -16,11 +16,12 @@
 
 struct cluster_closing {
     struct cluster_closing *next;
-    int64_t told_us;
+    int64_t began_us, told_us;
     uint16_t replica;
     uint64_t has[MEMBER_NODES];  /* frames, + 1; 0: has not said */
     uint64_t closed;             /* nodes for which that is the end: a bit each */
     uint64_t sent[MEMBER_NODES]; /* up to this one */
+    uint16_t silent;             /* a member that is waited for, and out of reach */
     bool is_same;                /* all have got the same: no more will arrive */
     /* This node lacks some, or has too many. */
     uint64_t stands_at;
@@ -130,6 +131,7 @@ static bool compare(struct cluster *c, struct cluster_closing *closing)
     const struct cluster_peer *peer = &c->peers[closing->replica];
     bool tells = c->now_us >= closing->told_us + TELL_US, all_same = true, differs = false;
     if (tells) closing->told_us = c->now_us;
+    closing->silent = 0;
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
         unsigned node = member_node(r);
         struct cluster_link *out = c->peers[r].out;
@@ -137,6 +139,7 @@ static bool compare(struct cluster *c, struct cluster_closing *closing)
         if (r == atomic_load(&c->replica)) continue;
         if (!serves && !link_works(out)) continue; /* it will ask */
         if (closing->has[node] != peer->received + 1) all_same = false;
+        if (!closing->has[node] && !link_works(out)) closing->silent = r;
         if (!link_works(out)) continue;
         if (serves && closing->has[node])
             differs |= closing->closed >> node & 1 ? closing->has[node] != peer->received + 1
@@ -159,6 +162,7 @@ static void begin(struct cluster *c, uint16_t replica)
     struct cluster_closing *closing = calloc(1, sizeof *closing);
     if (!closing) return; /* the next time */
     closing->replica = replica;
+    closing->began_us = c->now_us;
     closing->next = c->closing;
     c->closing = closing;
     if (c->peers[replica].in) link_close(c->peers[replica].in);
@@ -192,10 +196,28 @@ void close_step(struct cluster *c)
     }
 }
 
+uint16_t close_who_holds(const struct cluster *c, int64_t *since_us)
+{
+    for (const struct cluster_closing *last = c->closing; last; last = last->next) {
+        int lives = 0;
+        for (const struct cluster_closing *earlier = last; earlier; earlier = earlier->next)
+            lives += earlier->silent && member_node(earlier->replica) == member_node(last->replica);
+        *since_us = last->began_us;
+        if (last->silent && lives >= MEMBER_LIVES - 2) return last->silent;
+    }
+    return 0;
+}
+
+void close_forget(struct cluster *c, uint16_t replica)
+{
+    struct cluster_closing **at = &c->closing;
+    while (*at && (*at)->replica != replica) at = &(*at)->next;
+    struct cluster_closing *closing = *at;
+    if (closing) *at = closing->next;
+    free(closing);
+}
+
 void close_free(struct cluster *c)
 {
-    for (struct cluster_closing *closing; (closing = c->closing);) {
-        c->closing = closing->next;
-        free(closing);
-    }
+    while (c->closing) close_forget(c, c->closing->replica);
 }

@@ -23,6 +23,7 @@
 #define HEAR_US       2000000 /* who is in reach says something within this time */
 #define RELIEF_US     1000000
 #define SILENT_TIME   (UINT64_C(2000) << STAMP_COUNTER_BITS)
+#define BEHIND        "is behind by more than cluster-backlog-size"
 #define LEAVE_US      2000000 /* a node that stops waits so long for the others */
 
 void cluster_say(struct cluster *c, enum config_log level, const char *format, ...)
@@ -51,26 +52,63 @@ static uint64_t time_of_ms(int64_t ms)
 
 /* ---- who there is ---- */
 
-/* Those that are new are counted from now on, and get all that follows; those that are gone are closed. */
+/* Its number may have been that of another life, whose frames go their way and count for nobody. */
+static void meet_life(struct cluster *c, uint16_t replica)
+{
+    struct cluster_peer *peer = &c->peers[replica];
+    for (struct cluster_frame *f = peer->first; f; f = f->next) f->head.number = 0;
+    *peer = (struct cluster_peer){.out = peer->out,
+                                  .in = peer->in,
+                                  .first = peer->first,
+                                  .last = peer->last,
+                                  .next = peer->next,
+                                  .held = peer->held};
+    close_forget(c, replica);
+    atomic_store(&c->reports[replica].arrived, 0);
+}
+
+/* It gets all that follows. Who joins hears only what follows; a member wants all that a newcomer changes, and
+ * so does who has begun to copy. */
+static void count_life(struct cluster *c, uint16_t replica)
+{
+    struct cluster_peer *peer = &c->peers[replica];
+    meet_life(c, replica);
+    peer->is_counted = true;
+    peer->counted_us = c->now_us;
+    peer->has_begun = peer->is_whole =
+        c->life != CLUSTER_JOINS || (c->source && !MUTANT(joiner_misses_joiner));
+}
+
+/* Changes of two lives would count as those of one. */
+static void lose_track(struct cluster *c, uint16_t replica)
+{
+    cluster_say(
+        c, CONFIG_LOG_WARNING,
+        "Node %u has started anew so often, or so far from here, that this node cannot tell its changes "
+        "apart: it joins anew",
+        member_node(replica));
+    c->peers[replica].has_begun = c->peers[replica].is_whole = false;
+    member_advance(&c->members, atomic_load(&c->replica), MEMBER_LOST);
+}
+
+/* Lives that are new are counted from now on, also those that have ended before this node hears of them:
+ * closing brings their changes. */
 static void look_at_members(struct cluster *c)
 {
     uint16_t self = atomic_load(&c->replica);
     for (uint16_t r = 1; r < c->members.end; r++) {
         struct cluster_peer *peer = &c->peers[r];
-        bool lives = r != self && member_lives(&c->members, r) && self;
-        if (MUTANT(join_counted_late)) lives &= c->members.of[r].state == MEMBER_SERVES;
-        if (lives && !peer->is_counted) {
-            /* Who joins hears only what follows; a member wants all that a newcomer changes, and so does who
-             * has begun to copy. */
-            bool is_newcomer = c->life == CLUSTER_JOINS && (!c->source || MUTANT(joiner_misses_joiner));
-            *peer = (struct cluster_peer){.out = peer->out,
-                                          .in = peer->in,
-                                          .is_counted = true,
-                                          .has_begun = !is_newcomer,
-                                          .is_whole = !is_newcomer,
-                                          .counted_us = c->now_us};
-            atomic_store(&c->reports[r].arrived, 0);
-        }
+        const struct member *member = &c->members.of[r];
+        if (!member->state || (MUTANT(join_counted_late) && member->state == MEMBER_JOINS)) continue;
+        bool is_next = peer->rounds != member->round + 1;
+        bool is_twin = !is_next && peer->birth && peer->birth != member->birth && !MUTANT(twins_are_one);
+        bool is_mixed = peer->received && (is_twin || (is_next && peer->is_counted));
+        bool is_new = member_lives(&c->members, r) ? is_next || !peer->is_counted
+                                                   : (is_next || is_twin) && !MUTANT(short_life_missed);
+        if (self && r != self && is_new) count_life(c, r);
+        if (self && r != self && is_mixed) lose_track(c, r);
+        peer->rounds = member->round + 1;
+        peer->birth = member->birth;
     }
 }
 
@@ -83,6 +121,8 @@ void cluster_look_everywhere(struct cluster *c)
 
 void cluster_begin_life(struct cluster *c, enum cluster_life life)
 {
+    int64_t now_ms = cluster_time_us(c, io_realtime_us(c->io), c->now_us) / 1000;
+    c->address.birth = (uint64_t)now_ms << 16 | (uint16_t)c->run;
     uint16_t replica = member_begin_life(&c->members, c->node, &c->address);
     c->life = life;
     c->born_us = c->now_us;
@@ -94,6 +134,7 @@ void cluster_begin_life(struct cluster *c, enum cluster_life life)
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         atomic_store(&c->places[p].state, PLACE_STATE(life == CLUSTER_LIVES ? PLACE_SERVES : PLACE_DROPS, 0));
     atomic_store(&c->replica, replica);
+    c->born_floor_ms = atomic_load(&c->floor_ms);
     for (struct cluster_link *link = c->links; link; link = link->next) link->has_told_taken = false;
     if (life == CLUSTER_LIVES) {
         member_serve(&c->members, replica);
@@ -109,7 +150,7 @@ void cluster_begin_life(struct cluster *c, enum cluster_life life)
         order_end(c);
         copy_begin(c);
     }
-    c->peers[replica].is_counted = false; /* its number may have been that of an old life */
+    meet_life(c, replica);
     look_at_members(c);
     c->host.changed(c->host.context);
 }
@@ -138,7 +179,7 @@ bool cluster_take_table(struct cluster_link *link, const uint8_t *body, size_t l
     seek_hear(c, link->node, &head);
     if (!head.cluster) return true; /* it looks for one, too */
     uint64_t own = atomic_load(&c->id);
-    if (own && own != head.cluster && !seek_yields(c, link->node, body + sizeof head, len - sizeof head)) {
+    if (own && own != head.cluster && !seek_yields(link, body + sizeof head, len - sizeof head)) {
         cluster_complain(
             c,
             "Node %u belongs to another cluster, and is not linked. To join it to this one, restart it "
@@ -147,7 +188,8 @@ bool cluster_take_table(struct cluster_link *link, const uint8_t *body, size_t l
         link_close(link);
         return true;
     }
-    if (!members_merge(&c->members, body + sizeof head, len - sizeof head)) return false;
+    if (!members_merge(&c->members, link_has_births(link), body + sizeof head, len - sizeof head))
+        return false;
     atomic_store(&c->id, head.cluster);
     if (replica && !c->members.of[replica].host[0]) take_host(c, link, replica);
     look_at_members(c);
@@ -193,25 +235,28 @@ static void drop_ring(struct cluster *c)
 }
 
 /* The others have gone on without this node: what it has is out of date. While it reaches none of them, it
- * serves on. */
+ * serves on. A life of this node that it does not know is another process's, or was that of the one before
+ * it, which not all members have heard of: then nobody says that the number is taken. */
 static void look_at_self(struct cluster *c)
 {
     uint16_t self = atomic_load(&c->replica);
-    if (!member_is_out(&c->members, self) || c->life == CLUSTER_REPLACED || atomic_load(&c->stop)) return;
+    if (!member_is_out(&c->members, self) || atomic_load(&c->stop)) return;
     bool has_members = false;
     atomic_store(&c->apart, self);
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
         bool is_linked = link_works(c->peers[r].in) || link_works(c->peers[r].out);
         has_members |= is_linked && c->members.of[r].state == MEMBER_SERVES;
-        if (member_node(r) != c->node) continue;
+        if (member_node(r) != c->node || c->life == CLUSTER_REPLACED) continue;
         cluster_say(c, CONFIG_LOG_WARNING,
-                    "Another process has joined with cluster-node-id %u: this one serves no more", c->node);
+                    "Another process has joined with cluster-node-id %u: this one serves no more while that "
+                    "one lives",
+                    c->node);
         c->life = CLUSTER_REPLACED;
+        c->taken_us = c->now_us;
         atomic_store(&c->serves, false);
         c->host.changed(c->host.context);
-        return;
     }
-    if (!has_members) return;
+    if (!has_members || (c->life == CLUSTER_REPLACED && c->now_us < c->taken_us + HEAR_US)) return;
     atomic_store(&c->is_forgotten, c->members.of[self].state == MEMBER_GONE);
     cluster_say(c, CONFIG_LOG_WARNING, "The cluster has gone on without this node: it joins anew%s",
                 atomic_load(&c->is_forgotten)
@@ -458,10 +503,11 @@ static void raise_horizon(struct cluster *c)
     uint16_t holder = atomic_load(&c->replica);
     for (uint16_t r = 1; r < c->members.end; r++) {
         const struct cluster_peer *peer = &c->peers[r];
-        bool is_gone = member_is_out(&c->members, r); /* it need not know any more */
-        uint64_t has = is_gone ? peer->time : earlier(peer->time, peer->low);
+        /* Also of who is gone: until it is closed, changes may still come that have seen no more. */
+        bool is_spared = MUTANT(gone_has_all) && member_is_out(&c->members, r);
+        uint64_t has = is_spared ? peer->time : earlier(peer->time, peer->low);
         /* Who is silent holds it, not who says that somebody is. */
-        uint64_t late = is_gone ? peer->time : earlier(peer->time, peer->low + second);
+        uint64_t late = earlier(peer->time, peer->low + second);
         if (!peer->is_counted || (MUTANT(horizon_forgets_member) && member_node(r) == 2)) continue;
         horizon = earlier(horizon, has);
         if (late < most) holder = r;
@@ -611,19 +657,15 @@ static bool is_main_part(const struct cluster *c, int64_t since_us)
 
 /* There is no room for what it has not confirmed, or for what is remembered until it has that. A link
  * that is cut seems to work for a while: in reach is who has been heard since there is none. */
-static void give_up(struct cluster *c, uint16_t last, int64_t since_us)
+static void give_up(struct cluster *c, uint16_t last, int64_t since_us, const char *why)
 {
     uint16_t self = atomic_load(&c->replica);
     bool goes_on = is_main_part(c, since_us);
     if (!goes_on && c->now_us < since_us + HEAR_US && is_main_part(c, 0)) return;
-    cluster_say(
-        c, CONFIG_LOG_WARNING,
-        goes_on
-            ? "Node %u is behind by more than cluster-backlog-size: the cluster goes on without it, until "
-              "it returns"
-            : "Node %u and others are out of reach for too long: this node goes on alone, until it reaches "
-              "them",
-        member_node(last));
+    cluster_say(c, CONFIG_LOG_WARNING, "Node %u %s: %s", member_node(last),
+                goes_on ? why : "and others are out of reach for too long",
+                goes_on ? "the cluster goes on without it, until it returns"
+                        : "this node goes on alone, until it reaches them");
     member_advance(&c->members, goes_on ? last : self, MEMBER_LOST);
     for (struct cluster_link *link = c->links; link && !goes_on; link = link->next)
         if (link->heard_us <= since_us) link_close(link); /* or it would try to join by them */
@@ -675,7 +717,7 @@ static void bound_index(struct cluster *c)
     if (!is_full || c->weighed != c->members.changes) c->full_us = c->now_us;
     c->weighed = c->members.changes;
     uint16_t who = c->now_us > c->full_us + RELIEF_US ? who_holds_index(c) : 0;
-    if (who) give_up(c, who, c->full_us);
+    if (who) give_up(c, who, c->full_us, BEHIND);
 }
 
 /* Only who holds the oldest frame is given up for it. Who joins has a moment to say what it needs. */
@@ -692,7 +734,16 @@ static void shorten_ring(struct cluster *c)
     for (uint16_t r = 0; !member_is_out(&c->members, self) && (r = member_next(&c->members, r + 1)) != 0;)
         if (r != self && c->peers[r].confirmed < c->ring_first &&
             c->now_us >= c->peers[r].counted_us + GREET_US)
-            give_up(c, r, c->ring_full_us);
+            give_up(c, r, c->ring_full_us, BEHIND);
+}
+
+/* A replica's number must be closed before it is used again. */
+static void bound_lives(struct cluster *c)
+{
+    int64_t since_us;
+    uint16_t who = close_who_holds(c, &since_us);
+    if (who && c->life == CLUSTER_LIVES && !atomic_load(&c->apart) && is_main_part(c, since_us))
+        give_up(c, who, since_us, "is out of reach while another one starts again and again");
 }
 
 /* ---- the turn ---- */
@@ -841,6 +892,7 @@ static void step(struct cluster *c)
         shorten_ring(c);
         if (c->now_us >= c->weighed_us + WEIGH_US || atomic_load(&c->aside_ms)) look_whether_aside(c);
         bound_index(c);
+        bound_lives(c);
         warn_of_claims(c);
     }
     for (struct cluster_link *link = c->links; link; link = link->next) link_step(link);

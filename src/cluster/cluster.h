@@ -232,6 +232,8 @@ struct cluster_closing;
 /* What this node knows of another replica. */
 struct cluster_peer {
     struct cluster_link *out, *in;
+    uint64_t birth;             /* of the life that all this is about, */
+    uint32_t rounds;            /* ... and its round + 1 */
     int64_t retry_us;           /* when to connect again */
     int64_t counted_us;         /* since then this node waits for it */
     uint64_t confirmed;         /* frames of ours that it has taken in, or that were before its time */
@@ -387,6 +389,7 @@ struct cluster {
     uint64_t passed;           /* the horizon, if nobody were lost */
     int64_t flushed_us;        /* when changes were taken last */
     uint64_t born_number;      /* frames of earlier lives */
+    int64_t born_floor_ms;     /* turns with a later floor know that they have ended */
     int64_t born_us;           /* when this life began */
     int64_t cut_us, active_us; /* when the last frame was made; when somebody changed something */
     int64_t raised_us;         /* when the floor rose by itself */

@@ -354,9 +354,15 @@ static bool has_all(const struct cluster *c)
     return c->has_end;
 }
 
+/* A turn that has begun in the last life would still run commands, on half a copy. */
+static bool all_turns_know(const struct cluster *c)
+{
+    return stamp_ms(c->time << STAMP_REPLICA_BITS) > c->born_floor_ms || MUTANT(copy_meets_turns);
+}
+
 static void take(struct cluster *c)
 {
-    if (!choose_source(c) || !take_partitions(c)) return;
+    if (!choose_source(c) || !all_turns_know(c) || !take_partitions(c)) return;
     if (!c->has_asked_end) ask(c, PARTITION_COUNT);
     c->has_asked_end = true;
     if (!has_all(c) || !order_begin(c)) return;

@@ -130,6 +130,7 @@ void link_step(struct cluster_link *link); /* sends, looks at the time */
 size_t link_begin(struct cluster_link *link, enum message_kind kind);
 void link_end(struct cluster_link *link, size_t begun);
 bool link_compresses(const struct cluster_link *link);
+bool link_has_births(const struct cluster_link *link); /* in its tables */
 /* It is open, and the other end lives. */
 static inline bool link_works(const struct cluster_link *link)
 {
@@ -183,7 +184,7 @@ void order_end(struct cluster *cluster);
 bool seek_read_seeds(struct cluster *cluster, const struct config_text *text); /* false: they are wrong */
 bool seek_is_left_alone(const struct cluster *c); /* it was chosen to begin a cluster, and nobody has come */
 /* ... as they have begun the one of which this node tells: then this life is lost. */
-bool seek_yields(struct cluster *c, unsigned node, const uint8_t *table, size_t len);
+bool seek_yields(const struct cluster_link *link, const uint8_t *table, size_t len);
 void seek_step(struct cluster *cluster);
 /* One try for each CLUSTER MEET: the table that goes over the link tells the other node its cluster. */
 void seek_meet(struct cluster *cluster);
@@ -210,6 +211,10 @@ void copy_free(struct cluster *cluster);
 void close_step(struct cluster *cluster);
 /* How much has this member of another one, who is out of reach? The answer sets peers[replica]. */
 void close_ask(struct cluster *cluster, uint16_t member, uint16_t replica);
+/* A member that is out of reach keeps so many lives of a node from being closed that their numbers run out;
+ * *since_us: the last one waits since then. 0: none does. */
+uint16_t close_who_holds(const struct cluster *cluster, int64_t *since_us);
+void close_forget(struct cluster *cluster, uint16_t replica); /* its number is another life's now */
 void close_take_has(struct cluster_link *link, const uint8_t *body, size_t len);
 void close_free(struct cluster *cluster);
 

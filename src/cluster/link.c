@@ -27,10 +27,9 @@
 #include "io/hmac.h"
 
 #define TAKEN          "your cluster-node-id is taken by a node that lives"
-#define VERSION        7
-#define VERSION_OLDEST 5
-#define VERSION_CLOCKS 6 /* the first with MESSAGE_CLOCK */
-#define VERSION_BLOCKS 7
+#define VERSION        8
+#define VERSION_OLDEST 7
+#define VERSION_BIRTHS 8    /* the first with those of members */
 #define FAR_US         5000 /* a round trip between two places */
 #define GREETING_MAX   512
 #define STRANGERS_MAX  64
@@ -253,13 +252,23 @@ static bool take_greeting(struct cluster_link *link, const uint8_t *body, size_t
            greeting.node < MEMBER_NODES;
 }
 
-/* Another process with this number is linked. */
-static bool has_other_life(const struct cluster_link *link)
+bool link_has_births(const struct cluster_link *link)
+{
+    return link->version >= VERSION_BIRTHS;
+}
+
+/* Another process with the same number has made it. */
+static bool is_rival(const struct cluster_link *other, const struct cluster_link *link)
+{
+    return !other->is_out && link_works(other) && other->node == link->node && other->run != link->run;
+}
+
+/* Who was given up has to yield. */
+static bool is_taken(const struct cluster_link *link)
 {
     const struct cluster *c = link->cluster;
     for (const struct cluster_link *other = c->links; other; other = other->next)
-        if (!other->is_out && link_works(other) && other->node == link->node && other->run != link->run)
-            return true;
+        if (is_rival(other, link) && !member_is_out(&c->members, other->replica)) return true;
     return false;
 }
 
@@ -275,7 +284,7 @@ static void take_hello(struct cluster_link *link, const uint8_t *body, size_t le
             c, "Another node has cluster-node-id %u, too, and is not linked. Give it one of its own",
             c->node);
         refuse(link, "your cluster-node-id is taken");
-    } else if (has_other_life(link)) {
+    } else if (is_taken(link)) {
         refuse(link, TAKEN);
     } else {
         greet(link, MESSAGE_CHALLENGE);
@@ -315,10 +324,10 @@ static void tell_table(struct cluster_link *link)
                                     .newest_ms = seek_newest_ms(c),
                                     .replica = atomic_load(&c->replica),
                                     .candidate = (uint16_t)c->candidate};
-    if (link->version >= VERSION_CLOCKS) clock_tell(link);
+    clock_tell(link);
     size_t begun = link_begin(link, MESSAGE_TABLE);
     reply_raw(&link->out, &head, sizeof head);
-    members_write(&c->members, &link->out);
+    members_write(&c->members, link_has_births(link), &link->out);
     link_end(link, begun);
     link->told_table = c->members.changes;
     link->told_us = c->now_us;
@@ -338,6 +347,8 @@ static void take_proof(struct cluster_link *link, const uint8_t *body, size_t le
         refuse(link, "another cluster-secret");
         return;
     }
+    for (struct cluster_link *other = link->cluster->links; other; other = other->next)
+        if (is_rival(other, link)) link_close(other);
     link->cluster->strangers--;
     say(link, MESSAGE_WELCOME, NULL, 0);
     open_link(link);
@@ -563,7 +574,7 @@ static int add_frames(struct cluster_link *link, struct io_slice *slices)
 bool link_compresses(const struct cluster_link *link)
 {
     enum config_compression wanted = link->cluster->compression;
-    return link_works(link) && link->is_out && link->version >= VERSION_BLOCKS &&
+    return link_works(link) && link->is_out &&
            (wanted == CONFIG_COMPRESSION_AUTO ? link->trip_us >= FAR_US : wanted == CONFIG_COMPRESSION_YES);
 }
 

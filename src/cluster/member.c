@@ -1,5 +1,5 @@
 /* The table of members: see member.h. An entry: replica u16 | port u16 | client port u16 | round u32 |
- * state u8 | host, NUL */
+ * state u8 | [birth u64] | host, NUL */
 #include "cluster/member.h"
 
 #include <stdio.h>
@@ -43,9 +43,24 @@ bool member_any_but(const struct members *members, unsigned node)
     return false;
 }
 
-static bool is_further(const struct member *a, const struct member *b)
+/* What two entries of one replica make together. */
+static struct member join(const struct member *known, const struct member *told)
 {
-    return a->round != b->round ? a->round > b->round : a->state > b->state;
+    if (!known->state || known->round != told->round) return known->round > told->round ? *known : *told;
+    bool are_two = known->birth && told->birth && known->birth != told->birth;
+    bool takes_told = are_two ? told->birth < known->birth : told->state > known->state;
+    struct member both = takes_told ? *told : *known;
+    const struct member *other = takes_told ? known : told;
+    if (other->state > both.state) both.state = other->state;
+    if (are_two && both.state < MEMBER_LOST) both.state = MEMBER_LOST;
+    if (!both.birth) both.birth = other->birth;
+    if (!both.host[0]) memcpy(both.host, other->host, MEMBER_HOST_MAX); /* a node may not know its own */
+    return both;
+}
+
+static bool is_same(const struct member *a, const struct member *b)
+{
+    return a->round == b->round && a->state == b->state && a->birth == b->birth;
 }
 
 static void set(struct members *members, uint16_t replica, const struct member *member)
@@ -72,7 +87,7 @@ void member_serve(struct members *members, uint16_t replica)
         if (members->of[r].state == MEMBER_LOST) member_advance(members, (uint16_t)r, MEMBER_GONE);
 }
 
-uint16_t member_begin_life(struct members *members, unsigned node, const struct member *address)
+uint16_t member_begin_life(struct members *members, unsigned node, const struct member *born)
 {
     uint16_t first = (uint16_t)(node * MEMBER_LIVES), last = member_last_life(members, node);
     for (uint16_t r = first; r < first + MEMBER_LIVES; r++)
@@ -80,14 +95,14 @@ uint16_t member_begin_life(struct members *members, unsigned node, const struct 
     uint16_t next = last ? last + 1 : first;
     if (next == first + MEMBER_LIVES) next = first;
     const struct member *before = &members->of[next];
-    struct member member = *address;
+    struct member member = *born;
     member.round = before->round + (before->state != MEMBER_NONE);
     member.state = MEMBER_JOINS;
     set(members, next, &member);
     return next;
 }
 
-void members_write(const struct members *members, struct reply *out)
+void members_write(const struct members *members, bool with_births, struct reply *out)
 {
     for (uint16_t r = 0; r < members->end; r++) {
         const struct member *member = &members->of[r];
@@ -97,21 +112,24 @@ void members_write(const struct members *members, struct reply *out)
         reply_raw(out, &member->client_port, sizeof member->client_port);
         reply_raw(out, &member->round, sizeof member->round);
         reply_raw(out, &member->state, sizeof member->state);
+        if (with_births) reply_raw(out, &member->birth, sizeof member->birth);
         reply_raw(out, member->host, strlen(member->host) + 1);
     }
 }
 
 /* The next entry, or false. */
-static bool read_entry(const uint8_t **at, const uint8_t *end, uint16_t *replica, struct member *member)
+static bool read_entry(const uint8_t **at, const uint8_t *end, bool with_births, uint16_t *replica,
+                       struct member *member)
 {
     *member = (struct member){0};
-    const size_t fixed = 11;
+    const size_t fixed = with_births ? 19 : 11;
     if ((size_t)(end - *at) <= fixed) return false;
     memcpy(replica, *at, 2);
     memcpy(&member->port, *at + 2, 2);
     memcpy(&member->client_port, *at + 4, 2);
     memcpy(&member->round, *at + 6, 4);
     member->state = (*at)[10];
+    if (with_births) memcpy(&member->birth, *at + 11, 8);
     *at += fixed;
     const uint8_t *nul = memchr(*at, 0, (size_t)(end - *at));
     if (!nul || nul - *at >= MEMBER_HOST_MAX || *replica < MEMBER_LIVES || *replica >= MEMBER_REPLICAS ||
@@ -122,21 +140,17 @@ static bool read_entry(const uint8_t **at, const uint8_t *end, uint16_t *replica
     return true;
 }
 
-bool members_merge(struct members *members, const uint8_t *table, size_t len)
+bool members_merge(struct members *members, bool with_births, const uint8_t *table, size_t len)
 {
     uint16_t replica;
     struct member member;
     const uint8_t *end = table + len;
     for (const uint8_t *at = table; at < end;)
-        if (!read_entry(&at, end, &replica, &member)) return false;
+        if (!read_entry(&at, end, with_births, &replica, &member)) return false;
     for (const uint8_t *at = table; at < end;) {
-        read_entry(&at, end, &replica, &member);
-        const struct member *known = &members->of[replica];
-        if (!is_further(&member, known)) continue;
-        /* Of itself a node may say only what it is. */
-        if (!member.host[0] && member.round == known->round)
-            memcpy(member.host, known->host, MEMBER_HOST_MAX);
-        set(members, replica, &member);
+        read_entry(&at, end, with_births, &replica, &member);
+        member = join(&members->of[replica], &member);
+        if (!is_same(&member, &members->of[replica])) set(members, replica, &member);
     }
     return true;
 }

@@ -10,6 +10,9 @@
  * merge by taking the greater entry of each (a join-semilattice), in whatever order and how often they
  * arrive, and nobody has to agree with anybody. Who counts for the horizon is in cluster.h.
  *
+ * A node that starts anew knows its last life only from others, who may not have heard of it: then two lives
+ * have one number. Their births tell them apart. The older one keeps the number, and both end.
+ *
  * Pure. Tests: test/unit/cluster_member_test.c. */
 #ifndef WEFT_CLUSTER_MEMBER_H
 #define WEFT_CLUSTER_MEMBER_H
@@ -28,6 +31,7 @@
 enum member_state { MEMBER_NONE, MEMBER_JOINS, MEMBER_SERVES, MEMBER_LOST, MEMBER_GONE };
 
 struct member {
+    uint64_t birth; /* ms of the cluster's time, then some bits of chance; 0: not told */
     uint32_t round; /* how often the replica's number was used before */
     uint16_t port;  /* of the links */
     uint16_t client_port;
@@ -70,11 +74,12 @@ bool member_advance(struct members *members, uint16_t replica, enum member_state
 /* It SERVES, and its earlier lives are GONE: whatever only they knew has come with it. */
 void member_serve(struct members *members, uint16_t replica);
 /* A new life of the node, which ends all earlier ones: they are LOST until it serves. It JOINS; returns its
- * replica. */
-uint16_t member_begin_life(struct members *members, unsigned node, const struct member *address);
+ * replica. Of `born` count birth, host and ports. */
+uint16_t member_begin_life(struct members *members, unsigned node, const struct member *born);
 
-/* As bytes, for others; and what others have told. False: it is no table, and nothing has changed. */
-void members_write(const struct members *members, struct reply *out);
-bool members_merge(struct members *members, const uint8_t *table, size_t len);
+/* As bytes, for others; and what others have told. False: it is no table, and nothing has changed. Nodes of
+ * an earlier version know no births. */
+void members_write(const struct members *members, bool with_births, struct reply *out);
+bool members_merge(struct members *members, bool with_births, const uint8_t *table, size_t len);
 
 #endif

@@ -108,10 +108,12 @@ bool seek_is_left_alone(const struct cluster *c)
     return c->was_voted && !member_any_but(&c->members, c->node);
 }
 
-bool seek_yields(struct cluster *c, unsigned node, const uint8_t *table, size_t len)
+bool seek_yields(const struct cluster_link *link, const uint8_t *table, size_t len)
 {
+    struct cluster *c = link->cluster;
     struct members *theirs = seek_is_left_alone(c) ? calloc(1, sizeof *theirs) : NULL;
-    bool yields = theirs && members_merge(theirs, table, len) && member_any_but(theirs, node);
+    bool yields = theirs && members_merge(theirs, link_has_births(link), table, len) &&
+                  member_any_but(theirs, link->node);
     free(theirs);
     if (yields) member_advance(&c->members, atomic_load(&c->replica), MEMBER_LOST);
     return yields;

@@ -389,8 +389,15 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
     if (db >= partition->databases) return MERGE_REFUSED;
     record->keyspace = partition->keyspace_of_db[db];
     enum merge_result result = merge_put(&place->merge, record);
-    if (UNLIKELY(result == MERGE_WAITS) && expect_less(shard->node->cluster, place, record, seen))
-        result = merge_put(&place->merge, record);
+    bool is_orphan =
+        UNLIKELY(result == MERGE_WAITS) && expect_less(shard->node->cluster, place, record, seen);
+    if (is_orphan) result = merge_put(&place->merge, record);
+    if (UNLIKELY(result == MERGE_REFUSED) && stamp_replica(record->stamp) != place->merge.clock.replica) {
+        /* It is passed over, or all changes that have seen it would wait for ever. One that needs what was lost
+         * with a node, as the removal of a list's element does, is lost with that, and on all nodes alike. */
+        if (!merge_hear(&place->merge, record->stamp)) return MERGE_NO_MEMORY;
+        if (is_orphan) return MERGE_COVERED;
+    }
     if (result != MERGE_DONE) return result;
     if (UNLIKELY(record->op == RECORD_MESSAGE)) show_message(shard, record);
     if (UNLIKELY(shard->env.event_classes != 0)) show_event(&shard->env, db, record);

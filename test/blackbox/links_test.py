@@ -197,5 +197,52 @@ def a_member_meets_who_finds_no_seed(t):
         equal(list(cluster.wait_equal()), [b'k'])
 
 
+def count_in_a_new_life(cluster, node, times=1):
+    """It starts without its data, and counts; a member has that."""
+    cluster.nodes[node].kill()
+    cluster.nodes[node].start()
+    cluster.wait_joined()
+    with cluster.nodes[node].conn() as c:
+        c('INCRBY', 'n', times)
+        equal(c('WAIT', 1, 5000), 1)
+
+
+def wait_for_count(cluster, count):
+    wait_until(lambda: cluster.wait_equal().get(b'n', (0, 0))[1] == b'%d' % count, 20, 'all have counted %d' % count)
+    equal([cluster.info(node)['cluster_differing_keys'] for node in cluster.nodes], ['0'] * len(cluster.nodes))
+
+
+@suite.test
+def who_was_away_hears_of_lives_that_have_ended(t):
+    with Cluster(t, 3) as cluster:
+        cluster.network.isolate(3)
+        for _ in range(2):
+            count_in_a_new_life(cluster, 2)
+        cluster.network.heal()
+        wait_for_count(cluster, 2)
+
+
+@suite.test
+def two_lives_take_one_number(t):
+    with Cluster(t, 3) as cluster:
+        cluster.network.isolate(3)
+        count_in_a_new_life(cluster, 2)
+        cluster.network.isolate(1)
+        cluster.network.cuts -= {(2, 3), (3, 2)}
+        count_in_a_new_life(cluster, 2, 10)     # node 3 knows nothing of the one before
+        cluster.network.heal()
+        wait_for_count(cluster, 11)
+
+
+@suite.test
+def a_node_has_more_lives_than_numbers_while_another_is_away(t):
+    with Cluster(t, 3) as cluster:
+        cluster.network.isolate(3)
+        for _ in range(10):
+            count_in_a_new_life(cluster, 2)
+        cluster.network.heal()
+        wait_for_count(cluster, 10)
+
+
 if __name__ == '__main__':
     suite.main()

@@ -171,7 +171,7 @@ static void open_side(struct side *side)
                                     .replica = NODE * MEMBER_LIVES};
     size_t begun = message_begin(&side->out, MESSAGE_TABLE);
     reply_raw(&side->out, &head, sizeof head);
-    members_write(&members, &side->out);
+    members_write(&members, true, &side->out);
     message_end(&side->out, begun);
     side->is_open = true;
     if (!side->is_out) return;

@@ -20,8 +20,8 @@ static void tell(const struct members *from, struct members *to)
 {
     struct reply out;
     reply_init(&out, 2);
-    members_write(from, &out);
-    assert_true(members_merge(to, (const uint8_t *)out.begin, reply_len(&out)));
+    members_write(from, true, &out);
+    assert_true(members_merge(to, true, (const uint8_t *)out.begin, reply_len(&out)));
     reply_free(&out);
 }
 
@@ -30,6 +30,7 @@ static void assert_same(const struct members *a, const struct members *b)
     for (uint16_t r = 0; r < MEMBER_REPLICAS; r++) {
         assert_int_equal(a->of[r].state, b->of[r].state);
         assert_int_equal(a->of[r].round, b->of[r].round);
+        assert_int_equal(a->of[r].birth, b->of[r].birth);
         assert_string_equal(a->of[r].host, b->of[r].host);
         assert_true(a->of[r].port == b->of[r].port && a->of[r].client_port == b->of[r].client_port);
     }
@@ -84,6 +85,30 @@ static void test_lives_follow_each_other(void **state)
     free(members);
 }
 
+static void test_two_lives_with_one_number_end(void **state)
+{
+    struct members *of = calloc(3, sizeof *of);
+    struct member born = address;
+    struct reply out;
+    assert_non_null(of);
+    for (int i = 0; i < 2; i++) {
+        born.birth = 100 + (uint64_t)i;
+        member_serve(&of[i], member_begin_life(&of[i], 1, &born));
+    }
+    const struct member *life = &of[1].of[MEMBER_LIVES];
+    reply_init(&out, 2);
+    members_write(&of[0], false, &out); /* by a node that knows no births */
+    assert_true(members_merge(&of[1], false, (const uint8_t *)out.begin, reply_len(&out)));
+    assert_true(life->state == MEMBER_SERVES && life->birth == 101);
+    of[2] = of[0];
+    tell(&of[1], &of[2]);
+    tell(&of[0], &of[1]);
+    assert_same(&of[1], &of[2]);
+    assert_true(life->state == MEMBER_LOST && life->birth == 100);
+    reply_free(&out);
+    free(of);
+}
+
 static void test_bad_tables(void **state)
 {
     struct members *members = calloc(2, sizeof *members);
@@ -93,7 +118,7 @@ static void test_bad_tables(void **state)
     prng_seed(&prng, 2);
     for (unsigned node = 1; node < 6; node++) member_begin_life(&members[0], node, &address);
     reply_init(&out, 2);
-    members_write(&members[0], &out);
+    members_write(&members[0], true, &out);
     size_t len = reply_len(&out), entry = len / 5;
     for (size_t cut = 0; cut <= len; cut++) {
         struct members before = members[1];
@@ -101,7 +126,7 @@ static void test_bad_tables(void **state)
         assert_non_null(part);
         memcpy(part, out.begin, cut);
         bool is_whole = cut % entry == 0;
-        assert_int_equal(members_merge(&members[1], part, cut), is_whole);
+        assert_int_equal(members_merge(&members[1], true, part, cut), is_whole);
         if (!is_whole) assert_memory_equal(&before, &members[1], sizeof before);
         free(part);
     }
@@ -110,7 +135,7 @@ static void test_bad_tables(void **state)
         assert_non_null(bytes);
         memcpy(bytes, out.begin, len);
         for (int flips = 0; flips < 3; flips++) bytes[prng_below(&prng, len)] = (uint8_t)prng_next(&prng);
-        members_merge(&members[1], bytes, len);
+        members_merge(&members[1], true, bytes, len);
         free(bytes);
     }
     for (uint16_t r = 0; r < MEMBER_REPLICAS; r++) {
@@ -123,8 +148,8 @@ static void test_bad_tables(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_all_come_to_the_same),
-                                       cmocka_unit_test(test_lives_follow_each_other),
-                                       cmocka_unit_test(test_bad_tables)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_all_come_to_the_same), cmocka_unit_test(test_lives_follow_each_other),
+        cmocka_unit_test(test_two_lives_with_one_number_end), cmocka_unit_test(test_bad_tables)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
