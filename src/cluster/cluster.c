@@ -19,6 +19,7 @@
 #define RETRY_LOST_US 5000000
 #define GREET_US      1000000  /* so long a newcomer may need all frames that there are, */
 #define JOIN_US       10000000 /* ... and hold the index */
+#define DELIVER_AHEAD 8        /* batches, whose places are fetched */
 #define ALONE_SHARE   4
 #define HEAR_US       2000000 /* who is in reach says something within this time */
 #define RELIEF_US     1000000
@@ -281,9 +282,13 @@ void cluster_deliver_frame(struct cluster *c, struct cluster_frame *frame)
     uint32_t count = frame->count; /* shards may be done with it at any time */
     for (uint32_t i = 0; i < count; i++) {
         struct cluster_batch *batch = &frame->batches[i];
+        if (i + DELIVER_AHEAD < count) prefetch_to_write(&c->places[batch[DELIVER_AHEAD].changes.partition]);
         bitmap_add(&partitions, batch->changes.partition);
-        cluster_deliver(c, batch->changes.partition, &batch->letter, PLACE_CHANGES);
+        batch->letter.kind = PLACE_CHANGES;
+        inbox_push(&c->places[batch->changes.partition].inbox, &batch->letter);
     }
+    for (int word = 0; word < 4; word++)
+        if (partitions.words[word]) atomic_fetch_or(&c->arrived[word], partitions.words[word]);
     if (count) c->host.arrived(c->host.context, &partitions);
 }
 
@@ -291,7 +296,7 @@ static bool read_batches(struct cluster_frame *frame, const uint8_t *at, size_t 
 {
     for (uint32_t i = 0; i < frame->count; i++) {
         struct cluster_batch *batch = &frame->batches[i];
-        batch->frame = frame;
+        *batch = (struct cluster_batch){.frame = frame};
         if (!frame_read_batch(&at, &len, &batch->changes)) return false;
     }
     return len == 0;

@@ -78,6 +78,7 @@ struct cluster_batch {
     struct letter letter;
     struct cluster_frame *frame;
     struct frame_batch changes;
+    bool is_warm; /* the holder's: its keys have been fetched into the caches */
 };
 
 /* One that has arrived. */

@@ -138,15 +138,15 @@ struct shard {
     int64_t uncounted_bytes; /* what it takes more, or less, than it has told the node's budget */
     uint64_t evict_cursor;
     uint32_t free_cursor, decay_cursor;
-    uint64_t spent_at;                /* what memory.c found nothing to evict at */
-    struct session_untold *suspended; /* units of which other nodes have yet to hear */
-    int64_t untold_since_ms;          /* stamps of the one that runs are not older */
-    unsigned settle_cursor;           /* partition */
-    bool is_apart;                    /* its node goes on alone */
-    uint64_t arrivals;                /* times that it has put in something of other nodes */
-    bool memory_is_full;              /* as of the last command, while there is a limit */
-    bool evicts_more;                 /* did not finish the backlog in this turn */
-    struct bitmap256 cuts;            /* partitions that it holds until what was cut there has gone */
+    uint64_t spent_at;                    /* what memory.c found nothing to evict at */
+    struct session_untold *suspended;     /* units of which other nodes have yet to hear */
+    int64_t untold_since_ms;              /* stamps of the one that runs are not older */
+    unsigned settle_cursor, merge_cursor; /* partitions at which it goes on; 0: it has come to the end */
+    bool is_apart;                        /* its node goes on alone */
+    uint64_t arrivals;                    /* times that it has put in something of other nodes */
+    bool memory_is_full;                  /* as of the last command, while there is a limit */
+    bool evicts_more;                     /* did not finish the backlog in this turn */
+    struct bitmap256 cuts;                /* partitions that it holds until what was cut there has gone */
     int64_t over_limit_since_us; /* monotonic: memory is above maxmemory in each turn since; 0: it is not */
     /* periodic work */
     int64_t next_cron_us;

@@ -17,6 +17,9 @@
 
 #define STEP_US       500          /* of a turn, for what others have changed */
 #define CHANGES_AHEAD 16           /* are read before the first of them is put in */
+#define WARM_PLACES   16           /* are made warm together, */
+#define WARM_CHANGES  64           /* ... for so many changes, */
+#define WARM_BYTES    2048         /* ... in batches that are no longer */
 #define SETTLE_US     10000        /* between two sweeps over partitions that have something unsettled */
 #define SETTLE_BYTES  (256u << 10) /* of the index: then a sweep goes on in the next turn */
 #define PIECES_MAX    (16u << 20)  /* bytes on their way out: copies wait above that */
@@ -363,22 +366,44 @@ static bool expect_less(const struct cluster *cluster, const struct cluster_plac
     return any;
 }
 
-/* In stages, as for commands (dispatch.c). */
-static void prefetch_changes(const struct merge *merge, const struct record *records, int count)
+/* Keys that are about to change. They are fetched in stages, as for commands (dispatch.c). */
+struct warming {
+    int count;
+    struct {
+        const struct merge *merge;
+        struct key key; /* its name is not looked at */
+    } keys[WARM_CHANGES];
+};
+
+static void warm_key(struct warming *all, const struct merge *merge, const struct record *record)
 {
     struct partition *partition = merge->partition;
-    struct key keys[CHANGES_AHEAD];
-    for (int i = 0; i < count; i++) {
-        uint8_t db = records[i].keyspace < partition->databases ? records[i].keyspace : 0;
-        keys[i] = (struct key){records[i].key, key_hash(partition->env, records[i].key), db};
-        merge_prefetch(merge, keys[i].hash, 0);
-        merge_prefetch(merge, keys[i].hash, 1);
-        partition_prefetch_bucket(partition, &keys[i]);
+    uint8_t db = record->keyspace < partition->databases ? record->keyspace : 0;
+    const struct key key = {.hash = key_hash(partition->env, record->key), .db = db};
+    all->keys[all->count].merge = merge;
+    all->keys[all->count++].key = key;
+    partition_prefetch_directory(partition, &key);
+    merge_prefetch(merge, key.hash, 0);
+}
+
+static void warm_all(const struct warming *all, bool are_held)
+{
+    for (int i = 0; i < all->count; i++) {
+        partition_prefetch_bucket(all->keys[i].merge->partition, &all->keys[i].key);
+        merge_prefetch(all->keys[i].merge, all->keys[i].key.hash, 1);
     }
-    for (int i = 0; i < count; i++) {
-        merge_prefetch(merge, keys[i].hash, 2);
-        partition_prefetch_item(partition, &keys[i]);
+    for (int i = 0; i < all->count; i++) {
+        partition_prefetch_item(all->keys[i].merge->partition, &all->keys[i].key);
+        if (are_held) merge_prefetch(all->keys[i].merge, all->keys[i].key.hash, 2);
     }
+}
+
+static void warm_changes(const struct merge *merge, const struct record *records, int count)
+{
+    struct warming all;
+    all.count = 0;
+    for (int i = 0; i < count; i++) warm_key(&all, merge, &records[i]);
+    warm_all(&all, true);
 }
 
 static enum merge_result put_change(struct shard *shard, struct cluster_place *place, struct record *record)
@@ -415,11 +440,11 @@ static bool put_in(struct shard *shard, struct cluster_place *place, struct clus
     struct record records[CHANGES_AHEAD];
     uint64_t done = 0, refused = 0;
     bool stands = false;
-    for (size_t at = 0; at < batch->changes.len && at < 2048; at += 64)
+    for (size_t at = 0; !batch->is_warm && at < batch->changes.len && at < WARM_BYTES; at += 64)
         __builtin_prefetch(batch->changes.changes + at);
     frame_open_batch(&reader, &batch->changes, batch->frame->replica, batch->frame->head.time);
     for (int n; !stands && (n = frame_next_some(&reader, records, CHANGES_AHEAD)) > 0;) {
-        prefetch_changes(&place->merge, records, n);
+        if (!batch->is_warm) warm_changes(&place->merge, records, n);
         for (int i = 0; i < n && !stands; i++) {
             enum merge_result result = put_change(shard, place, &records[i]);
             done += result == MERGE_DONE;
@@ -618,6 +643,7 @@ static bool take_letter(struct shard *shard, struct cluster_place *place, struct
             cluster_batch_done(cluster, shard->index, batch);
         } else if (mode == PLACE_HOLDS || late->lives[node] & life || !put_in(shard, place, batch)) {
             if (!MUTANT(later_overtakes)) late->lives[node] |= life;
+            batch->is_warm = false;
             return false;
         }
     }
@@ -658,20 +684,77 @@ static bool begin_to_serve(struct shard *shard, struct cluster_place *place, int
     return returns_any(&place->returns) && peers_return(shard, place, until_us);
 }
 
+/* Returns where those that are new begin. */
+static struct letter **take_letters(struct cluster_place *place)
+{
+    struct letter **end = &place->held;
+    while (*end) end = &(*end)->next;
+    if (!inbox_is_empty(&place->inbox)) *end = inbox_take(&place->inbox);
+    return end;
+}
+
+static bool is_warm(const struct letter *letter)
+{
+    return letter->kind == PLACE_CHANGES && OWNER_OF(letter, struct cluster_batch, letter)->is_warm;
+}
+
+/* False: there is no room for all its keys. */
+static bool warm_batch(struct warming *all, const struct merge *merge, const struct cluster_batch *batch)
+{
+    struct frame_reader reader;
+    struct record record;
+    if (batch->changes.len > WARM_BYTES) return false;
+    frame_open_batch(&reader, &batch->changes, batch->frame->replica, batch->frame->head.time);
+    while (frame_next(&reader, &record)) {
+        if (all->count == WARM_CHANGES) return false;
+        warm_key(all, merge, &record);
+    }
+    return true;
+}
+
+/* A frame has a change or two for each partition, so those of several are fetched together. Returns for how
+ * many of them, from the first on: at least one. `light`: a bit for each in which nothing else waits. */
+static int warm_places(struct shard *shard, const uint16_t *ids, int count, unsigned *light)
+{
+    struct cluster_place *places = shard->node->cluster->places;
+    struct warming all;
+    int done = all.count = 0;
+    for (int i = 0; i < count; i++) {
+        prefetch_place(&places[ids[i]]);
+        __builtin_prefetch(&places[ids[i]].returns);
+        partition_prefetch(shard->node->partitions[ids[i]]);
+        prefetch_to_write(&shard->node->partitions[ids[i]]->holder);
+    }
+    for (*light = 0; done < count && all.count < WARM_CHANGES * 3 / 4; done++) {
+        struct cluster_place *place = &places[ids[done]];
+        struct partition *partition = shard->node->partitions[ids[done]];
+        if (!take_try(shard, partition)) continue;
+        bool was_empty = !place->held;
+        struct letter *letter = *take_letters(place);
+        for (; letter && letter->kind == PLACE_CHANGES; letter = letter->next) {
+            struct cluster_batch *batch = OWNER_OF(letter, struct cluster_batch, letter);
+            batch->is_warm = warm_batch(&all, &place->merge, batch);
+            if (!batch->is_warm) break;
+        }
+        *light |= (unsigned)(was_empty && place->held && !letter && !place->copies) << done;
+        take_leave(shard, partition);
+    }
+    warm_all(&all, shard->alone);
+    return done;
+}
+
 /* The partition is held. True: there is more to do. */
 static bool look_into(struct shard *shard, struct cluster_place *place, struct partition *partition,
                       int64_t until_us)
 {
     struct cluster *cluster = shard->node->cluster;
-    struct letter **end = &place->held;
     struct late late = {0};
-    while (*end) end = &(*end)->next;
-    *end = inbox_take(&place->inbox);
-    settle_place(cluster, place);
+    take_letters(place);
+    if (!place->held || !is_warm(place->held)) settle_place(cluster, place); /* else by the next sweep */
     if (UNLIKELY(atomic_load(&place->holds_back))) look_again(shard, place, partition);
     for (struct letter **at = &place->held, *letter; (letter = *at);) {
         struct letter *next = letter->next; /* it is gone when it is done */
-        bool held = place_mode(place) == PLACE_HOLDS;
+        bool held = place_mode(place) == PLACE_HOLDS, is_short = is_warm(letter);
         if (!take_letter(shard, place, partition, letter, &late)) {
             at = &letter->next;
             continue;
@@ -682,7 +765,7 @@ static bool look_into(struct shard *shard, struct cluster_place *place, struct p
             late = (struct late){0};
             cluster->lanes[shard->index].wakes = true; /* it asks for the next one, or for this one again */
         }
-        if (io_monotonic_us(shard->io) >= until_us) return true;
+        if (!is_short && io_monotonic_us(shard->io) >= until_us) return true;
     }
     if (partition->id == 0 && place->aside_ms != atomic_load(&cluster->aside_ms)) {
         place->aside_ms = atomic_load(&cluster->aside_ms);
@@ -728,39 +811,57 @@ static bool take_with_targets(struct shard *shard, unsigned partition, struct bi
     return true;
 }
 
-/* Puts in what waits for partitions of its share. */
-static void take_in(struct shard *shard)
+/* False: somebody else has it, or there is more to do. */
+static bool take_in_one(struct shard *shard, unsigned p, int64_t until_us)
 {
     struct cluster *cluster = shard->node->cluster;
+    uint64_t bit = UINT64_C(1) << (p & 63);
+    struct bitmap256 held;
+    if (!take_with_targets(shard, p, &held)) return false;
+    atomic_fetch_and(&cluster->arrived[p / 64], ~bit); /* what comes now is news */
+    bool more = look_into(shard, &cluster->places[p], shard->node->partitions[p], until_us);
+    if (more) atomic_fetch_or(&cluster->arrived[p / 64], bit);
+    if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
+    note_arrival(shard);
+    leave(shard, &held);
+    return !more;
+}
+
+/* The partitions of its share for which something waits; returns how many. */
+static int list_arrived(const struct shard *shard, uint16_t ids[PARTITION_COUNT])
+{
     unsigned first, end;
-    int64_t until_us = 0;
+    int count = 0;
     shard_share(shard, &first, &end);
     for (unsigned word = first / 64; word * 64 < end; word++) {
-        uint64_t bits = atomic_load_explicit(&cluster->arrived[word], memory_order_relaxed);
+        uint64_t bits = atomic_load_explicit(&shard->node->cluster->arrived[word], memory_order_relaxed);
         for (; bits; bits &= bits - 1) {
             unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
-            if (p < first || p >= end) continue;
-            struct partition *partition = shard->node->partitions[p];
-            uint64_t bit = UINT64_C(1) << (p & 63);
-            if (bits & bit << 1 && p + 1 < end) {
-                prefetch_place(&cluster->places[p + 1]);
-                partition_prefetch(shard->node->partitions[p + 1]);
-            }
-            int64_t now_us = io_monotonic_us(shard->io);
-            if (!until_us) until_us = now_us + STEP_US;
-            struct bitmap256 held;
-            if (now_us >= until_us || !take_with_targets(shard, p, &held)) {
-                shard->merges_soon = true;
-                continue;
-            }
-            atomic_fetch_and(&cluster->arrived[word], ~bit); /* what comes now is news */
-            if (look_into(shard, &cluster->places[p], partition, until_us)) {
-                atomic_fetch_or(&cluster->arrived[word], bit);
-                shard->merges_soon = true;
-            }
-            if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
-            note_arrival(shard);
-            leave(shard, &held);
+            if (p >= first && p < end) ids[count++] = (uint16_t)p;
+        }
+    }
+    return count;
+}
+
+/* Puts in what waits there. When the time is over, the next turn goes on from there, at once. */
+static void take_in(struct shard *shard)
+{
+    uint16_t ids[2 * PARTITION_COUNT];
+    int at = 0, count = list_arrived(shard, ids);
+    for (; at < count && ids[at] < shard->merge_cursor; at++) ids[count + at] = ids[at];
+    shard->merge_cursor = 0;
+    if (!count) return;
+    int64_t until_us = io_monotonic_us(shard->io) + STEP_US;
+    unsigned light = 0;
+    for (int end = count + at, warm = 0; at < end; at++, light >>= 1) {
+        if (!warm)
+            warm = warm_places(shard, ids + at, end - at < WARM_PLACES ? end - at : WARM_PLACES, &light);
+        bool is_done = take_in_one(shard, ids[at], until_us);
+        shard->merges_soon |= !is_done;
+        if (--warm && is_done && light & 1) continue;
+        if (at + 1 < end && io_monotonic_us(shard->io) >= until_us) {
+            shard->merge_cursor = ids[at] + 1u;
+            return;
         }
     }
 }
