@@ -559,6 +559,8 @@ static bool keep_frame(struct cluster *c)
         .number = c->head.number, .epoch = c->taken, .changes = c->changes, .cut_us = c->now_us};
     c->changes += c->sorter.count;
     kept->message = reply_detach(&out, &kept->len, &capacity);
+    char *tight = realloc(kept->message, kept->len); /* only that counts for the bound */
+    if (tight) kept->message = tight;
     c->ring_bytes += kept->len;
     if (kept->len >= largest_len(c)) c->largest = c->number;
     return true;

@@ -4,7 +4,12 @@
  * arguments
  *
  * Steps of stamps, the first against the frame's time, are zigzag varints. A length is one more than it is:
- * 0 stands for the eight bytes that say "no deadline". */
+ * 0 stands for the eight bytes that say "no deadline".
+ *
+ * What does not depend on the change before is encoded by the shard, so that the actor only copies it. In a
+ * lane:
+ *
+ *   struct told_head | what was seen | [whose deadline u64] | rest: [deadline i64] key arguments */
 #include "cluster/frame.h"
 
 #include <stddef.h>
@@ -13,9 +18,10 @@
 #include "base/varint.h"
 #include "store/item.h"
 
-#define PARTITIONS 256
-#define HEAD_TIMES offsetof(struct frame_head, asks)
-#define HEAD_ASKS  0x8000
+#define PARTITIONS  256
+#define HEAD_TIMES  offsetof(struct frame_head, asks)
+#define HEAD_ASKS   0x8000
+#define WRITE_AHEAD 8 /* changes, that are fetched */
 
 enum {
     OP_BITS = 5, /* the sixth is a flag */
@@ -28,10 +34,18 @@ enum {
 _Static_assert(RECORD_OP_COUNT <= 2 << OP_BITS, "an op has its bits");
 _Static_assert(RECORD_ARGS_MAX < 1 << (8 - OP_BITS), "a count of arguments has its bits");
 
-struct frame_told {
-    const uint8_t *record;
+struct __attribute__((packed, may_alias)) told_head {
     uint64_t stamp;
-    uint32_t len;
+    uint32_t rest_len;
+    uint32_t amount_at; /* in the rest, of an increment that may be part of a sum; else 0 */
+    uint16_t partition, seen_len;
+    uint8_t op, flags, keyspace; /* as in the frame, but for RECORD_SEEN */
+    bool follows;                /* the sum may have begun before it */
+};
+
+struct frame_told {
+    const struct told_head *change;
+    uint64_t stamp;
     uint16_t partition;
 };
 
@@ -42,76 +56,147 @@ void frame_sorter_free(struct frame_sorter *sorter)
     *sorter = (struct frame_sorter){0};
 }
 
-/* ---- writing ---- */
-
-static void put_number(struct reply *out, uint64_t value)
-{
-    if (!reply_room(out, VARINT_MAX)) return;
-    out->at = (char *)varint_put((uint8_t *)out->at, value);
-}
-
-static void put_step(struct reply *out, uint64_t from, uint64_t to)
-{
-    int64_t step = (int64_t)(to - from);
-    put_number(out, (uint64_t)step << 1 ^ (uint64_t)(step >> 63));
-}
-
-static void put_stamp(struct reply *out, uint64_t from, uint64_t stamp)
-{
-    put_number(out, stamp_replica(stamp));
-    put_step(out, from, stamp_time(stamp));
-}
+/* ---- into a lane ---- */
 
 static const int64_t no_deadline = ITEM_NO_DEADLINE;
 
-static void put_bytes(struct reply *out, struct slice bytes)
+static inline uint8_t *put_raw(uint8_t *to, const void *bytes, size_t len)
 {
-    bool is_none =
-        bytes.len == sizeof no_deadline && memcmp(bytes.ptr, &no_deadline, sizeof no_deadline) == 0;
-    put_number(out, is_none ? 0 : bytes.len + 1);
-    if (!is_none) reply_raw(out, bytes.ptr, bytes.len);
+    if (len) memcpy(to, bytes, len);
+    return to + len;
 }
 
-/* What the last record of the batch has left. */
-struct batch_state {
-    uint64_t time;
-    struct slice seen;
-};
-
-static void put_change(struct reply *out, struct batch_state *state, const struct record *record)
+static inline uint8_t *put_bytes(uint8_t *to, struct slice bytes)
 {
-    uint8_t flags = record->flags & FLAGS_KEPT;
-    bool has_seen = !slice_equal(record->seen, state->seen);
-    bool is_own = record->flags & RECORD_DEADLINE && record->deadline_from == record->stamp &&
-                  record->args_count && record->args[record->args_count - 1].len == sizeof(int64_t) &&
+    if (bytes.len == sizeof no_deadline && memcmp(bytes.ptr, &no_deadline, sizeof no_deadline) == 0)
+        return varint_put(to, 0);
+    return put_raw(varint_put(to, bytes.len + 1), bytes.ptr, bytes.len);
+}
+
+static uint8_t flags_of(const struct record *record)
+{
+    uint8_t flags = record->flags & (FLAGS_KEPT | RECORD_DEADLINE);
+    bool is_own = flags & RECORD_DEADLINE && record->deadline_from == record->stamp && record->args_count &&
+                  record->args[record->args_count - 1].len == sizeof(int64_t) &&
                   record_arg_int(record, record->args_count - 1) == record->deadline_ms;
     if (record->op >> OP_BITS) flags |= FLAG_OP;
-    if (has_seen) flags |= RECORD_SEEN;
     if (record->keyspace) flags |= FLAG_KEYSPACE;
-    if (is_own)
-        flags |= FLAG_OWN_DEADLINE;
+    return is_own ? flags ^ (RECORD_DEADLINE | FLAG_OWN_DEADLINE) : flags;
+}
+
+/* The argument by which an integer is counted up; -1: it is no such change. */
+static int amount_of(const struct record *record)
+{
+    int amount = record->op == RECORD_HASH_ADD; /* behind the field */
+    if (LIKELY(record->op != RECORD_STRING_ADD && record->op != RECORD_HASH_ADD)) return -1;
+    bool is_number =
+        record->args[amount].len == sizeof(int64_t) && record_arg_int(record, amount) != no_deadline;
+    return record->args_count == amount + 2 && is_number ? amount : -1;
+}
+
+/* Of the unit that runs. NULL: no memory; the lane has `lost` the change. */
+static struct log_chunk *chunk_with_room(struct log_epochs *epochs, struct log_lane *lane, size_t bytes)
+{
+    struct log_chunk *chunk = lane->open.last;
+    lane->is_open = true;
+    if (LIKELY(chunk && chunk->capacity - chunk->len >= bytes)) return chunk;
+    chunk = log_chunk_create(epochs, bytes);
+    if (chunk)
+        log_chunks_add(&lane->open, chunk);
     else
-        flags |= record->flags & RECORD_DEADLINE;
-    uint8_t head[] = {(uint8_t)((record->op & OP_MASK) | record->args_count << OP_BITS), flags,
-                      record->keyspace};
-    reply_raw(out, head, record->keyspace ? 3 : 2);
-    put_step(out, state->time, stamp_time(record->stamp));
-    state->time = stamp_time(record->stamp);
-    if (has_seen) {
-        state->seen = record->seen;
-        put_number(out, record->seen.len / sizeof(uint64_t));
-        for (size_t at = 0; at < record->seen.len; at += sizeof(uint64_t)) {
-            uint64_t stamp;
-            memcpy(&stamp, record->seen.ptr + at, sizeof stamp);
-            put_stamp(out, state->time, stamp);
-        }
+        lane->lost = true;
+    return chunk;
+}
+
+void frame_tell(struct log_epochs *epochs, struct log_lane *lane, const struct record *record)
+{
+    size_t most =
+        sizeof(struct told_head) + record->seen.len + 2 * sizeof(uint64_t) + VARINT_MAX + record->key.len;
+    CHECK(record->args_count <= RECORD_ARGS_MAX && record->seen.len <= FRAME_SEEN_MAX * sizeof(uint64_t));
+    for (int i = 0; i < record->args_count; i++) most += VARINT_MAX + record->args[i].len;
+    struct log_chunk *chunk = chunk_with_room(epochs, lane, most);
+    if (UNLIKELY(!chunk)) return;
+    struct told_head *head = (struct told_head *)(chunk->records + chunk->len);
+    *head = (struct told_head){.stamp = record->stamp,
+                               .partition = record->partition,
+                               .seen_len = (uint16_t)record->seen.len,
+                               .op = (uint8_t)((record->op & OP_MASK) | record->args_count << OP_BITS),
+                               .flags = flags_of(record),
+                               .keyspace = record->keyspace,
+                               .follows = !(record->flags & (RECORD_CREATES | RECORD_PART | RECORD_APART))};
+    uint8_t *to = put_raw((uint8_t *)(head + 1), record->seen.ptr, record->seen.len);
+    bool has_deadline = head->flags & RECORD_DEADLINE;
+    if (has_deadline) to = put_raw(to, &record->deadline_from, sizeof record->deadline_from);
+    const uint8_t *rest = to;
+    if (has_deadline) to = put_raw(to, &record->deadline_ms, sizeof record->deadline_ms);
+    to = put_bytes(to, record->key);
+    for (int i = 0, amount = amount_of(record); i < record->args_count; i++) {
+        to = put_bytes(to, record->args[i]);
+        if (i == amount) head->amount_at = (uint32_t)((size_t)(to - rest) - sizeof(int64_t));
     }
-    if (flags & RECORD_DEADLINE) {
-        put_stamp(out, state->time, record->deadline_from);
-        reply_raw(out, &record->deadline_ms, sizeof record->deadline_ms);
-    }
-    put_bytes(out, record->key);
-    for (int i = 0; i < record->args_count; i++) put_bytes(out, record->args[i]);
+    head->rest_len = (uint32_t)(to - rest);
+    chunk->len = (size_t)(to - chunk->records);
+}
+
+static const uint8_t *seen_of(const struct told_head *told)
+{
+    return (const uint8_t *)(told + 1);
+}
+
+static const uint8_t *rest_of(const struct told_head *told)
+{
+    return seen_of(told) + told->seen_len + (told->flags & RECORD_DEADLINE ? sizeof(uint64_t) : 0);
+}
+
+/* ---- writing ---- */
+
+static uint64_t word_at(const uint8_t *at)
+{
+    uint64_t word;
+    memcpy(&word, at, sizeof word);
+    return word;
+}
+
+static uint8_t *put_step(uint8_t *to, uint64_t from, uint64_t time)
+{
+    int64_t step = (int64_t)(time - from);
+    return varint_put(to, (uint64_t)step << 1 ^ (uint64_t)(step >> 63));
+}
+
+static uint8_t *put_stamp(uint8_t *to, uint64_t from, uint64_t stamp)
+{
+    return put_step(varint_put(to, stamp_replica(stamp)), from, stamp_time(stamp));
+}
+
+static inline bool has_same_seen(const struct told_head *a, const struct told_head *b)
+{
+    if (a->seen_len != b->seen_len) return false;
+    for (size_t at = 0; at < a->seen_len; at += sizeof(uint64_t))
+        if (word_at(seen_of(a) + at) != word_at(seen_of(b) + at)) return false;
+    return true;
+}
+
+/* At most so many bytes in a frame. */
+static size_t change_max(const struct told_head *told)
+{
+    return 3 + 2 * VARINT_MAX + (told->seen_len / sizeof(uint64_t) + 1) * 2 * VARINT_MAX + told->rest_len;
+}
+
+/* `before`: the last one of the batch, or NULL. `flags`: more than it has. Its rest ends where this returns. */
+static uint8_t *put_change(uint8_t *to, const struct told_head *told, const struct told_head *before,
+                           uint64_t frame_time, uint8_t flags)
+{
+    uint64_t time = stamp_time(told->stamp);
+    bool has_seen = before ? !has_same_seen(told, before) : told->seen_len != 0;
+    *to++ = told->op;
+    *to++ = told->flags | flags | (has_seen ? RECORD_SEEN : 0);
+    if (told->keyspace) *to++ = told->keyspace;
+    to = put_step(to, before ? stamp_time(before->stamp) : frame_time, time);
+    if (has_seen) to = varint_put(to, told->seen_len / sizeof(uint64_t));
+    for (size_t at = 0; has_seen && at < told->seen_len; at += sizeof(uint64_t))
+        to = put_stamp(to, time, word_at(seen_of(told) + at));
+    if (told->flags & RECORD_DEADLINE) to = put_stamp(to, time, word_at(seen_of(told) + told->seen_len));
+    return put_raw(to, rest_of(told), told->rest_len);
 }
 
 static bool make_room(struct frame_sorter *sorter, size_t count)
@@ -127,20 +212,22 @@ static bool make_room(struct frame_sorter *sorter, size_t count)
     return true;
 }
 
-/* By partition, and there by stamp: several lanes may have changed one. `ends`: of each partition. */
-static bool sort(struct frame_sorter *sorter, const struct log_chunks *units, size_t ends[PARTITIONS])
+/* By partition, and there by stamp: several lanes may have changed one. `ends`: of each partition.
+ * `bytes`: grows by what all take at most. */
+static bool sort(struct frame_sorter *sorter, const struct log_chunks *units, size_t ends[PARTITIONS],
+                 size_t *bytes)
 {
     size_t count = 0, starts[PARTITIONS] = {0}, at = 0;
     for (const struct log_chunk *chunk = units->first; chunk; chunk = chunk->next) {
         for (size_t offset = 0; offset < chunk->len; count++) {
-            struct record_place place;
+            const struct told_head *told = (const struct told_head *)(chunk->records + offset);
             if (!make_room(sorter, count)) return false;
             __builtin_prefetch(chunk->records + offset + 1024); /* another core has written it */
-            record_locate(chunk->records + offset, &place);
-            sorter->told[count] = (struct frame_told){chunk->records + offset, place.stamp,
-                                                      (uint32_t)place.len, place.partition};
-            starts[place.partition]++;
-            offset += place.len;
+            __builtin_prefetch(chunk->records + offset + 1024 + 64);
+            sorter->told[count] = (struct frame_told){told, told->stamp, told->partition};
+            starts[told->partition]++;
+            *bytes += change_max(told);
+            offset = (size_t)(rest_of(told) - chunk->records) + told->rest_len;
         }
     }
     sorter->count = count;
@@ -159,67 +246,73 @@ static bool sort(struct frame_sorter *sorter, const struct log_chunks *units, si
     return true;
 }
 
-/* Is `next` one more increment of the integer that `sum` has counted up? Then both are told as one: nobody
- * has got the first without the second. `total` keeps the amount. */
-static bool join(struct record *sum, const struct record *next, int64_t *total)
+static int64_t amount_in(const struct told_head *told)
 {
-    int amount = next->op == RECORD_HASH_ADD; /* behind the field */
+    return (int64_t)word_at(rest_of(told) + told->amount_at);
+}
+
+/* Key and field of an increment. */
+static struct slice counter_of(const struct told_head *told)
+{
+    size_t at = told->flags & RECORD_DEADLINE ? sizeof(int64_t) : 0;
+    return (struct slice){(const char *)rest_of(told) + at, told->amount_at - at};
+}
+
+/* Is `next` one more increment of the integer that `last` has counted up to `total`? Then both are told as
+ * one: nobody has got the first without the second. */
+static bool join(const struct told_head *last, const struct told_head *next, int64_t *total)
+{
     int64_t both;
-    bool is_more =
-        next->op == sum->op && (next->op == RECORD_STRING_ADD || next->op == RECORD_HASH_ADD) &&
-        next->args_count == amount + 2 && !(next->flags & (RECORD_CREATES | RECORD_PART | RECORD_APART)) &&
-        next->keyspace == sum->keyspace && slice_equal(next->key, sum->key) &&
-        slice_equal(next->seen, sum->seen) && (!amount || slice_equal(next->args[0], sum->args[0]));
-    if (!is_more || __builtin_add_overflow(record_arg_int(sum, amount), record_arg_int(next, amount), &both))
-        return false;
-    uint8_t creates = sum->flags & RECORD_CREATES;
+    bool is_more = next->amount_at && next->follows && next->op == last->op &&
+                   next->keyspace == last->keyspace && slice_equal(counter_of(next), counter_of(last)) &&
+                   has_same_seen(next, last);
+    if (!is_more || __builtin_add_overflow(*total, amount_in(next), &both)) return false;
     *total = both;
-    *sum = *next;
-    sum->flags |= creates;
-    sum->args[amount] = record_int(total);
     return true;
 }
 
-static void put_batch(struct reply *out, const struct frame_told *told, const struct frame_told *end,
-                      uint64_t frame_time)
+/* `all_end`: up to there others follow. */
+static uint8_t *put_batch(uint8_t *to, const struct frame_told *at, const struct frame_told *end,
+                          const struct frame_told *all_end, uint64_t frame_time)
 {
-    struct batch_state state = {.time = frame_time, .seen = SLICE("")};
-    uint32_t len = 0;
-    put_number(out, told->partition);
-    size_t start = reply_len(out);
-    reply_raw(out, &len, sizeof len);
-    struct record both[2], *record = NULL;
-    int64_t total;
-    for (; told < end; told++) {
-        struct record *next = &both[record == both];
-        CHECK(record_decode(told->record, told->len, next) == (int64_t)told->len);
-        if (record && join(record, next, &total)) continue;
-        if (record) put_change(out, &state, record);
-        record = next;
+    uint8_t *start = to = varint_put(to, at->partition) + sizeof(uint32_t);
+    for (const struct told_head *before = NULL, *told; at < end; before = told) {
+        if (all_end - at > WRITE_AHEAD) {
+            __builtin_prefetch(at[WRITE_AHEAD].change);
+            __builtin_prefetch((const char *)at[WRITE_AHEAD].change + 64);
+        }
+        told = at++->change;
+        uint8_t creates = told->flags & RECORD_CREATES;
+        int64_t total = told->amount_at ? amount_in(told) : 0;
+        while (told->amount_at && at < end && join(told, at->change, &total)) told = at++->change;
+        to = put_change(to, told, before, frame_time, creates);
+        if (told->amount_at) memcpy(to - told->rest_len + told->amount_at, &total, sizeof total);
     }
-    if (record) put_change(out, &state, record);
-    if (out->failed) return;
-    len = (uint32_t)(reply_len(out) - start - sizeof len);
-    memcpy(out->begin + start, &len, sizeof len);
+    uint32_t len = (uint32_t)(to - start);
+    memcpy(start - sizeof len, &len, sizeof len);
+    return to;
 }
 
 bool frame_write(struct reply *out, const struct frame_head *head, const struct log_chunks *units,
                  struct frame_sorter *sorter)
 {
-    size_t before = reply_len(out), ends[PARTITIONS], start = 0;
+    size_t ends[PARTITIONS], start = 0, most = HEAD_TIMES + sizeof(uint16_t);
     uint16_t batches = 0;
-    if (!sort(sorter, units, ends)) return false;
+    if (!sort(sorter, units, ends, &most)) return false;
     for (unsigned p = 0; p < PARTITIONS; start = ends[p++]) batches += ends[p] > start;
+    if (!reply_room(out, most + batches * (VARINT_MAX + sizeof(uint32_t)))) {
+        out->failed = false;
+        return false;
+    }
     uint16_t count = batches | (head->asks ? HEAD_ASKS : 0);
-    reply_raw(out, head, HEAD_TIMES);
-    reply_raw(out, &count, sizeof count);
+    uint8_t *to = put_raw(put_raw((uint8_t *)out->at, head, HEAD_TIMES), &count, sizeof count);
+    const struct frame_told *all = sorter->sorted;
     start = 0;
     for (unsigned p = 0; p < PARTITIONS; start = ends[p++])
-        if (ends[p] > start) put_batch(out, &sorter->sorted[start], &sorter->sorted[ends[p]], head->time);
-    if (!out->failed) return true;
-    out->failed = false;
-    reply_truncate(out, before);
-    return false;
+        if (ends[p] > start) to = put_batch(to, all + start, all + ends[p], all + sorter->count, head->time);
+    CHECK(to <= (uint8_t *)out->end);
+    out->at = (char *)to;
+    return true;
 }
 
 /* ---- reading ---- */

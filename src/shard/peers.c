@@ -62,7 +62,7 @@ void peers_tell(struct shard *shard, struct record *record)
     record->keyspace = db; /* keyspaces are numbered as each node likes */
     if (UNLIKELY(place->was_copied) && !MUTANT(sums_over_copies)) record->flags |= RECORD_APART;
     place->was_copied = false;
-    log_lane_add(&cluster->epochs, &cluster->lanes[shard->index], record);
+    frame_tell(&cluster->epochs, &cluster->lanes[shard->index], record);
     record->keyspace = keyspace;
     record->flags = flags;
     shard->untold = true;
@@ -79,7 +79,7 @@ void peers_publish(struct shard *shard, enum topic_kind kind, struct slice chann
     struct merge *merge = &cluster->places[record.partition].merge;
     merge_set_replica(merge, shard->env.replica);
     merge_stamp(merge, &record);
-    log_lane_add(&cluster->epochs, &cluster->lanes[shard->index], &record);
+    frame_tell(&cluster->epochs, &cluster->lanes[shard->index], &record);
     shard->untold = true;
 }
 

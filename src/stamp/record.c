@@ -71,17 +71,6 @@ void record_clear_more(uint8_t *encoded)
     encoded[used + 2] &= (uint8_t)~RECORD_MORE;
 }
 
-void record_locate(const uint8_t *encoded, struct record_place *out)
-{
-    uint64_t body;
-    const uint8_t *at = varint_read(encoded, &body);
-    CHECK(at[0] == RECORD_VERSION && at[2] & RECORD_STAMPED);
-    out->len = (size_t)(at - encoded) + body;
-    memcpy(&out->partition, at + 4, sizeof out->partition);
-    uint64_t sequence;
-    memcpy(&out->stamp, varint_read(at + 6, &sequence), sizeof out->stamp);
-}
-
 static bool get_slice(const uint8_t **p, const uint8_t *end, struct slice *out)
 {
     uint64_t len;

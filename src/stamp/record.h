@@ -141,13 +141,6 @@ size_t record_encode(const struct record *record, uint8_t *out);
 size_t record_encode_in(const struct record *record, uint8_t *out, size_t room);
 /* Takes MORE from a record as it was encoded: it turned out to be its unit's last one. */
 void record_clear_more(uint8_t *encoded);
-/* Where one that was encoded here, with a stamp, belongs, without a look at the rest. */
-struct record_place {
-    uint64_t stamp;
-    size_t len; /* of the whole record */
-    uint16_t partition;
-};
-void record_locate(const uint8_t *encoded, struct record_place *out);
 /* Decodes one record; slices point into `data`. Returns the bytes used, 0 when more are needed, -1 when
  * malformed or of a newer version. */
 int64_t record_decode(const uint8_t *data, size_t len, struct record *out);

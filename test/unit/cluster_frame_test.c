@@ -78,7 +78,7 @@ static void tell(struct story *story, struct prng *prng, int count)
         struct log_lane *lane = &story->lanes[prng_below(prng, LANES)];
         for (uint64_t left = 1 + prng_below(prng, 3); left > 0 && i < count; left--, i++) {
             draw(story, prng, i, &time);
-            log_lane_add(&story->epochs, lane, &story->records[i]);
+            frame_tell(&story->epochs, lane, &story->records[i]);
         }
         log_lane_end(&story->epochs, lane);
     }
@@ -221,7 +221,7 @@ static void test_sums(void **state)
       expected[] = {{"n", NULL, 4}, {"m", NULL, 7}, {"n", NULL, 5},
                     {"h", "a", 2},  {"h", "b", 1},  {"h", "b", INT64_MAX}};
     struct log_epochs *epochs = aligned_alloc(64, (sizeof *epochs + 63) & ~(size_t)63);
-    struct log_chunks units = {0};
+    struct log_lane lane = {0};
     struct frame_sorter sorter = {0};
     struct frame_head head = {.number = 1, .time = 100};
     struct frame_reader reader;
@@ -241,10 +241,10 @@ static void test_sums(void **state)
             record.args[record.args_count++] = (struct slice){told[i].field, strlen(told[i].field)};
         record.args[record.args_count++] = record_int(&told[i].amount);
         record.args[record.args_count++] = record_int(&result);
-        assert_true(log_chunks_write(epochs, &units, &record));
+        frame_tell(epochs, &lane, &record);
     }
     reply_init(&out, 2);
-    assert_true(frame_write(&out, &head, &units, &sorter));
+    assert_true(frame_write(&out, &head, &lane.open, &sorter));
     const uint8_t *at = (const uint8_t *)out.begin;
     size_t len = reply_len(&out), count = 0;
     assert_int_equal(frame_read_head(&at, &len, &head), 1);
@@ -256,7 +256,7 @@ static void test_sums(void **state)
     assert_int_equal(count, ARRAY_LEN(expected));
     reply_free(&out);
     frame_sorter_free(&sorter);
-    log_chunks_free(epochs, &units);
+    log_chunks_free(epochs, &lane.open);
     log_epochs_free(epochs);
     free(epochs);
 }
@@ -310,7 +310,7 @@ static void test_recorded(void **state)
          .args = {record_int(&deadline_ms)},
          .args_count = 1}};
     struct log_epochs *epochs = aligned_alloc(64, (sizeof *epochs + 63) & ~(size_t)63);
-    struct log_chunks units = {0};
+    struct log_lane lane = {0};
     struct frame_sorter sorter = {0};
     struct reply out;
     assert_non_null(epochs);
@@ -318,18 +318,18 @@ static void test_recorded(void **state)
     for (size_t i = 0; i < ARRAY_LEN(records); i++) {
         records[i].flags |= RECORD_STAMPED | RECORD_SEEN;
         records[i].stamp = (100 + i) << STAMP_REPLICA_BITS | self;
-        assert_true(log_chunks_write(epochs, &units, &records[i]));
+        frame_tell(epochs, &lane, &records[i]);
     }
     reply_init(&out, 2);
     const struct frame_head head = {.number = 1, .time = 99, .low = 98, .epoch = 4, .asks = true};
-    assert_true(frame_write(&out, &head, &units, &sorter));
+    assert_true(frame_write(&out, &head, &lane.open, &sorter));
     for (size_t i = 0; getenv("RECORD") && i < reply_len(&out); i++)
         printf("0x%02x, ", (uint8_t)out.begin[i]);
     assert_int_equal(reply_len(&out), sizeof recorded);
     assert_memory_equal(out.begin, recorded, sizeof recorded);
     reply_free(&out);
     frame_sorter_free(&sorter);
-    log_chunks_free(epochs, &units);
+    log_chunks_free(epochs, &lane.open);
     log_epochs_free(epochs);
     free(epochs);
 }
