@@ -255,14 +255,14 @@ const struct workload_template workload_templates[] = {
     {FAMILY_SERVER, 1, "CLIENT ( ID | GETNAME | INFO | LIST )"},
     {FAMILY_SERVER, 1, "CLIENT SETNAME $f"},
     {FAMILY_SERVER, 1, "CONFIG GET ( maxmemory | max* | shards | save )"},
-    /* Not INFO of what exists: a script sees sets of tables there, whose order follows their addresses. */
+    /* Not INFO of what exists, nor GETKEYSANDFLAGS: a script sees sets of tables there, whose order follows their addresses. */
     {FAMILY_SERVER, 1, "COMMAND ( COUNT | DOCS get | INFO none )"},
     {FAMILY_SERVER, 1, "MEMORY USAGE $k"},
     {FAMILY_SERVER, 1, "SLOWLOG ( GET | LEN )"},
     {FAMILY_SERVER, 1,
      "LATENCY ( LATEST | DOCTOR | HISTOGRAM [ get set ] | HISTORY command | GRAPH command | RESET )"},
     {FAMILY_SERVER, 1, "MEMORY ( STATS | DOCTOR | PURGE | MALLOC-STATS )"},
-    {FAMILY_SERVER, 1, "COMMAND ( GETKEYS SET $k $v | GETKEYSANDFLAGS LMOVE $k $k LEFT RIGHT | LIST )"},
+    {FAMILY_SERVER, 1, "COMMAND ( GETKEYS SET $k $v | LIST )"},
     {FAMILY_SERVER, 1, "OBJECT ( REFCOUNT | IDLETIME | FREQ ) $k"},
     {FAMILY_SERVER, 1, "DEBUG ( DIGEST-VALUE { $k } | HTSTATS 0 | LISTPACK $k )"},
     {FAMILY_SERVER, 1, "( ROLE | LASTSAVE | LOLWUT | SLOWLOG RESET | CLUSTER INFO )"},
