@@ -1057,6 +1057,9 @@ void process_faults_end(struct run *run)
         process->restart_at_us = 0;
         heal_allocation(process);
         for (int s = 0; s < SHARDS_MAX; s++) {
+            int64_t left_us = process->free_at_us[s] - run_now_us(run); /* of its turn */
+            if (left_us > 0 && process->slow_factor[s] > 1)
+                process->free_at_us[s] -= left_us - left_us / process->slow_factor[s];
             process->starved_until_us[s] = 0;
             process->slow_factor[s] = 1;
         }

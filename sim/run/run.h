@@ -85,6 +85,7 @@ struct turn { /* of a shard: the one that stands still in the middle, or the las
     int point;       /* enum node_point, where it stands */
     int64_t stop_us; /* how long it stands still */
     bool may_evict;  /* memory was short when it stopped last: it may have decided then what it does now */
+    int64_t preempted_us; /* all its stops together */
 };
 
 struct process {

@@ -104,6 +104,9 @@ void turn_point(struct process *process, int shard, int point)
     }
     run->result.process_fired[FAULT_PREEMPT]++;
     turn->point = point;
+    turn->preempted_us += length_us;
+    if (turn->preempted_us > LONG_US) /* it keeps house when it ends */
+        process->quiet_since_ms = (io_sim_realtime_us(process->world) + length_us) / 1000;
     stand_still(turn, length_us);
 }
 
