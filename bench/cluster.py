@@ -16,6 +16,7 @@ join     a node joins --join-keys keys under load: how long it takes, what clien
 """
 import argparse
 import concurrent.futures
+import contextlib
 import os
 import random
 import re
@@ -47,15 +48,21 @@ class Cluster:
             self.add()
         self.wait()
 
-    def add(self):
+    def add(self, is_idle=False):
         node = len(self.nodes) + 1
         seeds = ','.join('127.0.0.1:%d' % port for port in self.reached[:node])
         spec = weft_spec('weft', 1, '--cluster-node-id', str(node), '--cluster-port', str(self.links[node - 1]),
                          '--cluster-announce-bus-port', str(self.reached[node - 1]), '--cluster-seeds', seeds,
                          '--cluster-secret', 'bench', *self.args)
-        spec.cores = ALL_CORES
+        spec.cores, spec.is_idle = ALL_CORES, is_idle
         self.nodes.append(Server(spec))
         return self.nodes[-1]
+
+    def seconds_to_join(self, is_idle=False):
+        began = time.monotonic()
+        self.add(is_idle)
+        self.wait()
+        return time.monotonic() - began
 
     def wait(self):
         for node in self.nodes:
@@ -66,6 +73,16 @@ class Cluster:
         while any(field(node, 'cluster_unsettled_keys') or field(node, 'cluster_backlog_bytes')
                   for node in self.nodes):
             time.sleep(0.05)
+
+    @contextlib.contextmanager
+    def paused(self):
+        """While another server is measured: nodes that have nothing to do compare their data."""
+        self.wait_settled()
+        for node in self.nodes:
+            node.pause()
+        yield
+        for node in self.nodes:
+            node.resume()
 
     def __enter__(self):
         return self
@@ -121,16 +138,26 @@ def lag(options):
 
 def cpu(options):
     words = ['--mix', 'set:1', '--keys', 100000, '--value-size', 64]
+
+    def cost(servers, pipeline):
+        """For each request, of the first one, which gets them, and of the last one."""
+        before = servers[-1].cpu_ns()
+        run = servers[0].load(*words, '--pipeline', pipeline, '--duration', options.seconds)['run']
+        return run['server_cpu_ns_per_request'], (servers[-1].cpu_ns() - before) / run['requests']
+
     with Cluster(3) as cluster, alone() as other:
+        for server in cluster.nodes[0], other:
+            server.load(*words, '--requests', 0, '--preload=string')
         for pipeline in 1, 16:
-            figures = {}
+            rounds = []
             for _ in range(options.rounds):
-                for name, server in ('with two peers', cluster.nodes[0]), ('alone', other):
-                    run = server.load(*words, '--pipeline', pipeline, '--duration', options.seconds)['run']
-                    figures.setdefault(name, []).append(run['server_cpu_ns_per_request'])
-            peers, single = (statistics.median(v) for v in figures.values())
-            print('cpu      P=%-3d        SET %6.0f ns with two peers, %6.0f alone: %+.0f %%' % (
-                pipeline, peers, single, 100 * (peers / single - 1)))
+                linked, peer = cost(cluster.nodes, pipeline)
+                with cluster.paused():
+                    single, _ = cost([other], pipeline)
+                rounds.append((linked, single, 100 * (linked / single - 1), peer))
+            more = [figures[2] for figures in rounds]
+            print('cpu      P=%-3d        SET %5.0f ns with two peers, %5.0f alone: %+.0f %%; %4.0f ns at each peer' % (
+                pipeline, *map(statistics.median, zip(*rounds))), ' (rounds %+.0f to %+.0f %%)' % (min(more), max(more)))
 
 
 def queue(options):
@@ -166,7 +193,8 @@ def memory(options):
             server.load(*words)
             if server is not other:
                 cluster.wait_settled()
-                time.sleep(1)
+                time.sleep(3)
+                before -= field(server, 'cluster_unsettled_bytes')  # which used_memory leaves out
             used.append((server.used_memory() - before) / options.keys)
         print('memory   at rest      %.1f bytes a key with a peer, %.1f alone' % tuple(used))
 
@@ -211,21 +239,41 @@ def compress(options):
 
 
 def total(options):
-    def rate(servers):
+    def load(servers, *words):
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            runs = [pool.submit(s.load, '--mix', 'set:1', '--keys', 100000, '--prefix', 'n%d:' % i, '--pipeline', 16,
-                                '--warmup', 0.2, '--duration', options.seconds) for i, s in enumerate(servers)]
-            return sum(run.result()['run']['requests_per_s'] for run in runs)
+            runs = [pool.submit(s.load, '--mix', 'set:1', '--keys', 100000, '--prefix', 'n%d:' % i, *words)
+                    for i, s in enumerate(servers)]
+            return [run.result() for run in runs]
+
+    def rate(servers, pipeline):
+        runs = load(servers, '--pipeline', pipeline, '--duration', options.seconds)
+        return sum(run['run']['requests_per_s'] for run in runs)
+
+    def linked_rate(cluster, pipeline):
+        """A write counts when all nodes have it."""
+        answered, ended = rate(cluster.nodes, pipeline), time.monotonic()
+        while any(field(node, 'cluster_backlog_bytes') for node in cluster.nodes):
+            time.sleep(0.002)
+        return answered * options.seconds / (options.seconds + time.monotonic() - ended)
+
     with Cluster(3) as cluster, alone() as a, alone() as b, alone() as c:
-        rates = [(rate(cluster.nodes), rate([a, b, c])) for _ in range(options.rounds)]
-        linked, single = (statistics.median(x) for x in zip(*rates))
-        print('total    3 nodes      %.0f writes/s, %.0f by three alone: %.2f' % (
-            linked, single, statistics.median(x / y for x, y in rates)))
+        for servers in cluster.nodes, [a, b, c]:
+            load(servers, '--requests', 0, '--preload=string')
+        for pipeline in 1, 16:
+            rounds = []
+            for _ in range(options.rounds):
+                linked = linked_rate(cluster, pipeline)
+                with cluster.paused():
+                    single = rate([a, b, c], pipeline)
+                rounds.append((linked, single, linked / single))
+            shares = [figures[2] for figures in rounds]
+            print('total    P=%-3d        %.0f writes/s, %.0f by three alone: %.2f  (rounds %.2f to %.2f)' % (
+                pipeline, *map(statistics.median, zip(*rounds)), min(shares), max(shares)))
 
 
 def away(options):
     words = ['--mix', 'set:1', '--dist', 'sequential', '--key-size', 14, '--value-size', 8, '--pipeline', 16]
-    with Cluster(3, network=True) as cluster:
+    with Cluster(4, network=True, first=3) as cluster:
         first = cluster.nodes[0]
         first.load(*words, '--keys', options.keys, '--requests', 0, '--preload=string')
         cluster.wait_settled()
@@ -240,29 +288,32 @@ def away(options):
             cluster.wait_settled()
             print('away     %7d keys changed: %.1f MB index, %.1f MB to be sent; %.1f KB were sent in %.1f s' % (
                 changed, index, ring, (cluster.network.bytes[1, 3] - sent) / 1e3, time.monotonic() - began))
+        print('away     a copy of all keys takes %.1f s' % cluster.seconds_to_join())
 
 
 def join(options):
-    load = ['--mix', 'get:1,set:1', '--keys', options.join_keys, '--open-rate', 5000]
+    words = ['--keys', options.join_keys, '--key-size', 14, '--value-size', 8]
+
+    def feel(node):
+        """A second of clients: their latencies, and the node's RSS after it."""
+        run = node.load(*words, '--mix', 'get:1,set:1', '--open-rate', 5000, '--duration', 1)['run']
+        return run['latency_us'], node.rss()
+
     with Cluster(2, first=1) as cluster:
         first = cluster.nodes[0]
-        first.load('--mix', 'set:1', '--keys', options.join_keys, '--key-size', 14, '--value-size', 8, '--requests', 0,
-                   '--preload=string')
+        first.load(*words, '--mix', 'set:1', '--requests', 0, '--preload=string')
         cluster.wait_settled()
-        quiet = first.load(*load, '--duration', 5)['run']['latency_us']['p99']
-        before, most = first.used_memory(), 0
+        before, during = [feel(first) for _ in range(options.rounds)], []
         with concurrent.futures.ThreadPoolExecutor() as pool:
-            run = pool.submit(first.load, *load, '--duration', 15)
-            time.sleep(1)
-            began = time.monotonic()
-            newcomer = cluster.add()
-            while not newcomer.ask('DBSIZE').startswith(':'):
-                most = max(most, first.used_memory())
-                time.sleep(0.02)
-            took = time.monotonic() - began
-            busy = run.result()['run']['latency_us']['p99']
-        print('join     %d keys in %.1f s: p99 of clients %.0f us, %.0f before: %.2f   %.0f MB more' % (
-            options.join_keys, took, busy, quiet, busy / quiet, (most - before) / 1e6))
+            joined = pool.submit(cluster.seconds_to_join, options.idle_newcomer)
+            while not joined.done():
+                during.append(feel(first))
+        print([[int(u['p99']) for u,_ in x] for x in (before, during)])
+        print('join     %d keys in %.1f s, %.0f MB more' % (
+            options.join_keys, joined.result(), (max(rss for _, rss in during) - before[-1][1]) / 1e6))
+        for name in 'p50', 'p90', 'p99':
+            quiet, busy = (statistics.median(us[name] for us, _ in seconds) for seconds in (before, during))
+            print('join     %s of clients %4.0f us, %4.0f before: %.2f' % (name, busy, quiet, busy / quiet))
 
 
 SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, compress, total, away, join)}
@@ -274,6 +325,8 @@ def main():
     parser.add_argument('--seconds', type=float, default=1)
     parser.add_argument('--keys', type=int, default=1000000)
     parser.add_argument('--join-keys', type=int, default=5000000)
+    parser.add_argument('--idle-newcomer', action='store_true',
+                        help='join: it takes no core from the node or the load, as if it had a machine of its own')
     parser.add_argument('section', nargs='*', choices=[[], *SECTIONS])
     options = parser.parse_args()
     for name in options.section or SECTIONS:

@@ -34,6 +34,7 @@ class Spec:
     def __init__(self, name, binary, args=(), is_weft=False, env=None):
         self.name, self.binary, self.args, self.is_weft, self.env = name, binary, list(args), is_weft, env
         self.cores = SERVER_CORE
+        self.is_idle = False  # it runs only while nothing else wants its core
 
     def version(self):
         out = subprocess.run([self.binary, '--version'], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=20)
@@ -80,6 +81,8 @@ class Server:
         self.dir = tempfile.mkdtemp(prefix='weft-bench-')
         command = ['taskset', '-c', spec.cores, spec.binary, '--port', str(self.port), '--dir', self.dir, '--save', '',
                    '--appendonly', 'no', *spec.args]
+        if spec.is_idle:
+            command = ['chrt', '--idle', '0', *command]
         with open(os.path.join(self.dir, 'log'), 'wb') as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.dir,
                                             env=dict(os.environ, **(spec.env or {})))
@@ -89,11 +92,10 @@ class Server:
     def _wait(self):
         deadline = time.monotonic() + READY_S
         while self.process.poll() is None and time.monotonic() < deadline:
-            try:
+            with contextlib.suppress(OSError):
                 if self.ask('PING').startswith('+PONG'):
                     return
-            except OSError:
-                time.sleep(0.05)
+            time.sleep(0.02)  # also while it loads: who asks without rest takes a core
         with open(os.path.join(self.dir, 'log'), errors='replace') as log:
             text = log.read()[-2000:]
         self.stop()

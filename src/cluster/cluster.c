@@ -7,7 +7,6 @@
 #include <string.h>
 
 #define FLUSH_US      1500 /* changes wait so long for others to go with them, if some have just gone */
-#define CONFIRM_US    5000
 #define WEIGH_US      100000
 #define ACTIVE_US     50000 /* ... and after the last one it looks for more, until shards have to wake it */
 #define FRAME_TIME    (UINT64_C(10) << STAMP_COUNTER_BITS) /* from a frame's first change to its last */
@@ -389,10 +388,10 @@ bool cluster_take_mark(struct cluster *c, uint16_t replica, const uint8_t *body,
     return true;
 }
 
-/* Each costs its reader a turn, so some frames are confirmed together. */
+/* Each costs its reader a turn, so some frames are confirmed together, and with a mark if one is due. */
 static void confirm(const struct cluster *c, struct cluster_peer *peer)
 {
-    bool is_due = peer->asks || c->now_us >= peer->told_us + CONFIRM_US;
+    bool is_due = peer->asks || c->now_us >= sooner(peer->told_us, c->cut_us) + MARK_US;
     if (peer->told == peer->applied || !is_due || !link_works(peer->in)) return;
     peer->told = peer->applied;
     peer->told_us = c->now_us;

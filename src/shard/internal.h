@@ -185,6 +185,7 @@ struct shard {
     bool joins;         /* the node has not got its data yet */
     bool merges_soon;   /* something waits for partitions of its share */
     bool unsettled;     /* ... or has to be forgotten there */
+    bool has_copied;    /* for a newcomer, in this turn: it goes on in the next one, at once */
     int64_t settles_at_us, copies_at_us;
     /* telemetry (meter.c) */
     struct command_stats *command_stats; /* by command id */

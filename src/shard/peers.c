@@ -22,6 +22,11 @@
 #define WARM_BYTES    2048         /* ... in batches that are no longer */
 #define SETTLE_US     10000        /* between two sweeps over partitions that have something unsettled */
 #define SETTLE_BYTES  (256u << 10) /* of the index: then a sweep goes on in the next turn */
+#define COPY_LEAST    4096         /* bytes of a copy in a turn, some 25 us; */
+#define COPY_PER_US   48           /* ... more, for each that the turn has taken so far */
+#define COPY_SHARE    4            /* of a shard's time, */
+#define COPY_SAVED_US 2000         /* ... which it may have saved for so long */
+#define TURN_US       2            /* without anything to do */
 #define PIECES_MAX    (16u << 20)  /* bytes on their way out: copies wait above that */
 
 /* ---- what is changed here ---- */
@@ -580,15 +585,13 @@ static void end_copy(struct cluster *cluster, struct cluster_place *place, struc
 }
 
 /* True: there is more to do. */
-static bool copy_some(struct cluster *cluster, struct cluster_place *place, struct partition *partition)
+static bool copy_some(struct cluster *cluster, struct cluster_place *place, struct partition *partition,
+                      uint64_t bytes)
 {
     for (struct cluster_copy **at = &place->copies, *copy; (copy = *at);) {
-        if (atomic_load_explicit(&cluster->piece_bytes, memory_order_relaxed) > PIECES_MAX ||
-            partition_is_cut(partition))
-            return true;
         if (!copy->has_begun) image_begin(&copy->image, partition, take_told, copy);
         copy->has_begun = true;
-        bool more = image_some(&copy->image, 4 * LIMIT(image_bytes)) || tell_index(cluster, place, copy);
+        bool more = image_some(&copy->image, bytes) || tell_index(cluster, place, copy);
         if (more && !copy->has_failed) return true;
         end_copy(cluster, place, copy);
         if (copy->has_failed) { /* there was no memory: it begins anew */
@@ -658,16 +661,23 @@ static void settle_place(const struct cluster *cluster, struct cluster_place *pl
     if (LIKELY(serves && !returns_any(&place->returns))) merge_settle(&place->merge, horizon);
 }
 
-/* Clients come first: of its time a shard gives a quarter to newcomers. */
+/* Clients come first: a shard gives newcomers a share of its time, in steps that are short beside what its
+ * clients wait for anyway. */
 static bool copy_in_time(struct shard *shard, struct cluster_place *place, struct partition *partition)
 {
     struct cluster *cluster = shard->node->cluster;
+    if (shard->has_copied || partition_is_cut(partition) ||
+        atomic_load_explicit(&cluster->piece_bytes, memory_order_relaxed) > PIECES_MAX)
+        return true;
     int64_t began_us = io_monotonic_us(shard->io);
     if (began_us < shard->copies_at_us) return true;
-    bool more = copy_some(cluster, place, partition);
-    int64_t ended_us = io_monotonic_us(shard->io);
-    shard->copies_at_us = ended_us + 3 * (ended_us - began_us);
-    cluster->lanes[shard->index].wakes = true; /* it has something to send */
+    uint64_t bytes = COPY_LEAST + COPY_PER_US * (uint64_t)(began_us - shard->turn_start_us);
+    if (bytes > 4 * LIMIT(image_bytes)) bytes = 4 * LIMIT(image_bytes);
+    bool more = copy_some(cluster, place, partition, bytes);
+    if (shard->copies_at_us < began_us - COPY_SAVED_US) shard->copies_at_us = began_us - COPY_SAVED_US;
+    shard->copies_at_us += COPY_SHARE * (io_monotonic_us(shard->io) - began_us + TURN_US);
+    shard->has_copied = true;
+    cluster->lanes[shard->index].wakes |= !inbox_is_empty(&cluster->inbox); /* it has something to send */
     return more;
 }
 
@@ -963,7 +973,7 @@ static void settle(struct shard *shard)
 void peers_step(struct shard *shard)
 {
     if (LIKELY(!shard->node->cluster)) return;
-    shard->merges_soon = false;
+    shard->merges_soon = shard->has_copied = false;
     take_in(shard);
     if (shard->index == 0) take_whole(shard);
     if (shard->now_monotonic_us >= shard->settles_at_us) settle(shard);

@@ -316,7 +316,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     int64_t now = shard->now_monotonic_us;
     if (shard->ready || shard->output || shard->turn_waiters || shard->more_to_expire || shard->env.pending ||
         shard->evicts_more || shard->script_waits || shard->saves || shard->awaits_log_anew ||
-        shard->awaits_peers_anew || shard->merge_cursor ||
+        shard->awaits_peers_anew || shard->merge_cursor || shard->has_copied ||
         (UNLIKELY(shard->loader != NULL) && load_has_work(shard)))
         return now;
     int64_t at = sooner(shard->next_cron_us, next_expiry_us(shard));
