@@ -9,7 +9,7 @@
  * others the run is read. A key may be there several times: the last one counts, and has the newest stamp.
  *
  * Memory: malloc(), at most LIMIT(recent_bytes) for each run. All zeros: empty. Threading: the partition's
- * holder. Tests: test/unit/merge_test.c. */
+ * holder. Tests: test/unit/recent_test.c. */
 #ifndef WEFT_CRDT_RECENT_H
 #define WEFT_CRDT_RECENT_H
 
