@@ -102,6 +102,7 @@ void merge_free(struct merge *m)
 {
     unsettled_free(&m->unsettled);
     free(m->vector);
+    free(m->history);
 }
 
 void merge_begin_life(struct merge *m, uint16_t replica)
@@ -847,9 +848,15 @@ static void note_brief_set(struct merge *m, const struct change *c, struct crdt_
     unsettled_set_brief(&m->unsettled, key, &set, c->key.hash);
 }
 
-static void count_conflict(struct merge *m, enum merge_conflict kind)
+/* The change has not seen the one of this stamp. */
+static void count_conflict(struct merge *m, enum merge_conflict kind, const struct change *c, uint64_t stamp)
 {
+    uint64_t newer = stamp_later(stamp, c->seen.by), older = newer == stamp ? c->seen.by : stamp;
     __atomic_fetch_add(&m->conflicts[kind], 1, __ATOMIC_RELAXED);
+    if (!m->history) m->history = calloc(1, sizeof *m->history);
+    if (m->history)
+        m->history->of[m->history->count++ % MERGE_HISTORY] =
+            (struct merge_meeting){c->key.hash, {older, newer}, c->key.db, (uint8_t)kind};
 }
 
 static bool put_brief_set(struct merge *m, const struct change *c, struct crdt_key *key, struct entry *entry)
@@ -857,7 +864,7 @@ static bool put_brief_set(struct merge *m, const struct change *c, struct crdt_k
     uint64_t newest = key ? key->newest
                           : recent_find(&m->unsettled.recent, c->key.db, c->key.name, c->key.hash,
                                         stamp_replica(c->seen.by)); /* what it has made itself is older */
-    if (!stamp_was_seen(&c->seen, newest)) count_conflict(m, CONFLICT_WRITE);
+    if (!stamp_was_seen(&c->seen, newest)) count_conflict(m, CONFLICT_WRITE, c, newest);
     if (c->seen.by < newest && !MUTANT(last_to_arrive_wins)) return true;
     if (mutate_string_set(entry, c->value, c->deadline_ms) != VALUE_OK) return false;
     note_brief_set(m, c, key);
@@ -1091,7 +1098,8 @@ static enum merge_result put_record(struct merge *m, const struct record *record
         if (!is_list(&entry)) return put_brief_set(m, c, key, &entry) ? MERGE_DONE : MERGE_NO_MEMORY;
     }
     key = known_key(m, &c->key);
-    if (key && !stamp_was_seen(&c->seen, key_last(key))) count_conflict(m, conflict_of(c, key));
+    if (key && !stamp_was_seen(&c->seen, key_last(key)))
+        count_conflict(m, conflict_of(c, key), c, key_last(key));
     open_place(&place, m, &c->key, key, false);
     if (put_in(&place, c)) return MERGE_DONE;
     return place.is_corrupt ? MERGE_REFUSED : MERGE_NO_MEMORY;

@@ -45,6 +45,16 @@ enum merge_conflict {
     CONFLICT_KINDS
 };
 
+/* The last conflicts of a partition, for people who ask what has become of a key. */
+#define MERGE_HISTORY 8
+struct merge_history {
+    struct merge_meeting {
+        uint64_t key_hash, stamps[2]; /* the older one first */
+        uint8_t db, kind;             /* enum merge_conflict */
+    } of[MERGE_HISTORY];
+    uint64_t count; /* ever */
+};
+
 struct merge {
     struct partition *partition;
     struct stamp_clock clock;
@@ -59,6 +69,7 @@ struct merge {
     struct unsettled unsettled;
     int64_t list_len; /* backs an argument of a record that was noted */
     uint64_t conflicts[CONFLICT_KINDS];
+    struct merge_history *history; /* malloc'ed at the first conflict */
 };
 
 enum merge_result {
@@ -114,7 +125,8 @@ uint64_t merge_heard(const struct merge *merge, uint16_t replica);
 uint64_t merge_low_mark(const struct merge *merge);
 /* Everything up to this time has been seen by everybody. */
 void merge_settle(struct merge *merge, uint64_t horizon);
-/* What is remembered of a key, as text: which change won, when, and from which node; "settled": nothing. */
+/* What is remembered of a key, as text: which change won, over which, when, and from which node; "settled":
+ * nothing. */
 void merge_why(struct merge *merge, const struct key *key, struct reply *out);
 /* Is there nothing to settle? Also for those who do not hold the partition: then it is a hint. */
 bool merge_seems_settled(const struct merge *merge);

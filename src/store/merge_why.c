@@ -18,12 +18,35 @@ __attribute__((format(printf, 2, 3))) static void put(struct reply *out, const c
     reply_raw(out, line, len < (int)sizeof line ? (size_t)len : sizeof line - 1);
 }
 
+static long long age_ms(const struct merge *m, uint64_t stamp)
+{
+    return m->partition->env->now_ms - stamp_ms(stamp);
+}
+
+/* The oldest first. */
+static void put_history(struct reply *out, const struct merge *m, const struct key *key)
+{
+    static const char *const rules[CONFLICT_KINDS] = {
+        [CONFLICT_WRITE] = "where both write the same, the newer one wins",
+        [CONFLICT_EDIT] = "increments and edits go on top",
+        [CONFLICT_REMOVAL] = "a removal takes what it had seen, and an older SET",
+        [CONFLICT_DEADLINE] = "the newest deadline wins",
+        [CONFLICT_TYPE] = "the newer one's type wins"};
+    uint64_t end = m->history ? m->history->count : 0;
+    for (uint64_t i = end > MERGE_HISTORY ? end - MERGE_HISTORY : 0; i < end; i++) {
+        const struct merge_meeting *met = &m->history->of[i % MERGE_HISTORY];
+        if (met->key_hash != key->hash || met->db != key->db) continue;
+        put(out, "conflict: a change by node %u, %lld ms ago, and an older one by node %u, %lld ms ago: %s\n",
+            NODE_OF(met->stamps[1]), age_ms(m, met->stamps[1]), NODE_OF(met->stamps[0]),
+            age_ms(m, met->stamps[0]), rules[met->kind]);
+    }
+}
+
 /* Who and when; nothing, if all have seen it. */
 static void put_change(struct reply *out, const struct merge *m, const char *what, uint64_t stamp)
 {
     if (stamp <= STAMP_SETTLED) return;
-    put(out, "%s by node %u, %lld ms ago\n", what, NODE_OF(stamp),
-        (long long)(m->partition->env->now_ms - stamp_ms(stamp)));
+    put(out, "%s by node %u, %lld ms ago\n", what, NODE_OF(stamp), age_ms(m, stamp));
 }
 
 static void put_cell(struct reply *out, const struct merge *m, const struct crdt_key *key,
@@ -45,6 +68,7 @@ void merge_why(struct merge *m, const struct key *name, struct reply *out)
     struct unsettled *u = &m->unsettled;
     const struct crdt_key *key = unsettled_key(u, name->db, name->name, name->hash);
     int count = 0;
+    put_history(out, m, name);
     if (!key) {
         put(out, "settled");
         return;
