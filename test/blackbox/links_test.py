@@ -2,6 +2,7 @@
 """What lies between the nodes of a cluster (src/cluster/), and what operators see of it."""
 import glob
 import os
+import re
 import sys
 import tempfile
 import threading
@@ -197,14 +198,62 @@ def a_member_meets_who_finds_no_seed(t):
         equal(list(cluster.wait_equal()), [b'k'])
 
 
+def run(cluster, node, *lines):
+    with cluster.nodes[node].conn() as c:
+        replies = [c(*line.split()) for line in lines]
+    time.sleep(0.01)    # what comes next is newer
+    return replies
+
+
+@suite.test
+def why_tells_which_change_won_over_which(t):
+    with Cluster(t, 3) as cluster:
+        cluster.network.isolate(3)
+        run(cluster, 3, 'SET k old', 'SET peace 1')
+        run(cluster, 2, 'SET k new')
+        cluster.network.heal()
+        cluster.wait_equal()
+        for node in cluster.nodes:
+            wait_until(lambda: run(cluster, node, 'DEBUG WHY k')[0].endswith(b'settled'), 10, 'settled')
+            why, peace = run(cluster, node, 'DEBUG WHY k', 'DEBUG WHY peace')
+            true(re.match(rb'conflict: a change by node 2, \d+ ms ago, and an older one by node 3, .* newer one wins', why), why)
+            true(b'conflict' not in peace, peace)
+
+
+@suite.test
+def move_beside_a_write(t):
+    with Cluster(t, 2) as cluster:
+        run(cluster, 1, 'HSET k f 1', 'WAIT 1 5000')
+        cluster.network.isolate(2)
+        run(cluster, 1, 'MOVE k 1')
+        run(cluster, 2, 'HSET k g 2')
+        cluster.network.heal()
+        for node in cluster.nodes:
+            wait_until(lambda: run(cluster, node, 'HGETALL k', 'SELECT 1', 'HGETALL k')[::2] == [[b'g', b'2'], [b'f', b'1']],
+                       10, 'the write stays, and the rest has moved')
+
+
+@suite.test
+def away_and_given_up(t):
+    """Each side writes its own keys; a key is deleted; both sides count; both sides set one key."""
+    with Cluster(t, 3, ['--cluster-backlog-size', '1mb']) as cluster:
+        run(cluster, 1, 'MSET own 1 deleted 1 counted 1 set 1', 'WAIT 2 5000')
+        cluster.network.isolate(3)
+        with cluster.nodes[1].conn() as c:
+            wait_until(lambda: c('SET', 'ballast', 'x' * 200000) and cluster.info(1)['cluster_peers'] == '1', 20, 'given up')
+        run(cluster, 1, 'DEL ballast deleted', 'SET own 2', 'INCR counted', 'SET set 2')
+        run(cluster, 3, 'SET its 3', 'INCRBY counted 5', 'SET set 3')
+        cluster.network.heal()
+        wanted = {b'own': b'2', b'its': b'3', b'counted': b'7', b'set': b'3'}
+        wait_until(lambda: {key: x[1] for key, x in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
+
+
 def count_in_a_new_life(cluster, node, times=1):
     """It starts without its data, and counts; a member has that."""
     cluster.nodes[node].kill()
     cluster.nodes[node].start()
     cluster.wait_joined()
-    with cluster.nodes[node].conn() as c:
-        c('INCRBY', 'n', times)
-        equal(c('WAIT', 1, 5000), 1)
+    equal(run(cluster, node, 'INCRBY n %d' % times, 'WAIT 1 5000')[1], 1)
 
 
 def wait_for_count(cluster, count):
