@@ -579,6 +579,22 @@ static int64_t mark_interval(const struct cluster *c)
     return c->now_us < c->active_us + STUCK_US ? MARK_US : STUCK_US;
 }
 
+/* A shard had no memory to tell a change. Nobody may get later ones without it: this node joins anew, and
+ * gives back what it has. If no other one serves, those who copy from it begin anew. */
+static void look_for_holes(struct cluster *c)
+{
+    uint16_t self = atomic_load(&c->replica);
+    bool has_hole = false, others_serve = false;
+    for (unsigned i = 0; i < lane_count(c); i++)
+        has_hole |= atomic_load(&c->lanes[i].lost) && atomic_exchange(&c->lanes[i].lost, false);
+    if (!has_hole || c->life != CLUSTER_LIVES || !has_listeners(c)) return;
+    cluster_say(c, CONFIG_LOG_WARNING, "No memory to tell other nodes of a change: data is copied anew");
+    for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;)
+        others_serve |= r != self && c->members.of[r].state == MEMBER_SERVES;
+    for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;)
+        if ((r == self) == others_serve) member_advance(&c->members, r, MEMBER_LOST);
+}
+
 /* Ends the epoch, and makes a frame of it. */
 static void cut(struct cluster *c)
 {
@@ -593,6 +609,7 @@ static void cut(struct cluster *c)
     if (!c->units.first) {
         if (!log_lanes_take(&c->epochs, c->lanes, lane_count(c), &c->cutting, &c->units)) return;
         c->taken = c->cutting;
+        look_for_holes(c);
     }
     c->cutting = 0;
     if (c->life != CLUSTER_LIVES || (MUTANT(frame_lost) && c->number % 200 == 199))
@@ -791,6 +808,8 @@ static void report(struct cluster *c)
     atomic_store_explicit(&c->backlog_bytes, c->ring_bytes, memory_order_relaxed);
     report_taken(c);
     bool is_news = false;
+    /* A node that goes on alone keeps no frames, though nobody has them. */
+    bool is_heard = c->life == CLUSTER_LIVES && !member_is_out(&c->members, atomic_load(&c->replica));
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
         const struct cluster_peer *peer = &c->peers[r];
         const struct cluster_kept *kept = cluster_kept_after(c, peer->confirmed);
@@ -807,7 +826,7 @@ static void report(struct cluster *c)
         atomic_store_explicit(&out->behind_us, kept ? (uint64_t)(c->now_us - kept->cut_us) : 0,
                               memory_order_relaxed);
         uint64_t epoch = kept ? kept->epoch - 1 : c->told;
-        if (epoch == atomic_load_explicit(&out->epoch, memory_order_relaxed)) continue;
+        if (!is_heard || epoch == atomic_load_explicit(&out->epoch, memory_order_relaxed)) continue;
         is_news = true;
         atomic_store(&out->epoch, epoch); /* before it looks who waits */
     }

@@ -2,6 +2,7 @@
 """Several nodes that all take writes (src/cluster/): whatever happens between them, they come to the same values, and
 counters add up."""
 import os
+import resource
 import shutil
 import socket
 import struct
@@ -13,7 +14,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, Writers, at_once  # noqa: E402
-from harness import Suite, equal, reference, true, wait_until  # noqa: E402
+from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -451,12 +452,34 @@ def being_alone_never_fills_a_node(t):
         wait_until(lambda: c('SET', 'much', 'x' * 100000) and b'goes on alone' in cluster.nodes[3].log(), 30, 'alone')
         c('EVAL', "for i = 1, 200000 do redis.call('INCR', 'n') end", 0)
         true(remembered() < 100000, 'a counter takes no more for being counted')
+        equal(c('WAIT', 1, 100), 0)
         c('EVAL', "for i = 1, 200000 do redis.call('SET', i, i) redis.call('DEL', i) end redis.call('INCR', 'n')", 0)
         wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 4 << 20, 30, 'the oldest is forgotten')
         true(b'will not return' in cluster.nodes[3].log(), 'and that is told')
         cluster.network.heal()
         wait_until(lambda: cluster.nodes[1].conn()('GET', 'n') == b'200001', 30, 'the counter returns')
         cluster.wait_equal()
+
+
+@suite.test
+def a_change_without_memory_to_tell_it_returns(t):
+    with Cluster(t, 2) as cluster, cluster.nodes[2].conn() as c:
+        pid, size = cluster.nodes[2].pid, 65 << 20      # more than a heap of malloc() has
+        with open('/proc/%d/maps' % pid) as maps:
+            if 'san.so' in maps.read():
+                raise Skip('a sanitizer ends the process when there is no memory')
+        c('SET', 'large', 'x' * size)
+        equal(c('WAIT', 1, 0), 1)
+        cluster.network.isolate(2)
+        c('MSET', 'copy', 1, 'n', 1)                    # their partitions have their indexes now
+        resource.prlimit(pid, resource.RLIMIT_AS, (1 << 30, resource.RLIM_INFINITY))
+        done = c.pipeline([('MULTI',), ('COPY', 'large', 'copy', 'REPLACE'), ('INCR', 'n'), ('EXEC',)])
+        resource.prlimit(pid, resource.RLIMIT_AS, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+        equal(plain(done[-1]), [1, 2])
+        cluster.network.heal()
+        wait_until(lambda: cluster.nodes[1].conn()('STRLEN', 'copy') == size, 30, 'the other one has it')
+        wait_until(lambda: cluster.nodes[1].conn()('GET', 'n') == b'2', 10, 'and what came after it')
+        true(b'No memory to tell' in cluster.nodes[2].log(), 'there was none')
 
 
 @suite.test
