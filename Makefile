@@ -86,7 +86,7 @@ $(OUT)/history-check: $(patsubst %.c,$(OUT)/%.o,$(wildcard sim/history/*.c)) $(L
 $(OUT)/test/unit/maelstrom_%: LDLIBS += -ljansson
 # Of test/unit/starve.h.
 COMMA   := ,
-STARVED := malloc calloc realloc aligned_alloc io_wait io_attach io_send io_send_lazy io_close io_wake
+STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
 $(patsubst %,$(OUT)/test/unit/%_test,script load log_cases log_recover client_pause): \
     LDLIBS += $(STARVED:%=-Wl,--wrap=%)
 $(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir_list io_dir_make \

@@ -28,7 +28,8 @@
  *     starve> SORT a                  first with every single malloc() failing: it is refused and changes
  *     []                              nothing, or the connection ends
  *
- * A line that begins with blanks goes on with the line before.
+ * A line that begins with blanks goes on with the line before. When a section's node has ended, it must have
+ * given back all that it got from malloc().
  *
  *     build/…/script_test [FILE…]
  */
@@ -343,6 +344,7 @@ static void play(void **state)
 {
     struct player *p = calloc(1, sizeof *p);
     assert_non_null(p);
+    taken = (struct taken){.is_noted = true}; /* what a failed section has left is forgotten */
     p->section = *state;
     for (p->at = 0; p->at < p->section->count; p->at++) play_line(p);
     p->at--;
@@ -353,6 +355,8 @@ static void play(void **state)
     if (p->begun) script_node_destroy(&p->node);
     for (int i = 0; i < KEPT_MAX; i++) free((char *)p->kept[i].bytes.ptr);
     free(p);
+    taken.is_noted = false;
+    if (taken.count) fail_msg("%zu blocks have leaked; `make asan` tells which", taken.count);
 }
 
 /* ---- files ---- */

@@ -1,6 +1,7 @@
 /* Memory that runs out: with the linker's --wrap (STARVED in the Makefile), the n-th malloc(), calloc(),
  * realloc() or aligned_alloc() of a shard's turn returns NULL once. What io allocates meanwhile is the
- * simulated kernel's and does not count. Included once per program. */
+ * simulated kernel's and does not count. And memory that is not given back: `taken`. Included once per
+ * program. */
 #ifndef WEFT_TEST_STARVE_H
 #define WEFT_TEST_STARVE_H
 
@@ -23,30 +24,66 @@ static bool starves(void)
     return true;
 }
 
+/* Of <search.h>, which has a struct entry of its own. */
+void *tsearch(const void *key, void **tree, int (*compare)(const void *, const void *));
+void *tdelete(const void *key, void **tree, int (*compare)(const void *, const void *));
+
+/* The blocks that these four have given while `is_noted`, and that free() has not seen. For one thread. */
+static struct taken {
+    bool is_noted;
+    void *tree;
+    size_t count;
+} taken;
+
+static int by_address(const void *a, const void *b)
+{
+    return ((uintptr_t)a > (uintptr_t)b) - ((uintptr_t)a < (uintptr_t)b);
+}
+
+static void *note_taken(void *block)
+{
+    if (block && taken.is_noted) taken.count += tsearch(block, &taken.tree, by_address) != NULL;
+    return block;
+}
+
+static void note_given_back(void *block)
+{
+    if (taken.tree) taken.count -= tdelete(block, &taken.tree, by_address) != NULL;
+}
+
 void *__real_malloc(size_t size);
 void *__real_calloc(size_t count, size_t size);
 void *__real_realloc(void *old, size_t size);
 void *__real_aligned_alloc(size_t alignment, size_t size);
+void __real_free(void *block);
 void *__wrap_malloc(size_t size);
 void *__wrap_calloc(size_t count, size_t size);
 void *__wrap_realloc(void *old, size_t size);
 void *__wrap_aligned_alloc(size_t alignment, size_t size);
+void __wrap_free(void *block);
 
 void *__wrap_malloc(size_t size)
 {
-    return starves() ? NULL : __real_malloc(size);
+    return starves() ? NULL : note_taken(__real_malloc(size));
 }
 void *__wrap_calloc(size_t count, size_t size)
 {
-    return starves() ? NULL : __real_calloc(count, size);
+    return starves() ? NULL : note_taken(__real_calloc(count, size));
 }
 void *__wrap_realloc(void *old, size_t size)
 {
-    return starves() ? NULL : __real_realloc(old, size);
+    void *block = starves() ? NULL : __real_realloc(old, size);
+    if (block) note_given_back(old);
+    return note_taken(block);
 }
 void *__wrap_aligned_alloc(size_t alignment, size_t size)
 {
-    return starves() ? NULL : __real_aligned_alloc(alignment, size);
+    return starves() ? NULL : note_taken(__real_aligned_alloc(alignment, size));
+}
+void __wrap_free(void *block)
+{
+    note_given_back(block);
+    __real_free(block);
 }
 
 /* The doors into io that a turn goes through. */
