@@ -858,6 +858,33 @@ static void test_an_image_on_a_bad_disk(void **state)
     }
 }
 
+/* A disk tells of a loss once, and all that follows succeeds: wherever in a large image that is, it fails. */
+static void test_one_error_fails_an_image(void **state)
+{
+    static const enum io_sim_fault faults[] = {IO_SIM_DISK_WRITE_ERROR, IO_SIM_DISK_SYNC_ERROR};
+    enum { PARTITION_BYTES = 70000, PLACES = 5 };
+    for (int i = 0; i < 2 * PLACES; i++) {
+        enum io_sim_fault fault = faults[i / PLACES];
+        uint64_t from = (uint64_t)(LOG_PARTITIONS - 8) * PARTITION_BYTES * (i % PLACES) / (PLACES - 1);
+        struct node node = {.world = io_sim_world_create(1), .is_off = true, .image_bytes = PARTITION_BYTES};
+        start(&node, CONFIG_FSYNC_EVERYSEC);
+        io_sim_fault_set_value(node.world, IO_SIM_DISK_LATENCY, 1000);
+        io_sim_fault_set(node.world, IO_SIM_DISK_LATENCY, 1000000);
+        uint32_t ticket = log_ask_image(node.log);
+        RUN_UNTIL(&node, node.log->image.bytes > from);
+        io_sim_fault_set(node.world, fault, 1000000);
+        RUN_UNTIL(&node, io_sim_fault_fired(node.world, fault));
+        io_sim_fault_set(node.world, fault, 0);
+        RUN_UNTIL(&node, atomic_load(&node.log->image_done) == ticket);
+        assert_true(atomic_load(&node.log->report.image_failed));
+        assert_false(atomic_load(&node.log->has_base));
+        ticket = log_ask_image(node.log);
+        RUN_UNTIL(&node, atomic_load(&node.log->image_done) == ticket);
+        assert_false(atomic_load(&node.log->report.image_failed));
+        destroy(&node);
+    }
+}
+
 static void test_no_snapshots(void **state)
 {
     for (int fail = 0; fail < 2; fail++) {
@@ -1011,6 +1038,7 @@ int main(void)
                                        cmocka_unit_test(test_an_image_without_memory),
                                        cmocka_unit_test(test_parts_of_old_images),
                                        cmocka_unit_test(test_an_image_on_a_bad_disk),
+                                       cmocka_unit_test(test_one_error_fails_an_image),
                                        cmocka_unit_test(test_no_snapshots),
                                        cmocka_unit_test(test_a_failure_beside_a_snapshot),
                                        cmocka_unit_test(test_no_spares_on_a_bad_disk),
