@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Several nodes that all take writes (src/cluster/): whatever happens between them, they come to the same values, and
 counters add up."""
+import hmac
 import os
 import resource
 import shutil
@@ -751,16 +752,27 @@ def crc32c(data):
     return crc ^ 0xffffffff
 
 
+def message(kind, body):
+    """As in src/cluster/link.c."""
+    head = struct.pack('<IBI', len(body), kind, crc32c(body))
+    return head + struct.pack('<I', crc32c(head)) + body
+
+
+def hello(newest=999, oldest=1, more=b''):
+    return message(1, struct.pack('<HHQ16sH', newest, 9, 12345, b'nonce', oldest) + more)
+
+
+def next_message(s):
+    length, kind = struct.unpack('<IB8x', s.recv(13, socket.MSG_WAITALL))
+    return kind, s.recv(length, socket.MSG_WAITALL)
+
+
 @suite.test
 def versions_that_have_one_in_common_talk(t):
-    """Greetings as in src/cluster/link.c."""
-    def greet(newest, oldest, more=b''):
-        body = struct.pack('<HHQ16sH', newest, 9, 12345, b'nonce', oldest) + more
-        head = struct.pack('<IBI', len(body), 1, crc32c(body))
+    def greet(*said):
         with socket.create_connection(('127.0.0.1', cluster.links[1])) as s:
-            s.sendall(head + struct.pack('<I', crc32c(head)) + body)
-            length, kind = struct.unpack('<IB8x', s.recv(13, socket.MSG_WAITALL))
-            return kind, s.recv(length, socket.MSG_WAITALL)
+            s.sendall(hello(*said))
+            return next_message(s)
 
     with Cluster(t, 1) as cluster:
         kind, challenge = greet(999, 1, b'what later versions say')
@@ -770,6 +782,42 @@ def versions_that_have_one_in_common_talk(t):
         for both in (oldest - 1, 1), (999, newest + 1):
             kind, why = greet(*both)
             true(kind == 5 and b'Upgrade by one release' in why, why)
+
+
+@suite.test
+def greetings_that_end_leave_room_for_others(t):
+    """Only 64 may be greeting at a time. Wherever one ends, its place is free again."""
+    def prove(s, secret):
+        s.sendall(hello())
+        run, nonce = struct.unpack('<4xQ16s', next_message(s)[1][:28])
+        text = struct.pack('<16s16sQQB', b'nonce', nonce, 12345, run, 1)
+        s.sendall(message(3, hmac.digest(secret, text, 'sha256')))
+        return next_message(s)[0]
+
+    ways = {'silence': lambda s: None,
+            'half a hello': lambda s: s.sendall(hello()[:20]),
+            'another protocol': lambda s: s.sendall(b'GET / HTTP/1.1\r\n\r\n'),
+            'another version': lambda s: s.sendall(hello(1, 1)),
+            'no proof': lambda s: s.sendall(hello()),
+            'a frame for a proof': lambda s: s.sendall(hello() + message(7, b'')),
+            'another secret': lambda s: equal(prove(s, b'another'), 5),
+            'a welcome': lambda s: equal(prove(s, b'shared'), 4)}
+    with Cluster(t, 2, first=1) as cluster:
+        for name, way in ways.items():
+            for i in range(70):
+                try:
+                    with socket.create_connection(('127.0.0.1', cluster.links[1])) as s:
+                        way(s)
+                        s.shutdown(socket.SHUT_WR)
+                        while s.recv(1 << 16):
+                            pass
+                except (OSError, struct.error):  # a reset
+                    pass
+            with socket.create_connection(('127.0.0.1', cluster.links[1])) as s:
+                s.sendall(hello())
+                true(s.recv(1), 'nobody is greeted after ' + name)
+        cluster.add(2)
+        cluster.wait_joined()
 
 
 @suite.test
