@@ -29,7 +29,7 @@ static const char usage[] =
     "be repeated\n"
     "  --no-faults FAULT without this fault or group; \"all\": none\n"
     "  --workload FAMILIES   of: string bit key hash list set zset stream expire server flush register "
-    "append node connection litmus pubsub script bank jobs count cause\n"
+    "append node connection litmus pubsub script bank jobs count cause merge\n"
     "  --skew S          uniform, zipf, sequential or hot-set\n"
     "  --theme T         none, reshard, crowd, memory, litmus or calm\n"
     "  --cluster         the nodes are one cluster, and all take writes to the same data\n"

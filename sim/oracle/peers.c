@@ -19,6 +19,12 @@
 
 #define MOMENT_MS 1000 /* what dies so soon may be dead on another node's clock */
 
+#define TALLY       "{bits}tally" /* of a partition that is copied late */
+#define NOTCHES_MAX 31            /* digits of two bits */
+/* Comparing costs: each change that is merged pays for so many bytes, and a look at a partition is as dear as so many. */
+#define CHANGE_BYTES 100
+#define LOOK_BYTES   200
+
 /* ---- waiting ---- */
 
 bool peers_serve(struct run *run, char *what, size_t size)
@@ -297,11 +303,12 @@ static int compare_held(const void *a, const void *b, void *bytes)
     return compare_keys(bytes, a, bytes, b);
 }
 
-static struct holding read_node(struct process *process, int64_t dead_ms, bool with_groups)
+/* Partitions from `first` up to `end`. */
+static struct holding read_some(const struct process *process, int first, int end, int64_t dead_ms, bool with_groups)
 {
     struct holding h = {.dead_ms = dead_ms, .with_groups = with_groups, .cluster = process->node->cluster};
     snprintf(h.who, sizeof h.who, "node %d has", process->index);
-    for (int p = 0; p < PARTITION_COUNT; p++) {
+    for (int p = first; p < end; p++) {
         struct partition *partition = process->node->partitions[p];
         struct store_env *env = partition->env;
         partition_hold(partition, &process->node->shards[0]->env); /* it knows how keys are hashed */
@@ -315,6 +322,26 @@ static struct holding read_node(struct process *process, int64_t dead_ms, bool w
     }
     if (h.count) qsort_r(h.items, h.count, sizeof *h.items, compare_held, h.text.bytes);
     return h;
+}
+
+static struct holding read_node(const struct process *process, int64_t dead_ms, bool with_groups)
+{
+    return read_some(process, 0, PARTITION_COUNT, dead_ms, with_groups);
+}
+
+/* What has a later deadline lives on all nodes. */
+static int64_t dead_somewhere_ms(const struct run *run)
+{
+    int64_t now_ms = 0;
+    for (int i = 0; i < run->plan.nodes; i++) {
+        const struct process *process = &run->processes[i];
+        if (!process->up) continue;
+        int64_t its_ms = (io_sim_realtime_us(process->world) - process->clock_error_us) / 1000,
+                floor_ms = atomic_load(&process->node->cluster->floor_ms);
+        if (its_ms > now_ms) now_ms = its_ms;
+        if (floor_ms > now_ms) now_ms = floor_ms; /* some clock was ahead */
+    }
+    return now_ms + MOMENT_MS;
 }
 
 static void free_holding(struct holding *h)
@@ -400,7 +427,19 @@ struct peers {
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
     bool any_forgot;                   /* changes that it had made alone, for want of room */
     bool any_returned;                 /* changes of a node that was given up: these come key by key */
+    struct bitmap256 merged;           /* partitions, since they were compared */
+    unsigned compared;                 /* the last one */
+    int64_t credit;                    /* bytes that may be compared */
+    struct notch {
+        const struct link *link;
+        const struct op *op;
+    } notches[NOTCHES_MAX];
+    int notch_count;
+    uint64_t tallied[PLAN_NODES_MAX]; /* the sequence of the tally's partition, when it was looked at */
 };
+
+static void compare_some(struct run *run);
+static void check_tally(struct process *process);
 
 void peers_remember(struct run *run)
 {
@@ -419,9 +458,12 @@ void peers_forget(struct run *run)
 
 void peers_changed(struct process *process, const struct record *record, int db)
 {
-    /* Others make changes, too, which are put in here. */
-    if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || process->node->partitions[record->partition]->env->applied)
-        return;
+    const struct record *applied = process->node->partitions[record->partition]->env->applied; /* of another node */
+    if (applied && process->node->cluster->places[record->partition].merge.puts) {
+        bitmap_add(&process->run->peers->merged, record->partition);
+        process->run->peers->credit += CHANGE_BYTES;
+    }
+    if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || applied) return;
     if (!fold_add(process->run->peers->fold, record, (uint8_t)db))
         run_fail(process->run, ORACLE_PEERS, NULL,
                  "node %d has given the stamp %" PRIx64 " after a later one, or twice", process->index,
@@ -472,6 +514,8 @@ void peers_look_at(struct process *process)
              replica = atomic_load(&process->node->cluster->replica);
     process->run->peers->any_returned |= atomic_load(&process->node->cluster->returned_changes) > 0;
     process->run->peers->any_forgot |= process->node->cluster->shared_horizon != 0;
+    compare_some(process->run);
+    check_tally(process);
     if (*seen == replica) return;
     peers_life_ends(process); /* the others have gone on without it: it joins anew */
     *seen = replica;
@@ -586,27 +630,87 @@ static void check_mended(struct run *run)
 void peers_compare(struct run *run)
 {
     check_mended(run);
-    int64_t now_ms = 0;
-    for (int i = 0; i < run->plan.nodes; i++) {
-        int64_t its_ms = (io_sim_realtime_us(run->processes[i].world) - run->processes[i].clock_error_us) / 1000,
-                floor_ms = atomic_load(&run->processes[i].node->cluster->floor_ms);
-        if (its_ms > now_ms) now_ms = its_ms;
-        if (floor_ms > now_ms) now_ms = floor_ms; /* some clock was ahead */
-    }
-    struct holding first = read_node(&run->processes[0], now_ms + MOMENT_MS, true);
+    int64_t dead_ms = dead_somewhere_ms(run);
+    struct holding first = read_node(&run->processes[0], dead_ms, true);
     for (int i = 1; i < run->plan.nodes && !run->result.finding.found; i++) {
-        struct holding other = read_node(&run->processes[i], now_ms + MOMENT_MS, true);
+        struct holding other = read_node(&run->processes[i], dead_ms, true);
         compare(run, &first, &other);
         free_holding(&other);
     }
     check_losses(run);
     free_holding(&first);
-    first = read_node(&run->processes[0], now_ms + MOMENT_MS, false);
-    struct holding folded = {.run = run, .dead_ms = now_ms + MOMENT_MS, .who = "all changes together make"};
+    first = read_node(&run->processes[0], dead_ms, false);
+    struct holding folded = {.run = run, .dead_ms = dead_ms, .who = "all changes together make"};
     fold_all(run->peers->fold, is_known, take_folded, &folded);
     compare(run, &first, &folded);
     free_holding(&folded);
     free_holding(&first);
+}
+
+/* ---- while the run goes on ---- */
+
+/* It serves, and is not in the middle of a change there. */
+static bool can_be_read(const struct process *process, uint16_t p)
+{
+    const struct node *node = process->up && !process->stop_asked_us ? process->node : NULL;
+    return node && atomic_load(&node->cluster->serves) && place_mode(&node->cluster->places[p]) == PLACE_SERVES &&
+           !take_word(node, node->partitions[p]) && !partition_is_cut(node->partitions[p]);
+}
+
+static uint64_t newest_of(const struct cluster *cluster, uint16_t replica, uint16_t p)
+{
+    const struct merge *merge = &cluster->places[p].merge;
+    uint64_t newest = merge->newest && fold_maker(merge->newest) == replica ? merge->newest : merge_heard(merge, replica);
+    return stamp_time(newest) ? newest : 0;
+}
+
+static bool have_same_frames(const struct cluster *a, const struct cluster *b, uint16_t replica)
+{
+    const struct cluster_peer *ours = &a->peers[replica], *theirs = &b->peers[replica];
+    return ours->received && ours->received == theirs->received && !ours->next && !theirs->next &&
+           replica != atomic_load(&a->replica) && replica != atomic_load(&b->replica) &&
+           a->members.of[replica].round == b->members.of[replica].round;
+}
+
+static bool have_same_changes(const struct process *one, const struct process *other, uint16_t p)
+{
+    const struct cluster *a = one->node->cluster, *b = other->node->cluster;
+    bool same = true;
+    for (uint16_t r = MEMBER_LIVES; r < a->members.end || r < b->members.end; r++) {
+        if (!a->members.of[r].state && !b->members.of[r].state) continue;
+        if (newest_of(a, r, p) == newest_of(b, r, p)) continue;
+        same = false;
+        if (have_same_frames(a, b, r))
+            run_fail(one->run, ORACLE_PEERS, NULL,
+                     "nodes %d and %d have both put in %" PRIu64 " frames of replica %d, but in partition %d one has its changes up to %"
+                     PRIx64 ", the other up to %" PRIx64,
+                     one->index, other->index, a->peers[r].received, r, p, newest_of(a, r, p), newest_of(b, r, p));
+    }
+    return same;
+}
+
+/* Each node with the next one. */
+static void compare_some(struct run *run)
+{
+    struct peers *peers = run->peers;
+    if (peers->credit <= 0 || bitmap_is_empty(&peers->merged)) return;
+    int next = peers->compared + 1 < PARTITION_COUNT ? bitmap_next(&peers->merged, peers->compared + 1) : -1;
+    uint16_t p = (uint16_t)(peers->compared = (unsigned)(next < 0 ? bitmap_next(&peers->merged, 0) : next));
+    const struct process *before = NULL;
+    bitmap_drop(&peers->merged, p);
+    for (int i = 0; i < run->plan.nodes; i++) {
+        const struct process *process = &run->processes[i];
+        if (!can_be_read(process, p)) continue;
+        if (before && have_same_changes(before, process, p)) {
+            int64_t dead_ms = dead_somewhere_ms(run);
+            struct holding ours = read_some(before, p, p + 1, dead_ms, true), theirs = read_some(process, p, p + 1, dead_ms, true);
+            compare(run, &ours, &theirs);
+            peers->credit -= (int64_t)(LOOK_BYTES + ours.text.len + theirs.text.len);
+            free_holding(&ours);
+            free_holding(&theirs);
+        }
+        before = process;
+    }
 }
 
 /* ---- sums ---- */
@@ -632,14 +736,11 @@ static void add_up(const struct op *op, int64_t sums[COUNT_TYPES][COUNT_SUMS])
         sums[COUNT_SCORES][number_of(op->argv[3])] += number_of(op->argv[2]);
 }
 
-static int64_t read_sum(struct process *process, int type, int number)
+static int64_t read_number(struct process *process, int type, const char *name, int number)
 {
-    static const char *const names[COUNT_TYPES] = {"count:", "counts", "scores"};
-    char name[16], element[8], scratch[NUMBER_LONG_DOUBLE_MAX];
+    char element[8], scratch[NUMBER_LONG_DOUBLE_MAX];
     struct store_env *env = &process->node->shards[0]->env;
-    struct key key = {.name = {name, (size_t)snprintf(name, sizeof name, "%s", names[type])}};
-    if (type == COUNT_STRINGS)
-        key.name.len = (size_t)snprintf(name, sizeof name, "%s%d", names[type], number);
+    struct key key = {.name = {name, strlen(name)}};
     struct slice which = {element, (size_t)snprintf(element, sizeof element, "%d", number)};
     struct partition *partition = process->node->partitions[PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len))];
     struct store_env *holder = partition->env;
@@ -656,6 +757,47 @@ static int64_t read_sum(struct process *process, int type, int number)
     }
     partition_hold(partition, holder);
     return sum;
+}
+
+static int64_t read_sum(struct process *process, int type, int number)
+{
+    char name[16];
+    snprintf(name, sizeof name, "count:%d", number);
+    return read_number(process, type, type == COUNT_STRINGS ? name : type == COUNT_FIELDS ? "counts" : "scores", number);
+}
+
+bool peers_notch(struct client *client)
+{
+    struct peers *peers = client->run->peers;
+    char line[64];
+    bool has_digit = peers->notch_count < NOTCHES_MAX;
+    snprintf(line, sizeof line, "INCRBY " TALLY " %" PRId64, has_digit ? INT64_C(1) << 2 * peers->notch_count : 0);
+    if (!client_say(client, line)) return false;
+    if (has_digit) peers->notches[peers->notch_count++] = (struct notch){client->link, client->link->ops[client->link->count - 1]};
+    return true;
+}
+
+/* Only where nothing is flushed or evicted. */
+static void check_tally(struct process *process)
+{
+    struct peers *peers = process->run->peers;
+    if (!peers->notch_count || !(process->run->plan.workload.families & FAMILY_COUNT)) return;
+    uint16_t p = PARTITION_OF_SLOT(key_slot(TALLY, strlen(TALLY)));
+    const struct cluster_place *place = &process->node->cluster->places[p];
+    uint64_t sequence = process->node->partitions[p]->sequence;
+    if (sequence == peers->tallied[process->index] || !can_be_read(process, p) || returns_any(&place->returns)) return;
+    peers->tallied[process->index] = sequence;
+    int64_t tally = read_number(process, COUNT_STRINGS, TALLY, 0);
+    for (int i = 0; i < peers->notch_count; i++) {
+        const struct link *link = peers->notches[i].link;
+        const struct op *op = peers->notches[i].op;
+        bool is_made = op->executed && op->reply_len && op->reply[0] == ':';
+        bool is_own = is_made && link->process == process && link->life == process->life && !peers->any_forgot;
+        int times = tally >> 2 * i & 3;
+        if (times > is_made || times < is_own)
+            run_fail(process->run, ORACLE_PEERS, NULL, "node %d has notch %d of " TALLY ", which node %d has made, %d times",
+                     process->index, i, link->process->index, times);
+    }
 }
 
 /* Does all that was answered outlive a process? */
@@ -678,7 +820,8 @@ void peers_check_counts(struct run *run)
             const struct op *op = link->ops[i];
             if (op->family != FAMILY_COUNT) continue;
             add_up(op, most);
-            if (!run->peers->any_forgot && (!any_ended || (is_durable(run) && op->answered))) add_up(op, least);
+            bool is_kept = is_durable(run) && op->answered && link->life > link->process->wiped_life;
+            if (!run->peers->any_forgot && (!any_ended || is_kept)) add_up(op, least);
         }
     for (int type = 0; type < COUNT_TYPES; type++)
         for (int i = 0; i < COUNT_SUMS; i++) {

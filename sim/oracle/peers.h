@@ -2,8 +2,13 @@
  *
  *  - All hold the same keys, types, values and deadlines, and these are what all changes together make (fold.h).
  *  - Increments that nothing takes back (FAMILY_COUNT) add up to what clients were told.
+ *  - So does the tally, where each increment is a digit of its own; and that holds all the time: no node that serves has
+ *    one twice, or lacks one that its process has made.
  *  - With `consistency causal` nobody has seen an effect without its cause, or half a transaction (FAMILY_CAUSE).
  *  - Everything is settled: nothing is remembered of changes that everybody has.
+ *
+ * Later changes and copies would cover up most differences. So partitions are compared while the run goes on, too: nodes
+ * that have put in the same changes hold the same, and those that have taken in the same frames have the same changes.
  *
  * Files that know the store: the model's `struct value` is not theirs. */
 #ifndef WEFT_SIM_ORACLE_PEERS_H
@@ -18,6 +23,8 @@ void peers_changed(struct process *process, const struct record *record, int db)
 /* Is about to end, or has left the cluster: what only it had may be lost. */
 void peers_life_ends(struct process *process);
 void peers_look_at(struct process *process); /* after each turn of its cluster's actor */
+/* The client increments the tally. False: it cannot now. */
+bool peers_notch(struct client *client);
 /* Somebody else has all data, so this one may go. */
 bool peers_can_spare(const struct process *process);
 /* Are all members that serve, as each of them sees it? Otherwise `what` says who is not. */

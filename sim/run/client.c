@@ -125,12 +125,12 @@ static bool send_unit(struct client *client)
     int from = client->unit_at;
     client->unit_at = 0;
     for (int i = from; i < client->unit.count; i++) {
-        if (i > from && i == client->unit.rest_at) {
+        const struct unit_command *command = &client->unit.commands[i];
+        if (i > from && command->rest_us) {
             client->unit_at = i;
-            client->act_at_us = now_us(client) + client->unit.rest_us;
+            client->act_at_us = now_us(client) + command->rest_us;
             return false;
         }
-        const struct unit_command *command = &client->unit.commands[i];
         if (command->argc == 0) continue;
         enum op_kind kind = kind_of(&client->unit, i, &client->unit_in_multi);
         link_add(run, client->link, kind, client->unit.family, command->argv, command->argc);

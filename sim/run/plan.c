@@ -41,6 +41,7 @@ const struct process_fault_kind process_fault_kinds[PROCESS_FAULTS] = {
     [FAULT_SAVE] = {"process.save", "process"},
     [FAULT_FORGET] = {"cluster.forget", "cluster"},
     [FAULT_CLOG] = {"cluster.clog", "cluster"},
+    [FAULT_PLOT] = {"cluster.plot", "cluster"},
 };
 /* Events per virtual minute, when a seed has the fault. */
 static const uint32_t process_rates[PROCESS_FAULTS] = {
@@ -578,6 +579,15 @@ static void draw_churn(struct plan *plan, const struct plan_options *options)
     plan->process_rate[FAULT_MEMORY_EDGE] *= 10;
 }
 
+static void draw_plots(struct plan *plan, const struct plan_options *options)
+{
+    const struct process_fault_kind *kind = &process_fault_kinds[FAULT_PLOT];
+    struct prng prng;
+    stream(&prng, plan, "cluster, plots");
+    int may = allowed(options, kind->name, kind->group);
+    if (may == 2 || (may && prng_below(&prng, 3))) plan->process_rate[FAULT_PLOT] = plan->is_churn ? 40 : 4;
+}
+
 /* Nodes that hear of each other's changes. What one of them answers depends on what has arrived, so the model has no say;
  * what does not merge is refused. */
 static void draw_cluster(struct plan *plan, const struct plan_options *options)
@@ -600,8 +610,11 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     for (uint32_t bit = 1; bit < FAMILY_FLUSH; bit <<= 1)
         if (prng_below(&prng, 100) < 65) w->families |= bit;
     if (prng_below(&prng, 4) == 0) w->families = (w->families & ~(uint32_t)FAMILY_COUNT) | FAMILY_FLUSH;
+    struct prng merge;
+    stream(&merge, plan, "cluster, merge");
+    if (prng_below(&merge, 100) < 65) w->families |= FAMILY_MERGE;
     if (options->families) w->families = options->families;
-    w->families &= FAMILY_COUNT | FAMILY_STRING | FAMILY_KEY | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET |
+    w->families &= FAMILY_COUNT | FAMILY_MERGE | FAMILY_STRING | FAMILY_KEY | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET |
                    FAMILY_EXPIRE | FAMILY_FLUSH | FAMILY_BIT | FAMILY_STREAM;
     struct prng memory;
     stream(&memory, plan, "cluster, memory");
@@ -631,6 +644,7 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     }
     if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
     draw_churn(plan, options);
+    draw_plots(plan, options);
     reconcile(plan);
     pace(plan);
 }

@@ -74,6 +74,7 @@ enum process_fault {
     FAULT_SAVE,           /* BGSAVE and its like */
     FAULT_FORGET,         /* CLUSTER FORGET */
     FAULT_CLOG, /* what one node sends to another one waits */
+    FAULT_PLOT, /* faults of a cluster in the order in which they hurt (plot.c) */
     PROCESS_FAULTS
 };
 struct process_fault_kind {

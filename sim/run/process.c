@@ -350,6 +350,7 @@ static void host_record(void *context, const struct record *record)
     if (load_is_under_way(process->node)) return;
     struct heap *heap = heap_use(NULL);
     if (process->run->peers) peers_changed(process, record, db_of(process, record));
+    if (process->run->peers) promises_changed(process, record);
     int64_t reason = RECORD_DELETED, now_ms = process->node->partitions[record->partition]->env->now_ms;
     struct kept_change change = {0}, *made = &process->made[process->run->turn->shard], before = *made;
     if (process->kept) change = *made = kept_change(process->kept, record->partition);
@@ -575,6 +576,7 @@ bool process_start(struct process *process, int shards)
     process->paused_until_us = 0;
     process->failing = NULL;
     limits_begin(process);
+    process->promises = (struct promises){0};
     process->few_keys = true;
     process->empty_bytes = partition_bytes(process);
     process->memory_faults |= run->plan.maxmemory > 0;
@@ -665,11 +667,9 @@ static struct client *any_client(struct run *run)
     return &run->clients[prng_below(&run->faults, (uint64_t)run->client_count)];
 }
 
-static struct client *operator_of(struct run *run, const struct process *process)
+struct client *process_operator(const struct process *process)
 {
-    for (int i = 0; i < run->client_count; i++)
-        if (run->clients[i].is_operator && run->clients[i].process == process) return &run->clients[i];
-    return NULL;
+    return &process->run->clients[process->index];
 }
 
 static void fault_traced(struct run *run, enum process_fault fault, const struct process *process, int shard,
@@ -687,8 +687,8 @@ static void fault_traced(struct run *run, enum process_fault fault, const struct
 static bool tell_operator(struct run *run, enum process_fault fault, const struct process *process,
                           const char *line)
 {
-    struct client *client = operator_of(run, process);
-    if (!client || !client_say(client, line)) return false;
+    struct client *client = process_operator(process);
+    if (!client_say(client, line)) return false;
     fault_traced(run, fault, process, -1, client->index, 0);
     return true;
 }
@@ -831,7 +831,8 @@ static void fire(struct run *run, enum process_fault fault)
 {
     struct process *process = any_process(run);
     int64_t now = run_now_us(run);
-    if (!process->up || process->stop_asked_us) return;
+    bool ends_or_clogs = fault == FAULT_CRASH || fault == FAULT_STOP || fault == FAULT_FORGET || fault == FAULT_CLOG;
+    if (!process->up || process->stop_asked_us || (run->plot.script && ends_or_clogs)) return;
     int shard = (int)prng_below(&run->faults, atomic_load(&process->node->shard_count));
     char line[IO_ADDRESS_MAX + 32];
     switch (fault) {
@@ -901,6 +902,7 @@ static void fire(struct run *run, enum process_fault fault)
     case FAULT_CLIENT_LIMIT: limit_clients(run, process); break;
     case FAULT_SAVE: save(run, process); break;
     case FAULT_CLOG: clog_link(run, process); break;
+    case FAULT_PLOT: plot_lay(run); break;
     case FAULT_FORGET: forget(run, process); break;
     case FAULT_CLIENT_PAUSE: {
         int most_ms = prng_below(&run->faults, 2) ? 1000 : 5000;
@@ -1036,6 +1038,7 @@ void process_faults(struct run *run)
     ambush_rush(run);
     ambush_keepers(run);
     ambush_logs(run);
+    plot_go_on(run);
     for (int fault = 0; fault < PROCESS_FAULTS; fault++) {
         uint32_t rate = run->plan.process_rate[fault];
         if (!rate || fault == FAULT_MAIL_LATE || fault == FAULT_PREEMPT) continue;
@@ -1050,6 +1053,7 @@ void process_faults(struct run *run)
 
 void process_faults_end(struct run *run)
 {
+    plot_end(run);
     io_sim_faults_freeze(run->world);
     for (int i = 0; i < run->plan.nodes; i++) {
         struct process *process = &run->processes[i];

@@ -15,6 +15,7 @@
 #include "sim/oracle/kept.h"
 #include "sim/oracle/limits.h"
 #include "sim/oracle/litmus.h"
+#include "sim/oracle/promises.h"
 #include "sim/run/heap.h"
 #include "sim/run/plan.h"
 #include "sim/trace/trace.h"
@@ -96,7 +97,8 @@ struct process {
     struct config config;
     struct model *model;
     bool up;
-    uint32_t life; /* grows with each start */
+    uint32_t life;       /* grows with each start */
+    uint32_t wiped_life; /* what it had on its disk up to this one is gone */
     bool running[RUN_ACTORS_MAX];
     int shards_end; /* none from here on has run in this life */
     int64_t free_at_us[RUN_ACTORS_MAX], starved_until_us[RUN_ACTORS_MAX], ready_since_us[RUN_ACTORS_MAX];
@@ -132,6 +134,7 @@ struct process {
     struct partition *failing; /* its slab fails, until */
     int64_t failing_until_us;
     struct limits limits;
+    struct promises promises;
     struct evals *evals; /* what scripts have been to it since its start */
     uint64_t busy_tick;  /* when a script was seen last that kept others out with BUSY */
     bool kill_was_tried; /* of the script that stands still */
@@ -147,6 +150,7 @@ struct process {
     int64_t dies_at_us;                      /* 0: not by an ambush */
 };
 
+struct client *process_operator(const struct process *process);
 void process_look_at_log(struct process *process); /* after each turn of it */
 /* What its answer tells may not be told yet. */
 bool process_told_early(const struct process *process, const struct op *op);
@@ -391,6 +395,18 @@ void ambush_rush(struct run *run);                       /* goes on with what a 
 void ambush_keepers(struct run *run);                    /* of deadlines, where they stand still */
 void ambush_logs(struct run *run);                       /* that have just failed, or written half an EXEC */
 
+/* ---- plots: faults of a cluster that follow each other ---- */
+
+struct plot {
+    const struct plot_script *script; /* NULL: none is laid, or under way */
+    int a, b;                         /* nodes */
+    int step, node, round;            /* step -1: it waits until all serve */
+    int64_t since_us, next_us;        /* when the step began; when it goes on */
+};
+void plot_lay(struct run *run); /* unless one is */
+void plot_go_on(struct run *run);
+void plot_end(struct run *run);
+
 /* ---- the run ---- */
 
 /* What shrinking may leave out: the first units of the first clients, a bit each. */
@@ -451,6 +467,7 @@ struct run {
     int64_t next_fault_us[PROCESS_FAULTS];
     int64_t ambush_until_us[AMBUSHES];
     int64_t next_mayflies_us;
+    struct plot plot;
     struct rush { /* all want one key */
         int64_t until_us, next_us;
         struct process *process;

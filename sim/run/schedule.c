@@ -144,6 +144,7 @@ bool schedule_step(struct run *run, int64_t not_after_us)
     for (int fault = 0; fault < PROCESS_FAULTS && !run->healing && !run->night; fault++)
         if (run->next_fault_us[fault] > now && run->next_fault_us[fault] < next_us)
             next_us = run->next_fault_us[fault];
+    if (run->plot.script && run->plot.next_us < next_us) next_us = run->plot.next_us;
     if (next_us <= now) next_us = now + 1;
     return io_sim_step(run->world, next_us) || next_us != INT64_MAX;
 }

@@ -216,5 +216,6 @@ void turn_cluster(struct process *process)
 {
     turn_whole(process, RUN_CLUSTER, process->node->cluster->io);
     peers_look_at(process);
+    promises_look_at(process);
     clocks_look_at(process);
 }

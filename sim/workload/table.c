@@ -6,12 +6,12 @@
  * field  $m member  $M one of many members $r score  $R score bound  $L lex bound  $F float  $d database  $p
  * pattern  $j stream ID $w bitfield type $e TTL in s  $E in ms  $A deadline in s  $B in ms [ a b ]    perhaps
  * ( a | b | c ) one of them         { a b }   one to four times
- *   $U length $O byte offset
+ *   $y key of a HyperLogLog  $U length $O byte offset
  *   $c text of a script  $C its SHA1  $P number of keys, and its program (program.h)
  *   #{ a b }   a count from 1 to 3, then the group so many times   &{ a b }   up to 300 times
  * A word of several characters of $ stands for one argument only when it is alone: "$v" but not "x$v".
  *
- * In stories: commands between ";"; "~" lets time pass before the next one; $1s, $2l the story's own keys (and
+ * In stories: commands between ";"; "~" lets time pass before the next one, "," up to 20 ms; $1s, $2l the story's own keys (and
  * their types)  @l1 such a key in the partition of all keys with @ in this story  $a TTL in ms that is over soon  $Z more than 8 KiB  $G byte offset of a large string  $S so many different integers
  * as an intset may have, or one more or less  $Q likewise for a list
  */
@@ -21,7 +21,7 @@
 const char *const workload_family_names[] = {"string", "bit",    "key",        "hash",   "list",  "set",
                                              "zset",   "stream", "expire",     "server", "flush", "register",
                                              "append", "node",   "connection", "litmus", "pubsub",
-                                             "script", "bank", "jobs", "count", "cause", NULL};
+                                             "script", "bank", "jobs", "count", "cause", "merge", NULL};
 
 const struct workload_template workload_templates[] = {
     {FAMILY_STRING, 6, "GET $s"},
@@ -299,6 +299,18 @@ const struct workload_template workload_templates[] = {
     {FAMILY_FLUSH, 2, "FLUSHDB [ ( ASYNC | SYNC ) ]"},
     {FAMILY_FLUSH, 1, "FLUSHALL [ ( ASYNC | SYNC ) ]"},
     {FAMILY_FLUSH, 2, "SWAPDB $d $d"},
+
+    {FAMILY_MERGE, 4, "PFADD $y [ { $m } ]"},
+    {FAMILY_MERGE, 1, "PFADD $y &{ $M }"},
+    {FAMILY_MERGE, 1, "( PFCOUNT | PFMERGE ) { $y }"},
+    {FAMILY_MERGE, 1, "( DEL $y | PEXPIRE $y $E | RENAME $y $y | SET $y $v | APPEND $y $v )"},
+    {FAMILY_MERGE, 3, "GEOADD $z [ ( NX | XX ) ] [ CH ] { $i $i $m }"},
+    {FAMILY_MERGE, 1, "GEOSEARCHSTORE $z $z FROMLONLAT $i $i BYRADIUS $U km [ ASC COUNT 3 ] [ STOREDIST ]"},
+    {FAMILY_MERGE, 1, "GEORADIUS $z $i $i $U km ( STORE $z | STOREDIST $z | WITHDIST )"},
+    /* Workers on all nodes. */
+    {FAMILY_MERGE, 1, "XGROUP CREATE events g $ MKSTREAM"},
+    {FAMILY_MERGE, 6, "XADD events MAXLEN 20 * f $u"},
+    {FAMILY_MERGE, 3, "XREADGROUP GROUP g ( a | b ) [ COUNT 1 ] NOACK STREAMS events >"},
 };
 const int workload_template_count = ARRAY_LEN(workload_templates);
 
@@ -361,3 +373,10 @@ const struct workload_story workload_stories[] = {
     {FAMILY_LIST, "DEL $1l ; RPUSH $1l 1 1 2 1 1 2 1 ; LREM $1l ( 1 | 2 | 3 | -1 | -2 | 0 ) ( 1 | 2 ) ; LRANGE $1l 0 -1"},
 };
 const int workload_story_count = ARRAY_LEN(workload_stories);
+
+/* A key never rests, while some of its changes are settled one after the other. */
+const char *const workload_merge_stories[] = {
+    "DEL @c ; SET @c 5 ; , ; EXPIRE @c 100000 ; , ; PERSIST @c ; , ; EXPIRE @c 100000 ; , ; PERSIST @c ; ( INCR @c | APPEND @c 0 )",
+    "DEL @d ; HSET @d a 1 b 2 ; , ; HDEL @d b ; , ; HSET @d c 3 ; , ; HINCRBY @d c 1 ; , ; HINCRBY @d ( a | b ) 1",
+};
+const int workload_merge_story_count = ARRAY_LEN(workload_merge_stories);

@@ -819,11 +819,30 @@ static void draw_transaction(struct draw *d, uint32_t families)
     begin_command(d);
     put_text(d, chance(d, 92) ? "EXEC" : "DISCARD");
     if (!chance(d, 20) || d->unit->count < 3) return;
-    d->unit->rest_at = 1 + (int)below(d, (uint64_t)d->unit->count - 1);
-    d->unit->rest_us = 1 + (int64_t)below(d, 1u << (10 + below(d, 12)));
+    struct unit_command *late = &d->unit->commands[1 + below(d, (uint64_t)d->unit->count - 1)];
+    late->rest_us = 1 + (int64_t)below(d, 1u << (10 + below(d, 12)));
 }
 
 /* ---- stories ---- */
+
+static void tell_story(struct draw *d, const char *at)
+{
+    int64_t rest_us = 0;
+    d->story_tag = (int)below(d, d->workload->tags ? (uint64_t)d->workload->tags : 12);
+    d->unit->is_transaction = strstr(at, "MULTI") != NULL;
+    while (at) {
+        const char *end = strstr(at, " ; ");
+        if (*at == '~' || *at == ',') {
+            rest_us = 1 + (int64_t)below(d, *at == ',' ? 20000 : UINT64_C(1) << (10 + below(d, 12)));
+        } else {
+            begin_command(d);
+            expand(d, at, end ? end : at + strlen(at));
+            d->command->rest_us = rest_us;
+            rest_us = 0;
+        }
+        at = end ? end + 3 : NULL;
+    }
+}
 
 static void draw_story(struct draw *d, uint32_t families)
 {
@@ -834,20 +853,7 @@ static void draw_story(struct draw *d, uint32_t families)
         /* Where the clock goes back, nobody knows for how long a pause is. */
         if (!d->workload->far_deadlines || !strstr(story->text, "PAUSE")) at = story->text;
     }
-    if (!at) at = "PING";
-    d->story_tag = (int)below(d, d->workload->tags ? (uint64_t)d->workload->tags : 12);
-    d->unit->is_transaction = strstr(at, "MULTI") != NULL;
-    while (at) {
-        const char *end = strstr(at, " ; ");
-        if (*at == '~') {
-            d->unit->rest_at = d->unit->count;
-            d->unit->rest_us = 1 + (int64_t)below(d, UINT64_C(1) << (10 + below(d, 12)));
-        } else {
-            begin_command(d);
-            expand(d, at, end ? end : at + strlen(at));
-        }
-        at = end ? end + 3 : NULL;
-    }
+    tell_story(d, at ? at : "PING");
 }
 
 /* ---- units that change how a connection is served ---- */
@@ -914,7 +920,6 @@ void workload_draw(struct workload *workload, int client, uint64_t number, int64
     unit->count = unit->args_count = 0;
     unit->len = 0;
     unit->is_transaction = false;
-    unit->rest_at = 0;
     unit->family = 0;
     uint32_t plain = workload->families &
                      ~(uint32_t)(FAMILY_REGISTER | FAMILY_APPEND | FAMILY_CONNECTION | FAMILY_LITMUS | FAMILY_BANK | FAMILY_JOBS | FAMILY_COUNT |
@@ -936,6 +941,8 @@ void workload_draw(struct workload *workload, int client, uint64_t number, int64
         draw_count(&d);
     } else if (is_served_otherwise && chance(&d, 6)) {
         draw_connection(&d, plain);
+    } else if (plain & FAMILY_MERGE && chance(&d, 1)) {
+        tell_story(&d, workload_merge_stories[below(&d, (uint64_t)workload_merge_story_count)]);
     } else if (chance(&d, 3)) {
         draw_story(&d, plain);
     } else if (chance(&d, workload->transaction_percent)) {

@@ -37,7 +37,8 @@ enum workload_family {
     FAMILY_BANK = 1 << 18,   /* transfers between accounts: sim/oracle/bank.h */
     FAMILY_JOBS = 1 << 19,   /* each pushed once, and waited for: there, too */
     FAMILY_COUNT = 1 << 20,  /* increments that nothing takes back: sim/oracle/peers.h */
-    FAMILY_CAUSE = 1 << 21   /* changes that follow from others: there, too */
+    FAMILY_CAUSE = 1 << 21,  /* changes that follow from others: there, too */
+    FAMILY_MERGE = 1 << 22   /* for clusters, as the model lacks them: HyperLogLogs, places; and what merges with care */
 };
 #define BANK_ACCOUNTS 8
 #define COUNT_SUMS    4 /* of each type */
@@ -66,13 +67,12 @@ struct workload {
 struct unit_command {
     struct slice *argv;
     int argc;
+    int64_t rest_us; /* before it the client lets so much time pass */
 };
 struct unit {
     enum workload_family family;
     bool is_transaction;
     int count;
-    int rest_at;     /* before this command the client lets time pass; 0: nowhere */
-    int64_t rest_us; /* so much */
     struct unit_command commands[UNIT_COMMANDS_MAX];
     struct slice args[UNIT_ARGS_MAX];
     int args_count;
@@ -97,6 +97,8 @@ struct workload_story {
 };
 extern const struct workload_story workload_stories[];
 extern const int workload_story_count;
+extern const char *const workload_merge_stories[]; /* of FAMILY_MERGE */
+extern const int workload_merge_story_count;
 extern const int workload_template_count;
 
 #endif

@@ -230,6 +230,8 @@ void io_sim_isolate(struct io_world *node, bool on);                           /
 bool io_sim_reachable(const struct io_world *from, const struct io_world *to); /* neither cut nor clogged */
 /* Resets every connection of the node, both ends. Returns their number. */
 int io_sim_reset_connections(struct io_world *node);
+/* The same for those between two nodes; what is on its way, or clogged, is lost. */
+void io_sim_break(struct io_world *a, struct io_world *b);
 /* Connections to listeners on this port are peer links from now on: NET_CORRUPT may strike them. */
 void io_sim_net_peer_port(struct io_world *world, uint16_t port);
 

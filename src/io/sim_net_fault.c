@@ -361,6 +361,19 @@ int io_sim_reset_connections(struct io_world *world)
     return count;
 }
 
+void io_sim_break(struct io_world *a, struct io_world *b)
+{
+    const struct sim_node *one = sim_node_of(a), *other = sim_node_of(b);
+    for (struct list *l = one->sim->sockets.next, *next; l != &one->sim->sockets; l = next) {
+        next = l->next;
+        struct sim_link *link = LIST_OWNER(l, struct sim_link, link);
+        int i = link->ends[1].node == one;
+        if (link->ends[i].node != one || link->ends[!i].node != other) continue;
+        reset_both(link);
+        sim_net_silence(link);
+    }
+}
+
 /* Whoever holds this end is no more. */
 static void socket_die(struct sim_socket *s)
 {
