@@ -1,10 +1,10 @@
 /* Order: frames of others after their causes. See cluster.h.
  *
- *   message = { replica, number }* | the frame (frame.h)
+ *   message = { life, number }* | the frame (frame.h)          life = round * MEMBER_REPLICAS + replica
  *
  * Listed are the last frames of others that had arrived when the frame was made: nobody can have seen more
  * when he made a change in it. What all members have (the horizon) is left out. Frames wait only for such as
- * existed before them, so none waits for itself.
+ * existed before them, so none waits for itself; nor for one of a life whose number another one has by now.
  *
  * Who is out of reach here, and not for others, holds up what these change after they have heard of him. */
 #include "base/varint.h"
@@ -21,8 +21,10 @@ void order_tell(const struct cluster *c, struct reply *out)
     for (uint16_t r = 1; r < c->members.end; r++) count += is_listed(c, r);
     if (!reply_room(out, VARINT_MAX * (1 + 2 * count))) return;
     uint8_t *at = varint_put((uint8_t *)out->at, count);
-    for (uint16_t r = 1; r < c->members.end; r++)
-        if (is_listed(c, r)) at = varint_put(varint_put(at, r), c->peers[r].received);
+    for (uint16_t r = 1; r < c->members.end; r++) {
+        uint64_t life = (uint64_t)c->members.of[r].round * MEMBER_REPLICAS + r;
+        if (is_listed(c, r)) at = varint_put(varint_put(at, life), c->peers[r].received);
+    }
     out->at = (char *)at;
 }
 
@@ -37,31 +39,37 @@ static bool take_number(const uint8_t **at, size_t *len, uint64_t end, uint64_t 
 
 bool order_read(struct cluster_frame *frame, const uint8_t **at, size_t *len)
 {
-    uint64_t count, replica, number;
+    uint64_t count, life, number;
     frame->heard = *at;
     if (!take_number(at, len, MEMBER_REPLICAS, &count)) return false;
     for (; count; count--)
-        if (!take_number(at, len, MEMBER_REPLICAS, &replica) || !take_number(at, len, UINT64_MAX, &number))
+        if (!take_number(at, len, UINT64_MAX, &life) || !take_number(at, len, UINT64_MAX, &number))
             return false;
     return true;
 }
 
-/* The shards have got it, or will before what comes now. */
-static bool is_here(const struct cluster *c, uint64_t replica, uint64_t number)
+static bool is_past(const struct cluster *c, uint64_t life)
 {
+    return life / MEMBER_REPLICAS < c->members.of[life % MEMBER_REPLICAS].round && !MUTANT(causes_of_old_round);
+}
+
+/* The shards have got it, or will before what comes now. */
+static bool is_here(const struct cluster *c, uint64_t life, uint64_t number)
+{
+    uint16_t replica = life % MEMBER_REPLICAS;
     const struct cluster_peer *peer = &c->peers[replica];
-    if (replica == atomic_load(&c->replica)) return true;
+    if (replica == atomic_load(&c->replica) || is_past(c, life)) return true;
     if (peer->held) return peer->held->head.number > number;
-    return peer->is_counted ? peer->received >= number : member_is_out(&c->members, (uint16_t)replica);
+    return peer->is_counted ? peer->received >= number : member_is_out(&c->members, replica);
 }
 
 static bool has_causes(const struct cluster *c, const struct cluster_frame *frame)
 {
-    uint64_t count, replica, number;
+    uint64_t count, life, number;
     const uint8_t *at = varint_read(frame->heard, &count);
     for (; count; count--) {
-        at = varint_read(varint_read(at, &replica), &number);
-        if (!is_here(c, replica, number) && !MUTANT(effects_first)) return false;
+        at = varint_read(varint_read(at, &life), &number);
+        if (!is_here(c, life, number) && !MUTANT(effects_first)) return false;
     }
     return true;
 }
@@ -69,11 +77,12 @@ static bool has_causes(const struct cluster *c, const struct cluster_frame *fram
 /* Nobody reads here before the node serves: it has to have the causes by then. */
 static void await_causes(struct cluster *c, const struct cluster_frame *frame)
 {
-    uint64_t count, replica, number;
+    uint64_t count, life, number;
     const uint8_t *at = varint_read(frame->heard, &count);
     for (; count; count--) {
-        at = varint_read(varint_read(at, &replica), &number);
-        if (number > c->peers[replica].causes) c->peers[replica].causes = number;
+        at = varint_read(varint_read(at, &life), &number);
+        struct cluster_peer *peer = &c->peers[life % MEMBER_REPLICAS];
+        if (number > peer->causes && !is_past(c, life)) peer->causes = number;
     }
 }
 

@@ -26,6 +26,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/mutant.h"
 #include "command/digest.h"
 #include "shard/take.h"
 #include "store/rdb_entry.h"
@@ -76,7 +77,7 @@ static uint64_t sum_fields(const struct value *hash, int64_t until_ms, uint64_t 
     for (*size = 0; hash_iter_next(&iter, &field);) {
         if (field.deadline_ms != HASH_NO_DEADLINE && field.deadline_ms <= until_ms) continue;
         uint64_t name = hash_bytes(field.field.ptr, field.field.len, (uint64_t)field.deadline_ms);
-        sum += hash_bytes(field.value.ptr, field.value.len, name);
+        sum += hash_bytes(field.value.ptr, field.value.len, MUTANT(sums_by_order) ? name + sum : name);
         ++*size;
     }
     return sum;
@@ -114,8 +115,8 @@ static uint64_t sum_of(const struct entry *entry, int64_t until_ms, uint64_t *si
         digest_value(digest, entry);
     if (*size > LARGE_COUNT) fields = 0;
     if (type == ITEM_STREAM) fields = sum_groups(&entry->value);
-    const int64_t facts[] = {type, entry->key.db, item_deadline(entry->item), (int64_t)*size,
-                             (int64_t)fields};
+    int64_t deadline_ms = MUTANT(sums_without_deadline) ? 0 : item_deadline(entry->item);
+    const int64_t facts[] = {type, entry->key.db, deadline_ms, (int64_t)*size, (int64_t)fields};
     uint64_t sum = hash_bytes(digest, sizeof digest, hash_bytes(facts, sizeof facts, 0));
     return hash_bytes(entry->key.name.ptr, entry->key.name.len, sum);
 }

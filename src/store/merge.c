@@ -285,7 +285,7 @@ static void join_content(struct place *place, const struct crdt_cell *cell, cons
                          struct content *value)
 {
     struct hll hll;
-    if (note->stamp < cell->stamp) return;
+    if (note->stamp < cell->stamp && !MUTANT(old_registers_count)) return;
     if (!value->exists)
         hll_init(&hll);
     else if (!hll_is(value->bytes) || !hll_load(&hll, value->bytes))
