@@ -33,6 +33,7 @@ static const char usage[] =
     "  --skew S          uniform, zipf, sequential or hot-set\n"
     "  --theme T         none, reshard, crowd, memory, litmus or calm\n"
     "  --cluster         the nodes are one cluster, and all take writes to the same data\n"
+    "  --plot NAME       of a cluster: this one only (sim/run/plot.c)\n"
     "  --log L           nodes that keep their data: none, saves, everysec, always or no (appendfsync)\n"
     "  --no-oracle NAME  model, linear, transactions, order, memory, wire, ttl, liveness, audit, limits, config, "
     "litmus, listen, eval, bank, durability, peers\n"
@@ -78,6 +79,7 @@ enum option_key {
     OPTION_CANARY,
     OPTION_FOLLOW,
     OPTION_CLUSTER,
+    OPTION_PLOT,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"minutes", 1, 0, OPTION_MINUTES},
@@ -106,6 +108,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"canary", 0, 0, OPTION_CANARY},
                                              {"follow", 1, 0, OPTION_FOLLOW},
                                              {"cluster", 0, 0, OPTION_CLUSTER},
+                                             {"plot", 1, 0, OPTION_PLOT},
                                              {0}};
 
 _Noreturn static void refuse(const char *what, const char *value)
@@ -126,6 +129,13 @@ static uint32_t families_of(const char *text)
         set |= 1u << i;
     }
     return set;
+}
+
+static const char *known_plot(const char *name)
+{
+    for (int i = 0; plot_name(i); i++)
+        if (strcmp(plot_name(i), name) == 0) return name;
+    refuse("no such plot:", name);
 }
 
 static int index_of(const char *word, const char *const *names, int count, const char *what)
@@ -204,6 +214,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_SHRINK: hunt->shrink = true; break;
     case OPTION_FOLLOW: run->follow = optarg; break;
     case OPTION_CANARY: run->canary = true; break;
+    case OPTION_PLOT: plan->plot = known_plot(optarg); break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
     case OPTION_END: run->end_us = atoll(optarg); break;

@@ -393,7 +393,9 @@ static bool may_lack(const struct holding *h, const struct holding *other, const
     return h->cluster && h->cluster->places[PARTITION_OF_SLOT(key_slot(other->text.bytes + key->at, key->key_len))].lacks_keys;
 }
 
-static void compare(struct run *run, const struct holding *ours, const struct holding *theirs)
+/* The first key that differs, as both have it; NULL: that one has none. */
+static bool find_difference(const struct holding *ours, const struct holding *theirs, const struct held **our_key,
+                            const struct held **their_key)
 {
     for (size_t i = 0, j = 0; i < ours->count || j < theirs->count;) {
         const struct held *a = i < ours->count ? &ours->items[i] : NULL, *b = j < theirs->count ? &theirs->items[j] : NULL;
@@ -413,9 +415,17 @@ static void compare(struct run *run, const struct holding *ours, const struct ho
             j++;
             continue;
         }
-        complain(run, ours, order <= 0 ? a : NULL, theirs, order >= 0 ? b : NULL);
-        return;
+        *our_key = order <= 0 ? a : NULL;
+        *their_key = order >= 0 ? b : NULL;
+        return true;
     }
+    return false;
+}
+
+static void compare(struct run *run, const struct holding *ours, const struct holding *theirs)
+{
+    const struct held *a, *b;
+    if (find_difference(ours, theirs, &a, &b)) complain(run, ours, a, theirs, b);
 }
 
 /* ---- what the changes make ---- */
@@ -645,6 +655,21 @@ void peers_compare(struct run *run)
     compare(run, &first, &folded);
     free_holding(&folded);
     free_holding(&first);
+}
+
+bool peers_agree(struct run *run, uint16_t partition)
+{
+    int64_t dead_ms = dead_somewhere_ms(run);
+    struct holding first = read_some(&run->processes[0], partition, partition + 1, dead_ms, true);
+    const struct held *a, *b;
+    bool agree = true;
+    for (int i = 1; i < run->plan.nodes && agree; i++) {
+        struct holding other = read_some(&run->processes[i], partition, partition + 1, dead_ms, true);
+        agree = !find_difference(&first, &other, &a, &b);
+        free_holding(&other);
+    }
+    free_holding(&first);
+    return agree;
 }
 
 /* ---- while the run goes on ---- */

@@ -31,6 +31,8 @@ bool peers_can_spare(const struct process *process);
 bool peers_serve(struct run *run, char *what, size_t size);
 bool peers_are_settled(struct run *run, char *what, size_t size);
 void peers_compare(struct run *run);
+/* Do all hold the same in this partition? */
+bool peers_agree(struct run *run, uint16_t partition);
 void peers_check_counts(struct run *run);
 void peers_check_causes(struct run *run);
 

@@ -585,7 +585,7 @@ static void draw_plots(struct plan *plan, const struct plan_options *options)
     struct prng prng;
     stream(&prng, plan, "cluster, plots");
     int may = allowed(options, kind->name, kind->group);
-    if (may == 2 || (may && prng_below(&prng, 3))) plan->process_rate[FAULT_PLOT] = plan->is_churn ? 40 : 4;
+    if (may == 2 || options->plot || (may && prng_below(&prng, 3))) plan->process_rate[FAULT_PLOT] = plan->is_churn ? 40 : 4;
 }
 
 /* Nodes that hear of each other's changes. What one of them answers depends on what has arrived, so the model has no say;
@@ -645,6 +645,7 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
     draw_churn(plan, options);
     draw_plots(plan, options);
+    plan->rots = !evicts && prng_below(&merge, 4) == 0;
     reconcile(plan);
     pace(plan);
 }

@@ -91,6 +91,7 @@ struct plan_options { /* what the command line says; 0 or NULL: as the seed draw
     int theme;            /* 1 + enum theme */
     int log;              /* 1 + enum plan_log */
     bool is_cluster;
+    const char *plot;     /* the only one */
     int skew;             /* 1 + enum workload_skew */
     const char *only[16]; /* faults, or groups of them */
     int only_count;
@@ -105,6 +106,7 @@ struct plan {
     bool is_cluster;    /* all nodes take writes to the same data: sim/oracle/peers.h */
     bool is_causal;     /* consistency causal */
     bool is_churn; /* of a cluster: a few seconds in which much is written, and members come and go */
+    bool rots;     /* ... in the end one node is made to differ: sim/oracle/digests.h */
     uint8_t compression[PLAN_NODES_MAX]; /* enum config_compression */
     int64_t backlog;    /* cluster-backlog-size */
     int nodes, clients; /* clients per node */
@@ -148,6 +150,8 @@ void plan_draw(struct plan *plan, const struct plan_options *options);
 /* The whole plan in words, a line each: name, value. */
 void plan_describe(const struct plan *plan, void (*line)(void *context, const char *name, const char *value),
                    void *context);
+
+const char *plot_name(int i); /* NULL behind the last one */
 
 /* No fault touches its clocks. */
 bool plan_clock_is_true(const struct plan *plan);

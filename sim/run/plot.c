@@ -1,13 +1,17 @@
 /* Plots: faults of a cluster that follow each other in the order in which they hurt. Each is common by itself; that a
  * change reaches only one member, who builds upon it and dies with its maker, is left to chance once in thousands of runs.
  *
- * A plot is a list of steps. Its parts are drawn: A and B are a node each, REST are the others. It begins when all nodes
- * serve; until it ends no member is ended otherwise, while all other faults go on, and may spoil it. Whatever happens,
- * at its end all ways are open and all nodes are started. */
+ * A plot is a list of steps. Its parts are drawn: A and B are a node each, REST are the others. A twin is one more
+ * process with the cluster-node-id of A or B, on a machine of its own. A plot begins when all nodes serve; until it ends no
+ * member is ended otherwise, while all other faults go on, and may spoil it. Whatever happens, at its end all ways are open,
+ * all nodes are started, and twins are gone. */
+#include "sim/oracle/evals.h"
 #include "sim/oracle/peers.h"
 #include "sim/run/run.h"
 
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "cluster/cluster.h"
 #include "shard/node.h"
@@ -20,7 +24,7 @@
 #define PATIENCE_US 8000000 /* for what a step waits for */
 #define STEPS_MAX   20
 
-enum part { A = 1, B = 2, REST = 4, NOT_A = B | REST, NOT_B = A | REST, ALL = A | B | REST };
+enum part { A = 1, B = 2, REST = 4, NOT_A = B | REST, ALL = A | B | REST, TWIN_A = 8, TWIN_B = 16 };
 
 enum act {
     END,
@@ -46,48 +50,89 @@ enum act {
 static const struct plot_script {
     const char *name;
     int nodes; /* at least */
-    bool needs_log;
+    enum { NEEDS_LOG = 1, NEEDS_TIME } needs;
     struct step {
         enum act act;
         uint8_t who, whom; /* sets of enum part */
         int number;
         const char *line;
     } steps[STEPS_MAX];
+    int twins;
 } scripts[] = {
-    {"a change is lost with the only one who has built upon it", 3, false,
+    /* A change is lost with the only one who has built upon it. */
+    {"lost", 3, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {COUNT, B}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST},
       {OPEN, A, REST}, {PART, REST, REST}, {START, A | B}, {WAIT, .number = 300}}},
-    {"a node's next life overtakes its last one", 3, false,
+    /* A node's next life overtakes its last one. */
+    {"overtaken", 3, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {CLOG, B, REST}, {KILL, A}, {BREAK, A, REST}, {OPEN, A, REST}, {START, A},
       {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
-    {"who has a node's last changes is away when it returns", 3, true,
+    /* Who has a node's last changes is away when it returns. */
+    {"witness", 3, NEEDS_LOG,
      {{CLOG, A, B}, {COUNT, A}, {WAIT, .number = 20}, {PART, REST, A | B}, {KILL, A}, {BREAK, A, NOT_A}, {OPEN, A, B}, {START, A},
       {SERVES, A}, {WAIT, .number = 50}}},
-    {"a return does not reach the log", 2, true,
+    /* A return does not reach the log. */
+    {"unlogged", 2, NEEDS_LOG,
      {{CLOG, A, NOT_A}, {COUNT, A}, {WAIT, .number = 50}, {KILL, A}, {BREAK, A, NOT_A}, {OPEN, A, NOT_A}, {START, A}, {SERVES, A},
       {STALL, A, .number = 400}, {WAIT, .number = 150}, {KILL, A}}},
-    {"a node is forgotten while it writes alone", 2, false,
+    /* A node is forgotten while it writes alone. */
+    {"forgotten", 2, 0,
      {{PART, A, NOT_A}, {BREAK, A, NOT_A}, {COUNT, A}, {WAIT, .number = 20}, {FORGET, B, A}, {WAIT, .number = 150},
       {OPEN, A, NOT_A}, {JOINS, A}, {SERVES, A}}},
-    {"a member does not hear that another one begins a new life", 3, false,
+    /* A member does not hear that another one begins a new life. */
+    {"deaf", 3, 0,
      {{CLOG, ALL, REST}, {FORGET, B, A}, {JOINS, A}, {COUNT, REST}, {WAIT, .number = 20}}},
-    {"two parts give each other up", 2, false,
+    /* Two parts give each other up. */
+    {"split", 2, 0,
      {{PART, A, NOT_A}, {COUNT, A | B}, {FORGET, A, NOT_A}, {FORGET, B, A}, {WAIT, .number = 50}, {BREAK, A, NOT_A},
       {OPEN, A, NOT_A}, {WAIT, .number = 300}}},
-    {"a counter is hot while it is copied", 2, false,
+    /* A counter is hot while it is copied. */
+    {"hot", 2, 0,
      {{KILL, A}, {START, A}, {SERVES, A, .line = "INCR {hot}"}}},
-    {"keys die while they are copied", 2, false,
+    /* Keys die while they are copied. */
+    {"mayflies", 2, 0,
      {{STOP, A}, {START, A}, {SERVES, A, .line = "SET mayfly%d 1 PX 1"}}},
-    {"a copy has what its newcomer does not hear", 3, false,
+    /* A copy has what its newcomer does not hear. */
+    {"secret", 3, 0,
      {{KILL, A}, {START, A}, {COPIES, A}, {CLOG, B, A}, {COUNT, B}, {WAIT, .number = 100}}},
-    {"a machine is replaced", 2, true, {{KILL, A}, {REPLACE, A}, {WAIT, .number = 100}}},
-    {"a node lives until its numbers come again", 2, false,
+    /* A machine is replaced. */
+    {"replaced", 2, NEEDS_LOG,
+     {{KILL, A}, {REPLACE, A}, {WAIT, .number = 100}}},
+    /* A life begins and ends while a member is away. */
+    {"short", 3, 0,
+     {{PART, REST, A | B}, {KILL, A}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A}, {BREAK, REST, A | B},
+      {START, A}, {WAIT, .number = 20}}},
+    /* Two lives take one number, as the second one hears nothing of the first. */
+    {"reborn", 3, 0,
+     {{PART, REST, A | B}, {KILL, A}, {BREAK, REST, A}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
+      {BREAK, A, NOT_A}, {PART, A, B}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
+    /* Two processes with one cluster-node-id start at once. */
+    {"twins", 3, 0,
+     {{KILL, A}, {PART, A, REST}, {PART, TWIN_A, B}, {START, A | TWIN_A}, {WAIT, .number = 1500}, {COUNT, A}, {OPEN, A, REST},
+      {OPEN, TWIN_A, B}, {WAIT, .number = 500}},
+     .twins = 1},
+    /* A twin takes over while its node is out of reach. */
+    {"usurper", 2, 0,
+     {{PART, A, NOT_A}, {BREAK, A, NOT_A}, {START, TWIN_A}, {SERVES, TWIN_A}, {COUNT, A}, {OPEN, A, NOT_A}, {WAIT, .number = 500}},
+     .twins = 1},
+    /* Most machines are replaced while the old ones still run. */
+    {"doubles", 3, NEEDS_TIME,
+     {{START, TWIN_A | TWIN_B}, {WAIT, .number = 10500}},
+     .twins = 2},
+    /* A node lives until its numbers come again. */
+    {"phoenix", 2, 0,
      {{COUNT, A}, {KILL, A}, {START, A}, {SERVES, A}, {WAIT, .number = 300}, {AGAIN, .number = MEMBER_LIVES}}},
 };
+
+const char *plot_name(int i)
+{
+    return i < (int)ARRAY_LEN(scripts) ? scripts[i].name : NULL;
+}
 
 static bool plays(const struct run *run, int node, uint8_t parts)
 {
     const struct plot *plot = &run->plot;
+    if (node >= run->plan.nodes) return parts & TWIN_A << (node - run->plan.nodes);
     return parts & (node == plot->a ? A : node == plot->b ? B : REST);
 }
 
@@ -138,7 +183,10 @@ static bool act(const struct step *step, struct process *who)
         io_sim_disk_wipe(who->world);
         who->wiped_life = who->life;
         return true;
-    case START: who->restart_at_us = 0; return who->up;
+    case START:
+        if (who->twin_of) return process_start(who, 1);
+        who->restart_at_us = 0;
+        return who->up;
     case STALL:
         who->starved_until_us[RUN_LOG] = run_now_us(run) + step->number * 1000;
         if (who->starved_until_us[RUN_LOG] > run->hindered_until_us) run->hindered_until_us = who->starved_until_us[RUN_LOG];
@@ -159,7 +207,7 @@ static bool act(const struct step *step, struct process *who)
 static bool take_step(struct run *run, const struct step *step)
 {
     struct plot *plot = &run->plot;
-    for (; plot->node < run->plan.nodes; plot->node++)
+    for (; plot->node < run->plan.nodes + run->twins; plot->node++)
         if (plays(run, plot->node, step->who) && !act(step, &run->processes[plot->node])) return false;
     plot->node = 0;
     plot->step++;
@@ -171,13 +219,41 @@ static bool take_step(struct run *run, const struct step *step)
 
 /* ---- plots ---- */
 
+static bool fits(const struct plan *plan, const struct plot_script *script)
+{
+    if ((script->needs == NEEDS_LOG && !plan->log) || (script->needs == NEEDS_TIME && plan->is_churn)) return false;
+    return plan->nodes >= script->nodes && plan->nodes + script->twins <= PLAN_NODES_MAX &&
+           plan->nodes * (plan->clients + 2) + script->twins <= IO_SIM_NODES_MAX;
+}
+
+static void add_twin(struct run *run, int node)
+{
+    int index = run->plan.nodes + run->twins++;
+    char name[32];
+    snprintf(name, sizeof name, "node-%d", index);
+    run->processes[index] = (struct process){.run = run,
+                                             .index = index,
+                                             .twin_of = &run->processes[node],
+                                             .world = io_sim_node(run->world, name),
+                                             .restart_at_us = INT64_MAX};
+    io_sim_disk_wipe(run->processes[index].world);
+}
+
+static void end_twin(struct process *twin)
+{
+    if (twin->up) process_crash(twin);
+    free(twin->statistics);
+    evals_free(twin->evals);
+}
+
 void plot_lay(struct run *run)
 {
     struct plot *plot = &run->plot;
     int nodes = run->plan.nodes;
-    while (!plot->script && nodes > 1) {
+    const char *wanted = run->options.plan.plot;
+    for (int tries = 0; tries < 200 && !plot->script; tries++) {
         const struct plot_script *script = &scripts[prng_below(&run->faults, ARRAY_LEN(scripts))];
-        if (nodes < script->nodes || (script->needs_log && !run->plan.log)) continue;
+        if (!fits(&run->plan, script) || (wanted && strcmp(wanted, script->name) != 0)) continue;
         *plot = (struct plot){.script = script, .step = -1, .since_us = run_now_us(run)};
         plot->a = (int)prng_below(&run->faults, (uint64_t)nodes);
         plot->b = (plot->a + 1 + (int)prng_below(&run->faults, (uint64_t)nodes - 1)) % nodes;
@@ -191,10 +267,11 @@ static bool begin(struct run *run)
     if (!peers_serve(run, text, sizeof text)) return false;
     for (int i = 0; i < run->plan.nodes; i++)
         if (run->processes[i].stop_asked_us) return false;
+    while (run->twins < plot->script->twins) add_twin(run, run->twins ? plot->b : plot->a);
     plot->step = 0;
     plot->since_us = run_now_us(run);
     run->result.process_fired[FAULT_PLOT]++;
-    snprintf(text, sizeof text, "%s (with node %d)", plot->script->name, plot->b);
+    snprintf(text, sizeof text, "is A of the plot %s, node %d is B", plot->script->name, plot->b);
     if (run->options.follow) story_sentence(&run->processes[plot->a], text);
     TRACE(run->trace, fault, run_now_us(run) - run->start_us, process_fault_kinds[FAULT_PLOT].name, plot->a, -1, -1, 0, text);
     return true;
@@ -202,12 +279,15 @@ static bool begin(struct run *run)
 
 void plot_end(struct run *run)
 {
-    for (int i = 0; i < run->plan.nodes && run->plot.script; i++) {
+    int count = run->plan.nodes + run->twins;
+    for (int i = 0; i < count && run->plot.script; i++) {
         struct process *process = &run->processes[i];
         if (process->restart_at_us == INT64_MAX) process->restart_at_us = 0;
-        for (int k = 0; k < run->plan.nodes; k++)
+        for (int k = 0; k < count; k++)
             if (process->clogged_until_us[k] == INT64_MAX) set_way(process, &run->processes[k], false);
+        if (process->twin_of) end_twin(process);
     }
+    run->twins = 0;
     run->plot = (struct plot){0};
 }
 

@@ -388,6 +388,15 @@ static bool host_mail_late(void *context, uint16_t from, uint16_t to)
 
 /* ---- life ---- */
 
+/* The process that this one knows by the name of a node: twins know each other. */
+static int seed_for(const struct process *process, int node)
+{
+    const struct run *run = process->run;
+    for (int i = run->plan.nodes; process->twin_of && i < run->plan.nodes + run->twins; i++)
+        if (run->processes[i].twin_of->index == node) return i;
+    return node;
+}
+
 static bool load_config(struct process *process, struct io *io, int shards)
 {
     const struct plan *plan = &process->run->plan;
@@ -399,11 +408,11 @@ static bool load_config(struct process *process, struct io *io, int shards)
     snprintf(memory_text, sizeof memory_text, "%" PRId64, plan->maxmemory);
     char id_text[16] = "0", seeds_text[PLAN_NODES_MAX * 16] = "", name[16];
     if (plan->is_cluster) {
-        snprintf(id_text, sizeof id_text, "%d", process->index + 1);
+        snprintf(id_text, sizeof id_text, "%d", (process->twin_of ? process->twin_of : process)->index + 1);
         io_sim_net_peer_port(process->world, 7000);
     }
     for (int i = 0, n = 0; i < plan->nodes; i++)
-        n += snprintf(seeds_text + n, sizeof seeds_text - (size_t)n, "%snode-%d:7000", i ? "," : "", i);
+        n += snprintf(seeds_text + n, sizeof seeds_text - (size_t)n, "%snode-%d:7000", i ? "," : "", seed_for(process, i));
     snprintf(name, sizeof name, "node-%d", process->index);
     static char *const compressions[] = {"no", "yes", "auto"};
     char *argv[] = {"weft-server",
@@ -617,7 +626,7 @@ void process_crash(struct process *process)
     process->running[RUN_LOG] = process->running[RUN_CLUSTER] = false;
     process->up = false;
     process->stop_asked_us = 0;
-    link_process_crashed(process);
+    if (!process->twin_of) link_process_crashed(process);
 }
 
 void process_stop(struct process *process)

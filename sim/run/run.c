@@ -3,6 +3,7 @@
 #include "sim/oracle/evals.h"
 #include "sim/oracle/listen.h"
 #include "sim/oracle/clocks.h"
+#include "sim/oracle/digests.h"
 #include "sim/oracle/peers.h"
 #include "sim/run/run.h"
 
@@ -169,6 +170,7 @@ static void finish(struct run *run)
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++)
         run->result.world_fired[i] = io_sim_fault_fired(run->world, (enum io_sim_fault)i);
     run->result.hash = io_sim_trace_hash(run->world);
+    plot_end(run);
     for (int i = 0; i < run->client_count; i++) client_free(&run->clients[i]);
     for (int i = 0; i < run->plan.nodes; i++) {
         struct process *process = &run->processes[i];
@@ -501,6 +503,20 @@ static void gather(struct run *run)
     run->night = false;
 }
 
+/* One node comes to differ, as by a bug. */
+static void rot(struct run *run)
+{
+    struct process *process = &run->processes[prng_below(&run->faults, (uint64_t)run->plan.nodes)];
+    digests_prepare(process);
+    settle(run, "when keys were made that shall differ");
+    await_peers(run, peers_are_settled, "when keys were made that shall differ");
+    if (!goes_on(run)) return;
+    digests_damage(process);
+    settle(run, "when keys were made to differ");
+    digests_end_damage(process);
+    await_peers(run, digests_have_mended, "when keys were made to differ");
+}
+
 /* What is left of one writer's oracles when there are many. */
 static void judge_peers(struct run *run)
 {
@@ -517,7 +533,9 @@ static void judge_peers(struct run *run)
         units_check_rest(&run->processes[i]);
         process_check_config(&run->processes[i]);
     }
+    if (goes_on(run) && run->plan.rots) rot(run);
     if (goes_on(run)) idle(run);
+    if (goes_on(run)) digests_compare(run);
     if (goes_on(run)) stop(run);
 }
 

@@ -92,6 +92,7 @@ struct turn { /* of a shard: the one that stands still in the middle, or the las
 struct process {
     struct run *run;
     int index;
+    const struct process *twin_of; /* it has the same cluster-node-id, and no clients (plot.c); NULL: its own */
     struct io_world *world;
     struct node *node;
     struct config config;
@@ -446,6 +447,7 @@ struct run {
     struct io_world *world;
     struct trace *trace;
     struct process processes[PLAN_NODES_MAX];
+    int twins; /* that stand behind those of the plan */
     struct client *clients;
     int client_count;
     struct link *links;

@@ -25,7 +25,7 @@ static int collect(struct run *run, struct candidate *out, int64_t *next_us)
 {
     int64_t now = run_now_us(run);
     int count = 0;
-    for (int p = 0; p < run->plan.nodes; p++) {
+    for (int p = 0; p < run->plan.nodes + run->twins; p++) {
         struct process *process = &run->processes[p];
         if (!process->up) {
             if (process->restart_at_us < *next_us) *next_us = process->restart_at_us;
