@@ -14,7 +14,7 @@ enum amount { AMOUNT_INTEGER, AMOUNT_REAL, AMOUNT_SCORE };
 
 /* With `bytes` behind it, to which the slices refer. */
 struct change {
-    uint64_t stamp;
+    uint64_t stamp, deadline_from; /* who has set the deadline that it has or knows; 0: nobody */
     struct slice seen, key, cell, value;
     int64_t deadline_ms;
     uint16_t partition;
@@ -24,7 +24,7 @@ struct change {
     enum amount amount;
     enum list_act list;
     int64_t index, elements, len; /* of a list: where, how many, and how long it was for its maker, or -1 */
-    bool is_flush, clears, has_deadline, is_open, is_gone;
+    bool is_flush, clears, is_open, is_gone;
     bool is_of_group; /* of a stream: it decides about the key's type, no more */
     char bytes[];
 };
@@ -171,7 +171,7 @@ bool fold_add(struct fold *fold, const struct record *record, uint8_t db)
     *newest = record->stamp;
     struct change read = {.stamp = record->stamp, .partition = record->partition, .db = db};
     understand(&read, record);
-    read.has_deadline = record->flags & RECORD_DEADLINE && record->deadline_from == record->stamp;
+    read.deadline_from = record->flags & RECORD_DEADLINE ? record->deadline_from : 0;
     read.deadline_ms = record->deadline_ms;
     size_t bytes = record->seen.len + record->key.len + read.cell.len + read.value.len;
     struct change *change = malloc(sizeof *change + bytes);
@@ -468,7 +468,7 @@ static bool is_write(const struct change *c)
 /* What the whole key has been through. */
 struct past {
     struct sight cleared;
-    uint64_t newest, clash, deleted;
+    uint64_t newest, clash, deleted, deadline_from;
     enum fold_type type;
     int64_t deadline_ms;
 };
@@ -479,7 +479,10 @@ static void look_back(struct past *past, struct change **changes, size_t count)
         const struct change *c = changes[i];
         if (c->clears) see(&past->cleared, c);
         if (c->act == ACT_DELETE && c->stamp > past->deleted) past->deleted = c->stamp;
-        if (c->has_deadline) past->deadline_ms = c->deadline_ms;
+        if (c->deadline_from > past->deadline_from) { /* its own, or it has seen one that is lost */
+            past->deadline_from = c->deadline_from;
+            past->deadline_ms = c->deadline_ms;
+        }
         if (!is_write(c)) continue;
         past->newest = c->stamp;
         past->type = c->type;

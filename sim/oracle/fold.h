@@ -8,7 +8,7 @@
  *    newest write that its maker had seen, and all older ones. DEL of a string takes all that is older.
  *  - Increments add up on top of it, in the order of their stamps, but for those that a write or removal had seen.
  *  - An element of a list stands where its maker saw its neighbours, and is there until somebody who saw it removes it.
- *  - The newest deadline counts.
+ *  - The newest deadline counts; also that of a change which is lost, if one that stays had seen it.
  *  - A stream also knows how many IDs it had since it was cleared, and the last one of these. Its consumer groups are
  *    left to test/unit/group_fold.h.
  *

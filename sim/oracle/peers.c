@@ -440,6 +440,7 @@ struct peers {
     struct bitmap256 merged;           /* partitions, since they were compared */
     unsigned compared;                 /* the last one */
     int64_t credit;                    /* bytes that may be compared */
+    bool is_over;                      /* all was compared: what differs from now on is meant to */
     struct notch {
         const struct link *link;
         const struct op *op;
@@ -640,6 +641,7 @@ static void check_mended(struct run *run)
 void peers_compare(struct run *run)
 {
     check_mended(run);
+    run->peers->is_over = true;
     int64_t dead_ms = dead_somewhere_ms(run);
     struct holding first = read_node(&run->processes[0], dead_ms, true);
     for (int i = 1; i < run->plan.nodes && !run->result.finding.found; i++) {
@@ -718,7 +720,7 @@ static bool have_same_changes(const struct process *one, const struct process *o
 static void compare_some(struct run *run)
 {
     struct peers *peers = run->peers;
-    if (peers->credit <= 0 || bitmap_is_empty(&peers->merged)) return;
+    if (peers->is_over || peers->credit <= 0 || bitmap_is_empty(&peers->merged)) return;
     int next = peers->compared + 1 < PARTITION_COUNT ? bitmap_next(&peers->merged, peers->compared + 1) : -1;
     uint16_t p = (uint16_t)(peers->compared = (unsigned)(next < 0 ? bitmap_next(&peers->merged, 0) : next));
     const struct process *before = NULL;

@@ -421,7 +421,11 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
     enum merge_result result = merge_put(&place->merge, record);
     bool is_orphan =
         UNLIKELY(result == MERGE_WAITS) && expect_less(shard->node->cluster, place, record, seen);
-    if (is_orphan) result = merge_put(&place->merge, record);
+    if (is_orphan) {
+        place->merge.puts_orphan = !place->lacks_keys;
+        result = merge_put(&place->merge, record);
+        place->merge.puts_orphan = false;
+    }
     if (UNLIKELY(result == MERGE_REFUSED) && stamp_replica(record->stamp) != place->merge.clock.replica) {
         /* It is passed over, or all changes that have seen it would wait for ever. One that needs what was lost
          * with a node, as the removal of a list's element does, is lost with that, and on all nodes alike. */

@@ -559,7 +559,7 @@ static void add_key(struct place *place, const struct key *key)
         k->type = (uint8_t)item_type(place->entry.item);
         k->newest = k->deadline_from = STAMP_SETTLED;
         k->deadline.ms = item_deadline(place->entry.item);
-    } else if (!place->own) {
+    } else if (!place->own && (!m->puts_orphan || MUTANT(orphan_is_evicted))) {
         key_miss(u, k, STAMP_SETTLED); /* unless the change creates it, the key was evicted here */
     }
 }

@@ -62,6 +62,7 @@ struct merge {
         *vector; /* the newest stamp that was put in of each other replica: what a change here has seen */
     uint16_t vector_count;
     bool puts;        /* a peer's change is being put in: its records are not this node's */
+    bool puts_orphan; /* ... whose key a change that is lost may have created; nothing was evicted here */
     crdt_ref flushes; /* unsettled FLUSHDBs: they also meet what arrives later */
     uint64_t newest;  /* change that was made here */
     uint64_t apart;   /* nobody will be told of own changes after this stamp; 0: they are */
