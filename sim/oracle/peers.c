@@ -435,7 +435,7 @@ struct peers {
     /* Of each replica that is gone, up to which change none may be lost: there always was a node that had it. */
     uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
-    bool any_forgot;                   /* changes that it had made alone, for want of room */
+    bool any_forgot;                   /* changes that it had made alone, for want of room or in a split */
     bool any_returned;                 /* changes of a node that was given up: these come key by key */
     struct bitmap256 merged;           /* partitions, since they were compared */
     unsigned compared;                 /* the last one */
@@ -519,12 +519,26 @@ void peers_life_ends(struct process *process)
         }
 }
 
+/* It waits no more for a node that has given it up, too: what it settles now is lost if that one goes on. */
+static bool is_split(const struct process *process)
+{
+    const struct cluster *own = process->node->cluster;
+    for (int i = 0; i < process->run->plan.nodes; i++) {
+        const struct process *other = &process->run->processes[i];
+        const struct cluster *its = other->up && other != process ? other->node->cluster : NULL;
+        if (its && own->members.of[atomic_load(&its->replica)].state == MEMBER_GONE &&
+            member_is_out(&its->members, atomic_load(&own->replica)) && atomic_load(&its->serves))
+            return true;
+    }
+    return false;
+}
+
 void peers_look_at(struct process *process)
 {
     uint16_t *seen = &process->run->peers->replicas[process->index],
              replica = atomic_load(&process->node->cluster->replica);
     process->run->peers->any_returned |= atomic_load(&process->node->cluster->returned_changes) > 0;
-    process->run->peers->any_forgot |= process->node->cluster->shared_horizon != 0;
+    process->run->peers->any_forgot |= process->node->cluster->shared_horizon != 0 || is_split(process);
     compare_some(process->run);
     check_tally(process);
     if (*seen == replica) return;
@@ -696,7 +710,7 @@ static bool have_same_frames(const struct cluster *a, const struct cluster *b, u
     const struct cluster_peer *ours = &a->peers[replica], *theirs = &b->peers[replica];
     return ours->received && ours->received == theirs->received && !ours->next && !theirs->next &&
            replica != atomic_load(&a->replica) && replica != atomic_load(&b->replica) &&
-           a->members.of[replica].round == b->members.of[replica].round;
+           ours->birth == theirs->birth;
 }
 
 static bool have_same_changes(const struct process *one, const struct process *other, uint16_t p)
@@ -793,6 +807,11 @@ static int64_t read_sum(struct process *process, int type, int number)
     return read_number(process, type, type == COUNT_STRINGS ? name : type == COUNT_FIELDS ? "counts" : "scores", number);
 }
 
+static bool has_counted(const struct op *op)
+{
+    return op->executed && op->reply_len && op->reply[0] == ':';
+}
+
 bool peers_notch(struct client *client)
 {
     struct peers *peers = client->run->peers;
@@ -817,8 +836,7 @@ static void check_tally(struct process *process)
     int64_t tally = read_number(process, COUNT_STRINGS, TALLY, 0);
     for (int i = 0; i < peers->notch_count; i++) {
         const struct link *link = peers->notches[i].link;
-        const struct op *op = peers->notches[i].op;
-        bool is_made = op->executed && op->reply_len && op->reply[0] == ':';
+        bool is_made = has_counted(peers->notches[i].op);
         bool is_own = is_made && link->process == process && link->life == process->life && !peers->any_forgot;
         int times = tally >> 2 * i & 3;
         if (times > is_made || times < is_own)
@@ -879,16 +897,30 @@ static bool read_causes(const struct op *op, int64_t values[CAUSES])
     return true;
 }
 
+/* Increments of b without one of a: their node began to serve between both. */
+static int64_t count_uncaused(const struct run *run)
+{
+    int64_t count = 0;
+    for (const struct link *link = run->links; link; link = link->next)
+        for (size_t i = 1; i < link->count; i++) {
+            const struct op *op = link->ops[i];
+            count += op->family == FAMILY_CAUSE && op->argc == 2 && slice_equal(op->argv[1], SLICE("cause:b")) && has_counted(op) &&
+                     !has_counted(link->ops[i - 1]);
+        }
+    return count;
+}
+
 void peers_check_causes(struct run *run)
 {
     int64_t v[CAUSES];
     if (!run->plan.is_causal || run->peers->any_returned) return;
+    int64_t uncaused = count_uncaused(run);
     for (const struct link *link = run->links; link; link = link->next)
         for (size_t i = 0; i < link->count; i++) {
             const struct op *op = link->ops[i];
             if (op->family != FAMILY_CAUSE || !op->executed || !slice_equal(op->argv[0], SLICE("MGET")) || !read_causes(op, v))
                 continue;
-            if (v[CAUSE_A] >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C] && v[CAUSE_X] == v[CAUSE_Y]) continue;
+            if (v[CAUSE_A] + uncaused >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C] && v[CAUSE_X] == v[CAUSE_Y]) continue;
             struct trace_place place = {.client = link->client, .node = link->process->index, .shard = -1, .op = op->number};
             run_fail(run, ORACLE_PEERS, &place,
                      "effects without their causes: a client has seen a %" PRId64 ", b %" PRId64 ", c %" PRId64
