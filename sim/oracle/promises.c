@@ -95,7 +95,7 @@ void promises_look_at(struct process *process)
     struct promises *seen = &process->promises;
     uint16_t serves_as = atomic_load(&c->serves) ? atomic_load(&c->replica) : 0;
     for (uint16_t r = 1; r < c->members.end; r++) {
-        if (c->peers[r].received > seen->received[r]) check_sender(process, r);
+        if (c->peers[r].received > seen->received[r] && c->peers[r].has_begun) check_sender(process, r);
         seen->received[r] = c->peers[r].received;
     }
     if (serves_as && serves_as != seen->serves_as) (c->born_us == c->now_us ? check_founder : check_newcomer)(process);

@@ -645,7 +645,7 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
     draw_churn(plan, options);
     draw_plots(plan, options);
-    plan->rots = !evicts && prng_below(&merge, 4) == 0;
+    plan->rots = !evicts && prng_below(&merge, 3) == 0 && plan->look_cost_us <= 10; /* or summing up takes minutes */
     reconcile(plan);
     pace(plan);
 }

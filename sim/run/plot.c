@@ -41,6 +41,7 @@ enum act {
     REPLACE, /* its disk is empty */
     START,
     STALL, /* its log, for so many ms */
+    PAUSE, /* ... all of it */
     /* These wait: */
     JOINS,
     COPIES,
@@ -50,7 +51,7 @@ enum act {
 static const struct plot_script {
     const char *name;
     int nodes; /* at least */
-    enum { NEEDS_LOG = 1, NEEDS_TIME } needs;
+    enum { NEEDS_LOG = 1, NEEDS_TIME, NEEDS_SOURCE /* B is who A will copy from */ } needs;
     struct step {
         enum act act;
         uint8_t who, whom; /* sets of enum part */
@@ -62,9 +63,13 @@ static const struct plot_script {
     /* A change is lost with the only one who has built upon it. */
     {"lost", 3, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {COUNT, B}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST},
-      {OPEN, A, REST}, {PART, REST, REST}, {START, A | B}, {WAIT, .number = 300}}},
+      {OPEN, A, REST}}},
+    /* The same, and newcomers copy while it still waits: the others cannot tell each other that it is lost. */
+    {"waiting", 4, 0,
+     {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {COUNT, B}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST},
+      {OPEN, A, REST}, {PART, REST, REST}, {START, A | B}, {WAIT, .number = 250}, {BREAK, A | B, REST}, {WAIT, .number = 400}}},
     /* A node's next life overtakes its last one. */
-    {"overtaken", 3, 0,
+    {"overtaken", 3, NEEDS_SOURCE,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {CLOG, B, REST}, {KILL, A}, {BREAK, A, REST}, {OPEN, A, REST}, {START, A},
       {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
     /* Who has a node's last changes is away when it returns. */
@@ -102,6 +107,10 @@ static const struct plot_script {
     {"short", 3, 0,
      {{PART, REST, A | B}, {KILL, A}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A}, {BREAK, REST, A | B},
       {START, A}, {WAIT, .number = 20}}},
+    /* A member hears of a life's end, and in the same turn of its first changes. */
+    {"asleep", 3, 0,
+     {{KILL, A}, {START, A}, {SERVES, A}, {CLOG, A, B}, {PAUSE, B, .number = 400}, {COUNT, A}, {WAIT, .number = 30}, {KILL, A},
+      {START, A}, {JOINS, A}, {WAIT, .number = 5}}},
     /* Two lives take one number, as the second one hears nothing of the first. */
     {"reborn", 3, 0,
      {{PART, REST, A | B}, {KILL, A}, {BREAK, REST, A}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
@@ -170,6 +179,7 @@ static bool act(const struct step *step, struct process *who)
     struct run *run = who->run;
     const struct cluster *cluster = who->up ? who->node->cluster : NULL;
     bool serves = cluster && atomic_load(&cluster->serves);
+    int64_t until_us = run_now_us(run) + step->number * 1000;
     switch (step->act) {
     case COUNT: return serves && peers_notch(process_operator(who));
     case KILL:
@@ -188,8 +198,9 @@ static bool act(const struct step *step, struct process *who)
         who->restart_at_us = 0;
         return who->up;
     case STALL:
-        who->starved_until_us[RUN_LOG] = run_now_us(run) + step->number * 1000;
-        if (who->starved_until_us[RUN_LOG] > run->hindered_until_us) run->hindered_until_us = who->starved_until_us[RUN_LOG];
+    case PAUSE:
+        *(step->act == PAUSE ? &who->paused_until_us : &who->starved_until_us[RUN_LOG]) = until_us;
+        if (until_us > run->hindered_until_us) run->hindered_until_us = until_us;
         return true;
     case JOINS: return cluster && cluster->life == CLUSTER_JOINS;
     case COPIES: return cluster && (cluster->source || serves);
@@ -257,6 +268,7 @@ void plot_lay(struct run *run)
         *plot = (struct plot){.script = script, .step = -1, .since_us = run_now_us(run)};
         plot->a = (int)prng_below(&run->faults, (uint64_t)nodes);
         plot->b = (plot->a + 1 + (int)prng_below(&run->faults, (uint64_t)nodes - 1)) % nodes;
+        if (script->needs == NEEDS_SOURCE) plot->b = plot->a == 0;
     }
 }
 

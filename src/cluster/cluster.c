@@ -376,7 +376,8 @@ bool cluster_take_mark(struct cluster *c, uint16_t replica, const uint8_t *body,
     struct cluster_peer *peer = &c->peers[replica];
     struct frame_head mark;
     if (frame_read_head(&body, &len, &mark) != 0 || len) return false;
-    if (!peer->is_counted) return true;
+    bool is_out = member_is_out(&c->members, replica); /* frames before it may have been dropped */
+    if (!peer->is_counted || (is_out && !MUTANT(mark_skips_frames))) return true;
     bool is_first = !peer->has_begun || !peer->received;
     if (is_first) {
         peer->received = peer->applied = mark.number; /* all before it has gone, and may be in the copy */
