@@ -21,6 +21,7 @@
 
 #define LOOK_US     1000
 #define RUSH_US     200
+#define RUSH_MAX    500 /* lines */
 #define PATIENCE_US 8000000 /* for what a step waits for */
 #define STEPS_MAX   20
 
@@ -168,7 +169,7 @@ static bool act_between(const struct step *step, struct process *who, struct pro
 static void rush(struct run *run, const struct cluster *newcomer, const char *format)
 {
     char line[64];
-    if (!format || !newcomer->source) return;
+    if (!format || !newcomer->source || run->plot.rushed++ >= RUSH_MAX) return;
     snprintf(line, sizeof line, format, (int)prng_below(&run->faults, 1000));
     client_say(process_operator(&run->processes[member_node(newcomer->source) - 1]), line);
 }
@@ -312,6 +313,6 @@ void plot_go_on(struct run *run)
         if ((step && step->act == END) || now_us > plot->since_us + PATIENCE_US)
             plot_end(run);
         else if (!(step ? take_step(run, step) : begin(run)))
-            plot->next_us = now_us + (step && step->line ? RUSH_US : LOOK_US);
+            plot->next_us = now_us + (step && step->line && plot->rushed < RUSH_MAX ? RUSH_US : LOOK_US);
     }
 }

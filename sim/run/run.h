@@ -402,6 +402,7 @@ struct plot {
     const struct plot_script *script; /* NULL: none is laid, or under way */
     int a, b;                         /* nodes */
     int step, node, round;            /* step -1: it waits until all serve */
+    int rushed;                       /* lines */
     int64_t since_us, next_us;        /* when the step began; when it goes on */
 };
 void plot_lay(struct run *run); /* unless one is */

@@ -139,9 +139,10 @@ void cluster_begin_life(struct cluster *c, enum cluster_life life)
     if (life == CLUSTER_LIVES) {
         member_serve(&c->members, replica);
         c->is_torn = false;
-        for (uint16_t r = 1; r < c->members.end;
-             r++) /* what this node has of those who are gone is all there is */
-            if (member_is_out(&c->members, r)) c->peers[r].is_counted = false;
+        /* What this node has of those who are gone is all there is. They count until that is in. */
+        for (uint16_t r = 1; r < c->members.end; r++)
+            if (member_is_out(&c->members, r))
+                c->peers[r].is_counted &= c->peers[r].has_begun && c->peers[r].next;
         order_begin(c);
         atomic_store(&c->has_served, true);
         atomic_store(&c->serves, true);

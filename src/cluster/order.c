@@ -50,7 +50,8 @@ bool order_read(struct cluster_frame *frame, const uint8_t **at, size_t *len)
 
 static bool is_past(const struct cluster *c, uint64_t life)
 {
-    return life / MEMBER_REPLICAS < c->members.of[life % MEMBER_REPLICAS].round && !MUTANT(causes_of_old_round);
+    return life / MEMBER_REPLICAS < c->members.of[life % MEMBER_REPLICAS].round &&
+           !MUTANT(causes_of_old_round);
 }
 
 /* The shards have got it, or will before what comes now. */
