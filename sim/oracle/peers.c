@@ -558,7 +558,9 @@ bool peers_can_spare(const struct process *process)
     for (int i = 0; run->peers && i < run->plan.nodes; i++) {
         const struct process *other = &run->processes[i];
         const struct cluster *cluster = other != process && other->up && !other->stop_asked_us ? other->node->cluster : NULL;
-        others += cluster && atomic_load(&cluster->serves) && !member_is_out(&cluster->members, atomic_load(&cluster->replica));
+        uint16_t replica = cluster ? atomic_load(&cluster->replica) : 0;
+        bool was_replaced = cluster && process->up && member_last_life(&process->node->cluster->members, cluster->node) != replica;
+        others += cluster && atomic_load(&cluster->serves) && !member_is_out(&cluster->members, replica) && !was_replaced;
     }
     return !run->peers || others;
 }

@@ -46,7 +46,7 @@ enum act {
     /* These wait: */
     JOINS,
     COPIES,
-    SERVES, /* meanwhile its source gets the line again and again, with a number for %d */
+    SERVES, /* meanwhile its source gets the line again and again, with the next number for %d */
 };
 
 static const struct plot_script {
@@ -94,7 +94,7 @@ static const struct plot_script {
       {OPEN, A, NOT_A}, {WAIT, .number = 300}}},
     /* A counter is hot while it is copied. */
     {"hot", 2, 0,
-     {{KILL, A}, {START, A}, {SERVES, A, .line = "INCR {hot}"}}},
+     {{KILL, A}, {START, A}, {SERVES, A, .line = "INCRBY hot %d"}}},
     /* Keys die while they are copied. */
     {"mayflies", 2, 0,
      {{STOP, A}, {START, A}, {SERVES, A, .line = "SET mayfly%d 1 PX 1"}}},
@@ -170,7 +170,7 @@ static void rush(struct run *run, const struct cluster *newcomer, const char *fo
 {
     char line[64];
     if (!format || !newcomer->source || run->plot.rushed++ >= RUSH_MAX) return;
-    snprintf(line, sizeof line, format, (int)prng_below(&run->faults, 1000));
+    snprintf(line, sizeof line, format, run->plot.rushed);
     client_say(process_operator(&run->processes[member_node(newcomer->source) - 1]), line);
 }
 

@@ -350,6 +350,7 @@ bool cluster_take_frame(struct cluster *c, uint16_t replica, uint8_t *body, size
         free(frame);
         return false;
     }
+    if (!peer->has_begun) peer->applied = head.number - 1; /* the copy will have these */
     peer->received = head.number;
     peer->is_reported &= !member_lives(&c->members, replica);
     if (MUTANT(arrived_counts)) peer->time = head.time;
@@ -394,7 +395,7 @@ bool cluster_take_mark(struct cluster *c, uint16_t replica, const uint8_t *body,
 static void confirm(const struct cluster *c, struct cluster_peer *peer)
 {
     bool is_due = peer->asks || c->now_us >= sooner(peer->told_us, c->cut_us) + MARK_US;
-    if (peer->told == peer->applied || !is_due || !link_works(peer->in)) return;
+    if (peer->told == peer->applied || !is_due || !peer->has_begun || !link_works(peer->in)) return;
     peer->told = peer->applied;
     peer->told_us = c->now_us;
     peer->asks = false;

@@ -380,10 +380,11 @@ static void take_confirm(struct cluster_link *link, const uint8_t *body, size_t 
         number = c->number;
         link->told_mark = 0; /* it waits for the first sign */
         c->cut_us = 0;
-    } else if (!peer->has_told && number + 1 < c->ring_first) { /* what it lacks is not kept any more */
+    } else if (number + 1 < c->ring_first) { /* what it lacks is not kept any more */
         member_advance(&c->members, link->replica, MEMBER_LOST);
     }
-    if ((number > peer->confirmed || !peer->has_told) && number <= c->number) peer->confirmed = number;
+    /* It may be less than before: a newcomer has wanted only what follows, and then taken another's word. */
+    if (number <= c->number) peer->confirmed = number;
     peer->has_told = true;
 }
 

@@ -638,6 +638,22 @@ static void connections_of_a_node_are_reset(void **state)
     duo_free(d);
 }
 
+static void a_broken_connection_loses_what_was_clogged(void **state)
+{
+    struct duo *d = duo_new(15);
+    duo_connect(d);
+    io_sim_clog(d->client, d->server, true);
+    peer_send(d->peers[0], "lost", 4);
+    go_on(d, 1000);
+    io_sim_break(d->server, d->client);
+    io_sim_clog(d->client, d->server, false);
+    go_on(d, 10000);
+    assert_int_equal(d->peers[0]->end_result, -ECONNRESET);
+    assert_int_equal(d->door.peers[0]->end_result, -ECONNRESET);
+    assert_int_equal(d->door.peers[0]->in_len, 0);
+    duo_free(d);
+}
+
 /* ---- ways, by the tick ---- */
 
 /* Nodes: 0 node-0, 1 server, 2 client, 3 and 4 others. Whether a pattern of closed ways fits a fault that was
@@ -1002,6 +1018,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(connects_over_a_cut_time_out),
         cmocka_unit_test(keepalive_ends_a_cut_connection),
         cmocka_unit_test(connections_of_a_node_are_reset),
+        cmocka_unit_test(a_broken_connection_loses_what_was_clogged),
         cmocka_unit_test(the_tick_closes_ways_for_a_time),
         cmocka_unit_test(freezing_opens_all_ways),
         cmocka_unit_test(a_crashed_node_starts_again),
