@@ -12,7 +12,10 @@ static void delete_keys(struct command_context *ctx)
     int64_t deleted = 0;
     for (int i = 1; i < ctx->argc; i++) {
         struct entry entry;
-        if (!command_open(ctx, i, &entry)) continue;
+        if (!command_open(ctx, i, &entry)) {
+            mutate_key_invalidate(&entry);
+            continue;
+        }
         CHECK(mutate_key_delete(&entry, RECORD_DELETED) == VALUE_OK);
         entry_notify(&entry, CONFIG_EVENT_GENERIC, "del");
         deleted++;

@@ -364,6 +364,12 @@ void entry_emit(struct entry *entry, enum record_op op, const struct slice *args
     if (env->record_sink) hand_on(entry, op, name, args, args_count, 0);
 }
 
+void entry_emit_for_peers(struct entry *entry, enum record_op op, const struct slice *args, int args_count)
+{
+    entry->partition->sequence++;
+    if (entry->partition->env->record_sink) hand_on(entry, op, name_of(entry), args, args_count, 0);
+}
+
 void entry_emit_part(struct entry *entry, enum record_op op, const struct slice *args, int args_count)
 {
     entry->partition->sequence++;

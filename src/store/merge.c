@@ -949,7 +949,7 @@ static void add_deadline(struct record *record, struct change *c, const struct c
     bool sets = record->op == RECORD_STRING_SET || record->op == RECORD_KEY_EXPIRE;
     c->deadline_from = record->stamp;
     c->deadline_ms = sets ? record_arg_int(record, record->args_count - 1) : ITEM_NO_DEADLINE;
-    if (!sets && !c->clears) {
+    if (!sets && (!c->clears || c->action == DELETE)) { /* what outlives a DEL still ends */
         c->deadline_from = key->deadline_from;
         c->deadline_ms = key->deadline.ms;
         if (key->deadline_from <= STAMP_SETTLED && key->deadline.ms == ITEM_NO_DEADLINE) return;

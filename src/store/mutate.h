@@ -45,6 +45,8 @@ static inline void mutate_unit_end(struct store_env *env)
 
 /* ---- keys ---- */
 int mutate_key_delete(struct entry *entry, enum record_delete_reason reason); /* entry becomes absent */
+/* A client has deleted an absent key. With peers that is a change, as they may have it. */
+void mutate_key_invalidate(struct entry *entry);
 /* deadline_ms: absolute, or ITEM_NO_DEADLINE (PERSIST). The caller has dealt with deadlines in the past. */
 int mutate_key_expire(struct entry *entry, int64_t deadline_ms);
 /* Moves the value of `from` (present) to the key of `to` (whatever was there is deleted), with its deadline;
@@ -90,6 +92,8 @@ int mutate_string_add_float(struct entry *entry, struct slice delta, struct slic
 int entry_create_collection(struct entry *entry, enum item_type type, uint32_t area_len);
 /* Emits one record for a change that has just been made, wakes watchers, counts it. */
 void entry_emit(struct entry *entry, enum record_op op, const struct slice *args, int args_count);
+/* The same, where nothing has changed for the clients of this node. */
+void entry_emit_for_peers(struct entry *entry, enum record_op op, const struct slice *args, int args_count);
 /* More of the change that was told last, for the record sink, which there is. */
 void entry_emit_part(struct entry *entry, enum record_op op, const struct slice *args, int args_count);
 /* The same for `count` changes at once. False, and nothing is done: somebody takes records and needs them. */

@@ -24,6 +24,14 @@ int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
     return VALUE_OK;
 }
 
+void mutate_key_invalidate(struct entry *entry)
+{
+    int64_t why = RECORD_DELETED;
+    if (LIKELY(!entry->partition->env->peers)) return;
+    partition_bury(entry);
+    entry_emit_for_peers(entry, RECORD_KEY_DELETE, &(struct slice){(const char *)&why, sizeof why}, 1);
+}
+
 int mutate_key_expire(struct entry *entry, int64_t deadline_ms)
 {
     CHECK(entry->item);
