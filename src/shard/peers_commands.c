@@ -16,7 +16,8 @@ void cmd_wait(struct command_context *ctx)
 {
     struct command_wait wait = {0};
     if (!command_arg_int(ctx, 1, &wait.peers) || !command_arg_timeout_ms(ctx, 2, &wait.timeout_ms)) return;
-    int64_t count = peers_with(ctx->shard->node, ctx->session->told);
+    /* What its own transaction or script has written is told when that ends. */
+    int64_t count = ctx->shard->untold ? 0 : peers_with(ctx->shard->node, ctx->session->told);
     if (count >= wait.peers || !command_wait(ctx, &wait)) reply_integer(ctx->reply, count);
 }
 

@@ -248,6 +248,14 @@ def away_and_given_up(t):
         wait_until(lambda: {key: x[1] for key, x in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
 
 
+@suite.test
+def wait_counts_nobody_for_its_own_transaction(t):
+    with Cluster(t, 2) as cluster:
+        replies = run(cluster, 1, 'SET a 0', 'WAIT 1 5000', 'MULTI', 'WAIT 1 0', 'SET a 1', 'WAIT 1 0', 'EXEC')
+        equal(replies[-1], [1, b'OK', 0])
+        equal(run(cluster, 1, "EVAL redis.call('SET','a',2)return(redis.call('WAIT',1,0)) 0", 'WAIT 1 5000'), [0, 1])
+
+
 def count_in_a_new_life(cluster, node, times=1):
     """It starts without its data, and counts; a member has that."""
     cluster.nodes[node].kill()
