@@ -262,6 +262,7 @@ static int64_t least_limit(const struct process *process)
 bool process_may_evict(const struct process *process)
 {
     int64_t used = atomic_load(&process->node->budget.used_bytes), limit = least_limit(process);
+    if (process->node->cluster) limit = PEERS_CROWDED(limit);
     int64_t unknown = process->shards_end *
                       MEMORY_UNCOUNTED_MAX; /* what those who have no limit yet may keep to themselves */
     return used + uncounted_bytes(process) + unknown > limit;

@@ -27,6 +27,7 @@
 #define COPY_SHARE    4            /* of a shard's time, */
 #define COPY_SAVED_US 2000         /* ... which it may have saved for so long */
 #define TURN_US       2            /* without anything to do */
+#define BEHIND_MS     3000         /* the horizon of an idle cluster is not as old */
 #define PIECES_MAX    (16u << 20)  /* bytes on their way out: copies wait above that */
 
 /* ---- what is changed here ---- */
@@ -198,6 +199,18 @@ static bool outlives(void *context, const struct entry *entry)
     uint64_t horizon = atomic_load_explicit(&node->cluster->horizon, memory_order_relaxed);
     return (place_mode(place) == PLACE_HOLDS && !MUTANT(copy_expires)) ||
            merge_outlives(&place->merge, entry, horizon);
+}
+
+static bool crowds(void *context, const struct partition *partition)
+{
+    const struct node *node = context;
+    const struct store_env *env = partition->env;
+    int64_t limit = (int64_t)env->config->maxmemory_bytes;
+    uint64_t horizon = atomic_load_explicit(&node->cluster->horizon, memory_order_relaxed);
+    return limit &&
+           atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed) > PEERS_CROWDED(limit) &&
+           stamp_ms(horizon << STAMP_REPLICA_BITS) < env->now_ms - BEHIND_MS &&
+           peers_let_evict(node, partition);
 }
 
 static int64_t settled_ms(void *context, const struct partition *partition)
@@ -1148,8 +1161,8 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
     struct io *io = node->host.io_create(node->host.context, &code);
     bool good = io && secure_links(io, config, &host.tls_in, &host.tls_out, error, error_len);
     if (good) node->cluster = cluster_create(&host, io, config, node->partitions, error, error_len);
-    node->peers =
-        (struct store_peers){adds, outlives, peers_tell_heard, peers_hear, settled_ms, holds_back, node};
+    node->peers = (struct store_peers){adds,       outlives,   crowds,     peers_tell_heard,
+                                       peers_hear, settled_ms, holds_back, node};
     if (node->cluster) return true;
     if (io)
         node->host.io_destroy(node->host.context, io);

@@ -36,6 +36,8 @@ void peers_rest(struct shard *shard);  /* at the end of each turn */
 
 /* Not while a copy of the partition is on its way here: it would be one of nothing whole. */
 bool peers_let_evict(const struct node *node, const struct partition *partition);
+/* Above so much of maxmemory, dead keys that are kept for a silent peer are evicted, by any policy. */
+#define PEERS_CROWDED(limit) ((limit) - (limit) / 4)
 /* A change of a partition that is held. Stamps it, and tells the others if it was made here. */
 void peers_tell(struct shard *shard, struct record *record);
 /* So is a message: the channel's partition is held. */

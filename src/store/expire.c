@@ -47,10 +47,15 @@ void store_expire_item(struct partition *partition, slab_handle handle, int *ste
         return;
     }
     if (item_is_expired(entry.item, partition->env)) {
-        if (entry_outlives(&entry))
-            look_again(partition, handle);
-        else
+        const struct store_peers *peers = partition->env->peers;
+        if (!entry_outlives(&entry)) {
             entry_expire(&entry);
+        } else if (peers->crowds && peers->crowds(peers->context, partition)) {
+            partition->env->stats.evicted_keys++;
+            mutate_key_delete(&entry, RECORD_EVICTED);
+        } else {
+            look_again(partition, handle);
+        }
         return;
     }
     if (item_type(entry.item) == ITEM_HASH) {

@@ -55,6 +55,8 @@ struct store_peers {
     void (*adds)(void *context, const struct entry *entry, struct slice element);
     /* The key's deadline has passed: must it stay, hidden, since a peer may have moved the deadline? */
     bool (*outlives)(void *context, const struct entry *entry);
+    /* ... but memory is short, and a peer so far behind that this would last: it is evicted. */
+    bool (*crowds)(void *context, const struct partition *partition);
     /* What the partition has of others, for its image; and from there, when it is loaded. `room`: for
      * what the record refers to. */
     void (*tell_heard)(void *context, const struct partition *partition, struct record *record,

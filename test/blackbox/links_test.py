@@ -256,6 +256,21 @@ def wait_counts_nobody_for_its_own_transaction(t):
         equal(run(cluster, 1, "EVAL redis.call('SET','a',2)return(redis.call('WAIT',1,0)) 0", 'WAIT 1 5000'), [0, 1])
 
 
+@suite.test
+def dead_keys_that_wait_for_a_dead_peer_make_room(t):
+    with Cluster(t, 2) as cluster, cluster.nodes[1].conn() as c:
+        cluster.nodes.pop(2).kill()
+        c.pipeline([('SET', 'live%d' % i, 'x' * 100) for i in range(1000)])
+        wait_until(lambda: int(cluster.info(1)['cluster_horizon_age_ms']) > 3200, 20, 'the horizon stands')
+        used = int(re.search(rb'used_memory:(\d+)', c('INFO', 'memory')).group(1))
+        c('CONFIG', 'SET', 'maxmemory', used + (24 << 20), 'maxmemory-policy', 'noeviction')
+        for batch in range(50):     # 50 MB, and none is refused
+            replies = c.pipeline([('SET', 'short%d-%d' % (batch, i), 'x' * 10000, 'PX', 1) for i in range(100)])
+            equal(set(replies), {('+', b'OK')})
+            time.sleep(0.03)
+        equal(len(c('KEYS', '*')), 1000)
+
+
 def count_in_a_new_life(cluster, node, times=1):
     """It starts without its data, and counts; a member has that."""
     cluster.nodes[node].kill()
