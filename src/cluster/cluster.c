@@ -24,6 +24,7 @@
 #define RELIEF_US     1000000
 #define SILENT_TIME   (UINT64_C(2000) << STAMP_COUNTER_BITS)
 #define BEHIND        "is behind by more than cluster-backlog-size"
+#define SECRET_LEAST  16
 #define LEAVE_US      2000000 /* a node that stops waits so long for the others */
 
 void cluster_say(struct cluster *c, enum config_log level, const char *format, ...)
@@ -999,6 +1000,7 @@ void cluster_send_piece(struct cluster *c, struct cluster_piece *piece)
 static const char *configure(struct cluster *c, const struct config *config)
 {
     c->node = (unsigned)config->cluster_node_id;
+    c->databases = (uint16_t)config->databases;
     c->backlog_max = config->cluster_backlog_size;
     c->skew_max_us = config->cluster_max_skew_ms * 1000;
     c->compression = config->cluster_compression;
@@ -1006,6 +1008,12 @@ static const char *configure(struct cluster *c, const struct config *config)
     c->is_causal = config->consistency == CONFIG_CONSISTENCY_CAUSAL;
     if (!config->cluster_port) return "cluster-node-id needs a cluster-port";
     if (!config->cluster_secret.len) return "cluster-node-id needs a cluster-secret, which all nodes share";
+    if (config->cluster_secret.len < SECRET_LEAST)
+        cluster_say(
+            c, CONFIG_LOG_WARNING,
+            "cluster-secret is short: whoever reaches the cluster-port can try guesses without a limit. Take "
+            "%d random characters or more",
+            SECRET_LEAST);
     if (!seek_read_seeds(c, &config->cluster_seeds))
         return "cluster-seeds are addresses like host:port, with commas between";
     if (config->cluster_announce_ip.len >= MEMBER_HOST_MAX) return "cluster-announce-ip is too long";

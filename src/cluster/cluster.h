@@ -338,6 +338,7 @@ struct cluster {
     struct io *io;
     struct cluster_host host;
     unsigned node;
+    uint16_t databases;
     int64_t backlog_max;
     enum config_join join;
     enum config_compression compression;

@@ -89,6 +89,7 @@ struct cluster_link {
     bool is_out, is_meeting;
     uint16_t replica;       /* of the other end; 0: not known */
     unsigned node, version; /* the newest that both speak */
+    uint16_t databases;
     uint64_t run;
     int64_t began_us, heard_us; /* heard: since then it is silent */
     uint8_t nonce[CLUSTER_NONCE], their_nonce[CLUSTER_NONCE];

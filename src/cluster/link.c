@@ -44,7 +44,8 @@ struct greeting {
     uint16_t version, node;
     uint64_t run;
     uint8_t nonce[CLUSTER_NONCE];
-    uint16_t oldest; /* version; those that come may say more behind it */
+    uint16_t oldest;    /* version; those that come may say more behind it */
+    uint16_t databases; /* 0: not said */
 } __attribute__((packed));
 
 /* ---- life ---- */
@@ -224,8 +225,11 @@ static bool is_proved(struct cluster_link *link, const uint8_t *given)
 static void greet(struct cluster_link *link, enum message_kind kind)
 {
     const struct cluster *c = link->cluster;
-    struct greeting greeting = {
-        .version = VERSION, .node = (uint16_t)c->node, .run = c->run, .oldest = VERSION_OLDEST};
+    struct greeting greeting = {.version = VERSION,
+                                .node = (uint16_t)c->node,
+                                .run = c->run,
+                                .oldest = VERSION_OLDEST,
+                                .databases = c->databases};
     uint8_t proof[HMAC_BYTES];
     memcpy(greeting.nonce, link->nonce, sizeof greeting.nonce);
     size_t begun = link_begin(link, kind);
@@ -240,9 +244,10 @@ static void greet(struct cluster_link *link, enum message_kind kind)
 /* False: there is no version that both speak, or it is no greeting. */
 static bool take_greeting(struct cluster_link *link, const uint8_t *body, size_t len)
 {
-    struct greeting greeting;
-    if (len < sizeof greeting) return false;
-    memcpy(&greeting, body, sizeof greeting);
+    struct greeting greeting = {0};
+    if (len < offsetof(struct greeting, databases)) return false;
+    memcpy(&greeting, body, len < sizeof greeting ? len : sizeof greeting);
+    link->databases = greeting.databases;
     link->run = greeting.run;
     link->node = greeting.node;
     link->version = greeting.version < VERSION ? greeting.version : VERSION;
@@ -279,13 +284,6 @@ static void take_hello(struct cluster_link *link, const uint8_t *body, size_t le
         refuse(link, "it runs a version too far from this one's. Upgrade by one release at a time");
     } else if (link->run == c->run) {
         refuse(link, "this is myself");
-    } else if (link->node == c->node) {
-        cluster_complain(
-            c, "Another node has cluster-node-id %u, too, and is not linked. Give it one of its own",
-            c->node);
-        refuse(link, "your cluster-node-id is taken");
-    } else if (is_taken(link)) {
-        refuse(link, TAKEN);
     } else {
         greet(link, MESSAGE_CHALLENGE);
         link->state = LINK_PROVES;
@@ -340,11 +338,27 @@ static void open_link(struct cluster_link *link)
     tell_table(link);
 }
 
+/* NULL: it is welcome. Only who has the secret learns who there is, and is complained of. */
+static const char *objection(const struct cluster_link *link)
+{
+    struct cluster *c = link->cluster;
+    if (link->node == c->node) {
+        cluster_complain(
+            c, "Another node has cluster-node-id %u, too, and is not linked. Give it one of its own",
+            c->node);
+        return "your cluster-node-id is taken";
+    }
+    if (link->databases && link->databases != c->databases) return "it has another number of databases";
+    return is_taken(link) ? TAKEN : NULL;
+}
+
 static void take_proof(struct cluster_link *link, const uint8_t *body, size_t len)
 {
-    if (len != HMAC_BYTES || !is_proved(link, body)) {
-        complain_of_secret(link);
-        refuse(link, "another cluster-secret");
+    bool has_secret = len == HMAC_BYTES && is_proved(link, body);
+    const char *why = has_secret ? objection(link) : "another cluster-secret";
+    if (!has_secret) complain_of_secret(link);
+    if (why) {
+        refuse(link, why);
         return;
     }
     for (struct cluster_link *other = link->cluster->links; other; other = other->next)
@@ -354,9 +368,11 @@ static void take_proof(struct cluster_link *link, const uint8_t *body, size_t le
     open_link(link);
 }
 
-static void take_refusal(struct cluster_link *link, const uint8_t *body, size_t len)
+static void take_refusal(struct cluster_link *link, uint8_t *body, size_t len)
 {
     struct cluster *c = link->cluster;
+    for (size_t i = 0; i < len; i++) /* anybody may have said it, and INFO shows it */
+        if (body[i] < ' ' || body[i] > '~') body[i] = '?';
     if (len == strlen(TAKEN) && !memcmp(body, TAKEN, len)) c->taken_us = c->now_us;
     if (link->run == 0 && link->seed && len == strlen("this is myself") &&
         !memcmp(body, "this is myself", len))

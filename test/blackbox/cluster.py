@@ -49,9 +49,9 @@ class Cluster:
         at_once(self.add, self.first)
         self.wait_joined()
 
-    def add(self, node, *args):
+    def add(self, node, *args, **how):
         seeds = ','.join(map(self.network.address, sorted({*self.first, node})))
-        self.nodes[node] = self.t.start(**self.network.place(node), binary=self.binary, args=[
+        self.nodes[node] = self.t.start(**self.network.place(node), **how, binary=self.binary, args=[
             '--cluster-node-id', node, '--cluster-port', self.links[node], '--cluster-seeds', seeds,
             '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'shared',
             '--protected-mode', 'no', *self.args, *args])

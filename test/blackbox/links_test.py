@@ -13,6 +13,7 @@ from cluster import Cluster  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 from relay import Network  # noqa: E402
 from resp import plain  # noqa: E402
+from server import ServerFailed  # noqa: E402
 
 suite = Suite('links')
 HOUR = 3600
@@ -269,6 +270,17 @@ def dead_keys_that_wait_for_a_dead_peer_make_room(t):
             equal(set(replies), {('+', b'OK')})
             time.sleep(0.03)
         equal(len(c('KEYS', '*')), 1000)
+
+
+@suite.test
+def nodes_with_other_databases_are_not_linked(t):
+    with Cluster(t, 2, first=1) as cluster:
+        try:
+            said = cluster.add(2, '--databases', 4, timeout=3).log()
+        except ServerFailed as failure:
+            said = str(failure)
+        true('another number of databases' in str(said), said)
+        equal(cluster.info(1)['cluster_peers'], '0')
 
 
 def count_in_a_new_life(cluster, node, times=1):
