@@ -303,9 +303,6 @@ static int run(const struct config_arguments *arguments)
         describe_process(&server, node);
         status = serve(&server, node, &config);
         start_undo(node);
-    } else {
-        server_log(CONFIG_LOG_WARNING, "No memory, descriptors or address space for a start with %lld shards",
-                   (long long)config.shards);
     }
     io_memory_helper_stop();
     server_leave(&server.process, first);

@@ -157,30 +157,31 @@ bool start_load_config(struct config *config, struct io *io, const struct config
 static const struct slab_memory memory = {io_memory_reserve, io_memory_unreserve, io_memory_decommit,
                                           io_memory_is_back, io_memory_huge,      io_memory_prepare};
 
+static struct node *fail(const struct node_host *host, const char *reason)
+{
+    if (host->log) host->log(host->context, CONFIG_LOG_WARNING, reason);
+    return NULL;
+}
+
 struct node *start_node(const struct node_host *host, const struct config *config, struct io *first,
                         size_t partition_limit)
 {
+    static const char lack[] = "No memory, descriptors or address space for a start with so many shards";
     uint64_t seed;
     io_entropy(first, &seed, sizeof seed);
     struct node *node = node_create(host, config, &memory, partition_limit, seed);
-    if (!node) return NULL;
+    if (!node) return fail(host, lack);
     node->started_us = io_realtime_us(first);
     node->started_monotonic_us = io_monotonic_us(first);
     char reason[LOG_REASON_MAX] = "";
-    if (host->log_start && !persist_open(node, config, first, reason)) {
-        if (host->log) host->log(host->context, CONFIG_LOG_WARNING, reason);
-        return NULL;
-    }
-    if (host->cluster_start && !peers_open(node, config, reason, sizeof reason)) {
-        if (host->log) host->log(host->context, CONFIG_LOG_WARNING, reason);
-        return NULL;
-    }
+    if (host->log_start && !persist_open(node, config, first, reason)) return fail(host, reason);
+    if (host->cluster_start && !peers_open(node, config, reason, sizeof reason)) return fail(host, reason);
     for (uint16_t i = 0; i < config->shards; i++) {
         int error = 0;
         struct io *io = i == 0 ? first : host->io_create(host->context, &error);
         if (!io && host->log) host->log(host->context, CONFIG_LOG_WARNING, strerror(-error));
         node->shards[i] = io && node_add_rings(node, i) ? shard_create(node, i, io, config) : NULL;
-        if (!node->shards[i]) return NULL;
+        if (!node->shards[i]) return fail(host, lack);
     }
     return node;
 }
