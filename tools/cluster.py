@@ -49,7 +49,7 @@ class Nodes:
         folder = os.path.join(self.dir, str(node))
         words = ['--port', self.port + node - 1, '--dir', folder, '--cluster-node-id', node, '--cluster-port',
                  self.links[node], '--cluster-announce-bus-port', self.network.port(node), '--cluster-seeds', seeds,
-                 '--cluster-secret', 'known to all three', *self.args]
+                 '--cluster-secret', 'known to all three', '--enable-debug-command', 'local', *self.args]
         with open(os.path.join(folder, 'log'), 'ab') as log:
             self.processes[node] = subprocess.Popen([os.path.join(ROOT, 'build', 'weft-server'), *map(str, words)],
                                                     stdout=log, stderr=log, start_new_session=True)
