@@ -258,7 +258,10 @@ static void look_at_self(struct cluster *c)
         atomic_store(&c->serves, false);
         c->host.changed(c->host.context);
     }
-    if (!has_members || (c->life == CLUSTER_REPLACED && c->now_us < c->taken_us + HEAR_US)) return;
+    bool is_accepted = false; /* by anybody: the others may wait for the process that has gone */
+    for (const struct cluster_link *link = c->links; link; link = link->next)
+        is_accepted |= link->is_out && link_works(link) && c->now_us >= c->taken_us + HEAR_US;
+    if (!(c->life == CLUSTER_REPLACED ? is_accepted : has_members)) return;
     atomic_store(&c->is_forgotten, c->members.of[self].state == MEMBER_GONE);
     cluster_say(c, CONFIG_LOG_WARNING, "The cluster has gone on without this node: it joins anew%s",
                 atomic_load(&c->is_forgotten)
