@@ -435,6 +435,8 @@ struct peers {
     /* Of each replica that is gone, up to which change none may be lost: there always was a node that had it. */
     uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
+    uint32_t rounds[FOLD_REPLICAS];    /* that were taken of each number */
+    bool are_mixed; /* two lives of one round have made changes: their stamps do not say which of these are lost */
     bool any_forgot;                   /* changes that it had made alone, for want of room or in a split */
     bool any_returned;                 /* changes of a node that was given up: these come key by key */
     struct bitmap256 merged;           /* partitions, since they were compared */
@@ -547,6 +549,10 @@ void peers_look_at(struct process *process)
     uint64_t *kept = process->run->peers->kept[replica];
     if (!replica) return;
     for (uint16_t p = 0; p < FOLD_PARTITIONS; p++) kept[p] = most_have(process->run, process, replica, p);
+    uint32_t *rounds = &process->run->peers->rounds[replica], round = process->node->cluster->members.of[replica].round;
+    for (uint16_t p = 0; p < FOLD_PARTITIONS && round < *rounds; p++)
+        process->run->peers->are_mixed |= fold_newest(process->run->peers->fold, replica, p) != 0;
+    if (round >= *rounds) *rounds = round + 1;
     fold_lose(process->run->peers->fold, replica, kept);
     memset(kept, 0xff, FOLD_PARTITIONS * sizeof *kept);
 }
@@ -665,8 +671,9 @@ void peers_compare(struct run *run)
         compare(run, &first, &other);
         free_holding(&other);
     }
-    check_losses(run);
     free_holding(&first);
+    if (run->peers->are_mixed) return;
+    check_losses(run);
     first = read_node(&run->processes[0], dead_ms, false);
     struct holding folded = {.run = run, .dead_ms = dead_ms, .who = "all changes together make"};
     fold_all(run->peers->fold, is_known, take_folded, &folded);
