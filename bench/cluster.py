@@ -308,12 +308,13 @@ def join(options):
             joined = pool.submit(cluster.seconds_to_join, options.idle_newcomer)
             while not joined.done():
                 during.append(feel(first))
-        print([[int(u['p99']) for u,_ in x] for x in (before, during)])
         print('join     %d keys in %.1f s, %.0f MB more' % (
             options.join_keys, joined.result(), (max(rss for _, rss in during) - before[-1][1]) / 1e6))
         for name in 'p50', 'p90', 'p99':
-            quiet, busy = (statistics.median(us[name] for us, _ in seconds) for seconds in (before, during))
-            print('join     %s of clients %4.0f us, %4.0f before: %.2f' % (name, busy, quiet, busy / quiet))
+            quiet, busy = ([us[name] for us, _ in seconds] for seconds in (before, during))
+            print('join     %s of clients %4.0f us (seconds %.0f to %.0f), %4.0f before (%.0f to %.0f): %.2f' % (
+                name, statistics.median(busy), min(busy), max(busy), statistics.median(quiet), min(quiet), max(quiet),
+                statistics.median(busy) / statistics.median(quiet)))
 
 
 SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, compress, total, away, join)}

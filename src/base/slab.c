@@ -42,6 +42,7 @@
  */
 #include "base/slab.h"
 #include "base/check.h"
+#include "base/prefetch.h"
 
 #include <string.h>
 
@@ -880,6 +881,30 @@ slab_handle slab_alloc(struct slab *slab, size_t size)
         if (LIKELY(span)) return span_alloc(slab, span, class);
     }
     return alloc_slow(slab, size);
+}
+
+#define PREFETCHED_CLASS class_of(128)
+
+RACES void slab_prefetch(const struct slab *slab)
+{
+    const struct slab_state *state = *(struct slab_state *const volatile *)&slab->state;
+    if (!state) return;
+    prefetch_to_write(&state->pages);
+    prefetch_to_write(&state->fail_after);
+    __builtin_prefetch(&state->partial[0]);
+    __builtin_prefetch(&state->partial[PREFETCHED_CLASS]);
+}
+
+void slab_prefetch_slots(const struct slab *slab)
+{
+    const struct slab_state *state = slab->state;
+    for (unsigned class = 0; class <= PREFETCHED_CLASS; class ++) {
+        uint32_t span = state->partial[class];
+        if (!span) continue;
+        const struct page *head = &state->pages[span];
+        prefetch_to_write(
+            slab_ptr(slab, span * PAGE_UNITS + (head->free != NO_SLOT ? head->free : head->bump)));
+    }
 }
 
 void slab_free(struct slab *slab, slab_handle handle, size_t size)

@@ -399,6 +399,10 @@ RACES void unsettled_prefetch_bucket(const struct unsettled *u, uint64_t hash)
     if (map.count)
         __builtin_prefetch(base + ((size_t)map.table << 3) +
                            bucket_of(&map, hash) * sizeof(struct crdt_bucket));
+    if (*(const volatile uint32_t *)&u->cells.count) { /* not only SETs come */
+        prefetch_to_write(&u->cells_by_age);
+        slab_prefetch(&u->slab);
+    }
     if (!run.bytes) return;
     prefetch_to_write(run.bytes + run.len);
     prefetch_to_write(run.bytes + run.len + 63);
@@ -407,6 +411,7 @@ RACES void unsettled_prefetch_bucket(const struct unsettled *u, uint64_t hash)
 void unsettled_prefetch_key(const struct unsettled *u, uint64_t hash)
 {
     const char *key = u->keys.count ? map_find(u, &u->keys, hash) : NULL;
+    if (u->cells.count) slab_prefetch_slots(&u->slab);
     if (!key) return;
     __builtin_prefetch(key);
     __builtin_prefetch(key + offsetof(struct crdt_key, last)); /* of a brief key: its name */
