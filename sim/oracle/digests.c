@@ -9,7 +9,7 @@
 #include "sim/oracle/peers.h"
 
 #define TAG "{rot}"
-#define FAR "99999999999990" /* ms */
+#define FAR "9999999999999" /* ms */
 
 static const struct {
     const char *make[3], *damage;
@@ -18,9 +18,9 @@ static const struct {
     {{"DEL " TAG "new"}, "SET " TAG "new 1"},
     {{"SET " TAG "moved 1"}, "MOVE " TAG "moved 1"},
     {{"SET " TAG "text abc"}, "SET " TAG "text abd"},
-    {{"SET " TAG "timed 1 PXAT " FAR}, "PERSIST " TAG "timed"},
+    {{"SET " TAG "timed 1 PXAT " FAR}, "PEXPIREAT " TAG "timed " FAR "0"},
     {{"HSET " TAG "fields a 1 b 2"}, "HSET " TAG "fields a 2 b 1"},
-    {{"HSET " TAG "timed-field a 1"}, "HPEXPIREAT " TAG "timed-field 9999999999999 FIELDS 1 a"},
+    {{"HSETEX " TAG "field PXAT " FAR " FIELDS 1 a 1"}, "HEXPIREAT " TAG "field 9999999999 FIELDS 1 a"},
     {{"SADD " TAG "set a", "SADD " TAG "other b"}, "SUNIONSTORE " TAG "set " TAG "other"},
     {{"ZADD " TAG "scores 1 a"}, "ZINCRBY " TAG "scores 0.001 a"},
     {{"RPUSH " TAG "list a b"}, "LMOVE " TAG "list " TAG "list LEFT RIGHT"},

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/number.h"
 
-enum act { ACT_NONE, ACT_SET, ACT_ADD, ACT_REMOVE, ACT_DELETE };
+enum act { ACT_NONE, ACT_SET, ACT_ADD, ACT_EDIT, ACT_REMOVE, ACT_DELETE };
 enum list_act { LIST_NONE, LIST_INSERT, LIST_SET, LIST_REMOVE };
 enum amount { AMOUNT_INTEGER, AMOUNT_REAL, AMOUNT_SCORE };
 
@@ -118,6 +118,8 @@ static void understand(struct change *c, const struct record *r)
     case RECORD_STRING_WRITE:
     case RECORD_STRING_BITS:
     case RECORD_STRING_JOIN:
+        write_of(c, ACT_EDIT, FOLD_STRING, none, none);
+        return;
     case RECORD_HASH_EXPIRE: c->is_open = true; return;
     case RECORD_LIST_INSERT:
     case RECORD_LIST_SET:
@@ -462,7 +464,7 @@ static int by_key(const void *left, const void *right)
 
 static bool is_write(const struct change *c)
 {
-    return c->act == ACT_SET || c->act == ACT_ADD;
+    return c->act == ACT_SET || c->act == ACT_ADD || c->act == ACT_EDIT;
 }
 
 /* What the whole key has been through. */
@@ -491,13 +493,25 @@ static void look_back(struct past *past, struct change **changes, size_t count)
         if (is_write(changes[i]) && changes[i]->type != past->type) past->clash = changes[i]->stamp;
 }
 
+/* Edits of text count, or a field had a deadline. */
+static bool is_open(struct change **changes, size_t count)
+{
+    bool is_edited = false;
+    for (size_t i = 0; i < count; i++) {
+        const struct change *c = changes[i];
+        if (c->is_open) return true;
+        if (c->act == ACT_DELETE || (c->act == ACT_SET && c->type == FOLD_STRING)) is_edited = false;
+        is_edited |= c->act == ACT_EDIT;
+    }
+    return is_edited;
+}
+
 static void fold_one(struct fold *fold, struct change **changes, size_t count, struct change **flushes,
                      size_t flush_count, fold_tell *tell, void *context)
 {
     struct past past = {.deadline_ms = INT64_MIN};
-    for (size_t i = 0; i < count; i++) {
-        if (!changes[i]->is_open) continue;
-        tell(context, &(struct fold_key){.db = changes[i]->db, .name = changes[i]->key, .is_open = true});
+    if (is_open(changes, count)) {
+        tell(context, &(struct fold_key){.db = changes[0]->db, .name = changes[0]->key, .is_open = true});
         return;
     }
     look_back(&past, changes, count);

@@ -7,6 +7,7 @@
  *  - Of a cell (a string, a field, a member) the newest write counts, unless a removal reaches it: that takes the
  *    newest write that its maker had seen, and all older ones. DEL of a string takes all that is older.
  *  - Increments add up on top of it, in the order of their stamps, but for those that a write or removal had seen.
+ *  - Edits of text and of HyperLogLogs that are older than a SET or DEL count for nothing.
  *  - An element of a list stands where its maker saw its neighbours, and is there until somebody who saw it removes it.
  *  - The newest deadline counts; also that of a change which is lost, if one that stays had seen it.
  *  - A stream also knows how many IDs it had since it was cleared, and the last one of these. Its consumer groups are
@@ -40,7 +41,7 @@ struct fold_key {
     int64_t deadline_ms; /* INT64_MIN: none */
     const struct fold_cell *cells;
     size_t count;
-    bool is_open; /* it was edited as text, or a field had a deadline: only that nodes agree is known */
+    bool is_open; /* it was edited as text since its last SET or DEL, or a field had a deadline: only that nodes agree is known */
 };
 
 struct fold *fold_create(void);

@@ -691,6 +691,7 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
     if (plan->is_cluster)
         line(context, "cluster", plan->is_causal ? "all nodes take writes to the same data, in causal order"
                                                  : "all nodes take writes to the same data");
+    if (plan->rots) line(context, "rot", "in the end one node is made to differ");
     if (plan->theme) line(context, "theme", theme_names[plan->theme]);
     snprintf(text, sizeof text, "%d per node, up to %d commands at once, every %lld us%s", plan->clients,
              plan->depth_max, (long long)plan->think_us, plan->rally_us ? ", together" : "");

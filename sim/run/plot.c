@@ -21,9 +21,9 @@
 
 #define LOOK_US     1000
 #define RUSH_US     200
-#define RUSH_MAX    500 /* lines */
 #define PATIENCE_US 8000000 /* for what a step waits for */
-#define STEPS_MAX   20
+#define STEPS_MAX   24
+#define HOT         .line = "INCRBY notches %d", .number = 50 /* of a partition that is copied early */
 
 enum part { A = 1, B = 2, REST = 4, NOT_A = B | REST, ALL = A | B | REST, TWIN_A = 8, TWIN_B = 16 };
 
@@ -35,6 +35,7 @@ enum act {
     PART,    /* ... and the other way, too */
     OPEN,    /* both ways */
     BREAK,   /* their links are reset: what is on its way is lost */
+    SAY,     /* a client says the line, with the number of the plot for %d */
     COUNT,   /* a notch in the tally (sim/oracle/peers.h) */
     FORGET,  /* `whom` */
     KILL,    /* it stays away */
@@ -46,7 +47,7 @@ enum act {
     /* These wait: */
     JOINS,
     COPIES,
-    SERVES, /* meanwhile its source gets the line again and again, with the next number for %d */
+    SERVES, /* meanwhile its source gets the line so many times, with the next number for %d */
 };
 
 static const struct plot_script {
@@ -63,8 +64,8 @@ static const struct plot_script {
 } scripts[] = {
     /* A change is lost with the only one who has built upon it. */
     {"lost", 3, 0,
-     {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {COUNT, B}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST},
-      {OPEN, A, REST}}},
+     {{CLOG, A, REST}, {COUNT, A}, {SAY, A, .line = "HSET orphan%d a 1"}, {WAIT, .number = 20}, {COUNT, B},
+      {SAY, B, .line = "HSET orphan%d b 1"}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST}, {OPEN, A, REST}}},
     /* The same, and newcomers copy while it still waits: the others cannot tell each other that it is lost. */
     {"waiting", 4, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {COUNT, B}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST},
@@ -92,12 +93,16 @@ static const struct plot_script {
     {"split", 2, 0,
      {{PART, A, NOT_A}, {COUNT, A | B}, {FORGET, A, NOT_A}, {FORGET, B, A}, {WAIT, .number = 50}, {BREAK, A, NOT_A},
       {OPEN, A, NOT_A}, {WAIT, .number = 300}}},
+    /* Edits that come late meet a newer SET or DEL. */
+    {"edits", 2, 0,
+     {{PART, A, B}, {SAY, A, .line = "PFADD seen%d a"}, {SAY, A, .line = "APPEND text%d a"}, {WAIT, .number = 20},
+      {SAY, B, .line = "SET text%d b"}, {SAY, B, .line = "PFADD seen%d b"}, {SAY, B, .line = "DEL seen%d"}, {WAIT, .number = 20}}},
     /* A counter is hot while it is copied. */
     {"hot", 2, 0,
-     {{KILL, A}, {START, A}, {SERVES, A, .line = "INCRBY hot %d"}}},
+     {{KILL, A}, {START, A}, {SERVES, A, HOT}, {AGAIN, .number = 2}}},
     /* Keys die while they are copied. */
     {"mayflies", 2, 0,
-     {{STOP, A}, {START, A}, {SERVES, A, .line = "SET mayfly%d 1 PX 1"}}},
+     {{STOP, A}, {START, A}, {SERVES, A, .line = "SET mayfly%d 1 PX 1", .number = 500}}},
     /* A copy has what its newcomer does not hear. */
     {"secret", 3, 0,
      {{KILL, A}, {START, A}, {COPIES, A}, {CLOG, B, A}, {COUNT, B}, {WAIT, .number = 100}}},
@@ -129,9 +134,11 @@ static const struct plot_script {
     {"doubles", 3, NEEDS_TIME,
      {{START, TWIN_A | TWIN_B}, {WAIT, .number = 10500}},
      .twins = 2},
-    /* A node lives until its numbers come again. */
+    /* A node lives until its numbers come again; a member hears late of its last two lives. */
     {"phoenix", 2, 0,
-     {{COUNT, A}, {KILL, A}, {START, A}, {SERVES, A}, {WAIT, .number = 300}, {AGAIN, .number = MEMBER_LIVES}}},
+     {{KILL, A}, {START, A}, {SERVES, A, HOT}, {COUNT, A}, {WAIT, .number = 150}, {AGAIN, .number = MEMBER_LIVES - 2},
+      {CLOG, A, REST}, {KILL, A}, {START, A}, {SERVES, A}, {CLOG, B, REST}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
+      {BREAK, A, REST}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
 };
 
 const char *plot_name(int i)
@@ -154,24 +161,25 @@ static void set_way(struct process *from, struct process *to, bool is_clogged)
     io_sim_clog(from->world, to->world, is_clogged);
 }
 
+static bool say(const struct process *process, const char *format, int number)
+{
+    char line[64];
+    snprintf(line, sizeof line, format, number);
+    return client_say(process_operator(process), line);
+}
+
 /* False: it has to be tried again. */
 static bool act_between(const struct step *step, struct process *who, struct process *whom)
 {
-    char line[32];
     if (step->act == BREAK) io_sim_break(who->world, whom->world);
     if (step->act == CLOG || step->act == PART || step->act == OPEN) set_way(who, whom, step->act != OPEN);
     if (step->act == PART || step->act == OPEN) set_way(whom, who, step->act != OPEN);
-    if (step->act != FORGET) return true;
-    snprintf(line, sizeof line, "CLUSTER FORGET %d", whom->index + 1);
-    return peers_can_spare(whom) && client_say(process_operator(who), line);
+    return step->act != FORGET || (peers_can_spare(whom) && say(who, "CLUSTER FORGET %d", whom->index + 1));
 }
 
-static void rush(struct run *run, const struct cluster *newcomer, const char *format)
+static bool rushes(const struct plot *plot, const struct step *step)
 {
-    char line[64];
-    if (!format || !newcomer->source || run->plot.rushed++ >= RUSH_MAX) return;
-    snprintf(line, sizeof line, format, run->plot.rushed);
-    client_say(process_operator(&run->processes[member_node(newcomer->source) - 1]), line);
+    return step && step->act == SERVES && plot->rushed < step->number;
 }
 
 /* False: not yet. */
@@ -182,6 +190,7 @@ static bool act(const struct step *step, struct process *who)
     bool serves = cluster && atomic_load(&cluster->serves);
     int64_t until_us = run_now_us(run) + step->number * 1000;
     switch (step->act) {
+    case SAY: return serves && say(who, step->line, (int)run->result.process_fired[FAULT_PLOT]);
     case COUNT: return serves && peers_notch(process_operator(who));
     case KILL:
     case STOP:
@@ -206,7 +215,8 @@ static bool act(const struct step *step, struct process *who)
     case JOINS: return cluster && cluster->life == CLUSTER_JOINS;
     case COPIES: return cluster && (cluster->source || serves);
     case SERVES:
-        if (cluster && !serves) rush(run, cluster, step->line);
+        if (cluster && !serves && cluster->source && rushes(&run->plot, step))
+            say(&run->processes[member_node(cluster->source) - 1], step->line, ++run->plot.rushed);
         return serves;
     default: break;
     }
@@ -221,7 +231,7 @@ static bool take_step(struct run *run, const struct step *step)
     struct plot *plot = &run->plot;
     for (; plot->node < run->plan.nodes + run->twins; plot->node++)
         if (plays(run, plot->node, step->who) && !act(step, &run->processes[plot->node])) return false;
-    plot->node = 0;
+    plot->node = plot->rushed = 0;
     plot->step++;
     plot->since_us = plot->next_us = run_now_us(run);
     if (step->act == WAIT) plot->next_us += step->number * (1000 + (int64_t)prng_below(&run->faults, 1000));
@@ -313,6 +323,6 @@ void plot_go_on(struct run *run)
         if ((step && step->act == END) || now_us > plot->since_us + PATIENCE_US)
             plot_end(run);
         else if (!(step ? take_step(run, step) : begin(run)))
-            plot->next_us = now_us + (step && step->line && plot->rushed < RUSH_MAX ? RUSH_US : LOOK_US);
+            plot->next_us = now_us + (rushes(plot, step) ? RUSH_US : LOOK_US);
     }
 }
