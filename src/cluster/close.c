@@ -90,7 +90,9 @@ void close_take_has(struct cluster_link *link, const uint8_t *body, size_t len)
     bool is_open = peer->is_counted && peer->has_begun;
     bool is_closed = !peer->is_counted && member_is_out(&c->members, has.replica);
     if (has.kind != HAS_WHAT && peer->is_counted && !peer->has_begun) {
-        if (c->life == CLUSTER_JOINS && !link_works(peer->in) && !peer->next) take_report(c, &has);
+        bool can_give = c->members.of[link->replica].state == MEMBER_SERVES;
+        if (c->life == CLUSTER_JOINS && can_give && !link_works(peer->in) && !peer->next)
+            take_report(c, &has);
     } else if (has.kind != HAS_WHAT && closing) {
         bool is_unknown = has.kind == HAS_CLOSED && !has.number;
         closing->has[link->node] = (is_unknown ? peer->received : has.number) + 1;
@@ -130,6 +132,7 @@ static bool compare(struct cluster *c, struct cluster_closing *closing)
     if (MUTANT(closed_uncompared)) return true;
     const struct cluster_peer *peer = &c->peers[closing->replica];
     bool tells = c->now_us >= closing->told_us + TELL_US, all_same = true, differs = false;
+    bool is_ahead = c->life == CLUSTER_JOINS; /* of all that serve: who has told it so much is gone */
     if (tells) closing->told_us = c->now_us;
     closing->silent = 0;
     for (uint16_t r = 0; (r = member_next(&c->members, r + 1)) != 0;) {
@@ -139,6 +142,7 @@ static bool compare(struct cluster *c, struct cluster_closing *closing)
         if (r == atomic_load(&c->replica)) continue;
         if (!serves && !link_works(out)) continue; /* it will ask */
         if (closing->has[node] != peer->received + 1) all_same = false;
+        if (serves) is_ahead &= closing->has[node] && closing->has[node] <= peer->received;
         if (!closing->has[node] && !link_works(out)) closing->silent = r;
         if (!link_works(out)) continue;
         if (serves && closing->has[node])
@@ -152,7 +156,7 @@ static bool compare(struct cluster *c, struct cluster_closing *closing)
             closing->sent[node] =
                 relay(out, closing->replica, stamp_later(closing->sent[node], closing->has[node] - 1));
     }
-    look_whether_it_stands(c, closing, differs);
+    look_whether_it_stands(c, closing, differs || is_ahead);
     closing->is_same |= all_same;
     return all_same && !peer->next;
 }
