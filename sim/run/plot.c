@@ -274,8 +274,9 @@ void plot_lay(struct run *run)
     int nodes = run->plan.nodes;
     const char *wanted = run->options.plan.plot;
     for (int tries = 0; tries < 200 && !plot->script; tries++) {
-        const struct plot_script *script = &scripts[prng_below(&run->faults, ARRAY_LEN(scripts))];
-        if (!fits(&run->plan, script) || (wanted && strcmp(wanted, script->name) != 0)) continue;
+        const struct plot_script *script = wanted ? scripts : &scripts[prng_below(&run->faults, ARRAY_LEN(scripts))];
+        while (wanted && strcmp(wanted, script->name) != 0) script++;
+        if (!fits(&run->plan, script)) continue;
         *plot = (struct plot){.script = script, .step = -1, .since_us = run_now_us(run)};
         plot->a = (int)prng_below(&run->faults, (uint64_t)nodes);
         plot->b = (plot->a + 1 + (int)prng_below(&run->faults, (uint64_t)nodes - 1)) % nodes;
