@@ -895,16 +895,17 @@ RACES void slab_prefetch(const struct slab *slab)
     __builtin_prefetch(&state->partial[PREFETCHED_CLASS]);
 }
 
+static void prefetch_slot(const struct slab *slab, unsigned class)
+{
+    uint32_t span = slab->state->partial[class];
+    if (!span) return;
+    const struct page *head = &slab->state->pages[span];
+    prefetch_to_write(slab_ptr(slab, span * PAGE_UNITS + (head->free != NO_SLOT ? head->free : head->bump)));
+}
+
 void slab_prefetch_slots(const struct slab *slab)
 {
-    const struct slab_state *state = slab->state;
-    for (unsigned class = 0; class <= PREFETCHED_CLASS; class ++) {
-        uint32_t span = state->partial[class];
-        if (!span) continue;
-        const struct page *head = &state->pages[span];
-        prefetch_to_write(
-            slab_ptr(slab, span * PAGE_UNITS + (head->free != NO_SLOT ? head->free : head->bump)));
-    }
+    for (unsigned class = 0; class <= PREFETCHED_CLASS; class ++) prefetch_slot(slab, class);
 }
 
 void slab_free(struct slab *slab, slab_handle handle, size_t size)
@@ -979,6 +980,7 @@ slab_handle slab_alloc_smaller(struct slab *slab, size_t size)
     state->kept = kept;
     state->fail_after = fail_after;
     CHECK(handle != 0);
+    if (size <= SLAB_SMALL_MAX) prefetch_slot(slab, class_of(size)); /* for the next one */
     return handle;
 }
 
