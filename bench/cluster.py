@@ -4,7 +4,7 @@
     bench/cluster.py [--rounds 5] [--seconds 1] [--keys 1000000] [--join-keys 5000000] [SECTION ...]      all of them
 
 lag      from a SET on one node to its keyspace event on another: loopback, and 50 ms away (a relay delays the links)
-cpu      CPU of a node for a SET, with two peers and alone, with 1 and 16 requests in flight
+cpu      CPU of a node for a SET, with two peers and alone, with 1 and 16 requests in flight; and of a peer for it
 queue    CPU of a node for RPUSH and LPOP on one queue: alone, with two peers, and behind --keys jobs that one of them
          has not heard of
 memory   bytes for a key of 14 + 8 bytes at rest, with a peer and alone
@@ -12,7 +12,8 @@ wire     bytes to each peer for a SET of a 20-byte key and 100 bytes
 compress bytes and CPU for such a SET with cluster-compression and without: values of JSON, and random ones
 total    three nodes that take writes to their own keys at once, against three servers that know nothing of each other
 away     a node is out of reach while --keys keys change: what the others remember for it, and what its return takes
-join     a node joins --join-keys keys under load: how long it takes, what clients and memory feel
+join     a node joins --join-keys keys under load: how long it takes, what clients and memory feel; and clients of a
+         bystander, a server alone that only shares the machine
 """
 import argparse
 import concurrent.futures
@@ -294,27 +295,26 @@ def away(options):
 def join(options):
     words = ['--keys', options.join_keys, '--key-size', 14, '--value-size', 8]
 
-    def feel(node):
-        """A second of clients: their latencies, and the node's RSS after it."""
-        run = node.load(*words, '--mix', 'get:1,set:1', '--open-rate', 5000, '--duration', 1)['run']
-        return run['latency_us'], node.rss()
+    def feel(*servers):
+        """Latencies of half a second for each, and the first one's RSS after them."""
+        runs = [s.load(*words, '--mix', 'get:1,set:1', '--open-rate', 5000, '--duration', 0.5)['run'] for s in servers]
+        return [run['latency_us'] for run in runs], servers[0].rss()
 
-    with Cluster(2, first=1) as cluster:
+    with Cluster(2, first=1) as cluster, alone() as bystander:
         first = cluster.nodes[0]
         first.load(*words, '--mix', 'set:1', '--requests', 0, '--preload=string')
         cluster.wait_settled()
-        before, during = [feel(first) for _ in range(options.rounds)], []
+        before, during = [feel(first, bystander) for _ in range(options.rounds)], []
         with concurrent.futures.ThreadPoolExecutor() as pool:
             joined = pool.submit(cluster.seconds_to_join, options.idle_newcomer)
             while not joined.done():
-                during.append(feel(first))
+                during.append(feel(first, bystander))
         print('join     %d keys in %.1f s, %.0f MB more' % (
             options.join_keys, joined.result(), (max(rss for _, rss in during) - before[-1][1]) / 1e6))
-        for name in 'p50', 'p90', 'p99':
-            quiet, busy = ([us[name] for us, _ in seconds] for seconds in (before, during))
-            print('join     %s of clients %4.0f us (seconds %.0f to %.0f), %4.0f before (%.0f to %.0f): %.2f' % (
-                name, statistics.median(busy), min(busy), max(busy), statistics.median(quiet), min(quiet), max(quiet),
-                statistics.median(busy) / statistics.median(quiet)))
+        for i, who in enumerate(['the node', 'a bystander']):
+            for name in 'p50', 'p90', 'p99':
+                quiet, busy = (statistics.median(us[i][name] for us, _ in runs) for runs in (before, during))
+                print('join     %-11s  %s %5.0f us, %5.0f before: %.2f' % (who, name, busy, quiet, busy / quiet))
 
 
 SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, compress, total, away, join)}
