@@ -157,8 +157,9 @@ def cpu(options):
                     single, _ = cost([other], pipeline)
                 rounds.append((linked, single, 100 * (linked / single - 1), peer))
             more = [figures[2] for figures in rounds]
-            print('cpu      P=%-3d        SET %5.0f ns with two peers, %5.0f alone: %+.0f %%; %4.0f ns at each peer' % (
-                pipeline, *map(statistics.median, zip(*rounds))), ' (rounds %+.0f to %+.0f %%)' % (min(more), max(more)))
+            linked, single, share, peer = map(statistics.median, zip(*rounds))
+            print('cpu      P=%-3d        SET %5.0f ns with two peers, %5.0f alone: %+.0f %%  (rounds %+.0f to %+.0f);'
+                  ' %.0f ns at each peer' % (pipeline, linked, single, share, min(more), max(more), peer))
 
 
 def queue(options):

@@ -157,6 +157,8 @@ struct cluster_place {
     int64_t aside_ms; /* the cluster's, as the log has it: of partition 0 */
 };
 
+/* What is in its inbox goes behind what is `held`; returns where it begins there. By the holder. */
+struct letter **place_take_letters(struct cluster_place *place);
 /* All that has arrived of this replica is in. By the holder. */
 bool place_has_all(const struct cluster_place *place, uint16_t replica);
 static inline enum place_mode place_mode(const struct cluster_place *place)

@@ -182,7 +182,7 @@ static size_t change_max(const struct told_head *told)
     return 3 + 2 * VARINT_MAX + (told->seen_len / sizeof(uint64_t) + 1) * 2 * VARINT_MAX + told->rest_len;
 }
 
-/* `before`: the last one of the batch, or NULL. `flags`: more than it has. Its rest ends where this returns. */
+/* `before`: the last one of the batch, or NULL. `flags`: more than it has. Returns its end. */
 static uint8_t *put_change(uint8_t *to, const struct told_head *told, const struct told_head *before,
                            uint64_t frame_time, uint8_t flags)
 {

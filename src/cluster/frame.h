@@ -34,7 +34,7 @@ struct frame_sorter {
 };
 void frame_sorter_free(struct frame_sorter *sorter);
 
-/* The unit that runs has made this change, which has a stamp; `keyspace` is a database. By the lane's shard. */
+/* The unit that runs has made this change, with a stamp; `keyspace` is a database. By the lane's shard. */
 void frame_tell(struct log_epochs *epochs, struct log_lane *lane, const struct record *record);
 /* Appends a frame with what was told of these units to `out`. False: no memory; `out` is as it was. */
 bool frame_write(struct reply *out, const struct frame_head *head, const struct log_chunks *units,

@@ -1,4 +1,4 @@
-/* recent: plain SETs that are not in the index of unsettled changes (unsettled.h), and mostly never get there.
+/* recent: plain SETs that are not in the index of unsettled changes (unsettled.h); most never get there.
  *
  * Nearly every SET meets nothing, and is settled some milliseconds later. So it is only written down, behind
  * the one before, and nobody reads it again: a whole *run* is forgotten when its newest one is settled.

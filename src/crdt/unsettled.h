@@ -228,7 +228,7 @@ struct crdt_key *unsettled_entered_key(const struct unsettled *u, uint8_t db, st
                                        uint64_t hash);
 struct crdt_key *unsettled_add_key(struct unsettled *u, uint8_t db, struct slice name, uint64_t hash,
                                    enum crdt_shape shape);
-/* The newest change of a string of which nothing else is known is this SET. `key`: its entry, if it has one. */
+/* The newest change of a string of which nothing else is known is this SET. `key`: its entry, or NULL. */
 void unsettled_set_brief(struct unsettled *u, struct crdt_key *key, const struct recent_set *set,
                          uint64_t hash);
 /* A brief key gets its cell, and room for more. */

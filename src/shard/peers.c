@@ -9,6 +9,7 @@
 #include "config/config_text.h"
 #include "session/waiter.h"
 #include "shard/load.h"
+#include "shard/peers_warm.h"
 #include "shard/pubsub.h"
 #include "shard/take.h"
 #include "store/apply.h"
@@ -17,9 +18,6 @@
 
 #define STEP_US       500          /* of a turn, for what others have changed */
 #define CHANGES_AHEAD 16           /* are read before the first of them is put in */
-#define WARM_PLACES   16           /* are made warm together, */
-#define WARM_CHANGES  64           /* ... for so many changes, */
-#define WARM_BYTES    2048         /* ... in batches that are no longer */
 #define SETTLE_US     10000        /* between two sweeps over partitions that have something unsettled */
 #define SETTLE_BYTES  (256u << 10) /* of the index: then a sweep goes on in the next turn */
 #define COPY_LEAST    4096         /* bytes of a copy in a turn, some 25 us; */
@@ -110,26 +108,6 @@ bool peers_reserve(const struct shard *shard, const struct session *session,
          p = bitmap_next(&partitions, (unsigned)p + 1))
         has_room = merge_reserve(&places[p].merge);
     return has_room;
-}
-
-/* What a plain SET needs of it. */
-static void prefetch_place(const struct cluster_place *place)
-{
-    for (size_t at = 0; at < offsetof(struct cluster_place, merge.unsettled.recent.filters); at += 64)
-        prefetch_to_write((const char *)place + at);
-}
-
-void peers_prefetch(const struct shard *shard)
-{
-    const struct cluster_place *places = shard->node->cluster->places;
-    for (int step = 0; step < 2 + shard->alone; step++) {
-        for (uint32_t i = 0; i < shard->request_count; i++) {
-            const struct request *request = &shard->requests[i];
-            if (!request->staged || !(request->command->flags & COMMAND_WRITE)) continue;
-            if (step == 0) prefetch_place(&places[request->partition]);
-            merge_prefetch(&places[request->partition].merge, request->key.hash, step);
-        }
-    }
 }
 
 void peers_unit_ends(struct shard *shard)
@@ -350,6 +328,14 @@ static void show_event(struct store_env *env, uint8_t db, const struct record *r
     env->notify(env, name, record->key, db);
 }
 
+struct letter **place_take_letters(struct cluster_place *place)
+{
+    struct letter **end = &place->held;
+    while (*end) end = &(*end)->next;
+    if (!inbox_is_empty(&place->inbox)) *end = inbox_take(&place->inbox);
+    return end;
+}
+
 bool place_has_all(const struct cluster_place *place, uint16_t replica)
 {
     if (!inbox_is_empty(&place->inbox)) return false;
@@ -382,46 +368,6 @@ static bool expect_less(const struct cluster *cluster, const struct cluster_plac
     }
     record->seen.ptr = seen;
     return any;
-}
-
-/* Keys that are about to change. They are fetched in stages, as for commands (dispatch.c). */
-struct warming {
-    int count;
-    struct {
-        const struct merge *merge;
-        struct key key; /* its name is not looked at */
-    } keys[WARM_CHANGES];
-};
-
-static void warm_key(struct warming *all, const struct merge *merge, const struct record *record)
-{
-    struct partition *partition = merge->partition;
-    uint8_t db = record->keyspace < partition->databases ? record->keyspace : 0;
-    const struct key key = {.hash = key_hash(partition->env, record->key), .db = db};
-    all->keys[all->count].merge = merge;
-    all->keys[all->count++].key = key;
-    partition_prefetch_directory(partition, &key);
-    merge_prefetch(merge, key.hash, 0);
-}
-
-static void warm_all(const struct warming *all, bool are_held)
-{
-    for (int i = 0; i < all->count; i++) {
-        partition_prefetch_bucket(all->keys[i].merge->partition, &all->keys[i].key);
-        merge_prefetch(all->keys[i].merge, all->keys[i].key.hash, 1);
-    }
-    for (int i = 0; i < all->count; i++) {
-        partition_prefetch_item(all->keys[i].merge->partition, &all->keys[i].key);
-        if (are_held) merge_prefetch(all->keys[i].merge, all->keys[i].key.hash, 2);
-    }
-}
-
-static void warm_changes(const struct merge *merge, const struct record *records, int count)
-{
-    struct warming all;
-    all.count = 0;
-    for (int i = 0; i < count; i++) warm_key(&all, merge, &records[i]);
-    warm_all(&all, true);
 }
 
 static enum merge_result put_change(struct shard *shard, struct cluster_place *place, struct record *record)
@@ -462,11 +408,10 @@ static bool put_in(struct shard *shard, struct cluster_place *place, struct clus
     struct record records[CHANGES_AHEAD];
     uint64_t done = 0, refused = 0;
     bool stands = false;
-    for (size_t at = 0; !batch->is_warm && at < batch->changes.len && at < WARM_BYTES; at += 64)
-        __builtin_prefetch(batch->changes.changes + at);
+    if (!batch->is_warm) peers_warm_bytes(batch);
     frame_open_batch(&reader, &batch->changes, batch->frame->replica, batch->frame->head.time);
     for (int n; !stands && (n = frame_next_some(&reader, records, CHANGES_AHEAD)) > 0;) {
-        if (!batch->is_warm) warm_changes(&place->merge, records, n);
+        if (!batch->is_warm) peers_warm_changes(&place->merge, records, n);
         for (int i = 0; i < n && !stands; i++) {
             enum merge_result result = put_change(shard, place, &records[i]);
             done += result == MERGE_DONE;
@@ -711,63 +656,9 @@ static bool begin_to_serve(struct shard *shard, struct cluster_place *place, int
     return returns_any(&place->returns) && peers_return(shard, place, until_us);
 }
 
-/* Returns where those that are new begin. */
-static struct letter **take_letters(struct cluster_place *place)
-{
-    struct letter **end = &place->held;
-    while (*end) end = &(*end)->next;
-    if (!inbox_is_empty(&place->inbox)) *end = inbox_take(&place->inbox);
-    return end;
-}
-
 static bool is_warm(const struct letter *letter)
 {
     return letter->kind == PLACE_CHANGES && OWNER_OF(letter, struct cluster_batch, letter)->is_warm;
-}
-
-/* False: there is no room for all its keys. */
-static bool warm_batch(struct warming *all, const struct merge *merge, const struct cluster_batch *batch)
-{
-    struct frame_reader reader;
-    struct record record;
-    if (batch->changes.len > WARM_BYTES) return false;
-    frame_open_batch(&reader, &batch->changes, batch->frame->replica, batch->frame->head.time);
-    while (frame_next(&reader, &record)) {
-        if (all->count == WARM_CHANGES) return false;
-        warm_key(all, merge, &record);
-    }
-    return true;
-}
-
-/* A frame has a change or two for each partition, so those of several are fetched together. Returns for how
- * many of them, from the first on: at least one. `light`: a bit for each in which nothing else waits. */
-static int warm_places(struct shard *shard, const uint16_t *ids, int count, unsigned *light)
-{
-    struct cluster_place *places = shard->node->cluster->places;
-    struct warming all;
-    int done = all.count = 0;
-    for (int i = 0; i < count; i++) {
-        prefetch_place(&places[ids[i]]);
-        __builtin_prefetch(&places[ids[i]].returns);
-        partition_prefetch(shard->node->partitions[ids[i]]);
-        prefetch_to_write(&shard->node->partitions[ids[i]]->holder);
-    }
-    for (*light = 0; done < count && all.count < WARM_CHANGES * 3 / 4; done++) {
-        struct cluster_place *place = &places[ids[done]];
-        struct partition *partition = shard->node->partitions[ids[done]];
-        if (!take_try(shard, partition)) continue;
-        bool was_empty = !place->held;
-        struct letter *letter = *take_letters(place);
-        for (; letter && letter->kind == PLACE_CHANGES; letter = letter->next) {
-            struct cluster_batch *batch = OWNER_OF(letter, struct cluster_batch, letter);
-            batch->is_warm = warm_batch(&all, &place->merge, batch);
-            if (!batch->is_warm) break;
-        }
-        *light |= (unsigned)(was_empty && place->held && !letter && !place->copies) << done;
-        take_leave(shard, partition);
-    }
-    warm_all(&all, shard->alone);
-    return done;
 }
 
 /* The partition is held. True: there is more to do. */
@@ -776,7 +667,7 @@ static bool look_into(struct shard *shard, struct cluster_place *place, struct p
 {
     struct cluster *cluster = shard->node->cluster;
     struct late late = {0};
-    take_letters(place);
+    place_take_letters(place);
     if (!place->held || !is_warm(place->held)) settle_place(cluster, place); /* else by the next sweep */
     if (UNLIKELY(atomic_load(&place->holds_back))) look_again(shard, place, partition);
     for (struct letter **at = &place->held, *letter; (letter = *at);) {
@@ -882,7 +773,8 @@ static void take_in(struct shard *shard)
     unsigned light = 0;
     for (int end = count + at, warm = 0; at < end; at++, light >>= 1) {
         if (!warm)
-            warm = warm_places(shard, ids + at, end - at < WARM_PLACES ? end - at : WARM_PLACES, &light);
+            warm = peers_warm_places(shard, ids + at,
+                                     end - at < PEERS_WARM_PLACES ? end - at : PEERS_WARM_PLACES, &light);
         bool is_done = take_in_one(shard, ids[at], until_us);
         shard->merges_soon |= !is_done;
         if (--warm && is_done && light & 1) continue;
