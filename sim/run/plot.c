@@ -135,7 +135,7 @@ static const struct plot_script {
      {{START, TWIN_A | TWIN_B}, {WAIT, .number = 10500}},
      .twins = 2},
     /* A node lives until its numbers come again; a member hears late of its last two lives. */
-    {"phoenix", 2, 0,
+    {"phoenix", 2, NEEDS_SOURCE,
      {{KILL, A}, {START, A}, {SERVES, A, HOT}, {COUNT, A}, {WAIT, .number = 150}, {AGAIN, .number = MEMBER_LIVES - 2},
       {CLOG, A, REST}, {KILL, A}, {START, A}, {SERVES, A}, {CLOG, B, REST}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
       {BREAK, A, REST}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
