@@ -161,11 +161,20 @@ static void set_way(struct process *from, struct process *to, bool is_clogged)
     io_sim_clog(from->world, to->world, is_clogged);
 }
 
+/* Its operator may not have noticed that an earlier process has vanished. */
+static bool is_attended(const struct process *process)
+{
+    struct client *client = process_operator(process);
+    if (!client->link || client->link->life == process->life) return true;
+    client_cut(client);
+    return false;
+}
+
 static bool say(const struct process *process, const char *format, int number)
 {
     char line[64];
     snprintf(line, sizeof line, format, number);
-    return client_say(process_operator(process), line);
+    return is_attended(process) && client_say(process_operator(process), line);
 }
 
 /* False: it has to be tried again. */
@@ -191,7 +200,7 @@ static bool act(const struct step *step, struct process *who)
     int64_t until_us = run_now_us(run) + step->number * 1000;
     switch (step->act) {
     case SAY: return serves && say(who, step->line, (int)run->result.process_fired[FAULT_PLOT]);
-    case COUNT: return serves && peers_notch(process_operator(who));
+    case COUNT: return serves && is_attended(who) && peers_notch(process_operator(who));
     case KILL:
     case STOP:
         if (cluster && !who->stop_asked_us && step->act == KILL) process_kill(who);
