@@ -209,8 +209,13 @@ static void connect_to(struct cluster *c, uint16_t replica, int64_t retry_us)
     if (link) link_set_replica(link, replica);
 }
 
+static bool has_moved(const struct member *then, const struct member *now)
+{
+    return then->state && (then->port != now->port || strcmp(then->host, now->host));
+}
+
 /* Those who were given up may live, and not know it: or two parts of a cluster, each of which has given up
- * the other, would never meet again. */
+ * the other, would never meet again. So may a process whose number another one has taken, elsewhere. */
 static void connect_to_members(struct cluster *c)
 {
     uint16_t self = atomic_load(&c->replica);
@@ -218,7 +223,10 @@ static void connect_to_members(struct cluster *c)
         if (r != self) connect_to(c, r, RETRY_US);
     for (unsigned node = 1; self && node * MEMBER_LIVES < c->members.end && !MUTANT(member_unmet); node++) {
         uint16_t last = member_last_life(&c->members, node);
-        if (last && node != c->node && member_is_out(&c->members, last)) connect_to(c, last, RETRY_LOST_US);
+        if (!last || node == c->node || link_works(c->peers[last].out)) continue;
+        for (uint16_t r = (uint16_t)(node * MEMBER_LIVES); member_node(r) == node; r++)
+            if (r == last || has_moved(&c->members.of[r], &c->members.of[last]))
+                if (member_is_out(&c->members, r)) connect_to(c, r, RETRY_LOST_US);
     }
 }
 
