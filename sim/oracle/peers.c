@@ -477,7 +477,7 @@ void peers_changed(struct process *process, const struct record *record, int db)
         process->run->peers->credit += CHANGE_BYTES;
     }
     if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || applied) return;
-    if (!fold_add(process->run->peers->fold, record, (uint8_t)db))
+    if (!fold_add(process->run->peers->fold, record, (uint8_t)db) && !process->run->peers->are_mixed)
         run_fail(process->run, ORACLE_PEERS, NULL,
                  "node %d has given the stamp %" PRIx64 " after a later one, or twice", process->index,
                  record->stamp);
@@ -561,6 +561,7 @@ bool peers_can_spare(const struct process *process)
 {
     const struct run *run = process->run;
     int others = 0;
+    if (run->twins && run->plan.nodes == 2) return false; /* it would begin a cluster with the twin */
     for (int i = 0; run->peers && i < run->plan.nodes; i++) {
         const struct process *other = &run->processes[i];
         const struct cluster *cluster = other != process && other->up && !other->stop_asked_us ? other->node->cluster : NULL;

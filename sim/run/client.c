@@ -348,6 +348,7 @@ static void connect(struct client *client)
         return;
     }
     client->state = CLIENT_CONNECTING;
+    client->connects_life = client->process->life;
     client->connecting_since_us = now_us(client);
 }
 
@@ -419,7 +420,7 @@ bool client_may_be_broken(const struct client *client)
     const struct run *run = client->run;
     const struct process *process = client->process;
     if (run->plan.log_fails) return true;
-    if (run->stopping || client->link->life != process->life || !process->up || process->stop_asked_us) return true;
+    if (run->stopping || client->connects_life != process->life || !process->up || process->stop_asked_us) return true;
     static const enum io_sim_fault breakers[] = {IO_SIM_NET_RESET, IO_SIM_NET_FIN_CUT, IO_SIM_NET_HALF_OPEN,
                                                  IO_SIM_NET_ATTACH_ERROR, IO_SIM_NET_ACCEPT_STORM};
     for (size_t i = 0; i < ARRAY_LEN(breakers); i++)

@@ -334,6 +334,7 @@ struct client {
     struct link *link;
     enum client_state state;
     int64_t act_at_us, slow_until_us, connecting_since_us, silent_until_us;
+    uint32_t connects_life; /* its node's, then: that one may have accepted it */
     struct prng prng;
     uint64_t unit_number;
     struct unit unit;
