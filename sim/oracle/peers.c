@@ -726,7 +726,7 @@ static bool have_same_frames(const struct cluster *a, const struct cluster *b, u
 static bool have_same_changes(const struct process *one, const struct process *other, uint16_t p)
 {
     const struct cluster *a = one->node->cluster, *b = other->node->cluster;
-    bool same = true;
+    bool same = !a->places[p].merge.unsettled.had_rough && !b->places[p].merge.unsettled.had_rough;
     for (uint16_t r = MEMBER_LIVES; r < a->members.end || r < b->members.end; r++) {
         if (!a->members.of[r].state && !b->members.of[r].state) continue;
         if (newest_of(a, r, p) == newest_of(b, r, p)) continue;

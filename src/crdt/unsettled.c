@@ -639,7 +639,7 @@ void unsettled_drop_cell(struct unsettled *u, struct crdt_cell *cell)
     drop_notes(u, cell, is_any, NULL);
     if (UNLIKELY(u->cursors)) {
         cell->stamp = STAMP_NEVER;
-        cell->written = cell->is_stored = cell->was_used = false;
+        cell->written = cell->is_stored = cell->was_used = cell->is_rough = false;
         touch(u, &u->cells_by_age, cell);
         return;
     }
@@ -684,15 +684,41 @@ bool cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_
     return true;
 }
 
+void cell_set_rough(struct unsettled *u, struct crdt_cell *cell, bool is_rough)
+{
+    struct crdt_note *last = crdt_at(u, cell->notes);
+    if (cell->is_rough == is_rough) return;
+    if (last) drop_sums(u, &last->sums, STAMP_NEVER);
+    cell->is_rough = is_rough;
+    u->had_rough |= is_rough;
+    touch(u, &u->cells_by_age, cell);
+}
+
+/* Of a rough cell: where the last note of this one's replica stands; a new one stands nowhere. */
+static struct crdt_sum *place_of(struct unsettled *u, crdt_ref *sums, uint64_t stamp)
+{
+    struct crdt_sum *sum = crdt_at(u, *sums);
+    while (sum && stamp_replica(sum->stamp) != stamp_replica(stamp)) sum = crdt_at(u, sum->older);
+    if (sum && sum->stamp > stamp) sum->upto = 0;
+    if (!sum) {
+        sum = get(u, sizeof *sum);
+        *sum = (struct crdt_sum){.older = *sums};
+        *sums = ref_of(u, sum);
+    }
+    sum->stamp = stamp;
+    return sum;
+}
+
 char *cell_add(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp, enum crdt_kind kind, size_t len)
 {
     note_age(u, &u->cells_by_age, cell, stamp);
     struct crdt_note *last = crdt_at(u, cell->notes);
     crdt_ref sums = last ? last->sums : 0;
-    drop_sums(u, &sums, stamp);
-    const struct crdt_sum *sum = crdt_at(u, sums);
+    if (!cell->is_rough) drop_sums(u, &sums, stamp);
+    struct crdt_sum *sum = cell->is_rough ? place_of(u, &sums, stamp) : crdt_at(u, sums);
     if (last) last->sums = 0;
     char *bytes = make_behind(u, &cell->notes, sum ? crdt_at(u, sum->upto) : NULL, stamp, kind, len);
+    if (cell->is_rough) sum->upto = ref_of(u, bytes - offsetof(struct crdt_note, bytes));
     last = crdt_at(u, cell->notes);
     last->sums = sums;
     return bytes;
@@ -721,7 +747,7 @@ void cell_keep_sum(struct unsettled *u, struct crdt_cell *cell, const struct crd
 {
     struct crdt_note *last = crdt_at(u, cell->notes);
     struct crdt_sum *sum = crdt_at(u, last->sums);
-    if (value.len > CRDT_SUM_MAX) return;
+    if (value.len > CRDT_SUM_MAX || cell->is_rough) return;
     if (sum && sum->count + count <= LIMIT(edits_sum)) { /* the end moves on */
         count += sum->count;
     } else {
@@ -808,18 +834,37 @@ static void *next_settled(struct unsettled *u, struct crdt_list *list, time_of *
     return NULL;
 }
 
-void unsettled_settle(struct unsettled *u, uint64_t horizon)
+static struct crdt_cell *rough_cell_of(const struct unsettled *u, const struct crdt_key *key)
 {
-    uint32_t count = u->keys.count + u->cells.count;
+    struct crdt_cell *cell = u->had_rough && !key_is_brief(key) ? cell_first(u, key) : NULL;
+    while (cell && !cell->is_rough) cell = cell_next(u, cell);
+    return cell;
+}
+
+/* Returns the rough cell at which it has stopped. */
+static struct crdt_cell *drop_settled(struct unsettled *u, uint64_t horizon)
+{
     struct crdt_cell *cell;
     struct crdt_key *key;
+    while ((cell = next_settled(u, &u->cells_by_age, time_of_cell, horizon)) && !cell->is_rough)
+        unsettled_drop_cell(u, cell);
+    while (!cell && (key = next_settled(u, &u->keys_by_age, time_of_key, horizon)) &&
+           !(cell = rough_cell_of(u, key)))
+        unsettled_drop_key(u, key);
+    return cell;
+}
+
+struct crdt_cell *unsettled_settle(struct unsettled *u, uint64_t horizon)
+{
+    uint32_t count = u->keys.count + u->cells.count;
     if (recent_count(&u->recent)) recent_settle(&u->recent, horizon);
-    if (count == 0 || horizon < u->settles_from) return;
+    if (count == 0 || horizon < u->settles_from) return NULL;
     u->settles_from = UINT64_MAX;
-    while ((cell = next_settled(u, &u->cells_by_age, time_of_cell, horizon))) unsettled_drop_cell(u, cell);
-    while ((key = next_settled(u, &u->keys_by_age, time_of_key, horizon))) unsettled_drop_key(u, key);
-    if (u->keys.count + u->cells.count == 0) u->settles_from = 0;
-    if (u->keys.count + u->cells.count == count) return;
+    struct crdt_cell *rough = drop_settled(u, horizon);
+    if (rough || u->keys.count + u->cells.count == 0) u->settles_from = 0;
+    u->had_rough &= u->cells.count > 0;
+    if (rough || u->keys.count + u->cells.count == count) return rough;
     slab_release(&u->slab); /* so that it gives back what is free */
     u->enough = 0;
+    return NULL;
 }

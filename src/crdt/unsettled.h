@@ -22,6 +22,9 @@
  *  U4  Sums say what a cell held behind some of its notes, so that many are not added up each time. They go
  *      with whatever they stand on.
  *  U5  No key is recent and has an entry, too. Beside a cursor none is recent.
+ *  U6  A cell is *rough* when an increment has come so late that it was only added to what the partition had:
+ *      the last digits of fractions may differ from those that the order of stamps gives. It is not dropped so.
+ *      Its sums hold no values: for each replica, where its last note stands.
  *
  * Memory: a slab of its own, made when it is needed and given back when nothing is left. unsettled_reserve()
  * before a change that must not fail half way: then all that follows finds room. Pointers stay good until
@@ -97,6 +100,7 @@ struct crdt_cell {
     bool written;   /* `stamp` is a write's: there is a value */
     bool is_stored; /* ... which is in the partition, not in a note */
     bool was_used;  /* it was written, and no clearing of its key has seen that, though a removal may have */
+    bool is_rough;  /* U6 */
     char name[];
 };
 
@@ -157,6 +161,7 @@ struct unsettled {
     uint64_t seed;            /* of hashes */
     uint64_t settles_from;    /* until the horizon is there, no entry is settled */
     struct crdt_list keys_by_age, cells_by_age;
+    bool had_rough; /* cells, since there were none */
 };
 
 /* `seed`: that of the keys' hashes. */
@@ -177,8 +182,9 @@ static inline void unsettled_prefetch_filter(const struct unsettled *u, uint64_t
 }
 void unsettled_prefetch_bucket(const struct unsettled *u, uint64_t hash);
 void unsettled_prefetch_key(const struct unsettled *u, uint64_t hash);
-/* Drops what has not changed since this time; what is recent, a little later. */
-void unsettled_settle(struct unsettled *u, uint64_t horizon);
+/* Drops what has not changed since this time; what is recent, a little later. Stops at a rough cell, and
+ * returns it; else NULL. */
+struct crdt_cell *unsettled_settle(struct unsettled *u, uint64_t horizon);
 /* When nothing is left, and nothing has come for a second (`time` as in stamps), or it was much, all memory
  * is given back. */
 void unsettled_rest(struct unsettled *u, uint64_t time);
@@ -326,8 +332,9 @@ void cell_keep_sum(struct unsettled *u, struct crdt_cell *cell, const struct crd
 static inline const struct crdt_sum *cell_sum(const struct unsettled *u, const struct crdt_cell *cell)
 {
     const struct crdt_note *last = crdt_at(u, cell->notes);
-    return last ? crdt_at(u, last->sums) : NULL;
+    return last && !cell->is_rough ? crdt_at(u, last->sums) : NULL;
 }
+void cell_set_rough(struct unsettled *u, struct crdt_cell *cell, bool is_rough);
 /* What was written is settled, and all edits up to this time, which go. The caller gives it the value that
  * they have made, if there is one. */
 void cell_settle(struct unsettled *u, struct crdt_cell *cell, uint64_t horizon, bool has_value);

@@ -862,18 +862,19 @@ static void settle(struct shard *shard)
             shard->unsettled = true;
             return;
         }
-        struct partition *partition = shard->node->partitions[p];
         struct merge *merge = &cluster->places[p].merge;
         if (UNLIKELY(atomic_load_explicit(&cluster->places[p].holds_back, memory_order_relaxed))) {
             atomic_fetch_or(&cluster->arrived[p / 64], UINT64_C(1) << (p & 63)); /* for the next turn */
             shard->merges_soon = shard->unsettled = true;
         }
         if (!merge_bytes(merge)) continue; /* an index that is empty keeps its tables for a second */
-        if (take_try(shard, partition)) {
+        struct bitmap256 held;
+        if (take_with_targets(shard, p, &held)) {
             dropped += merge_bytes(merge);
             settle_place(cluster, &cluster->places[p]);
             dropped -= merge_bytes(merge);
-            take_leave(shard, partition);
+            if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
+            leave(shard, &held);
         }
         shard->unsettled |= !merge_seems_settled(merge);
     }

@@ -83,12 +83,13 @@ struct place {
     struct entry entry;      /* only looked for where the index does not know what it has to */
     struct crdt_cell *fresh; /* its value is `coming`, and neither in the partition nor in a note yet */
     const struct change *coming;
-    bool own;               /* the partition has it already */
-    bool is_last;           /* the change is an edit of a string that may come behind all that made it */
-    crdt_ref text;          /* where read_cell() makes one */
-    bool is_corrupt;        /* nobody makes such a change */
-    bool was_used, uses_id; /* of a stream: the ID was used before; it is used now, without an entry */
-    bool groups;            /* a consumer group of it has changed */
+    bool own;     /* the partition has it already */
+    bool is_last; /* the change is an edit of a string that may come behind all that made it */
+    const struct crdt_note *late; /* ... an increment of a rough cell */
+    crdt_ref text;                /* where read_cell() makes one */
+    bool is_corrupt;              /* nobody makes such a change */
+    bool was_used, uses_id;       /* of a stream: the ID was used before; it is used now, without an entry */
+    bool groups;                  /* a consumer group of it has changed */
     bool rebuilds; /* more than one cell may have changed: of the value only what the cells say is left */
 };
 
@@ -407,6 +408,7 @@ static void show_cell(struct place *place, struct crdt_cell *cell)
 {
     struct unsettled *u = &place->merge->unsettled;
     struct content value;
+    cell_set_rough(u, cell, false);
     if (cell->is_stored) return;
     read_cell(place, cell, &value);
     if (!value.exists) {
@@ -484,6 +486,17 @@ static void show_last(struct entry *entry, const struct change *c)
         CHECK(mutate_string_join(entry, c->value, &result) == VALUE_OK);
 }
 
+static void show_late(struct place *place, struct crdt_cell *cell)
+{
+    struct content value;
+    read_stored(&place->entry, cell_name(cell), &value);
+    put_on_top(place, &value, cell, place->late);
+    bool is_string = place->key->type == ITEM_STRING;
+    if (value.bytes.ptr == value.text || place->late->kind == NOTE_SCORE) /* else it is no number */
+        write_element(&place->entry, place->key->type, cell_name(cell), value.bytes,
+                      is_string ? place->key->deadline.ms : value.deadline_ms);
+}
+
 static void show(struct place *place, const struct change *c, struct crdt_cell *cell)
 {
     struct crdt_key *key = place->key;
@@ -498,6 +511,8 @@ static void show(struct place *place, const struct change *c, struct crdt_cell *
         merge_group_show(&groups, c->record);
     else if (cell && place->is_last)
         show_last(entry, c);
+    else if (cell && place->late)
+        show_late(place, cell);
     else if (cell)
         show_cell(place, cell);
     else if (c->action == REMOVE && !merge_is_of_group(c->record->op))
@@ -574,6 +589,7 @@ static void open_place(struct place *place, struct merge *m, const struct key *n
     place->rebuilds = place->is_last = place->is_corrupt = place->uses_id = place->groups = false;
     place->text = 0;
     place->fresh = NULL;
+    place->late = NULL;
     place->key = key;
     if (!own && key) entry_find(&place->entry, m->partition, name);
     if (key && !key_is_brief(key)) return;
@@ -702,7 +718,10 @@ static bool begins_anew(struct place *place, const struct change *c, struct crdt
 {
     struct content value;
     if (place->own || c->type != ITEM_HASH || !stamp_was_seen(&c->seen, cell->stamp)) return false;
-    read_cell(place, cell, &value);
+    if (cell->is_rough && !place->rebuilds && !key_is_hidden(place->key))
+        read_stored(&place->entry, c->element, &value);
+    else
+        read_cell(place, cell, &value);
     return value.deadline_ms != HASH_NO_DEADLINE &&
            value.deadline_ms < merge_settled_ms(stamp_time(c->seen.by));
 }
@@ -739,6 +758,22 @@ static void settle_notes(struct place *place, struct crdt_cell *cell)
     note_drop_all(u, &place->text);
 }
 
+static bool is_number(const struct crdt_note *note)
+{
+    return note->kind == NOTE_INTEGER || note->kind == NOTE_REAL || note->kind == NOTE_SCORE;
+}
+
+/* Adding up all that is newer, for each one that comes, would take quadratic time. */
+static bool is_late(const struct place *place, const struct crdt_cell *cell, const struct crdt_note *note)
+{
+    const struct unsettled *u = &place->merge->unsettled;
+    if (place->own || place->rebuilds || key_is_hidden(place->key)) return false;
+    for (uint32_t newer = 0; note && is_number(note); newer++, note = note_next(u, cell->notes, note))
+        if (cell->is_rough || newer > LIMIT(edits_sum))
+            return entry_has_element(&place->entry, cell_name(cell));
+    return false;
+}
+
 static void add_to_cell(struct place *place, const struct change *c, struct crdt_cell *cell)
 {
     struct unsettled *u = &place->merge->unsettled;
@@ -748,7 +783,7 @@ static void add_to_cell(struct place *place, const struct change *c, struct crdt
         keep_value(u, &place->entry, cell);
     }
     settle_notes(place, cell);
-    place->is_last = !place->rebuilds && comes_last(u, cell, c);
+    place->is_last = !place->rebuilds && !cell->is_rough && comes_last(u, cell, c);
     if (merge_text_is_edit(c->kind)) {
         merge_text_keep(cell_add(u, cell, c->seen.by, c->kind, merge_text_kept_len(&c->edit)), &c->edit);
         return;
@@ -759,6 +794,10 @@ static void add_to_cell(struct place *place, const struct change *c, struct crdt
         return;
     char *amount = cell_add(u, cell, c->seen.by, c->kind, c->value.len);
     if (c->value.len) memcpy(amount, c->value.ptr, c->value.len);
+    const struct crdt_note *note = (const void *)(amount - offsetof(struct crdt_note, bytes));
+    if (!is_late(place, cell, note)) return;
+    place->late = note;
+    cell_set_rough(u, cell, true);
 }
 
 /* The list is where it belongs before it changes: in the partition, if the key is one. */
@@ -1162,13 +1201,42 @@ static bool is_settled(const struct crdt_note *flush, const void *horizon)
     return stamp_time(flush->stamp) <= *(const uint64_t *)horizon;
 }
 
+/* The partition gets what the order of stamps makes of it. False: there is no memory. */
+static bool smooth(struct merge *m, struct crdt_cell *cell)
+{
+    struct unsettled *u = &m->unsettled;
+    struct store_env *env = m->partition->env;
+    struct crdt_key *key = crdt_at(u, cell->key);
+    const struct key name = name_of(m, key);
+    struct content rough, value;
+    struct place place;
+    if (!unsettled_reserve(u)) return false;
+    bool paused = env->expiry_paused, has_room = true;
+    env->expiry_paused = m->puts = true;
+    open_place(&place, m, &name, key, false);
+    read_stored(&place.entry, cell_name(cell), &rough);
+    read_cell(&place, cell, &value);
+    if (rough.exists && value.exists && !slice_equal(rough.bytes, value.bytes) && !MUTANT(stays_rough)) {
+        has_room =
+            mutate_reserve_elements(&place.entry, 1, cell->entry.name_len + value.bytes.len) == VALUE_OK;
+        if (has_room) show_cell(&place, cell);
+        mutate_release(env);
+    }
+    cell_set_rough(u, cell, !has_room);
+    note_drop_all(u, &place.text);
+    env->expiry_paused = paused;
+    m->puts = false;
+    return has_room;
+}
+
 void merge_settle(struct merge *m, uint64_t horizon)
 {
     if (MUTANT(forgotten_early)) horizon += UINT64_C(20) << STAMP_COUNTER_BITS;
     struct unsettled *u = &m->unsettled;
     if (u->cursors) return;
     m->horizon = horizon;
-    unsettled_settle(u, horizon);
+    for (struct crdt_cell *rough; (rough = unsettled_settle(u, horizon));)
+        if (!smooth(m, rough)) return;
     if (m->flushes) note_drop(u, &m->flushes, is_settled, &horizon);
     if (!m->flushes) unsettled_rest(u, horizon); /* they lie there, too */
 }

@@ -7,7 +7,8 @@
  * Rules, for changes that have not seen each other:
  *
  *   SET            the newest stays, with its deadline; increments that it has not seen are added to it
- *   INCR and such  all count, also floats and scores, in the order of their stamps
+ *   INCR and such  all count, also floats and scores, in the order of their stamps: at the latest when the
+ *                  counter is settled
  *   APPEND, SETRANGE, SETBIT, BITFIELD
  *                  on top of the newest SET, in the order of their stamps
  *   PFADD, PFMERGE the same: a register only rises
@@ -124,7 +125,7 @@ bool merge_hear(struct merge *merge, uint64_t stamp);
 uint64_t merge_heard(const struct merge *merge, uint16_t replica);
 /* Up to this time nothing more will arrive here: the least of what was heard of each replica. */
 uint64_t merge_low_mark(const struct merge *merge);
-/* Everything up to this time has been seen by everybody. */
+/* Everything up to this time has been seen by everybody. The last digits of a counter may change (U6). */
 void merge_settle(struct merge *merge, uint64_t horizon);
 /* What is remembered of a key, as text: which change won, over which, when, and from which node; "settled":
  * nothing. */

@@ -14,7 +14,7 @@
 
 #define NOTES_END 0xff
 
-enum { CELL_WRITTEN = 1, CELL_STORED = 2, CELL_USED = 4 };
+enum { CELL_WRITTEN = 1, CELL_STORED = 2, CELL_USED = 4, CELL_ROUGH = 8 };
 
 /* ---- writing ---- */
 
@@ -104,7 +104,7 @@ static void put_cell(struct reply *out, const struct unsettled *u, const struct 
     put_byte(out, 'c');
     put_bytes(out, cell->name, cell->entry.name_len);
     put_byte(out, (cell->written ? CELL_WRITTEN : 0) | (cell->is_stored ? CELL_STORED : 0) |
-                      (cell->was_used ? CELL_USED : 0));
+                      (cell->was_used ? CELL_USED : 0) | (cell->is_rough ? CELL_ROUGH : 0));
     put_word(out, cell->stamp);
     put_notes(out, u, cell->notes);
 }
@@ -402,6 +402,7 @@ static bool read_cell(struct reader *r)
     cell->is_stored = flags & CELL_STORED;
     cell->was_used = flags & CELL_USED;
     cell->stamp = take_stamp(r);
+    cell_set_rough(u, cell, flags & CELL_ROUGH && r->key->type != ITEM_STREAM);
     r->cell = name;
     if (!read_notes(r, &cell->notes, is_of_cell)) return false;
     if (cell_is_blank(cell)) {

@@ -18,7 +18,8 @@
  *        count u64, { value }, { run }, 0xff    (crdt/sequence.h). A run: place u8, state u8, is_lost u8,
  *                                               count u64, stamps u64: pushed, changed; others: notes
  *     o  db u8, name                            the cells that follow in this piece are this key's
- *     c  name, flags u8, stamp u64, notes       a cell: 1: written, 2: is_stored; blank: there is none
+ *     c  name, flags u8, stamp u64, notes       a cell: 1: written, 2: is_stored, 4: was_used, 8: is_rough;
+ *                                               blank: there is none
  *     f  notes                                  unsettled FLUSHDBs
  *     e                                         the end
  *

@@ -1708,6 +1708,49 @@ static void test_cost_of_a_counter(void **state)
     cluster_free(c);
 }
 
+/* Three nodes add fractions while they do not hear of each other; then each hears both others by turns.
+ * Returns the time for one increment. */
+static double add_apart(int count)
+{
+    struct cluster *c = calloc(1, sizeof *c);
+    const char *const adds[] = {"INCRBYFLOAT k %d.1", "HINCRBYFLOAT j f %d.7", "ZINCRBY l %d.3 m"};
+    char line[64], texts[2][600];
+    cluster_begin(c, 3, 1);
+    for (int i = 0; i < 3 * count; i++) {
+        struct member *m = &c->members[i % 3];
+        m->store->env.now_ms++;
+        for (size_t k = 0; k < sizeof adds / sizeof *adds; k++) {
+            snprintf(line, sizeof line, adds[k], i % 7 * (i % 11));
+            run(m, line);
+        }
+        commit(m);
+    }
+    double began = now_ns();
+    for (int to = 0; to < 3; to++)
+        for (bool moved = true; moved;)
+            moved =
+                deliver(c, (to + 1) % 3, to) + deliver(c, (to + 1) % 3, to) + deliver(c, (to + 2) % 3, to);
+    finish(c);
+    double each = (now_ns() - began) / (count * 3 * 2 * 3);
+    for (const char *name = "kjl"; *name; name++)
+        for (int i = 0; i < 3; i++) {
+            show(&c->members[i], (char[]){*name, 0}, texts[i > 0], sizeof *texts);
+            if (i) assert_string_equal(texts[0], texts[1]);
+        }
+    cluster_end(c);
+    cluster_free(c);
+    return each;
+}
+
+/* What comes late costs no more for coming later, and ends with the same digits everywhere. */
+static void test_cost_of_fractions(void **state)
+{
+    double few = add_apart(100), many = add_apart(4000);
+    if (getenv("COST"))
+        printf("an increment behind 100 newer ones: %.0f ns; behind 4000: %.0f ns\n", few, many);
+    assert_true(many < 10 * few);
+}
+
 static void test_cost(void **state)
 {
     measure("SET", false, 60);
@@ -1717,10 +1760,10 @@ static void test_cost(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_stories),          cmocka_unit_test(test_histories),
-        cmocka_unit_test(test_spoiled_copies),   cmocka_unit_test(test_cost),
-        cmocka_unit_test(test_cost_of_a_queue),  cmocka_unit_test(test_cost_of_a_group),
-        cmocka_unit_test(test_cost_of_a_counter)};
+        cmocka_unit_test(test_stories),           cmocka_unit_test(test_histories),
+        cmocka_unit_test(test_spoiled_copies),    cmocka_unit_test(test_cost),
+        cmocka_unit_test(test_cost_of_a_queue),   cmocka_unit_test(test_cost_of_a_group),
+        cmocka_unit_test(test_cost_of_a_counter), cmocka_unit_test(test_cost_of_fractions)};
     if (getenv("COST")) cmocka_set_test_filter("test_cost*");
     limits_round(LIMITS_ROUNDS > 1, 1); /* small nodes: a list of ten elements has a tree */
     return cmocka_run_group_tests(tests, NULL, NULL);
