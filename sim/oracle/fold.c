@@ -202,6 +202,12 @@ void fold_lose(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PAR
     fold->count = left;
 }
 
+void fold_forget(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS])
+{
+    for (int p = 0; p < FOLD_PARTITIONS; p++)
+        if (fold->newest[replica][p] > kept[p]) fold->newest[replica][p] = kept[p];
+}
+
 uint64_t fold_newest(const struct fold *fold, uint16_t replica, uint16_t partition)
 {
     return fold->newest[replica][partition];

@@ -51,6 +51,8 @@ void fold_free(struct fold *fold);
 bool fold_add(struct fold *fold, const struct record *record, uint8_t db);
 /* Of this replica all that is later than `kept` says is lost for good: its number is used again. */
 void fold_lose(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS]);
+/* ... and nobody knows of it any more: its stamps may be given again. */
+void fold_forget(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS]);
 /* The newest change of a partition that this replica has made; 0: none. */
 uint64_t fold_newest(const struct fold *fold, uint16_t replica, uint16_t partition);
 

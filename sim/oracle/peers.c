@@ -434,10 +434,13 @@ struct peers {
     struct fold *fold;
     /* Of each replica that is gone, up to which change none may be lost: there always was a node that had it. */
     uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
+    struct bitmap256 returned[FOLD_REPLICAS]; /* partitions where all have heard of changes that have come as new ones */
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
     uint32_t rounds[FOLD_REPLICAS];    /* that were taken of each number */
     bool are_mixed; /* two lives of one round have made changes: their stamps do not say which of these are lost */
     bool any_forgot;                   /* changes that it had made alone, for want of room or in a split */
+    bool has_served[PLAN_NODES_MAX];   /* as that */
+    bool all_ended;                    /* at once, and a new cluster was begun from their logs */
     bool any_returned;                 /* changes of a node that was given up: these come key by key */
     struct bitmap256 merged;           /* partitions, since they were compared */
     unsigned compared;                 /* the last one */
@@ -469,6 +472,26 @@ void peers_forget(struct run *run)
     free(run->peers);
 }
 
+/* What returns is made anew: the old changes count no more, though all will have heard of them. */
+static void note_return(struct peers *peers, const struct cluster_place *place, uint16_t p)
+{
+    const struct stamp_seen known = {.others = place->returns.known};
+    uint64_t kept[FOLD_PARTITIONS];
+    for (uint16_t i = 0; i < place->merge.vector_count; i++) {
+        uint64_t heard = place->merge.vector[i];
+        if (stamp_was_seen(&known, heard)) continue;
+        memset(kept, 0xff, sizeof kept);
+        kept[p] = 0;
+        for (size_t at = 0; at < known.others.len; at += sizeof heard) {
+            uint64_t stamp;
+            memcpy(&stamp, known.others.ptr + at, sizeof stamp);
+            if (fold_maker(stamp) == fold_maker(heard)) kept[p] = stamp;
+        }
+        fold_lose(peers->fold, fold_maker(heard), kept);
+        bitmap_add(&peers->returned[fold_maker(heard)], p);
+    }
+}
+
 void peers_changed(struct process *process, const struct record *record, int db)
 {
     const struct record *applied = process->node->partitions[record->partition]->env->applied; /* of another node */
@@ -477,6 +500,8 @@ void peers_changed(struct process *process, const struct record *record, int db)
         process->run->peers->credit += CHANGE_BYTES;
     }
     if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || applied) return;
+    const struct cluster_place *place = &process->node->cluster->places[record->partition];
+    if (place->returns.known.ptr) note_return(process->run->peers, place, record->partition);
     if (!fold_add(process->run->peers->fold, record, (uint8_t)db) && !process->run->peers->are_mixed)
         run_fail(process->run, ORACLE_PEERS, NULL,
                  "node %d has given the stamp %" PRIx64 " after a later one, or twice", process->index,
@@ -535,6 +560,22 @@ static bool is_split(const struct process *process)
     return false;
 }
 
+/* A life begins to serve: what nobody has of an earlier one with its number is lost for good. */
+static void use_number_again(struct process *process, uint16_t replica)
+{
+    struct peers *peers = process->run->peers;
+    uint64_t *kept = peers->kept[replica];
+    for (uint16_t p = 0; p < FOLD_PARTITIONS; p++)
+        kept[p] = stamp_later(most_have(process->run, process, replica, p), merge_heard(&process->node->cluster->places[p].merge, replica));
+    uint32_t round = process->node->cluster->members.of[replica].round;
+    for (uint16_t p = 0; p < FOLD_PARTITIONS && round < peers->rounds[replica]; p++)
+        peers->are_mixed |= fold_newest(peers->fold, replica, p) != 0;
+    if (round >= peers->rounds[replica]) peers->rounds[replica] = round + 1;
+    fold_lose(peers->fold, replica, kept);
+    if (peers->all_ended) fold_forget(peers->fold, replica, kept);
+    memset(kept, 0xff, FOLD_PARTITIONS * sizeof *kept);
+}
+
 void peers_look_at(struct process *process)
 {
     uint16_t *seen = &process->run->peers->replicas[process->index],
@@ -543,18 +584,17 @@ void peers_look_at(struct process *process)
     process->run->peers->any_forgot |= process->node->cluster->shared_horizon != 0 || is_split(process);
     compare_some(process->run);
     check_tally(process);
-    if (*seen == replica) return;
-    peers_life_ends(process); /* the others have gone on without it: it joins anew */
-    *seen = replica;
-    uint64_t *kept = process->run->peers->kept[replica];
-    if (!replica) return;
-    for (uint16_t p = 0; p < FOLD_PARTITIONS; p++) kept[p] = most_have(process->run, process, replica, p);
-    uint32_t *rounds = &process->run->peers->rounds[replica], round = process->node->cluster->members.of[replica].round;
-    for (uint16_t p = 0; p < FOLD_PARTITIONS && round < *rounds; p++)
-        process->run->peers->are_mixed |= fold_newest(process->run->peers->fold, replica, p) != 0;
-    if (round >= *rounds) *rounds = round + 1;
-    fold_lose(process->run->peers->fold, replica, kept);
-    memset(kept, 0xff, FOLD_PARTITIONS * sizeof *kept);
+    struct peers *peers = process->run->peers;
+    bool serves = atomic_load(&process->node->cluster->serves);
+    if (*seen != replica) {
+        peers_life_ends(process); /* the others have gone on without it: it joins anew */
+        *seen = replica;
+        peers->has_served[process->index] = false;
+        peers->all_ended |= serves && process->life > 1;
+        if (serves && process->life > 1) memset(peers->rounds, 0, sizeof peers->rounds); /* the table begins anew */
+    }
+    if (serves && !peers->has_served[process->index]) use_number_again(process, replica);
+    peers->has_served[process->index] |= serves;
 }
 
 bool peers_can_spare(const struct process *process)
@@ -731,7 +771,7 @@ static bool have_same_changes(const struct process *one, const struct process *o
         if (!a->members.of[r].state && !b->members.of[r].state) continue;
         if (newest_of(a, r, p) == newest_of(b, r, p)) continue;
         same = false;
-        if (have_same_frames(a, b, r))
+        if (have_same_frames(a, b, r) && !bitmap_has(&one->run->peers->returned[r], p))
             run_fail(one->run, ORACLE_PEERS, NULL,
                      "nodes %d and %d have both put in %" PRIu64 " frames of replica %d, but in partition %d one has its changes up to %"
                      PRIx64 ", the other up to %" PRIx64,

@@ -11,8 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TELL_US  100000
-#define STAND_US 5000000
+#define TELL_US   100000
+#define STAND_US  5000000
+#define RETURN_US 10000000 /* so long changes that return wait for a member */
 
 struct cluster_closing {
     struct cluster_closing *next;
@@ -207,7 +208,9 @@ uint16_t close_who_holds(const struct cluster *c, int64_t *since_us)
         for (const struct cluster_closing *earlier = last; earlier; earlier = earlier->next)
             lives += earlier->silent && member_node(earlier->replica) == member_node(last->replica);
         *since_us = last->began_us;
-        if (last->silent && lives >= MEMBER_LIVES - 2) return last->silent;
+        bool holds_return = member_node(last->replica) == c->node && atomic_load(&c->awaits_closing) &&
+                            c->now_us > last->began_us + RETURN_US;
+        if (last->silent && (lives >= MEMBER_LIVES - 2 || holds_return)) return last->silent;
     }
     return 0;
 }

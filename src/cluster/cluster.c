@@ -68,8 +68,8 @@ static void meet_life(struct cluster *c, uint16_t replica)
     atomic_store(&c->reports[replica].arrived, 0);
 }
 
-/* It gets all that follows. Who joins hears only what follows; a member wants all that a newcomer changes, and
- * so does who has begun to copy. */
+/* It gets all that follows. Who joins hears only what follows; a member wants all that a newcomer changes,
+ * and so does who has begun to copy. */
 static void count_life(struct cluster *c, uint16_t replica)
 {
     struct cluster_peer *peer = &c->peers[replica];
@@ -129,6 +129,7 @@ void cluster_begin_life(struct cluster *c, enum cluster_life life)
     c->born_us = c->now_us;
     c->born_number = c->number;
     atomic_store(&c->apart, 0);
+    atomic_store(&c->awaits_closing, false);
     if (c->shared_horizon) atomic_store(&c->horizon, c->shared_horizon);
     c->shared_horizon = 0;
     atomic_store(&c->serves, false);
@@ -147,7 +148,7 @@ void cluster_begin_life(struct cluster *c, enum cluster_life life)
         order_begin(c);
         atomic_store(&c->has_served, true);
         atomic_store(&c->serves, true);
-        cluster_look_everywhere(c); /* what was recalled is not needed */
+        cluster_look_everywhere(c); /* what was recalled gets into the index */
     } else {
         order_end(c);
         copy_begin(c);
@@ -775,13 +776,13 @@ static void shorten_ring(struct cluster *c)
             give_up(c, r, c->ring_full_us, BEHIND);
 }
 
-/* A replica's number must be closed before it is used again. */
+/* A replica's number must be closed before it is used again, and before its changes return. */
 static void bound_lives(struct cluster *c)
 {
     int64_t since_us;
     uint16_t who = close_who_holds(c, &since_us);
     if (who && c->life == CLUSTER_LIVES && !atomic_load(&c->apart) && is_main_part(c, since_us))
-        give_up(c, who, since_us, "is out of reach while another one starts again and again");
+        give_up(c, who, since_us, "is out of reach, and one that has started anew cannot wait for it");
 }
 
 /* ---- the turn ---- */
@@ -894,8 +895,11 @@ static void look_whether_aside(struct cluster *c)
 {
     const struct bitmap256 first = {{1}};
     bool is_aside = c->life != CLUSTER_LIVES || atomic_load(&c->apart) || !is_main_part(c, 0);
-    if (is_aside == (atomic_load(&c->aside_ms) != 0)) return;
-    atomic_store(&c->aside_ms, is_aside ? io_realtime_us(c->io) / 1000 : 0);
+    uint64_t nodes = member_nodes(&c->members);
+    bool is_news = is_aside != (atomic_load(&c->aside_ms) != 0);
+    if (!is_news && nodes == atomic_load(&c->nodes)) return;
+    if (is_news) atomic_store(&c->aside_ms, is_aside ? atomic_load(&c->floor_ms) : 0);
+    atomic_store(&c->nodes, nodes);
     atomic_fetch_or(&c->arrived[0], 1);
     c->host.arrived(c->host.context, &first);
 }

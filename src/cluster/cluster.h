@@ -136,6 +136,13 @@ struct cluster_sums {
 
 #define PLACE_STATE(mode, ticket) ((uint32_t)(ticket) << 2 | (uint32_t)(mode))
 
+/* What the log has to know of the cluster, should all nodes end: as in struct cluster. */
+struct cluster_standing {
+    int64_t aside_ms;
+    uint64_t nodes;
+    int64_t since_ms; /* the cluster's time when one of both changed last, while it was not aside */
+};
+
 struct cluster_place {
     _Alignas(64) struct inbox inbox; /* from the actor */
     /* enum place_mode, and the ticket of the copy that was asked for last: PLACE_STATE(). The holder ends
@@ -149,12 +156,14 @@ struct cluster_place {
     bool is_new;             /* ... here, and the node has not served since */
     bool has_heard;          /* its values were in a cluster when they were saved */
     _Atomic bool holds_back; /* new entries of streams, from somebody who may wait here */
+    bool has_effects;        /* of the change that is put in: RECORD_EFFECT */
     bool has_failed; /* a piece of the copy that comes was bad, or no memory was left: it comes anew */
     struct merge merge;
     /* Each change needs what is above. */
     struct returns returns; /* from its last life */
     struct cluster_sums sums;
-    int64_t aside_ms; /* the cluster's, as the log has it: of partition 0 */
+    struct cluster_standing standing; /* as the log has it: of partition 0 */
+    bool awaits_closing;              /* some of its returns are news */
 };
 
 /* What is in its inbox goes behind what is `held`; returns where it begins there. By the holder. */
@@ -307,7 +316,11 @@ struct cluster {
     _Atomic bool serves;         /* it has all data */
     _Atomic int64_t newest_ms; /* when this node's data was changed last, as it was loaded; 0: it has none */
     _Atomic int64_t
-        aside_ms;        /* since then it is not in the main part: its data counts as no newer. 0: it is */
+        aside_ms;           /* since then it is not in the main part: its data counts as no newer. 0: it is */
+    _Atomic uint64_t nodes; /* that are members, or may return: a bit each. At first as the log has it */
+    _Atomic uint16_t logged_replica; /* the last one that this node was, by its log */
+    _Atomic bool
+        awaits_closing;  /* shards: changes cannot return, as not all have the same of its old lives */
     _Atomic bool loaded; /* shards: what this node has kept is here, and it may look for its cluster */
     _Atomic bool stop;
     const char *_Atomic claim;    /* the first command with COMMAND_CLAIMS that has run, */

@@ -212,8 +212,9 @@ void copy_free(struct cluster *cluster);
 void close_step(struct cluster *cluster);
 /* How much has this member of another one, who is out of reach? The answer sets peers[replica]. */
 void close_ask(struct cluster *cluster, uint16_t member, uint16_t replica);
-/* A member that is out of reach keeps so many lives of a node from being closed that their numbers run out;
- * *since_us: the last one waits since then. 0: none does. */
+/* A member that is out of reach keeps so many lives of a node from being closed that their numbers run out,
+ * or has long kept this node's changes from returning; *since_us: the last one waits since then. 0: none
+ * does. */
 uint16_t close_who_holds(const struct cluster *cluster, int64_t *since_us);
 void close_forget(struct cluster *cluster, uint16_t replica); /* its number is another life's now */
 void close_take_has(struct cluster_link *link, const uint8_t *body, size_t len);

@@ -36,10 +36,18 @@ uint16_t member_first_lost(const struct members *members)
 {
     return first_that_is(members, MEMBER_LOST);
 }
+uint64_t member_nodes(const struct members *members)
+{
+    uint64_t nodes = 0;
+    for (uint16_t r = 0; r < members->end; r++)
+        if (members->of[r].state && members->of[r].state != MEMBER_GONE)
+            nodes |= UINT64_C(1) << member_node(r);
+    return nodes;
+}
 bool member_any_but(const struct members *members, unsigned node)
 {
     for (uint16_t r = 0; r < members->end; r++)
-        if (members->of[r].state && member_node(r) != node) return true;
+        if (members->of[r].port && member_node(r) != node) return true;
     return false;
 }
 
@@ -77,6 +85,12 @@ bool member_advance(struct members *members, uint16_t replica, enum member_state
     member->state = (uint8_t)state;
     members->changes++;
     return true;
+}
+
+void member_miss(struct members *members, uint16_t replica)
+{
+    for (uint16_t r = replica / MEMBER_LIVES * MEMBER_LIVES; r <= replica; r++)
+        if (!members->of[r].state) set(members, r, &(struct member){.state = MEMBER_LOST});
 }
 
 void member_serve(struct members *members, uint16_t replica)

@@ -66,11 +66,14 @@ uint16_t member_last_life(const struct members *members, unsigned node);
 /* Does anybody serve? */
 bool member_any_serves(const struct members *members);
 uint16_t member_first_lost(const struct members *members); /* 0: none is */
-/* Was another node than this one ever a member? */
+uint64_t member_nodes(const struct members *members);      /* that live, or are lost: a bit each */
+/* Has another node than this one ever joined? */
 bool member_any_but(const struct members *members, unsigned node);
 
 /* Moves an entry forward; false: it is there already, or further. */
 bool member_advance(struct members *members, uint16_t replica, enum member_state state);
+/* This life and those before it were there before the table was: as far as it lacks them, they are LOST. */
+void member_miss(struct members *members, uint16_t replica);
 /* It SERVES, and its earlier lives are GONE: whatever only they knew has come with it. */
 void member_serve(struct members *members, uint16_t replica);
 /* A new life of the node, which ends all earlier ones: they are LOST until it serves. It JOINS; returns its

@@ -170,6 +170,16 @@ static void complain(struct cluster *c)
                "that are gone, start with cluster-seeds that name the others only");
 }
 
+/* The table has begun anew since this node's log was written: what it had changed has to keep its name. A
+ * founder remembers what is changed for those who were members then, until they have returned. */
+static void miss_lives(struct cluster *c, bool founds)
+{
+    uint16_t own = atomic_load(&c->logged_replica);
+    if (own) member_miss(&c->members, own);
+    for (unsigned node = 1; founds && node < MEMBER_NODES; node++)
+        if (atomic_load(&c->nodes) >> node & 1) member_miss(&c->members, (uint16_t)(node * MEMBER_LIVES));
+}
+
 void seek_step(struct cluster *c)
 {
     bool seeks = c->life == CLUSTER_SEEKS;
@@ -181,6 +191,7 @@ void seek_step(struct cluster *c)
         atomic_store(&c->is_forgotten,
                      c->members.of[member_last_life(&c->members, c->node)].state == MEMBER_GONE);
         cluster_say(c, CONFIG_LOG_NOTICE, "Joining the cluster");
+        miss_lives(c, false);
         cluster_begin_life(c, CLUSTER_JOINS);
         return;
     }
@@ -194,5 +205,6 @@ void seek_step(struct cluster *c)
     if (!atomic_load(&c->id)) atomic_store(&c->id, c->run);
     cluster_say(c, CONFIG_LOG_NOTICE,
                 seeks ? "This node begins a cluster" : "Nobody serves: the cluster goes on from here");
+    if (seeks) miss_lives(c, true);
     cluster_begin_life(c, CLUSTER_LIVES);
 }

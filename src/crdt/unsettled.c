@@ -543,18 +543,35 @@ void unsettled_note_key(struct unsettled *u, struct crdt_key *key, uint64_t stam
     note_age(u, &u->keys_by_age, key, stamp);
 }
 
+struct own_head {
+    uint8_t what;
+    uint32_t first_len;
+} __attribute__((packed));
+
+uint8_t key_read_own(const struct crdt_note *note, struct slice names[2])
+{
+    struct own_head head;
+    memcpy(&head, note->bytes, sizeof head);
+    names[0] = (struct slice){note->bytes + sizeof head, head.first_len};
+    names[1] = (struct slice){names[0].ptr + head.first_len, note->len - sizeof head - head.first_len};
+    return head.what;
+}
+
 void key_note_own(struct unsettled *u, struct crdt_key *key, uint64_t stamp, uint8_t what,
-                  struct slice element, uint64_t horizon)
+                  const struct slice names[2], uint64_t horizon)
 {
     struct crdt_note *last = crdt_at(u, key->own), *first;
-    if (last && (uint8_t)last->bytes[0] == what &&
-        slice_equal((struct slice){last->bytes + 1, last->len - 1}, element)) {
+    const struct own_head head = {what, (uint32_t)names[0].len};
+    struct slice its[2];
+    if (last && key_read_own(last, its) == what && slice_equal(its[0], names[0]) &&
+        slice_equal(its[1], names[1])) {
         last->stamp = stamp;
         return;
     }
-    char *bytes = note_make(u, &key->own, stamp, NOTE_OWN, 1 + element.len);
-    bytes[0] = (char)what;
-    if (element.len) memcpy(bytes + 1, element.ptr, element.len);
+    char *bytes = note_make(u, &key->own, stamp, NOTE_OWN, sizeof head + names[0].len + names[1].len);
+    memcpy(bytes, &head, sizeof head);
+    if (names[0].len) memcpy(bytes + sizeof head, names[0].ptr, names[0].len);
+    if (names[1].len) memcpy(bytes + sizeof head + names[0].len, names[1].ptr, names[1].len);
     last = crdt_at(u, key->own);
     while ((first = crdt_at(u, last->next)) != last && stamp_time(first->stamp) <= horizon) {
         last->next = first->next;

@@ -23,8 +23,8 @@
  *      with whatever they stand on.
  *  U5  No key is recent and has an entry, too. Beside a cursor none is recent.
  *  U6  A cell is *rough* when an increment has come so late that it was only added to what the partition had:
- *      the last digits of fractions may differ from those that the order of stamps gives. It is not dropped so.
- *      Its sums hold no values: for each replica, where its last note stands.
+ *      the last digits of fractions may differ from those that the order of stamps gives. It is not dropped
+ *      so. Its sums hold no values: for each replica, where its last note stands.
  *
  * Memory: a slab of its own, made when it is needed and given back when nothing is left. unsettled_reserve()
  * before a change that must not fail half way: then all that follows finds room. Pointers stay good until
@@ -79,7 +79,8 @@ enum crdt_kind {
     NOTE_MISSING,
     NOTE_FLUSH,
     NOTE_DONE, /* of consumer groups (store/merge_group.h); counts as increments do */
-    NOTE_OWN   /* a byte for what was done, and the element */
+    NOTE_OWN,  /* a byte for what was done, and two names */
+    NOTE_PAST  /* an edit that is in the written value already (merge_remember); counts as increments do */
 };
 
 /* One of a ring, which is referred to by its last one. A written value has the stamp 0: it comes first. */
@@ -258,7 +259,8 @@ static inline bool key_is_hidden(const struct crdt_key *key)
 }
 /* Those up to the horizon go. */
 void key_note_own(struct unsettled *u, struct crdt_key *key, uint64_t stamp, uint8_t what,
-                  struct slice element, uint64_t horizon);
+                  const struct slice names[2], uint64_t horizon);
+uint8_t key_read_own(const struct crdt_note *note, struct slice names[2]); /* returns `what` */
 void key_miss(struct unsettled *u, struct crdt_key *key, uint64_t stamp);
 /* A change has cleared the key: what it had seen is missed no longer. */
 void key_find_again(struct unsettled *u, struct crdt_key *key, const struct stamp_seen *seen);

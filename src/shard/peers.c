@@ -45,12 +45,23 @@ static struct merge *merge_of(const struct shard *shard, uint16_t partition)
     return merge;
 }
 
+/* The log would take it for what another node has done. */
+static void note_effect(const struct shard *shard, struct cluster_place *place, struct record *record)
+{
+    const struct record *cause = shard->env.applied;
+    if (!cause || cause->op == record->op || cause->op == RECORD_STRING_SET ||
+        place_mode(place) != PLACE_SERVES)
+        return;
+    record->flags |= RECORD_EFFECT;
+    place->has_effects = true;
+}
+
 void peers_tell(struct shard *shard, struct record *record)
 {
     struct cluster *cluster = shard->node->cluster;
     struct cluster_place *place = &cluster->places[record->partition];
     if (UNLIKELY(record->op == RECORD_HEARD)) {
-        peers_add_heard(&place->merge, record);
+        if (!record->args_count) peers_add_heard(&place->merge, record);
         return;
     }
     for (struct cluster_copy *copy = place->copies; copy; copy = copy->next)
@@ -60,6 +71,7 @@ void peers_tell(struct shard *shard, struct record *record)
     place->lacks_keys |= is_eviction(record);
     struct merge *merge = merge_of(shard, record->partition);
     merge_set_apart(merge, shard->is_apart && !place->copies && !place->was_copied);
+    if (merge->puts && shard->follows) note_effect(shard, place, record);
     if (!merge_note(merge, record) || !shard->tells) return;
     uint8_t keyspace = record->keyspace, flags = record->flags;
     CHECK(partition_database_of(shard->node->partitions[record->partition], record->keyspace, &db));
@@ -250,84 +262,6 @@ static void count(_Atomic uint64_t *counter, uint64_t more)
     if (more) atomic_fetch_add_explicit(counter, more, memory_order_relaxed);
 }
 
-static void show_message(struct shard *shard, const struct record *record)
-{
-    enum topic_kind kind = record->args_count > 1 ? TOPIC_SHARD_CHANNEL : TOPIC_CHANNEL;
-    if (pubsub_publish(shard, kind, record->key, record->args[0]) < 0) pubsub_lose(shard);
-}
-
-/* By where in the list it was made (store/merge_list.h). */
-static const char *list_event(const struct record *record)
-{
-    int64_t index = record_arg_int(record, 0);
-    if (record->op == RECORD_LIST_INSERT) return index == 0 ? "lpush" : index < 0 ? "rpush" : "linsert";
-    return index == 0                                                       ? "lpop"
-           : index + record_arg_int(record, 1) == record_arg_int(record, 2) ? "rpop"
-                                                                            : "lrem";
-}
-
-/* The event that follows a change's own one. */
-static void show_consequence(struct partition *partition, uint8_t db, const struct record *record)
-{
-    struct store_env *env = partition->env;
-    struct entry entry;
-    if (record->op == RECORD_STRING_SET && record_arg_int(record, 1) != ITEM_NO_DEADLINE)
-        env->notify(env, "expire", record->key, db);
-    if (record->op != RECORD_HASH_REMOVE && record->op != RECORD_SET_REMOVE &&
-        record->op != RECORD_ZSET_REMOVE && record->op != RECORD_LIST_REMOVE)
-        return;
-    const struct key key = {.name = record->key, .hash = key_hash(env, record->key), .db = db};
-    bool paused = env->expiry_paused;
-    env->expiry_paused = true; /* this look changes nothing */
-    if (!entry_find(&entry, partition, &key)) env->notify(env, "del", record->key, db);
-    env->expiry_paused = paused;
-}
-
-/* As if a client had made the change here, but that elements of one command are one event each. */
-static void show_event(struct store_env *env, uint8_t db, const struct record *record)
-{
-    static const struct {
-        uint32_t class;
-        const char *name;
-    } events[RECORD_OP_COUNT] = {
-        [RECORD_KEY_DELETE] = {CONFIG_EVENT_GENERIC, "del"},
-        [RECORD_KEY_EXPIRE] = {CONFIG_EVENT_GENERIC, "expire"},
-        [RECORD_KEY_STORE] = {CONFIG_EVENT_GENERIC, "restore"},
-        [RECORD_STRING_SET] = {CONFIG_EVENT_STRING, "set"},
-        [RECORD_STRING_WRITE] = {CONFIG_EVENT_STRING, "setrange"},
-        [RECORD_STRING_APPEND] = {CONFIG_EVENT_STRING, "append"},
-        [RECORD_STRING_BITS] = {CONFIG_EVENT_STRING, "setbit"},
-        [RECORD_STRING_JOIN] = {CONFIG_EVENT_STRING, "pfadd"},
-        [RECORD_STRING_ADD] = {CONFIG_EVENT_STRING, "incrby"},
-        [RECORD_STRING_ADD_FLOAT] = {CONFIG_EVENT_STRING, "incrbyfloat"},
-        [RECORD_HASH_SET] = {CONFIG_EVENT_HASH, "hset"},
-        [RECORD_HASH_REMOVE] = {CONFIG_EVENT_HASH, "hdel"},
-        [RECORD_HASH_EXPIRE] = {CONFIG_EVENT_HASH, "hexpire"},
-        [RECORD_HASH_ADD] = {CONFIG_EVENT_HASH, "hincrby"},
-        [RECORD_HASH_ADD_FLOAT] = {CONFIG_EVENT_HASH, "hincrbyfloat"},
-        [RECORD_SET_ADD] = {CONFIG_EVENT_SET, "sadd"},
-        [RECORD_SET_REMOVE] = {CONFIG_EVENT_SET, "srem"},
-        [RECORD_ZSET_SET] = {CONFIG_EVENT_ZSET, "zadd"},
-        [RECORD_ZSET_ADD] = {CONFIG_EVENT_ZSET, "zincr"},
-        [RECORD_ZSET_REMOVE] = {CONFIG_EVENT_ZSET, "zrem"},
-        [RECORD_LIST_INSERT] = {CONFIG_EVENT_LIST, "rpush"},
-        [RECORD_LIST_SET] = {CONFIG_EVENT_LIST, "lset"},
-        [RECORD_LIST_REMOVE] = {CONFIG_EVENT_LIST, "lrem"},
-        [RECORD_STREAM_APPEND] = {CONFIG_EVENT_STREAM, "xadd"},
-        [RECORD_STREAM_REMOVE] = {CONFIG_EVENT_STREAM, "xdel"},
-        [RECORD_STREAM_TRIM] = {CONFIG_EVENT_STREAM, "xtrim"},
-        [RECORD_STREAM_SET] = {CONFIG_EVENT_STREAM, "xsetid"},
-        [RECORD_GROUP_SET] = {CONFIG_EVENT_STREAM, "xgroup-create"},
-        [RECORD_GROUP_REMOVE] = {CONFIG_EVENT_STREAM, "xgroup-destroy"},
-        [RECORD_CONSUMER_REMOVE] = {CONFIG_EVENT_STREAM, "xgroup-delconsumer"},
-    };
-    const char *name = events[record->op].name;
-    if (!name || !(env->event_classes & events[record->op].class)) return;
-    if (record->op == RECORD_KEY_EXPIRE && record_arg_int(record, 0) == ITEM_NO_DEADLINE) name = "persist";
-    if (record->op == RECORD_LIST_INSERT || record->op == RECORD_LIST_REMOVE) name = list_event(record);
-    env->notify(env, name, record->key, db);
-}
-
 struct letter **place_take_letters(struct cluster_place *place)
 {
     struct letter **end = &place->held;
@@ -347,11 +281,12 @@ bool place_has_all(const struct cluster_place *place, uint16_t replica)
 }
 
 /* The maker had seen changes of replicas that are gone, and so are these changes: all that is here has to
- * be enough. False: there are none. `seen`: room for what the record refers to then. */
-static bool expect_less(const struct cluster *cluster, const struct cluster_place *place,
-                        struct record *record, char seen[MERGE_SEEN_MAX])
+ * be enough. Those of its own earlier lives return with this one (store/returns.h). False: there are none.
+ * `seen`: room for what the record refers to then. */
+static bool expect_less(const struct cluster *cluster, struct cluster_place *place, struct record *record,
+                        char seen[MERGE_SEEN_MAX])
 {
-    const struct merge *merge = &place->merge;
+    struct merge *merge = &place->merge;
     bool any = false;
     if (MUTANT(lost_is_awaited)) return false;
     if (record->seen.len) memcpy(seen, record->seen.ptr, record->seen.len);
@@ -363,7 +298,10 @@ static bool expect_less(const struct cluster *cluster, const struct cluster_plac
             !atomic_load_explicit(&cluster->reports[stamp_replica(stamp)].is_closed, memory_order_acquire) ||
             !place_has_all(place, stamp_replica(stamp)))
             continue;
-        memcpy(seen + at, &has, sizeof has);
+        if (member_node(stamp_replica(stamp)) == member_node(stamp_replica(record->stamp)))
+            merge_hear(merge, stamp);
+        else
+            memcpy(seen + at, &has, sizeof has);
         any = true;
     }
     record->seen.ptr = seen;
@@ -374,6 +312,7 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
 {
     const struct partition *partition = place->merge.partition;
     char seen[MERGE_SEEN_MAX];
+    const uint64_t sequence = partition->sequence;
     uint8_t db = record->keyspace;
     if (db >= partition->databases) return MERGE_REFUSED;
     record->keyspace = partition->keyspace_of_db[db];
@@ -386,16 +325,18 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
         place->merge.puts_orphan = false;
     }
     if (UNLIKELY(result == MERGE_REFUSED) && stamp_replica(record->stamp) != place->merge.clock.replica) {
-        /* It is passed over, or all changes that have seen it would wait for ever. One that needs what was lost
-         * with a node, as the removal of a list's element does, is lost with that, and on all nodes alike. */
+        /* It is passed over, or all changes that have seen it would wait for ever. One that needs what was
+         * lost with a node, as the removal of a list's element does, is lost with that, and on all nodes
+         * alike. */
         if (!merge_hear(&place->merge, record->stamp)) return MERGE_NO_MEMORY;
         if (is_orphan) return MERGE_COVERED;
     }
     if (result != MERGE_DONE) return result;
-    if (UNLIKELY(record->op == RECORD_MESSAGE)) show_message(shard, record);
-    if (UNLIKELY(shard->env.event_classes != 0)) show_event(&shard->env, db, record);
-    if (UNLIKELY(shard->env.event_classes & CONFIG_EVENT_GENERIC))
-        show_consequence(place->merge.partition, db, record);
+    bool is_invalidation =
+        record->op == RECORD_KEY_DELETE && partition->sequence == sequence && shard->follows;
+    if (place->has_effects || is_invalidation) peers_log_cause(shard, place, db, record);
+    if (UNLIKELY(record->op == RECORD_MESSAGE || shard->env.event_classes))
+        peers_show(shard, place->merge.partition, db, record);
     return MERGE_DONE;
 }
 
@@ -455,6 +396,7 @@ static void take_piece(struct shard *shard, struct cluster_place *place, struct 
     if (piece->is_first) {
         place->lacks_keys = false;
         place->is_new = true;
+        place->awaits_closing = false;
         merge->puts = true; /* nobody has to be told */
         if (!peers_keep_own(cluster, place))
             cluster->host.say(cluster->host.context, CONFIG_LOG_WARNING,
@@ -462,7 +404,7 @@ static void take_piece(struct shard *shard, struct cluster_place *place, struct 
         place->has_heard = true;
         merge_free(merge);
         merge_init(merge, partition, 0, cluster->host.hash_seed);
-        peers_log_own(shard, place, &place->returns);
+        peers_log_own(shard, place);
         merge->puts = true;
         for (unsigned db = 0; db < partition->databases; db++)
             CHECK(mutate_flush(partition, (uint8_t)db) == VALUE_OK);
@@ -480,7 +422,7 @@ static void take_piece(struct shard *shard, struct cluster_place *place, struct 
         atomic_compare_exchange_strong(&place->state, &holds, PLACE_STATE(PLACE_DROPS, piece->ticket));
     }
     merge->puts = false;
-    if (is_last) peers_log_own(shard, place, &place->returns);
+    if (is_last) peers_log_own(shard, place);
     if (is_last && !place->has_failed)
         atomic_compare_exchange_strong(&place->state, &holds, PLACE_STATE(PLACE_SERVES, piece->ticket));
     cluster_free_piece(cluster, piece);
@@ -620,7 +562,9 @@ static void settle_place(const struct cluster *cluster, struct cluster_place *pl
 {
     uint64_t horizon = atomic_load(&cluster->horizon); /* first: that of a new life comes behind the mode */
     bool serves = place_mode(place) == PLACE_SERVES || MUTANT(joiner_forgets_own);
-    if (LIKELY(serves && !returns_any(&place->returns))) merge_settle(&place->merge, horizon);
+    if (UNLIKELY(!serves || returns_any(&place->returns))) return;
+    if (UNLIKELY(place->returns.is_remembered) && horizon) returns_free(&place->returns);
+    merge_settle(&place->merge, horizon);
 }
 
 /* Clients come first: a shard gives newcomers a share of its time, in steps that are short beside what its
@@ -645,15 +589,25 @@ static bool copy_in_time(struct shard *shard, struct cluster_place *place, struc
 
 /* The copy is whole, perhaps: its keys are there for who waits for them, and what this node had changed
  * returns. True: there is more to do. */
-static bool begin_to_serve(struct shard *shard, struct cluster_place *place, int64_t until_us)
+static bool begin_to_serve(struct shard *shard, struct cluster_place *place)
 {
     if (!shard->tells) return atomic_load(&shard->node->cluster->serves); /* since this turn began */
     if (place->is_new) {
         place->is_new = false;
         mutate_touch_all(place->merge.partition);
-        peers_log_own(shard, place, &place->returns);
+        peers_log_own(shard, place);
     }
-    return returns_any(&place->returns) && peers_return(shard, place, until_us);
+    return reply_len(&place->returns.kept) && peers_return(shard, place);
+}
+
+static void log_standing(struct shard *shard, struct cluster_place *place)
+{
+    const struct cluster *cluster = shard->node->cluster;
+    struct cluster_standing now = {atomic_load(&cluster->aside_ms), atomic_load(&cluster->nodes), 0};
+    if (now.aside_ms == place->standing.aside_ms && now.nodes == place->standing.nodes) return;
+    now.since_ms = now.aside_ms ? place->standing.since_ms : atomic_load(&cluster->floor_ms);
+    place->standing = now;
+    if (place->has_heard || atomic_load(&cluster->has_served)) peers_log_own(shard, place);
 }
 
 static bool is_warm(const struct letter *letter)
@@ -668,6 +622,9 @@ static bool look_into(struct shard *shard, struct cluster_place *place, struct p
     struct cluster *cluster = shard->node->cluster;
     struct late late = {0};
     place_take_letters(place);
+    if (UNLIKELY(reply_len(&place->returns.recalled)) && !place->returns.is_remembered &&
+        place_mode(place) == PLACE_SERVES)
+        peers_remember_past(cluster, place);
     if (!place->held || !is_warm(place->held)) settle_place(cluster, place); /* else by the next sweep */
     if (UNLIKELY(atomic_load(&place->holds_back))) look_again(shard, place, partition);
     for (struct letter **at = &place->held, *letter; (letter = *at);) {
@@ -685,14 +642,9 @@ static bool look_into(struct shard *shard, struct cluster_place *place, struct p
         }
         if (!is_short && io_monotonic_us(shard->io) >= until_us) return true;
     }
-    if (partition->id == 0 && place->aside_ms != atomic_load(&cluster->aside_ms)) {
-        place->aside_ms = atomic_load(&cluster->aside_ms);
-        if (place->has_heard || atomic_load(&cluster->has_served))
-            peers_log_own(shard, place, &place->returns);
-    }
+    if (partition->id == 0) log_standing(shard, place);
     bool more = place->copies && copy_in_time(shard, place, partition);
-    if (UNLIKELY(place->is_new || returns_any(&place->returns)))
-        more |= begin_to_serve(shard, place, until_us);
+    if (UNLIKELY(place->is_new || returns_any(&place->returns))) more |= begin_to_serve(shard, place);
     return more || place->held;
 }
 
@@ -996,6 +948,8 @@ void peers_look(struct shard *shard)
     shard->is_apart = shard->tells && atomic_load(&cluster->apart) == shard->env.replica;
     /* Last: who sees that the node serves sees the time that it has taken from its cluster. */
     shard_set_time(shard, cluster_time_us(cluster, shard->now_us, shard->now_monotonic_us));
+    if (UNLIKELY(!shard->env.replica))
+        shard->env.now_ms = STAMP_EPOCH_MS; /* its clock may be wrong: nothing dies */
     if (UNLIKELY(!atomic_load_explicit(&cluster->loaded, memory_order_relaxed)) && shard->index == 0 &&
         !load_is_under_way(shard->node))
         peers_loaded(shard);

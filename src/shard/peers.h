@@ -52,6 +52,10 @@ void peers_resume(struct shard *shard, struct session_untold *unit);
 /* Commands that may change these keys come next. */
 void peers_prefetch(const struct shard *shard);
 
+/* ---- peers_events.c ---- */
+/* Another node's message has arrived, or its change is in. */
+void peers_show(struct shard *shard, struct partition *partition, uint8_t db, const struct record *record);
+
 /* ---- peers_return.c ---- */
 /* Of struct store_peers; `context` is the node. */
 void peers_tell_heard(void *context, const struct partition *partition, struct record *record,
@@ -62,12 +66,17 @@ void peers_recall(struct shard *shard, struct cluster_place *place);
 /* All is loaded: the node may look for its cluster. By shard 0. */
 void peers_loaded(struct shard *shard);
 /* A RECORD_HEARD for the log, and what that gets on its way. */
-void peers_log_own(const struct shard *shard, struct cluster_place *place, const struct returns *returns);
+void peers_log_own(const struct shard *shard, struct cluster_place *place);
 void peers_add_heard(const struct merge *merge, struct record *record);
+/* Another node's change is in, and the log has got only its effects, or none. */
+void peers_log_cause(struct shard *shard, struct cluster_place *place, uint8_t db,
+                     const struct record *change);
+/* The node has begun a cluster: what its log recalls gets into the index. */
+void peers_remember_past(const struct cluster *cluster, struct cluster_place *place);
 /* A copy begins, which may lack what this node has changed. False: no memory, and that is lost. */
 bool peers_keep_own(const struct cluster *cluster, struct cluster_place *place);
-/* Makes what the place has kept of changes that the cluster lacks. True: there is more. */
-bool peers_return(struct shard *shard, struct cluster_place *place, int64_t until_us);
+/* Makes what the place has kept of changes that the cluster lacks. True: it tries again soon. */
+bool peers_return(struct shard *shard, struct cluster_place *place);
 
 /* One of these commands, made by the node itself; `record` has its key and arguments. */
 bool peers_make(struct shard *shard, const struct record *record);

@@ -2,9 +2,11 @@
  * by the commands that a client would use, where there are such.
  *
  * With a log this outlives the process. A RECORD_HEARD says, for its place in the log, what the partition has
- * of others, whether it is part of a copy under way, and what would return. It stands at the end of an image,
- * around a copy, and where a return begins. A start takes the last one, and recalls the node's changes behind
- * it. In doubt a change is lost rather than made twice. */
+ * of others, whether it is part of a copy under way, what would return, and what is unsettled. It stands at
+ * the end of an image, around a copy, and behind a return. A start takes the last one, and recalls the
+ * changes behind it: own ones to give them back, those of others to judge what comes back, should this node
+ * begin the cluster anew. Where the log has only a change's effect (a sum for an increment), a small
+ * RECORD_HEARD names the change. */
 #include "shard/peers.h"
 
 #include <inttypes.h>
@@ -13,20 +15,24 @@
 #include "base/mutant.h"
 #include "shard/take.h"
 #include "store/internal.h"
+#include "store/merge_list.h"
+#include "store/merge_text.h"
+#include "store/mutate_list.h"
 #include "store/returns_group.h"
 #include "types/hash.h"
 
-#define MOST 3 /* arguments of a record, behind the key */
+#define MOST       3 /* arguments of a record, behind the key */
+#define OWN_FORM   2 /* of struct own_head, and what follows it */
+#define PAST_SHARE 8 /* of cluster-backlog-size: so much of what is recalled gets into a founder's index */
 
 /* ---- keeping ---- */
 
 /* It stands in the record's key, which versions that know nothing of it pass over. What is kept follows,
  * then what is recalled. */
 struct own_head {
-    struct returns_origin origin;
-    uint64_t kept_bytes;
-    int64_t aside_ms; /* of struct cluster_place */
-    uint8_t is_new;
+    uint64_t form, kept_bytes;
+    struct cluster_standing standing;
+    uint8_t is_new, are_forgotten, lacks_keys;
 } __attribute__((packed));
 
 static void append(struct reply *records, const char *bytes, size_t len)
@@ -35,10 +41,11 @@ static void append(struct reply *records, const char *bytes, size_t len)
 }
 
 /* Empty without memory. */
-static struct slice describe(struct reply *room, struct cluster_place *place, const struct returns *returns)
+static struct slice describe(struct reply *room, struct cluster_place *place)
 {
-    const struct own_head head = {returns->origin, returns->done ? 0 : reply_len(&returns->kept),
-                                  place->aside_ms, place->is_new};
+    const struct returns *returns = &place->returns;
+    const struct own_head head = {OWN_FORM,      reply_len(&returns->kept), place->standing,
+                                  place->is_new, returns->are_forgotten,    place->lacks_keys};
     reply_raw(room, &head, sizeof head);
     append(room, returns->kept.begin, head.kept_bytes);
     append(room, returns->recalled.begin, reply_len(&returns->recalled));
@@ -46,12 +53,25 @@ static struct slice describe(struct reply *room, struct cluster_place *place, co
     return room->failed ? SLICE("") : (struct slice){room->begin, reply_len(room)};
 }
 
-void peers_log_own(const struct shard *shard, struct cluster_place *place, const struct returns *returns)
+void peers_log_own(const struct shard *shard, struct cluster_place *place)
 {
     struct reply room = {0};
     if (!shard->follows) return;
-    mutate_tell_heard(place->merge.partition, describe(&room, place, returns));
+    mutate_tell_heard(place->merge.partition, 0, describe(&room, place), NULL, 0);
     reply_free(&room);
+}
+
+void peers_log_cause(struct shard *shard, struct cluster_place *place, uint8_t db,
+                     const struct record *change)
+{
+    const uint8_t head[] = {change->op, change->flags};
+    struct slice args[RECORD_ARGS_MAX] = {{(const char *)head, sizeof head}};
+    int count = recall_args_count(change);
+    for (int i = 0; i < count; i++) args[1 + i] = change->args[i];
+    place->has_effects = false;
+    shard->env.applied = change; /* for its stamp, and what it had seen */
+    mutate_tell_heard(place->merge.partition, db, change->key, args, 1 + count);
+    shard->env.applied = NULL;
 }
 
 void peers_add_heard(const struct merge *merge, struct record *record)
@@ -67,7 +87,7 @@ void peers_tell_heard(void *context, const struct partition *partition, struct r
     const struct node *node = context;
     struct cluster_place *place = &node->cluster->places[partition->id];
     peers_add_heard(&place->merge, record);
-    record->key = describe(room, place, &place->returns);
+    record->key = describe(room, place);
 }
 
 /* Returns how much all partitions have recalled. */
@@ -83,13 +103,55 @@ static void read_own(struct cluster_place *place, struct slice bytes)
     struct own_head head;
     if (bytes.len < sizeof head) return;
     memcpy(&head, bytes.ptr, sizeof head);
-    if (head.kept_bytes > bytes.len - sizeof head) return;
+    if (head.form != OWN_FORM || head.kept_bytes > bytes.len - sizeof head) return;
     size_t end = sizeof head + head.kept_bytes;
-    returns->origin = head.origin;
-    place->aside_ms = head.aside_ms;
+    returns->are_forgotten = head.are_forgotten;
+    place->standing = head.standing;
     place->is_new = head.is_new;
+    place->lacks_keys = head.lacks_keys;
     append(&returns->kept, bytes.ptr + sizeof head, head.kept_bytes);
     append(&returns->recalled, bytes.ptr + end, bytes.len - end);
+}
+
+static void recall(struct cluster *cluster, struct cluster_place *place, const struct record *change)
+{
+    struct reply *recalled = &place->returns.recalled;
+    size_t before = reply_len(recalled);
+    uint8_t db;
+    if (!partition_database_of(place->merge.partition, change->keyspace, &db)) return;
+    recall_logged(recalled, db, change,
+                  !change->stamp || member_node(stamp_replica(change->stamp)) == cluster->node);
+    bool is_large = (int64_t)before > cluster->backlog_max / PARTITION_COUNT;
+    if (count_recalled(cluster, place, before) <= cluster->backlog_max || !is_large) return;
+    before = reply_len(recalled);
+    recall_drop_some(recalled); /* the others have those, most likely */
+    count_recalled(cluster, place, before);
+}
+
+/* Of its maker's earlier lives a change has heard all that it has seen: store/returns.h. */
+static void hear_logged(struct merge *merge, const struct record *change)
+{
+    merge_hear(merge, change->stamp);
+    for (size_t at = 0; at + sizeof(uint64_t) <= change->seen.len; at += sizeof(uint64_t)) {
+        uint64_t stamp;
+        memcpy(&stamp, change->seen.ptr + at, sizeof stamp);
+        if (member_node(stamp_replica(stamp)) == member_node(stamp_replica(change->stamp)))
+            merge_hear(merge, stamp);
+    }
+}
+
+static void recall_cause(struct cluster *cluster, struct cluster_place *place, const struct record *heard)
+{
+    struct record change = *heard;
+    if (heard->args[0].len != 2) return;
+    change.op = (uint8_t)heard->args[0].ptr[0];
+    change.flags = (uint8_t)heard->args[0].ptr[1];
+    change.args_count--;
+    hear_logged(&place->merge, &change);
+    place->has_heard = true;
+    memcpy(change.args, heard->args + 1, change.args_count * sizeof *change.args);
+    bool is_own = member_node(stamp_replica(change.stamp)) == cluster->node; /* others have it */
+    if (!is_own && recall_args_count(&change) == change.args_count) recall(cluster, place, &change);
 }
 
 void peers_hear(void *context, const struct partition *partition, const struct record *record)
@@ -99,6 +161,10 @@ void peers_hear(void *context, const struct partition *partition, const struct r
     struct returns *returns = &place->returns;
     size_t before = reply_len(&returns->recalled);
     if (place_mode(place) == PLACE_HOLDS) return; /* no copy has such */
+    if (record->args_count) {
+        recall_cause(node->cluster, place, record);
+        return;
+    }
     place->has_heard = true;
     place->merge.vector_count = 0; /* a copy may have replaced what was heard */
     if (record->stamp) merge_hear(&place->merge, record->stamp);
@@ -114,58 +180,66 @@ void peers_hear(void *context, const struct partition *partition, const struct r
 
 void peers_recall(struct shard *shard, struct cluster_place *place)
 {
-    struct cluster *cluster = shard->node->cluster;
     const struct record *change = shard->env.applied;
-    struct reply *recalled = &place->returns.recalled;
-    uint8_t db;
-    if (!change || !partition_database_of(place->merge.partition, change->keyspace, &db)) return;
+    if (!change) return;
     if (change->flags & RECORD_STAMPED) {
-        uint16_t replica = stamp_replica(change->stamp);
-        if (change->stamp <= merge_heard(&place->merge, replica)) return; /* it has several effects */
-        merge_hear(&place->merge, change->stamp);
+        if (change->stamp <= merge_heard(&place->merge, stamp_replica(change->stamp)))
+            return; /* it has several effects */
+        hear_logged(&place->merge, change);
         place->has_heard = true;
-        if (member_node(replica) != cluster->node) return;
-    } else if (!reply_len(recalled) || change->op != RECORD_KEY_DELETE ||
-               record_arg_int(change, 0) != RECORD_EXPIRED) {
+        if (change->flags & RECORD_EFFECT) return;
+    } else if (!reply_len(&place->returns.recalled) || change->op != RECORD_KEY_DELETE ||
+               (record_arg_int(change, 0) != RECORD_EXPIRED && record_arg_int(change, 0) != RECORD_EVICTED)) {
         return; /* else what was done to the key before has died with it */
     }
-    size_t before = reply_len(recalled);
-    recall_logged(recalled, db, change);
-    bool is_large = (int64_t)before > cluster->backlog_max / PARTITION_COUNT;
-    if (count_recalled(cluster, place, before) <= cluster->backlog_max || !is_large) return;
-    before = reply_len(recalled);
-    recall_drop_older_half(recalled); /* the others have those, most likely */
-    count_recalled(cluster, place, before);
+    recall(shard->node->cluster, place, change);
 }
 
-/* The newest change of this node's earlier lives that is in. */
-static uint64_t newest_own(const struct cluster *cluster, const struct merge *merge)
+void peers_remember_past(const struct cluster *cluster, struct cluster_place *place)
 {
-    uint64_t newest = STAMP_SETTLED;
-    for (unsigned life = 0; life < MEMBER_LIVES; life++)
-        newest = stamp_later(newest, merge_heard(merge, (uint16_t)(cluster->node * MEMBER_LIVES + life)));
-    return newest;
+    struct returns *returns = &place->returns;
+    double share =
+        (double)(cluster->backlog_max / PAST_SHARE) / (double)(atomic_load(&cluster->recalled_bytes) + 1);
+    size_t len = MUTANT(founder_forgets) ? 0 : reply_len(&returns->recalled);
+    recall_remember(&returns->recalled, &place->merge, share < 1 ? (size_t)(share * (double)len) : len);
+    returns->is_remembered = true;
 }
 
 bool peers_keep_own(const struct cluster *cluster, struct cluster_place *place)
 {
     struct returns *returns = &place->returns;
-    bool has_served = atomic_load(&cluster->has_served), good;
-    if (!returns_any(returns)) returns_free(returns); /* where nothing came from */
-    if (!place->has_heard && !has_served)
-        good = cluster->join == CONFIG_JOIN_DISCARD || returns_keep_all(returns, &place->merge);
-    else
-        good = returns_keep(returns, &place->merge);
-    if (!has_served && !returns->origin.logged) returns->origin.logged = newest_own(cluster, &place->merge);
-    returns->origin.are_forgotten |= atomic_load(&cluster->is_forgotten);
-    return good;
+    returns->are_forgotten &= reply_len(&returns->kept) > 0;
+    returns->are_forgotten |= atomic_load(&cluster->is_forgotten);
+    if (place->has_heard || atomic_load(&cluster->has_served)) return returns_keep(returns, &place->merge);
+    return cluster->join == CONFIG_JOIN_DISCARD || returns_keep_all(returns, &place->merge);
 }
 
+/* Raises both to the newest change that is in: of any node, of this one. */
+static void find_newest(const struct cluster *cluster, const struct merge *merge, uint64_t *any,
+                        uint64_t *own)
+{
+    for (uint16_t i = 0; i < merge->vector_count; i++) {
+        *any = stamp_later(*any, merge->vector[i]);
+        if (member_node(stamp_replica(merge->vector[i])) == cluster->node)
+            *own = stamp_later(*own, merge->vector[i]);
+    }
+}
+
+/* Data is as new as its newest stamp, or the last change of members: the log's own dates are those of a clock
+ * that may be wrong. */
 void peers_loaded(struct shard *shard)
 {
     struct cluster *cluster = shard->node->cluster;
     const struct node_loading *loading = &shard->node->loading;
-    int64_t newest_ms = atomic_load(&loading->newest_ms), aside_ms = cluster->places[0].aside_ms;
+    uint64_t any = STAMP_NEVER, own = STAMP_NEVER;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        find_newest(cluster, &cluster->places[p].merge, &any, &own);
+    int64_t newest_ms = stamp_time(any) ? stamp_ms(any) : atomic_load(&loading->newest_ms);
+    const struct cluster_standing *standing = &cluster->places[0].standing;
+    int64_t aside_ms = standing->aside_ms;
+    if (stamp_time(any) && standing->since_ms > newest_ms) newest_ms = standing->since_ms;
+    atomic_store(&cluster->logged_replica, stamp_replica(own));
+    atomic_store(&cluster->nodes, standing->nodes);
     if (aside_ms && aside_ms < newest_ms) newest_ms = aside_ms;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (cluster->places[p].is_new) newest_ms = 0; /* half a copy is only better than nothing */
@@ -204,11 +278,12 @@ static const struct form {
     {RECORD_ZSET_ADD, "zincrby", {1, 0, -1}, {NULL, NULL}},
 };
 
+/* NULL: no command does that. */
 static const struct form *form_of(const struct record *record)
 {
-    const struct form *form = forms;
-    while (form->op != record->op) form++;
-    return form;
+    for (size_t i = 0; i < sizeof forms / sizeof *forms; i++)
+        if (forms[i].op == record->op) return &forms[i];
+    return NULL;
 }
 
 struct words {
@@ -250,7 +325,10 @@ static void spell(struct words *w, const struct record *record)
     for (int i = 0; i < MOST && form->order[i] >= 0; i++) w->argv[w->argc++] = record->args[form->order[i]];
     for (int i = 0; i < 2 && form->more[i]; i++) put(w, form->more[i]);
     switch (record->op) {
-    case RECORD_KEY_STORE: w->argv[2] = number(w, last == ITEM_NO_DEADLINE ? 0 : last); break;
+    case RECORD_KEY_STORE:
+        last = record_arg_int(record, 1);
+        w->argv[2] = number(w, last == ITEM_NO_DEADLINE ? 0 : last);
+        break;
     case RECORD_KEY_EXPIRE:
         if (last == ITEM_NO_DEADLINE)
             w->argv[0] = SLICE("persist");
@@ -296,22 +374,56 @@ bool peers_make(struct shard *shard, const struct record *record)
     return done;
 }
 
-/* There is no command that does this. False: another type is there now, or there is no memory. */
-static bool add(const struct cluster_place *place, const struct record *record)
+static bool edit_text(struct entry *entry, const struct record *record)
 {
-    struct partition *partition = place->merge.partition;
-    struct key key = {
-        .name = record->key, .hash = key_hash(partition->env, record->key), .db = record->keyspace};
+    struct edit edit;
+    enum hll_result result;
+    if (record->op == RECORD_STRING_JOIN)
+        return mutate_string_join(entry, record->args[0], &result) == VALUE_OK && result != HLL_CORRUPT;
+    return merge_text_read(record, &edit) && merge_text_edit_stored(entry, &edit) == VALUE_OK;
+}
+
+/* There is no command that does this. False: another type is there now, or there is no memory. */
+static bool make_by_hand(const struct merge *merge, const struct record *record)
+{
+    const struct key key = recall_key_of(merge, record);
     struct entry entry;
     struct stream_id id;
-    enum hll_result result;
-    enum item_type type = record->op == RECORD_STRING_JOIN ? ITEM_STRING : ITEM_STREAM;
-    if (entry_find(&entry, partition, &key) && item_type(entry.item) != type) return false;
-    if (type == ITEM_STRING)
-        return mutate_string_join(&entry, record->args[0], &result) == VALUE_OK && result != HLL_CORRUPT;
+    enum item_type type = recall_kind(record) == RECALL_TEXT ? ITEM_STRING
+                          : record->op == RECORD_LIST_REMOVE ? ITEM_LIST
+                                                             : ITEM_STREAM;
+    if (entry_find(&entry, merge->partition, &key) ? item_type(entry.item) != type : type == ITEM_LIST)
+        return false;
+    if (type == ITEM_STRING) return edit_text(&entry, record);
+    if (type == ITEM_LIST) {
+        mutate_list_remove(&entry, (uint32_t)record_arg_int(record, 0), (uint32_t)record_arg_int(record, 1));
+        return true;
+    }
     if (record->op != RECORD_STREAM_APPEND) return returns_make_group(&entry, record);
     memcpy(&id, record->args[0].ptr, sizeof id);
     return returns_make_entry(&entry, id, record->args[1]);
+}
+
+struct maker {
+    struct shard *shard;
+    const struct merge *merge;
+};
+
+static bool make(void *context, const struct record *record)
+{
+    const struct maker *m = context;
+    struct record real = *record;
+    if (!form_of(record)) return make_by_hand(m->merge, record);
+    if (peers_make(m->shard, record)) return true;
+    if (record->op != RECORD_STRING_ADD && record->op != RECORD_HASH_ADD) return false;
+    real.op = record->op == RECORD_HASH_ADD ? RECORD_HASH_ADD_FLOAT : RECORD_STRING_ADD_FLOAT;
+    return peers_make(m->shard, &real); /* numbers add up, whatever their kind */
+}
+
+static bool is_closed(void *context, uint16_t replica)
+{
+    const struct maker *m = context;
+    return atomic_load(&m->shard->node->cluster->reports[replica].is_closed);
 }
 
 /* Until all members have the same of this node's earlier lives, some may get more of them. */
@@ -325,27 +437,23 @@ static bool lives_are_closed(const struct cluster *cluster, const struct cluster
     return true;
 }
 
-bool peers_return(struct shard *shard, struct cluster_place *place, int64_t until_us)
+bool peers_return(struct shard *shard, struct cluster_place *place)
 {
     struct cluster *cluster = shard->node->cluster;
-    struct returns *returns = &place->returns;
-    struct record record;
-    uint64_t made = 0, outdated = 0, newest = newest_own(cluster, &place->merge);
-    bool more = true;
-    if (!lives_are_closed(cluster, place) && !MUTANT(returns_too_early)) return false;
-    /* The log's tail is lost, and the others have it: that may have been a return. */
-    if (returns->origin.logged && newest > returns->origin.logged && !MUTANT(returns_twice))
-        returns->made = newest;
-    while (more && merge_reserve(&place->merge) && io_monotonic_us(shard->io) < until_us) {
-        if (!returns->done) peers_log_own(shard, place, &(struct returns){0});
-        more = returns_next(returns, &place->merge, &record, &outdated);
-        bool adds = more && recall_kind(&record) == RECALL_ADDITION && record.op != RECORD_STREAM_REMOVE;
-        if (more && (adds ? add(place, &record) : peers_make(shard, &record)))
-            made++;
-        else
-            outdated += more;
+    struct returns_maker maker = {&(struct maker){shard, &place->merge}, make, is_closed, 0, 0};
+    if (!lives_are_closed(cluster, place) && !MUTANT(returns_too_early)) {
+        if (!place->awaits_closing && returns_are_news(&place->returns, &place->merge)) {
+            place->awaits_closing = true;
+            atomic_store(&cluster->awaits_closing, true);
+        }
+        if (place->awaits_closing) return false;
     }
-    atomic_fetch_add_explicit(&cluster->returned_changes, made, memory_order_relaxed);
-    atomic_fetch_add_explicit(&cluster->outdated_changes, outdated, memory_order_relaxed);
-    return more;
+    if (!merge_reserve(&place->merge)) return true;
+    place->awaits_closing = false;
+    merge_set_replica(&place->merge, shard->env.replica);
+    returns_make(&place->returns, &place->merge, &maker);
+    peers_log_own(shard, place);
+    atomic_fetch_add_explicit(&cluster->returned_changes, maker.made, memory_order_relaxed);
+    atomic_fetch_add_explicit(&cluster->outdated_changes, maker.outdated, memory_order_relaxed);
+    return false;
 }

@@ -53,8 +53,10 @@ enum record_flag {
     RECORD_SEEN = 4,
     RECORD_CREATES = 8,
     RECORD_DEADLINE = 16,
-    RECORD_PART = 32, /* with CREATES: more of a value that the record before has begun */
-    RECORD_APART = 64 /* for other nodes: somebody has got what was before it, and not this one */
+    RECORD_PART = 32,  /* with CREATES: more of a value that the record before has begun */
+    RECORD_APART = 64, /* for other nodes: somebody has got what was before it, and not this one */
+    RECORD_EFFECT =
+        128 /* for the log: of another node's change of another kind, which a RECORD_HEARD names */
 };
 
 /* Arguments in order behind each op. A deadline is absolute ms, INT64_MIN when there is none. */
@@ -96,7 +98,8 @@ enum record_op {
     RECORD_MESSAGE,          /* message: was published to the channel `key`; a second argument: of shards. No
                                 change, and in no log: only for other nodes */
     RECORD_HEARD,            /* all changes up to `stamp` and `seen` are in what came before. In place
-                                of a key: which of them others may lack (shard/peers_return.c) */
+                                of a key: which of them others may lack. With arguments: what one
+                                change was (shard/peers_return.c) */
     RECORD_STRING_APPEND,    /* as STRING_WRITE, but where the string ended; told where peers merge it */
     RECORD_STRING_BITS,      /* as STRING_WRITE, and which bits of the bytes were meant: the same */
     RECORD_STRING_JOIN,      /* a HyperLogLog, to whose registers the value's are raised: the same */

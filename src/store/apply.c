@@ -74,6 +74,7 @@ static const struct form {
 bool record_is_well_formed(const struct record *record)
 {
     if (record->op >= RECORD_OP_COUNT || !forms[record->op].known) return false;
+    if (record->op == RECORD_HEARD) return true;
     const struct form *form = &forms[record->op];
     bool is_told = record->op >= RECORD_LIST_INSERT && record->op <= RECORD_LIST_REMOVE; /* merge_list.h */
     if (record->args_count != form->args_count && !(is_told && record->args_count == form->args_count + 1))
@@ -99,7 +100,9 @@ static enum apply_result of_value(int result)
 /* Absent: it was a collection that went with its last element, or there was none to replace. */
 static enum apply_result delete_key(struct entry *entry, enum record_delete_reason reason)
 {
-    return entry->item ? of_value(mutate_key_delete(entry, reason)) : APPLY_DONE;
+    if (entry->item) return of_value(mutate_key_delete(entry, reason));
+    mutate_key_invalidate(entry); /* a start recalls it, as peers may lack it */
+    return APPLY_DONE;
 }
 
 static enum apply_result apply_key(struct entry *entry, const struct record *record)

@@ -1,12 +1,12 @@
 /* Merging: see merge.h. */
 #include "store/merge.h"
 
-#include <math.h>
 #include <stdlib.h>
 
 #include "base/mutant.h"
 #include "base/number.h"
 #include "store/internal.h"
+#include "store/merge_content.h"
 #include "store/merge_group.h"
 #include "store/merge_list.h"
 #include "store/merge_stream.h"
@@ -167,93 +167,6 @@ static bool read_change(const struct merge *m, const struct record *record, stru
     return !merge_text_is_edit(c->kind) || merge_text_read(record, &c->edit);
 }
 
-/* ---- what a cell holds ---- */
-
-struct content {
-    bool exists;
-    struct slice bytes; /* a score: 8 of them */
-    double score;
-    int64_t deadline_ms; /* of a field */
-    char *room;          /* of an edited string */
-    char text[NUMBER_LONG_DOUBLE_MAX];
-};
-
-static void read_stored(const struct entry *entry, struct slice element, struct content *out)
-{
-    struct hash_field field;
-    out->exists = false;
-    out->bytes = SLICE("");
-    out->deadline_ms = HASH_NO_DEADLINE;
-    if (!entry->item) return;
-    switch (item_type(entry->item)) {
-    case ITEM_STRING:
-        out->exists = true;
-        out->bytes = entry_string(entry, out->text);
-        return;
-    case ITEM_HASH:
-        out->exists = hash_find(&entry->value, element, &field);
-        if (!out->exists) return;
-        out->bytes = field.value;
-        out->deadline_ms = field.deadline_ms;
-        return;
-    case ITEM_SET: out->exists = set_has(&entry->value, element); return;
-    case ITEM_STREAM: out->exists = merge_stream_find(entry, element, &out->bytes); return;
-    case ITEM_ZSET:
-        out->exists = zset_score(&entry->value, element, &out->score);
-        out->bytes = (struct slice){(const char *)&out->score, sizeof out->score};
-        return;
-    default: return;
-    }
-}
-
-bool entry_has_element(const struct entry *entry, struct slice element)
-{
-    struct content value;
-    read_stored(entry, element, &value);
-    return value.exists;
-}
-
-static int64_t add_saturating(int64_t a, int64_t b)
-{
-    int64_t sum;
-    return !__builtin_add_overflow(a, b, &sum) ? sum : a < 0 ? INT64_MIN : INT64_MAX;
-}
-
-static void add_score(struct content *value, const struct crdt_note *note)
-{
-    double score = 0, amount;
-    memcpy(&amount, note->bytes, sizeof amount);
-    if (value->exists) memcpy(&score, value->bytes.ptr, sizeof score);
-    value->score = isnan(score + amount) ? score : score + amount;
-    value->bytes = (struct slice){(const char *)&value->score, sizeof value->score};
-    value->exists = true;
-}
-
-/* Whoever has made it was told that it is done: numbers add up, whatever their kind. Text stays. */
-static void add_number(struct content *value, const struct crdt_note *note)
-{
-    int64_t integer = 0, amount = 0;
-    long double real = 0, real_amount = 0;
-    struct slice text = value->exists ? value->bytes : SLICE("0");
-    bool is_integer = number_parse_i64(text.ptr, text.len, &integer);
-    if (!is_integer && !number_parse_long_double(text.ptr, text.len, &real)) return;
-    value->exists = true;
-    value->bytes = (struct slice){value->text, 0};
-    if (note->kind == NOTE_INTEGER) {
-        memcpy(&amount, note->bytes, sizeof amount);
-        real_amount = (long double)amount;
-    } else if (!number_parse_long_double(note->bytes, note->len, &real_amount)) {
-        real_amount = 0;
-    }
-    if (is_integer && note->kind == NOTE_INTEGER) {
-        value->bytes.len = number_format_i64(value->text, add_saturating(integer, amount));
-        return;
-    }
-    long double before = is_integer ? (long double)integer : real;
-    real = isfinite(before + real_amount) ? before + real_amount : before;
-    value->bytes.len = number_format_long_double(value->text, real);
-}
-
 /* ---- text ---- */
 
 /* Makes room for all edits on top of what was written; its bytes stand there then. */
@@ -302,16 +215,17 @@ static void put_on_top(struct place *place, struct content *value, const struct 
                        const struct crdt_note *note)
 {
     switch ((enum crdt_kind)note->kind) {
-    case NOTE_DONE: return;
+    case NOTE_DONE:
+    case NOTE_PAST: return;
     case NOTE_DEADLINE:
         if (note->stamp >= cell->stamp) memcpy(&value->deadline_ms, note->bytes, sizeof value->deadline_ms);
         return;
-    case NOTE_SCORE: add_score(value, note); return;
+    case NOTE_SCORE: content_add_score(value, note); return;
     case NOTE_APPEND:
     case NOTE_WRITE:
     case NOTE_BITS: edit_content(place, cell, note, value); return;
     case NOTE_JOIN: join_content(place, cell, note, value); return;
-    default: add_number(value, note);
+    default: content_add_number(value, note);
     }
 }
 
@@ -330,7 +244,7 @@ static void read_cell_at(struct place *place, struct crdt_cell *cell, uint64_t t
         out->deadline_ms = sum->deadline_ms;
         note = note_next(u, cell->notes, crdt_at(u, sum->upto));
     } else if (cell->is_stored) {
-        read_stored(&place->entry, cell_name(cell), out);
+        content_read(&place->entry, cell_name(cell), out);
     } else if (note && note->kind == NOTE_VALUE) {
         out->exists = true;
         out->bytes = (struct slice){note->bytes, note->len};
@@ -430,11 +344,10 @@ static void own_value(struct unsettled *u, struct crdt_cell *cell, struct slice 
         note_add(u, &cell->notes, cell->stamp, NOTE_DEADLINE, record_int(&deadline_ms));
 }
 
-/* The partition is about to lose it. */
-static void keep_value(struct unsettled *u, const struct entry *entry, struct crdt_cell *cell)
+void merge_keep_value(struct unsettled *u, const struct entry *entry, struct crdt_cell *cell)
 {
     struct content value;
-    read_stored(entry, cell_name(cell), &value);
+    content_read(entry, cell_name(cell), &value);
     if (value.exists)
         own_value(u, cell, value.bytes, value.deadline_ms);
     else
@@ -445,7 +358,7 @@ static void keep_values(struct place *place)
 {
     struct unsettled *u = &place->merge->unsettled;
     for (struct crdt_cell *cell = cell_first(u, place->key); cell; cell = cell_next(u, cell))
-        if (cell->is_stored) keep_value(u, &place->entry, cell);
+        if (cell->is_stored) merge_keep_value(u, &place->entry, cell);
 }
 
 static struct group_place groups_of(struct place *place)
@@ -481,7 +394,7 @@ static void show_last(struct entry *entry, const struct change *c)
 {
     enum hll_result result;
     if (c->kind != NOTE_JOIN)
-        merge_text_edit_stored(entry, &c->edit);
+        CHECK(merge_text_edit_stored(entry, &c->edit) == VALUE_OK);
     else
         CHECK(mutate_string_join(entry, c->value, &result) == VALUE_OK);
 }
@@ -489,7 +402,7 @@ static void show_last(struct entry *entry, const struct change *c)
 static void show_late(struct place *place, struct crdt_cell *cell)
 {
     struct content value;
-    read_stored(&place->entry, cell_name(cell), &value);
+    content_read(&place->entry, cell_name(cell), &value);
     put_on_top(place, &value, cell, place->late);
     bool is_string = place->key->type == ITEM_STRING;
     if (value.bytes.ptr == value.text || place->late->kind == NOTE_SCORE) /* else it is no number */
@@ -539,7 +452,7 @@ static bool reserve_shown(struct place *place, const struct change *c)
     if (c->kind == NOTE_JOIN) bytes += HLL_DENSE_LEN;
     if (c->type == ITEM_STREAM) bytes += MERGE_STREAM_ENTRY_MAX;
     if (c->kind == NOTE_DEADLINE) {
-        read_stored(&place->entry, c->element, &value);
+        content_read(&place->entry, c->element, &value);
         bytes += value.bytes.len;
     }
     bool one = !c->clears && (c->type == place->key->type || c->type == CRDT_NO_TYPE);
@@ -686,7 +599,7 @@ static struct crdt_cell *open_cell(struct place *place, struct slice element)
     if (place->own || place->rebuilds || (MUTANT(deleted_for_long) && cell->stamp > STAMP_SETTLED))
         return cell;
     /* What is there is newer than the last DEL, which may be remembered for longer. */
-    read_stored(&place->entry, element, &value);
+    content_read(&place->entry, element, &value);
     cell->written = cell->is_stored = value.exists;
     if (value.exists) cell->stamp = STAMP_SETTLED;
     return cell;
@@ -719,7 +632,7 @@ static bool begins_anew(struct place *place, const struct change *c, struct crdt
     struct content value;
     if (place->own || c->type != ITEM_HASH || !stamp_was_seen(&c->seen, cell->stamp)) return false;
     if (cell->is_rough && !place->rebuilds && !key_is_hidden(place->key))
-        read_stored(&place->entry, c->element, &value);
+        content_read(&place->entry, c->element, &value);
     else
         read_cell(place, cell, &value);
     return value.deadline_ms != HASH_NO_DEADLINE &&
@@ -780,7 +693,7 @@ static void add_to_cell(struct place *place, const struct change *c, struct crdt
     if (begins_anew(place, c, cell)) cell_remove(u, cell, &c->seen, false);
     if (cell->is_stored) {
         CHECK(!place->own); /* merge_keep() has kept it */
-        keep_value(u, &place->entry, cell);
+        merge_keep_value(u, &place->entry, cell);
     }
     settle_notes(place, cell);
     place->is_last = !place->rebuilds && !cell->is_rough && comes_last(u, cell, c);
@@ -1011,8 +924,7 @@ void merge_stamp(struct merge *m, struct record *record)
 static bool leaves_no_trace(const struct change *c)
 {
     if (c->type == ITEM_LIST) return !merge_list_is_push(c->record);
-    if (c->action == REMOVE) return !merge_is_of_group(c->record->op);
-    return c->action == CLEAR || (c->action == EXPIRE && c->deadline_ms == ITEM_NO_DEADLINE);
+    return c->action == REMOVE || c->action == CLEAR;
 }
 
 static void note_change(struct merge *m, struct record *record, struct change *c)
@@ -1030,8 +942,10 @@ static void note_change(struct merge *m, struct record *record, struct change *c
         merge_list_open(m, place.key, NULL);
         merge_list_tell(m, place.key, record);
     }
+    const struct slice names[] = {c->element,
+                                  record->op == RECORD_CONSUMER_REMOVE ? record->args[1] : SLICE("")};
     if (leaves_no_trace(c))
-        key_note_own(&m->unsettled, place.key, record->stamp, record->op, c->element, m->horizon);
+        key_note_own(&m->unsettled, place.key, record->stamp, record->op, names, m->horizon);
     put_in(&place, c);
 }
 
@@ -1085,7 +999,7 @@ void merge_keep(struct merge *m, const struct entry *entry, struct slice element
         cell->stamp = STAMP_SETTLED;
         cell->written = true;
     }
-    keep_value(u, entry, cell);
+    merge_keep_value(u, entry, cell);
 }
 
 /* ---- changes of others ---- */
@@ -1211,10 +1125,10 @@ static bool smooth(struct merge *m, struct crdt_cell *cell)
     struct content rough, value;
     struct place place;
     if (!unsettled_reserve(u)) return false;
-    bool paused = env->expiry_paused, has_room = true;
+    bool paused = env->expiry_paused, puts = m->puts, has_room = true;
     env->expiry_paused = m->puts = true;
     open_place(&place, m, &name, key, false);
-    read_stored(&place.entry, cell_name(cell), &rough);
+    content_read(&place.entry, cell_name(cell), &rough);
     read_cell(&place, cell, &value);
     if (rough.exists && value.exists && !slice_equal(rough.bytes, value.bytes) && !MUTANT(stays_rough)) {
         has_room =
@@ -1225,7 +1139,7 @@ static bool smooth(struct merge *m, struct crdt_cell *cell)
     cell_set_rough(u, cell, !has_room);
     note_drop_all(u, &place.text);
     env->expiry_paused = paused;
-    m->puts = false;
+    m->puts = puts;
     return has_room;
 }
 

@@ -115,6 +115,8 @@ bool merge_note(struct merge *merge, struct record *record);
 void merge_stamp(struct merge *merge, struct record *record);
 /* Before an increment, or anything that happens to a list (store_peers.adds). */
 void merge_keep(struct merge *merge, const struct entry *entry, struct slice element);
+/* The partition is about to lose the value of this cell: a note gets it. */
+void merge_keep_value(struct unsettled *u, const struct entry *entry, struct crdt_cell *cell);
 
 /* Can a peer have made this record for this partition? */
 bool merge_is_sound(const struct merge *merge, const struct record *record);
@@ -123,6 +125,11 @@ enum merge_result merge_put(struct merge *merge, const struct record *record);
 bool merge_hear(struct merge *merge, uint64_t stamp);
 /* The newest change of this replica that is in; 0: none. */
 uint64_t merge_heard(const struct merge *merge, uint16_t replica);
+/* A change that the partition has, as the log recalls it (recall.h), gets an entry as if it were unsettled:
+ * for those who return later, and ask what was changed when. Of one key by their stamps; nothing happens if
+ * it has changed since `last`. Whoever changes the key from now on has seen it. merge_reserve() first. */
+void merge_remember(struct merge *merge, const struct record *change, uint64_t last);
+bool merge_is_past(struct slice note); /* could that have made such a NOTE_PAST? */
 /* Up to this time nothing more will arrive here: the least of what was heard of each replica. */
 uint64_t merge_low_mark(const struct merge *merge);
 /* Everything up to this time has been seen by everybody. The last digits of a counter may change (U6). */

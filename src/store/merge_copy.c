@@ -238,6 +238,7 @@ static bool is_fit(enum crdt_kind kind, uint8_t type, struct slice bytes, size_t
         return is_text || (type == ITEM_SET && bytes.len == 0);
     case NOTE_INTEGER: return is_text && bytes.len == sizeof(int64_t);
     case NOTE_REAL: return is_text;
+    case NOTE_PAST: return (is_text || type == ITEM_ZSET) && merge_is_past(bytes);
     case NOTE_APPEND: return type == ITEM_STRING;
     case NOTE_WRITE:
     case NOTE_BITS:

@@ -468,17 +468,17 @@ void merge_group_meet(const struct group_place *place, struct slice element, con
     }
 }
 
-/* ---- what one replica did ---- */
+/* ---- what was done ---- */
 
-static void tell_entry(const struct unsettled *u, const struct crdt_cell *cell, uint16_t replica,
-                       merge_group_tell *tell, void *context)
+static void tell_entry(const struct unsettled *u, const struct crdt_cell *cell, merge_group_tell *tell,
+                       void *context)
 {
     struct delivery_state state = {.active_ms = STREAM_NEVER_ACTIVE};
     struct delivery delivery;
     struct delivered entry = {.id = head_of(cell).id};
     uint8_t packed[MUTATE_BATCH_BYTES];
     struct slice args[4] = {group_of(cell), SLICE(""), {(const char *)&state, sizeof state}};
-    if (stamp_replica(cell->stamp) == replica && read_value(u, cell, &delivery, sizeof delivery)) {
+    if (read_value(u, cell, &delivery, sizeof delivery)) {
         struct slice batch = {(const char *)packed, 0};
         entry.delivered_ms = state.seen_ms = delivery.delivered_ms;
         entry.deliveries = delivery.deliveries;
@@ -488,23 +488,22 @@ static void tell_entry(const struct unsettled *u, const struct crdt_cell *cell, 
         tell(context, RECORD_GROUP_DELIVER, args, 4, cell->stamp);
     }
     for (const struct crdt_note *n = note_first(u, cell->notes); n; n = note_next(u, cell->notes, n)) {
-        if (n->kind != NOTE_DONE || stamp_replica(n->stamp) != replica) continue;
+        if (n->kind != NOTE_DONE) continue;
         args[1] = (struct slice){(const char *)packed, 0};
         mutate_batch_put(packed, &args[1].len, NULL, (struct stream_id){0}, &entry);
         tell(context, RECORD_GROUP_SETTLE, args, 2, n->stamp);
     }
 }
 
-void merge_group_tell_own(const struct unsettled *u, const struct crdt_cell *cell, uint16_t replica,
-                          merge_group_tell *tell, void *context)
+void merge_group_recall(const struct unsettled *u, const struct crdt_cell *cell, merge_group_tell *tell,
+                        void *context)
 {
     struct group_state begins = {.entries_read = STREAM_READ_UNKNOWN};
     struct slice args[2] = {group_of(cell), {(const char *)&begins, sizeof begins}};
     uint8_t part = head_of(cell).part;
     if (part == PART_ENTRY)
-        tell_entry(u, cell, replica, tell, context);
-    else if (part == PART_GROUP && stamp_replica(cell->stamp) == replica &&
-             read_value(u, cell, &begins.last_id, sizeof begins.last_id))
+        tell_entry(u, cell, tell, context);
+    else if (part == PART_GROUP && read_value(u, cell, &begins.last_id, sizeof begins.last_id))
         tell(context, RECORD_GROUP_SET, args, 2, cell->stamp);
 }
 

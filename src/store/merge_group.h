@@ -57,11 +57,11 @@ void merge_group_show(const struct group_place *place, const struct record *reco
 void merge_group_show_all(const struct group_place *place);
 /* An entry has got its place in the stream: groups that have read further may lack it. */
 void merge_group_meet(const struct group_place *place, struct slice id, const struct stamp_seen *seen);
-/* What this replica did, as far as the cell knows: RECORD_GROUP_SET, or _DELIVER and _SETTLE of one entry. */
+/* What was done, as far as the cell knows: RECORD_GROUP_SET, or _DELIVER and _SETTLE of one entry. */
 typedef void merge_group_tell(void *context, enum record_op op, const struct slice *args, int args_count,
                               uint64_t stamp);
-void merge_group_tell_own(const struct unsettled *u, const struct crdt_cell *cell, uint16_t replica,
-                          merge_group_tell *tell, void *context);
+void merge_group_recall(const struct unsettled *u, const struct crdt_cell *cell, merge_group_tell *tell,
+                        void *context);
 
 /* Promises the partition memory for what a change may make of groups, beside what is promised already. False:
  * there is none, and nothing is promised any more. `rebuilds`: all may come anew. */

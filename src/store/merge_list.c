@@ -216,11 +216,34 @@ void merge_list_evict(struct merge *m, struct crdt_key *key)
 
 /* ---- what a replica has changed ---- */
 
-bool merge_list_is_shared(const struct merge *m, const struct crdt_key *key, uint16_t replica)
+bool merge_list_was_seen(const struct merge *m, const struct crdt_key *key, const struct stamp_seen *seen)
+{
+    const struct unsettled *u = &m->unsettled;
+    const struct crdt_sequence *s = crdt_at(u, key->sequence);
+    for (const struct crdt_note *n = s ? note_first(u, s->makers) : NULL; n; n = note_next(u, s->makers, n))
+        if (!stamp_was_seen(seen, n->stamp)) return false;
+    return true;
+}
+
+struct news {
+    const struct stamp_seen *seen;
+    bool *is_new;
+};
+
+static void find_new(void *context, const struct crdt_run *run)
+{
+    struct news *news = context;
+    if (run->state != RUN_HELD) return;
+    memset(news->is_new,
+           !stamp_was_seen(news->seen, run->pushed) || !stamp_was_seen(news->seen, run->changed), run->count);
+    news->is_new += run->count;
+}
+
+void merge_list_find_new(const struct merge *m, const struct crdt_key *key, const struct stamp_seen *seen,
+                         bool *is_new)
 {
     const struct crdt_sequence *s = crdt_at(&m->unsettled, key->sequence);
-    const struct crdt_note *first = s ? note_first(&m->unsettled, s->makers) : NULL;
-    return first && (stamp_replica(first->stamp) != replica || note_next(&m->unsettled, s->makers, first));
+    if (s && !s->is_stowed) sequence_each(&m->unsettled, s, find_new, &(struct news){seen, is_new});
 }
 
 struct push {
@@ -239,8 +262,9 @@ static void find_push(void *context, const struct crdt_run *run)
 {
     struct pushes *all = context;
     if (run->state != RUN_HELD) return;
-    if (run->pushed > STAMP_SETTLED && stamp_replica(run->pushed) == all->replica)
-        all->items[all->count++] = (struct push){run->pushed, all->index, run->place == RUN_LEFT};
+    uint64_t stamp = stamp_replica(run->changed) == all->replica ? run->changed : run->pushed;
+    if (stamp > STAMP_SETTLED && stamp_replica(stamp) == all->replica)
+        all->items[all->count++] = (struct push){stamp, all->index, run->place == RUN_LEFT};
     all->index += run->count;
 }
 

@@ -49,10 +49,15 @@ void merge_list_stow(const struct list_place *place);
 /* The key is a list: the partition gets what was stowed. */
 void merge_list_show(const struct list_place *place);
 bool merge_list_is_push(const struct record *record);
-/* Has another replica than this one changed it? */
-bool merge_list_is_shared(const struct merge *merge, const struct crdt_key *key, uint16_t replica);
-/* Which elements of the list this replica has pushed, and at which end, in the order in which pushing them
- * again makes the same list. False: no memory. */
+/* All that has happened to it, as far as its sequence knows? That knows nothing of what merge_remember() was
+ * told: the newest of those changes is the key's `clash`. */
+bool merge_list_was_seen(const struct merge *merge, const struct crdt_key *key,
+                         const struct stamp_seen *seen);
+/* Sets `is_new`, which has a place for each element, for those that were pushed or set unseen. */
+void merge_list_find_new(const struct merge *merge, const struct crdt_key *key, const struct stamp_seen *seen,
+                         bool *is_new);
+/* Which elements of the list this replica has pushed or set, and at which end, in the order in which pushing
+ * them again makes the same list. False: no memory. */
 typedef void merge_list_pushed(void *context, uint32_t index, bool left, uint64_t stamp);
 bool merge_list_pushes(const struct merge *merge, const struct crdt_key *key, uint16_t replica,
                        merge_list_pushed *tell, void *context);

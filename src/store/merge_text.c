@@ -59,18 +59,17 @@ size_t merge_text_edit(char *text, size_t len, const struct edit *edit)
     return end;
 }
 
-void merge_text_edit_stored(struct entry *entry, const struct edit *edit)
+int merge_text_edit_stored(struct entry *entry, const struct edit *edit)
 {
     char scratch[NUMBER_I64_MAX + 1], bytes[EDIT_MASK_MAX] = {0};
     size_t len = entry->item ? entry_string_len(entry) : 0;
     size_t at = edit->offset == EDIT_END ? len : (size_t)edit->offset;
     struct slice written = edit->bytes;
-    if (at + written.len > ITEM_STRING_MAX) return;
-    if (edit->mask.len) {
-        struct slice old = len ? entry_string(entry, scratch) : SLICE("");
-        if (at < len) memcpy(bytes, old.ptr + at, len - at < written.len ? len - at : written.len);
-        merge_text_edit(bytes, written.len, &(struct edit){0, edit->bytes, edit->mask});
-        written.ptr = bytes;
-    }
-    CHECK(mutate_string_write(entry, at, written) == VALUE_OK);
+    if (at + written.len > ITEM_STRING_MAX) return VALUE_OK;
+    if (edit->offset == EDIT_END) return mutate_string_append(entry, written);
+    if (!edit->mask.len) return mutate_string_write(entry, at, written);
+    struct slice old = len ? entry_string(entry, scratch) : SLICE("");
+    if (at < len) memcpy(bytes, old.ptr + at, len - at < written.len ? len - at : written.len);
+    merge_text_edit(bytes, written.len, &(struct edit){0, edit->bytes, edit->mask});
+    return mutate_string_write_bits(entry, at, (struct slice){bytes, written.len}, edit->mask);
 }

@@ -33,7 +33,7 @@ struct edit merge_text_kept(const struct crdt_note *note);
 size_t merge_text_len(size_t len, const struct edit *edit);
 /* `text` has room for it. Returns its new length. */
 size_t merge_text_edit(char *text, size_t len, const struct edit *edit);
-/* The same in the partition. The memory is reserved. */
-void merge_text_edit_stored(struct entry *entry, const struct edit *edit);
+/* The same in the partition. VALUE_OK or VALUE_NO_MEMORY. */
+int merge_text_edit_stored(struct entry *entry, const struct edit *edit);
 
 #endif

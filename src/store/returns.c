@@ -1,21 +1,12 @@
-/* See returns.h. */
+/* Keeping what will return, each as it is now: see returns.h. */
 #include "store/returns.h"
 
 #include <stdlib.h>
 
-#include "base/hash.h"
-#include "base/mutant.h"
-#include "base/number.h"
 #include "store/internal.h"
 #include "store/merge_list.h"
-#include "store/merge_stream.h"
 #include "store/rdb_entry.h"
-#include "types/hash.h"
-#include "types/list.h"
-#include "types/set.h"
-#include "types/zset.h"
-
-#define FOREIGN UINT64_MAX /* as a stamp: from before there was a cluster */
+#include "store/returns_list.h"
 
 void returns_free(struct returns *r)
 {
@@ -24,184 +15,162 @@ void returns_free(struct returns *r)
     *r = (struct returns){0};
 }
 
-static struct key key_of(const struct merge *m, const struct record *record)
+/* `absent`: the type that is told if there is no such key. */
+static void keep_value(struct reply *out, struct entry *entry, uint8_t absent, uint64_t stamp)
 {
-    return (struct key){record->key, key_hash(m->partition->env, record->key), record->keyspace};
-}
-
-static int compare_slices(struct slice a, struct slice b)
-{
-    if (!a.ptr || !b.ptr) return !b.ptr - !a.ptr;
-    return a.len != b.len ? (a.len < b.len ? -1 : 1) : memcmp(a.ptr, b.ptr, a.len);
-}
-
-static int compare_keys(const struct record *a, const struct record *b)
-{
-    return a->keyspace != b->keyspace ? a->keyspace - b->keyspace : compare_slices(a->key, b->key);
-}
-
-static int compare_elements(const struct record *a, const struct record *b)
-{
-    return compare_slices(recall_element(a), recall_element(b));
-}
-
-/* ---- keeping: each as it is now ---- */
-
-static void keep_value(struct reply *out, struct entry *entry, uint64_t stamp)
-{
+    const uint8_t type = entry->item ? (uint8_t)item_type(entry->item) : absent;
+    const struct slice typed = {(const char *)&type, sizeof type};
     size_t len;
     if (!entry->item) {
-        recall_add(out, &entry->key, RECORD_KEY_DELETE, NULL, 0, stamp);
+        recall_add(out, &entry->key, RECORD_KEY_DELETE, &typed, 1, stamp);
         return;
     }
     int64_t deadline_ms = item_deadline(entry->item);
     char *payload = rdb_object_dump(entry, &len);
     if (payload)
         recall_add(out, &entry->key, RECORD_KEY_STORE,
-                   (struct slice[]){{payload, len}, record_int(&deadline_ms)}, 2, stamp);
+                   (struct slice[]){{payload, len}, record_int(&deadline_ms), typed}, 3, stamp);
     out->failed |= !payload;
     free(payload);
 }
 
-static bool is_a(const struct entry *entry, enum item_type type)
-{
-    return entry->item && item_type(entry->item) == type;
-}
-
-static void keep_element(struct reply *out, const struct entry *entry, const struct record *change)
-{
-    struct hash_field field;
-    char text[NUMBER_LONG_DOUBLE_MAX];
-    double score;
-    struct slice args[3] = {change->args[0]};
-    bool is_there;
-    if (change->op == RECORD_SET_ADD || change->op == RECORD_SET_REMOVE) {
-        is_there = is_a(entry, ITEM_SET) && set_has(&entry->value, args[0]);
-        recall_add(out, &entry->key, is_there ? RECORD_SET_ADD : RECORD_SET_REMOVE, args, 1, change->stamp);
-    } else if (change->op == RECORD_ZSET_SET || change->op == RECORD_ZSET_REMOVE) {
-        is_there = is_a(entry, ITEM_ZSET) && zset_score(&entry->value, args[0], &score);
-        if (is_there) args[1] = (struct slice){text, number_format_double(text, score)};
-        recall_add(out, &entry->key, is_there ? RECORD_ZSET_SET : RECORD_ZSET_REMOVE, args, 1 + is_there,
-                   change->stamp);
-    } else if (is_a(entry, ITEM_HASH) && hash_find(&entry->value, args[0], &field)) {
-        args[1] = field.value;
-        args[2] = record_int(&field.deadline_ms);
-        recall_add(out, &entry->key, RECORD_HASH_SET, args, 3, change->stamp);
-    } else {
-        recall_add(out, &entry->key, RECORD_HASH_REMOVE, args, 1, change->stamp);
-    }
-}
-
-/* The changes of one element: itself, the increments since it was written, a field's deadline. */
-static void keep_cell(struct reply *out, const struct entry *entry, const struct record *first,
-                      const struct record *end)
-{
-    const struct record *written = NULL, *timed = NULL;
-    struct hash_field field;
-    for (const struct record *c = first; c < end; c++) {
-        if (c->op == RECORD_HASH_EXPIRE)
-            timed = c;
-        else if (recall_kind(c) == RECALL_ELEMENT)
-            first = written = c;
-    }
-    if (written) keep_element(out, entry, written);
-    for (const struct record *c = first; c < end && entry->item; c++)
-        if (recall_kind(c) == RECALL_INCREMENT) recall_put(out, c);
-    if (timed && is_a(entry, ITEM_HASH) && hash_find(&entry->value, timed->args[0], &field))
-        recall_add(out, &entry->key, RECORD_HASH_EXPIRE,
-                   (struct slice[]){timed->args[0], record_int(&field.deadline_ms)}, 2, timed->stamp);
-}
-
-struct tally {
-    uint64_t sum;
-    int64_t count; /* how often the list has such an element, less the pushes of it that are still to come */
+/* What has happened to a key since this node cleared it last. */
+struct summary {
+    struct entry entry;
+    uint64_t cleared, edited, timed; /* by this node; edited: inside of a list */
+    uint64_t removed;                /* ... from a list */
+    int64_t deadline_ms;             /* that it has set */
+    const struct record *others;     /* the last change of another one that has cleared it */
 };
 
-static int compare_tallies(const void *a, const void *b)
+/* The changes of one element, or of a string: itself, what lies on top of it, a field's deadline. */
+static void keep_cell(struct reply *out, const struct summary *key, const struct record *first,
+                      const struct record *end)
 {
-    return memcmp(a, b, sizeof(uint64_t));
-}
-
-/* Of equal ones always the same. */
-static struct tally *tally_of(struct tally *tallies, size_t count, struct slice element)
-{
-    const uint64_t sum = hash_bytes(element.ptr, element.len, 0);
-    return bsearch(&sum, tallies, count, sizeof *tallies, compare_tallies);
-}
-
-/* Of pushes of one element the newest, as many as the list still has of it. */
-static void keep_pushes(struct reply *out, const struct entry *entry, const struct record *first,
-                        const struct record *end)
-{
-    struct list_iter iter;
-    struct slice element;
-    struct tally *tallies = calloc((size_t)(end - first), sizeof *tallies), *tally;
-    size_t count = 0;
-    out->failed |= !tallies;
-    if (!tallies) return;
-    for (const struct record *c = first; c < end; c++)
-        if (recall_kind(c) == RECALL_PUSH)
-            tallies[count++].sum = hash_bytes(c->args[1].ptr, c->args[1].len, 0);
-    qsort(tallies, count, sizeof *tallies, compare_tallies);
-    for (list_iter_seek(&entry->value, 0, &iter); count && list_iter_next(&iter, &element);)
-        if ((tally = tally_of(tallies, count, element))) tally->count++;
-    for (const struct record *c = first; c < end; c++)
-        if (recall_kind(c) == RECALL_PUSH) tally_of(tallies, count, c->args[1])->count--;
-    for (const struct record *c = first; c < end; c++)
-        if (recall_kind(c) == RECALL_PUSH && tally_of(tallies, count, c->args[1])->count++ >= 0)
+    const struct record *written = NULL, *timed = NULL, *others = NULL;
+    for (const struct record *c = first; c < end; c++) {
+        if (recall_kind(c) != RECALL_ELEMENT) continue;
+        if (c->op == RECORD_HASH_EXPIRE)
+            timed = recall_is_own(c) ? c : timed;
+        else if (recall_is_own(c))
+            first = written = c;
+        else
+            others = c;
+    }
+    uint64_t write = written ? written->stamp : key->cleared;
+    if (written && recall_removes_element(written) && entry_has_element(&key->entry, written->args[0]))
+        recall_put(out, written); /* increments have made it again */
+    if (written) recall_put_element(out, &key->entry, written);
+    for (const struct record *c = first; c < end && key->entry.item; c++) {
+        enum recall_kind kind = recall_kind(c);
+        bool is_in_value = write && stamp_replica(c->stamp) != stamp_replica(write);
+        if (recall_has_seen(others, c->stamp) || recall_has_seen(key->others, c->stamp)) continue;
+        if (kind == RECALL_INCREMENT ? recall_is_own(c) || is_in_value
+                                     : kind == RECALL_TEXT && recall_is_own(c))
             recall_put(out, c);
-    free(tallies);
-}
-
-static void keep_addition(struct reply *out, const struct entry *entry, const struct record *change)
-{
-    struct slice args[2] = {change->args[0]};
-    if (change->op != RECORD_STREAM_APPEND)
-        recall_put(out, change);
-    else if (is_a(entry, ITEM_STREAM) && merge_stream_find(entry, args[0], &args[1]))
-        recall_add(out, &entry->key, RECORD_STREAM_APPEND, args, 2, change->stamp);
+    }
+    if (timed) recall_put_element(out, &key->entry, timed);
 }
 
 /* Those that are equal keep their order: that in which their bytes lie. */
 static int by_key(const void *a, const void *b)
 {
     const struct record *x = a, *y = b;
-    int order = compare_keys(x, y);
+    int order = recall_compare_keys(x, y);
     return order ? order : (x->key.ptr > y->key.ptr) - (x->key.ptr < y->key.ptr);
 }
 
 static int by_element(const void *a, const void *b)
 {
-    int order = compare_elements(a, b);
+    int order = recall_compare_elements(a, b);
     return order ? order : by_key(a, b);
 }
 
-/* The changes of one key: its whole value, what returns if that does not, its deadline. */
-static void keep_key(struct reply *out, const struct merge *m, struct record *first, struct record *end)
+/* Returns the first change that still counts; NULL: none is this node's. */
+static struct record *sum_up(struct summary *key, struct record *first, const struct record *end)
 {
-    const struct key key = key_of(m, first);
-    uint64_t written = STAMP_NEVER, timed = STAMP_NEVER;
-    struct entry entry;
+    bool has_own = false;
     for (struct record *c = first; c < end; c++) {
         enum recall_kind kind = recall_kind(c);
-        if (kind == RECALL_EDIT || kind == RECALL_CLEAR) written = stamp_later(written, c->stamp);
-        if (kind == RECALL_DEADLINE) timed = stamp_later(timed, c->stamp);
-        if (kind == RECALL_CLEAR) first = c;
+        if (!recall_is_own(c)) {
+            if (kind == RECALL_CLEAR) key->others = c;
+            continue;
+        }
+        has_own = true;
+        uint64_t *edited = c->op == RECORD_LIST_REMOVE ? &key->removed : &key->edited;
+        if (kind == RECALL_EDIT) *edited = stamp_later(*edited, c->stamp);
+        bool sets_deadline = kind == RECALL_DEADLINE || (kind == RECALL_CLEAR && c->op != RECORD_KEY_DELETE);
+        if (sets_deadline && c->stamp >= key->timed) {
+            key->timed = c->stamp;
+            key->deadline_ms = recall_deadline_ms(c);
+        }
+        if (kind != RECALL_CLEAR) continue;
+        key->cleared = stamp_later(key->cleared, c->stamp);
+        key->edited = key->removed = STAMP_NEVER;
+        first = c;
     }
-    if (!entry_find(&entry, m->partition, &key)) written = stamp_later(written, timed);
-    if (written) keep_value(out, &entry, written);
+    return has_own ? first : NULL;
+}
+
+static void keep_key(struct reply *out, const struct merge *m, struct record *first, struct record *end)
+{
+    const struct key name = recall_key_of(m, first);
+    struct summary key = {0};
+    struct entry *entry = &key.entry;
+    if (!(first = sum_up(&key, first, end))) return;
+    const struct record others = key.others ? *key.others : (struct record){0};
+    if (key.others) key.others = &others; /* it will move */
+    if (!entry_find(entry, m->partition, &name)) key.cleared = stamp_later(key.cleared, key.timed);
+    uint64_t whole = entry->item && !is_list(entry) ? key.cleared : stamp_later(key.cleared, key.edited);
+    if (whole) keep_value(out, entry, whole == key.cleared ? CRDT_NO_TYPE : ITEM_LIST, whole);
     qsort(first, (size_t)(end - first), sizeof *first, by_element);
     for (const struct record *from = first, *to = first; from < end; from = to) {
-        while (to < end && !compare_elements(from, to)) to++;
-        keep_cell(out, &entry, from, to);
+        while (to < end && !recall_compare_elements(from, to)) to++;
+        keep_cell(out, &key, from, to);
     }
-    if (!entry.item) return;
-    if (is_list(&entry)) keep_pushes(out, &entry, first, end);
-    for (const struct record *c = first; c < end; c++)
-        if (recall_kind(c) == RECALL_ADDITION) keep_addition(out, &entry, c);
-    int64_t deadline_ms = item_deadline(entry.item);
-    if (timed || deadline_ms != ITEM_NO_DEADLINE)
-        recall_add(out, &key, RECORD_KEY_EXPIRE, (struct slice[]){record_int(&deadline_ms)}, 1, timed);
+    if ((is_list(entry) && whole) || (key.removed && (is_list(entry) || !entry->item)))
+        returns_keep_left(out, entry, stamp_later(whole, key.removed));
+    if (is_list(entry)) returns_keep_pushes(out, entry, first, end);
+    for (const struct record *c = first; c < end && entry->item; c++) {
+        if (recall_kind(c) != RECALL_STREAM || !recall_is_own(c)) continue;
+        if (c->op == RECORD_STREAM_APPEND)
+            recall_put_element(out, entry, c);
+        else
+            recall_put(out, c);
+    }
+    if (entry->item) key.deadline_ms = item_deadline(entry->item);
+    bool is_in_whole = entry->item && key.timed == key.cleared && key.deadline_ms == ITEM_NO_DEADLINE;
+    if (key.timed ? !is_in_whole : entry->item && key.deadline_ms != ITEM_NO_DEADLINE)
+        recall_add(out, &name, RECORD_KEY_EXPIRE, (struct slice[]){record_int(&key.deadline_ms)}, 1,
+                   key.timed);
+}
+
+/* Keeps the last own one of each database. Returns how many changes are left: none that those have seen. */
+static size_t keep_flushes(struct reply *out, struct record *changes, size_t count)
+{
+    uint64_t flushed[UINT8_MAX + 1] = {0};
+    size_t left = 0;
+    for (size_t i = 0; i < count; i++)
+        if (changes[i].op == RECORD_FLUSH && recall_is_own(&changes[i]))
+            flushed[changes[i].keyspace] = stamp_later(flushed[changes[i].keyspace], changes[i].stamp);
+    for (size_t i = 0; i < count; i++) {
+        const struct record *c = &changes[i];
+        bool is_last = c->op == RECORD_FLUSH && recall_is_own(c) && c->stamp == flushed[c->keyspace];
+        bool is_over = recall_is_own(c) && c->stamp && c->stamp < flushed[c->keyspace];
+        if (is_last) recall_put(out, c);
+        if (c->op != RECORD_FLUSH && !is_over) changes[left++] = *c;
+    }
+    return left;
+}
+
+static void keep_heard(struct reply *out, const struct merge *m)
+{
+    const struct record heard = {.op = RECORD_HEARD,
+                                 .flags = RECORD_STAMPED | RECORD_SEEN,
+                                 .stamp = m->newest ? m->newest + (STAMP_REPLICA_MAX + 1) : STAMP_NEVER,
+                                 .seen = {(const char *)m->vector, m->vector_count * sizeof *m->vector},
+                                 .key = SLICE("")};
+    recall_put(out, &heard);
 }
 
 static bool has_kept(struct returns *r)
@@ -213,26 +182,30 @@ static bool has_kept(struct returns *r)
 
 bool returns_keep(struct returns *r, struct merge *m)
 {
-    struct record record;
-    size_t count = 0;
+    size_t count, before = reply_len(&r->kept);
     recall_unsettled(&r->recalled, m);
-    for (size_t at = 0; recall_next(&r->recalled, &at, &record);) count++;
-    struct record *changes = malloc((count + 1) * sizeof *changes), *end = changes;
+    struct record *changes = recall_list(&r->recalled, 0, reply_len(&r->recalled), &count);
     r->kept.failed |= !changes || r->recalled.failed;
-    for (size_t at = 0; changes && recall_next(&r->recalled, &at, end);) end++;
-    if (changes) qsort(changes, count, sizeof *changes, by_key);
-    for (struct record *from = changes, *to = changes; from != end; from = to) {
-        while (to < end && !compare_keys(from, to)) to++;
+    keep_heard(&r->kept, m);
+    size_t begun = reply_len(&r->kept);
+    if (changes) {
+        count = keep_flushes(&r->kept, changes, count);
+        qsort(changes, count, sizeof *changes, by_key);
+    }
+    for (struct record *from = changes, *to = changes; changes && from < changes + count; from = to) {
+        while (to < changes + count && !recall_compare_keys(from, to)) to++;
         keep_key(&r->kept, m, from, to);
     }
+    if (reply_len(&r->kept) == begun && begun > before) reply_truncate(&r->kept, before);
     free(changes);
     reply_free(&r->recalled);
+    r->is_remembered = false;
     return has_kept(r);
 }
 
 static void keep_foreign(void *out, struct entry *entry)
 {
-    keep_value(out, entry, FOREIGN);
+    keep_value(out, entry, CRDT_NO_TYPE, RETURNS_FOREIGN);
 }
 
 bool returns_keep_all(struct returns *r, const struct merge *m)
@@ -243,82 +216,4 @@ bool returns_keep_all(struct returns *r, const struct merge *m)
         while (cursor);
     }
     return has_kept(r);
-}
-
-/* ---- making ---- */
-
-/* What has returned last has it. */
-static bool is_covered(const struct returns *r, const struct record *record)
-{
-    struct record whole;
-    size_t at = r->covers - 1;
-    if (!r->covers || !recall_next(&r->kept, &at, &whole) || compare_keys(&whole, record)) return false;
-    if (record->stamp > whole.stamp && stamp_replica(record->stamp) != stamp_replica(whole.stamp))
-        return false; /* of a later life */
-    return whole.stamp != FOREIGN &&
-           (recall_kind(&whole) == RECALL_CLEAR || !compare_elements(&whole, record));
-}
-
-/* Somebody else than this replica has changed it, too. */
-static bool is_shared(const struct merge *m, const struct crdt_key *key, uint16_t replica)
-{
-    const struct unsettled *u = &m->unsettled;
-    if (stamp_replica(key->last) != replica || merge_list_is_shared(m, key, replica)) return true;
-    for (const struct crdt_cell *cell = cell_first(u, key); cell; cell = cell_next(u, cell))
-        if (cell_last(u, cell) > STAMP_SETTLED && stamp_replica(cell_last(u, cell)) != replica) return true;
-    return false;
-}
-
-/* A key or an element stays as the others have it. */
-static bool is_outdated(const struct returns *r, struct merge *m, const struct record *record)
-{
-    struct unsettled *u = &m->unsettled;
-    const struct key name = key_of(m, record);
-    const struct crdt_key *key = unsettled_key(u, name.db, name.name, name.hash);
-    struct entry entry;
-    if (record->stamp == FOREIGN) return entry_find(&entry, m->partition, &name);
-    for (const struct crdt_note *f = note_first(u, m->flushes); f; f = note_next(u, m->flushes, f))
-        if ((uint8_t)f->bytes[0] == name.db && f->stamp > record->stamp) return true;
-    if (r->origin.are_forgotten || !key) return r->origin.are_forgotten;
-    if (key_is_brief(key)) return key->newest > record->stamp;
-    if (recall_kind(record) == RECALL_ELEMENT) {
-        const struct crdt_cell *cell = unsettled_cell(u, key, record->args[0]);
-        uint64_t last = !cell                              ? STAMP_NEVER
-                        : record->op == RECORD_HASH_EXPIRE ? cell->stamp
-                                                           : cell_last(u, cell);
-        return stamp_later(key->deleted, last) > record->stamp;
-    }
-    /* A list may be absent as it has run empty: that does not take what others have pushed. */
-    bool has_parts = key->type == ITEM_LIST || (key->type != ITEM_STRING && record->op == RECORD_KEY_STORE);
-    return key->last > record->stamp || (has_parts && is_shared(m, key, stamp_replica(record->stamp)));
-}
-
-/* Also one that the others know, if what has returned has made the key anew: it would live for ever. */
-static bool sets_deadline(const struct returns *r, struct merge *m, const struct record *record,
-                          bool is_known)
-{
-    const struct key name = key_of(m, record);
-    const struct crdt_key *key = unsettled_key(&m->unsettled, name.db, name.name, name.hash);
-    uint64_t from = !key ? STAMP_NEVER : key_is_brief(key) ? key->newest : key->deadline_from;
-    bool is_anew = from > r->began && !key_is_brief(key) && stamp_replica(from) == m->clock.replica &&
-                   key->deadline.ms == ITEM_NO_DEADLINE;
-    return is_anew || (!is_known && !r->origin.are_forgotten && from < record->stamp);
-}
-
-bool returns_next(struct returns *r, struct merge *m, struct record *record, uint64_t *outdated)
-{
-    if (!r->done) r->began = m->newest;
-    for (size_t at = r->done; recall_next(&r->kept, &r->done, record); at = r->done) {
-        enum recall_kind kind = recall_kind(record);
-        bool is_known = record->stamp <= stamp_later(r->made, merge_heard(m, stamp_replica(record->stamp))) &&
-                        !MUTANT(known_returns);
-        if (is_covered(r, record)) continue;
-        if (kind == RECALL_DEADLINE ? !sets_deadline(r, m, record, is_known) : is_known) continue;
-        if (kind != RECALL_CLEAR && kind != RECALL_ELEMENT) return true;
-        r->covers = is_outdated(r, m, record) ? 0 : at + 1;
-        if (r->covers) return true;
-        ++*outdated;
-    }
-    returns_free(r);
-    return false;
 }

@@ -72,6 +72,13 @@ static bool deliver(struct entry *entry, struct stream_group *group, struct slic
     return true;
 }
 
+static bool remove_consumer(struct entry *entry, struct stream_group *group, struct slice name)
+{
+    struct stream_consumer *consumer = stream_consumer_find(&entry->value, group, name);
+    if (consumer) mutate_consumer_remove(entry, group, consumer);
+    return consumer != NULL;
+}
+
 bool returns_make_group(struct entry *entry, const struct record *record)
 {
     const struct slice *args = record->args;
@@ -83,6 +90,11 @@ bool returns_make_group(struct entry *entry, const struct record *record)
     /* Of a stream that was stored whole: nobody has got it, and others would not be told. */
     if (delivers && slice_equal(args[1], STREAM_NOBODY)) return false;
     struct stream_group *group = entry->item ? stream_group_find(&entry->value, args[0]) : NULL;
+    if (group && record->op == RECORD_CONSUMER_REMOVE) return remove_consumer(entry, group, args[1]);
+    if (group && record->op == RECORD_GROUP_REMOVE) {
+        mutate_group_remove(entry, group);
+        return true;
+    }
     if (!group || mutate_reserve_pending(entry, 2, args[1].len + STREAM_NOBODY.len,
                                          stream_count(&entry->value) + 1) != VALUE_OK)
         return false;

@@ -15,6 +15,8 @@ import server as servers  # noqa: E402
 
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '4mb']
 
+KEYS = int(os.environ.get('WEFT_RESTART_KEYS', '60'))   # of each type, for random changes
+
 suite = Suite('restart')
 
 
@@ -30,10 +32,15 @@ def end(server, in_order):
     server.kill()
 
 
+def heal(cluster):
+    time.sleep(0.1)     # or what the network still holds of those who have ended arrives
+    cluster.network.heal()
+
+
 def restart_all(cluster, in_order=False):
     for server in cluster.nodes.values():
         end(server, in_order)
-    cluster.network.heal()
+    heal(cluster)
     at_once(lambda server: server.start(), cluster.nodes.values())
     cluster.wait_joined()
 
@@ -105,6 +112,217 @@ def who_was_forgotten_does_not_begin_the_cluster(t):
         run(cluster, 3, 'SET own 1', 'SAVE')
         restart_all(cluster)
         wait_until(lambda: sorted(cluster.wait_equal()) == [b'own', b'theirs'], 10, 'both sides have all')
+
+
+BEFORE = ['MSET set 10 taken 10 lost 10 deleted 10 text a older a newer a gone a', 'HSET h f 10 g 10', 'ZADD z 10 m',
+          'HSET hash a 1', 'SADD members a', 'SADD removed a b', 'SADD source x', 'SADD stored a',
+          'RPUSH jobs a b a c d', 'RPUSH dropped a b', 'RPUSH queue a b a', 'RPUSH array a b',
+          'RPUSH drained a',
+          'XADD x 1-1 f 1', 'XGROUP CREATE x stays 0', 'XGROUP CREATE x goes 0',
+          'XREADGROUP GROUP stays quits STREAMS x >', 'XADD log 1-1 f 1']
+IN_ONE = ['MSET flushed 1 counted 1 late 1', 'SADD members a']     # database 1
+EARLY = ['INCR set', 'INCR taken', 'INCR deleted', 'APPEND text b', 'SET older theirs', 'HINCRBY h f 1',
+         'ZINCRBY z 1 m', 'HSET hash b 1', 'SADD members b', 'SADD removed a', 'SADD stored b', 'RPUSH jobs e',
+         'RPUSH dropped c', 'RPUSH drained b', 'XADD log 2-2 f 2', 'SELECT 1', 'INCR counted', 'SADD members b']
+APART = ['SET set 100', 'INCR set', 'GETSET taken 0', 'GETSET lost 0', 'DEL deleted', 'APPEND text c', 'SET older own',
+         'SET newer own', 'SET gone own', 'HSET h f 100', 'HDEL h g', 'ZADD z 100 m', 'DEL hash members dropped log',
+         'SADD members c', 'SREM removed a b', 'SUNIONSTORE stored source', 'LPOP jobs 2', 'RPOP jobs', 'RPUSH jobs f',
+         'LPOP drained', 'LPUSH queue n', 'RPOP queue', 'LSET array 0 c',
+         'XGROUP DESTROY x goes', 'XGROUP DELCONSUMER x stays quits',
+         'SELECT 1', 'FLUSHDB', 'SET behind 1']
+LATE = ['INCRBY set 10', 'SET newer theirs', 'DEL gone', 'SET lost 5', 'HINCRBY h g 2', 'EXPIRE older 1000',
+        'SELECT 1', 'SET late 2']
+MERGED = {b'set': b'112', b'taken': b'1', b'lost': b'5', b'deleted': b'1', b'text': b'abc', b'older': b'own',
+          b'newer': b'theirs', b'h': ((b'f', b'101'), (b'g', b'2')), b'z': [b'm', b'101'], b'hash': ((b'b', b'1'),),
+          b'members': (b'b', b'c'), b'removed': (b'a',), b'source': (b'x',), b'stored': (b'b', b'x'),
+          b'jobs': [b'a', b'c', b'e', b'f'], b'dropped': [b'c'], b'drained': [b'b'],
+          b'queue': [b'n', b'a', b'b'], b'array': [b'c', b'b'],
+          b'x': [[b'1-1', [b'f', b'1']]], b'log': [[b'2-2', [b'f', b'2']]]}
+
+
+def values(cluster):
+    return {key: value[1] for key, value in cluster.wait_equal().items()}
+
+
+def wait_for(cluster, wanted):
+    try:
+        wait_until(lambda: values(cluster) == wanted, 20, 'all has returned')
+    except AssertionError:
+        got = values(cluster)
+        equal({k: v for k, v in got.items() if v != wanted.get(k)},
+              {k: v for k, v in wanted.items() if v != got.get(k)})
+        raise
+
+
+def in_turn(cluster, *steps):
+    for node, lines in steps:
+        run(cluster, node, *lines)
+        time.sleep(0.02)
+
+
+def both_sides_change(t, meet_again, but=None):
+    """Node 3 is cut off, and both sides change the same keys. However they meet again, it ends as merging does."""
+    with Cluster(t, 3, DURABLE) as cluster:
+        run(cluster, 1, *BEFORE, 'SELECT 1', *IN_ONE)
+        cluster.wait_equal()
+        settle_and_save(cluster, 1, 2, 3)
+        cluster.network.isolate(3)
+        in_turn(cluster, (1, EARLY), (3, APART), (1, LATE))
+        meet_again(cluster)
+        wait_for(cluster, {**MERGED, **(but or {})})
+        got = cluster.wait_equal()
+        equal([key for key, value in got.items() if value[2] > 0], [b'older'])
+        equal([(group[0], group[2], group[3]) for group in got[b'x'][3]], [(b'stays', [], [])])
+        wait_until(lambda: run(cluster, 1, 'SELECT 1', 'MGET flushed counted late behind', 'SMEMBERS members')[1:] ==
+                   [[None, b'1', b'2', b'1'], [b'b']], 10, 'FLUSHDB has taken what it had seen')
+
+
+def kill_and_start(cluster):
+    cluster.nodes[3].kill()
+    heal(cluster)
+    cluster.nodes[3].start()
+
+
+def save_and_kill(cluster):
+    run(cluster, 3, 'SAVE')
+    kill_and_start(cluster)
+
+
+def give_up(cluster):
+    with cluster.nodes[1].conn() as c:
+        wait_until(lambda: c('SET', 'much', 'x' * 400000) and cluster.info(1)['cluster_peers'] == '1', 20, 'lost')
+        c('DEL', 'much')
+    cluster.network.heal()
+
+
+def all_end(founder, *saves):
+    def restart(cluster):
+        for node in saves:
+            run(cluster, node, 'SAVE')
+        time.sleep(0.05)
+        cluster.network.isolate(founder)
+        run(cluster, founder, 'SELECT 2', 'SET newest 1', 'WAITAOF 1 0 0')
+        restart_all(cluster)
+        equal(cluster.info(founder)['cluster_copies_taken'], '0')
+    return restart
+
+
+def heal_only(cluster):
+    cluster.network.heal()
+
+
+RETURNS = [kill_and_start, save_and_kill, give_up]
+FOUNDINGS = [all_end(1), all_end(2), all_end(2, 1, 2, 3)]
+
+
+@suite.test
+def a_return_ends_as_merging_does(t):
+    for meet_again in heal_only, *RETURNS:
+        both_sides_change(t, meet_again)
+
+
+@suite.test
+def so_does_one_when_all_have_ended(t):
+    for meet_again in FOUNDINGS:    # a log does not say who has pushed which element
+        both_sides_change(t, meet_again, {b'jobs': [b'a', b'b', b'a', b'c', b'd', b'e', b'f'],
+                                          b'dropped': [b'a', b'b', b'c'], b'drained': [b'a', b'b']})
+
+
+CHANGES = {     # of key K, with an element E and a number N
+    'n': ['SET K N', 'INCRBY K N', 'INCRBY K N', 'GETDEL K', 'SET K N PXAT 4000000000N'],
+    't': ['SET K E', 'APPEND K E', 'APPEND K E'],
+    'b': ['SET K EE', 'SETRANGE K 1 c', 'SETBIT K 4 1'],
+    'h': ['HSET K E N', 'HINCRBY K E N', 'HDEL K E'],
+    's': ['SADD K E', 'SADD K E', 'SREM K E', 'SUNIONSTORE K source'],
+    'z': ['ZADD K N E', 'ZINCRBY K N E', 'ZREM K E'],
+    'l': ['RPUSH K N N1', 'LPUSH K N', 'LPOP K', 'RPOP K', 'LTRIM K 1 -1'],
+    'x': ['XADD K N-1 f E', 'XADD K N-1 f E', 'XTRIM K MAXLEN 1'],
+}
+
+
+def random_changes(rng, keys):
+    """Lines for five phases: before the cut, then of each side by turns. No side removes an element that it has
+    written: merging takes an older write of the other side with it, a return may leave that."""
+    phases, number, written = [[] for _ in range(5)], 10000, set()
+    for i, phase in enumerate(phases):
+        for key in keys:
+            for _ in range(rng.randrange(3)):
+                number += 1
+                line = rng.choice(CHANGES[key[0]] * 2 + ['DEL K', 'PEXPIREAT K 4000000000N']).split()
+                if (i % 2, key) in written and line[0] in ('DEL', 'HDEL', 'SREM', 'ZREM', 'SUNIONSTORE'):
+                    continue
+                if i and key[0] in 'hsz' and line[0] not in ('DEL', 'HDEL', 'SREM', 'ZREM', 'PEXPIREAT'):
+                    written.add((i % 2, key))
+                phase.append(' '.join(line[:1] + [x if x in ('PXAT', 'MAXLEN') else x.replace('K', key).replace(
+                    'E', rng.choice('ab')).replace('N', str(number)) for x in line[1:]]))
+    return phases
+
+
+@suite.test
+def random_changes_return_as_they_would_merge(t):
+    """But for the order of what both sides have pushed or appended."""
+    rng = random.Random(int(os.environ.get('WEFT_RESTART_SEED', '1')))
+    phases = random_changes(rng, ['%s%d' % (kind, i) for kind in CHANGES for i in range(KEYS)])
+
+    def outcome(meet_again):
+        with Cluster(t, 3, ['--appendonly', 'yes', '--cluster-backlog-size', '4mb']) as cluster:
+            run(cluster, 1, 'SADD source b c', *phases[0])
+            cluster.wait_equal()
+            settle_and_save(cluster, 1, 2, 3)
+            cluster.network.isolate(3)
+            in_turn(cluster, *zip((1, 3, 1, 3), phases[1:]))
+            for node in cluster.nodes:
+                run(cluster, node, 'WAITAOF 1 0 0')
+            meet_again(cluster)
+            cluster.wait_joined()
+            wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in cluster.nodes), 30, 'rest')
+            return {key: (sorted(value) if key[:1] in b'lt' else value, deadline)
+                    for key, (_, value, deadline, _) in cluster.wait_equal().items() if value}
+    merged, wrong = outcome(heal_only), []
+    for meet_again in RETURNS + FOUNDINGS:
+        got = outcome(meet_again)
+        differ = [key for key in sorted({*got, *merged}) if got.get(key) != merged.get(key) and
+                  not (meet_again in FOUNDINGS and key.startswith(b'l'))]
+        for key in differ[:6]:
+            print(meet_again.__name__, [[x for x in lines if x.split()[1] == key.decode()] for lines in phases],
+                  got.get(key), 'merged:', merged.get(key))
+        wrong += differ
+    equal(wrong, [])
+
+
+@suite.test
+def an_increment_on_what_another_has_set_returns_once(t):
+    with Cluster(t, 5, DURABLE) as cluster:
+        for one in 4, 5:
+            for other in 1, 2, 3:
+                cluster.network.cut(one, other)
+        run(cluster, 4, 'SET n 10', 'HSET h f 10')
+        wait_until(lambda: run(cluster, 5, 'GET n', 'HGET h f') == [b'10', b'10'], 10, 'one has heard the other')
+        run(cluster, 5, 'INCR n', 'HINCRBY h f 1')
+        wait_until(lambda: run(cluster, 4, 'GET n', 'HGET h f') == [b'11', b'11'], 10, 'and the other the one')
+        run(cluster, 4, 'SAVE', 'ZADD z 10 m')
+        wait_until(lambda: run(cluster, 5, 'ZCARD z') == [1], 10, 'again')
+        run(cluster, 5, 'ZINCRBY z 1 m')
+        wait_until(lambda: run(cluster, 4, 'ZSCORE z m') == [b'11'], 10, 'and again')
+        for node in 4, 5:
+            cluster.nodes[node].kill()
+        heal(cluster)
+        at_once(lambda node: cluster.nodes[node].start(), (4, 5))
+        for node in 4, 5:
+            wait_until(lambda: cluster.info(node)['cluster_returned_changes'] != '0', 10, 'it has returned')
+        wait_for(cluster, {b'n': b'11', b'h': ((b'f', b'11'),), b'z': [b'm', b'11']})
+
+
+@suite.test
+def a_return_does_not_wait_for_the_dead(t):
+    with Cluster(t, 3, DURABLE) as cluster:
+        cluster.network.isolate(3)
+        run(cluster, 3, 'INCR n')
+        cluster.nodes[2].kill()
+        kill_and_start(cluster)
+        wait_until(lambda: run(cluster, 1, 'GET n') == [b'1'], 30, 'it has returned')
+        cluster.nodes[2].start()
+        wait_for(cluster, {b'n': b'1'})
 
 
 if __name__ == '__main__':
