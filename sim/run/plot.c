@@ -40,6 +40,8 @@ enum act {
     FORGET,  /* `whom` */
     KILL,    /* it stays away */
     STOP,    /* the same in an orderly way */
+    CRASH,   /* as KILL, though it may be the last one that serves */
+    HALT,    /* it is asked to stop, as the last one, too; KILL waits until it has */
     REPLACE, /* its disk is empty */
     START,
     STALL, /* its log, for so many ms */
@@ -53,7 +55,7 @@ enum act {
 static const struct plot_script {
     const char *name;
     int nodes; /* at least */
-    enum { NEEDS_LOG = 1, NEEDS_TIME, NEEDS_SOURCE /* B is who A will copy from */ } needs;
+    enum { NEEDS_LOG = 1, NEEDS_TIME, ENDS_ALL, NEEDS_SOURCE /* B is who A will copy from */ } needs;
     struct step {
         enum act act;
         uint8_t who, whom; /* sets of enum part */
@@ -134,6 +136,24 @@ static const struct plot_script {
     {"doubles", 3, NEEDS_TIME,
      {{START, TWIN_A | TWIN_B}, {WAIT, .number = 10500}},
      .twins = 2},
+    /* All nodes end at once, */
+    {"blackout", 2, ENDS_ALL,
+     {{COUNT, ALL}, {WAIT, .number = 1}, {CRASH, ALL}, {START, ALL}, {SERVES, ALL}}},
+    /* ... in an orderly way, but for one, */
+    {"shutdown", 2, ENDS_ALL,
+     {{COUNT, ALL}, {HALT, NOT_A}, {WAIT, .number = 1}, {CRASH, A}, {KILL, ALL}, {START, ALL}, {SERVES, ALL}}},
+    /* ... while none reaches another, */
+    {"islands", 2, ENDS_ALL,
+     {{PART, ALL, ALL}, {COUNT, ALL}, {WAIT, .number = 150}, {CRASH, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL},
+      {SERVES, ALL}}},
+    /* ... while one only listens, and knows that it is cut off, */
+    {"dusk", 2, ENDS_ALL,
+     {{CLOG, A, NOT_A}, {COUNT, ALL}, {WAIT, .number = 100}, {PART, A, NOT_A}, {BREAK, A, NOT_A}, {WAIT, .number = 150}, {HALT, ALL},
+      {KILL, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL}, {SERVES, ALL}}},
+    /* ... and again, while they come back. */
+    {"flicker", 2, ENDS_ALL,
+     {{PART, A, NOT_A}, {COUNT, ALL}, {WAIT, .number = 30}, {CRASH, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL},
+      {COPIES, B}, {WAIT, .number = 30}, {CRASH, ALL}, {START, ALL}, {SERVES, ALL}}},
     /* A node lives until its numbers come again; a member hears late of its last two lives. */
     {"phoenix", 2, NEEDS_SOURCE,
      {{KILL, A}, {START, A}, {SERVES, A, HOT}, {COUNT, A}, {WAIT, .number = 150}, {AGAIN, .number = MEMBER_LIVES - 2},
@@ -203,11 +223,15 @@ static bool act(const struct step *step, struct process *who)
     case COUNT: return serves && is_attended(who) && peers_notch(process_operator(who));
     case KILL:
     case STOP:
+    case CRASH:
+    case HALT:
+        if (cluster && step->act == CRASH) process_crash(who);
+        if (cluster && !who->stop_asked_us && step->act == HALT) process_stop(who);
         if (cluster && !who->stop_asked_us && step->act == KILL) process_kill(who);
         if (cluster && !who->stop_asked_us && step->act == STOP && peers_can_spare(who)) process_stop(who);
         who->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
         who->restart_at_us = INT64_MAX;
-        return !who->up;
+        return !who->up || step->act == HALT;
     case REPLACE:
         io_sim_disk_wipe(who->world);
         who->wiped_life = who->life;
@@ -253,6 +277,8 @@ static bool take_step(struct run *run, const struct step *step)
 static bool fits(const struct plan *plan, const struct plot_script *script)
 {
     if ((script->needs == NEEDS_LOG && !plan->log) || (script->needs == NEEDS_TIME && plan->is_churn)) return false;
+    /* Two that begin anew cannot know whose clock is wrong. Images alone may be of different clusters, of which the fold knows nothing. */
+    if (script->needs == ENDS_ALL && (plan->log <= PLAN_SAVES || (plan->nodes == 2 && plan->process_rate[FAULT_CLOCK_STEP]))) return false;
     return plan->nodes >= script->nodes && plan->nodes + script->twins <= PLAN_NODES_MAX &&
            plan->nodes * (plan->clients + 2) + script->twins <= IO_SIM_NODES_MAX;
 }
