@@ -328,5 +328,22 @@ def a_node_has_more_lives_than_numbers_while_another_is_away(t):
         wait_for_count(cluster, 10)
 
 
+@suite.test
+def full_nodes_do_not_fill_each_other(t):
+    """With noeviction what others write is taken in, so that a DEL behind it arrives; they stop as they are full."""
+    with Cluster(t, 3, ['--maxmemory', '30mb']) as cluster:
+        small, value, count = cluster.nodes[3].conn(), 'x' * 10000, 0
+        small('CONFIG', 'SET', 'maxmemory', '20mb')
+        for node in 1, 2:
+            with cluster.nodes[node].conn() as c:
+                while c.call('SET', count, value)[0] != '-':
+                    count += 1
+                    true(count < 4000, 'a node that is full refuses')
+                equal(c('WAIT', 2, 20000), 2)
+        equal((small('DBSIZE'), small.call('SET', 'own', 1)[0]), (count, '-'))
+        cluster.nodes[1].conn()('FLUSHALL')
+        wait_until(lambda: small.call('SET', 'own', 1)[0] == '+', 10, 'the small one has room again')
+
+
 if __name__ == '__main__':
     suite.main()
