@@ -934,7 +934,9 @@ static void step(struct cluster *c)
         raise_horizon(c);
         forget_frames(c, false);
         shorten_ring(c);
-        if (c->now_us >= c->weighed_us + WEIGH_US || atomic_load(&c->aside_ms)) look_whether_aside(c);
+        if (c->now_us >= c->weighed_us + WEIGH_US || atomic_load(&c->aside_ms) ||
+            c->reported != c->members.changes)
+            look_whether_aside(c);
         bound_index(c);
         bound_lives(c);
         warn_of_claims(c);

@@ -21,7 +21,8 @@
  * on what is dead: when the horizon has passed a deadline, nobody finds the key any more.
  * A node whose wall clock is far from those of most others goes by theirs (clock.c).
  *
- * **Founding** (seek.c). Nodes that find no cluster choose who begins one: who has the newest data.
+ * **Founding** (seek.c). Nodes that find no cluster choose who begins one: who has the newest data. It
+ * remembers what was changed until those who were members then have returned (store/returns.h).
  *
  * **Joining** (copy.c). All members count the newcomer and send it frames, which it drops. Then it copies
  * one partition after the other from a member that has all that was dropped of it, and puts in what has

@@ -200,7 +200,7 @@ void peers_remember_past(const struct cluster *cluster, struct cluster_place *pl
     struct returns *returns = &place->returns;
     double share =
         (double)(cluster->backlog_max / PAST_SHARE) / (double)(atomic_load(&cluster->recalled_bytes) + 1);
-    size_t len = MUTANT(founder_forgets) ? 0 : reply_len(&returns->recalled);
+    size_t len = reply_len(&returns->recalled);
     recall_remember(&returns->recalled, &place->merge, share < 1 ? (size_t)(share * (double)len) : len);
     returns->is_remembered = true;
 }

@@ -101,7 +101,7 @@ static void plan_unseen(struct plan *p, const struct crdt_cell *cell, uint64_t w
 {
     struct record c, whole = {0}; /* the element that has come last with all that is on top of it */
     recall_theirs(p, cell);
-    for (size_t at = 0; !MUTANT(return_takes_unseen) && recall_next(&p->theirs, &at, &c);) {
+    for (size_t at = 0; recall_next(&p->theirs, &at, &c);) {
         enum recall_kind kind = recall_kind(&c);
         bool writes = c.op == RECORD_HASH_SET || c.op == RECORD_SET_ADD || c.op == RECORD_ZSET_SET;
         if (!is_unseen(p, c.stamp) || (whole.op && !recall_compare_elements(&whole, &c))) continue;
@@ -139,7 +139,7 @@ static void plan_without_lacking(struct plan *p, const struct crdt_cell *cell, c
 {
     const struct unsettled *u = &p->merge->unsettled;
     while (first < end && !is_others_increment(first)) first++;
-    if (first == end || MUTANT(increment_returns_twice)) return;
+    if (first == end) return;
     uint64_t newest[STAMP_REPLICA_MAX + 1] = {0};
     for (const struct crdt_note *n = cell ? note_first(u, cell->notes) : NULL; n;
          n = note_next(u, cell->notes, n))

@@ -291,6 +291,21 @@ def random_changes_return_as_they_would_merge(t):
 
 
 @suite.test
+def a_founder_remembers_for_who_is_missing_until_told_not_to(t):
+    with Cluster(t, 3, DURABLE) as cluster:
+        run(cluster, 1, 'SET k 1', 'WAIT 2 10000')
+        for server in cluster.nodes.values():
+            server.kill()
+        cluster.nodes[1].args += ['--cluster-seeds', cluster.network.address(1)]
+        cluster.nodes[1].start()
+        run(cluster, 1, 'DEL k', 'CLUSTER NODES')
+        time.sleep(0.3)
+        equal((cluster.info(1)['cluster_unsettled_keys'], cluster.info(1)['cluster_horizon_held_by']), ('1', '2'))
+        run(cluster, 1, 'CLUSTER FORGET 2', 'CLUSTER FORGET 3')
+        wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 10, 'all is settled')
+
+
+@suite.test
 def an_increment_on_what_another_has_set_returns_once(t):
     with Cluster(t, 5, DURABLE) as cluster:
         for one in 4, 5:
