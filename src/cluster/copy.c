@@ -74,6 +74,7 @@ static void tell_end(struct cluster *c, const struct cluster_want *want)
 {
     struct cluster_link *link = c->peers[want->replica].out;
     atomic_fetch_add(&c->copies_given, 1);
+    link->gave_pieces = true;
     size_t begun = link_begin(link, MESSAGE_END);
     reply_raw(&link->out, &want->ticket, sizeof want->ticket);
     for (uint16_t r = 1; r < c->members.end; r++) {

@@ -120,6 +120,10 @@ void link_close(struct cluster_link *link)
     if (!link->is_out && link->state != LINK_IS_OPEN) link->cluster->strangers--;
     copy_loses(link->cluster, link->replica);
     link->state = LINK_ENDS;
+    /* Pieces may be lost, and the newcomer may have asked again before that: it has to once more. */
+    struct cluster_link *asks = link->cluster->peers[link->replica].in;
+    if (link->gave_pieces && asks && link->cluster->members.of[link->replica].state == MEMBER_JOINS)
+        link_close(asks);
     link_set_replica(link, 0);
     if (link->seed && link->seed->link == link) link->seed->link = NULL;
     io_close(link->conn);
@@ -678,6 +682,7 @@ static void add_pieces(struct cluster_link *link)
         reply_raw(&link->out, &flags, sizeof flags);
         reply_raw(&link->out, piece->bytes, piece->len);
         link_end(link, begun);
+        link->gave_pieces = true;
         *at = piece->next;
         cluster_free_piece(c, piece);
     }
