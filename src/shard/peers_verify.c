@@ -138,8 +138,11 @@ static void add_key(void *context, struct entry *entry)
 static uint64_t sum_heard(const struct merge *merge)
 {
     uint64_t sum = merge->newest ? hash_bytes(&merge->newest, sizeof merge->newest, 0) : 0;
-    for (uint16_t i = 0; i < merge->vector_count; i++)
-        if (stamp_time(merge->vector[i])) sum += hash_bytes(&merge->vector[i], sizeof merge->vector[i], 0);
+    for (uint16_t i = 0; i < merge->vector_count; i++) {
+        uint64_t stamp = merge->vector[i]; /* perhaps of an earlier life with this one's number */
+        if (stamp_time(stamp) && (!merge->newest || stamp_replica(stamp) != stamp_replica(merge->newest)))
+            sum += hash_bytes(&stamp, sizeof stamp, 0);
+    }
     return sum;
 }
 
