@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/mark.h"
 #include "base/number.h"
 #include "cluster/cluster.h"
 #include "shard/internal.h"
@@ -560,6 +561,20 @@ static bool is_split(const struct process *process)
     return false;
 }
 
+/* It has joined a cluster that was begun while another one serves: that had been out of reach for too long. */
+static bool has_parted(const struct process *process)
+{
+    const struct cluster *own = process->node->cluster;
+    uint64_t id = atomic_load(&own->id);
+    for (int i = 0; i < process->run->plan.nodes && id && id != own->run; i++) {
+        const struct process *other = &process->run->processes[i];
+        const struct cluster *its = other->up ? other->node->cluster : NULL;
+        if (its && atomic_load(&its->serves) && atomic_load(&its->id) != id && member_any_but(&its->members, its->node))
+            return true;
+    }
+    return false;
+}
+
 /* A life begins to serve: what nobody has of an earlier one with its number is lost for good. */
 static void use_number_again(struct process *process, uint16_t replica)
 {
@@ -582,6 +597,10 @@ void peers_look_at(struct process *process)
              replica = atomic_load(&process->node->cluster->replica);
     process->run->peers->any_returned |= atomic_load(&process->node->cluster->returned_changes) > 0;
     process->run->peers->any_forgot |= process->node->cluster->shared_horizon != 0 || is_split(process);
+    if (has_parted(process)) { /* only an operator can make one of them: of the cluster nothing is promised any more */
+        MARK("sim.two_clusters");
+        process->run->options.oracle_off[ORACLE_PEERS] = true;
+    }
     compare_some(process->run);
     check_tally(process);
     struct peers *peers = process->run->peers;
