@@ -1095,6 +1095,8 @@ bool merge_hear(struct merge *m, uint64_t stamp)
 
 uint64_t merge_heard(const struct merge *m, uint16_t replica)
 {
+    if (m->newest && stamp_replica(m->newest) == replica)
+        return m->newest; /* perhaps of a life that has ended */
     for (uint16_t i = 0; i < m->vector_count; i++)
         if (stamp_replica(m->vector[i]) == replica) return m->vector[i];
     return 0;
