@@ -404,6 +404,7 @@ static void take_confirm(struct cluster_link *link, const uint8_t *body, size_t 
         member_advance(&c->members, link->replica, MEMBER_LOST);
     }
     /* It may be less than before: a newcomer has wanted only what follows, and then taken another's word. */
+    if (number < peer->confirmed) link->sent = number;
     if (number <= c->number) peer->confirmed = number;
     peer->has_told = true;
 }
