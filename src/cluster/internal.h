@@ -193,7 +193,8 @@ void seek_meeting_fails(struct cluster *cluster, int error);
 /* Through a seed: `error` 0: it has answered. */
 void seek_try_ends(struct cluster *cluster, struct cluster_seed *seed, int error);
 void seek_hear(struct cluster *cluster, unsigned node, const struct table_head *head);
-int64_t seek_newest_ms(const struct cluster *cluster); /* own data; 0: there is none */
+int64_t
+seek_newest_ms(const struct cluster *cluster); /* own data; 0: there is none; negative: not loaded yet */
 
 /* ---- copy.c ---- */
 void copy_begin(struct cluster *cluster);

@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#define STILL_LOADS   (-1) /* as the time of its data: that may be the newest */
 #define SEED_RETRY_US 200000
 #define HEAR_US       10000000 /* so long it waits for all to answer: who is missing may serve */
 #define STAY_US       10000000
@@ -50,6 +51,7 @@ void seek_hear(struct cluster *c, unsigned node, const struct table_head *head)
 
 int64_t seek_newest_ms(const struct cluster *c)
 {
+    if (!atomic_load(&c->loaded)) return STILL_LOADS;
     int64_t loaded_ms = atomic_load(&c->newest_ms),
             changed_ms = stamp_ms(c->busy_until << STAMP_REPLICA_BITS);
     if (c->is_torn) return 0;
@@ -132,6 +134,7 @@ static unsigned choose(const struct cluster *c)
     for (unsigned node = 1; node < MEMBER_NODES; node++) {
         const struct cluster_vote *vote = &c->votes[node];
         if (!is_heard(c, node)) continue;
+        if (vote->newest_ms == STILL_LOADS) return 0;
         heard++;
         if (vote->newest_ms < newest_ms || (vote->newest_ms == newest_ms && node > best)) continue;
         best = node;

@@ -99,6 +99,17 @@ def half_a_copy_does_not_begin_the_cluster(t):
 
 
 @suite.test
+def no_cluster_is_begun_while_a_node_loads(t):
+    with Cluster(t, 3, DURABLE) as cluster:
+        for node in 1, 2:
+            end(cluster.nodes[node], True)
+        run(cluster, 3, 'DEBUG POPULATE 500000', 'SET last 1')
+        settle_and_save(cluster, 3)
+        restart_all(cluster, True)
+        equal([run(cluster, node, 'DBSIZE') for node in cluster.nodes], [[500001]] * 3)
+
+
+@suite.test
 def who_was_forgotten_does_not_begin_the_cluster(t):
     with Cluster(t, 3, DURABLE) as cluster:
         run(cluster, 1, 'SET deleted 1')
