@@ -2,6 +2,7 @@
 #include "sim/oracle/peers.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -441,6 +442,7 @@ struct peers {
     bool are_mixed; /* two lives of one round have made changes: their stamps do not say which of these are lost */
     bool any_forgot;                   /* changes that it had made alone, for want of room or in a split */
     bool has_served[PLAN_NODES_MAX];   /* as that */
+    bool were_rough[1 << 14];          /* by their slots: keys that may have had a rough cell (crdt/unsettled.h, U6) */
     bool all_ended;                    /* at once, and a new cluster was begun from their logs */
     bool any_returned;                 /* changes of a node that was given up: these come key by key */
     struct bitmap256 merged;           /* partitions, since they were compared */
@@ -499,6 +501,8 @@ void peers_changed(struct process *process, const struct record *record, int db)
     if (applied && process->node->cluster->places[record->partition].merge.puts) {
         bitmap_add(&process->run->peers->merged, record->partition);
         process->run->peers->credit += CHANGE_BYTES;
+        if (process->node->cluster->places[record->partition].merge.unsettled.had_rough && recall_kind(applied) == RECALL_INCREMENT)
+            process->run->peers->were_rough[key_slot(record->key.ptr, record->key.len)] = true;
     }
     if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || applied) return;
     const struct cluster_place *place = &process->node->cluster->places[record->partition];
@@ -670,11 +674,23 @@ static bool is_zero_id(struct slice id)
     return id.len == sizeof zero && !memcmp(id.ptr, zero, sizeof zero);
 }
 
+/* When all end, a rough counter keeps the last digits that it had on the founder. */
+static bool may_stay_rough(const struct peers *peers, const struct fold_key *key)
+{
+    if (!peers->all_ended || !peers->were_rough[key_slot(key->name.ptr, key->name.len)]) return false;
+    for (size_t i = 0; i < key->count; i++) {
+        const struct fold_cell *cell = &key->cells[i];
+        if (key->type == FOLD_ZSET ? cell->score != floor(cell->score) : cell->value.len && memchr(cell->value.ptr, '.', cell->value.len))
+            return true;
+    }
+    return false;
+}
+
 static void take_folded(void *context, const struct fold_key *key)
 {
     struct holding *h = context;
     h->db = key->db;
-    if (key->is_open) {
+    if (key->is_open || may_stay_rough(h->run->peers, key)) {
         CHECK(begin_key(h, key->name, ITEM_NO_DEADLINE, ""));
         h->items[h->count - 1].is_open = true;
         return;
