@@ -466,7 +466,7 @@ def write_page(groups):
              "weft speaks RESP2 and RESP3 and follows Redis 8.0: names, options, replies and error texts.",
              "A supported command takes every option of Redis 8.0 unless its note says otherwise. A command",
              "that is not supported yet is refused with an error that says so, and COMMAND does not list it.",
-             "*As without cluster mode*: weft takes no part in Redis Cluster, and the command answers what a Redis with",
+             "*As without cluster mode*: weft takes no part in Redis Cluster; the command answers what a Redis with",
              "`cluster-enabled no` answers, an error.",
              "", f"Of {len(real)} commands and subcommands **{count['yes']} are supported**, "
              f"{count['standalone']} answer",

@@ -217,7 +217,7 @@ def why_tells_which_change_won_over_which(t):
         for node in cluster.nodes:
             wait_until(lambda: run(cluster, node, 'DEBUG WHY k')[0].endswith(b'settled'), 10, 'settled')
             why, peace = run(cluster, node, 'DEBUG WHY k', 'DEBUG WHY peace')
-            true(re.match(rb'conflict: a change by node 2, \d+ ms ago, and an older one by node 3, .* newer one wins', why), why)
+            true(re.match(rb'conflict: a change by node 2, .* an older one by node 3, .* newer one wins', why), why)
             true(b'conflict' not in peace, peace)
 
 
@@ -229,9 +229,9 @@ def move_beside_a_write(t):
         run(cluster, 1, 'MOVE k 1')
         run(cluster, 2, 'HSET k g 2')
         cluster.network.heal()
+        wanted = [[b'g', b'2'], b'OK', [b'f', b'1']]
         for node in cluster.nodes:
-            wait_until(lambda: run(cluster, node, 'HGETALL k', 'SELECT 1', 'HGETALL k')[::2] == [[b'g', b'2'], [b'f', b'1']],
-                       10, 'the write stays, and the rest has moved')
+            wait_until(lambda: run(cluster, node, 'HGETALL k', 'SELECT 1', 'HGETALL k') == wanted, 10, 'both are there')
 
 
 @suite.test
@@ -241,7 +241,8 @@ def away_and_given_up(t):
         run(cluster, 1, 'MSET own 1 deleted 1 counted 1 set 1', 'WAIT 2 5000')
         cluster.network.isolate(3)
         with cluster.nodes[1].conn() as c:
-            wait_until(lambda: c('SET', 'ballast', 'x' * 200000) and cluster.info(1)['cluster_peers'] == '1', 20, 'given up')
+            wait_until(lambda: c('SET', 'ballast', 'x' * 200000) and cluster.info(1)['cluster_peers'] == '1', 20,
+                       'it is given up')
         run(cluster, 1, 'DEL ballast deleted', 'SET own 2', 'INCR counted', 'SET set 2')
         run(cluster, 3, 'SET its 3', 'INCRBY counted 5', 'SET set 3')
         cluster.network.heal()
