@@ -108,6 +108,17 @@ static const struct plot_script {
     /* A copy has what its newcomer does not hear. */
     {"secret", 3, 0,
      {{KILL, A}, {START, A}, {COPIES, A}, {CLOG, B, A}, {COUNT, B}, {WAIT, .number = 100}}},
+    /* A node joins and writes while another one is in the middle of its copy, which has that key's partition already. */
+    {"crossing", 3, 0,
+     {{STOP, B}, {KILL, A}, {START, A}, {COPIES, A}, {PAUSE, A, .number = 2600}, {START, B}, {SERVES, B}, {SAY, B, .line = "INCR early:12"},
+      {SERVES, A}}},
+    /* What only one node has is in its image, and no longer in its log. */
+    {"saved", 2, NEEDS_LOG,
+     {{CLOG, A, NOT_A}, {WAIT, .number = 100}, {SAY, A, .line = "BGREWRITEAOF"}, {WAIT, .number = 300}, {KILL, A}, {BREAK, A, NOT_A}}},
+    /* A fraction comes late, and would not be rounded away if it were added last. */
+    {"fractions", 2, 0,
+     {{PART, A, NOT_A}, {SAY, A, .line = "INCRBYFLOAT fraction%d 0.5"}, {WAIT, .number = 5}, {SAY, B, .line = "INCRBYFLOAT fraction%d 1e30"},
+      {SAY, B, .line = "INCRBYFLOAT fraction%d -1e30"}, {WAIT, .number = 2}, {AGAIN, .number = 20}}},
     /* A machine is replaced. */
     {"replaced", 2, NEEDS_LOG,
      {{KILL, A}, {REPLACE, A}, {WAIT, .number = 100}}},
