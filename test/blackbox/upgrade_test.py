@@ -62,7 +62,7 @@ def nodes_change_one_by_one(t):
             for node, binary in [(1, t.options.server), (2, t.options.server), (2, old), (3, t.options.server),
                                  (2, t.options.server)]:
                 cluster.nodes[node].binary = os.path.abspath(binary)
-                cluster.nodes[node].restart()
+                cluster.nodes[node].restart(without_data=binary == old)    # that cannot play a newer one's log
                 cluster.wait_joined()
         judge(cluster, clients)
         equal([s.binary for s in cluster.nodes.values()], [os.path.abspath(t.options.server)] * 3)
