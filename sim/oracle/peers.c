@@ -570,7 +570,7 @@ static bool has_parted(const struct process *process)
 {
     const struct cluster *own = process->node->cluster;
     uint64_t id = atomic_load(&own->id);
-    for (int i = 0; i < process->run->plan.nodes && id && id != own->run; i++) {
+    for (int i = 0; i < process->run->plan.nodes && id && (uint32_t)id != (uint32_t)own->run; i++) {
         const struct process *other = &process->run->processes[i];
         const struct cluster *its = other->up ? other->node->cluster : NULL;
         if (its && atomic_load(&its->serves) && atomic_load(&its->id) != id && member_any_but(&its->members, its->node))

@@ -171,6 +171,43 @@ static void take_host(struct cluster *c, const struct cluster_link *link, uint16
     c->members.changes++;
 }
 
+/* The other end has left this cluster for one that was begun from the same data, by more than half of the
+ * seeds, while this node was out of reach. */
+static bool is_left_behind(const struct cluster_link *link, const struct table_head *head,
+                           const struct members *theirs)
+{
+    const struct cluster *c = link->cluster;
+    const struct member *then = &c->members.of[member_last_life(&c->members, link->node)];
+    const struct member *now = &theirs->of[head->replica];
+    return cluster_lineage(head->cluster) == cluster_lineage(atomic_load(&c->id)) &&
+           atomic_load(&c->aside_ms) && now->state == MEMBER_SERVES && then->birth &&
+           then->birth < now->birth && !atomic_load(&c->stop);
+}
+
+/* As if it had been started anew: seek_step() joins before the turn ends. */
+static void leave_cluster(struct cluster *c, const struct cluster_link *but)
+{
+    cluster_say(c, CONFIG_LOG_WARNING, "The cluster has been begun anew without this node");
+    for (struct cluster_link *link = c->links; link; link = link->next)
+        if (link != but) link_close(link);
+    for (uint16_t r = 1; r < c->members.end; r++) meet_life(c, r);
+    memset(c->members.of, 0, sizeof c->members.of);
+    atomic_store(&c->logged_replica, atomic_load(&c->replica));
+    c->life = CLUSTER_SEEKS;
+}
+
+/* False: this node stays in its own cluster. */
+static bool yields(struct cluster_link *link, const struct table_head *head, const uint8_t *table, size_t len)
+{
+    struct members *theirs = calloc(1, sizeof *theirs);
+    bool is_table = theirs && members_merge(theirs, link_has_births(link), table, len);
+    bool joins = is_table && seek_yields(link, theirs);
+    bool leaves = is_table && !joins && is_left_behind(link, head, theirs);
+    free(theirs);
+    if (leaves) leave_cluster(link->cluster, link);
+    return joins || leaves;
+}
+
 bool cluster_take_table(struct cluster_link *link, const uint8_t *body, size_t len)
 {
     struct cluster *c = link->cluster;
@@ -182,7 +219,7 @@ bool cluster_take_table(struct cluster_link *link, const uint8_t *body, size_t l
     seek_hear(c, link->node, &head);
     if (!head.cluster) return true; /* it looks for one, too */
     uint64_t own = atomic_load(&c->id);
-    if (own && own != head.cluster && !seek_yields(link, body + sizeof head, len - sizeof head)) {
+    if (own && own != head.cluster && !yields(link, &head, body + sizeof head, len - sizeof head)) {
         cluster_complain(
             c,
             "Node %u belongs to another cluster, and is not linked. To join it to this one, restart it "
@@ -897,7 +934,10 @@ static void look_whether_aside(struct cluster *c)
     bool is_aside = c->life != CLUSTER_LIVES || atomic_load(&c->apart) || !is_main_part(c, 0);
     uint64_t nodes = member_nodes(&c->members);
     bool is_news = is_aside != (atomic_load(&c->aside_ms) != 0);
-    if (!is_news && nodes == atomic_load(&c->nodes)) return;
+    uint32_t lineage =
+        c->life == CLUSTER_LIVES ? cluster_lineage(atomic_load(&c->id)) : atomic_load(&c->lineage);
+    if (!is_news && nodes == atomic_load(&c->nodes) && lineage == atomic_load(&c->lineage)) return;
+    atomic_store(&c->lineage, lineage);
     if (is_news) atomic_store(&c->aside_ms, is_aside ? atomic_load(&c->floor_ms) : 0);
     atomic_store(&c->nodes, nodes);
     atomic_fetch_or(&c->arrived[0], 1);

@@ -140,7 +140,7 @@ struct cluster_sums {
 /* What the log has to know of the cluster, should all nodes end: as in struct cluster. */
 struct cluster_standing {
     int64_t aside_ms;
-    uint64_t nodes;
+    uint64_t nodes, lineage;
     int64_t since_ms; /* the cluster's time when one of both changed last, while it was not aside */
 };
 
@@ -311,7 +311,7 @@ struct cluster {
     int64_t skew_max_us;
     _Atomic uint64_t horizon;    /* time of stamps */
     _Atomic uint64_t arrived[4]; /* partitions in whose places something waits, a bit each */
-    _Atomic uint64_t id;         /* the cluster's: its founder's run; 0: none yet */
+    _Atomic uint64_t id;         /* the cluster's: its lineage, and half its founder's run; 0: none yet */
     _Atomic uint16_t replica;    /* that this node is; 0: it looks for its cluster */
     _Atomic uint16_t apart;      /* the same, while it goes on alone: no frames are made any more */
     _Atomic bool serves;         /* it has all data */
@@ -319,6 +319,7 @@ struct cluster {
     _Atomic int64_t
         aside_ms;           /* since then it is not in the main part: its data counts as no newer. 0: it is */
     _Atomic uint64_t nodes; /* that are members, or may return: a bit each. At first as the log has it */
+    _Atomic uint32_t lineage; /* of the cluster in which it has served last, also by its log; 0: none */
     _Atomic uint16_t logged_replica; /* the last one that this node was, by its log */
     _Atomic bool
         awaits_closing;  /* shards: changes cannot return, as not all have the same of its old lives */
@@ -460,6 +461,11 @@ static inline int64_t cluster_turn_begins(struct cluster *cluster, unsigned lane
 static inline void cluster_turn_ends(struct cluster *cluster, unsigned lane, int64_t open_ms)
 {
     atomic_store_explicit(&cluster->turns[lane].since_ms, open_ms, memory_order_release);
+}
+/* Of a cluster's id: one that is begun anew from its data keeps it. Never 0. */
+static inline uint32_t cluster_lineage(uint64_t id)
+{
+    return (uint32_t)(id >> 32) | 1;
 }
 static inline bool cluster_report_lives(const struct cluster *cluster, uint16_t replica)
 {

@@ -185,7 +185,7 @@ void order_end(struct cluster *cluster);
 bool seek_read_seeds(struct cluster *cluster, const struct config_text *text); /* false: they are wrong */
 bool seek_is_left_alone(const struct cluster *c); /* it was chosen to begin a cluster, and nobody has come */
 /* ... as they have begun the one of which this node tells: then this life is lost. */
-bool seek_yields(const struct cluster_link *link, const uint8_t *table, size_t len);
+bool seek_yields(const struct cluster_link *link, const struct members *theirs);
 void seek_step(struct cluster *cluster);
 /* One try for each CLUSTER MEET: the table that goes over the link tells the other node its cluster. */
 void seek_meet(struct cluster *cluster);

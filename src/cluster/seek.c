@@ -110,13 +110,10 @@ bool seek_is_left_alone(const struct cluster *c)
     return c->was_voted && !member_any_but(&c->members, c->node);
 }
 
-bool seek_yields(const struct cluster_link *link, const uint8_t *table, size_t len)
+bool seek_yields(const struct cluster_link *link, const struct members *theirs)
 {
     struct cluster *c = link->cluster;
-    struct members *theirs = seek_is_left_alone(c) ? calloc(1, sizeof *theirs) : NULL;
-    bool yields = theirs && members_merge(theirs, link_has_births(link), table, len) &&
-                  member_any_but(theirs, link->node);
-    free(theirs);
+    bool yields = seek_is_left_alone(c) && member_any_but(theirs, link->node);
     if (yields) member_advance(&c->members, atomic_load(&c->replica), MEMBER_LOST);
     return yields;
 }
@@ -205,7 +202,8 @@ void seek_step(struct cluster *c)
     if (seeks) complain(c);
     if (!is_wanted(c)) return;
     c->was_voted = count_seeds(c) > 1;
-    if (!atomic_load(&c->id)) atomic_store(&c->id, c->run);
+    uint64_t lineage = atomic_load(&c->lineage);
+    if (!atomic_load(&c->id)) atomic_store(&c->id, lineage ? lineage << 32 | (uint32_t)c->run : c->run);
     cluster_say(c, CONFIG_LOG_NOTICE,
                 seeks ? "This node begins a cluster" : "Nobody serves: the cluster goes on from here");
     if (seeks) miss_lives(c, true);

@@ -395,13 +395,12 @@ static void take_piece(struct shard *shard, struct cluster_place *place, struct 
     }
     if (piece->is_first) {
         place->lacks_keys = false;
-        place->is_new = true;
         place->awaits_closing = false;
         merge->puts = true; /* nobody has to be told */
         if (!peers_keep_own(cluster, place))
             cluster->host.say(cluster->host.context, CONFIG_LOG_WARNING,
                               "No memory to keep what only this node had changed: it is lost");
-        place->has_heard = true;
+        place->is_new = place->has_heard = true;
         merge_free(merge);
         merge_init(merge, partition, 0, cluster->host.hash_seed);
         peers_log_own(shard, place);
@@ -603,8 +602,9 @@ static bool begin_to_serve(struct shard *shard, struct cluster_place *place)
 static void log_standing(struct shard *shard, struct cluster_place *place)
 {
     const struct cluster *cluster = shard->node->cluster;
-    struct cluster_standing now = {atomic_load(&cluster->aside_ms), atomic_load(&cluster->nodes), 0};
-    if (now.aside_ms == place->standing.aside_ms && now.nodes == place->standing.nodes) return;
+    struct cluster_standing now = {atomic_load(&cluster->aside_ms), atomic_load(&cluster->nodes),
+                                   atomic_load(&cluster->lineage), 0};
+    if (!memcmp(&now, &place->standing, offsetof(struct cluster_standing, since_ms))) return;
     now.since_ms = now.aside_ms ? place->standing.since_ms : atomic_load(&cluster->floor_ms);
     place->standing = now;
     if (place->has_heard || atomic_load(&cluster->has_served)) peers_log_own(shard, place);

@@ -207,10 +207,16 @@ void peers_remember_past(const struct cluster *cluster, struct cluster_place *pl
 
 bool peers_keep_own(const struct cluster *cluster, struct cluster_place *place)
 {
+    bool was_copied = place->is_new; /* by an earlier try */
     struct returns *returns = &place->returns;
     returns->are_forgotten &= reply_len(&returns->kept) > 0;
     returns->are_forgotten |= atomic_load(&cluster->is_forgotten);
-    if (place->has_heard || atomic_load(&cluster->has_served)) return returns_keep(returns, &place->merge);
+    /* A cluster that was begun without this one's data has deleted none of it. */
+    uint32_t lineage = atomic_load(&cluster->lineage);
+    bool is_foreign = lineage && lineage != cluster_lineage(atomic_load(&cluster->id)) && !was_copied;
+    if (is_foreign) reply_free(&returns->recalled);
+    if (!is_foreign && (place->has_heard || atomic_load(&cluster->has_served)))
+        return returns_keep(returns, &place->merge);
     return cluster->join == CONFIG_JOIN_DISCARD || returns_keep_all(returns, &place->merge);
 }
 
@@ -240,6 +246,7 @@ void peers_loaded(struct shard *shard)
     if (stamp_time(any) && standing->since_ms > newest_ms) newest_ms = standing->since_ms;
     atomic_store(&cluster->logged_replica, stamp_replica(own));
     atomic_store(&cluster->nodes, standing->nodes);
+    atomic_store(&cluster->lineage, (uint32_t)standing->lineage);
     if (aside_ms && aside_ms < newest_ms) newest_ms = aside_ms;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (cluster->places[p].is_new) newest_ms = 0; /* half a copy is only better than nothing */

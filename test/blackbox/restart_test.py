@@ -4,6 +4,7 @@
     WEFT_RESTARTS=200 WEFT_RESTART_SEED=7 test/blackbox/restart_test.py"""
 import os
 import random
+import shutil
 import sys
 import threading
 import time
@@ -349,6 +350,37 @@ def a_return_does_not_wait_for_the_dead(t):
         wait_until(lambda: run(cluster, 1, 'GET n') == [b'1'], 30, 'it has returned')
         cluster.nodes[2].start()
         wait_for(cluster, {b'n': b'1'})
+
+
+@suite.test
+def who_was_cut_off_while_the_others_began_anew_joins_them(t):
+    with Cluster(t, 3, DURABLE) as cluster:
+        run(cluster, 1, 'MSET n 10 deleted 1', 'WAIT 2 5000')
+        cluster.network.isolate(3)
+        run(cluster, 3, 'INCR n', 'SET its 3')
+        for node in 1, 2:
+            end(cluster.nodes[node], False)
+        at_once(lambda node: cluster.nodes[node].start(), [1, 2])
+        run(cluster, 2, 'INCRBY n 100', 'DEL deleted')
+        cluster.network.heal()
+        wanted = {b'n': b'111', b'its': b'3'}
+        wait_until(lambda: {key: x[1] for key, x in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
+
+
+@suite.test
+def a_cluster_that_was_begun_with_empty_disks_gets_the_last_copy(t):
+    with Cluster(t, 3, DURABLE) as cluster:
+        run(cluster, 1, 'MSET n 10 kept 1 both old', 'WAIT 2 5000')
+        run(cluster, 3, 'INCR n')
+        for node, server in cluster.nodes.items():
+            end(server, True)
+            if node != 3:
+                shutil.rmtree(os.path.join(server.dir, 'weft-data'))
+        at_once(lambda node: cluster.nodes[node].start(), [1, 2])
+        run(cluster, 1, 'SET both new')
+        cluster.nodes[3].start()
+        wanted = {b'n': b'11', b'kept': b'1', b'both': b'new'}
+        wait_until(lambda: {key: x[1] for key, x in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
 
 
 if __name__ == '__main__':
