@@ -95,7 +95,8 @@ void close_take_has(struct cluster_link *link, const uint8_t *body, size_t len)
         if (c->life == CLUSTER_JOINS && can_give && !link_works(peer->in) && !peer->next)
             take_report(c, &has);
     } else if (has.kind != HAS_WHAT && closing) {
-        bool is_unknown = has.kind == HAS_CLOSED && !has.number;
+        /* Nodes without births have not counted lives that had ended before they heard of them. */
+        bool is_unknown = has.kind == HAS_CLOSED && !has.number && !link_has_births(link);
         closing->has[link->node] = (is_unknown ? peer->received : has.number) + 1;
         if (has.kind == HAS_CLOSED) closing->closed |= UINT64_C(1) << link->node;
     } else if (has.kind != HAS_CLOSED && link_works(out) &&

@@ -60,7 +60,7 @@ struct has {
 enum has_kind {
     HAS_FRAMES,
     HAS_WHAT,  /* the question */
-    HAS_CLOSED /* all members had the same of it. 0: that was before the time of who says so */
+    HAS_CLOSED /* all members that it knew had the same of it */
 };
 
 /* Of a MESSAGE_TABLE; the members follow. */
