@@ -286,6 +286,10 @@ class Driver:
         if self.chance.one_in(8):
             key = self.chance.pick(language.KEYS['x'])
             steps += [(0, [b'XADD', key, b'*', b'n', b'%d' % i]) for i in range(self.chance.pick([20, 99, 130, 250]))]
+        if self.chance.one_in(16):      # chance alone seldom brings XCLAIM to a group that exists
+            key = self.chance.pick(language.KEYS['x'])
+            steps += [(0, line.replace(b'KEY', key).split(b'|')) for line in (
+                b'DEL|KEY', b'XADD|KEY|1-1|n|1', b'XGROUP|CREATE|KEY|g|0', b'XCLAIM|KEY|g|a|0|1-1|FORCE')]
         end = len(steps) + SEQUENCE
         while len(steps) < end:
             steps += self.step()

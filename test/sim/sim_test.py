@@ -73,7 +73,7 @@ def main():
     clusters = options.count // 8
     status, text = run(options, '--cluster', '--seed', str(options.first_seed), '--count', str(clusters), '--jobs',
                        options.jobs)
-    count.check(status == 0, '%d clusters' % clusters, text)
+    count.check(status == 0, '%d clusters' % clusters, text.split('faults fired:')[0])
     status, text = run(options, '--seed', str(options.first_seed), '--count', str(max(3, options.count // 20)),
                        '--twice')
     count.check(status == 0 and 'determinism' not in text, 'two runs of a seed, one hash', text)
