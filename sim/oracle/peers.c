@@ -103,6 +103,7 @@ struct holding {
     const struct cluster *cluster; /* of a node */
     uint8_t db;
     bool with_groups; /* of streams */
+    bool skips_added; /* how many entries they had: an ID that returns counts once more */
     int64_t dead_ms;  /* keys with such a deadline, or an earlier one, count no more */
 };
 
@@ -123,6 +124,7 @@ struct elements {
     struct slice *items;
     size_t count;
     struct text *text;
+    bool skips_added;
 };
 
 static void add_element(struct elements *all, struct slice name, struct slice value)
@@ -147,6 +149,7 @@ static void add_last_id(struct elements *all, const void *id, uint64_t added)
     char text[60];
     uint64_t words[2];
     memcpy(words, id, sizeof words);
+    if (all->skips_added) added = 0;
     int len = snprintf(text, sizeof text, "%" PRIu64 "-%" PRIu64 " of %" PRIu64, words[0], words[1], added);
     add_element(all, SLICE("last"), (struct slice){text, (size_t)len});
 }
@@ -240,7 +243,7 @@ static void end_key(struct holding *h)
 
 static struct elements begin_elements(struct holding *h, size_t most)
 {
-    struct elements all = {calloc(most, sizeof *all.items), 0, &h->elements};
+    struct elements all = {calloc(most, sizeof *all.items), 0, &h->elements, h->skips_added};
     CHECK(all.items);
     h->elements.len = 0;
     return all;
@@ -306,9 +309,13 @@ static int compare_held(const void *a, const void *b, void *bytes)
 }
 
 /* Partitions from `first` up to `end`. */
+static bool has_any_returned(const struct run *run);
+
+/* Without groups it is to be compared with the fold. */
 static struct holding read_some(const struct process *process, int first, int end, int64_t dead_ms, bool with_groups)
 {
     struct holding h = {.dead_ms = dead_ms, .with_groups = with_groups, .cluster = process->node->cluster};
+    h.skips_added = !with_groups && has_any_returned(process->run);
     snprintf(h.who, sizeof h.who, "node %d has", process->index);
     for (int p = first; p < end; p++) {
         struct partition *partition = process->node->partitions[p];
@@ -459,6 +466,11 @@ struct peers {
 
 static void compare_some(struct run *run);
 static void check_tally(struct process *process);
+
+static bool has_any_returned(const struct run *run)
+{
+    return run->peers->any_returned;
+}
 
 void peers_remember(struct run *run)
 {
@@ -751,7 +763,7 @@ void peers_compare(struct run *run)
     if (run->peers->are_mixed) return;
     check_losses(run);
     first = read_node(&run->processes[0], dead_ms, false);
-    struct holding folded = {.run = run, .dead_ms = dead_ms, .who = "all changes together make"};
+    struct holding folded = {.run = run, .dead_ms = dead_ms, .skips_added = first.skips_added, .who = "all changes together make"};
     fold_all(run->peers->fold, is_known, take_folded, &folded);
     compare(run, &first, &folded);
     free_holding(&folded);
