@@ -515,6 +515,12 @@ bool model_watch_unsure(const struct model *model, int db, struct slice key, int
     return model_hash_live(hash, now_ms) < hash->count;
 }
 
+bool model_watch_early(const struct model *model, int db, struct slice key, int64_t now_ms)
+{
+    const struct model_slot *slot = model_slot_find(&model->dbs[db], key);
+    return slot && slot->ghost && slot->ghost_deadline_ms >= 0 && !deadline_is_over(slot->ghost_deadline_ms, now_ms);
+}
+
 const char *model_type_at(const struct model *model, int db, struct slice key, int64_t now_ms)
 {
     const struct model_slot *slot = model_slot_find(&model->dbs[db], key);

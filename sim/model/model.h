@@ -89,6 +89,8 @@ const char *model_type_at(const struct model *model, int db, struct slice key, i
 /* True if the key is a hash with fields past their deadline of whose removal the model was not told: whether
  * that counts as a touch is up to the server, EXEC may do either. */
 bool model_watch_unsure(const struct model *model, int db, struct slice key, int64_t now_ms);
+/* Somebody whose turn began later has found it dead, but by this time it still lives. */
+bool model_watch_early(const struct model *model, int db, struct slice key, int64_t now_ms);
 
 /* True if commands of that name (any case) are modelled; for containers give "OBJECT|ENCODING". */
 bool model_knows(const struct model *model, struct slice name);

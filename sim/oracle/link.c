@@ -318,6 +318,7 @@ static void watch_keys(struct link *link, const struct op *op, const struct exec
         memcpy(watch->key, x->argv[i].ptr, watch->len);
         bool loads = link->process->loads_until_us == INT64_MAX; /* what it waits for may come */
         watch->token = loads ? 0 : watch_token_of(link, watch, x->now_ms);
+        watch->is_early = model_watch_early(link->process->model, x->db, x->argv[i], x->now_ms);
         watch->is_unsure =
             loads || model_watch_unsure(link->process->model, x->db, x->argv[i], x->now_ms);
     }
@@ -333,6 +334,7 @@ static bool watched_changed(const struct link *link, const struct op *op, int64_
         begin--;
     for (size_t i = 0; i < link->watch_count; i++) {
         if (link->watches[i].index < begin || (surely && link->watches[i].is_unsure)) continue;
+        if (!surely && link->watches[i].is_early) return true;
         if (watch_token_of(link, &link->watches[i], now_ms) != link->watches[i].token) return true;
     }
     return false;

@@ -234,6 +234,7 @@ struct link_watch {
     size_t index; /* of the WATCH in the link's ops */
     uint64_t token;
     bool is_unsure; /* a hash with dead fields: the first command of EXEC itself may remove them */
+    bool is_early;  /* by the time of its turn the key has lived, which had died for others already */
 };
 
 struct link_selected {
