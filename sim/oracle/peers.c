@@ -450,6 +450,7 @@ struct peers {
     bool any_forgot;                   /* changes that it had made alone, for want of room or in a split */
     bool has_served[PLAN_NODES_MAX];   /* as that */
     bool were_rough[1 << 14];          /* by their slots: keys that may have had a rough cell (crdt/unsettled.h, U6) */
+    bool had_fractions[1 << 14];       /* the same: by INCRBYFLOAT or HINCRBYFLOAT, whose sum may be whole */
     bool all_ended;                    /* at once, and a new cluster was begun from their logs */
     bool any_returned;                 /* changes of a node that was given up: these come key by key */
     struct bitmap256 merged;           /* partitions, since they were compared */
@@ -517,6 +518,8 @@ void peers_changed(struct process *process, const struct record *record, int db)
             process->run->peers->were_rough[key_slot(record->key.ptr, record->key.len)] = true;
     }
     if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || applied) return;
+    if (record->op == RECORD_STRING_ADD_FLOAT || record->op == RECORD_HASH_ADD_FLOAT)
+        process->run->peers->had_fractions[key_slot(record->key.ptr, record->key.len)] = true;
     const struct cluster_place *place = &process->node->cluster->places[record->partition];
     if (place->returns.known.ptr) note_return(process->run->peers, place, record->partition);
     if (!fold_add(process->run->peers->fold, record, (uint8_t)db) && !process->run->peers->are_mixed)
@@ -689,13 +692,11 @@ static bool is_zero_id(struct slice id)
 /* When all end, a rough counter keeps the last digits that it had on the founder. */
 static bool may_stay_rough(const struct peers *peers, const struct fold_key *key)
 {
-    if (!peers->all_ended || !peers->were_rough[key_slot(key->name.ptr, key->name.len)]) return false;
-    for (size_t i = 0; i < key->count; i++) {
-        const struct fold_cell *cell = &key->cells[i];
-        if (key->type == FOLD_ZSET ? cell->score != floor(cell->score) : cell->value.len && memchr(cell->value.ptr, '.', cell->value.len))
-            return true;
-    }
-    return false;
+    uint16_t slot = key_slot(key->name.ptr, key->name.len);
+    if (!peers->all_ended || !peers->were_rough[slot]) return false;
+    for (size_t i = 0; i < key->count && key->type == FOLD_ZSET; i++)
+        if (key->cells[i].score != floor(key->cells[i].score)) return true;
+    return peers->had_fractions[slot];
 }
 
 static void take_folded(void *context, const struct fold_key *key)
