@@ -796,7 +796,7 @@ def use_keys(c, look):
         c('SET', 'evicted:%d' % i, 'v' * 3000)
     look()
     c('CONFIG', 'SET', 'maxmemory', '1mb', 'maxmemory-policy', 'noeviction')
-    time.sleep(0.3)
+    wait_until(lambda: int(fields(c, 'stats')['current_eviction_exceeded_time']) > 0, 10, 'time above the limit counts')
     look()
 
 
