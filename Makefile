@@ -40,7 +40,7 @@ UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_te
 # Those that also run with drawn limits (src/types/limits.h), which only the simulator's build has.
 LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_limits.h test/unit/*_test.c))
 
-.PHONY: FORCE all run cluster test network upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
+.PHONY: FORCE trace-page all run cluster test network upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
     deps-scan tls-scan
 .SECONDARY:
@@ -155,6 +155,9 @@ network: deps-test build/weft-server
 
 #: upgrade             nodes of an earlier version in one cluster with this one's; builds that once, in a minute
 upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2
+
+#: trace-page          the page that plays the simulator's traces, all of it, in headless Chromium
+trace-page: deps-test build/weft-sim ; $(PY) test/sim/trace_page_test.py
 
 #: spin                checks the Promela models of what threads share, and that they find known bugs
 spin: deps-test ; $(PY) test/spin/run.py

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Runs everything that `make test` promises: the unit programs, then the black-box suites, and counts.
 
-    test/run.py [--server PATH] [--jobs 2] [--list] [name ...]        a name runs the suites whose name starts so
+    test/run.py [--server PATH] [--jobs 3] [--list] [name ...]        a name runs the suites whose name starts so
 
 SUITES below is the one table of suites. Every suite is a program that ends with a line "N passed, N failed" and a
 status other than 0 if something failed; a program that does not is counted as one failure. Logs go to
@@ -11,6 +11,7 @@ import argparse
 import concurrent.futures
 import glob
 import os
+import queue
 import re
 import signal
 import subprocess
@@ -75,7 +76,7 @@ SUITES = [
     ('hash-set', 300, 'test/blackbox/hash_set_test.py --server {server} --shards 2', False),
     ('string', 300, 'test/blackbox/string_test.py --server {server} --shards 2', False),
     ('model', 300, 'test/sim/model_test.py --seeds 3 --seed 1', False),
-    ('trace-page', 600, 'test/sim/trace_page_test.py', False),
+    ('trace-page', 600, 'test/sim/trace_page_test.py firstsight failure escapes odd', False),
     ('maelstrom', 300, 'test/maelstrom/run.py', False),
     ('maelstrom-selftest', 300, 'test/maelstrom/run.py --selftest', False),
     ('maelstrom-cluster', 400, 'test/maelstrom/cluster.py --short', False),
@@ -95,6 +96,7 @@ SUITES = [
     ('reshard', 600, 'test/blackbox/reshard_test.py --server {server}', True),
 ]
 assert all(isinstance(program, str) for _, _, program, _ in SUITES)
+LONGEST = ('tcl', 'sim', 'trace-page', 'cluster-1', 'cluster-2', 'memory')  # begin first: or one ends all alone
 UNIT_TIMEOUT_S = 300
 COUNT = re.compile(r'^(\d+) passed, (\d+) failed[ \t\r]*$', re.M)
 
@@ -192,7 +194,7 @@ def failing_lines(text):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--server', default=os.path.join(ROOT, 'build', 'weft-server'))
-    parser.add_argument('--jobs', type=int, default=2)
+    parser.add_argument('--jobs', type=int, default=3, help='many suites wait most of their time')
     parser.add_argument('--unit-dir', default=os.path.join(ROOT, 'build', 'release', 'test', 'unit'))
     parser.add_argument('--list', action='store_true')
     parser.add_argument('names', nargs='*')
@@ -225,12 +227,21 @@ def main():
                 if os.path.exists(path):
                     os.environ.setdefault('WEFT_REDIS_' + tool.upper(), path)
             print('reference: ' + servers.version(reference), flush=True)
+    base = int(os.environ.get('WEFT_TEST_PORT', '22000'))
+    free_ports = queue.SimpleQueue()  # a thousand for each suite that runs, below those that the kernel hands out
+    for first_port in range(base, base + 10000, 1000):
+        free_ports.put(first_port)
+
+    def run_beside_others(suite):
+        ports = free_ports.get()
+        result = run_suite(suite, os.path.abspath(options.server), ports)
+        free_ports.put(ports)
+        return result
+
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-        running = [pool.submit(run_unit, u) for u in units]
-        base = int(os.environ.get('WEFT_TEST_PORT', '22000'))
-        # Each suite gets ports of its own, below the range that the kernel hands out.
-        running += [pool.submit(run_suite, s, os.path.abspath(options.server), base + 1000 * (i % 10))
-                    for i, s in enumerate(suites) if not s[3]]
+        running = [pool.submit(run_beside_others, s) for s in sorted(suites, key=lambda s: s[0] not in LONGEST)
+                   if not s[3]]
+        running += [pool.submit(run_unit, u) for u in units]
         for future in concurrent.futures.as_completed(running):
             results.append(future.result())
             show(results[-1], failures)
@@ -239,8 +250,8 @@ def main():
             results.append(run_suite(suite, os.path.abspath(options.server), base))
             show(results[-1], failures)
 
-    # Two cores, two suites at a time: what failed is run once more, alone, and that result counts; both are shown. The
-    # differential test has repeated what it found already.
+    # Two cores, three suites at a time: what failed is run once more, alone, and that result counts; both are shown.
+    # The differential test has repeated what it found already.
     for first in list(failures):
         suite = next((s for s in SUITES if s[0] == first.name), None)
         if suite is None or first.name.startswith('differential-'):

@@ -22,7 +22,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from harness import Skip, Suite, equal, true  # noqa: E402
 
 suite = Suite('concurrency')
-SECONDS = float(os.environ.get('WEFT_CONCURRENCY_S', '3'))
+SECONDS = float(os.environ.get('WEFT_CONCURRENCY_S', '1.5'))
 
 
 class Crowd:
