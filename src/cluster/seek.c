@@ -3,8 +3,8 @@
  * Each node that looks for one names a candidate: of those that it hears, itself included, the one with the
  * newest data, then with the least number. Who is named by more than half of the seeds begins the cluster,
  * and the others join. A node stays with its candidate for a while, so two cannot have a majority at the
- * same time. Members do the same when none of them serves any more: who was lost, and served on alone, has
- * the data.
+ * same time. Members do the same when none of them serves any more: of those who were lost, and served on
+ * alone, the last one in the main part has the data.
  *
  * A founder may be cut off before its voters hear of it, and they choose another one. It joins them. */
 #include "cluster/internal.h"
@@ -52,10 +52,11 @@ void seek_hear(struct cluster *c, unsigned node, const struct table_head *head)
 int64_t seek_newest_ms(const struct cluster *c)
 {
     if (!atomic_load(&c->loaded)) return STILL_LOADS;
-    int64_t loaded_ms = atomic_load(&c->newest_ms),
-            changed_ms = stamp_ms(c->busy_until << STAMP_REPLICA_BITS);
     if (c->is_torn) return 0;
-    return c->busy_until && changed_ms > loaded_ms ? changed_ms : loaded_ms;
+    if (!atomic_load(&c->has_served)) return atomic_load(&c->newest_ms);
+    /* Not its last change: the part that it has left may have taken back changes which it still has. */
+    int64_t aside_ms = atomic_load(&c->aside_ms);
+    return aside_ms ? aside_ms : atomic_load(&c->floor_ms);
 }
 
 static void connect(struct cluster *c)
