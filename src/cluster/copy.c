@@ -222,9 +222,16 @@ void copy_take_piece(struct cluster_link *link, const uint8_t *body, size_t len)
     if (len < fixed) return;
     memcpy(&ticket, body, sizeof ticket);
     memcpy(&partition, body + sizeof ticket, sizeof partition);
+    uint32_t holds = PLACE_STATE(PLACE_HOLDS, ticket);
     if (partition >= PARTITION_COUNT || link->replica != c->source ||
-        atomic_load(&c->places[partition].state) != PLACE_STATE(PLACE_HOLDS, ticket))
+        atomic_load(&c->places[partition].state) != holds)
         return;
+    if (body[fixed - 1] & 1) bitmap_add(&link->brings, partition);
+    if (!bitmap_has(&link->brings,
+                    partition)) { /* pieces may have been lost with another link: it asks again */
+        atomic_compare_exchange_strong(&c->places[partition].state, &holds, PLACE_STATE(PLACE_DROPS, ticket));
+        return;
+    }
     struct cluster_piece *piece = malloc(sizeof *piece + len - fixed);
     if (!piece) {
         link_close(link); /* asks again */
@@ -310,8 +317,10 @@ static void ask(struct cluster *c, uint16_t partition)
     struct cluster_link *link = c->peers[c->source].out;
     uint32_t ticket = ++c->ticket;
     c->is_torn = true;
-    if (partition < PARTITION_COUNT) /* before it looks what has come */
+    if (partition < PARTITION_COUNT) { /* before it looks what has come */
         atomic_store(&c->places[partition].state, PLACE_STATE(PLACE_HOLDS, ticket));
+        for (struct cluster_link *any = c->links; any; any = any->next) bitmap_drop(&any->brings, partition);
+    }
     size_t begun = link_begin(link, MESSAGE_COPY);
     reply_raw(&link->out, &ticket, sizeof ticket);
     reply_raw(&link->out, &partition, sizeof partition);

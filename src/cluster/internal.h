@@ -111,6 +111,7 @@ struct cluster_link {
     struct squeeze_writer writer;
     struct message_head block_head; /* is io's, as the writer's block */
     bool has_told_taken, gave_pieces;
+    struct bitmap256 brings;     /* partitions whose copy has begun to come this way */
     uint64_t sent, sending_from; /* frames: the last that was given to io, the first of those under way */
     uint16_t listener;           /* for whom frames are that go, or come: see MESSAGE_FOLLOWS */
     uint64_t told_table;         /* members.changes */

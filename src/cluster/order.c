@@ -109,7 +109,8 @@ void order_step(struct cluster *c)
 {
     struct bitmap256 first = {0};
     bool any = false;
-    if (c->life == CLUSTER_LIVES) order_begin(c); /* a founder may have had frames on their way to the shards */
+    if (c->life == CLUSTER_LIVES)
+        order_begin(c); /* a founder may have had frames on their way to the shards */
     for (bool more = c->held_bytes > 0 && c->order == ORDER_KEPT; more;) {
         more = false;
         for (uint16_t r = 1; r < c->members.end; r++)
