@@ -59,6 +59,7 @@ struct io_ops {
     int (*file_store_atomic)(struct io *io, const char *path, const void *data, size_t len);
     int (*file_append)(struct io *io, const char *path, const void *data, size_t len);
     int (*file_remove)(struct io *io, const char *path);
+    int (*file_rename_new)(struct io *io, const char *from, const char *to);
     int64_t (*file_size)(struct io *io, const char *path);
     int (*file_glob)(struct io *io, const char *pattern, char ***names, size_t *count);
     int (*dir_make)(struct io *io, const char *path);

@@ -17,3 +17,8 @@ bool hmac_equal(const uint8_t a[HMAC_BYTES], const uint8_t b[HMAC_BYTES])
 {
     return CRYPTO_memcmp(a, b, HMAC_BYTES) == 0;
 }
+
+void hmac_hash(const void *bytes, size_t len, uint8_t out[HMAC_BYTES])
+{
+    CHECK(EVP_Digest(bytes, len, out, NULL, EVP_sha256(), NULL));
+}

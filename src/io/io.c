@@ -167,6 +167,10 @@ int io_file_remove(struct io *io, const char *path)
 {
     return io->ops->file_remove(io, path);
 }
+int io_file_rename_new(struct io *io, const char *from, const char *to)
+{
+    return io->ops->file_rename_new(io, from, to);
+}
 int64_t io_file_size(struct io *io, const char *path)
 {
     return io->ops->file_size(io, path);

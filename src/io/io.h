@@ -172,6 +172,8 @@ int io_file_store_atomic(struct io *io, const char *path, const void *data, size
 /* path NULL: stdout. -EAGAIN when a pipe has no room (its reader has stalled) and nothing was written. */
 int io_file_append(struct io *io, const char *path, const void *data, size_t len);
 int io_file_remove(struct io *io, const char *path);
+/* Renames unless there is a `to` (-EEXIST), in one step. Durable after io_dir_sync(). */
+int io_file_rename_new(struct io *io, const char *from, const char *to);
 int64_t io_file_size(struct io *io, const char *path); /* bytes, or -errno */
 /* Names matching a shell pattern (for `include`), sorted, malloc'ed array of malloc'ed strings. */
 int io_file_glob(struct io *io, const char *pattern, char ***names, size_t *count);

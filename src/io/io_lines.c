@@ -314,6 +314,10 @@ static int lines_file_remove(struct io *io, const char *path)
 {
     return io_file_remove(below(io), path);
 }
+static int lines_file_rename_new(struct io *io, const char *from, const char *to)
+{
+    return io_file_rename_new(below(io), from, to);
+}
 static int64_t lines_file_size(struct io *io, const char *path)
 {
     return io_file_size(below(io), path);
@@ -369,6 +373,7 @@ static const struct io_ops lines_ops = {
     .file_store_atomic = lines_file_store_atomic,
     .file_append = lines_file_append,
     .file_remove = lines_file_remove,
+    .file_rename_new = lines_file_rename_new,
     .file_size = lines_file_size,
     .file_glob = lines_file_glob,
     .dir_make = lines_dir_make,

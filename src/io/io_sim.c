@@ -434,6 +434,7 @@ static const struct io_ops sim_ops = {
     .file_store_atomic = sim_file_store_atomic,
     .file_append = sim_file_append,
     .file_remove = sim_file_remove,
+    .file_rename_new = sim_file_rename_new,
     .file_size = sim_file_size,
     .file_glob = sim_file_glob,
     .dir_make = sim_dir_make,

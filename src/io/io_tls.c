@@ -57,6 +57,7 @@ struct tls_conn {
     struct list link, ready;
     struct tls_context *context;
     struct tls_end *end;                /* NULL until the peer has said something */
+    char *host;                         /* whom it connects to; NULL: it accepts */
     struct io_conn *below;              /* NULL: attached nowhere, or over */
     io_socket socket;                   /* ... then */
     struct tls_buffer *flying, *queued; /* on their way out */
@@ -370,7 +371,7 @@ static int received(struct tls_layer *t, struct tls_conn *c, const struct io_com
 static int shake(struct tls_layer *t, struct tls_conn *c, struct io_completion *out, int n)
 {
     const struct tls_cipher *cipher = c->context->cipher;
-    if (c->end == NULL) c->end = cipher->open(c->context, c->accepts);
+    if (c->end == NULL) c->end = cipher->open(c->context, c->host);
     if (c->end == NULL || !has_buffer(t)) {
         fail(t, c, -ENOMEM);
         return n;
@@ -492,6 +493,7 @@ static void conn_free(struct tls_conn *c)
     drop_kept(c);
     free(c->flying);
     free(c->queued);
+    free(c->host);
     free(c);
 }
 
@@ -801,7 +803,8 @@ struct io_conn *io_tls_connect(struct io *io, struct tls_context *context, const
     struct tls_conn *c = t != NULL ? conn_create(context, false) : NULL;
     *error = -ENOMEM;
     if (c == NULL) return NULL;
-    c->below = io->ops->connect(io, address, port, (void *)((uintptr_t)c | MINE), error);
+    c->host = strdup(address);
+    if (c->host != NULL) c->below = io->ops->connect(io, address, port, (void *)((uintptr_t)c | MINE), error);
     if (c->below == NULL) {
         conn_free(c);
         return NULL;
@@ -809,6 +812,14 @@ struct io_conn *io_tls_connect(struct io *io, struct tls_context *context, const
     adopt(t, c, user);
     c->state.connecting = true;
     return &c->base;
+}
+
+const char *io_tls_failure(struct io_conn *conn)
+{
+    struct tls_conn *c = of_base(conn);
+    CHECK(conn->io->ops == &conn_ops);
+    const char *why = c->end != NULL ? c->context->cipher->distrust(c->end) : NULL;
+    return why != NULL ? why : "the TLS handshake has failed";
 }
 
 bool io_tls_is_quiet(struct io_conn *conn)

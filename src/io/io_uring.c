@@ -188,6 +188,7 @@ static const struct io_ops uring_ops = {
     .file_store_atomic = posix_file_store_atomic,
     .file_append = posix_file_append,
     .file_remove = posix_file_remove,
+    .file_rename_new = posix_file_rename_new,
     .file_size = posix_file_size,
     .file_glob = posix_file_glob,
     .dir_make = posix_dir_make,

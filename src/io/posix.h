@@ -57,6 +57,7 @@ char *posix_file_load(struct io *io, const char *path, size_t limit, size_t *len
 int posix_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);
 int posix_file_append(struct io *io, const char *path, const void *data, size_t len);
 int posix_file_remove(struct io *io, const char *path);
+int posix_file_rename_new(struct io *io, const char *from, const char *to);
 int64_t posix_file_size(struct io *io, const char *path);
 int posix_file_glob(struct io *io, const char *pattern, char ***names, size_t *count);
 int posix_file_open_flags(int io_flags);

@@ -198,6 +198,15 @@ int posix_file_remove(struct io *io, const char *path)
     return unlink(path) < 0 ? -errno : 0;
 }
 
+/* NFS knows no such rename, but links. */
+int posix_file_rename_new(struct io *io, const char *from, const char *to)
+{
+    if (renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) == 0) return 0;
+    if ((errno != EINVAL && errno != ENOSYS) || link(from, to) < 0) return -errno;
+    unlink(from);
+    return 0;
+}
+
 int64_t posix_file_size(struct io *io, const char *path)
 {
     struct stat st;

@@ -243,6 +243,7 @@ char *sim_file_load(struct io *io, const char *path, size_t limit, size_t *len, 
 int sim_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);
 int sim_file_append(struct io *io, const char *path, const void *data, size_t len);
 int sim_file_remove(struct io *io, const char *path);
+int sim_file_rename_new(struct io *io, const char *from, const char *to);
 int64_t sim_file_size(struct io *io, const char *path);
 int sim_file_glob(struct io *io, const char *pattern, char ***names, size_t *count);
 int sim_dir_make(struct io *io, const char *path);

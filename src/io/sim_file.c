@@ -451,6 +451,17 @@ int sim_file_remove(struct io *io, const char *path)
     return sim_of(io)->dead ? -EIO : unlink_name(sim_of(io)->node, path);
 }
 
+int sim_file_rename_new(struct io *io, const char *from, const char *to)
+{
+    struct sim_node *node = sim_of(io)->node;
+    struct sim_entry *e = sim_disk_find(node, from);
+    if (sim_of(io)->dead) return -EIO;
+    if (e == NULL || !sim_disk_has_directory(node, to)) return -ENOENT;
+    int error = sim_disk_find(node, to) != NULL ? -EEXIST : name_fault(node);
+    if (error == 0) sim_disk_rename(node, e, to);
+    return error;
+}
+
 int64_t sim_file_size(struct io *io, const char *path)
 {
     struct sim_entry *e = sim_disk_find(sim_of(io)->node, path);

@@ -36,6 +36,8 @@ struct tls_settings {
     const char *ciphers, *ciphersuites;
     enum tls_auth auth; /* must a client show a certificate? */
     bool prefer_server_ciphers, session_caching;
+    bool
+        checks_name; /* a client: tells the host that it connects to (SNI), which must be in the certificate */
     int64_t session_cache_size, session_cache_timeout_s;
 };
 
@@ -61,6 +63,9 @@ io_socket io_tls_accept(struct tls_context *context, io_socket socket);
 /* io_connect(); IO_CONNECT comes when the handshake is done, too. */
 struct io_conn *io_tls_connect(struct io *io, struct tls_context *context, const char *address, uint16_t port,
                                void *user, int *error);
+
+/* After IO_CONNECT with -EPROTO: why, in words; static. */
+const char *io_tls_failure(struct io_conn *conn);
 
 /* Is nothing of the layer's own on its way out? Else io_detach() waits for a peer that may never read it.
  * True for plain connections. */

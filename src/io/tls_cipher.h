@@ -37,7 +37,8 @@ struct tls_context {
 
 struct tls_cipher {
     void (*destroy)(struct tls_context *context);
-    struct tls_end *(*open)(struct tls_context *context, bool accepts); /* NULL: no memory */
+    /* `host`: whom it connects to; NULL: it accepts. NULL: no memory. */
+    struct tls_end *(*open)(struct tls_context *context, const char *host);
     void (*close)(struct tls_end *end);
     void (*attach)(struct tls_end *end, struct tls_wire *wire); /* before all else, and after each move */
     int (*shake)(struct tls_end *end); /* 1: the handshake is done. 0: more of the peer is wanted. -EPROTO */
@@ -47,6 +48,8 @@ struct tls_cipher {
     bool (*write)(struct tls_end *end, const void *bytes, size_t len); /* one record; false: it is broken */
     void (*finish)(struct tls_end *end); /* tells the peer that this is the end */
     bool (*peer_name)(struct tls_end *end, enum tls_name which, char *buf, size_t size);
+    const char *(*distrust)(
+        struct tls_end *end); /* what is wrong with the peer's certificate; NULL: nothing */
 };
 
 /* For both ends. NULL: no memory. */

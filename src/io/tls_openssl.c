@@ -3,6 +3,7 @@
  * thread's queue of errors empty, as SSL_get_error() looks into it. */
 #include "io/backend.h"
 #include "io/tls_cipher.h"
+#include "base/calendar.h"
 #include "base/check.h"
 
 #include <errno.h>
@@ -23,6 +24,7 @@ struct openssl_context {
     struct tls_context base;
     SSL_CTX *ssl;
     BIO_METHOD *wire;
+    bool checks_name;
 };
 
 static struct openssl_context *of_context(const struct tls_context *context)
@@ -79,11 +81,22 @@ static BIO_METHOD *wire_method(void)
 
 /* ---- ends ---- */
 
-static struct tls_end *openssl_open(struct tls_context *context, bool accepts)
+/* A number is not told to the server (RFC 6066). */
+static bool expect_host(SSL *ssl, const char *host)
+{
+    X509_VERIFY_PARAM *rules = SSL_get0_param(ssl);
+    X509_VERIFY_PARAM_set_hostflags(rules, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    if (X509_VERIFY_PARAM_set1_ip_asc(rules, host) == 1) return true;
+    ERR_clear_error();
+    return X509_VERIFY_PARAM_set1_host(rules, host, 0) == 1 && SSL_set_tlsext_host_name(ssl, host) == 1;
+}
+
+static struct tls_end *openssl_open(struct tls_context *context, const char *host)
 {
     struct openssl_context *of = of_context(context);
     SSL *ssl = SSL_new(of->ssl);
-    BIO *bio = ssl != NULL ? BIO_new(of->wire) : NULL;
+    bool good = ssl != NULL && (!of->checks_name || expect_host(ssl, host));
+    BIO *bio = good ? BIO_new(of->wire) : NULL;
     if (bio == NULL) {
         SSL_free(ssl);
         ERR_clear_error();
@@ -91,7 +104,7 @@ static struct tls_end *openssl_open(struct tls_context *context, bool accepts)
     }
     BIO_set_init(bio, 1);
     SSL_set_bio(ssl, bio, bio);
-    (accepts ? SSL_set_accept_state : SSL_set_connect_state)(ssl);
+    (host == NULL ? SSL_set_accept_state : SSL_set_connect_state)(ssl);
     return (struct tls_end *)ssl;
 }
 
@@ -188,6 +201,12 @@ static bool openssl_peer_name(struct tls_end *end, enum tls_name which, char *bu
     return good;
 }
 
+static const char *openssl_distrust(struct tls_end *end)
+{
+    long result = SSL_get_verify_result(ssl_of(end));
+    return result == X509_V_OK ? NULL : X509_verify_cert_error_string(result);
+}
+
 static void openssl_destroy(struct tls_context *context)
 {
     struct openssl_context *of = of_context(context);
@@ -206,6 +225,7 @@ static const struct tls_cipher openssl_cipher = {
     .write = openssl_write,
     .finish = openssl_finish,
     .peer_name = openssl_peer_name,
+    .distrust = openssl_distrust,
 };
 
 /* ---- contexts ---- */
@@ -259,15 +279,13 @@ static void unload(BIO *bio, char *text)
     free(text);
 }
 
-/* Seconds since 1970; the calendar's days are counted from the 1st of March. */
+/* Since 1970. */
 static int64_t seconds_of(const ASN1_TIME *time)
 {
     struct tm t;
     if (!ASN1_TIME_to_tm(time, &t)) return INT64_MAX;
-    int64_t year = t.tm_year + 1900 - (t.tm_mon < 2), month = (t.tm_mon + 10) % 12;
-    int64_t days =
-        365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + t.tm_mday - 719469;
-    return ((days * 24 + t.tm_hour) * 60 + t.tm_min) * 60 + t.tm_sec;
+    return calendar_seconds(
+        (struct calendar){t.tm_year + 1900, t.tm_mon + 1, t.tm_mday, t.tm_hour, t.tm_min, t.tm_sec});
 }
 
 /* The certificate, and behind it in the same file those that lead to one that clients know. */
@@ -456,6 +474,7 @@ static bool configure_client(struct builder *b)
 {
     const struct tls_settings *settings = b->settings;
     bool verifies = is_given(settings->ca_cert_file) || is_given(settings->ca_cert_dir);
+    CHECK(verifies || !settings->checks_name);
     SSL_CTX_set_verify(b->ssl, verifies ? SSL_VERIFY_PEER : SSL_VERIFY_NONE, NULL);
     SSL_CTX_set_session_cache_mode(b->ssl, SSL_SESS_CACHE_OFF);
     return configure(b) && (!is_given(settings->cert_file) || (use_certificate(b) && use_key(b)));
@@ -472,6 +491,7 @@ static struct tls_context *context_create(struct io *io, const struct tls_settin
     of->base = (struct tls_context){.cipher = &openssl_cipher, .users = 1};
     b.ssl = of->ssl = SSL_CTX_new(TLS_method());
     of->wire = wire_method();
+    of->checks_name = settings->checks_name;
     if (of->ssl == NULL || of->wire == NULL || !fill(&b)) {
         openssl_destroy(&of->base);
         return NULL;

@@ -103,11 +103,16 @@ static int get(struct standin *e, uint8_t *to, size_t *len)
     return type;
 }
 
-static struct tls_end *standin_open(struct tls_context *context, bool accepts)
+static struct tls_end *standin_open(struct tls_context *context, const char *host)
 {
     struct standin *e = calloc(1, sizeof(*e));
-    if (e != NULL) e->accepts = accepts;
+    if (e != NULL) e->accepts = host == NULL;
     return (struct tls_end *)e;
+}
+
+static const char *standin_distrust(struct tls_end *end)
+{
+    return NULL;
 }
 
 static void standin_close(struct tls_end *end)
@@ -178,6 +183,7 @@ static const struct tls_cipher standin_cipher = {
     .write = standin_write,
     .finish = standin_finish,
     .peer_name = standin_peer_name,
+    .distrust = standin_distrust,
 };
 
 struct tls_context *tls_standin_create(void)

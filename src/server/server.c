@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/calendar.h"
 #include "command/command.h"
 #include "io/world.h"
 
@@ -30,32 +31,17 @@ void server_log_start(struct io *io)
     the_log.process_id = io_process_id();
 }
 
-/* Civil date from days since 1970 (Hinnant's algorithm); UTC. */
-static void civil(int64_t days, int *year, int *month, int *day)
-{
-    days += 719468;
-    int64_t era = (days >= 0 ? days : days - 146096) / 146097;
-    int64_t doe = days - era * 146097;
-    int64_t yoe = (doe - doe / 1460 + doe / 36524 - doe / 146096) / 365;
-    int64_t doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-    int64_t mp = (5 * doy + 2) / 153;
-    *day = (int)(doy - (153 * mp + 2) / 5 + 1);
-    *month = (int)(mp < 10 ? mp + 3 : mp - 9);
-    *year = (int)(yoe + era * 400 + (*month <= 2));
-}
-
 /* The start of a line: "123:M 23 Nov 2026 04:05:06.789 * ". */
 static size_t log_head(char line[LINE_LEN_MAX], enum config_log level)
 {
     static const char *const months[] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
                                          "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     static const char marks[] = ".-*#";
-    int64_t ms = io_realtime_us(the_log.io) / 1000, seconds = ms / 1000;
-    int year, month, day, of_day = (int)(seconds % 86400);
-    civil(seconds / 86400, &year, &month, &day);
+    int64_t ms = io_realtime_us(the_log.io) / 1000;
+    struct calendar d = calendar_of(ms / 1000);
     int n = snprintf(line, LINE_LEN_MAX, "%lld:M %02d %s %d %02d:%02d:%02d.%03d %c ",
-                     (long long)the_log.process_id, day, months[month - 1], year, of_day / 3600,
-                     of_day / 60 % 60, of_day % 60, (int)(ms % 1000), marks[level]);
+                     (long long)the_log.process_id, d.day, months[d.month - 1], d.year, d.hour, d.minute,
+                     d.second, (int)(ms % 1000), marks[level]);
     return (size_t)n;
 }
 
