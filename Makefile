@@ -30,7 +30,7 @@ CFLAGS.release += $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/
 CFLAGS  := -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
 LDFLAGS := $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
 # Lua is linked into the program: what is installed needs no package of it.
-LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -l:liblua5.1.a -lm -lpthread
+LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -lm -lpthread
 
 MAINS   := src/server/main.c src/maelstrom/main.c
 SRC     := $(filter-out $(MAINS),$(wildcard src/*/*.c)) build/gen/command_table.c build/gen/config_table.c

@@ -29,14 +29,14 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 ALLOW = 'tools/tidy_allow.txt'
 OBJECTS = os.environ.get('WEFT_OBJECTS', 'build/release')
 
-LAYERS = ('base io resp config stamp types crdt store command acl script session log archive cluster shard telemetry '
-          'server maelstrom').split()
+LAYERS = ('base io resp config stamp types crdt store command acl script session http bucket log archive cluster shard '
+          'telemetry server maelstrom').split()
 GENERATED = ('command_handlers.h',)
 PURE_HEADERS = set('''
     assert.h ctype.h errno.h float.h inttypes.h limits.h math.h stdalign.h stdarg.h stdatomic.h stdbool.h stddef.h
     stdint.h stdio.h stdlib.h string.h strings.h
     emmintrin.h immintrin.h nmmintrin.h smmintrin.h tmmintrin.h arm_neon.h
-    sanitizer/asan_interface.h xxhash.h zstd.h jansson.h lua5.1/lauxlib.h lua5.1/lua.h lua5.1/lualib.h
+    sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h lua5.1/lauxlib.h lua5.1/lua.h lua5.1/lualib.h
 '''.split())
 PURE_SYMBOLS = set('''
     malloc calloc realloc free aligned_alloc
@@ -53,7 +53,7 @@ PURE_SYMBOLS = set('''
     __isoc23_strtoull _GLOBAL_OFFSET_TABLE_ __cpu_model
     __memcpy_chk __memmove_chk __memset_chk __snprintf_chk __vsnprintf_chk __strcpy_chk __strcat_chk __vasprintf_chk
 '''.split())
-PURE_PREFIXES = ('XXH', 'ZSTD_', 'json_', 'lua_', 'luaL_', 'luaopen_',
+PURE_PREFIXES = ('XXH', 'ZSTD_', 'json_', 'http_parser_', 'http_should_keep_alive', 'lua_', 'luaL_', 'luaopen_',
                  '__atomic_', '__cpu_model', '__popcount', '__clz', '__ctz', '__mul', '__div', '__udiv', '__umod',
                  '__float', '__fix', '__ext', '__trunc')
 LINE_MAX = 110        # of C

@@ -1,6 +1,7 @@
 /* HTTP/1.1 and XML as far as the simulated object store needs them. Strict where a client must be right
  * (Content-Length, CRLF), silent about what it does not know. Tests: test/unit/sim_store_test.c. */
 #include "sim/s3/internal.h"
+#include "base/calendar.h"
 #include "base/check.h"
 
 #include <stdio.h>
@@ -68,12 +69,14 @@ static bool parse_header(const char *name, const char *value, struct store_reque
 #define KEPT(field) offsetof(struct store_request, field), sizeof(((struct store_request *)0)->field)
         {"if-match", KEPT(if_match)}, {"if-none-match", KEPT(if_none_match)},
         {"range", KEPT(range)},       {"authorization", KEPT(authorization)},
-        {"x-amz-date", KEPT(date)},
+        {"x-amz-date", KEPT(date)},   {"x-amz-security-token", KEPT(token)},
 #undef KEPT
     };
     for (size_t i = 0; i < ARRAY_LEN(kept); i++)
         if (strcasecmp(name, kept[i].name) == 0)
             return snprintf((char *)r + kept[i].offset, kept[i].room, "%s", value) < (int)kept[i].room;
+    if (strncasecmp(name, "x-amz-meta-", 11) == 0)
+        return snprintf(r->meta, sizeof(r->meta), "%s: %s", name, value) < (int)sizeof(r->meta);
     if (strcasecmp(name, "content-length") == 0) return parse_length(value, &r->content_len);
     if (strcasecmp(name, "connection") == 0) r->keep_alive = strcasecmp(value, "close") != 0;
     if (strcasecmp(name, "transfer-encoding") == 0) r->chunked = true;
@@ -234,23 +237,13 @@ void store_answer_write(const struct store_answer *a, const struct store_request
 
 /* ---- dates ---- */
 
-/* Days since 1970-01-01 of the proleptic Gregorian calendar: years begin in March, so that the leap day is
- * the last of its year. */
-static int64_t days_of(int64_t year, int64_t month, int64_t day)
-{
-    if (month <= 2) year--;
-    int64_t shifted = (month + 9) % 12; /* March: 0 */
-    return 365 * year + year / 4 - year / 100 + year / 400 + (153 * shifted + 2) / 5 + day - 1 - 719468;
-}
-
 int64_t store_date_us(const char *text)
 {
-    int year, month, day, hour, minute, second;
+    struct calendar d;
     if (strlen(text) != 16 ||
-        sscanf(text, "%4d%2d%2dT%2d%2d%2dZ", &year, &month, &day, &hour, &minute, &second) != 6)
+        sscanf(text, "%4d%2d%2dT%2d%2d%2dZ", &d.year, &d.month, &d.day, &d.hour, &d.minute, &d.second) != 6)
         return -1;
-    return ((days_of(year, month, day) * 24 + hour) * 60 + minute) * INT64_C(60000000) +
-           second * INT64_C(1000000);
+    return calendar_seconds(d) * 1000000;
 }
 
 void store_date_print(struct blob *b, bool http, int64_t us)
@@ -258,15 +251,11 @@ void store_date_print(struct blob *b, bool http, int64_t us)
     static const char *const months[] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
                                          "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     static const char *const days[] = {"Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"};
-    int64_t seconds = us / 1000000, day = seconds / 86400;
-    int year = 1970, month = 1;
-    while (days_of(year + 1, 1, 1) <= day) year++;
-    while (month < 12 && days_of(year, month + 1, 1) <= day) month++;
-    int date = (int)(day - days_of(year, month, 1)) + 1, clock = (int)(seconds % 86400);
+    struct calendar d = calendar_of(us / 1000000);
     if (http)
-        blob_print(b, "%s, %02d %s %d %02d:%02d:%02d GMT", days[day % 7], date, months[month - 1], year,
-                   clock / 3600, clock / 60 % 60, clock % 60);
+        blob_print(b, "%s, %02d %s %d %02d:%02d:%02d GMT", days[us / 1000000 / 86400 % 7], d.day,
+                   months[d.month - 1], d.year, d.hour, d.minute, d.second);
     else
-        blob_print(b, "%04d-%02d-%02dT%02d:%02d:%02d.%03dZ", year, month, date, clock / 3600, clock / 60 % 60,
-                   clock % 60, (int)(us / 1000 % 1000));
+        blob_print(b, "%04d-%02d-%02dT%02d:%02d:%02d.%03dZ", d.year, d.month, d.day, d.hour, d.minute, d.second,
+                   (int)(us / 1000 % 1000));
 }

@@ -3,7 +3,7 @@
 #ifndef WEFT_SIM_S3_INTERNAL_H
 #define WEFT_SIM_S3_INTERNAL_H
 
-#include "sim/s3/bucket.h"
+#include "sim/s3/contents.h"
 #include "sim/s3/server.h"
 
 #define STORE_HEAD_MAX  16384
@@ -12,9 +12,10 @@
 
 struct store_request {
     char method[8];
-    char bucket[64], key[BUCKET_KEY_MAX + 1]; /* decoded; key "" : of the bucket itself */
+    char bucket[64], key[OBJECT_KEY_MAX + 1]; /* decoded; key "" : of the bucket itself */
     char query[STORE_VALUE_MAX];              /* not decoded */
     char if_match[128], if_none_match[128], range[64], authorization[512], date[32];
+    char token[64], meta[OBJECT_META_MAX];
     bool keep_alive, chunked, expect_continue;
     size_t content_len;
     const uint8_t *body; /* into the connection's buffer */
@@ -37,7 +38,7 @@ struct object_store {
     struct io_world *node;
     struct io *io;
     struct io_listener *listener;
-    struct bucket bucket;
+    struct contents contents;
     struct store_conn *conns;
     struct store_late *late; /* changes that were answered with an error and are still to come */
     int64_t refused_until_us, expired_until_us, bucket_gone_until_us; /* 429, 403, 404 until then */

@@ -49,6 +49,8 @@ static bool is_allowed(struct object_store *store, const struct store_request *r
         store_error(a, 400, "InvalidRequest");
     } else if (strstr(r->authorization, want) == NULL) {
         store_error(a, 403, "InvalidAccessKeyId");
+    } else if (store->config.keys_life_us && atoll(r->token) <= now_us(store)) {
+        store_error(a, 400, "ExpiredToken");
     } else {
         int64_t date_us = store_date_us(r->date);
         if (date_us >= 0 && llabs(date_us - io_realtime_us(store->io)) <= SKEW_MAX_US) return true;
@@ -58,6 +60,18 @@ static bool is_allowed(struct object_store *store, const struct store_request *r
             store_error(a, 403, "RequestTimeTooSkewed");
     }
     return false;
+}
+
+/* As a container's agent does. The token is the time of its end. */
+static void give_keys(struct object_store *store, struct store_answer *a)
+{
+    int64_t life_us = store->config.keys_life_us;
+    a->status = 200;
+    blob_print(&a->body, "{\"AccessKeyId\": \"%s\", \"SecretAccessKey\": \"secret\", \"Token\": \"%lld\", ",
+               store->config.access_key, (long long)(now_us(store) + life_us));
+    blob_print(&a->body, "\"Expiration\": \"");
+    store_date_print(&a->body, false, io_realtime_us(store->io) + life_us);
+    blob_print(&a->body, "\"}");
 }
 
 /* ---- conditions ---- */
@@ -122,7 +136,7 @@ static bool range_of(const char *text, size_t len, size_t *from, size_t *to)
 
 static void get_object(struct object_store *store, const struct store_request *r, struct store_answer *a)
 {
-    const struct object *o = bucket_get(&store->bucket, r->key);
+    const struct object *o = contents_get(&store->contents, r->key);
     if (o == NULL) {
         store_error(a, 404, "NoSuchKey");
         return;
@@ -136,6 +150,7 @@ static void get_object(struct object_store *store, const struct store_request *r
     if (a->status == 206)
         blob_print(&a->head, "Content-Range: bytes %zu-%zu/%zu\r\n", from, to - 1, o->data.len);
     answer_etag(a, object_etag(o));
+    if (o->meta[0] != 0) blob_print(&a->head, "%s\r\n", o->meta);
     blob_print(&a->head, "Last-Modified: ");
     int64_t age_us = now_us(store) - o->versions[o->version_count - 1].since_us;
     store_date_print(&a->head, true, io_realtime_us(store->io) - age_us);
@@ -146,22 +161,23 @@ static void get_object(struct object_store *store, const struct store_request *r
 
 static void put_object(struct object_store *store, const struct store_request *r, struct store_answer *a)
 {
-    if (!conditions_hold(store, r, bucket_get(&store->bucket, r->key), a)) return;
-    bucket_put(&store->bucket, r->key, r->body, r->content_len, NULL, now_us(store));
+    if (!conditions_hold(store, r, contents_get(&store->contents, r->key), a)) return;
+    contents_put(&store->contents, r->key, r->body, r->content_len, NULL, now_us(store));
+    strcpy(contents_get(&store->contents, r->key)->meta, r->meta);
     a->status = 200;
-    answer_etag(a, object_etag(bucket_get(&store->bucket, r->key)));
+    answer_etag(a, object_etag(contents_get(&store->contents, r->key)));
 }
 
 static void delete_object(struct object_store *store, const struct store_request *r, struct store_answer *a)
 {
-    if (!conditions_hold(store, r, bucket_get(&store->bucket, r->key), a)) return;
-    bucket_delete(&store->bucket, r->key, now_us(store));
+    if (!conditions_hold(store, r, contents_get(&store->contents, r->key), a)) return;
+    contents_delete(&store->contents, r->key, now_us(store));
     a->status = 204; /* also when there was none */
 }
 
 static void delete_objects(struct object_store *store, const struct store_request *r, struct store_answer *a)
 {
-    char key[BUCKET_KEY_MAX + 1];
+    char key[OBJECT_KEY_MAX + 1];
     int count = 0;
     const char *at = (const char *)r->body, *end = at + r->content_len;
     for (const char *p = at; store_xml_next(&p, end, "Key", key, sizeof(key));) count++;
@@ -172,7 +188,7 @@ static void delete_objects(struct object_store *store, const struct store_reques
     a->status = 200;
     blob_print(&a->body, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<DeleteResult>");
     while (store_xml_next(&at, end, "Key", key, sizeof(key))) {
-        bucket_delete(&store->bucket, key, now_us(store));
+        contents_delete(&store->contents, key, now_us(store));
         blob_print(&a->body, "<Deleted><Key>");
         store_xml(&a->body, key);
         blob_print(&a->body, "</Key></Deleted>");
@@ -243,7 +259,7 @@ static void list_key(struct object_store *store, struct listing *l, const struct
 /* Everything below `len` bytes of the key counts as one entry; goes on behind all of it. */
 static void list_common_prefix(struct listing *l, const char *key, size_t len)
 {
-    char prefix[BUCKET_KEY_MAX + 1];
+    char prefix[OBJECT_KEY_MAX + 1];
     memcpy(prefix, key, len);
     prefix[len] = 0;
     blob_print(&l->entries, "<CommonPrefixes><Prefix>");
@@ -259,7 +275,7 @@ static size_t listing_fill(struct object_store *store, struct listing *l, size_t
     const struct object_version *v;
     const struct object *o;
     size_t seen = 0, prefix_len = strlen(l->prefix);
-    while ((o = bucket_next(&store->bucket, l->after, l->at_us, &v)) != NULL) {
+    while ((o = contents_next(&store->contents, l->after, l->at_us, &v)) != NULL) {
         int order = strncmp(o->key, l->prefix, prefix_len);
         if (order > 0) break;
         if (order == 0 && l->count == l->page) {
@@ -315,11 +331,11 @@ static void list_uploads(struct object_store *store, struct store_answer *a)
     a->status = 200;
     blob_print(&a->body, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<ListMultipartUploadsResult>"
                          "<IsTruncated>false</IsTruncated>");
-    for (size_t i = 0; i < store->bucket.upload_count; i++) {
+    for (size_t i = 0; i < store->contents.upload_count; i++) {
         blob_print(&a->body, "<Upload><Key>");
-        store_xml(&a->body, store->bucket.uploads[i]->key);
+        store_xml(&a->body, store->contents.uploads[i]->key);
         blob_print(&a->body, "</Key><UploadId>%llu</UploadId></Upload>",
-                   (unsigned long long)store->bucket.uploads[i]->id);
+                   (unsigned long long)store->contents.uploads[i]->id);
     }
     blob_print(&a->body, "</ListMultipartUploadsResult>");
 }
@@ -328,7 +344,7 @@ static void list_uploads(struct object_store *store, struct store_answer *a)
 
 static void begin_upload(struct object_store *store, const struct store_request *r, struct store_answer *a)
 {
-    uint64_t id = bucket_upload_begin(&store->bucket, r->key);
+    uint64_t id = contents_upload_begin(&store->contents, r->key);
     a->status = 200;
     blob_print(&a->body,
                "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<InitiateMultipartUploadResult>"
@@ -341,13 +357,13 @@ static void begin_upload(struct object_store *store, const struct store_request 
 
 static void put_part(struct upload *u, const struct store_request *r, struct store_answer *a)
 {
-    char text[STORE_VALUE_MAX], etag[BUCKET_ETAG_MAX];
+    char text[STORE_VALUE_MAX], etag[OBJECT_ETAG_MAX];
     long number = store_query(r, "partNumber", text) ? strtol(text, NULL, 10) : 0;
     if (number < 1 || number > 10000) {
         store_error(a, 400, "InvalidArgument");
         return;
     }
-    bucket_upload_part(u, (int)number, r->body, r->content_len, etag);
+    contents_upload_part(u, (int)number, r->body, r->content_len, etag);
     a->status = 200;
     answer_etag(a, etag);
 }
@@ -382,16 +398,16 @@ static void complete_upload(struct object_store *store, struct upload *u, const 
                             struct store_answer *a)
 {
     struct blob whole = {0};
-    char etag[BUCKET_ETAG_MAX];
+    char etag[OBJECT_ETAG_MAX];
     size_t count = 0;
     const char *code = parts_join(store, u, r, &whole, &count);
     if (code != NULL) {
         store_error(a, 400, code);
-    } else if (conditions_hold(store, r, bucket_get(&store->bucket, r->key), a)) {
-        bucket_etag(whole.at, whole.len, etag);
+    } else if (conditions_hold(store, r, contents_get(&store->contents, r->key), a)) {
+        contents_etag(whole.at, whole.len, etag);
         snprintf(etag + strlen(etag), sizeof(etag) - strlen(etag), "-%zu", count);
-        bucket_put(&store->bucket, r->key, whole.at, whole.len, etag, now_us(store));
-        bucket_upload_end(&store->bucket, u);
+        contents_put(&store->contents, r->key, whole.at, whole.len, etag, now_us(store));
+        contents_upload_end(&store->contents, u);
         a->status = 200;
         blob_print(&a->body,
                    "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<CompleteMultipartUploadResult>"
@@ -405,7 +421,7 @@ static void on_upload(struct object_store *store, const struct store_request *r,
 {
     char id[STORE_VALUE_MAX];
     store_query(r, "uploadId", id);
-    struct upload *u = bucket_upload(&store->bucket, strtoull(id, NULL, 10), r->key);
+    struct upload *u = contents_upload(&store->contents, strtoull(id, NULL, 10), r->key);
     if (u == NULL) {
         store_error(a, 404, "NoSuchUpload");
     } else if (is(r, "PUT")) {
@@ -413,7 +429,7 @@ static void on_upload(struct object_store *store, const struct store_request *r,
     } else if (is(r, "POST")) {
         complete_upload(store, u, r, a);
     } else if (is(r, "DELETE")) {
-        bucket_upload_end(&store->bucket, u);
+        contents_upload_end(&store->contents, u);
         a->status = 204;
     } else {
         store_error(a, 405, "MethodNotAllowed");
@@ -438,6 +454,10 @@ static void on_bucket(struct object_store *store, const struct store_request *r,
 
 void store_execute(struct object_store *store, const struct store_request *r, struct store_answer *a)
 {
+    if (store->config.keys_life_us && strcmp(r->bucket, "credentials") == 0) {
+        give_keys(store, a);
+        return;
+    }
     if (!is_allowed(store, r, a)) return;
     if (r->chunked)
         store_error(a, 501, "NotImplemented");

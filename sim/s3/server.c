@@ -6,7 +6,7 @@
  * answer.
  *
  * Invariant: between turns io's deadline is the earliest of all connections' and late changes' times.
- * Files: http.c (HTTP, XML), request.c (what requests mean), bucket.c (contents). Tests:
+ * Files: http.c (HTTP, XML), request.c (what requests mean), contents.c (contents). Tests:
  * test/unit/sim_store_test.c.
  */
 #include "sim/s3/internal.h"
@@ -205,6 +205,9 @@ static void serve(struct store_conn *c)
         c->step = DEAF;
     } else {
         spoil(store, &c->request, &a);
+        blob_print(&a.head, "Date: ");
+        store_date_print(&a.head, true, io_realtime_us(store->io));
+        blob_print(&a.head, "\r\n");
         c->out.len = c->sent = 0;
         store_answer_write(&a, &c->request, &c->out);
         damage_body(c, &a);
@@ -429,7 +432,7 @@ void object_store_destroy(struct object_store *store)
         blob_free(&late->bytes);
         free(late);
     }
-    bucket_free(&store->bucket);
+    contents_free(&store->contents);
     free(store);
 }
 
@@ -438,9 +441,14 @@ struct io *object_store_io(struct object_store *store)
     return store->io;
 }
 
+const struct object_store_config *object_store_config(const struct object_store *store)
+{
+    return &store->config;
+}
+
 const uint8_t *object_store_peek(const struct object_store *store, const char *key, size_t *len)
 {
-    const struct object *o = bucket_get(&store->bucket, key);
+    const struct object *o = contents_get(&store->contents, key);
     if (o == NULL) return NULL;
     *len = o->data.len;
     return o->data.at;
@@ -448,19 +456,19 @@ const uint8_t *object_store_peek(const struct object_store *store, const char *k
 
 size_t object_store_count(const struct object_store *store)
 {
-    return bucket_count(&store->bucket);
+    return contents_count(&store->contents);
 }
 
 const char *object_store_next(const struct object_store *store, const char *after)
 {
     const struct object_version *v;
-    const struct object *o = bucket_next(&store->bucket, after, INT64_MAX, &v);
+    const struct object *o = contents_next(&store->contents, after, INT64_MAX, &v);
     return o != NULL ? o->key : NULL;
 }
 
 size_t object_store_uploads(const struct object_store *store)
 {
-    return store->bucket.upload_count;
+    return store->contents.upload_count;
 }
 
 uint64_t object_store_requests(const struct object_store *store)

@@ -34,12 +34,14 @@ struct object_store_config {
     size_t page_max;       /* keys in a page of a listing, at most; 0: 1,000 */
     size_t part_bytes_min; /* of all parts but the last; 0: no limit (AWS: 5 MiB) */
     unsigned quirks;
+    int64_t keys_life_us; /* requests need a token that is younger, of GET /credentials; 0: none */
 };
 
 /* NULL when it cannot listen. */
 struct object_store *object_store_create(struct io_world *node, const struct object_store_config *config);
 void object_store_destroy(struct object_store *store);
 struct io *object_store_io(struct object_store *store);
+const struct object_store_config *object_store_config(const struct object_store *store);
 void object_store_turn(struct object_store *store);
 
 /* For oracles, past all faults. The bytes are good until the next turn; NULL: no such object. */

@@ -1,7 +1,7 @@
 /* Objects in an array sorted by key, each with its bytes of now and a short history of its etags, so that a
  * listing of some seconds ago can be made. An etag is a 128-bit hash in hexadecimal as S3's is, but not MD5.
  * Tests: test/unit/sim_store_test.c. */
-#include "sim/s3/bucket.h"
+#include "sim/s3/contents.h"
 #include "base/check.h"
 #include "base/hash.h"
 
@@ -41,17 +41,17 @@ void blob_free(struct blob *b)
     *b = (struct blob){0};
 }
 
-void bucket_etag(const void *data, size_t len, char *etag)
+void contents_etag(const void *data, size_t len, char *etag)
 {
     XXH128_hash_t h = XXH3_128bits(data != NULL ? data : "", len);
-    snprintf(etag, BUCKET_ETAG_MAX, "%016llx%016llx", (unsigned long long)h.high64,
+    snprintf(etag, OBJECT_ETAG_MAX, "%016llx%016llx", (unsigned long long)h.high64,
              (unsigned long long)h.low64);
 }
 
 /* ---- objects ---- */
 
 /* The index of the key, or where it would be. */
-static size_t place_of(const struct bucket *b, const char *key, bool *found)
+static size_t place_of(const struct contents *b, const char *key, bool *found)
 {
     size_t low = 0, high = b->count;
     *found = false;
@@ -73,14 +73,14 @@ const char *object_etag(const struct object *o)
     return o->versions[o->version_count - 1].etag;
 }
 
-struct object *bucket_get(const struct bucket *b, const char *key)
+struct object *contents_get(const struct contents *b, const char *key)
 {
     bool found;
     size_t i = place_of(b, key, &found);
     return found && object_etag(b->objects[i])[0] != 0 ? b->objects[i] : NULL;
 }
 
-static struct object *object_make(struct bucket *b, const char *key)
+static struct object *object_make(struct contents *b, const char *key)
 {
     bool found;
     size_t i = place_of(b, key, &found);
@@ -101,7 +101,7 @@ static struct object *object_make(struct bucket *b, const char *key)
 
 static void version_add(struct object *o, const char *etag, size_t len, int64_t now_us)
 {
-    if (o->version_count == BUCKET_VERSIONS_MAX) {
+    if (o->version_count == OBJECT_VERSIONS_MAX) {
         o->version_count--;
         memmove(o->versions, o->versions + 1, (size_t)o->version_count * sizeof(o->versions[0]));
     }
@@ -110,20 +110,21 @@ static void version_add(struct object *o, const char *etag, size_t len, int64_t 
     snprintf(v->etag, sizeof(v->etag), "%s", etag);
 }
 
-void bucket_put(struct bucket *b, const char *key, const void *data, size_t len, const char *etag,
+void contents_put(struct contents *b, const char *key, const void *data, size_t len, const char *etag,
                 int64_t now_us)
 {
-    char own[BUCKET_ETAG_MAX];
+    char own[OBJECT_ETAG_MAX];
     struct object *o = object_make(b, key);
     o->data.len = 0;
+    o->meta[0] = 0;
     blob_add(&o->data, data, len);
-    if (etag == NULL) bucket_etag(data, len, own);
+    if (etag == NULL) contents_etag(data, len, own);
     version_add(o, etag != NULL ? etag : own, len, now_us);
 }
 
-void bucket_delete(struct bucket *b, const char *key, int64_t now_us)
+void contents_delete(struct contents *b, const char *key, int64_t now_us)
 {
-    struct object *o = bucket_get(b, key);
+    struct object *o = contents_get(b, key);
     if (o == NULL) return;
     blob_free(&o->data);
     version_add(o, "", 0, now_us);
@@ -137,7 +138,7 @@ static const struct object_version *version_at(const struct object *o, int64_t a
     return found != NULL && found->etag[0] != 0 ? found : NULL;
 }
 
-const struct object *bucket_next(const struct bucket *b, const char *after, int64_t at_us,
+const struct object *contents_next(const struct contents *b, const char *after, int64_t at_us,
                                  const struct object_version **version)
 {
     bool found;
@@ -149,7 +150,7 @@ const struct object *bucket_next(const struct bucket *b, const char *after, int6
     return NULL;
 }
 
-size_t bucket_count(const struct bucket *b)
+size_t contents_count(const struct contents *b)
 {
     size_t count = 0;
     for (size_t i = 0; i < b->count; i++) count += object_etag(b->objects[i])[0] != 0;
@@ -158,7 +159,7 @@ size_t bucket_count(const struct bucket *b)
 
 /* ---- uploads ---- */
 
-uint64_t bucket_upload_begin(struct bucket *b, const char *key)
+uint64_t contents_upload_begin(struct contents *b, const char *key)
 {
     struct upload *u = calloc(1, sizeof(*u));
     b->uploads = realloc(b->uploads, (b->upload_count + 1) * sizeof(b->uploads[0]));
@@ -170,14 +171,14 @@ uint64_t bucket_upload_begin(struct bucket *b, const char *key)
     return u->id;
 }
 
-struct upload *bucket_upload(const struct bucket *b, uint64_t id, const char *key)
+struct upload *contents_upload(const struct contents *b, uint64_t id, const char *key)
 {
     for (size_t i = 0; i < b->upload_count; i++)
         if (b->uploads[i]->id == id && strcmp(b->uploads[i]->key, key) == 0) return b->uploads[i];
     return NULL;
 }
 
-void bucket_upload_part(struct upload *u, int number, const void *data, size_t len, char *etag)
+void contents_upload_part(struct upload *u, int number, const void *data, size_t len, char *etag)
 {
     size_t i = 0;
     while (i < u->part_count && u->parts[i].number < number) i++;
@@ -190,8 +191,8 @@ void bucket_upload_part(struct upload *u, int number, const void *data, size_t l
     }
     u->parts[i].data.len = 0;
     blob_add(&u->parts[i].data, data, len);
-    bucket_etag(data, len, u->parts[i].etag);
-    memcpy(etag, u->parts[i].etag, BUCKET_ETAG_MAX);
+    contents_etag(data, len, u->parts[i].etag);
+    memcpy(etag, u->parts[i].etag, OBJECT_ETAG_MAX);
 }
 
 static void upload_free(struct upload *u)
@@ -202,7 +203,7 @@ static void upload_free(struct upload *u)
     free(u);
 }
 
-void bucket_upload_end(struct bucket *b, struct upload *u)
+void contents_upload_end(struct contents *b, struct upload *u)
 {
     size_t i = 0;
     while (b->uploads[i] != u) i++;
@@ -211,7 +212,7 @@ void bucket_upload_end(struct bucket *b, struct upload *u)
     upload_free(u);
 }
 
-void bucket_free(struct bucket *b)
+void contents_free(struct contents *b)
 {
     for (size_t i = 0; i < b->count; i++) {
         blob_free(&b->objects[i]->data);
@@ -221,5 +222,5 @@ void bucket_free(struct bucket *b)
     for (size_t i = 0; i < b->upload_count; i++) upload_free(b->uploads[i]);
     free(b->objects);
     free(b->uploads);
-    *b = (struct bucket){0};
+    *b = (struct contents){0};
 }
