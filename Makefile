@@ -40,7 +40,7 @@ UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_te
 # Those that also run with drawn limits (src/types/limits.h), which only the simulator's build has.
 LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_limits.h test/unit/*_test.c))
 
-.PHONY: FORCE trace-page all run cluster test network upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
+.PHONY: FORCE trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
     deps-scan tls-scan
 .SECONDARY:
@@ -152,6 +152,11 @@ tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py
 #: network             kills nodes of a cluster and breaks its network for MINUTES=10, from SEED on
 network: deps-test build/weft-server
 	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/network_test.py --shards 2
+
+#: migration           moves in from Redis 7.0, 8.0 and Valkey 9, live, with COMMANDS=500000 random ones each, from SEED
+migration: COMMANDS ?= 500000
+migration: deps-test build/weft-server
+	WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) $(PY) test/blackbox/replica_test.py --shards 4
 
 #: upgrade             nodes of an earlier version in one cluster with this one's; builds that once, in a minute
 upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2

@@ -1,6 +1,6 @@
 /* What weft answers for features that it does not have (yet): what a Redis answers that does not use them.
  * Clients and tools ask by routine (SCRIPT EXISTS, CLIENT TRACKING OFF, MODULE LIST) and shall not fail
- * over it. Each answer is true here: nobody can load a library or follow. What
+ * over it. Each answer is true here: nobody can load a library. What
  * would begin to use a feature is refused. Whoever brings a feature takes its handlers from this file.
  * Tests: test/scripts/absent.script. */
 #include "command/command.h"
@@ -13,17 +13,6 @@ static void empty(struct command_context *ctx)
 static void zero(struct command_context *ctx)
 {
     reply_integer(ctx->reply, 0);
-}
-
-/* ---- replication ---- */
-
-/* REPLICAOF NO ONE: it is what every node is. */
-void cmd_replicaof(struct command_context *ctx)
-{
-    if (command_arg_is(ctx, 1, "no") && command_arg_is(ctx, 2, "one"))
-        reply_ok(ctx->reply);
-    else
-        reply_error(ctx->reply, "ERR only REPLICAOF NO ONE is supported by weft: every node takes writes");
 }
 
 /* ---- functions ---- */

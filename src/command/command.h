@@ -59,6 +59,8 @@ struct command_context {
     uint8_t db;
     bool in_multi; /* inside EXEC, or a script */
     bool in_script;
+    bool
+        obeys; /* it has run elsewhere, and has to do here what it did there: a master's, an append-only file's */
     const struct command *command; /* of a container: the subcommand's row */
     struct reply *reply;           /* reply->resp is the client's protocol version */
     struct store_env *env;
@@ -148,6 +150,12 @@ static inline bool command_arg_is(const struct command_context *ctx, int index, 
 enum expire_unit { EXPIRE_SECONDS, EXPIRE_MILLISECONDS, EXPIRE_AT_SECONDS, EXPIRE_AT_MILLISECONDS };
 bool command_deadline(struct command_context *ctx, int64_t amount, enum expire_unit unit, bool allow_past,
                       int64_t *deadline_ms);
+
+/* A deadline before this time has passed; one that is obeyed never has, as more may follow that moves it. */
+static inline int64_t command_past_ms(const struct command_context *ctx)
+{
+    return UNLIKELY(ctx->obeys) ? 1 : ctx->now_ms;
+}
 
 /* command_resolve() under the names that rename-command gave. */
 const struct command *command_resolve_renamed(const struct config *config, const struct slice *argv,

@@ -99,7 +99,7 @@ void cmd_restore(struct command_context *ctx)
         return;
     }
     if (!parse_ttl(ctx, options.absolute, &deadline_ms)) return;
-    bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= ctx->now_ms;
+    bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
     switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
     case RDB_OK:
         if (!past) entry_notify(&entry, CONFIG_EVENT_GENERIC, "restore");

@@ -52,7 +52,7 @@ static void expire(struct command_context *ctx, enum expire_unit unit)
         reply_integer(ctx->reply, 0);
         return;
     }
-    bool past = deadline_ms <= ctx->now_ms;
+    bool past = deadline_ms <= command_past_ms(ctx);
     int done = past ? mutate_key_delete(&entry, RECORD_DELETED) : mutate_key_expire(&entry, deadline_ms);
     if (done != VALUE_OK) {
         command_out_of_memory(ctx);

@@ -90,7 +90,7 @@ static bool reserve_deadlines(struct command_context *ctx, struct entry *entry, 
                               int64_t deadline_ms)
 {
     uint64_t bytes = 0;
-    if (!entry->item || deadline_ms == HASH_NO_DEADLINE || deadline_ms <= ctx->now_ms) return true;
+    if (!entry->item || deadline_ms == HASH_NO_DEADLINE || deadline_ms <= command_past_ms(ctx)) return true;
     for (int i = first; i < first + count; i++) {
         struct hash_field field;
         if (hash_peek(ctx, entry, ctx->argv[i], &field)) bytes += field.field.len + field.value.len;
@@ -107,7 +107,7 @@ static int expire_field(struct command_context *ctx, struct entry *entry, struct
     struct hash_field field;
     if (!hash_get(ctx, entry, name, &field)) return NO_FIELD;
     if (!condition_met(condition, field.deadline_ms, deadline_ms)) return NOT_MET;
-    if (deadline_ms <= ctx->now_ms) {
+    if (deadline_ms <= command_past_ms(ctx)) {
         mutate_hash_remove(entry, name, RECORD_DELETED);
         return DELETED;
     }
@@ -135,7 +135,9 @@ static void expire_fields(struct command_context *ctx, bool seconds, int64_t bas
         done |= result == DONE || result == DELETED;
         reply_integer(ctx->reply, result);
     }
-    if (done) entry_notify_taken(&entry, CONFIG_EVENT_HASH, deadline_ms <= ctx->now_ms ? "hdel" : "hexpire");
+    if (done)
+        entry_notify_taken(&entry, CONFIG_EVENT_HASH,
+                           deadline_ms <= command_past_ms(ctx) ? "hdel" : "hexpire");
     mutate_release(ctx->env);
 }
 
@@ -261,9 +263,9 @@ static void get_and_expire(struct command_context *ctx, struct entry *entry, int
         else if (field.deadline_ms != HASH_NO_DEADLINE)
             CHECK(mutate_hash_expire(entry, ctx->argv[i], HASH_NO_DEADLINE) == VALUE_OK);
     }
-    const char *event = deadline_ms == HASH_NO_DEADLINE ? "hpersist"
-                        : deadline_ms <= ctx->now_ms    ? "hdel"
-                                                        : "hexpire";
+    const char *event = deadline_ms == HASH_NO_DEADLINE       ? "hpersist"
+                        : deadline_ms <= command_past_ms(ctx) ? "hdel"
+                                                              : "hexpire";
     if (changed) entry_notify_taken(entry, CONFIG_EVENT_HASH, event);
     mutate_release(ctx->env);
 }
@@ -398,7 +400,7 @@ void cmd_hsetex(struct command_context *ctx)
         reply_integer(ctx->reply, 0);
         return;
     }
-    bool past = options.timed && options.deadline_ms <= ctx->now_ms;
+    bool past = options.timed && options.deadline_ms <= command_past_ms(ctx);
     if (past) { /* set and gone at once */
         mutate_key_touch(&entry);
         entry_notify(&entry, CONFIG_EVENT_HASH, "hset");

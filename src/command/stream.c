@@ -146,10 +146,11 @@ static bool check_options(struct command_context *ctx, struct options *options, 
         error = "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy";
     else if (!xadd && trim->strategy == STREAM_TRIM_NONE)
         error = "ERR syntax error, XTRIM must be called with a trimming strategy";
-    else if (options->limit_given && !trim->whole_chunks)
+    else if (options->limit_given && !trim->whole_chunks && !ctx->obeys)
         error = "ERR syntax error, LIMIT cannot be used without the special ~ option";
     if (error) reply_error(ctx->reply, error);
     if (!options->limit_given && trim->whole_chunks) trim->limit = trim_limit(ctx->config);
+    if (ctx->obeys) trim->limit = 0; /* Redis has made the threshold exact, and leaves LIMIT behind it */
     return error == NULL;
 }
 

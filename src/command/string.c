@@ -144,7 +144,7 @@ static bool parse_deadline(struct command_context *ctx, const struct options *op
 static int store_value(struct command_context *ctx, struct entry *entry, struct slice value,
                        int64_t deadline_ms)
 {
-    if (UNLIKELY(deadline_ms != ITEM_NO_DEADLINE && deadline_ms < ctx->now_ms)) {
+    if (UNLIKELY(deadline_ms != ITEM_NO_DEADLINE && deadline_ms < command_past_ms(ctx))) {
         mutate_key_touch(entry);
         if (entry->item) CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK);
     } else if (mutate_string_set(entry, value, deadline_ms) != VALUE_OK) {
@@ -273,7 +273,7 @@ void cmd_getex(struct command_context *ctx)
     if (!parse_deadline(ctx, &options, &deadline_ms)) return;
     size_t reply_start = reply_len(ctx->reply);
     reply_bulk_slice(ctx->reply, entry_string(&entry, scratch));
-    if (deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= ctx->now_ms)
+    if (deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx))
         event = "del";
     else if (options.deadline_at)
         event = "expire";

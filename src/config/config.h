@@ -102,6 +102,7 @@ enum {
     CONFIG_EVENT_ALL = 0xffc,        /* A: all but K, E, m, n */
 };
 
+#define CONFIG_HOST_MAX        256 /* bytes, with the NUL */
 #define CONFIG_BIND_MAX        16
 #define CONFIG_PERCENTILES_MAX 32
 #define CONFIG_SAVE_POINTS_MAX 64
@@ -158,6 +159,15 @@ struct config {
     enum config_fsync appendfsync;
     bool stop_writes_on_bgsave_error;
     int64_t auto_aof_rewrite_percentage, auto_aof_rewrite_min_size;
+    /* replication with Redis and Valkey */
+    char master_host[CONFIG_HOST_MAX]; /* "": it follows nobody */
+    int64_t master_port;
+    struct config_text masteruser, masterauth, replica_announce_ip;
+    int64_t replica_announce_port, replica_priority, repl_timeout_s;
+    bool replica_read_only, replica_serve_stale_data, replica_ignore_maxmemory, replica_announced;
+    int64_t repl_ping_period_s, repl_backlog_size, repl_backlog_disk_size, repl_backlog_ttl_s;
+    int64_t min_replicas_to_write, min_replicas_max_lag_s;
+    bool repl_field_deadlines;
     /* data */
     int64_t databases;
     int64_t hz; /* 1..500 */
@@ -183,6 +193,8 @@ struct config {
     int64_t tls_port; /* 0: none */
     struct config_text tls_cert_file, tls_key_file, tls_key_file_pass, tls_ca_cert_file, tls_ca_cert_dir;
     struct config_text tls_dh_params_file, tls_protocols, tls_ciphers, tls_ciphersuites;
+    struct config_text tls_client_cert_file, tls_client_key_file, tls_client_key_file_pass;
+    bool tls_replication;
     enum config_tls_auth tls_auth_clients;
     enum config_tls_user tls_auth_clients_user;
     bool tls_prefer_server_ciphers, tls_session_caching;
@@ -212,6 +224,7 @@ void config_init(struct config *config); /* the defaults */
 void config_free(struct config *config);
 void config_copy(struct config *to, const struct config *from); /* `to` must not be initialised */
 void config_text_set(struct config_text *text, struct slice value);
+bool config_is_host(struct slice word); /* can this be an address or a host's name? */
 
 /* Sets a directive to what its value comes to on this machine: 0 shards to the count of CPUs, a relative path
  * to an absolute one. CONFIG GET shows that; CONFIG REWRITE writes what was asked for, until CONFIG SET asks

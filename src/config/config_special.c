@@ -34,12 +34,12 @@ static bool is_single_empty(const struct slice *words, size_t count)
 
 /* ---- bind ---- */
 
-/* Can this be an address or a host's name? What is left out would not survive CONFIG REWRITE either. */
-static bool is_address(struct slice word)
+/* What is left out would not survive CONFIG REWRITE either. */
+bool config_is_host(struct slice word)
 {
     for (size_t i = 0; i < word.len; i++)
         if (word.ptr[i] <= ' ' || word.ptr[i] >= 127 || strchr("\"'\\", word.ptr[i])) return false;
-    return word.len > 0;
+    return word.len > 0 && word.len < CONFIG_HOST_MAX;
 }
 
 static bool bind_set(struct config *config, const struct slice *words, size_t count, char *reason)
@@ -50,7 +50,7 @@ static bool bind_set(struct config *config, const struct slice *words, size_t co
     }
     if (is_single_empty(words, count)) count = 0;
     for (size_t i = 0; i < count; i++) {
-        if (is_address(words[i])) continue;
+        if (config_is_host(words[i])) continue;
         REASON("Failed to bind to specified addresses.");
         return false;
     }
@@ -230,21 +230,33 @@ static bool oom_set(struct config *config, const struct slice *words, size_t cou
     return true;
 }
 
-/* ---- replicaof: only "no one" passes; replication is pending ---- */
+/* ---- replicaof ---- */
 
-static bool replicaof_set(const struct config_row *row, const struct slice *words, size_t count, char *reason)
+static bool replicaof_set(struct config *config, const struct slice *words, size_t count, char *reason)
 {
-    int64_t port;
-    if (is_single_empty(words, count)) return true; /* the default's text */
-    if (count != 2)
+    int64_t port = 0;
+    bool is_nobody =
+        is_single_empty(words, count) ||
+        (count == 2 && config_name_equal(words[0], SLICE("no")) && config_name_equal(words[1], SLICE("one")));
+    if (!is_nobody && count != 2) {
         REASON("wrong number of arguments");
-    else if (config_name_equal(words[0], SLICE("no")) && config_name_equal(words[1], SLICE("one")))
-        return true;
-    else if (!parse_loose(words[1], &port) || port < 0 || port > 65535)
+    } else if (!is_nobody && (!parse_loose(words[1], &port) || port < 0 || port > 65535)) {
         REASON("Invalid master port");
-    else
-        REASON("%s", row->reason);
+    } else if (!is_nobody && !config_is_host(words[0])) {
+        REASON("Invalid master host");
+    } else {
+        snprintf(config->master_host, CONFIG_HOST_MAX, "%.*s", is_nobody ? 0 : (int)words[0].len,
+                 words[0].ptr);
+        config->master_port = port;
+        return true;
+    }
     return false;
+}
+
+static void replicaof_get(const struct config *config, struct config_text *out)
+{
+    if (config->master_host[0])
+        config_text_format(out, "%s %" PRId64, config->master_host, config->master_port);
 }
 
 /* ---- save ---- */
@@ -304,7 +316,7 @@ bool config_special_set(struct config *config, const struct config_row *row, con
         return percentiles_set(config, words, count, reason);
     case CONFIG_SPECIAL_NOTIFY_KEYSPACE_EVENTS: return events_set(config, words, count, reason);
     case CONFIG_SPECIAL_OOM_SCORE_ADJ_VALUES: return oom_set(config, words, count, reason);
-    case CONFIG_SPECIAL_REPLICAOF: return replicaof_set(row, words, count, reason);
+    case CONFIG_SPECIAL_REPLICAOF: return replicaof_set(config, words, count, reason);
     case CONFIG_SPECIAL_SAVE: return save_set(config, words, count, reason);
     case CONFIG_SPECIAL_NONE: break;
     }
@@ -322,7 +334,7 @@ void config_special_get(const struct config *config, const struct config_row *ro
         config_text_format(out, "%" PRId64 " %" PRId64 " %" PRId64, config->oom_score_adj[0],
                            config->oom_score_adj[1], config->oom_score_adj[2]);
         return;
-    case CONFIG_SPECIAL_REPLICAOF: return;
+    case CONFIG_SPECIAL_REPLICAOF: replicaof_get(config, out); return;
     case CONFIG_SPECIAL_SAVE: save_get(config, out); return;
     case CONFIG_SPECIAL_NONE: break;
     }
@@ -337,7 +349,7 @@ void config_special_lines(const struct config *config, const struct config_row *
     switch ((enum config_special)row->special) {
     case CONFIG_SPECIAL_CLIENT_OUTPUT_BUFFER_LIMIT: output_limit_lines(config, put, context); return;
     case CONFIG_SPECIAL_SAVE: save_lines(config, !is_default, put, context); return;
-    case CONFIG_SPECIAL_REPLICAOF: put(context, NULL, false); return;
+    case CONFIG_SPECIAL_REPLICAOF:
     case CONFIG_SPECIAL_BIND:
         if (is_default) {
             put(context, NULL, false);

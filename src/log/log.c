@@ -497,11 +497,14 @@ static void steer(struct log *log)
     if (log->state == LOG_OFF && atomic_load(&log->moves_to)) rest(log);
     bool stops = atomic_load(&log->stop), moves = atomic_load(&log->moves_to) != NULL;
     int image = atomic_load(&log->image_state);
-    bool images = (image != LOG_IMAGE_NONE && image != LOG_IMAGE_BACKED_UP) || log_image_is_asked(log);
-    bool needed = !stops && !moves && (is_on(&log->wanted) || is_on(&log->lasts) || images);
+    uint32_t rests = atomic_load(&log->rest_asked);
+    bool is_asked = rests % 2 == 0 && (is_on(&log->wanted) || is_on(&log->lasts) || log_image_is_asked(log));
+    bool needed = !stops && !moves && (is_asked || (image != LOG_IMAGE_NONE && image != LOG_IMAGE_BACKED_UP));
     if (stops || moves) log_image_fail(log, "the log ends", -ECANCELED);
     switch (log->state) {
     case LOG_OFF:
+        if (rests % 2) log->is_strict = atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS; /* as log_relax */
+        if (rests % 2) atomic_store(&log->rest_begun, rests);
         if (!needed) return;
         atomic_store(&log->follows, true);
         log->host.changed(log->host.context);
@@ -539,8 +542,8 @@ void log_set_gates(struct log *log)
     int64_t since_us = oldest_us(log);
     bool is_late = fsync == CONFIG_FSYNC_EVERYSEC && since_us && log->now_us >= since_us + LATE_US &&
                    !MUTANT(late_syncs_unseen);
-    bool gates =
-        is_on(&log->wanted) && (log->has_base ? fsync == CONFIG_FSYNC_ALWAYS || is_late : log->is_strict);
+    bool gates = is_on(&log->wanted) && !log_rests(log) &&
+                 (log->has_base ? fsync == CONFIG_FSYNC_ALWAYS || is_late : log->is_strict);
     if (gates == is_on(&log->gates)) return;
     if (gates && is_late) atomic_fetch_add_explicit(&log->report.late, 1, memory_order_relaxed);
     atomic_store(&log->gates, gates);
@@ -626,6 +629,12 @@ uint32_t log_ask_image(struct log *log)
     uint32_t ticket = atomic_fetch_add(&log->image_asked, 1) + 1;
     log_wake(log);
     return ticket;
+}
+
+void log_rest(struct log *log, bool rests)
+{
+    CHECK(atomic_fetch_add(&log->rest_asked, 1) % 2 != rests);
+    log_wake(log);
 }
 
 /* ---- life ---- */

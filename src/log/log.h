@@ -127,6 +127,7 @@ struct log {
     struct inbox inbox;                       /* of images: chunks */
     _Atomic bool stop, lasts;                 /* lasts: the run goes on until then, whoever needs it */
     _Atomic bool has_base;                    /* the run has an image */
+    _Atomic uint32_t rest_asked, rest_begun;  /* log_rest: odd, it shall; the same, it does */
     _Atomic(char *) moves_to;                 /* `dir` has changed: malloc'ed */
 
     /* The actor's own. */
@@ -196,6 +197,15 @@ void log_wake(struct log *log);
 /* Asks for an image; `image_done` reaches the returned number when it is written, or has failed. One that
  * is under way already is not enough: it may not show what the caller has changed. */
 uint32_t log_ask_image(struct log *log);
+/* One shard: all data is about to be replaced, or has been. The run ends, whoever needs it, and leaves its files as
+ * they are; afterwards a new one begins, with an image of its own. */
+void log_rest(struct log *log, bool rests);
+/* After log_rest(log, true): nothing that is changed from now on comes to the disk. */
+static inline bool log_rests(struct log *log)
+{
+    uint32_t asked = atomic_load(&log->rest_asked);
+    return asked % 2 && atomic_load(&log->rest_begun) == asked;
+}
 /* A part of a partition's image, while that is held: block.kind and partition, `epoch` the round and, with
  * LOG_BLOCK_IMAGED, `number` are set. */
 static inline void log_send_image(struct log *log, struct log_chunk *chunk)

@@ -172,7 +172,7 @@ void cmd_hello(struct command_context *ctx)
     reply_bulk_text(r, "mode");
     reply_bulk_text(r, "standalone");
     reply_bulk_text(r, "role");
-    reply_bulk_text(r, "master");
+    reply_bulk_text(r, session_is_on_replica(ctx->session) ? "replica" : "master");
     reply_bulk_text(r, "modules");
     reply_empty_array(r);
 }

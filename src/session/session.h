@@ -62,6 +62,7 @@ enum session_flag {
     SESSION_RESTRICTED = 1 << 20,   /* its user may not everything */
     SESSION_GUEST = 1 << 21,        /* let in without login, as long as nobody needs a password */
     SESSION_BEHIND = 1 << 22,       /* its script or transaction goes on with the rights that it began with */
+    SESSION_MASTER = 1 << 23,       /* runs what this node's master sends (shard/replica.h) */
 };
 
 /* A queued command of MULTI; arguments are packed behind it. */
@@ -247,6 +248,7 @@ static inline void session_end(struct session *session)
     else
         session->flags |= SESSION_CLOSE_AFTER_REPLY;
 }
+bool session_is_on_replica(const struct session *session); /* shard/replica.c */
 /* Does its client run on this machine? */
 bool session_is_local(const struct session *session);
 /* Replies the error when a client name has bytes that Redis refuses. */

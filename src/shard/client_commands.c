@@ -3,6 +3,7 @@
  * neither. Tests: test/blackbox/server_commands_test.py. */
 #include "session/client.h"
 #include "shard/internal.h"
+#include "shard/replica.h"
 #include "shard/rows.h"
 
 #include <stdlib.h>
@@ -44,18 +45,22 @@ static bool is_listed(const struct list_query *query, const struct session *s)
     return query->id_count < 0;
 }
 
+static void list_one(const struct list_query *query, const struct session *s, struct reply *out)
+{
+    if (!is_listed(query, s)) return;
+    size_t mark = row_begin(out, s->id);
+    bool self = s == query->self;
+    client_describe(out, s, self ? query->command : NULL, self ? query->argv_bytes : 0,
+                    s->shard->now_monotonic_us, s->shard->index);
+    row_end(out, mark);
+}
+
 static void list_here(struct shard *shard, void *argument, struct scatter_part *part)
 {
-    const struct list_query *query = argument;
+    const struct session *master = shard->replica ? replica_session(shard) : NULL;
     client_eviction_settle(shard);
-    for (const struct session *s = shard->sessions; s; s = s->all_next) {
-        if (!is_listed(query, s)) continue;
-        size_t mark = row_begin(&part->bytes, s->id);
-        bool self = s == query->self;
-        client_describe(&part->bytes, s, self ? query->command : NULL, self ? query->argv_bytes : 0,
-                        shard->now_monotonic_us, shard->index);
-        row_end(&part->bytes, mark);
-    }
+    for (const struct session *s = shard->sessions; s; s = s->all_next) list_one(argument, s, &part->bytes);
+    if (master) list_one(argument, master, &part->bytes);
 }
 
 static bool parse_list(struct command_context *ctx, struct list_query *query)
@@ -131,7 +136,7 @@ static bool is_condemned(const struct kill_query *query, const struct session *s
     if (query->local_address.ptr &&
         !slice_equal(query->local_address, (struct slice){s->local_address, strlen(s->local_address)}))
         return false;
-    if (query->user.ptr && !slice_equal(query->user, s->user->name)) return false;
+    if (query->user.ptr && (!s->user || !slice_equal(query->user, s->user->name))) return false;
     if (query->type != CLIENT_TYPE_NONE && client_type(s) != query->type) return false;
     if (query->id && (uint64_t)query->id != s->id) return false;
     return !query->max_age_s || (now_monotonic_us - s->created_us) / 1000000 >= query->max_age_s;
@@ -150,6 +155,10 @@ static void kill_here(struct shard *shard, void *argument, struct scatter_part *
         else
             clients_close(shard, s);
     }
+    const struct session *master = shard->replica ? replica_session(shard) : NULL;
+    if (!master || !is_condemned(query, master, shard->now_monotonic_us)) return;
+    part->numbers[KILL_PART_COUNT]++;
+    replica_hang_up(shard);
 }
 
 static bool parse_kill_filter(struct command_context *ctx, int i, struct kill_query *query)

@@ -8,6 +8,7 @@
  */
 #include "shard/peers.h"
 #include "shard/persist.h"
+#include "shard/replica.h"
 
 #include "base/mutant.h"
 #include "config/config_text.h"
@@ -60,6 +61,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
         shard->index == 0 && !slice_equal(config_text_slice(&old.dir), config_text_slice(&config->dir));
     persist_configure(shard->node, config, moves);
     persist_look(shard);
+    if (change->count && slice_equal(change->words[0], SLICE("replicaof"))) replica_configure(shard);
     if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
     config_free(&old);
     notify_configure(shard);
@@ -173,6 +175,19 @@ static void ask(struct command_context *ctx)
         reply_error(ctx->reply, error);
     }
     config_free(&next);
+}
+
+void config_tell(struct command_context *ctx, const char *name, const char *value)
+{
+    struct config_match match = {{(char *)(uintptr_t)name, strlen(name)},
+                                 {(char *)(uintptr_t)value, strlen(value)}};
+    struct change *change = config_has_room()
+                                ? change_create(ctx->shard->node, &(struct config_matches){&match, 1}, false)
+                                : NULL;
+    if (change)
+        scatter_ask_leader_first(ctx, follow, change);
+    else
+        command_out_of_memory(ctx);
 }
 
 void cmd_config_set(struct command_context *ctx)

@@ -10,6 +10,7 @@
  */
 #include "shard/peers.h"
 #include "shard/persist.h"
+#include "shard/replica.h"
 #include "shard/take.h"
 #include "shard/topic.h"
 
@@ -137,8 +138,9 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     shard->stats.commands++;
     stats->calls++;
     shard->env.no_touch = stats->no_touch || shard->no_touch;
-    /* During CLIENT PAUSE reads change nothing; a write (of a transaction that began before) does. */
-    if (UNLIKELY(shard->pause_until_us != 0)) shard->env.expired_stay = !(command->flags & COMMAND_WRITE);
+    /* On a replica and during CLIENT PAUSE reads change nothing; a write that has been let in does. */
+    if (UNLIKELY(shard->pause_until_us | shard->role))
+        shard->env.expired_stay = !(command->flags & COMMAND_WRITE);
     if (UNLIKELY(shard->loader != NULL))
         shard->env.expired_stay = true; /* WATCH: the log does not follow yet */
     if (LIKELY(stats->is_fast && !shard->time_alone)) {
@@ -312,7 +314,7 @@ static inline const char *reason_by_command(const struct shard *shard, const str
     if (UNLIKELY(shard->joins) && needs_data(session, command))
         return "LOADING This node is joining its cluster, and has not got all data yet";
     if (UNLIKELY(command->flags & COMMAND_UNMERGED) && shard->env.peers) return command_unmerged;
-    return NULL;
+    return UNLIKELY(shard->role) ? replica_refuse(shard, session, command) : NULL;
 }
 
 /* The session has not logged in, its user has not all rights, or it listens. */
@@ -730,7 +732,9 @@ static void execute(struct shard *shard, struct request *request)
     } else {
         enum verdict verdict = WAIT;
         bool waited = session->flags & SESSION_WAITED;
-        if (UNLIKELY(shard->joins) && take_gathers(shard, session)) take_give_up(shard, session);
+        if (UNLIKELY(shard->joins | shard->role) && take_gathers(shard, session) &&
+            (shard->joins || replica_refuse(shard, session, request->command)))
+            take_give_up(shard, session);
         if (UNLIKELY(session->flags & SESSION_MUTE)) reply_clear(&session->out); /* nobody hears it */
         shard->executing = session;
         /* What holds partitions goes on: an EXEC that has waited for answers. */

@@ -16,6 +16,7 @@
  * */
 #include "shard/persist.h"
 #include "shard/pubsub.h"
+#include "shard/replica.h"
 #include "shard/take.h"
 
 #include <stdio.h>
@@ -120,6 +121,10 @@ static const char *reason_to_refuse(struct shard *shard, const struct command *c
         return out_of_memory;
     if (UNLIKELY(shard->misconf != NULL) && !eval->wrote && command->flags & COMMAND_WRITE)
         return shard->misconf;
+    if (UNLIKELY(shard->role) && !eval->wrote) {
+        const char *reason = replica_refuse_flags(shard, command->flags);
+        return reason && reason[0] == 'M' ? "ERR Can not execute the command on a stale replica" : reason;
+    }
     return NULL;
 }
 
@@ -316,6 +321,13 @@ static const struct script *find_script(struct command_context *ctx, bool by_nam
 static bool is_allowed(struct command_context *ctx, struct eval *eval, uint32_t flags)
 {
     bool reads_only = ctx->command->flags & COMMAND_READONLY;
+    bool writes = !reads_only && (flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS;
+    uint32_t like = (writes ? COMMAND_WRITE : 0) | (flags & SCRIPT_ALLOW_STALE ? COMMAND_STALE : 0);
+    const char *reason = UNLIKELY(ctx->shard->role) ? replica_refuse_flags(ctx->shard, like) : NULL;
+    if (reason) {
+        reply_error(ctx->reply, reason);
+        return false;
+    }
     if (flags & SCRIPT_HAS_FLAGS) {
         if (reads_only && !(flags & SCRIPT_NO_WRITES)) {
             reply_error(ctx->reply, "ERR Can not execute a script with write flag using *_ro command.");

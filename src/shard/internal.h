@@ -187,6 +187,9 @@ struct shard {
     bool unsettled;     /* ... or has to be forgotten there */
     bool has_copied;    /* for a newcomer, in this turn: it goes on in the next one, at once */
     int64_t settles_at_us, copies_at_us;
+    /* following a master (replica.h) */
+    uint8_t role;            /* enum replica_role */
+    struct replica *replica; /* shard 0, while it has to do with one */
     /* telemetry (meter.c) */
     struct command_stats *command_stats; /* by command id */
     struct error_stats errors;
@@ -506,6 +509,10 @@ void memory_expire(struct shard *shard, int64_t slice_us); /* what is due; some 
 void memory_free(struct shard *shard, int64_t slice_us);   /* once per turn: large values without keys */
 void memory_tell_deadlines(struct shard *shard);           /* to those who keep house */
 
+/* ---- config.c ---- */
+/* In a scatter handler: gives a directive a valid value on all shards, also one that CONFIG SET may not. */
+void config_tell(struct command_context *ctx, const char *name, const char *value);
+
 /* ---- listen.c ---- */
 enum shard_door_kind listen_door_kind(const struct shard *shard, const void *accept_user);
 /* Shard 0: the config's ports or addresses may have changed. On failure the old ones are listened on again;
@@ -523,6 +530,8 @@ bool secure_configure(struct shard *shard, char *error, size_t error_len);
 /* For links between nodes, if they are to be encrypted; else both stay NULL. False: `error`. */
 bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
                   struct tls_context **out, char *error, size_t error_len);
+/* For a link to the master. NULL: `error`. */
+struct tls_context *secure_to_master(struct shard *shard, char error[TLS_ERROR_MAX]);
 /* Any shard: would this do? Else the log says why not. */
 bool secure_judge(struct shard *shard, const struct config *next);
 /* The first of these name-value pairs that is about TLS; `count`: none. */

@@ -80,6 +80,21 @@ bool load_has_work(const struct shard *shard); /* without waiting for its io */
 bool load_is_idle(const struct shard *shard);  /* nothing of its io is in use: it may end */
 void load_free(struct shard *shard);           /* it is destroyed */
 
+/* ---- a snapshot that comes while the node serves (replica.h); one shard takes all of it ---- */
+struct load_snapshot;
+struct load_snapshot_facts {
+    uint64_t keys, libraries; /* that were put in; of functions, which are left out */
+    uint8_t db;               /* that the commands behind it begin in */
+    bool has_ended;
+};
+/* `puts`: else it is only checked. `bytes`: that are known to come, at least. NULL: no memory. */
+struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes);
+/* As load_format.take, but nothing is taken behind its end. To put keys in, all partitions are held. */
+bool load_snapshot_take(struct load_snapshot *snapshot, const void *bytes, size_t len, bool is_last,
+                        size_t *taken, char why[LOAD_WHY_MAX]);
+struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *snapshot);
+void load_snapshot_end(struct load_snapshot *snapshot); /* may be NULL */
+
 extern const struct load_format load_rdb, load_log, load_commands;
 
 #endif

@@ -55,19 +55,17 @@ static void run(struct player *p, const struct command *command, const struct sl
 {
     struct shard *shard = p->shard;
     struct command_context *ctx = &shard->ctx;
-    int64_t now_ms = ctx->now_ms;
     dispatch_context(shard, p->session, command, argv, argc);
     if (command->route == COMMAND_ROUTE_KEY) {
         ctx->key = command_key(ctx, argv[command->key_first]);
         ctx->partition = command_partition(ctx, &ctx->key);
     }
-    /* Streams have no deadlines, but note when a consumer was seen. */
-    if (command->full_name[0] != 'x') ctx->now_ms = 1;
+    ctx->obeys = true;
     bool is_unit = shard->env.record_unit_end;
     if (is_unit) mutate_unit_begin(&shard->env);
     command->handler(ctx); /* not counted as a client's */
     if (is_unit) mutate_unit_end(&shard->env);
-    ctx->now_ms = now_ms;
+    ctx->obeys = false;
     while (ctx->partition && partition_is_cut(ctx->partition)) partition_cut_some(ctx->partition, CUT_WORK);
     note_error(p);
     reply_clear(&p->session->out);

@@ -1,5 +1,5 @@
 /* Snapshots of Redis and Valkey as a format of load.h: keys whose time has come are left out, libraries of
- * functions are kept for the next snapshot. */
+ * functions are kept for the next snapshot. Of a master's all keys count, and libraries are only counted. */
 #include "shard/load.h"
 
 #include "shard/internal.h"
@@ -21,14 +21,15 @@ struct pending {
     uint8_t type;
 };
 
-struct reader {
+struct load_snapshot {
     struct rdb_file file;
     struct rdb_file_visitor visitor;
     struct shard *shard;
     unsigned first, end;         /* the shard's share of the partitions */
     struct partition *partition; /* of the last key */
-    uint64_t keys, expired_keys, empty_keys;
-    uint64_t taken;    /* bytes */
+    uint64_t keys, expired_keys, empty_keys, libraries;
+    uint64_t taken, bytes; /* ... of at least so many */
+    uint8_t stream_db;
     const char *wrong; /* with a key */
     uint32_t count;    /* of the batch: all lie in the piece that is being taken */
     struct pending batch[BATCH];
@@ -36,13 +37,13 @@ struct reader {
 
 static bool wants(void *context, struct slice name)
 {
-    struct reader *r = context;
+    struct load_snapshot *r = context;
     uint16_t partition = PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
     r->partition = r->shard->node->partitions[partition];
-    return partition >= r->first && partition < r->end;
+    return (partition >= r->first && partition < r->end) || r->file.key.db >= r->partition->databases;
 }
 
-static int put(struct reader *r, const struct pending *p)
+static int put(struct load_snapshot *r, const struct pending *p)
 {
     struct entry entry;
     int result = RDB_CORRUPT;
@@ -61,7 +62,7 @@ static int put(struct reader *r, const struct pending *p)
     return result;
 }
 
-static int put_batch(struct reader *r)
+static int put_batch(struct load_snapshot *r)
 {
     int result = RDB_OK;
     for (uint32_t i = 0; i < r->count; i++)
@@ -73,13 +74,13 @@ static int put_batch(struct reader *r)
 
 static int take_key(void *context, const struct rdb_file_key *from)
 {
-    struct reader *r = context;
+    struct load_snapshot *r = context;
     const struct store_env *env = &r->shard->env;
     if (from->db >= r->partition->databases) {
         r->wrong = "it has keys in a database that there is not here: see `databases`";
         return RDB_UNSUPPORTED;
     }
-    if (from->deadline_ms != RDB_NO_DEADLINE && from->deadline_ms <= env->now_ms) {
+    if (from->deadline_ms != RDB_NO_DEADLINE && from->deadline_ms <= (env->expiry_paused ? 0 : env->now_ms)) {
         r->expired_keys++;
         return RDB_OK;
     }
@@ -97,9 +98,9 @@ static int take_key(void *context, const struct rdb_file_key *from)
 /* The file's word is worth no more than its length: a key takes five bytes or more. */
 static void take_sizes(void *context, uint64_t db, uint64_t keys)
 {
-    struct reader *r = context;
+    struct load_snapshot *r = context;
     struct node *node = r->shard->node;
-    uint64_t most = node->loading.total_bytes / 5, each = (keys < most ? keys : most) / PARTITION_COUNT;
+    uint64_t most = r->bytes / 5, each = (keys < most ? keys : most) / PARTITION_COUNT;
     if (each < SIZES_MIN || db >= node->partitions[0]->databases) return;
     for (unsigned p = r->first; p < r->end; p++)
         partition_reserve_keys(node->partitions[p], (uint8_t)db, (uint32_t)each);
@@ -107,7 +108,7 @@ static void take_sizes(void *context, uint64_t db, uint64_t keys)
 
 static void take_note(void *context, struct slice name, struct slice value)
 {
-    struct reader *r = context;
+    struct load_snapshot *r = context;
     const struct node_host *host = &r->shard->node->host;
     char line[128];
     int64_t number;
@@ -122,7 +123,7 @@ static void take_note(void *context, struct slice name, struct slice value)
 
 static int take_library(void *context, struct slice code)
 {
-    struct reader *r = context;
+    struct load_snapshot *r = context;
     struct rdb_writer *libraries = &r->shard->node->loading.libraries;
     if (r->shard->index != 0) return RDB_OK;
     rdb_write_byte(libraries, RDB_FILE_LIBRARY);
@@ -130,19 +131,26 @@ static int take_library(void *context, struct slice code)
     return libraries->failed ? RDB_NO_MEMORY : RDB_OK;
 }
 
-static void *begin(struct shard *shard)
+static struct load_snapshot *create(struct shard *shard, uint64_t bytes)
 {
-    struct reader *r = calloc(1, sizeof *r);
+    struct load_snapshot *r = calloc(1, sizeof *r);
     if (!r) return NULL;
     r->shard = shard;
+    r->bytes = bytes;
     r->visitor = (struct rdb_file_visitor){r, wants, take_key, take_note, take_library, take_sizes};
-    shard_share(shard, &r->first, &r->end);
     rdb_file_init(&r->file, &r->visitor, shard->index == 0);
     return r;
 }
 
+static void *begin(struct shard *shard)
+{
+    struct load_snapshot *r = create(shard, shard->node->loading.total_bytes);
+    if (r) shard_share(shard, &r->first, &r->end);
+    return r;
+}
+
 /* Tables for which no keys have come give their room back. */
-static void end_tables(struct reader *r)
+static void end_tables(struct load_snapshot *r)
 {
     for (unsigned p = r->first; p < r->end; p++) {
         struct partition *partition = r->shard->node->partitions[p];
@@ -152,40 +160,45 @@ static void end_tables(struct reader *r)
 }
 
 /* Shard 0 goes on there, if commands are expected behind a snapshot, or in place of one. */
-static void note_rest(struct reader *r, uint64_t at)
+static void note_rest(struct load_snapshot *r, uint64_t at)
 {
     if (r->shard->index == 0) r->shard->node->loading.rest_at = at;
 }
 
-static bool has_no_snapshot(const struct reader *r, const struct load_input *input)
+static bool has_no_snapshot(const struct load_snapshot *r, const struct load_input *input)
 {
     if (r->taken > 0 || !r->shard->node->loading.then) return false;
     return input->len == 0 || input->bytes[0] == '*' || input->bytes[0] == '#';
 }
 
+bool load_snapshot_take(struct load_snapshot *r, const void *bytes, size_t len, bool is_last, size_t *taken,
+                        char why[LOAD_WHY_MAX])
+{
+    *taken = rdb_file_take(&r->file, bytes, len);
+    r->taken += *taken;
+    bool is_right = r->file.result == RDB_OK && put_batch(r) == RDB_OK && !r->wrong;
+    if (is_right && r->file.ended) end_tables(r);
+    if (is_right && (r->file.ended || !is_last)) return true;
+    snprintf(why, LOAD_WHY_MAX, "%s", r->wrong ? r->wrong : is_right ? "it ends too early" : r->file.why);
+    return false;
+}
+
 static bool take(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX])
 {
-    struct reader *r = reader;
+    struct load_snapshot *r = reader;
     if (has_no_snapshot(r, input)) {
         note_rest(r, 0);
         *taken = LOAD_ENOUGH;
         return true;
     }
-    *taken = rdb_file_take(&r->file, input->bytes, input->len);
-    r->taken += *taken;
-    bool is_right = r->file.result == RDB_OK && put_batch(r) == RDB_OK;
-    if (is_right && r->file.ended) {
-        end_tables(r);
-        if (*taken < input->len || !input->is_last) note_rest(r, r->taken);
-        *taken = LOAD_ENOUGH;
-        return true;
-    }
-    if (is_right && !input->is_last) return true;
-    snprintf(why, LOAD_WHY_MAX, "%s", r->wrong ? r->wrong : is_right ? "it ends too early" : r->file.why);
-    return false;
+    if (!load_snapshot_take(r, input->bytes, input->len, input->is_last, taken, why)) return false;
+    if (!r->file.ended) return true;
+    if (*taken < input->len || !input->is_last) note_rest(r, r->taken);
+    *taken = LOAD_ENOUGH;
+    return true;
 }
 
-static void tell_empty(const struct reader *r)
+static void tell_empty(const struct load_snapshot *r)
 {
     const struct node_host *host = &r->shard->node->host;
     char line[128];
@@ -193,15 +206,56 @@ static void tell_empty(const struct reader *r)
     if (r->empty_keys && host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
 }
 
-static void end(void *reader)
+void load_snapshot_end(struct load_snapshot *r)
 {
-    struct reader *r = reader;
+    if (!r) return;
     tell_empty(r);
-    struct node_loading *loading = &r->shard->node->loading;
-    atomic_fetch_add(&loading->keys, r->keys);
-    atomic_fetch_add(&loading->expired_keys, r->expired_keys);
     rdb_file_free(&r->file);
     free(r);
 }
 
+static void end(void *reader)
+{
+    struct load_snapshot *r = reader;
+    struct node_loading *loading = &r->shard->node->loading;
+    atomic_fetch_add(&loading->keys, r->keys);
+    atomic_fetch_add(&loading->expired_keys, r->expired_keys);
+    load_snapshot_end(r);
+}
+
 const struct load_format load_rdb = {"RDB", begin, take, end};
+
+/* ---- a master's ---- */
+
+/* A master that is a replica itself hands on commands that name no database first. */
+static void take_masters_note(void *context, struct slice name, struct slice value)
+{
+    struct load_snapshot *r = context;
+    int64_t db;
+    if (!slice_equal(name, SLICE("repl-stream-db")) || !number_parse_i64(value.ptr, value.len, &db)) return;
+    if (db >= r->shard->config.databases)
+        r->wrong = "its commands go on in a database that there is not here: see `databases`";
+    else if (db > 0)
+        r->stream_db = (uint8_t)db;
+}
+
+static int count_library(void *context, struct slice code)
+{
+    ((struct load_snapshot *)context)->libraries++;
+    return RDB_OK;
+}
+
+struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes)
+{
+    struct load_snapshot *r = create(shard, bytes);
+    if (!r) return NULL;
+    r->end = puts ? PARTITION_COUNT : 0;
+    r->visitor.note = take_masters_note;
+    r->visitor.library = count_library;
+    return r;
+}
+
+struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *r)
+{
+    return (struct load_snapshot_facts){r->keys, r->libraries, r->stream_db, r->file.ended};
+}

@@ -194,10 +194,16 @@ static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *bus
     return found == PERHAPS ? MEMORY_BUSY : MEMORY_FULL;
 }
 
+/* A replica keeps what its master keeps. */
+static bool may_evict(const struct shard *shard)
+{
+    return LIKELY(!shard->role) || !shard->config.replica_ignore_maxmemory;
+}
+
 enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
 {
     int64_t backlog = atomic_load_explicit(&shard->node->budget.backlog_bytes, memory_order_relaxed);
-    return LIKELY(excess(shard) <= backlog) ? MEMORY_ROOM : evict(shard, backlog, busy);
+    return LIKELY(excess(shard) <= backlog) || !may_evict(shard) ? MEMORY_ROOM : evict(shard, backlog, busy);
 }
 
 /* Takes a slice off the backlog, unless another shard is doing so. True: there is more. */
@@ -205,7 +211,7 @@ static bool reduce_backlog(struct shard *shard)
 {
     _Atomic bool *evicts = &shard->node->budget.evicts;
     uint16_t busy;
-    if (LIKELY(excess(shard) <= 0)) {
+    if (LIKELY(excess(shard) <= 0) || !may_evict(shard)) {
         set_backlog(shard, 0);
         return false;
     }

@@ -117,6 +117,7 @@ struct node_door {
     _Atomic uint64_t changes;  /* of data that it has made; without a limit to memory until its last turn */
     _Atomic uint32_t heaviest; /* among them, while there is maxmemory-clients (client_eviction.c) */
     _Atomic uint32_t clients;  /* that it serves, or that are on their way to it */
+    _Atomic uint32_t role;     /* node->role, as it acts by it */
     _Atomic(struct acl *) acl; /* users that it has not seen yet; a reference (users.c) */
     struct inbox inbox;        /* what concerns its clients (mail.c) */
     _Atomic uint64_t published_bytes; /* in the inbox */
@@ -197,6 +198,9 @@ struct node {
     struct log_saves *saves;      /* images under way */
     struct cluster *cluster;      /* NULL: this node is alone */
     struct store_peers peers;
+    _Atomic uint32_t role;         /* does it follow a master? replica.h; all three are shard 0's to write */
+    _Atomic uint8_t master_state;  /* of the link there */
+    _Atomic int64_t master_offset; /* in its stream: so far it is played */
     uint64_t hash_seed, random_seed;
     int64_t started_us;           /* wall clock */
     int64_t started_monotonic_us; /* for how long it runs: the wall clock may be set */

@@ -1005,6 +1005,10 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .say = say};
     int code = 0;
     if (!config->cluster_node_id) return true;
+    if (config->master_host[0]) {
+        snprintf(error, error_len, "replicaof directive not allowed in cluster mode");
+        return false;
+    }
     struct io *io = node->host.io_create(node->host.context, &code);
     bool good = io && secure_links(io, config, &host.tls_in, &host.tls_out, error, error_len);
     if (good) node->cluster = cluster_create(&host, io, config, node->partitions, error, error_len);

@@ -2,6 +2,7 @@
  * before a stop. An image serves them all: log/log.h. Tests: test/blackbox/persistence_test.py. */
 #include "shard/load.h"
 #include "shard/persist.h"
+#include "shard/replica.h"
 
 #include <stdio.h>
 
@@ -167,7 +168,8 @@ void persist_ask_stop(struct shard *shard, enum persist_stop how)
     const struct config *config = &shard->config;
     bool saves =
         how == PERSIST_SAVE || (how == PERSIST_BY_RULES && (config->save_count > 0 || config->appendonly));
-    if (!log || !saves || is_kept(log, config) || load_is_under_way(node)) {
+    bool loads = load_is_under_way(node) || atomic_load(&node->role) & REPLICA_LOADS;
+    if (!log || !saves || is_kept(log, config) || loads) {
         node_stop(node, 0);
         return;
     }

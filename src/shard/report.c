@@ -1,6 +1,6 @@
 /* Reports; see report.h. A shard's part is one run of bytes:
  *
- *   numbers | most | databases | { command id, its stats, its histogram if it has one }* , id
+ *   numbers | most | shard 0: replica | databases | { command id, its stats, its histogram if it has one }* , id
  * COMMAND_COUNT_MAX | errors | latency | sizes of each database
  *
  * (the last four only if asked for). Each shard counts the partitions that it keeps house for; those that
@@ -217,6 +217,9 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
     memory_count(shard); /* the node's budget is up to date when all have answered */
     reply_raw(&part->bytes, &numbers, sizeof numbers);
     reply_raw(&part->bytes, &most, sizeof most);
+    struct replica_report replica = {0};
+    if (shard->replica) replica_report(shard, &replica);
+    if (shard->index == 0) reply_raw(&part->bytes, &replica, sizeof replica);
     reply_raw(&part->bytes, databases, databases_size);
     if (question->parts & REPORT_COMMANDS) write_commands(shard, &part->bytes);
     if (question->parts & REPORT_ERRORS) reply_raw(&part->bytes, &shard->errors, sizeof shard->errors);
@@ -331,6 +334,7 @@ static struct report *collect(struct command_context *ctx, const struct scatter_
         const char *at = take(parts[i].bytes.begin, &report->shards[i], sizeof report->shards[i]);
         struct report_most most;
         at = take(at, &most, sizeof most);
+        if (i == 0) at = take(at, &report->replica, sizeof report->replica);
         merge_words(&report->total, &report->shards[i], sizeof report->total, false);
         merge_words(&report->most, &most, sizeof most, true);
         for (int db = 0; db < report->database_count; db++) {

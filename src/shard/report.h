@@ -5,6 +5,7 @@
 #define WEFT_SHARD_REPORT_H
 
 #include "shard/latency.h"
+#include "shard/replica.h"
 #include "shard/shard.h"
 #include "shard/stats.h"
 
@@ -66,6 +67,7 @@ struct report {
     uint16_t shard_count;
     uint16_t database_count;
     struct report_database *databases;
+    struct replica_report replica; /* all zeros: it has nothing to do with a master */
     /* Empty unless asked for. */
     struct command_stats *commands; /* by id, COMMAND_COUNT_MAX */
     struct error_stats errors;

@@ -397,7 +397,7 @@ bool stop_step(struct shard *shard)
     }
     if (reshards) return false;
     shard->stopping = true;
-    if (!shard->stopped && !shard->sessions && load_is_idle(shard) &&
+    if (!shard->stopped && !shard->sessions && !shard->replica && load_is_idle(shard) &&
         (mail_has_arrived(shard) || MUTANT(stop_leaves_sessions_behind))) {
         shard->stopped = true;
         atomic_fetch_add(&node->stopped, 1);

@@ -36,6 +36,28 @@ static struct tls_context *create(struct shard *shard, const struct config *conf
     return tls_context_create(shard->io, &settings, error);
 }
 
+/* For connections that this node opens. */
+static struct tls_context *create_client(struct io *io, const struct config *config,
+                                         char error[TLS_ERROR_MAX])
+{
+    struct tls_settings settings = settings_of(config);
+    if (config->tls_client_cert_file.len) {
+        settings.cert_file = config->tls_client_cert_file.ptr;
+        settings.key_file = config->tls_client_key_file.ptr;
+        settings.key_file_pass = config->tls_client_key_file_pass.ptr;
+    }
+    return tls_context_create_client(io, &settings, error);
+}
+
+struct tls_context *secure_to_master(struct shard *shard, char error[TLS_ERROR_MAX])
+{
+    const struct config *config = &shard->config;
+    if (config->tls_ca_cert_file.len || config->tls_ca_cert_dir.len)
+        return create_client(shard->io, config, error);
+    snprintf(error, TLS_ERROR_MAX, "tls-replication needs tls-ca-cert-file or tls-ca-cert-dir");
+    return NULL;
+}
+
 bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
                   struct tls_context **out, char *error, size_t error_len)
 {
@@ -44,7 +66,7 @@ bool secure_links(struct io *io, const struct config *config, struct tls_context
     struct tls_settings settings = settings_of(config);
     settings.auth = TLS_AUTH_YES; /* nodes know each other by their certificates, too */
     *in = tls_context_create(io, &settings, reason);
-    *out = *in ? tls_context_create_client(io, &settings, reason) : NULL;
+    *out = *in ? create_client(io, config, reason) : NULL;
     if (*out) return true;
     snprintf(error, error_len, "tls-cluster: %s", reason);
     tls_context_release(*in);

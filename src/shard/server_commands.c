@@ -2,6 +2,7 @@
  * test/blackbox/server_commands_test.py. */
 #include "shard/peers.h"
 #include "shard/persist.h"
+#include "shard/replica.h"
 #include "shard/take.h"
 
 #include <stdio.h>
@@ -38,6 +39,7 @@ void cmd_time(struct command_context *ctx)
 
 void cmd_role(struct command_context *ctx)
 {
+    if (replica_reply_role(ctx)) return;
     reply_array(ctx->reply, 3);
     reply_bulk_text(ctx->reply, "master");
     reply_integer(ctx->reply, 0);

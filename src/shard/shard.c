@@ -3,6 +3,7 @@
 #include "shard/peers.h"
 #include "shard/persist.h"
 #include "shard/pubsub.h"
+#include "shard/replica.h"
 #include "shard/take.h"
 
 #include "base/mark.h"
@@ -61,6 +62,7 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
     persist_begin(shard);
     node_count_memory(node, fixed_bytes(shard));
     take_set_alone(shard, index == 0 && shard->actors == 1);
+    replica_configure(shard);
     return shard;
 }
 
@@ -69,6 +71,7 @@ void shard_destroy(struct shard *shard)
     if (!shard) return;
     CHECK(!shard->sessions && !shard->scatters && !shard->letters);
     load_free(shard);
+    replica_free(shard);
     eval_free(shard);
     while (shard->reply_pool_count) free(shard->reply_pool[--shard->reply_pool_count]);
     memory_count_clients(shard, 0);
@@ -194,6 +197,7 @@ void shard_wake_list(struct shard *shard, struct session **list)
 static void take_completion(struct shard *shard, const struct io_completion *completion)
 {
     struct session *session = completion->user;
+    if (UNLIKELY(shard->replica != NULL) && replica_take_completion(shard, completion)) return;
     switch ((enum io_op)completion->op) {
     case IO_ACCEPT:
         clients_accepted(shard, completion->socket, listen_door_kind(shard, completion->user),
@@ -257,7 +261,7 @@ void shard_read_pause(struct shard *shard)
     /* One of all has ended, and one of writes begun, before this shard looked: who reads goes on. */
     bool lets_reads_go = held_all && shard->pause_writes_only;
     if (shard->pause_until_us && !lets_reads_go) return;
-    shard->env.expired_stay = false;
+    shard->env.expired_stay = shard->role != 0;
     shard_wake_list(shard, &shard->pause_waiters);
 }
 
@@ -285,6 +289,7 @@ static void read_time(struct shard *shard)
     shard->now_monotonic_us = shard->turn_start_us = io_monotonic_us(shard->io);
     shard->active_expire_off = atomic_load_explicit(&shard->node->active_expire_off, memory_order_relaxed);
     shard_read_pause(shard);
+    replica_look(shard);
     users_look(shard);
     persist_look(shard);
     peers_look(shard);
@@ -324,6 +329,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     if (UNLIKELY(shard->unsettled)) at = sooner(at, shard->settles_at_us);
     if (UNLIKELY(shard->node->cluster != NULL)) at = sooner(at, peers_verify_at_us(shard));
     if (UNLIKELY(shard->saves_soon || shard->merges_soon)) at = sooner(at, now + EXPIRE_LOOK_US);
+    if (UNLIKELY(shard->replica != NULL)) at = sooner(at, replica_due_us(shard));
     if (shard->wait_deadlines) at = sooner(at, shard->wait_deadlines->key);
     return sooner(at, now + max_wait_us);
 }
@@ -407,6 +413,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->eval != NULL)) eval_step(shard);
     if (UNLIKELY(shard->turn_waiters != NULL)) shard_wake_list(shard, &shard->turn_waiters);
     if (shard->ready) dispatch_ready(shard);
+    if (UNLIKELY(shard->replica != NULL)) replica_step(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard);
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);
     if (UNLIKELY(shard->monitor_shards | shard->fed_by) || UNLIKELY(shard->monitors != NULL))

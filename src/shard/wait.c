@@ -17,6 +17,7 @@
  */
 #include "shard/peers.h"
 #include "shard/pubsub.h"
+#include "shard/replica.h"
 #include "shard/take.h"
 
 #include "base/mark.h"
@@ -234,6 +235,8 @@ static bool is_allowed(struct shard *shard, struct waiter *w)
     char text[USERS_REASON_MAX];
     if (UNLIKELY(w->is_guest) && !acl_user_is_open(acl_default(shard->acl)))
         return refuse(shard, w, "NOAUTH Authentication required.");
+    const char *reason = shard->role ? replica_refuse_flags(shard, w->command->flags | COMMAND_STALE) : NULL;
+    if (UNLIKELY(reason != NULL)) return refuse(shard, w, reason);
     const struct acl_user *user = acl_now(shard->acl, w->user);
     if (MUTANT(woken_unchecked) || (user && LIKELY(user->may_everything))) return true;
     w->refused =

@@ -152,7 +152,8 @@ static void persistence(struct info *info)
                                         "module_fork_last_cow_size", NULL};
     struct persist_report saves;
     persist_report(info->node, &saves);
-    info_number(info, "loading", load_is_under_way(info->node));
+    bool copies = info->report->replica.role & REPLICA_LOADS;
+    info_number(info, "loading", copies || load_is_under_way(info->node));
     zeros(info, before);
     info_line(info, "current_fork_perc:0.00");
     zeros(info, progress);
@@ -179,6 +180,7 @@ static void persistence(struct info *info)
     if (info->config->save_rdb)
         info_line(info, "save_rdb_last_status:%s", saves.backup_failed ? "err" : "ok");
     if (load_is_under_way(info->node)) loading(info);
+    if (copies) info_replica_loading(info);
     if (!saves.has_log || !info->config->appendonly) return;
     info_number(info, "aof_current_size", saves.image_bytes + saves.log_bytes);
     info_number(info, "aof_base_size", saves.image_bytes);
@@ -202,12 +204,13 @@ static void replication(struct info *info)
 {
     char id[NODE_ID_LEN + 1];
     node_write_id(atomic_load(&((struct node *)(uintptr_t)info->node)->replication_seed), id);
-    info_line(info, "role:master");
+    const struct replica_report *replica = &info->report->replica;
+    if (!info_replica(info)) info_line(info, "role:master");
     info_line(info, "connected_slaves:0");
     info_line(info, "master_failover_state:no-failover");
-    info_line(info, "master_replid:%s", id);
+    info_line(info, "master_replid:%s", replica->id[0] ? replica->id : id);
     info_line(info, "master_replid2:%040d", 0);
-    info_line(info, "master_repl_offset:0");
+    info_line(info, "master_repl_offset:%" PRId64, replica->id[0] ? replica->offset : 0);
     info_line(info, "second_repl_offset:-1");
     info_line(info, "repl_backlog_active:0");
     info_line(info, "repl_backlog_size:1048576");

@@ -30,6 +30,9 @@ const char *info_human(uint64_t bytes, char text[INFO_HUMAN_LEN]);
 info_section info_cluster;
 /* info_memory.c */
 info_section info_memory;
+/* info_replica.c */
+bool info_replica(struct info *info); /* the role and what belongs to it; false: it follows nobody */
+info_section info_replica_loading;
 /* info_stats.c */
 info_section info_stats, info_commandstats, info_errorstats, info_latencystats;
 /* info_weft.c */

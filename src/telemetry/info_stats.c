@@ -26,8 +26,8 @@ static void traffic(struct info *info)
            out = (double)t->rate[STATS_RATE_BYTES_OUT] / 1024;
     PUT(info, {"total_connections_received", t->connections}, {"total_commands_processed", t->commands},
         {"instantaneous_ops_per_sec", t->rate[STATS_RATE_COMMANDS]}, {"total_net_input_bytes", t->bytes_in},
-        {"total_net_output_bytes", t->bytes_out}, {"total_net_repl_input_bytes", 0},
-        {"total_net_repl_output_bytes", 0});
+        {"total_net_output_bytes", t->bytes_out},
+        {"total_net_repl_input_bytes", info->report->replica.bytes_in}, {"total_net_repl_output_bytes", 0});
     info_line(info, "instantaneous_input_kbps:%.2f", in);
     info_line(info, "instantaneous_output_kbps:%.2f", out);
     info_line(info, "instantaneous_input_repl_kbps:0.00");

@@ -136,9 +136,7 @@ static void valkey_names(void **state)
     expect(&config, "masterauth", "secret");
     expect(&config, "slowlog-log-slower-than", "7");
     expect(&config, "commandlog-execution-slower-than", "7");
-    assert_string_equal(files.notes,
-                        "masterauth has no effect here because this node replicates nothing yet\n"
-                        "2 directives given with their default values have no effect here\n");
+    assert_string_equal(files.notes, "2 directives given with their default values have no effect here\n");
     config_get(&config, (struct slice[]){SLICE("*log*"), SLICE("mptc*")}, 2, &all);
     for (size_t i = 0; i < all.count; i++) assert_null(strstr(all.items[i].name.ptr, "commandlog"));
     config_matches_free(&all);
@@ -255,12 +253,13 @@ static void command_lines(void **state)
         {{"--replicaof", "--127.0.0.1", "--abc"},
          NULL,
          "'replicaof \"--127.0.0.1\"'\nwrong number of arguments"},
-        {{"--replicaof", "127.0.0.1", "6379"}, NULL, "replication is not implemented yet"},
+        {{"--replicaof", "127.0.0.1", "6379"}, "replicaof", "127.0.0.1 6379"},
+        {{"--replicaof", "a\"b", "6379"}, NULL, "Invalid master host"},
         {{"--replicaof", "no", "one"}, "replicaof", ""},
         {{"--appendonly", "yes"}, "appendonly", "yes"},
         {{"--durable", "--port", "7"}, "appendonly", "yes"},
         {{"--appendfsync", "no", "--durable"}, "appendfsync", "everysec"},
-        {{"--tls-replication", "yes"}, NULL, ">>> 'tls-replication \"yes\"'\nTLS between servers"},
+        {{"--activedefrag", "yes"}, NULL, ">>> 'activedefrag \"yes\"'\nActive defragmentation"},
     };
     struct files files = {{{"x", "port 8"}}, ""};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {

@@ -199,9 +199,8 @@ static void refuses_what_it_cannot_keep(void **state)
 {
     struct config config;
     config_init(&config);
-    assert_non_null(
-        strstr(set(&config, "tls-replication", "yes"), "TLS between servers is not implemented yet"));
-    expect(&config, "tls-replication", "no");
+    assert_non_null(strstr(set(&config, "activedefrag", "yes"), "cannot be enabled"));
+    expect(&config, "activedefrag", "no");
     assert_string_equal(set(&config, "maxmemory-clients", "10%"), "OK");
     expect_refused(&config, "maxmemory-clients", "200%", "percentage argument must be less or equal to 100");
     expect(&config, "maxmemory-clients", "10%");
