@@ -531,7 +531,8 @@ bool secure_configure(struct shard *shard, char *error, size_t error_len);
 bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
                   struct tls_context **out, char *error, size_t error_len);
 /* For a link to the master. NULL: `error`. */
-struct tls_context *secure_to_master(struct shard *shard, char error[TLS_ERROR_MAX]);
+struct tls_context *secure_to_master(struct shard *shard, const struct config *config,
+                                     char error[TLS_ERROR_MAX]);
 /* Any shard: would this do? Else the log says why not. */
 bool secure_judge(struct shard *shard, const struct config *next);
 /* The first of these name-value pairs that is about TLS; `count`: none. */

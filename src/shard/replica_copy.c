@@ -267,8 +267,10 @@ static void clear(struct replica_copy *c)
     c->replica->place = (struct replica_place){0};
 }
 
-static bool may_begin(const struct shard *shard)
+static bool may_begin(const struct replica *r)
 {
+    const struct shard *shard = r->shard;
+    if (r->session->gathers_since_us) return true; /* it could before, and may hold some partitions */
     return replica_is_heard(shard) && (!shard->node->log || log_rests(shard->node->log));
 }
 
@@ -325,7 +327,7 @@ enum replica_pace replica_copy_step(struct replica *r)
     }
     switch (c->phase) {
     case KEEPS: return keep(c);
-    case PREPARES: return may_begin(r->shard) ? change_data(c) : REPLICA_POLLS;
+    case PREPARES: return may_begin(r) ? change_data(c) : REPLICA_POLLS;
     case LOADS: /* the old data makes room first */
         return c->loaded == 0 && r->shard->env.pending ? REPLICA_GOES_ON : change_data(c);
     case UNDOES: return change_data(c);

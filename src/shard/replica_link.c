@@ -219,7 +219,7 @@ static void dial(struct replica *r)
     int error = 0;
     r->dial_us = shard->now_monotonic_us + REDIAL_US;
     if (!r->session) r->session = session_create(shard, 0, shard->now_monotonic_us);
-    struct tls_context *tls = config->tls_replication ? secure_to_master(shard, why) : NULL;
+    struct tls_context *tls = config->tls_replication ? secure_to_master(shard, config, why) : NULL;
     if (!r->session || (config->tls_replication && !tls)) {
         tls_context_release(tls);
         fail(r, "%s", why);

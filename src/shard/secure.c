@@ -49,13 +49,20 @@ static struct tls_context *create_client(struct io *io, const struct config *con
     return tls_context_create_client(io, &settings, error);
 }
 
-struct tls_context *secure_to_master(struct shard *shard, char error[TLS_ERROR_MAX])
+struct tls_context *secure_to_master(struct shard *shard, const struct config *config,
+                                     char error[TLS_ERROR_MAX])
 {
-    const struct config *config = &shard->config;
     if (config->tls_ca_cert_file.len || config->tls_ca_cert_dir.len)
         return create_client(shard->io, config, error);
     snprintf(error, TLS_ERROR_MAX, "tls-replication needs tls-ca-cert-file or tls-ca-cert-dir");
     return NULL;
+}
+
+static bool can_reach_master(struct shard *shard, const struct config *config, char error[TLS_ERROR_MAX])
+{
+    struct tls_context *context = config->tls_replication ? secure_to_master(shard, config, error) : NULL;
+    tls_context_release(context);
+    return context || !config->tls_replication;
 }
 
 bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
@@ -95,13 +102,12 @@ void secure_warn(struct shard *shard)
 bool secure_configure(struct shard *shard, char *error, size_t error_len)
 {
     char reason[TLS_ERROR_MAX];
-    struct tls_context *context = NULL;
-    if (shard->config.tls_port) {
-        context = create(shard, &shard->config, reason);
-        if (!context) {
-            snprintf(error, error_len, "Failed to configure TLS: %s", reason);
-            return false;
-        }
+    bool is_good = can_reach_master(shard, &shard->config, reason);
+    struct tls_context *context =
+        is_good && shard->config.tls_port ? create(shard, &shard->config, reason) : NULL;
+    if (!is_good || (shard->config.tls_port && !context)) {
+        snprintf(error, error_len, "Failed to configure TLS: %s", reason);
+        return false;
     }
     tls_context_release(shard->tls);
     shard->tls = context;
@@ -114,9 +120,8 @@ bool secure_judge(struct shard *shard, const struct config *next)
 {
     char reason[TLS_ERROR_MAX], line[TLS_ERROR_MAX + 32];
     struct tls_context *context = next->tls_port ? create(shard, next, reason) : NULL;
-    if (!next->tls_port) return true;
     tls_context_release(context);
-    if (context) return true;
+    if ((context || !next->tls_port) && can_reach_master(shard, next, reason)) return true;
     snprintf(line, sizeof line, "Failed to configure TLS: %s", reason);
     log_line(shard, CONFIG_LOG_WARNING, line);
     return false;

@@ -34,7 +34,7 @@ SKIPPED = set('''dir port bind unixsocket requirepass masterauth maxclients dbfi
 WEFT_REFUSES = ('not implemented yet', 'Active defragmentation cannot be enabled')
 # Redis applies a floor of its own to the size of a backlog that weft does not have. Both refuse TLS between nodes, each
 # with a reason of its own.
-EXCUSED = {'repl-backlog-size', 'tls-cluster', 'tls-replication'}
+EXCUSED = {'repl-backlog-size', 'tls-cluster'}
 
 
 def real():

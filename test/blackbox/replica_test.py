@@ -209,12 +209,13 @@ def passwords_tls_and_the_file(t):
     c.pipeline([('SET', 'k', 'v'), ('ACL', 'SETUSER', 'mover', 'on', '>sesame 1', '+psync', '+replconf', '+ping'),
                 ('CONFIG', 'SET', 'requirepass', 'another')])
     with open(folder + '/weft.conf', 'w') as f:
-        f.write('replicaof 127.0.0.1 %d\ntls-replication yes\nreplica-announce-ip far.example\nreplica-announce-port 7\n'
-                'tls-client-cert-file {0}/node.crt\ntls-client-key-file {0}/node.key\n'.format(folder) % port)
-    node = t.start(config=folder + '/weft.conf')
+        f.write('replicaof 127.0.0.1 %d\ntls-replication yes\nreplica-announce-ip far.example\n' % port)
+        f.write('tls-client-cert-file {0}/node.crt\ntls-client-key-file {0}/node.key\n'.format(folder))
+    node = t.start(config=folder + '/weft.conf',
+                   args=['--tls-ca-cert-file', folder + '/node.crt', '--replica-announce-port', 7])
     n = node.conn()
-    for change, error in (((), 'needs tls-ca-cert-file'), (('tls-ca-cert-file', folder + '/node.crt'), 'TLS handshake'),
-                          (('tls-ca-cert-file', folder + '/ca.crt'), 'NOAUTH'),
+    true(b'Unable to update TLS' in n.call('CONFIG', 'SET', 'tls-ca-cert-file', '')[1], 'it would trust anybody')
+    for change, error in (((), 'TLS handshake'), (('tls-ca-cert-file', folder + '/ca.crt'), 'NOAUTH'),
                           (('masteruser', 'mover', 'masterauth', 'sesame 2'), 'WRONGPASS')):
         if change:
             n.pipeline([('CONFIG', 'SET', *change), ('REPLICAOF', 'NO', 'ONE'), ('REPLICAOF', '127.0.0.1', port)])
