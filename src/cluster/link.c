@@ -622,6 +622,7 @@ static void send_more(struct cluster_link *link)
     bool has_listener = takes_frames(link);
     if (has_listener && link->listener != link->replica) {
         link->listener = link->replica;
+        link->sent = 0; /* what went to its last life was dropped there */
         say(link, MESSAGE_FOLLOWS, &link->listener, sizeof link->listener);
     }
     if (reply_len(&link->out)) {
