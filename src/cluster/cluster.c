@@ -123,7 +123,7 @@ void cluster_look_everywhere(struct cluster *c)
 void cluster_begin_life(struct cluster *c, enum cluster_life life)
 {
     int64_t now_ms = cluster_time_us(c, io_realtime_us(c->io), c->now_us) / 1000;
-    c->address.birth = (uint64_t)now_ms << 16 | (uint16_t)c->run;
+    c->address.birth = (uint64_t)now_ms << BIRTH_CHANCE_BITS | (uint16_t)c->run;
     uint16_t replica = member_begin_life(&c->members, c->node, &c->address);
     c->life = life;
     c->born_us = c->now_us;
@@ -927,6 +927,14 @@ static void forget_nodes(struct cluster *c)
     }
 }
 
+/* Now, or when another process took its number: it may have taken itself for the main part since. */
+static int64_t left_at_ms(const struct cluster *c)
+{
+    uint16_t last = member_last_life(&c->members, c->node);
+    int64_t born_ms = (int64_t)(c->members.of[last].birth >> BIRTH_CHANCE_BITS);
+    return last != atomic_load(&c->replica) && born_ms ? born_ms : atomic_load(&c->floor_ms);
+}
+
 /* The log gets it by partition 0. When all have ended, one of the main part shall begin anew (seek.c). */
 static void look_whether_aside(struct cluster *c)
 {
@@ -938,7 +946,7 @@ static void look_whether_aside(struct cluster *c)
         c->life == CLUSTER_LIVES ? cluster_lineage(atomic_load(&c->id)) : atomic_load(&c->lineage);
     if (!is_news && nodes == atomic_load(&c->nodes) && lineage == atomic_load(&c->lineage)) return;
     atomic_store(&c->lineage, lineage);
-    if (is_news) atomic_store(&c->aside_ms, is_aside ? atomic_load(&c->floor_ms) : 0);
+    if (is_news) atomic_store(&c->aside_ms, is_aside ? left_at_ms(c) : 0);
     atomic_store(&c->nodes, nodes);
     atomic_fetch_or(&c->arrived[0], 1);
     c->host.arrived(c->host.context, &first);

@@ -23,10 +23,11 @@
 
 #include "resp/reply.h"
 
-#define MEMBER_NODES    64 /* from 1 on */
-#define MEMBER_LIVES    8
-#define MEMBER_REPLICAS (MEMBER_NODES * MEMBER_LIVES)
-#define MEMBER_HOST_MAX 64 /* with the NUL */
+#define MEMBER_NODES      64 /* from 1 on */
+#define MEMBER_LIVES      8
+#define MEMBER_REPLICAS   (MEMBER_NODES * MEMBER_LIVES)
+#define MEMBER_HOST_MAX   64 /* with the NUL */
+#define BIRTH_CHANCE_BITS 16
 
 enum member_state { MEMBER_NONE, MEMBER_JOINS, MEMBER_SERVES, MEMBER_LOST, MEMBER_GONE };
 
