@@ -57,6 +57,7 @@ SUITES = [
     ('pubsub-4', 200, 'test/blackbox/pubsub_test.py --server {server} --shards 4', False),
     ('race', 400, 'test/blackbox/race_test.py --shards 4', False),
     ('persistence', 400, 'test/blackbox/persistence_test.py --server {server} --shards 2', False),
+    ('archive', 300, 'test/blackbox/archive_test.py --server {server} --shards 2', False),
     ('cluster-1', 300, 'test/blackbox/cluster_test.py --server {server} --shards 1', False),
     ('cluster-2', 300, 'test/blackbox/cluster_test.py --server {server} --shards 2', False),
     ('links', 300, 'test/blackbox/links_test.py --server {server} --shards 2', False),

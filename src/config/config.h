@@ -108,7 +108,7 @@ enum {
 #define CONFIG_SAVE_POINTS_MAX 64
 #define CONFIG_IDLE_NUMBERS    160 /* room for the values of idle directives; the generated table checks it */
 #define CONFIG_IDLE_TEXTS      64
-#define CONFIG_ROWS_MAX        256
+#define CONFIG_ROWS_MAX        320
 
 /* What the operator wrote for a directive whose value is another one by now: see config_derive(). */
 struct config_asked {
@@ -153,6 +153,11 @@ struct config {
     /* persistence */
     bool repair; /* at this start */
     bool save_rdb;
+    struct config_text archive_url, archive_interval, archive_keep_time, archive_grace, archive_lease;
+    int64_t archive_keep_images, archive_image_after, archive_backlog_size, archive_object_size;
+    bool archive_read_only;
+    bool archive_take_over, verify_archive; /* at this start */
+    struct config_text restore_at;
     struct config_save_point save[CONFIG_SAVE_POINTS_MAX];
     int save_count;
     bool appendonly;

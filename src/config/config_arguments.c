@@ -5,8 +5,8 @@
  * As Redis reads it: FILE only comes first; '-' means standard input, first or last; an argument that begins
  * with "--" is a directive if the one before has got a value already, else it is that one's value; a
  * directive and its value may come as one argument ("--port 7000"); "--save" without a value means "".
- * "--durable" is short for the log that most want: "appendonly yes", "appendfsync everysec". The
- * directives become lines of a file, so that there is one parser. Pure. Tests: test/unit/config_file_test.c.
+ * "--durable" is short for the log that most want: "appendonly yes", "appendfsync everysec". In the
+ * same way "--verify-archive" needs no "yes". The directives become lines of a file, so that there is one parser. Pure. Tests: test/unit/config_file_test.c.
  */
 #include "config/config.h"
 
@@ -31,6 +31,10 @@ static bool put_directive(struct config_text *options, const char *argument, con
         return false;
     }
     config_text_format(options, "%s ", argument + 2);
+    if (strcmp(argument, "--verify-archive") == 0 && (!next || is_option(next))) {
+        config_text_append(options, SLICE("yes"));
+        return false;
+    }
     bool split = config_words_split(config_slice(argument), &words);
     bool needs_value = split && words.count == 1;
     if (split) config_words_free(&words);

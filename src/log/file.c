@@ -196,14 +196,16 @@ void log_file_rename(struct log *log, struct log_file *file, log_then *then)
 
 /* ---- what is of no use any more ---- */
 
-/* The newest image's run from there on, and what is being written now. */
+/* The newest image's run from there on, what a reader needs of that run, and what is being written now. */
 static bool is_of_use(const struct log *log, const struct log_name *name)
 {
     const struct log_file *own = name->is_image ? &log->image : &log->segment;
     if (log_name_same(name, name->is_new ? &own->made_as : &own->name)) return true;
     if (name->is_new) return log_spare_is(log, name);
     if (!log->base.run) return true; /* nobody has looked yet what is there */
-    return name->run == log->base.run ? name->number >= log->base.number : name->run == log->segment.name.run;
+    if (name->run != log->base.run) return name->run == log->segment.name.run;
+    return name->number >= log->base.number ||
+           (!name->is_image && name->number >= atomic_load(&log->kept_from));
 }
 
 static void removed(struct log *log, struct log_file *file, int64_t result)
@@ -231,6 +233,9 @@ void log_clean_some(struct log *log)
 {
     struct log_trash *trash = &log->trash;
     struct log_name name;
+    uint64_t kept_from = atomic_load(&log->kept_from);
+    if (kept_from > log->cleaned_from && log->cleaned_from < log->base.number) log_clean(log);
+    log->cleaned_from = kept_from;
     while (!trash->file.then && trash->next < trash->count) {
         char path[LOG_PATH_MAX];
         const struct io_dir_entry *entry = &trash->entries[trash->next++];

@@ -75,6 +75,7 @@ static void closed(struct log *log, int64_t result)
     log_tell_size(log);
     log->base.run = log->image.name.run;
     log->base.number = log->place.image = log->image.name.number;
+    log->place.image_bytes = log->image.bytes;
     log_set_synced(log, log->synced);
     log_set_gates(log);
     if (atomic_exchange(&log->error, 0))

@@ -49,6 +49,9 @@ void log_set_synced(struct log *log, uint64_t epoch)
 {
     log->synced = epoch;
     if (!log->has_base) return; /* L3 */
+    const struct log_view view = {log->place.segment, log->place.bytes,       log->synced_number,
+                                  log->base.number,   log->place.image_bytes, log->segment_bytes};
+    notice_write(log->view, &view, sizeof view);
     atomic_store(&log->durable, epoch);
     log->host.changed(log->host.context);
 }
@@ -228,12 +231,19 @@ static void wrote(struct log *log, int64_t result)
 
 /* Memory that the next bytes can use: new pages cost more than writing to them. Under "always" old segments
  * stay, as they are written to again: a write into a part of a page that is not there has to read it. */
+void log_forget_read(const struct log *log, struct io_file *segment, uint64_t from, uint64_t to)
+{
+    from -= from % FORGET_BYTES;
+    to -= to % FORGET_BYTES;
+    if (from < to && atomic_load(&log->fsync) != CONFIG_FSYNC_ALWAYS)
+        io_file_forget(segment, from, to - from);
+}
+
 static void forget_synced(struct log *log)
 {
-    uint64_t end = log->segment.bytes / FORGET_BYTES * FORGET_BYTES;
-    if (end <= log->forgotten || atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS) return;
-    io_file_forget(log->segment.file, log->forgotten, end - log->forgotten);
-    log->forgotten = end;
+    if (atomic_load(&log->kept_from) != LOG_KEEPS_NOTHING) return;
+    log_forget_read(log, log->segment.file, log->forgotten, log->segment.bytes);
+    log->forgotten = log->segment.bytes;
 }
 
 static void synced(struct log *log, int64_t result)
@@ -436,7 +446,7 @@ static void start_run(struct log *log)
 }
 
 /* Two processes in one folder would remove each other's files. */
-static int claim_folder(struct log *log)
+int log_claim_folder(struct log *log)
 {
     char path[LOG_PATH_MAX], text[32];
     int64_t self;
@@ -452,7 +462,7 @@ static int claim_folder(struct log *log)
 
 static void begin_run(struct log *log)
 {
-    int error = claim_folder(log);
+    int error = log_claim_folder(log);
     if (error) {
         log_fail(log, "cannot have the folder", error);
         return;
@@ -607,7 +617,10 @@ bool log_get_up(struct log *log, int64_t until_us)
     const struct log_file *files[] = {&log->segment, &log->image, &log->trash.file, &log->spares.made};
     bool works = atomic_load(&log->image_state) == LOG_IMAGE_BACKED_UP;
     for (int i = 0; i < 4; i++) works |= files[i]->then || files[i]->file;
-    return works || !atomic_load(&log->stop) || log->state != LOG_OFF;
+    if (works || !atomic_load(&log->stop) || log->state != LOG_OFF) return true;
+    atomic_store(&log->has_ended, true);
+    log->host.changed(log->host.context);
+    return false;
 }
 
 void log_run(void *argument)
@@ -622,6 +635,14 @@ void log_wake(struct log *log)
 {
     atomic_store(&log->epochs.asleep, false);
     io_wake(log->io);
+}
+
+uint64_t log_await(struct log *log)
+{
+    uint64_t now = atomic_load(&log->epochs.now), awaited = atomic_load(&log->awaited);
+    while (awaited < now && !atomic_compare_exchange_weak(&log->awaited, &awaited, now)) {
+    }
+    return now;
 }
 
 uint32_t log_ask_image(struct log *log)
@@ -645,6 +666,28 @@ void log_relax(struct log *log)
     if (!log->is_strict && !log->goes_on) atomic_store(&log->gates, false);
 }
 
+void log_go_on_from(struct log *log, const struct log_place *place)
+{
+    bool wanted = atomic_load(&log->wanted);
+    atomic_store(&log->epochs.now, MUTANT(epochs_begin_anew) ? 1 : place->epoch + 1);
+    log->segment.next_number = place->number + 1;
+    free(log->found.tail);
+    log->found = *place;
+    log->segment.name = place->segment;
+    log->segment.bytes = place->bytes;
+    log->earlier_bytes = place->earlier_bytes;
+    log->place.image_bytes = place->image_bytes;
+    atomic_store(&log->report.image_bytes, place->image_bytes);
+    log_tell_size(log);
+    log->base.run = place->segment.run;
+    log->base.number = place->image;
+    log->written = log->taken =
+        place->epoch; /* synced when the run goes on: what was read may be in no disk yet */
+    log->goes_on = wanted && place->bytes;
+    log->is_strict = wanted && !log->goes_on;
+    atomic_store(&log->has_base, log->goes_on);
+}
+
 struct log *log_create(const struct log_host *host, struct io *io, const char *dir,
                        const struct log_place *place, bool wanted)
 {
@@ -654,28 +697,16 @@ struct log *log_create(const struct log_host *host, struct io *io, const char *d
     log->host = *host;
     log->io = io;
     snprintf(log->folder, sizeof log->folder, "%s%s" LOG_FOLDER, dir, dir[0] ? "/" : "");
-    atomic_init(&log->epochs.now, MUTANT(epochs_begin_anew) ? 1 : place->epoch + 1);
     atomic_init(&log->report.image_took_s, -1);
-    log->segment.next_number = place->number + 1;
     log->segment_bytes = SEGMENT_BYTES;
     log->take_us = TAKE_US;
-    log->found = *place;
-    log->segment.name = place->segment;
-    log->segment.bytes = place->bytes;
-    log->earlier_bytes = place->earlier_bytes;
-    atomic_init(&log->report.image_bytes, place->image_bytes);
-    log_tell_size(log);
-    log->base.run = place->segment.run;
-    log->base.number = place->image;
-    log->written = log->taken =
-        place->epoch; /* synced when the run goes on: what was read may be in no disk yet */
-    log->goes_on = wanted && place->bytes;
-    log->is_strict = wanted && !log->goes_on;
-    atomic_init(&log->has_base, log->goes_on);
     log->state = wanted ? LOG_ASKS : LOG_OFF;
+    log->cleaned_from = LOG_KEEPS_NOTHING;
+    atomic_init(&log->kept_from, LOG_KEEPS_NOTHING);
     atomic_init(&log->wanted, wanted);
     atomic_init(&log->follows, wanted);
     atomic_init(&log->gates, wanted);
+    log_go_on_from(log, place);
     return log;
 }
 

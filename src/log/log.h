@@ -22,6 +22,7 @@
 #ifndef WEFT_LOG_LOG_H
 #define WEFT_LOG_LOG_H
 
+#include "base/notice.h"
 #include "config/config.h"
 #include "log/folder.h"
 #include "log/lane.h"
@@ -55,6 +56,15 @@ struct log_place {
     uint8_t *tail;
     uint64_t tail_bytes;
 };
+
+/* What is durable of the newest run that has had an image, for who reads its files while it goes on. */
+struct log_view {
+    struct log_name segment;     /* the last one, */
+    uint64_t bytes, number;      /* as far as this, and this block; number 0: there is nothing yet */
+    uint64_t image, image_bytes; /* the newest one: the segment that it begins with */
+    uint64_t segment_bytes;      /* of a full one */
+};
+#define LOG_KEEPS_NOTHING UINT64_MAX
 
 enum log_image_state {
     LOG_IMAGE_NONE,
@@ -116,7 +126,7 @@ struct log {
     _Atomic uint64_t alive, lanes_used;    /* shards that there are; that there have been */
     _Atomic uint64_t awaited;              /* the epoch that somebody wants to be durable soon */
     _Atomic int error;                     /* -errno of what has failed: writes are refused; 0: all is well */
-    _Atomic bool wanted;                   /* `appendonly` */
+    _Atomic bool wanted;                   /* `appendonly`, or an archive */
     _Atomic int fsync;                     /* enum config_fsync */
     _Atomic uint32_t image_asked, image_done; /* images; done: also those that failed */
     _Atomic uint32_t image_round;             /* grows when shards are to begin */
@@ -129,6 +139,9 @@ struct log {
     _Atomic bool has_base;                    /* the run has an image */
     _Atomic uint32_t rest_asked, rest_begun;  /* log_rest: odd, it shall; the same, it does */
     _Atomic(char *) moves_to;                 /* `dir` has changed: malloc'ed */
+    _Atomic uint64_t view[NOTICE_WORDS(struct log_view)];
+    _Atomic uint64_t kept_from; /* segments from this one on stay for a reader, while their run does */
+    _Atomic bool has_ended;
 
     /* The actor's own. */
     struct io *io;
@@ -164,10 +177,11 @@ struct log {
         uint64_t number;
     } base;
     struct log_trash trash;
-    bool looks_again; /* at once */
-    bool ends;        /* nobody needs the run any more, */
-    uint64_t last;    /* and with this epoch it is over */
-    bool is_active;   /* there was something when it looked last */
+    uint64_t cleaned_from; /* kept_from, when it has looked for trash */
+    bool looks_again;      /* at once */
+    bool ends;             /* nobody needs the run any more, */
+    uint64_t last;         /* and with this epoch it is over */
+    bool is_active;        /* there was something when it looked last */
     struct log_file image;
     uint64_t image_synced; /* bytes */
     uint64_t image_epoch;  /* must be durable before it is whole; 0: partitions are missing */
@@ -181,6 +195,10 @@ struct log {
  * on, by the run that was found if there is one. NULL: no memory. */
 struct log *log_create(const struct log_host *host, struct io *io, const char *dir,
                        const struct log_place *place, bool wanted);
+/* Before its thread runs: the folder has got data since, and this is what was found. Takes place->tail. */
+void log_go_on_from(struct log *log, const struct log_place *place);
+/* Before its thread runs, for who writes there first: makes the folder this process's. 0 or -errno. */
+int log_claim_folder(struct log *log);
 /* Before its thread runs: data is being loaded, and a first image of it may take long. Only under "always"
  * answers wait for that. */
 void log_relax(struct log *log);
@@ -193,7 +211,17 @@ void log_run(void *log);
 /* Any thread, while it holds no partition: there is something to do. A system call, perhaps. */
 void log_wake(struct log *log);
 
+/* ---- for readers of its files, on any thread ---- */
+static inline void log_view(const struct log *log, struct log_view *out)
+{
+    notice_read(log->view, out, sizeof *out);
+}
+/* While segments are kept, the system keeps them in memory until their reader says that he has these bytes. */
+void log_forget_read(const struct log *log, struct io_file *segment, uint64_t from, uint64_t to);
+
 /* ---- for shards ---- */
+/* All that has been changed until now becomes durable soon, if the log is woken: up to the returned epoch. */
+uint64_t log_await(struct log *log);
 /* Asks for an image; `image_done` reaches the returned number when it is written, or has failed. One that
  * is under way already is not enough: it may not show what the caller has changed. */
 uint32_t log_ask_image(struct log *log);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "archive/archive.h"
 #include "command/command.h"
 #include "io/world.h"
 #include "cluster/cluster.h"
@@ -11,6 +12,7 @@
 #include "server/import.h"
 #include "server/server.h"
 #include "server/start.h"
+#include "server/verify.h"
 #include "shard/export.h"
 #include "shard/load.h"
 #include "shard/node.h"
@@ -22,7 +24,7 @@
 
 struct server {
     struct io_world *world;
-    struct io_thread *threads[SHARDS_MAX], *log, *cluster, *other;
+    struct io_thread *threads[SHARDS_MAX], *log, *cluster, *archive, *other;
     struct server_process process;
 };
 
@@ -92,6 +94,23 @@ static void host_cluster_join(void *context, struct cluster *cluster)
     struct server *server = context;
     (void)cluster;
     if (server->cluster) io_thread_join(server->cluster);
+}
+
+static bool host_archive_start(void *context, struct archive *archive)
+{
+    struct server *server = context;
+    int error;
+    server->archive = io_thread_start("archive", archive_run, archive, &error);
+    if (!server->archive)
+        server_log(CONFIG_LOG_WARNING, "Cannot start the archive's thread: %s", strerror(-error));
+    return server->archive != NULL;
+}
+
+static void host_archive_join(void *context, struct archive *archive)
+{
+    struct server *server = context;
+    (void)archive;
+    if (server->archive) io_thread_join(server->archive);
 }
 
 static bool host_thread_start(void *context, const char *name, void (*run)(void *), void *argument)
@@ -249,7 +268,7 @@ static int serve(struct server *server, struct node *node, const struct config *
     return node->exit_status;
 }
 
-static int run(const struct config_arguments *arguments)
+static int run(const struct config_arguments *arguments, char *const *environment)
 {
     struct server server = {0};
     struct config config;
@@ -270,7 +289,8 @@ static int run(const struct config_arguments *arguments)
     }
     choose_shards(&config);
     server_locate(&config);
-    if (config.export_file.len) config.daemonize = false; /* who asked for it waits */
+    if (config.export_file.len || config.verify_archive)
+        config.daemonize = false; /* who asked for it waits */
     if (!server_enter(&server.process, &config, io, arguments)) return 1;
     static const enum io_backend backends[] = {IO_BACKEND_AUTO, IO_BACKEND_URING, IO_BACKEND_EPOLL};
     server.world = io_world_create(backends[config.io], &error);
@@ -289,6 +309,9 @@ static int run(const struct config_arguments *arguments)
                              .log_join = host_log_join,
                              .cluster_start = host_cluster_start,
                              .cluster_join = host_cluster_join,
+                             .archive_start = host_archive_start,
+                             .archive_join = host_archive_join,
+                             .environment = environment,
                              .thread_start = host_thread_start,
                              .process_of = host_process_of,
                              .log = host_log,
@@ -298,10 +321,11 @@ static int run(const struct config_arguments *arguments)
     if (error)
         server_log(CONFIG_LOG_WARNING, "No thread gives memory back; the shards do: %s", strerror(-error));
     size_t limit = partition_limit();
+    if (config.verify_archive) host.log_start = NULL, host.cluster_start = NULL;
     struct node *node = has_address_space(limit) ? start_node(&host, &config, first, limit) : NULL;
     if (node) {
         describe_process(&server, node);
-        status = serve(&server, node, &config);
+        status = config.verify_archive ? verify_archive(node, &config) : serve(&server, node, &config);
         start_undo(node);
     }
     io_memory_helper_stop();
@@ -315,7 +339,7 @@ static int run(const struct config_arguments *arguments)
     return status;
 }
 
-int main(int argc, char **argv)
+int main(int argc, char **argv, char **environment)
 {
     struct config_arguments arguments;
     config_arguments_parse(&arguments, argc, argv);
@@ -328,7 +352,7 @@ int main(int argc, char **argv)
     } else if (arguments.action == CONFIG_SHOW_VERSION) {
         puts("weft v=" COMMAND_WEFT_VERSION " redis=" COMMAND_REDIS_VERSION);
     } else {
-        status = run(&arguments);
+        status = run(&arguments, environment);
     }
     config_arguments_free(&arguments);
     return status;

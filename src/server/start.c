@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "acl/file.h"
+#include "archive/archive.h"
 #include "command/command.h"
 #include "config/config_text.h"
 #include "io/world.h"
@@ -190,7 +191,14 @@ int start_serving(struct node *node, char *error, size_t error_len)
 {
     if (shard_read_users(node->shards[0], error, error_len) != 0) return -1;
     if (shard_listen(node->shards[0], error, error_len) != 0) return -1;
+    int refused = node->archive ? log_claim_folder(node->log) : 0; /* before another process is fenced */
+    if (refused) {
+        snprintf(error, error_len, "Cannot have the folder %.500s: %s", node->log->folder,
+                 strerror(-refused));
+        return -1;
+    }
     if (node->cluster && !node->host.cluster_start(node->host.context, node->cluster)) return -1;
+    if (node->archive) return node->host.archive_start(node->host.context, node->archive) ? 0 : -1;
     return node->log && !node->host.log_start(node->host.context, node->log) ? -1 : 0;
 }
 
@@ -223,8 +231,25 @@ static bool load(struct node *node, const struct config *config, char *error, si
     return load_begin(node, &load_rdb, &snapshot, 1, error, error_len);
 }
 
+/* The archive has had its word. */
+static bool go_on(struct node *node, const struct config *config, char *error, size_t error_len)
+{
+    char reason[LOG_REASON_MAX];
+    enum archive_start start = archive_start(node->archive);
+    if (start == ARCHIVE_START_REFUSED) return false;
+    if (start == ARCHIVE_START_RESTORED && !persist_find_restored(node, config, reason)) {
+        snprintf(error, error_len, "%s", reason);
+        return false;
+    }
+    if (!load(node, config, error, error_len)) return false;
+    if (node->loading.plan) log_relax(node->log);
+    if (!node->loading.plan && !load_begin(node, &load_log, NULL, 0, error, error_len)) return false;
+    return node->host.log_start(node->host.context, node->log);
+}
+
 bool start_loading(struct node *node, const struct config *config, char *error, size_t error_len)
 {
+    if (node->archive) return load_hold(node, go_on, error, error_len);
     bool begun = load(node, config, error, error_len);
     if (begun && node->log && load_is_under_way(node)) log_relax(node->log);
     return begun;

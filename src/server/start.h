@@ -18,7 +18,7 @@ bool start_load_config(struct config *config, struct io *io, const struct config
  */
 struct node *start_node(const struct node_host *host, const struct config *config, struct io *first,
                         size_t partition_limit);
-/* Listens, and starts the log. 0, or -1 with a sentence. */
+/* Listens, and starts the log, or the archive, which has the first word. 0, or -1 with a sentence. */
 int start_serving(struct node *node, char *error, size_t error_len);
 /* Before the actors run: has them load what the node has kept, else what the configuration names, else a
  * snapshot of Redis or Valkey that is there. False, with a sentence: it cannot be read. */

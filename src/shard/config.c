@@ -110,6 +110,11 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
         snprintf(reason, CONFIG_ERROR_MAX, "the node is in a cluster, which knows it as it was started");
         return false;
     }
+    if (node->archive && strcmp(next->dir.ptr, old->dir.ptr) != 0) {
+        *name = "dir";
+        snprintf(reason, CONFIG_ERROR_MAX, "the archive reads the log where it was at the start");
+        return false;
+    }
     if (reshards && next->shards < 1) { /* 0 chooses at start-up only */
         *name = "shards";
         snprintf(reason, CONFIG_ERROR_MAX, "argument must be between 1 and %d inclusive", SHARDS_MAX);

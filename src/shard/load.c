@@ -4,6 +4,7 @@
  * piece before is copied there, so that it sees one run of bytes. */
 #include "shard/load.h"
 
+#include "archive/archive.h"
 #include "base/mark.h"
 #include "shard/take.h"
 
@@ -76,7 +77,6 @@ static struct loader *loader_create(struct shard *shard)
         return NULL;
     }
     l->shard = shard;
-    l->plan = shard->node->loading.plan;
     l->window = WINDOW;
     for (int i = 0; i < 2; i++) {
         l->pieces[i].loader = l;
@@ -111,25 +111,39 @@ bool load_then(struct node *node, const struct load_format *format, const struct
     return node->loading.then;
 }
 
-bool load_begin(struct node *node, const struct load_format *format, const struct load_file *files,
-                size_t count, char *error, size_t error_len)
+static bool create_loaders(struct node *node)
 {
     struct io *io = shard_io(node->shards[0]);
     struct node_loading *loading = &node->loading;
-    uint16_t shards = atomic_load(&node->shard_count);
+    loading->started_us = io_realtime_us(io);
+    loading->started_monotonic_us = io_monotonic_us(io);
+    loading->shards = atomic_load(&node->shard_count);
+    atomic_store(&loading->shards_left, loading->shards);
+    for (uint16_t i = 0; i < loading->shards; i++)
+        if (!(node->shards[i]->loader = loader_create(node->shards[i]))) return false;
+    return true;
+}
+
+bool load_begin(struct node *node, const struct load_format *format, const struct load_file *files,
+                size_t count, char *error, size_t error_len)
+{
+    struct node_loading *loading = &node->loading;
     CHECK(!loading->plan);
     if (!measure(node, files, count, error, error_len)) return false;
     loading->rest_at = UINT64_MAX;
     loading->plan = plan_create(format, files, count);
-    loading->started_us = io_realtime_us(io);
-    loading->started_monotonic_us = io_monotonic_us(io);
-    loading->shards = shards;
-    atomic_store(&loading->shards_left, shards);
-    bool made = loading->plan;
-    for (uint16_t i = 0; i < shards && made; i++)
-        made = (node->shards[i]->loader = loader_create(node->shards[i])) != NULL;
-    if (!made) snprintf(error, error_len, "Cannot load %s: no memory", count ? files[0].path : "anything");
-    return made;
+    if (loading->plan && (atomic_load(&loading->is_held) || create_loaders(node))) return true;
+    snprintf(error, error_len, "Cannot load %s: no memory", count ? files[0].path : "anything");
+    return false;
+}
+
+bool load_hold(struct node *node, bool (*go_on)(struct node *, const struct config *, char *, size_t),
+               char *error, size_t error_len)
+{
+    node->loading.go_on = go_on;
+    atomic_store(&node->loading.is_held, true);
+    snprintf(error, error_len, "Cannot load anything: no memory");
+    return create_loaders(node);
 }
 
 void load_end(struct node *node)
@@ -403,11 +417,15 @@ static void tell_progress(struct loader *l)
 void load_progress(const struct node *node, int64_t now_monotonic_us, struct load_progress *out)
 {
     const struct node_loading *loading = &node->loading;
-    uint64_t total = loading->total_bytes, read = atomic_load(&loading->read_bytes) / loading->shards;
+    struct archive_report fetched = {0};
+    bool is_held = atomic_load(&loading->is_held);
+    if (node->archive) archive_report(node->archive, &fetched);
+    uint64_t total = (is_held ? fetched.restore_bytes : loading->total_bytes) + fetched.restore_bytes;
+    uint64_t read = atomic_load(&loading->read_bytes) / loading->shards + fetched.restored_bytes;
     if (read > total) read = total; /* a snapshot with commands behind it was read on a little too far */
     double took_s = (double)(now_monotonic_us - loading->started_monotonic_us) / 1e6;
     *out = (struct load_progress){.total_bytes = total, .loaded_bytes = read, .left_s = -1};
-    out->percent = total ? 100 * (double)read / (double)total : 100;
+    out->percent = total ? 100 * (double)read / (double)total : is_held ? 0 : 100;
     if (read) out->left_s = (int64_t)(took_s * (double)(total - read) / (double)read);
 }
 
@@ -431,10 +449,32 @@ static void begin_alone(struct loader *l)
     l->begun = l->finished = l->at_end = false;
 }
 
+/* Shard 0, while it is held. */
+static bool is_decided(const struct loader *l)
+{
+    return l->shard->index == 0 && archive_start(l->shard->node->archive) != ARCHIVE_START_WAITS;
+}
+
+static void end_hold(struct loader *l)
+{
+    struct node *node = l->shard->node;
+    char error[1024] = "";
+    if (node->loading.go_on(node, &l->shard->config, error, sizeof error)) {
+        atomic_store(&node->loading.is_held, false);
+        for (uint16_t i = 0; i < node->loading.shards; i++) node_knock_at(node, i);
+        return;
+    }
+    if (error[0]) say(l->shard, CONFIG_LOG_WARNING, error);
+    l->failed = true;
+    atomic_store(&node->loading.failed, true);
+    node_stop(node, 1);
+}
+
 bool load_has_work(const struct shard *shard)
 {
     const struct loader *l = shard->loader;
     if (l->failed || atomic_load(&shard->node->stop)) return l->file && !l->flying;
+    if (atomic_load(&shard->node->loading.is_held)) return is_decided(l);
     if (l->finished) return !load_is_under_way(shard->node) || goes_on_alone(l);
     return !l->begun || can_take(l) || (l->at_end && l->file && !l->flying);
 }
@@ -450,6 +490,8 @@ void load_step(struct shard *shard)
     struct loader *l = shard->loader;
     if (l->failed || atomic_load(&shard->node->stop)) {
         if (l->file && !l->flying) close_file(l); /* clients hear -LOADING to the end */
+    } else if (atomic_load(&shard->node->loading.is_held)) {
+        if (is_decided(l)) end_hold(l);
     } else if (l->finished) {
         if (goes_on_alone(l))
             begin_alone(l);
@@ -457,6 +499,7 @@ void load_step(struct shard *shard)
             load_free(shard);
     } else if (!l->begun) {
         l->begun = true;
+        if (!l->plan) l->plan = shard->node->loading.plan;
         l->reader = l->plan->format->begin(shard);
         if (l->reader)
             open_next(l);

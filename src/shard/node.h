@@ -24,9 +24,11 @@
 #define MAIL_SLOTS 16
 
 struct acl;
+struct archive;
 struct cluster;
 struct log;
 struct log_saves;
+struct node;
 struct shard;
 struct session;
 struct command_context;
@@ -59,6 +61,10 @@ struct node_host {
     /* The cluster's (cluster/cluster.h); the same. */
     bool (*cluster_start)(void *context, struct cluster *cluster);
     void (*cluster_join)(void *context, struct cluster *cluster);
+    /* The archive's (archive/archive.h); the same. With one, shard 0 starts the log, when that allows it. */
+    bool (*archive_start)(void *context, struct archive *archive);
+    void (*archive_join)(void *context, struct archive *archive);
+    char *const *environment; /* of the process, for a bucket's credentials; may be NULL */
     /* A thread beside the actors, one at a time; it has ended when log_join returns. NULL: there are none.
      * */
     bool (*thread_start)(void *context, const char *name, void (*run)(void *), void *argument);
@@ -137,6 +143,9 @@ enum node_script {
 /* What is loaded at the start (load.h), and what INFO tells of it later. */
 struct node_loading {
     struct load_plan *plan; /* NULL: nothing was there */
+    /* Nobody knows yet what is to be loaded, and `plan` and `total_bytes` are shard 0's: load_hold(). */
+    _Atomic bool is_held;
+    bool (*go_on)(struct node *node, const struct config *config, char *error, size_t error_len);
     struct load_plan *then; /* what shard 0 alone goes on with */
     uint64_t rest_at; /* where the snapshot ended in its file, if more follows there; UINT64_MAX: none does */
     uint16_t shards;  /* that load */
@@ -196,6 +205,7 @@ struct node {
     _Atomic bool units_are_void;  /* the node stops in the middle of a script: nothing is logged any more */
     _Atomic bool log_knocks;      /* at shards that wait for it */
     struct log_saves *saves;      /* images under way */
+    struct archive *archive;      /* NULL: it has none */
     struct cluster *cluster;      /* NULL: this node is alone */
     struct store_peers peers;
     _Atomic uint32_t role;         /* does it follow a master? replica.h; all three are shard 0's to write */

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "archive/archive.h"
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "config/config_text.h"
@@ -117,12 +118,8 @@ bool persist_holds_back(struct shard *shard, const struct session *session)
 
 uint64_t persist_await(struct shard *shard)
 {
-    struct log *log = shard->node->log;
-    uint64_t now = atomic_load(&log->epochs.now), awaited = atomic_load(&log->awaited);
-    while (awaited < now && !atomic_compare_exchange_weak(&log->awaited, &awaited, now)) {
-    }
     shard->wakes_log = true;
-    return now;
+    return log_await(shard->node->log);
 }
 
 void persist_count_changes(struct shard *shard)
@@ -313,6 +310,7 @@ static void changed(void *context)
     uint64_t waiting = atomic_exchange(&node->log_waiters, 0);
     if (waiting) node_knock(node, waiting);
     atomic_store(&node->log_knocks, false);
+    if (node->archive) archive_hear(node->archive);
 }
 
 static void say(void *context, enum config_log level, const char *sentence)
@@ -338,14 +336,55 @@ void persist_configure(struct node *node, const struct config *config, bool move
 {
     struct log *log = node->log;
     if (!log) return;
-    atomic_store(&log->wanted, config->appendonly);
-    atomic_store(&log->fsync, (int)config->appendfsync);
+    atomic_store(&log->wanted, persist_logs(config));
+    bool is_spool = persist_logs(config) && !config->appendonly;
+    atomic_store(&log->fsync, is_spool ? CONFIG_FSYNC_NO : (int)config->appendfsync);
     atomic_store(&log->backs_up, config->save_rdb);
     /* Who asked for it is answered when all shards have been here: from then on answers wait. */
     if (config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS && atomic_load(&log->has_base))
         atomic_store(&log->gates, true);
     if (moves) free(atomic_exchange(&log->moves_to, strdup(config->dir.ptr)));
     log_wake(log);
+}
+
+static void decided(void *context)
+{
+    node_knock_at(context, 0);
+}
+
+static struct archive_standing standing(void *context)
+{
+    const struct cluster *cluster = ((struct node *)context)->cluster;
+    bool serves = atomic_load(&cluster->serves); /* first: a new life has its replica before it serves */
+    return (struct archive_standing){.life = serves ? atomic_load(&cluster->replica) : 0,
+                                     .is_aside = atomic_load(&cluster->aside_ms) != 0,
+                                     .lineage = cluster_lineage(atomic_load(&cluster->id))};
+}
+
+static bool open_archive(struct node *node, const struct config *config, char reason[LOG_REASON_MAX])
+{
+    const struct archive_host host = {.context = node,
+                                      .environment = node->host.environment,
+                                      .say = say,
+                                      .decided = decided,
+                                      .standing = config->cluster_node_id ? standing : NULL};
+    bool has_data = node->found->count || config->import_file.len;
+    int error = 0;
+    snprintf(reason, LOG_REASON_MAX, "This node can have no archive, or has no descriptors for it");
+    struct io *io = node->host.archive_start ? node->host.io_create(node->host.context, &error) : NULL;
+    if (!io) return false;
+    node->archive =
+        archive_create(&host, io, config, node->log, has_data ? &node->found->place : NULL, reason);
+    if (!node->archive) node->host.io_destroy(node->host.context, io);
+    return node->archive != NULL;
+}
+
+bool persist_find_restored(struct node *node, const struct config *config, char reason[LOG_REASON_MAX])
+{
+    if (!log_find(shard_io(node->shards[0]), config->dir.ptr, false, node->found, reason)) return false;
+    log_go_on_from(node->log, &node->found->place);
+    snprintf(reason, LOG_REASON_MAX, "What was restored is gone from %.900s", node->log->folder);
+    return node->found->count > 0;
 }
 
 bool persist_open(struct node *node, const struct config *config, struct io *io, char reason[LOG_REASON_MAX])
@@ -357,6 +396,10 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
                                   .owner = node->host.process_of ? owner : NULL,
                                   .back_up = node->host.thread_start ? back_up : NULL};
     int error = 0;
+    if (config->restore_at.len && !config->archive_url.len) {
+        snprintf(reason, LOG_REASON_MAX, "restore-at needs archive-url");
+        return false;
+    }
     if (!found || !log_find(io, config->dir.ptr, config->repair, found, reason)) return false;
     if (found->cut_bytes || found->dropped) {
         char line[200];
@@ -365,13 +408,17 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
                  config->repair ? "they stand behind a damage" : "a crash has torn them off");
         say(node, CONFIG_LOG_WARNING, line);
     }
-    if (config->export_file.len) return true; /* nothing is written here */
+    if (config->export_file.len) { /* nothing is written here */
+        snprintf(reason, LOG_REASON_MAX,
+                 "export does not restore: start once with `--archive-read-only yes`");
+        return found->count || config->import_file.len || !config->archive_url.len;
+    }
     if (config->import_file.len) { /* in place of what is here, which stays until there is an image */
         log_found_free(found);
         found->place.bytes = 0;
     }
     struct io *own = node->host.io_create(node->host.context, &error);
-    node->log = own ? log_create(&host, own, config->dir.ptr, &found->place, config->appendonly) : NULL;
+    node->log = own ? log_create(&host, own, config->dir.ptr, &found->place, persist_logs(config)) : NULL;
     node->saves = calloc(1, sizeof *node->saves);
     if (!node->log || !node->saves) {
         snprintf(reason, LOG_REASON_MAX, "no memory or descriptors for the log");
@@ -379,7 +426,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         return false;
     }
     persist_configure(node, config, false);
-    return true;
+    return !config->archive_url.len || open_archive(node, config, reason);
 }
 
 void persist_stop(struct node *node)
@@ -387,13 +434,21 @@ void persist_stop(struct node *node)
     if (!node->log) return;
     atomic_store(&node->log->stop, true);
     log_wake(node->log);
+    if (atomic_load(&node->loading.is_held)) atomic_store(&node->log->has_ended, true); /* it never ran */
+    if (node->archive) archive_stop(node->archive);
     node->host.log_join(node->host.context, node->log);
+    if (node->archive) node->host.archive_join(node->host.context, node->archive);
 }
 
 void persist_close(struct node *node)
 {
     if (node->found) log_found_free(node->found);
     free(node->found);
+    if (node->archive) {
+        node->host.io_destroy(node->host.context, archive_io(node->archive));
+        archive_destroy(node->archive);
+        node->archive = NULL;
+    }
     struct log *log = node->log;
     if (!log) return;
     log_saves_free(log, node->saves);

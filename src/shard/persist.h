@@ -19,8 +19,15 @@
 
 /* Start-up, before there are shards: looks what the folder has, and makes node->log. False: `reason`. */
 bool persist_open(struct node *node, const struct config *config, struct io *io, char reason[LOG_REASON_MAX]);
+/* The archive has restored the folder: looks again. The log does not run yet. False: `reason`. */
+bool persist_find_restored(struct node *node, const struct config *config, char reason[LOG_REASON_MAX]);
 void persist_stop(struct node *node);  /* the shards have ended: what they have changed becomes durable */
 void persist_close(struct node *node); /* no actor runs any more */
+/* Is every change logged? An archive is made of the log, so it has one written, too, which promises nothing. */
+static inline bool persist_logs(const struct config *config)
+{
+    return config->appendonly || config->archive_url.len;
+}
 /* After a CONFIG SET, by every shard; `moves`, by one of them: `dir` is another one. */
 void persist_configure(struct node *node, const struct config *config, bool moves);
 

@@ -109,7 +109,7 @@ static bool is_due(const struct config *config, uint64_t changes, int64_t since_
 static bool is_bloated(const struct config *config, struct log *log)
 {
     uint64_t image = atomic_load(&log->report.image_bytes), bytes = atomic_load(&log->report.log_bytes);
-    return config->appendonly && config->auto_aof_rewrite_percentage &&
+    return persist_logs(config) && config->auto_aof_rewrite_percentage &&
            bytes >= (uint64_t)config->auto_aof_rewrite_min_size &&
            bytes >= image / 100 * (uint64_t)config->auto_aof_rewrite_percentage;
 }
@@ -158,7 +158,7 @@ void persist_report(const struct node *node, struct persist_report *out)
 /* A restart would find everything without an image. */
 static bool is_kept(const struct log *log, const struct config *config)
 {
-    return config->appendonly && atomic_load(&log->has_base) && !atomic_load(&log->error);
+    return persist_logs(config) && atomic_load(&log->has_base) && !atomic_load(&log->error);
 }
 
 void persist_ask_stop(struct shard *shard, enum persist_stop how)
@@ -167,7 +167,7 @@ void persist_ask_stop(struct shard *shard, enum persist_stop how)
     struct log *log = node->log;
     const struct config *config = &shard->config;
     bool saves =
-        how == PERSIST_SAVE || (how == PERSIST_BY_RULES && (config->save_count > 0 || config->appendonly));
+        how == PERSIST_SAVE || (how == PERSIST_BY_RULES && (config->save_count > 0 || persist_logs(config)));
     bool loads = load_is_under_way(node) || atomic_load(&node->role) & REPLICA_LOADS;
     if (!log || !saves || is_kept(log, config) || loads) {
         node_stop(node, 0);

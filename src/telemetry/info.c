@@ -319,6 +319,7 @@ static const struct section {
     {"keyspace", "Keyspace", keyspace, 0, BY_DEFAULT},
     {"keysizes", "Keysizes", keysizes, REPORT_SIZES_IF_FEW, BY_DEFAULT},
     {"weft", "Weft", info_weft, 0, BY_DEFAULT},
+    {"archive", "Archive", info_archive, 0, BY_DEFAULT},
     {"debug", "Debug", debug, 0, BY_NAME},
 };
 #define SECTION_COUNT (sizeof sections / sizeof sections[0])

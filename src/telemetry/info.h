@@ -26,6 +26,8 @@ void info_number(struct info *info, const char *field, uint64_t value);
 /* "1.50K", as Redis writes sizes for humans. */
 const char *info_human(uint64_t bytes, char text[INFO_HUMAN_LEN]);
 
+/* info_archive.c */
+info_section info_archive;
 /* info_cluster.c */
 info_section info_cluster;
 /* info_memory.c */

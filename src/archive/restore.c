@@ -1,0 +1,151 @@
+/* Restoring: an image and its log become the files that they were, in a folder that holds no data. */
+#include "archive/internal.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/moment.h"
+
+#define PROGRESS_US 5000000 /* between two lines in the server's log */
+
+static bool disk_fails(struct archive *a, int64_t error)
+{
+    return archive_fail(a, "%.500s: %s", a->folder, strerror((int)-error));
+}
+
+/* What a restore has left that did not come to its end; a ticket would vouch for whatever begins here. */
+static bool clear_folder(struct archive *a)
+{
+    struct io_dir_entry *entries;
+    struct log_name name;
+    char path[LOG_PATH_MAX];
+    size_t count;
+    int error = io_dir_list(a->io, a->folder, &entries, &count);
+    if (error) return disk_fails(a, error);
+    for (size_t i = 0; i < count && !error; i++) {
+        snprintf(path, sizeof path, "%s/%s", a->folder, entries[i].name);
+        if (log_name_read(entries[i].name, &name) || strcmp(entries[i].name, ARCHIVE_TICKET) == 0)
+            error = io_file_remove(a->io, path);
+    }
+    io_dir_free(entries, count);
+    return !error || disk_fails(a, error);
+}
+
+static bool end_file(struct archive *a)
+{
+    if (!a->main.file) return true;
+    io_file_sync(a->main.file, &a->main);
+    int64_t synced = task_await_file(&a->main), closed = task_close(&a->main);
+    return (!synced && !closed) || disk_fails(a, synced ? synced : closed);
+}
+
+static void tell_progress(struct archive *a)
+{
+    const struct archive_report *report = &a->report;
+    if (a->now_us < a->progress_us + PROGRESS_US || report->restored_bytes >= report->restore_bytes) return;
+    double share = (double)(report->restored_bytes + 1) / (double)report->restore_bytes;
+    a->progress_us = a->now_us;
+    archive_say(a, CONFIG_LOG_NOTICE, "Restoring: %.0f %% of %" PRIu64 " MB are here, about %.0f s left",
+                100 * share, report->restore_bytes >> 20,
+                (double)(a->now_us - a->began_us) / 1e6 * (1 - share) / share);
+}
+
+static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
+                        size_t len)
+{
+    struct log_name name = walk->file;
+    name.is_new = name.is_image; /* A5 */
+    if (!a->main.file || !log_name_same(&name, &a->opened)) {
+        if (!end_file(a)) return false;
+        a->opened = name;
+        int64_t error = task_open(&a->main, a, &name, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE);
+        if (error) return disk_fails(a, error);
+    }
+    io_file_write(a->main.file, &(struct io_slice){bytes, len}, 1, at, &a->main);
+    int64_t result = task_await_file(&a->main);
+    tell_progress(a);
+    return result >= 0 || disk_fails(a, result);
+}
+
+static bool name_image(struct archive *a, const struct manifest_image *image)
+{
+    char from[LOG_PATH_MAX], to[LOG_PATH_MAX];
+    struct log_name name = {.number = image->number, .run = image->run, .is_image = true};
+    log_name_write(&name, a->folder, to);
+    name.is_new = true;
+    log_name_write(&name, a->folder, from);
+    io_dir_sync(a->io, a->folder, &a->main); /* the segments' names first */
+    int64_t error = task_await_file(&a->main);
+    if (error) return disk_fails(a, error);
+    io_file_rename(a->io, from, to, &a->main);
+    error = task_await_file(&a->main);
+    return !error || disk_fails(a, error);
+}
+
+static bool add_advice(struct archive *a, const char *advice)
+{
+    size_t len = strlen(a->why);
+    snprintf(a->why + len, sizeof a->why - len, ". %s", advice);
+    return false;
+}
+
+static bool fetch_files(struct archive *a, const struct manifest_image *image)
+{
+    static const char earlier[] = "`--restore-at` with an earlier time may do without that";
+    enum read_result result = read_image(a, image, write_bytes);
+    if (result != READ_SOUND) return result == READ_DAMAGED && add_advice(a, earlier);
+    result = read_log(a, image, a->settings.restore_ms, UINT64_MAX, write_bytes);
+    if (result != READ_DAMAGED) return result == READ_SOUND;
+    if (a->walk.whole.number < image->needs) return add_advice(a, earlier);
+    if (!a->settings.repairs) return add_advice(a, "Start with `--repair yes` to go on without what follows");
+    archive_say(a, CONFIG_LOG_WARNING, "In the archive, %s: what follows is left out", a->why);
+    return true;
+}
+
+/* The folder has less than the archive's newest chain: that ends here, or the folder would seem stale (A3). */
+static bool end_chain(struct archive *a, const struct manifest_image *image)
+{
+    struct manifest_head *head = &a->next.head;
+    if (image->chain == head->chain && a->walk.whole.number == head->end.number) return true;
+    head->chain++;
+    head->end = (struct walk_point){0};
+    return lead_commit(a);
+}
+
+const struct manifest_image *restore_choose(struct archive *a)
+{
+    char text[MOMENT_TEXT_MAX];
+    const struct manifest_image *image = manifest_last_image(&a->stored);
+    int64_t at_ms = a->settings.restore_ms;
+    while (image && at_ms && image->from_ms > at_ms) image = image > a->stored.images ? image - 1 : NULL;
+    if (!a->stored.head.image_count)
+        archive_fail(a, "it holds nothing");
+    else if (!image)
+        archive_fail(a, "it reaches back to %s only", moment_write(a->stored.images[0].from_ms, text));
+    return image;
+}
+
+bool restore_run(struct archive *a)
+{
+    char text[MOMENT_TEXT_MAX];
+    const struct manifest_image *chosen = restore_choose(a);
+    if (!chosen) return false;
+    const struct manifest_image image = *chosen;
+    bool is_last = chosen == manifest_last_image(&a->stored);
+    a->report.state = ARCHIVE_RESTORES;
+    a->report.restore_bytes =
+        image.bytes + (is_last ? a->stored.head.log_bytes : chosen[1].log_bytes) - image.log_bytes;
+    a->began_us = a->progress_us = a->now_us;
+    archive_say(a, CONFIG_LOG_NOTICE, "Restoring from the archive: %.1f MB, with the image of %s",
+                (double)a->report.restore_bytes / 1e6, moment_write(image.from_ms, text));
+    bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
+    task_close(&a->main);
+    if (!is_here || (a->self.term && !(end_chain(a, &image) && lead_store_ticket(a))) ||
+        !name_image(a, &image))
+        return false;
+    a->report.restore_bytes = a->report.restored_bytes;
+    archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
+                (double)(a->now_us - a->began_us) / 1e6, moment_write(a->walk.whole.time_ms, text));
+    return true;
+}

@@ -1,0 +1,76 @@
+/* See verify.h. */
+#include "server/verify.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "archive/archive.h"
+#include "log/recover.h"
+#include "server/server.h"
+#include "shard/shard.h"
+
+struct player {
+    struct log_replay replay;
+    bool is_in_log;
+};
+
+static void say(void *context, enum config_log level, const char *sentence)
+{
+    server_log(level, "%s", sentence);
+}
+
+static bool play(void *context, bool is_image, const uint8_t *blocks, size_t len,
+                 char why[ARCHIVE_SENTENCE_MAX])
+{
+    struct player *player = context;
+    char reason[LOG_REASON_MAX] = "a block is not whole";
+    if (!is_image && !player->is_in_log)
+        player->replay.number = 0; /* an image's blocks have numbers of their own */
+    player->is_in_log = !is_image;
+    for (int64_t n; len; blocks += n, len -= (size_t)n) {
+        if ((n = log_replay(&player->replay, blocks, len, reason)) > 0) continue;
+        snprintf(why, ARCHIVE_SENTENCE_MAX, "%.500s", reason);
+        return false;
+    }
+    return true;
+}
+
+static uint64_t count_keys(const struct node *node)
+{
+    uint64_t keys = 0;
+    for (int p = 0; p < PARTITION_COUNT; p++)
+        for (int db = 0; db < node->partitions[p]->databases; db++)
+            keys += partition_keys(node->partitions[p], (uint8_t)db);
+    return keys;
+}
+
+int verify_archive(struct node *node, const struct config *config)
+{
+    struct io *io = shard_io(node->shards[0]);
+    struct player player = {.replay = {.partitions = node->partitions, .end = PARTITION_COUNT}};
+    const struct archive_host host = {
+        .context = &player, .environment = node->host.environment, .say = say, .play = play};
+    char error[ARCHIVE_SENTENCE_MAX] = "verify-archive needs archive-url";
+    struct archive *archive =
+        config->archive_url.len ? archive_create(&host, io, config, NULL, NULL, error) : NULL;
+    if (!archive) {
+        server_log(CONFIG_LOG_WARNING, "%s", error);
+        return 1;
+    }
+    struct prng prng;
+    prng_seed(&prng, node->random_seed);
+    struct store_env env = {.config = config,
+                            .prng = &prng,
+                            .hash_seed = node->hash_seed,
+                            .now_ms = io_realtime_us(io) / 1000,
+                            .next_expiry_ms = INT64_MAX};
+    for (int p = 0; p < PARTITION_COUNT; p++) partition_hold(node->partitions[p], &env);
+    archive_run(archive);
+    bool is_sound = archive_start(archive) == ARCHIVE_START_GOES_ON;
+    if (is_sound)
+        server_log(CONFIG_LOG_NOTICE, "The archive can be restored: %" PRIu64 " keys", count_keys(node));
+    for (int p = 0; p < PARTITION_COUNT; p++) partition_hold(node->partitions[p], NULL);
+    log_replay_free(&player.replay);
+    archive_destroy(archive);
+    return !is_sound;
+}
