@@ -82,6 +82,7 @@ static void complain(struct archive *a)
         return;
     a->complained_us = a->now_us;
     a->failures = stats->failures;
+    a->has_complained = is_failing;
 }
 
 static void count_objects(struct archive *a)
@@ -171,7 +172,7 @@ static void quit(struct archive *a)
     if (a->log) log_view(a->log, &view);
     a->quits = a->looks_again = true;
     bucket_stop(a->bucket);
-    if (a->is_shipped)
+    if (a->is_shipped && !a->main.fiber)
         archive_say(a, CONFIG_LOG_NOTICE, "The archive has everything");
     else if (view.number && state != ARCHIVE_STANDS_BY && state != ARCHIVE_READ_ONLY)
         archive_say(a, CONFIG_LOG_WARNING, "The archive lacks the last changes: they are in %s only",
@@ -197,7 +198,8 @@ static void watch(struct archive *a)
 {
     a->watched_us = a->now_us;
     if (a->has_data && a->now_us >= a->began_us + START_US) archive_decide(a, ARCHIVE_START_GOES_ON);
-    if (a->log) ship_watch(a);
+    if (!a->log) return;
+    ship_watch(a);
     complain(a);
 }
 
@@ -217,6 +219,8 @@ static void take_answers(struct archive *a)
         bool is_clear = request->outcome != BUCKET_UNKNOWN && request->outcome != BUCKET_REFUSED;
         ((struct call *)request->user)->is_out = false;
         if (is_clear && request->user != &a->mark.deletion && request->user != &a->sweeper.call) {
+            if (a->has_complained) archive_say(a, CONFIG_LOG_NOTICE, "The archive's bucket answers again");
+            a->has_complained = false;
             a->answered_us = a->now_us;
             a->failures = bucket_stats(a->bucket)->failures;
         }

@@ -91,6 +91,7 @@ enum archive_state {
 struct archive_report {
     enum archive_state state;
     uint64_t restore_bytes, restored_bytes; /* in all, about; so far */
+    int64_t restores_us;                    /* since then: monotonic; 0: it has not */
     /* All changes up to then, by the wall clock, and up to this epoch of the log can be restored from the
      * bucket alone; 0: nothing is known. */
     int64_t covered_ms;

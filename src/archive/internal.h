@@ -91,6 +91,7 @@ struct archive {
     int64_t now_us, began_us, watched_us, complained_us, progress_us; /* monotonic */
     int64_t answered_us, stopped_us; /* by the bucket, last; the log, 0: it runs */
     uint64_t failures;               /* of the bucket, that were seen */
+    bool has_complained;             /* of the bucket, since it has answered last */
     bool quits, looks_again;
     struct archive_report report;
     char why[ARCHIVE_SENTENCE_MAX]; /* the last function that returned false, unless it `quits` */
@@ -101,8 +102,8 @@ struct archive {
     struct manifest_source self; /* term 0: it is not the writer */
     uint64_t ticket;             /* manifest_head.folder; 0: the folder has none */
     uint32_t lineage;            /* of its cluster; 0: none, or not known yet */
-    int64_t newest_us;           /* then `stored` was the newest one */
-    int64_t committed_us;        /* ... and this process wrote it */
+    int64_t looked_us;           /* then there was no later one */
+    int64_t committed_us;        /* then this process began to write its last one */
     struct buffer recent;        /* room for an envelope, and the parts that are in no pack, */
     size_t told;                 /* of which so many bytes are in manifests */
     bool is_recent_cut;          /* some of those could not be read */
@@ -117,13 +118,14 @@ struct archive {
     uint64_t played;        /* their file's bytes from here on */
 
     /* ship.c */
-    uint16_t life;     /* archive_standing.life, of all that is shipped */
-    bool follows;      /* the walk is on the log, and its chain goes on */
-    bool is_overrun;   /* the log is not kept for it any more */
-    bool is_shipped;   /* all of a log that has ended */
-    uint64_t least;    /* a chain cannot begin with an older image than this */
-    int64_t asked_us;  /* for an image */
-    int64_t merged_us; /* since then `recent` grows */
+    uint16_t life;      /* archive_standing.life, of all that is shipped */
+    bool follows;       /* the walk is on the log, and its chain goes on */
+    bool is_overrun;    /* the log is not kept for it any more */
+    bool is_shipped;    /* all that was changed before the last round */
+    uint64_t least;     /* a chain cannot begin with an older image than this */
+    int64_t asked_us;   /* for an image */
+    int64_t merged_us;  /* since then `recent` grows */
+    int64_t checked_us; /* then the newest image was in the bucket */
     struct upload upload;
 
     struct mark mark; /* sweep.c */
@@ -144,7 +146,7 @@ bool task_reserve(struct task *task, struct buffer *buffer, size_t more);
 /* The result of the operation that was submitted with the task as its user. */
 int64_t task_await_file(struct task *task);
 /* 0 or -errno. */
-int64_t task_open(struct task *task, const struct archive *a, const struct log_name *name, int flags);
+int64_t task_open(struct task *task, const struct log_name *name, int flags);
 int64_t task_close(struct task *task); /* if one is open */
 
 /* Frees what the call's last request has brought, and makes a new one. */
@@ -154,6 +156,7 @@ void call_submit(struct archive *a, struct call *call);
 bool call_await(struct task *task, struct call *call);
 bool task_call(struct task *task); /* both, with its own */
 bool task_put(struct task *task, const char *name, struct buffer *object, bool if_absent); /* seals it */
+bool task_probe(struct task *task, const char *name, bool *exists);
 /* The next page of a listing, in task->call; `after` is moved to its end. */
 bool task_list(struct task *task, const char *folder, char after[BUCKET_NAME_MAX]);
 

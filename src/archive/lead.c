@@ -5,7 +5,7 @@
  * what is safe does not depend on it (A1).
  *
  * Old manifests are deleted, so a writer that has slept could create one for the second time. That takes a
- * grace at least: who has known no newest one for half as long looks whether there is a later one. */
+ * grace at least: so twice in that time a writer looks whether there is a later one than its own. */
 #include "archive/internal.h"
 
 #include <errno.h>
@@ -36,21 +36,11 @@ static bool list_highest(struct archive *a, uint64_t after, uint64_t below, uint
     return true;
 }
 
-static bool probe(struct archive *a, const char *name, bool *exists)
-{
-    struct bucket_request *request = call_prepare(&a->main.call, BUCKET_GET, name);
-    request->ranged = true;
-    request->limit = 1;
-    bool is_clear = task_call(&a->main);
-    *exists = request->outcome == BUCKET_DONE;
-    return is_clear;
-}
-
 static bool probe_manifest(struct archive *a, uint64_t number, bool *exists)
 {
     char name[BUCKET_NAME_MAX];
     manifest_name(number, name);
-    return probe(a, name, exists);
+    return task_probe(&a->main, name, exists);
 }
 
 /* `known`, if there is no later one. A listing says where to begin, gets prove. */
@@ -98,7 +88,7 @@ bool lead_look(struct archive *a)
 {
     uint64_t newest;
     for (int looks = 1;; looks++) {
-        a->newest_us = a->now_us;
+        a->looked_us = a->now_us;
         if (!find_newest(a, a->stored.number, &newest)) return false;
         if (newest) return newest == a->stored.number || read_newest(a, newest);
         if (is_empty(a)) return true;
@@ -118,12 +108,13 @@ static bool is_fenced(struct archive *a)
 static bool confirm(struct archive *a, uint64_t number)
 {
     uint64_t newest;
+    a->looked_us = a->now_us;
     return find_newest(a, number, &newest) && (newest == number || is_fenced(a));
 }
 
 static bool is_unsure(const struct archive *a)
 {
-    return a->now_us >= a->newest_us + a->settings.grace_us / 2;
+    return a->now_us >= a->looked_us + a->settings.grace_us / 2;
 }
 
 bool lead_commit(struct archive *a)
@@ -146,16 +137,14 @@ bool lead_commit(struct archive *a)
     if (is_unsure(a) && !confirm(a, next->number)) return false;
     manifest_copy(&a->stored, next);
     a->told = a->recent.len;
-    a->newest_us = a->committed_us = began_us;
+    a->committed_us = began_us;
     return true;
 }
 
 bool lead_keep(struct archive *a)
 {
     if (a->host.standing && a->now_us >= a->committed_us + a->settings.lease_us / 3) return lead_commit(a);
-    if (!is_unsure(a)) return true;
-    a->newest_us = a->now_us;
-    return confirm(a, a->stored.number);
+    return !is_unsure(a) || confirm(a, a->stored.number);
 }
 
 /* Right after a look. False, and ARCHIVE_FENCED: somebody was quicker. */

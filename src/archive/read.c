@@ -159,7 +159,8 @@ static enum read_result take_objects(struct archive *a, struct reading *r)
     struct slice body;
     while (result == READ_SOUND && !r->is_over && a->fetch.next < a->fetch.end) {
         if ((result = fetch_next(a, &body)) == READ_SOUND) result = take_parts(a, r, body);
-        if (result == READ_SOUND && a->self.term && !lead_keep(a)) result = READ_FAILED;
+        /* A member that has lost the lease may restore all the same. */
+        if (result == READ_SOUND && a->self.term && !lead_keep(a) && !a->host.standing) result = READ_FAILED;
     }
     return fetch_end(a, result);
 }

@@ -48,7 +48,7 @@ static void tell_progress(struct archive *a)
     a->progress_us = a->now_us;
     archive_say(a, CONFIG_LOG_NOTICE, "Restoring: %.0f %% of %" PRIu64 " MB are here, about %.0f s left",
                 100 * share, report->restore_bytes >> 20,
-                (double)(a->now_us - a->began_us) / 1e6 * (1 - share) / share);
+                (double)(a->now_us - a->report.restores_us) / 1e6 * (1 - share) / share);
 }
 
 static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
@@ -59,7 +59,7 @@ static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at,
     if (!a->main.file || !log_name_same(&name, &a->opened)) {
         if (!end_file(a)) return false;
         a->opened = name;
-        int64_t error = task_open(&a->main, a, &name, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE);
+        int64_t error = task_open(&a->main, &name, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE);
         if (error) return disk_fails(a, error);
     }
     io_file_write(a->main.file, &(struct io_slice){bytes, len}, 1, at, &a->main);
@@ -136,16 +136,15 @@ bool restore_run(struct archive *a)
     a->report.state = ARCHIVE_RESTORES;
     a->report.restore_bytes =
         image.bytes + (is_last ? a->stored.head.log_bytes : chosen[1].log_bytes) - image.log_bytes;
-    a->began_us = a->progress_us = a->now_us;
+    a->report.restores_us = a->progress_us = a->now_us;
     archive_say(a, CONFIG_LOG_NOTICE, "Restoring from the archive: %.1f MB, with the image of %s",
                 (double)a->report.restore_bytes / 1e6, moment_write(image.from_ms, text));
     bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
     task_close(&a->main);
-    if (!is_here || (a->self.term && !(end_chain(a, &image) && lead_store_ticket(a))) ||
-        !name_image(a, &image))
-        return false;
+    if (!is_here || (a->self.term && !end_chain(a, &image))) return false;
+    if ((!a->settings.is_read_only && !lead_store_ticket(a)) || !name_image(a, &image)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
     archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
-                (double)(a->now_us - a->began_us) / 1e6, moment_write(a->walk.whole.time_ms, text));
+                (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));
     return true;
 }

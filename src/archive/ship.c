@@ -93,7 +93,7 @@ static void upload_image(struct archive *a)
     struct upload *upload = &a->upload;
     struct log_name name = image_name(&upload->image);
     CHECK(walk_go_to(&upload->walk, &name, 0));
-    bool is_done = task_open(&a->imager, a, &name, IO_FILE_READ) == 0 && put_image(a);
+    bool is_done = task_open(&a->imager, &name, IO_FILE_READ) == 0 && put_image(a);
     task_close(&a->imager);
     free(upload->object.bytes);
     upload->object = (struct buffer){0};
@@ -216,7 +216,7 @@ static void resume_chain(struct archive *a, const struct log_view *view)
     struct log_block block;
     if (a->host.standing || a->is_recent_cut || a->is_overrun || !manifest_is_based(&a->next) ||
         end->run != view->segment.run || end->number > a->found_number ||
-        task_open(&a->main, a, &name, IO_FILE_READ) != 0) {
+        task_open(&a->main, &name, IO_FILE_READ) != 0) {
         end_chain(a, 0, NULL);
         return;
     }
@@ -304,7 +304,7 @@ static bool take_log(struct archive *a, const struct log_view *view)
     for (uint64_t end = walk->at; added == ADDED && !a->is_overrun;) {
         if (walk->at == end && !find_end(a, view, &end)) break;
         if (walk->at == end) return true;
-        if (!a->main.file && task_open(&a->main, a, &walk->file, IO_FILE_READ) != 0) break;
+        if (!a->main.file && task_open(&a->main, &walk->file, IO_FILE_READ) != 0) break;
         uint64_t at = walk->at, len = a->recent.len;
         if ((added = add_part(&a->main, walk, end, head->chain, &a->recent)) != ADDED) break;
         log_forget_read(a->log, a->main.file, at, walk->at);
@@ -357,6 +357,22 @@ static bool follow(struct archive *a, const struct log_view *view)
     return take_log(a, view);
 }
 
+/* Somebody may have emptied the bucket, or given it a rule that lets objects expire: the image goes first. */
+static bool check_image(struct archive *a)
+{
+    char name[BUCKET_NAME_MAX];
+    bool exists;
+    if (!a->follows || !manifest_is_based(&a->stored) || a->now_us < a->checked_us + a->settings.grace_us)
+        return true;
+    a->checked_us = a->now_us;
+    manifest_data_name(&manifest_last_image(&a->stored)->source, 0, name);
+    if (!task_probe(&a->main, name, &exists)) return false;
+    if (exists) return true;
+    end_chain(a, 0, "Somebody has deleted the archive's newest image");
+    a->is_recent_cut = true; /* for readers, perhaps */
+    return true;
+}
+
 enum round { ROUND_FAILED, ROUND_OVER /* the member joins anew */, ROUND_DONE };
 
 static enum round ship_round(struct archive *a, bool *is_first)
@@ -364,6 +380,7 @@ static enum round ship_round(struct archive *a, bool *is_first)
     struct archive_report *report = &a->report;
     struct log_view view;
     int64_t began_us = a->now_us, began_ms = archive_time_ms(a);
+    a->is_shipped = false;
     uint64_t epoch = await_sync(a);
     log_view(a->log, &view);
     if (a->host.standing) { /* after the view: all in it is of this life, and whole */
@@ -377,8 +394,9 @@ static enum round ship_round(struct archive *a, bool *is_first)
     if (*is_first && a->host.standing && !epoch) view.number = 0;
     if (view.number && *is_first) resume_chain(a, &view);
     *is_first &= !view.number;
-    if ((view.number && !follow(a, &view)) || !commit(a)) return ROUND_FAILED;
-    if (view.number && epoch && a->follows && manifest_is_based(&a->stored)) {
+    if (!check_image(a) || (view.number && !follow(a, &view)) || !commit(a)) return ROUND_FAILED;
+    a->is_shipped = view.number && epoch && a->follows && manifest_is_based(&a->stored);
+    if (a->is_shipped) {
         report->covered_us = began_us;
         report->covered_ms = began_ms;
         report->covered_epoch = epoch;
@@ -408,10 +426,10 @@ static bool ship_rounds(struct archive *a)
 bool ship_run(struct archive *a)
 {
     a->report.state = ARCHIVE_SHIPS;
-    a->merged_us = a->now_us;
+    a->merged_us = a->checked_us = a->now_us;
     a->life = 0;
     bool has_ended = ship_rounds(a);
-    a->is_shipped = has_ended && a->follows && manifest_is_based(&a->stored);
+    a->is_shipped &= has_ended && archive_is_last(a);
     end_chain(a, 0, NULL);
     return has_ended;
 }

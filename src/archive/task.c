@@ -81,12 +81,12 @@ int64_t task_await_file(struct task *task)
     return task->file_result;
 }
 
-int64_t task_open(struct task *task, const struct archive *a, const struct log_name *name, int flags)
+int64_t task_open(struct task *task, const struct log_name *name, int flags)
 {
     char path[LOG_PATH_MAX];
     CHECK(!task->file);
-    log_name_write(name, a->folder, path);
-    task->file = io_file_open(a->io, path, flags, task);
+    log_name_write(name, task->archive->folder, path);
+    task->file = io_file_open(task->archive->io, path, flags, task);
     int64_t error = task_await_file(task);
     if (error) task->file = NULL;
     return error;
@@ -155,6 +155,16 @@ bool task_put(struct task *task, const char *name, struct buffer *object, bool i
     request->body_len = object->len;
     request->if_absent = if_absent;
     return task_call(task);
+}
+
+bool task_probe(struct task *task, const char *name, bool *exists)
+{
+    struct bucket_request *request = call_prepare(&task->call, BUCKET_GET, name);
+    request->ranged = true;
+    request->limit = 1;
+    bool is_clear = task_call(task);
+    *exists = request->outcome == BUCKET_DONE;
+    return is_clear;
 }
 
 bool task_list(struct task *task, const char *folder, char after[BUCKET_NAME_MAX])

@@ -18,7 +18,8 @@ bool walk_go_to(struct walk *walk, const struct log_name *file, uint64_t at)
 {
     const struct walk_point *whole = &walk->whole;
     if (log_name_same(file, &walk->file)) {
-        if (at != walk->at && at == whole->bytes && !file->is_image) walk_resume(walk, whole);
+        if (at != walk->at && at == whole->bytes && whole->segment == file->number && !file->is_image)
+            walk_resume(walk, whole);
         return at == walk->at;
     }
     bool follows = !file->is_image && !walk->file.is_image && file->run == whole->run &&

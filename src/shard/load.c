@@ -423,7 +423,8 @@ void load_progress(const struct node *node, int64_t now_monotonic_us, struct loa
     uint64_t total = (is_held ? fetched.restore_bytes : loading->total_bytes) + fetched.restore_bytes;
     uint64_t read = atomic_load(&loading->read_bytes) / loading->shards + fetched.restored_bytes;
     if (read > total) read = total; /* a snapshot with commands behind it was read on a little too far */
-    double took_s = (double)(now_monotonic_us - loading->started_monotonic_us) / 1e6;
+    int64_t began_us = fetched.restores_us ? fetched.restores_us : loading->started_monotonic_us;
+    double took_s = (double)(now_monotonic_us - began_us) / 1e6;
     *out = (struct load_progress){.total_bytes = total, .loaded_bytes = read, .left_s = -1};
     out->percent = total ? 100 * (double)read / (double)total : is_held ? 0 : 100;
     if (read) out->left_s = (int64_t)(took_s * (double)(total - read) / (double)read);

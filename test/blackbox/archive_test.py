@@ -2,11 +2,12 @@
 """The archive, in a folder (file://): machines that are lost, two writers, a bucket that is away, objects that are
 damaged, going back in time, what is deleted, clusters.
 
-WEFT_KILLS=100: so many machines are lost under load (default 4)."""
+WEFT_KILLS=100: so many machines are lost under load (default 4), and the slow tests run, too: `make archive`."""
 import datetime
 import glob
 import os
 import random
+import resource
 import shutil
 import subprocess
 import sys
@@ -23,6 +24,7 @@ import server as servers  # noqa: E402
 
 suite = Suite('archive')
 KILLS = int(os.environ.get('WEFT_KILLS', '4'))
+slow = suite.test if KILLS > 4 else lambda function: None
 SMALL = ('--archive-object-size', '16kb')
 
 
@@ -482,6 +484,33 @@ def a_damaged_disk_does_not_reach_the_bucket(t):
 
 
 @suite.test
+def a_log_that_begins_anew_is_followed(t):
+    """The disk was full; without `appendonly` writes go on."""
+    bucket = Bucket(t)
+    s = bucket.node()
+    write(s, 1000)
+    shipped(s)
+    resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (100000, -1))
+    wait_until(lambda: write(s) or s.info()['aof_last_write_status'] == 'err', 10, 'the log fails')
+    equal(s.conn()('SET', 'unlogged', 1), b'OK')
+    resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (-1, -1))
+    equal(shipped(s), bucket.digest())
+    equal(field(s, 'images'), '2')
+
+
+@suite.test
+def a_bucket_that_was_emptied_fills_again(t):
+    bucket = Bucket(t, '--archive-grace', '300ms')
+    s = bucket.node()
+    write(s)
+    shipped(s)
+    for path in bucket.objects('*'):
+        os.remove(path)
+    wait_until(lambda: b'Somebody has deleted' in s.log(), 10, 'it notices')
+    equal(shipped(s), bucket.digest())
+
+
+@suite.test
 def a_restore_that_was_broken_off_is_no_data(t):
     bucket = Bucket(t, *SMALL)
     s = bucket.node()
@@ -544,6 +573,62 @@ def one_member_archives_and_a_cluster_is_restored(t):
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % count)
         equal(shipped(cluster.nodes[writer_of(cluster)]), bucket.digest())
     equal(bucket.verify()[0], 0)
+
+
+@suite.test
+def members_that_have_their_disks_and_one_that_restores(t):
+    """All end at once, and the bucket is behind; nothing counts twice, and nothing is lost."""
+    bucket = Bucket(t, '--archive-lease', '300ms', '--appendonly', 'yes', '--appendfsync', 'always')
+    with Cluster(t, 3, args=bucket.args) as cluster:
+        count = work(cluster)
+        shipped(cluster.nodes[writer_of(cluster)])
+        bucket.leave()
+        count += work(cluster)
+        wiped = random.choice((1, 2, 3))
+        for s in cluster.nodes.values():
+            s.kill()
+        bucket.come_back()
+        at_once(lambda node: cluster.add(node) if node == wiped else cluster.nodes[node].start(), (1, 2, 3))
+        cluster.wait_joined()
+        true(int(field(cluster.nodes[wiped], 'restored_bytes')) > 0, 'it has restored')
+        count += work(cluster)
+        equal(cluster.wait_equal()[b'counter'][1], b'%d' % count)
+        equal(shipped(cluster.nodes[writer_of(cluster)]), bucket.digest())
+
+
+@slow
+def a_member_that_is_cut_off_loses_the_lease(t):
+    bucket = Bucket(t, '--archive-lease', '300ms')
+    with Cluster(t, 3, args=bucket.args) as cluster:
+        first = writer_of(cluster)
+        cluster.network.isolate(first)
+        wait_until(lambda: writers_of(cluster) not in ([], [first]), 20, 'one of the others writes')
+        wait_until(lambda: first not in writers_of(cluster), 20, 'the first one knows')
+        second = cluster.nodes[writer_of(cluster)]
+        write(second)
+        equal(shipped(second), bucket.digest())
+        cluster.network.heal()
+        cluster.wait_equal()
+        second.stop()
+        cluster.nodes = {node: s for node, s in cluster.nodes.items() if s is not second}
+        equal(shipped(cluster.nodes[writer_of(cluster)]), bucket.digest())
+
+
+@suite.test
+def a_cluster_leaves_other_data_alone(t):
+    bucket = Bucket(t, '--archive-lease', '100ms')
+    s = bucket.node()
+    write(s)
+    shipped(s)
+    s.stop()
+    before = bucket.contents()
+    member = t.start(args=['--durable', '--cluster-node-id', 1, '--cluster-port', servers.free_port(),
+                           '--cluster-secret', 'shared'])
+    wait_until(lambda: member.conn().call('SET', 'a', 1)[0] == '+', 10, 'it serves')
+    member.args += bucket.args
+    member.restart()
+    wait_until(lambda: b'other data than this cluster' in member.log(), 10, 'it says so')
+    equal((field(member, 'state'), bucket.contents()), ('fenced', before))
 
 
 if __name__ == '__main__':

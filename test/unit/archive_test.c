@@ -79,8 +79,8 @@ static void pieces_may_end_anywhere(void **state)
         assert_int_equal(walk_take(&walk, bytes, at), at);
         size_t blocks = at / BLOCK, whole = blocks ? (blocks - 1) / 2 * 2 + 1 : 0;
         assert_int_equal(walk.whole.bytes, whole * BLOCK);
-        size_t again = at % 2 ? at : walk.whole.bytes; /* as a writer that has restarted */
-        assert_false(walk_go_to(&walk, &first, at + 1));
+        size_t again = at % 2 || !whole ? at : walk.whole.bytes; /* as a writer that has restarted */
+        assert_false(walk_go_to(&walk, &first, at + 1) || (at && walk_go_to(&walk, &first, 0)));
         assert_true(walk_go_to(&walk, &first, again));
         assert_int_equal(walk_take(&walk, bytes + again, sizeof bytes - again), sizeof bytes - again);
         assert_int_equal(walk.whole.number, 14);
