@@ -153,10 +153,12 @@ tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py
 network: deps-test build/weft-server
 	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/network_test.py --shards 2
 
-#: migration           moves in from Redis 7.0, 8.0 and Valkey 9, live, with COMMANDS=500000 random ones each, from SEED
+#: migration           moves in from Redis 7.0, 8.0 and Valkey 9 and back, live, with COMMANDS=500000 random ones each, from SEED
 migration: COMMANDS ?= 500000
 migration: deps-test build/weft-server
 	WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) $(PY) test/blackbox/replica_test.py --shards 4
+	for shards in 1 4; do WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) \
+	    $(PY) test/blackbox/followers_test.py --shards $$shards || exit 1; done
 
 #: upgrade             nodes of an earlier version in one cluster with this one's; builds that once, in a minute
 upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2

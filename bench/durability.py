@@ -8,6 +8,8 @@ always   50 connections, one SET each, `appendfsync always`: replies a second; h
 price    CPU that the log adds to a SET of 64 bytes, 16 in flight, `appendfsync everysec`, and bytes on disk for each
 save     1 M keys: the memory that a save takes while all of them are written anew, the longest answer meanwhile
 load     ... and the CPU for each key when the server starts with them
+followed 1 M keys are copied by a Redis 8.0 that becomes its replica, while 20,000 SETs a second go on: how long that
+         takes, the memory, the longest answer; then the CPU that the replica adds to a SET, 16 in flight
 pauses   the longest turn of the event loop while it saves and is written to, in CPU time of its thread
          (preload/turns.c), and how many took more than 2 ms. 1 M keys; then also a sorted set and a list of --elements
          each, in use; then these are deleted in the middle of a save. In a virtual machine that clock also shows what
@@ -26,7 +28,7 @@ import tempfile
 import threading
 import time
 
-from servers import ROOT, SERVER_CORE, Server, Spec, find_peers, weft_spec
+from servers import LOAD_CORE, ROOT, SERVER_CORE, Server, Spec, find_peers, weft_spec
 
 SET = ['--mix', 'set:1', '--keys', 1000000, '--value-size', 64]
 KEYS = 1000000
@@ -140,27 +142,59 @@ def tree_private(pid):
     return total / 1024
 
 
+@contextlib.contextmanager
+def more_memory(server):
+    """Yields [MB before, the most]; the second is there at the end."""
+    figures, done = [tree_private(server.pid)] * 2, threading.Event()
+
+    def watch():
+        while not done.wait(0.02):
+            figures[1] = max(figures[1], tree_private(server.pid))
+    watcher = threading.Thread(target=watch)
+    watcher.start()
+    yield figures
+    done.set()
+    watcher.join()
+
+
 def save(specs, options):
     for spec in specs:
         with Server(spec) as server:
             server.load(*SET, '--requests', 0, '--preload=string')
-            before = tree_private(server.pid)
-            most, done = [before], threading.Event()
-
-            def watch():
-                while not done.is_set():
-                    most[0] = max(most[0], tree_private(server.pid))
-                    time.sleep(0.02)
-            watcher = threading.Thread(target=watch)
-            watcher.start()
-            server.ask('BGSAVE')
-            run = server.load(*SET, '--pipeline', 16, '--dist', 'sequential', '--requests', 3 * KEYS)['run']
-            while 'rdb_bgsave_in_progress:1' in server.ask('INFO', 'persistence'):
-                time.sleep(0.05)
-            done.set()
-            watcher.join()
+            with more_memory(server) as mb:
+                server.ask('BGSAVE')
+                run = server.load(*SET, '--pipeline', 16, '--dist', 'sequential', '--requests', 3 * KEYS)['run']
+                while 'rdb_bgsave_in_progress:1' in server.ask('INFO', 'persistence'):
+                    time.sleep(0.05)
             print('save     %-8s %4.0f MB of data, %4.0f MB more while it saves   longest answer %.1f ms' % (
-                spec.name, before, most[0] - before, run['latency_us']['max'] / 1000))
+                spec.name, mb[0], mb[1] - mb[0], run['latency_us']['max'] / 1000))
+
+
+def followed(specs, options):
+    [redis] = find_peers(['redis8'])
+    redis.cores = LOAD_CORE
+
+    def ns(server):
+        before = server.cpu_ns()
+        server.load(*SET, '--pipeline', 16, '--requests', SETS)
+        return (server.cpu_ns() - before) / SETS
+
+    for spec in specs:
+        with Server(spec) as server, Server(redis) as replica:
+            server.ask('CONFIG', 'SET', 'repl-diskless-sync-delay', '0')
+            server.load(*SET, '--requests', 0, '--preload=string')
+            plain = statistics.median(ns(server) for _ in range(options.rounds))
+            longest_us, began = 0, time.monotonic()
+            with more_memory(server) as mb:
+                replica.ask('REPLICAOF', '127.0.0.1', str(server.port))
+                while 'master_link_status:up' not in replica.ask('INFO', 'replication'):
+                    run = server.load(*SET, '--open-rate', 20000, '--warmup', 0, '--duration', 0.25)['run']
+                    longest_us = max(longest_us, run['latency_us']['max'])
+            took_s = time.monotonic() - began
+            more = statistics.median(ns(server) for _ in range(options.rounds)) - plain
+            print('followed %-8s copied in %.1f s, %3.0f MB more than %3.0f, longest answer %4.1f ms   '
+                  'SET %4.0f ns, the replica %+4.0f ns' % (spec.name, took_s, mb[1] - mb[0], mb[0], longest_us / 1000,
+                                                          plain, more), flush=True)
 
 
 def load(specs, options):
@@ -280,11 +314,11 @@ def main():
     parser.add_argument('--sync-us', type=int, default=0, help='what each sync of "always" takes more')
     parser.add_argument('--shards', type=int, default=1)
     parser.add_argument('--elements', type=int, default=10000000, help='of each large collection of "pauses"')
-    parser.add_argument('sections', nargs='*', default=['always', 'price', 'save', 'load', 'pauses'])
+    parser.add_argument('sections', nargs='*', default=['always', 'price', 'save', 'load', 'followed', 'pauses'])
     options = parser.parse_args()
     specs = [weft_spec('weft', options.shards)] + find_peers(filter(None, options.peers.split(',')))
     for section in options.sections:
-        {'always': always, 'price': price, 'save': save, 'load': load, 'pauses': pauses}[section](specs, options)
+        {f.__name__: f for f in (always, price, save, load, followed, pauses)}[section](specs, options)
 
 
 if __name__ == '__main__':

@@ -66,6 +66,9 @@ SUITES = [
     ('dump', 300, 'test/blackbox/dump_test.py --server {server} --shards 2', False),
     ('load', 300, 'test/blackbox/load_test.py --server {server} --shards 3', False),
     ('replica', 400, 'test/blackbox/replica_test.py --server {server} --shards 2', False),
+    ('followers-1', 400, 'test/blackbox/followers_test.py --server {server} --shards 1 redis_7_follows '
+     'redis_8_and_valkey_9_follow', False),
+    ('followers-4', 400, 'test/blackbox/followers_test.py --server {server} --shards 4', False),
     ('script', 300, 'test/blackbox/script_test.py --server {server}', False),
     ('eval-1', 300, 'test/blackbox/eval_test.py --server {server} --shards 1', False),
     ('eval-4', 300, 'test/blackbox/eval_test.py --server {server} --shards 4', False),

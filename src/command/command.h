@@ -50,6 +50,7 @@ struct command_wait {
     uint64_t epoch;       /* the log has to be durable up to there (shard/persist_commands.c); 0: no matter */
     uint32_t image;       /* that has to be written; 0: none */
     int64_t peers;        /* so many have to have what the session has changed (shard/peers_commands.c) */
+    uint64_t offset;      /* ... followers: all before this (shard/followers.h) */
     uint32_t seen;        /* `state` has so many entries of a token (cluster/token.h): all has to be here */
 };
 

@@ -171,7 +171,7 @@ struct config {
     int64_t replica_announce_port, replica_priority, repl_timeout_s;
     bool replica_read_only, replica_serve_stale_data, replica_ignore_maxmemory, replica_announced;
     int64_t repl_ping_period_s, repl_backlog_size, repl_backlog_disk_size, repl_backlog_ttl_s;
-    int64_t min_replicas_to_write, min_replicas_max_lag_s;
+    int64_t min_replicas_to_write, min_replicas_max_lag_s, shutdown_timeout_s;
     bool repl_field_deadlines;
     /* data */
     int64_t databases;

@@ -227,6 +227,7 @@ static bool begin(struct node *node, const struct config *config, struct export 
 static void stop(struct node *node, struct export *export)
 {
     server_log(CONFIG_LOG_WARNING, "Received a signal, scheduling shutdown...");
+    if (atomic_load(&node->stop) || atomic_load(&node->last_image)) atomic_store(&node->stops_now, true);
     if (export)
         export_cancel(export);
     else /* the second one does not wait */

@@ -18,6 +18,7 @@ static void put_flags(struct reply *out, const struct session *s)
     size_t n = 0;
     if (s->flags & SESSION_MONITOR) text[n++] = 'O';
     if (s->flags & SESSION_MASTER) text[n++] = 'M';
+    if (s->flags & SESSION_FOLLOWER) text[n++] = 'S';
     if (s->flags & SESSION_LISTENS) text[n++] = 'P';
     if (s->in_multi) text[n++] = 'x';
     if (s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS) text[n++] = 'b';
@@ -116,6 +117,7 @@ enum client_type client_type_named(struct slice name)
 enum client_type client_type(const struct session *session)
 {
     if (session->flags & SESSION_MASTER) return CLIENT_TYPE_MASTER;
+    if (session->flags & SESSION_FOLLOWER) return CLIENT_TYPE_REPLICA;
     return session->flags & SESSION_LISTENS ? CLIENT_TYPE_PUBSUB : CLIENT_TYPE_NORMAL;
 }
 

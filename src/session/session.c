@@ -29,6 +29,7 @@ void session_destroy(struct session *s)
     reply_free(&s->multi.later);
     free(s->multi.items);
     free(s->watches);
+    free(s->wish);
     resp_parser_reset(&s->parser);
     reply_free(&s->out);
     free(s->sending);

@@ -63,6 +63,7 @@ enum session_flag {
     SESSION_GUEST = 1 << 21,        /* let in without login, as long as nobody needs a password */
     SESSION_BEHIND = 1 << 22,       /* its script or transaction goes on with the rights that it began with */
     SESSION_MASTER = 1 << 23,       /* runs what this node's master sends (shard/replica.h) */
+    SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (shard/followers.h) */
 };
 
 /* A queued command of MULTI; arguments are packed behind it. */
@@ -83,6 +84,7 @@ struct session_unit {
         int64_t since_ms; /* its stamps are not older */
         uint16_t replica;
     } untold;
+    struct feed_unit *unfed; /* ... and for followers; malloc'ed, or NULL */
 };
 
 struct session_multi {
@@ -169,6 +171,7 @@ struct session {
     uint64_t watch_bytes; /* of names */
     uint32_t watch_void; /* the first so many count no more: given up, when their partitions are held again */
     struct session_subscribed subscribed;
+    struct follower_wish *wish; /* what it has said by REPLCONF and PSYNC; malloc'ed, or NULL */
     /* identity and statistics */
     /* on its way to another shard */
     io_socket moving_socket; /* IO_SOCKET_NONE unless it is detached already */

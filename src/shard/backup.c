@@ -242,7 +242,8 @@ static bool write_all(struct backup *b)
     struct partition *memory = aligned_alloc(64, step * sizeof *memory);
     if (!memory) return fail(b, "loading", -ENOMEM);
     b->written = b->synced = 0;
-    export_write_head(&b->writer, b->node, peers_time_us(b->node, b->io), b->has_timed_hashes);
+    export_write_head(&b->writer, b->node, peers_time_us(b->node, b->io),
+                      b->has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : export_version(b->node));
     bool good = true;
     for (unsigned p = 0; p < PARTITION_COUNT && good; p += step)
         good = pass(b, memory, p, p + step < PARTITION_COUNT ? p + step : PARTITION_COUNT);

@@ -1,5 +1,6 @@
 /* Clients: sessions as connections: accepted on shard 0, served where there are fewest, closed, limited,
  * moved. */
+#include "shard/followers.h"
 #include "shard/persist.h"
 #include "shard/pubsub.h"
 #include "shard/take.h"
@@ -266,6 +267,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     if (!finish_unit(shard, s)) return;
     scatter_free(s); /* it was closed before it could look */
     if (!give_up_all(shard, s)) return;
+    if (UNLIKELY(s->flags & SESSION_FOLLOWER)) followers_forget(s);
     unlink_session(shard, s);
     bool counted = s->id != 0;
     if (s->out.begin) {
@@ -388,7 +390,7 @@ static void enforce_output_limit(struct shard *shard, struct session *s)
     const struct config_output_limit *limit =
         &shard->config.output_limit[listens ? CONFIG_CLIENT_PUBSUB : CONFIG_CLIENT_NORMAL];
     if (UNLIKELY(!(s->flags & SESSION_AUTHENTICATED))) limit = &stranger;
-    if (LIKELY(!limit->hard_bytes && !limit->soft_bytes)) return;
+    if (LIKELY(!limit->hard_bytes && !limit->soft_bytes) || s->flags & SESSION_FOLLOWER) return;
     uint64_t bytes = session_output_bytes(s);
     bytes =
         bytes > REPLY_POOL_BYTES ? bytes - REPLY_POOL_BYTES : 0; /* as in Redis, the first buffer is free */
@@ -629,6 +631,7 @@ void clients_take_session(struct shard *shard, struct session *s, io_socket sock
     }
     users_meet(shard, s);
     pubsub_meet(shard, s);
+    if (s->flags & SESSION_FOLLOWER) shard->leads = shard->follower_comes = true;
     if (s->tail_len && !MUTANT(moved_session_sleeps)) shard_set_ready(shard, s);
     if (reply_len(&s->out)) shard_want_output(shard, s);
 }
@@ -648,7 +651,7 @@ static bool is_idle(const struct session *s)
 {
     bool is_due = s->flags & (SESSION_READY | SESSION_OUTPUT);
     bool waits = s->block && s->block != SESSION_WAITS_OUTPUT;
-    return !waits && !(s->flags & (SESSION_MONITOR | SESSION_LISTENS)) &&
+    return !waits && !(s->flags & (SESSION_MONITOR | SESSION_LISTENS | SESSION_FOLLOWER)) &&
            (!is_due || MUTANT(idle_though_answered));
 }
 

@@ -450,6 +450,7 @@ static enum verdict carry(struct shard *shard, struct session *session)
     if (done) return DONE;
     MARK("dispatch.carries");
     if (UNLIKELY(shard->untold)) peers_unit_ends(shard);
+    if (UNLIKELY(shard->unfed)) followers_unit_ends(shard);
     if (UNLIKELY(shard->unlogged)) persist_unit_ends(shard);
     if (UNLIKELY(shard->env.has_effects))
         wait_unit_ends(shard, &session->held); /* a target that had expired */
@@ -589,6 +590,7 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
             take_account(shard, shard->node->partitions[p]);
     }
     if (UNLIKELY(shard->untold)) peers_unit_ends(shard);
+    if (UNLIKELY(shard->unfed)) followers_unit_ends(shard);
     if (UNLIKELY(shard->unlogged)) persist_unit_ends(shard); /* a shard that is alone gives nothing back */
     if (shard->excludes) take_end_exclusive(shard, &used);
     take_end(shard, session);
@@ -599,6 +601,7 @@ static bool is_paused(struct shard *shard, const struct session *session, const 
 {
     if (LIKELY(!shard->pause_until_us)) return false;
     if (command->flags & COMMAND_UNPAUSED) return false; /* Redis lets this wait, too */
+    if (session->flags & SESSION_FOLLOWER && command->handler == cmd_replconf) return false;
     if (shard->pause_until_us <= shard->now_monotonic_us) return false;
     unsigned flags = command->flags;
     if (is_exec(command)) flags |= session->multi.any_flags;

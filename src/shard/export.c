@@ -29,7 +29,7 @@ struct export
 
 /* ---- the bytes ---- */
 
-static struct partition_tally count(const struct node *node, uint8_t db)
+struct partition_tally export_count(const struct node *node, uint8_t db)
 {
     struct partition_tally sum = {0}, one;
     for (int p = 0; p < PARTITION_COUNT; p++) {
@@ -47,13 +47,18 @@ static void write_number(struct rdb_file_writer *writer, struct slice name, int6
     rdb_file_write_note(writer, name, (struct slice){text, number_format_i64(text, value)});
 }
 
+uint16_t export_version(const struct node *node)
+{
+    for (unsigned db = 0; db < node->partitions[0]->databases; db++)
+        if (export_count(node, (uint8_t)db).timed_hashes > 0) return RDB_FILE_VERSION_DEADLINES;
+    return RDB_FILE_VERSION;
+}
+
 void export_write_head(struct rdb_file_writer *writer, const struct node *node, int64_t now_us,
-                       bool has_timed_hashes)
+                       uint16_t version)
 {
     const struct rdb_writer *libraries = &node->loading.libraries;
-    for (unsigned db = 0; db < node->partitions[0]->databases; db++)
-        has_timed_hashes |= count(node, (uint8_t)db).timed_hashes > 0;
-    rdb_file_write_begin(writer, has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : RDB_FILE_VERSION, true);
+    rdb_file_write_begin(writer, version, true);
     rdb_file_write_note(writer, SLICE("weft-ver"), SLICE(COMMAND_WEFT_VERSION));
     write_number(writer, SLICE("ctime"), now_us / 1000000);
     write_number(writer, SLICE("used-mem"), node_memory(node));
@@ -69,7 +74,7 @@ static void write_key(void *context, struct entry *entry)
 
 static void begin_database(struct export *e)
 {
-    struct partition_tally tally = count(e->shard->node, (uint8_t)e->db);
+    struct partition_tally tally = export_count(e->shard->node, (uint8_t)e->db);
     if (tally.keys)
         rdb_file_write_sizes(&e->writer, e->db, tally.keys, tally.expires);
     else
@@ -109,7 +114,8 @@ static void done(struct shard *shard, struct file_wait *wait, int64_t result)
 static void write_out(struct export *e)
 {
     rdb_writer_clear(&e->writer.out);
-    if (e->next == BEGIN) export_write_head(&e->writer, e->shard->node, e->shard->now_us, false);
+    const struct node *node = e->shard->node;
+    if (e->next == BEGIN) export_write_head(&e->writer, node, e->shard->now_us, export_version(node));
     e->next = write_some(e) ? WRITE : SYNC;
     if (e->next == SYNC) rdb_file_write_end(&e->writer);
     if (e->writer.out.failed) e->error = -ENOMEM;

@@ -20,9 +20,12 @@ void export_step(struct export *export); /* after each turn */
 void export_cancel(struct export *export);
 void export_end(struct export *export); /* the node has stopped */
 
-/* How a snapshot of the node begins: its version, what it says of itself, functions. `has_timed_hashes`: even
- * if the node has none any more. */
+/* Any thread, of about now: keys, those with deadlines and hashes with such fields in a database; the oldest
+ * of Redis's versions that can have all of the node. */
+struct partition_tally export_count(const struct node *node, uint8_t db);
+uint16_t export_version(const struct node *node);
+/* How a snapshot of the node begins: its version, what it says of itself, functions. */
 void export_write_head(struct rdb_file_writer *writer, const struct node *node, int64_t now_us,
-                       bool has_timed_hashes);
+                       uint16_t version);
 
 #endif

@@ -190,6 +190,12 @@ struct shard {
     /* following a master (replica.h) */
     uint8_t role;            /* enum replica_role */
     struct replica *replica; /* shard 0, while it has to do with one */
+    /* followers (followers.h) */
+    bool feeds, unfed; /* what it changes goes to them; the unit that runs has changed something */
+    bool changes_all;  /* ... by a command that they get as it is */
+    bool awaits_followers, awaits_followers_anew; /* WAIT */
+    bool leads, follower_comes;                   /* shard 0: there is something to do for them, */
+    int64_t leads_at_us;                          /* at the latest then; monotonic */
     /* telemetry (meter.c) */
     struct command_stats *command_stats; /* by command id */
     struct error_stats errors;
@@ -210,6 +216,7 @@ struct shard {
         uint64_t turns, busy_us, command_us, cron_us;
         uint64_t evict_cycles, over_limit_us, expire_cycles, expire_us, expire_cut;
         uint64_t output_limit_closed, query_limit_closed, evicted_clients, flushed_keys;
+        uint64_t full_syncs, partial_syncs, refused_partial_syncs, followed_bytes;
         uint64_t denied[ACL_VERDICTS]; /* logins, commands, keys, channels */
     } stats;
 };
@@ -254,6 +261,9 @@ void persist_unit_ends(struct shard *shard); /* shard->unlogged, and all that wa
 /* ---- peers.c ---- */
 void peers_unit_ends(struct shard *shard); /* shard->untold, and all that was changed is still held */
 
+/* ---- followers.c ---- */
+void followers_unit_ends(struct shard *shard); /* shard->unfed, and all that was changed is still held */
+
 /* ---- wait.c: clients that wait for keys ---- */
 /* A unit that has effects (env.has_effects) ends; all `held` are its own, and still held. Serves who waits
  * for what it has changed. True: its last command has nothing to answer yet, and its client waits. */
@@ -275,6 +285,8 @@ bool wait_forget(struct shard *shard, struct session *session);
 bool wait_ends_with_client(const struct session *session);
 /* Answers a command that waits for no key, with a text in RESP. */
 void wait_answer_now(struct shard *shard, struct waiter *waiter, const char *text);
+/* WAIT: other nodes that have what the session has changed, and followers that have come to `offset`. */
+int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset);
 /* CLIENT UNBLOCK. False: it does not wait, or is being served. */
 bool wait_unblock(struct shard *shard, struct session *session, bool with_error);
 

@@ -1,6 +1,7 @@
 /* Commands on whole databases: DBSIZE, FLUSHALL, FLUSHDB, SWAPDB. They run with every partition held (route
  * "all"), so they are exact and atomic on any number of shards, and right inside MULTI. Tests:
  * test/blackbox/server_commands_test.py. */
+#include "shard/followers.h"
 #include "shard/internal.h"
 
 static uint64_t keys_of(const struct command_context *ctx, uint8_t db)
@@ -37,9 +38,11 @@ void cmd_flushall(struct command_context *ctx)
 {
     if (!flush_arguments_are_good(ctx)) return;
     for (uint16_t db = 0; db < ctx->config->databases; db++) count_flushed(ctx, (uint8_t)db);
+    followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < ctx->partitions[p]->databases; db++)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
+    followers_end_all(ctx->shard, 0, &SLICE("FLUSHALL"), 1);
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
     reply_ok(ctx->reply);
 }
@@ -48,7 +51,9 @@ void cmd_flushdb(struct command_context *ctx)
 {
     if (!flush_arguments_are_good(ctx)) return;
     count_flushed(ctx, ctx->db);
+    followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++) mutate_flush(ctx->partitions[p], ctx->db);
+    followers_end_all(ctx->shard, ctx->db, &SLICE("FLUSHDB"), 1);
     reply_ok(ctx->reply);
 }
 
@@ -71,8 +76,10 @@ void cmd_swapdb(struct command_context *ctx)
         reply_error(ctx->reply, "ERR DB index is out of range");
         return;
     }
+    followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         mutate_swap_databases(ctx->partitions[p], (uint8_t)a, (uint8_t)b);
+    followers_end_all(ctx->shard, 0, (const struct slice[]){SLICE("SWAPDB"), ctx->argv[1], ctx->argv[2]}, 3);
     ctx->env->stats.dirty++;
     reply_ok(ctx->reply);
 }

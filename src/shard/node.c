@@ -6,6 +6,7 @@
 #include "acl/acl.h"
 #include "log/log.h"
 #include "script/script.h"
+#include "shard/followers.h"
 #include "shard/load.h"
 #include "shard/shard.h"
 
@@ -73,13 +74,15 @@ int64_t node_log_memory(const struct node *node)
 
 int64_t node_memory(const struct node *node)
 {
-    return atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed) + node_log_memory(node);
+    return atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed) + node_log_memory(node) +
+           (int64_t)followers_memory(node);
 }
 
 void node_destroy(struct node *node)
 {
     if (!node) return;
     load_end(node);
+    followers_free(node);
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (node->partitions[p]) partition_destroy(node->partitions[p]);
     free(node->partition_array);

@@ -26,6 +26,7 @@
 struct acl;
 struct archive;
 struct cluster;
+struct followers;
 struct log;
 struct log_saves;
 struct node;
@@ -202,11 +203,13 @@ struct node {
     _Atomic uint64_t log_waiters; /* shards that wait for it, a bit each */
     _Atomic uint32_t last_image;  /* when it is written the node stops; 0: it does not */
     _Atomic bool stops_anyway;    /* ... also if that fails: SHUTDOWN FORCE */
+    _Atomic bool stops_now;       /* it does not wait for followers: SHUTDOWN NOW */
     _Atomic bool units_are_void;  /* the node stops in the middle of a script: nothing is logged any more */
     _Atomic bool log_knocks;      /* at shards that wait for it */
     struct log_saves *saves;      /* images under way */
     struct archive *archive;      /* NULL: it has none */
     struct cluster *cluster;      /* NULL: this node is alone */
+    _Atomic(struct followers *) followers; /* NULL: there have been none */
     struct store_peers peers;
     _Atomic uint32_t role;         /* does it follow a master? replica.h; all three are shard 0's to write */
     _Atomic uint8_t master_state;  /* of the link there */
@@ -246,9 +249,10 @@ static inline void node_knock_at(struct node *node, uint16_t shard)
 
 /* Memory that the node takes for itself (negative: gives back): counted in the budget's use. */
 void node_count_memory(struct node *node, int64_t bytes);
-/* All that is in use: the budget's, and what waits to be written to the log, which is no reason to evict. */
+/* All that is in use: the budget's, and what waits for the log or is kept for followers, which is no reason
+ * to evict. */
 int64_t node_memory(const struct node *node);
-int64_t node_log_memory(const struct node *node); /* the latter */
+int64_t node_log_memory(const struct node *node); /* what waits for the log */
 
 /* 40 hexadecimal digits. */
 #define NODE_ID_LEN 40

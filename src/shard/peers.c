@@ -909,7 +909,7 @@ static const char *answer_of(const struct shard *shard, const struct session *se
         enum peers_seen seen = peers_see(shard->node, wants->state, wants->seen);
         return seen == PEERS_AWAITED ? NULL : seen == PEERS_SEEN ? ":1\r\n" : "-" PEERS_GONE_ERROR "\r\n";
     }
-    int64_t count = peers_with(shard->node, session->told);
+    int64_t count = wait_count_copies(shard->node, session, wants->offset);
     snprintf(text, 24, ":%lld\r\n", (long long)count);
     return count >= wants->peers ? text : NULL;
 }

@@ -6,18 +6,22 @@
 #include <stdlib.h>
 
 #include "cluster/cluster.h"
+#include "shard/followers.h"
 #include "shard/peers.h"
 
 #define ID_LEN     40
 #define BUS_OFFSET 10000 /* from the port of clients to that of links, as in Redis Cluster */
 
-/* WAIT numreplicas timeout: other nodes are meant. */
+/* WAIT numreplicas timeout: other nodes count, and followers. */
 void cmd_wait(struct command_context *ctx)
 {
     struct command_wait wait = {0};
     if (!command_arg_int(ctx, 1, &wait.peers) || !command_arg_timeout_ms(ctx, 2, &wait.timeout_ms)) return;
     /* What its own transaction or script has written is told when that ends. */
-    int64_t count = ctx->shard->untold ? 0 : peers_with(ctx->shard->node, ctx->session->told);
+    const struct shard *shard = ctx->shard;
+    wait.offset = followers_offset(shard->node);
+    int64_t count =
+        shard->untold || shard->unfed ? 0 : wait_count_copies(shard->node, ctx->session, wait.offset);
     if (count >= wait.peers || !command_wait(ctx, &wait)) reply_integer(ctx->reply, count);
 }
 

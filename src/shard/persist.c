@@ -11,6 +11,7 @@
 #include "log/save.h"
 #include "session/waiter.h"
 #include "shard/backup.h"
+#include "shard/followers.h"
 #include "shard/peers.h"
 #include "shard/take.h"
 
@@ -26,6 +27,7 @@ static void take_record(void *context, const struct record *record)
     struct shard *shard = context;
     struct node *node = shard->node;
     struct record stamped;
+    if (UNLIKELY(shard->feeds)) followers_tell(shard, record);
     if (UNLIKELY(node->cluster != NULL)) {
         stamped = *record;
         record = &stamped;
@@ -71,10 +73,12 @@ void persist_unit_ends(struct shard *shard)
 void persist_suspend(struct shard *shard, struct session_unit *unit)
 {
     if (shard->untold) peers_suspend(shard, &unit->untold);
+    if (shard->unfed) followers_suspend(shard, unit);
     if (!shard->unlogged) return;
     if (MUTANT(exec_logged_in_parts)) persist_unit_ends(shard);
     struct log_lane *lane = &shard->node->log->lanes[shard->index];
-    *unit = (struct session_unit){lane->open.first, lane->open.last, shard->changed, unit->untold};
+    *unit =
+        (struct session_unit){lane->open.first, lane->open.last, shard->changed, unit->untold, unit->unfed};
     lane->open = (struct log_chunks){0};
     lane->is_open = shard->unlogged = false;
     shard->changed = (struct bitmap256){0};
@@ -83,6 +87,7 @@ void persist_suspend(struct shard *shard, struct session_unit *unit)
 void persist_resume(struct shard *shard, struct session_unit *unit)
 {
     if (unit->untold.first) peers_resume(shard, &unit->untold);
+    if (unit->unfed) followers_resume(shard, unit);
     if (!unit->first) return;
     struct log_lane *lane = &shard->node->log->lanes[shard->index];
     CHECK(!shard->unlogged);
@@ -95,7 +100,7 @@ void persist_resume(struct shard *shard, struct session_unit *unit)
 
 void persist_drop_unit(struct shard *shard)
 {
-    if (shard->unlogged) atomic_store(&shard->node->units_are_void, true);
+    if (shard->unlogged || shard->unfed) atomic_store(&shard->node->units_are_void, true);
 }
 
 /* ---- answers ---- */
@@ -142,12 +147,17 @@ static uint64_t bit(const struct shard *shard)
     return UINT64_C(1) << shard->index;
 }
 
+void persist_choose_sink(struct shard *shard)
+{
+    bool is_heard = shard->follows || shard->feeds || shard->node->host.record || shard->node->cluster;
+    shard->env.record_sink = is_heard ? take_record : NULL;
+}
+
 static void follow(struct shard *shard, bool follows)
 {
     struct log *log = shard->node->log;
-    const struct node_host *host = &shard->node->host;
     shard->follows = follows;
-    shard->env.record_sink = follows || host->record || shard->node->cluster ? take_record : NULL;
+    persist_choose_sink(shard);
     if (follows)
         atomic_fetch_or(&log->followers, bit(shard));
     else
@@ -159,7 +169,7 @@ void persist_begin(struct shard *shard)
 {
     struct log *log = shard->node->log;
     const struct node_host *host = &shard->node->host;
-    shard->env.record_sink = host->record || shard->node->cluster ? take_record : NULL;
+    persist_choose_sink(shard);
     shard->env.record_sink_context = shard;
     shard->env.record_unit_end = host->record_unit_end ? end_record_unit : NULL;
     if (!log) return;
@@ -223,6 +233,9 @@ static void look_at_limits(struct shard *shard)
     else if (UNLIKELY(atomic_load_explicit(&log->report.image_failed, memory_order_relaxed)) &&
              config->save_count && config->stop_writes_on_bgsave_error)
         shard->misconf = image_has_failed;
+    else if (UNLIKELY(config->min_replicas_to_write != 0) && config->min_replicas_max_lag_s && !shard->role &&
+             followers_count_good(shard) < config->min_replicas_to_write)
+        shard->misconf = "NOREPLICAS Not enough good replicas to write.";
     shard->log_is_full = atomic_load_explicit(&log->epochs.bytes, memory_order_relaxed) > BEHIND_BYTES;
     if (UNLIKELY(shard->log_waiters != NULL) && !shard->log_is_full)
         shard_wake_list(shard, &shard->log_waiters);

@@ -33,9 +33,10 @@ void persist_configure(struct node *node, const struct config *config, bool move
 
 void persist_begin(struct shard *shard); /* before its first turn */
 void persist_end(struct shard *shard);
-void persist_look(struct shard *shard); /* at the beginning of each turn */
-void persist_step(struct shard *shard); /* keeps house: images */
-void persist_wake(struct shard *shard); /* at the end of each turn: the log, if it sleeps */
+void persist_choose_sink(struct shard *shard); /* somebody begins or ends to hear of its changes */
+void persist_look(struct shard *shard);        /* at the beginning of each turn */
+void persist_step(struct shard *shard);        /* keeps house: images */
+void persist_wake(struct shard *shard);        /* at the end of each turn: the log, if it sleeps */
 
 /* ---- persist_commands.c ---- */
 enum persist_stop { PERSIST_BY_RULES, PERSIST_SAVE, PERSIST_NO_SAVE };

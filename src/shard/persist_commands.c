@@ -76,7 +76,7 @@ void cmd_lastsave(struct command_context *ctx)
     reply_integer(ctx->reply, persist_saved_s(ctx->shard->node));
 }
 
-/* WAITAOF numlocal numreplicas timeout. There are no replicas: who asks for some waits until the time is
+/* WAITAOF numlocal numreplicas timeout. Replicas are not counted: who asks for some waits until the time is
  * over. */
 void cmd_waitaof(struct command_context *ctx)
 {

@@ -12,6 +12,7 @@
  * Shard 0 leads. A phase is a message to every actor; who answers last knocks at shard 0
  * (docs/decisions/003).
  */
+#include "shard/followers.h"
 #include "shard/load.h"
 #include "shard/take.h"
 
@@ -109,7 +110,7 @@ static bool give_away(struct shard *shard)
     uint32_t on_the_way = 0;
     if (!shard->leaving && shard->shard_count == 1) return true;
     for (struct session *s = shard->sessions; s && shard->move_left; s = s->all_next) {
-        if (!(s->flags & (SESSION_MOVING | SESSION_CLOSING))) {
+        if (!(s->flags & (SESSION_MOVING | SESSION_CLOSING | SESSION_FOLLOWER))) {
             clients_move(shard, s, next_target(shard));
             shard->move_left--;
         }
@@ -393,11 +394,11 @@ bool stop_step(struct shard *shard)
     if (shard->index == 0) wake_others(shard); /* it alone knows at any time who is there */
     for (struct session *s = shard->sessions, *next; s; s = next) {
         next = s->all_next;
-        clients_close(shard, s);
+        if (!followers_keep(s)) clients_close(shard, s);
     }
     if (reshards) return false;
     shard->stopping = true;
-    if (!shard->stopped && !shard->sessions && !shard->replica && load_is_idle(shard) &&
+    if (!shard->stopped && !shard->sessions && !shard->replica && !shard->leads && load_is_idle(shard) &&
         (mail_has_arrived(shard) || MUTANT(stop_leaves_sessions_behind))) {
         shard->stopped = true;
         atomic_fetch_add(&node->stopped, 1);

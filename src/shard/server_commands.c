@@ -1,5 +1,6 @@
 /* Commands about the process: TIME, ROLE, LOLWUT, SHUTDOWN, CONFIG RESETSTAT, MEMORY PURGE. Tests:
  * test/blackbox/server_commands_test.py. */
+#include "shard/followers.h"
 #include "shard/peers.h"
 #include "shard/persist.h"
 #include "shard/replica.h"
@@ -39,11 +40,7 @@ void cmd_time(struct command_context *ctx)
 
 void cmd_role(struct command_context *ctx)
 {
-    if (replica_reply_role(ctx)) return;
-    reply_array(ctx->reply, 3);
-    reply_bulk_text(ctx->reply, "master");
-    reply_integer(ctx->reply, 0);
-    reply_empty_array(ctx->reply);
+    if (!replica_reply_role(ctx)) followers_reply_role(ctx);
 }
 
 /* ---- LOLWUT ---- */
@@ -131,6 +128,7 @@ void cmd_shutdown(struct command_context *ctx)
     }
     if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, "User requested shutdown...");
     atomic_store(&node->stops_anyway, force);
+    atomic_store(&node->stops_now, now);
     persist_ask_stop(ctx->shard, save ? PERSIST_SAVE : nosave ? PERSIST_NO_SAVE : PERSIST_BY_RULES);
 }
 

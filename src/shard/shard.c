@@ -1,4 +1,5 @@
 /* The shard actor's life and its turn. */
+#include "shard/followers.h"
 #include "shard/load.h"
 #include "shard/peers.h"
 #include "shard/persist.h"
@@ -293,6 +294,7 @@ static void read_time(struct shard *shard)
     users_look(shard);
     persist_look(shard);
     peers_look(shard);
+    followers_look(shard);
     read_limits(shard);
     meter_turn_begin(shard);
 }
@@ -330,6 +332,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     if (UNLIKELY(shard->node->cluster != NULL)) at = sooner(at, peers_verify_at_us(shard));
     if (UNLIKELY(shard->saves_soon || shard->merges_soon)) at = sooner(at, now + EXPIRE_LOOK_US);
     if (UNLIKELY(shard->replica != NULL)) at = sooner(at, replica_due_us(shard));
+    if (UNLIKELY(shard->leads)) at = sooner(at, shard->leads_at_us);
     if (shard->wait_deadlines) at = sooner(at, shard->wait_deadlines->key);
     return sooner(at, now + max_wait_us);
 }
@@ -418,6 +421,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);
     if (UNLIKELY(shard->monitor_shards | shard->fed_by) || UNLIKELY(shard->monitors != NULL))
         monitor_step(shard);
+    if (UNLIKELY(shard->leads)) followers_lead(shard);
     clients_flush_output(shard);
     if (!shard->is_new || MUTANT(newcomer_keeps_house)) keep_house(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
@@ -426,6 +430,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     set_intake(shard, count);
     if (UNLIKELY(shard->reshard || shard->settles || shard->moving_asked)) reshard_step(shard);
     if (!shard->alone) mail_publish(shard);
+    followers_rest(shard);
     persist_wake(shard);
     peers_rest(shard);
     return !stop_step(shard);

@@ -124,6 +124,7 @@ static inline void take_settle(struct shard *shard, const struct partition *part
     bool changed = shard->unlogged;
     if (UNLIKELY(changed)) persist_unit_ends(shard);
     if (UNLIKELY(shard->untold)) peers_unit_ends(shard);
+    if (UNLIKELY(shard->unfed)) followers_unit_ends(shard);
     bool shows = shard->gates && !(MUTANT(reads_answer_at_once) && !changed);
     if (UNLIKELY(shows) && partition->epoch > shard->shown) shard->shown = partition->epoch;
 }

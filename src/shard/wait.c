@@ -15,6 +15,7 @@
  * BLMOVE changes a second key. Who might wake such a client has to hold that key's partition as well, and
  * knows it before his first change (take_with_targets).
  */
+#include "shard/followers.h"
 #include "shard/peers.h"
 #include "shard/pubsub.h"
 #include "shard/replica.h"
@@ -133,6 +134,7 @@ static void wait_here(struct shard *shard, struct session *session)
     if (UNLIKELY(w->wants.epoch || w->wants.image)) shard->awaits_log = shard->awaits_log_anew = true;
     if (UNLIKELY(w->wants.peers && shard->node->cluster))
         shard->awaits_peers = shard->awaits_peers_anew = true;
+    if (UNLIKELY(w->wants.peers)) shard->awaits_followers = shard->awaits_followers_anew = true;
     if (UNLIKELY(w->wants.seen)) shard->awaits_news = shard->awaits_peers_anew = true;
     atomic_store_explicit(&w->shard, shard->index, memory_order_relaxed);
     if (w->deadline.key != INT64_MAX) heap_push(&shard->wait_deadlines, &w->deadline, w->deadline.key);
@@ -420,7 +422,7 @@ static void answer(struct shard *shard, struct session *session, const struct wa
             reply_error(reply, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
             count_error(shard, w->command, reply);
         } else if (w->wants.peers) {
-            reply_integer(reply, peers_with(shard->node, session->told));
+            reply_integer(reply, wait_count_copies(shard->node, session, w->wants.offset));
         } else if (w->wants.too_late) {
             reply_raw(reply, w->wants.too_late, strlen(w->wants.too_late));
         } else {
@@ -446,6 +448,11 @@ bool wait_answer(struct shard *shard, struct session *session)
     }
     take_end(shard, session);
     return over;
+}
+
+int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset)
+{
+    return peers_with(node, session->told) + followers_with(node, offset);
 }
 
 bool wait_forget(struct shard *shard, struct session *session)

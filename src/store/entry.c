@@ -335,6 +335,7 @@ static void hand_on(struct entry *entry, enum record_op op, struct slice name, c
         record.stamp = applied->stamp;
         record.seen = applied->seen;
     }
+    env->changed = entry;
     env->record_sink(env->record_sink_context, &record);
 }
 

@@ -57,10 +57,12 @@ int mutate_stream_insert(struct entry *entry, struct stream_id id, struct slice 
 {
     bool fresh = entry->item == NULL;
     if (!prepare(entry)) return VALUE_NO_MEMORY;
+    struct store_env *env = entry->partition->env;
     bool replaces = mutate_stream_remove(entry, id, false);
-    int result =
-        stream_insert_packed(&entry->value, mutate_stream_chunk_entries(entry->partition->env), id, fields);
+    env->is_late = stream_id_compare(id, stream_last_id(&entry->value)) <= 0;
+    int result = stream_insert_packed(&entry->value, mutate_stream_chunk_entries(env), id, fields);
     result = appended(entry, result, fresh, &id, fields);
+    env->is_late = false;
     if (result != VALUE_OK || (!is_known && !replaces)) return result;
     struct stream_state state = stream_state(&entry->value);
     state.added--;

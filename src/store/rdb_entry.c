@@ -83,15 +83,17 @@ static bool write_hash(struct rdb_writer *w, const struct slice *name, const str
         earliest_ms = hash_earliest_ms(hash);
     }
     bool deadlines = earliest_ms != INT64_MAX;
-    rdb_write_type(w, deadlines ? RDB_HASH_METADATA : RDB_HASH, name);
-    if (deadlines) rdb_write_u64(w, (uint64_t)earliest_ms);
+    bool behind = deadlines && w->version == RDB_FILE_VERSION_VALKEY, before = deadlines && !behind;
+    rdb_write_type(w, before ? RDB_HASH_METADATA : behind ? RDB_HASH_METADATA_PRE_GA : RDB_HASH, name);
+    if (before) rdb_write_u64(w, (uint64_t)earliest_ms);
     rdb_write_len(w, hash_count(hash) - due);
     for (hash_iter_begin(&iter, hash); hash_iter_next(&iter, &field);) {
         if (hash_field_is_due(&field, now_ms)) continue;
         bool has = field.deadline_ms != HASH_NO_DEADLINE;
-        if (deadlines) rdb_write_len(w, has ? (uint64_t)(field.deadline_ms - earliest_ms) + 1 : 0);
+        if (before) rdb_write_len(w, has ? (uint64_t)(field.deadline_ms - earliest_ms) + 1 : 0);
         rdb_write_string(w, field.field.ptr, field.field.len);
         rdb_write_string(w, field.value.ptr, field.value.len);
+        if (behind) rdb_write_u64(w, (uint64_t)(has ? field.deadline_ms : RDB_NO_DEADLINE));
     }
     return deadlines;
 }

@@ -11,7 +11,7 @@ void rdb_file_write_begin(struct rdb_file_writer *writer, uint16_t version, bool
     *writer = (struct rdb_file_writer){.db = UINT64_MAX};
     rdb_writer_init(&writer->out, compress);
     writer->out.version = version;
-    snprintf(header, sizeof header, "REDIS%04u", version);
+    snprintf(header, sizeof header, version == RDB_FILE_VERSION_VALKEY ? "VALKEY%03u" : "REDIS%04u", version);
     rdb_write_bytes(&writer->out, header, 9);
 }
 

@@ -3,6 +3,7 @@
  * value that says so: tools look the fields up by name. Tests: test/blackbox/server_commands_test.py. */
 #include "telemetry/info.h"
 
+#include "shard/followers.h"
 #include "shard/load.h"
 
 #include <inttypes.h>
@@ -203,19 +204,31 @@ static void threads(struct info *info)
 static void replication(struct info *info)
 {
     char id[NODE_ID_LEN + 1];
+    struct followers_report followers;
+    followers_report(info->node, &followers);
     node_write_id(atomic_load(&((struct node *)(uintptr_t)info->node)->replication_seed), id);
     const struct replica_report *replica = &info->report->replica;
     if (!info_replica(info)) info_line(info, "role:master");
-    info_line(info, "connected_slaves:0");
+    info_number(info, "connected_slaves", followers.count);
+    if (info->config->min_replicas_to_write && info->config->min_replicas_max_lag_s)
+        info_number(info, "min_slaves_good_slaves", (uint64_t)followers_count_good(info->ctx->shard));
+    for (unsigned i = 0; i < followers.count; i++) {
+        const struct follower_report *f = &followers.of[i];
+        int64_t lag_s = f->is_online ? (info->now_monotonic_us - f->heard_us) / 1000000 : 0;
+        info_line(info, "slave%u:ip=%s,port=%u,state=%s,offset=%" PRIu64 ",lag=%" PRId64, i, f->host, f->port,
+                  f->state, f->offset, lag_s);
+    }
     info_line(info, "master_failover_state:no-failover");
     info_line(info, "master_replid:%s", replica->id[0] ? replica->id : id);
     info_line(info, "master_replid2:%040d", 0);
-    info_line(info, "master_repl_offset:%" PRId64, replica->id[0] ? replica->offset : 0);
+    info_number(info, "master_repl_offset",
+                replica->id[0] ? (uint64_t)replica->offset : followers_offset(info->node));
     info_line(info, "second_repl_offset:-1");
-    info_line(info, "repl_backlog_active:0");
-    info_line(info, "repl_backlog_size:1048576");
-    info_line(info, "repl_backlog_first_byte_offset:0");
-    info_line(info, "repl_backlog_histlen:0");
+    info_number(info, "repl_backlog_active", followers.has_history);
+    info_number(info, "repl_backlog_size", (uint64_t)info->config->repl_backlog_size);
+    info_number(info, "repl_backlog_first_byte_offset", followers.has_history ? followers.first + 1 : 0);
+    info_number(info, "repl_backlog_histlen", followers.memory_bytes + followers.disk_bytes);
+    if (followers.has_history) info_number(info, "repl_backlog_disk_bytes", followers.disk_bytes);
 }
 
 static void seconds(struct info *info, const char *field, int64_t us)

@@ -62,9 +62,9 @@ void info_memory(struct info *info)
     sized(info, "maxmemory", info->config->maxmemory_bytes);
     info_line(info, "maxmemory_policy:%s", config_get_word(info->config, SLICE("maxmemory-policy")));
     fragmentation(info, &m);
-    info_number(info, "mem_not_counted_for_evict", m.log);
-    info_line(info, "mem_replication_backlog:0");
-    info_line(info, "mem_total_replication_buffers:0");
+    info_number(info, "mem_not_counted_for_evict", m.log + m.backlog);
+    info_number(info, "mem_replication_backlog", m.backlog);
+    info_number(info, "mem_total_replication_buffers", m.backlog);
     info_line(info, "mem_replica_full_sync_buffer:0");
     info_line(info, "mem_clients_slaves:0");
     info_number(info, "mem_clients_normal", m.clients);

@@ -27,13 +27,14 @@ static void traffic(struct info *info)
     PUT(info, {"total_connections_received", t->connections}, {"total_commands_processed", t->commands},
         {"instantaneous_ops_per_sec", t->rate[STATS_RATE_COMMANDS]}, {"total_net_input_bytes", t->bytes_in},
         {"total_net_output_bytes", t->bytes_out},
-        {"total_net_repl_input_bytes", info->report->replica.bytes_in}, {"total_net_repl_output_bytes", 0});
+        {"total_net_repl_input_bytes", info->report->replica.bytes_in},
+        {"total_net_repl_output_bytes", t->followed_bytes});
     info_line(info, "instantaneous_input_kbps:%.2f", in);
     info_line(info, "instantaneous_output_kbps:%.2f", out);
     info_line(info, "instantaneous_input_repl_kbps:0.00");
     info_line(info, "instantaneous_output_repl_kbps:0.00");
-    PUT(info, {"rejected_connections", t->rejected_connections}, {"sync_full", 0}, {"sync_partial_ok", 0},
-        {"sync_partial_err", 0});
+    PUT(info, {"rejected_connections", t->rejected_connections}, {"sync_full", t->full_syncs},
+        {"sync_partial_ok", t->partial_syncs}, {"sync_partial_err", t->refused_partial_syncs});
 }
 
 static void expiry(struct info *info)

@@ -1,6 +1,8 @@
 /* Memory figures; see memory.h. */
 #include "telemetry/memory.h"
 
+#include "shard/followers.h"
+
 double memory_ratio(uint64_t a, uint64_t b)
 {
     return b ? (double)a / (double)b : 0;
@@ -21,6 +23,7 @@ void memory_figures_take(struct memory_figures *m, const struct command_context 
     m->used = (uint64_t)node_memory(node);
     m->startup = (uint64_t)atomic_load(&node->startup_bytes);
     m->log = (uint64_t)node_log_memory(node);
+    m->backlog = followers_memory(node);
     m->clients = total->client_bytes;
     m->scripts = atomic_load(&node->script_bytes);
     m->tables = 0;

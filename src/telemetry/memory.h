@@ -7,6 +7,7 @@
 struct memory_figures {
     uint64_t used;     /* data, clients, startup, log */
     uint64_t log;      /* waits to be written: `maxmemory` is compared with the rest */
+    uint64_t backlog;  /* kept for followers: the same */
     uint64_t startup;  /* the node's own */
     uint64_t clients;  /* buffers of sessions */
     uint64_t scripts;  /* the cache of them */

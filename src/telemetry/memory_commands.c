@@ -48,7 +48,7 @@ static void reply_stats(struct reply *r, const struct memory_figures *m, const s
     number(r, "peak.allocated", m->peak);
     number(r, "total.allocated", m->used);
     number(r, "startup.allocated", m->startup);
-    number(r, "replication.backlog", 0);
+    number(r, "replication.backlog", m->backlog);
     number(r, "replica.fullsync.buffer", 0);
     number(r, "clients.slaves", 0);
     number(r, "clients.normal", m->clients);

@@ -1,0 +1,59 @@
+/* order: the units of all shards as one stream of bytes, in which each has its *offset*, as Redis counts.
+ *
+ *   shard ── unit ends: takes its offset ──▶ batch ── each turn ──▶ inbox ──▶ one reader, by offsets
+ *
+ * A unit takes its offset by one atomic addition, while it still holds its partitions: so whatever it was
+ * based on stands before it, and the stream up to any unit is a state in which the node was. The log avoids
+ * such a word (log/lane.h); here it is paid only while somebody follows, and a follower has one thread.
+ *
+ * Bound: FEED_ORDER_BYTES on their way, and the longest unit more. Beyond that, and without memory, units are lost:
+ * then `loss` is set before anything can be read that came after them.
+ * Threading: a lane belongs to its shard; feed_order_gather() and _next() to the reader.
+ * Tests: test/blackbox/followers_test.py. */
+#ifndef WEFT_FEED_ORDER_H
+#define WEFT_FEED_ORDER_H
+
+#include "base/inbox.h"
+#include "feed/unit.h"
+
+#define FEED_LANES_MAX   64
+#define FEED_ORDER_BYTES (256 << 20)
+
+struct feed_batch;
+
+struct feed_order {
+    _Alignas(64) _Atomic uint64_t offset; /* where the next unit begins */
+    _Alignas(64) _Atomic int loss;        /* enum feed_loss */
+    _Atomic int64_t bytes;                /* of batches */
+    _Atomic int64_t longest;              /* of them, about */
+    struct inbox inbox;
+    /* The reader's: of each lane, the oldest first. */
+    struct feed_batch *first[FEED_LANES_MAX], *last[FEED_LANES_MAX];
+    uint64_t filled; /* lanes that have some, a bit each */
+};
+
+struct feed_lane { /* begins as zeros */
+    struct feed_unit unit;
+    struct reply batch;
+    bool has_sent; /* the reader has to be told; its user clears it */
+};
+
+/* The unit, for its first change or a further one. */
+struct feed_unit *feed_lane_unit(struct feed_lane *lane, struct slice mark);
+/* It ends; what it has changed is held still. `is_quiet`: it changes no data. */
+void feed_lane_end(struct feed_order *order, struct feed_lane *lane, unsigned index, bool is_quiet);
+/* What has ended goes to the reader. */
+void feed_lane_send(struct feed_order *order, struct feed_lane *lane, unsigned index);
+void feed_lane_free(struct feed_lane *lane);
+
+struct feed_piece {
+    struct slice parts[3]; /* MULTI, the commands, EXEC; valid until the next call */
+    bool has_deadlines, is_quiet;
+};
+/* Takes in what was sent. Returns the loss, if there has been one. */
+enum feed_loss feed_order_gather(struct feed_order *order);
+/* The unit that begins at `offset`; those before it are dropped. False: it has not come yet. */
+bool feed_order_next(struct feed_order *order, uint64_t offset, struct feed_piece *out);
+void feed_order_clear(struct feed_order *order); /* drops all that has come */
+
+#endif
