@@ -181,6 +181,15 @@ static void miss_lives(struct cluster *c, bool founds)
         if (atomic_load(&c->nodes) >> node & 1) member_miss(&c->members, (uint16_t)(node * MEMBER_LIVES));
 }
 
+/* A newcomer has dropped frames: those behind them must not get in when it serves. False: not all are gone. */
+static bool drop_frames(struct cluster *c)
+{
+    bool any = false;
+    for (uint16_t r = 1; r < c->members.end; r++) any |= c->peers[r].next != NULL;
+    if (any) copy_begin_anew(c);
+    return !any;
+}
+
 void seek_step(struct cluster *c)
 {
     bool seeks = c->life == CLUSTER_SEEKS;
@@ -201,7 +210,7 @@ void seek_step(struct cluster *c)
     if (seeks) connect(c);
     decide(c);
     if (seeks) complain(c);
-    if (!is_wanted(c)) return;
+    if (!is_wanted(c) || (c->life == CLUSTER_JOINS && !drop_frames(c))) return;
     c->was_voted = count_seeds(c) > 1;
     uint64_t lineage = atomic_load(&c->lineage);
     if (!atomic_load(&c->id)) atomic_store(&c->id, lineage ? lineage << 32 | (uint32_t)c->run : c->run);
