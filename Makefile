@@ -42,7 +42,7 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_
 
 .PHONY: FORCE trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
-    deps-scan tls-scan
+    archive deps-scan tls-scan
 .SECONDARY:
 
 #: all                 builds everything that runs: server, load generator, simulator, Maelstrom node
@@ -145,6 +145,9 @@ run: deps-run build/weft-server
 
 #: cluster             runs three nodes that all take writes, and a network to break (docs/replication.md)
 cluster: deps-run build/weft-server ; @$(PY) tools/cluster.py $(ARGS)
+
+#: archive             the archive's tests in their long form: 100 machines are lost under load
+archive: deps-test build/weft-server ; WEFT_KILLS=100 $(PY) test/blackbox/archive_test.py --shards 2
 
 #: tls-scan            testssl.sh against the server's TLS port: a few minutes
 tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py

@@ -6,8 +6,8 @@
 lag      1,000 SETs a second of JSON: from each one's answer until INFO says that the bucket has it; requests and bytes,
          and what a month of that would cost
 size     bytes in the bucket for each byte of keys and values that were written: JSON, and bytes of chance
-restore  --megabytes of JSON in values of 1 KB and of 150 bytes: keys and values that one core restores in a second, from
-         the start of the process until it serves
+restore  --megabytes of JSON, all in an image or all in the log: keys and values that one core restores in a second,
+         from the start of the process until it serves
 price    the log with an archive beside a log alone and Redis's AOF, by `appendfsync`: CPU of all threads for a SET of
          64 bytes (16 in flight; these values shrink well), and answers a second to 50 clients with one SET each
 """
@@ -102,22 +102,31 @@ def size(options):
 
 
 def restore(options):
+    def measure(spec, what):
+        figures = []
+        for _ in range(options.rounds):
+            began = time.monotonic()
+            with Server(Spec(spec.name, spec.binary, spec.args + ['--archive-read-only', 'yes'], True)) as again:
+                figures.append((time.monotonic() - began, again.cpu_ns() / 1e9))
+                assert int(again.ask('DBSIZE')[1:]) == len(values) * (options.megabytes // 4)
+        print('restore  %d MB in values of %4d bytes, from %-9s %.0f MB/s by the clock, %.0f MB/s of CPU time' % (
+            data / 1e6, options.value_size, what, *(data / 1e6 / statistics.median(x) for x in zip(*figures))))
+
     rng = random.Random(1)
-    for bytes_each in 1000, 150:
-        values = [json_value(rng, bytes_each) for _ in range(4000000 // bytes_each)]  # further apart than zstd looks
-        with archived(options) as spec:
-            with Server(spec) as server:
-                data = sum(send(server, [(b'user:%d:%d' % (n, i), v) for i, v in enumerate(values)])
-                           for n in range(options.megabytes // 4))
-                wait_shipped(server)
-            figures = []
-            for _ in range(options.rounds):
-                began = time.monotonic()
-                with Server(Spec(spec.name, spec.binary, spec.args + ['--archive-read-only', 'yes'], True)) as again:
-                    figures.append((time.monotonic() - began, again.cpu_ns() / 1e9))
-                    assert int(again.ask('DBSIZE')[1:]) == len(values) * (options.megabytes // 4)
-        print('restore  %d MB in values of %4d bytes: %.0f MB/s by the clock, %.0f MB/s of CPU time' % (
-            data / 1e6, bytes_each, *(data / 1e6 / statistics.median(x) for x in zip(*figures))), flush=True)
+    values = [json_value(rng, options.value_size) for _ in range(4000000 // options.value_size)]  # more than zstd sees
+    with archived(options) as logged, archived(options) as imaged:
+        with Server(logged) as server:
+            data = sum(send(server, [(b'user:%d:%d' % (n, i), v) for i, v in enumerate(values)])
+                       for n in range(options.megabytes // 4))
+            wait_shipped(server)
+            while not server.ask('SAVE').startswith('+'):
+                time.sleep(0.1)
+            server.process.terminate()
+            server.process.wait()
+            with Server(Spec(imaged.name, imaged.binary, imaged.args + ['--dir', server.dir], True)) as again:
+                wait_shipped(again)
+        measure(imaged, 'an image:')
+        measure(logged, 'the log:')
 
 
 def price(options):
@@ -154,6 +163,7 @@ def main():
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--seconds', type=float, default=20, help='of "lag"')
     parser.add_argument('--megabytes', type=int, default=400, help='of "restore"')
+    parser.add_argument('--value-size', type=int, default=1000, help='of "restore"')
     parser.add_argument('--url', default='', help='under which archives are made, and left')
     parser.add_argument('sections', nargs='*', default=list(sections))
     options = parser.parse_args()

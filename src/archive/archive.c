@@ -246,7 +246,7 @@ bool archive_get_up(struct archive *a, int64_t until_us)
     task_go_on(&a->main);
     task_go_on(&a->sweeper);
     take_answers(a); /* what they have submitted begins */
-    if (a->now_us >= a->watched_us + WATCH_US) watch(a);
+    if (a->now_us >= a->watched_us + WATCH_US || a->report.manifest != a->stored.number) watch(a);
     if (!a->quits && is_time_to_quit(a)) quit(a);
     publish(a);
     return !a->quits || a->main.fiber || a->imager.fiber || a->sweeper.fiber || !bucket_is_stopped(a->bucket);
