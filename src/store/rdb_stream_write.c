@@ -48,7 +48,7 @@ static void put_int(struct pack *pack, int64_t value)
         rdb_write_byte(w, (uint8_t)value);
     } else {
         unsigned bytes = 2;
-        while (bytes < 8 && (value << (64 - 8 * bytes)) >> (64 - 8 * bytes) != value) bytes++;
+        while (bytes < 8 && (value < 0 ? ~value : value) >> (8 * bytes - 1)) bytes++;
         if (bytes > 4) bytes = 8;
         rdb_write_byte(w, (uint8_t)(bytes == 8 ? 0xf4 : 0xef + bytes));
         for (unsigned i = 0; i < bytes; i++) rdb_write_byte(w, (uint8_t)(value >> 8 * i));
