@@ -139,7 +139,7 @@ def price(options):
             time.sleep(0.5)
         return (server.cpu_ns() - before) / SETS
 
-    for policy in 'everysec', 'always':
+    for policy in options.fsync.split(','):
         with archived(options) as spec, contextlib.ExitStack() as stack:
             specs = [spec, weft_spec('log', 1)] + find_peers(filter(None, options.peers.split(',')))
             servers = [stack.enter_context(Server(x)) for x in with_log(specs, policy)]
@@ -164,6 +164,7 @@ def main():
     parser.add_argument('--seconds', type=float, default=20, help='of "lag"')
     parser.add_argument('--megabytes', type=int, default=400, help='of "restore"')
     parser.add_argument('--value-size', type=int, default=1000, help='of "restore"')
+    parser.add_argument('--fsync', default='everysec,always', help='of "price"')
     parser.add_argument('--url', default='', help='under which archives are made, and left')
     parser.add_argument('sections', nargs='*', default=list(sections))
     options = parser.parse_args()

@@ -237,10 +237,10 @@ static bool has_nothing(const struct archive *a)
     return !a->stored.head.image_count && !a->settings.restore_ms;
 }
 
-static bool go_on_empty(struct archive *a, const char *why)
+static bool go_on_empty(struct archive *a, enum config_log level, const char *why)
 {
     if (!a->settings.is_read_only && !lead_store_ticket(a)) return false;
-    archive_say(a, a->stored.number ? CONFIG_LOG_WARNING : CONFIG_LOG_NOTICE, "Nothing is restored: %s", why);
+    archive_say(a, level, "Nothing is restored: %s", why);
     archive_decide(a, ARCHIVE_START_GOES_ON);
     return true;
 }
@@ -266,13 +266,13 @@ static bool fill_folder(struct archive *a)
         if (!has_nothing(a) && !restore_choose(a)) return false;
         if (is_member && !is_deserted(a, &deserted)) return false;
         if (!deserted)
-            return go_on_empty(a, "another member writes the archive, and its cluster has the data");
+            return go_on_empty(a, CONFIG_LOG_NOTICE, "another member writes the archive, and has the data");
         if (a->settings.is_read_only ? read_recent(a) : claim(a)) break;
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
-    if (has_nothing(a))
-        return go_on_empty(a, a->stored.head.chain ? "the archive's first image was never finished"
-                                                   : "the archive is empty");
+    if (has_nothing(a) && a->stored.head.chain)
+        return go_on_empty(a, CONFIG_LOG_WARNING, "the archive's first image has not been finished");
+    if (has_nothing(a)) return go_on_empty(a, CONFIG_LOG_NOTICE, "the archive is empty");
     if (!restore_run(a)) return false;
     a->found_number = a->walk.whole.number;
     archive_decide(a, ARCHIVE_START_RESTORED);

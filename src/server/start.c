@@ -175,7 +175,11 @@ struct node *start_node(const struct node_host *host, const struct config *confi
     node->started_us = io_realtime_us(first);
     node->started_monotonic_us = io_monotonic_us(first);
     char reason[LOG_REASON_MAX] = "";
-    if (host->log_start && !persist_open(node, config, first, reason)) return fail(host, reason);
+    if (host->log_start && !persist_open(node, config, first, reason)) {
+        persist_close(node);
+        node_destroy(node);
+        return fail(host, reason);
+    }
     if (host->cluster_start && !peers_open(node, config, reason, sizeof reason)) return fail(host, reason);
     for (uint16_t i = 0; i < config->shards; i++) {
         int error = 0;

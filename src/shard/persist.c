@@ -430,10 +430,11 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         log_found_free(found);
         found->place.bytes = 0;
     }
-    struct io *own = node->host.io_create(node->host.context, &error);
-    node->log = own ? log_create(&host, own, config->dir.ptr, &found->place, persist_logs(config)) : NULL;
     node->saves = calloc(1, sizeof *node->saves);
-    if (!node->log || !node->saves) {
+    struct io *own = node->saves ? node->host.io_create(node->host.context, &error) : NULL;
+    node->log = own ? log_create(&host, own, config->dir.ptr, &found->place, persist_logs(config)) : NULL;
+    if (!node->log) {
+        free(node->saves);
         snprintf(reason, LOG_REASON_MAX, "no memory or descriptors for the log");
         if (own) node->host.io_destroy(node->host.context, own);
         return false;

@@ -333,11 +333,12 @@ def without_its_bucket_a_node_with_data_serves(t):
 
 @suite.test
 def a_backlog_has_a_bound(t):
-    bucket = Bucket(t, '--archive-backlog-size', '100kb')
+    bucket = Bucket(t, '--archive-backlog-size', '100kb', '--durable')
     s = bucket.node()
     shipped(s)
     bucket.leave()
     write(s, 1000)
+    moment(s)
     save(s)
     wait_until(lambda: len(segments(s)) == 1, 10, 'the log lets go')
     true(b'more than archive-backlog-size' in s.log(), s.log_tail())
@@ -519,9 +520,15 @@ def a_restore_that_was_broken_off_is_no_data(t):
     s.kill()
     pack = bucket.packs()[-1]
     os.rename(pack, pack + '.away')
-    s = bucket.node(start=False)
-    refuses(s, 'is missing')
+    os.mkdir(pack)      # it cannot be read for now
+    data, s = bucket.objects('data'), spawn(bucket.node(start=False))
+    wait_until(lambda: 40 < float(s.info()['loading_loaded_perc']) < 50, 10, 'nearly all is fetched, and nothing loaded')
+    equal((field(s, 'state'), field(s, 'shipped_bytes'), bucket.objects('data')), ('restoring', '0', data))
+    true(int(s.info()['loading_eta_seconds']) >= 0 and s.conn().call('GET', 'a')[1].startswith(b'LOADING'), 'it loads')
+    s.kill()
     true(segments(s), 'some of it is there')
+    os.rmdir(pack)
+    refuses(s, 'is missing')
     os.rename(pack + '.away', pack)
     equal(digest(s.start()), want)
 
