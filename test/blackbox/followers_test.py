@@ -13,7 +13,6 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
 import cluster as clusters  # noqa: E402
-import dump_test  # noqa: E402
 import load_test  # noqa: E402
 import masters  # noqa: E402
 import resp  # noqa: E402
@@ -24,7 +23,7 @@ COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '6000'))
 SEED = int(os.environ.get('WEFT_MIGRATION_SEED', '1'))
 FIELD_DEADLINES = b'HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HSETEX HGETEX'.split()
 ACCOUNTS = ['account%d' % i for i in range(20)]
-LARGE = 5000    # elements
+LARGE = 3000    # elements: more than one change record tells
 MEGABYTE = b'x' * (1 << 20)
 # When a consumer was seen is each server's own matter, and versions reckon a group's lag differently.
 OWN_MATTERS = (b'seen-time', b'active-time', b'lag', b'radix-tree-keys', b'radix-tree-nodes')
@@ -44,16 +43,39 @@ def stats(master, *names):
     return [int(info[name]) for name in names]
 
 
+KEY = object()
+READ = {b'string': ('GET', KEY), b'list': ('LRANGE', KEY, 0, -1), b'set': ('SMEMBERS', KEY), b'hash': ('HGETALL', KEY),
+        b'zset': ('ZRANGE', KEY, 0, -1, 'WITHSCORES'), b'stream': ('XINFO', 'STREAM', KEY, 'FULL', 'COUNT', 0)}
+
+
+def read_keys(c, keys, left_out):
+    """Type, deadline and value of each, in a few round trips."""
+    def ask(commands):
+        return [resp.plain(reply) for reply in c.pipeline(list(commands))]
+    kinds, deadlines = ask(('TYPE', key) for key in keys), ask(('PEXPIRETIME', key) for key in keys)
+    values = ask([key if word is KEY else word for word in READ[kind]] for key, kind in zip(keys, kinds))
+    for key, kind, deadline, value in zip(keys, kinds, deadlines, values):
+        if kind == b'set':
+            value = sorted(value)
+        elif kind == b'zset':   # 7.0 writes the same scores otherwise
+            value = list(zip(value[::2], map(float, value[1::2])))
+        elif kind == b'hash':   # ... and knows no such command
+            kind_of_reply, ends = c.call('HPEXPIRETIME', key, 'FIELDS', len(value) // 2, *value[::2])
+            ends = [end for _, end in ends] if kind_of_reply == '*' else [-1] * len(value)
+            value = sorted(zip(value[::2], value[1::2], ends))
+        elif kind == b'stream':
+            value = load_test.without(value, OWN_MATTERS + left_out)
+        yield key, (kind, deadline, value)
+
+
 def contents(server, left_out=()):
     out = {}
     with server.conn() as c:
         for db in sorted(int(name[2:]) for name in server.info('keyspace')):
             c('SELECT', db)
-            for key in c('KEYS', '*'):
-                kind, deadline, value = dump_test.content(c, key)
-                if kind == b'stream':
-                    value = load_test.without(c('XINFO', 'STREAM', key, 'FULL', 'COUNT', 0), OWN_MATTERS + left_out)
-                out[db, key] = kind, deadline, value
+            keys = c('KEYS', '*')
+            for at in range(0, len(keys), 500):
+                out.update(((db, key), value) for key, value in read_keys(c, keys[at:at + 500], left_out))
     return out
 
 
@@ -152,6 +174,7 @@ def migrate(t, peers, has_field_deadlines):
         while writers[0].said < enough or line.left is not None:
             for server in followers:
                 is_one_moment(server)
+            time.sleep(0.002)
     for writer in writers:
         writer.stop()
     true(same(master, *followers) > 100, 'keys')
