@@ -9,7 +9,8 @@
 
 struct head {
     uint64_t offset, len; /* len: of its commands */
-    bool is_several, has_deadlines, is_quiet;
+    bool is_several, has_deadlines, is_quiet, selects;
+    uint8_t db;
 };
 
 struct feed_batch {
@@ -60,8 +61,18 @@ static void take_offset(struct feed_order *order, struct feed_unit *unit, bool i
     struct head head = {.len = reply_len(&unit->out) - sizeof head,
                         .is_several = unit->commands > 1,
                         .has_deadlines = unit->has_deadlines,
-                        .is_quiet = is_quiet};
-    head.offset = atomic_fetch_add(&order->offset, head.len + (head.is_several ? MULTI.len + EXEC.len : 0));
+                        .is_quiet = is_quiet,
+                        .db = unit->first_db};
+    char text[FEED_SELECT_MAX];
+    uint64_t word = atomic_load_explicit(&order->word, memory_order_relaxed), next;
+    do {
+        uint64_t db = word & ((1u << FEED_DB_BITS) - 1);
+        head.offset = word >> FEED_DB_BITS;
+        head.selects = unit->has_db && db != 1u + unit->first_db;
+        next = head.offset + head.len + (head.is_several ? MULTI.len + EXEC.len : 0) +
+               (head.selects ? feed_select(text, head.db).len : 0);
+        next = next << FEED_DB_BITS | (unit->has_db ? 1u + unit->db : db);
+    } while (!atomic_compare_exchange_weak(&order->word, &word, next));
     memcpy(unit->out.begin, &head, sizeof head);
 }
 
@@ -129,11 +140,12 @@ bool feed_order_next(struct feed_order *order, uint64_t offset, struct feed_piec
     for (uint64_t left = order->filled; left; left &= left - 1) {
         struct feed_batch *batch = skip(order, (unsigned)__builtin_ctzll(left), offset, &head);
         if (!batch || head.offset != offset) continue;
-        *out = (struct feed_piece){.parts = {head.is_several ? MULTI : SLICE(""),
-                                             {batch->bytes + batch->at + sizeof head, head.len},
-                                             head.is_several ? EXEC : SLICE("")},
-                                   .has_deadlines = head.has_deadlines,
-                                   .is_quiet = head.is_quiet};
+        out->parts[0] = head.is_several ? MULTI : SLICE("");
+        out->parts[1] = head.selects ? feed_select(out->select, head.db) : SLICE("");
+        out->parts[2] = (struct slice){batch->bytes + batch->at + sizeof head, head.len};
+        out->parts[3] = head.is_several ? EXEC : SLICE("");
+        out->has_deadlines = head.has_deadlines;
+        out->is_quiet = head.is_quiet;
         return true;
     }
     return false;

@@ -2,9 +2,10 @@
  *
  *   shard ── unit ends: takes its offset ──▶ batch ── each turn ──▶ inbox ──▶ one reader, by offsets
  *
- * A unit takes its offset by one atomic addition, while it still holds its partitions: so whatever it was
- * based on stands before it, and the stream up to any unit is a state in which the node was. The log avoids
- * such a word (log/lane.h); here it is paid only while somebody follows, and a follower has one thread.
+ * A unit takes its offset from one word, while it still holds its partitions: so whatever it was based on
+ * stands before it, and the stream up to any unit is a state in which the node was. The log avoids
+ * such a word (log/lane.h); here it is paid only while somebody follows, and a follower has one thread. The
+ * word also names the database that the stream is in, since a SELECT takes room.
  *
  * Bound: FEED_ORDER_BYTES on their way, and the longest unit more. Beyond that, and without memory, units are lost:
  * then `loss` is set before anything can be read that came after them.
@@ -22,15 +23,27 @@
 struct feed_batch;
 
 struct feed_order {
-    _Alignas(64) _Atomic uint64_t offset; /* where the next unit begins */
-    _Alignas(64) _Atomic int loss;        /* enum feed_loss */
-    _Atomic int64_t bytes;                /* of batches */
-    _Atomic int64_t longest;              /* of them, about */
+    _Alignas(
+        64) _Atomic uint64_t word; /* where the next unit begins; in the low bits 1 + the database, or 0 */
+    _Alignas(64) _Atomic int loss; /* enum feed_loss */
+    _Atomic int64_t bytes;         /* of batches */
+    _Atomic int64_t longest;       /* of them, about */
     struct inbox inbox;
     /* The reader's: of each lane, the oldest first. */
     struct feed_batch *first[FEED_LANES_MAX], *last[FEED_LANES_MAX];
     uint64_t filled; /* lanes that have some, a bit each */
 };
+
+#define FEED_DB_BITS 9
+static inline uint64_t feed_order_offset(const struct feed_order *order)
+{
+    return atomic_load(&order->word) >> FEED_DB_BITS;
+}
+/* No unit ends meanwhile: somebody begins to read here, and is in no database. Returns the offset. */
+static inline uint64_t feed_order_cut(struct feed_order *order)
+{
+    return atomic_fetch_and(&order->word, UINT64_MAX << FEED_DB_BITS) >> FEED_DB_BITS;
+}
 
 struct feed_lane { /* begins as zeros */
     struct feed_unit unit;
@@ -46,8 +59,10 @@ void feed_lane_end(struct feed_order *order, struct feed_lane *lane, unsigned in
 void feed_lane_send(struct feed_order *order, struct feed_lane *lane, unsigned index);
 void feed_lane_free(struct feed_lane *lane);
 
+#define FEED_PARTS 4
 struct feed_piece {
-    struct slice parts[3]; /* MULTI, the commands, EXEC; valid until the next call */
+    struct slice parts[FEED_PARTS]; /* MULTI, SELECT, the commands, EXEC; valid until the next call */
+    char select[FEED_SELECT_MAX];
     bool has_deadlines, is_quiet;
 };
 /* Takes in what was sent. Returns the loss, if there has been one. */

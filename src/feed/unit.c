@@ -74,14 +74,34 @@ static void remove_marks(struct feed_unit *unit)
     word(unit, unit->mark);
 }
 
-/* What follows is another command, in this database. */
-static void turn_to(struct feed_unit *unit, uint8_t db)
+void feed_unit_end(struct feed_unit *unit)
 {
     if (UNLIKELY(unit->marks != 0) && !unit->out.failed) remove_marks(unit);
     close_command(unit);
-    if (LIKELY(db == unit->db)) return;
-    REPLY_RAW_LITERAL(&unit->out, "*2\r\n$6\r\nSELECT\r\n");
-    reply_bulk_i64(&unit->out, db);
+}
+
+struct slice feed_select(char text[FEED_SELECT_MAX], uint8_t db)
+{
+    static const char head[] = "*2\r\n$6\r\nSELECT\r\n$?\r\n";
+    size_t at = sizeof head - 1, digits = number_format_u64(text + at, db);
+    memcpy(text, head, at);
+    text[at - 3] = (char)('0' + digits);
+    memcpy(text + at + digits, "\r\n", 2);
+    return (struct slice){text, at + digits + 2};
+}
+
+/* What follows is another command, in this database. */
+static void turn_to(struct feed_unit *unit, uint8_t db)
+{
+    char text[FEED_SELECT_MAX];
+    feed_unit_end(unit);
+    if (!unit->has_db) {
+        unit->first_db = db;
+    } else if (db != unit->db) {
+        struct slice select = feed_select(text, db);
+        reply_raw(&unit->out, select.ptr, select.len);
+    }
+    unit->has_db = true;
     unit->db = db;
 }
 
@@ -512,15 +532,13 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     return FEED_WHOLE;
 }
 
-void feed_unit_say(struct feed_unit *unit, uint8_t db, const struct slice *argv, int argc)
+void feed_unit_say(struct feed_unit *unit, int db, const struct slice *argv, int argc)
 {
-    turn_to(unit, db);
+    if (db == FEED_ANY_DB)
+        feed_unit_end(unit);
+    else
+        turn_to(unit, (uint8_t)db);
     reply_array(&unit->out, (uint64_t)argc);
     for (int i = 0; i < argc; i++) reply_bulk_slice(&unit->out, argv[i]);
     unit->commands++;
-}
-
-void feed_unit_end(struct feed_unit *unit)
-{
-    turn_to(unit, 0);
 }

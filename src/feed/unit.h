@@ -11,7 +11,7 @@
  *     a stream's entry that   those behind it are deleted, the last ID is set back, and all are added again
  *     comes late, from a peer
  *
- * A unit begins in database 0 and ends there, so units may follow each other in any order.
+ * The SELECT in front of a unit is left to who knows the unit before it (feed/order.h).
  * Pure; the shard that runs the unit. Tests: test/blackbox/followers_test.py. */
 #ifndef WEFT_FEED_UNIT_H
 #define WEFT_FEED_UNIT_H
@@ -28,12 +28,13 @@ enum feed_loss {
 };
 #define FEED_LATE_MAX 256
 
-struct feed_unit {      /* begins as zeros */
-    struct reply out;   /* behind whatever its user has put there; failed: no memory */
-    struct slice mark;  /* set by its user: no element of any list */
-    uint32_t commands;  /* without SELECT */
-    bool has_deadlines; /* of fields: Redis before 7.4 and Valkey before 9 do not know these commands */
-    uint8_t db;
+struct feed_unit {        /* begins as zeros */
+    struct reply out;     /* behind whatever its user has put there; failed: no memory */
+    struct slice mark;    /* set by its user: no element of any list */
+    uint32_t commands;    /* without SELECT */
+    bool has_deadlines;   /* of fields: Redis before 7.4 and Valkey before 9 do not know these commands */
+    bool has_db;          /* some command needs one: */
+    uint8_t first_db, db; /* the first such command, the last one */
     /* The last command, which may get more words. */
     const char *name; /* NULL: there is none */
     size_t head_at, key_at, key_len;
@@ -46,9 +47,13 @@ struct feed_unit {      /* begins as zeros */
 /* Within the record sink: env->changed is what the record speaks of. */
 enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env,
                              const struct record *record);
-/* A command as it is, for this database. */
-void feed_unit_say(struct feed_unit *unit, uint8_t db, const struct slice *argv, int argc);
+/* A command as it is, for this database; FEED_ANY_DB: for none. */
+#define FEED_ANY_DB (-1)
+void feed_unit_say(struct feed_unit *unit, int db, const struct slice *argv, int argc);
 /* All is in `out` afterwards. More than one command needs MULTI and EXEC around it. */
 void feed_unit_end(struct feed_unit *unit);
+
+#define FEED_SELECT_MAX 32
+struct slice feed_select(char text[FEED_SELECT_MAX], uint8_t db);
 
 #endif

@@ -324,6 +324,7 @@ static bool is_allowed(struct command_context *ctx, struct eval *eval, uint32_t 
     bool writes = !reads_only && (flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS;
     uint32_t like = (writes ? COMMAND_WRITE : 0) | (flags & SCRIPT_ALLOW_STALE ? COMMAND_STALE : 0);
     const char *reason = UNLIKELY(ctx->shard->role) ? replica_refuse_flags(ctx->shard, like) : NULL;
+    if (!reason && writes) reason = ctx->shard->misconf;
     if (reason) {
         reply_error(ctx->reply, reason);
         return false;

@@ -40,13 +40,18 @@ void followers_begin_all(struct shard *shard)
     if (shard) shard->changes_all = true;
 }
 
-/* Behind the keys that were found dead on the way, which SWAPDB had not moved yet. */
-void followers_end_all(struct shard *shard, uint8_t db, const struct slice *argv, int argc)
+/* FLUSH and SWAPDB: behind the keys that were found dead on the way, which had not been moved yet. */
+void followers_repeat(const struct command_context *ctx, struct slice name, int argc)
 {
+    struct shard *shard = ctx->shard;
+    struct slice argv[3] = {name};
     if (!shard) return;
     shard->changes_all = false;
     struct feed_unit *unit = shard->feeds ? open_unit(shard, followers_of(shard->node)) : NULL;
-    if (unit) feed_unit_say(unit, db, argv, argc);
+    if (!unit) return;
+    CHECK(argc <= 3);
+    for (int i = 1; i < argc; i++) argv[i] = ctx->argv[i];
+    feed_unit_say(unit, ctx->db, argv, argc);
 }
 
 void followers_unit_ends(struct shard *shard)
@@ -88,7 +93,7 @@ void followers_resume(struct shard *shard, struct session_unit *unit)
 uint64_t followers_offset(const struct node *node)
 {
     const struct followers *all = followers_of(node);
-    return all ? atomic_load(&all->order.offset) : 0;
+    return all ? feed_order_offset(&all->order) : 0;
 }
 
 int64_t followers_with(const struct node *node, uint64_t offset)

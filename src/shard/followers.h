@@ -32,10 +32,11 @@ void followers_look(struct shard *shard); /* at the beginning of each turn */
 void followers_rest(struct shard *shard); /* at its end */
 /* shard->feeds: the record sink has got this. */
 void followers_tell(struct shard *shard, const struct record *record);
-/* Around a command that empties or swaps databases in all partitions; the second call says it in Redis's
- * words. `shard` may be NULL. */
+/* Before a command empties or swaps databases in all partitions, of which records say nothing to followers;
+ * followers_repeat() comes after it. `shard` may be NULL. */
 void followers_begin_all(struct shard *shard);
-void followers_end_all(struct shard *shard, uint8_t db, const struct slice *argv, int argc);
+/* Followers get the command that has run as it is: under Redis's name, with its first words (3 at most). */
+void followers_repeat(const struct command_context *ctx, struct slice name, int argc);
 /* shard->unfed; unit->unfed: see persist_suspend(). */
 void followers_suspend(struct shard *shard, struct session_unit *unit);
 void followers_resume(struct shard *shard, struct session_unit *unit);

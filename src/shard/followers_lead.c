@@ -97,7 +97,7 @@ static bool follows_history(const struct follower *f)
 
 uint64_t followers_begin_history(struct followers *all)
 {
-    uint64_t offset = atomic_load(&all->order.offset);
+    uint64_t offset = feed_order_cut(&all->order);
     if (atomic_load(&all->streams)) return offset;
     backlog_begin(&all->backlog, offset);
     atomic_store(&all->order.loss, FEED_WHOLE);
@@ -143,7 +143,7 @@ static void gather(struct shard *shard, struct followers *all)
     enum feed_loss loss = feed_order_gather(&all->order);
     if (shard->role & REPLICA_LOADS) loss = FEED_REPLACED;
     while (!loss && feed_order_next(&all->order, all->backlog.end, &piece)) {
-        if (!backlog_append(&all->backlog, &limits, piece.parts, 3)) loss = FEED_NO_MEMORY;
+        if (!backlog_append(&all->backlog, &limits, piece.parts, FEED_PARTS)) loss = FEED_NO_MEMORY;
         if (!piece.is_quiet) all->changed = all->backlog.end;
         if (!piece.has_deadlines) continue;
         all->timed = all->backlog.end;
@@ -156,7 +156,7 @@ static void gather(struct shard *shard, struct followers *all)
 static void speak(struct followers *all, const struct slice *argv, int argc)
 {
     struct feed_lane *lane = &all->lanes[0].lane;
-    feed_unit_say(feed_lane_unit(lane, SLICE("")), 0, argv, argc);
+    feed_unit_say(feed_lane_unit(lane, SLICE("")), FEED_ANY_DB, argv, argc);
     feed_lane_end(&all->order, lane, 0, true);
 }
 
@@ -500,7 +500,7 @@ static void see_off(struct shard *shard, struct followers *all)
     shard->leads_at_us = shard->now_monotonic_us + STOP_LOOK_US;
     if (all->has_last || atomic_load(&shard->node->client_count) > count) return;
     all->has_last = true;
-    all->last = atomic_load(&all->order.offset);
+    all->last = feed_order_offset(&all->order);
     atomic_store(&all->asks, true);
 }
 

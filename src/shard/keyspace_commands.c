@@ -42,7 +42,7 @@ void cmd_flushall(struct command_context *ctx)
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < ctx->partitions[p]->databases; db++)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
-    followers_end_all(ctx->shard, 0, &SLICE("FLUSHALL"), 1);
+    followers_repeat(ctx, SLICE("FLUSHALL"), 1);
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
     reply_ok(ctx->reply);
 }
@@ -53,7 +53,7 @@ void cmd_flushdb(struct command_context *ctx)
     count_flushed(ctx, ctx->db);
     followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++) mutate_flush(ctx->partitions[p], ctx->db);
-    followers_end_all(ctx->shard, ctx->db, &SLICE("FLUSHDB"), 1);
+    followers_repeat(ctx, SLICE("FLUSHDB"), 1);
     reply_ok(ctx->reply);
 }
 
@@ -79,7 +79,7 @@ void cmd_swapdb(struct command_context *ctx)
     followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         mutate_swap_databases(ctx->partitions[p], (uint8_t)a, (uint8_t)b);
-    followers_end_all(ctx->shard, 0, (const struct slice[]){SLICE("SWAPDB"), ctx->argv[1], ctx->argv[2]}, 3);
+    followers_repeat(ctx, SLICE("SWAPDB"), 3);
     ctx->env->stats.dirty++;
     reply_ok(ctx->reply);
 }

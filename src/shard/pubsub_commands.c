@@ -3,6 +3,7 @@
  * one command may have several replies: EXEC counts them (session_multi.more). Tests:
  * test/scripts/pubsub.script, test/blackbox/pubsub_test.py. */
 #include "base/glob.h"
+#include "shard/followers.h"
 #include "shard/peers.h"
 #include "shard/pubsub.h"
 #include "shard/topic.h"
@@ -14,6 +15,8 @@ static void publish(struct command_context *ctx, enum topic_kind kind)
     int64_t receivers = pubsub_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
     if (UNLIKELY(ctx->shard->tells) && receivers >= 0)
         peers_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
+    if (UNLIKELY(ctx->shard->feeds) && receivers >= 0)
+        followers_repeat(ctx, kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH"), 3);
     if (receivers < 0)
         command_out_of_memory(ctx);
     else

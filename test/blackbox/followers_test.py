@@ -391,9 +391,10 @@ def the_stream_and_what_is_shown_of_it(t):
     c = master.conn()
     one = Listener(master)
     equal(one.snapshot[:9], b'REDIS0010')
-    c.pipeline([('RPUSH', 'l', 'a', 'b'), ('SELECT', 3), ('MSET', 'a', 1, 'b', 2), ('INCR', 'a'), ('GET', 'a')])
-    one.hears('RPUSH l a b', 'MULTI', 'SELECT 3', 'SET a 1', 'SET b 2', 'SELECT 0', 'EXEC', 'SELECT 3', 'SET a 2',
-              'SELECT 0')
+    c.pipeline([('RPUSH', 'l', 'a', 'b'), ('SELECT', 3), ('MSET', 'a', 1, 'b', 2), ('INCR', 'a'), ('GET', 'a'),
+                ('MOVE', 'b', 12), ('PUBLISH', 'news', 'x')])
+    one.hears('SELECT 0', 'RPUSH l a b', 'MULTI', 'SELECT 3', 'SET a 1', 'SET b 2', 'EXEC', 'SET a 2',
+              'MULTI', 'SELECT 12', 'SET b 2', 'SELECT 3', 'DEL b', 'EXEC', 'PUBLISH news x')
     changed = one.offset
     one.acks(changed + 1000)    # it cannot have that
     one.acks(changed - 1)
@@ -413,6 +414,10 @@ def the_stream_and_what_is_shown_of_it(t):
     equal(again.answer, [b'+CONTINUE', one.history])
     again.offset = changed
     again.hears('REPLCONF GETACK *')
+    two = Listener(master)
+    c('DEL', 'a')
+    two.hears('SELECT 3', 'DEL a')
+    offset = two.offset
     for history, at in ((one.history, offset + 2), (one.history, 0), (one.history, -2 ** 63), (b'0' * 40, 1)):
         equal(Listener(master, history, at).answer[0], b'+FULLRESYNC')
 
@@ -443,6 +448,7 @@ def rights_limits_and_a_disk_that_fails(t):
         equal(reader.call(words)[1][:6], b'NOPERM')
     c('CONFIG', 'SET', 'min-replicas-to-write', 1)
     equal(c.call('SET', 'a', 1), ('-', b'NOREPLICAS Not enough good replicas to write.'))
+    equal(c.call('EVAL', '#!lua\nreturn 1', 0)[1][:10], b'NOREPLICAS')
     catch_up(master, follower(t, 'redis7', master, '--masteruser', 'replica', '--masterauth', 'word'))
     equal((c('SET', 'a', 1), stats(master, 'min_slaves_good_slaves')), (b'OK', [1]))
     equal(c.call('REPLCONF', 'what', 'ever'), ('-', b'ERR Unrecognized REPLCONF option: what'))
