@@ -191,7 +191,7 @@ static void count_one(struct command_context *ctx)
 void cmd_pfcount(struct command_context *ctx)
 {
     uint8_t registers[HLL_REGISTERS] = {0};
-    bool any_dense;
+    bool any_dense = false;
     if (ctx->argc == 2)
         count_one(ctx);
     else if (merge_keys(ctx, 1, registers, &any_dense))
