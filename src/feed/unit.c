@@ -164,8 +164,8 @@ static void write_string(const struct change *c)
 
 static void expire_field(const struct change *c, struct slice field, int64_t deadline_ms)
 {
-    struct feed_unit *unit = begin(c, deadline_ms == HASH_NO_DEADLINE ? "HPERSIST" : "HPEXPIREAT");
-    if (deadline_ms != HASH_NO_DEADLINE) deadline_word(unit, deadline_ms);
+    struct feed_unit *unit = begin(c, "HPEXPIREAT");
+    deadline_word(unit, deadline_ms);
     word(unit, SLICE("FIELDS"));
     number(unit, 1);
     word(unit, field);
@@ -179,6 +179,7 @@ static void set_field(const struct change *c, const struct hash_field *field)
     if (field->deadline_ms != HASH_NO_DEADLINE) expire_field(c, field->field, field->deadline_ms);
 }
 
+/* No HPERSIST: Redis 8.0 ignores its master's if the deadline has passed by its own clock. */
 static void change_hash(const struct change *c)
 {
     const struct record *record = c->record;
@@ -186,8 +187,11 @@ static void change_hash(const struct change *c)
     if (record->op == RECORD_HASH_SET)
         field.deadline_ms = record_arg_int(record, 2);
     else
-        CHECK(hash_find(&c->entry->value, record->args[0], &field)); /* the sum, and its deadline */
-    set_field(c, &field);
+        CHECK(hash_find(&c->entry->value, record->args[0], &field));
+    if (record->op == RECORD_HASH_EXPIRE && field.deadline_ms != HASH_NO_DEADLINE)
+        expire_field(c, field.field, field.deadline_ms);
+    else
+        set_field(c, &field);
 }
 
 /* ---- whole values ---- */
@@ -496,10 +500,10 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     case RECORD_STRING_APPEND:
     case RECORD_STRING_BITS: write_string(c); break;
     case RECORD_HASH_SET:
+    case RECORD_HASH_EXPIRE:
     case RECORD_HASH_ADD:
     case RECORD_HASH_ADD_FLOAT: change_hash(c); break;
     case RECORD_HASH_REMOVE: word(go_on(c, "HDEL"), args[0]); break;
-    case RECORD_HASH_EXPIRE: expire_field(c, args[0], record_arg_int(record, 1)); break;
     case RECORD_SET_ADD: word(go_on(c, "SADD"), args[0]); break;
     case RECORD_SET_REMOVE: word(go_on(c, "SREM"), args[0]); break;
     case RECORD_ZSET_SET:

@@ -3,8 +3,10 @@
 afterwards; followers that are stopped, cut off, too old or hostile; `redis-cli --rdb`; members of a cluster.
 
 WEFT_MIGRATION_COMMANDS: so many are said while they follow; WEFT_MIGRATION_SEED."""
+import contextlib
 import os
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -36,6 +38,17 @@ def follower(t, peer, master, *args):
 def catch_up(master, *followers):
     count = len(followers) + int(master.info('cluster').get('cluster_peers', 0))
     equal(master.conn(timeout=130)('WAIT', count, 120000), count, 'WAIT')
+
+
+@contextlib.contextmanager
+def stopped(*servers):
+    for server in servers:
+        os.kill(server.pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for server in servers:
+            os.kill(server.pid, signal.SIGCONT)
 
 
 def stats(master, *names):
@@ -171,7 +184,7 @@ def migrate(t, peers, has_field_deadlines):
         line.left = random.Random(SEED + shards).randrange(1, 20000)
         master.conn()('CONFIG', 'SET', 'shards', shards)
         enough = writers[0].said + COMMANDS // 3
-        while writers[0].said < enough or line.left is not None:
+        while (writers[0].said < enough or line.left is not None) and writers[0].is_alive():
             for server in followers:
                 is_one_moment(server)
             time.sleep(0.002)
@@ -234,6 +247,30 @@ def what_is_dead_or_evicted_is_deleted(t):
 
 
 @suite.test
+def a_follower_that_lags_behind_deadlines(t):
+    """What it is told of is dead by its clock, and comes to life again by a later command."""
+    master = t.start()
+    c = master.conn()
+    followers = [follower(t, peer, master) for peer in ('redis8', 'valkey9')]
+    followers.append(t.start(args=['--replicaof', '127.0.0.1', master.port]))
+    catch_up(master, *followers)
+    of_fields = ['HPERSIST K FIELDS 1 f', 'HGETEX K PERSIST FIELDS 1 f', 'HEXPIRE K 900 FIELDS 1 f', 'HSET K f 2',
+                 'HDEL K f', 'HINCRBY K f 1;HPERSIST K FIELDS 1 f', 'COPY K K2;HPERSIST K2 FIELDS 1 f;DEL K']
+    of_keys = ['SET K 1;PEXPIRE K 400;INCR K;APPEND K x', 'RPUSH K a b c;PEXPIRE K 400;LINSERT K AFTER a x;LREM K 1 b',
+               'SADD K2 a;PEXPIRE K2 400;RENAME K2 K;SADD K b', 'ZADD K 1 a;PEXPIRE K 400;ZINCRBY K 1 a',
+               'XADD K 1 a b;PEXPIRE K 400;XGROUP CREATE K g 0;XREADGROUP GROUP g c STREAMS K >;XADD K 2 a b']
+    stories = ['HSET K f 1 %s;HPEXPIRE K 400 FIELDS 1 f;%s' % (more, then)
+               for more in ('', 'g 1', 'g ' + 'long' * 30) for then in of_fields]
+    stories += ['%s;%s' % (story, end) for story in of_keys for end in ('PERSIST K', 'EXPIRE K 900')]
+    with stopped(*followers):
+        for i, story in enumerate(stories):
+            c.pipeline([('MULTI',), *([re.sub('^K(2?)$', r'%d:\1' % i, word) for word in words.split()]
+                                      for words in story.split(';')), ('EXEC',)])
+        time.sleep(0.5)
+    equal(same(master, *followers), len(stories) - 1)
+
+
+@suite.test
 def a_stopped_follower_is_fed_from_the_disk(t):
     """... also when its link has timed out meanwhile; and copies anew when it is further behind than that keeps."""
     master = t.start(args=['--client-output-buffer-limit', 'replica 1mb 0 0', '--repl-backlog-disk-size', '70mb'])
@@ -242,14 +279,11 @@ def a_stopped_follower_is_fed_from_the_disk(t):
     catch_up(master, server)
 
     def write_while_stopped(megabytes, then=lambda: None):
-        os.kill(server.pid, signal.SIGSTOP)
-        try:
+        with stopped(server):
             for i in range(megabytes):
                 c.pipeline([('SET', 'big', b'%d' % i + MEGABYTE), ('RPUSH', 'all', i)])
             wait_until(lambda: stats(master, 'mem_replication_backlog')[0] < 17 << 20, 10, 'memory is free')
             then()
-        finally:
-            os.kill(server.pid, signal.SIGCONT)
         same(master, server)
 
     def is_on_disk():
@@ -277,13 +311,10 @@ def a_polite_stop_leaves_followers_with_all(t):
     c = master.conn()
     server = follower(t, 'redis7', master)
     catch_up(master, server)
-    os.kill(server.pid, signal.SIGSTOP)
-    try:
+    with stopped(server):
         c.pipeline([('SET', 'big', MEGABYTE), ('INCR', 'count')] * 40)
         os.kill(master.pid, signal.SIGTERM)
         true(c.at_end(), 'clients are closed')
-    finally:
-        os.kill(server.pid, signal.SIGCONT)
     equal(master.process.wait(20), 0)
     master.kill()
     equal(server.conn()('GET', 'count'), b'40')
