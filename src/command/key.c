@@ -105,6 +105,24 @@ static bool copy_arguments(struct command_context *ctx, uint8_t *db, bool *repla
     return false;
 }
 
+/* Copies or renames. Beside peers no command is like that: a stream is changed on its way. */
+static int carry_out(struct entry *from, struct entry *to, bool keeps)
+{
+    struct store_env *env = to->partition->env;
+    char text[NUMBER_I64_MAX];
+    struct slice db = {text, number_format_i64(text, to->key.db)}, a = from->key.name, b = to->key.name;
+    struct store_likeness like = {{SLICE("COPY"), a, b, SLICE("DB"), db, SLICE("REPLACE")}, .argc = 6};
+    if (!keeps && from->key.db == to->key.db)
+        like = (struct store_likeness){{SLICE("RENAME"), a, b}, .argc = 3};
+    if (!keeps && from->key.db != to->key.db)
+        like = (struct store_likeness){{SLICE("MOVE"), a, db}, .argc = 3};
+    like.db = from->key.db;
+    env->like = env->peers ? NULL : &like;
+    int result = keeps ? mutate_key_copy(from, to) : mutate_key_rename(from, to);
+    env->like = NULL;
+    return result;
+}
+
 void cmd_copy(struct command_context *ctx)
 {
     bool replace = false;
@@ -117,7 +135,7 @@ void cmd_copy(struct command_context *ctx)
         return;
     }
     bool replaces = to.item;
-    if (mutate_key_copy(&from, &to) != VALUE_OK) {
+    if (carry_out(&from, &to, true) != VALUE_OK) {
         command_out_of_memory(ctx);
         return;
     }
@@ -130,7 +148,7 @@ void cmd_copy(struct command_context *ctx)
 static bool rename_as(struct entry *from, struct entry *to, const char *left, const char *came)
 {
     bool replaces = to->item;
-    if (mutate_key_rename(from, to) != VALUE_OK) return false;
+    if (carry_out(from, to, false) != VALUE_OK) return false;
     to->partition->env->stats.dirty--; /* one change, though two records */
     if (replaces) entry_notify(to, CONFIG_EVENT_NEW, "new");
     entry_notify(from, CONFIG_EVENT_GENERIC, left);

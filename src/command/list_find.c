@@ -108,7 +108,11 @@ void cmd_lrem(struct command_context *ctx)
     if (!command_arg_range(ctx, 2, -INT64_MAX, INT64_MAX, &count, NULL)) return;
     if (!command_open_typed(ctx, 1, ITEM_LIST, &entry)) return;
     int64_t wanted = count == 0 ? INT64_MAX : count < 0 ? -count : count;
+    struct store_likeness like = {
+        {SLICE("LREM"), ctx->argv[1], ctx->argv[2], ctx->argv[3]}, .argc = 4, .db = ctx->db};
+    ctx->env->like = &like;
     int64_t removed = entry.item ? remove_matches(&entry, ctx->argv[3], wanted, count < 0) : 0;
+    ctx->env->like = NULL;
     if (removed) entry_notify_taken(&entry, CONFIG_EVENT_LIST, "lrem");
     reply_integer(ctx->reply, removed);
 }

@@ -22,12 +22,12 @@ struct feed_batch {
 
 /* ---- lanes ---- */
 
-struct feed_unit *feed_lane_unit(struct feed_lane *lane, struct slice mark)
+struct feed_unit *feed_lane_unit(struct feed_lane *lane)
 {
     static const struct head later;
     struct feed_unit *unit = &lane->unit;
     if (reply_len(&unit->out) == 0) reply_raw(&unit->out, &later, sizeof later);
-    unit->mark = mark;
+    unit->out.limit = FEED_UNIT_BYTES;
     return unit;
 }
 
@@ -38,7 +38,6 @@ static void send(struct feed_order *order, struct feed_lane *lane, unsigned inde
     if (reply_len(units) == 0) return;
     int64_t size = units->end - units->begin, longest = atomic_load(&order->longest);
     if (atomic_load(&order->bytes) < FEED_ORDER_BYTES + longest) batch = calloc(1, sizeof *batch);
-    if (size > longest) atomic_store(&order->longest, size);
     lane->has_sent = true;
     if (!batch) {
         atomic_store(&order->loss, FEED_NO_MEMORY);
@@ -48,6 +47,7 @@ static void send(struct feed_order *order, struct feed_lane *lane, unsigned inde
     batch->letter.kind = (uint8_t)index;
     batch->bytes = reply_detach(units, &batch->len, &batch->capacity);
     atomic_fetch_add_explicit(&order->bytes, size, memory_order_relaxed);
+    if (size > longest) atomic_store(&order->longest, size);
     inbox_push(&order->inbox, &batch->letter);
 }
 
@@ -126,7 +126,8 @@ static struct feed_batch *skip(struct feed_order *order, unsigned lane, uint64_t
             if (head->offset >= offset) return batch;
         }
         order->first[lane] = batch->next;
-        atomic_fetch_sub_explicit(&order->bytes, (int64_t)batch->capacity, memory_order_relaxed);
+        int64_t size = (int64_t)batch->capacity;
+        if (atomic_fetch_sub(&order->bytes, size) == size) atomic_store(&order->longest, 0);
         free(batch->bytes);
         free(batch);
     }

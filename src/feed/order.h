@@ -7,8 +7,8 @@
  * such a word (log/lane.h); here it is paid only while somebody follows, and a follower has one thread. The
  * word also names the database that the stream is in, since a SELECT takes room.
  *
- * Bound: FEED_ORDER_BYTES on their way, and the longest unit more. Beyond that, and without memory, units are lost:
- * then `loss` is set before anything can be read that came after them.
+ * Bounds: FEED_UNIT_BYTES of one unit; FEED_ORDER_BYTES on their way, and the longest unit more. Beyond them,
+ * and without memory, units are lost: then `loss` is set before anything can be read that came after them.
  * Threading: a lane belongs to its shard; feed_order_gather() and _next() to the reader.
  * Tests: test/blackbox/followers_test.py. */
 #ifndef WEFT_FEED_ORDER_H
@@ -18,6 +18,7 @@
 #include "feed/unit.h"
 
 #define FEED_LANES_MAX   64
+#define FEED_UNIT_BYTES  (1u << 30)
 #define FEED_ORDER_BYTES (256 << 20)
 
 struct feed_batch;
@@ -52,7 +53,7 @@ struct feed_lane { /* begins as zeros */
 };
 
 /* The unit, for its first change or a further one. */
-struct feed_unit *feed_lane_unit(struct feed_lane *lane, struct slice mark);
+struct feed_unit *feed_lane_unit(struct feed_lane *lane);
 /* It ends; what it has changed is held still. `is_quiet`: it changes no data. */
 void feed_lane_end(struct feed_order *order, struct feed_lane *lane, unsigned index, bool is_quiet);
 /* What has ended goes to the reader. */

@@ -1,6 +1,9 @@
 /* Change records as commands; see unit.h. One function per family. */
 #include "feed/unit.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/number.h"
 #include "store/mutate_group.h"
 #include "store/rdb_entry.h"
@@ -62,6 +65,11 @@ static void open_command(struct feed_unit *unit, const char *name)
     word(unit, (struct slice){name, strlen(name)});
 }
 
+static struct slice mark_of(const struct feed_unit *unit)
+{
+    return (struct slice){unit->mark, sizeof unit->mark - 1};
+}
+
 /* From the nearer end. */
 static void remove_marks(struct feed_unit *unit)
 {
@@ -71,7 +79,7 @@ static void remove_marks(struct feed_unit *unit)
     if (!reply_room(&unit->out, unit->key_len + 32)) return; /* the key is copied within the buffer */
     word(unit, (struct slice){unit->out.begin + unit->key_at, unit->key_len});
     number(unit, unit->last_mark <= unit->list_len - unit->first_mark ? marks : -marks);
-    word(unit, unit->mark);
+    word(unit, mark_of(unit));
 }
 
 void feed_unit_end(struct feed_unit *unit)
@@ -261,6 +269,16 @@ static void set_score(const struct change *c)
 
 /* ---- lists ---- */
 
+/* A new one for each change, which no client can know before: followers show old ones in their logs. */
+static struct slice make_mark(const struct change *c)
+{
+    const uint64_t change[2] = {c->record->partition, c->record->sequence};
+    uint64_t hash = key_hash(c->entry->partition->env, (struct slice){(const char *)change, sizeof change});
+    turn_to(c->unit, c->entry->key.db); /* the one before is not needed any more */
+    snprintf(c->unit->mark, sizeof c->unit->mark, "weft:%016" PRIx64, hash);
+    return mark_of(c->unit);
+}
+
 static void set_element(const struct change *c, int64_t index, struct slice element)
 {
     number(begin(c, "LSET"), index);
@@ -276,14 +294,14 @@ static void insert_element(const struct change *c)
         word(go_on(c, index == 0 ? "LPUSH" : "RPUSH"), element);
         return;
     }
-    set_element(c, index, c->unit->mark);
+    set_element(c, index, make_mark(c));
     word(begin(c, "LINSERT"), SLICE("BEFORE"));
-    word(c->unit, c->unit->mark);
+    word(c->unit, mark_of(c->unit));
     word(c->unit, element);
     set_element(c, index + 1, list_get(list, (uint32_t)index + 1));
 }
 
-/* One LREM takes out all that an LREM here has marked, run by run: as long as it goes on in one direction. */
+/* One LREM takes out all that a peer's LREM has marked, run by run: as long as it goes on in one direction. */
 static void mark_elements(const struct change *c, int64_t index, int64_t count)
 {
     struct feed_unit *unit = c->unit;
@@ -296,14 +314,14 @@ static void mark_elements(const struct change *c, int64_t index, int64_t count)
         unit->first_mark = index;
         unit->last_mark -= count;
     } else {
-        turn_to(unit, c->entry->key.db);
+        make_mark(c);
         unit->first_mark = unit->last_mark = index;
     }
-    for (int64_t i = 0; i < count; i++) {
+    for (int64_t i = 0; i < count && !unit->out.failed; i++) {
         open_command(unit, "LSET");
         key_word(c);
         number(unit, skipped + index + i);
-        word(unit, unit->mark);
+        word(unit, mark_of(unit));
     }
     unit->marks += count;
     unit->list_len = list_count(&c->entry->value);
@@ -486,8 +504,13 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     const struct change change = {unit, env->changed, record}, *c = &change;
     const struct slice *args = record->args;
     uint64_t removed_group = unit->removed_group;
-    if (record->flags & RECORD_PART) return FEED_WHOLE; /* of what was stored whole */
     unit->removed_group = 0;
+    if (UNLIKELY(env->like != NULL)) {
+        if (!env->like->is_told) feed_unit_say(unit, env->like->db, env->like->argv, env->like->argc);
+        env->like->is_told = true;
+        return FEED_WHOLE;
+    }
+    if (record->flags & RECORD_PART) return FEED_WHOLE; /* of what was stored whole */
     switch ((enum record_op)record->op) {
     case RECORD_KEY_DELETE: begin(c, "DEL"); break;
     case RECORD_KEY_EXPIRE: expire_key(c, record_arg_int(record, 0)); break;

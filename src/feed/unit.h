@@ -3,7 +3,7 @@
  * They are made of the change records (stamp/record.h) as these are made, since a record does not say all
  * that a command needs: the element beside one that is inserted, the deadline of a field that is counted up.
  * Commands are absolute, like records: nothing depends on the follower's clock or chance. Changes of one kind
- * to one key become one command.
+ * to one key become one command; LREM, RENAME, COPY and MOVE stay what they are (store_env.like).
  *
  * What Redis has no command for is done in steps, which nobody sees between MULTI and EXEC:
  *
@@ -29,8 +29,7 @@ enum feed_loss {
 #define FEED_LATE_MAX 256
 
 struct feed_unit {        /* begins as zeros */
-    struct reply out;     /* behind whatever its user has put there; failed: no memory */
-    struct slice mark;    /* set by its user: no element of any list */
+    struct reply out;     /* behind whatever its user has put there; failed: no memory, or its limit */
     uint32_t commands;    /* without SELECT */
     bool has_deadlines;   /* of fields: Redis before 7.4 and Valkey before 9 do not know these commands */
     bool has_db;          /* some command needs one: */
@@ -40,6 +39,7 @@ struct feed_unit {        /* begins as zeros */
     size_t head_at, key_at, key_len;
     uint32_t words;
     /* Marks in its list that stand for what was removed: the first and the last one before these indices. */
+    char mark[22];
     int64_t marks, first_mark, last_mark, list_len;
     uint64_t removed_group; /* a hash of its names, if that was the last change; else 0 */
 };

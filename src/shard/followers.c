@@ -19,7 +19,7 @@ static struct feed_unit *open_unit(struct shard *shard, struct followers *all)
 {
     if (!atomic_load_explicit(&all->streams, memory_order_relaxed)) return NULL;
     shard->unfed = true;
-    return feed_lane_unit(lane_of(shard), (struct slice){all->mark, NODE_ID_LEN});
+    return feed_lane_unit(lane_of(shard));
 }
 
 void followers_tell(struct shard *shard, const struct record *record)

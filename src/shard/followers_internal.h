@@ -68,7 +68,6 @@ struct followers {
         uint32_t answered;      /* `news` when it looked at those who WAIT */
     } lanes[SHARDS_MAX];
     struct snapshot_image *images[PARTITION_COUNT]; /* each its holder's; NULL: none */
-    char mark[NODE_ID_LEN + 1];                     /* feed_unit.mark */
     _Atomic uint32_t round;                         /* odd: shards tell what they change */
     _Atomic bool streams;                           /* there is a history; begins while all is held */
     _Alignas(64) _Atomic uint64_t waiters;          /* shards with clients in WAIT, a bit each */

@@ -120,7 +120,7 @@ static void end_history(struct shard *shard, struct followers *all, const char *
 static void lose_history(struct shard *shard, struct followers *all, enum feed_loss loss)
 {
     static const char *const reasons[] = {
-        [FEED_NO_MEMORY] = "there is no memory for changes, or they come faster than the disk takes them",
+        [FEED_NO_MEMORY] = "a change is above 1 GB, or changes come faster than memory and disk take them",
         [FEED_REPLACED] = "data was emptied or replaced by another node",
         [FEED_TOO_LATE] = "another node's entry has come too far from its stream's end for Redis to take it"};
     end_history(shard, all, reasons[loss]);
@@ -156,7 +156,7 @@ static void gather(struct shard *shard, struct followers *all)
 static void speak(struct followers *all, const struct slice *argv, int argc)
 {
     struct feed_lane *lane = &all->lanes[0].lane;
-    feed_unit_say(feed_lane_unit(lane, SLICE("")), FEED_ANY_DB, argv, argc);
+    feed_unit_say(feed_lane_unit(lane), FEED_ANY_DB, argv, argc);
     feed_lane_end(&all->order, lane, 0, true);
 }
 
@@ -299,7 +299,6 @@ static struct followers *create(struct shard *shard)
     struct followers *all = aligned_alloc(_Alignof(struct followers), sizeof *all);
     if (!all) return NULL;
     memset(all, 0, sizeof *all);
-    node_write_id(prng_next(&shard->prng), all->mark);
     snprintf(all->name, sizeof all->name, "temp-%.16s.backlog", shard->node->run_id);
     all->backlog_wait.done = backlog_has_done;
     all->backlog = (struct backlog){.io = shard->io, .user = &all->backlog_wait, .name = all->name};

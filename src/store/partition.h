@@ -70,6 +70,14 @@ struct store_peers {
     void *context;
 };
 
+/* A command of Redis that does to the same data what many records tell, or a long one. */
+struct store_likeness {
+    struct slice argv[6];
+    int argc;
+    uint8_t db;
+    bool is_told; /* for who takes it in place of the records */
+};
+
 /* What a holder brings along. One per actor; changes only between commands. */
 struct store_env {
     int64_t now_ms;     /* wall clock of this turn */
@@ -95,6 +103,7 @@ struct store_env {
      * something that goes (a key, a group, a consumer, a field that expires). */
     const struct entry *changed;
     bool is_late; /* ... and its stream had given out this entry's ID before, or a higher one */
+    struct store_likeness *like; /* of all records that are made now; NULL: there is none */
     /* Units (record.h): with this, records of a unit that is open carry RECORD_MORE, and when it ends this is
      * called if it had any: the last one that the sink got closes the unit and loses its flag. NULL: no
      * record carries it. */

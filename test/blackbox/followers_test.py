@@ -375,6 +375,8 @@ def a_member_of_a_cluster_is_followed(t):
             for i in range(COMMANDS // 20):
                 conns[i % 2]('XADD', 'shared', '*', 'n', i)
                 time.sleep(0.001)
+        for count in (0, 5, -5):    # runs of them, all over a list
+            conns[1].pipeline([('RPUSH', count, *'abbcbabbbcabbba'), ('WAIT', 1, 0), ('LREM', count, count, 'b')])
         cluster.wait_equal()
         same(master, *followers, left_out=counts)
         true('cmdstat_xsetid' in followers[0].info('commandstats'), 'some came late')
@@ -423,9 +425,10 @@ def the_stream_and_what_is_shown_of_it(t):
     one = Listener(master)
     equal(one.snapshot[:9], b'REDIS0010')
     c.pipeline([('RPUSH', 'l', 'a', 'b'), ('SELECT', 3), ('MSET', 'a', 1, 'b', 2), ('INCR', 'a'), ('GET', 'a'),
-                ('MOVE', 'b', 12), ('PUBLISH', 'news', 'x')])
+                ('MULTI',), ('MOVE', 'b', 12), ('SELECT', 0), ('LREM', 'l', 0, 'a'), ('SELECT', 3), ('RENAME', 'a', 'c'),
+                ('EXEC',), ('PUBLISH', 'news', 'x')])
     one.hears('SELECT 0', 'RPUSH l a b', 'MULTI', 'SELECT 3', 'SET a 1', 'SET b 2', 'EXEC', 'SET a 2',
-              'MULTI', 'SELECT 12', 'SET b 2', 'SELECT 3', 'DEL b', 'EXEC', 'PUBLISH news x')
+              'MULTI', 'MOVE b 12', 'SELECT 0', 'LREM l 0 a', 'SELECT 3', 'RENAME a c', 'EXEC', 'PUBLISH news x')
     changed = one.offset
     one.acks(changed + 1000)    # it cannot have that
     one.acks(changed - 1)
@@ -446,11 +449,20 @@ def the_stream_and_what_is_shown_of_it(t):
     again.offset = changed
     again.hears('REPLCONF GETACK *')
     two = Listener(master)
-    c('DEL', 'a')
-    two.hears('SELECT 3', 'DEL a')
+    c('DEL', 'c')
+    two.hears('SELECT 3', 'DEL c')
     offset = two.offset
     for history, at in ((one.history, offset + 2), (one.history, 0), (one.history, -2 ** 63), (b'0' * 40, 1)):
         equal(Listener(master, history, at).answer[0], b'+FULLRESYNC')
+
+
+@suite.test
+def the_mark_in_a_list_cannot_be_learned(t):
+    master = t.start(args=['--shutdown-timeout', 0])
+    one = Listener(master)
+    master.conn().pipeline([('RPUSH', 'l', 'a', 'b'), *[('LINSERT', 'l', 'AFTER', 'a', 'x')] * 2])
+    heard = [resp.plain(one.conn.read()) for _ in range(12)]
+    equal(len({words[3] for words in heard if words[0] == b'LINSERT'}), 2)
 
 
 @suite.test
