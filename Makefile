@@ -87,10 +87,12 @@ $(OUT)/test/unit/maelstrom_%: LDLIBS += -ljansson
 # Of test/unit/starve.h.
 COMMA   := ,
 STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
-$(patsubst %,$(OUT)/test/unit/%_test,script load log_cases log_recover client_pause): \
+$(patsubst %,$(OUT)/test/unit/%_test,script load log_cases log_recover client_pause replica): \
     LDLIBS += $(STARVED:%=-Wl,--wrap=%)
 $(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir_list io_dir_make \
     $(addprefix io_file_,open write store sync close rename unlink load))
+$(OUT)/test/unit/replica_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_connect \
+    $(addprefix io_file_,open write read unlink close))
 $(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list,--wrap=io_file_load
 # Judges tapes of executed commands by the simulator's model of Redis.
 $(OUT)/model-check: $(patsubst %.c,$(OUT)/%.o,test/sim/model_check.c $(wildcard sim/model/*.c)) $(LIB)

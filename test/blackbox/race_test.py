@@ -14,6 +14,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import masters  # noqa: E402
 import server as servers  # noqa: E402
 from concurrency_test import Crowd, reshard  # noqa: E402
 from harness import Suite, equal  # noqa: E402
@@ -124,6 +125,28 @@ def everything_while_resharding(t):
     crowd = crowd_of(t.server)
     crowd.add('reshard', reshard)
     crowd.run(SECONDS)
+
+
+def follow(c, stop):
+    """Copies, commands and switches, one after the other."""
+    master, n = masters.Puppet(), 0
+    while not stop.is_set():
+        c('REPLICAOF', '127.0.0.1', master.port)
+        master.offer(masters.snapshot({key: b'1' for key in KEYS}))
+        master.say(*['MULTI', 'MSET k1 a k2 b', 'PEXPIRE k2 1', 'EXEC', 'PUBLISH k1 x', 'DEL k3', 'SWAPDB 0 1'] * 20)
+        stop.wait(random.random() / 10)
+        c('REPLICAOF', 'NO', 'ONE')
+        n += 1
+    return n
+
+
+@suite.test
+def everything_while_following(t):
+    crowd = Crowd(t.start(args=['--appendonly', 'yes', '--replica-read-only', 'no']))
+    for body in (work, work, look, listen, follow):
+        crowd.add(body.__name__, body)
+    crowd.add('reshard', reshard)
+    crowd.run(SECONDS / 2)
 
 
 @suite.test

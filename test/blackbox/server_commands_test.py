@@ -14,6 +14,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import resp  # noqa: E402
+import masters  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
 
@@ -820,6 +821,11 @@ def info_fields_move_or_are_constant(t):
     c('DEBUG', 'CHANGE-REPL-ID')
     for i in range(600):
         c('EVAL', 'return %d' % i, '0')
+    look()
+    master = masters.Puppet()
+    c('REPLICAOF', '127.0.0.1', master.port)
+    master.offer(masters.snapshot({}))
+    wait_until(lambda: c('ROLE')[3] == b'connected', 20, 'it follows')
     look()
     constant = constant_fields()
     equal(sorted(set(constant) - set(seen[0])), [], 'fields of docs/info.md that INFO does not have')
