@@ -1,5 +1,6 @@
 """Masters for a replica to follow: real ones with clients that write all kinds of things, a line that breaks, and one
 that says whatever a test wants. See replica_test.py."""
+import contextlib
 import os
 import random
 import select
@@ -149,24 +150,27 @@ class Puppet(Listener):
 
     def accept(self, until=b'PSYNC'):
         """The replica's next connection, as far as this question; returns its words."""
-        self.listener.settimeout(20)
-        self.sock, _ = self.listener.accept()
-        self.sock.settimeout(20)
-        self.input = self.sock.makefile('rb')
+        self.listener.settimeout(60)
         while True:
-            words = self.hear()
-            if words[0] == until:
+            self.sock, _ = self.listener.accept()
+            self.sock.settimeout(60)
+            self.input = self.sock.makefile('rb')
+            with contextlib.suppress(ConnectionError):  # an earlier try, which it has given up
+                while (words := self.hear())[0] != until:
+                    self.send(b'+OK\r\n')
                 return words
-            self.send(b'+OK\r\n')
 
     def hear(self):
         line = b'\n'
         while line == b'\n':
             line = self.input.readline()
+        if not line:
+            raise ConnectionError('the replica has hung up')
         return [self.input.read(int(self.input.readline()[1:]) + 2)[:-2] for _ in range(int(line[1:]))]
 
     def send(self, data):
-        self.sock.sendall(data)
+        with contextlib.suppress(ConnectionError):  # it may have heard enough
+            self.sock.sendall(data)
 
     def say(self, *lines):
         """Commands; returns how many bytes they are."""
@@ -181,4 +185,5 @@ class Puppet(Listener):
 
     def hang_up(self):
         """After all that it has sent."""
-        self.sock.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(OSError):
+            self.sock.shutdown(socket.SHUT_WR)

@@ -449,9 +449,8 @@ def a_bad_snapshot_costs_no_data(t):
 
 @suite.test
 def a_bad_greeting_is_tried_again(t):
-    puppet = masters.Puppet()
-    node = t.start(args=['--masterauth', 'sesame', '--repl-timeout', 1])
-    c, full = node.conn(), b'+FULLRESYNC %s ' % puppet.ID
+    node = t.start(args=['--masterauth', 'sesame'])
+    c, full = node.conn(), b'+FULLRESYNC %s ' % masters.Puppet.ID
     for until, answer, why in ((b'PING', b'HTTP/1.1 400\r\n', 'PING with HTTP'), (b'PING', b'x' * 5000, 'not speak'),
                                (b'AUTH', b"-ERR unknown command 'AUTH' 'sesame'\r\n", 'refuses'),
                                (b'PSYNC', b'+CONTINUE\r\n', 'PSYNC with +CONT'), (b'PSYNC', full + b'-1\r\n', 'PSYNC'),
@@ -459,11 +458,13 @@ def a_bad_greeting_is_tried_again(t):
                                (b'PSYNC', full + b'1\r\n$-1\r\n', 'in place of'),
                                (b'PSYNC', full + b'1\r\n$EOF:short\r\n', 'in place of'),
                                (b'PSYNC', full + b'1\r\n$999999999999999\r\nREDIS0009\xfb\x81' + b'\x7f' * 8, 'silent')):
-        c('REPLICAOF', 'NO', 'ONE')
+        puppet = masters.Puppet()
         follow(node, puppet)
         puppet.accept(until)
         puppet.send(answer)
+        c('CONFIG', 'SET', 'repl-timeout', 1 if why == 'silent' else 60)
         wait_for(node, master_link_error=why, master_link_halted=0)
+    c('CONFIG', 'SET', 'repl-timeout', 60)
     puppet.offer(masters.snapshot({b'k': b'v'}))
     wait_for(node, master_full_syncs=1)
     true(b'sesame' not in node.log(), 'the password shows')
