@@ -608,7 +608,8 @@ static struct crdt_cell *open_cell(struct place *place, struct slice element)
 static void write_cell(struct place *place, const struct change *c, struct crdt_cell *cell)
 {
     struct unsettled *u = &place->merge->unsettled;
-    place->was_used = cell->was_used;
+    /* Who adds an entry that it had seen, as a return may, has counted it once more. */
+    place->was_used = cell->was_used && !(c->value.len && stamp_was_seen(&c->seen, cell->stamp));
     if (!cell_write(u, cell, &c->seen)) return;
     if (c->type == ITEM_STREAM && c->value.len == 0) {
         cell_disown(u, cell, false);
