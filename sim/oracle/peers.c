@@ -446,7 +446,10 @@ struct peers {
     struct bitmap256 returned[FOLD_REPLICAS]; /* partitions where all have heard of changes that have come as new ones */
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
     uint32_t rounds[FOLD_REPLICAS];    /* that were taken of each number */
-    bool are_mixed; /* two lives of one round have made changes: their stamps do not say which of these are lost */
+    struct { uint64_t known, stamp; } last_return[FOLD_REPLICAS][FOLD_PARTITIONS]; /* of what came behind `known` */
+    /* The fold cannot tell which changes count: two lives of one round have made some, or a part of a split cluster has gone on
+     * with changes that it has taken out, as they had returned to the other part. */
+    bool are_mixed;
     bool any_forgot;                   /* changes that it had made alone, for want of room or in a split */
     bool has_served[PLAN_NODES_MAX];   /* as that */
     bool were_rough[1 << 14];          /* by their slots: keys that may have had a rough cell (crdt/unsettled.h, U6) */
@@ -489,7 +492,7 @@ void peers_forget(struct run *run)
 }
 
 /* What returns is made anew: the old changes count no more, though all will have heard of them. */
-static void note_return(struct peers *peers, const struct cluster_place *place, uint16_t p)
+static void note_return(struct peers *peers, const struct cluster_place *place, uint16_t p, uint64_t made)
 {
     const struct stamp_seen known = {.others = place->returns.known};
     uint64_t kept[FOLD_PARTITIONS];
@@ -505,6 +508,8 @@ static void note_return(struct peers *peers, const struct cluster_place *place, 
         }
         fold_lose(peers->fold, fold_maker(heard), kept);
         bitmap_add(&peers->returned[fold_maker(heard)], p);
+        peers->last_return[fold_maker(heard)][p].known = kept[p];
+        peers->last_return[fold_maker(heard)][p].stamp = made;
     }
 }
 
@@ -521,7 +526,7 @@ void peers_changed(struct process *process, const struct record *record, int db)
     if (record->op == RECORD_STRING_ADD_FLOAT || record->op == RECORD_HASH_ADD_FLOAT)
         process->run->peers->had_fractions[key_slot(record->key.ptr, record->key.len)] = true;
     const struct cluster_place *place = &process->node->cluster->places[record->partition];
-    if (place->returns.known.ptr) note_return(process->run->peers, place, record->partition);
+    if (place->returns.known.ptr) note_return(process->run->peers, place, record->partition, record->stamp);
     if (!fold_add(process->run->peers->fold, record, (uint8_t)db) && !process->run->peers->are_mixed)
         run_fail(process->run, ORACLE_PEERS, NULL,
                  "node %d has given the stamp %" PRIx64 " after a later one, or twice", process->index,
@@ -610,6 +615,18 @@ static void use_number_again(struct process *process, uint16_t replica)
     memset(kept, 0xff, FOLD_PARTITIONS * sizeof *kept);
 }
 
+/* It has changes that have returned elsewhere, and not what was made of them. */
+static bool has_missed_return(const struct process *founder)
+{
+    const struct peers *peers = founder->run->peers;
+    for (uint16_t r = 1; r < FOLD_REPLICAS; r++)
+        for (int p = -1; p + 1 < FOLD_PARTITIONS && (p = bitmap_next(&peers->returned[r], p + 1)) >= 0;) {
+            uint64_t stamp = peers->last_return[r][p].stamp;
+            if (has_of(founder, r, p) > peers->last_return[r][p].known && has_of(founder, fold_maker(stamp), p) < stamp) return true;
+        }
+    return false;
+}
+
 void peers_look_at(struct process *process)
 {
     uint16_t *seen = &process->run->peers->replicas[process->index],
@@ -629,6 +646,7 @@ void peers_look_at(struct process *process)
         *seen = replica;
         peers->has_served[process->index] = false;
         peers->all_ended |= serves && process->life > 1;
+        peers->are_mixed |= serves && has_missed_return(process);
         if (serves && process->life > 1) memset(peers->rounds, 0, sizeof peers->rounds); /* the table begins anew */
     }
     if (serves && !peers->has_served[process->index]) use_number_again(process, replica);

@@ -19,7 +19,8 @@
  * they have forgotten that, only what is added returns.
  *
  * A partition returns as one unit. Its changes claim to have seen the old ones, and who puts them in has
- * heard of those from then on: so nothing returns twice, whoever is killed when.
+ * heard of those from then on: so nothing returns twice, whoever is killed when. If a cluster is split, the
+ * part that goes on may have the old ones and not the new: these do not return then.
  *
  * Threading: the partition's holder. Tests: test/blackbox/cluster_test.py and restart_test.py, the
  * simulator. */
@@ -37,6 +38,10 @@ struct returns {
      * (its last argument is the type), what lies on top of a string, element by element, the rest. */
     struct reply kept;
     struct slice known; /* while they are made: the vector as it was before */
+    struct returned {   /* the changes that the last return has made, as long as the process lives */
+        uint64_t after, last;
+        uint64_t cause; /* the oldest of those that they stand for */
+    } made;
     bool are_forgotten; /* the others do not know any more when they have changed a key */
     bool is_remembered; /* `recalled` is of a founder: the cluster has it, for as long as that lives */
 };

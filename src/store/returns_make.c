@@ -17,6 +17,7 @@ struct plan {
     uint64_t began;          /* this node's last stamp before the return */
     struct stamp_seen known; /* to the cluster */
     struct stamp_seen seen;  /* by the life that returns */
+    struct returned doubles; /* the cluster has what these stand for */
     struct reply out, theirs;
     /* The key as the others have it. */
     struct entry entry;
@@ -28,6 +29,9 @@ struct plan {
 
 static bool is_news(const struct plan *p, const struct record *change)
 {
+    if (stamp_replica(change->stamp) == stamp_replica(p->doubles.last) && change->stamp > p->doubles.after &&
+        change->stamp <= p->doubles.last)
+        return false;
     return recall_is_own(change) && (!stamp_was_seen(&p->known, change->stamp) || MUTANT(known_returns));
 }
 
@@ -376,12 +380,19 @@ static bool is_lacking(const struct merge *m, const struct record *change)
            change->stamp > merge_heard(m, stamp_replica(change->stamp));
 }
 
-bool returns_are_news(const struct returns *r, const struct merge *m)
+/* STAMP_NEVER: it lacks none. */
+static uint64_t oldest_lacking(const struct returns *r, const struct merge *m)
 {
+    uint64_t oldest = STAMP_NEVER;
     struct record change;
     for (size_t at = 0; recall_next(&r->kept, &at, &change);)
-        if (is_lacking(m, &change) || MUTANT(known_returns)) return true;
-    return false;
+        if (is_lacking(m, &change) && (!oldest || change.stamp < oldest)) oldest = change.stamp;
+    return oldest;
+}
+
+bool returns_are_news(const struct returns *r, const struct merge *m)
+{
+    return oldest_lacking(r, m) || (MUTANT(known_returns) && reply_len(&r->kept));
 }
 
 /* What is made from now on has seen them. */
@@ -405,12 +416,15 @@ void returns_make(struct returns *r, struct merge *m, struct returns_maker *make
                      .are_forgotten = r->are_forgotten,
                      .began = m->newest,
                      .known.others = r->known};
+    if (r->made.cause && r->made.cause <= merge_heard(m, stamp_replica(r->made.cause))) p.doubles = r->made;
+    const uint64_t cause = oldest_lacking(r, m);
     hear_own(r, m, maker);
     for (size_t at = 0; at < reply_len(&r->kept);) at = make_next(&p, &r->kept, at);
     if (m->newest == p.began) { /* nobody will be told */
         m->vector_count = count;
         if (count) memcpy(m->vector, known, count * sizeof *known);
     }
+    r->made = (struct returned){p.began, m->newest, cause};
     reply_free(&p.out);
     reply_free(&p.theirs);
     reply_free(&r->kept);
