@@ -292,7 +292,7 @@ static void report(struct totals *totals)
     for (int i = 0; i < PROCESS_FAULTS; i++)
         printf("  %-24s %" PRIu64 "\n", process_fault_kinds[i].name, totals->process_fired[i]);
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++) {
-        if (io_sim_fault_row((enum io_sim_fault)i)->group == IO_SIM_STORE) continue; /* nothing uses it yet */
+        if (io_sim_fault_row((enum io_sim_fault)i)->group == IO_SIM_STORE && !totals->world_fired[i]) continue; /* --archive */
         printf("  %-24s %" PRIu64 "\n", io_sim_fault_name((enum io_sim_fault)i), totals->world_fired[i]);
     }
     printf("litmus tests played:\n");

@@ -33,10 +33,11 @@ static const char usage[] =
     "  --skew S          uniform, zipf, sequential or hot-set\n"
     "  --theme T         none, reshard, crowd, memory, litmus or calm\n"
     "  --cluster         the nodes are one cluster, and all take writes to the same data\n"
+    "  --archive         the node, or the cluster, archives to an object store, and is restored from it\n"
     "  --plot NAME       of a cluster: this one only (sim/run/plot.c)\n"
     "  --log L           nodes that keep their data: none, saves, everysec, always or no (appendfsync)\n"
     "  --no-oracle NAME  model, linear, transactions, order, memory, wire, ttl, liveness, audit, limits, config, "
-    "litmus, listen, eval, bank, durability, peers\n"
+    "litmus, listen, eval, bank, durability, peers, archive\n"
     "  --trace FILE      what happened, as lines of JSON, or as a page if FILE ends in .html\n"
     "  --tape FILE       what node 0 executed and answered, for build/model-check or a real server\n"
     "  --twice           runs the seed twice and compares the hashes\n"
@@ -79,6 +80,7 @@ enum option_key {
     OPTION_CANARY,
     OPTION_FOLLOW,
     OPTION_CLUSTER,
+    OPTION_ARCHIVE,
     OPTION_PLOT,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -108,6 +110,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"canary", 0, 0, OPTION_CANARY},
                                              {"follow", 1, 0, OPTION_FOLLOW},
                                              {"cluster", 0, 0, OPTION_CLUSTER},
+                                             {"archive", 0, 0, OPTION_ARCHIVE},
                                              {"plot", 1, 0, OPTION_PLOT},
                                              {0}};
 
@@ -216,6 +219,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_CANARY: run->canary = true; break;
     case OPTION_PLOT: plan->plot = known_plot(optarg); break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
+    case OPTION_ARCHIVE: plan->has_archive = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
     case OPTION_END: run->end_us = atoll(optarg); break;
     case OPTION_DROP: run->dropped_units = dropped_units(optarg); break;

@@ -42,6 +42,9 @@ const struct process_fault_kind process_fault_kinds[PROCESS_FAULTS] = {
     [FAULT_FORGET] = {"cluster.forget", "cluster"},
     [FAULT_CLOG] = {"cluster.clog", "cluster"},
     [FAULT_PLOT] = {"cluster.plot", "cluster"},
+    [FAULT_DISK_LOST] = {"archive.disk_lost", "archive"},
+    [FAULT_OUTAGE] = {"archive.outage", "archive"},
+    [FAULT_RIVAL] = {"archive.rival", "archive"},
 };
 /* Events per virtual minute, when a seed has the fault. */
 static const uint32_t process_rates[PROCESS_FAULTS] = {
@@ -379,7 +382,7 @@ static void draw_theme(struct plan *plan, const struct plan_options *options)
         if (at >= 0 && at < percent[i]) plan->theme = (enum theme)i;
         at -= percent[i];
     }
-    if (plan->is_crowd) plan->theme = THEME_NONE; /* it has a shape already */
+    if (plan->is_crowd || options->has_archive) plan->theme = THEME_NONE; /* it has a shape already */
     if (options->theme) plan->theme = (enum theme)(options->theme - 1);
     if (options->families & FAMILY_LITMUS) plan->theme = THEME_LITMUS; /* its players meet in rounds */
     bool rally = prng_below(&prng, 3) == 0 || plan->theme;
@@ -535,8 +538,8 @@ static void draw_log(struct plan *plan, const struct plan_options *options)
     bool drawn = prng_below(&prng, 100) < 25;
     enum plan_log log = (enum plan_log)(1 + prng_below(&prng, PLAN_LOGS - 1));
     plan->saves = prng_below(&prng, 2) || log == PLAN_SAVES;
-    if (drawn) plan->log = log;
     if (options->log) plan->log = (enum plan_log)(options->log - 1);
+    if ((drawn && !options->log) || (options->has_archive && !plan->log)) plan->log = log;
     if (!plan->log) return;
     struct workload *w = &plan->workload;
     w->families &=
@@ -650,6 +653,66 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     pace(plan);
 }
 
+#define PICK(prng, ...) ((const int[]){__VA_ARGS__})[prng_below(prng, ARRAY_LEN(((const int[]){__VA_ARGS__})))]
+
+/* Per million. Some faults last for seconds, and four flipped answers in a row are damage. */
+static uint32_t store_rate_max(enum io_sim_fault fault)
+{
+    if (fault == IO_SIM_STORE_ERROR_429 || fault == IO_SIM_STORE_EXPIRED_CREDENTIALS || fault == IO_SIM_STORE_BUCKET_GONE)
+        return 5000;
+    if (fault == IO_SIM_STORE_FLIPPED_BODY) return 10000;
+    return fault == IO_SIM_STORE_STALE_LIST || fault == IO_SIM_STORE_LIST_GAP || fault == IO_SIM_STORE_RACE_500 ? 500000 : 80000;
+}
+
+/* Hours of an archive's life in seconds, and its megabytes in kilobytes. */
+static void draw_archive(struct plan *plan, const struct plan_options *options)
+{
+    struct plan_archive *a = &plan->archive;
+    struct prng prng;
+    if (!options->has_archive) return;
+    stream(&prng, plan, "archive");
+    a->seed = prng_next(&prng);
+    a->interval_ms = PICK(&prng, 50, 100, 300, 1000);
+    a->grace_ms = PICK(&prng, 2000, 3000, 6000);
+    a->lease_ms = a->interval_ms * PICK(&prng, 3, 5);
+    a->keep_ms = PICK(&prng, 2000, 10000, 1000000);
+    a->keep_images = PICK(&prng, 1, 2, 100);
+    a->image_after = PICK(&prng, 0, 50000, 1 << 30);
+    a->backlog_bytes = PICK(&prng, 0, 0, 10000);
+    a->object_bytes = PICK(&prng, 1024, 4096, 65536, 1 << 20);
+    a->page_max = (size_t)PICK(&prng, 3, 20, 0);
+    a->keys_life_us = PICK(&prng, 0, 3, 20) * SECOND_US;
+    if (plan->workload.value_len_max > a->object_bytes) plan->workload.value_len_max = a->object_bytes;
+    int percent = PICK(&prng, 0, 30, 60, 100);
+    for (enum io_sim_fault fault = 0; fault < IO_SIM_FAULT_COUNT; fault++) {
+        const struct io_sim_fault_row *row = io_sim_fault_row(fault);
+        if (row->group != IO_SIM_STORE) continue;
+        bool drawn = (int)prng_below(&prng, 100) < percent;
+        uint32_t rate = 1 + (uint32_t)prng_below(&prng, store_rate_max(fault));
+        int may = allowed(options, row->name, io_sim_group_name(row->group));
+        if (may == 2 || (may && drawn)) plan->world_rate[fault] = rate;
+    }
+    for (enum process_fault fault = FAULT_DISK_LOST; fault <= FAULT_RIVAL; fault++) {
+        bool drawn = prng_below(&prng, 3) != 0;
+        uint32_t rate = 1 + (uint32_t)prng_below(&prng, fault == FAULT_OUTAGE ? 8 : 20);
+        int may = allowed(options, process_fault_kinds[fault].name, process_fault_kinds[fault].group);
+        if ((may == 2 || (may && drawn)) && (!plan->is_cluster || fault == FAULT_OUTAGE)) plan->process_rate[fault] = rate;
+    }
+    if (!plan->is_cluster) { /* few clients, who write all the time */
+        plan->nodes = 1;
+        if (!options->clients && !options->theme && plan->clients > 4) plan->clients = 4;
+        if (plan->depth_max > 10) plan->depth_max = 3;
+        if (!options->theme) plan->rally_us = 0;
+    }
+    if (!options->duration_us && !plan->is_churn) plan->duration_us = 15 * SECOND_US;
+    if (!options->commands) plan->commands = plan->is_cluster ? 1500 : 600;
+    plan->prelude = false;
+    plan->night_us = plan->workload.night_ms = 0;
+    if (plan->clients > IO_SIM_NODES_MAX / plan->nodes - 4) plan->clients = IO_SIM_NODES_MAX / plan->nodes - 4;
+    pace(plan);
+    if (!options->commands) plan->commands = 0; /* a node that waits for its bucket answers few */
+}
+
 int64_t plan_burst(const struct plan *plan)
 {
     return (int64_t)plan->depth_max * (100 + 5 * plan->workload.transaction_percent) / 100;
@@ -673,6 +736,7 @@ void plan_draw(struct plan *plan, const struct plan_options *options)
     draw_limits(plan, options);
     draw_log(plan, options);
     draw_cluster(plan, options);
+    draw_archive(plan, options);
 }
 
 /* ---- in words ---- */
@@ -701,6 +765,10 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
         line(context, "night", text);
     }
     if (plan->log) line(context, "log", plan_log_names[plan->log]);
+    const struct plan_archive *a = &plan->archive;
+    snprintf(text, sizeof text, "each %d ms, in objects of %d bytes, for %d ms and %d images, grace %d ms", a->interval_ms,
+             a->object_bytes, a->keep_ms, a->keep_images, a->grace_ms);
+    if (a->interval_ms) line(context, "archive", text);
     n = 0;
     for (int i = 0; workload_family_names[i]; i++)
         if (plan->workload.families & 1u << i)

@@ -75,6 +75,9 @@ enum process_fault {
     FAULT_FORGET,         /* CLUSTER FORGET */
     FAULT_CLOG, /* what one node sends to another one waits */
     FAULT_PLOT, /* faults of a cluster in the order in which they hurt (plot.c) */
+    FAULT_DISK_LOST, /* a node with an archive ends, and begins with an empty disk (depot.h) */
+    FAULT_OUTAGE,    /* nobody reaches the object store for a while */
+    FAULT_RIVAL,     /* another machine takes the archive */
     PROCESS_FAULTS
 };
 struct process_fault_kind {
@@ -90,7 +93,7 @@ struct plan_options { /* what the command line says; 0 or NULL: as the seed draw
     uint32_t families;    /* enum workload_family */
     int theme;            /* 1 + enum theme */
     int log;              /* 1 + enum plan_log */
-    bool is_cluster;
+    bool is_cluster, has_archive;
     const char *plot;     /* the only one */
     int skew;             /* 1 + enum workload_skew */
     const char *only[16]; /* faults, or groups of them */
@@ -98,6 +101,15 @@ struct plan_options { /* what the command line says; 0 or NULL: as the seed draw
     const char *without[64];
     int without_count;
     bool usual_limits; /* of types: for a tape that a real server shall answer, too */
+};
+
+/* The directives archive-…, and the store. */
+struct plan_archive {
+    int interval_ms; /* 0: there is none */
+    int grace_ms, lease_ms, keep_ms, keep_images, image_after, backlog_bytes, object_bytes;
+    size_t page_max;
+    int64_t keys_life_us;
+    uint64_t seed;
 };
 
 struct plan {
@@ -128,6 +140,7 @@ struct plan {
     const char *policy_name; /* maxmemory-policy */
     int busy_ms;             /* busy-reply-threshold */
     enum plan_log log;
+    struct plan_archive archive;
     bool saves;              /* after 20 s in which something has changed */
     bool log_fails;          /* disks refuse writes now and then: who waits for the log is closed */
     bool demands_room;       /* a write is refused only when nothing is left that could be evicted */

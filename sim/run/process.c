@@ -3,6 +3,7 @@
 #include "sim/oracle/listen.h"
 #include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
+#include "sim/run/depot.h"
 #include "sim/run/run.h"
 
 #include <inttypes.h>
@@ -10,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "archive/archive.h"
 #include "cluster/cluster.h"
 #include "log/recover.h"
 #include "server/start.h"
@@ -27,6 +29,7 @@
 /* Of heap, when there are no keys, and what clients take is left out: some 140 to 200 KB and 58 KB are seen. */
 #define HEAP_NODE  250000
 #define HEAP_SHARD 60000
+#define HEAP_ARCHIVE 700000 /* and its objects */
 
 #define MINUTE_US      INT64_C(60000000)
 #define STOP_US        INT64_C(20000000)
@@ -68,12 +71,17 @@ static void host_join(void *context, struct shard *shard)
     struct process *process = context;
     turn_await_end(process, shard_index(shard));
 }
+static void recover(struct process *process);
+
 static bool host_log_start(void *context, struct log *log)
 {
     struct process *process = context;
     log->now_us = io_monotonic_us(log->io);
     process->running[RUN_LOG] = true;
     process->lying[RUN_LOG] = false;
+    struct heap *heap = heap_use(NULL);
+    if (process->node->archive && process->kept) recover(process); /* only now it knows what it has */
+    heap_use(heap);
     return true;
 }
 /* process_has_stopped() sees whether it has ended. */
@@ -95,6 +103,14 @@ static void host_cluster_join(void *context, struct cluster *cluster) /* the sam
     (void)context;
     (void)cluster;
 }
+static bool host_archive_start(void *context, struct archive *archive)
+{
+    struct process *process = context;
+    process->running[RUN_ARCHIVE] = true;
+    process->lying[RUN_ARCHIVE] = false;
+    return true;
+}
+static void host_archive_join(void *context, struct archive *archive) {} /* the same */
 static void host_ended(void *context, const struct session *session)
 {
     struct process *process = context;
@@ -463,7 +479,11 @@ static bool load_config(struct process *process, struct io *io, int shards)
                     "of this simulation"};
     struct config_arguments arguments;
     char fatal[CONFIG_FATAL_MAX];
-    config_arguments_parse(&arguments, ARRAY_LEN(argv), argv);
+    char *words[ARRAY_LEN(argv) + DEPOT_WORDS_MAX];
+    int count = ARRAY_LEN(argv);
+    memcpy(words, argv, sizeof argv);
+    if (process->run->depot && !process->twin_of) count += depot_words(process, words + count);
+    config_arguments_parse(&arguments, count, words);
     bool loaded = start_load_config(&process->config, io, &arguments, NULL, fatal);
     config_arguments_free(&arguments);
     if (!loaded) run_fail(process->run, ORACLE_LIVENESS, NULL, "the configuration is refused: %s", fatal);
@@ -500,6 +520,7 @@ static void recover(struct process *process)
     const struct log_place *place = &process->node->found->place;
     uint64_t epoch = place->epoch;
     int64_t at_us;
+    if (process->run->depot) depot_recovered(process, epoch);
     if (kept_next(process->kept, epoch, &at_us) <= process->durable)
         run_fail(process->run, ORACLE_DURABILITY, NULL,
                  "node %d: epoch %" PRIu64 " was durable, but the restart has found %" PRIu64 " as the last one",
@@ -564,13 +585,19 @@ bool process_start(struct process *process, int shards)
         host.cluster_start = host_cluster_start;
         host.cluster_join = host_cluster_join;
     }
+    if (run->depot) {
+        host.archive_start = host_archive_start;
+        host.archive_join = host_archive_join;
+        host.environment = depot_environment(run);
+    }
     char sentence[256] = "";
     struct heap *heap = heap_use(&process->heap);
     process->heap_before = process->heap;
     bool serves = serve(process, &host, shards, sentence, sizeof sentence);
     heap_use(heap);
     if (!serves) {
-        if (process->node && run->plan.world_rate[IO_SIM_NET_LISTEN_ERROR] && strstr(sentence, "listen")) {
+        if (process->node && ((run->plan.world_rate[IO_SIM_NET_LISTEN_ERROR] && strstr(sentence, "listen")) ||
+                              (run->plan.log_fails && strstr(sentence, "Cannot have the folder")))) {
             process_crash(process);
             process->restart_at_us = run_now_us(run) + draw_us(run, 2000000);
             return false;
@@ -578,7 +605,8 @@ bool process_start(struct process *process, int shards)
         run_fail(run, ORACLE_LIVENESS, NULL, "node %d does not start: %s", process->index, sentence);
         return false;
     }
-    if (process->kept) recover(process);
+    if (process->kept && !run->depot) recover(process);
+    if (process->kept && run->depot) process->loads_until_us = INT64_MAX;
     process->node->io_name = "simulated";
     process->up = true;
     process->life++;
@@ -624,7 +652,12 @@ void process_crash(struct process *process)
         if (process->node->shards[i]) io_destroy(shard_io(process->node->shards[i]));
     if (process->node->log) io_destroy(process->node->log->io);
     if (process->node->cluster) io_destroy(process->node->cluster->io);
-    process->running[RUN_LOG] = process->running[RUN_CLUSTER] = false;
+    if (process->node->archive) { /* it has stacks */
+        io_destroy(archive_io(process->node->archive));
+        archive_destroy(process->node->archive);
+        process->node->archive = NULL;
+    }
+    process->running[RUN_LOG] = process->running[RUN_CLUSTER] = process->running[RUN_ARCHIVE] = false;
     process->up = false;
     process->stop_asked_us = 0;
     if (!process->twin_of) link_process_crashed(process);
@@ -644,8 +677,9 @@ bool process_has_stopped(const struct process *process)
         if (process->running[i]) return false;
     if (process->running[RUN_CLUSTER] && !atomic_load(&process->node->cluster->stop)) peers_stop(process->node);
     if (process->running[RUN_CLUSTER]) return false;
-    if (process->running[RUN_LOG] && !atomic_load(&process->node->log->stop)) persist_stop(process->node);
-    return !process->running[RUN_LOG];
+    bool persists = process->running[RUN_LOG] || process->running[RUN_ARCHIVE];
+    if (persists && !atomic_load(&process->node->log->stop)) persist_stop(process->node);
+    return !persists;
 }
 
 void process_end(struct process *process)
@@ -656,7 +690,9 @@ void process_end(struct process *process)
     heal_allocation(process);
     note_durable(process);
     peers_life_ends(process);
-    if (process->kept && run->plan.log > PLAN_SAVES && !atomic_load(&process->node->log->error)) /* an orderly stop loses nothing */
+    bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) : run->plan.log > PLAN_SAVES;
+    if (run->depot) depot_stopped(process);
+    if (process->kept && logs && !atomic_load(&process->node->log->error)) /* an orderly stop loses nothing */
         process->durable = kept_last(process->kept);
     start_undo(process->node);
     io_destroy(first);
@@ -914,6 +950,15 @@ static void fire(struct run *run, enum process_fault fault)
     case FAULT_CLOG: clog_link(run, process); break;
     case FAULT_PLOT: plot_lay(run); break;
     case FAULT_FORGET: forget(run, process); break;
+    case FAULT_DISK_LOST:
+    case FAULT_OUTAGE:
+    case FAULT_RIVAL: {
+        int64_t length = fault == FAULT_OUTAGE  ? depot_cut_off(run)
+                         : fault == FAULT_RIVAL ? depot_call_rival(process)
+                                                : depot_lose_disk(process);
+        if (length >= 0) fault_traced(run, fault, process, -1, -1, length);
+        break;
+    }
     case FAULT_CLIENT_PAUSE: {
         int most_ms = prng_below(&run->faults, 2) ? 1000 : 5000;
         snprintf(line, sizeof line, "CLIENT PAUSE %d ", (int)prng_below(&run->faults, (uint64_t)most_ms));
@@ -1272,6 +1317,7 @@ void process_check_heap(struct process *process)
     }
     int64_t taken = process->heap.bytes - process->heap_before.bytes - clients - script_bytes(process);
     if (process->node->log) taken -= atomic_load(&process->node->log->epochs.bytes);
+    if (process->node->archive) taken -= HEAP_ARCHIVE + 8 * (int64_t)process->run->plan.archive.object_bytes;
     if (taken > HEAP_NODE + shards * HEAP_SHARD)
         run_fail(process->run, ORACLE_MEMORY, NULL,
                  "node %d: %" PRId64

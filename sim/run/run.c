@@ -5,6 +5,7 @@
 #include "sim/oracle/clocks.h"
 #include "sim/oracle/digests.h"
 #include "sim/oracle/peers.h"
+#include "sim/run/depot.h"
 #include "sim/run/run.h"
 
 #include <stdarg.h>
@@ -32,7 +33,7 @@
 
 const char *const oracle_names[ORACLES] = {"model", "linear",   "transactions", "order",  "memory", "wire",
                                            "ttl",   "liveness", "audit",        "limits", "config", "litmus", "listen",
-                                           "eval", "bank", "durability", "peers"};
+                                           "eval", "bank", "durability", "peers", "archive"};
 
 void run_fail(struct run *run, enum oracle oracle, const struct trace_place *place, const char *format, ...)
 {
@@ -134,6 +135,7 @@ static void begin(struct run *run)
         if (i == 0 && run->options.tape) tape_limits(run);
     }
     if (plan->is_cluster) peers_remember(run);
+    if (plan->archive.interval_ms) depot_begin(run);
     run->client_count = plan->nodes * (plan->clients + 1);
     run->clients = calloc((size_t)run->client_count, sizeof *run->clients);
     CHECK(run->clients);
@@ -181,6 +183,7 @@ static void finish(struct run *run)
         free(process->statistics);
         evals_free(process->evals);
     }
+    if (run->depot) depot_end(run);
     peers_forget(run);
     links_free(run);
     fibers_destroy(run->fibers);
@@ -351,6 +354,7 @@ static void heal(struct run *run)
     run->result.virtual_us = run_now_us(run) - run->start_us - run->result.night_us;
     TRACE(run->trace, note, run_now_us(run) - run->start_us, -1, -1, -1, "healing begins");
     process_faults_end(run);
+    if (run->depot) depot_judge(run);
     /* A connection that a fault has broken without telling is given up by its client. */
     int64_t grace = run_now_us(run) + GRACE_US;
     for (int64_t next = run_now_us(run); goes_on(run) && run_now_us(run) < grace; next += SECOND_US) {

@@ -26,7 +26,8 @@
 /* Other actors stand behind the shards. */
 #define RUN_LOG        RUN_SHARDS_MAX
 #define RUN_CLUSTER    (RUN_SHARDS_MAX + 1)
-#define RUN_ACTORS_MAX (RUN_SHARDS_MAX + 2)
+#define RUN_ARCHIVE    (RUN_SHARDS_MAX + 2)
+#define RUN_ACTORS_MAX (RUN_SHARDS_MAX + 3)
 struct run;
 struct model;
 struct value;
@@ -59,6 +60,7 @@ enum oracle {
     ORACLE_BANK,         /* money and jobs are neither made nor lost: bank.h */
     ORACLE_DURABILITY,   /* a restart finds what was promised: kept.h */
     ORACLE_PEERS,        /* nodes of a cluster come to the same, and nothing is lost: peers.h */
+    ORACLE_ARCHIVE,      /* the bucket is whole, and restores what was shipped: archived.h, sim/run/depot.h */
     ORACLES
 };
 extern const char *const oracle_names[ORACLES];
@@ -188,6 +190,7 @@ void process_look_at_memory(struct process *process); /* before and after each t
 void turn_go_on(struct process *process, int shard);
 void turn_log(struct process *process); /* a whole turn of the log's actor */
 void turn_cluster(struct process *process); /* ... of the cluster's */
+void turn_archive(struct process *process); /* ... of the archive's */
 bool turn_is_open(const struct process *process, int shard); /* it stands still in the middle */
 void turns_drop(struct process *process);                    /* none of them goes on: the process is dead */
 /* By the actor whose turn it is: it has come to an enum node_point, and perhaps stands still there; it waits for
@@ -485,6 +488,7 @@ struct run {
     struct value_arena *arena;
     int64_t clock_lead_us; /* the most that a wall clock was ahead of virtual time, without its error */
     struct peers *peers; /* NULL: the nodes are no cluster */
+    struct depot *depot; /* NULL: they have no archive */
     struct run_result result;
 };
 

@@ -1,8 +1,10 @@
 /* The scheduler: of the actors that could run, one is chosen by the seed's policy and gets a turn, which
  * occupies it for some virtual time (turn.c); when none can, time goes on. Clients cost nothing and come first: what
  * they do is drawn by the network's delays anyway. */
+#include "sim/run/depot.h"
 #include "sim/run/run.h"
 
+#include "archive/archive.h"
 #include "cluster/cluster.h"
 #include "log/log.h"
 #include "shard/internal.h"
@@ -17,6 +19,7 @@ static struct io *io_of(const struct process *process, int actor)
 {
     if (actor == RUN_LOG) return process->node->log->io;
     if (actor == RUN_CLUSTER) return process->node->cluster->io;
+    if (actor == RUN_ARCHIVE) return archive_io(process->node->archive);
     return shard_io(process->node->shards[actor]);
 }
 
@@ -129,7 +132,7 @@ bool schedule_step(struct run *run, int64_t not_after_us)
     run->result.steps++;
     TRACE(run->trace, world_faults, now - run->start_us, run->world);
     process_faults(run);
-    if (turn_clients(run)) return true;
+    if (turn_clients(run) || (run->depot && depot_turn(run))) return true;
     int count = collect(run, candidates, &next_us);
     if (count > 0) {
         const struct candidate *who = &candidates[choose(run, candidates, count)];
@@ -137,6 +140,8 @@ bool schedule_step(struct run *run, int64_t not_after_us)
             turn_log(who->process);
         else if (who->shard == RUN_CLUSTER)
             turn_cluster(who->process);
+        else if (who->shard == RUN_ARCHIVE)
+            turn_archive(who->process);
         else
             turn_go_on(who->process, who->shard);
         return true;

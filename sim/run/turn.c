@@ -11,11 +11,13 @@
  * for one. */
 #include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
+#include "sim/run/depot.h"
 #include "sim/run/run.h"
 
 #include <assert.h>
 #include <string.h>
 
+#include "archive/archive.h"
 #include "cluster/cluster.h"
 #include "log/log.h"
 #include "shard/internal.h"
@@ -187,6 +189,18 @@ void turn_go_on(struct process *process, int shard)
     settle(run, turn, now);
 }
 
+static bool actor_get_up(const struct node *node, int actor)
+{
+    if (actor == RUN_ARCHIVE) return archive_get_up(node->archive, INT64_MAX);
+    return actor == RUN_LOG ? log_get_up(node->log, INT64_MAX) : cluster_get_up(node->cluster, INT64_MAX);
+}
+
+static int64_t actor_lie_down(const struct node *node, int actor)
+{
+    if (actor == RUN_ARCHIVE) return archive_lie_down(node->archive);
+    return actor == RUN_LOG ? log_lie_down(node->log) : cluster_lie_down(node->cluster);
+}
+
 /* Of an actor that stands still between its turns only. */
 static void turn_whole(struct process *process, int actor, struct io *io)
 {
@@ -194,13 +208,11 @@ static void turn_whole(struct process *process, int actor, struct io *io)
     const struct node *node = process->node;
     int64_t now = run_now_us(run);
     struct heap *heap = heap_use(&process->heap);
-    bool is_log = actor == RUN_LOG;
     io_sim_trace_note(run->world, (uint64_t)process->index << 32 | (uint64_t)actor);
-    if (process->lying[actor] &&
-        !(is_log ? log_get_up(node->log, INT64_MAX) : cluster_get_up(node->cluster, INT64_MAX)))
+    if (process->lying[actor] && !actor_get_up(node, actor))
         process->running[actor] = false;
     else
-        io_sim_sleep(io, is_log ? log_lie_down(node->log) : cluster_lie_down(node->cluster));
+        io_sim_sleep(io, actor_lie_down(node, actor));
     process->lying[actor] = true;
     process->free_at_us[actor] = now + run->plan.turn_cost_us + io_sim_turn_cost(io);
     heap_use(heap);
@@ -219,4 +231,10 @@ void turn_cluster(struct process *process)
     if (process->twin_of) return;
     peers_look_at(process);
     clocks_look_at(process);
+}
+
+void turn_archive(struct process *process)
+{
+    turn_whole(process, RUN_ARCHIVE, archive_io(process->node->archive));
+    depot_look_at(process);
 }

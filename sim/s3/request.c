@@ -164,6 +164,7 @@ static void put_object(struct object_store *store, const struct store_request *r
     if (!conditions_hold(store, r, contents_get(&store->contents, r->key), a)) return;
     contents_put(&store->contents, r->key, r->body, r->content_len, NULL, now_us(store));
     strcpy(contents_get(&store->contents, r->key)->meta, r->meta);
+    if (store->config.changed) store->config.changed(store->config.context, r->key);
     a->status = 200;
     answer_etag(a, object_etag(contents_get(&store->contents, r->key)));
 }
@@ -172,6 +173,7 @@ static void delete_object(struct object_store *store, const struct store_request
 {
     if (!conditions_hold(store, r, contents_get(&store->contents, r->key), a)) return;
     contents_delete(&store->contents, r->key, now_us(store));
+    if (store->config.changed) store->config.changed(store->config.context, r->key);
     a->status = 204; /* also when there was none */
 }
 

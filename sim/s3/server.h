@@ -35,6 +35,8 @@ struct object_store_config {
     size_t part_bytes_min; /* of all parts but the last; 0: no limit (AWS: 5 MiB) */
     unsigned quirks;
     int64_t keys_life_us; /* requests need a token that is younger, of GET /credentials; 0: none */
+    void (*changed)(void *context, const char *key); /* after a PUT or DELETE of it; may be NULL */
+    void *context;
 };
 
 /* NULL when it cannot listen. */

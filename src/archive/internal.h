@@ -59,7 +59,7 @@ struct upload {
 };
 
 /* What was of use one grace ago. */
-struct mark {
+struct sweep_mark {
     struct manifest manifest;
     struct manifest_source next; /* images of this writer from here on may not have been named yet */
     struct call deletion;
@@ -128,7 +128,7 @@ struct archive {
     int64_t checked_us; /* then the newest image was in the bucket */
     struct upload upload;
 
-    struct mark mark; /* sweep.c */
+    struct sweep_mark mark; /* sweep.c */
 };
 
 /* ---- task.c ---- */

@@ -7,7 +7,7 @@
 
 #define MANIFESTS_KEPT 8 /* a listing may leave some out */
 
-static bool is_garbage(const struct mark *mark, const char *name)
+static bool is_garbage(const struct sweep_mark *mark, const char *name)
 {
     const struct manifest *manifest = &mark->manifest;
     struct manifest_source source;
@@ -39,7 +39,7 @@ static bool sweep_folder(struct archive *a, const char *folder)
 
 void sweep_run(struct archive *a)
 {
-    struct mark *mark = &a->mark;
+    struct sweep_mark *mark = &a->mark;
     for (;;) {
         while (!a->self.term)
             if (!task_wait(&a->sweeper, INT64_MAX)) return;
