@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "base/moment.h"
+#include "base/mutant.h"
 
 #define DAMAGED_MAX 8 /* newest manifests in a row that cannot be read */
 
@@ -51,7 +52,7 @@ static bool find_newest(struct archive *a, uint64_t known, uint64_t *newest)
         if (!list_highest(a, known, *newest, newest)) return false;
         if (*newest != known && !probe_manifest(a, *newest, &exists)) return false;
     }
-    for (exists = true; exists; *newest += exists)
+    for (exists = !MUTANT(listing_is_believed); exists; *newest += exists)
         if (!probe_manifest(a, *newest + 1, &exists)) return false;
     return true;
 }
@@ -114,7 +115,7 @@ static bool confirm(struct archive *a, uint64_t number)
 
 static bool is_unsure(const struct archive *a)
 {
-    return a->now_us >= a->looked_us + a->settings.grace_us / 2;
+    return a->now_us >= a->looked_us + a->settings.grace_us / 2 && !MUTANT(sleeper_does_not_look);
 }
 
 bool lead_commit(struct archive *a)

@@ -1,6 +1,8 @@
 /* Reading an archive: objects become parts, parts the checked bytes of files. See internal.h. */
 #include "archive/internal.h"
 
+#include "base/mutant.h"
+
 #include <inttypes.h>
 #include <zstd.h>
 
@@ -26,7 +28,7 @@ static enum read_result await_object(struct archive *a, struct call *call, struc
         case MANIFEST_DAMAGED: break;
         }
         archive_fail(a, "%s is damaged", request->name);
-        if (gets == GETS) return READ_DAMAGED;
+        if (gets == GETS || MUTANT(damage_is_believed)) return READ_DAMAGED;
         call_submit(a, call);
     }
 }

@@ -14,6 +14,7 @@
 #include <zstd.h>
 
 #include "base/check.h"
+#include "base/mutant.h"
 
 #define LEVEL          1
 #define ENVELOPE       sizeof(struct manifest_envelope)
@@ -242,6 +243,7 @@ static bool merge(struct archive *a)
         manifest_data_name(&source, head->packs, name);
         if (!manifest_add_pack(&a->next, &source))
             return archive_fail(a, "too many writers in a row have finished no image");
+        if (MUTANT(manifest_before_pack) && !lead_commit(a)) return false;
         if (!task_put(&a->main, name, &a->recent, false)) return false;
     }
     head->recent = a->stored.number + 1;
@@ -264,7 +266,8 @@ static bool commit(struct archive *a)
     struct upload *upload = &a->upload;
     if (a->follows) next->head.end = a->walk.whole;
     if (a->follows && a->walk.changed_ms) next->head.changed_ms = a->walk.changed_ms;
-    bool has_image = upload->state == UPLOAD_DONE && next->head.end.number >= upload->image.needs;
+    bool has_image = upload->state == UPLOAD_DONE &&
+                     (next->head.end.number >= upload->image.needs || MUTANT(image_without_its_log));
     if (has_image) {
         next->images[next->head.image_count++] = upload->image;
         upload->state = UPLOAD_NONE;
@@ -394,6 +397,7 @@ static enum round ship_round(struct archive *a, bool *is_first)
     if (*is_first && a->host.standing && !epoch) view.number = 0;
     if (view.number && *is_first) resume_chain(a, &view);
     *is_first &= !view.number;
+    if (MUTANT(covered_too_early) && manifest_is_based(&a->stored)) report->covered_epoch = epoch;
     if (!check_image(a) || (view.number && !follow(a, &view)) || !commit(a)) return ROUND_FAILED;
     a->is_shipped = view.number && epoch && a->follows && manifest_is_based(&a->stored);
     if (a->is_shipped) {

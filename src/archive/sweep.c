@@ -5,6 +5,8 @@
  * So it is safe even if this process has been fenced, and does not know. */
 #include "archive/internal.h"
 
+#include "base/mutant.h"
+
 #define MANIFESTS_KEPT 8 /* a listing may leave some out */
 
 static bool is_garbage(const struct sweep_mark *mark, const char *name)
@@ -15,8 +17,9 @@ static bool is_garbage(const struct sweep_mark *mark, const char *name)
     if (number) return number < manifest->head.recent && number + MANIFESTS_KEPT <= manifest->number;
     if (!manifest_read_data_name(name, &source, &index) || manifest_refers_to(manifest, &source, index))
         return false;
-    if (source.term != mark->next.term) return source.term < mark->next.term;
-    return source.serial ? source.serial < mark->next.serial : index < manifest->head.packs;
+    if (source.term != mark->next.term) return source.term < mark->next.term && !MUTANT(orphans_stay);
+    return source.serial ? source.serial < mark->next.serial + MUTANT(deletes_image_under_way)
+                         : index < manifest->head.packs;
 }
 
 static bool sweep_folder(struct archive *a, const char *folder)
@@ -47,7 +50,7 @@ void sweep_run(struct archive *a)
         manifest_copy(&mark->manifest, &a->stored);
         mark->next = a->self; /* its last image may be under way still */
         mark->next.serial += named && memcmp(&named->source, &a->self, sizeof a->self) == 0;
-        if (!task_sleep(&a->sweeper, a->settings.grace_us)) return;
+        if (!task_sleep(&a->sweeper, a->settings.grace_us >> 4 * MUTANT(deletes_without_grace))) return;
         if (a->self.term && !(sweep_folder(a, MANIFEST_FOLDER) && sweep_folder(a, MANIFEST_DATA_FOLDER)))
             return;
     }

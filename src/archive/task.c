@@ -6,6 +6,7 @@
 #include <zstd.h>
 
 #include "base/check.h"
+#include "base/mutant.h"
 #include "io/fiber.h"
 
 #define PAGE_NAMES 1000
@@ -135,6 +136,7 @@ bool call_await(struct task *task, struct call *call)
         while (call->is_out) task_stand_still(task, INT64_MAX);
         enum bucket_outcome outcome = call->request.outcome;
         if (outcome != BUCKET_UNKNOWN && outcome != BUCKET_REFUSED) return !a->quits;
+        if (MUTANT(unclear_put_is_done) && call->request.verb == BUCKET_PUT) return !a->quits;
         if (!a->log) return archive_fail(a, "%s", bucket_stats(a->bucket)->error);
         if (!task_sleep(task, a->settings.interval_us < 1000000 ? a->settings.interval_us : 1000000))
             return false;

@@ -2,6 +2,7 @@
 #include "archive/walk.h"
 
 #include "base/crc.h"
+#include "base/mutant.h"
 
 #define HEAD sizeof(struct log_block)
 
@@ -78,7 +79,9 @@ int64_t walk_take(struct walk *walk, const uint8_t *bytes, size_t len)
         walk->at += n;
         if (in_head && walk->taken == HEAD) {
             if (!begin_block(walk)) return -1;
-            walk->is_cut = walk->cut_ms && block->time_ms > walk->cut_ms && block->number > walk->cut_behind;
+            walk->is_cut = walk->cut_ms &&
+                           block->time_ms > walk->cut_ms + 1000 * MUTANT(restore_goes_past_its_time) &&
+                           block->number > walk->cut_behind;
             if (walk->is_cut) break;
         }
         done += n;

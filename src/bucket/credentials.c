@@ -236,7 +236,7 @@ bool credentials_go_on(struct credentials *c)
         fail(c, false, "AWS_ACCESS_KEY_ID is not set, no profile has keys, and %s says: %s", sources[c->step],
              answer->why);
     } else if (answer->error) {
-        fail(c, false, "%s: %s", sources[c->step], answer->why);
+        fail(c, answer->error == -EKEYREJECTED, "%s: %s", sources[c->step], answer->why);
     } else if (answer->status != 200) {
         aws_xml((struct slice){answer->body, answer->body_len}, "Code", code, sizeof code);
         fail(c, answer->status == 403 || answer->status == 404, "%s answers %d %s", sources[c->step],

@@ -239,7 +239,7 @@ static void on_refusal(struct s3 *s, int slot, const struct http_answer *answer,
 static void on_error(struct s3 *s, int slot, const struct http_answer *answer)
 {
     const struct http_url *url = &s->tries[slot].http.url;
-    enum bucket_failure failure = BUCKET_PASSES;
+    enum bucket_failure failure = answer->error == -EKEYREJECTED ? BUCKET_STAYS : BUCKET_PASSES;
     if (answer->was_sent && verb_of(s, slot) == request_of(s, slot)->verb) failure = BUCKET_UNCLEAR;
     if (answer->error == -EFBIG && request_of(s, slot)->verb == BUCKET_GET && answer->status < 300)
         failure = BUCKET_STAYS;

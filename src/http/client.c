@@ -189,7 +189,9 @@ static void on_received(struct http_client *c, const struct io_completion *done)
 
 static void on_connected(struct http_client *c, int error)
 {
-    if (error == -EPROTO) return fail(c, error, io_tls_failure(c->conn));
+    const char *distrust = error == -EPROTO && c->url.tls ? io_tls_distrust(c->conn) : NULL;
+    if (distrust) return fail(c, -EKEYREJECTED, distrust);
+    if (error == -EPROTO) return fail(c, error, "the TLS handshake has failed");
     if (error) return fail(c, error, error == -EHOSTUNREACH ? "no such host, or no way to it" : NULL);
     c->link = HTTP_OPEN;
     note_moved(c, 0);

@@ -814,12 +814,11 @@ struct io_conn *io_tls_connect(struct io *io, struct tls_context *context, const
     return &c->base;
 }
 
-const char *io_tls_failure(struct io_conn *conn)
+const char *io_tls_distrust(struct io_conn *conn)
 {
     struct tls_conn *c = of_base(conn);
     CHECK(conn->io->ops == &conn_ops);
-    const char *why = c->end != NULL ? c->context->cipher->distrust(c->end) : NULL;
-    return why != NULL ? why : "the TLS handshake has failed";
+    return c->end != NULL ? c->context->cipher->distrust(c->end) : NULL;
 }
 
 bool io_tls_is_quiet(struct io_conn *conn)

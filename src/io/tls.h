@@ -64,8 +64,8 @@ io_socket io_tls_accept(struct tls_context *context, io_socket socket);
 struct io_conn *io_tls_connect(struct io *io, struct tls_context *context, const char *address, uint16_t port,
                                void *user, int *error);
 
-/* After IO_CONNECT with -EPROTO: why, in words; static. */
-const char *io_tls_failure(struct io_conn *conn);
+/* After IO_CONNECT with -EPROTO: what is wrong with the peer's certificate; static. NULL: it was not that. */
+const char *io_tls_distrust(struct io_conn *conn);
 
 /* Is nothing of the layer's own on its way out? Else io_detach() waits for a peer that may never read it.
  * True for plain connections. */

@@ -80,7 +80,7 @@ def encrypted_on_the_way_and_at_rest(t):
     same_keys(contents(node(t, url, env=trust)), wanted)
     for wrong, words in [(url, 'certificate'),
                          (url.replace('127.0.0.1', '127.1') + '&ca-file=' + g.path('ca.crt'), 'hostname mismatch')]:
-        status, said = verify(t, wrong + '', {'SSL_CERT_FILE': g.path('s3.crt')})
+        status, said = verify(t, wrong, {'SSL_CERT_FILE': g.path('s3.crt')})
         true(status == 1 and words in said, said)
 
 

@@ -265,6 +265,7 @@ static void checks_who_the_server_is(void **state)
         strcpy(c->url.host, cases[i].host);
         web_say(c->web, HELLO);
         const struct http_answer *answer = call(c);
+        assert_int_equal(answer->error, cases[i].why ? -EKEYREJECTED : 0);
         assert_int_equal(answer->was_sent, !cases[i].why);
         assert_has(answer->error ? answer->why : answer->body, cases[i].why ? cases[i].why : "hello");
         caller_destroy(c);
