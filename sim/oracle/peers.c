@@ -789,6 +789,23 @@ void peers_compare(struct run *run)
     free_holding(&first);
 }
 
+void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t most_ms)
+{
+    int64_t dead_ms = dead_somewhere_ms(run) + most_ms;
+    struct holding before = read_node(&run->processes[0], dead_ms, true);
+    bool was_off = run->options.oracle_off[ORACLE_PEERS];
+    run->options.oracle_off[ORACLE_PEERS] = true;
+    end_all(run);
+    run->options.oracle_off[ORACLE_PEERS] = was_off;
+    for (int i = 0; i < run->plan.nodes && !run->result.finding.found; i++) {
+        struct holding after = read_node(&run->processes[i], dead_ms, true);
+        compare(run, &before, &after);
+        free_holding(&after);
+    }
+    run->options.oracle_off[ORACLE_PEERS] = true;
+    free_holding(&before);
+}
+
 bool peers_agree(struct run *run, uint16_t partition)
 {
     int64_t dead_ms = dead_somewhere_ms(run);

@@ -33,6 +33,9 @@ bool peers_are_settled(struct run *run, char *what, size_t size);
 void peers_compare(struct run *run);
 /* Do all hold the same in this partition? */
 bool peers_agree(struct run *run, uint16_t partition);
+/* `end_all` ends every node, and returns when all serve again, within `most_ms`: they hold what they have held. This oracle
+ * follows nothing from then on. */
+void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t most_ms);
 void peers_check_counts(struct run *run);
 void peers_check_causes(struct run *run);
 

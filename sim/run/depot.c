@@ -10,6 +10,7 @@
 #include "server/start.h"
 #include "shard/load.h"
 #include "sim/oracle/archived.h"
+#include "sim/oracle/peers.h"
 #include "sim/s3/server.h"
 
 #define SECOND_US   INT64_C(1000000)
@@ -26,6 +27,7 @@ struct rival {
     struct log *log;         /* never runs; NULL: it only verifies */
     struct config config;
     int64_t until_us;
+    uint64_t newest; /* manifest, when it began */
     char said[2 * ARCHIVE_SENTENCE_MAX];
 };
 
@@ -194,6 +196,7 @@ static void rival_begin(struct run *run, enum rival_kind kind, int64_t until_us)
     rival->archive = archive_create(&host, io, &rival->config, rival->log, NULL, error);
     CHECK(rival->archive);
     rival->until_us = until_us;
+    rival->newest = archived_newest(run->depot->archived)->number;
     io_wake(io);
 }
 
@@ -210,9 +213,10 @@ static void rival_end(struct depot *depot)
     rival->archive = NULL;
 }
 
-static void check_belief(struct depot *depot, const struct archive *a)
+static void check_belief(struct run *run, const struct archive *a)
 {
-    if (a->self.term) archived_check_belief(depot->archived, &a->stored);
+    if (a->self.term) archived_check_belief(run->depot->archived, &a->stored);
+    if (a->report.bucket.fence == BUCKET_FENCE_MISSING) FAIL(run, "the store is said to know no conditions");
 }
 
 static void rival_turn(struct run *run)
@@ -222,10 +226,13 @@ static void rival_turn(struct run *run)
     bool lives = archive_get_up(a, INT64_MAX);
     int64_t due_us = archive_lie_down(a);
     io_sim_sleep(archive_io(a), due_us < depot->rival.until_us ? due_us : depot->rival.until_us);
-    check_belief(depot, a);
+    check_belief(run, a);
     bool is_writer = archived_newest(depot->archived)->head.life == a->self.life;
-    if (archive_start(a) == ARCHIVE_START_REFUSED && (is_writer || !depot->rival.log))
+    if (archive_start(a) == ARCHIVE_START_REFUSED && (is_writer || (!depot->rival.log && run->healing)))
         FAIL(run, "on another machine: %s", depot->rival.said);
+    if (a->stored.number && a->stored.number < depot->rival.newest)
+        FAIL(run, "another machine takes manifest %" PRIu64 " for the newest, which %" PRIu64 " was when it began",
+             a->stored.number, depot->rival.newest);
     if (!lives || run_now_us(run) >= depot->rival.until_us) rival_end(depot);
 }
 
@@ -235,11 +242,12 @@ int64_t depot_call_rival(struct process *process)
     struct run *run = process->run;
     struct depot *depot = run->depot;
     int64_t grace_us = run->plan.archive.grace_ms * INT64_C(1000), length_us = draw_us(depot, 4 * grace_us);
-    bool is_member = prng_below(&depot->prng, 4) == 0;
+    enum rival_kind kind = (enum rival_kind)(prng_below(&depot->prng, 4) % 3);
+    bool is_member = kind == RIVAL_MEMBER;
     if (depot->rival.archive || depot->rivals == RIVALS_MAX) return -1;
     if (is_member) length_us = 3 * grace_us + 6000 * (int64_t)run->plan.archive.lease_ms;
     if (is_member) process->paused_until_us = run_now_us(run) + length_us;
-    rival_begin(run, is_member ? RIVAL_MEMBER : RIVAL_ALONE, run_now_us(run) + length_us);
+    rival_begin(run, kind, run_now_us(run) + length_us);
     depot->rival_lives[depot->rivals++] = depot->rival.archive->self.life;
     return is_member ? length_us : 0;
 }
@@ -294,7 +302,7 @@ void depot_look_at(struct process *process)
     struct depot *depot = run->depot;
     const struct archive *a = process->node->archive;
     enum archive_state state = a->report.state;
-    check_belief(depot, a);
+    check_belief(run, a);
     if (process->kept) note_covered(depot, a->report.covered_epoch, run_now_us(run));
     if (a->self.term) depot->takes_over = false;
     if (a->is_recent_cut) FAIL(run, "node %d finds the archive damaged: %s", process->index, a->why);
@@ -421,13 +429,15 @@ static void await_tidy(struct run *run)
         if (run_now_us(run) > since_us + most_us) FAIL(run, "%s after %" PRId64 " ms", what, most_us / 1000);
 }
 
-/* Between the oldest image and now. */
+/* Between the oldest image and now, mostly while there were changes. */
 static void choose_moment(struct process *process)
 {
     struct depot *depot = process->run->depot;
     int64_t now_us = run_now_us(process->run);
     int64_t back_ms = wall_ms(process, now_us) - archived_newest(depot->archived)->images[0].from_ms;
-    depot->restore_at_us = now_us - 1000 * (int64_t)prng_below(&depot->prng, (uint64_t)back_ms + 1);
+    int64_t oldest_us = now_us - 1000 * back_ms, busy_us = process->run->start_us + process->run->plan.duration_us;
+    int64_t last_us = oldest_us < busy_us && busy_us < now_us ? busy_us : now_us;
+    depot->restore_at_us = oldest_us + (int64_t)prng_below(&depot->prng, (uint64_t)(last_us - oldest_us) + 1);
     depot->covered = 0;
     for (int i = 0; i < depot->mark_count && depot->marks[i].at_us <= depot->restore_at_us; i++)
         depot->covered = depot->marks[i].epoch;
@@ -447,8 +457,26 @@ void depot_judge(struct run *run)
         if (run_now_us(run) > end_us) FAIL(run, "verifying the archive does not end");
     if (!goes_on(run) || run->plan.is_cluster) return;
     crash(process, 0);
-    if (plan_clock_is_true(&run->plan) && prng_below(&depot->prng, 2)) choose_moment(process);
+    if (plan_clock_is_true(&run->plan) && prng_below(&depot->prng, 4)) choose_moment(process);
     wipe(process);
     for (int i = 0; i < run->client_count; i++) client_cut(&run->clients[i]); /* they say nothing, and would not notice */
     await_shipped(run, "after the last restore");
+}
+
+static void lose_all_members(struct run *run)
+{
+    char what[200] = "";
+    for (int i = 0; i < run->plan.nodes; i++) depot_lose_disk(&run->processes[i]);
+    for (int i = 0; i < run->client_count; i++) client_cut(&run->clients[i]);
+    for (int64_t end_us = run_now_us(run) + PATIENCE_US; goes_on(run); pass(run, LOOK_US)) {
+        if (peers_serve(run, what, sizeof what) && peers_are_settled(run, what, sizeof what)) return;
+        if (run_now_us(run) > end_us) FAIL(run, "after all members were lost: %s", what);
+    }
+}
+
+void depot_judge_cluster(struct run *run)
+{
+    await_shipped(run, "when all is settled");
+    if (goes_on(run)) peers_outlast(run, lose_all_members, 2 * PATIENCE_US / 1000);
+    await_shipped(run, "after all members were lost");
 }

@@ -32,5 +32,7 @@ int64_t depot_call_rival(struct process *process);
 /* When faults have ended: all is shipped, what is of no use goes, the archive verifies, and the node is lost and
  * restored, perhaps to an earlier moment. */
 void depot_judge(struct run *run);
+/* When all members hold the same: all are lost, and the archive has that, too. */
+void depot_judge_cluster(struct run *run);
 
 #endif

@@ -266,8 +266,7 @@ static bool commit(struct archive *a)
     struct upload *upload = &a->upload;
     if (a->follows) next->head.end = a->walk.whole;
     if (a->follows && a->walk.changed_ms) next->head.changed_ms = a->walk.changed_ms;
-    bool has_image = upload->state == UPLOAD_DONE &&
-                     (next->head.end.number >= upload->image.needs || MUTANT(image_without_its_log));
+    bool has_image = upload->state == UPLOAD_DONE && next->head.end.number >= upload->image.needs;
     if (has_image) {
         next->images[next->head.image_count++] = upload->image;
         upload->state = UPLOAD_NONE;

@@ -142,7 +142,7 @@ class Load:
     def run(self):
         while not self.ends:
             done = subprocess.run([*self.words, '--seed', str(len(self.p99_us))], stdout=subprocess.PIPE)
-            self.p99_us.append(json.loads(done.stdout)['latency_us']['p99'] if done.returncode == 0 else None)
+            self.p99_us.append(json.loads(done.stdout)['run']['latency_us']['p99'] if done.returncode == 0 else None)
 
     def end(self):
         self.ends = True
