@@ -42,7 +42,7 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_
 
 .PHONY: FORCE trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
-    archive deps-scan tls-scan
+    archive s3 deps-scan tls-scan
 .SECONDARY:
 
 #: all                 builds everything that runs: server, load generator, simulator, Maelstrom node
@@ -164,6 +164,11 @@ migration: deps-test build/weft-server
 	WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) $(PY) test/blackbox/replica_test.py --shards 4
 	for shards in 1 4; do WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) \
 	    $(PY) test/blackbox/followers_test.py --shards $$shards || exit 1; done
+
+#: s3                  the archive in Ceph's gateway, whose daemons are killed and stopped ROUNDS=5 times
+ROUNDS ?= 5
+s3: deps-test build/weft-server build/weft-bench
+	WEFT_S3_ROUNDS=$(ROUNDS) $(PY) test/blackbox/s3_test.py --shards 1
 
 #: upgrade             nodes of an earlier version in one cluster with this one's; builds that once, in a minute
 upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2

@@ -95,6 +95,7 @@ SUITES = [
     ('config', 300, 'test/blackbox/config_test.py --server {server} --shards 3', False),
     ('start', 300, 'test/blackbox/start_test.py --server {server}', False),
     ('memory', 600, 'test/blackbox/memory_test.py --server {server}', False),
+    ('s3', 400, 'test/blackbox/s3_test.py --server {server} --shards 1', True),
     ('fairness', 200, 'test/blackbox/fairness_test.py --server {server} --shards 4', True),
     ('lazyfree', 300, 'test/blackbox/lazyfree_test.py --server {server}', True),
     ('expiry', 300, 'test/blackbox/expiry_test.py --server {server}', True),

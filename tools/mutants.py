@@ -44,7 +44,8 @@ ORACLE = re.compile(r'^oracle: *(\S+)', re.M)
 WAYS = ['--theme reshard', '--theme crowd', '--theme memory', '--theme litmus', '--theme calm',
         '--theme reshard --workload node,connection,string,key,list',
         '--theme crowd --workload node,append,string,key,set', '--theme reshard --only process',
-        '--theme memory --only memory --only client', '--log always', '--log everysec', '--log saves']
+        '--theme memory --only memory --only client', '--log always', '--log everysec', '--log saves',
+        '--archive']
 
 Outcome = collections.namedtuple('Outcome', 'killer seconds tail status')  # killer None: every oracle held
 

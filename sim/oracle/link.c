@@ -912,6 +912,8 @@ void link_answered(struct run *run, struct link *link, const struct value *value
     bool is_passing = is_refused_by_script(link, op, value) || (value_is_error(value) && strncmp(value->text.ptr, "LOADING", 7) == 0);
     /* CONFIG SET runs while the node loads, and says so itself: that execution is its own. */
     if (op->executed && is_passing && strncmp((const char *)op->reply, "-LOADING", 8) != 0) pass_execution_on(link, op);
+    if (op->executed && len > 8 && memcmp(bytes, "-MISCONF", 8) == 0 && strncmp(op->reply, "-MISCONF", 8) != 0)
+        pass_execution_on(link, op);
     follow_reply_mode(link, op);
     pass_silent(link);
     link->answered_end = op->index + 1;

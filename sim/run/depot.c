@@ -477,6 +477,8 @@ static void lose_all_members(struct run *run)
 void depot_judge_cluster(struct run *run)
 {
     await_shipped(run, "when all is settled");
+    for (int i = 0; i < run->plan.nodes; i++)
+        if (run->processes[i].clock_error_us) return; /* the new cluster might take its time from that one */
     if (goes_on(run)) peers_outlast(run, lose_all_members, 2 * PATIENCE_US / 1000);
     await_shipped(run, "after all members were lost");
 }

@@ -7,7 +7,7 @@
  *    POST /bucket/key?uploads=             multipart: begin; PUT ?partNumber=&uploadId=; POST and DELETE
  *    HEAD /bucket, GET /bucket?uploads=    ?uploadId=
  *
- * Requests must carry the access key in `Authorization` and an `x-amz-date` within 15 minutes of the node's
+ * Of an object's x-amz-meta- fields one is kept. Requests must carry the access key in `Authorization` and an `x-amz-date` within 15 minutes of the node's
  * wall clock. The signature itself is not checked, nor Content-MD5 and checksums; no chunked requests.
  *
  * Answers come after a service time of 0.5 to 3 ms; a request takes effect at the end of it. The faults of

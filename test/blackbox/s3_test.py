@@ -8,6 +8,7 @@ import os
 import random
 import re
 import signal
+import statistics
 import subprocess
 import sys
 import threading
@@ -26,6 +27,7 @@ BENCH = os.path.join(servers.ROOT, 'build', 'weft-bench')
 
 suite = Suite('s3')
 _gateway = []
+_measured = []      # by outages_cost_no_data
 
 
 def gateway():
@@ -144,23 +146,19 @@ class Load:
             done = subprocess.run([*self.words, '--seed', str(len(self.p99_us))], stdout=subprocess.PIPE)
             self.p99_us.append(json.loads(done.stdout)['run']['latency_us']['p99'] if done.returncode == 0 else None)
 
-    def end(self):
-        self.ends = True
-        self.thread.join()
-
 
 @suite.test
-def outages_cost_no_data_and_no_time(t):
+def outages_cost_no_data(t):
     """A twin without an archive has the same load at the same time, so both share the machine with the gateway."""
-    g, rng, machine = gateway(), random.Random(), servers.Machine()
+    g, rng = gateway(), random.Random()
     url = g.bucket('outages')
     args = ['--archive-interval', '1s', '--archive-object-size', '1mb', '--archive-image-after', '2mb']
     s, twin = node(t, url, '--appendonly', 'yes', *args), t.start(args=['--appendonly', 'yes'])
     for server in s, twin:
         write(server)
-    loads = [Load(s), Load(twin)]
+    machine, loads = servers.Machine(), [Load(s), Load(twin)]
     try:
-        for _ in range(ROUNDS or 1):
+        for _ in range(ROUNDS or 2):
             for outage in outages(g, rng):
                 shipped(s)
                 time.sleep(rng.random())
@@ -168,19 +166,33 @@ def outages_cost_no_data_and_no_time(t):
                 g.wait_up()
     finally:
         for load in loads:
-            load.end()
+            load.ends = True
+        for load in loads:
+            load.thread.join()
+    _measured[:] = loads, machine.others()
     true(None not in loads[0].p99_us + loads[1].p99_us, 'a client has failed')
     true(int(field(s, 'failed_requests')) > 0, 'the archive has met no outage')
     shipped(s)
     wanted = contents(s)
     s.kill()
     same_keys(contents(node(t, url, shards=3)), wanted)
-    with_us, without_us = (sorted(load.p99_us)[len(load.p99_us) // 2] for load in loads)
-    said = 'p99 of the median second of %d: %.0f us with the archive, %.0f us without; of the worst: %.0f and %.0f' % (
-        len(loads[0].p99_us), with_us, without_us, *(max(load.p99_us) for load in loads))
+
+
+@suite.test
+def outages_cost_clients_no_time(t):
+    if not _measured:
+        outages_cost_no_data(t)
+    loads, others = _measured
+    pairs = list(zip(*(load.p99_us for load in loads)))
+    worse = sum(with_us > 1.1 * without_us for with_us, without_us in pairs)
+    said = 'p99 with and without the archive: %.0f and %.0f us in the median second, %.0f and %.0f in the worst' % (
+        *(statistics.median(load.p99_us) for load in loads), *(max(load.p99_us) for load in loads))
+    said += '; more than 10 %% above in %d of %d' % (worse, len(pairs))
     print('    ' + said, flush=True)
-    if with_us > 1.1 * without_us:
-        raise out_of_bounds(machine, said)
+    # Two equal servers differ by more than that in many a second: half of them, and three standard deviations.
+    is_slower = worse >= min(len(pairs), len(pairs) / 2 + 1.5 * len(pairs) ** 0.5)
+    if is_slower or any(with_us > without_us + 500000 for with_us, without_us in pairs):
+        raise out_of_bounds(types.SimpleNamespace(is_busy=others > servers.Machine.BUSY, others=lambda: others), said)
 
 
 if __name__ == '__main__':

@@ -74,6 +74,10 @@ def main():
     status, text = run(options, '--cluster', '--seed', str(options.first_seed), '--count', str(clusters), '--jobs',
                        options.jobs)
     count.check(status == 0, '%d clusters' % clusters, text.split('faults fired:')[0])
+    for words, seeds in ('--archive', 2 * options.count), ('--archive --twice', 5), ('--archive --cluster', 4):
+        status, text = run(options, *words.split(), '--seed', str(options.first_seed), '--count', str(seeds), '--jobs',
+                           options.jobs)
+        count.check(status == 0, '%d seeds with %s' % (seeds, words), text.split('faults fired:')[0])
     status, text = run(options, '--seed', str(options.first_seed), '--count', str(max(3, options.count // 20)),
                        '--twice')
     count.check(status == 0 and 'determinism' not in text, 'two runs of a seed, one hash', text)
