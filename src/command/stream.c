@@ -347,6 +347,8 @@ void cmd_xsetid(struct command_context *ctx)
         reply_error(ctx->reply, command_unmerged);
         return;
     }
+    if (ctx->obeys && stream_id_compare(id, state.max_deleted) < 0)
+        state.max_deleted = id; /* Redis 7.0 allows it */
     if (stream_id_compare(id, state.max_deleted) < 0)
         error = "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id";
     else if (stream_last(&entry.value, &last) && stream_id_compare(id, last.id) < 0)

@@ -251,12 +251,15 @@ static void debug_reload(struct command_context *ctx)
             return;
         }
     }
-    for (int p = 0; p < PARTITION_COUNT; p++) {
-        if (rdb_partition_reload(ctx->partitions[p]) == RDB_OK) continue;
+    int result = RDB_OK;
+    ctx->env->expiry_paused = ctx->shard->role != 0; /* only a master lets go of what is dead */
+    for (int p = 0; p < PARTITION_COUNT && result == RDB_OK; p++)
+        result = rdb_partition_reload(ctx->partitions[p]);
+    ctx->env->expiry_paused = false;
+    if (result == RDB_OK)
+        reply_ok(ctx->reply);
+    else
         reply_error(ctx->reply, "ERR Error trying to load the RDB dump, check server logs.");
-        return;
-    }
-    reply_ok(ctx->reply);
 }
 
 /* ---- POPULATE ---- */

@@ -93,7 +93,7 @@ struct load_snapshot_facts {
 };
 /* `puts`: else it is only checked. `bytes`: that are known to come, at least. NULL: no memory. */
 struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes);
-/* As load_format.take, but nothing is taken behind its end. To put keys in, all partitions are held. */
+/* As load_format.take, but nothing is taken behind its end. All partitions are held. */
 bool load_snapshot_take(struct load_snapshot *snapshot, const void *bytes, size_t len, bool is_last,
                         size_t *taken, char why[LOAD_WHY_MAX]);
 struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *snapshot);

@@ -30,6 +30,8 @@ struct load_snapshot {
     uint64_t keys, expired_keys, empty_keys, libraries;
     uint64_t taken, bytes; /* ... of at least so many */
     uint8_t stream_db;
+    bool only_checks;
+    char text[160];    /* for `wrong` */
     const char *wrong; /* with a key */
     uint32_t count;    /* of the batch: all lie in the piece that is being taken */
     struct pending batch[BATCH];
@@ -40,24 +42,37 @@ static bool wants(void *context, struct slice name)
     struct load_snapshot *r = context;
     uint16_t partition = PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
     r->partition = r->shard->node->partitions[partition];
-    return (partition >= r->first && partition < r->end) || r->file.key.db >= r->partition->databases;
+    return partition >= r->first && partition < r->end;
+}
+
+static const char *name_damaged(struct load_snapshot *r, const struct key *key)
+{
+    snprintf(r->text, sizeof r->text, "a value is damaged: that of '%.*s' in database %u",
+             key->name.len < 64 ? (int)key->name.len : 64, key->name.ptr, key->db);
+    for (char *c = r->text; *c; c++)
+        if (*c < ' ' || *c > '~') *c = '?';
+    return r->text;
 }
 
 static int put(struct load_snapshot *r, const struct pending *p)
 {
     struct entry entry;
     int result = RDB_CORRUPT;
-    if (entry_find(&entry, p->partition, &p->key))
+    if (r->only_checks)
+        result = rdb_object_check_value(p->partition, p->type, p->value);
+    else if (entry_find(&entry, p->partition, &p->key))
         r->wrong = "a key stands there twice";
     else
         result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms);
-    if (result == RDB_OK) {
+    if (r->only_checks && (result == RDB_OK || result == RDB_EMPTY)) {
+        result = RDB_OK;
+    } else if (result == RDB_OK) {
         *(entry.item ? &r->keys : &r->expired_keys) += 1; /* a hash may have lost all its fields */
     } else if (result == RDB_EMPTY) {
         r->empty_keys++;
         result = RDB_OK;
     } else if (!r->wrong) {
-        r->wrong = result == RDB_NO_MEMORY ? "memory is full" : "a value is damaged";
+        r->wrong = result == RDB_NO_MEMORY ? "memory is full" : name_damaged(r, &p->key);
     }
     return result;
 }
@@ -177,7 +192,7 @@ bool load_snapshot_take(struct load_snapshot *r, const void *bytes, size_t len, 
     *taken = rdb_file_take(&r->file, bytes, len);
     r->taken += *taken;
     bool is_right = r->file.result == RDB_OK && put_batch(r) == RDB_OK && !r->wrong;
-    if (is_right && r->file.ended) end_tables(r);
+    if (is_right && r->file.ended && !r->only_checks) end_tables(r);
     if (is_right && (r->file.ended || !is_last)) return true;
     snprintf(why, LOAD_WHY_MAX, "%s", r->wrong ? r->wrong : is_right ? "it ends too early" : r->file.why);
     return false;
@@ -249,7 +264,8 @@ struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64
 {
     struct load_snapshot *r = create(shard, bytes);
     if (!r) return NULL;
-    r->end = puts ? PARTITION_COUNT : 0;
+    r->end = PARTITION_COUNT;
+    r->only_checks = !puts;
     r->visitor.note = take_masters_note;
     r->visitor.library = count_library;
     return r;

@@ -15,7 +15,7 @@
  *     at anything else that weft cannot do it *halts*, says why, and waits for the next REPLICAOF.
  *  R3 Only the master lets keys die: for its commands no deadline has passed; for clients what is dead is
  *     hidden.
- *  R4 Data is dropped for a snapshot only when all of that has arrived, and its checksum holds.
+ *  R4 Data is dropped for a snapshot only when all of that has arrived, and every value and its checksum are good.
  *  R5 Nobody sees half a snapshot: clients hear -LOADING, and the log rests, so that a restart finds what was
  *     there before, or all.
  *

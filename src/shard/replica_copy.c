@@ -36,6 +36,7 @@ struct replica_copy {
     char mark[NODE_ID_LEN];
     bool has_mark, has_arrived; /* all of it */
     uint64_t arrived, loaded;   /* bytes */
+    uint64_t hungered_at;       /* replica.bytes_in, when they were not enough */
     int64_t loads_us;
     /* the file */
     struct io_file *file;
@@ -106,8 +107,8 @@ void replica_copy_cut(struct replica *r)
     struct replica_copy *c = r->copy;
     if (atomic_load(&r->shard->node->stop))
         c->phase = ENDS; /* the log rests for good */
-    else if (!c->has_arrived)
-        give_up(c);
+    else if (!c->has_arrived || (c->phase == KEEPS && !r->shard->config.master_host[0]))
+        give_up(c); /* after REPLICAOF NO ONE clients write, unless they hear -LOADING already */
 }
 
 static enum replica_pace refuse(struct replica_copy *c, const char *why)
@@ -190,11 +191,14 @@ static enum replica_pace take_from_link(struct replica_copy *c)
     return taken ? REPLICA_GOES_ON : REPLICA_HUNGERS;
 }
 
+/* All partitions are held: each value is built there, and dropped. */
 static enum replica_pace keep(struct replica_copy *c)
 {
-    while (!c->has_arrived && c->end <= PIECE - WINDOW) {
+    struct io *io = c->replica->shard->io;
+    for (int64_t until_us = io_monotonic_us(io) + REPLICA_SLICE_US / 4;
+         !c->has_arrived && c->end <= PIECE - WINDOW;) {
         enum replica_pace pace = take_from_link(c);
-        if (pace != REPLICA_GOES_ON || c->phase != KEEPS) return pace;
+        if (pace != REPLICA_GOES_ON || c->phase != KEEPS || io_monotonic_us(io) >= until_us) return pace;
     }
     if (c->end)
         write_piece(c);
@@ -248,11 +252,9 @@ static enum replica_pace load(struct replica_copy *c)
     uint32_t events = shard->env.event_classes;
     int64_t until_us = io_monotonic_us(shard->io) + REPLICA_SLICE_US;
     shard->env.event_classes = 0;
-    shard->env.expiry_paused = true;
     do pace = c->piece ? take_from_file(c) : take_from_link(c);
     while (pace == REPLICA_GOES_ON && c->phase == LOADS && !is_loaded(c) &&
            io_monotonic_us(shard->io) < until_us);
-    shard->env.expiry_paused = false;
     shard->env.event_classes = events;
     return pace;
 }
@@ -274,7 +276,7 @@ static bool may_begin(const struct replica *r)
     return replica_is_heard(shard) && (!shard->node->log || log_rests(shard->node->log));
 }
 
-static enum replica_pace change_data(struct replica_copy *c)
+static enum replica_pace with_partitions(struct replica_copy *c)
 {
     struct shard *shard = c->replica->shard;
     struct session *session = c->replica->session;
@@ -282,10 +284,15 @@ static enum replica_pace change_data(struct replica_copy *c)
     enum phase phase = c->phase;
     enum replica_pace pace = REPLICA_GOES_ON;
     if (session->block || !take_several(shard, session, &all)) return REPLICA_WAITS;
-    if (phase == LOADS)
+    shard->env.expiry_paused = true; /* R3 */
+    if (phase == KEEPS)
+        pace = keep(c);
+    else if (phase == LOADS)
         pace = load(c);
     else
         clear(c);
+    shard->env.expiry_paused = false;
+    if (pace == REPLICA_HUNGERS) c->hungered_at = c->replica->bytes_in;
     if (shard->env.has_effects) wait_unit_ends(shard, &all);
     take_end(shard, session);
     if (phase == PREPARES) {
@@ -326,11 +333,12 @@ enum replica_pace replica_copy_step(struct replica *r)
         return refuse(c, why);
     }
     switch (c->phase) {
-    case KEEPS: return keep(c);
-    case PREPARES: return may_begin(r) ? change_data(c) : REPLICA_POLLS;
+    case KEEPS: /* clients are served meanwhile, so it does not take all from them at each turn */
+        return r->bytes_in == c->hungered_at ? REPLICA_HUNGERS : with_partitions(c);
+    case PREPARES: return may_begin(r) ? with_partitions(c) : REPLICA_POLLS;
     case LOADS: /* the old data makes room first */
-        return c->loaded == 0 && r->shard->env.pending ? REPLICA_GOES_ON : change_data(c);
-    case UNDOES: return change_data(c);
+        return c->loaded == 0 && r->shard->env.pending ? REPLICA_GOES_ON : with_partitions(c);
+    case UNDOES: return with_partitions(c);
     case ENDS: break;
     }
     return end(c);

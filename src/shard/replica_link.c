@@ -197,6 +197,10 @@ void replica_begin(struct shard *shard)
         *r = (struct replica){.shard = shard};
         reply_init(&r->out, 2);
     }
+    if (r->state == REPLICA_PLAYS && replica_input(r).len)
+        replica_say(r, CONFIG_LOG_WARNING,
+                    "%zu bytes of the master's commands had arrived, and are not played",
+                    replica_input(r).len);
     end_link(r, REPLICA_RESTS);
     r->dial_us = r->due_us = 0;
     r->why[0] = 0;

@@ -23,9 +23,10 @@
 #include <stdint.h>
 #include <stdbool.h>
 
-#define RDB_VERSION     12 /* the newest whose payloads we read: Redis 7.4 and 8.0 */
-#define RDB_FOOTER_SIZE 10
-#define RDB_STRING_MAX  (UINT32_MAX - (2u << 20)) /* ITEM_STRING_MAX */
+#define RDB_VERSION        12 /* the newest whose payloads we read: Redis 7.4 and 8.0 */
+#define RDB_VERSION_VALKEY 80 /* ... and this one: Valkey 9.0 and 9.1 */
+#define RDB_FOOTER_SIZE    10
+#define RDB_STRING_MAX     (UINT32_MAX - (2u << 20)) /* ITEM_STRING_MAX */
 
 enum rdb_type {
     RDB_STRING = 0,
@@ -54,7 +55,7 @@ enum rdb_type {
     RDB_HASH_METADATA = 24,
     RDB_HASH_LISTPACK_EX = 25,
     RDB_TYPES,
-    RDB_VALKEY_HASH_2 = 128, /* 22 in Valkey's files, never in a payload */
+    RDB_VALKEY_HASH_2 = 128, /* 22 in Valkey's files and payloads */
 };
 
 enum {

@@ -312,6 +312,11 @@ int rdb_object_check(struct entry *entry, struct slice payload)
     return restore(entry, payload, AS_DUMPED, ITEM_NO_DEADLINE, CHECK_ONLY);
 }
 
+int rdb_object_check_value(struct partition *partition, uint8_t type, struct slice value)
+{
+    return restore(&(struct entry){.partition = partition}, value, type, ITEM_NO_DEADLINE, CHECK_ONLY);
+}
+
 int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms)
 {
     return restore(entry, value, type, deadline_ms, RESTORE);

@@ -30,6 +30,8 @@ int rdb_object_restore_exact(struct entry *entry, struct slice payload, int64_t 
 int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms);
 /* What rdb_object_restore would say; the key stays as it is. */
 int rdb_object_check(struct entry *entry, struct slice payload);
+/* ... what rdb_object_load would, in this partition. */
+int rdb_object_check_value(struct partition *partition, uint8_t type, struct slice value);
 
 /* Writes every key of the partition out and reads it back in, one by one. RDB_OK, or the first
  * failure (the keys are complete all the same). */

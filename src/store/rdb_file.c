@@ -9,8 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define VERSION_WITH_SUM   5
-#define VALKEY_VERSION_MAX 80 /* Valkey 9.0 and 9.1 */
+#define VERSION_WITH_SUM 5
 
 /* s: a string; l: a length; d: a double as text; a digit: so many bytes; (...): a count, and so often what is
  * between them. Values have their key in front. */
@@ -373,9 +372,9 @@ static bool read_header(struct rdb_file *file, struct rdb_reader *r)
     }
     if (!is_ours || version == 0) {
         fail(file, RDB_CORRUPT, "it is no snapshot of Redis or Valkey");
-    } else if (version > (file->is_valkey ? VALKEY_VERSION_MAX : RDB_VERSION)) {
+    } else if (version > (file->is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION)) {
         fail(file, RDB_UNSUPPORTED, "its format is version %u, and the newest that weft knows is %u", version,
-             file->is_valkey ? VALKEY_VERSION_MAX : RDB_VERSION);
+             file->is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION);
     }
     file->version = (uint16_t)version;
     r->at += 9;

@@ -347,13 +347,20 @@ int rdb_read_value(uint8_t type, const void *bytes, size_t len, const struct rdb
     return read_bytes(type, bytes, len, false, visitor, used);
 }
 
+static unsigned dump_version(const void *payload, size_t len)
+{
+    const uint8_t *footer = (const uint8_t *)payload + len - RDB_FOOTER_SIZE;
+    return footer[0] | (unsigned)footer[1] << 8;
+}
+
 int rdb_check_footer(const void *payload, size_t len)
 {
     if (len < RDB_FOOTER_SIZE) return RDB_BAD_FOOTER;
     const uint8_t *footer = (const uint8_t *)payload + len - RDB_FOOTER_SIZE;
-    uint64_t version = footer[0] | (uint64_t)footer[1] << 8, sum = 0;
+    uint64_t version = dump_version(payload, len), sum = 0;
     for (int i = 0; i < 8; i++) sum |= (uint64_t)footer[2 + i] << 8 * i;
-    return version <= RDB_VERSION && crc64(0, payload, len - 8) == sum ? RDB_OK : RDB_BAD_FOOTER;
+    bool is_known = version <= RDB_VERSION || version == RDB_VERSION_VALKEY;
+    return is_known && crc64(0, payload, len - 8) == sum ? RDB_OK : RDB_BAD_FOOTER;
 }
 
 int rdb_read_dump(const void *payload, size_t len, const struct rdb_visitor *visitor)
@@ -362,5 +369,8 @@ int rdb_read_dump(const void *payload, size_t len, const struct rdb_visitor *vis
     const uint8_t *type = payload;
     if (len == RDB_FOOTER_SIZE || *type >= RDB_TYPES) return RDB_CORRUPT;
     size_t used;
-    return read_bytes(*type, type + 1, len - RDB_FOOTER_SIZE - 1, true, visitor, &used);
+    bool is_valkeys = dump_version(payload, len) == RDB_VERSION_VALKEY && *type >= RDB_HASH_METADATA_PRE_GA;
+    if (is_valkeys && *type != RDB_HASH_METADATA_PRE_GA) return RDB_CORRUPT;
+    return read_bytes(is_valkeys ? RDB_VALKEY_HASH_2 : *type, type + 1, len - RDB_FOOTER_SIZE - 1, true,
+                      visitor, &used);
 }

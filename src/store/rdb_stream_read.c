@@ -148,7 +148,8 @@ static int read_state(struct rdb_reader *r, enum rdb_type type, struct value *st
     }
     if (count != stream_count(stream) || state.added < count) return RDB_CORRUPT;
     if (stream_id_compare(state.last, newest) < 0) return RDB_CORRUPT;
-    if (stream_id_compare(state.last, state.max_deleted) < 0) return RDB_CORRUPT;
+    if (stream_id_compare(state.last, state.max_deleted) < 0)
+        state.max_deleted = state.last; /* 7.0's XSETID */
     stream_set_state(stream, &state);
     return RDB_OK;
 }

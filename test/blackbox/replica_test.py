@@ -120,11 +120,25 @@ class Writer(masters.Writer):
         return said
 
 
+def rare_things(c, suffix):
+    """Its own payloads of every type; a stream whose last ID is below a deleted one, as Redis 7.0 allows."""
+    c('SELECT', 5)
+    c.pipeline([('HSET', 'timed', 'f', 1, 'g', 2), ('HPEXPIREAT', 'timed', load_test.FAR_MS, 'FIELDS', 1, 'f')])
+    for key in c('KEYS', '*'):
+        c('RESTORE', key + suffix, 0, c('DUMP', key))
+    key = b'set back' + suffix
+    c.pipeline([('XADD', key, '5-5', 'a', 'b'), ('XDEL', key, '5-5'), ('XSETID', key, '1-1')])
+    if suffix == b':late':  # weft keeps the highest deleted ID at the last one; from here on they agree again
+        for key in (b'set back:early', b'set back:early:late', key):
+            c.pipeline([('XADD', key, '6-6', 'a', 'b'), ('XDEL', key, '6-6')])
+
+
 def migrate(t, peer, diskless, own_keys):
     """From the first byte to the switch and a kill behind it, with a line that breaks and shards that come and go."""
     r = random.Random(SEED)
     master = masters.real(t, peer, '--repl-diskless-sync', diskless, '--stream-node-max-entries', 4)
     load_test.fill(master.conn(), peer)
+    rare_things(master.conn(), b':early')
     node = t.start(args=['--appendonly', 'yes'])
     if own_keys:
         node.conn()('SET', 'from before', 1)
@@ -139,6 +153,7 @@ def migrate(t, peer, diskless, own_keys):
         wait_for(node, master_partial_syncs=i + 1)
         writer.write(COMMANDS * 3 // 4 // breaks)
     writer.stop()
+    rare_things(master.conn(), b':late')
     settle(master, node)
     equal(master.info('stats')['sync_partial_ok'], str(breaks))
     state = wait_for(node, master_full_syncs=1, master_link_status='up', aof_rewrite_in_progress=0)
@@ -308,9 +323,9 @@ def clients_of_a_replica(t):
     true(b' flags=M ' in c('CLIENT', 'LIST', 'TYPE', 'master'), 'the master is a client')
     equal(c('CLIENT', 'KILL', 'TYPE', 'master'), 1)
     equal(puppet.accept(), [b'PSYNC', puppet.ID, b'%d' % (puppet.offset + 1)])
-    equal(c('REPLICAOF', 'NO', 'ONE'), b'OK')
-    equal(c('ROLE')[0], b'master')
-    follow(node, puppet)
+    anew = c.pipeline([('MULTI',), ('REPLICAOF', 'NO', 'ONE'), ('ROLE',), ('REPLICAOF', '127.0.0.1', puppet.port),
+                       ('EXEC',)])
+    equal(resp.plain(anew[-1])[1][0], b'master')
     equal(puppet.accept(), [b'PSYNC', b'?', b'-1'])
 
 
@@ -326,7 +341,7 @@ def only_the_master_lets_keys_go(t):
          'HPEXPIREAT h %d FIELDS 1 f' % past, 'SET dies 1 PXAT %d' % past, 'SET relative 1 EX 100')
     c('CONFIG', 'SET', 'maxmemory', 1)
     equal((c('MGET', 'loaded', 'a', 'b', 'dies'), c('HGET', 'h', 'f'), c('KEYS', '[abd]*')), ([None] * 4, None, []))
-    c('SCAN', 0, 'COUNT', 1000)
+    c.pipeline([('SCAN', 0, 'COUNT', 1000), ('DEBUG', 'RELOAD')])
     time.sleep(0.15)
     equal(c('DBSIZE'), 6)
     play(puppet, *('%s %s' % (name, key) for key in ('loaded', 'a', 'b') for name in ('INCR', 'PERSIST')),
@@ -437,6 +452,7 @@ def a_bad_snapshot_costs_no_data(t):
     puppet.hang_up()
     for data, length, why in ((good[:-1] + b'\1', None, 'checksum'), (good[:-9], None, 'ends too early'),
                               (good, len(good) + 1, 'ends before'), (b'', None, 'ends too early'),
+                              (good[:9] + b'\x02\x03set\x02\x01a\x01a' + good[9:], None, "'set' in database 0"),
                               (b'REDIS0099' + good[9:], None, 'version 99'), (b'x' * 100, None, 'no snapshot'),
                               (masters.snapshot({b'a': b'1'}, b'\xfe\x10'), None, '`databases`'),
                               (masters.snapshot({}, b'\xfa\x0erepl-stream-db\x0299'), None, '`databases`'),

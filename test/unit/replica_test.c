@@ -163,6 +163,25 @@ static void starve_everywhere(struct slice copy, bool has_keys)
     }
 }
 
+/* Whatever becomes of the copy, what a client has been promised after the switch stays. */
+static void switch_everywhere(struct slice copy, bool has_keys)
+{
+    for (int64_t after_us = 0; after_us < 20000; after_us += 1 + after_us / 20) {
+        static const char said[] = "REPLICAOF NO ONE\r\nSET mine 1\r\n";
+        begin(has_keys);
+        free(greet());
+        script_node_say(&node, MASTER, memcpy(malloc(copy.len), copy.ptr, copy.len), copy.len);
+        script_node_wait(&node, after_us);
+        expect(said, "+OK");
+        char *answer = script_node_hear(&node, 0, SCRIPT_HEAR_US, NULL);
+        script_node_close(&node, MASTER);
+        script_node_wait(&node, 500000);
+        expect("GET mine\r\n", answer[0] == '+' ? "'1'" : "nil");
+        free(answer);
+        let_go();
+    }
+}
+
 static void in_all_ways(void (*run)(struct slice copy, bool has_keys))
 {
     for (int i = 0; i < 4; i++) {
@@ -186,6 +205,11 @@ static void the_link_ends_behind_each_byte(void **state)
     in_all_ways(cut_everywhere);
 }
 
+static void the_switch_comes_at_any_time(void **state)
+{
+    in_all_ways(switch_everywhere);
+}
+
 static void each_allocation_fails(void **state)
 {
     in_all_ways(starve_everywhere);
@@ -195,6 +219,7 @@ static void each_allocation_fails(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(the_link_ends_behind_each_byte),
+                                       cmocka_unit_test(the_switch_comes_at_any_time),
                                        cmocka_unit_test(each_allocation_fails)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
