@@ -30,6 +30,7 @@ __attribute__((format(printf, 3, 4))) static void fail(struct credentials *c, bo
     va_end(arguments);
     int64_t now_us = io_monotonic_us(c->aws->io), half_us = (c->until_us - now_us) / 2;
     c->renew_us = now_us + (half_us < AGAIN_US ? half_us : AGAIN_US);
+    c->fetched_us = now_us;
     c->error_stays = stays;
     c->step = CREDENTIALS_IDLE;
 }
@@ -43,6 +44,7 @@ static void adopt(struct credentials *c, const struct aws_keys *keys, int64_t li
     int64_t now_us = io_monotonic_us(c->aws->io);
     c->keys = *keys;
     c->issue++;
+    c->fetched_us = now_us;
     c->until_us = life_s > 0 ? now_us + life_s * SECOND_US / 10 * 9 : INT64_MAX;
     c->renew_us = now_us + (life_s > 0 ? life_s * SECOND_US / 2 : LOOK_AGAIN_S * SECOND_US);
     c->step = CREDENTIALS_IDLE;
@@ -273,4 +275,9 @@ bool credentials_are_coming(const struct credentials *c)
 void credentials_drop(struct credentials *c, uint32_t issue)
 {
     if (issue == c->issue) c->until_us = 0;
+}
+
+void credentials_doubt(struct credentials *c)
+{
+    if (c->renew_us > c->fetched_us + AGAIN_US) c->renew_us = c->fetched_us + AGAIN_US;
 }

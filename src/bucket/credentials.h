@@ -31,10 +31,10 @@ struct credentials {
     char session[256];            /* of the instance's service */
     char form[3 * AWS_TOKEN_MAX]; /* for STS */
     struct aws_keys keys;
-    uint32_t issue;             /* grows with each fetch that succeeds */
-    int64_t renew_us, until_us; /* monotonic */
-    char error[TLS_ERROR_MAX];  /* why the last fetch has failed */
-    bool error_stays;           /* ... and that it is a matter of settings or rights */
+    uint32_t issue;                         /* grows with each fetch that succeeds */
+    int64_t fetched_us, renew_us, until_us; /* monotonic */
+    char error[TLS_ERROR_MAX];              /* why the last fetch has failed */
+    bool error_stays;                       /* ... and that it is a matter of settings or rights */
 };
 
 /* Keys that may be used now; begins a fetch if it is time. NULL: wait while credentials_are_coming(); if they
@@ -46,5 +46,7 @@ bool credentials_go_on(struct credentials *c);
 const struct aws_keys *credentials_now(const struct credentials *c);
 /* The store has turned the keys of that issue down: they are used no more. */
 void credentials_drop(struct credentials *c, uint32_t issue);
+/* It has refused something: others may have more rights. They are renewed soon, and used until then. */
+void credentials_doubt(struct credentials *c);
 
 #endif

@@ -3,8 +3,9 @@
  *     put   open .put-TIME-CHANCE ─▶ write, sync ─▶ close ─▶ rename ─────────────────────▶ sync the folder
  *                                                              └─ it exists ─▶ read it, compare ─┘
  *
- * The folder itself must be there, as a bucket must: a volume that is not mounted is a failure, not an empty
- * archive. Folders within it are made. What a crash has left of a put is removed by a later listing.
+ * The folder itself must be there, as a bucket must: if it lies within a volume that is not mounted, that is a
+ * failure, not an empty archive. Folders within it are made. What a crash has left of a put is removed by a later
+ * listing.
  * Looking at names blocks the owner's thread; contents are read and written beside it. */
 #include "bucket/store.h"
 #include "base/check.h"
@@ -37,6 +38,12 @@ struct folder {
     struct try tries[BUCKET_AT_ONCE];
     char made[FOLDERS_MADE][PATH_BYTES]; /* lately: they are there, and durably so */
     unsigned made_count;
+    struct listing { /* one that has more pages: the folder is read once for many of them */
+        struct io_dir_entry *entries;
+        size_t count, next;
+        int64_t read_us;
+        char name[BUCKET_NAME_MAX], after[BUCKET_NAME_MAX]; /* of the request that goes on with it */
+    } rest;
 };
 
 static struct bucket_request *request_of(const struct folder *f, int slot)
@@ -242,22 +249,42 @@ static void remove_if_left_over(struct folder *f, const char *folder, const char
     io_file_remove(f->bucket.io, path);
 }
 
+/* The rest of an earlier one, or a new one. 0 or -errno. */
+static int begin_listing(struct folder *f, const struct bucket_request *r, const char *path,
+                         struct listing *l)
+{
+    int64_t now_us = io_monotonic_us(f->bucket.io);
+    *l = f->rest;
+    if (l->entries && now_us < l->read_us + f->bucket.patience_us && strcmp(l->name, r->name) == 0 &&
+        strcmp(l->after, r->after) == 0) {
+        f->rest = (struct listing){0};
+        return 0;
+    }
+    *l = (struct listing){.read_us = now_us};
+    strcpy(l->name, r->name);
+    return io_dir_list(f->bucket.io, path, &l->entries, &l->count);
+}
+
 static void list(struct folder *f, int slot)
 {
     struct bucket_request *r = request_of(f, slot);
-    struct io_dir_entry *entries;
-    size_t count;
+    struct listing l;
     char path[PATH_BYTES], name[BUCKET_NAME_MAX + 1]; /* what is cut is too long for a name */
-    int error = io_dir_list(f->bucket.io, folder_of(f, slot, path), &entries, &count);
+    int error = begin_listing(f, r, folder_of(f, slot, path), &l);
     if (error == -ENOENT) return end_missing(f, slot, BUCKET_DONE);
-    if (error) return fail(f, slot, error, false);
     int within = (int)(strlen(path) - strlen(f->root)); /* of the name: its folder and the slash */
-    for (size_t i = 0; i < count && !error; i++) {
-        remove_if_left_over(f, path, entries[i].name);
-        snprintf(name, sizeof name, "%.*s%s", within, r->name, entries[i].name);
-        if (!bucket_list_add(r, name, entries[i].bytes)) error = -ENOMEM;
+    for (; !error && !r->more && l.next < l.count; l.next += !r->more) {
+        remove_if_left_over(f, path, l.entries[l.next].name);
+        snprintf(name, sizeof name, "%.*s%s", within, r->name, l.entries[l.next].name);
+        if (!bucket_list_add(r, name, l.entries[l.next].bytes)) error = -ENOMEM;
     }
-    io_dir_free(entries, count);
+    if (r->more) {
+        strcpy(l.after, r->entries[r->entry_count - 1].name);
+        io_dir_free(f->rest.entries, f->rest.count);
+        f->rest = l;
+    } else {
+        io_dir_free(l.entries, l.count);
+    }
     if (error) return fail(f, slot, error, false);
     bucket_end(&f->bucket, slot, BUCKET_DONE);
 }
@@ -298,7 +325,9 @@ static bool folder_take(struct bucket *bucket, const struct io_completion *done)
 
 static void folder_destroy(struct bucket *bucket)
 {
-    free(bucket);
+    struct folder *f = (struct folder *)bucket;
+    io_dir_free(f->rest.entries, f->rest.count);
+    free(f);
 }
 
 struct bucket *folder_open(const char *address, char error[BUCKET_ERROR_MAX])
@@ -310,7 +339,7 @@ struct bucket *folder_open(const char *address, char error[BUCKET_ERROR_MAX])
     if (address[0] != '/' || len == 0 || len >= ROOT_MAX) {
         snprintf(
             error, BUCKET_ERROR_MAX,
-            "file:// must be followed by a folder's whole path, of less than %d bytes: file:///mnt/archive",
+            "file:// must be followed by a folder's whole path, of less than %d bytes: file:///mnt/disk/weft",
             ROOT_MAX);
         return NULL;
     }

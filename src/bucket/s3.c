@@ -8,7 +8,8 @@
  *                             └──── 200 ───────▶ PROBE ── 412: the fence holds;  200: the store ignores conditions
  *
  * LOOK_FIRST is left out when the fence is known to hold, PROBE (the same put once more) when anything is known.
- * A look is a GET of one byte: the answer to a HEAD would not say why it was refused. */
+ * A look is a GET of one byte: the answer to a HEAD would not say why it was refused. An object that has no
+ * hash (a store may drop such fields) is fetched whole: COMPARE. */
 #include "bucket/credentials.h"
 #include "bucket/s3_address.h"
 #include "bucket/store.h"
@@ -27,7 +28,7 @@
 #define PAGE_TOKEN_MAX 2048
 #define HASH_FIELD     "x-amz-meta-sha256"
 
-enum step { ASK, LOOK_FIRST, LOOK, PROBE };
+enum step { ASK, LOOK_FIRST, LOOK, COMPARE, PROBE };
 
 struct
 try {
@@ -58,7 +59,7 @@ static struct bucket_request *request_of(const struct s3 *s, int slot)
 static enum bucket_verb verb_of(const struct s3 *s, int slot)
 {
     enum step step = s->tries[slot].step;
-    return step == LOOK_FIRST || step == LOOK ? BUCKET_GET : request_of(s, slot)->verb;
+    return step == LOOK_FIRST || step == LOOK || step == COMPARE ? BUCKET_GET : request_of(s, slot)->verb;
 }
 
 /* ---- requests ---- */
@@ -110,6 +111,8 @@ static void describe(const struct s3 *s, int slot, struct aws_request *aws, stru
         add_field(aws, "x-amz-server-side-encryption-aws-kms-key-id", s->address.kms_key);
         if (r->if_absent && !s->refuses_conditions && !MUTANT(put_without_condition))
             add_field(aws, "if-none-match", "*");
+    } else if (s->tries[slot].step == COMPARE) {
+        http->limit = r->body_len;
     } else if (verb == BUCKET_GET && r->verb == BUCKET_PUT) {
         add_field(aws, "range", "bytes=0-0");
     } else if (verb == BUCKET_GET && r->ranged) {
@@ -206,8 +209,9 @@ static enum bucket_failure judge(struct s3 *s, int slot, const struct http_answe
     int status = answer->status;
     bool has_expired = is_among(code, "ExpiredToken TokenRefreshRequired");
     if (status >= 500 && status != 501) return BUCKET_UNCLEAR;
-    if (has_expired || is_among(code, "InvalidAccessKeyId InvalidToken SignatureDoesNotMatch AccessDenied"))
+    if (has_expired || is_among(code, "InvalidAccessKeyId InvalidToken SignatureDoesNotMatch"))
         credentials_drop(&s->credentials, s->tries[slot].issue);
+    if (strcmp(code, "AccessDenied") == 0) credentials_doubt(&s->credentials);
     if (has_expired || status == 408 || status == 409 || status == 429) return BUCKET_PASSES;
     if (is_among(code, "RequestTimeout SlowDown IncompleteBody BadDigest XAmzContentSHA256Mismatch"))
         return BUCKET_PASSES;
@@ -240,6 +244,8 @@ static void on_error(struct s3 *s, int slot, const struct http_answer *answer)
 {
     const struct http_url *url = &s->tries[slot].http.url;
     enum bucket_failure failure = answer->error == -EKEYREJECTED ? BUCKET_STAYS : BUCKET_PASSES;
+    if (answer->error == -EFBIG && answer->status == 200 && s->tries[slot].step == COMPARE)
+        return bucket_end(&s->bucket, slot, BUCKET_EXISTS);
     if (answer->was_sent && verb_of(s, slot) == request_of(s, slot)->verb) failure = BUCKET_UNCLEAR;
     if (answer->error == -EFBIG && request_of(s, slot)->verb == BUCKET_GET && answer->status < 300)
         failure = BUCKET_STAYS;
@@ -256,11 +262,17 @@ static bool is_absent(const struct http_answer *answer, const char *code)
 static bool on_look(struct s3 *s, int slot, const struct http_answer *answer, const char *code)
 {
     const char *hash = http_field(answer, HASH_FIELD);
-    if (answer->status == 200 || answer->status == 206) {
-        bool is_ours = hash && strcmp(hash, s->tries[slot].hash) == 0 && !MUTANT(own_put_is_a_rival);
+    const struct bucket_request *r = request_of(s, slot);
+    if (answer->status == 206 && !hash && s->tries[slot].step != COMPARE) {
+        begin_step(s, slot, COMPARE);
+    } else if (answer->status == 200 || (answer->status == 206 && hash)) {
+        bool is_ours = hash ? strcmp(hash, s->tries[slot].hash) == 0
+                            : slice_equal((struct slice){answer->body, answer->body_len},
+                                          (struct slice){r->body_len ? r->body : "", r->body_len});
+        if (MUTANT(own_put_is_a_rival)) is_ours = false;
         bucket_end(&s->bucket, slot, is_ours ? BUCKET_DONE : BUCKET_EXISTS);
     } else if (answer->status == 416) { /* it has no first byte */
-        bucket_end(&s->bucket, slot, request_of(s, slot)->body_len ? BUCKET_EXISTS : BUCKET_DONE);
+        bucket_end(&s->bucket, slot, r->body_len ? BUCKET_EXISTS : BUCKET_DONE);
     } else if (!is_absent(answer, code)) {
         return false;
     } else if (s->tries[slot].step == LOOK_FIRST) {

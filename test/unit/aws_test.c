@@ -276,6 +276,23 @@ static void keys_of_a_container_are_renewed_in_time(void **state)
     assert_refused(USER("", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=.example.com/"), "on this machine");
 }
 
+static void a_missing_right_costs_no_keys(void **state)
+{
+    struct user *u = USER("", "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:");
+    web_answer(u->web, 200, NOON, KEYS_IN_JSON("ONE"));
+    for (int i = 0; i < 5; i++) {
+        web_answer(u->web, 403, "", "<Code>AccessDenied</Code>");
+        assert_int_equal(user_ask(u, get), BUCKET_REFUSED);
+        user_wait(u, 1);
+    }
+    user_wait(u, 6);
+    web_say(u->web, web_answer(u->web, 200, NOON, KEYS_IN_JSON("TWO"))->answer);
+    assert_int_equal(user_ask(u, (struct bucket_request){BUCKET_DELETE, .name = "n"}), BUCKET_DONE);
+    user_wait(u, 1);
+    assert_has(user_get(u), "Credential=TWO/");
+    user_destroy(u);
+}
+
 static void keys_of_the_instance(void **state)
 {
     struct user *u = USER("", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:", "HOME=/nowhere");
@@ -338,6 +355,20 @@ static void a_refusal_does_not_undo_an_earlier_try(void **state)
     user_destroy(u);
 }
 
+static void an_object_without_its_hash_is_compared(void **state)
+{
+    static const char *const found[] = {"ours", "ourS", "our", "ours, too"};
+    struct user *u = USER("", KEYS);
+    for (size_t i = 0; i < ARRAY_LEN(found); i++) {
+        web_answer(u->web, 206, "", "o");
+        struct talk *whole = web_answer(u->web, 200, "", found[i]);
+        struct bucket_request put = {BUCKET_PUT, "n", .body = "ours", .body_len = 4, .if_absent = true};
+        assert_int_equal(user_ask(u, put), i ? BUCKET_EXISTS : BUCKET_DONE);
+        assert_null(strstr(whole->request, "range"));
+    }
+    user_destroy(u);
+}
+
 static void waits_as_long_as_it_is_told(void **state)
 {
     struct user *u = USER("", KEYS);
@@ -397,11 +428,13 @@ int main(void)
         cmocka_unit_test(keys_of_a_profile),
         cmocka_unit_test(keys_of_a_web_identity),
         cmocka_unit_test(keys_of_a_container_are_renewed_in_time),
+        cmocka_unit_test(a_missing_right_costs_no_keys),
         cmocka_unit_test(keys_of_the_instance),
         cmocka_unit_test(asks_for_encryption),
         cmocka_unit_test(learns_region_and_time),
         cmocka_unit_test(only_no_such_key_is_absent),
         cmocka_unit_test(a_refusal_does_not_undo_an_earlier_try),
+        cmocka_unit_test(an_object_without_its_hash_is_compared),
         cmocka_unit_test(waits_as_long_as_it_is_told),
         cmocka_unit_test(another_range_is_not_taken),
         cmocka_unit_test(listings_in_disorder),

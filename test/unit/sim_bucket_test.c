@@ -223,6 +223,21 @@ static void what_a_crash_has_left_goes(void **state)
     site_destroy(t);
 }
 
+static void pages_do_not_read_the_folder_again(void **state)
+{
+    struct site *t = folder_site(SUITE_SIM, 1);
+    for (char name[] = "a"; name[0] <= 'e'; name[0]++) put(t, name, "1", false);
+    assert_brings(t, LIST("", .limit = 2), "a:1 b:1 more");
+    put(t, "bb", "1", false);
+    assert_brings(t, LIST("", .limit = 9, .after = "a"), "b:1 bb:1 c:1 d:1 e:1 ");
+    assert_brings(t, LIST("", .limit = 2, .after = "b"), "c:1 d:1 more");
+    put(t, "dd", "1", false);
+    for (int64_t end_us = io_sim_now_us(t->s->world) + 30 * SECOND_US; io_sim_now_us(t->s->world) < end_us;)
+        site_turn(t);
+    assert_brings(t, LIST("", .limit = 2, .after = "d"), "dd:1 e:1 ");
+    site_destroy(t);
+}
+
 static void one_put_costs_one_request(void **state)
 {
     struct site *t = s3_site(1, (struct object_store_config){0});
@@ -383,6 +398,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rules_of_s3),
         cmocka_unit_test(what_a_crash_has_left_goes),
+        cmocka_unit_test(pages_do_not_read_the_folder_again),
         cmocka_unit_test(one_put_costs_one_request),
         cmocka_unit_test(an_outage_costs_few_requests_and_has_an_end),
         cmocka_unit_test(a_stop_ends_all_at_once),
