@@ -914,6 +914,7 @@ void link_answered(struct run *run, struct link *link, const struct value *value
     if (op->executed && is_passing && strncmp((const char *)op->reply, "-LOADING", 8) != 0) pass_execution_on(link, op);
     if (op->executed && len > 8 && memcmp(bytes, "-MISCONF", 8) == 0 && strncmp(op->reply, "-MISCONF", 8) != 0)
         pass_execution_on(link, op);
+    if (op->executed && op->kind == OP_PLAIN && is_out_of_memory(value) && op->reply_len && *op->reply != '-') pass_execution_on(link, op);
     follow_reply_mode(link, op);
     pass_silent(link);
     link->answered_end = op->index + 1;
