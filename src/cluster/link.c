@@ -111,6 +111,8 @@ void link_set_replica(struct cluster_link *link, uint16_t replica)
     if (!replica) return;
     struct cluster_link **place = link->is_out ? &peer->out : &peer->in, *other = *place;
     *place = link;
+    if (link->is_out)
+        peer->has_told = false; /* it may want less than before, and would end this link at the gap */
     if (other && other != link) link_close(other);
 }
 
