@@ -10,8 +10,7 @@
 
 #define LOOK_US     1000         /* for chunks */
 #define SLICE_BYTES (256u << 10) /* that are written at once, or somewhat more */
-#define CHECK_BYTES (16u << 20)  /* from one look at the disk to the next, */
-#define SPARE_BYTES (64 << 20)   /* on which so much is left to the log */
+#define CHECK_BYTES (16u << 20)  /* from one look at the disk to the next */
 
 void snapshot_fail(struct snapshot *snapshot, int error)
 {
@@ -118,7 +117,7 @@ static void append(struct maker *m, struct io_file *file, uint64_t *end, struct 
     m->unchecked_bytes += bytes.len;
     if (m->unchecked_bytes >= CHECK_BYTES) {
         int64_t left = io_disk_free(snapshot->io, snapshot->folder);
-        if (left >= 0 && left < SPARE_BYTES + (int64_t)bytes.len) snapshot_fail(snapshot, -ENOSPC);
+        if (left >= 0 && (uint64_t)left < snapshot->spare_bytes + bytes.len) snapshot_fail(snapshot, -ENOSPC);
         m->unchecked_bytes = 0;
     }
     if (has_failed(snapshot)) return;

@@ -30,7 +30,8 @@ struct snapshot {
     char folder[LOG_PATH_MAX / 2];
     char path[LOG_PATH_MAX]; /* of an empty file that its reader has opened; the thread removes the name */
     const struct slab_memory *memory;
-    size_t limit_bytes; /* of a partition */
+    size_t limit_bytes;   /* of a partition */
+    uint64_t spare_bytes; /* of the disk, that it leaves to others */
     uint64_t hash_seed;
     uint16_t databases;
     /* Set before `is_cut`. */

@@ -317,13 +317,19 @@ static inline const char *reason_by_command(const struct shard *shard, const str
     return UNLIKELY(shard->role) ? replica_refuse(shard, session, command) : NULL;
 }
 
-/* The session has not logged in, its user has not all rights, or it listens. */
+/* The session has not logged in, its user has not all rights, it listens, or it is a follower. */
 static const char *reason_by_session(struct shard *shard, struct session *session,
                                      const struct request *request, char buf[USERS_REASON_MAX])
 {
     const struct command *command = request->command;
     if (!(session->flags & SESSION_AUTHENTICATED) && !(command->flags & COMMAND_NO_AUTH))
         return "NOAUTH Authentication required.";
+    /* It stays the user who was allowed to follow, and nothing gets into its stream. */
+    if (session->flags & SESSION_FOLLOWER && command->handler != cmd_replconf &&
+        command->handler != cmd_ping) {
+        session_end(session);
+        return "ERR A replica may only say REPLCONF and PING";
+    }
     const char *reason = reason_by_command(shard, session, command);
     if (!reason && session->flags & SESSION_RESTRICTED)
         reason = users_refuse(shard, session, command, shard->args.items + request->args_at,
@@ -347,7 +353,8 @@ static const char *reason_to_refuse(struct shard *shard, struct session *session
         snprintf(buf, USERS_REASON_MAX, "ERR wrong number of arguments for '%s' command", command->full_name);
         return buf;
     }
-    uint32_t who = session->flags & (SESSION_AUTHENTICATED | SESSION_LISTENS | SESSION_RESTRICTED);
+    uint32_t who =
+        session->flags & (SESSION_AUTHENTICATED | SESSION_LISTENS | SESSION_RESTRICTED | SESSION_FOLLOWER);
     const char *reason = LIKELY(who == SESSION_AUTHENTICATED)
                              ? reason_by_command(shard, session, command)
                              : reason_by_session(shard, session, request, buf);
@@ -601,7 +608,7 @@ static bool is_paused(struct shard *shard, const struct session *session, const 
 {
     if (LIKELY(!shard->pause_until_us)) return false;
     if (command->flags & COMMAND_UNPAUSED) return false; /* Redis lets this wait, too */
-    if (session->flags & SESSION_FOLLOWER && command->handler == cmd_replconf) return false;
+    if (session->flags & SESSION_FOLLOWER) return false;
     if (shard->pause_until_us <= shard->now_monotonic_us) return false;
     unsigned flags = command->flags;
     if (is_exec(command)) flags |= session->multi.any_flags;

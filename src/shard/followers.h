@@ -44,7 +44,7 @@ void followers_resume(struct shard *shard, struct session_unit *unit);
 uint64_t followers_offset(const struct node *node);
 /* How many have said that they have all before this offset. */
 int64_t followers_with(const struct node *node, uint64_t offset);
-/* How many have been heard within min-replicas-max-lag. */
+/* How many say how far they are, and were heard within min-replicas-max-lag. */
 int64_t followers_count_good(const struct shard *shard);
 
 /* ---- shard 0 ---- */

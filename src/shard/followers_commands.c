@@ -105,7 +105,6 @@ static struct follower_wish *follow(struct command_context *ctx)
 {
     struct session *session = ctx->session;
     struct shard *shard = ctx->shard;
-    if (session->flags & SESSION_FOLLOWER) return NULL;
     if (!shard->node->host.thread_start) {
         reply_error(ctx->reply, "ERR this node cannot make a snapshot: it has no threads");
         return NULL;

@@ -9,14 +9,15 @@
 #include <stdlib.h>
 
 #include "io/world.h"
+#include "log/log.h"
 #include "shard/export.h"
 #include "shard/followers_internal.h"
 #include "shard/take.h"
 #include "types/limits.h"
 
-#define TURN_US  250     /* of images */
-#define LOOK_US  1000    /* at what others do meanwhile */
-#define RETRY_US 5000000 /* after a failure */
+#define TURN_US     250  /* of images */
+#define LOOK_US     1000 /* at what others do meanwhile */
+#define SPARE_BYTES (UINT64_C(64) << 20)
 
 static unsigned count_followers(const struct followers *all, enum follower_state state)
 {
@@ -48,7 +49,7 @@ static void fail(struct shard *shard, struct followers *all, int error, enum fol
 {
     const char *why = error == -ENOBUFS ? "data changes faster than the disk takes it" : strerror(-error);
     snprintf(all->refusal, sizeof all->refusal, "no snapshot can be written in `dir`: %s", why);
-    all->refuses_until_us = shard->now_monotonic_us + RETRY_US;
+    all->refuses_until_us = shard->now_monotonic_us + shard->config.repl_timeout_s * 1000000;
     for (int i = 0; i < FOLLOWERS_MAX; i++)
         if (follower_is(&all->of[i], who)) followers_refuse(shard, all->of[i].session, all->refusal);
 }
@@ -87,6 +88,16 @@ static void opened(struct shard *shard, struct file_wait *wait, int64_t result)
     end(shard, followers_of(shard->node), FOLLOWER_WAITS);
 }
 
+/* No client shall hear MISCONF because of a follower: there is room for the next image, and the log's next
+ * segments. */
+static uint64_t spare_bytes(const struct shard *shard)
+{
+    const struct log *log = shard->node->log;
+    if (!log || !(shard->config.appendonly || shard->config.save_count)) return SPARE_BYTES;
+    uint64_t image_bytes = atomic_load(&log->report.image_bytes);
+    return 4 * SPARE_BYTES + (image_bytes ? image_bytes : (uint64_t)node_memory(shard->node));
+}
+
 static void begin(struct shard *shard, struct followers *all)
 {
     const struct node *node = shard->node;
@@ -98,6 +109,7 @@ static void begin(struct shard *shard, struct followers *all)
     *copy = (struct follower_copy){.wait = {opened},
                                    .snapshot = {.memory = node->memory,
                                                 .limit_bytes = node->partitions[0]->limit_bytes,
+                                                .spare_bytes = spare_bytes(shard),
                                                 .hash_seed = node->hash_seed,
                                                 .databases = node->partitions[0]->databases},
                                    .users = 1,

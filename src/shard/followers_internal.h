@@ -78,6 +78,7 @@ struct followers {
     /* Shard 0's own. */
     struct file_wait backlog_wait;
     struct backlog backlog;
+    bool has_told_error;
     char name[64];              /* of the backlog's file */
     struct follower_copy *copy; /* that is being made; NULL: none */
     unsigned copies;            /* that exist */

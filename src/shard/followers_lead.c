@@ -175,7 +175,6 @@ static void keep(struct shard *shard, struct followers *all)
 {
     const struct backlog_limits limits = limits_of(&shard->config);
     uint64_t needed = UINT64_MAX;
-    int error = all->backlog.error;
     for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         uint64_t offset = atomic_load(&f->acked);
         if (f->sent > offset + FLIGHT_BYTES) offset = f->sent - FLIGHT_BYTES;
@@ -183,16 +182,14 @@ static void keep(struct shard *shard, struct followers *all)
     }
     if (needed == UINT64_MAX) end_history(shard, all, "");
     backlog_step(&all->backlog, &limits, needed);
-    if (all->backlog.error && !error)
+    if (all->backlog.error && !all->has_told_error)
         followers_say(shard, CONFIG_LOG_WARNING, "Changes for replicas cannot be kept in %s: %s",
                       limits.folder, strerror(-all->backlog.error));
+    all->has_told_error = all->backlog.error != 0;
 }
 
 static void backlog_has_done(struct shard *shard, struct file_wait *wait, int64_t result)
 {
-    if (result < 0)
-        followers_say(shard, CONFIG_LOG_WARNING, "Changes for replicas cannot be kept in %s: %s",
-                      shard->config.dir.ptr, strerror((int)-result));
     backlog_done(&followers_of(shard->node)->backlog, result);
 }
 

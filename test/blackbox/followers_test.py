@@ -490,7 +490,10 @@ def rights_limits_and_a_disk_that_fails(t):
     for words in ('SYNC', 'PSYNC ? -1', 'REPLCONF capa eof'):
         equal(reader.call(words)[1][:6], b'NOPERM')
     c('CONFIG', 'SET', 'min-replicas-to-write', 1)
+    mute = Listener(master)
     equal(c.call('SET', 'a', 1), ('-', b'NOREPLICAS Not enough good replicas to write.'))
+    mute.conn.send([('RESET',)])    # it would not be that user any more, and could not be thrown out with him
+    true(mute.conn.at_end(), 'a follower that says something else is closed')
     equal(c.call('EVAL', '#!lua\nreturn 1', 0)[1][:10], b'NOREPLICAS')
     catch_up(master, follower(t, 'redis7', master, '--masteruser', 'replica', '--masterauth', 'word'))
     equal((c('SET', 'a', 1), stats(master, 'min_slaves_good_slaves')), (b'OK', [1]))

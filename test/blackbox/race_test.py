@@ -103,6 +103,20 @@ def come_and_go(c, stop, server):
     return n
 
 
+def follow(c, stop, server):
+    """Replicas that copy, read a while, and go."""
+    n = 0
+    while not stop.is_set():
+        with server.conn() as replica:
+            replica.send([['PSYNC', '?', -1]])
+            for _ in range(random.randrange(300)):
+                if stop.is_set() or not replica.sock.recv(65536):
+                    break
+        c.call('WAIT', 1, 1)
+        n += 1
+    return n
+
+
 def crowd_of(server):
     crowd = Crowd(server)
     for _ in range(4):
@@ -123,6 +137,8 @@ def everything_at_once(t):
 @suite.test
 def everything_while_resharding(t):
     crowd = crowd_of(t.server)
+    t.server.conn()('CONFIG', 'SET', 'repl-field-deadlines', 'yes')
+    crowd.add('follow', follow, t.server)
     crowd.add('reshard', reshard)
     crowd.run(SECONDS)
 
