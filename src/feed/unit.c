@@ -512,7 +512,9 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     }
     if (record->flags & RECORD_PART) return FEED_WHOLE; /* of what was stored whole */
     switch ((enum record_op)record->op) {
-    case RECORD_KEY_DELETE: begin(c, "DEL"); break;
+    case RECORD_KEY_DELETE:
+        if (record_arg_int(record, 0) != RECORD_EMPTIED) begin(c, "DEL"); /* that goes by itself */
+        break;
     case RECORD_KEY_EXPIRE: expire_key(c, record_arg_int(record, 0)); break;
     case RECORD_STRING_SET: set_string(c, args[0], record_arg_int(record, 1)); break;
     case RECORD_KEY_STORE:

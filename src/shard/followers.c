@@ -111,7 +111,8 @@ int64_t followers_count_good(const struct shard *shard)
     int64_t count = 0;
     for (int i = 0; all && i < FOLLOWERS_MAX; i++) {
         int64_t lag_s = (shard->now_monotonic_us - atomic_load(&all->of[i].heard_us)) / 1000000;
-        count += atomic_load(&all->of[i].confirmed) >= 0 && lag_s <= shard->config.min_replicas_max_lag_s;
+        count += follower_is(&all->of[i], FOLLOWER_ONLINE) && atomic_load(&all->of[i].counts) &&
+                 lag_s <= shard->config.min_replicas_max_lag_s;
     }
     return count;
 }

@@ -46,6 +46,7 @@ struct follower {
     _Atomic int64_t heard_us;
     _Atomic uint64_t host[FOLLOWER_HOST_MAX / 8];
     _Atomic uint16_t port;
+    _Atomic bool counts; /* as its wish says */
 };
 
 /* A snapshot, from its beginning until nobody reads it any more. */

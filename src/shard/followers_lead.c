@@ -233,6 +233,7 @@ static struct follower *find_place(struct followers *all, const struct follower_
     if (!place) return NULL;
     for (size_t i = 0; i < FOLLOWER_HOST_MAX / 8; i++) atomic_store(&place->host[i], host[i]);
     atomic_store(&place->port, wish->port);
+    atomic_store(&place->counts, wish->counts);
     return place;
 }
 

@@ -389,16 +389,18 @@ def a_member_of_a_cluster_is_followed(t):
 # ---------------------------------------------------------------- the protocol
 
 class Listener:
-    """Says PSYNC, and what else a test wants."""
+    """Says PSYNC, or SYNC if it knows no history, and what else a test wants."""
 
     def __init__(self, master, history='?', offset=-1, port=7):
         self.conn = master.conn()
         self.conn('REPLCONF', 'listening-port', port, 'capa', 'eof')
-        self.conn.send([('PSYNC', history, offset)])
+        self.conn.send([('PSYNC', history, offset) if history else ('SYNC',)])
         self.answer = self.line().split()
         if self.answer[0] == b'+FULLRESYNC':
             self.history, self.offset = self.answer[1], int(self.answer[2])
             self.snapshot = self.bytes(int(self.line()[1:]))
+        elif not history:
+            self.snapshot = self.bytes(int(self.answer[0][1:]))
 
     def bytes(self, count):
         while len(self.conn.buf) - self.conn.pos < count:
@@ -490,7 +492,7 @@ def rights_limits_and_a_disk_that_fails(t):
     for words in ('SYNC', 'PSYNC ? -1', 'REPLCONF capa eof'):
         equal(reader.call(words)[1][:6], b'NOPERM')
     c('CONFIG', 'SET', 'min-replicas-to-write', 1)
-    mute = Listener(master)
+    mute = Listener(master, None)
     equal(c.call('SET', 'a', 1), ('-', b'NOREPLICAS Not enough good replicas to write.'))
     mute.conn.send([('RESET',)])    # it would not be that user any more, and could not be thrown out with him
     true(mute.conn.at_end(), 'a follower that says something else is closed')
