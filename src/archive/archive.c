@@ -69,7 +69,8 @@ static bool has_given_up(const struct archive *a)
 static void complain(struct archive *a)
 {
     const struct bucket_stats *stats = bucket_stats(a->bucket);
-    bool is_failing = stats->failures != a->failures && a->now_us >= a->answered_us + START_US;
+    bool is_failing = stats->failures != a->failures && a->now_us >= a->answered_us + START_US &&
+                      (a->main.awaits_bucket || a->imager.awaits_bucket);
     if (a->complained_us && a->now_us < a->complained_us + COMPLAIN_US) return;
     if (has_given_up(a) && archive_start(a) != ARCHIVE_START_REFUSED)
         archive_say(a, CONFIG_LOG_WARNING, "NOTHING OF THIS NODE REACHES THE ARCHIVE ANY MORE: %s", a->why);
@@ -361,6 +362,7 @@ void archive_destroy(struct archive *a)
     free(a->recent.bytes);
     free(a->object.bytes);
     free(a->blocks.bytes);
+    free(a->mark.entries);
     free(a->upload.object.bytes);
     free(a);
 }

@@ -69,6 +69,7 @@ void archive_run(void *archive);
 enum archive_start {
     ARCHIVE_START_WAITS,
     ARCHIVE_START_GOES_ON,  /* with the folder as it was; --verify-archive: all is well */
+    ARCHIVE_START_JOINS,    /* the same, but another member has the data: this one must begin no cluster */
     ARCHIVE_START_RESTORED, /* it has the archive's data now */
     ARCHIVE_START_REFUSED   /* it has said why */
 };

@@ -9,10 +9,10 @@
 
 #include "archive/archive.h"
 #include "archive/manifest.h"
+#include "archive/ticket.h"
 #include "base/notice.h"
 
-#define ARCHIVE_WINDOW 6         /* objects that are fetched at once */
-#define ARCHIVE_TICKET "archive" /* in the log's folder: manifest_head.folder */
+#define ARCHIVE_WINDOW 6 /* objects that are fetched at once */
 
 struct call {
     struct bucket_request request;
@@ -31,7 +31,7 @@ struct task {
     int64_t until_us;    /* it wants to go on then at the latest */
     struct call call;
     struct io_file *file; /* NULL: none is open */
-    bool awaits_file;
+    bool awaits_file, awaits_bucket;
     int64_t file_result;
     struct buffer plain; /* of one part */
     struct ZSTD_CCtx_s *packer;
@@ -61,8 +61,10 @@ struct upload {
 /* What was of use one grace ago. */
 struct sweep_mark {
     struct manifest manifest;
-    struct manifest_source next; /* images of this writer from here on may not have been named yet */
+    struct manifest_source next;  /* images of this writer from here on may not have been named yet */
+    struct bucket_entry *entries; /* of the page that is swept */
     struct call deletion;
+    unsigned refused;
 };
 
 struct archive {
@@ -100,7 +102,9 @@ struct archive {
     struct manifest stored;      /* the newest that is known */
     struct manifest next;        /* of a writer: what it will say */
     struct manifest_source self; /* term 0: it is not the writer */
-    uint64_t ticket;             /* manifest_head.folder; 0: the folder has none */
+    uint64_t ticket;             /* this process's */
+    struct tickets tickets;      /* its folder's */
+    uint64_t witness;            /* a manifest of its own that it has not deleted: lead_is_witnessed() */
     uint32_t lineage;            /* of its cluster; 0: none, or not known yet */
     int64_t looked_us;           /* then there was no later one */
     int64_t committed_us;        /* then this process began to write its last one */
@@ -125,7 +129,7 @@ struct archive {
     uint64_t least;     /* a chain cannot begin with an older image than this */
     int64_t asked_us;   /* for an image */
     int64_t merged_us;  /* since then `recent` grows */
-    int64_t checked_us; /* then the newest image was in the bucket */
+    int64_t checked_us; /* then nobody had deleted what it has shipped */
     struct upload upload;
 
     struct sweep_mark mark; /* sweep.c */
@@ -178,7 +182,12 @@ bool lead_look(struct archive *a); /* a->stored becomes the newest */
 bool lead_commit(struct archive *a);
 /* The same if the lease wants that; else it looks now and then whether it is still the writer. */
 bool lead_keep(struct archive *a);
+/* Before the folder's data depends on it; tries until that works. */
 bool lead_store_ticket(struct archive *a);
+/* Is the bucket still the one that it has written? Somebody may have emptied it, or put an older copy back. */
+bool lead_is_witnessed(struct task *task, bool *is_witnessed);
+/* It is not. True: nobody else has begun there, and it stays the writer. */
+bool lead_outlive(struct archive *a);
 
 /* ---- read.c: the main task's; all of a->stored ---- */
 enum read_result { READ_SOUND, READ_DAMAGED, READ_FAILED }; /* the latter two: a->why */

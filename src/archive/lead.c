@@ -8,10 +8,7 @@
  * grace at least: so twice in that time a writer looks whether there is a later one than its own. */
 #include "archive/internal.h"
 
-#include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
 
 #include "base/moment.h"
 #include "base/mutant.h"
@@ -148,13 +145,57 @@ bool lead_keep(struct archive *a)
     return !is_unsure(a) || confirm(a, a->stored.number);
 }
 
+bool lead_is_witnessed(struct task *task, bool *is_witnessed)
+{
+    const struct archive *a = task->archive;
+    const struct bucket_request *request = &task->call.request;
+    char name[BUCKET_NAME_MAX];
+    struct manifest_head head;
+    struct slice body;
+    manifest_name(a->witness, name);
+    call_prepare(&task->call, BUCKET_GET, name);
+    if (!task_call(task)) return false;
+    *is_witnessed = request->outcome == BUCKET_DONE;
+    if (*is_witnessed && manifest_unseal(name, request->data, request->data_len, &body) == MANIFEST_SOUND &&
+        body.len >= sizeof head) {
+        memcpy(&head, body.ptr, sizeof head);
+        *is_witnessed = head.ticket == a->ticket;
+    }
+    return true;
+}
+
+bool lead_outlive(struct archive *a)
+{
+    uint64_t older = a->witness + 1;
+    for (bool exists = false; older && !exists;)
+        if (!list_highest(a, 0, older, &older) || (older && !probe_manifest(a, older, &exists))) return false;
+    if (older) return is_fenced(a);
+    return confirm(a, a->stored.number) && lead_commit(a);
+}
+
+bool lead_store_ticket(struct archive *a)
+{
+    int error;
+    for (bool is_news = true;
+         (error = tickets_add(a->io, a->folder, &a->tickets, a->ticket, a->stored.head.ticket)) != 0;
+         is_news = false) {
+        archive_fail(a, "The archive waits until %.500s/" LOG_TICKETS " can be written: %s", a->folder,
+                     strerror(-error));
+        if (is_news) archive_warn(a);
+        if (!task_sleep(&a->main, a->settings.interval_us)) return false;
+    }
+    return true;
+}
+
 /* Right after a look. False, and ARCHIVE_FENCED: somebody was quicker. */
 static bool claim(struct archive *a)
 {
     struct manifest_head *head = &a->next.head;
     a->report.state = ARCHIVE_LOOKS;
+    if (a->has_data && !lead_store_ticket(a)) return false;
     manifest_copy(&a->next, &a->stored);
-    head->folder = a->ticket;
+    head->ticket = a->ticket;
+    head->reached = 0;
     head->term = a->stored.number + 1;
     head->life = a->self.life;
     head->flags = 0;
@@ -162,45 +203,12 @@ static bool claim(struct archive *a)
     if (!a->stored.number) head->recent = 1;
     a->told = a->recent.len;
     if (!lead_commit(a)) return false;
-    a->self.term = head->term;
+    a->self.term = a->witness = head->term;
     if (bucket_stats(a->bucket)->fence == BUCKET_FENCE_MISSING)
         archive_say(
             a, CONFIG_LOG_WARNING,
             "The archive's store knows no conditional writes: two writers may both go on, and damage it");
     return read_recent(a);
-}
-
-/* ---- the folder's ticket ---- */
-
-static void ticket_path(const struct archive *a, char path[LOG_PATH_MAX])
-{
-    snprintf(path, LOG_PATH_MAX, "%s/" ARCHIVE_TICKET, a->folder);
-}
-
-bool lead_store_ticket(struct archive *a)
-{
-    char path[LOG_PATH_MAX], text[32];
-    int len = snprintf(text, sizeof text, "%016" PRIx64 "\n", a->ticket);
-    ticket_path(a, path);
-    int error = io_file_store_atomic(a->io, path, text, (size_t)len);
-    return !error || archive_fail(a, "%.500s: %s", path, strerror(-error));
-}
-
-/* The folder's, if its data is what that vouches for; else a new one. */
-static bool find_ticket(struct archive *a)
-{
-    char path[LOG_PATH_MAX];
-    size_t len;
-    int error = -ENOENT;
-    ticket_path(a, path);
-    char *text = a->found_number ? io_file_load(a->io, path, 64, &len, &error) : NULL;
-    if (!text && error != -ENOENT) return archive_fail(a, "%.500s: %s", path, strerror(-error));
-    a->ticket = text ? strtoull(text, NULL, 16) : 0;
-    free(text);
-    if (a->ticket) return true;
-    io_entropy(a->io, &a->ticket, sizeof a->ticket);
-    a->ticket |= 1;
-    return !a->has_data || lead_store_ticket(a);
 }
 
 /* ---- a node that is alone ---- */
@@ -210,15 +218,16 @@ static bool may_write(struct archive *a)
 {
     const struct manifest_head *head = &a->stored.head;
     char text[MOMENT_TEXT_MAX];
-    bool is_own = head->folder == a->ticket;
-    if (!a->stored.number || a->settings.takes_over || (is_own && head->end.number <= a->found_number))
-        return true;
+    const struct ticket *own = tickets_find(&a->tickets, head->ticket);
+    if (!a->stored.number || a->settings.takes_over || (own && head->reached <= own->end)) return true;
     a->report.state = ARCHIVE_FENCED;
     return archive_fail(a,
                         "it was written last (at %s) %s. To restore from it, move %.300s away; to make this "
                         "node's data its newest state, start with `--archive-take-over yes`",
                         moment_write(head->time_ms, text),
-                        is_own ? "with later data than this node has" : "by another node", a->folder);
+                        own ? "with later data than this node has"
+                            : "by another node, or a later life of this one",
+                        a->folder);
 }
 
 static bool take_with_data(struct archive *a)
@@ -238,11 +247,11 @@ static bool has_nothing(const struct archive *a)
     return !a->stored.head.image_count && !a->settings.restore_ms;
 }
 
-static bool go_on_empty(struct archive *a, enum config_log level, const char *why)
+static bool go_on_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why)
 {
     if (!a->settings.is_read_only && !lead_store_ticket(a)) return false;
     archive_say(a, level, "Nothing is restored: %s", why);
-    archive_decide(a, ARCHIVE_START_GOES_ON);
+    archive_decide(a, start);
     return true;
 }
 
@@ -267,13 +276,16 @@ static bool fill_folder(struct archive *a)
         if (!has_nothing(a) && !restore_choose(a)) return false;
         if (is_member && !is_deserted(a, &deserted)) return false;
         if (!deserted)
-            return go_on_empty(a, CONFIG_LOG_NOTICE, "another member writes the archive, and has the data");
+            return go_on_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
+                               "another member writes the archive, and has the data");
         if (a->settings.is_read_only ? read_recent(a) : claim(a)) break;
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
     if (has_nothing(a) && a->stored.head.chain)
-        return go_on_empty(a, CONFIG_LOG_WARNING, "the archive's first image has not been finished");
-    if (has_nothing(a)) return go_on_empty(a, CONFIG_LOG_NOTICE, "the archive is empty");
+        return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_WARNING,
+                           "the archive's first image has not been finished");
+    if (has_nothing(a))
+        return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_NOTICE, "the archive is empty");
     if (!restore_run(a)) return false;
     a->found_number = a->walk.whole.number;
     archive_decide(a, ARCHIVE_START_RESTORED);
@@ -282,10 +294,15 @@ static bool fill_folder(struct archive *a)
 
 /* ---- a member of a cluster ---- */
 
+static bool is_own(const struct archive *a)
+{
+    return tickets_find(&a->tickets, a->stored.head.ticket) != NULL;
+}
+
 static bool is_of_cluster(const struct archive *a, uint32_t lineage)
 {
     const struct manifest_head *head = &a->stored.head;
-    return !head->image_count || head->lineage == lineage || (!head->lineage && head->folder == a->ticket) ||
+    return !head->image_count || head->lineage == lineage || (!head->lineage && is_own(a)) ||
            a->settings.takes_over;
 }
 
@@ -303,7 +320,7 @@ static bool stand_by(struct archive *a)
         if (!lead_look(a)) return false;
         if (a->stored.number != number && (standing.is_aside || !(head->flags & MANIFEST_ASIDE)))
             renewed_us = a->now_us;
-        bool is_free = !a->stored.number || head->folder == a->ticket || head->flags & MANIFEST_RELEASED ||
+        bool is_free = !a->stored.number || is_own(a) || head->flags & MANIFEST_RELEASED ||
                        a->now_us >= renewed_us + lease_us + (standing.is_aside ? lease_us / 2 : 0);
         if (!is_free) continue;
         if (!is_of_cluster(a, standing.lineage)) {
@@ -336,7 +353,11 @@ static bool be_member(struct archive *a)
 
 bool lead_run(struct archive *a)
 {
-    if (!a->settings.is_read_only && !find_ticket(a)) return false;
+    io_entropy(a->io, &a->ticket, sizeof a->ticket);
+    int error = tickets_end(a->io, a->folder, a->found_number, &a->tickets);
+    if (error) archive_fail(a, "%.500s/" LOG_TICKETS ": %s", a->folder, strerror(-error));
+    if (error && !a->tickets.count) return false;
+    if (error) archive_warn(a); /* the disk is full, perhaps: the node serves all the same */
     if (!a->has_data && !fill_folder(a)) return false;
     if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->settings.is_read_only) {

@@ -13,7 +13,7 @@
 
 _Static_assert(sizeof(struct manifest_envelope) == 16 && sizeof(struct manifest_part) == 48 &&
                    sizeof(struct manifest_image) == 96 && sizeof(struct manifest_span) == 24 &&
-                   sizeof(struct manifest_head) == 144,
+                   sizeof(struct manifest_head) == 152,
                "no padding: they are written as they are");
 
 /* ---- any object ---- */

@@ -87,7 +87,7 @@ enum manifest_flag {
 };
 
 struct manifest_head {
-    uint64_t folder; /* by chance, for each folder of a writer: it outlasts a restart */
+    uint64_t ticket, reached; /* the writer's (ticket.h); the highest block of its log that it has shipped */
     uint64_t term;
     uint32_t life, lineage; /* lineage: of the writer's cluster; 0: it is alone */
     int64_t time_ms, changed_ms;

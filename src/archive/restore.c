@@ -14,7 +14,7 @@ static bool disk_fails(struct archive *a, int64_t error)
     return archive_fail(a, "%.500s: %s", a->folder, strerror((int)-error));
 }
 
-/* What a restore has left that did not come to its end; a ticket would vouch for whatever begins here. */
+/* What a restore has left that did not come to its end. */
 static bool clear_folder(struct archive *a)
 {
     struct io_dir_entry *entries;
@@ -25,8 +25,7 @@ static bool clear_folder(struct archive *a)
     if (error) return disk_fails(a, error);
     for (size_t i = 0; i < count && !error; i++) {
         snprintf(path, sizeof path, "%s/%s", a->folder, entries[i].name);
-        if (log_name_read(entries[i].name, &name) || strcmp(entries[i].name, ARCHIVE_TICKET) == 0)
-            error = io_file_remove(a->io, path);
+        if (log_name_read(entries[i].name, &name)) error = io_file_remove(a->io, path);
     }
     io_dir_free(entries, count);
     return !error || disk_fails(a, error);
@@ -103,16 +102,6 @@ static bool fetch_files(struct archive *a, const struct manifest_image *image)
     return true;
 }
 
-/* The folder has less than the archive's newest chain: that ends here, or the folder would seem stale (A3). */
-static bool end_chain(struct archive *a, const struct manifest_image *image)
-{
-    struct manifest_head *head = &a->next.head;
-    if (image->chain == head->chain && a->walk.whole.number == head->end.number) return true;
-    head->chain++;
-    head->end = (struct walk_point){0};
-    return lead_commit(a);
-}
-
 const struct manifest_image *restore_choose(struct archive *a)
 {
     char text[MOMENT_TEXT_MAX];
@@ -141,8 +130,8 @@ bool restore_run(struct archive *a)
                 (double)a->report.restore_bytes / 1e6, moment_write(image.from_ms, text));
     bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
     task_close(&a->main);
-    if (!is_here || (a->self.term && !end_chain(a, &image))) return false;
-    if ((!a->settings.is_read_only && !lead_store_ticket(a)) || !name_image(a, &image)) return false;
+    if (!is_here || (!a->settings.is_read_only && !lead_store_ticket(a)) || !name_image(a, &image))
+        return false;
     a->report.restore_bytes = a->report.restored_bytes;
     archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
                 (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));

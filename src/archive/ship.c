@@ -265,6 +265,7 @@ static bool commit(struct archive *a)
     struct manifest *next = &a->next;
     struct upload *upload = &a->upload;
     if (a->follows) next->head.end = a->walk.whole;
+    if (a->follows && a->walk.whole.number > next->head.reached) next->head.reached = a->walk.whole.number;
     if (a->follows && a->walk.changed_ms) next->head.changed_ms = a->walk.changed_ms;
     bool has_image = upload->state == UPLOAD_DONE && next->head.end.number >= upload->image.needs;
     if (has_image) {
@@ -359,18 +360,27 @@ static bool follow(struct archive *a, const struct log_view *view)
     return take_log(a, view);
 }
 
-/* Somebody may have emptied the bucket, or given it a rule that lets objects expire: the image goes first. */
-static bool check_image(struct archive *a)
+/* Somebody may have emptied the bucket, or given it a rule that lets objects expire, the oldest first. The
+ * newest image stays in the manifest until there is another one: a node must not take the archive for empty. */
+static bool check_bucket(struct archive *a)
 {
+    struct manifest *next = &a->next;
     char name[BUCKET_NAME_MAX];
-    bool exists;
-    if (!a->follows || !manifest_is_based(&a->stored) || a->now_us < a->checked_us + a->settings.grace_us)
-        return true;
+    bool is_witnessed, has_image = !next->head.image_count;
+    if (a->now_us < a->checked_us + a->settings.grace_us / 2) return true;
     a->checked_us = a->now_us;
-    manifest_data_name(&manifest_last_image(&a->stored)->source, 0, name);
-    if (!task_probe(&a->main, name, &exists)) return false;
-    if (exists) return true;
-    end_chain(a, 0, "Somebody has deleted the archive's newest image");
+    if (!lead_is_witnessed(&a->main, &is_witnessed) || (!is_witnessed && !lead_outlive(a))) return false;
+    a->witness = a->stored.number;
+    while (!has_image) {
+        manifest_data_name(&next->images[0].source, 0, name);
+        if (!task_probe(&a->main, name, &has_image)) return false;
+        if (has_image || next->head.image_count == 1) break;
+        archive_fail(a, "Somebody has deleted %s: the archive does not reach back as far any more", name);
+        archive_warn(a);
+        manifest_retain(next, next->head.image_count - 1u, 0);
+    }
+    if (is_witnessed && (has_image || !manifest_is_based(next))) return true;
+    end_chain(a, 0, "Somebody has deleted what the archive's newest state needs");
     a->is_recent_cut = true; /* for readers, perhaps */
     return true;
 }
@@ -397,7 +407,7 @@ static enum round ship_round(struct archive *a, bool *is_first)
     if (view.number && *is_first) resume_chain(a, &view);
     *is_first &= !view.number;
     if (MUTANT(covered_too_early) && manifest_is_based(&a->stored)) report->covered_epoch = epoch;
-    if (!check_image(a) || (view.number && !follow(a, &view)) || !commit(a)) return ROUND_FAILED;
+    if (!check_bucket(a) || (view.number && !follow(a, &view)) || !commit(a)) return ROUND_FAILED;
     a->is_shipped = view.number && epoch && a->follows && manifest_is_based(&a->stored);
     if (a->is_shipped) {
         report->covered_us = began_us;

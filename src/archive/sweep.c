@@ -2,12 +2,16 @@
  *
  * No clock of anybody else counts. What is of no use never is again: writers of earlier terms cannot name
  * anything any more, this one knows what it has not named yet, and later ones begin with what it has named.
- * So it is safe even if this process has been fenced, and does not know. */
+ * So it is safe even if this process has been fenced, and does not know. That the bucket still holds this
+ * archive, and no other one with the same numbers, the witness shows (lead_is_witnessed). */
 #include "archive/internal.h"
+
+#include <stdlib.h>
 
 #include "base/mutant.h"
 
-#define MANIFESTS_KEPT 8 /* a listing may leave some out */
+#define REFUSED_MAX    1000 /* deletions in one folder and sweep */
+#define MANIFESTS_KEPT 8    /* a listing may leave some out */
 
 static bool is_garbage(const struct sweep_mark *mark, const char *name)
 {
@@ -22,22 +26,43 @@ static bool is_garbage(const struct sweep_mark *mark, const char *name)
                          : index < manifest->head.packs;
 }
 
-static bool sweep_folder(struct archive *a, const char *folder)
+/* Each is tried once. False: the rest has to wait for the next sweep. */
+static bool sweep_page(struct archive *a, const struct bucket_entry *entries, size_t count)
+{
+    struct sweep_mark *mark = &a->mark;
+    struct call *call = &mark->deletion;
+    for (size_t i = 0; i < count; i++) {
+        if (!is_garbage(mark, entries[i].name) || manifest_read_name(entries[i].name) >= a->witness) continue;
+        call_prepare(call, BUCKET_DELETE, entries[i].name);
+        call_submit(a, call);
+        while (call->is_out) task_stand_still(&a->sweeper, INT64_MAX);
+        if (call->request.outcome == BUCKET_UNKNOWN) return false;
+        if (call->request.outcome == BUCKET_REFUSED && ++mark->refused == REFUSED_MAX) return false;
+    }
+    return true;
+}
+
+static void sweep_folder(struct archive *a, const char *folder)
 {
     struct task *task = &a->sweeper;
-    const struct bucket_request *page = &task->call.request;
-    struct call *call = &a->mark.deletion;
+    struct bucket_request *page = &task->call.request;
+    struct sweep_mark *mark = &a->mark;
     char after[BUCKET_NAME_MAX] = "";
-    do {
-        if (!task_list(task, folder, after)) return false;
-        for (size_t i = 0; i < page->entry_count; i++) {
-            if (!is_garbage(&a->mark, page->entries[i].name)) continue;
-            call_prepare(call, BUCKET_DELETE, page->entries[i].name);
-            call_submit(a, call);
-            if (!call_await(task, call)) return false;
-        }
-    } while (page->more);
-    return true;
+    mark->refused = 0;
+    for (bool more = true, is_ours; more && a->self.term && task_list(task, folder, after);) {
+        size_t count = page->entry_count;
+        more = page->more;
+        mark->entries = page->entries;
+        page->entries = NULL;
+        /* After the listing: all in that is of this archive. */
+        more &= lead_is_witnessed(task, &is_ours) && is_ours && sweep_page(a, mark->entries, count);
+        free(mark->entries);
+        mark->entries = NULL;
+    }
+    if (mark->refused)
+        archive_say(a, CONFIG_LOG_WARNING,
+                    "%u objects in the archive's %s cannot be deleted, and cost money: %s", mark->refused,
+                    folder, bucket_stats(a->bucket)->error);
 }
 
 void sweep_run(struct archive *a)
@@ -51,7 +76,7 @@ void sweep_run(struct archive *a)
         mark->next = a->self; /* its last image may be under way still */
         mark->next.serial += named && memcmp(&named->source, &a->self, sizeof a->self) == 0;
         if (!task_sleep(&a->sweeper, a->settings.grace_us >> 4 * MUTANT(deletes_without_grace))) return;
-        if (a->self.term && !(sweep_folder(a, MANIFEST_FOLDER) && sweep_folder(a, MANIFEST_DATA_FOLDER)))
-            return;
+        sweep_folder(a, MANIFEST_FOLDER);
+        sweep_folder(a, MANIFEST_DATA_FOLDER);
     }
 }

@@ -129,7 +129,7 @@ void call_submit(struct archive *a, struct call *call)
     if (call->is_out) bucket_submit(a->bucket, &call->request);
 }
 
-bool call_await(struct task *task, struct call *call)
+static bool await_outcome(struct task *task, struct call *call)
 {
     struct archive *a = task->archive;
     for (;; call_submit(a, call)) {
@@ -141,6 +141,14 @@ bool call_await(struct task *task, struct call *call)
         if (!task_sleep(task, a->settings.interval_us < 1000000 ? a->settings.interval_us : 1000000))
             return false;
     }
+}
+
+bool call_await(struct task *task, struct call *call)
+{
+    task->awaits_bucket = true;
+    bool is_clear = await_outcome(task, call);
+    task->awaits_bucket = false;
+    return is_clear;
 }
 
 bool task_call(struct task *task)

@@ -322,8 +322,9 @@ struct cluster {
     _Atomic uint32_t lineage; /* of the cluster in which it has served last, also by its log; 0: none */
     _Atomic uint16_t logged_replica; /* the last one that this node was, by its log */
     _Atomic bool
-        awaits_closing;  /* shards: changes cannot return, as not all have the same of its old lives */
-    _Atomic bool loaded; /* shards: what this node has kept is here, and it may look for its cluster */
+        awaits_closing;      /* shards: changes cannot return, as not all have the same of its old lives */
+    _Atomic bool loaded;     /* shards: what this node has kept is here, and it may look for its cluster */
+    _Atomic bool only_joins; /* ... it has nothing, and its archive says that another node has */
     _Atomic bool stop;
     const char *_Atomic claim;    /* the first command with COMMAND_CLAIMS that has run, */
     bool has_warned;              /* ... and the actor has said so */

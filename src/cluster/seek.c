@@ -211,6 +211,12 @@ void seek_step(struct cluster *c)
     decide(c);
     if (seeks) complain(c);
     if (!is_wanted(c) || (c->life == CLUSTER_JOINS && !drop_frames(c))) return;
+    if (seeks && atomic_load(&c->only_joins)) {
+        cluster_complain(c,
+                         "No node with data is found, though one was writing the archive. If it is gone for "
+                         "good, start this node again: it restores the archive then");
+        return;
+    }
     c->was_voted = count_seeds(c) > 1;
     uint64_t lineage = atomic_load(&c->lineage);
     if (!atomic_load(&c->id)) atomic_store(&c->id, lineage ? lineage << 32 | (uint32_t)c->run : c->run);

@@ -11,6 +11,7 @@
 #include "io/io.h"
 
 #define LOG_FOLDER   "weft-data"
+#define LOG_TICKETS  "archive" /* in it: archive/ticket.h */
 #define LOG_PATH_MAX 4096
 
 struct log_name {

@@ -61,7 +61,8 @@ void log_set_synced(struct log *log, uint64_t epoch)
 void log_fail(struct log *log, const char *what, int64_t error)
 {
     if (!atomic_load(&log->error))
-        log_say(log, CONFIG_LOG_WARNING, "The log in %s: %s: %s. Writes are refused until it can begin anew",
+        log_say(log, CONFIG_LOG_WARNING,
+                "The log in %s: %s: %s. With `appendonly`, writes are refused until it can begin anew",
                 log->folder, what, strerror((int)-error));
     atomic_store(&log->error, (int)error);
     log->state = LOG_FAILED;

@@ -184,8 +184,9 @@ static bool choose(struct io *io, const char *folder, const struct log_name *nam
     return repairs ? salvage(io, found, reason) : end_at(io, found, last, reason);
 }
 
-/* Names of the log's files, by number: malloc'ed. NULL: `reason`. *image_bytes: of the newest image. */
-static struct log_name *list(struct io *io, const char *folder, size_t *count, uint64_t *image_bytes,
+/* Names of the log's files, by number: malloc'ed. NULL: `reason`. Notes the newest image's bytes
+ * and has_tickets in `seen`. */
+static struct log_name *list(struct io *io, const char *folder, size_t *count, struct log_found *seen,
                              char reason[LOG_REASON_MAX])
 {
     struct io_dir_entry *entries = NULL;
@@ -198,8 +199,9 @@ static struct log_name *list(struct io *io, const char *folder, size_t *count, u
         snprintf(reason, LOG_REASON_MAX, "%.900s: %s", folder, error ? strerror(-error) : "no memory");
     for (size_t i = 0; names && i < total; i++) { /* sorted by name, which is by number */
         struct log_name *name = &names[*count];
+        seen->has_tickets |= strcmp(entries[i].name, LOG_TICKETS) == 0;
         if (!log_name_read(entries[i].name, name)) continue;
-        if (name->is_image && !name->is_new) *image_bytes = entries[i].bytes;
+        if (name->is_image && !name->is_new) seen->place.image_bytes = entries[i].bytes;
         ++*count;
     }
     io_dir_free(entries, total);
@@ -211,16 +213,16 @@ bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *fo
 {
     char folder[LOG_PATH_MAX / 2];
     size_t count;
-    uint64_t image_bytes = 0;
-    *found = (struct log_found){0};
+    struct log_found seen = *found = (struct log_found){0};
     snprintf(folder, sizeof folder, "%s%s" LOG_FOLDER, dir, dir[0] ? "/" : "");
-    struct log_name *names = list(io, folder, &count, &image_bytes, reason), *image = NULL;
+    struct log_name *names = list(io, folder, &count, &seen, reason), *image = NULL;
     if (!names) return false;
     for (size_t i = 0; i < count; i++)
         if (names[i].is_image && !names[i].is_new) image = &names[i];
     bool good = !image || choose(io, folder, names, count, image, repairs, found, reason);
     if (!good) log_found_free(found);
-    found->place.image_bytes = image_bytes;
+    found->place.image_bytes = seen.place.image_bytes;
+    found->has_tickets = seen.has_tickets;
     free(names);
     return good;
 }
@@ -231,9 +233,9 @@ bool log_find_place(struct io *io, const char *folder, const struct log_place *p
     const struct log_name *last = NULL;
     struct log_name image = {.number = place->image, .run = place->segment.run, .is_image = true};
     size_t count;
-    uint64_t image_bytes;
+    struct log_found seen = {0};
     *found = (struct log_found){.place = *place};
-    struct log_name *names = list(io, folder, &count, &image_bytes, reason);
+    struct log_name *names = list(io, folder, &count, &seen, reason);
     if (!names) return false;
     while (count && names[count - 1].number > place->segment.number) count--;
     bool good = add(found, folder, &image) && add_segments(names, count, &image, folder, found, &last) &&

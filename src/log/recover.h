@@ -19,6 +19,7 @@ struct log_found {
     } * files;          /* the image, then the segments; malloc'ed */
     size_t count;
     struct log_place place;
+    bool has_tickets;   /* the folder has LOG_TICKETS */
     uint64_t cut_bytes; /* of a torn tail, or behind a damage that is repaired, */
     size_t dropped;     /* and so many segments behind that */
 };

@@ -7,6 +7,7 @@
 
 #include "acl/file.h"
 #include "archive/archive.h"
+#include "archive/ticket.h"
 #include "command/command.h"
 #include "config/config_text.h"
 #include "io/world.h"
@@ -191,10 +192,22 @@ struct node *start_node(const struct node_host *host, const struct config *confi
     return node;
 }
 
+/* The folder has been archived, and its log goes on without that. */
+static void end_tickets(struct node *node)
+{
+    struct tickets tickets;
+    struct log *log = node->log;
+    if (!log || node->archive || !node->found->has_tickets || log_claim_folder(log) != 0) return;
+    if (tickets_end(log->io, log->folder, node->found->place.number, &tickets) != 0)
+        fail(&node->host,
+             "Cannot note in " LOG_FOLDER "/" LOG_TICKETS " that this node goes on without its archive");
+}
+
 int start_serving(struct node *node, char *error, size_t error_len)
 {
     if (shard_read_users(node->shards[0], error, error_len) != 0) return -1;
     if (shard_listen(node->shards[0], error, error_len) != 0) return -1;
+    end_tickets(node);
     int refused = node->archive ? log_claim_folder(node->log) : 0; /* before another process is fenced */
     if (refused) {
         snprintf(error, error_len, "Cannot have the folder %.500s: %s", node->log->folder,
@@ -241,6 +254,7 @@ static bool go_on(struct node *node, const struct config *config, char *error, s
     char reason[LOG_REASON_MAX];
     enum archive_start start = archive_start(node->archive);
     if (start == ARCHIVE_START_REFUSED) return false;
+    if (start == ARCHIVE_START_JOINS) atomic_store(&node->cluster->only_joins, true);
     if (start == ARCHIVE_START_RESTORED && !persist_find_restored(node, config, reason)) {
         snprintf(error, error_len, "%s", reason);
         return false;

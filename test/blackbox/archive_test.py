@@ -17,7 +17,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, Writers, at_once, random_write  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from persistence_test import fill  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 import server as servers  # noqa: E402
@@ -265,11 +265,12 @@ def the_second_writer_fences_the_first(t):
 @suite.test
 def other_data_and_stale_data_do_not_start(t):
     bucket = Bucket(t)
-    s, stale = bucket.node('--durable'), bucket.node(start=False)
+    s, stale, clone = bucket.node('--durable'), bucket.node(start=False), t.start(['--durable'], start=False)
     write(s)
     shipped(s)
-    shutil.copytree(os.path.join(s.dir, 'weft-data'), os.path.join(stale.dir, 'weft-data'),
-                    ignore=shutil.ignore_patterns('pid'))
+    for copy in stale, clone:
+        shutil.copytree(os.path.join(s.dir, 'weft-data'), os.path.join(copy.dir, 'weft-data'),
+                        ignore=shutil.ignore_patterns('pid'))
     write(s)
     shipped(s)
     other = t.start(args=['--durable'])
@@ -280,6 +281,13 @@ def other_data_and_stale_data_do_not_start(t):
     twin = bucket.node('--dir', s.dir, start=False)
     before = bucket.contents()
     refuses(stale, 'with later data than this node has')
+    clone.start()       # without the archive, and its log gets longer than that
+    for _ in range(20):
+        write(clone, 5)
+        moment(clone)
+    clone.kill()
+    clone.args = s.args
+    refuses(clone, 'with later data than this node has')
     refuses(other, 'by another node')
     refuses(twin, 'Cannot have the folder')
     equal(bucket.contents(), before)
@@ -500,6 +508,21 @@ def a_log_that_begins_anew_is_followed(t):
 
 
 @suite.test
+def what_a_master_gives_is_archived(t):
+    """Its snapshot replaces all data, and does not pass the log."""
+    bucket, master = Bucket(t), t.start(binary=reference().binary, args=['--repl-diskless-sync-delay', 0])
+    s = bucket.node()
+    write(s)
+    shipped(s)
+    master.conn()('SET', 'before', 1)
+    s.conn()('REPLICAOF', '127.0.0.1', master.port)
+    wait_until(lambda: s.conn().call('GET', 'before')[1] == b'1', 10, 'it has the snapshot')
+    master.conn()('SET', 'after', 2)
+    wait_until(lambda: s.conn()('GET', 'after'), 10, 'it follows')
+    equal(shipped(s), bucket.digest())
+
+
+@suite.test
 def a_bucket_that_was_emptied_fills_again(t):
     bucket = Bucket(t, '--archive-grace', '300ms')
     s = bucket.node()
@@ -509,6 +532,29 @@ def a_bucket_that_was_emptied_fills_again(t):
         os.remove(path)
     wait_until(lambda: b'Somebody has deleted' in s.log(), 10, 'it notices')
     equal(shipped(s), bucket.digest())
+    wait_until(lambda: field(s, 'images') == '1', 10, 'the manifest names only what is there')
+    equal(bucket.verify()[0], 0)
+
+
+@suite.test
+def a_writer_leaves_another_archive_in_its_bucket_alone(t):
+    """... which has begun with the same numbers."""
+    bucket = Bucket(t, '--archive-grace', '200ms')
+    old = bucket.node()
+    wait_until(lambda: write(old, 5) or int(field(old, 'manifest')) > 20, 10, 'it is ahead')
+    wait_until(lambda: len(bucket.objects('manifest')) == 8, 10, 'it rests')
+    old.process.send_signal(servers.signal.SIGSTOP)
+    try:
+        for path in bucket.objects('*'):
+            os.remove(path)
+        new = bucket.node()
+        write(new)
+        want = digest(new)
+        new.stop()
+    finally:
+        old.process.send_signal(servers.signal.SIGCONT)
+    wait_until(lambda: field(old, 'state') == 'fenced', 10, 'it is fenced')
+    equal(bucket.digest(), want)
 
 
 @suite.test
@@ -619,6 +665,16 @@ def a_member_that_is_cut_off_loses_the_lease(t):
         second.stop()
         cluster.nodes = {node: s for node, s in cluster.nodes.items() if s is not second}
         equal(shipped(cluster.nodes[writer_of(cluster)]), bucket.digest())
+
+
+@suite.test
+def a_member_without_data_begins_no_cluster_beside_the_writer(t):
+    bucket = Bucket(t, '--archive-lease', '900ms', '--cluster-secret', 'shared')
+    first = bucket.node('--cluster-node-id', 1, '--cluster-port', servers.free_port())
+    shipped(first)
+    second = spawn(bucket.node('--cluster-node-id', 2, '--cluster-port', servers.free_port(), start=False))
+    wait_until(lambda: b'No node with data is found' in second.log(), 20, 'it says why it waits')
+    true(second.conn().call('DBSIZE')[1].startswith(b'LOADING'), 'it does not serve')
 
 
 @suite.test
