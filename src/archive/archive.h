@@ -33,6 +33,7 @@ struct archive_standing {
     uint16_t life; /* the replica as which it serves; 0: it does not, and its data may be half a copy */
     bool is_aside; /* it is cut off from most members */
     uint32_t lineage;
+    int64_t founded_ms; /* it has begun the cluster, with a log whose last change is of then; 0: it has not */
 };
 
 struct archive_host {

@@ -110,7 +110,8 @@ struct archive {
     int64_t committed_us;        /* then this process began to write its last one */
     struct buffer recent;        /* room for an envelope, and the parts that are in no pack, */
     size_t told;                 /* of which so many bytes are in manifests */
-    bool is_recent_cut;          /* some of those could not be read */
+    bool is_recent_cut;          /* some of those cannot be read any more: the next chain merges at once */
+    bool has_compared;           /* its age with the archive's, as a founder */
     struct buffer object;        /* a manifest on its way */
 
     /* read.c, restore.c, verify.c */
@@ -130,6 +131,7 @@ struct archive {
     int64_t asked_us;   /* for an image */
     int64_t merged_us;  /* since then `recent` grows */
     int64_t checked_us; /* then nobody had deleted what it has shipped */
+    int64_t aged_us;    /* then it has looked whether an image is too old */
     struct upload upload;
 
     struct sweep_mark mark; /* sweep.c */
@@ -188,6 +190,8 @@ bool lead_store_ticket(struct archive *a);
 bool lead_is_witnessed(struct task *task, bool *is_witnessed);
 /* It is not. True: nobody else has begun there, and it stays the writer. */
 bool lead_outlive(struct archive *a);
+/* May a cluster of this lineage write it? */
+bool lead_is_of_cluster(const struct archive *a, uint32_t lineage);
 
 /* ---- read.c: the main task's; all of a->stored ---- */
 enum read_result { READ_SOUND, READ_DAMAGED, READ_FAILED }; /* the latter two: a->why */

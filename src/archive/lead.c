@@ -159,7 +159,7 @@ bool lead_is_witnessed(struct task *task, bool *is_witnessed)
     if (*is_witnessed && manifest_unseal(name, request->data, request->data_len, &body) == MANIFEST_SOUND &&
         body.len >= sizeof head) {
         memcpy(&head, body.ptr, sizeof head);
-        *is_witnessed = head.ticket == a->ticket;
+        *is_witnessed = head.life == a->self.life;
     }
     return true;
 }
@@ -187,15 +187,15 @@ bool lead_store_ticket(struct archive *a)
     return true;
 }
 
-/* Right after a look. False, and ARCHIVE_FENCED: somebody was quicker. */
-static bool claim(struct archive *a)
+/* Right after a look. Who `restores` leaves the ticket to the last writer's folder until he has the data, too.
+ * False, and ARCHIVE_FENCED: somebody was quicker. */
+static bool claim(struct archive *a, bool restores)
 {
     struct manifest_head *head = &a->next.head;
     a->report.state = ARCHIVE_LOOKS;
     if (a->has_data && !lead_store_ticket(a)) return false;
     manifest_copy(&a->next, &a->stored);
-    head->ticket = a->ticket;
-    head->reached = 0;
+    if (!restores) head->ticket = a->ticket, head->reached = 0;
     head->term = a->stored.number + 1;
     head->life = a->self.life;
     head->flags = 0;
@@ -235,7 +235,7 @@ static bool take_with_data(struct archive *a)
     do {
         if (!lead_look(a) || !may_write(a)) return false;
         archive_decide(a, ARCHIVE_START_GOES_ON);
-        if (claim(a)) return true;
+        if (claim(a, false)) return true;
     } while (a->report.state == ARCHIVE_FENCED);
     return false;
 }
@@ -278,7 +278,7 @@ static bool fill_folder(struct archive *a)
         if (!deserted)
             return go_on_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
                                "another member writes the archive, and has the data");
-        if (a->settings.is_read_only ? read_recent(a) : claim(a)) break;
+        if (a->settings.is_read_only ? read_recent(a) : claim(a, !has_nothing(a))) break;
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
     if (has_nothing(a) && a->stored.head.chain)
@@ -299,11 +299,26 @@ static bool is_own(const struct archive *a)
     return tickets_find(&a->tickets, a->stored.head.ticket) != NULL;
 }
 
-static bool is_of_cluster(const struct archive *a, uint32_t lineage)
+bool lead_is_of_cluster(const struct archive *a, uint32_t lineage)
 {
     const struct manifest_head *head = &a->stored.head;
     return !head->image_count || head->lineage == lineage || (!head->lineage && is_own(a)) ||
            a->settings.takes_over;
+}
+
+/* It has begun the cluster, from its own disk. */
+static void compare_age(struct archive *a, int64_t own_ms)
+{
+    char own[MOMENT_TEXT_MAX], archived[MOMENT_TEXT_MAX];
+    const struct manifest_head *head = &a->stored.head;
+    a->has_compared = true;
+    if (!head->image_count || head->changed_ms <= own_ms + a->settings.lease_us / 1000) return;
+    archive_fail(
+        a,
+        "THIS CLUSTER HAS BEGUN WITH OLDER DATA (%s) THAN ITS ARCHIVE HAS (%s). To get that back, stop all "
+        "members, empty them, and start them with `--restore-at` the second time",
+        moment_write(own_ms, own), moment_write(head->changed_ms, archived));
+    archive_warn(a);
 }
 
 /* Until it is the writer. One that is cut off from most members lets these go first. */
@@ -320,17 +335,19 @@ static bool stand_by(struct archive *a)
         if (!lead_look(a)) return false;
         if (a->stored.number != number && (standing.is_aside || !(head->flags & MANIFEST_ASIDE)))
             renewed_us = a->now_us;
+        if (standing.founded_ms && !a->has_compared) compare_age(a, standing.founded_ms);
+        a->report.covered_us = renewed_us;
         bool is_free = !a->stored.number || is_own(a) || head->flags & MANIFEST_RELEASED ||
                        a->now_us >= renewed_us + lease_us + (standing.is_aside ? lease_us / 2 : 0);
         if (!is_free) continue;
-        if (!is_of_cluster(a, standing.lineage)) {
+        if (!lead_is_of_cluster(a, standing.lineage)) {
             a->report.state = ARCHIVE_FENCED;
             return archive_fail(a,
                                 "it holds other data than this cluster's. To make this cluster's its newest "
                                 "state, start a member with `--archive-take-over yes`");
         }
         a->lineage = standing.lineage;
-        if (claim(a)) return true;
+        if (claim(a, false)) return true;
         if (a->report.state != ARCHIVE_FENCED) return false;
         a->report.state = ARCHIVE_STANDS_BY;
     }
@@ -339,6 +356,7 @@ static bool stand_by(struct archive *a)
 
 static bool be_member(struct archive *a)
 {
+    a->has_compared = a->self.term != 0; /* it has restored */
     while (a->self.term || stand_by(a)) {
         archive_say(a, CONFIG_LOG_NOTICE, "This member writes the archive");
         bool has_ended = ship_run(a);
@@ -346,7 +364,7 @@ static bool be_member(struct archive *a)
         if (!has_ended && a->report.state != ARCHIVE_FENCED) return false;
         a->self.term = 0;
         archive_say(a, CONFIG_LOG_NOTICE, "This member writes the archive no more: %s",
-                    has_ended ? "it joins its cluster anew" : a->why);
+                    has_ended ? "it has joined a cluster anew" : a->why);
     }
     return a->report.state == ARCHIVE_STANDS_BY && atomic_load(&a->stop);
 }

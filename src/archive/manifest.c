@@ -12,7 +12,7 @@
 #define VERSION 1
 
 _Static_assert(sizeof(struct manifest_envelope) == 16 && sizeof(struct manifest_part) == 48 &&
-                   sizeof(struct manifest_image) == 96 && sizeof(struct manifest_span) == 24 &&
+                   sizeof(struct manifest_image) == 112 && sizeof(struct manifest_span) == 24 &&
                    sizeof(struct manifest_head) == 152,
                "no padding: they are written as they are");
 
@@ -188,11 +188,24 @@ bool manifest_add_pack(struct manifest *manifest, const struct manifest_source *
     return true;
 }
 
-void manifest_retain(struct manifest *manifest, unsigned most, int64_t since_ms)
+void manifest_next_chain(struct manifest *manifest)
 {
     struct manifest_head *head = &manifest->head;
-    while (head->image_count > 1 && (head->image_count > most || manifest->images[1].from_ms <= since_ms ||
-                                     head->span_count > MANIFEST_SPANS_MAX / 2)) {
+    for (unsigned i = 0; i < head->image_count; i++) {
+        struct manifest_image *image = &manifest->images[i];
+        if (image->chain != head->chain) continue;
+        int64_t imaged_ms = manifest_last_image(manifest)->from_ms;
+        image->last = head->end.number;
+        image->until_ms = head->end.time_ms > imaged_ms ? head->end.time_ms : imaged_ms;
+    }
+    head->chain++;
+    head->end = (struct walk_point){0};
+}
+
+void manifest_retain(struct manifest *manifest, unsigned most)
+{
+    struct manifest_head *head = &manifest->head;
+    while (head->image_count > 1 && (head->image_count > most || head->span_count > MANIFEST_SPANS_MAX / 2)) {
         head->image_count--;
         memmove(manifest->images, manifest->images + 1, images_bytes(head));
         while (head->span_count > 1 && manifest->spans[1].first <= manifest_first_pack(manifest)) {

@@ -74,6 +74,8 @@ struct manifest_image {
     uint64_t log_bytes, log_packed; /* the head's, at that pack */
     uint64_t needs;                 /* with the log up to this block it is a state in which the node was, */
     int64_t from_ms;                /* not after this time */
+    uint64_t last;                  /* the block with which its chain has ended, */
+    int64_t until_ms;               /* and when; 0: it goes on */
 };
 
 struct manifest_span {
@@ -128,8 +130,10 @@ bool manifest_refers_to(const struct manifest *manifest, const struct manifest_s
                         uint64_t index);
 /* False: there is no room for another span. */
 bool manifest_add_pack(struct manifest *manifest, const struct manifest_source *source);
-/* Drops old images, and the log before the oldest one that stays: at most `most` do, and no more than are
- * needed to restore any moment from `since_ms` on. The newest one always stays. */
-void manifest_retain(struct manifest *manifest, unsigned most, int64_t since_ms);
+/* The newest chain ends, and the next one has not begun. */
+void manifest_next_chain(struct manifest *manifest);
+/* Drops old images, and the log before the oldest one that stays: at most `most` do, and fewer when spans run
+ * short. The newest one always stays. */
+void manifest_retain(struct manifest *manifest, unsigned most);
 
 #endif

@@ -190,9 +190,9 @@ enum read_result read_log(struct archive *a, const struct manifest_image *image,
         result =
             take_parts(a, &r, (struct slice){(char *)a->recent.bytes + envelope, a->recent.len - envelope});
     if (result != READ_SOUND) return result;
-    bool is_short =
-        a->is_recent_cut || (image->chain == head->chain && a->walk.whole.number != head->end.number);
-    return (is_short && !r.is_over) || a->walk.whole.number < image->needs
-               ? damaged(a, "the log ends too early")
-               : READ_SOUND;
+    uint64_t last = image->last ? image->last : head->end.number, number = a->walk.whole.number;
+    bool is_short = number < last || (a->is_recent_cut && !image->last);
+    bool is_enough = a->walk.is_cut || number >= enough;
+    return (is_short && !is_enough) || number < image->needs ? damaged(a, "the log ends too early")
+                                                             : READ_SOUND;
 }

@@ -102,6 +102,28 @@ static bool fetch_files(struct archive *a, const struct manifest_image *image)
     return true;
 }
 
+/* From now on the archive is this folder's. A member that has lost the lease goes on without it. */
+static bool become_writer(struct archive *a)
+{
+    if (a->settings.is_read_only) return true;
+    a->next.head.ticket = a->ticket;
+    a->next.head.reached = 0;
+    return lead_store_ticket(a) && (!a->self.term || lead_commit(a) || (a->host.standing && !a->quits));
+}
+
+/* Between the end of a chain and the next one's image. */
+static bool is_in_gap(struct archive *a, const struct manifest_image *image)
+{
+    char from[MOMENT_TEXT_MAX], to[MOMENT_TEXT_MAX];
+    if (!image->last || a->settings.restore_ms <= image->until_ms) return false;
+    bool is_last = image == manifest_last_image(&a->stored);
+    archive_fail(a,
+                 "it has nothing from after %s until %s: either nothing changed, or that was not archived. "
+                 "`--restore-at` the first of these times gives the last state that it has from before",
+                 moment_write(image->until_ms, from), is_last ? "now" : moment_write(image[1].from_ms, to));
+    return true;
+}
+
 const struct manifest_image *restore_choose(struct archive *a)
 {
     char text[MOMENT_TEXT_MAX];
@@ -112,7 +134,7 @@ const struct manifest_image *restore_choose(struct archive *a)
         archive_fail(a, "it holds nothing");
     else if (!image)
         archive_fail(a, "it reaches back to %s only", moment_write(a->stored.images[0].from_ms, text));
-    return image;
+    return image && !is_in_gap(a, image) ? image : NULL;
 }
 
 bool restore_run(struct archive *a)
@@ -130,8 +152,7 @@ bool restore_run(struct archive *a)
                 (double)a->report.restore_bytes / 1e6, moment_write(image.from_ms, text));
     bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
     task_close(&a->main);
-    if (!is_here || (!a->settings.is_read_only && !lead_store_ticket(a)) || !name_image(a, &image))
-        return false;
+    if (!is_here || !become_writer(a) || !name_image(a, &image)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
     archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
                 (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));

@@ -128,10 +128,12 @@ static bool is_image_due(const struct archive *a)
     const struct manifest_head *head = &a->next.head;
     const struct manifest_image *last = manifest_last_image(&a->next);
     uint64_t bytes = head->log_bytes - last->log_bytes;
+    int64_t since_ms = archive_time_ms(a) - last->from_ms; /* negative: a clock was wrong */
     int64_t age_us = (int64_t)least(IMAGE_AGE_US, (uint64_t)a->settings.keep_us / 2);
     return (bytes >= last->bytes && bytes >= a->settings.image_after) ||
            head->span_count > MANIFEST_SPANS_MAX / 2 ||
-           (head->changed_ms > last->from_ms && archive_time_ms(a) >= last->from_ms + age_us / 1000);
+           (head->changed_ms > last->from_ms && since_ms >= age_us / 1000) ||
+           since_ms <= -IMAGE_AGE_US / 1000;
 }
 
 static void begin_upload(struct archive *a, const struct log_view *view)
@@ -189,7 +191,6 @@ static void end_chain(struct archive *a, uint64_t number, const char *why)
 
 static void begin_chain(struct archive *a, const struct log_view *view)
 {
-    struct manifest_head *head = &a->next.head;
     struct log_name first;
     if (view->image < a->least) {
         ask_image(a);
@@ -204,8 +205,7 @@ static void begin_chain(struct archive *a, const struct log_view *view)
     CHECK(walk_go_to(&a->walk, &first, 0));
     a->follows = true;
     a->is_overrun = false;
-    head->chain++;
-    head->end = (struct walk_point){0};
+    manifest_next_chain(&a->next);
     mark_image(a, view->image);
 }
 
@@ -260,6 +260,17 @@ static bool is_merge_due(const struct archive *a)
            (manifests > 1 && a->now_us >= a->merged_us + a->settings.grace_us / 2);
 }
 
+/* For its age one image goes in a grace, at most: a wall clock that is wrong for a while takes little. */
+static void retain(struct archive *a)
+{
+    struct manifest *next = &a->next;
+    manifest_retain(next, a->settings.keep_images);
+    if (next->head.image_count < 2 || a->now_us < a->aged_us + a->settings.grace_us) return;
+    a->aged_us = a->now_us;
+    if (next->images[1].from_ms <= archive_time_ms(a) - a->settings.keep_us / 1000)
+        manifest_retain(next, next->head.image_count - 1u);
+}
+
 static bool commit(struct archive *a)
 {
     struct manifest *next = &a->next;
@@ -272,7 +283,7 @@ static bool commit(struct archive *a)
         next->images[next->head.image_count++] = upload->image;
         upload->state = UPLOAD_NONE;
     }
-    manifest_retain(next, a->settings.keep_images, archive_time_ms(a) - a->settings.keep_us / 1000);
+    retain(a);
     /* What a damage has left of the recent parts must not pass for the whole of their chain. */
     if (is_merge_due(a) && (!a->is_recent_cut || a->follows) && !merge(a)) return false;
     bool is_news = has_image || memcmp(&next->head, &a->stored.head, sizeof next->head) != 0;
@@ -377,7 +388,7 @@ static bool check_bucket(struct archive *a)
         if (has_image || next->head.image_count == 1) break;
         archive_fail(a, "Somebody has deleted %s: the archive does not reach back as far any more", name);
         archive_warn(a);
-        manifest_retain(next, next->head.image_count - 1u, 0);
+        manifest_retain(next, next->head.image_count - 1u);
     }
     if (is_witnessed && (has_image || !manifest_is_based(next))) return true;
     end_chain(a, 0, "Somebody has deleted what the archive's newest state needs");
@@ -398,6 +409,7 @@ static enum round ship_round(struct archive *a, bool *is_first)
     if (a->host.standing) { /* after the view: all in it is of this life, and whole */
         struct archive_standing standing = a->host.standing(a->host.context);
         if (a->life && standing.life != a->life) return ROUND_OVER;
+        if (!a->life && standing.life && !lead_is_of_cluster(a, standing.lineage)) return ROUND_OVER;
         if (!a->life || !standing.life) view.number = 0; /* it may be older than the life */
         a->life = standing.life;
         if (a->life) a->next.head.lineage = standing.lineage;
@@ -419,12 +431,16 @@ static enum round ship_round(struct archive *a, bool *is_first)
 
 static bool ship_rounds(struct archive *a)
 {
-    for (bool is_first = true;;) {
+    for (bool is_first = true, was_overrun = false;;) {
         bool is_last = archive_is_last(a);
         int64_t next_us = a->now_us + a->settings.interval_us;
         enum round round = ship_round(a, &is_first);
         if (round != ROUND_DONE) return round == ROUND_OVER;
         bool awaits_base = a->follows && !manifest_is_based(&a->stored) && a->upload.state != UPLOAD_FAILED;
+        if (a->is_overrun && !a->follows && is_last && !was_overrun) {
+            was_overrun = true; /* there is no next interval for the new chain */
+            continue;
+        }
         if (is_last && !awaits_base) break;
         /* A chain is of use as soon as its image is there. */
         while (a->now_us < next_us && archive_is_last(a) == is_last &&
@@ -439,7 +455,7 @@ static bool ship_rounds(struct archive *a)
 bool ship_run(struct archive *a)
 {
     a->report.state = ARCHIVE_SHIPS;
-    a->merged_us = a->checked_us = a->now_us;
+    a->merged_us = a->checked_us = a->aged_us = a->now_us;
     a->life = 0;
     bool has_ended = ship_rounds(a);
     a->is_shipped &= has_ended && archive_is_last(a);

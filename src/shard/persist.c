@@ -367,11 +367,14 @@ static void decided(void *context)
 
 static struct archive_standing standing(void *context)
 {
-    const struct cluster *cluster = ((struct node *)context)->cluster;
+    const struct node *node = context;
+    const struct cluster *cluster = node->cluster;
     bool serves = atomic_load(&cluster->serves); /* first: a new life has its replica before it serves */
+    bool has_founded = serves && !atomic_load(&cluster->copies_taken);
     return (struct archive_standing){.life = serves ? atomic_load(&cluster->replica) : 0,
                                      .is_aside = atomic_load(&cluster->aside_ms) != 0,
-                                     .lineage = cluster_lineage(atomic_load(&cluster->id))};
+                                     .lineage = cluster_lineage(atomic_load(&cluster->id)),
+                                     .founded_ms = has_founded ? atomic_load(&node->loading.newest_ms) : 0};
 }
 
 static bool open_archive(struct node *node, const struct config *config, char reason[LOG_REASON_MAX])

@@ -34,9 +34,10 @@ void info_archive(struct info *info)
     }
     archive_report(info->node->archive, &report);
     info_line(info, "archive_state:%s", states[report.state]);
-    if (report.state != ARCHIVE_STANDS_BY && report.state != ARCHIVE_READ_ONLY) {
-        int64_t lag_us = info->now_monotonic_us - report.covered_us;
+    int64_t lag_us = info->now_monotonic_us - report.covered_us;
+    if (report.state != ARCHIVE_READ_ONLY)
         info_line(info, "archive_lag_seconds:%.3f", lag_us > 0 ? (double)lag_us / 1e6 : 0);
+    if (report.state != ARCHIVE_STANDS_BY && report.state != ARCHIVE_READ_ONLY) {
         info_number(info, "archive_lag_bytes", report.lag_bytes);
         info_number(info, "archive_backlog_bytes", report.held_bytes);
         info_line(info, "archive_newest_time_ms:%" PRId64, report.covered_ms);

@@ -330,7 +330,7 @@ def without_its_bucket_a_node_with_data_serves(t):
         save(s)
     s.kill()
     write(s.start())
-    true(len(segments(s)) >= 5, segments(s))
+    wait_until(lambda: len(segments(s)) == 5, 10, 'all segments are kept')
     wait_until(lambda: int(field(s, 'backlog_bytes')) > 0 and int(field(s, 'lag_bytes')) > 200000, 10, 'INFO tells')
     true(float(field(s, 'lag_seconds')) > 1, 'and for how long')
     bucket.come_back()
@@ -345,8 +345,10 @@ def a_backlog_has_a_bound(t):
     s = bucket.node()
     shipped(s)
     bucket.leave()
+    s.conn()('SET', 'a', 1)
+    wait_until(lambda: field(s, 'last_error'), 10, 'it stands still')
     write(s, 1000)
-    moment(s)
+    at = moment(s)
     save(s)
     wait_until(lambda: len(segments(s)) == 1, 10, 'the log lets go')
     true(b'more than archive-backlog-size' in s.log(), s.log_tail())
@@ -354,6 +356,7 @@ def a_backlog_has_a_bound(t):
     bucket.come_back()
     equal(shipped(s), bucket.digest())
     equal(bucket.verify()[0], 0)
+    refuses(bucket.node('--restore-at', at, start=False), 'it has nothing from after')
 
 
 # ---- time
@@ -473,6 +476,24 @@ def every_damage_is_found(t):
     s = bucket.node('--repair', 'yes')
     equal(shipped(s), want)
     equal(bucket.digest(), want)
+
+
+@suite.test
+def the_writer_goes_on_after_a_restore_that_has_failed(t):
+    """... and the chain that a damaged manifest has cut does not pass for whole."""
+    bucket = Bucket(t)
+    s = bucket.node()
+    shipped(s)
+    write(s)
+    shipped(s)
+    write(s, 5)
+    want = shipped(s)
+    flip(max(bucket.objects('manifest'), key=os.path.getsize))
+    refuses(bucket.node(start=False), 'is damaged')
+    s.restart()
+    equal((shipped(s), bucket.digest()), (want, want))
+    status, said = bucket.verify()
+    true(status == 1 and 'the log ends too early' in said, said)
 
 
 @suite.test
@@ -675,6 +696,21 @@ def a_member_without_data_begins_no_cluster_beside_the_writer(t):
     second = spawn(bucket.node('--cluster-node-id', 2, '--cluster-port', servers.free_port(), start=False))
     wait_until(lambda: b'No node with data is found' in second.log(), 20, 'it says why it waits')
     true(second.conn().call('DBSIZE')[1].startswith(b'LOADING'), 'it does not serve')
+
+
+@suite.test
+def a_cluster_that_begins_with_an_old_disk_says_so(t):
+    bucket = Bucket(t, '--archive-lease', '100ms', '--cluster-secret', 'shared', '--cluster-node-id', 1, '--durable')
+    s, old = (bucket.node('--cluster-port', servers.free_port(), start=start) for start in (True, False))
+    shipped(s)
+    write(s)
+    shipped(s)
+    shutil.copytree(os.path.join(s.dir, 'weft-data'), os.path.join(old.dir, 'weft-data'))
+    time.sleep(0.2)
+    write(s)
+    s.stop()
+    old.start()
+    wait_until(lambda: b'OLDER DATA' in old.log(), 10, 'it says so')
 
 
 @suite.test

@@ -167,15 +167,15 @@ static void an_object_is_sound_under_its_name_only(void **state)
     free(again);
 }
 
-static void retention_keeps_what_a_moment_needs(void **state)
+static void retention_keeps_the_log_of_its_images(void **state)
 {
     struct manifest *m = make_manifest();
     struct manifest_source source;
     char name[BUCKET_NAME_MAX];
     uint64_t index;
-    manifest_retain(m, 3, 1999);
+    manifest_retain(m, 3);
     assert_int_equal(m->head.image_count, 3);
-    manifest_retain(m, 3, 2000);
+    manifest_retain(m, 2);
     assert_int_equal(m->head.image_count, 2);
     for (uint64_t pack = 0; pack < 8; pack++)
         for (uint64_t term = 1; term <= 4; term++)
@@ -184,8 +184,7 @@ static void retention_keeps_what_a_moment_needs(void **state)
     assert_false(manifest_refers_to(m, &(struct manifest_source){1, 7, 1}, 0));
     assert_true(manifest_refers_to(m, &(struct manifest_source){2, 7, 1}, 1));
     assert_false(manifest_refers_to(m, &(struct manifest_source){2, 7, 1}, 2));
-    manifest_retain(m, 1, 0);
-    manifest_retain(m, 1, INT64_MAX);
+    manifest_retain(m, 0);
     assert_true(m->head.image_count == 1 && m->head.span_count == 1);
     manifest_pack_name(m, 5, name);
     assert_true(manifest_read_data_name(name, &source, &index) && source.term == 3 && index == 5);
@@ -202,6 +201,6 @@ int main(void)
                                        cmocka_unit_test(only_the_next_segment_follows),
                                        cmocka_unit_test(a_cut_leaves_what_an_image_needs),
                                        cmocka_unit_test(an_object_is_sound_under_its_name_only),
-                                       cmocka_unit_test(retention_keeps_what_a_moment_needs)};
+                                       cmocka_unit_test(retention_keeps_the_log_of_its_images)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
