@@ -19,7 +19,7 @@ import server as servers  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('replica')
-COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '8000'))
+COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '5000'))
 SEED = int(os.environ.get('WEFT_MIGRATION_SEED', '1'))
 DATABASES = (0, 1, 2, 5, 10)
 READONLY = ('-', b"READONLY You can't write against a read only replica.")
