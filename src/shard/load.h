@@ -88,7 +88,7 @@ void load_free(struct shard *shard);           /* it is destroyed */
 struct load_snapshot;
 struct load_snapshot_facts {
     uint64_t keys, libraries; /* that were put in; of functions, which are left out */
-    uint8_t db;               /* that the commands behind it begin in */
+    int64_t db;               /* that the commands behind it begin in; there may be none such here */
     bool has_ended;
 };
 /* `puts`: else it is only checked. `bytes`: that are known to come, at least. NULL: no memory. */

@@ -29,7 +29,7 @@ struct load_snapshot {
     struct partition *partition; /* of the last key */
     uint64_t keys, expired_keys, empty_keys, libraries;
     uint64_t taken, bytes; /* ... of at least so many */
-    uint8_t stream_db;
+    int64_t stream_db;
     bool only_checks;
     char text[160];    /* for `wrong` */
     const char *wrong; /* with a key */
@@ -191,7 +191,7 @@ bool load_snapshot_take(struct load_snapshot *r, const void *bytes, size_t len, 
 {
     *taken = rdb_file_take(&r->file, bytes, len);
     r->taken += *taken;
-    bool is_right = r->file.result == RDB_OK && put_batch(r) == RDB_OK && !r->wrong;
+    bool is_right = r->file.result == RDB_OK && put_batch(r) == RDB_OK;
     if (is_right && r->file.ended && !r->only_checks) end_tables(r);
     if (is_right && (r->file.ended || !is_last)) return true;
     snprintf(why, LOAD_WHY_MAX, "%s", r->wrong ? r->wrong : is_right ? "it ends too early" : r->file.why);
@@ -247,11 +247,8 @@ static void take_masters_note(void *context, struct slice name, struct slice val
 {
     struct load_snapshot *r = context;
     int64_t db;
-    if (!slice_equal(name, SLICE("repl-stream-db")) || !number_parse_i64(value.ptr, value.len, &db)) return;
-    if (db >= r->shard->config.databases)
-        r->wrong = "its commands go on in a database that there is not here: see `databases`";
-    else if (db > 0)
-        r->stream_db = (uint8_t)db;
+    if (slice_equal(name, SLICE("repl-stream-db")) && number_parse_i64(value.ptr, value.len, &db) && db > 0)
+        r->stream_db = db;
 }
 
 static int count_library(void *context, struct slice code)

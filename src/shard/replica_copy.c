@@ -237,7 +237,8 @@ static void finish(struct replica_copy *c)
                 (double)(r->shard->now_monotonic_us - c->loads_us) / 1e6);
     replica_leave_out(r, facts.libraries);
     r->place = r->offered;
-    r->session->db = facts.db;
+    r->lacks_db = facts.db >= r->shard->config.databases;
+    r->session->db = r->lacks_db ? 0 : (uint8_t)facts.db;
     r->copies++;
     c->phase = ENDS;
     set_loading(c, false);

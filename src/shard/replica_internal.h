@@ -52,6 +52,7 @@ struct replica {
     struct resp_parser parser;
     struct resp_args args;
     int64_t queued_bytes; /* of a transaction that has not run yet */
+    bool lacks_db;        /* the one that it is in, until its next SELECT */
     /* monotonic */
     int64_t due_us, dial_us, heard_us, hungry_us, spoken_us, down_us;
     char why[REPLICA_WHY_MAX];

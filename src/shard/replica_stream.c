@@ -28,12 +28,19 @@ static enum outcome halt_unknown(struct replica *r, struct slice name)
 }
 
 /* Its partitions are held. False: it has failed, and its error is in the session's output. */
-static bool run(struct shard *shard, struct session *session, const struct session_queued *q)
+static bool run(struct replica *r, const struct session_queued *q)
 {
+    struct shard *shard = r->shard;
+    struct session *session = r->session;
     struct command_context *ctx = &shard->ctx;
     reply_clear(&session->out);
     dispatch_context(shard, session, q->command, q->argv, q->argc);
     uint32_t errors = ctx->reply->errors;
+    if (UNLIKELY(r->lacks_db) && q->command->flags & COMMAND_WRITE) {
+        reply_error(ctx->reply, "ERR DB index is out of range");
+        return false;
+    }
+    r->lacks_db &= q->command->handler != cmd_select;
     ctx->in_multi = session->in_multi || q->command->flags & COMMAND_BLOCKING;
     ctx->obeys = shard->env.expiry_paused = true;
     shard->no_touch = false;
@@ -55,7 +62,7 @@ static enum outcome run_unit(struct replica *r, const struct session_queued *ite
         dispatch_partitions(shard, session, items[i].command, items[i].argv, items[i].argc, &wanted);
     if (!wait_take(shard, session, &wanted)) return WAIT;
     meter_check_time(shard);
-    while (done < count && run(shard, session, &items[done])) done++;
+    while (done < count && run(r, &items[done])) done++;
     if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
     take_end(shard, session);
     if (LIKELY(done == count)) return DONE;

@@ -446,6 +446,19 @@ def what_cannot_be_played_halts(t):
 
 
 @suite.test
+def a_database_that_there_is_not_matters_when_it_is_written_to(t):
+    puppet, node = masters.Puppet(), t.start()
+    follow(node, puppet)
+    for first, halted in (('SET k 1', 1), ('SELECT 1', 0)):
+        puppet.offer(masters.snapshot({}, b'\xfa\x0erepl-stream-db\x0299'))
+        offset = 1000 + puppet.say('PING')
+        length = puppet.say(first, 'SET k 2')
+        wait_for(node, master_link_halted=halted, slave_repl_offset=offset if halted else offset + length)
+        equal(list(node.info('keyspace')), [] if halted else ['db1'])
+        node.conn()('REPLICAOF', '127.0.0.1', puppet.port)
+
+
+@suite.test
 def a_bad_snapshot_costs_no_data(t):
     puppet, node, c = linked(t)
     good = masters.snapshot({b'a': b'1' * 100})
@@ -455,7 +468,6 @@ def a_bad_snapshot_costs_no_data(t):
                               (good[:9] + b'\x02\x03set\x02\x01a\x01a' + good[9:], None, "'set' in database 0"),
                               (b'REDIS0099' + good[9:], None, 'version 99'), (b'x' * 100, None, 'no snapshot'),
                               (masters.snapshot({b'a': b'1'}, b'\xfe\x10'), None, '`databases`'),
-                              (masters.snapshot({}, b'\xfa\x0erepl-stream-db\x0299'), None, '`databases`'),
                               (good[:9] + b'\x07\x01k\x81' + bytes(9) + good[9:], None, 'module')):
         puppet.offer(data, length)
         wait_for(node, master_link_error=why)
