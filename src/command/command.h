@@ -60,8 +60,7 @@ struct command_context {
     uint8_t db;
     bool in_multi; /* inside EXEC, or a script */
     bool in_script;
-    bool
-        obeys; /* it has run elsewhere, and has to do here what it did there: a master's, an append-only file's */
+    bool obeys; /* it has run elsewhere, and has to do the same here: a master's, an append-only file's */
     const struct command *command; /* of a container: the subcommand's row */
     struct reply *reply;           /* reply->resp is the client's protocol version */
     struct store_env *env;

@@ -225,8 +225,8 @@ uint64_t log_await(struct log *log);
 /* Asks for an image; `image_done` reaches the returned number when it is written, or has failed. One that
  * is under way already is not enough: it may not show what the caller has changed. */
 uint32_t log_ask_image(struct log *log);
-/* One shard: all data is about to be replaced, or has been. The run ends, whoever needs it, and leaves its files as
- * they are; afterwards a new one begins, with an image of its own. */
+/* One shard: all data is about to be replaced, or has been. The run ends, whoever needs it, and leaves its
+ * files as they are; afterwards a new one begins, with an image of its own. */
 void log_rest(struct log *log, bool rests);
 /* After log_rest(log, true): nothing that is changed from now on comes to the disk. */
 static inline bool log_rests(struct log *log)

@@ -1,7 +1,7 @@
 /* The role of a node that follows a master, and what clients notice of it. See replica.h.
  *
- * node->role is written by shard 0 alone. Each change of it has a number, and every shard notes at its door the
- * word that it acts by: so shard 0 knows when nobody lets a command in any more by an older one. */
+ * node->role is written by shard 0 alone. Each change of it has a number, and every shard notes at its door
+ * the word that it acts by: so shard 0 knows when nobody lets a command in any more by an older one. */
 #include "shard/replica_internal.h"
 
 #include "session/waiter.h"
@@ -96,7 +96,7 @@ const char *replica_refuse(const struct shard *shard, const struct session *sess
     if (flags & COMMAND_RUNS_QUEUE)
         flags = (session->multi.any_flags & COMMAND_WRITE) | (flags & ~session->multi.lacked_flags);
     const char *reason = replica_refuse_flags(shard, flags);
-    /* Redis refuses REPLICAOF, too; but who has named the wrong master should not have to wait for its data. */
+    /* Redis refuses REPLICAOF, too; but who has named the wrong master should not wait for its data. */
     if (!reason && shard->role & REPLICA_LOADS && !(flags & COMMAND_LOADING) &&
         command->handler != cmd_replicaof)
         return "LOADING Redis is loading the dataset in memory";

@@ -3,9 +3,9 @@
  *   a node without keys:  link ─────────────────────────────────▶ all partitions
  *   one with keys (R4):   link ──▶ checked ──▶ a file in `dir` ──▶ all partitions
  *
- * The file loses its name as soon as it is open, so nothing is left of it however the process ends. When all has
- * arrived there it is loaded whatever becomes of the link. A load that cannot be finished leaves the node empty.
- * Memory: a piece of the file, and one key with its value. */
+ * The file loses its name as soon as it is open, so nothing is left of it however the process ends. When all
+ * has arrived there it is loaded whatever becomes of the link. A load that cannot be finished leaves the node
+ * empty. Memory: a piece of the file, and one key with its value. */
 #include "shard/replica_internal.h"
 
 #include "log/log.h"

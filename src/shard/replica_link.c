@@ -3,9 +3,9 @@
  *   PING · AUTH · REPLCONF ... · PSYNC id offset ──▶ +CONTINUE [id]                           ──▶ commands
  *                                                 └─▶ +FULLRESYNC id offset · $length, $EOF:mark ──▶ snapshot
  *
- * Bytes are gathered in r->in and used in replica_step. A link that has ended is given up only when all that it
- * has brought is used: what a master has sent before it died is not lost. Memory: INPUT_MAX and a turn's bytes,
- * or one command of client-query-buffer-limit; a master that sends faster waits. */
+ * Bytes are gathered in r->in and used in replica_step. A link that has ended is given up only when all that
+ * it has brought is used: what a master has sent before it died is not lost. Memory: INPUT_MAX and a turn's
+ * bytes, or one command of client-query-buffer-limit; a master that sends faster waits. */
 #include "shard/replica_internal.h"
 
 #include "config/config_text.h"

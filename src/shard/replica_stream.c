@@ -1,8 +1,8 @@
 /* The master's commands. See replica.h.
  *
- * They run as a client's do, but past everything that refuses a client: they have run already. One that has to
- * wait for a partition stays in the input, and is parsed again. Answers are looked at only for errors (R2).
- * Memory: a command or transaction is at most client-query-buffer-limit long. */
+ * They run as a client's do, but past everything that refuses a client: they have run already. One that has
+ * to wait for a partition stays in the input, and is parsed again. Answers are looked at only for errors
+ * (R2). Memory: a command or transaction is at most client-query-buffer-limit long. */
 #include "shard/replica_internal.h"
 
 #include "shard/take.h"

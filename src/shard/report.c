@@ -1,7 +1,7 @@
 /* Reports; see report.h. A shard's part is one run of bytes:
  *
- *   numbers | most | shard 0: replica | databases | { command id, its stats, its histogram if it has one }* , id
- * COMMAND_COUNT_MAX | errors | latency | sizes of each database
+ *   numbers | most | shard 0: replica | databases | { command id, its stats, its histogram if it has one }* ,
+ *   id COMMAND_COUNT_MAX | errors | latency | sizes of each database
  *
  * (the last four only if asked for). Each shard counts the partitions that it keeps house for; those that
  * the asking session holds (INFO inside MULTI) are counted by its own shard. Counters are read whoever

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""weft follows a master (docs/migration.md): Redis 7.0, 8.0 and Valkey 9 under writes of every kind, without a difference
-afterwards; links that break, masters that die or are hostile; what clients and the log see meanwhile.
+"""weft follows a master (docs/migration.md): Redis 7.0, 8.0 and Valkey 9 under writes of every kind, without a
+difference afterwards; links that break, masters that die or are hostile; what clients and the log see meanwhile.
 
 WEFT_MIGRATION_COMMANDS: so many each real server gets; WEFT_MIGRATION_SEED."""
 import os
@@ -387,7 +387,7 @@ def an_empty_node_shows_no_half(t):
         node.conn()('REPLICAOF', 'NO', 'ONE')
         follow(node, puppet)
         puppet.offer(data[:len(data) // 2], len(data))
-        wait_until(lambda: int(node.info('persistence').get('loading_loaded_bytes', 0)) > len(data) // 3, 20, 'it loads')
+        wait_until(lambda: int(node.info('persistence').get('loading_loaded_bytes', 0)) > len(data) // 3, 20, 'loads')
         true(node.conn().call('GET', 'key:1')[1].startswith(b'LOADING'), 'half of it is served')
         wait_for(node, loading=1, master_sync_in_progress=1, master_sync_total_bytes=len(data))
         end()
@@ -485,7 +485,7 @@ def a_bad_greeting_is_tried_again(t):
                                (b'PSYNC', full + b'9223372036854775807\r\n', 'PSYNC with +FULL'),
                                (b'PSYNC', full + b'1\r\n$-1\r\n', 'in place of'),
                                (b'PSYNC', full + b'1\r\n$EOF:short\r\n', 'in place of'),
-                               (b'PSYNC', full + b'1\r\n$999999999999999\r\nREDIS0009\xfb\x81' + b'\x7f' * 8, 'silent')):
+                               (b'PSYNC', full + b'1\r\n$9999999999999\r\nREDIS0009\xfb\x81' + b'\x7f' * 8, 'silent')):
         puppet = masters.Puppet()
         follow(node, puppet)
         puppet.accept(until)

@@ -1,6 +1,6 @@
-/* replica: a node on virtual time follows a master that this test plays. The link ends behind each single byte,
- * and each single allocation fails: the node is always in a state in which the master was, asks for what comes
- * behind that, and has everything in the end. Real masters: test/blackbox/replica_test.py. */
+/* replica: a node on virtual time follows a master that this test plays. The link ends behind each single
+ * byte, and each single allocation fails: the node is always in a state in which the master was, asks for
+ * what comes behind that, and has everything in the end. Real masters: test/blackbox/replica_test.py. */
 #include "script_node.h"
 
 #define ID     "abababababababababababababababababababab"
