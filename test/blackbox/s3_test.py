@@ -113,11 +113,11 @@ def a_second_writer_fences_the_first_and_old_objects_go(t):
     true(status == 0 and 'can be restored' in said, said)
 
 
-def outages(g, rng):
-    """Each in turn; between them the gateway works."""
+def outages(g, rng, await_more):
+    """Each in turn."""
     def killed(*names):
         g.kill(*names)
-        time.sleep(rng.uniform(0.2, 1))
+        await_more('failed_requests')
         g.start(*names)
 
     def stopped(name, seconds):
@@ -156,11 +156,17 @@ def outages_cost_no_data(t):
     s, twin = node(t, url, '--appendonly', 'yes', *args), t.start(args=['--appendonly', 'yes'])
     for server in s, twin:
         write(server)
+
+    def await_more(name):
+        def look():     # at both: that is work, too
+            return [int(server.info('archive').get('archive_' + name, 0)) for server in (s, twin)][0]
+        before = look()
+        wait_until(lambda: look() > before, 60, name + ' grows', 0.2)
     machine, loads = servers.Machine(), [Load(s), Load(twin)]
     try:
         for _ in range(ROUNDS or 2):
-            for outage in outages(g, rng):
-                shipped(s)
+            for outage in outages(g, rng, await_more):
+                await_more('newest_time_ms')
                 time.sleep(rng.random())
                 outage()
                 g.wait_up()
@@ -171,7 +177,6 @@ def outages_cost_no_data(t):
             load.thread.join()
     _measured[:] = loads, machine.others()
     true(None not in loads[0].p99_us + loads[1].p99_us, 'a client has failed')
-    true(int(field(s, 'failed_requests')) > 0, 'the archive has met no outage')
     shipped(s)
     wanted = contents(s)
     s.kill()
