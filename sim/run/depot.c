@@ -438,6 +438,13 @@ static void choose_moment(struct process *process)
     int64_t oldest_us = now_us - 1000 * back_ms, busy_us = process->run->start_us + process->run->plan.duration_us;
     int64_t last_us = oldest_us < busy_us && busy_us < now_us ? busy_us : now_us;
     depot->restore_at_us = oldest_us + (int64_t)prng_below(&depot->prng, (uint64_t)(last_us - oldest_us) + 1);
+    const struct manifest_image *image = manifest_last_image(archived_newest(depot->archived));
+    int64_t moment_ms = wall_ms(process, depot->restore_at_us);
+    while (image->from_ms > moment_ms) image--;
+    if (image->last && moment_ms > image->until_ms) { /* a gap is refused: this is what the node proposes then */
+        depot->restore_at_us -= 1000 * (moment_ms - image->until_ms);
+        MARK("archive.restored_before_gap");
+    }
     depot->covered = 0;
     for (int i = 0; i < depot->mark_count && depot->marks[i].at_us <= depot->restore_at_us; i++)
         depot->covered = depot->marks[i].epoch;

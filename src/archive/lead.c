@@ -195,7 +195,8 @@ static bool claim(struct archive *a, bool restores)
     a->report.state = ARCHIVE_LOOKS;
     if (a->has_data && !lead_store_ticket(a)) return false;
     manifest_copy(&a->next, &a->stored);
-    if (!restores) head->ticket = a->ticket, head->reached = 0;
+    if (!restores) head->ticket = a->ticket;
+    if (!restores && !MUTANT(claim_inherits_log)) head->reached = 0;
     head->term = a->stored.number + 1;
     head->life = a->self.life;
     head->flags = 0;
