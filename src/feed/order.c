@@ -84,6 +84,7 @@ void feed_lane_end(struct feed_order *order, struct feed_lane *lane, unsigned in
     if (UNLIKELY(unit->out.failed || (len <= BATCH_BYTES && !reply_room(&lane->batch, len)))) {
         atomic_store(&order->loss, FEED_NO_MEMORY);
         lane->has_sent = true;
+        lane->batch.failed = false; /* it is as it was */
         reply_free(&unit->out);
     } else if (unit->commands > 0) {
         take_offset(order, unit, is_quiet);

@@ -41,17 +41,13 @@ void followers_begin_all(struct shard *shard)
 }
 
 /* FLUSH and SWAPDB: behind the keys that were found dead on the way, which had not been moved yet. */
-void followers_repeat(const struct command_context *ctx, struct slice name, int argc)
+void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc)
 {
     struct shard *shard = ctx->shard;
-    struct slice argv[3] = {name};
     if (!shard) return;
     shard->changes_all = false;
     struct feed_unit *unit = shard->feeds ? open_unit(shard, followers_of(shard->node)) : NULL;
-    if (!unit) return;
-    CHECK(argc <= 3);
-    for (int i = 1; i < argc; i++) argv[i] = ctx->argv[i];
-    feed_unit_say(unit, ctx->db, argv, argc);
+    if (unit) feed_unit_say(unit, ctx->db, argv, argc);
 }
 
 void followers_unit_ends(struct shard *shard)

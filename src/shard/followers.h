@@ -35,8 +35,8 @@ void followers_tell(struct shard *shard, const struct record *record);
 /* Before a command empties or swaps databases in all partitions, of which records say nothing to followers;
  * followers_repeat() comes after it. `shard` may be NULL. */
 void followers_begin_all(struct shard *shard);
-/* Followers get the command that has run as it is: under Redis's name, with its first words (3 at most). */
-void followers_repeat(const struct command_context *ctx, struct slice name, int argc);
+/* Followers get the command that has run, in these words. */
+void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc);
 /* shard->unfed; unit->unfed: see persist_suspend(). */
 void followers_suspend(struct shard *shard, struct session_unit *unit);
 void followers_resume(struct shard *shard, struct session_unit *unit);

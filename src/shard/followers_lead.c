@@ -10,7 +10,7 @@
 #define SECOND_US       1000000
 #define STOP_LOOK_US    5000
 #define WARNED_EVERY_US 60000000
-#define FLIGHT_BYTES    (12u << 20) /* sockets hold less: so much of what was sent may not have arrived */
+#define FLIGHT_BYTES    (12u << 20) /* of what was sent so much may be in sockets, and lost with them */
 #define MEMORY_LEAST    (16u << 20) /* of the backlog: who keeps up needs no disk */
 
 void followers_say(struct shard *shard, enum config_log level, const char *format, ...)

@@ -34,6 +34,12 @@ static void count_flushed(struct command_context *ctx, uint8_t db)
     if (is_lazy && ctx->shard) ctx->shard->stats.flushed_keys += keys_of(ctx, db);
 }
 
+/* Without ASYNC Redis 8 blocks its master's client, and copies everything anew if the link breaks then. */
+static void repeat_flush(const struct command_context *ctx, struct slice name)
+{
+    followers_repeat(ctx, (const struct slice[]){name, SLICE("ASYNC")}, 2);
+}
+
 void cmd_flushall(struct command_context *ctx)
 {
     if (!flush_arguments_are_good(ctx)) return;
@@ -42,7 +48,7 @@ void cmd_flushall(struct command_context *ctx)
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < ctx->partitions[p]->databases; db++)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
-    followers_repeat(ctx, SLICE("FLUSHALL"), 1);
+    repeat_flush(ctx, SLICE("FLUSHALL"));
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
     reply_ok(ctx->reply);
 }
@@ -53,7 +59,7 @@ void cmd_flushdb(struct command_context *ctx)
     count_flushed(ctx, ctx->db);
     followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++) mutate_flush(ctx->partitions[p], ctx->db);
-    followers_repeat(ctx, SLICE("FLUSHDB"), 1);
+    repeat_flush(ctx, SLICE("FLUSHDB"));
     reply_ok(ctx->reply);
 }
 
@@ -79,7 +85,7 @@ void cmd_swapdb(struct command_context *ctx)
     followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         mutate_swap_databases(ctx->partitions[p], (uint8_t)a, (uint8_t)b);
-    followers_repeat(ctx, SLICE("SWAPDB"), 3);
+    followers_repeat(ctx, (const struct slice[]){SLICE("SWAPDB"), ctx->argv[1], ctx->argv[2]}, 3);
     ctx->env->stats.dirty++;
     reply_ok(ctx->reply);
 }

@@ -15,8 +15,10 @@ static void publish(struct command_context *ctx, enum topic_kind kind)
     int64_t receivers = pubsub_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
     if (UNLIKELY(ctx->shard->tells) && receivers >= 0)
         peers_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
-    if (UNLIKELY(ctx->shard->feeds) && receivers >= 0)
-        followers_repeat(ctx, kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH"), 3);
+    if (UNLIKELY(ctx->shard->feeds) && receivers >= 0) {
+        struct slice name = kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH");
+        followers_repeat(ctx, (const struct slice[]){name, ctx->argv[1], ctx->argv[2]}, 3);
+    }
     if (receivers < 0)
         command_out_of_memory(ctx);
     else

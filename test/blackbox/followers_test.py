@@ -451,8 +451,8 @@ def the_stream_and_what_is_shown_of_it(t):
     again.offset = changed
     again.hears('REPLCONF GETACK *')
     two = Listener(master)
-    c('DEL', 'c')
-    two.hears('SELECT 3', 'DEL c')
+    c('FLUSHDB')
+    two.hears('SELECT 3', 'FLUSHDB ASYNC')
     offset = two.offset
     for history, at in ((one.history, offset + 2), (one.history, 0), (one.history, -2 ** 63), (b'0' * 40, 1)):
         equal(Listener(master, history, at).answer[0], b'+FULLRESYNC')
