@@ -180,10 +180,10 @@ def followed(specs, options):
         return (server.cpu_ns() - before) / SETS
 
     for spec in specs:
-        with Server(spec) as server, Server(redis) as replica:
+        with Server(spec) as plain, Server(spec) as server, Server(redis) as replica:
             server.ask('CONFIG', 'SET', 'repl-diskless-sync-delay', '0')
-            server.load(*SET, '--requests', 0, '--preload=string')
-            plain = statistics.median(ns(server) for _ in range(options.rounds))
+            for each in plain, server:
+                each.load(*SET, '--requests', 0, '--preload=string')
             longest_us, began = 0, time.monotonic()
             with more_memory(server) as mb:
                 replica.ask('REPLICAOF', '127.0.0.1', str(server.port))
@@ -191,10 +191,11 @@ def followed(specs, options):
                     run = server.load(*SET, '--open-rate', 20000, '--warmup', 0, '--duration', 0.25)['run']
                     longest_us = max(longest_us, run['latency_us']['max'])
             took_s = time.monotonic() - began
-            more = statistics.median(ns(server) for _ in range(options.rounds)) - plain
+            pairs = [(ns(plain), ns(server)) for _ in range(options.rounds)]
             print('followed %-8s copied in %.1f s, %3.0f MB more than %3.0f, longest answer %4.1f ms   '
-                  'SET %4.0f ns, the replica %+4.0f ns' % (spec.name, took_s, mb[1] - mb[0], mb[0], longest_us / 1000,
-                                                          plain, more), flush=True)
+                  'SET %4.0f ns, the replica %+4.0f ns' % (
+                      spec.name, took_s, mb[1] - mb[0], mb[0], longest_us / 1000,
+                      statistics.median(a for a, _ in pairs), statistics.median(b - a for a, b in pairs)), flush=True)
 
 
 def load(specs, options):

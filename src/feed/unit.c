@@ -301,7 +301,7 @@ static void insert_element(const struct change *c)
     set_element(c, index + 1, list_get(list, (uint32_t)index + 1));
 }
 
-/* One LREM takes out all that a peer's LREM has marked, run by run: as long as it goes on in one direction. */
+/* One LREM takes out all that a peer's LREM has marked, run by run, while it keeps its direction. */
 static void mark_elements(const struct change *c, int64_t index, int64_t count)
 {
     struct feed_unit *unit = c->unit;

@@ -169,9 +169,9 @@ def is_one_moment(server):
 
 # ---------------------------------------------------------------- real followers
 
-def migrate(t, peers, has_field_deadlines):
+def migrate(t, peers, has_field_deadlines, *args):
     """From the first byte to the switch, with lines that break and shards that come and go."""
-    master = t.start()
+    master = t.start(args=args)
     fill_large(master.conn())
     if has_field_deadlines:
         master.conn()('HEXPIRE', 'hash', 9000, 'FIELDS', 2, 1, 2)
@@ -200,7 +200,7 @@ def migrate(t, peers, has_field_deadlines):
 
 @suite.test
 def redis_7_follows(t):
-    migrate(t, ['redis7'], False)
+    migrate(t, ['redis7'], False, '--io', 'epoll', '--appendonly', 'yes')
 
 
 @suite.test
@@ -351,7 +351,8 @@ def redis_cli_gets_a_snapshot_of_one_moment(t):
     churner = Churner(master, SEED)
     for _ in range(3):
         churner.write(100)
-        subprocess.run([tool + 'cli', '-p', str(master.port), '--rdb', path], check=True, capture_output=True, timeout=60)
+        subprocess.run([tool + 'cli', '-p', str(master.port), '--rdb', path], check=True, capture_output=True,
+                       timeout=60)
         true(b'Checksum OK' in subprocess.check_output([tool + 'check-rdb', path]), 'the file is good')
         loader.conn()('DEBUG', 'RELOAD', 'NOSAVE')
         is_one_moment(loader)
@@ -427,8 +428,8 @@ def the_stream_and_what_is_shown_of_it(t):
     one = Listener(master)
     equal(one.snapshot[:9], b'REDIS0010')
     c.pipeline([('RPUSH', 'l', 'a', 'b'), ('SELECT', 3), ('MSET', 'a', 1, 'b', 2), ('INCR', 'a'), ('GET', 'a'),
-                ('MULTI',), ('MOVE', 'b', 12), ('SELECT', 0), ('LREM', 'l', 0, 'a'), ('SELECT', 3), ('RENAME', 'a', 'c'),
-                ('EXEC',), ('PUBLISH', 'news', 'x')])
+                ('MULTI',), ('MOVE', 'b', 12), ('SELECT', 0), ('LREM', 'l', 0, 'a'), ('SELECT', 3),
+                ('RENAME', 'a', 'c'), ('EXEC',), ('PUBLISH', 'news', 'x')])
     one.hears('SELECT 0', 'RPUSH l a b', 'MULTI', 'SELECT 3', 'SET a 1', 'SET b 2', 'EXEC', 'SET a 2',
               'MULTI', 'MOVE b 12', 'SELECT 0', 'LREM l 0 a', 'SELECT 3', 'RENAME a c', 'EXEC', 'PUBLISH news x')
     changed = one.offset
