@@ -83,6 +83,8 @@ def same_answers_to_every_value(t):
             if got != wanted or now_a != now_b:
                 problems.append('%s %r: %r -> %r, Redis: %r -> %r' % (name, value, got, now_b, wanted, now_a))
                 b.call('CONFIG', 'SET', name, now_a)
+    for c in (a, b):
+        c('CONFIG', 'SET', 'min-replicas-to-write', 0)  # the next tests write
     true(not problems, '%d of %d differ:\n' % (len(problems), compared) + '\n'.join(problems[:40]))
     true(refused < compared // 20 and compared > 10000, '%d compared, %d refused' % (compared, refused))
 
