@@ -76,7 +76,7 @@ static void complain(struct archive *a)
         archive_say(a, CONFIG_LOG_WARNING, "NOTHING OF THIS NODE REACHES THE ARCHIVE ANY MORE: %s", a->why);
     else if (is_failing)
         archive_say(a, CONFIG_LOG_WARNING, "The archive's bucket fails, and %s: %s",
-                    archive_start(a) == ARCHIVE_START_WAITS ? "the start waits for it"
+                    archive_start(a) == ARCHIVE_START_WAITS ? "it is tried again"
                                                             : "the log waits on the disk",
                     stats->error);
     else
@@ -155,8 +155,9 @@ void archive_hear(struct archive *archive)
     if (atomic_load(&archive->listens) && atomic_exchange(&archive->listens, false)) io_wake(archive->io);
 }
 
-void archive_stop(struct archive *archive)
+void archive_stop(struct archive *archive, bool is_loaded)
 {
+    atomic_store(&archive->abandons, !is_loaded);
     atomic_store(&archive->stop, true);
     io_wake(archive->io);
 }
@@ -199,8 +200,7 @@ static void watch(struct archive *a)
 {
     a->watched_us = a->now_us;
     if (a->has_data && a->now_us >= a->began_us + START_US) archive_decide(a, ARCHIVE_START_GOES_ON);
-    if (!a->log) return;
-    ship_watch(a);
+    if (a->log) ship_watch(a);
     complain(a);
 }
 
@@ -242,6 +242,7 @@ bool archive_get_up(struct archive *a, int64_t until_us)
         task->file_result = completions[i].result;
     }
     take_answers(a);
+    if (!a->quits && atomic_load(&a->abandons)) quit(a);
     a->looks_again = false;
     task_go_on(&a->imager);
     task_go_on(&a->main);
@@ -280,6 +281,7 @@ static bool read_settings(struct archive *a, const struct config *config, char e
     s->is_read_only = config->archive_read_only;
     s->takes_over = config->archive_take_over;
     s->repairs = config->repair;
+    s->imports = config->import_file.len > 0;
     if (config->restore_at.len &&
         !(moment_read(config->restore_at.ptr, &s->restore_ms) && s->restore_ms > 0)) {
         snprintf(error, ARCHIVE_SENTENCE_MAX,

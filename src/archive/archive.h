@@ -77,8 +77,9 @@ enum archive_start {
 enum archive_start archive_start(const struct archive *archive);
 /* The log has changed something that it shows. */
 void archive_hear(struct archive *archive);
-/* It ships what is left when the log has ended, unless the bucket keeps it waiting, and ends. */
-void archive_stop(struct archive *archive);
+/* It ships what is left when the log has ended, unless the bucket keeps it waiting, and ends.
+ * Not `is_loaded`: it ends at once. Before the log is told to stop. */
+void archive_stop(struct archive *archive, bool is_loaded);
 
 enum archive_state {
     ARCHIVE_LOOKS, /* what the bucket has */

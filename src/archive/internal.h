@@ -69,7 +69,7 @@ struct sweep_mark {
 
 struct archive {
     _Atomic int start; /* enum archive_start */
-    _Atomic bool stop, listens;
+    _Atomic bool stop, abandons, listens;
     _Atomic uint64_t notice[NOTICE_WORDS(struct archive_report)];
 
     struct io *io;
@@ -82,7 +82,7 @@ struct archive {
         int64_t restore_ms; /* 0: the newest state */
         unsigned keep_images;
         uint64_t image_after, backlog_bytes, object_bytes;
-        bool is_read_only, takes_over, repairs;
+        bool is_read_only, takes_over, repairs, imports;
     } settings;
     bool has_data;
     uint64_t found_number; /* of the last block in the folder, at the start */
@@ -123,15 +123,17 @@ struct archive {
     uint64_t played;        /* their file's bytes from here on */
 
     /* ship.c */
-    uint16_t life;      /* archive_standing.life, of all that is shipped */
-    bool follows;       /* the walk is on the log, and its chain goes on */
-    bool is_overrun;    /* the log is not kept for it any more */
-    bool is_shipped;    /* all that was changed before the last round */
-    uint64_t least;     /* a chain cannot begin with an older image than this */
-    int64_t asked_us;   /* for an image */
-    int64_t merged_us;  /* since then `recent` grows */
-    int64_t checked_us; /* then nobody had deleted what it has shipped */
-    int64_t aged_us;    /* then it has looked whether an image is too old */
+    uint16_t life;             /* archive_standing.life, of all that is shipped */
+    bool follows;              /* the walk is on the log, and its chain goes on */
+    bool is_overrun;           /* the log is not kept for it any more */
+    bool is_shipped;           /* all that was changed before the last round */
+    uint64_t least;            /* a chain cannot begin with an older image than this */
+    int64_t asked_us;          /* for an image */
+    int64_t merged_us;         /* since then `recent` grows */
+    int64_t checked_us;        /* then nobody had deleted what it has shipped */
+    uint64_t checked_failures; /* of requests, by then: one more is a reason to look again */
+    int log_error;             /* that it has told of */
+    int64_t aged_us;           /* then it has looked whether an image is too old */
     struct upload upload;
 
     struct sweep_mark mark; /* sweep.c */

@@ -222,6 +222,9 @@ static bool may_write(struct archive *a)
     const struct ticket *own = tickets_find(&a->tickets, head->ticket);
     if (!a->stored.number || a->settings.takes_over || (own && head->reached <= own->end)) return true;
     a->report.state = ARCHIVE_FENCED;
+    if (a->settings.imports)
+        return archive_fail(
+            a, "it has data. To make what is imported its newest state, add `--archive-take-over yes`");
     return archive_fail(a,
                         "it was written last (at %s) %s. To restore from it, move %.300s away; to make this "
                         "node's data its newest state, start with `--archive-take-over yes`",
@@ -380,6 +383,8 @@ bool lead_run(struct archive *a)
     if (!a->has_data && !fill_folder(a)) return false;
     if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->settings.is_read_only) {
+        if (a->has_data)
+            archive_say(a, CONFIG_LOG_NOTICE, "Nothing is restored: this node has data of its own");
         a->report.state = ARCHIVE_READ_ONLY;
         return true;
     }

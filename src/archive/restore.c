@@ -102,13 +102,12 @@ static bool fetch_files(struct archive *a, const struct manifest_image *image)
     return true;
 }
 
-/* From now on the archive is this folder's. A member that has lost the lease goes on without it. */
-static bool become_writer(struct archive *a)
+/* The folder has the last writer's ticket, too: manifests keep that until this node has loaded the data. */
+static bool store_tickets(struct archive *a)
 {
     if (a->settings.is_read_only) return true;
-    a->next.head.ticket = a->ticket;
-    a->next.head.reached = 0;
-    return lead_store_ticket(a) && (!a->self.term || lead_commit(a) || (a->host.standing && !a->quits));
+    a->tickets = (struct tickets){1, {{a->stored.head.ticket, a->stored.head.reached}}};
+    return lead_store_ticket(a);
 }
 
 /* Between the end of a chain and the next one's image. */
@@ -152,7 +151,7 @@ bool restore_run(struct archive *a)
                 (double)a->report.restore_bytes / 1e6, moment_write(image.from_ms, text));
     bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
     task_close(&a->main);
-    if (!is_here || !become_writer(a) || !name_image(a, &image)) return false;
+    if (!is_here || !store_tickets(a) || !name_image(a, &image)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
     archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
                 (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));

@@ -378,7 +378,9 @@ static bool check_bucket(struct archive *a)
     struct manifest *next = &a->next;
     char name[BUCKET_NAME_MAX];
     bool is_witnessed, has_image = !next->head.image_count;
-    if (a->now_us < a->checked_us + a->settings.grace_us / 2) return true;
+    uint64_t failures = bucket_stats(a->bucket)->failures;
+    if (a->now_us < a->checked_us + a->settings.grace_us / 2 && failures == a->checked_failures) return true;
+    a->checked_failures = failures;
     a->checked_us = a->now_us;
     if (!lead_is_witnessed(&a->main, &is_witnessed) || (!is_witnessed && !lead_outlive(a))) return false;
     a->witness = a->stored.number;
@@ -405,6 +407,13 @@ static enum round ship_round(struct archive *a, bool *is_first)
     int64_t began_us = a->now_us, began_ms = archive_time_ms(a);
     a->is_shipped = false;
     uint64_t epoch = await_sync(a);
+    int error = atomic_load(&a->log->error);
+    if (error && error != a->log_error) {
+        archive_fail(a, "The archive stands still while the log in %.500s fails: %s", a->folder,
+                     strerror(-error));
+        archive_warn(a);
+    }
+    a->log_error = error;
     log_view(a->log, &view);
     if (a->host.standing) { /* after the view: all in it is of this life, and whole */
         struct archive_standing standing = a->host.standing(a->host.context);
@@ -416,7 +425,11 @@ static enum round ship_round(struct archive *a, bool *is_first)
         a->next.head.flags = a->life && standing.is_aside ? MANIFEST_ASIDE : 0;
     }
     if (*is_first && a->host.standing && !epoch) view.number = 0;
-    if (view.number && *is_first) resume_chain(a, &view);
+    if (view.number && *is_first) {
+        if (a->next.head.ticket != a->ticket) a->next.head.reached = 0;
+        a->next.head.ticket = a->ticket; /* what it has restored is loaded */
+        resume_chain(a, &view);
+    }
     *is_first &= !view.number;
     if (MUTANT(covered_too_early) && manifest_is_based(&a->stored)) report->covered_epoch = epoch;
     if (!check_bucket(a) || (view.number && !follow(a, &view)) || !commit(a)) return ROUND_FAILED;

@@ -269,7 +269,7 @@ static const char *apply(struct log_replay *replay, struct applier *applier, con
     case APPLY_NO_MEMORY: return "out of memory";
     case APPLY_CORRUPT: break;
     }
-    return "a change that cannot be made";
+    return "a change that cannot be made (or `databases` was larger)";
 }
 
 static bool grow(void **array, size_t *capacity, size_t wanted, size_t size)

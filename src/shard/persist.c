@@ -11,6 +11,7 @@
 #include "log/save.h"
 #include "session/waiter.h"
 #include "shard/backup.h"
+#include "shard/load.h"
 #include "shard/followers.h"
 #include "shard/peers.h"
 #include "shard/take.h"
@@ -449,10 +450,9 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
 void persist_stop(struct node *node)
 {
     if (!node->log) return;
+    if (node->archive) archive_stop(node->archive, !load_is_under_way(node));
     atomic_store(&node->log->stop, true);
     log_wake(node->log);
-    if (atomic_load(&node->loading.is_held)) atomic_store(&node->log->has_ended, true); /* it never ran */
-    if (node->archive) archive_stop(node->archive);
     node->host.log_join(node->host.context, node->log);
     if (node->archive) node->host.archive_join(node->host.context, node->archive);
 }

@@ -486,6 +486,10 @@ def the_writer_goes_on_after_a_restore_that_has_failed(t):
     shipped(s)
     write(s)
     shipped(s)
+    s.conn().pipeline([('SELECT', 3), ('SET', 'a', 1)])
+    shipped(s)
+    refuses(bucket.node('--databases', 2, start=False), '`databases`')
+    s.restart()
     write(s, 5)
     want = shipped(s)
     flip(max(bucket.objects('manifest'), key=os.path.getsize))
@@ -523,6 +527,7 @@ def a_log_that_begins_anew_is_followed(t):
     resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (100000, -1))
     wait_until(lambda: write(s) or s.info()['aof_last_write_status'] == 'err', 10, 'the log fails')
     equal(s.conn()('SET', 'unlogged', 1), b'OK')
+    wait_until(lambda: b'stands still while the log' in s.log(), 10, 'the archive says why it lags')
     resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (-1, -1))
     equal(shipped(s), bucket.digest())
     equal(field(s, 'images'), '2')
@@ -545,15 +550,21 @@ def what_a_master_gives_is_archived(t):
 
 @suite.test
 def a_bucket_that_was_emptied_fills_again(t):
-    bucket = Bucket(t, '--archive-grace', '300ms')
+    """A request that fails makes it look at once."""
+    bucket = Bucket(t)
     s = bucket.node()
     write(s)
     shipped(s)
-    for path in bucket.objects('*'):
-        os.remove(path)
+    bucket.leave()
+    write(s)
+    wait_until(lambda: field(s, 'last_error'), 10, 'a request fails')
+    os.mkdir(bucket.path)
     wait_until(lambda: b'Somebody has deleted' in s.log(), 10, 'it notices')
     equal(shipped(s), bucket.digest())
+    s.args += ['--archive-grace', '100ms']
+    s.restart()
     wait_until(lambda: field(s, 'images') == '1', 10, 'the manifest names only what is there')
+    s.stop()
     equal(bucket.verify()[0], 0)
 
 
@@ -649,7 +660,7 @@ def one_member_archives_and_a_cluster_is_restored(t):
     equal(bucket.verify()[0], 0)
 
 
-@suite.test
+@slow
 def members_that_have_their_disks_and_one_that_restores(t):
     """All end at once, and the bucket is behind; nothing counts twice, and nothing is lost."""
     bucket = Bucket(t, '--archive-lease', '300ms', '--appendonly', 'yes', '--appendfsync', 'always')
