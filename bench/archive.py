@@ -47,8 +47,8 @@ def send(server, pairs):
 
 
 def info(server):
-    lines = server.ask('INFO', 'archive').split('\r\n')
-    return {name[len('archive_'):]: int(value) for name, _, value in (x.partition(':') for x in lines) if value.isdigit()}
+    fields = (line.partition(':') for line in server.ask('INFO', 'archive').split('\r\n'))
+    return {name[len('archive_'):]: int(value) for name, _, value in fields if value.isdigit()}
 
 
 def wait_shipped(server):
@@ -84,13 +84,14 @@ def lag(options):
         10 * len(written) / options.seconds, lags[len(lags) // 2], lags[len(lags) * 99 // 100], lags[-1], puts / took,
         sent / options.seconds / 1000))
     week_gb = kept / options.seconds * 7 * 86400 / 1e9
-    print('lag      a month: $%.2f for PUTs, $%.2f for the %.0f GB of a week\'s log; %.2f bytes for each one changed' % (
+    print('lag      a month: $%.2f for PUTs, $%.2f for the %.0f GB of a week\'s log; %.2f bytes a byte changed' % (
         puts / took * MONTH_S * PUT_DOLLARS, week_gb * GB_MONTH_DOLLARS, week_gb, kept / changed))
 
 
 def size(options):
     rng = random.Random(1)
-    for name, value in (('JSON of 150 bytes', lambda: json_value(rng, 150)), ('JSON of 1 KB', lambda: json_value(rng, 1000)),
+    for name, value in (('JSON of 150 bytes', lambda: json_value(rng, 150)),
+                        ('JSON of 1 KB', lambda: json_value(rng, 1000)),
                         ('chance, 64 bytes', lambda: rng.randbytes(64)), ('chance, 1 KB', lambda: rng.randbytes(1000))):
         with archived(options) as spec, Server(spec) as server:
             before = wait_shipped(server)

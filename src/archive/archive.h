@@ -1,4 +1,4 @@
-/* archive: the actor that keeps the node's log and images in a bucket, and gets them back: one thread, one io.
+/* archive: the actor that keeps the log and its images in a bucket, and gets them back: one thread, one io.
  *
  *   shards ──▶ log ──▶ files in weft-data ── ship.c ──▶ bucket ── restore.c ──▶ files in weft-data ──▶ load
  *
@@ -14,7 +14,7 @@
  *  A4 A node without data serves only when the bucket has answered. A node with data writes only into an
  *     archive that is empty, or was written last from its own folder (in a cluster: by a member).
  *  A5 A restore names its image last, and without one a folder holds no data.
- *  A6 An object is deleted when it has been of no use for archive-grace, by a writer of its term or a later one.
+ *  A6 An object goes when it has been of no use for archive-grace, by a writer of its term or a later one.
  *
  * Memory: three objects (archive-object-size) while it ships, ARCHIVE_WINDOW more while it reads.
  * Threading: what is declared here says who may call it; the rest is the actor's.
@@ -50,8 +50,8 @@ struct archive_host {
 
 struct archive;
 
-/* Before any actor runs. `found`: where the log ends that the node will load; NULL: it has no data. `log` NULL:
- * it only verifies the archive, and ends. NULL with a sentence: no memory, or the configuration is wrong. */
+/* Before any actor runs. `found`: where the log ends that the node will load; NULL: it has no data.
+ * `log` NULL: it only verifies the archive, and ends. NULL with a sentence: no memory, or a wrong setting. */
 struct archive *archive_create(const struct archive_host *host, struct io *io, const struct config *config,
                                struct log *log, const struct log_place *found,
                                char error[ARCHIVE_SENTENCE_MAX]);

@@ -188,7 +188,7 @@ bool lead_commit(struct archive *a);
 bool lead_keep(struct archive *a);
 /* Before the folder's data depends on it; tries until that works. */
 bool lead_store_ticket(struct archive *a);
-/* Is the bucket still the one that it has written? Somebody may have emptied it, or put an older copy back. */
+/* Is the bucket still the one that it has written? Somebody may have emptied it, or put a copy back. */
 bool lead_is_witnessed(struct task *task, bool *is_witnessed);
 /* It is not. True: nobody else has begun there, and it stays the writer. */
 bool lead_outlive(struct archive *a);

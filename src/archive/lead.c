@@ -187,7 +187,7 @@ bool lead_store_ticket(struct archive *a)
     return true;
 }
 
-/* Right after a look. Who `restores` leaves the ticket to the last writer's folder until he has the data, too.
+/* Right after a look. Who `restores` leaves the ticket to the last writer's folder until he has loaded.
  * False, and ARCHIVE_FENCED: somebody was quicker. */
 static bool claim(struct archive *a, bool restores)
 {

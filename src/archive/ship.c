@@ -372,7 +372,7 @@ static bool follow(struct archive *a, const struct log_view *view)
 }
 
 /* Somebody may have emptied the bucket, or given it a rule that lets objects expire, the oldest first. The
- * newest image stays in the manifest until there is another one: a node must not take the archive for empty. */
+ * newest image stays in the manifest until there is another one: nobody may take the archive for empty. */
 static bool check_bucket(struct archive *a)
 {
     struct manifest *next = &a->next;

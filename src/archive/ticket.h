@@ -1,7 +1,7 @@
 /* ticket: what a folder knows of the processes that have written an archive from it.
  *
  * Each of them draws a ticket, which its manifests carry. The next start in that folder, with an archive or
- * without, notes at which block the log has ended. So the folder has all that a manifest was made of if it has
+ * without, notes at which block the log has ended. So a folder has all that a manifest was made of if it has
  * its ticket, and that has ended no sooner than the manifest has `reached`. A copy of the folder lacks later
  * tickets, and ends the one that it was taken under too soon, whatever is written to it afterwards.
  *
@@ -22,7 +22,7 @@ struct tickets {
     } of[TICKETS_MAX]; /* the oldest first */
 };
 
-/* At a start, before the log goes on from block `end` (0: there is no data, and they are void): reads them, and
+/* At a start, before the log goes on from block `end` (0: no data, and they are void): reads them, and
  * ends the open one. 0, or -errno: `out` has what could be read. */
 int tickets_end(struct io *io, const char *folder, uint64_t end, struct tickets *out);
 /* NULL: the folder has no such ticket. */

@@ -232,19 +232,19 @@ static void wrote(struct log *log, int64_t result)
 
 /* Memory that the next bytes can use: new pages cost more than writing to them. Under "always" old segments
  * stay, as they are written to again: a write into a part of a page that is not there has to read it. */
-void log_forget_read(const struct log *log, struct io_file *segment, uint64_t from, uint64_t to)
+uint64_t log_forget_read(const struct log *log, struct io_file *segment, uint64_t from, uint64_t to)
 {
     from -= from % FORGET_BYTES;
     to -= to % FORGET_BYTES;
-    if (from < to && atomic_load(&log->fsync) != CONFIG_FSYNC_ALWAYS)
-        io_file_forget(segment, from, to - from);
+    if (to <= from || atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS) return from;
+    io_file_forget(segment, from, to - from);
+    return to;
 }
 
 static void forget_synced(struct log *log)
 {
-    if (atomic_load(&log->kept_from) != LOG_KEEPS_NOTHING) return;
-    log_forget_read(log, log->segment.file, log->forgotten, log->segment.bytes);
-    log->forgotten = log->segment.bytes;
+    if (atomic_load(&log->kept_from) == LOG_KEEPS_NOTHING)
+        log->forgotten = log_forget_read(log, log->segment.file, log->forgotten, log->segment.bytes);
 }
 
 static void synced(struct log *log, int64_t result)

@@ -216,8 +216,9 @@ static inline void log_view(const struct log *log, struct log_view *out)
 {
     notice_read(log->view, out, sizeof *out);
 }
-/* While segments are kept, the system keeps them in memory until their reader says that he has these bytes. */
-void log_forget_read(const struct log *log, struct io_file *segment, uint64_t from, uint64_t to);
+/* While segments are kept, the system has them in memory until their reader says that he has these bytes.
+ * Returns how far they are given back. */
+uint64_t log_forget_read(const struct log *log, struct io_file *segment, uint64_t from, uint64_t to);
 
 /* ---- for shards ---- */
 /* All that has been changed until now becomes durable soon, if the log is woken: up to the returned epoch. */

@@ -23,7 +23,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
 bool persist_find_restored(struct node *node, const struct config *config, char reason[LOG_REASON_MAX]);
 void persist_stop(struct node *node);  /* the shards have ended: what they have changed becomes durable */
 void persist_close(struct node *node); /* no actor runs any more */
-/* Is every change logged? An archive is made of the log, so it has one written, too, which promises nothing. */
+/* Is every change logged? An archive is made of the log, so it has one written, which promises nothing. */
 static inline bool persist_logs(const struct config *config)
 {
     return config->appendonly || config->archive_url.len;

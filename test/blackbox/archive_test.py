@@ -600,7 +600,7 @@ def a_restore_that_was_broken_off_is_no_data(t):
     os.rename(pack, pack + '.away')
     os.mkdir(pack)      # it cannot be read for now
     data, s = bucket.objects('data'), spawn(bucket.node(start=False))
-    wait_until(lambda: 40 < float(s.info()['loading_loaded_perc']) < 50, 10, 'nearly all is fetched, and nothing loaded')
+    wait_until(lambda: 40 < float(s.info()['loading_loaded_perc']) < 50, 10, 'nearly all is fetched, none loaded')
     equal((field(s, 'state'), field(s, 'shipped_bytes'), bucket.objects('data')), ('restoring', '0', data))
     true(int(s.info()['loading_eta_seconds']) >= 0 and s.conn().call('GET', 'a')[1].startswith(b'LOADING'), 'it loads')
     s.kill()
