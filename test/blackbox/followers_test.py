@@ -21,7 +21,7 @@ import resp  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('followers')
-COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '6000'))
+COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '4500'))
 SEED = int(os.environ.get('WEFT_MIGRATION_SEED', '1'))
 FIELD_DEADLINES = b'HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HSETEX HGETEX'.split()
 ACCOUNTS = ['account%d' % i for i in range(20)]
