@@ -259,14 +259,16 @@ static struct slice counter_of(const struct told_head *told)
 }
 
 /* Is `next` one more increment of the integer that `last` has counted up to `total`? Then both are told as
- * one: nobody has got the first without the second. */
+ * one: nobody has got the first without the second. Not up and down: where it is merged, a counter may
+ * saturate in between. */
 static bool join(const struct told_head *last, const struct told_head *next, int64_t *total)
 {
     int64_t both;
     bool is_more = next->amount_at && next->follows && next->op == last->op &&
                    next->keyspace == last->keyspace && slice_equal(counter_of(next), counter_of(last)) &&
                    has_same_seen(next, last);
-    if (!is_more || __builtin_add_overflow(*total, amount_in(next), &both)) return false;
+    if (!is_more || (*total < 0) != (amount_in(next) < 0)) return false;
+    if (__builtin_add_overflow(*total, amount_in(next), &both)) return false;
     *total = both;
     return true;
 }

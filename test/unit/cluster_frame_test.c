@@ -209,8 +209,8 @@ static void test_damaged(void **state)
     release(story);
 }
 
-/* Increments of one integer in a row are told as their sum; what is in between, or another field, keeps
- * them apart. */
+/* Increments of one integer in a row are told as their sum; what is in between, another field or
+ * another sign keeps them apart. */
 static void test_sums(void **state)
 {
     static const struct {
@@ -218,8 +218,8 @@ static void test_sums(void **state)
         int64_t amount;
     } told[] = {{"n", NULL, 2}, {"n", NULL, 3}, {"n", NULL, -1}, {"m", NULL, 7},       {"n", NULL, 5},
                 {"h", "a", 1},  {"h", "a", 1},  {"h", "b", 1},   {"h", "b", INT64_MAX}},
-      expected[] = {{"n", NULL, 4}, {"m", NULL, 7}, {"n", NULL, 5},
-                    {"h", "a", 2},  {"h", "b", 1},  {"h", "b", INT64_MAX}};
+      expected[] = {{"n", NULL, 5}, {"n", NULL, -1}, {"m", NULL, 7},       {"n", NULL, 5},
+                    {"h", "a", 2},  {"h", "b", 1},   {"h", "b", INT64_MAX}};
     struct log_epochs *epochs = aligned_alloc(64, (sizeof *epochs + 63) & ~(size_t)63);
     struct log_lane lane = {0};
     struct frame_sorter sorter = {0};
