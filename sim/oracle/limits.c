@@ -31,7 +31,7 @@
 static bool counts_are_fresh(const struct plan *plan)
 {
     static const enum process_fault late[] = {FAULT_PAUSE, FAULT_PAUSE_LONG, FAULT_SLOW_CORE, FAULT_STARVE,
-                                              FAULT_RESHARD};
+                                              FAULT_RESHARD, FAULT_RIVAL /* it may pause the node */};
     for (size_t i = 0; i < ARRAY_LEN(late); i++)
         if (plan->process_rate[late[i]]) return false;
     return true;

@@ -1,5 +1,5 @@
-/* What is common to talking with S3 and with those who give out its credentials: variables and profiles, whom to
- * trust, values in XML and JSON, and signatures (version 4). The thread of the io.
+/* What is common to talking with S3 and with those who give out its credentials: variables and profiles, whom
+ * to trust, values in XML and JSON, and signatures (version 4). The thread of the io.
  * Tests: test/unit/aws_test.c, test/fuzz/bucket_fuzz.c. */
 #ifndef WEFT_BUCKET_AWS_H
 #define WEFT_BUCKET_AWS_H
@@ -34,8 +34,8 @@ int64_t aws_now_s(const struct aws *aws);
 
 /* What stands between the first <tag> and </tag>; `*text` becomes what is behind. False: there is none. */
 bool aws_xml_next(struct slice *text, const char *tag, struct slice *within);
-/* The same as a string, and the string that a flat JSON object has under a name. False, and "": there is none,
- * or it does not fit. */
+/* The same as a string, and the string that a flat JSON object has under a name. False, and "": there is
+ * none, or it does not fit. */
 bool aws_xml(struct slice text, const char *tag, char *value, size_t room);
 bool aws_json(struct slice text, const char *name, char *value, size_t room);
 

@@ -14,7 +14,8 @@
  *     nor what it points to may change. BUCKET_AT_ONCE run at a time, the others wait in their order.
  *  2. A put is atomic, and durable when it is BUCKET_DONE. Gets see it from then on.
  *  3. What may pass is tried again, with growing pauses and jitter, for `patience_us`.
- *  4. A put or a delete that was tried may take effect *later*, whatever the outcome was: a try that was given
+ *  4. A put or a delete that was tried may take effect *later*, whatever the outcome was: a try that was
+ * given
  *     up can still arrive. So a name is never used for other bytes, unless with `if_absent`, and an object
  *     that was deleted may come back.
  *  5. What a get brings is complete, but not checked: the caller has checksums, and asks again.

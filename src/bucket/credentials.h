@@ -6,8 +6,8 @@
  *  4. AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or _FULL_URI: asked of the container's agent
  *  5. the instance's metadata service, version 2
  *
- * They are fetched when they are wanted. When half of their time is over new ones are fetched beside their use,
- * so that no request waits and a source may fail for a while. Shares the io and the thread of the store.
+ * They are fetched when they are wanted. When half of their time is over new ones are fetched beside their
+ * use, so that no request waits and a source may fail for a while. Shares the io and the thread of the store.
  * Tests: test/unit/aws_test.c, sim_bucket_test.c. */
 #ifndef WEFT_BUCKET_CREDENTIALS_H
 #define WEFT_BUCKET_CREDENTIALS_H
@@ -15,7 +15,8 @@
 #include "bucket/aws.h"
 #include "http/client.h"
 
-/* All zeros, with `aws` and `http.io` set, is a new one. Its owner gives `http` its completions, and ends it. */
+/* All zeros, with `aws` and `http.io` set, is a new one. Its owner gives `http` its completions, and ends
+ * it. */
 struct credentials {
     struct aws *aws;
     struct http_client http;

@@ -3,9 +3,9 @@
  *     put   open .put-TIME-CHANCE ─▶ write, sync ─▶ close ─▶ rename ─────────────────────▶ sync the folder
  *                                                              └─ it exists ─▶ read it, compare ─┘
  *
- * The folder itself must be there, as a bucket must: if it lies within a volume that is not mounted, that is a
- * failure, not an empty archive. Folders within it are made. What a crash has left of a put is removed by a later
- * listing.
+ * The folder itself must be there, as a bucket must: if it lies within a volume that is not mounted, that is
+ * a failure, not an empty archive. Folders within it are made. What a crash has left of a put is removed by a
+ * later listing.
  * Looking at names blocks the owner's thread; contents are read and written beside it. */
 #include "bucket/store.h"
 #include "base/check.h"

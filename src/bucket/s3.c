@@ -1,13 +1,15 @@
 /* The store s3://bucket/prefix. Each slot has a connection; a try is one exchange, or a few.
  *
- * A put that is to happen only if the name is free rests on "If-None-Match: *" alone, which all stores that have
- * conditions get right. A refusal proves nothing: it may be our own earlier try that is there, or a rival who has
- * lost, too. So each object carries the hash of its bytes, and we look:
+ * A put that is to happen only if the name is free rests on "If-None-Match: *" alone, which all stores that
+ * have conditions get right. A refusal proves nothing: it may be our own earlier try that is there, or a
+ * rival who has lost, too. So each object carries the hash of its bytes, and we look:
  *
  *     LOOK_FIRST ── none ──▶ ASK ── 409, 412 ──▶ LOOK ── our hash: done;  another: exists;  none: try again
- *                             └──── 200 ───────▶ PROBE ── 412: the fence holds;  200: the store ignores conditions
+ *                             └──── 200 ───────▶ PROBE ── 412: the fence holds;  200: the store ignores
+ * conditions
  *
- * LOOK_FIRST is left out when the fence is known to hold, PROBE (the same put once more) when anything is known.
+ * LOOK_FIRST is left out when the fence is known to hold, PROBE (the same put once more) when anything is
+ * known.
  * A look is a GET of one byte: the answer to a HEAD would not say why it was refused. An object that has no
  * hash (a store may drop such fields) is fetched whole: COMPARE. */
 #include "bucket/credentials.h"

@@ -1,5 +1,5 @@
-/* Between the door (bucket.c), which queues requests and tries them again, and a store (folder.c, s3.c), which
- * makes one try at a time in each slot. Only src/bucket includes this. */
+/* Between the door (bucket.c), which queues requests and tries them again, and a store (folder.c, s3.c),
+ * which makes one try at a time in each slot. Only src/bucket includes this. */
 #ifndef WEFT_BUCKET_STORE_H
 #define WEFT_BUCKET_STORE_H
 

@@ -1,8 +1,8 @@
 /* See client.h.
  *
- * The connection and the exchange have a state each. An exchange that has ENDED is given out only when no send is
- * in flight, as that reads the caller's body. A server may answer before it has read all, and close: so a send
- * that fails ends nothing, what is received does. */
+ * The connection and the exchange have a state each. An exchange that has ENDED is given out only when no
+ * send is in flight, as that reads the caller's body. A server may answer before it has read all, and close:
+ * so a send that fails ends nothing, what is received does. */
 #include "http/client.h"
 #include "base/check.h"
 

@@ -20,7 +20,8 @@ void http_print(struct http_text *text, const char *format, ...) __attribute__((
 void http_escape(struct http_text *text, const char *from, const char *plain);
 /* The way back. False: it is malformed, has a NUL, or does not fit. */
 bool http_unescape(const char *from, size_t len, char *to, size_t room);
-/* Not empty, and neither blanks nor control characters nor any above 126: it may stand in a request's head. */
+/* Not empty, and neither blanks nor control characters nor any above 126: it may stand in a request's
+ * head. */
 bool http_is_word(const char *text);
 
 #define HTTP_HOST_MAX 256
@@ -36,8 +37,8 @@ struct http_url {
 bool http_url_parse(const char *text, struct http_url *url);
 void http_print_host(struct http_text *text, const struct http_url *url); /* as the field Host has it */
 
-/* "Sun, 06 Nov 1994 08:49:37 GMT" or "1994-11-06T08:49:37…" (UTC) as seconds since 1970; -1: it is neither, or
- * NULL. */
+/* "Sun, 06 Nov 1994 08:49:37 GMT" or "1994-11-06T08:49:37…" (UTC) as seconds since 1970; -1: it is neither,
+ * or NULL. */
 int64_t http_date_s(const char *text);
 
 #endif

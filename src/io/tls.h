@@ -36,8 +36,7 @@ struct tls_settings {
     const char *ciphers, *ciphersuites;
     enum tls_auth auth; /* must a client show a certificate? */
     bool prefer_server_ciphers, session_caching;
-    bool
-        checks_name; /* a client: tells the host that it connects to (SNI), which must be in the certificate */
+    bool checks_name; /* a client: tells its host (SNI), which must be in the certificate */
     int64_t session_cache_size, session_cache_timeout_s;
 };
 

@@ -37,8 +37,8 @@ def gateway():
 
 
 def node(t, url, *args, env=(), **how):
-    return t.start(args=['--archive-url', url, '--archive-interval', '100ms', *args], env={**gateway().env, **dict(env)},
-                   **how)
+    return t.start(args=['--archive-url', url, '--archive-interval', '100ms', *args],
+                   env={**gateway().env, **dict(env)}, **how)
 
 
 def contents(s):

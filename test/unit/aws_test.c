@@ -1,10 +1,10 @@
-/* The S3 store on the wire: signatures, addresses, every source of credentials, and answers that a store should
- * not give. What requests mean is in sim_bucket_test.c. */
+/* The S3 store on the wire: signatures, addresses, every source of credentials, and answers that a store
+ * should not give. What requests mean is in sim_bucket_test.c. */
 #include "web_suite.h"
 
 #include "bucket/s3_address.h"
 
-/* ---- signatures: the examples of "Signature Calculations for the Authorization Header" in S3's API reference ---- */
+/* ---- signatures: the examples in S3's API reference ---- */
 
 static void assert_signature(struct aws_request request, const char *body, const char *signature)
 {

@@ -1,5 +1,6 @@
-/* A server that says what a test tells it to, for clients of HTTP: it is ios[0] of a suite, and the client has
- * an io of its own. Answers are given in their order, one for each request, on whatever connection that comes.
+/* A server that says what a test tells it to, for clients of HTTP: it is ios[0] of a suite, and the client
+ * has an io of its own. Answers are given in their order, one for each request, on whatever connection that
+ * comes.
  */
 #ifndef WEFT_TEST_WEB_SUITE_H
 #define WEFT_TEST_WEB_SUITE_H
