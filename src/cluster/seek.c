@@ -181,7 +181,7 @@ static void miss_lives(struct cluster *c, bool founds)
         if (atomic_load(&c->nodes) >> node & 1) member_miss(&c->members, (uint16_t)(node * MEMBER_LIVES));
 }
 
-/* A newcomer has dropped frames: those behind them must not get in when it serves. False: not all are gone. */
+/* A newcomer has dropped frames: those behind them must not get in when it serves. False: some are left. */
 static bool drop_frames(struct cluster *c)
 {
     bool any = false;

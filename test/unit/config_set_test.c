@@ -205,10 +205,11 @@ static void refuses_what_it_cannot_keep(void **state)
     expect_refused(&config, "maxmemory-clients", "200%", "percentage argument must be less or equal to 100");
     expect(&config, "maxmemory-clients", "10%");
     expect_refused(&config, "appendonly", "maybe", "argument must be 'yes' or 'no'");
-    assert_string_equal(set(&config, "repl-backlog-size", "2mb"), "OK");
+    assert_string_equal(set(&config, "repl-diskless-sync-delay", "2"), "OK");
     assert_string_equal(notes,
-                        "repl-backlog-size has no effect here because this node replicates nothing yet\n");
-    expect(&config, "repl-backlog-size", "2097152");
+                        "repl-diskless-sync-delay has no effect here because a snapshot begins at once, "
+                        "and who comes before its cut gets it, too\n");
+    expect(&config, "repl-diskless-sync-delay", "2");
     config_free(&config);
 }
 
