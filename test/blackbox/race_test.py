@@ -103,7 +103,7 @@ def come_and_go(c, stop, server):
     return n
 
 
-def follow(c, stop, server):
+def be_replica(c, stop, server):
     """Replicas that copy, read a while, and go."""
     n = 0
     while not stop.is_set():
@@ -138,7 +138,7 @@ def everything_at_once(t):
 def everything_while_resharding(t):
     crowd = crowd_of(t.server)
     t.server.conn()('CONFIG', 'SET', 'repl-field-deadlines', 'yes')
-    crowd.add('follow', follow, t.server)
+    crowd.add('replica', be_replica, t.server)
     crowd.add('reshard', reshard)
     crowd.run(SECONDS)
 
