@@ -13,6 +13,7 @@
 #ifndef WEFT_CRDT_RECENT_H
 #define WEFT_CRDT_RECENT_H
 
+#include "base/check.h"
 #include "crdt/stamp.h"
 
 #define RECENT_WORDS 8 /* of a filter */
@@ -52,12 +53,12 @@ typedef void recent_visit(void *context, const struct recent_set *set);
 void recent_take_all(struct recent *recent, recent_visit *visit, void *context);
 
 /* These two also for who does not hold the partition: then they are hints. */
-static inline uint32_t recent_count(const struct recent *recent)
+RACES static inline uint32_t recent_count(const struct recent *recent)
 {
     return (uint32_t)__atomic_load_n(&recent->runs[RECENT_YOUNG].count, __ATOMIC_RELAXED) +
            __atomic_load_n(&recent->runs[RECENT_OLD].count, __ATOMIC_RELAXED);
 }
-static inline size_t recent_bytes(const struct recent *recent)
+RACES static inline size_t recent_bytes(const struct recent *recent)
 {
     return (size_t)__atomic_load_n(&recent->runs[RECENT_YOUNG].room, __ATOMIC_RELAXED) +
            __atomic_load_n(&recent->runs[RECENT_OLD].room, __ATOMIC_RELAXED);

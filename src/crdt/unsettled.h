@@ -191,11 +191,11 @@ struct crdt_cell *unsettled_settle(struct unsettled *u, uint64_t horizon);
 void unsettled_rest(struct unsettled *u, uint64_t time);
 /* These two also for who does not hold the partition: then they are hints. A key that is recent counts as
  * often as it was SET. */
-static inline size_t unsettled_bytes(const struct unsettled *u)
+RACES static inline size_t unsettled_bytes(const struct unsettled *u)
 {
     return __atomic_load_n(&u->slab.used_bytes, __ATOMIC_RELAXED) + recent_bytes(&u->recent);
 }
-static inline uint32_t unsettled_key_count(const struct unsettled *u)
+RACES static inline uint32_t unsettled_key_count(const struct unsettled *u)
 {
     return __atomic_load_n(&u->keys.count, __ATOMIC_RELAXED) + recent_count(&u->recent);
 }

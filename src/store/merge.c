@@ -1154,11 +1154,12 @@ void merge_settle(struct merge *m, uint64_t horizon)
     m->horizon = horizon;
     for (struct crdt_cell *rough; (rough = unsettled_settle(u, horizon));)
         if (!smooth(m, rough)) return;
-    if (m->flushes) note_drop(u, &m->flushes, is_settled, &horizon);
+    const struct crdt_note *oldest = note_first(u, m->flushes); /* while a peer is away there may be many */
+    if (oldest && is_settled(oldest, &horizon)) note_drop(u, &m->flushes, is_settled, &horizon);
     if (!m->flushes) unsettled_rest(u, horizon); /* they lie there, too */
 }
 
-bool merge_seems_settled(const struct merge *m)
+RACES bool merge_seems_settled(const struct merge *m)
 {
     return unsettled_key_count(&m->unsettled) == 0 && __atomic_load_n(&m->flushes, __ATOMIC_RELAXED) == 0;
 }

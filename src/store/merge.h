@@ -147,7 +147,8 @@ static inline uint64_t merge_bytes(const struct merge *merge) /* that are rememb
 {
     return unsettled_bytes(&merge->unsettled);
 }
-static inline uint64_t merge_conflicts(const struct merge *merge, enum merge_conflict kind) /* the same */
+RACES static inline uint64_t merge_conflicts(const struct merge *merge,
+                                             enum merge_conflict kind) /* the same */
 {
     return __atomic_load_n(&merge->conflicts[kind], __ATOMIC_RELAXED);
 }

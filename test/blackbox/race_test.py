@@ -16,6 +16,7 @@ import tempfile
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import masters  # noqa: E402
 import server as servers  # noqa: E402
+from cluster import Cluster, Writers  # noqa: E402
 from concurrency_test import Crowd, reshard  # noqa: E402
 from harness import Suite, equal  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
@@ -163,6 +164,32 @@ def everything_while_following(t):
         crowd.add(body.__name__, body)
     crowd.add('reshard', reshard)
     crowd.run(SECONDS / 2)
+
+
+def look_at_peers(c, stop):
+    n = 0
+    while not stop.wait(0.005):
+        c.call(*random.choice(['INFO everything', 'CLUSTER NODES', 'CLUSTER INFO', 'SESSION TOKEN', 'WAIT 1 1',
+                               'DEBUG WHY s1', 'PUBLISH k1 x', 'FLUSHDB', 'MEMORY STATS']).split())
+        n += 1
+    return n
+
+
+@suite.test
+def everything_in_a_cluster(t):
+    """Merges, a cut and a newcomer, beside those who look."""
+    with Cluster(t, 3, args=['--appendonly', 'yes'], first=2) as cluster, Writers(cluster):
+        def shake(c, stop):
+            cluster.network.isolate(2)
+            stop.wait(SECONDS / 8)
+            cluster.network.heal()
+            cluster.add(3, '--consistency', 'causal')
+            cluster.wait_joined(60)
+            return 1
+        crowd = Crowd(cluster.nodes[1])
+        for body in (look_at_peers, reshard, shake):
+            crowd.add(body.__name__, body)
+        crowd.run(SECONDS)
 
 
 @suite.test
