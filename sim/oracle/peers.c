@@ -443,6 +443,8 @@ struct peers {
     struct fold *fold;
     /* Of each replica that is gone, up to which change none may be lost: there always was a node that had it. */
     uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
+    uint64_t witnessed[FOLD_REPLICAS][FOLD_PARTITIONS]; /* by other lives that have ended */
+    bool lost_causes; /* such changes have ended with all who had them: what followed from them may live on */
     struct bitmap256 returned[FOLD_REPLICAS]; /* partitions where all have heard of changes that have come as new ones */
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
     uint32_t rounds[FOLD_REPLICAS];    /* that were taken of each number */
@@ -568,6 +570,9 @@ void peers_life_ends(struct process *process)
             if (r != own && !fold_newest(peers->fold, r, p)) continue;
             uint64_t have = most_have(run, process, r, p);
             if (have < peers->kept[r][p]) peers->kept[r][p] = have;
+            uint64_t *witnessed = &peers->witnessed[r][p], had = has_of(process, r, p);
+            if (r != own && had != UINT64_MAX && had > *witnessed) *witnessed = had;
+            peers->lost_causes |= *witnessed > have;
         }
 }
 
@@ -1048,12 +1053,14 @@ void peers_check_causes(struct run *run)
     int64_t v[CAUSES];
     if (!run->plan.is_causal || run->peers->any_returned) return;
     int64_t uncaused = count_uncaused(run);
+    if (run->peers->lost_causes) MARK("sim.causes_lost");
     for (const struct link *link = run->links; link; link = link->next)
         for (size_t i = 0; i < link->count; i++) {
             const struct op *op = link->ops[i];
             if (op->family != FAMILY_CAUSE || !op->executed || !slice_equal(op->argv[0], SLICE("MGET")) || !read_causes(op, v))
                 continue;
-            if (v[CAUSE_A] + uncaused >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C] && v[CAUSE_X] == v[CAUSE_Y]) continue;
+            bool has_causes = v[CAUSE_A] + uncaused >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C];
+            if ((has_causes || run->peers->lost_causes) && v[CAUSE_X] == v[CAUSE_Y]) continue;
             struct trace_place place = {.client = link->client, .node = link->process->index, .shard = -1, .op = op->number};
             run_fail(run, ORACLE_PEERS, &place,
                      "effects without their causes: a client has seen a %" PRId64 ", b %" PRId64 ", c %" PRId64
