@@ -400,7 +400,8 @@ static void take_piece(struct shard *shard, struct cluster_place *place, struct 
         if (!peers_keep_own(cluster, place))
             cluster->host.say(cluster->host.context, CONFIG_LOG_WARNING,
                               "No memory to keep what only this node had changed: it is lost");
-        place->is_new = place->has_heard = true;
+        if (!place->is_returning) atomic_fetch_add(&cluster->returning, 1);
+        place->is_new = place->has_heard = place->is_returning = true;
         merge_free(merge);
         merge_init(merge, partition, 0, cluster->host.hash_seed);
         peers_log_own(shard, place);
@@ -681,6 +682,19 @@ static bool take_with_targets(struct shard *shard, unsigned partition, struct bi
     return true;
 }
 
+/* The unit has ended in which a place's own changes were made again. */
+static void end_return(struct shard *shard)
+{
+    struct cluster *cluster = shard->node->cluster;
+    uint64_t epoch = atomic_load(&cluster->turns[shard->index].changed),
+             was = atomic_load(&cluster->returned);
+    while (was < epoch && !atomic_compare_exchange_weak(&cluster->returned, &was, epoch)) {
+    }
+    uint64_t waiting =
+        atomic_fetch_sub(&cluster->returning, 1) == 1 ? atomic_exchange(&cluster->waiters, 0) : 0;
+    if (waiting) cluster->host.confirmed(cluster->host.context, waiting);
+}
+
 /* False: somebody else has it, or there is more to do. */
 static bool take_in_one(struct shard *shard, unsigned p, int64_t until_us)
 {
@@ -689,11 +703,15 @@ static bool take_in_one(struct shard *shard, unsigned p, int64_t until_us)
     struct bitmap256 held;
     if (!take_with_targets(shard, p, &held)) return false;
     atomic_fetch_and(&cluster->arrived[p / 64], ~bit); /* what comes now is news */
-    bool more = look_into(shard, &cluster->places[p], shard->node->partitions[p], until_us);
+    struct cluster_place *place = &cluster->places[p];
+    bool more = look_into(shard, place, shard->node->partitions[p], until_us);
+    bool has_returned = UNLIKELY(place->is_returning) && !place->is_new && !reply_len(&place->returns.kept);
+    if (has_returned) place->is_returning = false;
     if (more) atomic_fetch_or(&cluster->arrived[p / 64], bit);
     if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
     note_arrival(shard);
     leave(shard, &held);
+    if (has_returned) end_return(shard);
     return !more;
 }
 
@@ -856,7 +874,10 @@ int64_t peers_with(const struct node *node, uint64_t epoch)
 {
     const struct cluster *cluster = node->cluster;
     int64_t count = 0;
-    if (!cluster) return 0;
+    /* What a client had written in an earlier life may be among what returns. */
+    if (!cluster || !atomic_load(&cluster->serves) || atomic_load(&cluster->returning)) return 0;
+    uint64_t returned = atomic_load(&cluster->returned);
+    if (epoch && epoch < returned) epoch = returned;
     uint16_t self = atomic_load_explicit(&cluster->replica, memory_order_relaxed);
     for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
         const struct cluster_report *report = &cluster->reports[r];

@@ -555,6 +555,23 @@ def wait_counts_nodes(t):
 
 
 @suite.test
+def wait_counts_nobody_before_a_write_has_returned(t):
+    with Cluster(t, 3) as cluster, cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as three:
+        for node in 2, 3:
+            cluster.network.isolate(node)
+        three('SET', 'k', 'mine')
+        one('CLUSTER', 'FORGET', 3)
+        wait_until(lambda: cluster.info(1)['cluster_peers'] == '1', 10, 'node 3 is no member')
+        three.send([('WAIT', 1, 0)])
+        cluster.network.heal()
+        cluster.network.isolate(2)      # it may have some of the old life, so nothing returns yet
+        wait_until(lambda: cluster.info(3)['cluster_copies_taken'] == '2', 20, 'node 3 has joined anew')
+        threading.Timer(0.5, cluster.network.heal).start()
+        true(plain(three.read()) >= 1, 'in the end it is counted')
+        true(b'mine' in (one('GET', 'k'), cluster.nodes[2].conn()('GET', 'k')), 'and then somebody has it')
+
+
+@suite.test
 def a_session_goes_from_node_to_node(t):
     """A client that carries its token reads what it wrote, and never older values than it has read."""
     with Cluster(t, 3) as cluster:
