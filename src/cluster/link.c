@@ -21,6 +21,7 @@
  * from the last that was confirmed on, copies of partitions from their beginning. */
 #include "cluster/internal.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "base/crc.h"
@@ -33,6 +34,7 @@
 #define FAR_US         5000 /* a round trip between two places */
 #define GREETING_MAX   512
 #define STRANGERS_MAX  64
+#define CONNECT_US     15000000 /* the kernel would try for minutes, ever more rarely */
 #define GREETING_US    5000000
 #define SILENCE_US     5000000
 #define TABLE_US       1000000
@@ -704,9 +706,26 @@ static void steer_input(struct cluster_link *link)
     (pauses ? io_recv_pause : io_recv_resume)(link->conn);
 }
 
+/* `error`: an errno, or 0. */
+static void connect_ends(struct cluster_link *link, int error)
+{
+    struct cluster *c = link->cluster;
+    if (link->seed) seek_try_ends(c, link->seed, error);
+    if (error) {
+        if (link->is_meeting) seek_meeting_fails(c, error);
+        link_close(link);
+        return;
+    }
+    link->state = LINK_GREETS;
+    link->began_us = link->heard_us = c->now_us;
+    greet(link, MESSAGE_HELLO);
+}
+
 void link_step(struct cluster_link *link)
 {
     struct cluster *c = link->cluster;
+    if (link->state == LINK_CONNECTS && c->now_us > link->began_us + CONNECT_US)
+        connect_ends(link, ETIMEDOUT);
     if (link->state == LINK_ENDS || link->state == LINK_CONNECTS) return;
     bool is_open = link->state == LINK_IS_OPEN;
     if (link->out.failed || (!is_open && c->now_us > link->began_us + GREETING_US) ||
@@ -731,16 +750,7 @@ void link_complete(struct cluster *c, const struct io_completion *completion)
     struct cluster_link *link = completion->user;
     switch ((enum io_op)completion->op) {
     case IO_CONNECT:
-        if (link->state == LINK_ENDS) return;
-        if (link->seed) seek_try_ends(c, link->seed, -completion->result);
-        if (completion->result < 0) {
-            if (link->is_meeting) seek_meeting_fails(c, -completion->result);
-            link_close(link);
-            return;
-        }
-        link->state = LINK_GREETS;
-        link->began_us = link->heard_us = c->now_us;
-        greet(link, MESSAGE_HELLO);
+        if (link->state != LINK_ENDS) connect_ends(link, -completion->result);
         return;
     case IO_RECV:
         if (link->state == LINK_ENDS) return;
