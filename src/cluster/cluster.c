@@ -73,6 +73,8 @@ static void meet_life(struct cluster *c, uint16_t replica)
 static void count_life(struct cluster *c, uint16_t replica)
 {
     struct cluster_peer *peer = &c->peers[replica];
+    /* It has asked for a copy with so many frames of that number, which the new life may never make. */
+    if (c->life == CLUSTER_JOINS && peer->received) copy_loses(c, c->source);
     meet_life(c, replica);
     peer->is_counted = true;
     peer->counted_us = c->now_us;

@@ -48,6 +48,11 @@ void copy_take_want(struct cluster_link *link, const uint8_t *body, size_t len)
     want.count = (uint16_t)((len - fixed) / sizeof(struct need));
     if (want.partition > PARTITION_COUNT) return;
     want.epoch = atomic_load(&c->epochs.now);
+    struct cluster_want **at = &c->wants, *older;
+    while ((older = *at) && (older->replica != want.replica || older->partition != want.partition))
+        at = &older->next;
+    if (older) *at = older->next;
+    free(older);
     struct cluster_want *kept = malloc(sizeof want + want.count * sizeof(struct need));
     if (!kept) return; /* it asks again */
     *kept = want;
