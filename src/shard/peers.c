@@ -581,7 +581,7 @@ static bool copy_in_time(struct shard *shard, struct cluster_place *place, struc
     if (bytes > 4 * LIMIT(image_bytes)) bytes = 4 * LIMIT(image_bytes);
     bool more = copy_some(cluster, place, partition, bytes);
     if (shard->copies_at_us < began_us - COPY_SAVED_US) shard->copies_at_us = began_us - COPY_SAVED_US;
-    shard->copies_at_us += COPY_SHARE * (io_monotonic_us(shard->io) - began_us + TURN_US);
+    shard->copies_at_us += COPY_SHARE * (peers_worked_us(io_monotonic_us(shard->io) - began_us) + TURN_US);
     shard->has_copied = true;
     cluster->lanes[shard->index].wakes |= !inbox_is_empty(&cluster->inbox); /* it has something to send */
     return more;

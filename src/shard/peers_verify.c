@@ -231,7 +231,7 @@ void peers_verify(struct shard *shard)
     }
     bool is_cut = now_us >= began_us + SLICE_US;
     own->has_more |= is_cut;
-    own->at_us = now_us + (is_cut ? REST * (now_us - began_us) : ROUND_US);
+    own->at_us = now_us + (is_cut ? REST * peers_worked_us(now_us - began_us) : ROUND_US);
 }
 
 int64_t peers_verify_at_us(const struct shard *shard)
