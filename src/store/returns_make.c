@@ -23,6 +23,7 @@ struct plan {
     struct entry entry;
     const struct crdt_key *key; /* NULL: it is settled */
     int64_t deadline_ms;        /* that it shall have in the end */
+    bool repeats_deadline;      /* the key has it, but nobody knows any more of the change that gave it */
 };
 
 /* ---- what the others have done ---- */
@@ -273,6 +274,9 @@ static void plan_deadline(struct plan *p, uint64_t whole, const struct record *o
         p->deadline_ms = p->entry.item ? item_deadline(p->entry.item)
                          : key         ? key->deadline.ms
                                        : ITEM_NO_DEADLINE;
+    p->repeats_deadline = set && !is_later(p, from, set) && p->entry.item &&
+                          p->deadline_ms != ITEM_NO_DEADLINE &&
+                          item_deadline(p->entry.item) == p->deadline_ms;
 }
 
 static void plan_key(struct plan *p, const struct record *first, const struct record *end)
@@ -322,7 +326,7 @@ static void make_key(struct plan *p, const struct record *first, const struct re
     if (p->out.failed) return;
     for (size_t at = 0; recall_next(&p->out, &at, &change);) make(p, &change);
     if (first->stamp != RETURNS_FOREIGN && entry_find(&p->entry, p->merge->partition, &name) &&
-        item_deadline(p->entry.item) != p->deadline_ms)
+        (item_deadline(p->entry.item) != p->deadline_ms || p->repeats_deadline))
         make(p, &(struct record){.op = RECORD_KEY_EXPIRE,
                                  .keyspace = name.db,
                                  .key = name.name,
