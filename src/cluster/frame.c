@@ -27,6 +27,7 @@ enum {
     OP_BITS = 5, /* the sixth is a flag */
     OP_MASK = (1 << OP_BITS) - 1,
     FLAG_OP = 1,
+    FLAG_NO_RETURN = 2,      /* older nodes neither say nor read it: any change of theirs may be one */
     FLAG_KEYSPACE = 64,      /* not database 0 */
     FLAG_OWN_DEADLINE = 128, /* set by this change, whose last argument it is */
     FLAGS_KEPT = RECORD_CREATES | RECORD_PART
@@ -81,6 +82,7 @@ static uint8_t flags_of(const struct record *record)
                   record_arg_int(record, record->args_count - 1) == record->deadline_ms;
     if (record->op >> OP_BITS) flags |= FLAG_OP;
     if (record->keyspace) flags |= FLAG_KEYSPACE;
+    if (record->is_no_return) flags |= FLAG_NO_RETURN;
     return is_own ? flags ^ (RECORD_DEADLINE | FLAG_OWN_DEADLINE) : flags;
 }
 
@@ -266,7 +268,7 @@ static bool join(const struct told_head *last, const struct told_head *next, int
     int64_t both;
     bool is_more = next->amount_at && next->follows && next->op == last->op &&
                    next->keyspace == last->keyspace && slice_equal(counter_of(next), counter_of(last)) &&
-                   has_same_seen(next, last);
+                   has_same_seen(next, last) && !((next->flags ^ last->flags) & FLAG_NO_RETURN);
     if (!is_more || (*total < 0) != (amount_in(next) < 0)) return false;
     if (__builtin_add_overflow(*total, amount_in(next), &both)) return false;
     *total = both;
@@ -419,6 +421,7 @@ bool frame_next(struct frame_reader *r, struct record *record)
     *record = (struct record){.op = (uint8_t)((op & OP_MASK) | (flags & FLAG_OP) << OP_BITS),
                               .args_count = (uint8_t)(op >> OP_BITS),
                               .flags = (flags & FLAGS_KEPT) | RECORD_STAMPED | RECORD_SEEN,
+                              .is_no_return = flags & FLAG_NO_RETURN,
                               .partition = r->partition};
     if (flags & FLAG_KEYSPACE) record->keyspace = get_byte(r);
     r->time = get_time(r, r->time);

@@ -78,6 +78,7 @@ void peers_tell(struct shard *shard, struct record *record)
     record->keyspace = db; /* keyspaces are numbered as each node likes */
     if (UNLIKELY(place->was_copied) && !MUTANT(sums_over_copies)) record->flags |= RECORD_APART;
     place->was_copied = false;
+    record->is_no_return = !place->returns.known.ptr;
     frame_tell(&cluster->epochs, &cluster->lanes[shard->index], record);
     record->keyspace = keyspace;
     record->flags = flags;
@@ -95,6 +96,7 @@ void peers_publish(struct shard *shard, enum topic_kind kind, struct slice chann
     struct merge *merge = &cluster->places[record.partition].merge;
     merge_set_replica(merge, shard->env.replica);
     merge_stamp(merge, &record);
+    record.is_no_return = true;
     frame_tell(&cluster->epochs, &cluster->lanes[shard->index], &record);
     shard->untold = true;
 }
@@ -281,7 +283,7 @@ bool place_has_all(const struct cluster_place *place, uint16_t replica)
 }
 
 /* The maker had seen changes of replicas that are gone, and so are these changes: all that is here has to
- * be enough. Those of its own earlier lives return with this one (store/returns.h). False: there are none.
+ * be enough. Those of its own earlier lives come with this one, if it is a return (store/returns.h). False: there are none.
  * `seen`: room for what the record refers to then. */
 static bool expect_less(const struct cluster *cluster, struct cluster_place *place, struct record *record,
                         char seen[MERGE_SEEN_MAX])
@@ -298,7 +300,8 @@ static bool expect_less(const struct cluster *cluster, struct cluster_place *pla
             !atomic_load_explicit(&cluster->reports[stamp_replica(stamp)].is_closed, memory_order_acquire) ||
             !place_has_all(place, stamp_replica(stamp)))
             continue;
-        if (member_node(stamp_replica(stamp)) == member_node(stamp_replica(record->stamp)))
+        if (!record->is_no_return &&
+            member_node(stamp_replica(stamp)) == member_node(stamp_replica(record->stamp)))
             merge_hear(merge, stamp);
         else
             memcpy(seen + at, &has, sizeof has);

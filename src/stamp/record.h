@@ -122,6 +122,7 @@ struct record {
     struct slice args[RECORD_ARGS_MAX];
     uint16_t partition;
     uint8_t op, flags, keyspace, args_count;
+    bool is_no_return; /* in frames only: it is no old change that is made anew (store/returns.h) */
 };
 
 /* An integer argument: storage that lives as long as the record is used. */
