@@ -115,7 +115,10 @@ static const struct value *set_generic(struct model_context *c, struct slice val
         model_put_keep_ttl(c, key, object);
     else
         model_put(c, key, object);
-    if (deadline_ms >= 0) model_set_deadline(c, key, deadline_ms);
+    if (deadline_ms >= c->now_ms)
+        model_set_deadline(c, key, deadline_ms);
+    else if (deadline_ms >= 0)
+        model_drop(c, key); /* also for a shard whose turn has begun earlier */
     return done;
 }
 

@@ -544,6 +544,7 @@ bool process_told_early(const struct process *process, const struct op *op)
     uint64_t durable = atomic_load(&log->durable);
     if (kept_epoch(process->kept, op->shown) <= durable) return false; /* of what it shows nothing can be lost */
     if (process->run->plan.log == PLAN_LOG_ALWAYS) return true;
+    if (durable < process->durable) durable = process->durable; /* the log has not gone on from what it has found yet */
     return process->run->plan.log == PLAN_LOG_EVERYSEC && kept_next(process->kept, durable, &since_us) != UINT64_MAX &&
            process->run->hindered_until_us < since_us && op->executed_us > since_us + LOSS_US;
 }
@@ -600,6 +601,7 @@ bool process_start(struct process *process, int shards)
                               (run->plan.log_fails && strstr(sentence, "Cannot have the folder")))) {
             process_crash(process);
             process->restart_at_us = run_now_us(run) + draw_us(run, 2000000);
+            if (!process->next_shards) process->next_shards = shards;
             return false;
         }
         run_fail(run, ORACLE_LIVENESS, NULL, "node %d does not start: %s", process->index, sentence);
@@ -690,7 +692,9 @@ void process_end(struct process *process)
     heal_allocation(process);
     note_durable(process);
     peers_life_ends(process);
-    bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) : run->plan.log > PLAN_SAVES;
+    /* This stop is SHUTDOWN NOSAVE: unlike SIGTERM it does not wait for the log's first image. */
+    bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) && atomic_load(&process->node->log->durable)
+                           : run->plan.log > PLAN_SAVES;
     if (run->depot) depot_stopped(process);
     if (process->kept && logs && !atomic_load(&process->node->log->error)) /* an orderly stop loses nothing */
         process->durable = kept_last(process->kept);

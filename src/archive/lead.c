@@ -71,6 +71,7 @@ static bool is_empty(struct archive *a)
 /* Of damaged ones the number counts, and read_recent() misses their parts. */
 static bool read_newest(struct archive *a, uint64_t newest)
 {
+    uint64_t later;
     for (uint64_t number = newest; number > 0 && number + DAMAGED_MAX > newest; number--) {
         struct slice body;
         enum read_result result = read_manifest(a, number, &body);
@@ -79,6 +80,8 @@ static bool read_newest(struct archive *a, uint64_t newest)
         a->stored.number = newest;
         return true;
     }
+    if (!find_newest(a, newest, &later)) return false;
+    if (later != newest) return read_newest(a, later); /* it has taken so long that they were deleted */
     return archive_fail(a, "manifest %" PRIu64 " cannot be read, nor those before it", newest);
 }
 

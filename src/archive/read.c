@@ -105,9 +105,14 @@ bool read_recent(struct archive *a)
     while (result == READ_SOUND && a->fetch.next < a->fetch.end)
         if ((result = fetch_next(a, &body)) == READ_SOUND) result = add_recent(a, body);
     a->told = a->recent.len;
-    a->is_recent_cut = result == READ_DAMAGED;
-    if (a->is_recent_cut) archive_say(a, CONFIG_LOG_WARNING, "In the archive, %s", a->why);
-    return fetch_end(a, result) != READ_FAILED;
+    if (fetch_end(a, result) == READ_FAILED) return false;
+    a->is_recent_cut = false;
+    if (result == READ_SOUND) return true;
+    if (a->self.term && !lead_keep(a))
+        return false; /* it has taken long, and a later writer has deleted them */
+    a->is_recent_cut = true;
+    archive_say(a, CONFIG_LOG_WARNING, "In the archive, %s", a->why);
+    return true;
 }
 
 /* ---- parts ---- */
