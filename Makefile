@@ -32,8 +32,9 @@ LDFLAGS := $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
 # Lua is linked into the program: what is installed needs no package of it.
 LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -lm -lpthread
 
+TABLES  := $(addprefix build/gen/,command_table.c config_table.c metric_table.c)
 MAINS   := src/server/main.c src/maelstrom/main.c
-SRC     := $(filter-out $(MAINS),$(wildcard src/*/*.c)) build/gen/command_table.c build/gen/config_table.c
+SRC     := $(filter-out $(MAINS),$(wildcard src/*/*.c)) $(TABLES)
 OBJ     := $(SRC:%.c=$(OUT)/%.o)
 LIB     := $(OUT)/libweft.a
 UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_test.c))
@@ -104,7 +105,7 @@ $(OUT)/test/unit/sim_%_test: $(OUT)/test/unit/sim_%_test.o $(SIMLIB) $(LIB)
 $(OUT)/test/unit/%: $(OUT)/test/unit/%.o $(LIB)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ -lcmocka $(LDLIBS)
 # The packages come before anything is compiled, generated headers before anything that may include them.
-$(OUT)/%.o: %.c | deps build/gen/command_table.c build/gen/config_table.c
+$(OUT)/%.o: %.c | deps $(TABLES)
 	@mkdir -p $(@D)
 	$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
@@ -126,6 +127,9 @@ build/gen/command_table.c: tools/gen_commands.py $(wildcard src/command/table/*.
 build/gen/config_table.c: tools/gen_config.py src/config/directives.json | deps
 	@mkdir -p $(@D)
 	$(PY) tools/gen_config.py
+build/gen/metric_table.c: tools/gen_metrics.py src/telemetry/metrics.json | deps
+	$(PY) tools/gen_metrics.py
+build/gen/metric_ids.h: build/gen/metric_table.c ;
 # The page that plays a trace, which weft-sim has inside.
 build/gen/trace_page.html: tools/trace_page.py $(wildcard sim/trace/page/*) | deps
 	@mkdir -p $(@D)

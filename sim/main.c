@@ -34,6 +34,7 @@ static const char usage[] =
     "  --theme T         none, reshard, crowd, memory, litmus or calm\n"
     "  --cluster         the nodes are one cluster, and all take writes to the same data\n"
     "  --archive         the node, or the cluster, archives to an object store, and is restored from it\n"
+    "  --telemetry       with the actor that takes snapshots, and the flight recorder\n"
     "  --plot NAME       of a cluster: this one only (sim/run/plot.c)\n"
     "  --log L           nodes that keep their data: none, saves, everysec, always or no (appendfsync)\n"
     "  --no-oracle NAME  model, linear, transactions, order, memory, wire, ttl, liveness, audit, limits, config, "
@@ -81,6 +82,7 @@ enum option_key {
     OPTION_FOLLOW,
     OPTION_CLUSTER,
     OPTION_ARCHIVE,
+    OPTION_TELEMETRY,
     OPTION_PLOT,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -111,6 +113,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"follow", 1, 0, OPTION_FOLLOW},
                                              {"cluster", 0, 0, OPTION_CLUSTER},
                                              {"archive", 0, 0, OPTION_ARCHIVE},
+                                             {"telemetry", 0, 0, OPTION_TELEMETRY},
                                              {"plot", 1, 0, OPTION_PLOT},
                                              {0}};
 
@@ -220,6 +223,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_PLOT: plan->plot = known_plot(optarg); break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
+    case OPTION_TELEMETRY: plan->has_telemetry = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
     case OPTION_END: run->end_us = atoll(optarg); break;
     case OPTION_DROP: run->dropped_units = dropped_units(optarg); break;

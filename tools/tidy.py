@@ -31,7 +31,7 @@ OBJECTS = os.environ.get('WEFT_OBJECTS', 'build/release')
 
 LAYERS = ('base io resp config stamp types crdt store command acl script session http bucket log feed archive cluster '
           'shard telemetry server maelstrom').split()
-GENERATED = ('command_handlers.h',)
+GENERATED = ('command_handlers.h', 'metric_ids.h')
 PURE_HEADERS = set('''
     assert.h ctype.h errno.h float.h inttypes.h limits.h math.h stdalign.h stdarg.h stdatomic.h stdbool.h stddef.h
     stdint.h stdio.h stdlib.h string.h strings.h
@@ -254,7 +254,7 @@ def check_format(report):
 
 
 def check_fresh(report):
-    for tool in ('tools/gen_commands.py', 'tools/gen_config.py'):
+    for tool in ('tools/gen_commands.py', 'tools/gen_config.py', 'tools/gen_metrics.py'):
         out = run(sys.executable, tool, '--check')
         if out.returncode:
             report.faults += [line + ' [fresh]' for line in out.stdout.strip().split('\n')]

@@ -35,12 +35,18 @@ static bool line_agrees(struct slice info, const char *name, uint64_t wanted, ch
     return false;
 }
 
+bool statistics_knows(const struct statistics *statistics, unsigned id)
+{
+    if (!statistics->commands[id]) return false;
+    const char *name = statistics->commands[id]->full_name;
+    if (strcmp(name, "info") == 0 || strncmp(name, "config", 6) == 0) return false;
+    return strcmp(name, "save") != 0 && strcmp(name, "waitaof") != 0; /* answered without running again */
+}
+
 static bool command_agrees(const struct statistics *statistics, unsigned id, struct slice info,
                            char *complaint, size_t size)
 {
     const char *name = statistics->commands[id]->full_name;
-    if (strcmp(name, "info") == 0 || strncmp(name, "config", 6) == 0) return true;
-    if (strcmp(name, "save") == 0 || strcmp(name, "waitaof") == 0) return true; /* answered without running again */
     char wanted[64];
     snprintf(wanted, sizeof wanted, "cmdstat_%s", name);
     const char *at = value_of(info, wanted, ':'), *failed;
@@ -59,7 +65,7 @@ bool statistics_agree(const struct statistics *statistics, struct slice info, ch
 {
     if (statistics->reset) return true;
     for (unsigned id = 0; id < COMMAND_COUNT_MAX; id++)
-        if (statistics->commands[id] && !command_agrees(statistics, id, info, complaint, size)) return false;
+        if (statistics_knows(statistics, id) && !command_agrees(statistics, id, info, complaint, size)) return false;
     return line_agrees(info, "expired_keys", statistics->expired_keys, complaint, size) &&
            line_agrees(info, "expired_subkeys", statistics->expired_fields, complaint, size) &&
            line_agrees(info, "evicted_keys", statistics->evicted_keys, complaint, size);

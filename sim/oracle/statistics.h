@@ -21,4 +21,7 @@ void statistics_count(struct statistics *statistics, const struct command_contex
 /* `info`: the reply to INFO EVERYTHING. False, with a sentence, when it tells something else. */
 bool statistics_agree(const struct statistics *statistics, struct slice info, char *complaint, size_t size);
 
+/* Has this command run, and are its calls counted here as the node counts them? */
+bool statistics_knows(const struct statistics *statistics, unsigned id);
+
 #endif

@@ -21,15 +21,20 @@
 #include "shard/load.h"
 #include "shard/peers.h"
 #include "shard/persist.h"
+#include "sim/oracle/figures.h"
 #include "sim/oracle/statistics.h"
 #include "sim/oracle/units.h"
 #include "sim/run/heap.h"
 #include "sim/trace/story.h"
+#include "telemetry/recorder.h"
+#include "telemetry/telemetry.h"
 
 /* Of heap, when there are no keys, and what clients take is left out: some 140 to 200 KB and 58 KB are seen. */
 #define HEAP_NODE  250000
 #define HEAP_SHARD 60000
 #define HEAP_ARCHIVE 700000 /* and its objects */
+#define HEAP_TELEMETRY 200000 /* and the recorder */
+#define HEAP_SAMPLES   20000  /* of each shard */
 
 #define MINUTE_US      INT64_C(60000000)
 #define STOP_US        INT64_C(20000000)
@@ -111,6 +116,14 @@ static bool host_archive_start(void *context, struct archive *archive)
     return true;
 }
 static void host_archive_join(void *context, struct archive *archive) {} /* the same */
+static bool host_telemetry_start(void *context, struct telemetry *telemetry)
+{
+    struct process *process = context;
+    process->running[RUN_TELEMETRY] = true;
+    process->lying[RUN_TELEMETRY] = false;
+    return true;
+}
+static void host_telemetry_join(void *context, struct telemetry *telemetry) {} /* the same */
 static void host_ended(void *context, const struct session *session)
 {
     struct process *process = context;
@@ -475,6 +488,10 @@ static bool load_config(struct process *process, struct io *io, int shards)
                     plan->is_causal ? "causal" : "eventual",
                     "--cluster-compression",
                     compressions[plan->compression[process->index]],
+                    "--track-hot-keys",
+                    plan->has_telemetry ? "yes" : "no",
+                    "--track-big-keys",
+                    plan->has_telemetry ? "yes" : "no",
                     "--cluster-secret",
                     "of this simulation"};
     struct config_arguments arguments;
@@ -591,6 +608,11 @@ bool process_start(struct process *process, int shards)
         host.archive_join = host_archive_join;
         host.environment = depot_environment(run);
     }
+    if (run->plan.has_telemetry) {
+        host.telemetry_start = host_telemetry_start;
+        host.telemetry_join = host_telemetry_join;
+        figures_begin(process);
+    }
     char sentence[256] = "";
     struct heap *heap = heap_use(&process->heap);
     process->heap_before = process->heap;
@@ -659,6 +681,8 @@ void process_crash(struct process *process)
         archive_destroy(process->node->archive);
         process->node->archive = NULL;
     }
+    if (process->node->telemetry) io_destroy(process->node->telemetry->io);
+    process->running[RUN_TELEMETRY] = false;
     process->running[RUN_LOG] = process->running[RUN_CLUSTER] = process->running[RUN_ARCHIVE] = false;
     process->up = false;
     process->stop_asked_us = 0;
@@ -681,7 +705,8 @@ bool process_has_stopped(const struct process *process)
     if (process->running[RUN_CLUSTER]) return false;
     bool persists = process->running[RUN_LOG] || process->running[RUN_ARCHIVE];
     if (persists && !atomic_load(&process->node->log->stop)) persist_stop(process->node);
-    return !persists;
+    if (!persists) telemetry_stop(process->node);
+    return !persists && !process->running[RUN_TELEMETRY];
 }
 
 void process_end(struct process *process)
@@ -1322,6 +1347,7 @@ void process_check_heap(struct process *process)
     int64_t taken = process->heap.bytes - process->heap_before.bytes - clients - script_bytes(process);
     if (process->node->log) taken -= atomic_load(&process->node->log->epochs.bytes);
     if (process->node->archive) taken -= HEAP_ARCHIVE + 8 * (int64_t)process->run->plan.archive.object_bytes;
+    if (process->node->telemetry) taken -= recorder_bytes() + HEAP_TELEMETRY + shards * HEAP_SAMPLES;
     if (taken > HEAP_NODE + shards * HEAP_SHARD)
         run_fail(process->run, ORACLE_MEMORY, NULL,
                  "node %d: %" PRId64

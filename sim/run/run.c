@@ -1,4 +1,5 @@
 /* The loop of a run: start, work under faults, heal, audit, stop. */
+#include "sim/oracle/figures.h"
 #include "sim/oracle/bank.h"
 #include "sim/oracle/evals.h"
 #include "sim/oracle/listen.h"
@@ -181,6 +182,7 @@ static void finish(struct run *run)
         model_destroy(process->model);
         kept_free(process->kept);
         free(process->statistics);
+        free(process->figures);
         evals_free(process->evals);
     }
     if (run->depot) depot_end(run);
@@ -412,6 +414,7 @@ static void idle(struct run *run)
     uint64_t before = run->result.turns;
     rest(run, IDLE_US);
     demand_idleness(run, before, IDLE_US);
+    for (int i = 0; i < run->plan.nodes && goes_on(run); i++) figures_check(&run->processes[i]);
     for (int i = 0; i < run->plan.nodes && goes_on(run); i++)
         if (process_reshards(&run->processes[i]))
             run_fail(run, ORACLE_LIVENESS, NULL, "node %d: a change of the number of shards does not end", i);

@@ -27,7 +27,8 @@
 #define RUN_LOG        RUN_SHARDS_MAX
 #define RUN_CLUSTER    (RUN_SHARDS_MAX + 1)
 #define RUN_ARCHIVE    (RUN_SHARDS_MAX + 2)
-#define RUN_ACTORS_MAX (RUN_SHARDS_MAX + 3)
+#define RUN_TELEMETRY  (RUN_SHARDS_MAX + 3)
+#define RUN_ACTORS_MAX (RUN_SHARDS_MAX + 4)
 struct run;
 struct model;
 struct value;
@@ -131,6 +132,7 @@ struct process {
     int next_shards;                /* at the next start */
     uint64_t turns[RUN_SHARDS_MAX];
     struct statistics *statistics; /* since its start */
+    struct figures *figures;       /* sim/oracle/figures.h; NULL: it has no telemetry */
     bool few_keys;
     int64_t few_keys_us;       /* when hardly any were left, lately; see plan.demands_room */
     bool memory_faults;        /* an allocation may have failed */
@@ -191,6 +193,7 @@ void turn_go_on(struct process *process, int shard);
 void turn_log(struct process *process); /* a whole turn of the log's actor */
 void turn_cluster(struct process *process); /* ... of the cluster's */
 void turn_archive(struct process *process); /* ... of the archive's */
+void turn_telemetry(struct process *process);
 bool turn_is_open(const struct process *process, int shard); /* it stands still in the middle */
 void turns_drop(struct process *process);                    /* none of them goes on: the process is dead */
 /* By the actor whose turn it is: it has come to an enum node_point, and perhaps stands still there; it waits for

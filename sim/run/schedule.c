@@ -9,6 +9,7 @@
 #include "log/log.h"
 #include "shard/internal.h"
 #include "sim/trace/world.h"
+#include "telemetry/telemetry.h"
 
 struct candidate {
     struct process *process;
@@ -20,6 +21,7 @@ static struct io *io_of(const struct process *process, int actor)
     if (actor == RUN_LOG) return process->node->log->io;
     if (actor == RUN_CLUSTER) return process->node->cluster->io;
     if (actor == RUN_ARCHIVE) return archive_io(process->node->archive);
+    if (actor == RUN_TELEMETRY) return process->node->telemetry->io;
     return shard_io(process->node->shards[actor]);
 }
 
@@ -142,6 +144,8 @@ bool schedule_step(struct run *run, int64_t not_after_us)
             turn_cluster(who->process);
         else if (who->shard == RUN_ARCHIVE)
             turn_archive(who->process);
+        else if (who->shard == RUN_TELEMETRY)
+            turn_telemetry(who->process);
         else
             turn_go_on(who->process, who->shard);
         return true;

@@ -18,6 +18,8 @@
 #include <string.h>
 
 #include "archive/archive.h"
+#include "sim/oracle/figures.h"
+#include "telemetry/telemetry.h"
 #include "cluster/cluster.h"
 #include "log/log.h"
 #include "shard/internal.h"
@@ -191,12 +193,14 @@ void turn_go_on(struct process *process, int shard)
 
 static bool actor_get_up(const struct node *node, int actor)
 {
+    if (actor == RUN_TELEMETRY) return telemetry_get_up(node->telemetry, INT64_MAX);
     if (actor == RUN_ARCHIVE) return archive_get_up(node->archive, INT64_MAX);
     return actor == RUN_LOG ? log_get_up(node->log, INT64_MAX) : cluster_get_up(node->cluster, INT64_MAX);
 }
 
 static int64_t actor_lie_down(const struct node *node, int actor)
 {
+    if (actor == RUN_TELEMETRY) return telemetry_lie_down(node->telemetry);
     if (actor == RUN_ARCHIVE) return archive_lie_down(node->archive);
     return actor == RUN_LOG ? log_lie_down(node->log) : cluster_lie_down(node->cluster);
 }
@@ -231,6 +235,12 @@ void turn_cluster(struct process *process)
     if (process->twin_of) return;
     peers_look_at(process);
     clocks_look_at(process);
+}
+
+void turn_telemetry(struct process *process)
+{
+    turn_whole(process, RUN_TELEMETRY, process->node->telemetry->io);
+    figures_look_at(process);
 }
 
 void turn_archive(struct process *process)

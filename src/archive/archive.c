@@ -111,6 +111,15 @@ static void publish(struct archive *a)
     notice_write(a->notice, &a->report, sizeof a->report);
 }
 
+const char *archive_state_name(enum archive_state state)
+{
+    static const char *const names[] = {
+        [ARCHIVE_LOOKS] = "looking",     [ARCHIVE_RESTORES] = "restoring",  [ARCHIVE_SHIPS] = "shipping",
+        [ARCHIVE_STANDS_BY] = "standby", [ARCHIVE_READ_ONLY] = "read-only", [ARCHIVE_FENCED] = "fenced",
+        [ARCHIVE_FAILED] = "failed"};
+    return names[state];
+}
+
 void archive_report(const struct archive *archive, struct archive_report *out)
 {
     notice_read(archive->notice, out, sizeof *out);

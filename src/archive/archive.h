@@ -38,6 +38,7 @@ struct archive_standing {
 
 struct archive_host {
     void *context;
+    struct spans *spans;      /* NULL: nobody takes them (base/span.h) */
     char *const *environment; /* bucket_settings */
     void (*say)(void *context, enum config_log level, const char *sentence);
     void (*decided)(void *context); /* archive_start() has changed */
@@ -90,6 +91,7 @@ enum archive_state {
     ARCHIVE_FENCED, /* the archive is somebody else's */
     ARCHIVE_FAILED
 };
+const char *archive_state_name(enum archive_state state);
 
 struct archive_report {
     enum archive_state state;

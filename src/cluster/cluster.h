@@ -181,6 +181,7 @@ static inline enum place_mode place_mode(const struct cluster_place *place)
 
 struct cluster_host {
     void *context;
+    struct spans *spans; /* NULL: nobody takes them (base/span.h) */
     uint64_t hash_seed;
     struct tls_context *tls_in, *tls_out; /* the cluster's; NULL: links are plain */
     /* Something waits in these partitions' places, and their bits are set in `arrived`. */

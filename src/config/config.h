@@ -51,6 +51,7 @@ enum config_log {
     CONFIG_LOG_WARNING,
     CONFIG_LOG_NOTHING
 };
+enum config_log_format { CONFIG_LOG_FORMAT_LEGACY, CONFIG_LOG_FORMAT_LOGFMT, CONFIG_LOG_FORMAT_JSON };
 enum config_allow {
     CONFIG_ALLOW_NO,
     CONFIG_ALLOW_YES,
@@ -150,6 +151,7 @@ struct config {
     struct config_text cluster_seeds, cluster_secret, cluster_announce_ip;
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
     enum config_log loglevel;
+    enum config_log_format log_format;
     /* persistence */
     bool repair; /* at this start */
     bool save_rdb;
@@ -212,6 +214,17 @@ struct config {
     bool latency_tracking;
     double latency_percentiles[CONFIG_PERCENTILES_MAX];
     int latency_percentile_count;
+    int64_t commandlog_request_bytes, commandlog_request_max_len;
+    int64_t commandlog_reply_bytes, commandlog_reply_max_len;
+    int64_t commandlog_waiting_us; /* -1: never */
+    bool flight_recorder, track_hot_keys, track_big_keys;
+    int64_t http_port; /* 0: none */
+    struct config_text http_bind, http_hosts;
+    bool http_tls, http_console;
+    struct config_text statsd_address, otlp_endpoint;
+    int64_t telemetry_interval_s;
+    bool telemetry_keys;
+    double trace_sample; /* 0 to 1 */
     /* the file */
     struct config_text file; /* what CONFIG REWRITE rewrites; empty: none. The server makes it absolute. */
     struct config_rename *renames;

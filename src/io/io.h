@@ -73,6 +73,7 @@ void io_entropy(struct io *io, void *buf, size_t len);
 struct io_usage {
     int64_t user_us, system_us, resident_bytes, resident_peak_bytes;
     int64_t thread_user_us, thread_system_us;
+    int64_t thread_waited_us; /* it could have run, but had no CPU */
 };
 void io_usage(struct io *io, struct io_usage *out);
 /* Blocks the calling thread for that long: DEBUG SLEEP, and who waits for a slow reader of stdout. Returns at
@@ -126,6 +127,20 @@ int io_set_keepalive(struct io_conn *conn, int seconds); /* 0 switches it off; n
 void io_peer_address(struct io_conn *conn, char *buf);
 void io_local_address(struct io_conn *conn, char *buf);
 int64_t io_conn_fd(struct io_conn *conn); /* a number for CLIENT LIST */
+
+/* ---- datagrams: sent at once or not at all; nothing completes, and nothing is received ---- */
+struct io_datagrams;
+/* To host:port by UDP, or to a unix socket; `address` as for io_connect(). Nobody need be there yet. NULL with
+ * *error = -errno. */
+struct io_datagrams *io_datagrams_open(struct io *io, const char *address, uint16_t port, int *error);
+/* Never waits. 0: it is on its way, which does not mean that it arrives. Else it is not:
+ *  -EAGAIN       there is no room now: a unix socket's reader is behind
+ *  -EINPROGRESS  the name is being looked up; io_wait() returns when it is known
+ *  -ECONNREFUSED nobody is there; by UDP that is learnt from an earlier one, if at all
+ * or another -errno. After these others the next one seeks its way anew: a name's next address, or a socket
+ * that has been made again. */
+int io_datagrams_send(struct io_datagrams *datagrams, const void *data, size_t len);
+void io_datagrams_close(struct io_datagrams *datagrams); /* before its io is destroyed */
 
 /* ---- files: asynchronous (for logs and archives) ---- */
 struct io_file;

@@ -66,6 +66,7 @@ static int64_t resident_bytes(void)
 void posix_usage(struct io_usage *out)
 {
     struct rusage u;
+    *out = (struct io_usage){0};
     CHECK(getrusage(RUSAGE_SELF, &u) == 0);
     out->user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
     out->system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;

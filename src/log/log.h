@@ -32,6 +32,7 @@
 struct log;
 struct log_host {
     void *context;
+    struct spans *spans; /* NULL: nobody takes them (base/span.h) */
     /* `durable`, `error` or an image's state have changed: wakes who waits for that. */
     void (*changed)(void *context);
     void (*say)(void *context, enum config_log level, const char *sentence);
@@ -81,6 +82,9 @@ struct log_report {
     _Atomic uint64_t images, image_bytes, log_bytes, syncs; /* log_bytes: since the newest image began */
     _Atomic uint64_t late;           /* times that answers had to wait for a sync of "everysec" */
     _Atomic int64_t slowest_sync_us; /* for which answers waited; 0 after it has been read */
+    _Atomic uint64_t sync_us;        /* that all syncs have taken */
+    _Atomic int64_t
+        waits_since_us; /* monotonic: the write or sync that is under way began then; 0: none is */
     _Atomic bool image_failed, backup_failed;
     _Atomic uint64_t changes;       /* of data, since the start; shards tell it now and then */
     _Atomic uint64_t saved_changes; /* ... of these, by the last image */
@@ -119,6 +123,7 @@ struct log {
     struct log_epochs epochs;
     struct log_lane lanes[LOG_LANES_MAX];
     struct log_report report;
+    struct span *image_span;               /* of the one under way; NULL: none */
     _Alignas(64) _Atomic uint64_t durable; /* epoch */
     _Atomic bool gates;                    /* replies wait until the newest epoch that they show is durable */
     _Atomic bool follows;                  /* shards tell what they change */

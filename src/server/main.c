@@ -19,12 +19,13 @@
 #include "shard/peers.h"
 #include "shard/persist.h"
 #include "shard/shard.h"
+#include "telemetry/telemetry.h"
 
 #define PARTITION_LIMIT_MAX (32ULL << 30) /* what 32-bit handles of 8 bytes can name */
 
 struct server {
     struct io_world *world;
-    struct io_thread *threads[SHARDS_MAX], *log, *cluster, *archive, *other;
+    struct io_thread *threads[SHARDS_MAX], *log, *cluster, *archive, *telemetry, *other;
     struct server_process process;
 };
 
@@ -111,6 +112,19 @@ static void host_archive_join(void *context, struct archive *archive)
     struct server *server = context;
     (void)archive;
     if (server->archive) io_thread_join(server->archive);
+}
+
+static bool host_telemetry_start(void *context, struct telemetry *telemetry)
+{
+    struct server *server = context;
+    int error;
+    server->telemetry = io_thread_start("telemetry", telemetry_run, telemetry, &error);
+    return server->telemetry != NULL;
+}
+
+static void host_telemetry_join(void *context, struct telemetry *telemetry)
+{
+    io_thread_join(((struct server *)context)->telemetry);
 }
 
 static bool host_thread_start(void *context, const char *name, void (*run)(void *), void *argument)
@@ -312,6 +326,8 @@ static int run(const struct config_arguments *arguments, char *const *environmen
                              .cluster_join = host_cluster_join,
                              .archive_start = host_archive_start,
                              .archive_join = host_archive_join,
+                             .telemetry_start = host_telemetry_start,
+                             .telemetry_join = host_telemetry_join,
                              .environment = environment,
                              .thread_start = host_thread_start,
                              .process_of = host_process_of,
@@ -323,6 +339,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
         server_log(CONFIG_LOG_WARNING, "No thread gives memory back; the shards do: %s", strerror(-error));
     size_t limit = partition_limit();
     if (config.verify_archive) host.log_start = NULL, host.cluster_start = NULL;
+    if (config.verify_archive || config.export_file.len) host.telemetry_start = NULL;
     struct node *node = has_address_space(limit) ? start_node(&host, &config, first, limit) : NULL;
     if (node) {
         describe_process(&server, node);

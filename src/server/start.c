@@ -16,6 +16,7 @@
 #include "shard/peers.h"
 #include "shard/persist.h"
 #include "shard/shard.h"
+#include "telemetry/telemetry.h"
 
 #define CONFIG_FILE_MAX (64u << 20)
 
@@ -176,8 +177,10 @@ struct node *start_node(const struct node_host *host, const struct config *confi
     node->started_us = io_realtime_us(first);
     node->started_monotonic_us = io_monotonic_us(first);
     char reason[LOG_REASON_MAX] = "";
-    if (host->log_start && !persist_open(node, config, first, reason)) {
+    if (!telemetry_open(node, config, reason, sizeof reason) ||
+        (host->log_start && !persist_open(node, config, first, reason))) {
         persist_close(node);
+        telemetry_close(node);
         node_destroy(node);
         return fail(host, reason);
     }
@@ -207,6 +210,7 @@ int start_serving(struct node *node, char *error, size_t error_len)
 {
     if (shard_read_users(node->shards[0], error, error_len) != 0) return -1;
     if (shard_listen(node->shards[0], error, error_len) != 0) return -1;
+    if (!telemetry_start(node, error, error_len)) return -1;
     end_tickets(node);
     int refused = node->archive ? log_claim_folder(node->log) : 0; /* before another process is fenced */
     if (refused) {
@@ -276,6 +280,7 @@ bool start_loading(struct node *node, const struct config *config, char *error, 
 void start_undo(struct node *node)
 {
     struct io *first = shard_io(node->shards[0]);
+    telemetry_stop(node);
     for (uint16_t i = 0; i < SHARDS_MAX; i++) {
         struct shard *shard = node->shards[i];
         if (!shard) continue;
@@ -285,5 +290,6 @@ void start_undo(struct node *node)
     }
     peers_close(node);
     persist_close(node);
+    telemetry_close(node);
     node_destroy(node);
 }

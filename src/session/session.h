@@ -64,6 +64,8 @@ enum session_flag {
     SESSION_BEHIND = 1 << 22,       /* its script or transaction goes on with the rights that it began with */
     SESSION_MASTER = 1 << 23,       /* runs what this node's master sends (shard/replica.h) */
     SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (shard/followers.h) */
+    SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/console.h) */
+    SESSION_TRACED = 1 << 26,       /* `trace_parent` is for its next command */
 };
 
 /* A queued command of MULTI; arguments are packed behind it. */
@@ -161,6 +163,7 @@ struct session {
     struct reply out;
     char *sending;
     size_t sending_len, sending_at, sending_capacity; /* ... of which so much has gone */
+    int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
     uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
     uint64_t told;  /* the epoch of its last change, for other nodes (shard/peers.h) */
@@ -184,8 +187,21 @@ struct session {
     int64_t created_us, last_active_us;
     int64_t fd;
     uint64_t commands, bytes_in, bytes_out;
-    uint64_t weight; /* what its shard has counted for it */
-    uint64_t load;   /* ... and client_eviction.c */
+    struct session_traffic { /* of about the last second (clients_cron) */
+        int64_t at_us;
+        uint64_t calls, in, out; /* commands, bytes_in and bytes_out as they were then */
+        uint64_t calls_per_s, in_per_s, out_per_s;
+    } traffic;
+    struct session_way {              /* where the time of its commands goes (shard/way.h); monotonic */
+        int64_t received_us;          /* the input that runs now; 0: it has no connection */
+        int64_t stopped_us, woken_us; /* a command has waited for a partition */
+        int64_t held_us;              /* since when its output waits for the log; 0: it does not */
+        int64_t logged_us;            /* received_us of the last command that was logged as delayed */
+        struct way *open;             /* of commands whose replies have not gone */
+    } way;
+    uint8_t trace_parent[24]; /* CLIENT TRACE: struct span_ids; zeros: none */
+    uint64_t weight;          /* what its shard has counted for it */
+    uint64_t load;            /* ... and client_eviction.c */
     const struct command *last_command;
 };
 

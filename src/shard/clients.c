@@ -3,6 +3,7 @@
 #include "shard/followers.h"
 #include "shard/persist.h"
 #include "shard/pubsub.h"
+#include "shard/report.h"
 #include "shard/take.h"
 #include "shard/topic.h"
 
@@ -669,7 +670,10 @@ void clients_cron(struct shard *shard)
 {
     uint32_t tenth = shard->session_count / 10;
     uint32_t count = tenth > LIMIT(cron_clients) ? tenth : LIMIT(cron_clients);
-    if (!shard->cron_at) shard->cron_at = shard->sessions;
+    if (!shard->cron_at) {
+        shard->cron_at = shard->sessions;
+        shard->counting = (struct stats_census){0};
+    }
     for (; shard->cron_at && count; count--) {
         struct session *s = shard->cron_at;
         shard->cron_at = s->all_next;
@@ -677,6 +681,7 @@ void clients_cron(struct shard *shard)
             clients_go_on_moving(shard, s);
             continue;
         }
+        if (s->id) report_count_session(&shard->counting, s);
         if (s->flags & SESSION_MOVING) clients_detach_if_quiet(shard, s);
         if (is_overdue(shard, s))
             clients_close(shard, s);
@@ -686,6 +691,7 @@ void clients_cron(struct shard *shard)
         client_eviction_weigh(shard, s);
         clients_release_if_done(shard, s);
     }
+    if (!shard->cron_at) shard->census = shard->counting;
     memory_count_clients(shard, shard->client_bytes); /* and the pool */
     shard->spares_clients = false;
 }

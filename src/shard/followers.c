@@ -101,14 +101,14 @@ int64_t followers_with(const struct node *node, uint64_t offset)
     return count;
 }
 
-int64_t followers_count_good(const struct shard *shard)
+int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us)
 {
-    const struct followers *all = followers_of(shard->node);
+    const struct followers *all = followers_of(node);
     int64_t count = 0;
     for (int i = 0; all && i < FOLLOWERS_MAX; i++) {
-        int64_t lag_s = (shard->now_monotonic_us - atomic_load(&all->of[i].heard_us)) / 1000000;
+        int64_t lag_s = (now_monotonic_us - atomic_load(&all->of[i].heard_us)) / 1000000;
         count += follower_is(&all->of[i], FOLLOWER_ONLINE) && atomic_load(&all->of[i].counts) &&
-                 lag_s <= shard->config.min_replicas_max_lag_s;
+                 lag_s <= config->min_replicas_max_lag_s;
     }
     return count;
 }

@@ -45,7 +45,7 @@ uint64_t followers_offset(const struct node *node);
 /* How many have said that they have all before this offset. */
 int64_t followers_with(const struct node *node, uint64_t offset);
 /* How many say how far they are, and were heard within min-replicas-max-lag. */
-int64_t followers_count_good(const struct shard *shard);
+int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us);
 
 /* ---- shard 0 ---- */
 void followers_lead(struct shard *shard);       /* shard->leads: before output is sent */

@@ -47,7 +47,8 @@ struct request {
     uint32_t args_at, argc;
     uint32_t start; /* in the session's input; inputs of a turn are below 4 GiB */
     uint16_t partition;
-    bool staged; /* a single-key command whose key is here: hash and slot are computed */
+    bool staged;  /* a single-key command whose key is here: hash and slot are computed */
+    bool sampled; /* its way is traced */
 };
 
 struct scatter {
@@ -201,8 +202,13 @@ struct shard {
     struct error_stats errors;
     struct stats_span span;
     struct stats_rates rates;
+    struct stats_census census, counting; /* by cron's last walk over the sessions; by the one under way */
+    int64_t next_sample_us;               /* monotonic (sample.h) */
+    uint16_t sample_cursor;
+    bool config_is_new; /* since the last sample */
     struct slowlog slowlog;
     struct latency_series latency[LATENCY_EVENTS];
+    int64_t trace_in;   /* commands until the next one is sampled; 0: none is */
     int64_t notable_us; /* a command that takes this long is slow; INT64_MAX: none is */
     bool time_alone;    /* every command */
     uint64_t turn_commands, turn_most_commands,

@@ -2,6 +2,7 @@
  * took long: the slow log and the latency series. */
 #include "shard/internal.h"
 #include "shard/peers.h"
+#include "shard/sample.h"
 
 #include <stdio.h>
 
@@ -17,6 +18,7 @@ void meter_configure(struct shard *shard)
     if (slow_us >= 0) shard->notable_us = slow_us;
     if (spike_us > 0 && spike_us < shard->notable_us) shard->notable_us = spike_us;
     shard->time_alone = shard->notable_us < ALONE_BELOW_US;
+    shard->config_is_new = true;
     slowlog_trim(&shard->slowlog, (uint64_t)config->slowlog_max_len);
 }
 
@@ -49,6 +51,9 @@ void meter_cron(struct shard *shard)
         [STATS_RATE_BUSY_US] = stats->busy_us,
     };
     stats_rates_sample(&shard->rates, now, shard->now_monotonic_us);
+    if (!shard->node->samples || shard->now_monotonic_us < shard->next_sample_us) return;
+    shard->next_sample_us = (shard->now_monotonic_us / SAMPLE_US + 1) * SAMPLE_US;
+    sample_post(shard);
 }
 
 /* ---- one command that took long ---- */
@@ -58,7 +63,7 @@ void meter_slow(struct shard *shard, const struct session *session, const struct
 {
     int64_t threshold_us = shard->config.slowlog_log_slower_than_us;
     if (threshold_us < 0 || took_us < threshold_us || command->flags & COMMAND_SKIP_SLOWLOG) return;
-    uint64_t id = atomic_fetch_add_explicit(&shard->node->slowlog_next_id, 1, memory_order_relaxed);
+    uint64_t id = atomic_fetch_add_explicit(&shard->node->slowlog_next_ids[0], 1, memory_order_relaxed);
     slowlog_add(&shard->slowlog, id, shard->now_us / 1000000, took_us, session, command, argv, argc,
                 (uint64_t)shard->config.slowlog_max_len);
 }

@@ -34,6 +34,7 @@ struct shard;
 struct session;
 struct command_context;
 struct io;
+struct telemetry;
 
 /* Where an actor may stop while others go on. Threads stop anywhere; the simulator runs each actor on a stack
  * of its own and stops it here (NODE_POINT, below). */
@@ -65,6 +66,9 @@ struct node_host {
     /* The archive's (archive/archive.h); the same. With one, shard 0 starts the log, when that allows it. */
     bool (*archive_start)(void *context, struct archive *archive);
     void (*archive_join)(void *context, struct archive *archive);
+    /* The one of telemetry (telemetry/telemetry.h); NULL: this node has none. */
+    bool (*telemetry_start)(void *context, struct telemetry *telemetry);
+    void (*telemetry_join)(void *context, struct telemetry *telemetry);
     char *const *environment; /* of the process, for a bucket's credentials; may be NULL */
     /* A thread beside the actors, one at a time; it has ended when log_join returns. NULL: there are none.
      * */
@@ -92,6 +96,8 @@ struct node_host {
     bool (*mail_late)(void *context, uint16_t from, uint16_t to);
     void (*point)(void *context, const struct shard *shard, enum node_point point);
     void (*ended)(void *context, const struct session *session); /* it is destroyed next */
+    /* A handler has returned, and its time is not taken yet: here the simulator lets it cost some. */
+    void (*ran)(void *context, struct shard *shard, const struct command_context *ctx);
 };
 
 #ifdef WEFT_SIM
@@ -100,8 +106,11 @@ struct node_host {
         const struct node_host *point_host = &(shard)->node->host;                                           \
         if (point_host->point) point_host->point(point_host->context, shard, where);                         \
     } while (0)
+#define NODE_RAN(shard, ctx)                                                                                 \
+    ((shard)->node->host.ran ? (shard)->node->host.ran((shard)->node->host.context, shard, ctx) : (void)0)
 #else
 #define NODE_POINT(shard, where) ((void)0)
+#define NODE_RAN(shard, ctx)     ((void)0)
 #endif
 
 /* Memory in use, compared with `maxmemory`: all but what waits for the log (node_memory). Shards keep small
@@ -193,7 +202,7 @@ struct node {
     _Atomic uint64_t script_count, script_bytes, evicted_scripts; /* of the cache, for INFO */
     _Atomic uint64_t script_flushes;
     _Atomic uint32_t script; /* enum node_script; 0: none stands still */
-    _Atomic uint64_t slowlog_next_id, acl_log_next_id, refusals;
+    _Atomic uint64_t slowlog_next_ids[4], acl_log_next_id, refusals;
     _Atomic int64_t time_told_us;                                   /* by TIME, last */
     _Atomic uint64_t replication_seed;                              /* of the replication id */
     _Atomic bool active_expire_off, cron_paused, scripts_may_debug; /* DEBUG */
@@ -209,6 +218,14 @@ struct node {
     struct log_saves *saves;      /* images under way */
     struct archive *archive;      /* NULL: it has none */
     struct cluster *cluster;      /* NULL: this node is alone */
+    struct telemetry *telemetry;  /* NULL: nobody wants its figures */
+    struct sample_door *samples;  /* ... where shards hand them in (sample.h) */
+    struct spans *spans;          /* NULL: nobody takes them (base/span.h) */
+    struct node_console {         /* console.h */
+        struct inbox arrivals;
+        _Atomic uint32_t count;
+        _Atomic(struct tls_context *) tls;
+    } console;
     _Atomic(struct followers *) followers; /* NULL: there have been none */
     struct store_peers peers;
     _Atomic uint32_t role;         /* does it follow a master? replica.h; all three are shard 0's to write */

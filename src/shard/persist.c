@@ -235,7 +235,8 @@ static void look_at_limits(struct shard *shard)
              config->save_count && config->stop_writes_on_bgsave_error)
         shard->misconf = image_has_failed;
     else if (UNLIKELY(config->min_replicas_to_write != 0) && config->min_replicas_max_lag_s && !shard->role &&
-             followers_count_good(shard) < config->min_replicas_to_write)
+             followers_count_good(shard->node, config, shard->now_monotonic_us) <
+                 config->min_replicas_to_write)
         shard->misconf = "NOREPLICAS Not enough good replicas to write.";
     shard->log_is_full = atomic_load_explicit(&log->epochs.bytes, memory_order_relaxed) > BEHIND_BYTES;
     if (UNLIKELY(shard->log_waiters != NULL) && !shard->log_is_full)

@@ -20,24 +20,33 @@ struct question {
 
 /* ---- a shard's part ---- */
 
+void report_count_session(struct stats_census *census, const struct session *s)
+{
+    uint64_t input = s->input ? s->input_len : s->tail_len, output = session_output_bytes(s);
+    census->blocked += s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS;
+    census->watching += s->watch_count > s->watch_void;
+    census->listening += s->subscribed.all.count > 0;
+    if (input > census->input_bytes) census->input_bytes = input;
+    if (output > census->output_bytes) census->output_bytes = output;
+}
+
 static void count_sessions(struct shard *shard, struct report_numbers *out, struct report_most *most)
 {
+    struct stats_census census = {0};
+    uint64_t clients = 0, bytes = 0;
     /* Who is about to go must not count against maxmemory: keys would be evicted for him. */
     for (struct session *s = shard->output; s; s = s->output_next) client_eviction_weigh(shard, s);
     client_eviction_settle(shard);
-    out->client_bytes = clients_pool_bytes(shard);
     for (struct session *s = shard->sessions; s; s = s->all_next) {
         s->weight = s->id && !(s->flags & SESSION_CLOSING) ? session_memory(s) : 0;
         if (s->id == 0) continue;
-        uint64_t input = s->input ? s->input_len : s->tail_len, output = session_output_bytes(s);
-        out->clients++;
-        out->clients_blocked += s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS;
-        out->clients_watching += s->watch_count > s->watch_void;
-        out->clients_listening += s->subscribed.all.count > 0;
-        out->client_bytes += s->weight;
-        if (input > most->input_buffer) most->input_buffer = input;
-        if (output > most->output_buffer) most->output_buffer = output;
+        clients++;
+        bytes += s->weight;
+        report_count_session(&census, s);
     }
+    report_copy_counters(shard, &census, out, most);
+    out->clients = clients;
+    out->client_bytes = bytes + clients_pool_bytes(shard);
 }
 
 /* ---- partitions ---- */
@@ -66,24 +75,30 @@ static void leave(struct shard *shard, const struct question *question, unsigned
     if (!bitmap_has(&question->held, p)) take_leave(shard, shard->node->partitions[p]);
 }
 
+void report_count_partition(const struct partition *partition, uint16_t database_count,
+                            struct report_numbers *out, struct report_database *databases)
+{
+    struct partition_tally tally = {0};
+    for (int db = 0; db < database_count; db++) {
+        partition_read_tally(partition, (uint8_t)db, &tally);
+        databases[db].keys += tally.keys;
+        databases[db].expires += tally.expires;
+        databases[db].timed_hashes += tally.timed_hashes;
+        databases[db].table_bytes += tally.table_bytes;
+        out->keys += tally.keys;
+    }
+    out->data_bytes += tally.used_bytes;
+    out->held_bytes += tally.held_bytes;
+    out->pending_objects += tally.pending_objects;
+}
+
 static void count_partitions(struct shard *shard, const struct question *question, struct report_numbers *out,
                              struct report_database *databases)
 {
     for (unsigned p = next_counted(shard, question, 0); p < PARTITION_COUNT;
          p = next_counted(shard, question, p + 1)) {
         const struct partition *partition = shard->node->partitions[p];
-        struct partition_tally tally;
-        for (int db = 0; db < shard->config.databases; db++) {
-            partition_read_tally(partition, (uint8_t)db, &tally);
-            databases[db].keys += tally.keys;
-            databases[db].expires += tally.expires;
-            databases[db].timed_hashes += tally.timed_hashes;
-            databases[db].table_bytes += tally.table_bytes;
-            out->keys += tally.keys;
-        }
-        out->data_bytes += tally.used_bytes;
-        out->held_bytes += tally.held_bytes;
-        out->pending_objects += tally.pending_objects;
+        report_count_partition(partition, (uint16_t)shard->config.databases, out, databases);
         if (!enter(shard, question, p)) continue;
         out->watched_keys += follow_watched(partition->follows);
         follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
@@ -140,6 +155,27 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
     };
     for (int i = 0; i < STATS_RATE_COUNT; i++)
         out->rate[i] = stats_rates_mean(&shard->rates, (enum stats_rate)i);
+}
+
+void report_copy_counters(const struct shard *shard, const struct stats_census *census,
+                          struct report_numbers *numbers, struct report_most *most)
+{
+    struct io_usage usage;
+    io_usage(shard->io, &usage);
+    copy_counters(shard, numbers);
+    numbers->cpu_user_us = (uint64_t)usage.thread_user_us;
+    numbers->cpu_system_us = (uint64_t)usage.thread_system_us;
+    numbers->cpu_wait_us = (uint64_t)usage.thread_waited_us;
+    numbers->clients_blocked = census->blocked;
+    numbers->clients_watching = census->watching;
+    numbers->clients_listening = census->listening;
+    *most = (struct report_most){.input_buffer = census->input_bytes,
+                                 .output_buffer = census->output_bytes,
+                                 .turn_commands = shard->turn_most_commands,
+                                 .turn_us = shard->turn_most_us};
+    if (shard->over_limit_since_us)
+        most->over_limit_now_us = (uint64_t)(shard->now_monotonic_us - shard->over_limit_since_us);
+    most->over_limit_us = shard->stats.over_limit_us + most->over_limit_now_us;
 }
 
 static void write_commands(const struct shard *shard, struct reply *out)
@@ -204,16 +240,8 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
         return;
     }
     struct report_numbers numbers;
+    struct report_most most;
     meter_round_end(shard);
-    copy_counters(shard, &numbers);
-    struct io_usage usage;
-    io_usage(shard->io, &usage);
-    numbers.cpu_user_us = (uint64_t)usage.thread_user_us;
-    numbers.cpu_system_us = (uint64_t)usage.thread_system_us;
-    struct report_most most = {.turn_commands = shard->turn_most_commands, .turn_us = shard->turn_most_us};
-    if (shard->over_limit_since_us)
-        most.over_limit_now_us = (uint64_t)(shard->now_monotonic_us - shard->over_limit_since_us);
-    most.over_limit_us = shard->stats.over_limit_us + most.over_limit_now_us;
     count_sessions(shard, &numbers, &most);
     numbers.clients_of_node = shard->index == 0 ? atomic_load(&shard->node->client_count) : 0;
     count_partitions(shard, question, &numbers, databases);
@@ -265,6 +293,16 @@ static void merge_words(void *into, const void *from, size_t size, bool most)
     }
 }
 
+void report_add_numbers(struct report_numbers *into, const struct report_numbers *from)
+{
+    merge_words(into, from, sizeof *into, false);
+}
+
+void report_add_most(struct report_most *into, const struct report_most *from)
+{
+    merge_words(into, from, sizeof *into, true);
+}
+
 static const char *add_commands(struct report *report, const char *at)
 {
     uint16_t id;
@@ -310,12 +348,12 @@ static void add_sizes(struct report *report, const char *at)
     }
 }
 
-static struct report *create(const struct command_context *ctx, uint16_t count)
+struct report *report_create(uint16_t count, uint16_t databases)
 {
     struct report *report = calloc(1, sizeof *report);
     if (!report) return NULL;
     report->shard_count = count;
-    report->database_count = (uint16_t)ctx->config->databases;
+    report->database_count = databases;
     report->shards = calloc(count, sizeof *report->shards);
     report->databases = calloc(report->database_count, sizeof *report->databases);
     report->commands = command_stats_create();
@@ -329,7 +367,7 @@ static struct report *collect(struct command_context *ctx, const struct scatter_
 {
     bool failed = false;
     for (uint16_t i = 0; i < count; i++) failed |= parts[i].bytes.failed;
-    struct report *report = failed ? NULL : create(ctx, count);
+    struct report *report = failed ? NULL : report_create(count, (uint16_t)ctx->config->databases);
     if (!report) {
         command_out_of_memory(ctx);
         return NULL;
@@ -339,8 +377,8 @@ static struct report *collect(struct command_context *ctx, const struct scatter_
         struct report_most most;
         at = take(at, &most, sizeof most);
         if (i == 0) at = take(at, &report->replica, sizeof report->replica);
-        merge_words(&report->total, &report->shards[i], sizeof report->total, false);
-        merge_words(&report->most, &most, sizeof most, true);
+        report_add_numbers(&report->total, &report->shards[i]);
+        report_add_most(&report->most, &most);
         for (int db = 0; db < report->database_count; db++) {
             struct report_database database;
             at = take(at, &database, sizeof database);

@@ -15,6 +15,7 @@ struct report_most {
     uint64_t turn_commands, turn_us;      /* of one turn */
     uint64_t over_limit_us;               /* how long memory was above maxmemory, */
     uint64_t over_limit_now_us;           /* and for how long it is now */
+    uint64_t sample_us;                   /* that its sample took (sample.h) */
 };
 
 /* Of one shard, or of all together: the sum. Words only, so that they add up as an array. */
@@ -39,6 +40,7 @@ struct report_numbers {
     uint64_t script_bytes;               /* of its Lua state */
     uint64_t pending_objects;            /* large values that wait to be freed */
     uint64_t cpu_user_us, cpu_system_us; /* of the shard's thread */
+    uint64_t cpu_wait_us;                /* ... which had work, and no CPU */
 };
 
 struct report_database {
@@ -81,5 +83,17 @@ struct report {
  * handler is called again with the answers, adds them up. report_free() ends it. */
 struct report *report_gather(struct command_context *ctx, unsigned parts);
 void report_free(struct report *report);
+
+/* ---- its pieces, of which samples are made, too ---- */
+struct report *report_create(uint16_t shards, uint16_t databases); /* all zeros; NULL: no memory */
+void report_count_session(struct stats_census *census, const struct session *session);
+/* All that the shard's own thread knows without a walk. */
+void report_copy_counters(const struct shard *shard, const struct stats_census *census,
+                          struct report_numbers *numbers, struct report_most *most);
+/* Adds what can be read of it while others hold it. Any thread. */
+void report_count_partition(const struct partition *partition, uint16_t database_count,
+                            struct report_numbers *numbers, struct report_database *databases);
+void report_add_numbers(struct report_numbers *into, const struct report_numbers *from);
+void report_add_most(struct report_most *into, const struct report_most *from);
 
 #endif

@@ -14,6 +14,7 @@
  */
 #include "shard/followers.h"
 #include "shard/load.h"
+#include "shard/sample.h"
 #include "shard/take.h"
 
 #include "base/mark.h"
@@ -250,6 +251,7 @@ static void end_actors(struct shard *shard, uint16_t from, uint16_t to)
         if (!MUTANT(leaver_counts_lost)) meter_absorb(shard, node->shards[i]);
         destroy_actor(node, i);
     }
+    if (node->samples) sample_post(shard);
     take_set_alone(shard, to == 1);
 }
 

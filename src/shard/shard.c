@@ -235,7 +235,9 @@ static void cron(struct shard *shard)
         return;
     }
     shard->stalled = shard->now_monotonic_us - shard->next_cron_us > CRON_IDLE_US;
-    shard->next_cron_us = shard->now_monotonic_us + (rests(shard) ? CRON_IDLE_US : CRON_US);
+    int64_t period_us = rests(shard) ? CRON_IDLE_US : CRON_US;
+    shard->next_cron_us = shard->now_monotonic_us + period_us;
+    if (shard->node->samples) shard->next_cron_us -= shard->next_cron_us % period_us; /* all sample at once */
     shard->crons++;
     if (UNLIKELY(atomic_load_explicit(&shard->node->cron_paused, memory_order_relaxed))) return;
     /* A change of their number that had to be refused is not kept. */

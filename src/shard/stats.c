@@ -130,6 +130,12 @@ bool error_stats_add(struct error_stats *errors, struct slice code, uint64_t cou
     return false;
 }
 
+uint64_t error_stats_count(const struct error_stats *errors, struct slice code)
+{
+    const struct error_count *item = find((struct error_stats *)(uintptr_t)errors, code);
+    return item ? item->count : 0;
+}
+
 /* ---- rates ---- */
 
 void stats_rates_sample(struct stats_rates *rates, const uint64_t now[STATS_RATE_COUNT], int64_t now_us)

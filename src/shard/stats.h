@@ -22,6 +22,7 @@ struct command_stats {
     struct histogram *latency; /* of one call, ns. NULL: never called, or not tracked, or no memory */
     bool is_fast;              /* may be noted in a span */
     bool no_touch;             /* looks at keys without using them: eviction does not see it */
+    uint32_t sampled;          /* latency->count when it was handed in last (sample.h) */
 };
 
 struct command_stats *command_stats_create(void); /* COMMAND_COUNT_MAX of them; NULL: no memory */
@@ -68,6 +69,14 @@ struct error_stats {
 
 /* Adds `count`. False when this was the code too many (the caller logs it). */
 bool error_stats_add(struct error_stats *errors, struct slice code, uint64_t count);
+uint64_t error_stats_count(const struct error_stats *errors, struct slice code);
+
+/* ---- clients, as a walk over them finds them ---- */
+
+struct stats_census {
+    uint32_t blocked, watching, listening;
+    uint64_t input_bytes, output_bytes; /* the most of one */
+};
 
 /* ---- rates: the mean of the last 1.6 s ---- */
 

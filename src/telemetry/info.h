@@ -1,43 +1,33 @@
-/* info: what the files of INFO share. Nobody else includes it. */
+/* info: what INFO's files share: the sections, which are generated from metrics.json, and what they call. All
+ * write plain text, not a reply. */
 #ifndef WEFT_TELEMETRY_INFO_H
 #define WEFT_TELEMETRY_INFO_H
 
-#include "shard/node.h"
-#include "shard/report.h"
+#include "shard/topic.h"
+#include "telemetry/snapshot.h"
 
-/* One INFO under way. */
-struct info {
-    struct reply *out; /* plain text, not a reply */
-    const struct command_context *ctx;
-    const struct config *config;
-    const struct node *node;
-    const struct report *report;
-    struct io_usage usage;
-    int64_t now_us; /* wall clock */
-    int64_t now_monotonic_us, uptime_us;
+typedef void info_writer(const struct snapshot *s, struct reply *out);
+
+struct info_section {
+    const char *name, *title;
+    info_writer *write;
+    unsigned parts; /* of the report that it needs */
+    enum { INFO_BY_DEFAULT, INFO_BY_ALL, INFO_BY_NAME } shown;
 };
+extern const struct info_section info_sections[]; /* up to one without a name */
 
-typedef void info_section(struct info *info);
+/* ---- info.c: a line each ---- */
+void info_line(struct reply *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void info_text(struct reply *out, const char *field, const char *text);
+void info_signed(struct reply *out, const char *field, int64_t value);
+void info_unsigned(struct reply *out, const char *field, uint64_t value);
+#define INFO_NUMBER(out, field, value)                                                                       \
+    _Generic((value) + 0, uint64_t : info_unsigned, default : info_signed)(out, field, value)
+void info_seconds(struct reply *out, const char *field, uint64_t us);
+void info_human(struct reply *out, const char *field, uint64_t bytes); /* "1.50K", as Redis writes sizes */
 
-void info_line(struct info *info, const char *format, ...)
-    __attribute__((format(printf, 2, 3))); /* + CR LF */
-void info_number(struct info *info, const char *field, uint64_t value);
-#define INFO_HUMAN_LEN 32
-/* "1.50K", as Redis writes sizes for humans. */
-const char *info_human(uint64_t bytes, char text[INFO_HUMAN_LEN]);
-
-/* info_archive.c */
-info_section info_archive;
-/* info_cluster.c */
-info_section info_cluster;
-/* info_memory.c */
-info_section info_memory;
-/* info_replica.c */
-bool info_replica(struct info *info); /* the role and what belongs to it; false: it follows nobody */
-info_section info_replica_loading;
-/* info_stats.c */
-info_section info_stats, info_commandstats, info_errorstats, info_latencystats;
-/* info_weft.c */
-info_section info_weft;
+/* ---- info_lines.c: lines with several figures ---- */
+info_writer info_compiler, info_listeners, info_threads, info_followers, info_commands, info_errors,
+    info_percentiles, info_peers, info_databases, info_sizes, info_shards;
 
 #endif

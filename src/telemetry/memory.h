@@ -21,8 +21,8 @@ struct memory_figures {
 };
 
 /* `report` has just been gathered. */
-void memory_figures_take(struct memory_figures *figures, const struct command_context *ctx,
-                         const struct report *report);
+void memory_figures_take(struct memory_figures *figures, const struct node *node, const struct report *report,
+                         const struct io_usage *usage);
 double memory_ratio(uint64_t a, uint64_t b); /* 0 when b is 0 */
 
 #endif

@@ -89,12 +89,20 @@ static void reply_stats(struct reply *r, const struct memory_figures *m, const s
     number(r, "fragmentation.bytes", m->resident - m->used);
 }
 
+static struct memory_figures figures_of(const struct command_context *ctx, const struct report *report)
+{
+    struct io_usage usage;
+    struct memory_figures figures;
+    io_usage(shard_io(ctx->shard), &usage);
+    memory_figures_take(&figures, shard_node(ctx->shard), report, &usage);
+    return figures;
+}
+
 void cmd_memory_stats(struct command_context *ctx)
 {
     struct report *report = report_gather(ctx, 0);
     if (!report) return;
-    struct memory_figures figures;
-    memory_figures_take(&figures, ctx, report);
+    struct memory_figures figures = figures_of(ctx, report);
     reply_stats(ctx->reply, &figures, report);
     report_free(report);
 }
@@ -144,8 +152,7 @@ void cmd_memory_doctor(struct command_context *ctx)
     struct report *report = report_gather(ctx, 0);
     if (!report) return;
     char text[2048];
-    struct memory_figures figures;
-    memory_figures_take(&figures, ctx, report);
+    struct memory_figures figures = figures_of(ctx, report);
     reply_verbatim(ctx->reply, "txt", text, diagnose(&figures, report, text, sizeof text));
     report_free(report);
 }

@@ -1,0 +1,138 @@
+#!/usr/bin/env python3
+"""What telemetry costs: instructions of the whole server, all threads, counted by callgrind.
+
+    bench/telemetry.py [--requests 640000] [--rounds 3] [--before OLD-SERVER] [setting ...]
+
+One connection sends GET and SET in turn, 16 at once, over 1,000 keys. Under valgrind the server is some thirty times
+slower, so what it does once a second would weigh thirty times too much: that is counted apart, in an idle spell, and
+taken off. The last column puts both together for a server that runs --rate commands a second. Exporters send, and
+/metrics is fetched, once a second; by default that is once in ten.
+"""
+import argparse
+import http.server
+import os
+import re
+import socket
+import statistics
+import subprocess
+import tempfile
+import threading
+import time
+import urllib.request
+
+from servers import free_port
+
+ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+PRELOAD = 'build/bench/small_machine.so'
+EXPORTERS = '--http-port {http} --statsd-address 127.0.0.1:{statsd} --otlp-endpoint http://127.0.0.1:{otlp} ' \
+            '--telemetry-interval 1'
+SETTINGS = {'off': '--flight-recorder no --track-hot-keys no --track-big-keys no',
+            'recorder': '--track-hot-keys no --track-big-keys no',
+            'default': '',
+            'exporters': EXPORTERS,
+            'traces': EXPORTERS + ' --trace-sample 0.01'}
+
+
+class Receiver(http.server.BaseHTTPRequestHandler):
+    protocol_version = 'HTTP/1.1'
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers['Content-Length']))
+        self.send_response(200)
+        self.send_header('Content-Length', '0')
+        self.end_headers()
+
+    def log_message(self, *words):
+        pass
+
+
+def scrape(port, is_over):
+    while not is_over.wait(1):
+        urllib.request.urlopen('http://127.0.0.1:%d/metrics' % port, timeout=30).read()
+
+
+def load(port, requests):
+    subprocess.run([ROOT + '/build/weft-bench', '--port', str(port), '--connections', '1', '--pipeline', '16', '--keys',
+                    '1000', '--mix', 'get:1,set:1', '--requests', str(requests), '--quiet'], check=True,
+                   stdout=subprocess.DEVNULL)
+
+
+class Counter:
+    """A server under callgrind."""
+
+    def __init__(self, binary, words, folder):
+        self.port, self.out, self.dumps = free_port(), folder + '/counts', 0
+        self.process = subprocess.Popen(
+            ['valgrind', '-q', '--tool=callgrind', '--callgrind-out-file=' + self.out, binary, '--port', str(self.port),
+             '--shards', '1', '--io', 'epoll', '--save', '', '--dir', folder, *words],
+            env=dict(os.environ, LD_PRELOAD=os.path.join(ROOT, PRELOAD)), stdout=subprocess.PIPE, text=True)
+        if not any('Ready to accept' in line for line in self.process.stdout):
+            raise SystemExit('the server did not start')
+        self.at = time.monotonic()
+
+    def take(self):
+        """Instructions and seconds since the last time."""
+        subprocess.run(['vgdb', '--pid=%d' % self.process.pid, 'dump'], check=True, capture_output=True)
+        self.dumps += 1
+        began, self.at = self.at, time.monotonic()
+        with open('%s.%d' % (self.out, self.dumps)) as f:
+            return int(re.search(r'^(?:summary|totals): (\d+)', f.read(), re.M).group(1)), self.at - began
+
+
+def measure(binary, setting, ports, options):
+    """Instructions of a command, and of a second."""
+    ports = dict(ports, http=free_port())
+    is_over = threading.Event()
+    with tempfile.TemporaryDirectory() as folder:
+        counter = Counter(binary, setting.format(**ports).split(), folder)
+        scraper = threading.Thread(target=scrape, args=(ports['http'], is_over))
+        try:
+            if '{http}' in setting:
+                scraper.start()
+            load(counter.port, 32000)
+            time.sleep(2)
+            counter.take()
+            time.sleep(options.idle)
+            idle, idle_s = counter.take()
+            load(counter.port, options.requests)
+            time.sleep(1.5)  # what waits for an exporter
+            busy, busy_s = counter.take()
+        finally:
+            is_over.set()
+            if scraper.is_alive():
+                scraper.join()
+            counter.process.terminate()
+            counter.process.communicate()
+    return (busy - idle * busy_s / idle_s) / options.requests, idle / idle_s
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.split('\n')[0])
+    parser.add_argument('--requests', type=int, default=640000)
+    parser.add_argument('--rounds', type=int, default=3)
+    parser.add_argument('--idle', type=float, default=5, help='seconds')
+    parser.add_argument('--rate', type=int, default=1000000)
+    parser.add_argument('--before', help='a server without any of this')
+    parser.add_argument('settings', nargs='*', default=list(SETTINGS), help=', '.join(SETTINGS))
+    options = parser.parse_args()
+    subprocess.run(['make', '-s', '-C', ROOT, PRELOAD, 'build/weft-server', 'build/weft-bench'], check=True)
+    otlp = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Receiver)
+    threading.Thread(target=otlp.serve_forever, daemon=True).start()
+    statsd = socket.socket(type=socket.SOCK_DGRAM)
+    statsd.bind(('127.0.0.1', 0))
+    ports = {'otlp': otlp.server_address[1], 'statsd': statsd.getsockname()[1]}
+    runs = {name: (ROOT + '/build/weft-server', SETTINGS[name]) for name in options.settings}
+    if options.before:
+        runs['before'] = (options.before, '')
+    rounds = [{name: measure(*run, ports, options) for name, run in runs.items()} for _ in range(options.rounds)]
+    print('%-10s %12s %12s   at %d commands/s' % ('', 'a command', 'a second', options.rate))
+    first = None
+    for name in runs:
+        each, second = (statistics.median(one[name][i] for one in rounds) for i in (0, 1))
+        both = each + second / options.rate
+        first = first or both
+        print('%-10s %12.1f %12.0f   %+.2f %%' % (name, each, second, (both / first - 1) * 100))
+
+
+if __name__ == '__main__':
+    main()

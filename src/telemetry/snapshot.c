@@ -1,0 +1,151 @@
+/* Snapshots; see snapshot.h. */
+#include "telemetry/snapshot.h"
+
+#include <math.h>
+#include <stdlib.h>
+
+#include "shard/load.h"
+
+int64_t snapshot_since_us(const struct snapshot *s, int64_t then_us)
+{
+    return then_us && s->monotonic_us > then_us ? s->monotonic_us - then_us : 0;
+}
+
+int64_t snapshot_since_s(const struct snapshot *s, int64_t then_us)
+{
+    return then_us ? snapshot_since_us(s, then_us) / 1000000 : -1;
+}
+
+int64_t snapshot_follower_lag_s(const struct snapshot *s, const struct follower_report *follower)
+{
+    return follower->is_online ? snapshot_since_us(s, follower->heard_us) / 1000000 : 0;
+}
+
+double snapshot_percentile_us(const struct snapshot *s, uint32_t index)
+{
+    const struct histogram *latency = s->report->commands[index / METRIC_PERCENTILES_MAX].latency;
+    double percent = s->config->latency_percentiles[index % METRIC_PERCENTILES_MAX];
+    return (double)histogram_percentile(latency, percent) / 1000;
+}
+
+bool snapshot_has_peer(const struct snapshot *s, uint16_t replica)
+{
+    const struct cluster *cluster = s->node->cluster;
+    return cluster && replica && replica != atomic_load(&cluster->replica) &&
+           cluster_report_lives(cluster, replica);
+}
+
+static void take_own_load(struct snapshot *s)
+{
+    struct load_progress progress;
+    load_progress(s->node, s->monotonic_us, &progress);
+    s->load = (struct snapshot_load){.started_s = s->node->loading.started_us / 1000000,
+                                     .left_s = progress.left_s,
+                                     .used_bytes = atomic_load(&s->node->loading.used_bytes),
+                                     .total_bytes = progress.total_bytes,
+                                     .loaded_bytes = progress.loaded_bytes,
+                                     .percent = progress.percent};
+}
+
+static void take_masters_load(struct snapshot *s)
+{
+    const struct replica_report *r = &s->report->replica;
+    int64_t took_us = s->monotonic_us - r->loads_us;
+    double done = 100 * memory_ratio(r->loaded_bytes, r->copy_bytes);
+    s->load =
+        (struct snapshot_load){.started_s = (s->now_us - took_us) / 1000000,
+                               .left_s = done > 0 ? llround((double)took_us / 1e6 * (100 - done) / done) : -1,
+                               .total_bytes = r->copy_bytes,
+                               .loaded_bytes = r->loaded_bytes,
+                               .percent = done};
+}
+
+static void take_disk(struct snapshot *s)
+{
+    bool loads_own = load_is_under_way(s->node), copies = s->report->replica.role & REPLICA_LOADS;
+    persist_report(s->node, &s->saves);
+    s->logs = s->saves.has_log && s->config->appendonly;
+    s->is_loading = loads_own || copies;
+    if (loads_own)
+        take_own_load(s);
+    else if (copies)
+        take_masters_load(s);
+    if (!s->node->archive) return;
+    archive_report(s->node->archive, &s->archive);
+    if (s->monotonic_us > s->archive.covered_us) s->archive_lag_us = s->monotonic_us - s->archive.covered_us;
+    s->ships = s->archive.state != ARCHIVE_STANDS_BY && s->archive.state != ARCHIVE_READ_ONLY;
+}
+
+static void take_replication(struct snapshot *s)
+{
+    const struct replica_report *replica = &s->report->replica;
+    s->follows = replica->role & REPLICA_FOLLOWS;
+    s->is_linked = s->follows && !(replica->role & REPLICA_DOWN);
+    s->role = s->follows ? "slave" : "master";
+    followers_report(s->node, &s->followers);
+    s->offset = replica->id[0] ? (uint64_t)replica->offset : followers_offset(s->node);
+    if (replica->id[0])
+        memcpy(s->history, replica->id, sizeof s->history);
+    else
+        node_write_id(atomic_load(&s->node->replication_seed), s->history);
+}
+
+static void raise_to(uint64_t *most, uint64_t value)
+{
+    if (value > *most) *most = value;
+}
+
+static void take_peers(struct snapshot *s, const struct cluster *cluster)
+{
+    struct snapshot_peers *peers = &s->peers;
+    peers->skew_ms = (uint64_t)llabs(atomic_load(&cluster->skews_ms[cluster->node]));
+    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
+        if (!snapshot_has_peer(s, r)) continue;
+        peers->count++;
+        peers->unlinked += !atomic_load(&cluster->reports[r].is_linked);
+        raise_to(&peers->lag_ms, atomic_load(&cluster->reports[r].behind_us) / 1000);
+        raise_to(&peers->skew_ms, (uint64_t)llabs(atomic_load(&cluster->skews_ms[member_node(r)])));
+    }
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        peers->unsettled_keys += merge_unsettled_keys(&cluster->places[p].merge);
+        for (enum merge_conflict kind = 0; kind < CONFLICT_KINDS; kind++)
+            peers->conflicts[kind] += merge_conflicts(&cluster->places[p].merge, kind);
+    }
+    for (int kind = 0; kind < CONFLICT_KINDS; kind++) peers->all_conflicts += peers->conflicts[kind];
+    int64_t horizon_ms = stamp_ms(atomic_load(&cluster->horizon) << STAMP_REPLICA_BITS);
+    if (horizon_ms == STAMP_EPOCH_MS) horizon_ms = s->node->started_us / 1000; /* it has never moved */
+    if (atomic_load(&cluster->serves) && s->now_us / 1000 > horizon_ms)
+        peers->horizon_age_ms = s->now_us / 1000 - horizon_ms;
+}
+
+void snapshot_take(struct snapshot *s, const struct node *node, const struct config *config,
+                   const struct report *report, struct io *io, int64_t now_us)
+{
+    *s = (struct snapshot){.node = node, .config = config, .report = report, .now_us = now_us};
+    s->monotonic_us = io_monotonic_us(io);
+    s->machine_us = io_realtime_us(io);
+    s->uptime_s = (s->monotonic_us - node->started_monotonic_us) / 1000000;
+    s->port = config->port ? node->port : config->tls_port ? node->tls_port : 0;
+    s->policy = config_get_word(config, SLICE("maxmemory-policy"));
+    s->disk_free_bytes = -1;
+    io_usage(io, &s->usage);
+    memory_figures_take(&s->memory, node, report, &s->usage);
+    take_disk(s);
+    take_replication(s);
+    if (node->cluster) take_peers(s, node->cluster);
+}
+
+void snapshot_choose_timed(struct snapshot *s)
+{
+    const struct command_stats *commands = s->report->commands;
+    uint16_t count = command_count();
+    for (int chosen = 0; chosen < METRIC_TIMED_MAX; chosen++) {
+        int best = -1;
+        for (uint16_t id = 0; id < count; id++)
+            if (commands[id].latency && !s->is_timed[id] &&
+                (best < 0 || commands[id].calls > commands[best].calls))
+                best = id;
+        if (best < 0) return;
+        s->is_timed[best] = true;
+    }
+}

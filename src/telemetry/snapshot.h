@@ -1,0 +1,72 @@
+/* snapshot: the node's figures at about one moment: what the shards have reported, and what the log, the
+ * archive, the cluster and the process say. The expressions of metrics.json read it. INFO makes one of a
+ * report that it has just gathered; the actor makes one each second, of the shards' last samples.
+ *
+ * It owns nothing: node, config and report have to outlast it. Any thread may make one. */
+#ifndef WEFT_TELEMETRY_SNAPSHOT_H
+#define WEFT_TELEMETRY_SNAPSHOT_H
+
+#include "archive/archive.h"
+#include "cluster/cluster.h"
+#include "shard/followers.h"
+#include "shard/persist.h"
+#include "shard/report.h"
+#include "telemetry/memory.h"
+#include "telemetry/metrics.h"
+
+struct snapshot {
+    const struct node *node;
+    const struct config *config;
+    const struct report *report;
+    int64_t now_us, monotonic_us; /* the wall clock, and the other one */
+    int64_t machine_us;           /* the wall clock as it is here, whatever a cluster's time is */
+    int64_t uptime_s;
+    int port;
+    const char *policy; /* maxmemory-policy */
+    struct io_usage usage;
+    struct memory_figures memory;
+    /* data on the disk */
+    struct persist_report saves;
+    bool logs, is_loading;
+    struct snapshot_load { /* while it is loading */
+        int64_t started_s, left_s, used_bytes;
+        uint64_t total_bytes, loaded_bytes;
+        double percent;
+    } load;
+    /* replication with Redis */
+    const char *role;
+    bool follows, is_linked;
+    char history[NODE_ID_LEN + 1];
+    uint64_t offset;
+    struct followers_report followers;
+    struct snapshot_peers { /* if there is node->cluster */
+        uint64_t count, unlinked;
+        uint64_t lag_ms, skew_ms; /* the worst */
+        uint64_t unsettled_keys, conflicts[CONFLICT_KINDS], all_conflicts;
+        int64_t horizon_age_ms;
+    } peers;
+    struct archive_report archive; /* if there is node->archive */
+    int64_t archive_lag_us;
+    bool ships; /* it is this node's to write */
+    /* The actor's only. */
+    int64_t age_us;                   /* of the oldest shard's sample: above a second, that shard is stuck */
+    int64_t disk_free_bytes;          /* negative: not known, or nothing is kept there */
+    const struct histogram *latency;  /* of all commands */
+    bool is_timed[COMMAND_COUNT_MAX]; /* METRIC_EACH_TIMED */
+};
+
+/* `io` is the caller's; `now_us` the wall clock as it sees it. */
+void snapshot_take(struct snapshot *s, const struct node *node, const struct config *config,
+                   const struct report *report, struct io *io, int64_t now_us);
+void snapshot_choose_timed(struct snapshot *s);
+
+/* Is this another member of the cluster? */
+bool snapshot_has_peer(const struct snapshot *s, uint16_t replica);
+/* `then_us` is monotonic, or 0 for never: the result is 0 then; in seconds -1. */
+int64_t snapshot_since_us(const struct snapshot *s, int64_t then_us);
+int64_t snapshot_since_s(const struct snapshot *s, int64_t then_us);
+int64_t snapshot_follower_lag_s(const struct snapshot *s, const struct follower_report *follower);
+/* `index`: a command's id * METRIC_PERCENTILES_MAX + which of the configuration's. */
+double snapshot_percentile_us(const struct snapshot *s, uint32_t index);
+
+#endif

@@ -1,0 +1,153 @@
+/* The telemetry actor; see telemetry.h. */
+#include "telemetry/telemetry.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "shard/peers.h"
+#include "telemetry/recorder.h"
+#include "telemetry/snapshot.h"
+
+#define SETTLE_US   50000 /* behind the whole second: all shards that are well have handed in their samples */
+#define COMPLETIONS 64
+
+/* ---- the turn ---- */
+
+static void take_letters(struct telemetry *t)
+{
+    for (struct letter *letter = inbox_take(&t->door.inbox), *next; letter; letter = next) {
+        next = letter->next;
+        switch ((enum sample_kind)letter->kind) {
+        case SAMPLE_COUNTERS: sample_sum_take(t->samples, letter, &t->config); break;
+        }
+    }
+}
+
+static int64_t disk_free_bytes(struct telemetry *t)
+{
+    const struct config *config = &t->config;
+    if (!t->node->log || !(persist_logs(config) || config->save_count)) return -1;
+    return io_disk_free(t->io, config->dir.len ? config->dir.ptr : ".");
+}
+
+/* False: there is nothing to make one of yet. */
+static bool take_snapshot(struct telemetry *t)
+{
+    struct sample_total total;
+    take_letters(t);
+    if (!sample_sum_total(t->samples, &total)) return false;
+    struct snapshot *s = t->snapshot = t->room;
+    int64_t free_bytes = disk_free_bytes(t);
+    snapshot_take(s, t->node, &t->config, total.report, t->io, peers_time_us(t->node, t->io));
+    s->age_us = snapshot_since_us(s, total.oldest_us);
+    s->disk_free_bytes = free_bytes;
+    s->latency = total.latency;
+    snapshot_choose_timed(s);
+    if (t->recorder) recorder_add(t->recorder, s);
+    t->counts.snapshots++;
+    t->counts.snapshot_us += (uint64_t)(io_monotonic_us(t->io) - t->now_us);
+    return true;
+}
+
+static void take_completion(struct telemetry *t, const struct io_completion *completion)
+{
+    CHECK(!"a completion that the telemetry actor asked for");
+}
+
+int64_t telemetry_lie_down(struct telemetry *t)
+{
+    int64_t due_us = t->next_snapshot_us;
+    return due_us;
+}
+
+/* After the whole process has stood still this actor may be the first to run again: the shards get their
+ * time, too. */
+static bool is_snapshot_due(struct telemetry *t)
+{
+    if (t->now_us < t->next_snapshot_us) return false;
+    t->is_late = !t->is_late && t->now_us - t->next_snapshot_us > SAMPLE_US / 2;
+    t->next_snapshot_us = t->now_us + SETTLE_US;
+    return !t->is_late;
+}
+
+bool telemetry_get_up(struct telemetry *t, int64_t until_us)
+{
+    struct io_completion completions[COMPLETIONS];
+    int count = io_wait(t->io, until_us, completions, COMPLETIONS);
+    t->now_us = io_monotonic_us(t->io);
+    for (int i = 0; i < count; i++) take_completion(t, &completions[i]);
+    bool is_fresh = is_snapshot_due(t) && take_snapshot(t);
+    if (is_fresh) t->next_snapshot_us = (t->now_us / SAMPLE_US + 1) * SAMPLE_US + SETTLE_US;
+    return !atomic_load(&t->stop);
+}
+
+void telemetry_run(void *telemetry)
+{
+    while (telemetry_get_up(telemetry, telemetry_lie_down(telemetry))) {
+    }
+}
+
+/* ---- beginning and ending ---- */
+
+static bool is_wanted(const struct config *config)
+{
+    return config->flight_recorder;
+}
+
+bool telemetry_open(struct node *node, const struct config *config, char *error, size_t error_len)
+{
+    if (!node->host.telemetry_start || !is_wanted(config)) return true;
+    int failure = 0;
+    struct io *io = node->host.io_create(node->host.context, &failure);
+    struct telemetry *t = io ? calloc(1, sizeof *t) : NULL;
+    snprintf(error, error_len, "No memory or descriptors for telemetry");
+    if (!t) {
+        if (io) node->host.io_destroy(node->host.context, io);
+        return false;
+    }
+    node->telemetry = t;
+    node->samples = &t->door;
+    t->node = node;
+    t->io = t->door.io = io;
+    config_copy(&t->config, config);
+    t->next_snapshot_us = node->started_monotonic_us + SETTLE_US;
+    t->samples = sample_sum_create(node, config);
+    t->room = malloc(sizeof *t->room);
+    if (config->flight_recorder) t->recorder = recorder_create(node->started_monotonic_us);
+    if (!t->samples || !t->room || (config->flight_recorder && !t->recorder)) return false;
+    return true;
+}
+
+bool telemetry_start(struct node *node, char *error, size_t error_len)
+{
+    struct telemetry *t = node->telemetry;
+    if (!t) return true;
+    t->runs = node->host.telemetry_start(node->host.context, t);
+    if (!t->runs) snprintf(error, error_len, "Cannot start the thread of telemetry (see `ulimit -u`)");
+    return t->runs;
+}
+
+void telemetry_stop(struct node *node)
+{
+    struct telemetry *t = node->telemetry;
+    if (!t || !t->runs) return;
+    t->runs = false;
+    atomic_store(&t->stop, true);
+    io_wake(t->io);
+    node->host.telemetry_join(node->host.context, t);
+}
+
+void telemetry_close(struct node *node)
+{
+    struct telemetry *t = node->telemetry;
+    if (!t) return;
+    take_letters(t);
+    recorder_destroy(t->recorder);
+    sample_sum_destroy(t->samples);
+    config_free(&t->config);
+    node->host.io_destroy(node->host.context, t->io);
+    free(t->room);
+    free(t);
+    node->telemetry = NULL;
+    node->samples = NULL;
+}

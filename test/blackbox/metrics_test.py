@@ -1,0 +1,155 @@
+#!/usr/bin/python3
+"""The telemetry actor and its flight recorder, as METRICS shows them; the alert rules, as promtool plays them."""
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+import server as servers
+from harness import Skip, Suite, equal, true, wait_until
+
+sys.path.insert(0, os.path.join(servers.ROOT, 'tools'))
+import gen_metrics  # noqa: E402
+
+suite = Suite('metrics')
+
+
+def history(c, *names, since=0):
+    flat = c('METRICS', 'HISTORY', 'SECONDS', since, *names)
+    return {name.decode(): values for name, values in zip(flat[::2], flat[1::2])}
+
+
+def await_sum(c, name, wanted):
+    wait_until(lambda: sum(history(c, name)[name]) >= wanted, 10, '%d %s are recorded' % (wanted, name), 0.1)
+    equal(sum(history(c, name)[name]), wanted, name)
+
+
+@suite.test
+def seconds_add_up_to_info(t):
+    """Also while shards come and go, and with more commands in use than one sample has histograms of."""
+    server = t.start(shards=4)
+    clients = [server.conn() for _ in range(4)]
+    names = ('TYPE TTL PTTL EXISTS STRLEN LLEN SCARD ZCARD HLEN XLEN PFCOUNT BITCOUNT EXPIRETIME PEXPIRETIME HKEYS '
+             'HVALS HGETALL SMEMBERS SRANDMEMBER HRANDFIELD ZRANDMEMBER DUMP TOUCH PERSIST LPOP RPOP SPOP').split()
+    for shards in 1, 3:
+        for i, c in enumerate(clients):
+            c.pipeline([['SET', 'k%d' % i, 'v'], ['GET', 'k%d' % i]] * 50 + [[name, 'none'] for name in names])
+        await_sum(c, 'keyspace_hits', int(server.info()['keyspace_hits']))
+        c('CONFIG', 'SET', 'shards', shards)
+    info = server.info()
+    for name in 'keyspace_hits', 'keyspace_misses':
+        await_sum(c, name, int(info[name]))
+    await_sum(c, 'connections', int(info['total_connections_received']))
+
+    def all_are_timed():
+        rows = history(c, 'commands', 'latency', 'shards')
+        return rows['shards'][-1] == 3 and sum(map(sum, rows['latency'])) == sum(rows['commands'])
+    wait_until(all_are_timed, 15, 'each command is in the histogram', 0.1)
+    rows = history(c, 'commands', 'shard_commands', 'keys', 'archive_lag_us')
+    equal([sum(row) for row in rows['shard_commands']], rows['commands'])
+    equal((rows['keys'][-1], rows['archive_lag_us'][-1], len(rows['shard_commands'][-1])), (4, None, 3))
+    equal(history(c, 'keys', since=rows['time'][0])['time'][:1], rows['time'][1:2], 'only what is later')
+
+
+@suite.test
+def clients_and_configuration_are_seen(t):
+    server = t.start()
+    c, waits, listens = server.conn(), server.conn(), server.conn()
+    waits.send([['BLPOP', 'none', 0]])
+    listens('SUBSCRIBE', 'news')
+    c('CONFIG', 'SET', 'maxmemory', 1 << 40)
+    wanted = {'connected_clients': [3], 'blocked_clients': [1], 'pubsub_clients': [1], 'maxmemory': [1 << 40]}
+    wait_until(lambda: {name: values[-1:] for name, values in history(c, *wanted).items() if name in wanted} == wanted,
+               10, 'the newest row says so', 0.1)
+
+
+@suite.test
+def a_stuck_shard_and_a_stopped_process_are_on_record(t):
+    server = t.start(shards=1)
+    c = server.conn()
+    wait_until(lambda: history(c, 'keys')['time'], 10, 'there is a row')
+    c('DEBUG', 'SLEEP', 3.2)
+    true(max(history(c, 'snapshot_age_us')['snapshot_age_us']) > 2e6, 'rows were made while the shard stood')
+    os.kill(server.pid, signal.SIGSTOP)
+    time.sleep(2.1)
+    os.kill(server.pid, signal.SIGCONT)
+    wait_until(lambda: max(history(c, 'keys')['length']) > 2000, 10, 'one row is as long as the standstill')
+
+
+@suite.test
+def names_and_errors(t):
+    c = t.server.conn()
+    names = [row[1] for row in c('METRICS', 'LIST')]
+    for at in range(0, len(names), 32):
+        equal(len(history(c, *names[at:at + 32])), 2 + len(names[at:at + 32]))
+    equal(c('METRICS', 'HISTORY', 'MINUTES', 0, 'keys'), [b'time', [], b'length', [], b'keys', []])
+    for words, error in ((['HOURS', 0, 'keys'], b'syntax'), (['SECONDS', 'x', 'keys'], b'not an integer'),
+                         (['SECONDS', 0, 'keys', 'nosuch'], b'number 2'), (['SECONDS', 0] + ['keys'] * 33, b'too many'),
+                         (['SECONDS', 0] + ['shard_commands'] * 4, b'too many')):
+        kind, text = c.call('METRICS', 'HISTORY', *words)
+        true(kind == '-' and error in text, '%s: %s' % (words, text))
+
+
+@suite.test
+def switched_off_there_is_no_thread(t):
+    def threads(server):
+        folder = '/proc/%d/task' % server.pid
+        return [open('%s/%s/comm' % (folder, task)).read().strip() for task in os.listdir(folder)]
+    server = t.start(['--flight-recorder', 'no'])
+    true('telemetry' in threads(t.server) and 'telemetry' not in threads(server), 'only one has the thread')
+    true(b'flight-recorder no' in server.conn().call('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[1], 'it says why')
+
+
+def promtool(folder, *words):
+    if not shutil.which('promtool'):
+        raise Skip('there is no promtool')
+    got = subprocess.run(['promtool', *words], cwd=folder, capture_output=True, text=True, timeout=60)
+    true(got.returncode == 0, got.stdout + got.stderr)
+
+
+@suite.test
+def each_alert_fires_and_none_on_a_healthy_node(t):
+    _, metrics = gen_metrics.load()
+    alerts = gen_metrics.load_views()['alerts']
+
+    def case(values, alert, fires):
+        series = [{'series': metrics[name]['prometheus'] + '{instance="a"}', 'values': text}
+                  for name, text in values.items()]
+        firing = 'count(ALERTS{alertname="%s",alertstate="firing"}) or vector(0)' % alert['name']
+        return {'interval': '1m', 'input_series': series, 'promql_expr_test': [
+            {'expr': firing, 'eval_time': '20m', 'exp_samples': [{'labels': '{}', 'value': int(fires)}]}]}
+    c = t.start(['--appendonly', 'yes']).conn()
+    c('SET', 'k', 'v')
+    wait_until(lambda: history(c, 'keys')['keys'][-1:] == [1], 10, 'there is a row')
+    used = {name for alert in alerts for name in re.findall(r'\{(\w+)\}', alert['when'])}
+    healthy = {}
+    for name in (name for name in used if metrics[name]['recorded']):
+        value = history(c, name)[name][-1]
+        if value is not None:
+            healthy[name] = '%fx30' % (value * float(metrics[name]['scale']))
+    tests = [case(alert['example'], alert, True) for alert in alerts] + [case(healthy, a, False) for a in alerts]
+    with tempfile.TemporaryDirectory() as folder:
+        with open(os.path.join(folder, 'cases.yml'), 'w') as f:
+            json.dump({'rule_files': [os.path.join(servers.ROOT, 'deploy/prometheus/alerts.yml')], 'tests': tests}, f)
+        promtool(folder, 'test', 'rules', 'cases.yml')
+
+
+@suite.test
+def the_dashboards_queries_are_promql(t):
+    with open(os.path.join(servers.ROOT, 'deploy/grafana/weft.json')) as f:
+        queries = [target['expr'] for panel in json.load(f)['panels'] for target in panel.get('targets', [])]
+    rules = [{'record': 'q%d' % i, 'expr': query.replace('$__rate_interval', '1m')} for i, query in enumerate(queries)]
+    true(len(rules) > 20, 'there are some')
+    with tempfile.TemporaryDirectory() as folder:
+        with open(os.path.join(folder, 'rules.yml'), 'w') as f:
+            json.dump({'groups': [{'name': 'panels', 'rules': rules}]}, f)
+        promtool(folder, 'check', 'rules', 'rules.yml')
+
+
+if __name__ == '__main__':
+    suite.main()
