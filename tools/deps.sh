@@ -8,6 +8,7 @@ run="$build redis-tools"
 test="$run openssl chromium libcmocka-dev spin redis-server python3-redis python3-hypothesis python3-pytest"
 test="$test libfuse3-dev iproute2 nodejs npm tcl tcl-tls procps ca-certificates ruby-sidekiq python3-celery python3-rq"
 test="$test libfaketime radosgw ceph-mon ceph-osd"
+test="$test prometheus python3-prometheus-client"
 dev="$test clang clang-format"
 scan="$build openssl testssl.sh"
 case "${1:-build}" in

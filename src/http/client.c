@@ -10,7 +10,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 #define PIECE_BYTES    (256u << 10) /* of a body in one send: each shows that the exchange moves */
 #define BUFFERED_MAX   (4u << 20)   /* the system may have taken so much, and not sent it yet, */
@@ -266,13 +265,7 @@ struct http_answer *http_answer(struct http_client *c)
 
 const char *http_field(const struct http_answer *answer, const char *name)
 {
-    const char *end = answer->fields + answer->fields_len;
-    for (const char *at = answer->fields, *value; at < end; at = value + strlen(value) + 1) {
-        value = at + strlen(at) + 1;
-        if (value > end) break;
-        if (strcasecmp(at, name) == 0) return value;
-    }
-    return NULL;
+    return http_find_field(answer->fields, answer->fields_len, name);
 }
 
 void http_hang_up(struct http_client *c)

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 void http_print(struct http_text *text, const char *format, ...)
 {
@@ -51,6 +52,17 @@ bool http_is_word(const char *text)
     const char *c = text;
     while (*c > ' ' && *c <= '~') c++;
     return c > text && *c == 0;
+}
+
+const char *http_find_field(const char *fields, size_t len, const char *name)
+{
+    const char *end = fields + len;
+    for (const char *at = fields, *value; at < end; at = value + strlen(value) + 1) {
+        value = at + strlen(at) + 1;
+        if (value > end) break;
+        if (strcasecmp(at, name) == 0) return value;
+    }
+    return NULL;
 }
 
 bool http_url_parse(const char *text, struct http_url *url)

@@ -24,6 +24,10 @@ bool http_unescape(const char *from, size_t len, char *to, size_t room);
  * head. */
 bool http_is_word(const char *text);
 
+/* In `len` bytes "name NUL value NUL … value", with a NUL behind: the first value of that name, in whatever
+ * case. NULL: there is none. */
+const char *http_find_field(const char *fields, size_t len, const char *name);
+
 #define HTTP_HOST_MAX 256
 #define HTTP_PATH_MAX 512
 

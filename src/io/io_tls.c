@@ -729,9 +729,8 @@ static struct tls_conn *conn_create(struct tls_context *context, bool accepts)
 {
     struct tls_conn *c = calloc(1, sizeof(*c));
     if (c == NULL) return NULL;
-    c->context = context;
+    c->context = tls_context_retain(context);
     c->accepts = accepts;
-    atomic_fetch_add(&context->users, 1);
     list_init(&c->link);
     list_init(&c->ready);
     return c;
@@ -852,6 +851,12 @@ bool io_tls_peer_name(struct io_conn *conn, enum tls_name which, char *buf, size
 int64_t tls_context_expires_s(const struct tls_context *context)
 {
     return context->expires_s;
+}
+
+struct tls_context *tls_context_retain(struct tls_context *context)
+{
+    atomic_fetch_add(&context->users, 1);
+    return context;
 }
 
 void tls_context_release(struct tls_context *context)

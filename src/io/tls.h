@@ -52,6 +52,7 @@ struct tls_context *tls_context_create(struct io *io, const struct tls_settings 
  * there is one. */
 struct tls_context *tls_context_create_client(struct io *io, const struct tls_settings *settings,
                                               char error[TLS_ERROR_MAX]);
+struct tls_context *tls_context_retain(struct tls_context *context);
 void tls_context_release(struct tls_context *context);
 /* When the certificate ends: seconds since 1970. */
 int64_t tls_context_expires_s(const struct tls_context *context);

@@ -11,7 +11,9 @@
 
 #include "base/calendar.h"
 #include "command/command.h"
+#include "http/server.h"
 #include "io/world.h"
+#include "shard/console.h"
 
 #define PATH_LEN_MAX 4096
 #define LINE_LEN_MAX 2048
@@ -129,10 +131,11 @@ static int enter_directory(const struct config *config, char absolute[PATH_LEN_M
     return error;
 }
 
-/* Descriptors beside the clients': listeners, log, files; each shard's rings and wake-ups. */
+/* Descriptors beside the clients': listeners, log, files; each shard's rings and wake-ups; the
+ * connections of the HTTP port. */
 static int64_t files_spare(const struct config *config)
 {
-    return 32 + 4 * config->shards;
+    return 32 + 4 * config->shards + (config->http_port ? HTTP_SERVER_CONNS_MAX + CONSOLE_SESSIONS_MAX : 0);
 }
 
 void server_derive(struct config *config, const char *name, int64_t value)

@@ -1,5 +1,6 @@
 /* Clients: sessions as connections: accepted on shard 0, served where there are fewest, closed, limited,
  * moved. */
+#include "shard/console.h"
 #include "shard/followers.h"
 #include "shard/persist.h"
 #include "shard/pubsub.h"
@@ -87,8 +88,9 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
         return;
     }
     struct node *node = shard->node;
-    if (atomic_load(&node->client_count) >=
-        (uint64_t)shard->config.maxclients + MUTANT(maxclients_off_by_one)) {
+    if (atomic_load(&node->client_count) >= (uint64_t)shard->config.maxclients +
+                                                atomic_load(&node->console.count) +
+                                                MUTANT(maxclients_off_by_one)) {
         refuse_socket(shard, socket, door, "ERR max number of clients reached");
         return;
     }
@@ -154,7 +156,7 @@ static void unlink_session(struct shard *shard, struct session *s)
     monitor_remove(s);
 }
 
-struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
+static struct session *adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
 {
     struct session *s = session_create(shard, id, shard->now_monotonic_us);
     struct io_conn *conn = s ? io_attach(shard->io, socket, s) : NULL;
@@ -173,6 +175,22 @@ struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id
     io_local_address(conn, s->local_address);
     if (shard->config.tcp_keepalive_s && !is_unix) io_set_keepalive(conn, (int)shard->config.tcp_keepalive_s);
     link_session(shard, s);
+    return s;
+}
+
+struct session *clients_adopt_console(struct shard *shard, io_socket socket)
+{
+    atomic_fetch_add(&shard->node->client_count, 1);
+    count(shard, shard->index, 1);
+    struct session *s = adopt(shard, socket, ++shard->next_client_id, false);
+    if (s) s->flags |= SESSION_CONSOLE;
+    return s;
+}
+
+struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
+{
+    struct session *s = adopt(shard, socket, id, is_unix);
+    if (!s) return NULL;
     if (shard->config.protected_mode && session_needs_no_password(s) && !session_is_local(s)) {
         reply_error(&s->out,
                     "DENIED weft runs in protected mode: no password is set and this client does not come "
@@ -269,6 +287,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     scatter_free(s); /* it was closed before it could look */
     if (!give_up_all(shard, s)) return;
     if (UNLIKELY(s->flags & SESSION_FOLLOWER)) followers_forget(s);
+    if (UNLIKELY(s->flags & SESSION_CONSOLE)) atomic_fetch_sub(&shard->node->console.count, 1);
     unlink_session(shard, s);
     bool counted = s->id != 0;
     if (s->out.begin) {
@@ -656,12 +675,15 @@ static bool is_idle(const struct session *s)
            (!is_due || MUTANT(idle_though_answered));
 }
 
-/* Silent for longer than `timeout`; or it has ended its side, and reads nothing any more. */
+/* Silent for longer than `timeout`; or it has ended its side, and reads nothing any more; or C4 of
+ * console.h. */
 static bool is_overdue(const struct shard *shard, const struct session *s)
 {
     int64_t timeout_us = shard->config.timeout_s * 1000000;
     int64_t idle_us = shard->now_monotonic_us - s->last_active_us;
     if (shard->stalled) return false;
+    if ((s->flags & (SESSION_CONSOLE | SESSION_AUTHENTICATED)) == SESSION_CONSOLE)
+        return is_idle(s) && shard->now_monotonic_us - s->created_us > CONSOLE_LOGIN_US;
     if (s->flags & SESSION_PEER_END && s->sending && idle_us > DEAF_US) return true;
     return timeout_us && is_idle(s) && idle_us > timeout_us;
 }

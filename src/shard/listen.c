@@ -1,12 +1,13 @@
 /* Listening: shard 0 accepts for all, through up to three doors: plain TCP, TLS, a Unix socket. The first
  * two have a listener for each address of `bind`; the user of an accept is its door. CONFIG SET port,
  * tls-port or bind opens them anew; where that fails, what was there before is opened again. */
+#include "shard/listen.h"
 #include "shard/internal.h"
 
 #include <errno.h>
 #include <stdio.h>
 
-static const char *numeric(const char *address)
+const char *listen_numeric(const char *address)
 {
     if (strcmp(address, "*") == 0) return "0.0.0.0";
     if (strcmp(address, "localhost") == 0) return "127.0.0.1"; /* other names are not looked up */
@@ -36,9 +37,7 @@ static void tell(const struct shard *shard, const char *address, uint16_t port, 
     if (host->log) host->log(host->context, CONFIG_LOG_NOTICE, line);
 }
 
-/* An address with a '-' may be one that this machine does not have; one that is taken is an error: else
- * clients would find another server there. */
-static bool is_missing(int result)
+bool listen_is_missing(int result)
 {
     return result == -EADDRNOTAVAIL || result == -EAFNOSUPPORT || result == -EPFNOSUPPORT ||
            result == -EPROTONOSUPPORT || result == -ESOCKTNOSUPPORT || result == -ENOPROTOOPT;
@@ -82,8 +81,8 @@ static int listen_tcp(struct shard *shard, enum shard_door_kind kind, const stru
         const char *address = config->bind[i].ptr;
         bool optional = *address == '-';
         if (optional) address++;
-        int result = listen_on(shard, kind, numeric(address), port, error, error_len);
-        if (result == 0 || (optional && is_missing(result))) continue;
+        int result = listen_on(shard, kind, listen_numeric(address), port, error, error_len);
+        if (result == 0 || (optional && listen_is_missing(result))) continue;
         shut(shard, kind);
         return -1;
     }
@@ -151,7 +150,7 @@ void listen_end(struct shard *shard)
 
 static bool is_wildcard(const char *address)
 {
-    const char *number = numeric(address + (*address == '-'));
+    const char *number = listen_numeric(address + (*address == '-'));
     return strcmp(number, "0.0.0.0") == 0 || strcmp(number, "::") == 0;
 }
 
@@ -183,12 +182,12 @@ const char *listen_probe(struct shard *shard, const struct config *old, const st
         bool meets_own = is_same && (is_wildcard(address) || has_wildcard(old));
         uint16_t port = meets_own ? 0 : (uint16_t)wanted;
         struct io_listener *listener;
-        int result = io_listen_tcp(shard->io, numeric(address), port, 1, NULL, &listener);
+        int result = io_listen_tcp(shard->io, listen_numeric(address), port, 1, NULL, &listener);
         if (result == 0) {
             io_unlisten(listener);
             continue;
         }
-        if (optional && is_missing(result)) continue;
+        if (optional && listen_is_missing(result)) continue;
         *name = is_same ? "bind" : kind == DOOR_TLS ? "tls-port" : "port";
         return is_same ? "Failed to bind to specified addresses."
                        : "Unable to listen on this port. Check server logs.";

@@ -1,5 +1,5 @@
 /* TLS as the configuration wants it: keys and certificates, which shard 0 gives to each connection that it
- * accepts at the TLS port. CONFIG SET of any tls- directive, also to the value that it has, reads the files
+ * accepts at the TLS port, and hands on for the HTTP port. CONFIG SET of any tls- directive, also to the value that it has, reads the files
  * again; clients that are connected keep what they began with. */
 #include "shard/internal.h"
 
@@ -99,18 +99,26 @@ void secure_warn(struct shard *shard)
     log_line(shard, CONFIG_LOG_WARNING, line);
 }
 
+/* Has it a port that speaks TLS to clients? */
+static bool is_served(const struct config *config)
+{
+    return config->tls_port || (config->http_port && config->http_tls);
+}
+
 bool secure_configure(struct shard *shard, char *error, size_t error_len)
 {
     char reason[TLS_ERROR_MAX];
     bool is_good = can_reach_master(shard, &shard->config, reason);
     struct tls_context *context =
-        is_good && shard->config.tls_port ? create(shard, &shard->config, reason) : NULL;
-    if (!is_good || (shard->config.tls_port && !context)) {
+        is_good && is_served(&shard->config) ? create(shard, &shard->config, reason) : NULL;
+    if (!is_good || (is_served(&shard->config) && !context)) {
         snprintf(error, error_len, "Failed to configure TLS: %s", reason);
         return false;
     }
     tls_context_release(shard->tls);
     shard->tls = context;
+    if (shard->config.http_port && shard->config.http_tls)
+        tls_context_release(atomic_exchange(&shard->node->console.tls, tls_context_retain(context)));
     shard->tls_warn_at_us = context ? 1 : INT64_MAX;
     atomic_store(&shard->node->tls_expires_s, context ? tls_context_expires_s(context) : 0);
     return true;
@@ -119,9 +127,9 @@ bool secure_configure(struct shard *shard, char *error, size_t error_len)
 bool secure_judge(struct shard *shard, const struct config *next)
 {
     char reason[TLS_ERROR_MAX], line[TLS_ERROR_MAX + 32];
-    struct tls_context *context = next->tls_port ? create(shard, next, reason) : NULL;
+    struct tls_context *context = is_served(next) ? create(shard, next, reason) : NULL;
     tls_context_release(context);
-    if ((context || !next->tls_port) && can_reach_master(shard, next, reason)) return true;
+    if ((context || !is_served(next)) && can_reach_master(shard, next, reason)) return true;
     snprintf(line, sizeof line, "Failed to configure TLS: %s", reason);
     log_line(shard, CONFIG_LOG_WARNING, line);
     return false;

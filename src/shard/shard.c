@@ -1,4 +1,5 @@
 /* The shard actor's life and its turn. */
+#include "shard/console.h"
 #include "shard/followers.h"
 #include "shard/load.h"
 #include "shard/peers.h"
@@ -367,6 +368,7 @@ static void look_around(struct shard *shard)
     atomic_exchange(&door->knocked, false);
     shard->spares_clients = false;
     if (shard->partition_waiters) take_wake(shard);
+    if (shard->index == 0) console_take_in(shard);
 }
 
 /* Not before shard 0 knows that it is not alone any more. Nothing goes while data is loaded. */

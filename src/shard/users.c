@@ -108,6 +108,7 @@ bool session_authenticate(struct command_context *ctx, struct slice name, struct
     MARK("users.wrong_password");
     note_refusal(ctx->shard, s, ctx->command, USERS_AT_TOP, ACL_DENIED_LOGIN, name, ctx->argv[0]);
     reply_error(ctx->reply, "WRONGPASS invalid username-password pair or user is disabled.");
+    if (s->flags & SESSION_CONSOLE) session_end(s); /* C3 of console.h */
     return false;
 }
 

@@ -4,9 +4,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "shard/console.h"
 #include "shard/peers.h"
 #include "telemetry/recorder.h"
 #include "telemetry/snapshot.h"
+#include "telemetry/web.h"
 
 #define SETTLE_US   50000 /* behind the whole second: all shards that are well have handed in their samples */
 #define COMPLETIONS 64
@@ -51,12 +53,14 @@ static bool take_snapshot(struct telemetry *t)
 
 static void take_completion(struct telemetry *t, const struct io_completion *completion)
 {
+    if (web_take(t, completion)) return;
     CHECK(!"a completion that the telemetry actor asked for");
 }
 
 int64_t telemetry_lie_down(struct telemetry *t)
 {
     int64_t due_us = t->next_snapshot_us;
+    if (web_due_us(t) < due_us) due_us = web_due_us(t);
     return due_us;
 }
 
@@ -76,6 +80,7 @@ bool telemetry_get_up(struct telemetry *t, int64_t until_us)
     int count = io_wait(t->io, until_us, completions, COMPLETIONS);
     t->now_us = io_monotonic_us(t->io);
     for (int i = 0; i < count; i++) take_completion(t, &completions[i]);
+    web_step(t);
     bool is_fresh = is_snapshot_due(t) && take_snapshot(t);
     if (is_fresh) t->next_snapshot_us = (t->now_us / SAMPLE_US + 1) * SAMPLE_US + SETTLE_US;
     return !atomic_load(&t->stop);
@@ -91,7 +96,7 @@ void telemetry_run(void *telemetry)
 
 static bool is_wanted(const struct config *config)
 {
-    return config->flight_recorder;
+    return config->flight_recorder || config->http_port;
 }
 
 bool telemetry_open(struct node *node, const struct config *config, char *error, size_t error_len)
@@ -122,6 +127,7 @@ bool telemetry_start(struct node *node, char *error, size_t error_len)
 {
     struct telemetry *t = node->telemetry;
     if (!t) return true;
+    if (!web_start(t, error, error_len)) return false;
     t->runs = node->host.telemetry_start(node->host.context, t);
     if (!t->runs) snprintf(error, error_len, "Cannot start the thread of telemetry (see `ulimit -u`)");
     return t->runs;
@@ -145,7 +151,9 @@ void telemetry_close(struct node *node)
     recorder_destroy(t->recorder);
     sample_sum_destroy(t->samples);
     config_free(&t->config);
+    console_end(node, t->io);
     node->host.io_destroy(node->host.context, t->io);
+    web_close(t);
     free(t->room);
     free(t);
     node->telemetry = NULL;

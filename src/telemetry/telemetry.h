@@ -24,11 +24,13 @@ struct telemetry {
     /* Written by the actor, read by any thread. */
     struct telemetry_counts {
         _Atomic uint64_t snapshots, snapshot_us;
+        _Atomic uint64_t http_requests, http_refused, http_cut_off, http_connections;
     } counts;
     /* The actor's own. */
     struct config config;      /* follows CONFIG SET within a second */
     struct snapshot *snapshot; /* the newest, in `room`; NULL before the first one */
     struct snapshot *room;
+    struct web *web; /* NULL: there is no http-port */
     struct sample_sum *samples;
     int64_t now_us, next_snapshot_us; /* monotonic */
     bool is_late;                     /* the snapshot has been put off once */

@@ -1,0 +1,81 @@
+/* See console.h. */
+#include "shard/console.h"
+#include "shard/internal.h"
+
+#include <stdlib.h>
+
+struct arrival {
+    struct letter letter;
+    io_socket socket;
+    char *input;
+    size_t len;
+};
+
+bool console_has_room(const struct node *node)
+{
+    return atomic_load(&node->console.count) < CONSOLE_SESSIONS_MAX;
+}
+
+void console_post(struct node *node, struct io *io, io_socket socket, char *input, size_t len)
+{
+    struct arrival *arrival = console_has_room(node) ? malloc(sizeof *arrival) : NULL;
+    if (!arrival) {
+        io_discard(io, socket);
+        free(input);
+        return;
+    }
+    *arrival = (struct arrival){.socket = socket, .input = input, .len = len};
+    atomic_fetch_add(&node->console.count, 1);
+    inbox_push(&node->console.arrivals, &arrival->letter);
+    /* Not node_knock(): a shard that is alone does not say when it sleeps. */
+    atomic_store(&node->doors[0].knocked, true);
+    io_wake(node->shards[0]->io);
+}
+
+struct tls_context *console_take_tls(struct node *node)
+{
+    return atomic_exchange(&node->console.tls, NULL);
+}
+
+static bool begin_session(struct shard *shard, const struct arrival *arrival)
+{
+    struct session *s = clients_adopt_console(shard, arrival->socket);
+    if (!s) return false;
+    if (!session_is_local(s) && acl_user_is_open(acl_default(shard->acl))) {
+        reply_error(&s->out, "DENIED The console answers other machines only when the user \"default\" has a "
+                             "password (requirepass), or is off.");
+        s->flags |= SESSION_CLOSE_AFTER_REPLY;
+        shard_want_output(shard, s);
+        return true;
+    }
+    if (shard->config.http_tls) secure_let_in(s);
+    if (!arrival->len || !session_append_tail(s, arrival->input, arrival->len)) clients_close(shard, s);
+    if (!(s->flags & SESSION_CLOSING)) shard_set_ready(shard, s);
+    return true;
+}
+
+/* `shard` NULL: nobody gets in any more. */
+static void take_all(struct node *node, struct io *io, struct shard *shard)
+{
+    for (struct letter *letter = inbox_take(&node->console.arrivals), *next; letter; letter = next) {
+        struct arrival *arrival = OWNER_OF(letter, struct arrival, letter);
+        next = letter->next;
+        if (!shard) io_discard(io, arrival->socket);
+        if (!shard || !begin_session(shard, arrival)) atomic_fetch_sub(&node->console.count, 1);
+        free(arrival->input);
+        free(arrival);
+    }
+}
+
+void console_take_in(struct shard *shard)
+{
+    struct node *node = shard->node;
+    if (!inbox_is_empty(&node->console.arrivals))
+        take_all(node, shard->io, atomic_load(&node->stop) ? NULL : shard);
+}
+
+void console_end(struct node *node, struct io *io)
+{
+    take_all(node, io, NULL);
+    tls_context_release(console_take_tls(node));
+}

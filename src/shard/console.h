@@ -1,0 +1,35 @@
+/* console: how a request of the web console becomes a client.
+ *
+ *     telemetry actor: POST /api/run, "200 OK" ──socket, body──▶ shard 0: a session with the body as its input
+ *
+ * From there on it is a client like any other, with the browser's address and certificate: it logs in by AUTH
+ * or HELLO, and its replies are the rest of the response. What differs (SESSION_CONSOLE):
+ *  C1 There are at most CONSOLE_SESSIONS_MAX, those on their way included. They do not count against
+ *     `maxclients`, nor as connections received.
+ *  C2 From another machine it is refused while "default" lets everybody in, whatever `protected-mode` says:
+ *     who opens the port for metrics has not opened the data.
+ *  C3 A wrong password closes it: what stands behind the login must not run as "default".
+ *  C4 It is closed unless it has logged in within CONSOLE_LOGIN_US.
+ *
+ * Tests: test/blackbox/http_test.py. */
+#ifndef WEFT_SHARD_CONSOLE_H
+#define WEFT_SHARD_CONSOLE_H
+
+#include "shard/shard.h"
+
+#define CONSOLE_SESSIONS_MAX 64
+#define CONSOLE_LOGIN_US     2000000
+
+/* ---- the telemetry actor; `io` is its own ---- */
+/* Socket and input (malloc'ed) are the node's from now on; without room they are dropped. */
+void console_post(struct node *node, struct io *io, io_socket socket, char *input, size_t len);
+bool console_has_room(const struct node *node);
+/* The keys for the HTTP port, if shard 0 has read new ones since the last call; the caller's reference. */
+struct tls_context *console_take_tls(struct node *node);
+void console_end(struct node *node, struct io *io); /* no shard runs any more: drops what has not arrived */
+
+/* ---- shard 0 ---- */
+void console_take_in(struct shard *shard);                                    /* it has been knocked at */
+struct session *clients_adopt_console(struct shard *shard, io_socket socket); /* NULL: it is discarded */
+
+#endif

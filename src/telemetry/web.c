@@ -1,0 +1,276 @@
+/* See web.h. */
+#include "telemetry/web.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "http/server.h"
+#include "shard/console.h"
+#include "shard/listen.h"
+#include "shard/load.h"
+#include "telemetry/prometheus.h"
+#include "telemetry/snapshot.h"
+#include "telemetry/telemetry.h"
+
+#define UNREADY_US 5000000  /* a shard that has not been heard of for so long serves nobody */
+#define DEAD_US    60000000 /* ... and will not by itself */
+#define SEPARATORS ", "
+#define PRIVATE    "X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n"
+
+struct web {
+    struct http_server *server;
+    int64_t due_us;
+    struct {
+        struct reply text;
+        uint64_t snapshot; /* which one it shows: however often it is asked for, it is written once */
+    } metrics[PROMETHEUS_FORMATS];
+};
+
+/* ---- who asks ---- */
+
+/* The next word of a list; false: there is none. */
+static bool next_word(const char **list, struct slice *word)
+{
+    word->ptr = *list + strspn(*list, SEPARATORS);
+    word->len = strcspn(word->ptr, SEPARATORS);
+    *list = word->ptr + word->len;
+    return word->len > 0;
+}
+
+static bool is_same_name(struct slice a, struct slice b)
+{
+    return a.len == b.len && strncasecmp(a.ptr, b.ptr, a.len) == 0;
+}
+
+/* W1. The port is not looked at: tunnels change it. */
+static bool is_own_host(const struct telemetry *t, const char *host)
+{
+    if (!host) return false;
+    if (*host == '[') return host[1 + strspn(host + 1, "0123456789abcdefABCDEF:.")] == ']';
+    struct slice name = {host, strcspn(host, ":")}, word;
+    if (name.len && strspn(host, "0123456789.") == name.len) return true;
+    for (const char *list = t->config.http_hosts.ptr; next_word(&list, &word);)
+        if (is_same_name(name, word)) return true;
+    return is_same_name(name, SLICE("localhost"));
+}
+
+static bool lets_in(const struct telemetry *t, struct http_call *call)
+{
+    if (is_own_host(t, http_call_field(call, "host"))) return true;
+    http_say(call, 403, PRIVATE,
+             "weft does not know itself by this name. If it is right, add it to http-hosts.");
+    return false;
+}
+
+/* W2. Either scheme: a proxy may have ended TLS. */
+static bool is_own_origin(const struct http_call *call)
+{
+    const char *origin = http_call_field(call, "origin");
+    if (!origin) return true;
+    size_t skip = strncmp(origin, "https://", 8) == 0 ? 8 : strncmp(origin, "http://", 7) == 0 ? 7 : 0;
+    return skip && strcasecmp(origin + skip, http_call_field(call, "host")) == 0;
+}
+
+static bool field_has(const struct http_call *call, const char *name, const char *part)
+{
+    const char *value = http_call_field(call, name);
+    return value && strstr(value, part);
+}
+
+/* ---- health ---- */
+
+/* Since when some shard has handed in nothing. */
+static int64_t silence_us(const struct telemetry *t)
+{
+    const struct snapshot *s = t->snapshot;
+    return t->now_us - (s ? s->monotonic_us - s->age_us : t->node->started_monotonic_us);
+}
+
+static const char *why_unready(const struct telemetry *t)
+{
+    const struct node *node = t->node;
+    uint32_t role = atomic_load(&node->role);
+    if (atomic_load(&node->stop) || atomic_load(&node->last_image)) return "The node is shutting down.";
+    if (load_is_under_way(node) || role & REPLICA_LOADS) return "The node is loading its data.";
+    if (node->cluster && !atomic_load(&node->cluster->serves)) return "The node is joining its cluster.";
+    if (atomic_load(&node->script) & NODE_SCRIPT_BUSY) return "A script keeps everybody waiting.";
+    if (silence_us(t) > UNREADY_US) return "A shard has not answered for 5 seconds.";
+    if (!(role & REPLICA_DOWN)) return NULL;
+    if (!t->snapshot || !t->snapshot->report->replica.id[0])
+        return "The node has not got its master's data yet.";
+    return t->config.replica_serve_stale_data ? NULL : "The link to the master is down.";
+}
+
+static void tell_health(struct http_call *call, const char *trouble)
+{
+    http_say(call, trouble ? 503 : 200, PRIVATE, trouble ? trouble : "OK");
+}
+
+static void serve_ready(struct telemetry *t, struct http_call *call)
+{
+    tell_health(call, why_unready(t));
+}
+
+static void serve_live(struct telemetry *t, struct http_call *call)
+{
+    tell_health(call, silence_us(t) > DEAD_US ? "A shard has not answered for a minute." : NULL);
+}
+
+/* ---- metrics ---- */
+
+static void serve_metrics(struct telemetry *t, struct http_call *call)
+{
+    static const char *const fields[PROMETHEUS_FORMATS] = {
+        PRIVATE "Vary: Accept\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n", PRIVATE
+        "Vary: Accept\r\nContent-Type: application/openmetrics-text; version=1.0.0; charset=utf-8\r\n"};
+    char local[IO_ADDRESS_MAX];
+    http_call_local_address(call, local);
+    if ((strncmp(local, "127.", 4) == 0 || strncmp(local, "[::1]", 5) == 0) && !lets_in(t, call)) return;
+    if (!t->snapshot) return http_say(call, 503, PRIVATE, "The node has just been started.");
+    enum prometheus_format format =
+        field_has(call, "accept", "application/openmetrics-text") ? PROMETHEUS_OPENMETRICS : PROMETHEUS_TEXT;
+    struct reply *text = &t->web->metrics[format].text;
+    if (t->web->metrics[format].snapshot != t->counts.snapshots || text->failed) {
+        t->web->metrics[format].snapshot = t->counts.snapshots;
+        reply_clear(text);
+        prometheus_write(t->snapshot, format, text);
+    }
+    if (text->failed) return http_say(call, 503, PRIVATE, "There is no memory for the answer.");
+    http_respond(call, 200, fields[format], (struct slice){text->begin, reply_len(text)});
+}
+
+/* ---- the console ---- */
+
+static void serve_commands(struct telemetry *t, struct http_call *call)
+{
+    const char *type = http_call_field(call, "content-type");
+    if (!is_own_origin(call))
+        http_say(call, 403, PRIVATE,
+                 "This request comes from another site. A proxy has to pass Host on as it is.");
+    else if (!type || strcasecmp(type, "application/x-resp") != 0)
+        http_say(call, 415, PRIVATE, "Commands need Content-Type: application/x-resp.");
+    else if (!console_has_room(t->node))
+        http_say(call, 503, PRIVATE, "Too many requests of the console are running.");
+    else
+        http_hand_over(call, PRIVATE "Content-Type: application/octet-stream\r\nCache-Control: no-store\r\n");
+}
+
+static void take_over(void *context, io_socket socket, char *body, size_t len)
+{
+    struct telemetry *t = context;
+    console_post(t->node, t->io, socket, body, len);
+}
+
+static void serve_file(struct telemetry *t, struct http_call *call)
+{
+    http_say(call, 404, PRIVATE, "There is no such page.");
+}
+
+/* ---- the port ---- */
+
+static void serve(void *context, struct http_call *call)
+{
+    static const struct route {
+        const char *path; /* NULL: any other */
+        enum http_verb verb;
+        bool is_console;
+        void (*serve)(struct telemetry *t, struct http_call *call);
+    } routes[] = {{"/metrics", HTTP_VERB_GET, false, serve_metrics},
+                  {"/health/live", HTTP_VERB_GET, false, serve_live},
+                  {"/health/ready", HTTP_VERB_GET, false, serve_ready},
+                  {"/api/run", HTTP_VERB_POST, true, serve_commands},
+                  {NULL, HTTP_VERB_GET, true, serve_file}};
+    struct telemetry *t = context;
+    const struct route *route = routes;
+    while (route->path && strcmp(route->path, http_call_path(call)) != 0) route++;
+    if (route->is_console && !t->config.http_console)
+        http_say(call, 404, PRIVATE,
+                 "There is only /metrics, /health/live and /health/ready: http-console is off.");
+    else if (http_call_verb(call) != route->verb)
+        http_say(call, 405, route->verb == HTTP_VERB_GET ? "Allow: GET, HEAD\r\n" : "Allow: POST\r\n",
+                 "This method is not allowed here.");
+    else if (!route->is_console || lets_in(t, call))
+        route->serve(t, call);
+}
+
+/* 1: it listens; 0: the address is optional, and missing; -1: `error`. */
+static int listen_on(struct telemetry *t, struct slice word, char *error, size_t error_len)
+{
+    char given[IO_ADDRESS_MAX], line[2 * IO_ADDRESS_MAX];
+    bool is_optional = word.ptr[0] == '-';
+    snprintf(given, sizeof given, "%.*s", (int)word.len - is_optional, word.ptr + is_optional);
+    const char *address = listen_numeric(given);
+    int port = (int)t->config.http_port, result = http_server_listen(t->web->server, address, (uint16_t)port);
+    if (is_optional && listen_is_missing(result)) return 0;
+    if (result < 0) {
+        snprintf(error, error_len, "Could not listen for HTTP on %s:%d: %s", address, port,
+                 result == -EINVAL ? "Not an IP address" : strerror(-result));
+        return -1;
+    }
+    snprintf(line, sizeof line,
+             strchr(address, ':') ? "Listening on %s://[%s]:%d" : "Listening on %s://%s:%d",
+             t->config.http_tls ? "https" : "http", address, port);
+    if (t->node->host.log) t->node->host.log(t->node->host.context, CONFIG_LOG_NOTICE, line);
+    return 1;
+}
+
+bool web_start(struct telemetry *t, char *error, size_t error_len)
+{
+    if (!t->config.http_port) return true;
+    struct web *web = t->web = calloc(1, sizeof *web);
+    if (web) web->server = http_server_create(t->io, &(struct http_handler){t, serve, take_over});
+    if (!web || !web->server) {
+        snprintf(error, error_len, "No memory for http-port");
+        return false;
+    }
+    web->due_us = INT64_MAX;
+    for (int i = 0; i < PROMETHEUS_FORMATS; i++) reply_init(&web->metrics[i].text, 2);
+    struct tls_context *tls = console_take_tls(t->node);
+    CHECK((tls != NULL) == t->config.http_tls);
+    http_server_secure(web->server, tls);
+    int count = 0;
+    struct slice word;
+    for (const char *list = t->config.http_bind.ptr; next_word(&list, &word);) {
+        int result = listen_on(t, word, error, error_len);
+        if (result < 0) return false;
+        count += result;
+    }
+    if (!count)
+        snprintf(error, error_len, "Could not listen for HTTP: http-bind has no address of this machine");
+    return count > 0;
+}
+
+bool web_take(struct telemetry *t, const struct io_completion *done)
+{
+    if (!t->web) return false;
+    struct tls_context *tls = done->op == IO_ACCEPT ? console_take_tls(t->node) : NULL;
+    if (tls) http_server_secure(t->web->server, tls);
+    return http_server_take(t->web->server, done);
+}
+
+void web_step(struct telemetry *t)
+{
+    if (!t->web) return;
+    t->web->due_us = http_server_step(t->web->server);
+    const struct http_server_stats *stats = http_server_stats(t->web->server);
+    t->counts.http_requests = stats->requests;
+    t->counts.http_refused = stats->refused;
+    t->counts.http_cut_off = stats->cut_off;
+    t->counts.http_connections = stats->connections;
+}
+
+int64_t web_due_us(const struct telemetry *t)
+{
+    return t->web ? t->web->due_us : INT64_MAX;
+}
+
+void web_close(struct telemetry *t)
+{
+    if (!t->web) return;
+    http_server_destroy(t->web->server);
+    for (int i = 0; i < PROMETHEUS_FORMATS; i++) reply_free(&t->web->metrics[i].text);
+    free(t->web);
+    t->web = NULL;
+}
