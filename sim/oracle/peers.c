@@ -444,7 +444,7 @@ struct peers {
     /* Of each replica that is gone, up to which change none may be lost: there always was a node that had it. */
     uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
     uint64_t witnessed[FOLD_REPLICAS][FOLD_PARTITIONS]; /* by other lives that have ended */
-    bool lost_causes; /* such changes have ended with all who had them: what followed from them may live on */
+    int64_t causes_lost_us; /* since then one to a cause has ended with all who had it: its effects may live on. 0: none */
     struct bitmap256 returned[FOLD_REPLICAS]; /* partitions where all have heard of changes that have come as new ones */
     uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
     uint32_t rounds[FOLD_REPLICAS];    /* that were taken of each number */
@@ -572,7 +572,8 @@ void peers_life_ends(struct process *process)
             if (have < peers->kept[r][p]) peers->kept[r][p] = have;
             uint64_t *witnessed = &peers->witnessed[r][p], had = has_of(process, r, p);
             if (r != own && had != UINT64_MAX && had > *witnessed) *witnessed = had;
-            peers->lost_causes |= *witnessed > have;
+            bool is_cause = p == PARTITION_OF_SLOT(key_slot("cause:a", 7)) || p == PARTITION_OF_SLOT(key_slot("cause:b", 7));
+            if (is_cause && *witnessed > have && !peers->causes_lost_us) peers->causes_lost_us = run_now_us(run);
         }
 }
 
@@ -1053,14 +1054,15 @@ void peers_check_causes(struct run *run)
     int64_t v[CAUSES];
     if (!run->plan.is_causal || run->peers->any_returned) return;
     int64_t uncaused = count_uncaused(run);
-    if (run->peers->lost_causes) MARK("sim.causes_lost");
+    int64_t lost_us = run->peers->causes_lost_us;
+    if (lost_us) MARK("sim.causes_lost");
     for (const struct link *link = run->links; link; link = link->next)
         for (size_t i = 0; i < link->count; i++) {
             const struct op *op = link->ops[i];
             if (op->family != FAMILY_CAUSE || !op->executed || !slice_equal(op->argv[0], SLICE("MGET")) || !read_causes(op, v))
                 continue;
             bool has_causes = v[CAUSE_A] + uncaused >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C];
-            if ((has_causes || run->peers->lost_causes) && v[CAUSE_X] == v[CAUSE_Y]) continue;
+            if ((has_causes || (lost_us && op->executed_us >= lost_us)) && v[CAUSE_X] == v[CAUSE_Y]) continue;
             struct trace_place place = {.client = link->client, .node = link->process->index, .shard = -1, .op = op->number};
             run_fail(run, ORACLE_PEERS, &place,
                      "effects without their causes: a client has seen a %" PRId64 ", b %" PRId64 ", c %" PRId64

@@ -69,7 +69,7 @@ static bool is_empty(struct archive *a)
 }
 
 /* Of damaged ones the number counts, and read_recent() misses their parts. */
-static bool read_newest(struct archive *a, uint64_t newest)
+static bool read_newest(struct archive *a, uint64_t newest, int tries)
 {
     uint64_t later;
     for (uint64_t number = newest; number > 0 && number + DAMAGED_MAX > newest; number--) {
@@ -81,7 +81,8 @@ static bool read_newest(struct archive *a, uint64_t newest)
         return true;
     }
     if (!find_newest(a, newest, &later)) return false;
-    if (later != newest) return read_newest(a, later); /* it has taken so long that they were deleted */
+    if (later != newest && tries > 1)
+        return read_newest(a, later, tries - 1); /* it has taken so long that they were deleted */
     return archive_fail(a, "manifest %" PRIu64 " cannot be read, nor those before it", newest);
 }
 
@@ -91,7 +92,7 @@ bool lead_look(struct archive *a)
     for (int looks = 1;; looks++) {
         a->looked_us = a->now_us;
         if (!find_newest(a, a->stored.number, &newest)) return false;
-        if (newest) return newest == a->stored.number || read_newest(a, newest);
+        if (newest) return newest == a->stored.number || read_newest(a, newest, 3);
         if (is_empty(a)) return true;
         if (looks == 3 || !task_sleep(&a->main, a->settings.interval_us)) return false; /* listings lag */
     }

@@ -165,7 +165,6 @@ struct cluster_place {
     struct cluster_sums sums;
     struct cluster_standing standing; /* as the log has it: of partition 0 */
     bool awaits_closing;              /* some of its returns are news */
-    bool is_returning;                /* it counts in `returning` */
 };
 
 /* What is in its inbox goes behind what is `held`; returns where it begins there. By the holder. */
@@ -324,11 +323,9 @@ struct cluster {
     _Atomic uint32_t lineage; /* of the cluster in which it has served last, also by its log; 0: none */
     _Atomic uint16_t logged_replica; /* the last one that this node was, by its log */
     _Atomic bool
-        awaits_closing;         /* shards: changes cannot return, as not all have the same of its old lives */
-    _Atomic uint32_t returning; /* shards: places whose own changes are not made again yet, */
-    _Atomic uint64_t returned;  /* ... and the epoch by which those of the others were */
-    _Atomic bool loaded;        /* shards: what this node has kept is here, and it may look for its cluster */
-    _Atomic bool only_joins;    /* ... it has nothing, and its archive says that another node has */
+        awaits_closing;      /* shards: changes cannot return, as not all have the same of its old lives */
+    _Atomic bool loaded;     /* shards: what this node has kept is here, and it may look for its cluster */
+    _Atomic bool only_joins; /* ... it has nothing, and its archive says that another node has */
     _Atomic bool stop;
     const char *_Atomic claim;    /* the first command with COMMAND_CLAIMS that has run, */
     bool has_warned;              /* ... and the actor has said so */

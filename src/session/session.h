@@ -165,8 +165,9 @@ struct session {
     size_t sending_len, sending_at, sending_capacity; /* ... of which so much has gone */
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
-    uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
-    uint64_t told;  /* the epoch of its last change, for other nodes (shard/peers.h) */
+    uint64_t shown;   /* the newest epoch of the log that its output shows, while answers wait for that */
+    uint64_t told;    /* the epoch of its last change, for other nodes (shard/peers.h) */
+    uint16_t told_as; /* ... and the replica that this node was then */
     /* transaction */
     struct session_multi multi;
     struct session_watch *watches;

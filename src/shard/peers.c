@@ -129,7 +129,10 @@ void peers_unit_ends(struct shard *shard)
     struct cluster *cluster = shard->node->cluster;
     uint64_t epoch = log_lane_end(&cluster->epochs, &cluster->lanes[shard->index]);
     atomic_store_explicit(&cluster->turns[shard->index].changed, epoch, memory_order_relaxed);
-    if (shard->executing) shard->executing->told = epoch;
+    if (shard->executing) {
+        shard->executing->told = epoch;
+        shard->executing->told_as = shard->env.replica;
+    }
     shard->untold = false;
     shard->untold_since_ms = shard->env.floor_ms;
 }
@@ -403,8 +406,7 @@ static void take_piece(struct shard *shard, struct cluster_place *place, struct 
         if (!peers_keep_own(cluster, place))
             cluster->host.say(cluster->host.context, CONFIG_LOG_WARNING,
                               "No memory to keep what only this node had changed: it is lost");
-        if (!place->is_returning) atomic_fetch_add(&cluster->returning, 1);
-        place->is_new = place->has_heard = place->is_returning = true;
+        place->is_new = place->has_heard = true;
         merge_free(merge);
         merge_init(merge, partition, 0, cluster->host.hash_seed);
         peers_log_own(shard, place);
@@ -685,19 +687,6 @@ static bool take_with_targets(struct shard *shard, unsigned partition, struct bi
     return true;
 }
 
-/* The unit has ended in which a place's own changes were made again. */
-static void end_return(struct shard *shard)
-{
-    struct cluster *cluster = shard->node->cluster;
-    uint64_t epoch = atomic_load(&cluster->turns[shard->index].changed),
-             was = atomic_load(&cluster->returned);
-    while (was < epoch && !atomic_compare_exchange_weak(&cluster->returned, &was, epoch)) {
-    }
-    uint64_t waiting =
-        atomic_fetch_sub(&cluster->returning, 1) == 1 ? atomic_exchange(&cluster->waiters, 0) : 0;
-    if (waiting) cluster->host.confirmed(cluster->host.context, waiting);
-}
-
 /* False: somebody else has it, or there is more to do. */
 static bool take_in_one(struct shard *shard, unsigned p, int64_t until_us)
 {
@@ -706,15 +695,11 @@ static bool take_in_one(struct shard *shard, unsigned p, int64_t until_us)
     struct bitmap256 held;
     if (!take_with_targets(shard, p, &held)) return false;
     atomic_fetch_and(&cluster->arrived[p / 64], ~bit); /* what comes now is news */
-    struct cluster_place *place = &cluster->places[p];
-    bool more = look_into(shard, place, shard->node->partitions[p], until_us);
-    bool has_returned = UNLIKELY(place->is_returning) && !place->is_new && !reply_len(&place->returns.kept);
-    if (has_returned) place->is_returning = false;
+    bool more = look_into(shard, &cluster->places[p], shard->node->partitions[p], until_us);
     if (more) atomic_fetch_or(&cluster->arrived[p / 64], bit);
     if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
     note_arrival(shard);
     leave(shard, &held);
-    if (has_returned) end_return(shard);
     return !more;
 }
 
@@ -873,24 +858,26 @@ void peers_begin(struct shard *shard)
     shard->env.peers = &shard->node->peers;
 }
 
-int64_t peers_with(const struct node *node, uint64_t epoch)
+bool peers_lost_track(const struct node *node, const struct session *session)
+{
+    return session->told && session->told_as != atomic_load(&node->cluster->replica);
+}
+
+int64_t peers_with(const struct node *node, const struct session *session)
 {
     const struct cluster *cluster = node->cluster;
     int64_t count = 0;
-    /* What a client had written in an earlier life may be among what returns. */
-    if (!cluster || !atomic_load(&cluster->serves) || atomic_load(&cluster->returning)) return 0;
-    uint64_t returned = atomic_load(&cluster->returned);
-    if (epoch && epoch < returned) epoch = returned;
+    if (!cluster) return 0;
     uint16_t self = atomic_load_explicit(&cluster->replica, memory_order_relaxed);
     for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
         const struct cluster_report *report = &cluster->reports[r];
         if (r != self && atomic_load_explicit(&report->state, memory_order_relaxed) == MEMBER_SERVES)
-            count += atomic_load(&report->epoch) >= epoch;
+            count += atomic_load(&report->epoch) >= session->told;
     }
-    return count;
+    return peers_lost_track(node, session) ? 0 : count; /* last: what was read may be of a new life */
 }
 
-void peers_token(const struct node *node, struct token *token)
+void peers_token(const struct node *node, const struct session *session, struct token *token)
 {
     const struct cluster *cluster = node->cluster;
     uint16_t self = atomic_load(&cluster->replica);
@@ -903,6 +890,7 @@ void peers_token(const struct node *node, struct token *token)
     for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
         const struct cluster_report *report = &cluster->reports[r];
         uint64_t epoch = r == self ? own : atomic_load(&report->arrived);
+        if (r == session->told_as && session->told > epoch) epoch = session->told; /* of an earlier life */
         if (epoch)
             token->entries[token->count++] = (struct token_entry){epoch, atomic_load(&report->round), r};
     }
@@ -935,7 +923,7 @@ static const char *answer_of(const struct shard *shard, const struct session *se
     }
     int64_t count = wait_count_copies(shard->node, session, wants->offset);
     snprintf(text, 24, ":%lld\r\n", (long long)count);
-    return count >= wants->peers ? text : NULL;
+    return count >= wants->peers || peers_lost_track(shard->node, session) ? text : NULL;
 }
 
 /* Who waits with WAIT or SESSION WAIT. */

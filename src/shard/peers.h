@@ -88,11 +88,13 @@ int64_t peers_verify_at_us(const struct shard *shard); /* when it has to; INT64_
 void peers_check(struct shard *shard, struct cluster_place *place, struct partition *partition,
                  const struct cluster_piece *piece);
 
-/* How many other nodes have all that this one had changed up to this epoch? */
-int64_t peers_with(const struct node *node, uint64_t epoch);
+/* How many other nodes have all that it has changed? */
+int64_t peers_with(const struct node *node, const struct session *session);
+/* Its last change is of an earlier life of this node: nobody will say who has that, and it may be lost. */
+bool peers_lost_track(const struct node *node, const struct session *session);
 
 /* ---- what a client may have seen here, for other nodes (cluster/token.h) ---- */
-void peers_token(const struct node *node, struct token *token);
+void peers_token(const struct node *node, const struct session *session, struct token *token);
 enum peers_seen {
     PEERS_SEEN, /* all of it is in here */
     PEERS_AWAITED,

@@ -22,7 +22,8 @@ void cmd_wait(struct command_context *ctx)
     wait.offset = followers_offset(shard->node);
     int64_t count =
         shard->untold || shard->unfed ? 0 : wait_count_copies(shard->node, ctx->session, wait.offset);
-    if (count >= wait.peers || !command_wait(ctx, &wait)) reply_integer(ctx->reply, count);
+    if (count >= wait.peers || peers_lost_track(shard->node, ctx->session) || !command_wait(ctx, &wait))
+        reply_integer(ctx->reply, count);
 }
 
 /* What its client may have seen on this node. One that is alone has nothing to tell others. */
@@ -31,7 +32,7 @@ void cmd_session_token(struct command_context *ctx)
     const struct cluster *cluster = ctx->shard->node->cluster;
     struct token token = {0};
     char text[TOKEN_TEXT_MAX];
-    if (cluster) peers_token(ctx->shard->node, &token);
+    if (cluster) peers_token(ctx->shard->node, ctx->session, &token);
     reply_bulk(ctx->reply, text, token_write(&token, cluster ? atomic_load(&cluster->id) : 0, text));
 }
 

@@ -452,7 +452,7 @@ bool wait_answer(struct shard *shard, struct session *session)
 
 int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset)
 {
-    return peers_with(node, session->told) + followers_with(node, offset);
+    return peers_with(node, session) + followers_with(node, offset);
 }
 
 bool wait_forget(struct shard *shard, struct session *session)

@@ -555,7 +555,7 @@ def wait_counts_nodes(t):
 
 
 @suite.test
-def wait_counts_nobody_before_a_write_has_returned(t):
+def wait_and_tokens_promise_nothing_of_an_earlier_life(t):
     with Cluster(t, 3) as cluster, cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as three:
         for node in 2, 3:
             cluster.network.isolate(node)
@@ -565,10 +565,12 @@ def wait_counts_nobody_before_a_write_has_returned(t):
         three.send([('WAIT', 1, 0)])
         cluster.network.heal()
         cluster.network.isolate(2)      # it may have some of the old life, so nothing returns yet
+        equal(plain(three.read()), 0)
         wait_until(lambda: cluster.info(3)['cluster_copies_taken'] == '2', 20, 'node 3 has joined anew')
-        threading.Timer(0.5, cluster.network.heal).start()
-        true(plain(three.read()) >= 1, 'in the end it is counted')
-        true(b'mine' in (one('GET', 'k'), cluster.nodes[2].conn()('GET', 'k')), 'and then somebody has it')
+        equal(three('WAIT', 1, 0), 0)
+        true(one.call('SESSION', 'WAIT', three('SESSION', 'TOKEN'), 200) != (':', 1), 'node 1 lacks what it has written')
+        three('SET', 'k', 'again')
+        equal((three('WAIT', 1, 0), one('GET', 'k')), (1, b'again'))
 
 
 @suite.test
