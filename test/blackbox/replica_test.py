@@ -104,6 +104,10 @@ def settle(master, *nodes):
 class Writer(masters.Writer):
     """Without what no replica can be sure to get right (docs/migration.md): that is kept to keys where it can."""
 
+    def __init__(self, server, seed):
+        self.is_of_redis7 = server.info('server')['redis_version'].startswith('7.0.')
+        super().__init__(server, seed)
+
     def batch(self, suffix):
         said = [[b'ZADD', b'names' + suffix, *(word for name in b'abcdefg' for word in (b'0', bytes([name])))]]
         for words in super().batch(suffix):
@@ -112,6 +116,9 @@ class Writer(masters.Writer):
                 words[1:2] = [b'names' + suffix]
             elif name == b'ZRANGESTORE' and b'BYLEX' in upper:
                 words[2:3] = [b'names' + suffix]
+            elif name == b'ZRANGESTORE' and b'LIMIT' in upper[:-1] and self.is_of_redis7:
+                at = upper.index(b'LIMIT') + 1
+                words[at] = words[at].lstrip(b'-')
             elif name == b'HINCRBYFLOAT':
                 words[1:2] = [b'floats' + suffix]
             elif name == b'BITFIELD' and b'FAIL' in upper:  # it is handed on only if something succeeds
