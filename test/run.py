@@ -53,6 +53,7 @@ SUITES = [
     ('blocking-4', 200, 'test/blackbox/blocking_test.py --server {server} --shards 4', False),
     ('acl-1', 200, 'test/blackbox/acl_test.py --server {server} --shards 1', False),
     ('acl-4', 200, 'test/blackbox/acl_test.py --server {server} --shards 4', False),
+    ('top', 200, 'test/blackbox/top_test.py --server {server} --shards 3', False),
     ('limits', 300, 'test/blackbox/limits_test.py --server {server} --shards 2', False),
     ('pubsub-1', 200, 'test/blackbox/pubsub_test.py --server {server} --shards 1', False),
     ('pubsub-4', 200, 'test/blackbox/pubsub_test.py --server {server} --shards 4', False),

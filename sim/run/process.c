@@ -468,6 +468,10 @@ static bool load_config(struct process *process, struct io *io, int shards)
                     busy_text,
                     "--acllog-max-len", /* what it holds is no leak */
                     "8",
+                    "--commandlog-large-request-max-len",
+                    "1",
+                    "--commandlog-large-reply-max-len",
+                    "1",
                     "--enable-debug-command",
                     "yes",
                     "--appendonly",
@@ -1342,6 +1346,7 @@ void process_check_heap(struct process *process)
         if (!shard) continue;
         shards++;
         clients += (int64_t)(shard->client_bytes + shard->pool_bytes + io_tls_memory(shard->io));
+        clients += (int64_t)(hotkeys_bytes(shard) + census_bytes(shard));
         clients += (int64_t)(shard->args.capacity * sizeof *shard->args.items);
     }
     int64_t taken = process->heap.bytes - process->heap_before.bytes - clients - script_bytes(process);

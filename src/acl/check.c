@@ -126,6 +126,13 @@ enum acl_verdict acl_check(const struct acl_user *user, const struct command *co
     return worst;
 }
 
+bool acl_may_read_key(const struct acl_user *user, struct slice key)
+{
+    for (const struct acl_selector *s = user->selectors; s < user->selectors + user->selector_count; s++)
+        if (s->all_keys || allows_key(s, key, COMMAND_KEY_ACCESS)) return true;
+    return false;
+}
+
 static bool reads_all_keys(const struct acl_selector *s)
 {
     for (uint32_t i = 0; i < s->key_count; i++)

@@ -186,6 +186,7 @@ bool command_reads_all_keys(const struct command_context *ctx);
 extern const char command_unmerged[];
 
 /* ---- replies that need more than reply.h ---- */
+const char *command_type_name(enum item_type type);     /* as TYPE says it */
 void command_error_syntax(struct command_context *ctx); /* ERR syntax error */
 void command_error_wrong_type(struct command_context *ctx);
 void command_error_no_such_key(struct command_context *ctx); /* ERR no such key */

@@ -53,19 +53,20 @@ void cmd_touch(struct command_context *ctx)
     count_present(ctx); /* opening a key is what counts as access */
 }
 
-static const char *type_name(const struct item *item)
+const char *command_type_name(enum item_type type)
 {
     static const char *const names[ITEM_TYPE_COUNT] = {
         [ITEM_STRING] = "string", [ITEM_LIST] = "list", [ITEM_SET] = "set",
         [ITEM_ZSET] = "zset",     [ITEM_HASH] = "hash", [ITEM_STREAM] = "stream",
     };
-    return names[item_type(item)];
+    return names[type];
 }
 
 void cmd_type(struct command_context *ctx)
 {
     struct entry entry;
-    reply_status(ctx->reply, command_open_read(ctx, 1, &entry) ? type_name(entry.item) : "none");
+    reply_status(ctx->reply,
+                 command_open_read(ctx, 1, &entry) ? command_type_name(item_type(entry.item)) : "none");
 }
 
 /* ---- another name, another database ---- */

@@ -4,7 +4,7 @@
 
 /* ---- describing a session ---- */
 
-static void put_flags(struct reply *out, const struct session *s)
+struct slice client_flags(const struct session *s, char text[CLIENT_FLAGS_MAX])
 {
     static const struct {
         uint32_t flag;
@@ -14,7 +14,6 @@ static void put_flags(struct reply *out, const struct session *s)
                    {SESSION_UNIX, 'U'},
                    {SESSION_NO_EVICT, 'e'},
                    {SESSION_NO_TOUCH, 'T'}};
-    char text[16];
     size_t n = 0;
     if (s->flags & SESSION_MONITOR) text[n++] = 'O';
     if (s->flags & SESSION_MASTER) text[n++] = 'M';
@@ -25,7 +24,7 @@ static void put_flags(struct reply *out, const struct session *s)
     for (size_t i = 0; i < sizeof letters / sizeof letters[0]; i++)
         if (s->flags & letters[i].flag) text[n++] = letters[i].letter;
     if (!n) text[n++] = 'N';
-    reply_raw(out, text, n);
+    return (struct slice){text, n};
 }
 
 static void put_text(struct reply *out, const char *field, struct slice value)
@@ -71,6 +70,7 @@ void client_describe(struct reply *out, const struct session *s, const struct co
                      uint64_t argv_bytes, int64_t now_us, uint16_t shard)
 {
     const struct command *last = running ? running : s->last_command;
+    char flags[CLIENT_FLAGS_MAX];
     put_number(out, "id=", (int64_t)s->id);
     put_cstring(out, " addr=", s->address);
     put_cstring(out, " laddr=", s->local_address);
@@ -78,8 +78,7 @@ void client_describe(struct reply *out, const struct session *s, const struct co
     put_text(out, " name=", s->name);
     put_number(out, " age=", (now_us - s->created_us) / 1000000);
     put_number(out, " idle=", (now_us - s->last_active_us) / 1000000);
-    put_cstring(out, " flags=", "");
-    put_flags(out, s);
+    put_text(out, " flags=", client_flags(s, flags));
     put_number(out, " db=", s->db);
     put_number(out, " sub=", s->subscribed.counts[TOPIC_CHANNEL]);
     put_number(out, " psub=", s->subscribed.counts[TOPIC_PATTERN]);

@@ -21,5 +21,8 @@ enum client_type {
 };
 enum client_type client_type_named(struct slice name); /* CLIENT_TYPE_NONE: no such type */
 enum client_type client_type(const struct session *session);
+/* The letters of CLIENT LIST, in `text`. */
+#define CLIENT_FLAGS_MAX 16
+struct slice client_flags(const struct session *session, char text[CLIENT_FLAGS_MAX]);
 
 #endif

@@ -154,6 +154,7 @@ static void unlink_session(struct shard *shard, struct session *s)
     shard->session_count--;
     forget_weight(shard, s);
     monitor_remove(s);
+    way_left(shard, s);
 }
 
 static struct session *adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
@@ -372,6 +373,7 @@ void clients_received(struct shard *shard, struct session *s, const struct io_co
     shard->stats.reads++;
     shard->stats.threaded_reads += shard->index > 0;
     s->last_active_us = shard->now_monotonic_us;
+    if (LIKELY(!s->block)) s->way.received_us = shard->now_monotonic_us;
     if (LIKELY(!s->tail_len && !s->block && !s->input && !s->detaching)) {
         s->input = (const char *)completion->data;
         s->input_len = len;
@@ -469,6 +471,7 @@ static void send_output(struct shard *shard, struct session *s)
 {
     if (s->flags & SESSION_MUTE) reply_clear(&s->out);
     if (!judge_output(shard, s)) return;
+    if (UNLIKELY(s->way.open || s->way.held_us)) way_released(shard, s);
     if (!s->sending && reply_len(&s->out)) {
         s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
         s->bytes_out += s->sending_len;
@@ -486,6 +489,7 @@ static void send_output(struct shard *shard, struct session *s)
 static void hold_back(struct shard *shard, struct session *s)
 {
     MARK("clients.output_held_back");
+    if (!s->way.held_us) s->way.held_us = shard->span.start_us;
     s->output_next = shard->held_back;
     shard->held_back = s;
 }
@@ -532,6 +536,7 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
     }
     buffer_put(shard, s->sending, s->sending_capacity);
     forget_sending(s);
+    if (UNLIKELY(s->way.open != NULL)) way_sent(shard, s);
     client_eviction_weigh(shard, s);
     if (result < 0) mute(shard, s);
     if (s->block == SESSION_WAITS_OUTPUT && !session_has_to_read(s, shard->unread_max) &&
@@ -688,6 +693,20 @@ static bool is_overdue(const struct shard *shard, const struct session *s)
     return timeout_us && is_idle(s) && idle_us > timeout_us;
 }
 
+static void note_traffic(struct session *s, int64_t now_us)
+{
+    struct session_traffic *was = &s->traffic;
+    int64_t passed_ms = (now_us - (was->at_us ? was->at_us : s->created_us)) / 1000;
+    if (passed_ms < 1000) return;
+    *was = (struct session_traffic){.at_us = now_us,
+                                    .calls = s->commands,
+                                    .in = s->bytes_in,
+                                    .out = s->bytes_out,
+                                    .calls_per_s = (s->commands - was->calls) * 1000 / (uint64_t)passed_ms,
+                                    .in_per_s = (s->bytes_in - was->in) * 1000 / (uint64_t)passed_ms,
+                                    .out_per_s = (s->bytes_out - was->out) * 1000 / (uint64_t)passed_ms};
+}
+
 void clients_cron(struct shard *shard)
 {
     uint32_t tenth = shard->session_count / 10;
@@ -704,6 +723,7 @@ void clients_cron(struct shard *shard)
             continue;
         }
         if (s->id) report_count_session(&shard->counting, s);
+        note_traffic(s, shard->now_monotonic_us);
         if (s->flags & SESSION_MOVING) clients_detach_if_quiet(shard, s);
         if (is_overdue(shard, s))
             clients_close(shard, s);

@@ -110,13 +110,13 @@ void dispatch_context(struct shard *shard, struct session *session, const struct
         ctx->scan_partitions = dispatch_scannable(&session->held, argv);
 }
 
-#define MUCH_BYTES 32768 /* a command that has moved this much has perhaps taken long */
-
 static inline bool moved_much(const struct command_context *ctx, size_t reply_before, uint64_t memory_before)
 {
-    if (reply_len(ctx->reply) - reply_before > MUCH_BYTES || ctx->argv[ctx->argc - 1].len > MUCH_BYTES)
+    if (reply_len(ctx->reply) - reply_before > METER_MUCH_BYTES ||
+        ctx->argv[ctx->argc - 1].len > METER_MUCH_BYTES)
         return true;
-    return ctx->partition && partition_memory(ctx->partition) + MUCH_BYTES - memory_before > 2 * MUCH_BYTES;
+    return ctx->partition &&
+           partition_memory(ctx->partition) + METER_MUCH_BYTES - memory_before > 2 * METER_MUCH_BYTES;
 }
 
 void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx)
@@ -148,7 +148,7 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
         command->handler(ctx);
         span->commands[span->count++] = command->id;
         bool is_big = moved_much(ctx, reply_start, memory_before);
-        if (UNLIKELY(is_big || span->count == STATS_SPAN_MAX)) meter_end_span(shard, ctx, is_big);
+        if (UNLIKELY(is_big || span->count >= span->look_at)) meter_look(shard, ctx, reply_start, is_big);
     } else {
         meter_call_alone(shard, ctx);
     }
@@ -851,7 +851,10 @@ static int collect(struct shard *shard, struct session **round)
         if (!session->block && !session->detaching &&
             !(session->flags & (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY)))
             all = parse_session(shard, session);
-        if (shard->request_count > before) round[count++] = session;
+        if (shard->request_count > before) {
+            round[count++] = session;
+            meter_input(shard, session);
+        }
         if (!all) break; /* the round is full; this session stays at the head */
         shard->ready = session->ready_next;
         if (!shard->ready) shard->ready_last = NULL;

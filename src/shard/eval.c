@@ -457,7 +457,8 @@ static void end(struct shard *shard, size_t reply_start, uint32_t errors)
     else if (!MUTANT(busy_for_good))
         atomic_store(&shard->node->script, 0);
     count_engine(shard);
-    meter_script(shard, ctx, eval->began_us, eval->looks > 0 || !bitmap_is_empty(&session->held));
+    meter_script(shard, ctx, reply_start, eval->began_us,
+                 eval->looks > 0 || !bitmap_is_empty(&session->held));
     /* What a command of it has said counts as its error only once. */
     if (reply_len(ctx->reply) > reply_start && ctx->reply->begin[reply_start] == '-')
         shard->command_stats[ctx->command->id].failed++;

@@ -8,6 +8,8 @@
 #include "io/tls.h"
 #include "session/session.h"
 #include "shard/acl_log.h"
+#include "shard/census.h"
+#include "shard/hotkeys.h"
 #include "shard/latency.h"
 #include "shard/shard.h"
 #include "shard/slowlog.h"
@@ -206,7 +208,10 @@ struct shard {
     int64_t next_sample_us;               /* monotonic (sample.h) */
     uint16_t sample_cursor;
     bool config_is_new; /* since the last sample */
-    struct slowlog slowlog;
+    struct slowlog logs[SLOWLOG_KINDS];
+    struct hotkeys hot;
+    struct census *key_census; /* NULL: there is none */
+    int64_t census_at_us;      /* monotonic: its next slice; INT64_MAX: none is due */
     struct latency_series latency[LATENCY_EVENTS];
     int64_t trace_in;   /* commands until the next one is sampled; 0: none is */
     int64_t notable_us; /* a command that takes this long is slow; INT64_MAX: none is */
@@ -450,9 +455,30 @@ void meter_configure(struct shard *shard); /* the config has changed */
 void meter_turn_begin(struct shard *shard);
 void meter_turn_end(struct shard *shard);
 void meter_cron(struct shard *shard);
-/* The last command was noted in the span: ends it. `last_is_big`: that command (ctx) has perhaps taken long.
- */
-void meter_end_span(struct shard *shard, const struct command_context *ctx, bool last_is_big);
+#define METER_MUCH_BYTES 32768 /* a command that has moved this much has perhaps taken long */
+/* ctx's command was noted in the span, which has come to its `look_at`; or it `is_big`: it has moved much. Its
+ * reply begins at `reply_start`. */
+void meter_look(struct shard *shard, const struct command_context *ctx, size_t reply_start, bool is_big);
+void meter_watch(struct shard *shard); /* every command, until the round ends */
+/* Commands of a session come into the round: may one of them be large, or have they waited long? */
+static inline void meter_input(struct shard *shard, const struct session *session)
+{
+    if (UNLIKELY((int64_t)(session->input_len + session->multi.bytes) >=
+                     shard->logs[SLOWLOG_LARGE_REQUEST].least ||
+                 shard->span.start_us - session->way.received_us >= shard->logs[SLOWLOG_DELAYED].least))
+        meter_watch(shard);
+}
+/* As it is in RESP. */
+static inline uint64_t meter_request_bytes(const struct command_context *ctx)
+{
+    uint64_t bytes = 4 + 6 * (uint64_t)ctx->argc;
+    for (int count = ctx->argc; UNLIKELY(count > 9); count /= 10) bytes++;
+    for (const struct slice *arg = ctx->argv, *end = arg + ctx->argc; arg < end; arg++) {
+        bytes += arg->len + (arg->len > 9);
+        for (size_t len = arg->len; UNLIKELY(len > 99); len /= 10) bytes++;
+    }
+    return bytes;
+}
 #define METER_STALE_US 1000 /* deadlines are in milliseconds */
 void meter_renew_time(struct shard *shard);
 /* Before a request: what came before it has perhaps taken a while, as the clock says that was read behind
@@ -467,15 +493,17 @@ int64_t meter_start(struct shard *shard);
 int64_t meter_stop(struct shard *shard, struct command_stats *stats);
 /* Runs ctx's handler and times it alone. */
 void meter_call_alone(struct shard *shard, struct command_context *ctx);
-/* A session's command has taken `took_us`, here or on another shard: for the slow log, if that wants it. */
-void meter_slow(struct shard *shard, const struct session *session, const struct command *command,
-                const struct slice *argv, int argc, int64_t took_us);
-/* The same for ctx's command, and for the latency monitor; not when it has only begun to wait. */
-void meter_notable(struct shard *shard, const struct command_context *ctx, int64_t took_us);
+/* ctx's command has just taken `took_us`, here or on another shard: for the command logs and the latency
+ * monitor, if they want it; not when it has only begun to wait. */
+void meter_notable(struct shard *shard, const struct command_context *ctx, size_t reply_start,
+                   int64_t took_us);
+void meter_held_back(struct shard *shard, struct session *session); /* its output has waited for the log */
 void meter_spike(struct shard *shard, enum latency_event event, int64_t took_us);
 /* A script has ended that began at `began_us` (monotonic); its commands were counted. */
-void meter_script(struct shard *shard, const struct command_context *ctx, int64_t began_us, bool took_long);
+void meter_script(struct shard *shard, const struct command_context *ctx, size_t reply_start,
+                  int64_t began_us, bool took_long);
 void meter_error(struct shard *shard, const struct reply *reply); /* its last error */
+void meter_free(struct shard *shard);
 void meter_reset(struct shard *shard);
 void meter_absorb(struct shard *shard, struct shard *ended); /* takes over what it counted */
 

@@ -150,7 +150,7 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         .evicted_keys = e->evicted_keys,
         .dirty = e->dirty,
         .lazyfreed = e->lazyfreed,
-        .slow_commands = shard->slowlog.count,
+        .slow_commands = shard->logs[SLOWLOG_SLOW].count,
         .script_bytes = eval_bytes(shard),
     };
     for (int i = 0; i < STATS_RATE_COUNT; i++)

@@ -218,6 +218,7 @@ static bool create_actor(struct shard *shard, uint16_t index, uint16_t count)
     }
     created->shard_count = created->actors = count;
     created->is_new = true;
+    hotkeys_obey(created, &shard->hot.order);
     node->shards[index] = created;
     return true;
 }

@@ -62,3 +62,16 @@ struct row *rows_collect(struct command_context *ctx, const struct scatter_part 
     qsort(views, *rows, sizeof *views, by_order);
     return views;
 }
+
+void rows_reply_last(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
+                     uint64_t max)
+{
+    size_t rows;
+    struct row *sorted = rows_collect(ctx, parts, count, &rows);
+    if (!sorted) return;
+    uint64_t shown = max < rows ? max : rows;
+    reply_array(ctx->reply, shown);
+    for (uint64_t i = 1; i <= shown; i++)
+        reply_raw(ctx->reply, sorted[rows - i].body.ptr, sorted[rows - i].body.len);
+    free(sorted);
+}

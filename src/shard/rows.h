@@ -1,5 +1,5 @@
 /* rows: how the shards' parts of a scatter become one sorted list. Each shard writes rows into its part, each
- * with an order key; the asker sorts them. Used by CLIENT LIST and SLOWLOG GET. Control plane. */
+ * with an order key; the asker sorts them. Used by CLIENT LIST, SLOWLOG GET and TOP CLIENTS. Control plane. */
 #ifndef WEFT_SHARD_ROWS_H
 #define WEFT_SHARD_ROWS_H
 
@@ -8,6 +8,18 @@
 /* Opens a row in `out`; what is written until row_end is its body. Returns the mark for row_end. */
 size_t row_begin(struct reply *out, uint64_t order);
 void row_end(struct reply *out, size_t mark);
+
+/* A pair of a map. */
+static inline void row_integer(struct reply *out, const char *name, int64_t value)
+{
+    reply_bulk_text(out, name);
+    reply_integer(out, value);
+}
+static inline void row_text(struct reply *out, const char *name, struct slice value)
+{
+    reply_bulk_text(out, name);
+    reply_bulk_slice(out, value);
+}
 
 struct row {
     uint64_t order;
@@ -18,5 +30,8 @@ struct row {
  * client is told. */
 struct row *rows_collect(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
                          size_t *rows);
+/* Replies an array of the `max` rows that come last, the last one first; each is one reply. */
+void rows_reply_last(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
+                     uint64_t max);
 
 #endif

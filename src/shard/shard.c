@@ -81,7 +81,7 @@ void shard_destroy(struct shard *shard)
     node_count_memory(shard->node, -fixed_bytes(shard));
     resp_args_free(&shard->args);
     persist_end(shard);
-    slowlog_clear(&shard->slowlog);
+    meter_free(shard);
     users_end(shard);
     monitor_free(shard);
     tls_context_release(shard->tls);
@@ -106,10 +106,6 @@ struct node *shard_node(const struct shard *shard)
 int64_t shard_now_us(const struct shard *shard)
 {
     return shard->now_us;
-}
-struct slowlog *shard_slowlog(struct shard *shard)
-{
-    return &shard->slowlog;
 }
 struct latency_series *shard_latency(struct shard *shard)
 {
@@ -329,7 +325,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
         shard->awaits_peers_anew || shard->merge_cursor || shard->has_copied ||
         (UNLIKELY(shard->loader != NULL) && load_has_work(shard)))
         return now;
-    int64_t at = sooner(shard->next_cron_us, next_expiry_us(shard));
+    int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
     if (UNLIKELY(shard->unsettled)) at = sooner(at, shard->settles_at_us);
     if (UNLIKELY(shard->node->cluster != NULL)) at = sooner(at, peers_verify_at_us(shard));
@@ -377,6 +373,7 @@ static void keep_house(struct shard *shard)
     bool loads = UNLIKELY(shard->loader != NULL);
     if (!loads) memory_expire(shard, SLICE_US);
     memory_free(shard, SLICE_US);
+    if (UNLIKELY(shard->now_monotonic_us >= shard->census_at_us)) census_step(shard);
     peers_step(shard);
     persist_step(shard);
     memory_tell_deadlines(shard);

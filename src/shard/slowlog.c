@@ -1,4 +1,4 @@
-/* The slow log of a shard; see slowlog.h. Tests: test/blackbox/server_commands_test.py. */
+/* The command logs of a shard; see slowlog.h. Tests: test/blackbox/server_commands_test.py, top_test.py. */
 #include "shard/slowlog.h"
 
 #include <stdio.h>
@@ -8,13 +8,6 @@
 
 #define ARGS_MAX    32
 #define ARG_LEN_MAX 128
-
-struct slowlog_entry {
-    struct slowlog_entry *newer;
-    uint64_t id;
-    int64_t time_s, took_us;
-    struct slice reply; /* its arguments, client and name, as RESP; bytes behind the struct */
-};
 
 /* ---- building an entry ---- */
 
@@ -67,47 +60,86 @@ static struct slowlog_entry *take_oldest(struct slowlog *log)
     return entry;
 }
 
-void slowlog_add(struct slowlog *log, uint64_t id, int64_t time_s, int64_t took_us,
-                 const struct session *session, const struct command *command, const struct slice *argv,
-                 int argc, uint64_t max)
+static void trim(struct slowlog *log, uint64_t max)
 {
-    struct reply line;
-    reply_init(&line, 2);
-    put_line(&line, session, command, argv, argc);
-    struct slowlog_entry *entry = line.failed ? NULL : malloc(sizeof *entry + reply_len(&line));
-    if (entry) { /* without memory it is not kept: the command itself has succeeded */
-        memcpy(entry + 1, line.begin, reply_len(&line));
-        *entry = (struct slowlog_entry){
-            .id = id, .time_s = time_s, .took_us = took_us, .reply = {(char *)(entry + 1), reply_len(&line)}};
+    while (log->count > max) {
+        struct slowlog_entry *entry = take_oldest(log);
+        way_drop(&entry->way);
+        free(entry);
+    }
+}
+
+static struct slice first_key(const struct command_context *ctx)
+{
+    struct command_keys keys = {0};
+    if (command_arity_fits(ctx->command, (size_t)ctx->argc))
+        command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    struct slice key = keys.range_count && keys.range[0].count ? ctx->argv[keys.range[0].first] : SLICE("");
+    return (struct slice){key.ptr, key.len < ARG_LEN_MAX ? key.len : ARG_LEN_MAX};
+}
+
+struct slowlog_entry *slowlog_add(struct slowlog *log, const struct command_context *ctx, int64_t amount)
+{
+    CHECK(log->max > 0);
+    struct slice key = first_key(ctx);
+    struct reply bytes;
+    reply_init(&bytes, 2);
+    put_line(&bytes, ctx->session, ctx->command, ctx->argv, ctx->argc);
+    size_t line_len = reply_len(&bytes);
+    reply_raw(&bytes, key.ptr, key.len);
+    struct slowlog_entry *entry = bytes.failed ? NULL : malloc(sizeof *entry + reply_len(&bytes));
+    if (entry) {
+        char *behind = memcpy(entry + 1, bytes.begin, reply_len(&bytes));
+        *entry = (struct slowlog_entry){.amount = amount,
+                                        .command = ctx->command,
+                                        .client_id = ctx->session->id,
+                                        .db = ctx->db,
+                                        .key = {behind + line_len, key.len},
+                                        .reply = {behind, line_len}};
         append(log, entry);
     }
-    reply_free(&line);
-    slowlog_trim(log, max);
+    reply_free(&bytes);
+    trim(log, log->max);
+    return entry;
 }
 
 /* ---- the whole log ---- */
 
-void slowlog_trim(struct slowlog *log, uint64_t max)
+void slowlog_configure(struct slowlog *log, int64_t least, int64_t max)
 {
-    while (log->count > max) free(take_oldest(log));
+    log->least = least >= 0 && max > 0 ? least : INT64_MAX;
+    log->max = (uint64_t)max;
+    trim(log, log->max);
 }
 
 void slowlog_clear(struct slowlog *log)
 {
-    slowlog_trim(log, 0);
+    trim(log, 0);
 }
 
 void slowlog_absorb(struct slowlog *into, struct slowlog *from)
 {
-    struct slowlog merged = {0};
+    struct slowlog merged = {.max = into->max, .least = into->least};
     while (into->oldest || from->oldest) {
         bool take_from = !into->oldest || (from->oldest && from->oldest->id < into->oldest->id);
         append(&merged, take_oldest(take_from ? from : into));
     }
     *into = merged;
+    trim(into, into->max);
 }
 
-void slowlog_write(const struct slowlog *log, uint64_t max, struct reply *out)
+static void put_times(struct reply *out, const struct way *way)
+{
+    struct way_times times = way_times(way);
+    reply_map(out, 5);
+    row_integer(out, "input-us", times.input_us);
+    row_integer(out, "partition-us", times.partition_us);
+    row_integer(out, "run-us", times.run_us);
+    row_integer(out, "sync-us", times.sync_us);
+    row_integer(out, "output-us", times.output_us);
+}
+
+void slowlog_write(const struct slowlog *log, uint64_t max, bool with_times, struct reply *out)
 {
     uint64_t skip = log->count > max ? log->count - max : 0;
     for (const struct slowlog_entry *entry = log->oldest; entry; entry = entry->newer) {
@@ -116,11 +148,12 @@ void slowlog_write(const struct slowlog *log, uint64_t max, struct reply *out)
             continue;
         }
         size_t mark = row_begin(out, entry->id);
-        reply_array(out, 6);
+        reply_array(out, 6 + with_times);
         reply_integer(out, (int64_t)entry->id);
         reply_integer(out, entry->time_s);
-        reply_integer(out, entry->took_us);
+        reply_integer(out, entry->amount);
         reply_raw(out, entry->reply.ptr, entry->reply.len);
+        if (with_times) put_times(out, &entry->way);
         row_end(out, mark);
     }
 }

@@ -72,6 +72,8 @@ int64_t stats_span_end(struct stats_span *span, struct command_stats *all, int64
     uint32_t count = span->count;
     span->start_us = now_us;
     span->count = 0;
+    span->sample_at -= count;
+    stats_span_aim(span);
     if (last_is_big && count) {
         count--;
         uint64_t others_ns = 0;
@@ -81,7 +83,8 @@ int64_t stats_span_end(struct stats_span *span, struct command_stats *all, int64
         *own_us = (int64_t)(left_ns - others_ns) / 1000;
         left_ns = others_ns;
     }
-    uint64_t share_ns = count ? left_ns / count : 0;
+    if (!count) return took_us;
+    uint64_t share_ns = span->share_ns = left_ns / count;
     for (uint32_t i = 0; i < count;) {
         uint32_t run = 1;
         while (i + run < count && span->commands[i + run] == span->commands[i]) run++;

@@ -40,9 +40,20 @@ void command_stats_merge(struct command_stats *into, const struct command_stats 
 struct stats_span {
     int64_t start_us; /* the clock as it was read last */
     bool fresh;       /* nothing but a command was done since */
+    bool watches;     /* every command is looked at: one may be due for a command log */
     uint32_t count;
+    uint32_t look_at;  /* when `count` has come to this, there is more to do than to note a command */
+    int64_t sample_at; /* ... to this, a sample is due (hotkeys.h); always above it */
+    uint64_t share_ns; /* of each command in the last span that had any */
     uint16_t commands[STATS_SPAN_MAX]; /* ids */
 };
+
+/* `watches` or `sample_at` has changed. */
+static inline void stats_span_aim(struct stats_span *span)
+{
+    uint32_t look_at = span->sample_at < STATS_SPAN_MAX ? (uint32_t)span->sample_at : STATS_SPAN_MAX;
+    span->look_at = span->watches ? 0 : look_at;
+}
 
 /* Shares the time from start_us to `now_us` out; returns it. With `last_is_big` the last command gets what
  * the others do not usually take, and *own_us is that. */

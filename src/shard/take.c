@@ -89,6 +89,7 @@ bool take_wait(struct shard *shard, struct session *session, uint16_t partition)
     MARK("take.waits");
     shard->stats.partition_waits++;
     session->waits_for = partition;
+    way_stopped(shard, session);
     shard_wait_in(&shard->partition_waiters, session, SESSION_WAITS_PARTITION);
     return true;
 }
@@ -108,7 +109,9 @@ void take_wake(struct shard *shard)
     for (struct session *s = waiting, *next; s; s = next) {
         next = MUTANT(knock_wakes_oldest) ? NULL : s->wait_next;
         /* While a script keeps all for too long, they are told instead (dispatch.c). */
-        if (eval_is_busy(shard) || !take_wait(shard, s, s->waits_for)) shard_wake(shard, s);
+        if (!eval_is_busy(shard) && take_wait(shard, s, s->waits_for)) continue;
+        way_woken(shard, s);
+        shard_wake(shard, s);
     }
 }
 

@@ -430,7 +430,8 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         }
         tell_host(shard, session, &shard->ctx, before);
     }
-    meter_notable(shard, &shard->ctx, w->took_us);
+    session->way.received_us = shard->now_monotonic_us; /* it has asked to wait */
+    meter_notable(shard, &shard->ctx, before, w->took_us);
     if (session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) reply_truncate(reply, before);
     session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
 }
