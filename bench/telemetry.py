@@ -65,7 +65,8 @@ class Counter:
         self.process = subprocess.Popen(
             ['valgrind', '-q', '--tool=callgrind', '--callgrind-out-file=' + self.out, binary, '--port', str(self.port),
              '--shards', '1', '--io', 'epoll', '--save', '', '--dir', folder, *words],
-            env=dict(os.environ, LD_PRELOAD=os.path.join(ROOT, PRELOAD)), stdout=subprocess.PIPE, text=True)
+            env=dict(os.environ, LD_PRELOAD=os.path.join(ROOT, PRELOAD)), stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL, text=True)
         if not any('Ready to accept' in line for line in self.process.stdout):
             raise SystemExit('the server did not start')
         self.at = time.monotonic()

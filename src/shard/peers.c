@@ -388,6 +388,15 @@ static bool take_records(struct cluster *cluster, struct partition *partition,
     return true;
 }
 
+/* Its conflicts stay counted: a counter that falls looks like a restart to whoever monitors it. */
+static void begin_anew(struct merge *merge, uint64_t hash_seed)
+{
+    struct merge old = *merge;
+    merge_free(merge);
+    merge_init(merge, old.partition, 0, hash_seed);
+    memcpy(merge->conflicts, old.conflicts, sizeof old.conflicts);
+}
+
 static void take_piece(struct shard *shard, struct cluster_place *place, struct partition *partition,
                        struct cluster_piece *piece)
 {
@@ -407,8 +416,7 @@ static void take_piece(struct shard *shard, struct cluster_place *place, struct 
             cluster->host.say(cluster->host.context, CONFIG_LOG_WARNING,
                               "No memory to keep what only this node had changed: it is lost");
         place->is_new = place->has_heard = true;
-        merge_free(merge);
-        merge_init(merge, partition, 0, cluster->host.hash_seed);
+        begin_anew(merge, cluster->host.hash_seed);
         peers_log_own(shard, place);
         merge->puts = true;
         for (unsigned db = 0; db < partition->databases; db++)

@@ -141,10 +141,12 @@ uint64_t error_stats_count(const struct error_stats *errors, struct slice code)
 
 /* ---- rates ---- */
 
+#define RATE_LEAST_US 50000 /* in a shorter time one command would pass for a high rate */
+
 void stats_rates_sample(struct stats_rates *rates, const uint64_t now[STATS_RATE_COUNT], int64_t now_us)
 {
     int64_t passed_us = now_us - rates->last_us;
-    if (passed_us <= 0) return;
+    if (passed_us < RATE_LEAST_US) return;
     for (int i = 0; i < STATS_RATE_COUNT; i++) {
         uint64_t change = now[i] > rates->last[i] ? now[i] - rates->last[i] : 0; /* a reset goes back */
         rates->samples[i][rates->next] = rates->last_us ? change * 1000000 / (uint64_t)passed_us : 0;

@@ -154,6 +154,10 @@ static void rates_are_means(void **state)
     assert_int_equal(stats_rates_mean(&rates, STATS_RATE_COMMANDS), 10000 * 15 / 16);
     for (int i = 0; i < STATS_RATE_SAMPLES; i++) stats_rates_sample(&rates, now, time_us += 100000);
     assert_int_equal(stats_rates_mean(&rates, STATS_RATE_COMMANDS), 0);
+    /* Nor does a cron that comes early. */
+    now[STATS_RATE_COMMANDS] = 1;
+    stats_rates_sample(&rates, now, time_us + 100);
+    assert_int_equal(stats_rates_mean(&rates, STATS_RATE_COMMANDS), 0);
 }
 
 /* ---- latency ---- */
