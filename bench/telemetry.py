@@ -3,17 +3,19 @@
 
     bench/telemetry.py [--requests 640000] [--rounds 3] [--before OLD-SERVER] [setting ...]
 
-One connection sends GET and SET in turn, 16 at once, over 1,000 keys. Under valgrind the server is some thirty times
-slower, so what it does once a second would weigh thirty times too much: that is counted apart, in an idle spell, and
-taken off. The last column puts both together for a server that runs --rate commands a second. Exporters send, and
-/metrics is fetched, once a second; by default that is once in ten.
+One connection sends GET and SET in turn, 16 at once, over 1,000 keys. Under valgrind the server is much slower, so its
+clocks are slowed meanwhile (preload/counted.c). What it does once a second is counted apart, while it is idle. The last
+column puts both together for a server that runs --rate commands a second. Exporters send, and /metrics is fetched, once
+a second; by default that is once in ten.
 """
 import argparse
 import http.server
+import mmap
 import os
 import re
 import socket
 import statistics
+import struct
 import subprocess
 import tempfile
 import threading
@@ -23,7 +25,8 @@ import urllib.request
 from servers import free_port
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-PRELOAD = 'build/bench/small_machine.so'
+PRELOAD = 'build/bench/counted.so'
+SLOWER, NEVER = 50, 1 << 62
 EXPORTERS = '--http-port {http} --statsd-address 127.0.0.1:{statsd} --otlp-endpoint http://127.0.0.1:{otlp} ' \
             '--telemetry-interval 1'
 SETTINGS = {'off': '--flight-recorder no --track-hot-keys no --track-big-keys no',
@@ -46,9 +49,10 @@ class Receiver(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def scrape(port, is_over):
+def scrape(port, counter, is_over):
     while not is_over.wait(1):
-        urllib.request.urlopen('http://127.0.0.1:%d/metrics' % port, timeout=30).read()
+        if not counter.is_slow:
+            urllib.request.urlopen('http://127.0.0.1:%d/metrics' % port, timeout=30).read()
 
 
 def load(port, requests):
@@ -62,17 +66,27 @@ class Counter:
 
     def __init__(self, binary, words, folder):
         self.port, self.out, self.dumps = free_port(), folder + '/counts', 0
+        self.is_slow = False
+        with open(folder + '/spell', 'w+b', buffering=0) as f:
+            f.write(struct.pack('3q', NEVER, NEVER, SLOWER))
+            self.spell = memoryview(mmap.mmap(f.fileno(), 0)).cast('q')
         self.process = subprocess.Popen(
             ['valgrind', '-q', '--tool=callgrind', '--callgrind-out-file=' + self.out, binary, '--port', str(self.port),
              '--shards', '1', '--io', 'epoll', '--save', '', '--dir', folder, *words],
-            env=dict(os.environ, LD_PRELOAD=os.path.join(ROOT, PRELOAD)), stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL, text=True)
+            env=dict(os.environ, LD_PRELOAD=os.path.join(ROOT, PRELOAD), WEFT_SPELL=folder + '/spell'),
+            stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         if not any('Ready to accept' in line for line in self.process.stdout):
             raise SystemExit('the server did not start')
         self.at = time.monotonic()
 
+    def load_slowly(self, requests):
+        self.is_slow, self.spell[0] = True, time.monotonic_ns()
+        load(self.port, requests)
+        self.is_slow, self.spell[1] = False, time.monotonic_ns()
+        self.at += (self.spell[1] - self.spell[0]) / 1e9 * (1 - 1 / SLOWER)
+
     def take(self):
-        """Instructions and seconds since the last time."""
+        """Instructions and its seconds since the last time."""
         subprocess.run(['vgdb', '--pid=%d' % self.process.pid, 'dump'], check=True, capture_output=True)
         self.dumps += 1
         began, self.at = self.at, time.monotonic()
@@ -86,16 +100,16 @@ def measure(binary, setting, ports, options):
     is_over = threading.Event()
     with tempfile.TemporaryDirectory() as folder:
         counter = Counter(binary, setting.format(**ports).split(), folder)
-        scraper = threading.Thread(target=scrape, args=(ports['http'], is_over))
+        scraper = threading.Thread(target=scrape, args=(ports['http'], counter, is_over))
         try:
             if '{http}' in setting:
                 scraper.start()
-            load(counter.port, 32000)
+            load(counter.port, 16000)
             time.sleep(2)
             counter.take()
             time.sleep(options.idle)
             idle, idle_s = counter.take()
-            load(counter.port, options.requests)
+            counter.load_slowly(options.requests)
             time.sleep(1.5)  # what waits for an exporter
             busy, busy_s = counter.take()
         finally:
