@@ -3,7 +3,8 @@
 #
 #   tools/peers.sh redis8|valkey9|redis7     prints the path of that server's start script; exit 1 and a
 #                                            sentence on stderr if it is not to be had
-#   tools/peers.sh                           all of them, one "name path" line each (those to be had)
+#   tools/peers.sh victoria-metrics          the same for a program of Debian forky that tests talk to (PROGRAMS)
+#   tools/peers.sh                           the three servers, one "name path" line each (those to be had)
 #   tools/peers.sh check                     starts each of them and asks for a PING
 #
 # What it does: makes a root of its own under ${WEFT_PEERS:-~/.cache/weft-peers}/<peer>, with its own apt state
@@ -24,6 +25,7 @@ set -eu
 
 cache=${WEFT_PEERS:-${HOME:-/root}/.cache/weft-peers}
 bin=$cache/bin
+PROGRAMS="victoria-metrics" # each is the name of its package, too
 
 say() { printf 'peers.sh: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -108,32 +110,45 @@ write_wrapper() {
     mv "$1.new" "$1"
 }
 
+# download <top> <package>...: unpacks them into <top>/root; its lists are up to date.
+download() {
+    into=$1
+    shift
+    # Of all that an installation would bring, the libraries are what the programs need.
+    private_apt "$into/apt" apt-get -s --no-install-recommends install "$@" \
+        >"$into/resolve.log" 2>&1 || { say "cannot resolve $1: $(tail -n 1 "$into/resolve.log")"; return 1; }
+    packages=$(sed -n "s/^Inst \(lib[^ ]*\|$1\|${2-$1}\) (\([^ ]*\) .*/\1=\2/p" "$into/resolve.log" | sort -u)
+    (cd "$into/debs" && private_apt "$into/apt" apt-get -qq download $packages) >"$into/download.log" 2>&1 ||
+        { say "cannot download $1: $(tail -n 1 "$into/download.log")"; return 1; }
+    for deb in "$into"/debs/*.deb; do
+        dpkg-deb -x "$deb" "$into/root" || return 1
+    done
+    rm -rf "$into/debs" "$into/apt/var" # lists and packages are of no more use
+}
+
+# prepare <name> <suites>...: an empty $top with the lists of these suites.
+prepare() {
+    top=$cache/$1
+    shift
+    rm -rf "$top"
+    mkdir -p "$top/apt" "$top/debs" "$top/root" "$bin"
+    update_lists "$top/apt" "$@"
+}
+
 # unpack <peer> <version prefix> <redis|valkey> <suites>...: 0 if <cache>/bin/<peer>-server runs afterwards.
 unpack() {
     peer=$1
     want=$2
     kind=$3
     shift 3
-    top=$cache/$peer
-    rm -rf "$top"
-    mkdir -p "$top/apt" "$top/debs" "$top/root" "$bin"
-    update_lists "$top/apt" "$@" || return 1
+    prepare "$peer" "$@" || return 1
 
     version=$(private_apt "$top/apt" apt-cache policy $kind-server | sed -n 's/^  Candidate: \([0-9]*:\)\?//p')
     case $version in
         $want*) ;;
         *) say "$* offers $kind-server ${version:-(none)}, wanted $want"; return 1 ;;
     esac
-    # Of all that an installation would bring, the libraries are what the programs need.
-    private_apt "$top/apt" apt-get -s --no-install-recommends install $kind-server $kind-tools \
-        >"$top/resolve.log" 2>&1 || { say "cannot resolve $kind-server: $(tail -n 1 "$top/resolve.log")"; return 1; }
-    packages=$(sed -n "s/^Inst \(lib[^ ]*\|$kind-[^ ]*\) (\([^ ]*\) .*/\1=\2/p" "$top/resolve.log" | sort -u)
-    (cd "$top/debs" && private_apt "$top/apt" apt-get -qq download $packages) >"$top/download.log" 2>&1 ||
-        { say "cannot download $kind-server: $(tail -n 1 "$top/download.log")"; return 1; }
-    for deb in "$top"/debs/*.deb; do
-        dpkg-deb -x "$deb" "$top/root" || return 1
-    done
-    rm -rf "$top/debs" "$top/apt/var" # lists and packages are of no more use
+    download "$top" $kind-server $kind-tools || return 1
 
     for tool in server cli benchmark; do
         write_wrapper "$bin/$peer-$tool" "$top/root" "$kind-$tool" "$kind-$tool" || return 1
@@ -186,6 +201,20 @@ provide() {
     echo "$bin/$1-server"
 }
 
+# Provides one of PROGRAMS; its path on stdout.
+provide_program() {
+    mkdir -p "$bin" || die "cannot write to $cache"
+    (
+        flock 9
+        [ ! -x "$bin/$1" ] || exit 0
+        for suite in forky sid; do
+            prepare "$1" $suite && download "$top" "$1" && write_wrapper "$bin/$1" "$top/root" "$1" "$1" && exit 0
+        done
+        exit 1
+    ) 9>"$cache/$1.lock" || return 1
+    echo "$bin/$1"
+}
+
 # Starts one peer on a socket of its own, asks it for a PING and its version, stops it.
 check() {
     dir=$(mktemp -d)
@@ -207,7 +236,7 @@ check() {
 }
 
 if [ $# -gt 1 ]; then
-    die "usage: tools/peers.sh [redis7|redis8|valkey9|check]"
+    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
@@ -215,7 +244,10 @@ elif [ "${1-}" = check ]; then
     done
     exit $failed
 elif [ $# -eq 1 ]; then
-    provide "$1"
+    case " $PROGRAMS " in
+        *" $1 "*) provide_program "$1" ;;
+        *) provide "$1" ;;
+    esac
 else
     found=1
     for name in redis7 redis8 valkey9; do
