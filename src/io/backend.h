@@ -42,6 +42,10 @@ struct io_ops {
     void (*local_address)(struct io_conn *conn, char *buf);
     int64_t (*conn_fd)(struct io_conn *conn);
 
+    struct io_datagrams *(*datagrams_open)(struct io *io, const char *address, uint16_t port, int *error);
+    int (*datagrams_send)(struct io_datagrams *datagrams, const void *data, size_t len);
+    void (*datagrams_close)(struct io_datagrams *datagrams);
+
     struct io_file *(*file_open)(struct io *io, const char *path, int flags, void *user);
     void (*file_read)(struct io_file *file, void *buf, size_t len, uint64_t offset, void *user);
     void (*file_write)(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
@@ -80,6 +84,10 @@ struct io_conn {
 };
 
 struct io_listener {
+    struct io *io;
+};
+
+struct io_datagrams {
     struct io *io;
 };
 

@@ -106,6 +106,19 @@ int64_t io_conn_fd(struct io_conn *conn)
     return conn->io->ops->conn_fd(conn);
 }
 
+struct io_datagrams *io_datagrams_open(struct io *io, const char *address, uint16_t port, int *error)
+{
+    return io->ops->datagrams_open(io, address, port, error);
+}
+int io_datagrams_send(struct io_datagrams *datagrams, const void *data, size_t len)
+{
+    return datagrams->io->ops->datagrams_send(datagrams, data, len);
+}
+void io_datagrams_close(struct io_datagrams *datagrams)
+{
+    datagrams->io->ops->datagrams_close(datagrams);
+}
+
 struct io_file *io_file_open(struct io *io, const char *path, int flags, void *user)
 {
     return io->ops->file_open(io, path, flags, user);

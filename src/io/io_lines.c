@@ -282,6 +282,11 @@ static void lines_discard(struct io *io, io_socket socket)
 {
     io_discard(below(io), socket);
 }
+static struct io_datagrams *lines_datagrams_open(struct io *io, const char *address, uint16_t port,
+                                                 int *error)
+{
+    return io_datagrams_open(below(io), address, port, error);
+}
 static struct io_file *lines_file_open(struct io *io, const char *path, int flags, void *user)
 {
     return io_file_open(below(io), path, flags, user);
@@ -365,6 +370,7 @@ static const struct io_ops lines_ops = {
     .attach = lines_attach,
     .connect = lines_connect,
     .discard = lines_discard,
+    .datagrams_open = lines_datagrams_open,
     .file_open = lines_file_open,
     .file_rename = lines_file_rename,
     .file_unlink = lines_file_unlink,

@@ -166,7 +166,7 @@ struct io_world *io_sim_world_create(uint64_t seed)
 {
     struct sim *sim = calloc(1, sizeof(*sim));
     CHECK(sim != NULL);
-    struct list *lists[] = {&sim->nodes, &sim->ios, &sim->listeners, &sim->sockets};
+    struct list *lists[] = {&sim->nodes, &sim->ios, &sim->listeners, &sim->sockets, &sim->receivers};
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) list_init(lists[i]);
     sim->seed = sim->trace = seed;
     sim->now_us = 1000000; /* not 0: "never" and "at the beginning" are different things */
@@ -193,7 +193,7 @@ static void sim_world_destroy(struct io_world *world)
 {
     struct sim *sim = sim_of_world(world);
     if (((struct sim_node *)world)->number > 0) return; /* a node's program has ended; its disk stays */
-    CHECK(list_empty(&sim->ios));
+    CHECK(list_empty(&sim->ios) && list_empty(&sim->receivers));
     sim_net_destroy(sim);
     for (size_t i = 0; i < sim->heap_len; i++) free(sim->heap[i].data);
     while (!list_empty(&sim->nodes)) {
@@ -420,6 +420,9 @@ static const struct io_ops sim_ops = {
     .peer_address = sim_peer_address,
     .local_address = sim_local_address,
     .conn_fd = sim_conn_fd,
+    .datagrams_open = sim_datagrams_open,
+    .datagrams_send = sim_datagrams_send,
+    .datagrams_close = sim_datagrams_close,
     .file_open = sim_file_open,
     .file_read = sim_file_read,
     .file_write = sim_file_write,

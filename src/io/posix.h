@@ -52,6 +52,11 @@ void posix_local_address(int fd, char *buf);
 /* Errors of accept() that concern only the connection that was to be accepted. */
 bool posix_accept_error_is_transient(int error);
 
+/* posix_datagrams.c: see io.h for the functions of the same name */
+struct io_datagrams *posix_datagrams_open(struct io *io, const char *address, uint16_t port, int *error);
+int posix_datagrams_send(struct io_datagrams *datagrams, const void *data, size_t len);
+void posix_datagrams_close(struct io_datagrams *datagrams);
+
 /* posix_file.c: see io.h for the functions of the same name */
 char *posix_file_load(struct io *io, const char *path, size_t limit, size_t *len, int *error);
 int posix_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);

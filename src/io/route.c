@@ -96,13 +96,18 @@ bool route_is_known(struct route *r)
     return known;
 }
 
-/* Puts the next address of the name into `address`; false: there is none left. */
-static bool take_address(struct route *r)
+bool route_is_spent(const struct route *r)
+{
+    return r->host == NULL ? r->used : r->host->next == NULL;
+}
+
+bool route_take_address(struct route *r)
 {
     struct host *h = r->host;
-    if (h == NULL) return !r->used;
-    if (h->addresses == NULL) r->error = h->error;
-    if (h->next == NULL) return false;
+    if (h != NULL && h->addresses == NULL) r->error = h->error;
+    if (route_is_spent(r)) return false;
+    r->used = true;
+    if (h == NULL) return true;
     CHECK(h->next->ai_addrlen <= sizeof(r->address));
     r->len = h->next->ai_addrlen;
     memcpy(&r->address, h->next->ai_addr, r->len);
@@ -116,8 +121,7 @@ static bool take_address(struct route *r)
 
 int route_next(struct route *r, bool nonblocking)
 {
-    while (take_address(r)) {
-        r->used = true;
+    while (route_take_address(r)) {
         int fd = posix_socket(r->address.any.sa_family, nonblocking);
         /* One that does not answer must not keep us from the next for the usual two minutes. */
         int repeats = 1; /* of the first packet: some 3 s in all */

@@ -32,6 +32,9 @@ struct route {
 struct route *route_to(struct io *owner, const char *address, uint16_t port, int *error);
 void route_free(struct route *route); /* at any time; NULL is none */
 bool route_is_known(struct route *route);
+/* Of one that is known: has it no address left? */
+bool route_is_spent(const struct route *route);
+bool route_take_address(struct route *route); /* the next one, into `address`; false: none */
 /* A socket for the next address, which is in `address` then. Negative, the last attempt's error, when there
  * is none left; -EHOSTUNREACH when nobody knows the name. */
 int route_next(struct route *route, bool nonblocking);

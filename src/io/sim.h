@@ -104,7 +104,7 @@ struct sim {
     int64_t now_us;
     uint64_t trace, seed, sequence;
     struct prng network, schedule;
-    struct list nodes, ios, listeners, sockets;
+    struct list nodes, ios, listeners, sockets, receivers;
     struct sim_node *by_number[IO_SIM_NODES_MAX];
     int node_count;
     struct sim_faults faults;
@@ -220,6 +220,11 @@ int sim_set_keepalive(struct io_conn *conn, int seconds);
 void sim_peer_address(struct io_conn *conn, char *buf);
 void sim_local_address(struct io_conn *conn, char *buf);
 int64_t sim_conn_fd(struct io_conn *conn);
+
+/* sim_datagrams.c */
+struct io_datagrams *sim_datagrams_open(struct io *io, const char *address, uint16_t port, int *error);
+int sim_datagrams_send(struct io_datagrams *datagrams, const void *data, size_t len);
+void sim_datagrams_close(struct io_datagrams *datagrams);
 
 /* sim_file.c */
 void sim_file_io_init(struct sim_io *s);

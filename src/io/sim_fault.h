@@ -260,4 +260,13 @@ void io_sim_clock_step(struct io_world *node, int64_t us); /* wall time, either 
 void io_sim_clock_drift(struct io_world *node, int64_t us_per_s);
 int64_t io_sim_realtime_us(const struct io_world *node); /* what io_realtime_us() says there */
 
+/* ---- who gets datagrams ----
+ * At a node's unix socket (`port` 0) or UDP port (`path` NULL), with room for so many that are unread. Closed
+ * before the world ends. */
+struct io_sim_receiver *io_sim_receiver_open(struct io_world *node, const char *path, uint16_t port,
+                                             int room);
+int64_t io_sim_receiver_take(struct io_sim_receiver *receiver, void *buf,
+                             size_t size); /* bytes, or -EAGAIN */
+void io_sim_receiver_close(struct io_sim_receiver *receiver);
+
 #endif

@@ -177,7 +177,7 @@ bool sim_listen_enqueue(struct sim_listener *l, struct sim_socket *client)
 
 /* ---- finding ---- */
 
-static struct sim_node *node_of_address(struct sim *sim, const char *address)
+struct sim_node *sim_listen_node_of(struct sim *sim, const char *address)
 {
     char text[32];
     for (int i = 0; i < sim->node_count; i++) {
@@ -192,7 +192,7 @@ static struct sim_listener *find_listener(struct sim *sim, struct sim_node *from
                                           uint16_t port)
 {
     bool local = strchr(address, '/') != NULL;
-    struct sim_node *to = local ? from : node_of_address(sim, address);
+    struct sim_node *to = local ? from : sim_listen_node_of(sim, address);
     struct sim_listener *found = NULL;
     for (struct list *l = sim->listeners.next; l != &sim->listeners; l = l->next) {
         struct sim_listener *have = LIST_OWNER(l, struct sim_listener, link);
@@ -233,7 +233,7 @@ static void on_given_up(struct sim *sim, struct sim_event *event)
 /* The way to where the address points is not open, or the machine there is. */
 static bool is_lost(struct sim *sim, struct sim_socket *client, const char *address, struct sim_listener *l)
 {
-    struct sim_node *to = l != NULL ? l->node : node_of_address(sim, address);
+    struct sim_node *to = l != NULL ? l->node : sim_listen_node_of(sim, address);
     return to != NULL && sim->ways.blocked > 0 && sim_net_is_blocked(sim, client->node, to);
 }
 
@@ -271,7 +271,7 @@ static void on_request(struct sim *sim, struct sim_event *event)
     sim_net_event_over(client->link);
 }
 
-static bool is_name(const char *address)
+bool sim_listen_is_name(const char *address)
 {
     bool numeric = address[strspn(address, "0123456789.*")] == 0;
     return !numeric && strpbrk(address, ":/") == NULL && strcmp(address, "localhost") != 0;
@@ -291,7 +291,7 @@ static bool connect_faults(struct sim_socket *client, const char *address)
         event.fire = on_connected;
         event.value = -ECONNREFUSED;
         delay_us = 1 + (int64_t)sim_fault_below(sim, IO_SIM_NET_REFUSED, 1000);
-    } else if (is_name(address) && sim_fault_hit(node, IO_SIM_NET_UNKNOWN_HOST)) {
+    } else if (sim_listen_is_name(address) && sim_fault_hit(node, IO_SIM_NET_UNKNOWN_HOST)) {
         event.fire = on_connected;
         event.value = -EHOSTUNREACH;
         delay_us = sim_fault_amount(sim, IO_SIM_NET_UNKNOWN_HOST);
@@ -310,7 +310,7 @@ void sim_listen_request(struct sim_socket *client, const char *address, uint16_t
     struct sim *sim = client->link->sim;
     if (client->node->faulty && connect_faults(client, address)) return;
     int64_t delay_us = sim_net_delay_us(sim, false);
-    if (is_name(address) && node_of_address(sim, address) == NULL) {
+    if (sim_listen_is_name(address) && sim_listen_node_of(sim, address) == NULL) {
         client->link->events++;
         sim_after(sim, delay_us,
                   (struct sim_event){.fire = on_connected, .object = client, .value = -EHOSTUNREACH});

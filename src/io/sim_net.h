@@ -94,6 +94,8 @@ struct sim_link *sim_net_link_create(struct sim *sim, struct sim_node *from);
 struct sim_conn *sim_net_conn_create(struct sim_io *io, struct sim_socket *s, void *user);
 
 /* sim_listen.c */
+struct sim_node *sim_listen_node_of(struct sim *sim, const char *address); /* NULL: it names none */
+bool sim_listen_is_name(const char *address);                              /* one that has to be looked up */
 void sim_listen_request(struct sim_socket *client, const char *address, uint16_t port);
 void sim_listen_node_crash(struct sim_node *node);
 struct sim_listener *sim_listen_any(struct sim_node *node, uint64_t chosen); /* of TCP; NULL: none */

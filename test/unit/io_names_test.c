@@ -165,12 +165,40 @@ static void a_silent_address_is_left_for_the_next(void **state)
     suite_destroy(s);
 }
 
+/* They go to each address in turn, until one is not refused; and nobody waits for the name. */
+static void datagrams_find_their_receiver(void **state)
+{
+    struct suite *s = suite_create(backend, 1);
+    union posix_address at;
+    socklen_t len;
+    char got[8];
+    int error = 0, fd = socket(AF_INET, SOCK_DGRAM, 0);
+    assert_int_equal(posix_parse_address("127.0.0.1", 0, &at, &len), 0);
+    assert_int_equal(bind(fd, &at.any, len), 0);
+    assert_int_equal(getsockname(fd, &at.any, &len), 0);
+    const char *const names[] = {"third.test", "slow.test", "nobody.test"};
+    struct io_datagrams *to[3];
+    atomic_store(&gate_closed, true);
+    for (int i = 0; i < 3; i++) to[i] = io_datagrams_open(s->ios[0], names[i], ntohs(at.v4.sin_port), &error);
+    UNTIL(s, io_datagrams_send(to[0], "third", 5) == 0);
+    assert_int_equal(recv(fd, got, sizeof(got), MSG_DONTWAIT), 5);
+    assert_int_equal(io_datagrams_send(to[1], "slow", 4), -EINPROGRESS);
+    atomic_store(&gate_closed, false);
+    UNTIL(s, io_datagrams_send(to[1], "slow", 4) == 0);
+    assert_int_equal(recv(fd, got, sizeof(got), MSG_DONTWAIT), 4);
+    UNTIL(s, io_datagrams_send(to[2], "none", 4) == -EHOSTUNREACH);
+    for (int i = 0; i < 3; i++) io_datagrams_close(to[i]);
+    close(fd);
+    suite_destroy(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connects_by_name),
         cmocka_unit_test(fails_when_no_address_is_left),
         cmocka_unit_test(nobody_waits_for_a_name),
+        cmocka_unit_test(datagrams_find_their_receiver),
         cmocka_unit_test(a_silent_address_is_left_for_the_next),
     };
     return suite_main_real("host names", &backend, tests, ARRAY_LEN(tests));
