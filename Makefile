@@ -94,6 +94,7 @@ $(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir
     $(addprefix io_file_,open write store sync close rename unlink load))
 $(OUT)/test/unit/replica_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_connect \
     $(addprefix io_file_,open write read unlink close))
+$(OUT)/test/unit/push_test: LDLIBS += -Wl,--wrap=metric_next
 $(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list,--wrap=io_file_load
 # Judges tapes of executed commands by the simulator's model of Redis.
 $(OUT)/model-check: $(patsubst %.c,$(OUT)/%.o,test/sim/model_check.c $(wildcard sim/model/*.c)) $(LIB)

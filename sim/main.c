@@ -35,6 +35,7 @@ static const char usage[] =
     "  --cluster         the nodes are one cluster, and all take writes to the same data\n"
     "  --archive         the node, or the cluster, archives to an object store, and is restored from it\n"
     "  --telemetry       with the actor that takes snapshots, and the flight recorder\n"
+    "  --spans           the same, and it sends metrics and spans to receivers that are not there\n"
     "  --plot NAME       of a cluster: this one only (sim/run/plot.c)\n"
     "  --log L           nodes that keep their data: none, saves, everysec, always or no (appendfsync)\n"
     "  --no-oracle NAME  model, linear, transactions, order, memory, wire, ttl, liveness, audit, limits, config, "
@@ -83,6 +84,7 @@ enum option_key {
     OPTION_CLUSTER,
     OPTION_ARCHIVE,
     OPTION_TELEMETRY,
+    OPTION_SPANS,
     OPTION_PLOT,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -114,6 +116,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"cluster", 0, 0, OPTION_CLUSTER},
                                              {"archive", 0, 0, OPTION_ARCHIVE},
                                              {"telemetry", 0, 0, OPTION_TELEMETRY},
+                                             {"spans", 0, 0, OPTION_SPANS},
                                              {"plot", 1, 0, OPTION_PLOT},
                                              {0}};
 
@@ -223,6 +226,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_PLOT: plan->plot = known_plot(optarg); break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
+    case OPTION_SPANS: plan->has_spans = plan->has_telemetry = true; break;
     case OPTION_TELEMETRY: plan->has_telemetry = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
     case OPTION_END: run->end_us = atoll(optarg); break;

@@ -62,6 +62,7 @@ SUITES = [
     ('archive', 300, 'test/blackbox/archive_test.py --server {server} --shards 2', False),
     ('cluster-1', 300, 'test/blackbox/cluster_test.py --server {server} --shards 1', False),
     ('cluster-2', 300, 'test/blackbox/cluster_test.py --server {server} --shards 2', False),
+    ('export', 400, 'test/blackbox/export_test.py --server {server} --shards 2', False),
     ('links', 300, 'test/blackbox/links_test.py --server {server} --shards 2', False),
     ('restart', 300, 'test/blackbox/restart_test.py --server {server} --shards 2', False),
     ('network', 300, 'test/blackbox/network_test.py --server {server} --shards 2', False),

@@ -24,6 +24,7 @@ such commands. A row (also of "subcommands"):
     handler     the C function, if it is not cmd_<name> or cmd_<container>_<name>
     route       where it runs: session, key, keys, channel, channels, all, scan, scatter, script
                 (see enum command_route)
+    own         true: a subcommand that Redis's container does not have
     note        shown in the compatibility page: why not, or what differs
     summary, complexity       in our own words
     flags       as in COMMAND INFO, and may_replicate and protected, which clients do not see;
@@ -76,7 +77,7 @@ FILES = ("string bitmap generic hash list set sorted_set transactions connection
          "scripting hyperloglog geo cluster replication weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
-                 "args history deprecated_since replaced_by syscmd subcommands".split())
+                 "args history deprecated_since replaced_by syscmd subcommands own".split())
 ARG_FIELDS = set("name type spec token display since deprecated_since args".split()) | set(ARG_FLAGS)
 
 HASH_BUCKETS, HASH_SLOTS = 128, 512
@@ -103,7 +104,7 @@ def bits(names, order, row):
 class Row:
     def __init__(self, data, group, container=None, is_own=False):
         self.data = data
-        self.is_own = is_own
+        self.is_own = data.get("own", is_own)
         self.container = container
         self.name = data["name"]
         self.full_name = f"{container.name}|{self.name}" if container else self.name

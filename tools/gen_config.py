@@ -50,7 +50,8 @@ KEYS = set('name alias valkey group kind default min max values enum words chang
 # Members of struct config that a special directive fills, for --check.
 SPECIAL_FIELDS = {'bind': 'bind_count', 'client-output-buffer-limit': 'output_limit',
                   'latency-tracking-info-percentiles': 'latency_percentile_count',
-                  'notify-keyspace-events': 'notify_events', 'replicaof': 'master_host', 'save': 'save_count'}
+                  'notify-keyspace-events': 'notify_events', 'replicaof': 'master_host', 'save': 'save_count',
+                  'trace-sample': 'trace_sample'}
 FILE_READERS = {'include': 'io_file_glob', 'rename-command': 'rename_count', 'user': 'users'}
 
 GROUPS = {

@@ -721,6 +721,7 @@ int64_t plan_burst(const struct plan *plan)
 void plan_draw(struct plan *plan, const struct plan_options *options)
 {
     *plan = (struct plan){.seed = options->seed, .has_telemetry = options->has_telemetry};
+    plan->has_spans = options->has_spans;
     draw_workload(plan, options);
     draw_shape(plan, options);
     draw_schedule(plan);
@@ -755,6 +756,7 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
     if (plan->is_cluster)
         line(context, "cluster", plan->is_causal ? "all nodes take writes to the same data, in causal order"
                                                  : "all nodes take writes to the same data");
+    if (plan->has_spans) line(context, "spans", "of a quarter of the commands, for a receiver that is not there");
     if (plan->has_telemetry) line(context, "telemetry", "a snapshot each second");
     if (plan->rots) line(context, "rot", "in the end one node is made to differ");
     if (plan->theme) line(context, "theme", theme_names[plan->theme]);

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "archive/archive.h"
+#include "base/span.h"
 #include "cluster/cluster.h"
 #include "log/recover.h"
 #include "server/start.h"
@@ -33,6 +34,7 @@
 #define HEAP_NODE  250000
 #define HEAP_SHARD 60000
 #define HEAP_ARCHIVE 700000 /* and its objects */
+#define HEAP_REQUESTS  (3 << 20) /* that wait for a receiver */
 #define HEAP_TELEMETRY 200000 /* and the recorder */
 #define HEAP_SAMPLES   20000  /* of each shard */
 
@@ -496,6 +498,14 @@ static bool load_config(struct process *process, struct io *io, int shards)
                     plan->has_telemetry ? "yes" : "no",
                     "--track-big-keys",
                     plan->has_telemetry ? "yes" : "no",
+                    "--statsd-address",
+                    plan->has_spans ? "localhost" : "",
+                    "--otlp-endpoint",
+                    plan->has_spans ? "http://localhost:4318" : "",
+                    "--trace-sample",
+                    "0.25",
+                    "--telemetry-keys",
+                    process->index % 2 ? "no" : "yes",
                     "--cluster-secret",
                     "of this simulation"};
     struct config_arguments arguments;
@@ -1352,6 +1362,7 @@ void process_check_heap(struct process *process)
     int64_t taken = process->heap.bytes - process->heap_before.bytes - clients - script_bytes(process);
     if (process->node->log) taken -= atomic_load(&process->node->log->epochs.bytes);
     if (process->node->archive) taken -= HEAP_ARCHIVE + 8 * (int64_t)process->run->plan.archive.object_bytes;
+    if (process->node->spans) taken -= (int64_t)process->node->spans->bytes + HEAP_REQUESTS;
     if (process->node->telemetry) taken -= recorder_bytes() + HEAP_TELEMETRY + shards * HEAP_SAMPLES;
     if (taken > HEAP_NODE + shards * HEAP_SHARD)
         run_fail(process->run, ORACLE_MEMORY, NULL,

@@ -7,6 +7,7 @@
 #include <zstd.h>
 
 #include "base/check.h"
+#include "base/span.h"
 #include "base/moment.h"
 #include "io/fiber.h"
 
@@ -223,11 +224,27 @@ int64_t archive_lie_down(struct archive *a)
     return at;
 }
 
+static void trace_upload(struct archive *a, const struct call *call)
+{
+    const struct bucket_request *request = &call->request;
+    struct span *span = span_begin(a->host.spans, SPAN_CLIENT, SLICE("archive.upload"), call->out_us,
+                                   BUCKET_NAME_MAX + BUCKET_ERROR_MAX);
+    if (!span) return;
+    span_text(span, SLICE("weft.object"),
+              span_keep(span, (struct slice){request->name, strlen(request->name)}, false));
+    span_number(span, SLICE("weft.bytes"), (int64_t)request->body_len);
+    if (request->outcome != BUCKET_DONE)
+        span_fail(span,
+                  request->outcome == BUCKET_EXISTS ? "its name is taken" : bucket_stats(a->bucket)->error);
+    span_end(span, a->now_us);
+}
+
 static void take_answers(struct archive *a)
 {
     for (struct bucket_request *request; (request = bucket_next(a->bucket)) != NULL;) {
         bool is_clear = request->outcome != BUCKET_UNKNOWN && request->outcome != BUCKET_REFUSED;
         ((struct call *)request->user)->is_out = false;
+        if (request->verb == BUCKET_PUT && spans_are_on(a->host.spans)) trace_upload(a, request->user);
         if (is_clear && request->user != &a->mark.deletion && request->user != &a->sweeper.call) {
             if (a->has_complained) archive_say(a, CONFIG_LOG_NOTICE, "The archive's bucket answers again");
             a->has_complained = false;

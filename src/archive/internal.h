@@ -17,6 +17,7 @@
 struct call {
     struct bucket_request request;
     bool is_out;
+    int64_t out_us; /* since then */
 };
 
 struct buffer {

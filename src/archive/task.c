@@ -126,6 +126,7 @@ void call_submit(struct archive *a, struct call *call)
     forget_answer(&call->request);
     call->request.outcome = BUCKET_UNKNOWN;
     call->is_out = !a->quits;
+    call->out_us = a->now_us;
     if (call->is_out) bucket_submit(a->bucket, &call->request);
 }
 

@@ -1,5 +1,7 @@
 /* See aws.h. */
 #include "bucket/aws.h"
+#include "base/environment.h"
+#include "http/client.h"
 #include "base/calendar.h"
 #include "base/check.h"
 #include "io/hmac.h"
@@ -15,10 +17,7 @@
 
 const char *aws_variable(const struct aws *aws, const char *name)
 {
-    size_t len = strlen(name);
-    for (char *const *at = aws->environment; at && *at; at++)
-        if (strncmp(*at, name, len) == 0 && (*at)[len] == '=') return (*at)[len + 1] ? *at + len + 1 : NULL;
-    return NULL;
+    return environment_get(aws->environment, name);
 }
 
 static char *trimmed(char *text)
@@ -88,16 +87,8 @@ int aws_setting(const struct aws *aws, const char *name, char *value, size_t roo
 
 bool aws_trust(struct aws *aws, char error[TLS_ERROR_MAX])
 {
-    static const char *const systems[] = {"/etc/ssl/certs/ca-certificates.crt",
-                                          "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
-                                          "/etc/ssl/cert.pem"};
-    if (aws->tls) return true;
     const char *file = aws->ca_file[0] ? aws->ca_file : aws_variable(aws, "AWS_CA_BUNDLE");
-    if (!file) file = aws_variable(aws, "SSL_CERT_FILE");
-    for (size_t i = 0; !file && i < ARRAY_LEN(systems); i++)
-        if (io_file_size(aws->io, systems[i]) > 0) file = systems[i];
-    struct tls_settings settings = {.ca_cert_file = file ? file : systems[0], .checks_name = true};
-    aws->tls = tls_context_create_client(aws->io, &settings, error);
+    if (!aws->tls) aws->tls = http_trust(aws->io, file, aws->environment, error);
     return aws->tls != NULL;
 }
 

@@ -117,6 +117,8 @@ struct cluster_link {
     uint64_t told_table;         /* members.changes */
     uint64_t told_mark;          /* cluster.marks */
     int64_t told_us;
+    struct span *span;     /* of its making, or of frames that are not confirmed yet; or NULL */
+    uint64_t traced_frame; /* the last of these */
 };
 
 /* ---- link.c ---- */

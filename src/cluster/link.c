@@ -25,6 +25,7 @@
 #include <stdlib.h>
 
 #include "base/crc.h"
+#include "base/span.h"
 #include "io/hmac.h"
 
 #define TAKEN          "your cluster-node-id is taken by a node that lives"
@@ -49,6 +50,15 @@ struct greeting {
     uint16_t oldest;    /* version; those that come may say more behind it */
     uint16_t databases; /* 0: not said */
 } __attribute__((packed));
+
+/* `failure` NULL: it went well. */
+static void end_span(struct cluster_link *link, const char *failure)
+{
+    if (link->node) span_number(link->span, SLICE("weft.peer"), link->node);
+    if (failure) span_fail(link->span, failure);
+    span_end(link->span, link->cluster->now_us);
+    link->span = NULL;
+}
 
 /* ---- life ---- */
 
@@ -85,6 +95,12 @@ struct cluster_link *link_connect(struct cluster *c, const char *host, uint16_t 
         return NULL;
     }
     link->seed = seed;
+    if (spans_are_on(c->host.spans))
+        link->span = span_begin(c->host.spans, SPAN_CLIENT, SLICE("peer.connect"), c->now_us, 256);
+    if (link->span)
+        span_text(link->span, SLICE("server.address"),
+                  span_keep(link->span, (struct slice){host, strlen(host)}, true));
+    span_number(link->span, SLICE("server.port"), port);
     enlist(link);
     return link;
 }
@@ -123,6 +139,7 @@ void link_close(struct cluster_link *link)
     if (link->state == LINK_ENDS) return;
     if (!link->is_out && link->state != LINK_IS_OPEN) link->cluster->strangers--;
     copy_loses(link->cluster, link->replica);
+    end_span(link, "the link is closed");
     link->state = LINK_ENDS;
     /* Pieces may be lost, and the newcomer may have asked again before that: it has to once more. */
     struct cluster_link *asks = link->cluster->peers[link->replica].in;
@@ -139,6 +156,7 @@ static void destroy(struct cluster_link *link)
     while (*at != link) at = &(*at)->next;
     *at = link->next;
     reply_free(&link->out);
+    span_free(link->span);
     free(link->sending);
     free(link->outer.body);
     free(link->inner.body);
@@ -343,6 +361,7 @@ static void tell_table(struct cluster_link *link)
 static void open_link(struct cluster_link *link)
 {
     link->state = LINK_IS_OPEN;
+    end_span(link, NULL);
     tell_table(link);
 }
 
@@ -387,6 +406,7 @@ static void take_refusal(struct cluster_link *link, uint8_t *body, size_t len)
         link->seed->is_self = true;
     else
         cluster_complain(c, "A node refuses to be linked: %.*s", (int)(len < 200 ? len : 200), body);
+    end_span(link, link->seed && link->seed->is_self ? NULL : "it is refused");
     link_close(link);
 }
 
@@ -411,6 +431,7 @@ static void take_confirm(struct cluster_link *link, const uint8_t *body, size_t 
     if (number < peer->confirmed) link->sent = number;
     if (number <= c->number) peer->confirmed = number;
     peer->has_told = true;
+    if (link->span && number >= link->traced_frame) end_span(link, NULL);
 }
 
 /* Before a proof nothing but greetings counts. */
@@ -581,6 +602,17 @@ static bool takes_frames(const struct cluster_link *link)
            peer->has_told && member_lives(&c->members, link->replica);
 }
 
+static void trace_frames(struct cluster_link *link, const struct io_slice *frames, int count)
+{
+    int64_t bytes = 0;
+    for (int i = 0; i < count; i++) bytes += (int64_t)frames[i].len;
+    link->span =
+        span_begin(link->cluster->host.spans, SPAN_CLIENT, SLICE("peer.frames"), link->cluster->now_us, 0);
+    link->traced_frame = link->sent;
+    span_number(link->span, SLICE("weft.frames"), count);
+    span_number(link->span, SLICE("weft.bytes"), bytes);
+}
+
 /* Frames behind the last one that was sent, as many as fit. */
 static int add_frames(struct cluster_link *link, struct io_slice *slices)
 {
@@ -594,6 +626,7 @@ static int add_frames(struct cluster_link *link, struct io_slice *slices)
         slices[count++] = (struct io_slice){kept->message, kept->len};
         link->sent = kept->number;
     }
+    if (count && !link->span && spans_sample(c->host.spans)) trace_frames(link, slices, count);
     return count;
 }
 
@@ -709,6 +742,7 @@ static void steer_input(struct cluster_link *link)
 /* `error`: an errno, or 0. */
 static void connect_ends(struct cluster_link *link, int error)
 {
+    if (error) end_span(link, strerror(error));
     struct cluster *c = link->cluster;
     if (link->seed) seek_try_ends(c, link->seed, error);
     if (error) {

@@ -304,6 +304,19 @@ static void save_lines(const struct config *config, bool force, config_put_fn pu
     config_text_free(&line);
 }
 
+/* ---- trace-sample ---- */
+
+static bool share_set(double *share, const struct slice *words, size_t count, char *reason)
+{
+    double fresh;
+    if (count != 1 || !number_parse_double(words[0].ptr, words[0].len, &fresh) || fresh < 0 || fresh > 1) {
+        REASON("argument must be a number between 0 and 1");
+        return false;
+    }
+    *share = fresh;
+    return true;
+}
+
 /* ---- by name ---- */
 
 bool config_special_set(struct config *config, const struct config_row *row, const struct slice *words,
@@ -318,6 +331,7 @@ bool config_special_set(struct config *config, const struct config_row *row, con
     case CONFIG_SPECIAL_OOM_SCORE_ADJ_VALUES: return oom_set(config, words, count, reason);
     case CONFIG_SPECIAL_REPLICAOF: return replicaof_set(config, words, count, reason);
     case CONFIG_SPECIAL_SAVE: return save_set(config, words, count, reason);
+    case CONFIG_SPECIAL_TRACE_SAMPLE: return share_set(&config->trace_sample, words, count, reason);
     case CONFIG_SPECIAL_NONE: break;
     }
     CHECK(false);
@@ -336,6 +350,7 @@ void config_special_get(const struct config *config, const struct config_row *ro
         return;
     case CONFIG_SPECIAL_REPLICAOF: replicaof_get(config, out); return;
     case CONFIG_SPECIAL_SAVE: save_get(config, out); return;
+    case CONFIG_SPECIAL_TRACE_SAMPLE: config_text_format(out, "%.9g", config->trace_sample); return;
     case CONFIG_SPECIAL_NONE: break;
     }
     CHECK(false);

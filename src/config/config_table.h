@@ -44,6 +44,7 @@ enum config_special {
     CONFIG_SPECIAL_OOM_SCORE_ADJ_VALUES,
     CONFIG_SPECIAL_REPLICAOF,
     CONFIG_SPECIAL_SAVE,
+    CONFIG_SPECIAL_TRACE_SAMPLE,
 };
 
 struct config_name {

@@ -5,6 +5,7 @@
  * so a send that fails ends nothing, what is received does. */
 #include "http/client.h"
 #include "base/check.h"
+#include "base/environment.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -16,6 +17,19 @@
 #define BUFFERED_RATE  (128u << 10) /* ... which gets this many bytes a second */
 #define IDLE_US        15000000     /* after more, who knows whether the way to the server is still there */
 #define FIRST_BODY_MAX 4096         /* room at first, when the length is not told */
+
+struct tls_context *http_trust(struct io *io, const char *file, char *const *environment,
+                               char error[TLS_ERROR_MAX])
+{
+    static const char *const systems[] = {"/etc/ssl/certs/ca-certificates.crt",
+                                          "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
+                                          "/etc/ssl/cert.pem"};
+    if (!file) file = environment_get(environment, "SSL_CERT_FILE");
+    for (size_t i = 0; !file && i < ARRAY_LEN(systems); i++)
+        if (io_file_size(io, systems[i]) > 0) file = systems[i];
+    struct tls_settings settings = {.ca_cert_file = file ? file : systems[0], .checks_name = true};
+    return tls_context_create_client(io, &settings, error);
+}
 
 static void close_link(struct http_client *c)
 {

@@ -60,6 +60,11 @@ struct http_client {
     struct http_answer answer;
 };
 
+/* For `tls`: trusts the authorities in `file`, or (NULL) those of SSL_CERT_FILE or of the system. NULL with a
+ * sentence. */
+struct tls_context *http_trust(struct io *io, const char *file, char *const *environment,
+                               char error[TLS_ERROR_MAX]);
+
 void http_begin(struct http_client *client, const struct http_request *request);
 void http_take(struct http_client *client, const struct io_completion *done);
 /* Once, when the exchange has ended; else NULL. It is good until the next http_begin(). */

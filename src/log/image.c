@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mutant.h"
+#include "base/span.h"
 
 /* A longer sync would hold up the log's, on the same disk. */
 #define SYNC_BYTES (8u << 20)
@@ -27,6 +28,9 @@ static void end(struct log *log, bool failed)
         atomic_fetch_add(&log->report.images, 1);
         atomic_store(&log->report.saved_changes, log->image_changes);
     }
+    span_number(log->image_span, SLICE("weft.bytes"), (int64_t)log->image.bytes);
+    span_end(log->image_span, log->now_us);
+    log->image_span = NULL;
     log->image_epoch = 0;
     atomic_store(&log->image_done, log->image_ticket);
     set_state(log, LOG_IMAGE_NONE);
@@ -48,7 +52,10 @@ void log_image_fail(struct log *log, const char *what, int64_t error)
 {
     int state = atomic_load(&log->image_state);
     if (state == LOG_IMAGE_NONE || state == LOG_IMAGE_BACKED_UP) return;
-    log_say(log, CONFIG_LOG_WARNING, "Saving failed: %s: %s", what, strerror((int)-error));
+    char mention[SPAN_MENTION_LEN + 1];
+    log_say(log, CONFIG_LOG_WARNING, "Saving failed: %s: %s%s", what, strerror((int)-error),
+            span_mention(log->image_span, mention));
+    span_fail(log->image_span, what);
     end(log, true);
 }
 
@@ -81,8 +88,9 @@ static void closed(struct log *log, int64_t result)
     if (atomic_exchange(&log->error, 0))
         log_say(log, CONFIG_LOG_NOTICE, "The log goes on; writes are accepted again");
     log_clean(log);
-    log_say(log, CONFIG_LOG_NOTICE, "Saved: %.1f MB in %.1f s", (double)log->image.bytes / 1e6,
-            (double)(log->now_us - log->image_began_us) / 1e6);
+    char mention[SPAN_MENTION_LEN + 1];
+    log_say(log, CONFIG_LOG_NOTICE, "Saved: %.1f MB in %.1f s%s", (double)log->image.bytes / 1e6,
+            (double)(log->now_us - log->image_began_us) / 1e6, span_mention(log->image_span, mention));
     if (atomic_load(&log->backs_up) && log->host.back_up && log->host.back_up(log->host.context))
         set_state(log, LOG_IMAGE_BACKED_UP);
     else
@@ -178,6 +186,8 @@ static void begin(struct log *log)
     log->image_ticket = atomic_load(&log->image_asked);
     log->image_partitions = 0;
     log->image_began_us = log->now_us;
+    if (spans_are_on(log->host.spans))
+        log->image_span = span_begin(log->host.spans, SPAN_INTERNAL, SLICE("checkpoint"), log->now_us, 0);
     log->image_changes = atomic_load(&log->report.changes);
     atomic_store(&log->report.image_began_s, io_realtime_us(log->io) / 1000000);
     set_state(log, LOG_IMAGE_OPENS);

@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "base/span.h"
 
 #define SEGMENT_BYTES (64u << 20)         /* as shipped: tests have smaller ones */
 #define BLOCKS_MAX    (UINT64_C(1) << 32) /* of a segment */
@@ -722,5 +723,6 @@ void log_destroy(struct log *log)
     io_dir_free(log->trash.entries, log->trash.count);
     free(atomic_load(&log->moves_to));
     free(log->found.tail);
+    span_free(log->image_span);
     free(log);
 }

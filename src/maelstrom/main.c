@@ -101,12 +101,6 @@ static void host_log(void *context, enum config_log level, const char *sentence)
     if ((int)level >= p->log_level) say(p->io, sentence);
 }
 
-static void note(void *context, const char *sentence)
-{
-    (void)context; /* what configuration has no effect here: Maelstrom's log need not know */
-    (void)sentence;
-}
-
 /* ---- the bridge's host ---- */
 
 static void bridge_start_node(void *context, unsigned node, unsigned node_count)
@@ -255,7 +249,7 @@ static int run(const struct config_arguments *arguments, enum workload workload)
     /* The configuration names the backend, and reading it takes an io: any will do. */
     struct io_world *world = io_world_create(IO_BACKEND_EPOLL, &error);
     struct io *io = world ? io_create(world, &error) : NULL;
-    if (!io || !start_load_config(&config, io, arguments, note, fatal)) {
+    if (!io || !start_load_config(&config, io, arguments, NULL, fatal)) {
         fprintf(stderr, "weft: %s\n", io ? fatal : strerror(-error));
         return 1;
     }

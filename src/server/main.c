@@ -6,6 +6,7 @@
 
 #include "archive/archive.h"
 #include "command/command.h"
+#include "config/config_text.h"
 #include "io/world.h"
 #include "cluster/cluster.h"
 #include "log/log.h"
@@ -19,6 +20,7 @@
 #include "shard/peers.h"
 #include "shard/persist.h"
 #include "shard/shard.h"
+#include "telemetry/push.h"
 #include "telemetry/telemetry.h"
 
 #define PARTITION_LIMIT_MAX (32ULL << 30) /* what 32-bit handles of 8 bytes can name */
@@ -161,10 +163,20 @@ static void host_configured(void *context, const struct config *config)
     server_configured(config);
 }
 
-static void note(void *context, const char *sentence)
+/* What is to be said of the configuration waits until that has told how. */
+static bool load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
+                        char *const *environment)
 {
-    (void)context;
-    server_log(CONFIG_LOG_NOTICE, "%s", sentence);
+    char fatal[CONFIG_FATAL_MAX];
+    struct config_text notes;
+    config_text_init(&notes);
+    bool is_loaded = start_load_config(config, io, arguments, &notes, fatal);
+    server_log_identify(config, environment);
+    for (const char *at = notes.ptr; at < notes.ptr + notes.len; at += strlen(at) + 1)
+        server_log(CONFIG_LOG_NOTICE, "%s", at);
+    config_text_free(&notes);
+    if (!is_loaded) fprintf(stderr, "%s\n", fatal);
+    return is_loaded;
 }
 
 static void choose_shards(struct config *config)
@@ -297,11 +309,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
         return 1;
     }
     server_log_start(io);
-    char fatal[CONFIG_FATAL_MAX];
-    if (!start_load_config(&config, io, arguments, note, fatal)) {
-        fprintf(stderr, "%s\n", fatal);
-        return 1;
-    }
+    if (!load_config(&config, io, arguments, environment)) return 1;
     choose_shards(&config);
     server_locate(&config);
     if (config.export_file.len || config.verify_archive)
@@ -343,7 +351,10 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     struct node *node = has_address_space(limit) ? start_node(&host, &config, first, limit) : NULL;
     if (node) {
         describe_process(&server, node);
+        if (node->telemetry) server_log_forward(push_spans(node->telemetry->push, PUSH_LINES));
         status = config.verify_archive ? verify_archive(node, &config) : serve(&server, node, &config);
+        telemetry_stop(node);
+        server_log_forward(NULL);
         start_undo(node);
     }
     io_memory_helper_stop();

@@ -9,21 +9,25 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/calendar.h"
+#include "base/span.h"
 #include "command/command.h"
 #include "http/server.h"
 #include "io/world.h"
 #include "shard/console.h"
+#include "server/line.h"
 
 #define PATH_LEN_MAX 4096
-#define LINE_LEN_MAX 2048
+#define SENTENCE_MAX 2000
 
 static struct {
     struct io *io;
     char path[2 * PATH_LEN_MAX]; /* absolute; "": stdout */
     _Atomic int level;           /* enum config_log; CONFIG SET changes it */
-    _Atomic int64_t lost;        /* lines since the last one that was written */
-    _Atomic int reason;          /* -errno of the last one lost */
+    _Atomic int format;          /* enum config_log_format; the same */
+    _Atomic(struct spans *) spans;
+    struct identity identity;
+    _Atomic int64_t lost; /* lines since the last one that was written */
+    _Atomic int reason;   /* -errno of the last one lost */
     int64_t process_id;
 } the_log = {.level = CONFIG_LOG_NOTICE};
 
@@ -33,18 +37,39 @@ void server_log_start(struct io *io)
     the_log.process_id = io_process_id();
 }
 
-/* The start of a line: "123:M 23 Nov 2026 04:05:06.789 * ". */
-static size_t log_head(char line[LINE_LEN_MAX], enum config_log level)
+void server_log_identify(const struct config *config, char *const *environment)
 {
-    static const char *const months[] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
-                                         "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
-    static const char marks[] = ".-*#";
-    int64_t ms = io_realtime_us(the_log.io) / 1000;
-    struct calendar d = calendar_of(ms / 1000);
-    int n = snprintf(line, LINE_LEN_MAX, "%lld:M %02d %s %d %02d:%02d:%02d.%03d %c ",
-                     (long long)the_log.process_id, d.day, months[d.month - 1], d.year, d.hour, d.minute,
-                     d.second, (int)(ms % 1000), marks[level]);
-    return (size_t)n;
+    identity_read(&the_log.identity, environment);
+    the_log.format = config->log_format;
+}
+
+void server_log_forward(struct spans *spans)
+{
+    the_log.spans = spans;
+}
+
+static size_t write_line(enum config_log level, const char *sentence, char out[LINE_BYTES_MAX])
+{
+    const struct line line = {the_log.format,
+                              level,
+                              io_realtime_us(the_log.io) / 1000,
+                              the_log.process_id,
+                              &the_log.identity,
+                              {sentence, strlen(sentence)}};
+    return line_write(&line, out);
+}
+
+static void forward(enum config_log level, const char *sentence)
+{
+    struct spans *spans = the_log.spans;
+    struct slice text = {sentence, strlen(sentence)};
+    if (!spans) return;
+    struct span *line =
+        span_begin(spans, SPAN_LINE, text, io_monotonic_us(the_log.io), (uint16_t)(4 * text.len));
+    if (!line) return;
+    line->level = (uint8_t)level;
+    line->name = span_keep(line, text, true);
+    span_end(line, 0);
 }
 
 static int append(const char *line, size_t len)
@@ -55,26 +80,22 @@ static int append(const char *line, size_t len)
 /* Tells of lines that are missing here. The line break first: a full disk may have taken half a line. */
 static bool tell_lost(int64_t lost)
 {
-    char line[LINE_LEN_MAX + 1] = "\n";
-    size_t len = 1 + log_head(line + 1, CONFIG_LOG_WARNING);
-    len += (size_t)snprintf(line + len, sizeof line - len, "%lld %s could not be written here: %s\n",
-                            (long long)lost, lost == 1 ? "log line" : "log lines",
-                            strerror(-atomic_load(&the_log.reason)));
-    return append(line, len) == 0;
+    char sentence[160], line[1 + LINE_BYTES_MAX] = "\n";
+    snprintf(sentence, sizeof sentence, "%lld %s could not be written here: %s", (long long)lost,
+             lost == 1 ? "log line" : "log lines", strerror(-atomic_load(&the_log.reason)));
+    return append(line, 1 + write_line(CONFIG_LOG_WARNING, sentence, line + 1)) == 0;
 }
 
 void server_log(enum config_log level, const char *format, ...)
 {
     if ((int)level < the_log.level || level >= CONFIG_LOG_NOTHING) return;
-    char line[LINE_LEN_MAX];
-    size_t len = log_head(line, level);
+    char sentence[SENTENCE_MAX], line[LINE_BYTES_MAX];
     va_list args;
     va_start(args, format);
-    int text = vsnprintf(line + len, sizeof line - len - 1, format, args);
+    vsnprintf(sentence, sizeof sentence, format, args);
     va_end(args);
-    if (text > 0) len += (size_t)text;
-    if (len > sizeof line - 2) len = sizeof line - 2;
-    line[len++] = '\n';
+    forward(level, sentence);
+    size_t len = write_line(level, sentence, line);
     int64_t lost = atomic_exchange(&the_log.lost, 0);
     if (lost && !tell_lost(lost)) {
         atomic_fetch_add(&the_log.lost, lost + 1);
@@ -186,6 +207,7 @@ bool server_prepare(const struct config *old, struct config *next, const char **
 void server_configured(const struct config *config)
 {
     the_log.level = config->loglevel;
+    the_log.format = config->log_format;
 }
 
 /* Opens the log for good; says why where it was before. */

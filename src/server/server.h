@@ -9,6 +9,11 @@
 
 /* Lines go to stdout until server_enter. `io` gives the time and does the writing. */
 void server_log_start(struct io *io);
+/* The configuration is read: lines get its format, and say who this process is. */
+void server_log_identify(const struct config *config, char *const *environment);
+/* Lines are handed in there, too (base/span.h); NULL: no longer. While no other thread logs. */
+struct spans;
+void server_log_forward(struct spans *spans);
 void server_log(enum config_log level, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Makes the path of the configuration file absolute: before `dir` takes effect. */

@@ -26,6 +26,7 @@ struct reader {
     struct io *io;
     struct config *config;
     struct config_text users; /* the words behind each "user", quoted, a line for each */
+    struct config_text *notes;
 };
 
 static char *load_file(void *context, const char *path, size_t *len, const char **reason)
@@ -128,10 +129,16 @@ static bool judge_users_again(struct reader *reader, char fatal[CONFIG_FATAL_MAX
     return !why;
 }
 
-bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
-                       void (*note)(void *context, const char *sentence), char fatal[CONFIG_FATAL_MAX])
+static void note(void *context, const char *sentence)
 {
-    struct reader reader = {.io = io, .config = config};
+    struct config_text *notes = ((struct reader *)context)->notes;
+    if (notes) config_text_append(notes, (struct slice){sentence, strlen(sentence) + 1});
+}
+
+bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
+                       struct config_text *notes, char fatal[CONFIG_FATAL_MAX])
+{
+    struct reader reader = {.io = io, .config = config, .notes = notes};
     struct config_loader loader = {&reader,      load_file, glob_files, knows_locale,
                                    judge_rename, read_user, note};
     struct slice stdin_text = {"", 0};

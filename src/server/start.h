@@ -9,9 +9,9 @@
 #include "shard/node.h"
 
 /* config_init() and config_load(), with files read through `io`. False with the whole text of what is wrong.
- */
+ * Sentences about what has no effect are appended to `notes` (or NULL), each with a NUL. */
 bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
-                       void (*note)(void *context, const char *sentence), char fatal[CONFIG_FATAL_MAX]);
+                       struct config_text *notes, char fatal[CONFIG_FATAL_MAX]);
 /* A node with config->shards shards (none of 0) which do not run yet; the first has `first` as its io, the
  * host makes the others. A partition can hold `partition_limit` bytes. NULL: out of memory or address
  * space, or the host's log said why.

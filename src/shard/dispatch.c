@@ -13,6 +13,7 @@
 #include "shard/replica.h"
 #include "shard/take.h"
 #include "shard/topic.h"
+#include "shard/trace.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"
@@ -732,9 +733,12 @@ static void refuse_stream(struct shard *shard, struct session *session)
 static void execute(struct shard *shard, struct request *request)
 {
     struct session *session = request->session;
-    if (UNLIKELY((session->block && !MUTANT(overtakes_waiting)) ||
-                 session->flags & (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY)))
-        return;
+    const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
+    struct trace *trace = NULL;
+    if (UNLIKELY(session->block || session->flags & (closes | SESSION_TRACED))) {
+        if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
+        trace = trace_before(shard, request);
+    }
     const struct slice *argv = shard->args.items + request->args_at;
     meter_check_time(shard);
     if (UNLIKELY(request->argc == 0)) {
@@ -754,6 +758,7 @@ static void execute(struct shard *shard, struct request *request)
         else
             verdict = run(shard, session, request, argv);
         shard->executing = NULL;
+        if (UNLIKELY(trace != NULL)) trace_after(shard, trace, request, verdict == DONE);
         if (UNLIKELY(shard->gates)) note_shown(shard, session, request->command, waited);
         if (LIKELY(verdict == DONE)) session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
@@ -890,6 +895,7 @@ void dispatch_ready(struct shard *shard)
         shard->request_count = 0;
         resp_args_clear(&shard->args);
         int sessions = collect(shard, round);
+        trace_round(shard);
         prefetch(shard, partition_prefetch_directory);
         prefetch(shard, partition_prefetch_bucket);
         prefetch(shard, partition_prefetch_item);

@@ -18,6 +18,7 @@
 #include "shard/pubsub.h"
 #include "shard/replica.h"
 #include "shard/take.h"
+#include "shard/trace.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -564,6 +565,11 @@ struct bitmap256 eval_touched(const struct shard *shard)
 const struct command *eval_command(const struct shard *shard)
 {
     return shard->eval->ctx.command;
+}
+
+int64_t eval_began_us(const struct shard *shard)
+{
+    return shard->eval->began_us;
 }
 
 bool eval_is_under_way(const struct shard *shard, const struct session *session)

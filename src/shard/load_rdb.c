@@ -47,8 +47,10 @@ static bool wants(void *context, struct slice name)
 
 static const char *name_damaged(struct load_snapshot *r, const struct key *key)
 {
+    struct slice name =
+        r->shard->config.telemetry_keys ? key->name : SLICE("(named with telemetry-keys yes)");
     snprintf(r->text, sizeof r->text, "a value is damaged: that of '%.*s' in database %u",
-             key->name.len < 64 ? (int)key->name.len : 64, key->name.ptr, key->db);
+             name.len < 64 ? (int)name.len : 64, name.ptr, key->db);
     for (char *c = r->text; *c; c++)
         if (*c < ' ' || *c > '~') *c = '?';
     return r->text;

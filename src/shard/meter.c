@@ -2,6 +2,7 @@
  * took long or is sampled: the command logs, the latency series, hot keys. */
 #include "shard/internal.h"
 #include "shard/peers.h"
+#include "shard/trace.h"
 #include "shard/sample.h"
 
 #include <stdio.h>
@@ -36,6 +37,7 @@ void meter_configure(struct shard *shard)
     shard->notable_us = logs[SLOWLOG_SLOW].least;
     if (spike_us > 0 && spike_us < shard->notable_us) shard->notable_us = spike_us;
     shard->time_alone = shard->notable_us < ALONE_BELOW_US;
+    trace_configure(shard);
     shard->config_is_new = true;
     hotkeys_configure(shard);
     census_configure(shard);

@@ -1018,6 +1018,7 @@ static void say(void *context, enum config_log level, const char *sentence)
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len)
 {
     struct cluster_host host = {.context = node,
+                                .spans = node->spans,
                                 .hash_seed = node->hash_seed,
                                 .arrived = arrived,
                                 .confirmed = confirmed,

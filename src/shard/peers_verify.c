@@ -328,6 +328,7 @@ __attribute__((format(printf, 2, 3))) static void say(const struct shard *shard,
 static void name_key(const struct shard *shard, const struct cluster_piece *piece, uint8_t db,
                      struct slice name, const char *what)
 {
+    if (!shard->config.telemetry_keys) name = SLICE("(named with telemetry-keys yes)");
     say(shard, "Node %u and this one differ in database %u, key %.*s: %s. This is a bug of weft",
         member_node(piece->replica), db, (int)(name.len < 100 ? name.len : 100), name.ptr, what);
 }

@@ -382,6 +382,7 @@ static struct archive_standing standing(void *context)
 static bool open_archive(struct node *node, const struct config *config, char reason[LOG_REASON_MAX])
 {
     const struct archive_host host = {.context = node,
+                                      .spans = node->spans,
                                       .environment = node->host.environment,
                                       .say = say,
                                       .decided = decided,
@@ -409,6 +410,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
 {
     struct log_found *found = node->found = calloc(1, sizeof *found);
     const struct log_host host = {.context = node,
+                                  .spans = node->spans,
                                   .changed = changed,
                                   .say = say,
                                   .owner = node->host.process_of ? owner : NULL,

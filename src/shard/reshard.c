@@ -404,6 +404,7 @@ bool stop_step(struct shard *shard)
     if (!shard->stopped && !shard->sessions && !shard->replica && !shard->leads && load_is_idle(shard) &&
         (mail_has_arrived(shard) || MUTANT(stop_leaves_sessions_behind))) {
         shard->stopped = true;
+        if (node->samples) sample_post(shard); /* for what exporters send last */
         atomic_fetch_add(&node->stopped, 1);
         wake_others(shard);
     }

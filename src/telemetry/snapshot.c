@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "shard/load.h"
+#include "telemetry/telemetry.h"
 
 int64_t snapshot_since_us(const struct snapshot *s, int64_t then_us)
 {
@@ -122,6 +123,7 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
                    const struct report *report, struct io *io, int64_t now_us)
 {
     *s = (struct snapshot){.node = node, .config = config, .report = report, .now_us = now_us};
+    if (node->telemetry) s->push = node->telemetry->push;
     s->monotonic_us = io_monotonic_us(io);
     s->machine_us = io_realtime_us(io);
     s->uptime_s = (s->monotonic_us - node->started_monotonic_us) / 1000000;

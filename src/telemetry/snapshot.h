@@ -13,10 +13,12 @@
 #include "shard/report.h"
 #include "telemetry/memory.h"
 #include "telemetry/metrics.h"
+#include "telemetry/push.h"
 
 struct snapshot {
     const struct node *node;
     const struct config *config;
+    const struct push *push; /* or NULL */
     const struct report *report;
     int64_t now_us, monotonic_us; /* the wall clock, and the other one */
     int64_t machine_us;           /* the wall clock as it is here, whatever a cluster's time is */

@@ -54,6 +54,7 @@ static bool take_snapshot(struct telemetry *t)
 static void take_completion(struct telemetry *t, const struct io_completion *completion)
 {
     if (web_take(t, completion)) return;
+    if (t->push && push_take(t->push, completion)) return;
     CHECK(!"a completion that the telemetry actor asked for");
 }
 
@@ -61,6 +62,7 @@ int64_t telemetry_lie_down(struct telemetry *t)
 {
     int64_t due_us = t->next_snapshot_us;
     if (web_due_us(t) < due_us) due_us = web_due_us(t);
+    if (t->push && t->push_due_us < due_us) due_us = t->push_due_us;
     return due_us;
 }
 
@@ -74,6 +76,16 @@ static bool is_snapshot_due(struct telemetry *t)
     return !t->is_late;
 }
 
+/* False: it has nothing left to send. The shards hand in a last sample when they stop. */
+static bool push_turn(struct telemetry *t, bool is_fresh, bool stops)
+{
+    if (is_fresh) push_sampled(t->push, t->snapshot);
+    if (stops && !t->push_stops) push_stop(t->push, take_snapshot(t) ? t->snapshot : NULL);
+    t->push_stops = stops;
+    t->push_due_us = push_step(t->push);
+    return t->push_due_us != INT64_MAX;
+}
+
 bool telemetry_get_up(struct telemetry *t, int64_t until_us)
 {
     struct io_completion completions[COMPLETIONS];
@@ -83,7 +95,9 @@ bool telemetry_get_up(struct telemetry *t, int64_t until_us)
     web_step(t);
     bool is_fresh = is_snapshot_due(t) && take_snapshot(t);
     if (is_fresh) t->next_snapshot_us = (t->now_us / SAMPLE_US + 1) * SAMPLE_US + SETTLE_US;
-    return !atomic_load(&t->stop);
+    bool stops = atomic_load(&t->stop);
+    bool pushes = t->push && push_turn(t, is_fresh, stops);
+    return !stops || pushes;
 }
 
 void telemetry_run(void *telemetry)
@@ -94,14 +108,14 @@ void telemetry_run(void *telemetry)
 
 /* ---- beginning and ending ---- */
 
-static bool is_wanted(const struct config *config)
+static bool is_wanted(const struct node *node, const struct config *config)
 {
-    return config->flight_recorder || config->http_port;
+    return config->flight_recorder || config->http_port || push_is_wanted(config, node->host.environment);
 }
 
 bool telemetry_open(struct node *node, const struct config *config, char *error, size_t error_len)
 {
-    if (!node->host.telemetry_start || !is_wanted(config)) return true;
+    if (!node->host.telemetry_start || !is_wanted(node, config)) return true;
     int failure = 0;
     struct io *io = node->host.io_create(node->host.context, &failure);
     struct telemetry *t = io ? calloc(1, sizeof *t) : NULL;
@@ -120,6 +134,12 @@ bool telemetry_open(struct node *node, const struct config *config, char *error,
     t->room = malloc(sizeof *t->room);
     if (config->flight_recorder) t->recorder = recorder_create(node->started_monotonic_us);
     if (!t->samples || !t->room || (config->flight_recorder && !t->recorder)) return false;
+    if (push_is_wanted(config, node->host.environment)) {
+        const struct push_host host = {node->host.context, node->host.environment, node->host.log};
+        t->push = push_create(&host, t->io, config, error, error_len);
+        if (!t->push) return false;
+        node->spans = push_spans(t->push, PUSH_SPANS);
+    }
     return true;
 }
 
@@ -148,6 +168,7 @@ void telemetry_close(struct node *node)
     struct telemetry *t = node->telemetry;
     if (!t) return;
     take_letters(t);
+    push_destroy(t->push);
     recorder_destroy(t->recorder);
     sample_sum_destroy(t->samples);
     config_free(&t->config);
@@ -158,4 +179,5 @@ void telemetry_close(struct node *node)
     free(t);
     node->telemetry = NULL;
     node->samples = NULL;
+    node->spans = NULL;
 }

@@ -19,6 +19,7 @@ struct telemetry {
     struct node *node;
     struct io *io;
     struct recorder *recorder; /* NULL: `flight-recorder no` */
+    struct push *push;         /* NULL: it sends nothing by itself */
     struct sample_door door;
     _Atomic bool stop;
     /* Written by the actor, read by any thread. */
@@ -32,9 +33,10 @@ struct telemetry {
     struct snapshot *room;
     struct web *web; /* NULL: there is no http-port */
     struct sample_sum *samples;
-    int64_t now_us, next_snapshot_us; /* monotonic */
-    bool is_late;                     /* the snapshot has been put off once */
-    bool runs;                        /* the main thread's */
+    bool push_stops;
+    int64_t now_us, next_snapshot_us, push_due_us; /* monotonic */
+    bool is_late;                                  /* the snapshot has been put off once */
+    bool runs;                                     /* the main thread's */
 };
 
 /* ---- start-up and end; main thread ---- */

@@ -719,7 +719,7 @@ def what_differs_is_named_and_mended(t):
             s.address for s in cluster.nodes.values())], capture_output=True, text=True)
         return ran.returncode, ran.stdout + ran.stderr
 
-    with Cluster(t, 3) as cluster:
+    with Cluster(t, 3, ['--telemetry-keys', 'yes']) as cluster:
         with cluster.nodes[1].conn() as c:
             c.pipeline([('SET', 'k%d' % i, i) for i in range(1000)])
             c('HSET', 'h', 'a', 1, 'b', 2)

@@ -102,7 +102,7 @@ def rows_of(groups):
         for top in rows:
             if not top.is_own:
                 yield top
-                yield from top.subs
+                yield from (sub for sub in top.subs if not sub.is_own)
 
 
 def is_module_command(doc):

@@ -83,6 +83,7 @@ def subcommand_info(t):
             continue
         theirs = {r[1][0]: r[1] for r in x[9][1]}
         ours = {r[1][0]: r[1] for r in y[9][1]}
+        ours.pop(('$', b'client|trace'), None)  # weft's own
         for sub, info in sorted(ours.items()):
             if sub not in theirs:
                 problems.append('%s is not Redis\'s' % sub[1].decode())

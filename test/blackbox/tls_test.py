@@ -134,7 +134,7 @@ def node_clients(t):
     sys.path.insert(0, os.path.join(servers.ROOT, 'test', 'clients'))
     import node_test
     into = os.path.join(servers.ROOT, 'build', 'client-node')
-    node_test.install(into)
+    node_test.install(os.path.join(node_test.HERE, 'node'), into)
     s = start(t)
     got = subprocess.run(['node', 'tls_test.js', str(s.tls_port), FOLDER], cwd=into, stdout=subprocess.PIPE,
                          stderr=subprocess.STDOUT, timeout=120)

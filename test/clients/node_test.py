@@ -18,19 +18,19 @@ import server as servers  # noqa: E402
 RUNS = [('ioredis_test.js',), ('node_redis_test.js', '2'), ('node_redis_test.js', '3')]
 
 
-def install(into):
-    lock = os.path.join(HERE, 'node', 'package-lock.json')
+def install(source, into):
+    lock = os.path.join(source, 'package-lock.json')
     os.makedirs(into, exist_ok=True)
     done = os.path.join(into, 'installed-lock.json')
     if not (os.path.isdir(os.path.join(into, 'node_modules')) and os.path.exists(done)
             and filecmp.cmp(lock, done, False)):
         for name in ('package.json', 'package-lock.json'):
-            shutil.copy(os.path.join(HERE, 'node', name), into)
+            shutil.copy(os.path.join(source, name), into)
         subprocess.run(['npm', 'ci', '--no-audit', '--no-fund', '--ignore-scripts'], cwd=into, check=True, timeout=300)
         shutil.copy(lock, done)
-    for name in os.listdir(os.path.join(HERE, 'node')):
+    for name in os.listdir(source):
         if name.endswith('.js'):
-            shutil.copy(os.path.join(HERE, 'node', name), into)
+            shutil.copy(os.path.join(source, name), into)
 
 
 def main():
@@ -40,7 +40,7 @@ def main():
     options = parser.parse_args()
     into = os.path.join(servers.ROOT, 'build', 'client-node')
     try:
-        install(into)
+        install(os.path.join(HERE, 'node'), into)
     except (OSError, subprocess.SubprocessError) as e:
         print('FAILED: npm could not install the clients (apt-get install nodejs npm): %s\n0 passed, 1 failed' % e)
         return 1

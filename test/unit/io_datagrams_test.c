@@ -51,7 +51,7 @@ static const char *received(struct receiver *r, char text[16])
 static struct io_datagrams *begin(struct receiver *r, bool is_unix)
 {
     int error = 0;
-    *r = (struct receiver){suite_create(backend, 1), "127.0.0.1"};
+    *r = (struct receiver){.suite = suite_create(backend, 1), .address = "127.0.0.1"};
     if (is_unix) snprintf(r->address, sizeof(r->address), "/tmp/weft-datagrams-%d", getpid());
     receiver_open(r);
     struct io_datagrams *to = io_datagrams_open(r->suite->ios[0], r->address, r->port, &error);

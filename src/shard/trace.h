@@ -1,0 +1,30 @@
+/* trace: the way of some commands, as spans (base/span.h): those that chance picks (`trace-sample`), and the
+ * one behind a CLIENT TRACE.
+ *
+ * A command that has to wait is tried again and again, and exactly one try ends it. Chance picks tries, and
+ * only a last one counts: so every command is as likely, and nothing is kept for one that waits. What came
+ * before and comes after that try is told by way.h.
+ *
+ * Cost: SESSION_TRACED says that a session has such a request in this round, or may have; for all others
+ * nothing is done but a subtraction for each round. Tests: test/blackbox/export_test.py. */
+#ifndef WEFT_SHARD_TRACE_H
+#define WEFT_SHARD_TRACE_H
+
+#include "shard/internal.h"
+
+void trace_configure(struct shard *shard); /* the config has changed */
+
+void trace_pick(struct shard *shard);
+/* The round's requests are there, and none has run. */
+static inline void trace_round(struct shard *shard)
+{
+    if (UNLIKELY(shard->trace_in) && (shard->trace_in -= shard->request_count) <= 0) trace_pick(shard);
+}
+
+/* Around a request of a session that has SESSION_TRACED. NULL: this one is not traced. */
+struct trace *trace_before(struct shard *shard, const struct request *request);
+void trace_after(struct shard *shard, struct trace *trace, const struct request *request, bool is_done);
+
+int64_t eval_began_us(const struct shard *shard); /* eval.c: the script that is under way; monotonic */
+
+#endif
