@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What telemetry costs: instructions of the whole server, all threads, counted by callgrind.
 
-    bench/telemetry.py [--requests 640000] [--rounds 3] [--before OLD-SERVER] [setting ...]
+    bench/telemetry.py [--requests 320000] [--rounds 3] [--before OLD-SERVER] [setting ...]
 
 One connection sends GET and SET in turn, 16 at once, over 1,000 keys. Under valgrind the server is much slower, so its
 clocks are slowed meanwhile (preload/counted.c). What it does once a second is counted apart, while it is idle. The last
@@ -77,21 +77,23 @@ class Counter:
             stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         if not any('Ready to accept' in line for line in self.process.stdout):
             raise SystemExit('the server did not start')
-        self.at = time.monotonic()
+        self.second, self.lost_s = 0, 0
 
     def load_slowly(self, requests):
         self.is_slow, self.spell[0] = True, time.monotonic_ns()
         load(self.port, requests)
         self.is_slow, self.spell[1] = False, time.monotonic_ns()
-        self.at += (self.spell[1] - self.spell[0]) / 1e9 * (1 - 1 / SLOWER)
+        self.lost_s = (self.spell[1] - self.spell[0]) / 1e9 * (1 - 1 / SLOWER)
 
-    def take(self):
-        """Instructions and its seconds since the last time."""
+    def take(self, pause_s):
+        """Instructions since the last time, and its whole seconds: it is asked between two snapshots."""
+        now_s = time.monotonic() - self.lost_s
+        began, self.second = self.second, int(now_s + pause_s + 0.5)
+        time.sleep(self.second + 0.5 - now_s)
         subprocess.run(['vgdb', '--pid=%d' % self.process.pid, 'dump'], check=True, capture_output=True)
         self.dumps += 1
-        began, self.at = self.at, time.monotonic()
         with open('%s.%d' % (self.out, self.dumps)) as f:
-            return int(re.search(r'^(?:summary|totals): (\d+)', f.read(), re.M).group(1)), self.at - began
+            return int(re.search(r'^(?:summary|totals): (\d+)', f.read(), re.M).group(1)), self.second - began
 
 
 def measure(binary, setting, ports, options):
@@ -105,13 +107,10 @@ def measure(binary, setting, ports, options):
             if '{http}' in setting:
                 scraper.start()
             load(counter.port, 16000)
-            time.sleep(2)
-            counter.take()
-            time.sleep(options.idle)
-            idle, idle_s = counter.take()
+            counter.take(2)
+            idle, idle_s = counter.take(options.idle - 0.5)
             counter.load_slowly(options.requests)
-            time.sleep(1.5)  # what waits for an exporter
-            busy, busy_s = counter.take()
+            busy, busy_s = counter.take(1.5)  # with what waits for an exporter
         finally:
             is_over.set()
             if scraper.is_alive():
@@ -123,9 +122,9 @@ def measure(binary, setting, ports, options):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split('\n')[0])
-    parser.add_argument('--requests', type=int, default=640000)
+    parser.add_argument('--requests', type=int, default=320000)
     parser.add_argument('--rounds', type=int, default=3)
-    parser.add_argument('--idle', type=float, default=5, help='seconds')
+    parser.add_argument('--idle', type=float, default=3, help='seconds')
     parser.add_argument('--rate', type=int, default=1000000)
     parser.add_argument('--before', help='a server without any of this')
     parser.add_argument('settings', nargs='*', default=list(SETTINGS), help=', '.join(SETTINGS))

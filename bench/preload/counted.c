@@ -5,6 +5,7 @@
  * one. The file that WEFT_SPELL names has three words: begin and end (monotonic, ns), and how many times slower. */
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <semaphore.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -32,13 +33,33 @@ long sysconf(int name)
     return name == _SC_PHYS_PAGES ? (32 << 20) / real(_SC_PAGESIZE) : real(name);
 }
 
+static int64_t real_ns(void)
+{
+    struct timespec now;
+    syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now);
+    return now.tv_sec * SECOND_NS + now.tv_nsec;
+}
+
+static int64_t seeming_ns(int64_t now_ns)
+{
+    int64_t slow_ns = spell ? (now_ns < spell->end_ns ? now_ns : spell->end_ns) - spell->begin_ns : 0;
+    return slow_ns > 0 ? now_ns - slow_ns + slow_ns / spell->times : now_ns;
+}
+
 /* The wall clock is the monotonic one, some decades later. */
 int clock_gettime(clockid_t clock, struct timespec *out)
 {
-    syscall(SYS_clock_gettime, CLOCK_MONOTONIC, out);
-    int64_t now_ns = out->tv_sec * SECOND_NS + out->tv_nsec;
-    int64_t slow_ns = spell ? (now_ns < spell->end_ns ? now_ns : spell->end_ns) - spell->begin_ns : 0;
-    if (slow_ns > 0) now_ns -= slow_ns - slow_ns / spell->times;
+    int64_t now_ns = seeming_ns(real_ns());
     *out = (struct timespec){now_ns / SECOND_NS + (clock == CLOCK_REALTIME ? 1800000000 : 0), now_ns % SECOND_NS};
     return 0;
+}
+
+/* The only wait of the server that names a time instead of a length. */
+int sem_clockwait(sem_t *sem, clockid_t clock, const struct timespec *until)
+{
+    static __typeof__(sem_clockwait) *real;
+    if (!real) real = dlsym(RTLD_NEXT, "sem_clockwait");
+    int64_t now_ns = real_ns(), left_ns = until->tv_sec * SECOND_NS + until->tv_nsec - seeming_ns(now_ns);
+    int64_t end_ns = now_ns + left_ns * (now_ns > spell->begin_ns && now_ns < spell->end_ns ? spell->times : 1);
+    return real(sem, clock, &(struct timespec){end_ns / SECOND_NS, end_ns % SECOND_NS});
 }
