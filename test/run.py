@@ -46,6 +46,7 @@ SUITES = [
     ('wire-differential', 100, 'test/blackbox/wire_differential_test.py --server {server} --shards 2', False),
     ('tls', 300, 'test/blackbox/tls_test.py --server {server} --shards 2', False),
     ('http', 300, 'test/blackbox/http_test.py --server {server} --shards 2', False),
+    ('prometheus', 300, 'test/blackbox/prometheus_test.py --server {server} --shards 2', False),
     ('concurrency-1', 300, 'test/blackbox/concurrency_test.py --server {server} --shards 1', False),
     ('concurrency-4', 300, 'test/blackbox/concurrency_test.py --server {server} --shards 4', False),
     ('concurrency-selftest', 300, 'test/blackbox/selftest.py', False),

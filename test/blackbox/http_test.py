@@ -104,6 +104,7 @@ def not_ready_without_its_cluster(t):
                   '--cluster-secret', 'shared', start=False, port=servers.free_port())
     with open(s.log_path, 'wb') as log:
         s.process = subprocess.Popen(s.command(), stdout=log)
+    servers._running.add(s.process)
     wait_until(lambda: b'Server initialized' in s.log() and is_unready(s, b'joining'), 20, 'it says so')
 
 

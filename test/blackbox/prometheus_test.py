@@ -1,0 +1,248 @@
+#!/usr/bin/python3
+"""/metrics, as its real readers see it: Prometheus, promtool, the strict parser of OpenMetrics; and beside what
+redis_exporter makes of weft and of Redis 8.0. WEFT_METRICS_KEYS=10000000 for the full size of the last test."""
+import json
+import os
+import re
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.parse
+import urllib.request
+
+from prometheus_client import parser
+from prometheus_client.openmetrics import parser as strict_parser
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import server as servers  # noqa: E402
+import web  # noqa: E402
+from cluster import Cluster  # noqa: E402
+from harness import Skip, Suite, equal, out_of_bounds, reference, true, wait_until  # noqa: E402
+
+suite = Suite('prometheus')
+OPENMETRICS = {'Accept': 'application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5'}
+# What redis_exporter has, and /metrics has not; docs/http.md says why.
+NOT_IN_METRICS = re.compile(r'redis_(exporter_.*|target_scrape_.*|last_key_groups_.*|config_client_output_buffer_.*|'
+                            r'config_io_threads|db_avg_ttl_seconds|db_keys_cached|total_(blocking|watched)_keys.*|'
+                            r'last_slow_execution_duration_seconds|latency_percentiles_usec_(sum|count))$')
+LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def samples(text, read=parser):
+    """{(name, labels): value}"""
+    found = [((x.name, frozenset(x.labels.items())), x.value)
+             for family in read.text_string_to_metric_families(text) for x in family.samples]
+    equal(len(dict(found)), len(found), 'series that differ')
+    return dict(found)
+
+
+def plain_samples(text):
+    """The same with the names as they are written: the library adds _total to counters."""
+    return samples(re.sub(r'(?m)^#.*\n', '', text))
+
+
+def value(found, name, **labels):
+    return found.get((name, frozenset(labels.items())))
+
+
+def scrape(s, fields=()):
+    """Of a snapshot that was taken after this call."""
+    def snapshots():
+        return value(plain_samples(web.ask(s, '/metrics').body.decode()), 'weft_snapshots_total')
+    wait_until(lambda: web.ask(s, '/metrics').status == 200, 10, 'there is a snapshot')
+    first = snapshots()
+    wait_until(lambda: snapshots() >= first + 2, 10, 'there is a new one', pause_s=0.2)
+    return web.ask(s, '/metrics', fields=fields)
+
+
+def work(s):
+    with s.conn() as c:
+        c.pipeline([['SET', 'key:%d' % i, 'x' * i, 'EX', 1000] for i in range(300)] +
+                   [['GET', 'key:%d' % i] for i in range(0, 600, 3)] +
+                   [['LPUSH', 'key:1', 'x'], ['GET'], ['SELECT', 3], ['HSET', 'h', 'f', 'v'],
+                    ['EVAL', 'return redis.error_reply("A\\"\\\\\\255{ x")', 0]])
+
+
+class Program:
+    """A receiver that listens on a port of its own."""
+
+    def __init__(self, *words):
+        self.port = servers.free_port()
+        self.log = tempfile.TemporaryFile()
+        self.process = subprocess.Popen([*words, '--web.listen-address=127.0.0.1:%d' % self.port], stdout=self.log,
+                                        stderr=self.log)
+
+    def get(self, path, **query):
+        """'' while it does not answer."""
+        try:
+            return LOCAL.open('http://127.0.0.1:%d%s?%s' % (self.port, path, urllib.parse.urlencode(query)),
+                              timeout=30).read().decode()
+        except OSError:
+            return ''
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, kind, *_):
+        self.process.kill()
+        self.process.wait()
+        if kind:
+            self.log.seek(0)
+            print(self.log.read()[-3000:].decode(errors='replace'))
+
+
+def exporter():
+    got = subprocess.run(['sh', os.path.join(servers.ROOT, 'tools', 'peers.sh'), 'prometheus-redis-exporter'],
+                         capture_output=True, text=True)
+    if got.returncode:
+        raise Skip(got.stderr)
+    return Program(got.stdout.split()[-1], '--redis.addr=', '--redis-only-metrics')
+
+
+def assert_well_formed(s):
+    text = scrape(s)
+    open_text = web.ask(s, '/metrics', fields=OPENMETRICS)
+    equal([x.fields['Content-Type'].split(';')[0] for x in (text, open_text)],
+          ['text/plain', 'application/openmetrics-text'])
+    equal(set(samples(open_text.body.decode(), strict_parser)), set(plain_samples(text.body.decode())))
+    got = subprocess.run(['promtool', 'check', 'metrics'], input=text.body, capture_output=True)
+    # 3: it has read all, and would have chosen other names. Those of redis_exporter are not ours to choose.
+    remarks = [x for x in got.stderr.decode().splitlines() if not re.match(r'redis_\w+ .* should ', x)]
+    true(got.returncode in (0, 3) and not remarks, remarks)
+    return plain_samples(text.body.decode())
+
+
+@suite.test
+def the_text_is_well_formed_whatever_the_node_has(t):
+    ports = {node: servers.free_port() for node in (1, 2)}
+
+    class Watched(Cluster):
+        def add(self, node, *args):
+            more = ['--archive-url', 'file://' + folder] if node == 1 else []
+            super().add(node, '--http-port', ports[node], '--appendonly', 'yes', *more).http_port = ports[node]
+
+    with tempfile.TemporaryDirectory() as folder, Watched(t, 2) as cluster:
+        s = cluster.nodes[1]
+        follower = web.start(t, '--replicaof', '127.0.0.1', s.port)
+        work(s)
+        wait_until(lambda: follower.info()['master_link_status'] == 'up', 20, 'it follows')
+        found = assert_well_formed(s)
+        equal(value(found, 'weft_peer_link_up', peer='2'), 1)
+        true({'weft_archive_lag_seconds', 'redis_connected_slave_offset_bytes', 'weft_shard_keys'} <=
+             {name for name, _ in found}, 'archive, follower and shards are there')
+        true(not [x for x in found if 'key:' in str(x)], 'no key is named')
+        equal(value(assert_well_formed(follower), 'redis_master_link_up', master_host='127.0.0.1',
+                    master_port=str(s.port)), 1)
+        s.stop()
+
+
+@suite.test
+def names_and_totals_are_redis_exporters(t):
+    """It reads INFO: so what it has of weft are INFO's totals, by its own arithmetic."""
+    s, real = web.start(t), reference(wanted='v=8.0')
+    with exporter() as program:
+        wait_until(lambda: program.get('/health'), 20, 'redis_exporter listens')
+        for node in (s, real):
+            work(node)
+            program.get('/scrape', target=node.address)     # its own commands have figures, too
+        own = plain_samples(scrape(s).body.decode())
+        of_weft, of_redis = (plain_samples(program.get('/scrape', target=node.address)) for node in (s, real))
+    names = {name for name, _ in of_redis}
+    true(len(names) > 170, 'it has scraped')
+    equal(names - {name for name, _ in of_weft}, set(), 'what redis_exporter misses on weft')
+    missing = names - {name for name, _ in own}
+    equal(missing, set(filter(NOT_IN_METRICS.match, names)), 'what /metrics lacks')
+    # What passes by itself, or by being asked for; buckets have other bounds.
+    moves = re.compile(r'cpu|eventloop|instantaneous|mem|alloc|net_|uptime|start_time|_processed|connect|client_recent|'
+                       r'instance_info|_bucket|percentiles')
+    compared = [x for x in of_weft if x[0] not in missing and not moves.search(x[0]) and
+                dict(x[1]).get('cmd', 'get') in ('get', 'set', 'lpush', 'eval') and
+                dict(x[1]).get('err', 'ERR').isalpha()]
+    rounded = {x: round(own[x], 5) if x in own else None for x in compared}
+    equal({x: (rounded[x], of_weft[x]) for x in compared if rounded[x] is None or
+           abs(own[x] - of_weft[x]) > (1 if x[0].endswith('_usec_sum') else 1e-9)}, {})
+    true(len(compared) > 140 and value(own, 'redis_keyspace_hits_total') == 100, '%d are compared' % len(compared))
+    print('    %d names, of which /metrics has %d; %d values are equal' % (
+        len(names), len(names - missing), len(compared)))
+
+
+@suite.test
+def totals_that_move_equal_those_of_info(t):
+    s = web.start(t)
+    with s.conn() as c:
+        work(s)
+        found = plain_samples(scrape(s).body.decode())
+        c.send_raw(b'INFO\r\n')
+        info = dict(re.findall(r'(\w+):(\d+)\r', c.read()[1].decode('latin-1')))
+    equal([value(found, 'redis_' + name) for name in ('commands_processed_total', 'connections_received_total',
+                                                      'net_output_bytes_total', 'connected_clients')],
+          [int(info[name]) for name in ('total_commands_processed', 'total_connections_received',
+                                        'total_net_output_bytes', 'connected_clients')])
+    equal(value(found, 'redis_net_input_bytes_total') + len(b'INFO\r\n'), int(info['total_net_input_bytes']))
+    equal(sum(n for (name, _), n in found.items() if name == 'weft_shard_commands_total'),
+          int(info['total_commands_processed']))
+
+
+@suite.test
+def prometheus_scrapes_it(t):
+    s = web.start(t)
+    work(s)
+    series = len(plain_samples(scrape(s).body.decode()))
+    with tempfile.TemporaryDirectory() as folder:
+        with open(folder + '/prometheus.yml', 'w') as f:
+            json.dump({'global': {'scrape_interval': '1s', 'evaluation_interval': '1s'},
+                       'rule_files': [os.path.join(servers.ROOT, 'deploy', 'prometheus', 'alerts.yml')],
+                       'scrape_configs': [{'job_name': 'weft',
+                                           'static_configs': [{'targets': ['localhost:%d' % s.http_port]}]}]}, f)
+        with Program('prometheus', '--config.file=%s/prometheus.yml' % folder, '--storage.tsdb.path=' + folder) as p:
+            def query(text):
+                answer = p.get('/api/v1/query', query=text)
+                return [float(x['value'][1]) for x in json.loads(answer)['data']['result']] if answer else []
+
+            def rules():
+                return [rule for group in json.loads(p.get('/api/v1/rules'))['data']['groups']
+                        for rule in group['rules']]
+
+            wait_until(lambda: query('up'), 30, 'it has scraped', pause_s=0.2)
+            equal([query(x) for x in ('up', 'redis_up', 'count({__name__=~"redis_.*|weft_.*"})', 'sum(redis_db_keys)',
+                                      'redis_commands_total{cmd="set"}', 'redis_keyspace_misses_total')],
+                  [[1], [1], [series], [301], [300], [100]])
+            true(0 < query('histogram_quantile(0.5, weft_command_duration_seconds_bucket)')[0] < 0.01, 'seconds')
+            wait_until(lambda: all(rule['health'] == 'ok' for rule in rules()), 10, 'it has evaluated all alerts')
+
+
+@suite.test
+def a_scrape_is_short_under_load(t):
+    """With all commands called, as each has series of its own."""
+    keys = int(os.environ.get('WEFT_METRICS_KEYS', 100000))
+    s = web.start(t)
+    with s.conn(timeout=600) as c:
+        c('DEBUG', 'POPULATE', keys)
+        c('ACL', 'SETUSER', 'nobody', 'on', 'nopass')
+        names = [name.split(b'|') for name in c('COMMAND', 'LIST')]
+        c('AUTH', 'nobody', 'x')
+        c.pipeline([name for name in names if name[0] not in (b'quit', b'reset', b'hello')])
+    load = subprocess.Popen(['redis-benchmark', '-p', str(s.port), '-P', '16', '-c', '8', '-r', str(keys), '-l', '-q',
+                             '-n', '2000', '-t', 'get,set,incr,lpush,rpush,lpop,rpop,sadd,hset,spop,zadd,zpopmin,mset'],
+                            stdout=subprocess.DEVNULL)
+    try:
+        series, machine, took_ms = len(plain_samples(scrape(s).body.decode())), servers.Machine(), []
+        for _ in range(3 if keys == 100000 else 20):
+            time.sleep(1)   # so that the text is written anew
+            began = time.monotonic()
+            size = len(web.ask(s, '/metrics').body)
+            took_ms.append((time.monotonic() - began) * 1000)
+    finally:
+        load.kill()
+        load.wait()
+    print('    %d keys: %d series, %d bytes, median %.1f ms, at most %.1f ms' % (
+        keys, series, size, statistics.median(took_ms), max(took_ms)))
+    true(1500 < series <= 3000, '%d series' % series)
+    if statistics.median(took_ms) > 20:
+        raise out_of_bounds(machine, 'a scrape takes %.0f ms' % statistics.median(took_ms))
+
+
+if __name__ == '__main__':
+    suite.main()
