@@ -9,7 +9,7 @@
  *  C2 From another machine it is refused while "default" lets everybody in, whatever `protected-mode` says:
  *     who opens the port for metrics has not opened the data.
  *  C3 A wrong password closes it: what stands behind the login must not run as "default".
- *  C4 It is closed unless it has logged in within CONSOLE_LOGIN_US.
+ *  C4 If its input has not logged it in, it is closed after CONSOLE_LOGIN_US: strangers hold no places.
  *
  * Tests: test/blackbox/http_test.py. */
 #ifndef WEFT_SHARD_CONSOLE_H
@@ -18,7 +18,7 @@
 #include "shard/shard.h"
 
 #define CONSOLE_SESSIONS_MAX 64
-#define CONSOLE_LOGIN_US     2000000
+#define CONSOLE_LOGIN_US     250000
 
 /* ---- the telemetry actor; `io` is its own ---- */
 /* Socket and input (malloc'ed) are the node's from now on; without room they are dropped. */

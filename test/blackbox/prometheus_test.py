@@ -4,6 +4,7 @@ redis_exporter makes of weft and of Redis 8.0. WEFT_METRICS_KEYS=10000000 for th
 import json
 import os
 import re
+import socket
 import statistics
 import subprocess
 import sys
@@ -211,6 +212,33 @@ def prometheus_scrapes_it(t):
                   [[1], [1], [series], [301], [300], [100]])
             true(0 < query('histogram_quantile(0.5, weft_command_duration_seconds_bucket)')[0] < 0.01, 'seconds')
             wait_until(lambda: all(rule['health'] == 'ok' for rule in rules()), 10, 'it has evaluated all alerts')
+
+
+@suite.test
+def scrapers_that_hang_delay_no_client(t):
+    """In turn without any, and with 120 that ask and do not read, and then are reset."""
+    s = web.start(t)
+    scrape(s)
+    machine, took_us = servers.Machine(), {0: [], 120: []}
+    with s.conn() as c:
+        for count in [0, 120] * 5:
+            scrapers = [socket.socket() for _ in range(count)]
+            for sock in scrapers:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+                sock.connect(('127.0.0.1', s.http_port))
+            for i in range(2400):
+                if count and i % 20 == 0:
+                    scrapers[i // 20].sendall(b'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n')
+                began = time.perf_counter()
+                c('SET', 'a', i)
+                took_us[count].append((time.perf_counter() - began) * 1e6)
+            for sock in scrapers:
+                sock.close()
+    without, hung = (statistics.quantiles(took, n=100)[98] for took in took_us.values())
+    print('    p99 of SET: %.0f us without, %.0f us with them' % (without, hung))
+    equal(web.ask(s, '/metrics').status, 200)
+    if hung > 2 * without + 500:
+        raise out_of_bounds(machine, 'clients are delayed')
 
 
 @suite.test

@@ -16,6 +16,7 @@ import tempfile
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import masters  # noqa: E402
 import server as servers  # noqa: E402
+import web  # noqa: E402
 from cluster import Cluster, Writers  # noqa: E402
 from concurrency_test import Crowd, reshard  # noqa: E402
 from harness import Suite, equal  # noqa: E402
@@ -142,6 +143,26 @@ def everything_while_resharding(t):
     crowd.add('replica', be_replica, t.server)
     crowd.add('reshard', reshard)
     crowd.run(SECONDS)
+
+
+def browse(c, stop, server):
+    n = 0
+    while not stop.is_set():
+        web.run(server, words(random.choice(EVERYTHING)), words(random.choice(LOOKS)))
+        web.ask(server, random.choice(['/metrics', '/health/ready']))
+        n += 1
+    return n
+
+
+@suite.test
+def everything_by_http(t):
+    server = web.start(t)
+    crowd = Crowd(server)
+    crowd.add('work', work)
+    crowd.add('reshard', reshard)
+    for _ in range(2):
+        crowd.add('browse', browse, server)
+    crowd.run(SECONDS / 2)
 
 
 def follow(c, stop):
