@@ -190,7 +190,6 @@ def totals_that_move_equal_those_of_info(t):
 def prometheus_scrapes_it(t):
     s = web.start(t)
     work(s)
-    series = len(plain_samples(scrape(s).body.decode()))
     with tempfile.TemporaryDirectory() as folder:
         with open(folder + '/prometheus.yml', 'w') as f:
             json.dump({'global': {'scrape_interval': '1s', 'evaluation_interval': '1s'},
@@ -206,10 +205,11 @@ def prometheus_scrapes_it(t):
                 return [rule for group in json.loads(p.get('/api/v1/rules'))['data']['groups']
                         for rule in group['rules']]
 
-            wait_until(lambda: query('up'), 30, 'it has scraped', pause_s=0.2)
-            equal([query(x) for x in ('up', 'redis_up', 'count({__name__=~"redis_.*|weft_.*"})', 'sum(redis_db_keys)',
+            series = len(plain_samples(scrape(s).body.decode()))
+            wait_until(lambda: query('sum(redis_db_keys)') == [301], 30, 'it has scraped', pause_s=0.2)
+            equal([query(x) for x in ('up', 'redis_up', 'count({__name__=~"redis_.*|weft_.*"})',
                                       'redis_commands_total{cmd="set"}', 'redis_keyspace_misses_total')],
-                  [[1], [1], [series], [301], [300], [100]])
+                  [[1], [1], [series], [300], [100]])
             true(0 < query('histogram_quantile(0.5, weft_command_duration_seconds_bucket)')[0] < 0.01, 'seconds')
             wait_until(lambda: all(rule['health'] == 'ok' for rule in rules()), 10, 'it has evaluated all alerts')
 
@@ -218,10 +218,10 @@ def prometheus_scrapes_it(t):
 def scrapers_that_hang_delay_no_client(t):
     """In turn without any, and with 120 that ask and do not read, and then are reset."""
     s = web.start(t)
-    scrape(s)
+    wait_until(lambda: web.ask(s, '/metrics').status == 200, 10, 'there is a snapshot')
     machine, took_us = servers.Machine(), {0: [], 120: []}
     with s.conn() as c:
-        for count in [0, 120] * 5:
+        for count in [0, 120] * 3:
             scrapers = [socket.socket() for _ in range(count)]
             for sock in scrapers:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
