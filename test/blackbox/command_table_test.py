@@ -320,7 +320,7 @@ class Introspection:
             self.assertEqual((kind, {line[0] for line in lines}), ('*', {'+'}))
             self.assertEqual(lines[0], real[1][0])
             shown = {line.split(b' ')[0].lower() for _, line in lines[1:] if not line.startswith(b' ')}
-            subs = {sub.split(b'|')[1] for sub in self.supported if sub.startswith(container + b'|')}
+            subs = {sub.split(b'|')[1] for sub in self.supported | self.own if sub.startswith(container + b'|')}
             self.assertEqual(shown, subs)
 
 
