@@ -341,6 +341,8 @@ static bool parse_set_options(struct command_context *ctx, struct set_options *o
             }
             options->only_new = only_new;
             options->only_present = only_present;
+        } else if (keep && options->keep && ctx->obeys) {
+            continue; /* Valkey lets it be said twice */
         } else if (keep || time_word) {
             if (options->keep || options->timed) {
                 reply_error(ctx->reply,

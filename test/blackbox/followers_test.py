@@ -66,8 +66,9 @@ def read_keys(c, keys, left_out):
     def ask(commands):
         return [resp.plain(reply) for reply in c.pipeline(list(commands))]
     kinds, deadlines = ask(('TYPE', key) for key in keys), ask(('PEXPIRETIME', key) for key in keys)
-    values = ask([key if word is KEY else word for word in READ[kind]] for key, kind in zip(keys, kinds))
-    for key, kind, deadline, value in zip(keys, kinds, deadlines, values):
+    alive = [x for x in zip(keys, kinds, deadlines) if x[1] != b'none' and x[2] != -2]
+    values = ask([key if word is KEY else word for word in READ[kind]] for key, kind, _ in alive)
+    for (key, kind, deadline), value in zip(alive, values):
         if kind == b'set':
             value = sorted(value)
         elif kind == b'zset':   # 7.0 writes the same scores otherwise
@@ -92,6 +93,13 @@ def contents(server, left_out=()):
     return out
 
 
+def dying(all_keys):
+    """Those of which something has died by now, so perhaps between two looks."""
+    now_ms = time.time() * 1000
+    return {key for key, (kind, deadline, value) in all_keys.items()
+            if any(0 < end <= now_ms for end in [deadline, *(field[2] for field in value if kind == b'hash')])}
+
+
 def same(master, *followers, left_out=()):
     """Key by key; no follower has found fault with a command. Returns how many keys there are."""
     time.sleep(0.05)    # what lives for a moment
@@ -100,8 +108,9 @@ def same(master, *followers, left_out=()):
     for server in followers:
         equal([line for line in server.log().split(b'\n') if b'CRITICAL' in line][:3], [], server.version)
         got = contents(server, left_out)
-        equal(sorted(set(got) ^ set(want)), [], 'keys that only one has, ' + server.version)
-        for key in want:
+        unsure = dying(want)
+        equal(sorted((set(got) ^ set(want)) - unsure), [], 'keys that only one has, ' + server.version)
+        for key in set(want) - unsure:
             equal(got[key], want[key], '%r, %s' % (key, server.version))
     return len(want)
 

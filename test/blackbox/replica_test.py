@@ -119,6 +119,8 @@ class Writer(masters.Writer):
             elif name == b'ZRANGESTORE' and b'LIMIT' in upper[:-1] and self.is_of_redis7:
                 at = upper.index(b'LIMIT') + 1
                 words[at] = words[at].lstrip(b'-')
+            elif name == b'HSETEX' and upper[1:2] == [b'FIELDS']:  # Valkey takes that word for the key, too
+                continue
             elif name == b'HINCRBYFLOAT':
                 words[1:2] = [b'floats' + suffix]
             elif name == b'BITFIELD' and b'FAIL' in upper:  # it is handed on only if something succeeds
@@ -357,6 +359,13 @@ def only_the_master_lets_keys_go(t):
     true(c('TTL', 'relative') > 50, 'a relative deadline counts from now')
     c.pipeline([('CONFIG', 'SET', 'maxmemory', 0), ('REPLICAOF', 'NO', 'ONE')])
     wait_until(lambda: c('DBSIZE') == 5, 20, 'what is dead goes after the switch')
+
+
+@suite.test
+def what_only_valkey_allows_is_played(t):
+    puppet, node, c = linked(t)
+    play(puppet, 'HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v')
+    equal(c('HGET', 'h', 'f'), b'v')
 
 
 @suite.test
