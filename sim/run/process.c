@@ -503,7 +503,7 @@ static bool load_config(struct process *process, struct io *io, int shards)
                     "--otlp-endpoint",
                     plan->has_spans ? "http://localhost:4318" : "",
                     "--trace-sample",
-                    "0.25",
+                    plan->has_spans ? "0.25" : "0",
                     "--telemetry-keys",
                     process->index % 2 ? "no" : "yes",
                     "--cluster-secret",

@@ -268,6 +268,8 @@ bool server_enter(struct server_process *process, struct config *config, struct 
     if (!enter_log(io, config) || (config->daemonize && !enter_daemon(process))) return false;
     the_log.process_id = io_process_id();
     log_start_lines(arguments);
+    if (config->trace_sample > 0 && !config->otlp_endpoint.len)
+        server_log(CONFIG_LOG_WARNING, "trace-sample has no effect without otlp-endpoint");
     return enter_file_limit(config);
 }
 

@@ -735,9 +735,9 @@ static void execute(struct shard *shard, struct request *request)
     struct session *session = request->session;
     const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
     struct trace *trace = NULL;
-    if (UNLIKELY(session->block || session->flags & (closes | SESSION_TRACED))) {
+    if (UNLIKELY(session->block | request->sampled || session->flags & (closes | SESSION_TRACED))) {
         if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
-        trace = trace_before(shard, request);
+        if (request->sampled || session->flags & SESSION_TRACED) trace = trace_before(shard, request);
     }
     const struct slice *argv = shard->args.items + request->args_at;
     meter_check_time(shard);

@@ -18,8 +18,6 @@ struct trace {
 };
 _Static_assert(sizeof(struct span_ids) == sizeof((struct session *)0)->trace_parent, "it is kept there");
 
-static const struct span_ids no_parent;
-
 void trace_configure(struct shard *shard)
 {
     struct spans *spans = shard->node->spans;
@@ -30,9 +28,7 @@ void trace_configure(struct shard *shard)
 void trace_pick(struct shard *shard)
 {
     for (int64_t gap = 1; gap && shard->trace_in <= 0;) {
-        struct request *request = &shard->requests[(int64_t)shard->request_count - 1 + shard->trace_in];
-        request->sampled = true;
-        request->session->flags |= SESSION_TRACED;
+        shard->requests[(int64_t)shard->request_count - 1 + shard->trace_in].sampled = true;
         gap = spans_next_sample(shard->node->spans); /* 0: another shard has just switched it off */
         shard->trace_in = gap ? shard->trace_in + gap : 0;
     }
@@ -45,10 +41,9 @@ void cmd_client_trace(struct command_context *ctx)
     if (!span_read_traceparent(ctx->argv[2], &ids, &is_sampled))
         return reply_error(ctx->reply,
                            "ERR Invalid traceparent. It is 00-<32 hex digits>-<16 hex digits>-01");
-    if (ctx->shard->node->spans) {
-        memcpy(ctx->session->trace_parent, is_sampled ? &ids : &no_parent, sizeof ids);
-        ctx->session->flags |= SESSION_TRACED;
-    }
+    memcpy(ctx->session->trace_parent, &ids, sizeof ids);
+    ctx->session->flags &= ~(uint32_t)SESSION_TRACED;
+    if (is_sampled && ctx->shard->node->spans) ctx->session->flags |= SESSION_TRACED;
     reply_ok(ctx->reply);
 }
 
@@ -57,21 +52,19 @@ void cmd_client_trace(struct command_context *ctx)
 /* A transaction is its EXEC. */
 static bool is_left_out(const struct session *session, const struct command *command)
 {
-    return !command || command->handler == cmd_client_trace || command->handler == cmd_multi ||
+    return command->handler == cmd_client_trace || command->handler == cmd_multi ||
            (session->in_multi && !(command->flags & COMMAND_UNQUEUED));
 }
 
 struct trace *trace_before(struct shard *shard, const struct request *request)
 {
     struct session *session = request->session;
-    bool has_parent = memcmp(session->trace_parent, &no_parent, sizeof no_parent) != 0;
-    bool is_last = request + 1 == shard->requests + shard->request_count || request[1].session != session;
-    if (is_last && !has_parent) session->flags &= ~(uint32_t)SESSION_TRACED;
-    if (!(request->sampled || has_parent) || is_left_out(session, request->command)) return NULL;
+    if (request->command && is_left_out(session, request->command)) return NULL;
     uint16_t room = sizeof(struct trace) + (shard->config.telemetry_keys ? QUERY_BYTES : 0);
-    struct span *span = span_begin(shard->node->spans, SPAN_SERVER, SLICE(""), 0, room);
+    struct span *span =
+        request->command ? span_begin(shard->node->spans, SPAN_SERVER, SLICE(""), 0, room) : NULL;
     if (!span) {
-        memset(session->trace_parent, 0, sizeof no_parent);
+        session->flags &= ~(uint32_t)SESSION_TRACED;
         return NULL;
     }
     struct trace *trace = (struct trace *)span->text;
@@ -150,23 +143,22 @@ static void ends(struct shard *shard, struct way *way)
 
 void trace_after(struct shard *shard, struct trace *trace, const struct request *request, bool is_done)
 {
-    static const struct slice one_digit = {"0123456789", 1};
     struct session *session = request->session;
     struct span *span = trace->span;
     char db[NUMBER_I64_MAX];
     if (!is_done) return span_free(span);
     int64_t ran_us = io_monotonic_us(shard->io);
-    if (memcmp(session->trace_parent, &no_parent, sizeof no_parent) != 0) {
+    if (session->flags & SESSION_TRACED) {
         memcpy(span->ids.trace, session->trace_parent, sizeof span->ids.trace);
         memcpy(span->parent, session->trace_parent + sizeof span->ids.trace, sizeof span->parent);
-        memset(session->trace_parent, 0, sizeof no_parent);
+        session->flags &= ~(uint32_t)SESSION_TRACED;
     }
     span->name = keep_name(span, request->command);
     span_text(span, SLICE("db.system.name"), SLICE("redis"));
     span_text(span, SLICE("db.operation.name"), span->name);
     span_text(span, SLICE("db.namespace"),
               session->db < 10
-                  ? (struct slice){one_digit.ptr + session->db, 1}
+                  ? (struct slice){&"0123456789"[session->db], 1}
                   : span_keep(span, (struct slice){db, number_format_i64(db, session->db)}, false));
     span_number(span, SLICE("weft.client.id"), (int64_t)session->id);
     span_number(span, SLICE("weft.shard"), shard->index);

@@ -5,8 +5,8 @@
  * only a last one counts: so every command is as likely, and nothing is kept for one that waits. What came
  * before and comes after that try is told by way.h.
  *
- * Cost: SESSION_TRACED says that a session has such a request in this round, or may have; for all others
- * nothing is done but a subtraction for each round. Tests: test/blackbox/export_test.py. */
+ * Cost: a subtraction for each round, and a look at each request.
+ * Tests: test/blackbox/export_test.py. */
 #ifndef WEFT_SHARD_TRACE_H
 #define WEFT_SHARD_TRACE_H
 
@@ -21,7 +21,7 @@ static inline void trace_round(struct shard *shard)
     if (UNLIKELY(shard->trace_in) && (shard->trace_in -= shard->request_count) <= 0) trace_pick(shard);
 }
 
-/* Around a request of a session that has SESSION_TRACED. NULL: this one is not traced. */
+/* Around a request that is `sampled`, or whose session has SESSION_TRACED. NULL: it is not traced after all. */
 struct trace *trace_before(struct shard *shard, const struct request *request);
 void trace_after(struct shard *shard, struct trace *trace, const struct request *request, bool is_done);
 

@@ -142,6 +142,7 @@ def wrong_settings_end_the_start(t):
             true(words in str(e), str(e))
         else:
             raise AssertionError('it starts with %s %s' % (args, env))
+    true(b'no effect without otlp-endpoint' in t.start(['--trace-sample', 1]).log(), 'it is said')
     true('statsd_sent' not in t.start(['--statsd-address', 'no'], env={'DD_AGENT_HOST': '127.0.0.1'}).info(), 'off')
 
 
@@ -175,6 +176,7 @@ def client_trace_shows_where_the_time_went(t):
         traced(c, ('BLPOP', 'empty', 0.1))
         traced(c, ('EVAL', 'for i = 1, 20000000 do end', 0))     # in many slices
         c.pipeline([('CLIENT', 'TRACE', TRACEPARENT[:-1] + '0'), ('DBSIZE',)])     # the caller has not sampled it
+        traced(c, ('NOSUCH',), ('DBSIZE',))
         c.pipeline([('DEBUG', 'SLEEP', 0.1), ('CLIENT', 'TRACE', TRACEPARENT), ('TYPE', 'x')])
         other.send([('MULTI',), ('KEYS', 'none'), ('DEBUG', 'SLEEP', 0.4), ('EXEC',)])
         time.sleep(0.1)
