@@ -2,14 +2,19 @@
 """What telemetry costs: instructions of the whole server, all threads, counted by callgrind.
 
     bench/telemetry.py [--requests 320000] [--rounds 3] [--before OLD-SERVER] [setting ...]
+    bench/telemetry.py --slices 10000000
 
 One connection sends GET and SET in turn, 16 at once, over 1,000 keys. Under valgrind the server is much slower, so its
 clocks are slowed meanwhile (preload/counted.c). What it does once a second is counted apart, while it is idle. The last
 column puts both together for a server that runs --rate commands a second. Exporters send, and /metrics is fetched, once
 a second; by default that is once in ten.
+
+--slices runs the server as it is, with so many keys and under load: how long a shard needs for its sample, and how
+long /metrics takes.
 """
 import argparse
 import http.server
+import json
 import mmap
 import os
 import re
@@ -120,6 +125,35 @@ def measure(binary, setting, ports, options):
     return (busy - idle * busy_s / idle_s) / options.requests, idle / idle_s
 
 
+def slices(keys, seconds=20):
+    port, http_port = str(free_port()), free_port()
+    bench = [ROOT + '/build/weft-bench', '--port', port, '--keys', str(keys), '--value-size', '8', '--pipeline', '16',
+             '--quiet']
+    with tempfile.TemporaryDirectory() as folder:
+        server = subprocess.Popen([ROOT + '/build/weft-server', '--port', port, '--http-port', str(http_port), '--dir',
+                                   folder, '--shards', '1', '--save', ''], stdout=subprocess.PIPE, text=True)
+        try:
+            any('Ready to accept' in line for line in server.stdout)
+            subprocess.run(bench + ['--preload=string', '--requests', '0'], check=True, stdout=subprocess.DEVNULL)
+            since_ms, scrapes = int(time.time() * 1000), []
+            with subprocess.Popen(bench + ['--mix', 'get,set,incr,lpush,rpop,sadd,hset,hget,zadd,exists', '--duration',
+                                           str(seconds)], stdout=subprocess.DEVNULL) as clients:
+                while clients.poll() is None:
+                    began = time.monotonic()
+                    page = urllib.request.urlopen('http://127.0.0.1:%d/metrics' % http_port).read()
+                    scrapes.append((time.monotonic() - began) * 1e6)
+                    time.sleep(0.5)
+            rows = json.loads(subprocess.check_output(['redis-cli', '-p', port, '-3', '--json', 'METRICS', 'HISTORY',
+                                                       'SECONDS', str(since_ms), 'sample_us', 'snapshot_us']))
+        finally:
+            server.kill()
+            server.wait()
+    for name, times in ('sample', rows['sample_us']), ('snapshot', rows['snapshot_us']), ('/metrics', scrapes):
+        print('%-9s median %.0f us, at most %.0f: %s' % (name, statistics.median(times), max(times),
+                                                        ' '.join('%.0f' % us for us in sorted(times)[-5:])))
+    print('%d series' % sum(not line.startswith(b'#') for line in page.splitlines()))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split('\n')[0])
     parser.add_argument('--requests', type=int, default=320000)
@@ -127,9 +161,12 @@ def main():
     parser.add_argument('--idle', type=float, default=3, help='seconds')
     parser.add_argument('--rate', type=int, default=1000000)
     parser.add_argument('--before', help='a server without any of this')
+    parser.add_argument('--slices', type=int, metavar='KEYS')
     parser.add_argument('settings', nargs='*', default=list(SETTINGS), help=', '.join(SETTINGS))
     options = parser.parse_args()
     subprocess.run(['make', '-s', '-C', ROOT, PRELOAD, 'build/weft-server', 'build/weft-bench'], check=True)
+    if options.slices:
+        return slices(options.slices)
     otlp = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Receiver)
     threading.Thread(target=otlp.serve_forever, daemon=True).start()
     statsd = socket.socket(type=socket.SOCK_DGRAM)
