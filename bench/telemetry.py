@@ -4,7 +4,7 @@
     bench/telemetry.py [--requests 320000] [--rounds 3] [--before OLD-SERVER] [setting ...]
     bench/telemetry.py --slices 10000000
 
-One connection sends GET and SET in turn, 16 at once, over 1,000 keys. Under valgrind the server is much slower, so its
+50 connections send GET and SET, 16 at once each, over 1,000 keys. Under valgrind the server is much slower, so its
 clocks are slowed meanwhile (preload/counted.c). What it does once a second is counted apart, while it is idle. The last
 column puts both together for a server that runs --rate commands a second. Exporters send, and /metrics is fetched, once
 a second; by default that is once in ten.
@@ -61,8 +61,8 @@ def scrape(port, counter, is_over):
 
 
 def load(port, requests):
-    subprocess.run([ROOT + '/build/weft-bench', '--port', str(port), '--connections', '1', '--pipeline', '16', '--keys',
-                    '1000', '--mix', 'get:1,set:1', '--requests', str(requests), '--quiet'], check=True,
+    subprocess.run([ROOT + '/build/weft-bench', '--port', str(port), '--connections', '50', '--pipeline', '16',
+                    '--keys', '1000', '--mix', 'get,set', '--requests', str(requests), '--quiet'], check=True,
                    stdout=subprocess.DEVNULL)
 
 
