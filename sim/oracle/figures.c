@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/mark.h"
+#include "shard/internal.h"
 #include "sim/oracle/statistics.h"
 #include "telemetry/recorder.h"
 #include "telemetry/snapshot.h"
@@ -64,6 +65,35 @@ static void check_commands(struct process *process, const struct snapshot *s)
     MARK("telemetry.totals_compared");
 }
 
+void figures_check_census(struct process *process, bool is_empty)
+{
+    for (int i = 0; process->up && i < process_shards(process); i++) {
+        const struct shard *shard = process->node->shards[i];
+        if (!shard->key_census) continue;
+        struct census_prefixes told;
+        struct partition_tally tally;
+        uint64_t keys = 0, lasting = 0, ever = 0;
+        size_t big;
+        for (uint16_t p = 0; p < PARTITION_COUNT; p++)
+            for (int db = 0; db < shard->config.databases; db++) {
+                partition_read_tally(process->node->partitions[p], (uint8_t)db, &tally);
+                uint64_t mortal = tally.expires + tally.timed_hashes;
+                ever += tally.keys;
+                if (node_keeper(p, shard->shard_count) != i) continue;
+                keys += tally.keys;
+                lasting += tally.keys > mortal ? tally.keys - mortal : 0;
+            }
+        census_prefixes(shard, &told);
+        census_biggest(shard, &big);
+        MARK("sim.census_judged");
+        /* Else what was counted may have died a moment ago. */
+        if (told.totals[PREFIX_KEYS] < lasting || (is_empty && told.totals[PREFIX_KEYS] > keys))
+            FAIL(process, "shard %d has counted %" PRIu64 " keys of %" PRIu64, i, told.totals[PREFIX_KEYS], keys);
+        if (big < (lasting < CENSUS_KEYS ? lasting : CENSUS_KEYS) || (is_empty && big > ever))
+            FAIL(process, "shard %d knows %zu of the biggest keys, and there are %" PRIu64, i, big, ever);
+    }
+}
+
 void figures_check(struct process *process)
 {
     const struct telemetry *t = process->up ? process->node->telemetry : NULL;
@@ -78,4 +108,5 @@ void figures_check(struct process *process)
     if (t->config.maxmemory_bytes != process->node->shards[0]->config.maxmemory_bytes)
         FAIL(process, "%s", "it has not heard of the last CONFIG SET");
     if (!process->statistics->reset) check_commands(process, s);
+    figures_check_census(process, false);
 }

@@ -825,7 +825,27 @@ static void set_config(struct run *run, struct process *process)
         "MEMORY PURGE",
         "CONFIG SET latency-monitor-threshold 1",
     };
-    tell_operator(run, FAULT_CONFIG, process, lines[prng_below(&run->faults, ARRAY_LEN(lines))]);
+    static const char *const of_telemetry[] = {
+        "TOP HOTKEYS LAST 900",
+        "TOP BIGKEYS",
+        "TOP PREFIXES",
+        "TOP CLIENTS BY BUFFER COUNT 3",
+        "HOTKEYS START METRICS 2 CPU NET",
+        "HOTKEYS START METRICS 1 NET SAMPLE 9 DURATION 3",
+        "HOTKEYS GET",
+        "HOTKEYS STOP",
+        "HOTKEYS RESET",
+        "COMMANDLOG GET -1 delayed WITHTIMES",
+        "COMMANDLOG RESET delayed",
+        "CONFIG SET commandlog-waiting-longer-than 0 commandlog-reply-larger-than 100",
+        "CONFIG SET track-hot-keys no track-big-keys no",
+        "CONFIG SET track-hot-keys yes track-big-keys yes",
+        "CONFIG SET track-hot-keys yes track-big-keys yes",
+    };
+    if (run->plan.has_telemetry && prng_below(&run->faults, 3))
+        tell_operator(run, FAULT_CONFIG, process, of_telemetry[prng_below(&run->faults, ARRAY_LEN(of_telemetry))]);
+    else
+        tell_operator(run, FAULT_CONFIG, process, lines[prng_below(&run->faults, ARRAY_LEN(lines))]);
 }
 
 static void save(struct run *run, struct process *process)

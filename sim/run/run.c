@@ -457,6 +457,7 @@ static void empty(struct run *run)
     for (int i = 0; i < run->plan.nodes && goes_on(run); i++) {
         process_check_empty(&run->processes[i], how);
         process_check_heap(&run->processes[i]);
+        figures_check_census(&run->processes[i], true);
     }
 }
 

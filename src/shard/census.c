@@ -11,9 +11,7 @@
 #define REST_QUIET     20
 #define REST_MAX_US    200000
 #define CREDIT_SHARE   500 /* of the time */
-#define CREDIT_MAX_US  3000000
-#define PASS_EVERY_US  1000000
-#define PASS_ANYWAY_US INT64_C(600000000)
+#define CREDIT_MAX_US  10000000
 #define LOOK_EVERY_US  1000000
 #define PREFIX_LEN_MAX 64
 #define RARE_BYTES     (1u << 20) /* a key as big as this tells nothing of those that were not seen yet */
@@ -31,7 +29,8 @@ struct census {
     unsigned first, end, partition, db; /* the share, and where it goes on */
     uint64_t cursor;
     int64_t began_us;
-    uint64_t changes; /* of the node, then */
+    uint64_t changes;   /* of the node, then; 0: another pass is needed anyway */
+    int64_t used_bytes; /* the same; 0: it has begun a second time, and goes to its end */
     uint64_t totals[TALLY_MEASURES];
     struct tally prefixes;
     int64_t credit_us, credited_us; /* that it may spend fast; when that was added to */
@@ -56,6 +55,8 @@ static int64_t forget(struct census *census, uint64_t hash, uint8_t db, uint64_t
     struct census_key *key = census->keys, *end = key + census->key_count;
     while (key < end && (key->item.hash != hash || key->item.db != db)) key++;
     if (key == end) return 0;
+    if (bytes < key->item.sums[BIG_BYTES])
+        census->changes = 0; /* it may have kept out one that is bigger now */
     int64_t since_us = 2 * key->item.sums[BIG_BYTES] >= bytes ? key->since_us : 0;
     memmove(key, key + 1, (size_t)(end - key - 1) * sizeof *key);
     census->key_count--;
@@ -105,7 +106,7 @@ static void look_at_suspect(struct shard *shard)
     struct partition *partition = shard->node->partitions[place.partition];
     struct look look = {.shard = shard, .hash = place.hash};
     if (!take_try(shard, partition)) {
-        census->looked_changes--; /* again in a second */
+        census->looked_changes = 0; /* again in a second */
         return;
     }
     partition_scan(partition, place.db, place.hash, look_at, &look);
@@ -272,12 +273,12 @@ void census_step(struct shard *shard)
         shard->census_at_us = now_us + (rest_us < REST_MAX_US ? rest_us : REST_MAX_US);
 }
 
-static uint64_t changes_of(const struct node *node)
+/* Grows with each change of a key, also by expiry. Read without holding anything: a hint. Never 0. */
+RACES static uint64_t changes_of(const struct node *node)
 {
-    /* What expires is not counted there. Never 0, which a new census has seen. */
-    uint64_t changes = 1 + ((uint64_t)atomic_load(&node->budget.used_bytes) >> 16 << 32);
-    for (int i = 0; i < SHARDS_MAX && i < atomic_load(&node->shard_count); i++)
-        changes += atomic_load_explicit(&node->doors[i].changes, memory_order_relaxed);
+    uint64_t changes = 1;
+    for (int p = 0; p < PARTITION_COUNT; p++)
+        changes += *(const volatile uint64_t *)&node->partitions[p]->sequence;
     return changes;
 }
 
@@ -304,7 +305,7 @@ static void begin_anew(struct census *census, unsigned first, unsigned end)
     census->done.count = 0;
     memset(census->done.totals, 0, sizeof census->done.totals);
     census->state.passes = 0;
-    census->looked_changes = 0;
+    census->changes = census->looked_changes = 0;
 }
 
 void census_cron(struct shard *shard)
@@ -319,12 +320,17 @@ void census_cron(struct shard *shard)
     census->credit_us += (now_us - census->credited_us) / CREDIT_SHARE;
     if (census->credit_us > CREDIT_MAX_US) census->credit_us = CREDIT_MAX_US;
     census->credited_us = now_us;
-    uint64_t changes = changes_of(shard->node);
-    int64_t rest_us = changes != census->changes ? PASS_EVERY_US : PASS_ANYWAY_US;
-    if (!census->walks && (!census->knows_share || now_us - census->began_us >= rest_us))
-        begin_pass(shard, changes);
-    if (changes == census->looked_changes || now_us - census->looked_us < LOOK_EVERY_US) return;
+    if (now_us - census->looked_us < LOOK_EVERY_US && (census->walks || census->knows_share)) return;
     census->looked_us = now_us;
+    uint64_t changes = changes_of(shard->node);
+    int64_t used_bytes = atomic_load_explicit(&shard->node->budget.used_bytes, memory_order_relaxed);
+    bool is_outdated = census->used_bytes && llabs(used_bytes - census->used_bytes) > used_bytes / 4;
+    if (census->walks ? is_outdated && shard->hot.is_quiet /* a flood of writes is over */
+                      : changes != census->changes) {
+        census->used_bytes = census->walks ? 0 : used_bytes;
+        begin_pass(shard, changes);
+    }
+    if (changes == census->looked_changes) return;
     census->looked_changes = changes;
     for (size_t i = 0; i < census->key_count; i++)
         suspect(shard, &census->keys[i].item, census->keys[i].partition);

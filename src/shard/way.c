@@ -25,6 +25,7 @@ static void end(struct shard *shard, struct way *way, int64_t now_us)
     way_drop(way);
     if (!way->released_us) release(way, 0, now_us);
     way->sent_us = at_least(now_us, way->released_us);
+    DCHECK(way_times(way).input_us >= 0 && way_times(way).sync_us >= 0 && way_times(way).output_us >= 0);
     if (way->ends) way->ends(shard, way);
 }
 

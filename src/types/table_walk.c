@@ -53,6 +53,13 @@ static void scan_bucket(const struct scan *scan, const struct table_bucket *buck
     }
 }
 
+static void prefetch_items(const struct table_bucket *bucket, const struct slab *slab)
+{
+    for (unsigned used = used_slots(bucket); used; used &= used - 1)
+        __builtin_prefetch(slab_ptr(slab, bucket->handles[__builtin_ctz(used)]));
+    TABLE_KEEP_PREFETCH();
+}
+
 uint64_t table_scan(const struct table *table, const struct slab *slab, const struct table_type *type,
                     void *context, uint64_t cursor, table_visit *visit, void *visit_context)
 {
@@ -63,6 +70,8 @@ uint64_t table_scan(const struct table *table, const struct slab *slab, const st
     uint32_t homes = place.segment.homes, before = place.home == 0 ? homes - 1 : place.home - 1;
     bool guests = homes > 1 && (place.buckets[before].control & TABLE_NEIGHBOUR);
     unsigned control = place.buckets[place.home].control;
+    if (place.home + 1 < homes) prefetch_items(&place.buckets[place.home + 1], slab); /* for the next call */
+    if (place.home + 3 < homes) __builtin_prefetch(&place.buckets[place.home + 3]);
     scan_bucket(&scan, &place.buckets[place.home], !guests && cursor == place.start);
     if (control & TABLE_NEIGHBOUR && !(MUTANT(scan_misses_wrapped) && place.home + 1 == homes))
         scan_bucket(&scan, &place.buckets[place.home + 1 == homes ? 0 : place.home + 1], false);
@@ -89,10 +98,7 @@ static bool iter_bucket(struct table_iter *iter)
     }
     iter->present = &table_buckets(iter->slab, iter->segment)[iter->bucket++];
     iter->used = used_slots(iter->present);
-    if (iter->bucket < buckets) {
-        for (unsigned used = used_slots(iter->present + 1); used; used &= used - 1)
-            __builtin_prefetch(slab_ptr(iter->slab, iter->present[1].handles[__builtin_ctz(used)]));
-    }
+    if (iter->bucket < buckets) prefetch_items(iter->present + 1, iter->slab);
     return true;
 }
 

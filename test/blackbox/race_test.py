@@ -40,6 +40,8 @@ LOOKS = [
     'DEBUG SLEEP 0.001', 'DEBUG JMAP', 'FLUSHALL', 'SWAPDB 0 1', 'CONFIG SET maxmemory {m}mb',
     'CONFIG SET slowlog-log-slower-than {m}00 loglevel notice', 'CONFIG SET maxmemory-policy volatile-lru',
     'CONFIG SET maxmemory-policy allkeys-lfu', 'CONFIG SET hz {m}', 'LASTSAVE', 'ROLE', 'DEBUG LOG hello',
+    'TOP HOTKEYS', 'TOP BIGKEYS', 'TOP PREFIXES', 'TOP CLIENTS', 'HOTKEYS START METRICS 1 CPU', 'HOTKEYS STOP',
+    'HOTKEYS GET', 'COMMANDLOG GET 10 delayed WITHTIMES',
 ]
 
 LISTENS = [
