@@ -35,7 +35,7 @@ LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -
 TABLES  := $(addprefix build/gen/,command_table.c config_table.c metric_table.c)
 MAINS   := src/server/main.c src/maelstrom/main.c
 SRC     := $(filter-out $(MAINS),$(wildcard src/*/*.c)) $(TABLES)
-OBJ     := $(SRC:%.c=$(OUT)/%.o)
+OBJ     := $(SRC:%.c=$(OUT)/%.o) $(OUT)/build/gen/console_files.o
 LIB     := $(OUT)/libweft.a
 UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_test.c))
 # Those that also run with drawn limits (src/types/limits.h), which only the simulator's build has.
@@ -136,6 +136,17 @@ build/gen/trace_page.html: tools/trace_page.py $(wildcard sim/trace/page/*) | de
 	@mkdir -p $(@D)
 	$(PY) tools/trace_page.py --template > $@.new && mv $@.new $@
 $(OUT)/sim/trace/html.o: build/gen/trace_page.html
+# The web console, which the server has inside. Its charts are uPlot's, which Debian does not have; UPLOT=folder names
+# a copy of that package for a build without npm. If npm fails the build goes on, and the next one tries again.
+UPLOT ?= build/uplot/node_modules/uplot
+build/uplot/node_modules/uplot: src/console/package-lock.json | deps
+	@mkdir -p build/uplot && cp src/console/package*.json build/uplot
+	@cd build/uplot && npm ci --silent --prefer-offline --fetch-retries=0 --fetch-timeout=20000 --no-audit \
+	    --ignore-scripts || echo "warning: npm could not fetch uPlot: the web console will have no charts" >&2
+build/gen/console_files.c: tools/gen_console.py src/config/directives.json $(wildcard src/console/pages/*) \
+    $(UPLOT) | deps
+	@mkdir -p $(@D)
+	$(PY) tools/gen_console.py $(UPLOT) > $@.new && mv $@.new $@
 
 -include $(shell find build -name '*.d' 2>/dev/null)
 
