@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "console/files.h"
 #include "http/server.h"
 #include "shard/console.h"
 #include "shard/listen.h"
@@ -18,6 +19,12 @@
 #define DEAD_US    60000000 /* ... and will not by itself */
 #define SEPARATORS ", "
 #define PRIVATE    "X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n"
+
+/* The console loads nothing from elsewhere, stands in nobody's frame, and makes no markup of strings. */
+#define POLICY                                                                                               \
+    "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; "                     \
+    "img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; "                        \
+    "frame-ancestors 'none'; require-trusted-types-for 'script'\r\nReferrer-Policy: same-origin\r\n"
 
 struct web {
     struct http_server *server;
@@ -165,7 +172,17 @@ static void take_over(void *context, io_socket socket, char *body, size_t len)
 
 static void serve_file(struct telemetry *t, struct http_call *call)
 {
-    http_say(call, 404, PRIVATE, "There is no such page.");
+    const char *path = http_call_path(call);
+    const struct console_file *file = console_file_find((struct slice){path, strlen(path)});
+    if (!file) return http_say(call, 404, PRIVATE, "There is no such page.");
+    bool is_zipped = field_has(call, "accept-encoding", "gzip");
+    char fields[1024];
+    snprintf(fields, sizeof fields,
+             PRIVATE POLICY "Cache-Control: no-cache\r\nVary: Accept-Encoding\r\n"
+                            "ETag: %s\r\nContent-Type: %s\r\n%s",
+             file->etag, file->type, is_zipped ? "Content-Encoding: gzip\r\n" : "");
+    int status = field_has(call, "if-none-match", file->etag) ? 304 : 200;
+    http_respond(call, status, fields, is_zipped ? file->gzipped : file->plain);
 }
 
 /* ---- the port ---- */

@@ -1,0 +1,101 @@
+// The keys, a page of SCAN at a time: never all of them, and no search that goes on while nobody asks.
+import { callIn, change, info } from './api.js';
+import { ask, badge, button, bytes, empty, h, input, note, select, show, submits } from './dom.js';
+import { showKey } from './key.js';
+import { infoRows } from './resp.js';
+import { count, counted, escaped, unescaped } from './text.js';
+import { TYPES, formOf } from './values.js';
+
+export const standsStill = true;
+const PAGE = 50, LISTED_MAX = 500;
+const STEP_MAX = 2000, SEARCH_MS = 1500; // keys that one SCAN looks at; how long one search goes on
+
+export default function (page) {
+    const db = Math.max(0, parseInt(page.params.get('db')) || 0);
+    const match = input({ type: 'search', 'aria-label': 'Name, its beginning, or a pattern', placeholder: 'user: or *:cart:*', 'data-search': true, value: page.params.get('match') });
+    const type = select({ 'aria-label': 'Type', onchange: () => search() }, [['', 'any type'], ...Object.keys(TYPES)], page.params.get('type'));
+    const databases = select({ 'aria-label': 'Database', onchange() { location.hash = `#/browse?db=${databases.value}`; } }, [[db, `db ${db}`]], db);
+    const list = h('.body'), detail = h('section.card.detail');
+    let scan, chosen = null;
+
+    info().then((i) => {
+        const sizes = new Map([[0, 0], [db, 0], ...infoRows(i, 'db').map((row) => [row.id, row.keys])]);
+        databases.replaceChildren(...select({}, [...sizes].sort(([a], [b]) => a - b).map(([id, keys]) => [id, `db ${id} · ${count(keys)} keys`]), db).children);
+        databases.value = db;
+    }, () => {});
+
+    function choose(key, isAsked) {
+        chosen = key;
+        page.remember('key', key === null ? null : escaped(key));
+        const place = h('div', { tabindex: -1 });
+        detail.replaceChildren(key === null ? empty('Choose a key to read and edit it.') : place);
+        if (key !== null) {
+            showKey(page, place, db, key, (name) => {
+                if (name !== null) scan.found.set(name, scan.found.get(key));
+                scan.found.delete(key);
+                choose(name, true);
+            });
+        }
+        if (isAsked) {
+            show(list, render());
+            place.focus();
+        }
+    }
+
+    function render() {
+        const rows = [...scan.found].map(([key, name]) => h('li', h('button', { type: 'button', 'aria-current': key === chosen && 'true', onclick: () => choose(key, true) },
+            bytes(key), name && badge(name))));
+        return [rows.length ? h('ul.names', rows) : empty(scan.cursor === '0' ? 'No key matches.' : 'Nothing found so far.'),
+            h('.tools.pager', note(scan.cursor === '0' ? `${counted(scan.total, 'key')}: that is all.` : `${counted(scan.total, 'key')} among about ${count(scan.seen)} looked at.`),
+                scan.cursor !== '0' && button('More', () => more(), '.small'))];
+    }
+
+    // A text without *, ? or [ is a beginning, and the key of just that name comes first.
+    function begin() {
+        const text = unescaped(match.value), isPattern = /[*?[]/.test(text);
+        scan = { found: new Map(), cursor: null, total: 0, seen: 0, exact: text && !isPattern ? [text] : [], type: type.value,
+            words: ['MATCH', isPattern ? text : `${text.replaceAll('\\', '\\\\')}*`, ...(type.value ? ['TYPE', type.value] : [])] };
+    }
+
+    async function advance(s) {
+        const keys = [], until = performance.now() + SEARCH_MS;
+        for (let step = PAGE; s.cursor !== '0' && keys.length < PAGE && performance.now() < until && s === scan && !page.signal.aborted;) {
+            const [cursor, found] = await callIn(db, 'SCAN', s.cursor ?? 0, ...s.words, 'COUNT', step);
+            keys.push(...found);
+            s.cursor = cursor;
+            s.seen += step;
+            if (found.length < PAGE / 4) step = Math.min(STEP_MAX, step * 4);
+        }
+        const exact = s.exact.splice(0), names = [...exact, ...keys.sort()];
+        const types = await Promise.all(names.map((key) => callIn(db, 'TYPE', key).catch(() => '')));
+        names.forEach((key, i) => {
+            if (types[i] === 'none' || s.found.has(key) || (i < exact.length && (!types[i] || (s.type && s.type !== types[i])))) return;
+            s.found.set(key, types[i]);
+            s.total++;
+        });
+        for (const key of [...s.found.keys()].slice(0, -Math.max(LISTED_MAX, names.length))) s.found.delete(key);
+        return render();
+    }
+
+    function search() {
+        page.remember('match', match.value || null);
+        page.remember('type', type.value || null);
+        begin();
+        more();
+    }
+
+    const create = () => ask({ title: 'A new key', verb: 'Next', fields: [{ label: 'Name' }, { label: 'Type', value: 'string', choices: Object.keys(TYPES) }],
+        submit: (key, name) => void setTimeout(ask, 0, { title: `A new ${name}`, text: bytes(key), verb: 'Create', fields: formOf(TYPES[name]), async submit(...row) {
+            if (await callIn(db, 'TYPE', key) !== 'none') throw new Error('There is a key of this name.');
+            await change(db, ...TYPES[name].add(key, row));
+            scan.found.set(key, name);
+            choose(key, true);
+            return 'The key is made.';
+        } }) });
+
+    begin();
+    const more = page.fill(list, () => advance(scan), { once: true });
+    choose(page.params.has('key') ? unescaped(page.params.get('key')) : null);
+    page.tools.append(databases, button('New key', create, '.primary'));
+    return [h('section.card.list', h('form.tools', { role: 'search', onsubmit: submits(search) }, match, type), list), detail];
+}

@@ -1,0 +1,60 @@
+// What is wrong, if anything; then the figures that one looks at first.
+import { call, info } from './api.js';
+import { Recording, lines, percentile, rate } from './chart.js';
+import { attempt, badge, button, download, h, icon, route, tiles } from './dom.js';
+import { infoRows, toArray } from './resp.js';
+import { clock, count, counted, escaped, micros, perSecond, percent, readable, seconds, size, whole } from './text.js';
+
+const PLACES = [ // where to look on, by a finding's cause
+    [/key|memory|evict/, 'keys', 'See the keys'], [/command/, 'slow', 'See slow commands'], [/output|connection/, 'clients', 'See the clients'],
+    [/disk|archive/, 'storage', 'See log and archive'], [/peer|diverg|replica/, 'nodes', 'See the nodes'], [/cpu|overload/, 'shards', 'See the shards']];
+
+function link({ cause, about, subject, number }) {
+    if (about === 'key' && subject && subject.length < 120) return h('a', { href: route('browse', { db: number, key: escaped(subject) }) }, 'Open the key');
+    if (about === 'client') return h('a', { href: route('clients', { find: `id=${number}` }) }, 'Show the client');
+    const [, view, text] = PLACES.find(([causes]) => causes.test(cause)) ?? [];
+    return view && h('a', { href: route(view) }, text);
+}
+
+function finding(f) {
+    const name = f.cause.replaceAll('-', ' ').replace('cpu', 'CPU');
+    return h(`li.${f.until ? 'over' : f.severity}`,
+        h('.head', h('h3', name[0].toUpperCase() + name.slice(1)), f.until ? badge('over') : badge(f.severity, f.severity),
+            h('span.note', f.until ? `${clock(f.since)} to ${clock(f.until)}` : `since ${clock(f.since)}`)),
+        h('p', readable(f.summary)), h('p.advice', readable(f.advice), ' ', link(f)));
+}
+
+async function findings() {
+    const all = await call('DOCTOR', 'FINDINGS');
+    return [all.every((f) => f.until) && h('.well', icon('M5 13l5 5 9-11'), h('div', h('b', 'Nothing is wrong.'),
+        h('p.note', all.length ? 'What was in the last minutes is over:' : 'Keys, commands, clients, memory, disk, peers and clocks were looked at.'))),
+    all.length > 0 && h('ol.findings', all.map(finding))];
+}
+
+async function figures() {
+    const i = await info(), databases = infoRows(i, 'db'), total = (field) => databases.reduce((n, db) => n + Number(db[field]), 0);
+    const limit = Number(i.maxmemory);
+    return tiles([
+        ['Commands', perSecond(count)(i.instantaneous_ops_per_sec), `on ${counted(i.shards, 'shard')}`],
+        ['Memory', size(i.used_memory), limit ? `${percent(i.used_memory / limit)} of ${size(limit)}` : 'no limit is set'],
+        ['Keys', count(total('keys')), `${count(total('expires'))} will expire`],
+        ['Hit rate', percent(i.keyspace_hits / (Number(i.keyspace_hits) + Number(i.keyspace_misses))), 'since the start'],
+        ['Clients', whole(i.connected_clients), `${whole(i.blocked_clients)} blocked`],
+        ['Up for', seconds(i.uptime_in_seconds), i.loading === '1' ? `loading: ${i.loading_loaded_perc ?? 0} %` : `on ${i.io_backend}`]]);
+}
+
+export default function (page) {
+    const recording = new Recording(page, ['commands', 'errors', 'latency', 'used_memory', 'used_memory_rss', 'bytes_in', 'bytes_out',
+        'connected_clients', 'blocked_clients', 'keyspace_misses', 'expired_keys', 'evicted_keys']);
+    const chart = (...what) => lines(page, recording, ...what);
+    const report = attempt(async () => download('weft-report.txt', toArray(await call('DOCTOR', 'REPORT'))));
+    return [
+        page.card('Findings', findings, { tools: button('Download a report', report, '.small') }),
+        page.part(figures),
+        chart('Commands a second', count, { all: rate('commands'), errors: rate('errors') }),
+        chart('Running time', micros, { p99: (row) => percentile(row.latency, 0.99), median: (row) => percentile(row.latency, 0.5) }),
+        chart('Memory', size, { used: (row) => row.used_memory, resident: (row) => row.used_memory_rss }),
+        chart('Network, a second', size, { out: rate('bytes_out'), in: rate('bytes_in') }),
+        chart('Clients', count, { connected: (row) => row.connected_clients, blocked: (row) => row.blocked_clients }),
+        chart('Keys a second', count, { missed: rate('keyspace_misses'), expired: rate('expired_keys'), evicted: rate('evicted_keys') })];
+}
