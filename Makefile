@@ -41,7 +41,7 @@ UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_te
 # Those that also run with drawn limits (src/types/limits.h), which only the simulator's build has.
 LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_limits.h test/unit/*_test.c))
 
-.PHONY: FORCE trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
+.PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
     archive s3 deps-scan tls-scan
 .SECONDARY:
@@ -216,6 +216,10 @@ COUNT ?= 100
 coverage: deps-test
 	$(MAKE) MODE=coverage build/coverage/weft-sim build/coverage/weft-server build/coverage/weft-maelstrom unit
 	$(PY) test/coverage.py --seeds $(COUNT)
+#: doctor              how often DOCTOR is right: 1,050 simulated incidents and 1,000 healthy seeds, from SEED on
+doctor: build/weft-sim
+	build/weft-sim --doctor incident --seed $(SEED) --count 1050
+	build/weft-sim --doctor healthy --seed $(SEED) --count 1000
 #: hunt                simulates seeds from SEED=1 on for MINUTES=10
 hunt: build/weft-sim ; build/weft-sim --seed $(SEED) --hunt $(MINUTES) --jobs $(JOBS)
 

@@ -18,6 +18,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "sim/doctor/judge.h"
 #include "sim/hunt.h"
 
 static const char usage[] =
@@ -50,6 +51,7 @@ static const char usage[] =
     "  --mutant NAME     with this defect (builds with mutants only)\n"
     "  --follow KEY      prints each change of this key on each node, between the nodes' logs\n"
     "  --canary          judges one reply wrongly: a finding that has to be reported\n"
+    "  --doctor WHAT     judges DOCTOR: healthy, incident, or a cause such as hot-key; also with --count\n"
     "  --quiet           only verdict and hash\n";
 
 /* ---- options ---- */
@@ -86,6 +88,7 @@ enum option_key {
     OPTION_TELEMETRY,
     OPTION_SPANS,
     OPTION_PLOT,
+    OPTION_DOCTOR,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"minutes", 1, 0, OPTION_MINUTES},
@@ -118,6 +121,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"telemetry", 0, 0, OPTION_TELEMETRY},
                                              {"spans", 0, 0, OPTION_SPANS},
                                              {"plot", 1, 0, OPTION_PLOT},
+                                             {"doctor", 1, 0, OPTION_DOCTOR},
                                              {0}};
 
 _Noreturn static void refuse(const char *what, const char *value)
@@ -224,6 +228,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_FOLLOW: run->follow = optarg; break;
     case OPTION_CANARY: run->canary = true; break;
     case OPTION_PLOT: plan->plot = known_plot(optarg); break;
+    case OPTION_DOCTOR: hunt->doctor = optarg; break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
     case OPTION_SPANS: plan->has_spans = plan->has_telemetry = true; break;
@@ -261,6 +266,11 @@ int main(int argc, char **argv)
     }
     if (optind < argc) refuse("what is", argv[optind]);
     check_limits(&hunt.run.plan);
+    if (hunt.doctor) {
+        int status = judge_doctor(hunt.doctor, hunt.run.plan.seed, hunt.count, hunt.quiet);
+        if (status == 2) refuse("no such incident:", hunt.doctor);
+        return status;
+    }
     if (hunt.minutes > 0 || hunt.count > 0) return hunt_many(&hunt);
     return hunt.shrink ? hunt_shrink(&hunt) : hunt_one(&hunt);
 }

@@ -94,6 +94,7 @@ SUITES = [
     ('sim-tape', 300, 'test/sim/tape_replay.py --seeds 6 --first-seed 10', False),
     ('spin', 300, 'test/spin/run.py', False),
     ('metrics', 200, 'test/blackbox/metrics_test.py --server {server} --shards 2', False),
+    ('doctor', 300, 'test/blackbox/doctor_test.py --server {server} --shards 2', False),
     ('parity', 200, 'test/blackbox/parity_test.py --server {server}', False),
     ('server-commands-1', 300, 'test/blackbox/server_commands_test.py --server {server} --shards 1', False),
     ('server-commands-4', 300, 'test/blackbox/server_commands_test.py --server {server} --shards 4', False),

@@ -30,7 +30,7 @@ ALLOW = 'tools/tidy_allow.txt'
 OBJECTS = os.environ.get('WEFT_OBJECTS', 'build/release')
 
 LAYERS = ('base io resp config stamp types crdt store command acl script session http bucket log feed archive cluster '
-          'shard console telemetry server maelstrom').split()
+          'shard doctor console telemetry server maelstrom').split()
 GENERATED = ('command_handlers.h', 'metric_ids.h')
 PURE_HEADERS = set('''
     assert.h ctype.h errno.h float.h inttypes.h limits.h math.h stdalign.h stdarg.h stdatomic.h stdbool.h stddef.h

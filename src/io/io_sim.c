@@ -357,6 +357,15 @@ int64_t io_sim_turn_cost(struct io *io)
     return cost_us;
 }
 
+void io_sim_spend(struct io *io, int64_t ran_us, int64_t waited_us)
+{
+    struct sim_io *s = sim_of(io);
+    CHECK(ran_us >= 0 && waited_us >= 0);
+    s->looked_us += ran_us + waited_us;
+    s->usage.thread_user_us += ran_us;
+    s->usage.thread_waited_us += waited_us;
+}
+
 static void sim_wake(struct io *target)
 {
     sim_of(target)->woken = sim_of(target)->maybe_ready = true;
@@ -380,7 +389,7 @@ static void sim_entropy(struct io *io, void *buf, size_t len)
 
 static void sim_usage(struct io *io, struct io_usage *out)
 {
-    memset(out, 0, sizeof(*out));
+    *out = sim_of(io)->usage;
 }
 static void sim_stall(struct io *io, int64_t us) {}
 

@@ -49,18 +49,18 @@ void posix_entropy(void *buf, size_t len)
     }
 }
 
-static int64_t resident_bytes(void)
+/* Of a file of /proc; 0 where there is none. */
+static int64_t second_number(const char *path)
 {
     char text[128];
-    int fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return 0;
     ssize_t n = read(fd, text, sizeof(text) - 1);
     close(fd);
     if (n <= 0) return 0;
     text[n] = 0;
-    long long size = 0, resident = 0;
-    if (sscanf(text, "%lld %lld", &size, &resident) != 2) return 0;
-    return resident * sysconf(_SC_PAGESIZE);
+    long long first, second;
+    return sscanf(text, "%lld %lld", &first, &second) == 2 ? second : 0;
 }
 
 void posix_usage(struct io_usage *out)
@@ -71,7 +71,8 @@ void posix_usage(struct io_usage *out)
     out->user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
     out->system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;
     out->resident_peak_bytes = (int64_t)u.ru_maxrss * 1024;
-    out->resident_bytes = resident_bytes();
+    out->resident_bytes = second_number("/proc/self/statm") * sysconf(_SC_PAGESIZE);
+    out->thread_waited_us = second_number("/proc/thread-self/schedstat") / 1000;
     CHECK(getrusage(RUSAGE_THREAD, &u) == 0);
     out->thread_user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
     out->thread_system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;

@@ -134,6 +134,7 @@ struct sim_io {
     bool dead;             /* its node crashed: it waits to be destroyed */
     int64_t look_cost_us;  /* of each io_monotonic_us() */
     int64_t looked_us;     /* what they have cost in this turn */
+    struct io_usage usage; /* io_sim_spend() */
     int64_t deadline_us;   /* of the last io_wait(), until it has fired; set by deadline_set() alone */
     size_t deadline_place; /* in sim.deadlines; SIZE_MAX: in none */
     uint64_t id;           /* of all ios of the world, in order of creation */

@@ -15,11 +15,18 @@ static void end(struct log *log, struct log_file *file, int64_t result)
     then(log, result < 0 ? result : 0);
 }
 
-static void ask(struct log_file *file, log_then *then,
+static void tell_wait(struct log *log, const struct log_file *file, int64_t since_us)
+{
+    if (file == &log->segment)
+        atomic_store_explicit(&log->report.waits_since_us, since_us, memory_order_relaxed);
+}
+
+static void ask(struct log *log, struct log_file *file, log_then *then,
                 void (*step)(struct log *log, struct log_file *file, int64_t result))
 {
     CHECK(!file->step);
     file->step = step;
+    tell_wait(log, file, log->now_us);
     if (then) file->then = then;
 }
 
@@ -28,6 +35,7 @@ void log_file_done(struct log *log, struct log_file *file, int64_t result)
     void (*step)(struct log *, struct log_file *, int64_t) = file->step;
     CHECK(step);
     file->step = NULL;
+    tell_wait(log, file, 0);
     step(log, file, result);
 }
 
@@ -71,7 +79,7 @@ static void write_some(struct log *log, struct log_file *file)
         bytes += slices[count++].len;
     }
     file->writing = (unsigned)count;
-    ask(file, NULL, wrote);
+    ask(log, file, NULL, wrote);
     (file->stores && !chunk ? io_file_store : io_file_write)(file->file, slices, count, file->bytes, file);
 }
 
@@ -124,7 +132,7 @@ void log_file_begin(struct log *log, struct log_file *file, log_then *then)
     file->made_as.is_new = true;
     bool is_spare = !file->name.is_image && log_spare_take(log, &file->made_as);
     log_name_write(&file->made_as, log->folder, path);
-    ask(file, then, opened);
+    ask(log, file, then, opened);
     file->file =
         io_file_open(log->io, path, IO_FILE_WRITE | IO_FILE_CREATE | (is_spare ? 0 : IO_FILE_TRUNCATE), file);
 }
@@ -139,23 +147,21 @@ void log_file_open(struct log *log, struct log_file *file, int flags, log_then *
 {
     char path[LOG_PATH_MAX];
     log_name_write(&file->name, log->folder, path);
-    ask(file, then, reopened);
+    ask(log, file, then, reopened);
     file->file = io_file_open(log->io, path, flags, file);
 }
 
 void log_file_write_again(struct log *log, struct log_file *file, const void *bytes, uint64_t len,
                           log_then *then)
 {
-    (void)log;
     struct io_slice slice = {bytes, len};
-    ask(file, then, end);
+    ask(log, file, then, end);
     io_file_write(file->file, &slice, 1, file->bytes - len, file);
 }
 
 void log_file_sync(struct log *log, struct log_file *file, log_then *then)
 {
-    (void)log;
-    ask(file, then, end);
+    ask(log, file, then, end);
     io_file_sync(file->file, file);
 }
 
@@ -164,10 +170,9 @@ void log_file_write_zeros(struct log *log, struct log_file *file, uint64_t len, 
     static const uint8_t zeros[LOG_ZEROS_MAX / IO_FILE_SLICES_MAX];
     struct io_slice slices[IO_FILE_SLICES_MAX];
     int count = 0;
-    (void)log;
     for (uint64_t left = len; left; left -= slices[count++].len)
         slices[count] = (struct io_slice){zeros, left < sizeof zeros ? left : sizeof zeros};
-    ask(file, then, end);
+    ask(log, file, then, end);
     io_file_write(file->file, slices, count, file->bytes, file);
     file->bytes += len;
 }
@@ -180,8 +185,7 @@ static void closed(struct log *log, struct log_file *file, int64_t result)
 
 void log_file_close(struct log *log, struct log_file *file, log_then *then)
 {
-    (void)log;
-    ask(file, then, closed);
+    ask(log, file, then, closed);
     io_file_close(file->file, file);
 }
 
@@ -190,7 +194,7 @@ void log_file_rename(struct log *log, struct log_file *file, log_then *then)
     char from[LOG_PATH_MAX], to[LOG_PATH_MAX];
     log_name_write(&file->made_as, log->folder, from);
     log_name_write(&file->name, log->folder, to);
-    ask(file, then, end);
+    ask(log, file, then, end);
     io_file_rename(log->io, from, to, file);
 }
 
@@ -243,7 +247,7 @@ void log_clean_some(struct log *log)
             log_spare_keep(log, &name, entry->bytes))
             continue;
         log_name_write(&name, log->folder, path);
-        ask(&trash->file, went, removed);
+        ask(log, &trash->file, went, removed);
         io_file_unlink(log->io, path, &trash->file);
     }
 }

@@ -261,6 +261,7 @@ static void synced(struct log *log, int64_t result)
     forget_synced(log);
     log->unsynced_us = 0;
     atomic_fetch_add_explicit(&log->report.syncs, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&log->report.sync_us, (uint64_t)log->sync_us, memory_order_relaxed);
     log_set_synced(log, log->written);
     if (atomic_load_explicit(&log->gates, memory_order_relaxed) &&
         log->sync_us > atomic_load_explicit(&log->report.slowest_sync_us, memory_order_relaxed))

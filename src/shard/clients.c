@@ -474,6 +474,7 @@ static void send_output(struct shard *shard, struct session *s)
     if (UNLIKELY(s->way.open || s->way.held_us)) way_released(shard, s);
     if (!s->sending && reply_len(&s->out)) {
         s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
+        s->sending_since_us = shard->now_monotonic_us;
         s->bytes_out += s->sending_len;
         shard->stats.bytes_out += s->sending_len;
         shard->stats.writes++;

@@ -147,6 +147,7 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     if (LIKELY(stats->is_fast && !shard->time_alone)) {
         uint64_t memory_before = ctx->partition ? partition_memory(ctx->partition) : 0;
         command->handler(ctx);
+        NODE_RAN(shard, ctx);
         span->commands[span->count++] = command->id;
         bool is_big = moved_much(ctx, reply_start, memory_before);
         if (UNLIKELY(is_big || span->count >= span->look_at)) meter_look(shard, ctx, reply_start, is_big);

@@ -227,6 +227,7 @@ void meter_call_alone(struct shard *shard, struct command_context *ctx)
     size_t reply_start = reply_len(ctx->reply);
     meter_start(shard);
     ctx->command->handler(ctx);
+    NODE_RAN(shard, ctx);
     int64_t took_us = meter_stop(shard, &shard->command_stats[ctx->command->id]);
     uint64_t replied = reply_bytes(ctx, reply_start);
     uint32_t times = count_alone(shard);

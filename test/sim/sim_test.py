@@ -83,6 +83,10 @@ def main():
     status, text = run(options, '--seed', str(options.first_seed), '--count', str(max(3, options.count // 20)),
                        '--twice')
     count.check(status == 0 and 'determinism' not in text, 'two runs of a seed, one hash', text)
+    # A share, not each seed: so these are the same seeds for every commit. `make doctor` plays a thousand of each.
+    for what, seeds in ('incident', 84), ('healthy', 40):
+        status, text = run(options, '--doctor', what, '--seed', '1', '--count', str(seeds))
+        count.check(status == 0, 'DOCTOR in %d %s seeds' % (seeds, what), text)
     # Two processes have other addresses, too.
     for seed in range(options.first_seed, options.first_seed + 12):
         texts = [run(options, '--seed', str(seed), '--quiet')[1] for _ in range(2)]

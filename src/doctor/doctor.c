@@ -1,0 +1,131 @@
+/* Episodes, the table of rules, and the order of findings; see doctor.h. */
+#include "doctor/internal.h"
+
+/* ---- episodes ---- */
+
+static void add_second(struct episode *e, const int64_t second[DOCTOR_FIGURES], size_t index,
+                       enum doctor_severity severity)
+{
+    if (!e->count++) e->last = index;
+    e->first = index;
+    if (severity > e->severity) e->severity = severity;
+    for (int i = FIGURE_LENGTH_US; i < DOCTOR_FIGURES; i++) {
+        if (__builtin_add_overflow(e->sum[i], second[i], &e->sum[i])) e->sum[i] = INT64_MAX; /* of a limit */
+        if (second[i] > e->most[i]) e->most[i] = second[i];
+    }
+}
+
+static int64_t begin_us(const struct doctor_case *c, size_t second)
+{
+    return c->seconds[second][FIGURE_END_US] - c->seconds[second][FIGURE_LENGTH_US];
+}
+
+static bool counts(const struct doctor_case *c, const struct sign *sign, const struct episode *e)
+{
+    if (!e->count || MUTANT(one_second_is_enough)) return e->count;
+    return sign->counts ? sign->counts(c, e) : e->count >= sign->seconds;
+}
+
+bool doctor_find(const struct doctor_case *c, const struct sign *sign, struct episode *e,
+                 struct doctor_finding *f)
+{
+    int64_t lasts_us = sign->lasts_s * SECOND_US, gap_us = sign->gap_s ? sign->gap_s * SECOND_US : lasts_us;
+    *e = (struct episode){0};
+    for (size_t i = c->second_count; i-- > 0;) {
+        if (e->count && c->seconds[i][FIGURE_END_US] + gap_us < begin_us(c, e->first)) {
+            if (counts(c, sign, e)) break;
+            *e = (struct episode){0};
+        }
+        enum doctor_severity severity = sign->grade(c, i, sign->usual);
+        if (severity) add_second(e, c->seconds[i], i, severity);
+    }
+    if (!counts(c, sign, e)) return false;
+    int64_t end_us = c->seconds[e->last][FIGURE_END_US];
+    f->severity = e->severity;
+    f->since_us = begin_us(c, e->first);
+    f->until_us = end_us + lasts_us < c->seconds[c->second_count - 1][FIGURE_END_US] ? end_us : 0;
+    return true;
+}
+
+/* ---- findings ---- */
+
+static const struct {
+    const char *name;
+    doctor_rule *examine;
+} rules[DOCTOR_CAUSES] = {
+    [DOCTOR_DISK_FULL] = {"disk-full", doctor_disk_full},
+    [DOCTOR_DISK_FAILING] = {"disk-failing", doctor_disk_failing},
+    [DOCTOR_PAUSED] = {"paused", doctor_paused},
+    [DOCTOR_STARVED_CPU] = {"starved-cpu", doctor_starved_cpu},
+    [DOCTOR_SLOW_DISK] = {"slow-disk", doctor_slow_disk},
+    [DOCTOR_DIVERGENCE] = {"divergence", doctor_divergence},
+    [DOCTOR_CLOCK_JUMP] = {"clock-jump", doctor_clock_jump},
+    [DOCTOR_CLOCK_SKEW] = {"clock-skew", doctor_clock_skew},
+    [DOCTOR_UNREAD_OUTPUT] = {"unread-output", doctor_unread_output},
+    [DOCTOR_CONNECTION_STORM] = {"connection-storm", doctor_connection_storm},
+    [DOCTOR_CLIENT_LIMIT] = {"client-limit", doctor_client_limit},
+    [DOCTOR_BIG_KEY] = {"big-key", doctor_big_key},
+    [DOCTOR_MEMORY_LIMIT] = {"memory-limit", doctor_memory_limit},
+    [DOCTOR_SLOW_COMMAND] = {"slow-command", doctor_slow_command},
+    [DOCTOR_HOT_KEY] = {"hot-key", doctor_hot_key},
+    [DOCTOR_EVICTION_WAVE] = {"eviction-wave", doctor_eviction_wave},
+    [DOCTOR_EXPIRY_WAVE] = {"expiry-wave", doctor_expiry_wave},
+    [DOCTOR_PEER_LAG] = {"peer-lag", doctor_peer_lag},
+    [DOCTOR_MASTER_LINK] = {"master-link", doctor_master_link},
+    [DOCTOR_ARCHIVE_LAG] = {"archive-lag", doctor_archive_lag},
+    [DOCTOR_OVERLOAD] = {"overload", doctor_overload},
+};
+
+const char *doctor_cause_name(enum doctor_cause cause)
+{
+    CHECK(cause < DOCTOR_CAUSES);
+    return rules[cause].name;
+}
+
+const char *doctor_severity_name(enum doctor_severity severity)
+{
+    static const char *const names[] = {"fine", "notice", "warning", "critical"};
+    CHECK(severity < ARRAY_LEN(names));
+    return names[severity];
+}
+
+/* A cause is as severe as the worst that may come of it, while both go on. Effects stand behind their causes
+ * in the table, so one pass from its end reaches all of a chain, and of equals the cause comes first. */
+static void blame(struct doctor_finding *findings, size_t count)
+{
+    for (size_t i = count; i-- > 0;) {
+        struct doctor_finding *cause = &findings[i];
+        CHECK(!(cause->explains & ((2u << cause->cause) - 1)));
+        for (const struct doctor_finding *effect = cause + 1; effect < findings + count; effect++)
+            if (cause->explains >> effect->cause & 1 && !cause->until_us && !effect->until_us &&
+                effect->severity > cause->severity)
+                cause->severity = effect->severity;
+    }
+}
+
+static int rank(const struct doctor_finding *f)
+{
+    return (f->until_us ? 0 : DOCTOR_CRITICAL) + (int)f->severity;
+}
+
+size_t doctor_examine(const struct doctor_case *c, struct doctor_finding findings[DOCTOR_CAUSES])
+{
+    size_t count = 0;
+    CHECK(c->second_count <= DOCTOR_SECONDS_MAX);
+    for (enum doctor_cause cause = 0; cause < DOCTOR_CAUSES; cause++) {
+        struct doctor_finding *f = &findings[count];
+        *f = (struct doctor_finding){.cause = cause};
+        rules[cause].examine(c, f);
+        CHECK(!f->severity || (f->summary[0] && f->advice));
+        count += f->severity != DOCTOR_FINE;
+    }
+    if (!MUTANT(effect_before_cause)) blame(findings, count);
+    for (size_t i = 1; i < count; i++) { /* equals keep their order */
+        struct doctor_finding moved = findings[i];
+        size_t to = i;
+        for (; to > 0 && rank(&findings[to - 1]) < rank(&moved) + MUTANT(last_cause_first); to--)
+            findings[to] = findings[to - 1];
+        findings[to] = moved;
+    }
+    return count;
+}

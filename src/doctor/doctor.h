@@ -1,0 +1,206 @@
+/* doctor: what is wrong with a node, since when, and what to do about it.
+ *
+ *   case: the last 15 minutes by the second, keys, ──rules──▶ findings ──▶ the worst first, and a cause
+ *         slow commands, clients, peers                                    before what it has caused
+ *
+ * Pure: it reads no clock and takes no memory, and one case always has the same findings. Who gathers the
+ * case: telemetry/doctor_commands.c. The rules in words: docs/doctor.md. Cost: about 0.2 ms for 900 seconds.
+ * Tests: test/unit/doctor_test.c, test/blackbox/doctor_test.py; its judge is the simulator, sim/doctor/. */
+#ifndef WEFT_DOCTOR_DOCTOR_H
+#define WEFT_DOCTOR_DOCTOR_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/slice.h"
+
+/* ---- the case. Times are monotonic ---- */
+
+/* Of one second: a counter's increase, or a gauge at its end. What does not apply is 0. */
+enum doctor_figure {
+    FIGURE_END_US,
+    FIGURE_LENGTH_US,     /* a process that stands still has a long one */
+    FIGURE_CLOCK_STEP_US, /* by so much more the wall clock has moved */
+    FIGURE_SHARDS,
+    FIGURE_COMMANDS,
+    FIGURE_BUSY_US,
+    FIGURE_BUSIEST_US,
+    FIGURE_CPU_WAIT_US,
+    FIGURE_SLOW_US, /* in commands of DOCTOR_SLOW_US or more */
+    FIGURE_CONNECTIONS,
+    FIGURE_REJECTED,
+    FIGURE_CLIENTS,
+    FIGURE_MAXCLIENTS,
+    FIGURE_OUTPUT_CLOSED,
+    FIGURE_CLIENTS_EVICTED,
+    FIGURE_USED_BYTES,
+    FIGURE_DATA_BYTES,
+    FIGURE_MAXMEMORY,
+    FIGURE_OOM_ERRORS,
+    FIGURE_KEYS,
+    FIGURE_EXPIRED,
+    FIGURE_EVICTED,
+    FIGURE_HITS,
+    FIGURE_MISSES,
+    FIGURE_LOG_ERROR, /* errno */
+    FIGURE_IMAGE_FAILED,
+    FIGURE_IMAGE_BYTES,
+    FIGURE_LOG_LATE,
+    FIGURE_SYNCS,
+    FIGURE_SYNC_US,
+    FIGURE_DISK_WAIT_US,
+    FIGURE_DISK_FREE_BYTES, /* -1: the node keeps nothing */
+    FIGURE_ARCHIVE_LAG_US,
+    FIGURE_ARCHIVE_LAG_BYTES,
+    FIGURE_ARCHIVE_FAILURES,
+    FIGURE_LINKS_DOWN,
+    FIGURE_PEER_LAG_MS,
+    FIGURE_SKEW_MS,
+    FIGURE_DIFFERING,
+    FIGURE_REFUSED_CHANGES,
+    FIGURE_FOLLOWS,
+    DOCTOR_FIGURES
+};
+
+#define DOCTOR_SECONDS_MAX 900
+#define DOCTOR_SLOW_US     10000
+#define DOCTOR_NAME_MAX    120
+
+/* Of a key, or a client's address. */
+struct doctor_name {
+    uint64_t number; /* the database; the client's id */
+    uint32_t len;    /* of what is kept */
+    bool is_cut;
+    bool is_hidden; /* it tells keys apart, but appears in no finding */
+    char bytes[DOCTOR_NAME_MAX];
+};
+
+enum doctor_measure { DOCTOR_CALLS, DOCTOR_CPU_NS, DOCTOR_BYTES, DOCTOR_MEASURES };
+
+/* For each measure, the key that had most of it. */
+struct doctor_period {
+    int64_t since_us, until_us;
+    uint64_t totals[DOCTOR_MEASURES];
+    struct doctor_hot_key {
+        struct doctor_name name;
+        uint64_t sums[DOCTOR_MEASURES];
+    } keys[DOCTOR_MEASURES];
+};
+
+struct doctor_big_key {
+    struct doctor_name name;
+    const char *type;
+    uint64_t bytes, elements;
+    int64_t since_us;
+};
+
+struct doctor_slow_command {
+    const char *command; /* one pointer for each */
+    bool has_key;
+    struct doctor_name key;
+    uint64_t client_id;
+    int64_t ended_us, took_us;
+};
+
+/* Those that have not taken their replies for a while. */
+struct doctor_readers {
+    uint64_t count, bytes;
+    struct doctor_name worst;
+    uint64_t worst_bytes;
+    int64_t since_us;
+    bool worst_listens;
+};
+#define DOCTOR_UNREAD_US    3000000
+#define DOCTOR_UNREAD_BYTES 65536
+
+struct doctor_case {
+    int64_t now_us;
+    const int64_t (*seconds)[DOCTOR_FIGURES]; /* the oldest first */
+    size_t second_count;
+    const struct doctor_period *periods; /* the newest first */
+    size_t period_count;
+    const struct doctor_big_key *big_keys; /* these two in no order */
+    size_t big_key_count;
+    const struct doctor_slow_command *slow;
+    size_t slow_count;
+    struct doctor_readers readers;
+
+    /* How the node is now. */
+    int64_t machine_bytes;
+    bool evicts, logs, syncs_always;
+    bool script_is_busy;
+    int64_t busy_threshold_us;
+    int64_t paused_until_us;
+    bool master_is_away;
+    int64_t master_away_since_us;
+    enum { DOCTOR_NO_ARCHIVE, DOCTOR_ARCHIVE_SHIPS, DOCTOR_ARCHIVE_FENCED, DOCTOR_ARCHIVE_FAILED } archive;
+    int64_t archive_interval_us;
+    unsigned late_node, skewed_node; /* the worst of a cluster; 0: none is */
+    int64_t skew_max_ms;             /* that is allowed */
+};
+
+/* ---- findings ---- */
+
+/* Of two that are equally severe the earlier one comes first. */
+enum doctor_cause {
+    DOCTOR_DISK_FULL,
+    DOCTOR_DISK_FAILING,
+    DOCTOR_PAUSED,
+    DOCTOR_STARVED_CPU,
+    DOCTOR_SLOW_DISK,
+    DOCTOR_DIVERGENCE,
+    DOCTOR_CLOCK_JUMP,
+    DOCTOR_CLOCK_SKEW,
+    DOCTOR_UNREAD_OUTPUT,
+    DOCTOR_CONNECTION_STORM,
+    DOCTOR_CLIENT_LIMIT,
+    DOCTOR_BIG_KEY,
+    DOCTOR_MEMORY_LIMIT,
+    DOCTOR_SLOW_COMMAND,
+    DOCTOR_HOT_KEY,
+    DOCTOR_EVICTION_WAVE,
+    DOCTOR_EXPIRY_WAVE,
+    DOCTOR_PEER_LAG,
+    DOCTOR_MASTER_LINK,
+    DOCTOR_ARCHIVE_LAG,
+    DOCTOR_OVERLOAD,
+    DOCTOR_CAUSES
+};
+
+enum doctor_severity {
+    DOCTOR_FINE,
+    DOCTOR_NOTICE,  /* it does no harm yet */
+    DOCTOR_WARNING, /* clients wait, or data is at risk */
+    DOCTOR_CRITICAL /* clients are refused, or data is not kept */
+};
+
+enum doctor_about { ABOUT_NODE, ABOUT_KEY, ABOUT_COMMAND, ABOUT_CLIENT, ABOUT_PEER };
+
+#define DOCTOR_SUMMARY_MAX 1024
+
+struct doctor_finding {
+    enum doctor_cause cause;
+    enum doctor_severity severity;
+    int64_t since_us, until_us; /* until 0: it goes on, or has just happened */
+    uint32_t explains;          /* causes, a bit each, that may come of this one */
+    enum doctor_about about;
+    struct doctor_name subject;       /* empty if it is hidden; of a peer only the number */
+    char summary[DOCTOR_SUMMARY_MAX]; /* printable ASCII */
+    const char *advice;               /* a constant */
+};
+
+/* At most one finding for each cause: those that go on before those that are over. Returns how many. */
+size_t doctor_examine(const struct doctor_case *c, struct doctor_finding findings[DOCTOR_CAUSES]);
+
+const char *doctor_cause_name(enum doctor_cause cause); /* "hot-key" */
+const char *doctor_severity_name(enum doctor_severity severity);
+/* `whole_len`: of the name that `bytes` is the beginning of. */
+struct doctor_name doctor_name(uint64_t number, struct slice bytes, size_t whole_len);
+
+/* A figure in words, returned by value so that it can stand among the arguments of a printf. */
+struct doctor_words {
+    char text[32];
+};
+struct doctor_words doctor_time(int64_t us); /* "12 ms", "3.5 s", "4 min" */
+
+#endif

@@ -1,0 +1,274 @@
+/* Rules about clients, memory, and the amount of work. */
+#include "doctor/internal.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define NEARLY            0.9 /* of a limit */
+#define STORM_RATE        200 /* connections a second, */
+#define STORM_TIMES       5   /* if that is so many times the usual; */
+#define STORM_ALWAYS_RATE 5000
+#define STORM_CONNECTIONS 1000 /* in all */
+#define FIRST_SECONDS     3    /* of a node, in which its clients have not come yet */
+#define WAVE_ONE_IN       200  /* keys, each second; */
+#define WAVE_PART         10   /* in all a tenth of them, */
+#define WAVE_KEYS         1000 /* and at least so many */
+#define WAVE_LASTS_S      30
+
+/* ---- clients ---- */
+
+static enum doctor_severity grade_closed(const struct doctor_case *c, size_t i, int64_t usual)
+{
+    const int64_t *s = c->seconds[i];
+    return s[FIGURE_OUTPUT_CLOSED] || s[FIGURE_CLIENTS_EVICTED] ? DOCTOR_WARNING : DOCTOR_FINE;
+}
+
+void doctor_unread_output(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const struct doctor_readers *r = &c->readers;
+    struct episode e;
+    if (!r->count) {
+        if (!doctor_find(c, &(struct sign){.grade = grade_closed, .lasts_s = 60}, &e, f)) return;
+        int64_t closed = e.sum[FIGURE_OUTPUT_CLOSED] + e.sum[FIGURE_CLIENTS_EVICTED];
+        f->explains = CAUSE(EVICTION_WAVE);
+        doctor_say(f, "The node has closed %s client%s whose buffers had grown beyond %s.", COUNT(closed),
+                   doctor_plural(closed),
+                   e.sum[FIGURE_OUTPUT_CLOSED] ? "client-output-buffer-limit" : "maxmemory-clients");
+        f->advice =
+            "A subscriber may be slower than its publishers, or a reply too large. TOP CLIENTS BY BUFFER "
+            "shows who is next.";
+        return;
+    }
+    int64_t used = c->second_count ? c->seconds[c->second_count - 1][FIGURE_USED_BYTES] : 0;
+    f->severity = DOCTOR_WARNING;
+    f->since_us = r->since_us;
+    if ((int64_t)r->bytes > used / 20) f->explains = CAUSE(MEMORY_LIMIT) | CAUSE(EVICTION_WAVE);
+    doctor_set_subject(f, ABOUT_CLIENT, &r->worst);
+    doctor_say(f, "Client %" PRIu64 " at ", r->worst.number);
+    doctor_say_name(f, &r->worst);
+    doctor_say(f, " does not read: %s of %s wait for it, some for %s", SIZE(r->worst_bytes),
+               r->worst_listens ? "messages" : "replies", TIME(c->now_us - r->since_us));
+    if (r->count > 1) doctor_say(f, "; %s such clients take %s", COUNT(r->count), SIZE(r->bytes));
+    doctor_say(f, ".");
+    f->advice = "See whether that program hangs, or its network is slow. CLIENT KILL ID frees the memory; "
+                "client-output-buffer-limit does so by itself.";
+}
+
+static int compare_numbers(const void *a, const void *b)
+{
+    return (*(const int64_t *)a > *(const int64_t *)b) - (*(const int64_t *)a < *(const int64_t *)b);
+}
+
+/* What a quarter of all seconds stay below: a storm that has taken most of them has become the usual. */
+static int64_t usual_connections(const struct doctor_case *c)
+{
+    int64_t rates[DOCTOR_SECONDS_MAX];
+    if (!c->second_count || MUTANT(churn_is_storm)) return 0;
+    for (size_t i = 0; i < c->second_count; i++) rates[i] = doctor_rate(c->seconds[i], FIGURE_CONNECTIONS);
+    qsort(rates, c->second_count, sizeof *rates, compare_numbers);
+    size_t at = c->second_count / 4 > FIRST_SECONDS ? c->second_count / 4 : FIRST_SECONDS;
+    return rates[at < c->second_count ? at : c->second_count - 1];
+}
+
+static enum doctor_severity grade_storm(const struct doctor_case *c, size_t i, int64_t usual)
+{
+    int64_t rate =
+        doctor_rate(c->seconds[i], FIGURE_CONNECTIONS) + doctor_rate(c->seconds[i], FIGURE_REJECTED);
+    bool storms = rate >= STORM_ALWAYS_RATE || (rate >= STORM_RATE && rate >= STORM_TIMES * usual);
+    return storms ? DOCTOR_WARNING : DOCTOR_FINE;
+}
+
+static bool storm_counts(const struct doctor_case *c, const struct episode *e)
+{
+    return e->sum[FIGURE_CONNECTIONS] + e->sum[FIGURE_REJECTED] >= STORM_CONNECTIONS;
+}
+
+void doctor_connection_storm(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const struct sign sign = {grade_storm, usual_connections(c), storm_counts, .lasts_s = 10};
+    struct episode e;
+    if (!doctor_find(c, &sign, &e, f)) return;
+    f->explains = CAUSE(CLIENT_LIMIT) | CAUSE(OVERLOAD);
+    doctor_say(f,
+               "%s clients have connected in %s, where %s a second are usual; up to %s were there at once.",
+               COUNT(e.sum[FIGURE_CONNECTIONS] + e.sum[FIGURE_REJECTED]), TIME(e.sum[FIGURE_LENGTH_US]),
+               COUNT(sign.usual), COUNT(e.most[FIGURE_CLIENTS]));
+    f->advice =
+        "Some application connects for each request, or tries again without a pause: give it a pool and "
+        "a back-off. CLIENT LIST shows their addresses.";
+}
+
+static enum doctor_severity grade_clients(const struct doctor_case *c, size_t i, int64_t usual)
+{
+    const int64_t *s = c->seconds[i];
+    if (s[FIGURE_REJECTED]) return DOCTOR_CRITICAL;
+    bool is_near = s[FIGURE_MAXCLIENTS] && (double)s[FIGURE_CLIENTS] >= NEARLY * (double)s[FIGURE_MAXCLIENTS];
+    return is_near ? DOCTOR_WARNING : DOCTOR_FINE;
+}
+
+void doctor_client_limit(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!doctor_find(c, &(struct sign){.grade = grade_clients, .lasts_s = 10}, &e, f)) return;
+    int64_t rejected = e.sum[FIGURE_REJECTED];
+    if (rejected)
+        doctor_say(f, "The node has refused %s connection%s. ", COUNT(rejected), doctor_plural(rejected));
+    doctor_say(f, "Up to %s clients were connected, and maxclients is %s.", COUNT(e.most[FIGURE_CLIENTS]),
+               COUNT(e.most[FIGURE_MAXCLIENTS]));
+    f->advice =
+        e.most[FIGURE_CLIENTS] < e.most[FIGURE_MAXCLIENTS] / 2
+            ? "Either many came at once, or protected-mode has refused clients of other machines, as no "
+              "password is set."
+            : "TOP CLIENTS BY IDLE shows connections that somebody has forgotten, and `timeout` closes "
+              "such. Otherwise raise maxclients.";
+}
+
+void doctor_paused(const struct doctor_case *c, struct doctor_finding *f)
+{
+    if (c->paused_until_us <= c->now_us) return;
+    f->severity = DOCTOR_CRITICAL;
+    f->since_us = c->now_us; /* nobody has noted when it began */
+    doctor_say(f, "CLIENT PAUSE holds clients back for another %s.", TIME(c->paused_until_us - c->now_us));
+    f->advice = "CLIENT UNPAUSE ends it, unless somebody is in the middle of a failover.";
+}
+
+/* ---- memory ---- */
+
+/* That is no matter of course to reach: a cache is meant to be full. */
+static int64_t hard_limit(const struct doctor_case *c, const int64_t second[DOCTOR_FIGURES])
+{
+    int64_t limit = second[FIGURE_MAXMEMORY];
+    bool is_hard = limit && (!c->evicts || MUTANT(full_cache_is_ill));
+    return is_hard && (!c->machine_bytes || limit < c->machine_bytes) ? limit : c->machine_bytes;
+}
+
+static enum doctor_severity grade_memory(const struct doctor_case *c, size_t i, int64_t usual)
+{
+    const int64_t *s = c->seconds[i];
+    if (s[FIGURE_OOM_ERRORS] && !MUTANT(refusals_unseen)) return DOCTOR_CRITICAL;
+    int64_t limit = hard_limit(c, s);
+    return limit && (double)s[FIGURE_USED_BYTES] >= NEARLY * (double)limit ? DOCTOR_WARNING : DOCTOR_FINE;
+}
+
+void doctor_memory_limit(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!doctor_find(c, &(struct sign){.grade = grade_memory, .lasts_s = 5}, &e, f)) return;
+    int64_t refused = e.sum[FIGURE_OOM_ERRORS], limit = e.most[FIGURE_MAXMEMORY];
+    bool is_machine = !limit || (!refused && hard_limit(c, e.most) != limit);
+    f->explains = CAUSE(EVICTION_WAVE);
+    if (refused)
+        doctor_say(f, "The node has refused %s write%s with OOM. ", COUNT(refused), doctor_plural(refused));
+    doctor_say(f, "Memory in use has reached %s, and %s %s.", SIZE(e.most[FIGURE_USED_BYTES]),
+               is_machine ? "the machine or container has" : "maxmemory is",
+               SIZE(is_machine ? c->machine_bytes : limit));
+    if (is_machine)
+        f->advice =
+            "Set maxmemory below that, before the system ends the process. TOP PREFIXES shows what takes it.";
+    else if (c->evicts)
+        f->advice =
+            "Nothing is left that maxmemory-policy may evict: give keys deadlines, choose allkeys-lru, or "
+            "raise maxmemory. TOP PREFIXES shows what takes it.";
+    else
+        f->advice = "Raise maxmemory, delete keys, or, if this is a cache, set maxmemory-policy allkeys-lru. "
+                    "TOP PREFIXES shows what takes it.";
+}
+
+static int64_t keys_before(const struct doctor_case *c, size_t i)
+{
+    int64_t before = c->seconds[i ? i - 1 : 0][FIGURE_KEYS];
+    return before ? before : c->seconds[i][FIGURE_KEYS]; /* they have just been loaded */
+}
+
+static bool is_wave(const struct doctor_case *c, const struct episode *e, enum doctor_figure gone)
+{
+    return e->sum[gone] >= WAVE_KEYS && e->sum[gone] >= keys_before(c, e->first) / WAVE_PART;
+}
+
+static void say_wave(const struct doctor_case *c, const struct episode *e, enum doctor_figure gone,
+                     struct doctor_finding *f)
+{
+    int64_t reads = e->sum[FIGURE_HITS] + e->sum[FIGURE_MISSES];
+    doctor_say(f, "%s keys %s in %s; there were %s before, and %s after", COUNT(e->sum[gone]),
+               gone == FIGURE_EVICTED ? "were evicted" : "have expired", TIME(e->sum[FIGURE_LENGTH_US]),
+               COUNT(keys_before(c, e->first)), COUNT(c->seconds[e->last][FIGURE_KEYS]));
+    if (reads)
+        doctor_say(f, "; %d %% of the reads missed",
+                   doctor_percent((double)e->sum[FIGURE_MISSES], (double)reads));
+    doctor_say(f, ".");
+    f->explains = CAUSE(OVERLOAD);
+}
+
+static enum doctor_severity grade_evictions(const struct doctor_case *c, size_t i, int64_t usual)
+{
+    return doctor_rate(c->seconds[i], FIGURE_EVICTED) > keys_before(c, i) / WAVE_ONE_IN ? DOCTOR_WARNING
+                                                                                        : DOCTOR_FINE;
+}
+
+static bool evictions_count(const struct doctor_case *c, const struct episode *e)
+{
+    return is_wave(c, e, FIGURE_EVICTED);
+}
+
+void doctor_eviction_wave(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const struct sign sign = {
+        .grade = grade_evictions, .counts = evictions_count, .lasts_s = WAVE_LASTS_S, .gap_s = 2};
+    struct episode e;
+    if (!doctor_find(c, &sign, &e, f)) return;
+    say_wave(c, &e, FIGURE_EVICTED, f);
+    f->advice =
+        "More is written than maxmemory holds. TOP PREFIXES shows what has grown, TOP CLIENTS who writes; "
+        "slow that down, or raise maxmemory.";
+}
+
+/* Keys that live briefly expire as fast as they come; in a wave there are fewer afterwards. */
+static enum doctor_severity grade_expiries(const struct doctor_case *c, size_t i, int64_t usual)
+{
+    const int64_t *s = c->seconds[i];
+    int64_t before = keys_before(c, i);
+    bool shrinks = before - s[FIGURE_KEYS] >= s[FIGURE_EXPIRED] / 2 || MUTANT(steady_expiry_is_wave);
+    return shrinks && doctor_rate(s, FIGURE_EXPIRED) > before / WAVE_ONE_IN ? DOCTOR_WARNING : DOCTOR_FINE;
+}
+
+static bool expiries_count(const struct doctor_case *c, const struct episode *e)
+{
+    int64_t lost = keys_before(c, e->first) - c->seconds[e->last][FIGURE_KEYS];
+    return is_wave(c, e, FIGURE_EXPIRED) &&
+           (lost >= e->sum[FIGURE_EXPIRED] / 2 || MUTANT(steady_expiry_is_wave));
+}
+
+void doctor_expiry_wave(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const struct sign sign = {
+        .grade = grade_expiries, .counts = expiries_count, .lasts_s = WAVE_LASTS_S, .gap_s = 2};
+    struct episode e;
+    if (!doctor_find(c, &sign, &e, f)) return;
+    say_wave(c, &e, FIGURE_EXPIRED, f);
+    f->advice =
+        "What fills this cache gets all those misses at once. Add a random part to the time that keys live.";
+}
+
+/* ---- work ---- */
+
+static enum doctor_severity grade_busy(const struct doctor_case *c, size_t i, int64_t usual)
+{
+    return (double)doctor_rate(c->seconds[i], FIGURE_BUSIEST_US) >= NEARLY * SECOND_US ? DOCTOR_WARNING
+                                                                                       : DOCTOR_FINE;
+}
+
+void doctor_overload(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!doctor_find(c, &(struct sign){.grade = grade_busy, .seconds = 5, .lasts_s = 3}, &e, f)) return;
+    int64_t shards = e.most[FIGURE_SHARDS];
+    double length_us = (double)e.sum[FIGURE_LENGTH_US];
+    int mean = doctor_percent((double)e.sum[FIGURE_BUSY_US], length_us * (double)shards);
+    doctor_say(f, "A shard has been busy all the time, at %s commands a second on the node",
+               COUNT(doctor_rate(e.sum, FIGURE_COMMANDS)));
+    if (shards > 1) doctor_say(f, "; the mean of all %s is %d %%", COUNT(shards), mean < 100 ? mean : 100);
+    doctor_say(f, ".");
+    f->advice =
+        mean < 70 ? "One connection is served by one shard: TOP CLIENTS shows the heavy one; give it several."
+                  : "If CPUs are free, CONFIG SET shards to more. Pipelines make each command cheaper.";
+}

@@ -1,0 +1,376 @@
+/* What DOCTOR looks at; see doctor_case.h. */
+#include "telemetry/doctor_case.h"
+
+#include <stdlib.h>
+
+#include "archive/archive.h"
+#include "base/moment.h"
+#include "cluster/cluster.h"
+#include "shard/census.h"
+#include "shard/hotkeys.h"
+#include "shard/internal.h"
+#include "shard/replica.h"
+#include "telemetry/recorder.h"
+#include "telemetry/telemetry.h"
+
+#define SECOND_US INT64_C(1000000)
+#define SLOW_MAX  128 /* of a shard, the newest */
+#define SLOW_BIN  15  /* the first of the recorder's that has only slow commands */
+_Static_assert(METRIC_BIN_TOP_NS(SLOW_BIN - 1) >= DOCTOR_SLOW_US * 1000, "");
+_Static_assert(RECORDER_SECONDS_MAX <= DOCTOR_SECONDS_MAX, "");
+
+/* Hot keys are looked at in periods that begin so many seconds ago. The first reaches up to now. */
+static const int64_t period_ages_s[] = {5, 15, 30, 55, 120, 240, 480, 900};
+#define PERIODS ARRAY_LEN(period_ages_s)
+
+/* ---- a shard's part ---- */
+
+struct part {
+    struct hotkeys_list periods[PERIODS];
+    size_t big_count, slow_count;
+    struct doctor_big_key big[CENSUS_KEYS];
+    struct doctor_slow_command slow[SLOW_MAX];
+    struct doctor_readers readers;
+    struct replica_report replica;
+    struct command_sums commands[COMMAND_COUNT_MAX];
+};
+
+static struct doctor_name name_of(const struct tally_item *item)
+{
+    return doctor_name(item->db, tally_name(item), item->name_len);
+}
+
+static void copy_keys(const struct shard *shard, int64_t now_us, struct part *part)
+{
+    const int64_t slice_us = 5 * SECOND_US;
+    int64_t to_us = INT64_MAX;
+    for (size_t i = 0; i < PERIODS && to_us > shard->node->started_monotonic_us; i++) {
+        int64_t from_us = (now_us - period_ages_s[i] * SECOND_US) / slice_us * slice_us;
+        hotkeys_between(shard, from_us, to_us, &part->periods[i]);
+        to_us = from_us;
+    }
+    const struct census_key *keys = census_biggest(shard, &part->big_count);
+    for (size_t i = 0; i < part->big_count; i++) {
+        const uint64_t *sums = keys[i].item.sums;
+        part->big[i] =
+            (struct doctor_big_key){name_of(&keys[i].item), command_type_name((enum item_type)sums[BIG_TYPE]),
+                                    sums[BIG_BYTES], sums[BIG_ELEMENTS], keys[i].since_us};
+    }
+}
+
+static void copy_slow(const struct shard *shard, struct part *part)
+{
+    size_t count = 0;
+    for (const struct slowlog_entry *e = shard->logs[SLOWLOG_SLOW].oldest; e; e = e->newer) {
+        if (e->amount < DOCTOR_SLOW_US) continue;
+        part->slow[count++ % SLOW_MAX] =
+            (struct doctor_slow_command){.command = e->command->full_name,
+                                         .has_key = e->key.len > 0,
+                                         .key = doctor_name(e->db, e->key, e->key.len),
+                                         .client_id = e->client_id,
+                                         .ended_us = e->way.ran_us,
+                                         .took_us = e->amount};
+    }
+    part->slow_count = count < SLOW_MAX ? count : SLOW_MAX;
+}
+
+static void add_readers(struct doctor_readers *into, const struct doctor_readers *from)
+{
+    uint64_t count = into->count + from->count, bytes = into->bytes + from->bytes;
+    if (from->worst_bytes > into->worst_bytes) *into = *from;
+    into->count = count;
+    into->bytes = bytes;
+}
+
+static void find_readers(const struct shard *shard, struct doctor_readers *readers)
+{
+    for (const struct session *s = shard->sessions; s; s = s->all_next) {
+        if (!s->sending || s->flags & (SESSION_FOLLOWER | SESSION_CLOSING | SESSION_MUTE)) continue;
+        uint64_t bytes = session_output_bytes(s);
+        bool is_late = shard->now_monotonic_us - s->sending_since_us >= DOCTOR_UNREAD_US;
+        if (bytes < DOCTOR_UNREAD_BYTES || (!is_late && !MUTANT(any_output_is_unread))) continue;
+        struct slice address = {s->address, strlen(s->address)};
+        add_readers(readers,
+                    &(struct doctor_readers){1, bytes, doctor_name(s->id, address, address.len), bytes,
+                                             s->sending_since_us, s->flags & SESSION_LISTENS});
+    }
+}
+
+static void write_part(struct shard *shard, void *argument, struct scatter_part *out)
+{
+    if (!reply_room(&out->bytes, sizeof(struct part))) return;
+    struct part *part = memset(out->bytes.begin, 0, sizeof *part);
+    out->bytes.at += sizeof *part;
+    copy_keys(shard, *(const int64_t *)argument, part);
+    copy_slow(shard, part);
+    find_readers(shard, &part->readers);
+    if (shard->replica) replica_report(shard, &part->replica);
+    for (uint16_t id = 0; id < command_count(); id++) {
+        const struct command_stats *stats = &shard->command_stats[id];
+        part->commands[id] = (struct command_sums){stats->calls, stats->failed + stats->rejected, stats->ns};
+    }
+}
+
+/* ---- all together ---- */
+
+static const uint16_t sources[DOCTOR_FIGURES] = {
+    [FIGURE_END_US] = RECORDER_MONOTONIC_US,
+    [FIGURE_LENGTH_US] = RECORDER_LENGTH_US,
+    [FIGURE_CLOCK_STEP_US] = RECORDER_TIME_US, /* read_seconds() makes these two */
+    [FIGURE_SLOW_US] = RECORDER_TIME_US,
+    [FIGURE_SHARDS] = METRIC_SHARDS,
+    [FIGURE_COMMANDS] = METRIC_COMMANDS,
+    [FIGURE_BUSY_US] = METRIC_BUSY_US,
+    [FIGURE_BUSIEST_US] = RECORDER_BUSIEST_US,
+    [FIGURE_CPU_WAIT_US] = METRIC_CPU_WAIT_US,
+    [FIGURE_CONNECTIONS] = METRIC_CONNECTIONS,
+    [FIGURE_REJECTED] = METRIC_REJECTED_CONNECTIONS,
+    [FIGURE_CLIENTS] = METRIC_CONNECTED_CLIENTS,
+    [FIGURE_MAXCLIENTS] = METRIC_MAXCLIENTS,
+    [FIGURE_OUTPUT_CLOSED] = METRIC_OUTPUT_LIMIT_CLOSED,
+    [FIGURE_CLIENTS_EVICTED] = METRIC_EVICTED_CLIENTS,
+    [FIGURE_USED_BYTES] = METRIC_USED_MEMORY,
+    [FIGURE_DATA_BYTES] = METRIC_DATA_BYTES,
+    [FIGURE_MAXMEMORY] = METRIC_MAXMEMORY,
+    [FIGURE_OOM_ERRORS] = METRIC_OOM_ERRORS,
+    [FIGURE_KEYS] = METRIC_KEYS,
+    [FIGURE_EXPIRED] = METRIC_EXPIRED_KEYS,
+    [FIGURE_EVICTED] = METRIC_EVICTED_KEYS,
+    [FIGURE_HITS] = METRIC_KEYSPACE_HITS,
+    [FIGURE_MISSES] = METRIC_KEYSPACE_MISSES,
+    [FIGURE_LOG_ERROR] = METRIC_LOG_ERROR,
+    [FIGURE_IMAGE_FAILED] = METRIC_IMAGE_FAILED,
+    [FIGURE_IMAGE_BYTES] = METRIC_IMAGE_BYTES,
+    [FIGURE_LOG_LATE] = METRIC_LOG_LATE,
+    [FIGURE_SYNCS] = METRIC_LOG_SYNCS,
+    [FIGURE_SYNC_US] = METRIC_LOG_SYNC_US,
+    [FIGURE_DISK_WAIT_US] = METRIC_LOG_WAIT_US,
+    [FIGURE_DISK_FREE_BYTES] = METRIC_DISK_FREE_BYTES,
+    [FIGURE_ARCHIVE_LAG_US] = METRIC_ARCHIVE_LAG_US,
+    [FIGURE_ARCHIVE_LAG_BYTES] = METRIC_ARCHIVE_LAG_BYTES,
+    [FIGURE_ARCHIVE_FAILURES] = METRIC_ARCHIVE_FAILURES,
+    [FIGURE_LINKS_DOWN] = METRIC_CLUSTER_LINKS_DOWN,
+    [FIGURE_PEER_LAG_MS] = METRIC_CLUSTER_LAG_MS,
+    [FIGURE_SKEW_MS] = METRIC_CLUSTER_SKEW_MAX_MS,
+    [FIGURE_DIFFERING] = METRIC_CLUSTER_DIFFERING_KEYS,
+    [FIGURE_REFUSED_CHANGES] = METRIC_CLUSTER_REFUSED_CHANGES,
+    [FIGURE_FOLLOWS] = METRIC_FOLLOWS_MASTER,
+};
+#define COLUMNS (DOCTOR_FIGURES + METRIC_BINS - SLOW_BIN)
+
+struct gathered {
+    struct examination examination; /* the first */
+    /* Read as rows of COLUMNS, then moved together. */
+    int64_t figures[RECORDER_SECONDS_MAX * COLUMNS];
+    struct doctor_period periods[PERIODS];
+    struct doctor_big_key *big;
+    struct doctor_slow_command *slow;
+};
+
+static void read_seconds(struct gathered *g, const struct recorder *recorder)
+{
+    struct doctor_case *c = &g->examination.c;
+    int64_t(*seconds)[DOCTOR_FIGURES] = (void *)g->figures, zero_us = 0;
+    uint16_t ids[COLUMNS];
+    memcpy(ids, sources, sizeof sources);
+    for (int bin = SLOW_BIN; bin < METRIC_BINS; bin++)
+        ids[DOCTOR_FIGURES + bin - SLOW_BIN] = (uint16_t)(RECORDER_LATENCY + bin);
+    c->second_count =
+        recorder_copy(recorder, RECORDER_SECONDS, ids, COLUMNS, RECORDER_SECONDS_MAX, g->figures);
+    c->seconds = seconds;
+    for (size_t i = 0; i < c->second_count; i++) {
+        int64_t row[COLUMNS];
+        for (int k = 0; k < COLUMNS; k++) {
+            int64_t figure = g->figures[i * COLUMNS + (size_t)k];
+            row[k] = figure != RECORDER_UNKNOWN ? figure : -(k == FIGURE_DISK_FREE_BYTES);
+        }
+        int64_t its_zero_us = row[FIGURE_CLOCK_STEP_US] - row[FIGURE_END_US];
+        row[FIGURE_CLOCK_STEP_US] = i ? its_zero_us - zero_us : 0;
+        zero_us = its_zero_us;
+        row[FIGURE_SLOW_US] = 0;
+        for (int bin = SLOW_BIN; bin < METRIC_BINS; bin++)
+            row[FIGURE_SLOW_US] +=
+                row[DOCTOR_FIGURES + bin - SLOW_BIN] * (int64_t)METRIC_BIN_TOP_NS(bin - 1) / 1000;
+        memcpy(seconds[i], row, sizeof seconds[i]);
+    }
+}
+
+/* The recorder knows the least that slow commands have taken, unless latency-tracking is off; the slow log
+ * knows it exactly, unless it has been reset or has run over. The greater counts. */
+static void count_slow_log(struct gathered *g)
+{
+    const struct doctor_case *c = &g->examination.c;
+    int64_t logged_us[RECORDER_SECONDS_MAX + 1] = {0};
+    for (size_t k = 0; k < c->slow_count && c->second_count; k++) {
+        size_t i = c->second_count;
+        int64_t ended_us = c->slow[k].ended_us;
+        /* A second has what shards had counted when it was whole. */
+        while (i > 0 && c->seconds[i - 1][FIGURE_END_US] / SECOND_US * SECOND_US >= ended_us) i--;
+        if (i > 0 || ended_us > c->seconds[0][FIGURE_END_US] - c->seconds[0][FIGURE_LENGTH_US])
+            logged_us[i] += c->slow[k].took_us;
+    }
+    for (size_t i = 0; i < c->second_count; i++) {
+        int64_t *slow_us = &g->figures[i * DOCTOR_FIGURES + FIGURE_SLOW_US];
+        if (logged_us[i] > *slow_us) *slow_us = logged_us[i];
+    }
+}
+
+static const struct part *part_of(const struct scatter_part *parts, uint16_t shard)
+{
+    return (const void *)parts[shard].bytes.begin;
+}
+
+static void add_periods(struct gathered *g, const struct scatter_part *parts, uint16_t count, bool hides)
+{
+    struct doctor_case *c = &g->examination.c;
+    c->periods = g->periods;
+    for (; c->period_count < PERIODS; c->period_count++) {
+        struct doctor_period *period = &g->periods[c->period_count];
+        struct hotkeys_list all = {0};
+        for (uint16_t i = 0; i < count; i++)
+            hotkeys_add_list(&all, &part_of(parts, i)->periods[c->period_count]);
+        *period = (struct doctor_period){.since_us = all.since_us, .until_us = all.until_us};
+        memcpy(period->totals, all.totals, sizeof period->totals);
+        for (int m = 0; m < DOCTOR_MEASURES && all.count; m++) {
+            tally_sort(all.items, all.count, m);
+            period->keys[m].name = name_of(all.items);
+            period->keys[m].name.is_hidden = hides;
+            memcpy(period->keys[m].sums, all.items->sums, sizeof period->keys[m].sums);
+        }
+    }
+}
+_Static_assert((int)DOCTOR_CPU_NS == HOT_CPU_NS && (int)DOCTOR_BYTES == HOT_BYTES, "the same measures");
+
+static void add_part(struct gathered *g, const struct part *part, bool hides)
+{
+    struct doctor_case *c = &g->examination.c;
+    for (size_t i = 0; i < part->big_count; i++) {
+        g->big[c->big_key_count] = part->big[i];
+        g->big[c->big_key_count++].name.is_hidden = hides;
+    }
+    for (size_t i = 0; i < part->slow_count; i++) {
+        g->slow[c->slow_count] = part->slow[i];
+        g->slow[c->slow_count++].key.is_hidden = hides;
+    }
+    add_readers(&c->readers, &part->readers);
+    for (uint16_t id = 0; id < command_count(); id++) {
+        struct command_sums *sums = &g->examination.commands[id];
+        sums->calls += part->commands[id].calls;
+        sums->failed += part->commands[id].failed;
+        sums->ns += part->commands[id].ns;
+    }
+}
+
+static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
+{
+    uint64_t worst = 0;
+    int64_t skew_ms = 0;
+    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
+        const struct cluster_report *report = &cluster->reports[r];
+        if (!cluster_report_lives(cluster, r)) continue;
+        int64_t its_skew_ms = llabs(atomic_load(&cluster->skews_ms[member_node(r)]));
+        if (its_skew_ms > skew_ms) {
+            skew_ms = its_skew_ms;
+            c->skewed_node = member_node(r);
+        }
+        uint64_t lateness =
+            (uint64_t)!atomic_load(&report->is_linked) << 62 | atomic_load(&report->behind_us);
+        if (r == atomic_load(&cluster->replica) || lateness <= worst) continue;
+        worst = lateness;
+        c->late_node = member_node(r);
+    }
+}
+
+static void look_at_archive(struct doctor_case *c, const struct archive *archive, const struct config *config)
+{
+    struct archive_report report;
+    archive_report(archive, &report);
+    CHECK(moment_read_duration(config->archive_interval.ptr, &c->archive_interval_us));
+    if (report.state == ARCHIVE_SHIPS || report.state == ARCHIVE_LOOKS) c->archive = DOCTOR_ARCHIVE_SHIPS;
+    if (report.state == ARCHIVE_FENCED) c->archive = DOCTOR_ARCHIVE_FENCED;
+    if (report.state == ARCHIVE_FAILED) c->archive = DOCTOR_ARCHIVE_FAILED;
+}
+
+static void look_at_node(struct doctor_case *c, const struct node *node, const struct config *config,
+                         const struct replica_report *replica)
+{
+    c->machine_bytes = node->memory_total;
+    c->evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    c->logs = config->appendonly;
+    c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
+    c->script_is_busy = atomic_load(&node->script) & NODE_SCRIPT_BUSY;
+    c->busy_threshold_us = config->busy_reply_threshold_ms * 1000;
+    c->paused_until_us = atomic_load(&node->pause) >> 1;
+    c->master_is_away = replica->role & REPLICA_FOLLOWS && replica->role & REPLICA_DOWN;
+    c->master_away_since_us = replica->down_us;
+    for (size_t i = c->second_count; !replica->down_us && i-- > 0 && c->seconds[i][FIGURE_FOLLOWS];)
+        c->master_away_since_us = c->seconds[i][FIGURE_END_US]; /* it has never been linked */
+    if (!c->master_away_since_us) c->master_away_since_us = c->now_us;
+    c->skew_max_ms = config->cluster_max_skew_ms;
+    if (node->archive) look_at_archive(c, node->archive, config);
+    if (node->cluster) look_at_peers(c, node->cluster);
+}
+
+static struct gathered *create(const struct scatter_part *parts, uint16_t count)
+{
+    for (uint16_t i = 0; i < count; i++)
+        if (parts[i].bytes.failed) return NULL;
+    struct gathered *g = malloc(sizeof *g);
+    if (!g) return NULL;
+    memset(&g->examination, 0, sizeof g->examination);
+    g->examination.c.big_keys = g->big = malloc(count * CENSUS_KEYS * sizeof *g->big);
+    g->examination.c.slow = g->slow = malloc(count * SLOW_MAX * sizeof *g->slow);
+    if (g->big && g->slow) return g;
+    examination_free(&g->examination);
+    return NULL;
+}
+
+static void ask(struct command_context *ctx)
+{
+    const struct telemetry *telemetry = ctx->shard->node->telemetry;
+    if (!telemetry || !telemetry->recorder) {
+        reply_error(ctx->reply,
+                    "ERR DOCTOR needs the flight recorder: start the node with flight-recorder yes");
+        return;
+    }
+    int64_t *now_us = scatter_argument(ctx, sizeof *now_us);
+    if (!now_us) return;
+    *now_us = ctx->shard->now_monotonic_us;
+    scatter_ask(ctx, write_part, now_us);
+}
+
+struct examination *examination_gather(struct command_context *ctx, bool shows_names)
+{
+    const struct shard *shard = ctx->shard;
+    uint16_t count;
+    const struct scatter_part *parts = scatter_parts(ctx, &count);
+    if (!parts) {
+        ask(ctx);
+        return NULL;
+    }
+    struct gathered *g = create(parts, count);
+    if (!g) {
+        command_out_of_memory(ctx);
+        return NULL;
+    }
+    struct examination *e = &g->examination;
+    bool hides_keys = !shows_names || !command_reads_all_keys(ctx);
+    e->c.now_us = shard->now_monotonic_us;
+    e->zero_us = shard->now_us - shard->now_monotonic_us;
+    read_seconds(g, shard->node->telemetry->recorder);
+    add_periods(g, parts, count, hides_keys);
+    for (uint16_t i = 0; i < count; i++) add_part(g, part_of(parts, i), hides_keys);
+    e->c.readers.worst.is_hidden = !shows_names;
+    count_slow_log(g);
+    look_at_node(&e->c, shard->node, ctx->config, &part_of(parts, 0)->replica);
+    e->count = doctor_examine(&e->c, e->findings);
+    return e;
+}
+
+void examination_free(struct examination *examination)
+{
+    struct gathered *g = (struct gathered *)examination;
+    free(g->big);
+    free(g->slow);
+    free(g);
+}

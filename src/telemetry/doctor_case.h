@@ -1,0 +1,28 @@
+/* doctor_case: gathers what the doctor examines (doctor/doctor.h): the flight recorder's seconds, and by one
+ * scatter what only shards know. For the handlers of DOCTOR; malloc'ed, about 0.4 MB and 0.1 MB a shard. */
+#ifndef WEFT_TELEMETRY_DOCTOR_CASE_H
+#define WEFT_TELEMETRY_DOCTOR_CASE_H
+
+#include "command/command.h"
+#include "doctor/doctor.h"
+
+struct examination {
+    struct doctor_case c;
+    struct doctor_finding findings[DOCTOR_CAUSES];
+    size_t count;
+    int64_t zero_us; /* the wall clock, when the monotonic one was 0 */
+    struct command_sums {
+        uint64_t calls, failed, ns;
+    } commands[COMMAND_COUNT_MAX];
+};
+
+/* For a scatter handler: asks the shards, or replies an error, and returns NULL; when the handler is called
+ * again with their answers, examines them. Without `shows_names` no finding has a key or an address. */
+struct examination *examination_gather(struct command_context *ctx, bool shows_names);
+void examination_free(struct examination *examination);
+
+/* doctor_commands.c: as plain text, for people. */
+void examination_write(const struct examination *examination, struct reply *out);
+void examination_print(struct reply *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+#endif

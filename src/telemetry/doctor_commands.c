@@ -1,0 +1,107 @@
+/* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/doctor.md). Tests: test/blackbox/doctor_test.py. */
+#include <stdio.h>
+
+#include "base/calendar.h"
+#include "telemetry/doctor_case.h"
+
+void examination_print(struct reply *out, const char *format, ...)
+{
+    char text[DOCTOR_SUMMARY_MAX + 512];
+    va_list args;
+    va_start(args, format);
+    int len = vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    reply_raw(out, text, len < (int)sizeof text ? (size_t)len : sizeof text - 1);
+}
+
+static void write_moment(const struct examination *e, int64_t at_us, struct reply *out)
+{
+    struct calendar at = calendar_of((e->zero_us + at_us) / 1000000);
+    int64_t ago_s = (e->c.now_us - at_us) / 1000000;
+    examination_print(out, "%02d:%02d:%02d UTC", at.hour, at.minute, at.second);
+    if (ago_s > 0) examination_print(out, " (%s ago)", doctor_time(ago_s * 1000000).text);
+}
+
+static void write_finding(const struct examination *e, const struct doctor_finding *f, struct reply *out)
+{
+    examination_print(out, "\n%d. %s, %s%s ", (int)(f - e->findings) + 1, doctor_cause_name(f->cause),
+                      doctor_severity_name(f->severity), f->until_us ? ", over: from" : ": since");
+    write_moment(e, f->since_us, out);
+    if (f->until_us) {
+        examination_print(out, " to ");
+        write_moment(e, f->until_us, out);
+    }
+    examination_print(out, "\n   %s\n", f->summary);
+    for (const struct doctor_finding *cause = e->findings; cause < f; cause++) {
+        if (!(cause->explains >> f->cause & 1) || cause->until_us || f->until_us) continue;
+        examination_print(out, "   This may come of %d.\n", (int)(cause - e->findings) + 1);
+        break;
+    }
+    examination_print(out, "   Next: %s\n", f->advice);
+}
+
+void examination_write(const struct examination *e, struct reply *out)
+{
+    const struct doctor_case *c = &e->c;
+    int64_t seen_us = c->second_count ? c->now_us - c->seconds[0][FIGURE_END_US] : 0;
+    size_t going_on = 0;
+    while (going_on < e->count && !e->findings[going_on].until_us) going_on++;
+    if (!e->count)
+        examination_print(out, "Nothing is wrong, and nothing was in the last %s.\n",
+                          doctor_time(seen_us).text);
+    else if (!going_on)
+        examination_print(out, "Nothing is wrong now. In the last %s:\n", doctor_time(seen_us).text);
+    else
+        examination_print(out, "%zu finding%s, the worst first:\n", e->count, e->count > 1 ? "s" : "");
+    for (size_t i = 0; i < e->count; i++) write_finding(e, &e->findings[i], out);
+}
+
+void cmd_doctor(struct command_context *ctx)
+{
+    struct examination *e = examination_gather(ctx, true);
+    if (!e) return;
+    struct reply text;
+    reply_init(&text, 2);
+    examination_write(e, &text);
+    command_reply_text(ctx, &text);
+    examination_free(e);
+}
+
+static void put_text(struct reply *reply, const char *field, const char *text)
+{
+    reply_bulk_text(reply, field);
+    reply_bulk_text(reply, text);
+}
+
+static void put_number(struct reply *reply, const char *field, int64_t number)
+{
+    reply_bulk_text(reply, field);
+    reply_integer(reply, number);
+}
+
+void cmd_doctor_findings(struct command_context *ctx)
+{
+    static const char *const abouts[] = {[ABOUT_NODE] = "",
+                                         [ABOUT_KEY] = "key",
+                                         [ABOUT_COMMAND] = "command",
+                                         [ABOUT_CLIENT] = "client",
+                                         [ABOUT_PEER] = "peer"};
+    struct reply *reply = ctx->reply;
+    struct examination *e = examination_gather(ctx, true);
+    if (!e) return;
+    reply_array(reply, e->count);
+    for (const struct doctor_finding *f = e->findings; f < e->findings + e->count; f++) {
+        reply_map(reply, 9);
+        put_text(reply, "cause", doctor_cause_name(f->cause));
+        put_text(reply, "severity", doctor_severity_name(f->severity));
+        put_text(reply, "about", abouts[f->about]);
+        reply_bulk_text(reply, "subject");
+        reply_bulk(reply, f->subject.bytes, f->subject.len);
+        put_number(reply, "number", (int64_t)f->subject.number);
+        put_number(reply, "since", (e->zero_us + f->since_us) / 1000);
+        put_number(reply, "until", f->until_us ? (e->zero_us + f->until_us) / 1000 : 0);
+        put_text(reply, "summary", f->summary);
+        put_text(reply, "advice", f->advice);
+    }
+    examination_free(e);
+}

@@ -1,0 +1,364 @@
+#!/usr/bin/python3
+"""DOCTOR on real servers: each incident is made to happen, and has to be the first finding (docs/doctor.md).
+
+Incidents take seconds in which nothing is to be done, so all are under way at once, each with servers of its own; the
+tests only fetch their results. Where this machine is short of CPUs DOCTOR says so, rightly: findings that come of that
+may stand before the one that is waited for. How often it is right under all kinds of load, the simulator judges.
+"""
+import concurrent.futures
+import contextlib
+import glob
+import os
+import re
+import resource
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from cluster import Cluster  # noqa: E402
+from harness import Context, Skip, Suite, equal, true, wait_until  # noqa: E402
+import resp  # noqa: E402
+import server as servers  # noqa: E402
+
+suite = Suite('DOCTOR')
+WITHIN_S = 30
+INCIDENTS = []
+_results = {}
+
+
+def findings(c):
+    rows = [dict(zip(row[::2], row[1::2])) for row in c('DOCTOR', 'FINDINGS')]
+    return [{k.decode(): v.decode('latin-1') if isinstance(v, bytes) else v for k, v in row.items()} for row in rows]
+
+
+def of_the_test(rows, wanted=None):
+    """Without what a machine that is short of CPUs adds."""
+    excused = {'starved-cpu', 'slow-command', 'overload', 'slow-disk', 'peer-lag'}
+    if not any(row['cause'] == 'starved-cpu' for row in rows):
+        excused = {'slow-command'} if os.getloadavg()[0] > os.cpu_count() else set()
+    return [row for row in rows if row['cause'] == wanted or row['cause'] not in excused]
+
+
+def first(server, cause, meanwhile=lambda: None, **fields):
+    """Waits until that is the first finding, and returns it."""
+    began_ms, last = time.time() * 1000, []
+    with server.conn() as c:
+        def is_first():
+            meanwhile()
+            last[:] = of_the_test(findings(c), cause)
+            return last and all(last[0][k] == v for k, v in dict(fields, cause=cause, until=0).items())
+        try:
+            wait_until(is_first, WITHIN_S, cause, pause_s=0.2)
+        except AssertionError as error:
+            raise AssertionError('%s, but:\n%s' % (error, c('DOCTOR').decode())) from None
+        text = c('DOCTOR').decode('ascii')
+    found = last[0]
+    true(re.search(r'\d\. %s, \w+.*UTC.*\n   .+\.\n(.*\n)?   Next: .+\.\n' % cause, text), text)
+    true(cause == 'clock-jump' or began_ms - 60000 < found['since'] < time.time() * 1000 + 1000, 'since: %r' % found)
+    return found
+
+
+def incident(function):
+    def run(t, other):
+        context = Context(t.suite, t.options)
+        try:
+            other(context)
+            context.stop_all()
+        finally:
+            for s in context.started:
+                s.kill()
+
+    def test(t):
+        if not _results:
+            pool = concurrent.futures.ThreadPoolExecutor(len(INCIDENTS))
+            _results.update((f, pool.submit(run, t, f)) for f in INCIDENTS
+                            if not t.options.names or f.__name__ in t.options.names)
+        _results[function].result()
+    test.__name__ = function.__name__
+    INCIDENTS.append(function)
+    return suite.test(test)
+
+
+def start(t, *args, **how):
+    """A server whose recorder has seen some quiet seconds."""
+    s = t.start(args=args, **how)
+    with s.conn() as c:
+        wait_until(lambda: len(c('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[1]) >= 4, 10, 'four seconds', pause_s=0.2)
+    return s, s.conn()
+
+
+def blast(c, command, count, reply_bytes):
+    """Cheaper than a pipeline whose replies are parsed."""
+    c.send_raw(resp.encode(command) * count)
+    left = count * reply_bytes
+    while left:
+        left -= len(c.sock.recv(min(left, 1 << 20)))
+
+
+@contextlib.contextmanager
+def repeating(function):
+    stop = threading.Event()
+
+    def repeat():
+        while not stop.wait(0.05):
+            function()
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+
+
+@incident
+def nothing_is_wrong(t):
+    s, c = start(t, '--appendonly', 'yes')
+    for second in range(4):
+        c.pipeline([('SET', 'k%d' % i, i, 'EX', 100) for i in range(300)] + [('GET', 'k%d' % i) for i in range(300)])
+        time.sleep(1)
+    rows, text = findings(c), c('DOCTOR')
+    equal(of_the_test(rows), [])
+    true(text.startswith(b'Nothing is wrong, and nothing was in the last ') or findings(c), text)
+
+
+@incident
+def hot_key(t):
+    s, c = start(t)
+    key = b'cart:\x1b[2J"\xff'
+    c('SELECT', 3)
+    c('SET', key, 'x')
+    with repeating(lambda: blast(c, ('GET', key), 4000, 7)):
+        found = first(s, 'hot-key', about='key', subject=key.decode('latin-1'), number=3)
+    true(r'"cart:\x1b[2J\"\xff" of database 3' in found['summary'], found)
+
+
+@incident
+def big_key(t):
+    s, c = start(t)
+    c('SETRANGE', 'blob', 12000000, 'x')
+    first(s, 'big-key', subject='blob', severity='notice')
+    c('DEL', 'blob')
+    wait_until(lambda: not of_the_test(findings(c)), 10, 'it is gone', pause_s=0.2)
+
+
+@incident
+def slow_command_and_its_end(t):
+    s, c = start(t)
+    c('DEBUG', 'SLEEP', 0.6)
+    found = first(s, 'slow-command', about='command', subject='debug')
+    true('client %d' % c('CLIENT', 'ID') in found['summary'], found)
+    wait_until(lambda: any(f['cause'] == 'slow-command' and f['until'] > f['since'] for f in findings(c)), 20,
+               'it is over', pause_s=0.5)
+    true(b'slow-command, warning, over: from ' in c('DOCTOR'), c('DOCTOR'))
+
+
+@incident
+def script_that_does_not_end(t):
+    s, c = start(t, '--busy-reply-threshold', 50)
+    c.send([('EVAL', 'while true do end', 0)])
+    found = first(s, 'slow-command', severity='critical')
+    true('SCRIPT KILL' in found['advice'], found)
+    s.conn()('SCRIPT', 'KILL')
+
+
+@incident
+def client_that_does_not_read(t):
+    s, c = start(t)
+    c('SET', 'page', 'x' * 100000)
+    number = c('CLIENT', 'ID')
+    c.send([('GET', 'page')] * 200)
+    first(s, 'unread-output', about='client', number=number, subject='%s:%d' % c.sock.getsockname())
+
+
+@incident
+def connection_storm(t):
+    s, _ = start(t)
+
+    def connect():
+        for _ in range(300):
+            s.conn().close()
+    first(s, 'connection-storm', connect)
+
+
+@incident
+def too_many_clients(t):
+    s, _ = start(t, '--maxclients', 40)
+    crowd = []
+    first(s, 'client-limit', lambda: crowd.extend(s.conn() for _ in range(15)), severity='critical')
+
+
+@incident
+def memory_limit(t):
+    s, c = start(t)
+    c('CONFIG', 'SET', 'maxmemory', int(s.info()['used_memory']) + 2000000)
+    found = first(s, 'memory-limit', lambda: c.pipeline([('SET', os.urandom(8), 'x' * 5000) for _ in range(100)]),
+                  severity='critical')
+    true('with OOM' in found['summary'], found)
+
+
+@incident
+def eviction_wave(t):
+    s, c = start(t, '--maxmemory-policy', 'allkeys-lru')
+    c('DEBUG', 'POPULATE', 10000, 'key', 1000)
+    c('CONFIG', 'SET', 'maxmemory', int(s.info()['used_memory']) - 5000000)
+    first(s, 'eviction-wave')
+
+
+@incident
+def expiry_wave(t):
+    s, c = start(t)
+    c.pipeline([('SET', i, 1, 'PX', 4000) for i in range(3000)])
+    first(s, 'expiry-wave')
+
+
+@incident
+def full_disk(t):
+    s, c = start(t, '--appendonly', 'yes')
+    c('SET', 'data', os.urandom(200000))
+    resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (100000, -1))
+    found = first(s, 'disk-full', lambda: c.call('SET', 'k', 1), severity='critical')
+    true('writes are refused' in found['summary'], found)
+    resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (-1, -1))
+    wait_until(lambda: c.call('SET', 'k', 1)[0] == '+', 20, 'writes are taken again')
+
+
+@incident
+def slow_disk(t):
+    subprocess.run(['make', '-s', '-C', servers.ROOT, 'build/bench/syncs.so'], check=True)
+    env = {'LD_PRELOAD': os.path.join(servers.ROOT, 'build/bench/syncs.so'), 'WEFT_SYNC_US': '100000',
+           'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+    s, c = start(t, '--appendonly', 'yes', '--appendfsync', 'always', '--io', 'epoll', env=env)
+    first(s, 'slow-disk', lambda: c('SET', 'k', 1))
+
+
+@incident
+def archive_lag(t):
+    with tempfile.TemporaryDirectory(prefix='weft-test-') as folder:
+        bucket = os.path.join(folder, 'bucket')
+        os.mkdir(bucket)
+        s = t.start(args=['--archive-url', 'file://' + bucket, '--archive-interval', '100ms'])
+        c = s.conn()
+        wait_until(lambda: s.info()['archive_state'] == 'shipping', 10, 'it ships')
+        os.rename(bucket, bucket + '.away')
+        with open(bucket, 'w'):
+            first(s, 'archive-lag', lambda: c('INCR', 'n'))
+        s.kill()
+
+
+@incident
+def peer_lag(t):
+    with Cluster(t, 2) as cluster:
+        c = cluster.nodes[1].conn()
+        cluster.network.isolate(2)
+        first(cluster.nodes[1], 'peer-lag', lambda: c('INCR', 'n'), about='peer', number=2)
+        cluster.network.heal()
+
+
+@incident
+def divergence(t):
+    with Cluster(t, 2) as cluster:
+        cluster.nodes[1].conn()('SET', 'k', 1)
+        cluster.wait_equal()
+        wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in (1, 2)), 10, 'it is settled')
+        cluster.nodes[2].conn()('DEBUG', 'LOSE', 'k')
+        first(cluster.nodes[1], 'divergence')
+
+
+@incident
+def clock_jump(t):
+    library = glob.glob('/usr/lib/*/faketime/libfaketimeMT.so.1')
+    if not library:
+        raise Skip('libfaketime is not installed')
+    with tempfile.TemporaryDirectory(prefix='weft-test-') as folder:
+        def set_clock(seconds):
+            with open(folder + '/new', 'w') as f:
+                f.write('%+d\n' % seconds)
+            os.rename(folder + '/new', folder + '/time')
+        set_clock(0)
+        s, _ = start(t, env={'LD_PRELOAD': library[0], 'FAKETIME_DONT_FAKE_MONOTONIC': '1', 'FAKETIME_NO_CACHE': '1',
+                             'FAKETIME_TIMESTAMP_FILE': folder + '/time', 'ASAN_OPTIONS': 'verify_asan_link_order=0'})
+        set_clock(-600)
+        true('back by 10 min' in first(s, 'clock-jump')['summary'], 'by how much')
+        t.stop_all()
+
+
+@incident
+def starved_cpu(t):
+    """It shares one CPU with a process that never sleeps, and has the lowest priority there."""
+    if not os.path.exists('/proc/thread-self/schedstat'):
+        raise Skip('this kernel does not tell how long a thread has waited')
+    cpu = str(min(os.sched_getaffinity(0)))
+    s, c = start(t, shards=1, prefix=['taskset', '-c', cpu, 'nice', '-n', '19'])
+    rival = subprocess.Popen(['taskset', '-c', cpu, 'nice', '-n', '10', 'sh', '-c', 'while :; do :; done'])
+    try:
+        found = first(s, 'starved-cpu', lambda: blast(c, ('EVAL', 'for i = 1, 20000 do end', 0), 100, 5))
+    finally:
+        rival.kill()
+        rival.wait()
+    true(re.search(r'no CPU for \d+ %|stood still', found['summary']), found)
+
+
+@incident
+def process_that_stood_still(t):
+    s, _ = start(t)
+    os.kill(s.pid, signal.SIGSTOP)
+    time.sleep(3)
+    os.kill(s.pid, signal.SIGCONT)
+    with s.conn() as c:
+        wait_until(lambda: b'has stood still for about' in c('DOCTOR'), 10, 'it says so', pause_s=0.2)
+
+
+@incident
+def paused_clients(t):
+    s, c = start(t)
+    c('CLIENT', 'PAUSE', 60000, 'ALL')
+    first(s, 'paused', severity='critical')
+    c('CLIENT', 'UNPAUSE')
+
+
+@incident
+def report_and_rights_keep_secrets(t):
+    """Every text that a client or an operator can choose has the same word in it."""
+    s, c = start(t, '--masterauth', 'hush1', '--dbfilename', 'hush2', '--cluster-announce-ip', 'hush3', '--hz', 20,
+                 '--pidfile', 'hush4', '--rename-command', 'LOLWUT', 'hush5', '--slowlog-log-slower-than', 0)
+    c('ACL', 'SETUSER', 'hush6', 'on', '>hush7', '+doctor', '~public:*')
+    c('CLIENT', 'SETNAME', 'hush8')
+    c('SETRANGE', 'hush:big', 12000000, 'hush9')
+    c.call('EVAL', 'return redis.error_reply("HUSH10 hush")', 0)
+    c('EVAL', 'local t = os.clock() repeat until os.clock() > t + 0.3', 1, 'hush:slow')
+    c('CONFIG', 'SET', 'requirepass', 'hush11')
+    c('AUTH', 'hush11')
+    reader = s.conn()
+    reader.send([('AUTH', 'hush11')] + [('GET', 'hush:big')] * 3)
+    wanted = {'big-key', 'slow-command', 'unread-output'}
+    wait_until(lambda: wanted <= {f['cause'] for f in findings(c)}, WITHIN_S, 'three findings', pause_s=0.2)
+    true(b'hush:big' in c('DOCTOR') and b'127.0.0.1' in c('DOCTOR'), c('DOCTOR'))
+    report = c('DOCTOR', 'REPORT').decode('ascii')
+    for secret in 'hush', '127.0.0.1', s.dir, os.path.basename(s.dir), servers.ROOT:
+        true(secret.lower() not in report.lower(), '%s is in the report:\n%s' % (secret, report))
+    for line in ('hz 20', 'requirepass (left out)', 'dbfilename (left out)', 'setrange 1 0 ', 'string 12', 'keys: 0',
+                 '   The string (hidden) takes 1', *('. %s, ' % cause for cause in wanted)):
+        true(line in report, 'no %r in the report:\n%s' % (line, report))
+    rows = int(re.search(r'# The last (\d+) seconds', report).group(1))
+    for line in report.split('# The last ')[1].strip().split('\n')[1:]:
+        equal(sum(int((word + '*1').split('*')[1]) for word in line.split()[1:]), rows, line)
+    c('AUTH', 'hush6', 'hush7')
+    true('big-key' in repr(findings(c)) and 'hush' not in repr((findings(c), c('DOCTOR'))), 'he may not read these keys')
+
+
+@suite.test
+def without_the_recorder(t):
+    c = t.start(args=['--flight-recorder', 'no']).conn()
+    for words in ['DOCTOR'], ['DOCTOR', 'FINDINGS'], ['DOCTOR', 'REPORT']:
+        kind, text = c.call(*words)
+        true(kind == '-' and b'flight-recorder yes' in text, text)
+    equal(c.call('DOCTOR', 'WHO')[0], '-')
+
+
+if __name__ == '__main__':
+    suite.main()

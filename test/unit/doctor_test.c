@@ -1,0 +1,152 @@
+/* The doctor on cases that are made by hand: episodes, the order of findings, words. Whether its rules are
+ * right for running nodes, the simulator judges (sim/doctor/). */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdint.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "base/prng.h"
+#include "doctor/internal.h"
+
+struct chart {
+    struct doctor_case c;
+    int64_t seconds[DOCTOR_SECONDS_MAX][DOCTOR_FIGURES];
+    struct doctor_finding f[DOCTOR_CAUSES];
+};
+
+/* Second i ends at i + 1 s. */
+static int healthy(void **state)
+{
+    struct chart *chart = *state = calloc(1, sizeof *chart);
+    for (int i = 0; i < DOCTOR_SECONDS_MAX; i++) {
+        int64_t *s = chart->seconds[i];
+        s[FIGURE_END_US] = (i + 1) * SECOND_US;
+        s[FIGURE_LENGTH_US] = SECOND_US;
+        s[FIGURE_SHARDS] = 2;
+        s[FIGURE_KEYS] = s[FIGURE_MAXCLIENTS] = 10000;
+        s[FIGURE_DISK_FREE_BYTES] = -1;
+    }
+    chart->c = (struct doctor_case){.now_us = DOCTOR_SECONDS_MAX * SECOND_US,
+                                    .seconds = chart->seconds,
+                                    .second_count = DOCTOR_SECONDS_MAX};
+    return 0;
+}
+
+static int discharge(void **state)
+{
+    free(*state);
+    return 0;
+}
+
+static void set(struct chart *chart, enum doctor_figure figure, int first, int last, int64_t value)
+{
+    for (int i = first; i <= last; i++) chart->seconds[i][figure] = value;
+}
+
+static void nothing_is_found_in_health_or_without_a_past(void **state)
+{
+    struct chart *chart = *state;
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 0);
+    assert_int_equal(doctor_examine(&(struct doctor_case){0}, chart->f), 0);
+}
+
+static void a_blip_does_not_hide_an_earlier_episode(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_CPU_WAIT_US, 100, 104, SECOND_US);
+    set(chart, FIGURE_CPU_WAIT_US, 106, 119, SECOND_US);
+    set(chart, FIGURE_CPU_WAIT_US, 898, 898, SECOND_US);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+    assert_int_equal(chart->f->since_us, 100 * SECOND_US);
+    assert_int_equal(chart->f->until_us, 120 * SECOND_US);
+    assert_string_equal(chart->f->summary, "Shards have had work but no CPU for 50 % of the time.");
+}
+
+static void what_goes_on_comes_first_and_a_cause_before_its_effect(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_LOG_ERROR, 10, 20, 5);
+    set(chart, FIGURE_CPU_WAIT_US, 890, 899, SECOND_US);
+    set(chart, FIGURE_CONNECTIONS, 895, 899, 1000);
+    set(chart, FIGURE_REJECTED, 899, 899, 1);
+    const enum doctor_cause order[] = {DOCTOR_CONNECTION_STORM, DOCTOR_CLIENT_LIMIT, DOCTOR_STARVED_CPU,
+                                       DOCTOR_DISK_FAILING};
+    assert_int_equal(doctor_examine(&chart->c, chart->f), ARRAY_LEN(order));
+    for (size_t i = 0; i < ARRAY_LEN(order); i++) assert_int_equal(chart->f[i].cause, order[i]);
+    assert_int_equal(chart->f->severity, DOCTOR_CRITICAL);
+}
+
+static void a_hot_key_has_a_past(void **state)
+{
+    struct chart *chart = *state;
+    const struct doctor_hot_key key = {doctor_name(0, SLICE("k"), 1), {900000}};
+    const struct doctor_period periods[] = {{890 * SECOND_US, 900 * SECOND_US, {9000000}, {key}},
+                                            {880 * SECOND_US, 890 * SECOND_US, {1000000}, {key}},
+                                            {860 * SECOND_US, 880 * SECOND_US, {1000000}, {key}},
+                                            {.since_us = 800 * SECOND_US, .until_us = 860 * SECOND_US}};
+    chart->c.periods = periods;
+    chart->c.period_count = ARRAY_LEN(periods);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+    assert_int_equal(chart->f->since_us, 860 * SECOND_US);
+    assert_int_equal(chart->f->until_us, 890 * SECOND_US);
+    assert_non_null(
+        strstr(chart->f->summary, "\"k\" had 90 % of the calls of all keys: 90,000 calls a second"));
+}
+
+static void figures_in_words(void **state)
+{
+    assert_string_equal(COUNT(0), "0");
+    assert_string_equal(COUNT(1000), "1,000");
+    assert_string_equal(COUNT(INT64_MAX), "9,223,372,036,854,775,807");
+    assert_string_equal(SIZE(999), "999 bytes");
+    assert_string_equal(SIZE(1540000), "1.5 MB");
+    assert_string_equal(TIME(12000), "12 ms");
+    assert_string_equal(TIME(3000000), "3 s");
+    assert_string_equal(TIME(600 * SECOND_US), "10 min");
+}
+
+/* Whatever the figures and names are. */
+static void sentences_are_whole_and_printable(void **state)
+{
+    struct chart *chart = *state;
+    struct prng prng;
+    char bytes[DOCTOR_NAME_MAX];
+    uint32_t seen = 0;
+    prng_seed(&prng, 1);
+    memset(bytes, 0xff, sizeof bytes);
+    const struct doctor_name name = doctor_name(15, (struct slice){bytes, sizeof bytes}, 1000);
+    const struct doctor_big_key big = {name, "hash", UINT32_MAX, UINT32_MAX, 1};
+    const struct doctor_slow_command slow = {"sort", true, name, 1, 19 * SECOND_US, SECOND_US};
+    for (int round = 0; round < 2000; round++) {
+        for (int i = 0; i < 20; i++)
+            for (int k = FIGURE_CLOCK_STEP_US; k < DOCTOR_FIGURES; k++)
+                chart->seconds[i][k] =
+                    prng_below(&prng, 3) ? 0 : (int64_t)(prng_next(&prng) >> (24 + prng_below(&prng, 40)));
+        chart->c = (struct doctor_case){20 * SECOND_US,   chart->seconds,       20,
+                                        .big_keys = &big, .big_key_count = 1,   .slow = &slow,
+                                        .slow_count = 1,  .archive = round % 4, .evicts = round % 3};
+        for (size_t i = doctor_examine(&chart->c, chart->f); i-- > 0;) {
+            const char *at = chart->f[i].summary;
+            for (; *at; at++) assert_in_range(*at, ' ', '~');
+            assert_int_equal(at[-1], '.');
+            seen |= 1u << chart->f[i].cause;
+        }
+    }
+    assert_true(__builtin_popcount(seen) >= 16);
+}
+
+int main(void)
+{
+#define TEST(name) cmocka_unit_test_setup_teardown(name, healthy, discharge)
+    const struct CMUnitTest tests[] = {
+        TEST(nothing_is_found_in_health_or_without_a_past),
+        TEST(a_blip_does_not_hide_an_earlier_episode),
+        TEST(what_goes_on_comes_first_and_a_cause_before_its_effect),
+        TEST(a_hot_key_has_a_past),
+        TEST(figures_in_words),
+        TEST(sentences_are_whole_and_printable),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
