@@ -76,7 +76,9 @@ def read_keys(c, keys, left_out):
         elif kind == b'hash':   # ... and knows no such command
             kind_of_reply, ends = c.call('HPEXPIRETIME', key, 'FIELDS', len(value) // 2, *value[::2])
             ends = [end for _, end in ends] if kind_of_reply == '*' else [-1] * len(value)
-            value = sorted(zip(value[::2], value[1::2], ends))
+            value = sorted(field for field in zip(value[::2], value[1::2], ends) if field[2] != -2)
+            if not value:       # all are dead, and not freed yet
+                continue
         elif kind == b'stream':
             value = load_test.without(value, OWN_MATTERS + left_out)
         yield key, (kind, deadline, value)

@@ -68,6 +68,8 @@ def see(c, key):
     """A master does not tell any replica when a consumer was seen, nor always of one that got nothing, or how many
     entries a group has read."""
     kind, deadline, value = dump_test.content(c, key)
+    if kind == b'hash' and not value:   # its fields are dead, and not freed yet
+        return b'none', -2, None
     if kind == b'stream':
         value = without_idle(load_test.without(value, (b'seen-time', b'active-time', b'lag', b'entries-read')))
     return kind, deadline, value
