@@ -176,6 +176,9 @@ void report_copy_counters(const struct shard *shard, const struct stats_census *
     if (shard->over_limit_since_us)
         most->over_limit_now_us = (uint64_t)(shard->now_monotonic_us - shard->over_limit_since_us);
     most->over_limit_us = shard->stats.over_limit_us + most->over_limit_now_us;
+    const struct slowlog_entry *slow = shard->logs[SLOWLOG_SLOW].newest;
+    if (slow)
+        most->last_slow = slow->id << 32 | (slow->amount < UINT32_MAX ? (uint64_t)slow->amount : UINT32_MAX);
 }
 
 static void write_commands(const struct shard *shard, struct reply *out)

@@ -27,7 +27,7 @@ OPENMETRICS = {'Accept': 'application/openmetrics-text;version=1.0.0,text/plain;
 # What redis_exporter has, and /metrics has not; docs/http.md says why.
 NOT_IN_METRICS = re.compile(r'redis_(exporter_.*|target_scrape_.*|last_key_groups_.*|config_client_output_buffer_.*|'
                             r'config_io_threads|db_avg_ttl_seconds|db_keys_cached|total_(blocking|watched)_keys.*|'
-                            r'last_slow_execution_duration_seconds|latency_percentiles_usec_(sum|count))$')
+                            r'latency_percentiles_usec_(sum|count))$')
 LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -62,7 +62,7 @@ def work(s):
     with s.conn() as c:
         c.pipeline([['SET', 'key:%d' % i, 'x' * i, 'EX', 1000] for i in range(300)] +
                    [['GET', 'key:%d' % i] for i in range(0, 600, 3)] +
-                   [['LPUSH', 'key:1', 'x'], ['GET'], ['SELECT', 3], ['HSET', 'h', 'f', 'v'],
+                   [['LPUSH', 'key:1', 'x'], ['GET'], ['DEBUG', 'SLEEP', 0.02], ['SELECT', 3], ['HSET', 'h', 'f', 'v'],
                     ['EVAL', 'return redis.error_reply("A\\"\\\\\\255{ x")', 0]])
 
 
@@ -148,6 +148,7 @@ def names_and_totals_are_redis_exporters(t):
         for node in (s, real):
             work(node)
             program.get('/scrape', target=node.address)     # its own commands have figures, too
+        s.conn()('CONFIG', 'SET', 'slowlog-log-slower-than', -1)    # on a busy machine any command is slow
         own = plain_samples(scrape(s).body.decode())
         of_weft, of_redis = (plain_samples(program.get('/scrape', target=node.address)) for node in (s, real))
     names = {name for name, _ in of_redis}
@@ -161,8 +162,7 @@ def names_and_totals_are_redis_exporters(t):
     compared = [x for x in of_weft if x[0] not in missing and not moves.search(x[0]) and
                 dict(x[1]).get('cmd', 'get') in ('get', 'set', 'lpush', 'eval') and
                 dict(x[1]).get('err', 'ERR').isalpha()]
-    rounded = {x: round(own[x], 5) if x in own else None for x in compared}
-    equal({x: (rounded[x], of_weft[x]) for x in compared if rounded[x] is None or
+    equal({x: (own.get(x), of_weft[x]) for x in compared if x not in own or
            abs(own[x] - of_weft[x]) > (1 if x[0].endswith('_usec_sum') else 1e-9)}, {})
     true(len(compared) > 140 and value(own, 'redis_keyspace_hits_total') == 100, '%d are compared' % len(compared))
     print('    %d names, of which /metrics has %d; %d values are equal' % (
