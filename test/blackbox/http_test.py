@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """The HTTP port: probes, the console's commands under a user's rights, other sites, other machines, TLS, peers that
 only hold on. What is cut, late or malformed: test/unit/http_server_test.c."""
+import gzip
 import json
 import os
 import shutil
@@ -57,6 +58,20 @@ def paths_and_methods(t):
     only = web.start(t, '--http-console', 'no', '--flight-recorder', 'no')
     equal([run(only, 'PING').status, ask(only, '/').status], [404, 404])
     wait_until(lambda: ask(only, '/metrics').status == 200, 5, 'metrics without a recorder')
+
+
+@suite.test
+def the_consoles_files(t):
+    s = web.start(t, '--requirepass', 'secret')
+    for path, kind in (('/', 'text/html'), ('/main.js', 'text/javascript')):
+        plain, zipped = ask(s, path), ask(s, path, fields={'Accept-Encoding': 'br, gzip'})
+        equal([plain.status, plain.fields['Content-Type'].split(';')[0], plain.fields['Content-Encoding']],
+              [200, kind, None])
+        equal([zipped.fields['Content-Encoding'], gzip.decompress(zipped.body)], ['gzip', plain.body])
+        policy = plain.fields['Content-Security-Policy']
+        true("default-src 'none'" in policy and "frame-ancestors 'none'" in policy and 'unsafe' not in policy, policy)
+        equal([ask(s, path, fields={'If-None-Match': tag})[::2] for tag in (plain.fields['ETag'], 'W/"other"')],
+              [(304, b''), (200, plain.body)])
 
 
 @suite.test
