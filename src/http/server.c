@@ -32,7 +32,7 @@ struct http_call {
     enum state then; /* after ANSWERS: RESTS, LINGERS, LEAVES or CLOSES */
     int64_t since_us;
     bool has_ended; /* the peer sends no more */
-    bool is_paused;
+    bool is_paused, is_relayed;
     struct bytes early; /* what has come behind the request that is being answered */
     struct bytes body, answer;
     /* the request */
@@ -195,6 +195,7 @@ void http_say(struct http_call *c, int status, const char *fields, const char *s
 
 void http_hand_over(struct http_call *c, const char *fields)
 {
+    c->is_relayed = http_call_field(c, "forwarded") || http_call_field(c, "x-forwarded-for");
     answer(c, 200, fields, SLICE(""), LEAVES);
 }
 
@@ -410,7 +411,7 @@ static void vacate(struct http_call *c)
 static void on_detached(struct http_call *c, io_socket socket)
 {
     const struct http_handler *handler = &c->server->handler;
-    handler->take_over(handler->context, socket, c->body.ptr, c->body.len);
+    handler->take_over(handler->context, socket, c->body.ptr, c->body.len, c->is_relayed);
     c->body.ptr = NULL;
     vacate(c);
 }

@@ -34,8 +34,9 @@ struct http_handler {
     void *context;
     /* Calls one of http_respond(), http_say(), http_hand_over(), once. */
     void (*serve)(void *context, struct http_call *call);
-    /* After http_hand_over(): the socket and the request's body (malloc'ed) are the owner's. */
-    void (*take_over)(void *context, io_socket socket, char *body, size_t len);
+    /* After http_hand_over(): the socket and the request's body (malloc'ed) are the owner's.
+     * `is_relayed`: by a proxy that has said so (Forwarded, X-Forwarded-For). */
+    void (*take_over)(void *context, io_socket socket, char *body, size_t len, bool is_relayed);
 };
 
 struct http_server_stats {

@@ -9,6 +9,7 @@ struct arrival {
     io_socket socket;
     char *input;
     size_t len;
+    bool is_relayed;
 };
 
 bool console_has_room(const struct node *node)
@@ -16,7 +17,8 @@ bool console_has_room(const struct node *node)
     return atomic_load(&node->console.count) < CONSOLE_SESSIONS_MAX;
 }
 
-void console_post(struct node *node, struct io *io, io_socket socket, char *input, size_t len)
+void console_post(struct node *node, struct io *io, io_socket socket, char *input, size_t len,
+                  bool is_relayed)
 {
     struct arrival *arrival = console_has_room(node) ? malloc(sizeof *arrival) : NULL;
     if (!arrival) {
@@ -24,7 +26,7 @@ void console_post(struct node *node, struct io *io, io_socket socket, char *inpu
         free(input);
         return;
     }
-    *arrival = (struct arrival){.socket = socket, .input = input, .len = len};
+    *arrival = (struct arrival){.socket = socket, .input = input, .len = len, .is_relayed = is_relayed};
     atomic_fetch_add(&node->console.count, 1);
     inbox_push(&node->console.arrivals, &arrival->letter);
     /* Not node_knock(): a shard that is alone does not say when it sleeps. */
@@ -37,17 +39,32 @@ struct tls_context *console_take_tls(struct node *node)
     return atomic_exchange(&node->console.tls, NULL);
 }
 
+/* C2. NULL: it is not. */
+static const char *why_refused(const struct shard *shard, const struct session *s,
+                               const struct arrival *arrival)
+{
+    const struct config *config = &shard->config;
+    if (!acl_user_is_open(acl_default(shard->acl))) return NULL;
+    if (!session_is_local(s) || arrival->is_relayed) return "For other machines";
+    bool has_port = config->bind_count && (config->port || (config->tls_port && config->http_tls));
+    return has_port ? NULL : "As this node has no plain port";
+}
+
 static bool begin_session(struct shard *shard, const struct arrival *arrival)
 {
     struct session *s = clients_adopt_console(shard, arrival->socket);
     if (!s) return false;
-    if (!session_is_local(s) && acl_user_is_open(acl_default(shard->acl))) {
-        reply_error(&s->out, "DENIED The console answers other machines only when the user \"default\" has a "
-                             "password (requirepass), or is off.");
+    const char *refusal = why_refused(shard, s, arrival);
+    if (refusal) {
+        reply_errorf(&s->out,
+                     "DENIED %s, the console needs a password for the user \"default\" (requirepass), "
+                     "or him switched off.",
+                     refusal);
         s->flags |= SESSION_CLOSE_AFTER_REPLY;
         shard_want_output(shard, s);
         return true;
     }
+    s->way.received_us = shard->now_monotonic_us;
     if (shard->config.http_tls) secure_let_in(s);
     if (!arrival->len || !session_append_tail(s, arrival->input, arrival->len)) clients_close(shard, s);
     if (!(s->flags & SESSION_CLOSING)) shard_set_ready(shard, s);

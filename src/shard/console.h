@@ -1,13 +1,14 @@
 /* console: how a request of the web console becomes a client.
  *
- *     telemetry actor: POST /api/run, "200 OK" ──socket, body──▶ shard 0: a session with the body as its input
+ *     telemetry actor: POST /api/run, "200 OK" ──socket, body──▶ shard 0: a session whose input is the body
  *
  * From there on it is a client like any other, with the browser's address and certificate: it logs in by AUTH
  * or HELLO, and its replies are the rest of the response. What differs (SESSION_CONSOLE):
  *  C1 There are at most CONSOLE_SESSIONS_MAX, those on their way included. They do not count against
  *     `maxclients`, nor as connections received.
- *  C2 From another machine it is refused while "default" lets everybody in, whatever `protected-mode` says:
- *     who opens the port for metrics has not opened the data.
+ *  C2 While "default" lets everybody in, it is refused, whatever `protected-mode` says, unless it comes from
+ *     this machine and could use the clients' port as well: who opens a port for metrics has not opened the
+ *     data.
  *  C3 A wrong password closes it: what stands behind the login must not run as "default".
  *  C4 If its input has not logged it in, it is closed after CONSOLE_LOGIN_US: strangers hold no places.
  *
@@ -21,8 +22,10 @@
 #define CONSOLE_LOGIN_US     250000
 
 /* ---- the telemetry actor; `io` is its own ---- */
-/* Socket and input (malloc'ed) are the node's from now on; without room they are dropped. */
-void console_post(struct node *node, struct io *io, io_socket socket, char *input, size_t len);
+/* Socket and input (malloc'ed) are the node's from now on; without room they are dropped. `is_relayed`:
+ * the socket's peer is a proxy. */
+void console_post(struct node *node, struct io *io, io_socket socket, char *input, size_t len,
+                  bool is_relayed);
 bool console_has_room(const struct node *node);
 /* The keys for the HTTP port, if shard 0 has read new ones since the last call; the caller's reference. */
 struct tls_context *console_take_tls(struct node *node);

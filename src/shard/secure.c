@@ -1,6 +1,6 @@
 /* TLS as the configuration wants it: keys and certificates, which shard 0 gives to each connection that it
- * accepts at the TLS port, and hands on for the HTTP port. CONFIG SET of any tls- directive, also to the value that it has, reads the files
- * again; clients that are connected keep what they began with. */
+ * accepts at the TLS port, and hands on for the HTTP port. CONFIG SET of any tls- directive, also to the
+ * value that it has, reads the files again; clients that are connected keep what they began with. */
 #include "shard/internal.h"
 
 #include <stdio.h>

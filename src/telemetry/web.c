@@ -164,10 +164,10 @@ static void serve_commands(struct telemetry *t, struct http_call *call)
         http_hand_over(call, PRIVATE "Content-Type: application/octet-stream\r\nCache-Control: no-store\r\n");
 }
 
-static void take_over(void *context, io_socket socket, char *body, size_t len)
+static void take_over(void *context, io_socket socket, char *body, size_t len, bool is_relayed)
 {
     struct telemetry *t = context;
-    console_post(t->node, t->io, socket, body, len);
+    console_post(t->node, t->io, socket, body, len, is_relayed);
 }
 
 static void serve_file(struct telemetry *t, struct http_call *call)

@@ -229,6 +229,26 @@ def other_machines_need_a_password(t):
 
 
 @suite.test
+def the_port_opens_no_data_that_was_closed(t):
+    s = web.start(t)
+    for field in ('Forwarded', 'X-Forwarded-For'):
+        true(run(s, 'SET a 1', fields={field: 'x'}).body.startswith(b'-DENIED For other machines'), field)
+    c = s.conn()
+    c('CONFIG', 'SET', 'port', 0)
+    true(run(s, 'SET a 1').body.startswith(b'-DENIED As this node has no plain port'), 'only who is connected may')
+    c('CONFIG', 'SET', 'requirepass', 'secret')
+    equal(run(s, 'AUTH secret', 'DBSIZE', fields={'Forwarded': 'x'}).body, OK + b':0\r\n' + OK)
+
+
+@suite.test
+def a_delayed_command_is_logged(t):
+    s = web.start(t)
+    run(s, 'DEBUG SLEEP 0.2', 'GET behind')
+    delayed = s.conn()('COMMANDLOG', 'GET', -1, 'delayed')
+    true([entry for entry in delayed if entry[3] == [b'GET', b'behind']], 'its wait is seen as any client\'s')
+
+
+@suite.test
 def tls_as_for_clients(t):
     folder = tempfile.mkdtemp(prefix='weft-test-')
     servers._folders.add(folder)

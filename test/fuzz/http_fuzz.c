@@ -1,5 +1,5 @@
-/* libFuzzer target for all that a client may send to the HTTP server. The first byte is the size of the pieces
- * and how the client ends; the rest are its bytes. What comes back must be well-formed answers, the bounds
+/* libFuzzer target for all that a client may send to the HTTP server. The first byte is the size of its
+ * pieces and how it ends; the rest are its bytes. What comes back must be well-formed answers, the bounds
  * must hold, and in the end the server has to hold nothing. */
 #include <http_parser.h>
 #include <stdlib.h>
@@ -32,7 +32,7 @@ static void serve(void *context, struct http_call *call)
         http_say(call, 404, "", "No.");
 }
 
-static void take_over(void *context, io_socket socket, char *body, size_t len)
+static void take_over(void *context, io_socket socket, char *body, size_t len, bool is_relayed)
 {
     CHECK(len <= HTTP_SERVER_BODY_MAX);
     if (len) body[len - 1] = body[0];

@@ -32,7 +32,7 @@ static void serve(void *context, struct http_call *call)
                  is_large ? (struct slice){large, sizeof large} : (struct slice){text, strlen(text)});
 }
 
-static void take_over(void *context, io_socket socket, char *body, size_t len)
+static void take_over(void *context, io_socket socket, char *body, size_t len, bool is_relayed)
 {
     struct rig *r = context;
     r->socket = socket;
