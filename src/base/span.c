@@ -33,11 +33,12 @@ struct span *span_begin(struct spans *spans, enum span_kind kind, struct slice n
 {
     if (!spans) return NULL;
     size_t room = SPAN_TEXT_BYTES + (size_t)more_text, bytes = sizeof(struct span) + room;
-    bool fits =
-        atomic_fetch_add_explicit(&spans->bytes, bytes, memory_order_relaxed) + bytes <= SPANS_BYTES_MAX;
+    _Atomic uint64_t *used = kind == SPAN_LINE ? &spans->line_bytes : &spans->bytes;
+    bool fits = atomic_fetch_add_explicit(used, bytes, memory_order_relaxed) + bytes <=
+                (kind == SPAN_LINE ? SPANS_LINE_BYTES_MAX : SPANS_BYTES_MAX);
     struct span *span = fits && room <= UINT16_MAX ? malloc(bytes) : NULL;
     if (!span) {
-        atomic_fetch_sub_explicit(&spans->bytes, bytes, memory_order_relaxed);
+        atomic_fetch_sub_explicit(used, bytes, memory_order_relaxed);
         atomic_fetch_add_explicit(kind == SPAN_LINE ? &spans->dropped_lines : &spans->dropped_spans, 1,
                                   memory_order_relaxed);
         return NULL;
@@ -88,7 +89,8 @@ void span_end(struct span *span, int64_t now_us)
 void span_free(struct span *span)
 {
     if (!span) return;
-    atomic_fetch_sub_explicit(&span->spans->bytes, sizeof *span + span->text_room, memory_order_relaxed);
+    _Atomic uint64_t *used = span->letter.kind == SPAN_LINE ? &span->spans->line_bytes : &span->spans->bytes;
+    atomic_fetch_sub_explicit(used, sizeof *span + span->text_room, memory_order_relaxed);
     free(span);
 }
 

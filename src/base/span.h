@@ -3,8 +3,9 @@
  *   any actor:  span_begin ─▶ span_text, span_part … ─▶ span_end ─▶ inbox ─▶ the telemetry actor: span_free
  *
  * Nobody waits: all spans that exist, begun or ended, have SPANS_BYTES_MAX together; beyond that span_begin()
- * counts a drop and gives NULL. Every function takes NULL for a span, and for `spans` (nobody wants them), and
- * does nothing then. Lines of the log go the same way, as spans of kind SPAN_LINE.
+ * counts a drop and gives NULL. Every function takes NULL for a span, and for `spans` (nobody wants them),
+ * and does nothing then. Lines of the log go the same way, as spans of kind SPAN_LINE, with a bound of their
+ * own.
  *
  * Times are monotonic microseconds. Names of attributes and parts are static. A span belongs to one thread at
  * a time; `struct spans` to all. Tests: test/unit/push_test.c. */
@@ -14,16 +15,17 @@
 #include "base/inbox.h"
 #include "base/slice.h"
 
-#define SPANS_BYTES_MAX     (8u << 20)
-#define SPAN_ATTRIBUTES_MAX 8
-#define SPAN_PARTS_MAX      8
-#define SPAN_TEXT_BYTES     112 /* that every span has room for */
+#define SPANS_BYTES_MAX      (8u << 20)
+#define SPANS_LINE_BYTES_MAX (1u << 20)
+#define SPAN_ATTRIBUTES_MAX  9
+#define SPAN_PARTS_MAX       6
+#define SPAN_TEXT_BYTES      112 /* that every span has room for */
 
 enum span_kind { SPAN_LINE, SPAN_INTERNAL, SPAN_SERVER, SPAN_CLIENT }; /* as OTLP counts */
 
 struct spans {
     struct inbox ended;
-    _Atomic uint64_t bytes;
+    _Atomic uint64_t bytes, line_bytes;
     _Atomic uint64_t drawn; /* chance: ids and samples come from it */
     _Atomic uint64_t share; /* trace-sample, of SPANS_ALL */
     _Atomic uint64_t dropped_spans, dropped_lines;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "archive/archive.h"
+#include "base/environment.h"
 #include "command/command.h"
 #include "config/config_text.h"
 #include "io/world.h"
@@ -175,8 +176,10 @@ static bool load_config(struct config *config, struct io *io, const struct confi
     for (const char *at = notes.ptr; at < notes.ptr + notes.len; at += strlen(at) + 1)
         server_log(CONFIG_LOG_NOTICE, "%s", at);
     config_text_free(&notes);
-    if (!is_loaded) fprintf(stderr, "%s\n", fatal);
-    return is_loaded;
+    if (is_loaded) return true;
+    fprintf(stderr, "%s\n", fatal);
+    config_free(config);
+    return false;
 }
 
 static void choose_shards(struct config *config)
@@ -315,6 +318,9 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     if (config.export_file.len || config.verify_archive)
         config.daemonize = false; /* who asked for it waits */
     if (!server_enter(&server.process, &config, io, arguments)) return 1;
+    if (!config.otlp_endpoint.len && environment_get(environment, "OTEL_EXPORTER_OTLP_ENDPOINT"))
+        server_log(CONFIG_LOG_NOTICE,
+                   "OTEL_EXPORTER_OTLP_ENDPOINT is not followed: set otlp-endpoint to send OTLP");
     static const enum io_backend backends[] = {IO_BACKEND_AUTO, IO_BACKEND_URING, IO_BACKEND_EPOLL};
     server.world = io_world_create(backends[config.io], &error);
     struct io *first = server.world ? io_create(server.world, &error) : NULL;

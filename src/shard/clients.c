@@ -7,6 +7,7 @@
 #include "shard/report.h"
 #include "shard/take.h"
 #include "shard/topic.h"
+#include "shard/trace.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"
@@ -726,6 +727,7 @@ void clients_cron(struct shard *shard)
         if (s->id) report_count_session(&shard->counting, s);
         note_traffic(s, shard->now_monotonic_us);
         if (s->flags & SESSION_MOVING) clients_detach_if_quiet(shard, s);
+        if (s->way.open) trace_give_up(shard, s);
         if (is_overdue(shard, s))
             clients_close(shard, s);
         else if (!(s->flags & (SESSION_CLOSING | SESSION_MUTE)) && !MUTANT(soft_limit_idle))

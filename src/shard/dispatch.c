@@ -731,15 +731,11 @@ static void refuse_stream(struct shard *shard, struct session *session)
     if (is_quiet_reply(session)) reply_truncate(reply, before);
 }
 
-static void execute(struct shard *shard, struct request *request)
+/* There are two copies of it, so that the usual one knows of no trace. */
+static inline __attribute__((always_inline)) void execute_with(struct shard *shard, struct request *request,
+                                                               struct trace *trace)
 {
     struct session *session = request->session;
-    const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
-    struct trace *trace = NULL;
-    if (UNLIKELY(session->block | request->sampled || session->flags & (closes | SESSION_TRACED))) {
-        if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
-        if (request->sampled || session->flags & SESSION_TRACED) trace = trace_before(shard, request);
-    }
     const struct slice *argv = shard->args.items + request->args_at;
     meter_check_time(shard);
     if (UNLIKELY(request->argc == 0)) {
@@ -771,6 +767,22 @@ static void execute(struct shard *shard, struct request *request)
         }
     }
     shard_want_output(shard, session);
+}
+
+static __attribute__((noinline)) void execute_traced(struct shard *shard, struct request *request)
+{
+    execute_with(shard, request, trace_before(shard, request));
+}
+
+static void execute(struct shard *shard, struct request *request)
+{
+    const struct session *session = request->session;
+    const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
+    if (UNLIKELY(session->block || session->flags & (closes | SESSION_TRACED))) {
+        if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
+        if (request->sampled || trace_has_parent(session)) return execute_traced(shard, request);
+    }
+    execute_with(shard, request, NULL);
 }
 
 /* Hash, slot and first prefetch for a single-key command, and for the first key of a script. */

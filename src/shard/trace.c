@@ -5,8 +5,9 @@
 #include "command/redact.h"
 #include "shard/way.h"
 
-#define QUERY_BYTES 512 /* of db.query.text */
-#define WORD_BYTES  128 /* of each argument in it */
+#define FOLLOW_US   2000000 /* a reply, at most */
+#define QUERY_BYTES 512     /* of db.query.text */
+#define WORD_BYTES  128     /* of each argument in it */
 
 /* It stands in its span's text. */
 struct trace {
@@ -28,7 +29,9 @@ void trace_configure(struct shard *shard)
 void trace_pick(struct shard *shard)
 {
     for (int64_t gap = 1; gap && shard->trace_in <= 0;) {
-        shard->requests[(int64_t)shard->request_count - 1 + shard->trace_in].sampled = true;
+        struct request *request = &shard->requests[(int64_t)shard->request_count - 1 + shard->trace_in];
+        request->sampled = true;
+        request->session->flags |= SESSION_TRACED;
         gap = spans_next_sample(shard->node->spans); /* 0: another shard has just switched it off */
         shard->trace_in = gap ? shard->trace_in + gap : 0;
     }
@@ -41,9 +44,9 @@ void cmd_client_trace(struct command_context *ctx)
     if (!span_read_traceparent(ctx->argv[2], &ids, &is_sampled))
         return reply_error(ctx->reply,
                            "ERR Invalid traceparent. It is 00-<32 hex digits>-<16 hex digits>-01");
+    if (!is_sampled || !ctx->shard->node->spans) ids = (struct span_ids){0};
     memcpy(ctx->session->trace_parent, &ids, sizeof ids);
-    ctx->session->flags &= ~(uint32_t)SESSION_TRACED;
-    if (is_sampled && ctx->shard->node->spans) ctx->session->flags |= SESSION_TRACED;
+    if (trace_has_parent(ctx->session)) ctx->session->flags |= SESSION_TRACED;
     reply_ok(ctx->reply);
 }
 
@@ -56,6 +59,15 @@ static bool is_left_out(const struct session *session, const struct command *com
            (session->in_multi && !(command->flags & COMMAND_UNQUEUED));
 }
 
+/* A session's requests of one round follow each other. */
+static void lower_flag(const struct shard *shard, const struct request *request)
+{
+    struct session *session = request->session;
+    while (++request < shard->requests + shard->request_count && request->session == session)
+        if (request->sampled) return;
+    if (!trace_has_parent(session)) session->flags &= ~(uint32_t)SESSION_TRACED;
+}
+
 struct trace *trace_before(struct shard *shard, const struct request *request)
 {
     struct session *session = request->session;
@@ -64,7 +76,8 @@ struct trace *trace_before(struct shard *shard, const struct request *request)
     struct span *span =
         request->command ? span_begin(shard->node->spans, SPAN_SERVER, SLICE(""), 0, room) : NULL;
     if (!span) {
-        session->flags &= ~(uint32_t)SESSION_TRACED;
+        memset(session->trace_parent, 0, sizeof session->trace_parent);
+        lower_flag(shard, request);
         return NULL;
     }
     struct trace *trace = (struct trace *)span->text;
@@ -141,6 +154,23 @@ static void ends(struct shard *shard, struct way *way)
     span_end(span, span->ended_us);
 }
 
+void trace_give_up(struct shard *shard, struct session *session)
+{
+    int64_t now_us = shard->now_monotonic_us;
+    for (struct way *way = session->way.open, *next; way; way = next) {
+        next = way->next;
+        if (way->ends != ends || now_us - way->ran_us < FOLLOW_US) continue;
+        way_drop(way);
+        if (!way->released_us) {
+            way->released_us = now_us;
+            way->held_us = session->way.held_us && !session->sending ? way->ran_us : now_us;
+        }
+        way->sent_us = now_us;
+        span_number(((struct trace *)way)->span, SLICE("weft.unsent"), 1);
+        ends(shard, way);
+    }
+}
+
 void trace_after(struct shard *shard, struct trace *trace, const struct request *request, bool is_done)
 {
     struct session *session = request->session;
@@ -148,11 +178,12 @@ void trace_after(struct shard *shard, struct trace *trace, const struct request 
     char db[NUMBER_I64_MAX];
     if (!is_done) return span_free(span);
     int64_t ran_us = io_monotonic_us(shard->io);
-    if (session->flags & SESSION_TRACED) {
+    if (trace_has_parent(session)) {
         memcpy(span->ids.trace, session->trace_parent, sizeof span->ids.trace);
         memcpy(span->parent, session->trace_parent + sizeof span->ids.trace, sizeof span->parent);
-        session->flags &= ~(uint32_t)SESSION_TRACED;
+        memset(session->trace_parent, 0, sizeof session->trace_parent);
     }
+    lower_flag(shard, request);
     span->name = keep_name(span, request->command);
     span_text(span, SLICE("db.system.name"), SLICE("redis"));
     span_text(span, SLICE("db.operation.name"), span->name);

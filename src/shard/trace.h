@@ -5,7 +5,8 @@
  * only a last one counts: so every command is as likely, and nothing is kept for one that waits. What came
  * before and comes after that try is told by way.h.
  *
- * Cost: a subtraction for each round, and a look at each request.
+ * Cost: a subtraction for each round, and nothing for a request unless its session has SESSION_TRACED: it has
+ * a parent or a sampled request, or had one.
  * Tests: test/blackbox/export_test.py. */
 #ifndef WEFT_SHARD_TRACE_H
 #define WEFT_SHARD_TRACE_H
@@ -21,9 +22,16 @@ static inline void trace_round(struct shard *shard)
     if (UNLIKELY(shard->trace_in) && (shard->trace_in -= shard->request_count) <= 0) trace_pick(shard);
 }
 
-/* Around a request that is `sampled`, or whose session has SESSION_TRACED. NULL: it is not traced after all. */
+static inline bool trace_has_parent(const struct session *session)
+{
+    return memcmp(session->trace_parent + 16, "\0\0\0\0\0\0\0", 8) != 0;
+}
+
+/* Around a request that is `sampled`, or whose session has a parent. NULL: it is not traced after all. */
 struct trace *trace_before(struct shard *shard, const struct request *request);
 void trace_after(struct shard *shard, struct trace *trace, const struct request *request, bool is_done);
+/* Ends the spans of replies that have not gone for long: who does not read must not use up the bound. */
+void trace_give_up(struct shard *shard, struct session *session);
 
 int64_t eval_began_us(const struct shard *shard); /* eval.c: the script that is under way; monotonic */
 

@@ -3,7 +3,7 @@
  *     service   DD_SERVICE, OTEL_SERVICE_NAME     else "weft"
  *     env       DD_ENV                            else none
  *     version   DD_VERSION                        else weft's
- *     others    DD_TAGS (a:b,c:d or a:b c:d), OTEL_RESOURCE_ATTRIBUTES (a=b,c=d); they may name the three, too
+ *     others    DD_TAGS (a:b,c:d or a:b c:d), OTEL_RESOURCE_ATTRIBUTES (a=b,c=d), also for the three
  *
  * What is said first here counts. Pure. Tests: test/unit/push_test.c. */
 #ifndef WEFT_TELEMETRY_IDENTITY_H

@@ -2,9 +2,10 @@
  *
  *     spans.ended ─▶ waiting ─▶ gathered: written, as they come ─▶ body: being sent, or tried again
  *
- * As the protocol wants it, only 429, 502, 503, 504 and what got no answer are tried again, after a pause that
- * doubles or is told by Retry-After; other answers drop the request. Metrics are totals: newer ones take the
- * place of those that have not gone. While `gathered` is full spans stay `waiting`, and use up their bound. */
+ * As the protocol wants it, only 429, 502, 503, 504 and what got no answer are tried again, after a pause
+ * that doubles or is told by Retry-After; other answers drop the request. Metrics are totals: newer ones take
+ * the place of those that have not gone. While `gathered` is full spans stay `waiting`, within their bound.
+ */
 #include "telemetry/push_internal.h"
 
 #include <stdio.h>
@@ -48,8 +49,8 @@ struct otlp {
     struct tls_context *tls;
     char headers[HEADERS_BYTES]; /* may be secret */
     struct prng prng;
-    int64_t since_us, told_us; /* wall clock: counters have begun; they were told last */
-    double commands;           /* then */
+    int64_t told_us; /* wall clock: metrics, last */
+    struct otlp_row rows[METRIC_COUNT];
     int64_t notable_us;
     struct channel channels[PUSH_WAYS]; /* but PUSH_STATSD */
 };
@@ -96,7 +97,8 @@ bool otlp_open(struct push *push, const struct config *config, char *error, size
     }
     for (size_t len = strlen(o->url.path); len && o->url.path[len - 1] == '/';) o->url.path[--len] = 0;
     prng_seed(&o->prng, push->spans.secret);
-    o->since_us = io_realtime_us(push->io);
+    o->told_us = io_realtime_us(push->io);
+    for (enum metric_id id = 0; id < METRIC_COUNT; id++) o->rows[id].since_us = o->told_us;
     EACH_WAY(way)
     {
         const char *exporter = environment_get(environment, signals[way].variable);
@@ -152,18 +154,27 @@ static void begin_batch(struct push *push, struct batch *batch, int64_t wait_us)
     batch->due_us = push->now_us + wait_us;
 }
 
+/* CONFIG RESETSTAT leaves some counters alone. */
+static void note_reset(struct otlp *o, const struct snapshot *snapshot)
+{
+    for (enum metric_id id = 0; id < METRIC_COUNT; id++) {
+        struct metric_series series = {0};
+        double sum = 0;
+        while (metric_next(snapshot, id, &series)) sum += series.value;
+        if (sum < o->rows[id].sum) o->rows[id].since_us = o->told_us;
+    }
+}
+
 void otlp_tell(struct push *push, const struct snapshot *snapshot)
 {
     struct otlp *o = push->otlp;
     struct channel *c = &o->channels[PUSH_METRICS];
-    double commands = metric_value(snapshot, METRIC_COMMANDS);
     if (!push->ways[PUSH_METRICS].is_on) return;
-    if (commands < o->commands) o->since_us = o->told_us; /* CONFIG RESETSTAT */
-    o->commands = commands;
+    if (metric_value(snapshot, METRIC_COMMANDS) < o->rows[METRIC_COMMANDS].sum) note_reset(o, snapshot);
     o->told_us = snapshot->now_us;
     drop(push, PUSH_METRICS, &c->gathered);
     begin_batch(push, &c->gathered, 0);
-    c->gathered.count = otlp_write_metrics(&c->gathered.bytes, snapshot, o->since_us);
+    c->gathered.count = otlp_write_metrics(&c->gathered.bytes, snapshot, o->rows);
 }
 
 /* So that who reads the log finds the trace. */
@@ -259,13 +270,15 @@ static void take_answer(struct push *push, enum push_way way, const struct http_
 {
     struct channel *c = &push->otlp->channels[way];
     int status = answer->status;
-    char why[128];
+    char why[384];
     c->is_out = false;
     if (!answer->error && status / 100 == 2) return take_success(push, way, answer);
     bool is_later = status == 429 || (status >= 502 && status <= 504);
-    snprintf(why, sizeof why, "it answers %d (if it does not take them, set %s=none)", status,
-             signals[way].variable);
-    if (status != 400 && status != 404 && status != 405) *strchr(why + 11, ' ') = 0;
+    struct http_text text = HTTP_TEXT(why);
+    http_print(&text, "it answers %d at %.200s/v1/%s", status, push->otlp->url.path, signals[way].path);
+    if (status == 400 || status == 404 || status == 405)
+        http_print(&text, " (if that is the right path, and it takes no %s, set %s=none)", signals[way].path,
+                   signals[way].variable);
     push_failed(push, way, answer->error ? answer->why : why);
     pause_channel(push, c, answer->error ? NULL : http_field(answer, "retry-after"));
     if (!answer->error && !is_later) drop(push, way, &c->body);

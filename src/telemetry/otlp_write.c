@@ -168,7 +168,7 @@ static void write_point(struct reply *out, const struct metric *metric, const st
 
 /* Names say their units, as for Prometheus; one that was told besides, receivers would append to some. */
 static uint32_t write_row(struct reply *out, const struct snapshot *snapshot, enum metric_id id,
-                          int64_t since_us)
+                          struct otlp_row *state)
 {
     static const unsigned kinds[] = {[METRIC_TYPE_GAUGE] = ROW_GAUGE,
                                      [METRIC_TYPE_COUNTER] = ROW_SUM,
@@ -184,8 +184,10 @@ static uint32_t write_row(struct reply *out, const struct snapshot *snapshot, en
     if (metric->type != METRIC_TYPE_GAUGE) at = put_varint(at, DATA_TEMPORALITY, CUMULATIVE);
     if (metric->type == METRIC_TYPE_COUNTER) at = put_varint(at, DATA_IS_MONOTONIC, true);
     written(out, at);
+    state->sum = 0;
     do {
-        write_point(out, metric, &series, since_us, snapshot->now_us);
+        write_point(out, metric, &series, state->since_us, snapshot->now_us);
+        state->sum += series.value;
         points++;
     } while (metric_next(snapshot, id, &series));
     end_at(out, data);
@@ -193,11 +195,11 @@ static uint32_t write_row(struct reply *out, const struct snapshot *snapshot, en
     return points;
 }
 
-uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, int64_t since_us)
+uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows)
 {
     uint32_t points = 0;
     for (enum metric_id id = 0; id < METRIC_COUNT; id++)
-        if (metrics[id].prometheus) points += write_row(out, snapshot, id, since_us);
+        if (metrics[id].prometheus) points += write_row(out, snapshot, id, &rows[id]);
     return points;
 }
 
@@ -270,7 +272,7 @@ static bool take_varint(struct slice *from, uint64_t *value)
     return len > 0;
 }
 
-/* The first such field: its number, or its length and `bytes`. 0: there is none before something malformed. */
+/* The first such field: its number, or its length and `bytes`. 0: none before what is malformed. */
 static uint64_t find(struct slice message, unsigned field, enum wire wire, struct slice *bytes)
 {
     for (uint64_t tag, value; take_varint(&message, &tag);) {

@@ -76,6 +76,18 @@ static void name_instance(struct push *push, const struct config *config)
     free(host);
 }
 
+/* Variables may have been meant for all processes of a machine: they keep none from starting. */
+static bool open_statsd(struct push *push, const struct config *config, char *error, size_t error_len)
+{
+    if (!statsd_is_wanted(config, push->host.environment) || statsd_open(push, config, error, error_len))
+        return true;
+    if (config->statsd_address.len) return false;
+    if (push->statsd) statsd_close(push->statsd);
+    push->statsd = NULL;
+    push_say(push, CONFIG_LOG_WARNING, "%s. No DogStatsD is sent", error);
+    return true;
+}
+
 struct push *push_create(const struct push_host *host, struct io *io, const struct config *config,
                          char *error, size_t error_len)
 {
@@ -91,7 +103,7 @@ struct push *push_create(const struct push_host *host, struct io *io, const stru
     push->spans.secret = seeds[1];
     identity_read(&push->identity, host->environment);
     name_instance(push, config);
-    if ((!statsd_is_wanted(config, host->environment) || statsd_open(push, config, error, error_len)) &&
+    if (open_statsd(push, config, error, error_len) &&
         (!config->otlp_endpoint.len || otlp_open(push, config, error, error_len)))
         return push;
     push_destroy(push);
@@ -103,7 +115,7 @@ void push_destroy(struct push *push)
     if (!push) return;
     if (push->statsd) statsd_close(push->statsd);
     if (push->otlp) otlp_close(push);
-    DCHECK(push->spans.bytes == 0);
+    DCHECK(push->spans.bytes == 0 && push->spans.line_bytes == 0);
     free(push);
 }
 

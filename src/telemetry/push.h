@@ -2,8 +2,9 @@
  * log's lines as OTLP (otlp.c). It shares the actor's io and thread. For users: docs/export.md.
  *
  * No receiver is waited for. Metrics that could not be sent are given up when the next ones are due, which
- * have what counters have grown by meanwhile; spans and lines wait within SPANS_BYTES_MAX. The log says when a
- * receiver fails, and when it works again. Tests: test/unit/push_test.c, test/blackbox/export_test.py. */
+ * have what counters have grown by meanwhile; spans and lines wait within their bounds (base/span.h). The log
+ * says when a receiver fails, and when it works again.
+ * Tests: test/unit/push_test.c, test/blackbox/export_test.py. */
 #ifndef WEFT_TELEMETRY_PUSH_H
 #define WEFT_TELEMETRY_PUSH_H
 

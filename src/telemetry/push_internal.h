@@ -51,8 +51,12 @@ int64_t otlp_step(struct push *push); /* INT64_MAX after push_stop(): it has end
 /* A request is its head, items of one kind, and its end, which takes what the head has returned. */
 size_t otlp_write_head(struct reply *out, const struct identity *identity, const char *instance);
 void otlp_write_end(struct reply *out, size_t head);
-/* Times are the wall clock's. Returns the number of points. */
-uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, int64_t since_us);
+struct otlp_row {
+    int64_t since_us; /* wall clock: it has counted from 0 since */
+    double sum;       /* of its series, as they were written last */
+};
+/* `rows`: one for each metric. Returns the number of points. */
+uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows);
 /* `clock_us`: by how much the wall clock is ahead. With its parts, or as a line. */
 void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_us);
 void otlp_write_line(struct reply *out, const struct span *line, int64_t clock_us);

@@ -24,9 +24,10 @@
 #define TAGS_BYTES 768
 #define BURST      16 /* datagrams; then a pause, or a receiver's buffer would overflow in silence */
 #define PAUSE_US   5000
-#define REFUSALS   8      /* in one round: enough for the addresses of a name */
-#define AWAY_US    100000 /* the pause while there is no room */
-#define TOTALS     8192   /* a power of two, and twice as many as there are series */
+#define REFUSALS   8        /* in one round: enough for the addresses of a name */
+#define AWAY_US    100000   /* the pause while there is no room */
+#define SEEK_US    60000000 /* a name may get another address, and the old one be silent */
+#define TOTALS     8192     /* a power of two, and twice as many as there are series */
 
 struct total {
     uint64_t key; /* of name and labels; 0: the place is free */
@@ -41,6 +42,9 @@ struct line {
 
 struct statsd {
     struct io_datagrams *datagrams;
+    char host[HTTP_HOST_MAX];
+    uint16_t port; /* 0: `host` is a path */
+    int64_t seeks_us;
     size_t datagram_bytes;
     char tags[TAGS_BYTES];    /* of all lines */
     struct reply text, lines; /* of this round; an array of struct line */
@@ -66,7 +70,7 @@ bool statsd_is_wanted(const struct config *config, char *const *environment)
     return address_of(config, environment) != NULL;
 }
 
-/* "unix:///path", or "host", "host:port", "::1", "[::1]:port" with or without "udp://". A path is in `host`. */
+/* "unix:///path", or "host", "host:port", "::1", "[::1]:port", perhaps behind "udp://". */
 static bool read_address(const char *text, const char *usual_port, char host[HTTP_HOST_MAX], uint16_t *port)
 {
     const char *path = strstr(text, ":///");
@@ -111,11 +115,16 @@ static void write_tags(const struct push *push, char tags[TAGS_BYTES])
 bool statsd_open(struct push *push, const struct config *config, char *error, size_t error_len)
 {
     const char *address = address_of(config, push->host.environment);
-    const char *said_by = config->statsd_address.len ? "statsd-address" : "DD_DOGSTATSD_URL or DD_AGENT_HOST";
+    const char *said_by = config->statsd_address.len
+                              ? "statsd-address"
+                              : "DD_DOGSTATSD_URL, or DD_AGENT_HOST with DD_DOGSTATSD_PORT";
     char host[HTTP_HOST_MAX];
     uint16_t port = 0;
     int why = -ENOMEM;
-    if (!read_address(address, environment_get(push->host.environment, "DD_DOGSTATSD_PORT"), host, &port)) {
+    if (!read_address(
+            address,
+            config->statsd_address.len ? NULL : environment_get(push->host.environment, "DD_DOGSTATSD_PORT"),
+            host, &port)) {
         snprintf(error, error_len, "%s is to be like 127.0.0.1:8125 or unix:///var/run/datadog/dsd.socket",
                  said_by);
         return false;
@@ -126,6 +135,8 @@ bool statsd_open(struct push *push, const struct config *config, char *error, si
         snprintf(error, error_len, "Cannot send to %s: %s", said_by, strerror(-why));
         return false;
     }
+    strcpy(s->host, host);
+    s->port = port;
     s->datagram_bytes = port ? UDP_BYTES : UNIX_BYTES;
     write_tags(push, s->tags);
     push->ways[PUSH_STATSD].is_on = true;
@@ -164,7 +175,7 @@ static void add_value(struct statsd *s, const char *name, double value, const ch
     add_line(s, head, labels, line);
 }
 
-/* What a counter has grown by. Where there is no place for it (codes of errors come and go) it is not sent. */
+/* What a counter has grown by; NAN: there is no place for it (codes of errors come and go). */
 static double increase(struct statsd *s, uint64_t key, struct line *line)
 {
     key |= 1;
@@ -174,7 +185,7 @@ static double increase(struct statsd *s, uint64_t key, struct line *line)
         if (total->key == key) line->total = total;
     }
     if (!line->total) return NAN;
-    if (line->value < line->total->sent) line->total->sent = 0; /* CONFIG RESETSTAT */
+    if (line->value < line->total->sent) line->total->sent = line->value; /* CONFIG RESETSTAT */
     return line->value - line->total->sent;
 }
 
@@ -187,7 +198,8 @@ static void add_bins(struct statsd *s, const char *name, const struct metric_ser
         char type[NUMBER_DOUBLE_MAX + 4];
         if (!(calls > 0)) continue;
         snprintf(type, sizeof type, "d|@%.24f", (1 - 1e-12) / calls); /* its inverse may be rounded down */
-        add_value(s, name, (double)METRIC_BIN_TOP_NS(i) * 0.75 / 1000, type, labels, line); /* its middle */
+        add_value(s, name, (double)METRIC_BIN_TOP_NS(i) * 0.75 / 1000, calls > 1 ? type : "d", labels,
+                  line); /* its middle */
     }
 }
 
@@ -197,6 +209,7 @@ static void add_series(struct push *push, const struct metric *metric, const str
     char labels[UDP_BYTES - TAGS_BYTES - 256];
     struct http_text text = HTTP_TEXT(labels);
     struct line line = {.value = series->value};
+    if (metric->each == METRIC_EACH_DATABASE && series->index && !series->value) return; /* each is billed */
     for (int i = 0; i < series->label_count; i++)
         add_tag(&text, series->labels[i].datadog_name, series->labels[i].value);
     uint64_t key = hash_bytes(labels, text.len, (uint64_t)(metric - metrics));
@@ -214,11 +227,12 @@ static void give_up(struct push *push)
     struct statsd *s = push->statsd;
     if (s->next < line_count(s)) {
         push_dropped(push, PUSH_STATSD, line_count(s) - s->next);
-        push_failed(push, PUSH_STATSD,
-                    s->error == -EAGAIN         ? "the receiver does not read"
-                    : s->error == -EHOSTUNREACH ? "no such host, or no way to it"
-                    : s->error == -EINPROGRESS  ? "its name is still being looked up"
-                                                : strerror(-s->error));
+        if (s->error)
+            push_failed(push, PUSH_STATSD,
+                        s->error == -EAGAIN         ? "the receiver does not read"
+                        : s->error == -EHOSTUNREACH ? "no such host, or no way to it"
+                        : s->error == -EINPROGRESS  ? "its name is still being looked up"
+                                                    : strerror(-s->error));
     }
     reply_clear(&s->text);
     reply_clear(&s->lines);
@@ -226,10 +240,23 @@ static void give_up(struct push *push)
     s->next_us = s->refusals = 0;
 }
 
+static void seek_anew(struct push *push)
+{
+    struct statsd *s = push->statsd;
+    int error;
+    if (!s->seeks_us) s->seeks_us = push->now_us + SEEK_US;
+    if (push->now_us < s->seeks_us || s->error) return;
+    struct io_datagrams *fresh = io_datagrams_open(push->io, s->host, s->port, &error);
+    if (!fresh) return;
+    io_datagrams_close(s->datagrams);
+    s->datagrams = fresh;
+    s->seeks_us = 0;
+}
+
 void statsd_tell(struct push *push, const struct snapshot *snapshot)
 {
-    if (!push->statsd->error) push->statsd->next = line_count(push->statsd); /* no receiver's fault */
     give_up(push);
+    seek_anew(push);
     add_line(push->statsd, "_sc|redis.can_connect|0", "", (struct line){0});
     for (enum metric_id id = 0; id < METRIC_COUNT; id++) {
         struct metric_series series = {0};

@@ -96,8 +96,8 @@ def totals_are_those_of_info_at_every_receiver(t):
                     'team': 'shop', 'zone': 'a', 'service.instance.id': '%s:%d' % (socket.gethostname(), s.port)})
             else:
                 def at_victoria():
-                    return [sum(victoria.last('%s{team="shop"%s}' % (name, ''.join(',%s="%s"' % x for x in of.items()))))
-                            for name, of in names]
+                    return [sum(victoria.last('%s{team="shop"%s}' % (
+                        name, ''.join(',%s="%s"' % x for x in of.items())))) for name, of in names]
                 with contextlib.suppress(AssertionError):
                     wait_until(lambda: at_victoria() == numbers, 10, 'VictoriaMetrics shows them', pause_s=0.2)
                 equal(at_victoria(), numbers, 'VictoriaMetrics')
@@ -105,7 +105,7 @@ def totals_are_those_of_info_at_every_receiver(t):
         equal([name for name, _ in statsd.values() if not re.match(r'(redis|weft|statsd)\.', name)], [])
 
 
-LINE = re.compile(r'(?:[a-z0-9_.]+:-?[0-9.e+-]+\|(?:c|g|d\|@[0-9.]+)|_sc\|redis\.can_connect\|0)\|#[^|#\n]+\Z')
+LINE = re.compile(r'(?:[a-z0-9_.]+:-?[0-9.e+-]+\|(?:c|g|d|d\|@[0-9.]+)|_sc\|redis\.can_connect\|0)\|#[^|#\n]+\Z')
 
 
 @suite.test
@@ -131,7 +131,6 @@ def a_unix_socket_that_comes_late_misses_no_count(t):
 @suite.test
 def wrong_settings_end_the_start(t):
     for args, env, words in [(['--statsd-address', 'host:0'], {}, 'statsd-address is to be like'),
-                             ([], {'DD_DOGSTATSD_URL': 'tcp://x:1'}, 'DD_DOGSTATSD_URL or DD_AGENT_HOST is to be like'),
                              (['--otlp-endpoint', 'localhost:4317'], {}, 'otlp-endpoint is to be like'),
                              (['--otlp-endpoint', 'http://127.0.0.1:1'], {'OTEL_EXPORTER_OTLP_HEADERS': 'a=b%0d%0ac'},
                               'OTEL_EXPORTER_OTLP_HEADERS is to be like'),
@@ -143,6 +142,8 @@ def wrong_settings_end_the_start(t):
         else:
             raise AssertionError('it starts with %s %s' % (args, env))
     true(b'no effect without otlp-endpoint' in t.start(['--trace-sample', 1]).log(), 'it is said')
+    log = t.start(env={'DD_DOGSTATSD_URL': 'tcp://x:1', 'OTEL_EXPORTER_OTLP_ENDPOINT': 'http://x'}).log()
+    true(b'No DogStatsD is sent' in log and b'ENDPOINT is not followed' in log, 'variables end no start')
     true('statsd_sent' not in t.start(['--statsd-address', 'no'], env={'DD_AGENT_HOST': '127.0.0.1'}).info(), 'off')
 
 
@@ -215,6 +216,37 @@ def client_trace_shows_where_the_time_went(t):
         true(spans['HSET']['attributes']['db.query.text'].startswith('HSET shown \\xff" vvv'), spans['HSET'])
         lines = [x for x in otlp.all_of('logs') if x.get('traceId') == TRACE]
         true(lines and all(x['body']['stringValue'].startswith('A traced') for x in lines), lines)
+
+
+@suite.test
+def who_does_not_read_keeps_no_spans(t):
+    with Otlp() as otlp:
+        s = t.start(['--otlp-endpoint', otlp.address])
+        c, deaf = s.conn(), s.conn()
+        c('SETRANGE', 'large', 500000, 'x')
+        deaf.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        deaf.send([('CLIENT', 'TRACE', TRACEPARENT), ('GET', 'large')] * 30)
+        awaited(lambda: [x for x in otlp.spans('GET') if 'weft.unsent' in x['attributes']], 'they are given up')
+        for span in otlp.spans('GET'):
+            check_parts(span)
+        deaf.close()
+
+
+@suite.test
+def resetstat_begins_anew_only_what_it_resets(t):
+    with Statsd() as statsd, Otlp() as otlp:
+        s = t.start(EACH_SECOND + ['--otlp-endpoint', otlp.address, '--statsd-address', statsd.address])
+        c = s.conn()
+        work(c)
+        hits, snapshots = 'redis_keyspace_hits_total', 'weft_snapshots_total'
+        awaited(lambda: otlp.metrics() and value_of(otlp.metrics()[hits]) == 300, 'they are sent')
+        before = otlp.metrics()
+        c('CONFIG', 'RESETSTAT')
+        s.stop()
+        starts = [[x[name]['sum']['dataPoints'][0]['startTimeUnixNano'] for x in (before, otlp.metrics())]
+                  for name in (hits, snapshots)]
+        true(starts[0][0] < starts[0][1] and starts[1][0] == starts[1][1], starts)
+        awaited(lambda: statsd.value('redis.stats.keyspace_hits') == 300, 'statsd has them once')
 
 
 @suite.test

@@ -103,7 +103,8 @@ def attributes(of):
 
 
 class Otlp(Receiver):
-    KEYS = {'metrics': ('resourceMetrics', 'scopeMetrics', 'metrics'), 'traces': ('resourceSpans', 'scopeSpans', 'spans'),
+    KEYS = {'metrics': ('resourceMetrics', 'scopeMetrics', 'metrics'),
+            'traces': ('resourceSpans', 'scopeSpans', 'spans'),
             'logs': ('resourceLogs', 'scopeLogs', 'logRecords')}
 
     def __init__(self, key_and_certificate=()):

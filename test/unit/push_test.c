@@ -19,13 +19,15 @@ static void spans_have_a_bound(void **state)
     for (struct span *span; (span = span_begin(&spans, SPAN_SERVER, SLICE("x"), 0, 0)) != NULL; made++)
         span_end(span, 1);
     assert_int_equal(made, SPANS_BYTES_MAX / (sizeof(struct span) + SPAN_TEXT_BYTES));
-    assert_null(span_begin(&spans, SPAN_LINE, SLICE("x"), 0, 0));
+    for (struct span *line; (line = span_begin(&spans, SPAN_LINE, SLICE("x"), 0, 0)) != NULL;)
+        span_end(line, 1);
+    assert_in_range(spans.line_bytes, SPANS_LINE_BYTES_MAX - 1000, SPANS_LINE_BYTES_MAX);
     assert_true(spans.dropped_spans == 1 && spans.dropped_lines == 1);
     for (struct letter *letter = inbox_take(&spans.ended), *next; letter; letter = next) {
         next = letter->next;
         span_free((struct span *)letter);
     }
-    assert_int_equal(spans.bytes, 0);
+    assert_int_equal(spans.bytes + spans.line_bytes, 0);
 }
 
 static void texts_are_cut_and_escaped(void **state)
@@ -197,8 +199,8 @@ static void statsd_counts_add_up(void **state)
         struct prng prng;
         prng_seed(&prng, seed);
         memset(totals, 0, sizeof totals);
-        for (int tick = 0; tick < 300; tick++) {
-            bool is_calm = tick >= 270;
+        for (int tick = 0; tick < 900; tick++) {
+            bool is_calm = tick >= 870;
             if (!is_calm) totals[prng_below(&prng, SERIES)] += (double)prng_below(&prng, 1000);
             if (tick % 10 == 0) push_sampled(rig.push, NULL);
             rig_run(&rig, SECOND_US / 10);
@@ -217,7 +219,7 @@ static void statsd_counts_add_up(void **state)
         assert_true(push_count(rig.push, PUSH_STATSD, PUSH_DROPPED) > 0);
         assert_int_equal(push_count(rig.push, PUSH_STATSD, PUSH_SENT) +
                              push_count(rig.push, PUSH_STATSD, PUSH_DROPPED),
-                         30 * (SERIES + 1));
+                         90 * (SERIES + 1));
         io_sim_receiver_close(receiver);
         rig_end(&rig);
     }
