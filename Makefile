@@ -43,7 +43,7 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_
 
 .PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
-    archive s3 deps-scan tls-scan
+    archive s3 truth deps-scan tls-scan
 .SECONDARY:
 
 #: all                 builds everything that runs: server, load generator, simulator, Maelstrom node
@@ -185,6 +185,10 @@ migration: deps-test build/weft-server
 ROUNDS ?= 5
 s3: deps-test build/weft-server build/weft-bench
 	WEFT_S3_ROUNDS=$(ROUNDS) $(PY) test/blackbox/s3_test.py --shards 1
+
+#: truth               hot keys and memory by prefix beside a full count, with ten million keys
+truth: build/weft-server
+	$(PY) bench/truth.py
 
 #: upgrade             nodes of an earlier version in one cluster with this one's; builds that once, in a minute
 upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2

@@ -137,6 +137,7 @@ enum acl_verdict acl_check(const struct acl_user *user, const struct command *co
                            const struct slice *argv, size_t argc, size_t *at);
 /* By any of his selectors, with whatever command. Before a name is shown to him. */
 bool acl_may_read_key(const struct acl_user *user, struct slice key);
+bool acl_may_read_prefix(const struct acl_user *user, struct slice prefix); /* every key that begins so */
 /* May he run it, and read any key? (SORT with BY or GET) */
 bool acl_reads_all_keys(const struct acl_user *user, const struct command *command, const struct slice *argv,
                         size_t argc);

@@ -133,6 +133,29 @@ bool acl_may_read_key(const struct acl_user *user, struct slice key)
     return false;
 }
 
+/* Then what it matches, it matches with anything behind it. */
+static bool ends_open(struct slice pattern)
+{
+    bool is_open = false, is_in_class = false;
+    for (size_t i = 0; i < pattern.len; i++) {
+        char c = pattern.ptr[i];
+        is_open = c == '*' && !is_in_class;
+        if (c == '\\') i++;
+        if (c == '[' || c == ']') is_in_class = c == '[';
+    }
+    return is_open;
+}
+
+bool acl_may_read_prefix(const struct acl_user *user, struct slice prefix)
+{
+    for (const struct acl_selector *s = user->selectors; s < user->selectors + user->selector_count; s++) {
+        if (s->all_keys) return true;
+        for (const struct acl_pattern *p = s->keys; p < s->keys + s->key_count; p++)
+            if (p->rights & ACL_READ && ends_open(p->text) && glob_match(p->text, prefix, false)) return true;
+    }
+    return false;
+}
+
 static bool reads_all_keys(const struct acl_selector *s)
 {
     for (uint32_t i = 0; i < s->key_count; i++)

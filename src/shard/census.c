@@ -41,7 +41,7 @@ struct census {
     size_t key_count;
     struct census_key keys[CENSUS_KEYS];
     /* keys to be looked at, before the pass goes on */
-    int64_t looked_us;
+    int64_t looked_us, looked_bytes;
     uint64_t looked_changes;
     size_t suspect_count;
     struct census_place suspects[SUSPECTS_MAX];
@@ -164,7 +164,7 @@ static void count_entry(void *context, struct entry *entry)
     tally_add_sums(census->totals, amounts);
     for (size_t i = 0; i < depth; i++) {
         uint64_t hash = hash_bytes(name.ptr, lengths[i], shard->env.hash_seed);
-        struct tally_item *item = tally_add(&census->prefixes, hash, entry->key.db, amounts);
+        struct tally_item *item = tally_add(&census->prefixes, hash, entry->key.db, amounts, 1);
         if (item) tally_set_name(item, (struct slice){name.ptr, lengths[i]});
     }
     if (UNLIKELY(is_among_biggest(census, bytes)))
@@ -324,9 +324,10 @@ void census_cron(struct shard *shard)
     census->looked_us = now_us;
     uint64_t changes = changes_of(shard->node);
     int64_t used_bytes = atomic_load_explicit(&shard->node->budget.used_bytes, memory_order_relaxed);
-    bool is_outdated = census->used_bytes && llabs(used_bytes - census->used_bytes) > used_bytes / 4;
-    if (census->walks ? is_outdated && shard->hot.is_quiet /* a flood of writes is over */
-                      : changes != census->changes) {
+    bool flood_is_over = census->used_bytes && llabs(used_bytes - census->used_bytes) > used_bytes / 16 &&
+                         llabs(used_bytes - census->looked_bytes) <= used_bytes / 1024;
+    census->looked_bytes = used_bytes;
+    if (census->walks ? flood_is_over : changes != census->changes) {
         census->used_bytes = census->walks ? 0 : used_bytes;
         begin_pass(shard, changes);
     }

@@ -1,7 +1,8 @@
 /* census: what takes the memory: the biggest keys, and the keys by the prefixes of their names.
  *
  * A shard walks its share of the partitions in slices of 100 us, and holds one for some 40 keys at a time. A
- * *pass* begins when something has changed, at most once a second. A busy shard gives the walk a thousandth of
+ * *pass* begins when something has changed, at most once a second; and once more, if the node's memory comes
+ * to rest at another size. A busy shard gives the walk a thousandth of
  * its time. A quiet one gives a twentieth, as long as that stays below a five-hundredth in the long run.
  * Between, it looks again at the biggest keys each second, and at those that were hot (hotkeys.h): so a big key
  * that is used is found without a pass, and one that is deleted is not told of any more.
@@ -9,7 +10,7 @@
  * A key counts for up to three prefixes: "app:", "app:user:" of "app:user:17:cart"; a part that begins with a
  * digit ends them. Of a name without a colon the prefix ends with its first one of . _ - / | #, or is empty.
  *
- * Nothing here changes a partition, or counts as a use of a key. Memory is fixed: 120 KB a shard. Owned by the
+ * Nothing here changes a partition, or counts as a use of a key. Memory is fixed: 125 KB a shard. Owned by the
  * shard's thread. Tests: test/blackbox/top_test.py, bench/truth.py. */
 #ifndef WEFT_SHARD_CENSUS_H
 #define WEFT_SHARD_CENSUS_H

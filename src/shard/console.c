@@ -66,6 +66,7 @@ static bool begin_session(struct shard *shard, const struct arrival *arrival)
     }
     s->way.received_us = shard->now_monotonic_us;
     if (shard->config.http_tls) secure_let_in(s);
+    s->way.received_us = shard->now_monotonic_us;
     if (!arrival->len || !session_append_tail(s, arrival->input, arrival->len)) clients_close(shard, s);
     if (!(s->flags & SESSION_CLOSING)) shard_set_ready(shard, s);
     return true;

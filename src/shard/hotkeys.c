@@ -88,24 +88,24 @@ uint32_t hotkeys_draw(struct shard *shard)
 /* ---- counting ---- */
 
 static inline void count_in(struct tally *tally, const struct key *key,
-                            const uint64_t amounts[TALLY_MEASURES])
+                            const uint64_t amounts[TALLY_MEASURES], uint32_t evidence)
 {
-    struct tally_item *item = tally_add(tally, key->hash, key->db, amounts);
+    struct tally_item *item = tally_add(tally, key->hash, key->db, amounts, evidence);
     if (item) tally_set_name(item, key->name);
 }
 
 static inline void count_key(struct shard *shard, const struct key *key,
-                             const uint64_t amounts[TALLY_MEASURES])
+                             const uint64_t amounts[TALLY_MEASURES], uint32_t evidence)
 {
     struct hotkeys *hot = &shard->hot;
-    if (LIKELY(hot->past != NULL)) count_in(&hot->past->open, key, amounts);
+    if (LIKELY(hot->past != NULL)) count_in(&hot->past->open, key, amounts, evidence);
     if (UNLIKELY(hot->ordered != NULL) && hotkeys_order_is_active(&hot->order, shard->now_monotonic_us))
-        count_in(hot->ordered, key, amounts);
+        count_in(hot->ordered, key, amounts, evidence);
 }
 
 /* Time and bytes are shared out evenly. */
 static __attribute__((noinline)) void count_keys(struct shard *shard, const struct command_context *ctx,
-                                                 const uint64_t whole[TALLY_MEASURES])
+                                                 const uint64_t whole[TALLY_MEASURES], uint32_t evidence)
 {
     struct command_keys keys;
     command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
@@ -118,7 +118,7 @@ static __attribute__((noinline)) void count_keys(struct shard *shard, const stru
                                             whole[HOT_BYTES] * stride / keys.key_count};
         for (uint64_t k = prng_below(&shard->hot.prng, stride); k < range->count; k += stride) {
             struct key key = command_key(ctx, ctx->argv[range->first + k * range->step]);
-            count_key(shard, &key, amounts);
+            count_key(shard, &key, amounts, stride == 1 ? evidence : 1);
         }
     }
 }
@@ -129,11 +129,13 @@ void hotkeys_count(struct shard *shard, const struct command_context *ctx, uint3
     const struct command *command = ctx->command;
     if (!shard->hot.interval || !command->key_spec_count) return;
     uint64_t bytes = meter_request_bytes(ctx) + reply_bytes;
+    uint32_t evidence = times ? 1 : HOTKEYS_SURE;
+    times += !times;
     uint64_t amounts[TALLY_MEASURES] = {times, ns * times, bytes * times};
     if (LIKELY(command->route == COMMAND_ROUTE_KEY && ctx->partition))
-        count_key(shard, &ctx->key, amounts);
+        count_key(shard, &ctx->key, amounts, evidence);
     else if (command->route != COMMAND_ROUTE_SCRIPT) /* its commands were counted */
-        count_keys(shard, ctx, amounts);
+        count_keys(shard, ctx, amounts, evidence);
 }
 
 /* ---- the past ---- */
@@ -165,6 +167,7 @@ static void close_slice(struct shard *shard)
 void hotkeys_cron(struct shard *shard)
 {
     struct hotkeys_past *past = shard->hot.past;
+    if (shard->index == 0 && shard->now_monotonic_us >= shard->hot.order.until_us) hotkeys_stop(shard);
     pace(shard);
     if (!past || past->number == shard->now_monotonic_us / FINE_US) return;
     close_slice(shard);
@@ -225,6 +228,20 @@ bool hotkeys_obey(struct shard *shard, const struct hotkeys_order *order)
     return hot->ordered || !hot->order.started;
 }
 
+void hotkeys_stop(struct shard *shard)
+{
+    struct hotkeys_order *order = &shard->hot.order;
+    struct io_usage usage;
+    if (!order->started || order->is_stopped) return;
+    io_usage(shard->io, &usage);
+    order->version++;
+    order->is_stopped = true;
+    order->user_us = usage.user_us - order->user_us;
+    order->system_us = usage.system_us - order->system_us;
+    if (shard->now_monotonic_us < order->until_us) order->until_us = shard->now_monotonic_us;
+    choose_interval(shard);
+}
+
 void hotkeys_ordered(const struct shard *shard, struct hotkeys_list *out)
 {
     const struct hotkeys *hot = &shard->hot;
@@ -266,7 +283,8 @@ static void absorb_tally(struct tally *into, const struct tally *from)
     memcpy(totals, into->totals, sizeof totals);
     tally_add_sums(totals, from->totals);
     for (const struct tally_item *item = from->items; item < from->items + TALLY_ITEMS; item++) {
-        struct tally_item *added = item->sums[0] ? tally_add(into, item->hash, item->db, item->sums) : NULL;
+        struct tally_item *added =
+            item->sums[0] ? tally_add(into, item->hash, item->db, item->sums, item->evidence) : NULL;
         if (added) *added = *item;
     }
     memcpy(into->totals, totals, sizeof totals); /* with what had no place there */

@@ -8,7 +8,7 @@
  * often follows the load: every command while the shard has little to do; when it is busy, one for four reads of
  * a socket, but at least one in 64. Slices begin at the same monotonic times on all shards.
  *
- * It reads no clock, and draws from a generator of its own. Memory is fixed: 230 KB a shard, and 90 KB more
+ * It reads no clock, and draws from a generator of its own. Memory is fixed: 245 KB a shard, and 90 KB more
  * after HOTKEYS START. Owned by the shard's thread. Tests: test/blackbox/top_test.py, bench/truth.py. */
 #ifndef WEFT_SHARD_HOTKEYS_H
 #define WEFT_SHARD_HOTKEYS_H
@@ -26,6 +26,14 @@ enum { HOT_CALLS, HOT_CPU_NS, HOT_BYTES }; /* an item's sums; bytes of requests 
 #define HOTKEYS_MAX    64
 #define HOTKEYS_PAST_S 900
 
+/* Any key may be sampled once or twice, and then seems to have had many calls. So an item is believed if it has
+ * so many samples, or one heavy command; or if none of its samples has stood for other calls. */
+#define HOTKEYS_SURE 4
+static inline bool hotkeys_is_sure(const struct tally_item *item)
+{
+    return item->evidence >= HOTKEYS_SURE || item->sums[HOT_CALLS] <= item->evidence;
+}
+
 /* The heaviest keys of some time, in no order. */
 struct hotkeys_list {
     int64_t since_us, until_us;      /* monotonic */
@@ -42,7 +50,7 @@ struct hotkeys_order {
     uint32_t count, ratio;
     int64_t since_us, until_us; /* monotonic; INT64_MAX: until STOP */
     int64_t since_unix_ms;
-    int64_t user_us, system_us; /* of the process, then */
+    int64_t user_us, system_us; /* of the process: then; once it `is_stopped`, since then */
 };
 
 struct hotkeys {
@@ -67,7 +75,7 @@ void hotkeys_free(struct shard *shard);
 
 /* A sample is due: sets when the next one is, and returns for how many commands this one stands. */
 uint32_t hotkeys_draw(struct shard *shard);
-/* ctx's command has run, and counts `times` times. */
+/* ctx's command has run, and is a sample that counts `times` times; 0: it counts once, for being heavy. */
 void hotkeys_count(struct shard *shard, const struct command_context *ctx, uint32_t times, uint64_t ns,
                    uint64_t reply_bytes);
 
@@ -78,6 +86,8 @@ void hotkeys_add_list(struct hotkeys_list *into, const struct hotkeys_list *from
 
 /* Takes it, unless it has a newer one. False: no memory, and this shard counts nothing for it. */
 bool hotkeys_obey(struct shard *shard, const struct hotkeys_order *order);
+/* Shard 0: ends its own now, or with its duration. The others hear of it with the next HOTKEYS. */
+void hotkeys_stop(struct shard *shard);
 static inline bool hotkeys_order_is_active(const struct hotkeys_order *order, int64_t now_us)
 {
     return order->started && !order->is_stopped && now_us < order->until_us;

@@ -190,7 +190,7 @@ void meter_look(struct shard *shard, const struct command_context *ctx, size_t r
     /* A sample's own time is not known: that of its like is, unless the thread had lost its CPU. */
     uint64_t usual_ns = span->share_ns < HEAVY_US * 1000 ? span->share_ns : HEAVY_US * 1000;
     if (is_big || stands_for)
-        hotkeys_count(shard, ctx, is_big ? 1 : stands_for, is_big ? (uint64_t)own_us * 1000 : usual_ns,
+        hotkeys_count(shard, ctx, is_big ? 0 : stands_for, is_big ? (uint64_t)own_us * 1000 : usual_ns,
                       reply_bytes(ctx, reply_start));
     if (is_big || span->watches) meter_notable(shard, ctx, reply_start, own_us);
 }
@@ -231,8 +231,8 @@ void meter_call_alone(struct shard *shard, struct command_context *ctx)
     int64_t took_us = meter_stop(shard, &shard->command_stats[ctx->command->id]);
     uint64_t replied = reply_bytes(ctx, reply_start);
     uint32_t times = count_alone(shard);
-    if (took_us >= HEAVY_US || replied > METER_MUCH_BYTES) times = 1;
-    if (times) hotkeys_count(shard, ctx, times, (uint64_t)took_us * 1000, replied);
+    bool is_heavy = took_us >= HEAVY_US || replied > METER_MUCH_BYTES;
+    if (is_heavy || times) hotkeys_count(shard, ctx, is_heavy ? 0 : times, (uint64_t)took_us * 1000, replied);
     meter_notable(shard, ctx, reply_start, took_us);
 }
 

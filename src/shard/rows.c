@@ -25,6 +25,15 @@ void row_end(struct reply *out, size_t mark)
     memcpy(out->begin + mark, &head, sizeof head);
 }
 
+const struct scatter_part *rows_ask(struct command_context *ctx, scatter_run *run, const void *question,
+                                    size_t size, uint16_t *count)
+{
+    const struct scatter_part *parts = scatter_parts(ctx, count);
+    void *sent = parts ? NULL : scatter_argument(ctx, size);
+    if (sent) scatter_ask(ctx, run, memcpy(sent, question, size));
+    return parts;
+}
+
 static int by_order(const void *a, const void *b)
 {
     const struct row *x = a, *y = b;

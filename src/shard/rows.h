@@ -21,6 +21,11 @@ static inline void row_text(struct reply *out, const char *name, struct slice va
     reply_bulk_slice(out, value);
 }
 
+/* For a scatter handler: asks every shard with a copy of `question`, and returns NULL; or, when the handler is
+ * called again, the answers. */
+const struct scatter_part *rows_ask(struct command_context *ctx, scatter_run *run, const void *question,
+                                    size_t size, uint16_t *count);
+
 struct row {
     uint64_t order;
     struct slice body; /* points into the part */

@@ -31,8 +31,15 @@ static double weight_of(const uint64_t amounts[TALLY_MEASURES], const uint64_t t
     return real(amounts[0]) + others * real(totals[0]);
 }
 
+static inline void add_to_item(struct tally_item *item, const uint64_t amounts[TALLY_MEASURES],
+                               uint32_t evidence)
+{
+    tally_add_sums(item->sums, amounts);
+    if (__builtin_add_overflow(item->evidence, evidence, &item->evidence)) item->evidence = UINT32_MAX;
+}
+
 struct tally_item *tally_add(struct tally *tally, uint64_t hash, uint8_t db,
-                             const uint64_t amounts[TALLY_MEASURES])
+                             const uint64_t amounts[TALLY_MEASURES], uint32_t evidence)
 {
     DCHECK(amounts[0] > 0);
     uint64_t tag = (hash ^ (uint64_t)db << 1) | 1; /* never that of a free place */
@@ -45,7 +52,7 @@ struct tally_item *tally_add(struct tally *tally, uint64_t hash, uint8_t db,
     for (unsigned way = 0; way < TALLY_WAYS; way++) {
         if (set->tags[way] != tag) continue;
         set->weights[way] += weight;
-        tally_add_sums(items[way].sums, amounts);
+        add_to_item(&items[way], amounts, evidence);
         return NULL;
     }
 #pragma GCC unroll 4
@@ -56,6 +63,7 @@ struct tally_item *tally_add(struct tally *tally, uint64_t hash, uint8_t db,
     set->weights[lightest] += weight;
     item->hash = hash;
     item->db = db;
+    item->evidence = evidence;
     memcpy(item->sums, amounts, sizeof item->sums);
     return item;
 }
@@ -99,7 +107,7 @@ size_t tally_fold(struct tally_item *into, size_t count, size_t max, const struc
         size_t at = 0;
         while (at < known && (into[at].hash != item->hash || into[at].db != item->db)) at++;
         if (at < known) {
-            tally_add_sums(into[at].sums, item->sums);
+            add_to_item(&into[at], item->sums, item->evidence);
         } else if (count < max) {
             into[at = count++] = *item;
         } else {

@@ -29,6 +29,7 @@
 struct tally_item {
     uint64_t hash; /* of the whole name; with `db` it tells items apart */
     uint64_t sums[TALLY_MEASURES];
+    uint32_t evidence; /* of the sums: the caller's, added up as far as it goes */
     uint32_t name_len; /* of the whole name */
     uint8_t db;
     char name[TALLY_NAME_MAX];
@@ -47,7 +48,7 @@ struct tally {
 void tally_clear(struct tally *tally);
 /* Returns the item if it is a new one, which the caller has to name; else NULL. */
 struct tally_item *tally_add(struct tally *tally, uint64_t hash, uint8_t db,
-                             const uint64_t amounts[TALLY_MEASURES]);
+                             const uint64_t amounts[TALLY_MEASURES], uint32_t evidence);
 void tally_set_name(struct tally_item *item, struct slice name);
 
 /* As much of it as is kept. */

@@ -10,12 +10,21 @@
 #define DURATION_MAX_S 1000000
 #define SLOT_LAST      16383
 
-/* Parts that are empty have nothing to tell. */
-static void add_up(const struct scatter_part *parts, uint16_t count, struct hotkeys_list *all)
+/* Parts that are empty have nothing to tell. Returns for about how many calls a sample has stood. */
+static uint32_t add_up(const struct scatter_part *parts, uint16_t count, struct hotkeys_list *all)
 {
     *all = (struct hotkeys_list){0};
     for (const struct scatter_part *part = parts; part < parts + count; part++)
         if (reply_len(&part->bytes)) hotkeys_add_list(all, (const void *)part->bytes.begin);
+    size_t kept = 0;
+    uint64_t calls = 0, samples = 0;
+    for (const struct tally_item *item = all->items; item < all->items + all->count; item++) {
+        calls += item->sums[HOT_CALLS];
+        samples += item->evidence;
+        if (hotkeys_is_sure(item)) all->items[kept++] = *item;
+    }
+    all->count = kept;
+    return calls > samples ? (uint32_t)((calls + samples - 1) / samples) : 1;
 }
 
 static int64_t shown_sum(const uint64_t sums[TALLY_MEASURES], int measure)
@@ -59,7 +68,7 @@ void cmd_top_hotkeys(struct command_context *ctx)
     if (!parts || !top_is_answered(ctx, parts, shards, "track-hot-keys")) return;
     add_up(parts, shards, &all);
     tally_sort(all.items, all.count, question.by);
-    size_t count = top_keep_readable(ctx, all.items, all.count, (size_t)question.count);
+    size_t count = top_keep_readable(ctx, all.items, all.count, (size_t)question.count, false);
     reply_map(ctx->reply, 6);
     row_integer(ctx->reply, "since-unix-ms", unix_ms(ctx->shard, all.since_us));
     row_integer(ctx->reply, "duration-ms", (all.until_us - all.since_us) / 1000);
@@ -90,15 +99,14 @@ static bool decide(struct shard *shard, struct hearing *said)
     struct hotkeys_order wanted = said->order, *order = &said->order;
     int64_t now_us = shard->now_monotonic_us;
     struct io_usage usage;
+    bool is_active = hotkeys_order_is_active(&shard->hot.order, now_us);
+    if (!is_active || said->verb == VERB_STOP) hotkeys_stop(shard);
     *order = shard->hot.order;
-    bool is_active = hotkeys_order_is_active(order, now_us);
     if (said->verb == VERB_GET) return true;
-    if (is_active != (said->verb == VERB_STOP)) return false;
+    if (said->verb == VERB_STOP) return is_active;
+    if (is_active) return false;
     order->version++;
-    if (said->verb == VERB_STOP) {
-        order->is_stopped = true;
-        order->until_us = now_us;
-    } else if (said->verb == VERB_RESET) {
+    if (said->verb == VERB_RESET) {
         order->started = 0;
     } else {
         io_usage(shard->io, &usage);
@@ -255,9 +263,9 @@ void cmd_hotkeys_get(struct command_context *ctx)
     uint16_t shards;
     const struct scatter_part *parts = tell(ctx, &said, &shards);
     if (!parts) return;
-    add_up(parts, shards, &all);
+    uint32_t ratio = add_up(parts, shards, &all);
     bool is_past = !order->started;
-    if (is_past && !all.count) {
+    if (is_past && !all.totals[HOT_CALLS]) {
         reply_null(out);
         return;
     }
@@ -265,9 +273,9 @@ void cmd_hotkeys_get(struct command_context *ctx)
         said.order = (struct hotkeys_order){.by_cpu = true,
                                             .by_net = true,
                                             .count = DEFAULT_COUNT,
-                                            .ratio = 1,
+                                            .ratio = ratio,
                                             .since_unix_ms = unix_ms(ctx->shard, all.since_us)};
-    all.count = top_keep_readable(ctx, all.items, all.count, all.count);
+    all.count = top_keep_readable(ctx, all.items, all.count, all.count, false);
     reply_array(out, 1);
     reply_map(out, 7 + order->by_cpu * (is_past ? 2 : 3) + order->by_net * 2);
     row_integer(out, "tracking-active", hotkeys_order_is_active(order, all.until_us));
@@ -282,10 +290,14 @@ void cmd_hotkeys_get(struct command_context *ctx)
     row_integer(out, "collection-start-time-unix-ms", order->since_unix_ms);
     row_integer(out, "collection-duration-ms", (all.until_us - all.since_us) / 1000);
     if (order->by_cpu && !is_past) {
-        struct io_usage usage;
-        io_usage(ctx->shard->io, &usage);
-        row_integer(out, "total-cpu-time-user-ms", (usage.user_us - order->user_us) / 1000);
-        row_integer(out, "total-cpu-time-sys-ms", (usage.system_us - order->system_us) / 1000);
+        struct io_usage usage = {.user_us = order->user_us, .system_us = order->system_us};
+        if (!order->is_stopped) {
+            io_usage(ctx->shard->io, &usage);
+            usage.user_us -= order->user_us;
+            usage.system_us -= order->system_us;
+        }
+        row_integer(out, "total-cpu-time-user-ms", usage.user_us / 1000);
+        row_integer(out, "total-cpu-time-sys-ms", usage.system_us / 1000);
     }
     if (order->by_net) row_integer(out, "total-net-bytes", shown_sum(all.totals, HOT_BYTES));
     if (order->by_cpu) put_ranking(ctx, "by-cpu-time-us", &all, HOT_CPU_NS, order->count);

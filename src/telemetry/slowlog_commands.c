@@ -46,18 +46,6 @@ static bool parse_with_times(struct command_context *ctx, int index, struct ques
     return false;
 }
 
-/* The shards' answers; NULL: they are being asked. */
-static const struct scatter_part *ask(struct command_context *ctx, scatter_run *run,
-                                      const struct question *question, uint16_t *count)
-{
-    const struct scatter_part *parts = scatter_parts(ctx, count);
-    struct question *sent = parts ? NULL : scatter_argument(ctx, sizeof *sent);
-    if (!sent) return parts;
-    *sent = *question;
-    scatter_ask(ctx, run, sent);
-    return NULL;
-}
-
 /* ---- GET ---- */
 
 static void write_newest(struct shard *shard, void *argument, struct scatter_part *part)
@@ -69,7 +57,7 @@ static void write_newest(struct shard *shard, void *argument, struct scatter_par
 static void get(struct command_context *ctx, const struct question *question)
 {
     uint16_t count;
-    const struct scatter_part *parts = ask(ctx, write_newest, question, &count);
+    const struct scatter_part *parts = rows_ask(ctx, write_newest, question, sizeof *question, &count);
     if (parts) rows_reply_last(ctx, parts, count, at_most(ctx, question->kind, question->count));
 }
 
@@ -99,7 +87,7 @@ void cmd_slowlog_len(struct command_context *ctx)
     uint16_t count;
     struct question question = {.kind = SLOWLOG_SLOW};
     if (ctx->argc > 2 && !parse_kind(ctx, 2, &question)) return;
-    const struct scatter_part *parts = ask(ctx, count_here, &question, &count);
+    const struct scatter_part *parts = rows_ask(ctx, count_here, &question, sizeof question, &count);
     if (!parts) return;
     uint64_t entries = 0;
     for (uint16_t i = 0; i < count; i++) entries += (uint64_t)parts[i].numbers[0];
@@ -117,5 +105,5 @@ void cmd_slowlog_reset(struct command_context *ctx)
     uint16_t count;
     struct question question = {.kind = SLOWLOG_SLOW};
     if (ctx->argc > 2 && !parse_kind(ctx, 2, &question)) return;
-    if (ask(ctx, clear_here, &question, &count)) reply_ok(ctx->reply);
+    if (rows_ask(ctx, clear_here, &question, sizeof question, &count)) reply_ok(ctx->reply);
 }

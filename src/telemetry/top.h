@@ -29,7 +29,7 @@ bool top_is_answered(struct command_context *ctx, const struct scatter_part *par
                      const char *directive);
 /* Leaves the first `max` of these that the client may know of; returns how many that are. */
 size_t top_keep_readable(const struct command_context *ctx, struct tally_item *items, size_t count,
-                         size_t max);
+                         size_t max, bool are_prefixes);
 void top_put_key(struct reply *out, const struct tally_item *item); /* three pairs of a map */
 
 #endif

@@ -1,5 +1,6 @@
 /* TOP BIGKEYS, PREFIXES, CLIENTS (HOTKEYS: hotkeys_commands.c). No key is looked at because somebody asks: these
  * tell what the shards know (shard/census.h). Tests: test/blackbox/top_test.py. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "session/client.h"
@@ -12,8 +13,19 @@ static bool parse_order(struct command_context *ctx, int index, const char *cons
 {
     for (*by = 0; orders[*by]; ++*by)
         if (command_arg_is(ctx, index, orders[*by])) return true;
-    command_error_syntax(ctx);
+    char text[80] = "ERR BY should be one of the following:";
+    for (int i = 0; orders[i]; i++)
+        snprintf(text + strlen(text), sizeof text - strlen(text), "%s %s", i ? "," : "", orders[i]);
+    reply_error(ctx->reply, text);
     return false;
+}
+
+static bool parse_number(struct command_context *ctx, int index, const char *name, int64_t min, int64_t max,
+                         int64_t *out)
+{
+    char error[64];
+    snprintf(error, sizeof error, "ERR %s must be between %d and %d", name, (int)min, (int)max);
+    return command_arg_range(ctx, index, min, max, out, error);
 }
 
 static bool parse(struct command_context *ctx, const struct top_grammar *grammar,
@@ -25,13 +37,13 @@ static bool parse(struct command_context *ctx, const struct top_grammar *grammar
     for (int i = 2; i < ctx->argc && is_fine; i += 2) {
         bool has_value = i + 1 < ctx->argc;
         if (has_value && command_arg_is(ctx, i, "COUNT")) {
-            is_fine = command_arg_range(ctx, i + 1, 1, grammar->count_max, &question->count, NULL);
+            is_fine = parse_number(ctx, i + 1, "COUNT", 1, grammar->count_max, &question->count);
         } else if (has_value && grammar->orders && command_arg_is(ctx, i, "BY")) {
             is_fine = parse_order(ctx, i + 1, grammar->orders, &question->by);
         } else if (has_value && grammar->has_past && command_arg_is(ctx, i, "LAST")) {
-            is_fine = command_arg_range(ctx, i + 1, 1, HOTKEYS_PAST_S, &question->last_s, NULL);
+            is_fine = parse_number(ctx, i + 1, "LAST", 1, HOTKEYS_PAST_S, &question->last_s);
         } else if (has_value && grammar->has_past && command_arg_is(ctx, i, "AGO")) {
-            is_fine = command_arg_range(ctx, i + 1, 0, HOTKEYS_PAST_S, &question->ago_s, NULL);
+            is_fine = parse_number(ctx, i + 1, "AGO", 0, HOTKEYS_PAST_S, &question->ago_s);
         } else {
             command_error_syntax(ctx);
             is_fine = false;
@@ -43,13 +55,7 @@ static bool parse(struct command_context *ctx, const struct top_grammar *grammar
 const struct scatter_part *top_ask(struct command_context *ctx, const struct top_grammar *grammar,
                                    scatter_run *run, struct top_question *question, uint16_t *count)
 {
-    const struct scatter_part *parts = scatter_parts(ctx, count);
-    if (!parse(ctx, grammar, question)) return NULL;
-    struct top_question *sent = parts ? NULL : scatter_argument(ctx, sizeof *sent);
-    if (!sent) return parts;
-    *sent = *question;
-    scatter_ask(ctx, run, sent);
-    return NULL;
+    return parse(ctx, grammar, question) ? rows_ask(ctx, run, question, sizeof *question, count) : NULL;
 }
 
 bool top_is_answered(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
@@ -67,14 +73,20 @@ bool top_is_answered(struct command_context *ctx, const struct scatter_part *par
     return true;
 }
 
-size_t top_keep_readable(const struct command_context *ctx, struct tally_item *items, size_t count,
-                         size_t max)
+static bool may_know(const struct session *session, const struct tally_item *item, bool is_prefix)
 {
-    const struct session *session = ctx->session;
+    struct slice name = tally_name(item);
+    if (!(session->flags & SESSION_RESTRICTED)) return true;
+    return is_prefix || name.len < item->name_len ? acl_may_read_prefix(session->user, name)
+                                                  : acl_may_read_key(session->user, name);
+}
+
+size_t top_keep_readable(const struct command_context *ctx, struct tally_item *items, size_t count,
+                         size_t max, bool are_prefixes)
+{
     size_t kept = 0;
     for (size_t i = 0; i < count && kept < max; i++)
-        if (!(session->flags & SESSION_RESTRICTED) || acl_may_read_key(session->user, tally_name(&items[i])))
-            items[kept++] = items[i];
+        if (may_know(ctx->session, &items[i], are_prefixes)) items[kept++] = items[i];
     return kept;
 }
 
@@ -154,7 +166,7 @@ void cmd_top_bigkeys(struct command_context *ctx)
         for (const char *at = part->bytes.begin + sizeof(struct census_state); at < part->bytes.at;
              at += sizeof item) {
             memcpy(&item, at, sizeof item);
-            if (top_keep_readable(ctx, &item, 1, 1)) count = add_big_key(list, count, &item);
+            if (may_know(ctx->session, &item, false)) count = add_big_key(list, count, &item);
         }
     if (count > (size_t)question.count) count = (size_t)question.count;
     reply_map(ctx->reply, STATE_PAIRS + 1);
@@ -194,7 +206,7 @@ void cmd_top_prefixes(struct command_context *ctx)
         all.count = tally_fold(all.items, all.count, CENSUS_PREFIXES, one->items, one->count, all.totals);
     }
     tally_sort(all.items, all.count, PREFIX_BYTES);
-    size_t count = top_keep_readable(ctx, all.items, all.count, (size_t)question.count);
+    size_t count = top_keep_readable(ctx, all.items, all.count, (size_t)question.count, true);
     reply_map(ctx->reply, STATE_PAIRS + 4);
     put_state(ctx, parts, shards);
     row_integer(ctx->reply, "estimated", all.is_estimated);

@@ -80,6 +80,15 @@ def hot_keys_by_each_measure_are_there_without_being_asked_for(t):
 
 
 @suite.test
+def a_key_is_not_hot_for_having_been_sampled(t):
+    c = conn(t.start())
+    c.pipeline([['GET', 'once:%d' % i] for i in range(50000)])
+    equal([row for row in rows(c, 'HOTKEYS COUNT 64') if row[b'calls'] != 1], [])
+    past, = c('HOTKEYS', 'GET')
+    true(past[b'sample-ratio'] > 1 and set(past[b'by-calls'][1::2]) <= {1}, past)
+
+
+@suite.test
 def between_start_and_stop_every_command_counts(t):
     server = t.start(args=['--track-hot-keys', 'no'])
     c = conn(server)
@@ -98,6 +107,8 @@ def between_start_and_stop_every_command_counts(t):
     equal(c('HOTKEYS', 'STOP'), b'OK')
     c('SET', 'after', 'v' * 10 ** 7)
     got, = c('HOTKEYS', 'GET')
+    c('EVAL', SLOW, 0)
+    equal(c('HOTKEYS', 'GET'), [got], 'nothing changes after STOP')
     equal(list(got), b'tracking-active sample-ratio selected-slots all-commands-all-slots-us '
           b'net-bytes-all-commands-all-slots collection-start-time-unix-ms collection-duration-ms '
           b'total-cpu-time-user-ms total-cpu-time-sys-ms total-net-bytes by-cpu-time-us by-net-bytes'.split())
@@ -126,10 +137,10 @@ def wrong_words_are_refused(t):
             ('HOTKEYS START METRICS 1 NET SAMPLE 0', 'SAMPLE ratio must be positive'),
             ('HOTKEYS START METRICS 1 NET SLOTS 1 0', 'SLOTS parameter cannot be used in non-cluster mode'),
             ('HOTKEYS START METRICS 1 NET COUNT', 'syntax error'),
-            ('TOP HOTKEYS BY AGE', 'syntax error'),
+            ('TOP HOTKEYS BY AGE', 'BY should be one of the following: CALLS, CPU, NET'),
             ('TOP BIGKEYS LAST 5', 'syntax error'),
             ('TOP CLIENTS COUNT', 'syntax error'),
-            ('TOP HOTKEYS LAST 901', 'value is out of range, value must between 1 and 900'),
+            ('TOP HOTKEYS LAST 901', 'LAST must be between 1 and 900'),
             ('COMMANDLOG GET -2 slow', 'count should be greater than or equal to -1'),
             ('COMMANDLOG LEN fast', 'type should be one of the following: slow, large-request, large-reply, delayed')):
         equal(error_of(c, line), 'ERR ' + error)
@@ -189,6 +200,10 @@ def names_are_shown_only_to_who_may_read_the_keys(t):
         equal(sorted(names(tenant, line)), [b'mine:1', b'shared:1'], line)
     equal(sorted(names(tenant, 'PREFIXES')), [b'mine:', b'shared:'])
     equal(sorted(tenant('HOTKEYS', 'GET')[0][b'by-net-bytes'][::2]), [b'mine:1', b'shared:1'])
+    c('ACL', 'SETUSER', 'tenant', 'resetkeys', 'clearselectors', '~*:', '~*public', r'~mine:\*', '~x[*')
+    c('SET', 'x' * 117 + 'public, but not really', 'v' * 40000)      # it is cut behind "public"
+    after_a_whole_pass(c)
+    equal(names(tenant, 'HOTKEYS') + names(tenant, 'BIGKEYS') + names(tenant, 'PREFIXES'), [], 'parts of names')
     tenant('AUTH', 'plain', 'pw')
     for line in ('TOP HOTKEYS', 'TOP BIGKEYS', 'TOP PREFIXES', 'TOP CLIENTS', 'HOTKEYS GET', 'COMMANDLOG GET 1 slow'):
         true(error_of(tenant, line).startswith('NOPERM'), line)

@@ -16,7 +16,7 @@
 static void add(struct tally *tally, uint32_t name, uint8_t db, const uint64_t amounts[TALLY_MEASURES])
 {
     uint64_t state = (uint64_t)db << 32 | name;
-    struct tally_item *item = tally_add(tally, prng_mix(&state), db, amounts);
+    struct tally_item *item = tally_add(tally, prng_mix(&state), db, amounts, 1);
     if (item) tally_set_name(item, (struct slice){(const char *)&name, sizeof name});
 }
 
