@@ -682,15 +682,12 @@ static bool is_idle(const struct session *s)
            (!is_due || MUTANT(idle_though_answered));
 }
 
-/* Silent for longer than `timeout`; or it has ended its side, and reads nothing any more; or C4 of
- * console.h. */
+/* Silent for longer than `timeout`; or it has ended its side, and reads nothing any more. */
 static bool is_overdue(const struct shard *shard, const struct session *s)
 {
     int64_t timeout_us = shard->config.timeout_s * 1000000;
     int64_t idle_us = shard->now_monotonic_us - s->last_active_us;
     if (shard->stalled) return false;
-    if ((s->flags & (SESSION_CONSOLE | SESSION_AUTHENTICATED)) == SESSION_CONSOLE)
-        return is_idle(s) && shard->now_monotonic_us - s->created_us > CONSOLE_LOGIN_US;
     if (s->flags & SESSION_PEER_END && s->sending && idle_us > DEAF_US) return true;
     return timeout_us && is_idle(s) && idle_us > timeout_us;
 }

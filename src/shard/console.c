@@ -72,6 +72,17 @@ static bool begin_session(struct shard *shard, const struct arrival *arrival)
     return true;
 }
 
+void console_settle(struct shard *shard, struct session *s)
+{
+    if (s->block || s->detaching || s->flags & (SESSION_READY | SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY))
+        return;
+    bool is_cut = s->tail_len && s->tail_len < s->parser.need;
+    if (!is_cut && s->flags & SESSION_AUTHENTICATED) return;
+    if (is_cut) reply_error(&s->out, "ERR The body ends within a command: each needs its line end");
+    s->flags |= SESSION_CLOSE_AFTER_REPLY;
+    shard_want_output(shard, s);
+}
+
 /* `shard` NULL: nobody gets in any more. */
 static void take_all(struct node *node, struct io *io, struct shard *shard)
 {

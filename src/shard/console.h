@@ -10,7 +10,9 @@
  *     this machine and could use the clients' port as well: who opens a port for metrics has not opened the
  *     data.
  *  C3 A wrong password closes it: what stands behind the login must not run as "default".
- *  C4 If its input has not logged it in, it is closed after CONSOLE_LOGIN_US: strangers hold no places.
+ *  C4 Its input is whole from the start: it is closed if that does not log it in, or ends in a command.
+ *  C5 A user without a password cannot log in by AUTH, unless "default" is open: what guards him, `bind` or a
+ *     certificate, may not guard this port.
  *
  * Tests: test/blackbox/http_test.py. */
 #ifndef WEFT_SHARD_CONSOLE_H
@@ -19,7 +21,6 @@
 #include "shard/shard.h"
 
 #define CONSOLE_SESSIONS_MAX 64
-#define CONSOLE_LOGIN_US     250000
 
 /* ---- the telemetry actor; `io` is its own ---- */
 /* Socket and input (malloc'ed) are the node's from now on; without room they are dropped. `is_relayed`:
@@ -34,5 +35,8 @@ void console_end(struct node *node, struct io *io); /* no shard runs any more: d
 /* ---- shard 0 ---- */
 void console_take_in(struct shard *shard);                                    /* it has been knocked at */
 struct session *clients_adopt_console(struct shard *shard, io_socket socket); /* NULL: it is discarded */
+
+/* ---- its shard ---- */
+void console_settle(struct shard *shard, struct session *session); /* after a round of its commands: C4 */
 
 #endif

@@ -8,6 +8,7 @@
  *
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
+#include "shard/console.h"
 #include "shard/peers.h"
 #include "shard/persist.h"
 #include "shard/replica.h"
@@ -847,6 +848,7 @@ static void settle(struct shard *shard, struct session *session)
     if (UNLIKELY(session->flags & SESSION_PEER_END) && wait_ends_with_client(session))
         clients_close(shard, session);
     if (!session_keep_input(session)) clients_close(shard, session);
+    if (UNLIKELY(session->flags & SESSION_CONSOLE)) console_settle(shard, session);
     if (UNLIKELY(session->moving_socket != IO_SOCKET_NONE))
         clients_go_on_moving(shard, session); /* it has waited for partitions */
     else

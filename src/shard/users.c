@@ -101,6 +101,9 @@ bool session_authenticate(struct command_context *ctx, struct slice name, struct
 {
     struct session *s = ctx->session;
     struct acl_user *user = acl_authenticate(ctx->shard->acl, name, password);
+    if (user && user->needs_no_password && s->flags & SESSION_CONSOLE &&
+        !acl_user_is_open(acl_default(ctx->shard->acl)))
+        user = NULL; /* C5 of console.h */
     if (user) {
         log_in(s, user);
         return true;

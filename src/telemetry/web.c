@@ -174,7 +174,9 @@ static void serve_file(struct telemetry *t, struct http_call *call)
 {
     const char *path = http_call_path(call);
     const struct console_file *file = console_file_find((struct slice){path, strlen(path)});
-    if (!file) return http_say(call, 404, PRIVATE, "There is no such page.");
+    if (!file)
+        return http_say(call, 404, PRIVATE,
+                        "There is no such page. Try /, /metrics, /health/live, /health/ready.");
     bool is_zipped = field_has(call, "accept-encoding", "gzip");
     char fields[1024];
     snprintf(fields, sizeof fields,
@@ -207,7 +209,7 @@ static void serve(void *context, struct http_call *call)
                  "There is only /metrics, /health/live and /health/ready: http-console is off.");
     else if (http_call_verb(call) != route->verb)
         http_say(call, 405, route->verb == HTTP_VERB_GET ? "Allow: GET, HEAD\r\n" : "Allow: POST\r\n",
-                 "This method is not allowed here.");
+                 route->verb == HTTP_VERB_GET ? "This needs GET." : "This needs POST.");
     else if (!route->is_console || lets_in(t, call))
         route->serve(t, call);
 }

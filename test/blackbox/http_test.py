@@ -147,6 +147,8 @@ def commands_run_as_who_logs_in(t):
     equal(run(s, 'ACL WHOAMI').body, b'$7\r\ndefault\r\n' + OK)
     got = run(s, 'AUTH ada wrong', 'SET as default').body
     true(got.startswith(b'-WRONGPASS') and got.count(b'\n') == 1 and not c('EXISTS', 'as'), got)
+    equal(run(s, *['PING'] * 500, 'BLPOP none 0.01', 'DBSIZE', *['PING'] * 500).body,
+          b'+PONG\r\n' * 500 + b'*-1\r\n:0\r\n' + b'+PONG\r\n' * 500 + OK, 'many rounds, and a wait between them')
     c('CONFIG', 'SET', 'requirepass', 'other')
     equal(run(s, 'GET a').body, b'-NOAUTH Authentication required.\r\n' + OK)
     value = bytes(range(256)) * 12000
@@ -160,6 +162,12 @@ def commands_run_as_who_logs_in(t):
     equal(waiting.read(), b'', 'closed with its user')
     true(run(s, 'AUTH ada secret').body.startswith(b'-WRONGPASS'), 'she is gone')
     equal(begin(s, 'PING').read(), b'-NOAUTH Authentication required.\r\n', 'closed, as it never logs in')
+    equal(begin(s, 'AUTH other', 'RESET').read(), OK + b'+RESET\r\n')
+    c('ACL', 'SETUSER', 'sidecar', 'on', 'nopass', '+@all')
+    true(run(s, 'AUTH sidecar x').body.startswith(b'-WRONGPASS'), 'who has no password is guarded by something else')
+    for body, before in ((b'*', b''), (b'AUTH other\nPING\nQUIT', OK + b'+PONG\r\n')):
+        equal(ask(s, '/api/run', 'POST', body, {'Content-Type': 'application/x-resp'}).body,
+              before + b'-ERR The body ends within a command: each needs its line end\r\n')
     true(b'secret' not in s.log(), 'the password is not in the log')
 
 
