@@ -23,6 +23,7 @@ The others are a metric (they have a `type`), a field of INFO (they have `info`)
     prometheus    its name there and in OTLP; "=": "redis_" and `info`. With "_seconds" in it, it is scaled so
     datadog       its name there; datadog_gauge: a counter that is sent as its total
     recorded      false: the flight recorder leaves it out, as it does constants, fractions and labelled series
+    low_is_bad    true: of a minute it keeps this gauge's lowest value, not its highest
     help          a sentence; constants need none
     info          the field's name
     format        of `value` in INFO: FORMATS below, or printf's for a double; default: a whole number
@@ -41,7 +42,7 @@ import sys
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 MADE = 'Made by tools/gen_metrics.py of src/telemetry/metrics.json'
 KEYS = set('section title shown needs id type each unit value when prometheus datadog datadog_gauge recorded help info '
-           'format text is lines'.split())
+           'format text is lines low_is_bad'.split())
 # Labels, as src/telemetry/metrics.c gives them: for Prometheus, for Datadog.
 EACH = {'node': ('', ''), 'instance': ('role, redis_version, …', ''), 'master': ('master_host, master_port', ''),
         'shard': ('shard', 'shard'), 'database': ('db', 'redis_db'), 'command': ('cmd', 'command'),
@@ -172,9 +173,10 @@ def table_c(sections, metrics):
     columns = 0
     for row in metrics.values():
         texts = ', '.join(c_text(row.get(key)) for key in ('id', 'help', 'prometheus', 'datadog', 'unit'))
-        out.append('    {%s, %s, METRIC_TYPE_%s, METRIC_EACH_%s, %s, %d},' % (
+        out.append('    {%s, %s, METRIC_TYPE_%s, METRIC_EACH_%s, %s, %s, %d},' % (
             texts, row['scale'], row['type'].upper(), row['each'].upper(),
-            'true' if row.get('datadog_gauge') else 'false', columns if row['recorded'] else -1))
+            *(json.dumps(row.get(key, False)) for key in ('datadog_gauge', 'low_is_bad')),
+            columns if row['recorded'] else -1))
         columns += row['recorded']
     out += ['};', '']
     words = '(const struct snapshot *s, enum metric_id id, uint32_t i)'

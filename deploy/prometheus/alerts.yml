@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "A shard has not finished a turn for seconds; its clients wait."
           runbook: "docs/runbook.md#weftshardstuck"
+      - alert: WeftScriptBusy
+        expr: "weft_script_busy == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A script does not end, and all who need keys are answered -BUSY."
+          runbook: "docs/runbook.md#weftscriptbusy"
       - alert: WeftMemoryNearLimit
         expr: "redis_memory_used_bytes > 0.9 * redis_memory_max_bytes and redis_memory_max_bytes > 0 and rate(redis_evicted_keys_total[5m]) == 0"
         for: 5m

@@ -16,7 +16,7 @@
     run_fail((process)->run, ORACLE_AUDIT, NULL, "node %d, telemetry: " format, (process)->index, __VA_ARGS__)
 
 struct figures {
-    uint64_t snapshots;
+    uint64_t snapshots, timed;
     double totals[METRIC_COUNT];
     int64_t recorded_commands;
 };
@@ -46,6 +46,9 @@ void figures_look_at(struct process *process)
         if (statistics_knows(process->statistics, id) && told > ran)
             FAIL(process, "%" PRIu64 " calls of %s, but there were %" PRIu64, told, command_at(id)->full_name, ran);
     }
+    if (t->snapshot->latency->count < figures->timed)
+        FAIL(process, "timed calls fall from %" PRIu64 " to %" PRIu64, figures->timed, t->snapshot->latency->count);
+    figures->timed = t->snapshot->latency->count;
     int64_t commands;
     CHECK(recorder_copy(t->recorder, RECORDER_SECONDS, &(uint16_t){METRIC_COMMANDS}, 1, 1, &commands) == 1);
     figures->recorded_commands += commands;

@@ -84,7 +84,7 @@ void meter_cron(struct shard *shard)
     census_cron(shard);
     if (!shard->node->samples || shard->now_monotonic_us < shard->next_sample_us) return;
     shard->next_sample_us = (shard->now_monotonic_us / SAMPLE_US + 1) * SAMPLE_US;
-    sample_post(shard);
+    sample_post(shard, SAMPLE_TIMES_MAX);
 }
 
 /* ---- one command that took long ---- */

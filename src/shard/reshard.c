@@ -252,7 +252,7 @@ static void end_actors(struct shard *shard, uint16_t from, uint16_t to)
         if (!MUTANT(leaver_counts_lost)) meter_absorb(shard, node->shards[i]);
         destroy_actor(node, i);
     }
-    if (node->samples) sample_post(shard);
+    if (node->samples) sample_post(shard, COMMAND_COUNT_MAX);
     take_set_alone(shard, to == 1);
 }
 
@@ -404,7 +404,7 @@ bool stop_step(struct shard *shard)
     if (!shard->stopped && !shard->sessions && !shard->replica && !shard->leads && load_is_idle(shard) &&
         (mail_has_arrived(shard) || MUTANT(stop_leaves_sessions_behind))) {
         shard->stopped = true;
-        if (node->samples) sample_post(shard); /* for what exporters send last */
+        if (node->samples) sample_post(shard, COMMAND_COUNT_MAX); /* for what exporters send last */
         atomic_fetch_add(&node->stopped, 1);
         wake_others(shard);
     }

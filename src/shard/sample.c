@@ -41,13 +41,13 @@ static bool has_new_times(const struct command_stats *stats)
     return stats->latency && stats->sampled != (uint32_t)stats->latency->count;
 }
 
-static struct sample *create(const struct shard *shard)
+static struct sample *create(const struct shard *shard, uint32_t times_max)
 {
     uint32_t commands = 0, times = 0, errors = shard->errors.kinds;
     for (uint16_t id = 0, count = command_count(); id < count; id++) {
         if (!is_used(&shard->command_stats[id])) continue;
         commands++;
-        times += times < SAMPLE_TIMES_MAX && has_new_times(&shard->command_stats[id]);
+        times += times < times_max && has_new_times(&shard->command_stats[id]);
     }
     struct sample *sample = malloc(sizeof *sample + times * sizeof *sample->times +
                                    commands * sizeof *sample->commands + errors * sizeof *sample->errors);
@@ -60,7 +60,7 @@ static struct sample *create(const struct shard *shard)
 }
 
 /* Begins behind the last one whose histogram has gone along, so that each has its turn. */
-static void copy_commands(struct shard *shard, struct sample *sample)
+static void copy_commands(struct shard *shard, struct sample *sample, uint32_t times_max)
 {
     uint16_t count = command_count(), id = shard->sample_cursor;
     for (uint16_t left = count; left; left--) {
@@ -74,7 +74,7 @@ static void copy_commands(struct shard *shard, struct sample *sample)
                                            stats->ns,
                                            id,
                                            stats->sampled ? TIMES_AS_BEFORE : TIMES_NONE};
-        if (sample->times_count == SAMPLE_TIMES_MAX || !has_new_times(stats)) continue;
+        if (sample->times_count == times_max || !has_new_times(stats)) continue;
         command->times = TIMES_FOLLOW;
         sample->times[sample->times_count++] = *stats->latency;
         stats->sampled = (uint32_t)stats->latency->count;
@@ -94,16 +94,17 @@ static void copy_node(struct shard *shard, struct sample *sample)
     shard->config_is_new = !sample->config;
 }
 
-void sample_post(struct shard *shard)
+void sample_post(struct shard *shard, uint32_t times_max)
 {
     struct sample_door *door = shard->node->samples;
     int64_t began_us = io_monotonic_us(shard->io);
-    struct sample *sample = atomic_load(&door->waiting) < SAMPLES_WAITING_MAX ? create(shard) : NULL;
+    struct sample *sample =
+        atomic_load(&door->waiting) < SAMPLES_WAITING_MAX ? create(shard, times_max) : NULL;
     if (!sample) return;
     report_copy_counters(shard, &shard->census, &sample->numbers, &sample->most);
     sample->numbers.clients = atomic_load(&shard->node->doors[shard->index].clients);
     sample->numbers.client_bytes = shard->client_bytes + shard->pool_bytes;
-    copy_commands(shard, sample);
+    copy_commands(shard, sample, times_max);
     if (shard->index == 0) copy_node(shard, sample);
     sample->made_us = io_monotonic_us(shard->io);
     sample->most.sample_us = (uint64_t)(sample->made_us - began_us);
@@ -112,6 +113,8 @@ void sample_post(struct shard *shard)
 }
 
 /* ---- their sum ---- */
+
+#define CODE_LEN_MAX 16
 
 struct sample_shard {
     struct sample *last;
@@ -208,6 +211,14 @@ void sample_sum_take(struct sample_sum *sum, struct letter *letter, struct confi
     (*of)->last = sample;
 }
 
+/* A script may begin its error with a key or a value, and these must not leave the node. */
+static struct slice public_code(const char *code)
+{
+    size_t len = strlen(code);
+    bool is_word = len && len <= CODE_LEN_MAX && strspn(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == len;
+    return is_word || strcmp(code, STATS_ERRORS_FULL) == 0 ? (struct slice){code, len} : SLICE("other");
+}
+
 static void add_sample(struct report *report, const struct sample *sample)
 {
     report->shards[sample->shard] = sample->numbers;
@@ -220,7 +231,7 @@ static void add_sample(struct report *report, const struct sample *sample)
     }
     for (uint32_t i = 0; i < sample->error_count; i++) {
         const struct error_count *error = &sample->errors[i];
-        error_stats_add(&report->errors, (struct slice){error->code, strlen(error->code)}, error->count);
+        error_stats_add(&report->errors, public_code(error->code), error->count);
     }
 }
 

@@ -7,7 +7,7 @@
  *
  * Invariants
  *  A1 Totals do not fall or count twice when shards go: shard 0 hands in a sample as soon as it has taken
- *     over their counters, and with that one their last samples are dropped.
+ *     over their counters, with all histograms, and with that one their last samples are dropped.
  *  A2 At most SAMPLES_WAITING_MAX wait. Beyond that, and without memory, a second is left out: counters are
  *     totals, so nothing is lost.
  *
@@ -33,7 +33,7 @@ struct sample_door {
 };
 
 /* ---- shards, while there is node->samples ---- */
-void sample_post(struct shard *shard);
+void sample_post(struct shard *shard, uint32_t times_max); /* SAMPLE_TIMES_MAX, or more */
 
 /* ---- the actor ---- */
 struct sample_sum;

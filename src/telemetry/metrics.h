@@ -51,6 +51,7 @@ struct metric {
     enum metric_type type;
     enum metric_each each;
     bool is_datadog_gauge; /* a counter that Datadog's integration sends as its total, not as its increase */
+    bool low_is_bad;       /* of a minute the recorder keeps the lowest value */
     int16_t column;        /* in the recorder; -1: it has none */
 };
 

@@ -69,10 +69,13 @@ static bool parse(struct command_context *ctx, struct question *q)
         return false;
     }
     if (!command_arg_int(ctx, 3, &q->since_ms)) return false;
+    if (q->since_ms < 0) q->since_ms += io_realtime_us(shard_io(ctx->shard)) / 1000;
     for (int arg = FIRST_NAME; arg < ctx->argc; arg++) {
         uint16_t first, count;
         if (!find(ctx, arg, &first, &count)) {
-            reply_errorf(ctx->reply, "ERR name number %d is not one of METRICS LIST", arg - FIRST_NAME + 1);
+            struct slice name = ctx->argv[arg];
+            int shown = name.len < COMMAND_WORD_SHOWN ? (int)name.len : COMMAND_WORD_SHOWN;
+            reply_errorf(ctx->reply, "ERR '%.*s' is not a name of METRICS LIST", shown, name.ptr);
             return false;
         }
         if (arg - FIRST_NAME == NAMES_MAX || q->id_count + count > IDS_MAX) {

@@ -21,7 +21,7 @@ struct ring_of_rows {
 struct recorder {
     struct ring_of_rows scales[2];
     /* The actor's own. */
-    enum rule { RULE_ADD, RULE_MOST, RULE_LAST } rules[COLUMNS]; /* how seconds make a minute */
+    enum rule { RULE_ADD, RULE_MOST, RULE_LEAST, RULE_LAST } rules[COLUMNS]; /* how seconds make a minute */
     int64_t totals[COLUMNS]; /* of RULE_ADD: the counters as they were last */
     int64_t minute[COLUMNS];
     uint16_t shard_count;
@@ -44,7 +44,7 @@ struct recorder *recorder_create(int64_t now_monotonic_us)
     r->scales[RECORDER_MINUTES].rows = r->cells + RECORDER_SECONDS_MAX + SPARE;
     for (int id = 0; id < METRIC_COUNT; id++)
         if (metrics[id].column >= 0 && metrics[id].type == METRIC_TYPE_GAUGE)
-            r->rules[metrics[id].column] = RULE_MOST;
+            r->rules[metrics[id].column] = metrics[id].low_is_bad ? RULE_LEAST : RULE_MOST;
     r->rules[OWN(RECORDER_TIME_US)] = r->rules[OWN(RECORDER_MONOTONIC_US)] = RULE_LAST;
     r->totals[OWN(RECORDER_LENGTH_US)] = now_monotonic_us;
     forget(r->minute);
@@ -122,9 +122,11 @@ static void add_to_minute(struct recorder *r, const int64_t row[COLUMNS])
     for (int c = 0; c < COLUMNS; c++) {
         int64_t *into = &r->minute[c];
         if (row[c] == RECORDER_UNKNOWN) continue;
-        if (*into != RECORDER_UNKNOWN && r->rules[c] == RULE_ADD)
+        if (*into == RECORDER_UNKNOWN || r->rules[c] == RULE_LAST)
+            *into = row[c];
+        else if (r->rules[c] == RULE_ADD)
             *into += row[c];
-        else if (r->rules[c] == RULE_LAST || row[c] > *into)
+        else if ((row[c] < *into) == (r->rules[c] == RULE_LEAST))
             *into = row[c];
     }
     if (r->minute[OWN(RECORDER_LENGTH_US)] < MINUTE_US) return;

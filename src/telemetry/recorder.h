@@ -3,7 +3,8 @@
  *
  * A *row* is made of each snapshot, and of every 60 of these. Seconds in which the process did not run have
  * none: the next row is longer. A *column* is a metric without labels (metric.column), or one of those below.
- * It holds a counter's increase during the row, or a gauge's value: in a minute the highest.
+ * It holds a counter's increase during the row, or a gauge's value: in a minute the worst. What a shard
+ * has counted while it was stuck (METRIC_SNAPSHOT_AGE_US) is all in the row after that.
  *
  * Each scale is a ring. The actor writes; any thread reads, without a lock: it looks afterwards whether the
  * writer has come round meanwhile, and leaves out what that may have touched. Memory is reserved at once, and

@@ -10,7 +10,8 @@
 #include "telemetry/snapshot.h"
 #include "telemetry/web.h"
 
-#define SETTLE_US   50000 /* behind the whole second: all shards that are well have handed in their samples */
+#define SETTLE_US   200000 /* behind the whole second: also shards with a slow command have handed in by then */
+#define RETRY_US    50000
 #define COMPLETIONS 64
 
 /* ---- the turn ---- */
@@ -72,7 +73,7 @@ static bool is_snapshot_due(struct telemetry *t)
 {
     if (t->now_us < t->next_snapshot_us) return false;
     t->is_late = !t->is_late && t->now_us - t->next_snapshot_us > SAMPLE_US / 2;
-    t->next_snapshot_us = t->now_us + SETTLE_US;
+    t->next_snapshot_us = t->now_us + RETRY_US;
     return !t->is_late;
 }
 
@@ -129,7 +130,7 @@ bool telemetry_open(struct node *node, const struct config *config, char *error,
     t->node = node;
     t->io = t->door.io = io;
     config_copy(&t->config, config);
-    t->next_snapshot_us = node->started_monotonic_us + SETTLE_US;
+    t->next_snapshot_us = node->started_monotonic_us + RETRY_US;
     t->samples = sample_sum_create(node, config);
     t->room = malloc(sizeof *t->room);
     if (config->flight_recorder) t->recorder = recorder_create(node->started_monotonic_us);

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 
 import server as servers
 from harness import Skip, Suite, equal, true, wait_until
@@ -54,6 +55,7 @@ def seconds_add_up_to_info(t):
     equal([sum(row) for row in rows['shard_commands']], rows['commands'])
     equal((rows['keys'][-1], rows['archive_lag_us'][-1], len(rows['shard_commands'][-1])), (4, None, 3))
     equal(history(c, 'keys', since=rows['time'][0])['time'][:1], rows['time'][1:2], 'only what is later')
+    true(len(history(c, 'keys', since=-1)['time']) <= 1 < len(rows['time']), 'only the last moment')
 
 
 @suite.test
@@ -89,7 +91,7 @@ def names_and_errors(t):
         equal(len(history(c, *names[at:at + 32])), 2 + len(names[at:at + 32]))
     equal(c('METRICS', 'HISTORY', 'MINUTES', 0, 'keys'), [b'time', [], b'length', [], b'keys', []])
     for words, error in ((['HOURS', 0, 'keys'], b'syntax'), (['SECONDS', 'x', 'keys'], b'not an integer'),
-                         (['SECONDS', 0, 'keys', 'nosuch'], b'number 2'), (['SECONDS', 0] + ['keys'] * 33, b'too many'),
+                         (['SECONDS', 0, 'keys', 'nosuch'], b'nosuch'), (['SECONDS', 0] + ['keys'] * 33, b'too many'),
                          (['SECONDS', 0] + ['shard_commands'] * 4, b'too many')):
         kind, text = c.call('METRICS', 'HISTORY', *words)
         true(kind == '-' and error in text, '%s: %s' % (words, text))
@@ -103,6 +105,23 @@ def switched_off_there_is_no_thread(t):
     server = t.start(['--flight-recorder', 'no'])
     true('telemetry' in threads(t.server) and 'telemetry' not in threads(server), 'only one has the thread')
     true(b'flight-recorder no' in server.conn().call('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[1], 'it says why')
+
+
+@suite.test
+def scripts_show_no_secret_and_an_endless_one_is_seen(t):
+    port = servers.free_port()
+    server = t.start(['--http-port', port, '--busy-reply-threshold', 10])
+    c = server.conn()
+
+    def page():
+        return urllib.request.urlopen('http://127.0.0.1:%d/metrics' % port).read().decode()
+    for secret in 's3cr3t', 'user:7':
+        c.call('EVAL', 'return redis.error_reply(ARGV[1] .. " is locked")', 0, secret)
+    await_sum(c, 'errors', 2)
+    equal(re.findall(r'^redis_errors_total(.*)', page(), re.M), ['{err="other"} 2'])
+    c.send([['EVAL', 'while true do end', 0]])
+    wait_until(lambda: '\nweft_script_busy 1' in page(), 10, 'it is seen', 0.1)
+    server.conn()('SCRIPT', 'KILL')
 
 
 def promtool(folder, *words):

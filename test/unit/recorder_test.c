@@ -92,6 +92,18 @@ static void a_day_and_an_hour(void **state)
     }
 }
 
+static void a_minute_keeps_the_least_room(void **state)
+{
+    struct scene *s = *state;
+    int64_t least;
+    for (int i = 0; i < 60; i++) {
+        s->snapshot.disk_free_bytes = i == 30 ? 5 : 1000;
+        pass(s, 1);
+    }
+    recorder_copy(s->recorder, RECORDER_MINUTES, &(uint16_t){METRIC_DISK_FREE_BYTES}, 1, 1, &least);
+    assert_int_equal(least, 5);
+}
+
 static void a_reset_and_a_standstill(void **state)
 {
     struct scene *s = *state;
@@ -175,8 +187,12 @@ static void labels_are_safe_and_differ(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {TEST(a_day_and_an_hour),  TEST(a_reset_and_a_standstill),
-                                       TEST(a_shard_goes),       TEST(no_row_is_torn),
-                                       TEST(series_are_bounded), TEST(labels_are_safe_and_differ)};
+    const struct CMUnitTest tests[] = {TEST(a_day_and_an_hour),
+                                       TEST(a_minute_keeps_the_least_room),
+                                       TEST(a_reset_and_a_standstill),
+                                       TEST(a_shard_goes),
+                                       TEST(no_row_is_torn),
+                                       TEST(series_are_bounded),
+                                       TEST(labels_are_safe_and_differ)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
