@@ -43,7 +43,7 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_
 
 .PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
-    archive s3 truth deps-scan tls-scan
+    archive s3 truth deps-scan tls-scan console
 .SECONDARY:
 
 #: all                 builds everything that runs: server, load generator, simulator, Maelstrom node
@@ -195,6 +195,9 @@ upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --sha
 
 #: trace-page          the page that plays the simulator's traces, all of it, in headless Chromium
 trace-page: deps-test build/weft-sim ; $(PY) test/sim/trace_page_test.py
+
+#: console             the web console in headless Chromium: all views and actions, three nodes, 10 M keys, 10,000 clients
+console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.py
 
 #: spin                checks the Promela models of what threads share, and that they find known bugs
 spin: deps-test ; $(PY) test/spin/run.py

@@ -79,11 +79,17 @@ export const call = (...words) => callIn(0, ...words);
 // Commands behind a SELECT that is refused would run in database 0: what writes asks first.
 export const mayEnter = async (db) => db && exchange(db, []);
 
+// ... and behind a MULTI that is refused, each by itself.
+export async function mayTransact() {
+    const [reply] = await exchange(0, [['MULTI']]);
+    if (reply instanceof Error) throw reply;
+}
+
 // All of the commands or none. Returns their replies.
 export async function change(db, ...commands) {
     await mayEnter(db);
     const isOne = commands.length === 1;
-    if (!isOne) await exchange(0, [['MULTI'], ['DISCARD']]).then(([reply]) => { if (reply instanceof Error) throw reply; });
+    if (!isOne) await mayTransact();
     const replies = await exchange(db, isOne ? commands : [['MULTI'], ...commands, ['EXEC']]);
     const refusal = replies.flat().find((reply) => reply instanceof Error);
     if (refusal) throw refusal;

@@ -51,7 +51,7 @@ export function percentile(bins, share) {
     return left ? binMicros(bins.findIndex((n) => (left -= n) <= 0)) : null;
 }
 
-const axis = (more) => ({ stroke: () => color('faint'), font: '11px system-ui, sans-serif', ticks: { show: false },
+const axis = (more) => ({ stroke: () => color('faint'), font: '11px Inter, system-ui, sans-serif', ticks: { show: false },
     grid: { stroke: () => color('grid'), width: 1 }, ...more });
 
 const timeAxis = () => axis({ size: 26, space: 80, grid: { show: false },
@@ -89,7 +89,8 @@ function plotCard(page, recording, title, { narrow, height }, describe, legend) 
 // `series` is {label: row => number}, or a function of the newest row that gives that.
 export function lines(page, recording, title, format, series, { narrow = true, height = 150, most = 0 } = {}) {
     const seriesOf = (row) => Object.entries(typeof series === 'function' ? series(row) : series);
-    const incrs = format === size ? Array.from({ length: 50 }, (_, i) => 2 ** i) : undefined;
+    const incrs = format === size ? Array.from({ length: 50 }, (_, i) => 2 ** i) // steps between the lines of the grid
+        : format === count ? Array.from({ length: 36 }, (_, i) => [1, 2, 5][i % 3] * 10 ** Math.floor(i / 3)) : undefined;
     return plotCard(page, recording, title, { narrow, height }, (rows) => {
         const all = seriesOf(rows.at(-1));
         return { key: all.length, data: all.map(([, value]) => rows.map((row) => value(row) ?? null)), options: {
@@ -129,7 +130,7 @@ export function heatMap(page, recording, title, height) {
             axes: [timeAxis(), axis({ size: 66, incrs: [1, 2, 4], space: 24, values: (u, bins) => bins.map((i) => (i ? micros(binMicros(i - 1)) : '0')) })] } };
     }, (row, plot) => {
         const bin = plot?.cursor.top >= 0 ? Math.floor(plot.posToVal(plot.cursor.top, 'y')) : -1;
-        return [h('span', 'few', h('i.heat'), 'many'), h('span.when', bin >= 0
-            && `${count(row.latency?.[bin] ?? 0)} ran for ${bin ? micros(binMicros(bin - 1)) : 0} to ${micros(binMicros(bin))} · `, clock(row.time))];
+        return [h('span', 'few', h('i.heat'), 'many'), h('span.when', clock(row.time)), bin >= 0
+            && h('b', `${count(row.latency?.[bin] ?? 0)} ran for ${bin ? micros(binMicros(bin - 1)) : 0} to ${micros(binMicros(bin))}`)];
     });
 }

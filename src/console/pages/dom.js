@@ -1,6 +1,6 @@
 // Elements, and the parts that all views are made of. Text only ever becomes a text node: nothing here parses markup.
 import { Refusal } from './resp.js';
-import { escaped, isText, readable, readableLines, unescaped, utf8 } from './text.js';
+import { beginsWith, escaped, isText, readable, readableLines, unescaped, utf8 } from './text.js';
 
 const HANDLERS = ['onclick', 'onchange', 'oninput', 'onsubmit', 'onkeydown'];
 const flat = (children) => children.flat(Infinity).filter((child) => child != null && child !== false);
@@ -54,7 +54,7 @@ export const badge = (text, tone = 'plain') => h(`span.badge.${tone}`, text);
 export const empty = (...text) => h('p.empty', text);
 export const note = (...text) => h('p.note', text);
 export const bar = (share, text) => h('.bar', h('span', text), h('.track', h('i', { style: { width: `${Math.min(100, share * 100) || 0}%` } })));
-export const facts = (rows) => h('dl.facts', flat([rows.map((row) => row && h('div', h('dt', row[0]), h('dd', row[1])))]));
+export const facts = (rows) => h('dl.facts', rows.filter(Boolean).map(([name, value]) => h('div', h('dt', name), h('dd', value))));
 export const tiles = (rows) => h('dl.tiles', rows.map(([name, value, more]) => h('div', h('dt', name), h('dd', value), h('dd.note', more))));
 
 // A key, a field, a value: whatever it holds, it stays in its place and cannot pass for another.
@@ -63,7 +63,7 @@ export const bytes = (value, most = 160) => (value === '' ? h('em', 'empty')
 
 // `length`: of the whole name, of which the server may have kept only the beginning.
 export const keyLink = (key, db, length = key.length) => [
-    h('a', { href: route('browse', { db, [length > key.length ? 'match' : 'key']: escaped(key) }) }, bytes(key), length > key.length && '…'),
+    h('a', { href: route('browse', length > key.length ? { db, match: escaped(beginsWith(key)) } : { db, key: escaped(key) }) }, bytes(key), length > key.length && '…'),
     db > 0 && [' ', badge(`db ${db}`)]];
 
 // Columns are [title, row => content, class].

@@ -94,7 +94,7 @@ function enter() {
     status.fill(health, () => call('DOCTOR', 'FINDINGS').then((findings) => {
         const open = findings.filter((finding) => !finding.until);
         return h(`span.badge.${open[0]?.severity ?? 'good'}`, open.length ? counted(open.length, 'finding') : 'Healthy');
-    }, (error) => { health.hidden = error.code === 'NOPERM'; if (health.hidden) throw error; return h('span.badge', 'Unknown'); }));
+    }, (error) => { health.hidden = error.code === 'NOPERM'; if (health.hidden) throw error; return h('span.badge.plain', 'Unknown'); }));
     status.fill(identity, async () => {
         const i = await info();
         return [h('b', i.cluster_node_id ? `Node ${i.cluster_node_id} · ` : i.role === 'slave' ? 'Replica · ' : '', `${location.hostname}:${i.tcp_port}`),

@@ -46,7 +46,7 @@ export default function (page) {
         const rows = [...scan.found].map(([key, name]) => h('li', h('button', { type: 'button', 'aria-current': key === chosen && 'true', onclick: () => choose(key, true) },
             bytes(key), name && badge(name))));
         return [rows.length ? h('ul.names', rows) : empty(scan.cursor === '0' ? 'No key matches.' : 'Nothing found so far.'),
-            h('.tools.pager', note(scan.cursor === '0' ? `${counted(scan.total, 'key')}: that is all.` : `${counted(scan.total, 'key')} among about ${count(scan.seen)} looked at.`),
+            h('.tools.pager', note(scan.cursor === '0' ? `${counted(scan.total, 'key')}: that is all.` : `${counted(scan.total, 'key')} so far${scan.seen > 2 * scan.total ? `, of about ${count(scan.seen)} looked at` : ''}.`),
                 scan.cursor !== '0' && button('More', () => more(), '.small'))];
     }
 

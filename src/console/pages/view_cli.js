@@ -1,6 +1,6 @@
 // A command line like redis-cli's, with the help that the server gives (COMMAND DOCS).
 // Each line is a session of its own, so what a session would remember is kept here: the database, and a transaction.
-import { call, converse, mayEnter } from './api.js';
+import { call, converse, mayEnter, mayTransact } from './api.js';
 import { ask, button, explain, h, input, show, submits } from './dom.js';
 import { pairs } from './resp.js';
 import { quoted, readable, readableLines, unescaped, utf8 } from './text.js';
@@ -87,7 +87,7 @@ export default function (page) {
         update();
         try {
             await mayEnter(db);
-            if (name === 'EXEC') await Promise.all([call('MULTI'), call('DISCARD')]); // were MULTI refused, each command would run by itself
+            if (name === 'EXEC') await mayTransact();
             await converse(db, isEndless ? commands : [...commands, ['QUIT']], (reply) => {
                 if (!isEndless) return replies.push(reply);
                 if (reply.type === '-') running.abort();

@@ -11,7 +11,7 @@ const freshness = (top) => note(top.passes ? `Counted in the background; the las
 
 async function hot(page) {
     const by = page.option('by', MEASURES), field = { CALLS: 'calls', CPU: 'cpu-us', NET: 'net-bytes' }[by];
-    const top = await call('TOP', 'HOTKEYS', 'BY', by, 'LAST', parseInt(page.option('last', SPANS)), 'COUNT', 12), s = top['duration-ms'] / 1000;
+    const top = await call('TOP', 'HOTKEYS', 'BY', by, 'LAST', parseInt(page.option('last', SPANS)), 'COUNT', 10), s = top['duration-ms'] / 1000;
     return table('Hot keys', [
         ['Key', name, 'name'], ['Share', (k) => bar(k[field] / top[field], percent(k[field] / top[field])), 'wide'],
         ['Calls', (k) => perSecond(count)(k.calls / s), 'number'], ['Of a CPU', (k) => percent(k['cpu-us'] / 1e6 / s), 'number'],
@@ -19,7 +19,7 @@ async function hot(page) {
 }
 
 async function big() {
-    const top = await call('TOP', 'BIGKEYS', 'COUNT', 12);
+    const top = await call('TOP', 'BIGKEYS', 'COUNT', 10);
     return [table('Big keys', [
         ['Key', name, 'name'], ['Memory', (k) => bar(k.bytes / top.keys[0].bytes, size(k.bytes)), 'wide'], ['Type', (k) => badge(k.type)],
         ['Elements', (k) => (k.type === 'string' ? '' : whole(k.elements)), 'number']], top.keys, 'No big key has been found.'), freshness(top)];

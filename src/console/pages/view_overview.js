@@ -5,12 +5,13 @@ import { attempt, badge, button, download, h, icon, route, tiles } from './dom.j
 import { infoRows, toArray } from './resp.js';
 import { clock, count, counted, escaped, micros, perSecond, percent, readable, seconds, size, whole } from './text.js';
 
+const NAME_KEPT = 120; // bytes: a longer name may have been cut
 const PLACES = [ // where to look on, by a finding's cause
     [/key|memory|evict/, 'keys', 'See the keys'], [/command/, 'slow', 'See slow commands'], [/output|connection/, 'clients', 'See the clients'],
     [/disk|archive/, 'storage', 'See log and archive'], [/peer|diverg|replica/, 'nodes', 'See the nodes'], [/cpu|overload/, 'shards', 'See the shards']];
 
 function link({ cause, about, subject, number }) {
-    if (about === 'key' && subject && subject.length < 120) return h('a', { href: route('browse', { db: number, key: escaped(subject) }) }, 'Open the key');
+    if (about === 'key' && subject && subject.length < NAME_KEPT) return h('a', { href: route('browse', { db: number, key: escaped(subject) }) }, 'Open the key');
     if (about === 'client') return h('a', { href: route('clients', { find: `id=${number}` }) }, 'Show the client');
     const [, view, text] = PLACES.find(([causes]) => causes.test(cause)) ?? [];
     return view && h('a', { href: route(view) }, text);

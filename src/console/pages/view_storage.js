@@ -12,7 +12,7 @@ async function disk() {
     const i = await info(), hasLog = i.aof_enabled === '1';
     return facts([
         ['Write-ahead log', hasLog ? status(i.aof_last_write_status) : ['off: ', setting('appendonly')]],
-        hasLog && ['Log since the image', size(i.aof_current_size - i.aof_base_size)], hasLog && ['Not yet written', size(i.aof_buffer_length)],
+        hasLog && ['Log since the image', size(i.aof_current_size - i.aof_base_size)], hasLog && ['Its buffers', size(i.aof_buffer_length)],
         hasLog && ['Syncs that were late', whole(i.aof_delayed_fsync)],
         ['Last image', i.rdb_bgsave_in_progress === '1' ? badge('being written', 'notice')
             : i.rdb_saves === '0' && i.rdb_last_bgsave_status === 'ok' ? 'none since the start' : [`${clock(i.rdb_last_save_time * 1000)} `, status(i.rdb_last_bgsave_status)]],

@@ -1,0 +1,510 @@
+// What a person does with the console; run.py starts it. What the page shows and changes is judged by redis-cli.
+// In every part: no error in the browser's console, and no request to anywhere else.
+const assert = require('assert');
+const fs = require('fs');
+const net = require('net');
+const { execFileSync } = require('child_process');
+const { chromium } = require('playwright-core');
+const axe = require('axe-core').source;
+
+const given = JSON.parse(process.argv[2]);
+const VIEWS = { // and something that each shows
+    overview: /Findings[^]*Hit rate/, latency: /HGETALL|HSET|INFO/, slow: /slowlog-log-slower-than/, keys: /queue:mail[^]*app:session:/, browse: /app:session:\d/,
+    clients: /Unread output|Nobody is connected/, shards: /Keys in its care/, nodes: /No replica follows/, storage: /Write-ahead log/,
+    config: /maxmemory-policy/, cli: /Tab completes/ };
+// As they are typed and shown.
+const HOSTILE = ['<img src=x onerror=window.broken=1>', '</script><script>window.broken=1</script>', 'javascript:window.broken=1', '"\'`${1}&amp;',
+    '__proto__', 'a&key=b#/cli?%zz+', '\\xff\\xfe\\x00 no UTF-8', '\\xe2\\x80\\xaeright to left', 'line\\r\\n+OK\\r\\n', 'back\\\\slash\\\\x41',
+    '\\x20blank\\x20', 'grüße 世界 🧵', '\\xed\\xa0\\x80\\xc0\\xaf', 'w'.repeat(150)];
+
+const cli = (lines, port = given.port, ...more) => execFileSync('redis-cli', ['-p', port, ...more], { input: `${lines}\n` }).toString().trimEnd();
+const quote = (name) => `"${name.replaceAll('"', '\\"')}"`;
+const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
+let browser, page, trouble;
+
+async function until(what, holds, seconds = 30) {
+    for (const end = Date.now() + seconds * 1000; !await holds(); await sleep(40)) assert(Date.now() < end, `not in time: ${what}`);
+}
+const text = (selector = 'main') => page.locator(selector).first().innerText();
+const shows = (pattern, selector) => until(`${pattern} is shown`, async () => pattern.test(await text(selector)));
+const press = (name, within = page) => within.getByRole('button', { name, exact: true }).first().click();
+const row = (has) => page.locator('tbody tr', { hasText: has }).first();
+
+async function go(place) {
+    await page.evaluate(() => document.querySelector('.cards')?.remove());
+    if (page.url() === `${given.url}#/${place}`) await page.reload();
+    else await page.goto(`${given.url}#/${place}`);
+    await page.locator('main > .cards').waitFor();
+}
+const openKey = async (key, db = 0) => { await go(`browse?${new URLSearchParams({ db, key })}`); await page.locator('.about').waitFor(); };
+
+// Fills the dialog and presses its verb; it closes, or says `refusal` and is cancelled.
+async function answer(verb, values = {}, refusal) {
+    const dialog = page.locator('dialog', { has: page.getByRole('button', { name: verb, exact: true }) });
+    for (const [label, value] of Object.entries(values)) {
+        const control = dialog.locator('.field', { has: page.locator(`span:text-is("${label}")`) }).locator('input, select, textarea');
+        await (await control.evaluate((e) => e.tagName) === 'SELECT' ? control.selectOption(value) : control.fill(value));
+    }
+    await press(verb, dialog);
+    if (refusal) {
+        await shows(refusal, 'dialog .problem');
+        await press('Cancel', dialog);
+    }
+    await dialog.waitFor({ state: 'detached' });
+}
+
+async function audit(name) {
+    if (!await page.evaluate(() => 'axe' in window)) await page.evaluate(axe);
+    const found = await page.evaluate(() => window.axe.run({ resultTypes: ['violations'], preload: false }).then((r) => r.violations
+        .filter((v) => ['serious', 'critical'].includes(v.impact)).map((v) => `${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`)));
+    assert.deepEqual(found, [], `axe, ${name}`);
+    assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than the screen`);
+    if (given.full) await page.screenshot({ path: `${name}.png` });
+}
+
+async function visit(view) {
+    await go(view);
+    await shows(VIEWS[view]);
+    await until(`${view} is filled`, () => page.evaluate(() => [...document.querySelectorAll('.body, .part, .legend')].every((e) => e.firstChild || e.closest('[hidden]'))
+        && [...document.querySelectorAll('.plot')].every((e) => e.querySelector('canvas'))));
+    assert.deepEqual(await page.locator('.refused').allInnerTexts(), [], view);
+}
+
+async function type(line, reply) {
+    await page.getByLabel('Command', { exact: true }).fill(line);
+    await page.keyboard.press('Enter');
+    if (reply) await shows(reply, '.log pre:last-child');
+    await until('the line is done', async () => !reply || /SUBSCRIBE/.test(line) || page.getByRole('button', { name: 'Stop' }).isHidden());
+}
+
+async function signIn(user, password) {
+    await page.getByLabel('User').fill(user);
+    await page.getByLabel('Password', { exact: true }).fill(password);
+    await press('Sign in');
+}
+
+const PARTS = {
+    async views() {
+        for (const view of Object.keys(VIEWS)) {
+            await visit(view);
+            if (given.full || ['overview', 'browse'].includes(view)) await audit(`${given.other ? 'cluster' : 'light'}-${view}`);
+        }
+        await visit('latency');
+        await until('the heat map has cells', () => page.evaluate(() => {
+            const canvas = document.querySelector('.plot canvas'), { data } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
+            return data.some((red, i) => i % 4 === 0 && red === 0x2a && data[i + 1] === 0x14 && data[i + 2] === 0x66); // --heat5
+        }));
+    },
+
+    async phone() {
+        await page.setViewportSize({ width: 360, height: 740 });
+        await page.emulateMedia({ colorScheme: 'dark' });
+        for (const view of Object.keys(VIEWS)) {
+            await visit(view);
+            await audit(`phone-${view}`);
+        }
+        await press('Menu');
+        await page.getByRole('link', { name: 'Shards' }).click();
+        await shows(VIEWS.shards);
+        assert(await page.locator('nav').isHidden(), 'the menu closes');
+        await openKey('cart:42');
+        await audit('phone-key');
+        await press('Edit');
+        await audit('phone-dialog');
+    },
+
+    async hostile() {
+        cli(`SELECT 3\n${HOSTILE.map((name) => `HSET ${quote(name)} ${quote(name)} ${quote(name)}`).join('\n')}\nSET "" nameless`);
+        await go('browse?db=3');
+        await shows(/15 keys: that is all/);
+        assert.deepEqual((await page.locator('.names .bytes').allTextContents()).sort(), [...HOSTILE].sort());
+        for (const name of given.full ? HOSTILE : HOSTILE.slice(5, 9)) {
+            await page.locator('.names button').nth((await page.locator('.names button > :first-child').allTextContents()).indexOf(name)).click();
+            await page.reload(); // the address names it, too
+            await page.locator('.detail td').first().waitFor();
+            assert.deepEqual(await page.locator('.detail .bytes').allTextContents(), [name, name, name]);
+            await press('Edit');
+            await answer('Save', { Field: `${name}2` });
+            assert.equal(cli(`HKEYS ${quote(name)}\nHGET ${quote(name)} ${quote(`${name}2`)}`, given.port, '-n', 3, '--no-raw'),
+                `1) ${cli(`ECHO ${quote(`${name}2`)}\nECHO ${quote(name)}`, given.port, '--no-raw')}`);
+        }
+        cli(`CONFIG SET slowlog-log-slower-than 0\nCLIENT SETNAME <b>x</b>\nSET ${quote(HOSTILE[0])} ${'x'.repeat(900000)}\nCONFIG SET slowlog-log-slower-than 10000`);
+        for (const view of ['slow', 'keys']) {
+            await go(view);
+            await shows(/<img src=x onerror/);
+        }
+        assert.equal(await page.evaluate(() => window.broken ?? document.querySelector('main img, main script')), null);
+        cli(`DEL ${quote(HOSTILE[0])}`);
+    },
+
+    async rights() {
+        cli('ACL SETUSER reader on >sécret ~cart:* +@read +select\nACL SETUSER lost on >pw ~* +@all -select\nCONFIG SET requirepass root');
+        const root = (lines) => cli(lines, given.port, '-a', 'root', '--no-auth-warning');
+        try {
+            await page.goto(given.url);
+            await signIn('reader', 'wrong');
+            await shows(/Wrong user or password/);
+            await audit('login');
+            await signIn('reader', 'sécret');
+            await shows(/Not allowed: User reader/);
+            assert.equal(await page.locator('canvas, .tiles').count(), 0);
+            await openKey('cart:42');
+            await shows(/owner\s+Ada/);
+            await press('Delete');
+            await answer('Delete', {}, /Not allowed/);
+            assert.equal(root('EXISTS cart:42'), '1');
+            await go('browse?key=app:session:1');
+            await shows(/Not allowed/, '.detail');
+            assert.equal(await page.evaluate(() => JSON.stringify([sessionStorage, localStorage, document.cookie])), '[{},{},""]');
+            root('ACL SETUSER reader off');
+            await page.goto(`${given.url}#/browse`);
+            await shows(/no longer accepts/);
+
+            await page.getByLabel(/Keep the password/).check();
+            await signIn('lost', 'pw'); // who may not SELECT must not write into database 0 instead
+            await page.locator('main > .cards').waitFor();
+            await page.reload();
+            await go('browse?db=5');
+            await press('New key');
+            await answer('Next', { Name: 'astray' });
+            await answer('Create', { Value: 'x' }, /Not allowed/);
+            assert.equal(root('EXISTS astray'), '0');
+            await press('Sign out');
+            await page.reload();
+            await shows(/Sign in/);
+        } finally {
+            root('CONFIG SET requirepass ""');
+        }
+    },
+
+    async types() {
+        const cases = { // the form for a new one, for one more, an edit of the first; how to read it; what is left when the second is removed
+            hash: [{ Field: 'a', Value: 'one' }, { Field: 'b', Value: 'two' }, { Value: 'uno' }, 'HGETALL @', 'a\nuno'],
+            list: [{ Element: 'one' }, { Element: 'two' }, { Element: 'uno' }, 'LRANGE @ 0 -1', 'uno'],
+            set: [{ Member: 'one' }, { Member: 'two' }, { Member: 'uno' }, 'SMEMBERS @', 'uno'],
+            zset: [{ Score: '1', Member: 'one' }, { Score: '2', Member: 'two' }, { Score: '1.5', Member: 'uno' }, 'ZRANGE @ 0 -1 WITHSCORES', 'uno\n1.5'],
+            stream: [{ Field: 'a', Value: 'one' }, { Field: 'b', Value: 'two' }, null, 'XRANGE @ - +', '\na\none'] };
+        const create = async (Name, Type, values, refusal) => { await press('New key'); await answer('Next', { Name, Type }); await answer('Create', values, refusal); };
+        await go('browse?db=2');
+        for (const [name, [first, second, edit, read, left]] of Object.entries(cases)) {
+            await create(name, name, first);
+            await shows(/one/, '.detail');
+            await page.getByRole('button', { name: /^Add/ }).click();
+            await answer('Add', second);
+            if (edit) await press('Edit', row('one')).then(() => answer('Save', edit));
+            await press('Remove', row('two'));
+            await answer('Remove');
+            await until(`${name} is ${left}`, () => cli(read.replace('@', name), given.other, '-n', 2).replace(/^\d+-\d+/, '') === left);
+        }
+        await audit('stream');
+        const db2 = (lines) => cli(lines, given.port, '-n', 2);
+        await create('hash', 'string', { Value: 'x' }, /There is a key/);
+        await create('text', 'string', { Value: 'grüße\n\\n' });
+        assert.equal(db2('GET text'), 'grüße\n\\n');
+        await press('Expire');
+        await answer('Set', { 'Seconds from now': '500' });
+        await press('Edit the value');
+        await page.getByLabel(/^Escapes/).check();
+        await answer('Save', { Value: '\\xff\\x00' });
+        assert.match(db2('BITCOUNT text\nSTRLEN text\nTTL text'), /^8\n2\n(4\d\d|500)$/);
+        db2('SET text other KEEPTTL');
+        await press('Edit the value');
+        await answer('Save', { Value: 'late' }, /meanwhile/);
+        await press('Expire');
+        await answer('Set', { 'Seconds from now': '' });
+        await press('Rename');
+        await answer('Rename', { Name: 'hash' }, /There is a key/);
+        await press('Rename');
+        await answer('Rename', { Name: 'words' });
+        assert.equal(db2('GET words\nTTL words'), 'other\n-1');
+        await shows(/words/, '.detail h2');
+        await press('Delete');
+        await answer('Delete');
+        assert.equal(db2('EXISTS words'), '0');
+
+        await openKey('list', 2); // a queue that has moved on
+        db2('LPUSH list first');
+        await press('Remove', row('uno'));
+        await answer('Remove', {}, /meanwhile/);
+        await press('Reload');
+        await shows(/first/, '.detail');
+        db2('HEXPIRE hash 500 FIELDS 1 a');
+        await openKey('hash', 2);
+        await press('Edit');
+        await answer('Save', { Value: 'eins' });
+        assert(db2('HTTL hash FIELDS 1 a') > 0, 'a field keeps its deadline');
+        await openKey('zset', 2);
+        await press('Edit');
+        await answer('Save', { Score: 'x', Member: 'other' }, /not a number/);
+        assert.equal(db2('ZCARD zset'), '1');
+        await openKey('queue:mail');
+        await press('Next');
+        await shows(/^Index[^]*\n50\s+letter 50\b/m, '.detail');
+        await press('Previous');
+        await shows(/letter 0\b/, '.detail');
+        await openKey('app:session:7');
+        await shows(/\n {2}"seen": 9007199254740993\n/, '.detail');
+        await openKey('blob:logo');
+        await shows(/too long to be edited/);
+    },
+
+    async actions() {
+        await visit('overview');
+        const [file] = await Promise.all([page.waitForEvent('download'), press('Download a report')]);
+        assert.match(fs.readFileSync(await file.path(), 'utf8'), /weft_version/);
+        await press('Switch between the light and dark theme');
+        await audit('dark-overview');
+        await press('24 h');
+        await press('2 min');
+        await press('Pause');
+        await sleep(2500);
+        const stood = await text('.legend');
+        await sleep(2500);
+        assert.equal(await text('.legend'), stood, 'paused');
+        await press('Resume');
+        await until('it goes on', async () => await text('.legend') !== stood);
+
+        await visit('keys');
+        await shows(/Key[^\n]*\n+cart:42/);
+        await press('CPU');
+        await page.getByRole('link', { name: 'app:session:', exact: true }).click();
+        await shows(/app:session:\d/, '.names');
+        const listed = await page.locator('.names li').count();
+        await press('More');
+        await until('more keys', async () => await page.locator('.names li').count() > listed);
+        await page.getByRole('searchbox').fill('');
+        await page.getByLabel('Type').selectOption('zset');
+        await shows(/^board:week\s+zset$/, '.names');
+
+        cli('DEBUG SLEEP 0.05');
+        await visit('slow');
+        await shows(/DEBUG SLEEP 0.05\s+\d[\d.]* ms running/);
+        await audit('dark-slow');
+        await press('Clear');
+        await answer('Clear');
+        assert.doesNotMatch(cli('SLOWLOG GET'), /SLEEP/);
+        await press('Large reply');
+        await shows(/commandlog-reply-larger-than/);
+
+        const victim = net.connect(given.port, '127.0.0.1').on('error', () => {}).resume();
+        victim.write('CLIENT SETNAME victim\r\n');
+        await visit('clients');
+        await press('Idle');
+        await page.getByRole('searchbox').fill('name=victim');
+        await page.keyboard.press('Enter');
+        await page.getByRole('group', { name: 'Clients found' }).getByRole('button').click();
+        await answer('Disconnect');
+        await until('the client is gone', () => victim.destroyed);
+
+        await visit('shards');
+        await press('Change the number');
+        await answer('Change', { Shards: '3' });
+        await shows(/shard 2/);
+        await visit('storage');
+        await shows(/shipping/);
+        const images = () => cli('INFO persistence').match(/rdb_saves:(\d+)/)[1], before = images();
+        await press('Write an image');
+        await until('an image', () => images() !== before);
+
+        await go('config?find=maxmemory');
+        await press('Change maxmemory');
+        await answer('Set', { Value: 'much' }, /argument must be a memory value/);
+        await press('Change maxmemory-policy');
+        await answer('Set', { Value: 'allkeys-lfu' });
+        await press('Not the default');
+        await shows(/allkeys-lfu/);
+        await press('Write to the file');
+        await answer('Write');
+        assert.match(fs.readFileSync(given.config, 'utf8'), /maxmemory-policy allkeys-lfu/);
+        cli('CONFIG SET masterauth hush');
+        await go('config?find=masterauth');
+        await shows(/set, not shown/);
+        assert.doesNotMatch(await page.content(), /hush/);
+
+        cli('CONFIG SET maxmemory-policy noeviction maxmemory 1'); // a finding, and where it leads
+        await go('overview');
+        await shows(/Memory limit/, 'main');
+        await shows(/finding/, '.health');
+        await audit('dark-finding');
+        await page.locator('.findings li', { hasText: 'Memory limit' }).getByRole('link').click();
+        await shows(/Memory by prefix/);
+        cli('CONFIG SET maxmemory 0');
+    },
+
+    async commands() {
+        await visit('cli');
+        for (const line of ['SET "a b" \'c"\\x\'', 'GET "a b"', 'GET none', 'HGETALL cart:42', 'ZRANGE board:week 0 10 WITHSCORES', 'ECHO "\\xff\\n"', 'LRANGE none 0 1',
+            'EVAL "return 2^62" 0', 'INCR cart:42']) {
+            await type(line, /^(?!db 0)/);
+            assert.equal(await text('.log pre:last-child'), cli(line, given.port, '-3', '--no-raw'), line);
+        }
+        for (const [line, reply] of [['SELECT 7', /OK/], ['MULTI', /OK/], ['INCR n', /QUEUED/], ['INCR n', /QUEUED/], ['EXEC', /2\) \(integer\) 2/],
+            ['help set', /SET key value \[NX\|XX\]/], ['help @list', /LPUSH/], ['GET "open', /quote/], ['AUTH hush', /Not here/]]) await type(line, reply);
+        assert.equal(cli('SELECT 7\nGET n'), 'OK\n2');
+        assert.doesNotMatch(await text(), /hush/);
+        await type('FLUSHDB');
+        await press('Cancel');
+        assert.equal(cli('SELECT 7\nDBSIZE'), 'OK\n1');
+        await type('FLUSHDB');
+        await answer('Run');
+        await shows(/^OK$/, '.log pre:last-child');
+        assert.equal(cli('SELECT 7\nDBSIZE'), 'OK\n0');
+        await type('SUBSCRIBE news', /subscribe/);
+        cli('PUBLISH news hello');
+        await shows(/"hello"/, '.log');
+        await page.keyboard.press('Escape');
+        await until('it has unsubscribed', () => cli('PUBLISH news again') === '0');
+        await page.keyboard.press('ArrowUp');
+        assert.equal(await page.getByLabel('Command', { exact: true }).inputValue(), 'SUBSCRIBE news');
+        await page.getByLabel('Command', { exact: true }).fill('hgeta');
+        await page.keyboard.press('Tab');
+        await shows(/HGETALL key/, '.hint');
+        await audit('light-replies');
+    },
+
+    async keyboard() {
+        const tabTo = async (name) => {
+            for (let i = 0; !name.test(await page.evaluate(() => (document.activeElement.matches('a, button') ? document.activeElement.innerText : ''))); i++) {
+                assert(i < 40, `Tab does not reach ${name}`);
+                await page.keyboard.press('Tab');
+            }
+            await page.keyboard.press('Enter');
+        };
+        cli('SET typed:1 x');
+        await visit('overview');
+        await tabTo(/^Browse keys$/);
+        await shows(VIEWS.browse);
+        await page.keyboard.type('/typed:\n');
+        await shows(/1 key: that is all/);
+        await tabTo(/^typed:1/);
+        await page.locator('.about').waitFor();
+        await tabTo(/^Delete$/);
+        await page.keyboard.press('Tab');
+        await page.keyboard.press('Enter');
+        await until('it is deleted', () => cli('EXISTS typed:1') === '0');
+        await visit('clients');
+        await page.locator('tbody button').first().focus();
+        await sleep(2500);
+        assert.equal(await page.evaluate(() => document.activeElement.innerText), 'Disconnect', 'a refresh keeps the focus');
+    },
+
+    async silence() {
+        await visit('overview');
+        await page.context().setOffline(true);
+        await shows(/does not answer/, '.banner');
+        await shows(/Hit rate/);
+        await page.context().setOffline(false);
+        await shows(/^$/, '.banner');
+        trouble = trouble.filter((line) => !/ERR_INTERNET_DISCONNECTED/.test(line));
+    },
+
+    async cluster() {
+        await visit('nodes');
+        await shows(/2 of 2[^]*no difference found/);
+        await press('Bring in a node');
+        await answer('Meet', { Host: '127.0.0.1', 'Its cluster-port': String(given.link) });
+        process.kill(given.third, 'SIGKILL');
+        await shows(/1 of 2[^]*out of reach/);
+        await audit('cluster-broken');
+        await press('Forget node 3');
+        await answer('Forget');
+        await shows(/1 of 1/);
+        await until('node 2 has forgotten it, too', () => !/peer3/.test(cli('INFO cluster', given.other)));
+    },
+
+    async speed() { // each with an empty cache; the median of five
+        const times = [];
+        for (let i = 0; i < 5; i++) {
+            const fresh = await browser.newPage();
+            await fresh.goto(given.url, { waitUntil: 'commit' });
+            times.push(await fresh.waitForFunction(() => document.querySelector('.tiles') && document.querySelectorAll('canvas').length === 6
+                && Math.round(performance.now())).then((time) => time.jsonValue()));
+            await fresh.close();
+        }
+        console.log(`    first view, with its charts: ${times.sort((a, b) => a - b).join(', ')} ms`);
+        assert(times[2] <= 1000, 'within a second');
+    },
+
+    async large() {
+        for (const [view, shown] of Object.entries({ ...VIEWS, keys: /many:/, browse: /many:\d/, clients: /The first 100 of/ })) {
+            const began = Date.now();
+            await go(view);
+            await shows(shown);
+            const elements = await page.locator('*').count();
+            console.log(`    ${view}: ${Date.now() - began} ms, ${elements} elements`);
+            assert(elements < 4000, 'the page does not grow with the data');
+        }
+        await go(`browse?match=many:${given.keys - 1}`);
+        await shows(new RegExp(`^many:${given.keys - 1}\\b`), '.names');
+        await go('browse?match=*nowhere*');
+        await shows(/Nothing found so far|No key matches/);
+        await go('clients?find=name=checkout');
+        await page.getByRole('group', { name: 'Clients found' }).getByText('checkout').waitFor();
+    },
+
+    async growth() { // the beat is as fast as the answers; another view every twenty
+        await page.addInitScript(() => {
+            const wait = setTimeout;
+            window.beats = 0;
+            window.setTimeout = (f, ms, ...rest) => wait(f, f.name === 'beat' ? (window.beats++, 0) : ms, ...rest);
+        });
+        const browserOf = await page.context().newCDPSession(page), views = Object.keys(VIEWS), tour = views.length * 20;
+        const stay = async (view, beats) => {
+            await page.evaluate((hash) => { location.hash = hash; }, `#/${view}`);
+            await page.evaluate((n) => new Promise((done) => {
+                const last = window.beats + n, timer = setInterval(() => window.beats >= last && done(clearInterval(timer)), 50);
+            }), beats);
+        };
+        const measure = async () => {
+            await stay('cli', 5);
+            for (let i = 0; i < 3; i++) await browserOf.send('HeapProfiler.collectGarbage');
+            return { ...await browserOf.send('Memory.getDOMCounters'), heap: (await browserOf.send('Runtime.getHeapUsage')).usedSize };
+        };
+        await go('overview');
+        for (const view of views) await stay(view, 20);
+        const before = await measure();
+        for (const view of views) await stay(view, 20);
+        await stay('overview', 20);
+        await browserOf.send('HeapProfiler.collectGarbage');
+        const opened = (await browserOf.send('Runtime.getHeapUsage')).usedSize;
+        await stay('overview', given.beats - tour);
+        await browserOf.send('HeapProfiler.collectGarbage');
+        const grown = (await browserOf.send('Runtime.getHeapUsage')).usedSize - opened, after = await measure();
+        console.log(`    ${given.beats} refreshes: ${JSON.stringify(before)} -> ${JSON.stringify(after)}; the open overview grew by ${grown} bytes`);
+        assert(after.nodes <= before.nodes + 50 && after.jsEventListeners <= before.jsEventListeners + 5, 'elements and listeners are given back');
+        assert(grown < 1e6 && after.heap < before.heap + 1e6, 'and memory');
+    },
+
+    async pictures() {
+        await page.setViewportSize({ width: 1280, height: 800 });
+        for (const [view, colorScheme] of [['overview', 'light'], ['latency', 'dark'], ['keys', 'light'], ['slow', 'light']]) {
+            await page.emulateMedia({ colorScheme });
+            await visit(view);
+            await page.screenshot({ path: `console-${view}.png` });
+        }
+    },
+};
+
+(async () => {
+    browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium']).toString().trim(),
+        args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'] });
+    for (const name of given.parts) {
+        const began = Date.now();
+        page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+        trouble = [];
+        page.on('console', (m) => ['error', 'warning'].includes(m.type()) && !/getImageData/.test(m.text()) && trouble.push(m.text()));
+        page.on('pageerror', (error) => trouble.push(error.stack));
+        page.on('request', (request) => request.url().replace(/^blob:/, '').startsWith(given.url) || trouble.push(`asks for ${request.url()}`));
+        try {
+            await PARTS[name]();
+            assert.deepEqual(trouble, []);
+            console.log(`    ${name}: ${(Date.now() - began) / 1000} s`);
+        } catch (error) {
+            process.exitCode = 1;
+            console.log(`    FAILED ${name}: ${error.stack.slice(0, 1800)}\n${trouble.slice(0, 5).join('\n')}`);
+            await page.screenshot({ path: `failed-${name}.png` });
+        }
+        await page.close();
+    }
+    await browser.close();
+})();

@@ -1,0 +1,158 @@
+#!/usr/bin/python3
+"""The web console in headless Chromium. This starts the servers and their load; browser.js does what a person does.
+
+    test/console/run.py [--server PATH] [name ...]
+
+WEFT_CONSOLE=full (`make console`) adds the phone and the dark to every view, and `large`: WEFT_CONSOLE_KEYS=10000000
+keys, WEFT_CONSOLE_CLIENTS=10000 clients, and a page that stays open for WEFT_CONSOLE_BEATS=1800 refreshes, which is an
+hour, on a fast clock. Screenshots stay in build/console-test/; those of docs/ are made by `pictures`.
+"""
+import contextlib
+import filecmp
+import gzip
+import json
+import os
+import random
+import resource
+import shutil
+import socket
+import subprocess
+import sys
+import threading
+import time
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
+import server as servers  # noqa: E402
+import web  # noqa: E402
+from cluster import Cluster  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+
+OUT = os.path.join(servers.ROOT, 'build', 'console-test')
+IS_FULL = os.environ.get('WEFT_CONSOLE') == 'full'
+suite = Suite('web console')
+
+
+def browse(parts, s, **more):
+    """Runs these parts of browser.js against the server."""
+    lock, installed = os.path.join(HERE, 'package-lock.json'), os.path.join(OUT, 'node_modules', 'lock.json')
+    if not (os.path.exists(installed) and filecmp.cmp(lock, installed, False)):
+        os.makedirs(OUT, exist_ok=True)
+        for name in ('package.json', 'package-lock.json'):
+            shutil.copy(os.path.join(HERE, name), OUT)
+        subprocess.run(['npm', 'ci', '--silent', '--no-audit', '--ignore-scripts'], cwd=OUT, check=True, timeout=300)
+        shutil.copy(lock, installed)
+    given = dict(parts=os.environ.get('WEFT_CONSOLE_PARTS', parts).split(), port=s.port, pid=s.pid, full=IS_FULL,
+                 url='http://127.0.0.1:%d/' % s.http_port, **more)
+    done = subprocess.run(['node', os.path.join(HERE, 'browser.js'), json.dumps(given)], cwd=OUT, timeout=3000,
+                          env=dict(os.environ, NODE_PATH=os.path.join(OUT, 'node_modules')))
+    equal(done.returncode, 0, 'browser.js')
+
+
+@contextlib.contextmanager
+def shop(s, pause_s=0.02, batch=20):
+    """Data of every type, and a client that goes on using it; `cart:42` most."""
+    def work(c, rng=random.Random(1)):
+        while not over.wait(pause_s):
+            c.pipeline([rng.choice([('HGETALL', 'cart:42'), ('HGETALL', 'cart:42'), ('ZRANGE', 'board:week', 0, 30),
+                                    ('GET', 'app:session:%d' % int(rng.paretovariate(0.4) % 2400)),
+                                    ('INCR', 'app:rate:%d' % rng.randrange(300))]) for _ in range(batch)])
+    over = threading.Event()
+    with s.conn() as c:
+        c('CLIENT', 'SETNAME', 'checkout')
+        session = '{"user":%d,"roles":["buyer"],"seen":9007199254740993}'
+        c.pipeline([('SET', 'app:session:%d' % i, session % i, 'EX', 3600) for i in range(2000)])
+        c('HSET', 'cart:42', 'owner', 'Ada', 'currency', 'EUR', 'item:1007', 2, 'item:2210', 1)
+        c('ZADD', 'board:week', *[w for i in range(5000) for w in (i, 'player%d' % i)])
+        c('RPUSH', 'queue:mail', *['letter %d' % i for i in range(20000)])
+        c('SET', 'blob:logo', bytes(range(256)) * 2000)
+        worker = threading.Thread(target=work, args=(c,))
+        worker.start()
+        try:
+            yield
+        finally:
+            over.set()
+            worker.join()
+
+
+def node(t):
+    """With a file of configuration, a log and an archive."""
+    s = t.start(start=False, shards=2)
+    s.config, s.http_port = os.path.join(s.dir, 'weft.conf'), servers.free_port()
+    open(s.config, 'w').close()
+    os.mkdir(os.path.join(s.dir, 'bucket'))
+    s.args += ['--http-port', str(s.http_port), '--appendonly', 'yes', '--archive-url', 'file://%s/bucket' % s.dir]
+    return s.start()
+
+
+@suite.test
+def files(t):
+    s = web.start(t)
+    names = os.listdir(os.path.join(servers.ROOT, 'src', 'console', 'pages'))
+    names += ['uplot.js', 'uplot.css', 'directives.json']
+    total = 0
+    for path in ('/' + name.replace('index.html', '') for name in names):
+        plain, packed = web.ask(s, path), web.ask(s, path, fields={'Accept-Encoding': 'gzip'})
+        equal((plain.status, gzip.decompress(packed.body)), (200, plain.body), path)
+        true("default-src 'none'" in plain.fields['Content-Security-Policy'], 'a policy for ' + path)
+        equal(web.ask(s, path, fields={'If-None-Match': plain.fields['ETag']}).status, 304, path)
+        equal(web.ask(s, path, fields={'If-None-Match': 'W/"0"'}).status, 200, path)
+        total += len(packed.body)
+    print('    %d files, %d bytes compressed' % (len(names), total))
+    true(total <= 150000, 'at most 150 KB')
+    for path in ('/main', '/main.jsx', '/../main.js', '/package.json'):
+        equal(web.ask(s, path).status, 404, path)
+
+
+@suite.test
+def one_node(t):
+    s = node(t)
+    with shop(s):
+        browse('views hostile rights' + (' types actions commands phone keyboard silence' if IS_FULL else ''), s,
+               config=s.config)
+
+
+def three_nodes(t):
+    ports = {n: servers.free_port() for n in (1, 2, 3)}
+
+    class Watched(Cluster):
+        def add(self, n, *args, **how):
+            return super().add(n, '--http-port', ports[n], *args, **how)
+
+    with Watched(t, 3) as cluster, shop(cluster.nodes[2]):
+        cluster.nodes[1].http_port = ports[1]
+        browse('views types cluster', cluster.nodes[1], other=cluster.nodes[2].port, third=cluster.nodes[3].pid,
+               link=cluster.links[2])
+        cluster.nodes[3].kill()
+
+
+def large(t):
+    keys, clients, beats = (int(os.environ.get('WEFT_CONSOLE_' + name, default))
+                            for name, default in (('KEYS', 10000000), ('CLIENTS', 10000), ('BEATS', 1800)))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    s = web.start(t, '--maxclients', clients + 100, shards=2)
+    with s.conn(timeout=600) as c:
+        c('DEBUG', 'POPULATE', keys, 'many')
+    with shop(s), contextlib.ExitStack() as crowd:
+        for _ in range(clients):
+            crowd.enter_context(socket.create_connection(('127.0.0.1', s.port)))
+        wait_until(lambda: int(s.info('clients')['connected_clients']) > clients, 20, 'all are connected')
+        browse('speed large growth', s, keys=keys, clients=clients, beats=beats)
+
+
+def pictures(t):
+    """A minute and a half in which something goes wrong."""
+    s = node(t)
+    with s.conn() as c, shop(s, 0.01, 60):
+        time.sleep(55)
+        for _ in range(40):
+            c('SORT', 'queue:mail', 'ALPHA', 'LIMIT', 0, 10)
+            c('EVAL', 'for i = 1, 4 do redis.call("SORT", KEYS[1], "ALPHA", "LIMIT", 0, 1) end', 1, 'queue:mail')
+            time.sleep(0.3)
+        browse('pictures', s)
+
+
+if __name__ == '__main__':
+    suite.tests += [f for f in (three_nodes, large) if IS_FULL or f.__name__ in sys.argv]
+    suite.tests += [pictures] if 'pictures' in sys.argv else []
+    suite.main()
