@@ -196,6 +196,7 @@ const PARTS = {
             await answer('Remove');
             await until(`${name} is ${left}`, () => cli(read.replace('@', name), given.other, '-n', 2).replace(/^\d+-\d+/, '') === left);
         }
+        await shows(/5 keys: that is all/);
         await audit('stream');
         const db2 = (lines) => cli(lines, given.port, '-n', 2);
         await create('hash', 'string', { Value: 'x' }, /There is a key/);
@@ -251,7 +252,7 @@ const PARTS = {
     async actions() {
         await visit('overview');
         const [file] = await Promise.all([page.waitForEvent('download'), press('Download a report')]);
-        assert.match(fs.readFileSync(await file.path(), 'utf8'), /weft_version/);
+        assert.match(fs.readFileSync(await file.path(), 'utf8'), /^# weft .*DOCTOR REPORT[^]*# Findings/);
         await press('Switch between the light and dark theme');
         await audit('dark-overview');
         await press('24 h');
@@ -477,7 +478,7 @@ const PARTS = {
 
     async pictures() {
         await page.setViewportSize({ width: 1280, height: 800 });
-        for (const [view, colorScheme] of [['overview', 'light'], ['latency', 'dark'], ['keys', 'light'], ['slow', 'light']]) {
+        for (const [view, colorScheme] of [['overview', 'light'], ['latency', 'dark'], ['keys', 'light']]) {
             await page.emulateMedia({ colorScheme });
             await visit(view);
             await page.screenshot({ path: `console-${view}.png` });

@@ -144,12 +144,16 @@ def pictures(t):
     """A minute and a half in which something goes wrong."""
     s = node(t)
     with s.conn() as c, shop(s, 0.01, 60):
+        c('SADD', 'orders:open', *['order:%d' % i for i in range(200000)])
         time.sleep(55)
-        for _ in range(40):
-            c('SORT', 'queue:mail', 'ALPHA', 'LIMIT', 0, 10)
-            c('EVAL', 'for i = 1, 4 do redis.call("SORT", KEYS[1], "ALPHA", "LIMIT", 0, 1) end', 1, 'queue:mail')
-            time.sleep(0.3)
-        browse('pictures', s)
+        sorter = subprocess.Popen(['redis-cli', '-p', str(s.port), '-r', '-1', '-i', '0.4', 'SORT', 'orders:open',
+                                   'ALPHA', 'LIMIT', '0', '10'], stdout=subprocess.DEVNULL)
+        try:
+            time.sleep(20)
+            browse('pictures', s)
+        finally:
+            sorter.kill()
+            sorter.wait()
 
 
 if __name__ == '__main__':

@@ -46,9 +46,12 @@ export const rate = (name) => (row) => (row[name] == null ? null : row[name] * 1
 export const binMicros = (i) => 1.024 * 2 ** i;
 export const sum = (numbers) => numbers.reduce((a, b) => a + b, 0);
 
+// As if the commands of a bin were spread evenly over it.
 export function percentile(bins, share) {
     let left = sum(bins ?? []) * share;
-    return left ? binMicros(bins.findIndex((n) => (left -= n) <= 0)) : null;
+    if (!left) return null;
+    const i = bins.findIndex((n) => (left -= n) <= 0), least = i ? binMicros(i - 1) : 0;
+    return least + (binMicros(i) - least) * (1 + left / bins[i]);
 }
 
 const axis = (more) => ({ stroke: () => color('faint'), font: '11px Inter, system-ui, sans-serif', ticks: { show: false },
@@ -76,7 +79,7 @@ function plotCard(page, recording, title, { narrow, height }, describe, legend) 
         else {
             plot?.destroy();
             key = wanted.key;
-            plot = new uPlot({ width: place.clientWidth, height, legend: { show: false }, padding: [8, 14, 0, 0], ...wanted.options,
+            plot = new uPlot({ width: place.clientWidth, height, legend: { show: false }, padding: [8, 22, 0, 0], ...wanted.options,
                 cursor: { y: false, drag: { x: false }, sync: { key: 'time' }, ...wanted.options.cursor },
                 scales: { x: { range: (u, least, most) => [Math.min(least, most - 60), most] }, ...wanted.options.scales },
                 hooks: { setCursor: [() => show(caption, tell())], ...wanted.options.hooks } }, data, place);
@@ -118,7 +121,7 @@ export function heatMap(page, recording, title, height) {
         for (const { from, to, bins } of columns.values()) {
             bins.forEach((n, i) => {
                 ctx.fillStyle = shades[Math.floor(Math.log(n) / top * shades.length)] ?? 'transparent';
-                ctx.fillRect(x(from), y(i + 1), x(to) - x(from), y(i) - y(i + 1) - 1);
+                ctx.fillRect(x(from), y(i + 1), x(to) - x(from) + 1, y(i) - y(i + 1) - 1);
             });
         }
     };

@@ -39,16 +39,17 @@ export const beginsWith = (bytes) => bytes.replace(/[*?[\]\\]/g, '\\$&') + '*';
 const NONE = '–';
 const grouped = new Intl.NumberFormat('en'), rounded = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 
+// Units are [size, name, from how many on].
 const scaled = (units) => (value) => {
     if (value == null || Number.isNaN(Number(value))) return NONE;
-    const [size, unit] = units.findLast(([least]) => Math.abs(value) >= least) ?? units[0];
+    const [size, unit] = units.findLast(([one, , least = 1]) => Math.abs(value) >= one * least) ?? units[0];
     return rounded.format(value / size) + unit;
 };
 
 export const whole = (value) => (value == null ? NONE : grouped.format(value));
 export const count = scaled([[1, ''], [1e3, ' k'], [1e6, ' M'], [1e9, ' G']]);
 export const size = scaled([[1, ' B'], [2 ** 10, ' KiB'], [2 ** 20, ' MiB'], [2 ** 30, ' GiB'], [2 ** 40, ' TiB']]);
-export const micros = scaled([[1, ' µs'], [1e3, ' ms'], [1e6, ' s'], [6e7, ' min'], [36e8, ' h'], [864e8, ' days']]);
+export const micros = scaled([[1, ' µs'], [1e3, ' ms'], [1e6, ' s'], [6e7, ' min', 10], [36e8, ' h', 2], [864e8, ' days', 2]]);
 export const millis = (ms) => (ms == null ? NONE : Number(ms) ? micros(ms * 1e3) : '0 ms');
 export const seconds = (s) => (s == null ? NONE : Number(s) ? micros(s * 1e6) : '0 s');
 export const percent = (share) => (Number.isFinite(share) ? `${rounded.format(Math.round(share * 1e3) / 10)} %` : NONE);

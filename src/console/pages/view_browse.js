@@ -18,11 +18,16 @@ export default function (page) {
     const list = h('.body'), detail = h('section.card.detail');
     let scan, chosen = null;
 
-    info().then((i) => {
+    const countKeys = () => info().then((i) => {
         const sizes = new Map([[0, 0], [db, 0], ...infoRows(i, 'db').map((row) => [row.id, row.keys])]);
         databases.replaceChildren(...select({}, [...sizes].sort(([a], [b]) => a - b).map(([id, keys]) => [id, `db ${id} · ${count(keys)} keys`]), db).children);
         databases.value = db;
     }, () => {});
+
+    function listAs(key, name, s = scan) {
+        if (!s.found.has(key)) s.total++;
+        s.found.set(key, name);
+    }
 
     function choose(key, isAsked) {
         chosen = key;
@@ -31,9 +36,10 @@ export default function (page) {
         detail.replaceChildren(key === null ? empty('Choose a key to read and edit it.') : place);
         if (key !== null) {
             showKey(page, place, db, key, (name) => {
-                if (name !== null) scan.found.set(name, scan.found.get(key));
-                scan.found.delete(key);
+                if (name !== null) listAs(name, scan.found.get(key));
+                if (scan.found.delete(key)) scan.total--;
                 choose(name, true);
+                countKeys();
             });
         }
         if (isAsked) {
@@ -69,9 +75,8 @@ export default function (page) {
         const exact = s.exact.splice(0), names = [...exact, ...keys.sort()];
         const types = await Promise.all(names.map((key) => callIn(db, 'TYPE', key).catch(() => '')));
         names.forEach((key, i) => {
-            if (types[i] === 'none' || s.found.has(key) || (i < exact.length && (!types[i] || (s.type && s.type !== types[i])))) return;
-            s.found.set(key, types[i]);
-            s.total++;
+            if (types[i] === 'none' || (i < exact.length && (!types[i] || (s.type && s.type !== types[i])))) return;
+            listAs(key, types[i], s);
         });
         for (const key of [...s.found.keys()].slice(0, -Math.max(LISTED_MAX, names.length))) s.found.delete(key);
         return render();
@@ -88,12 +93,14 @@ export default function (page) {
         submit: (key, name) => void setTimeout(ask, 0, { title: `A new ${name}`, text: bytes(key), verb: 'Create', fields: formOf(TYPES[name]), async submit(...row) {
             if (await callIn(db, 'TYPE', key) !== 'none') throw new Error('There is a key of this name.');
             await change(db, ...TYPES[name].add(key, row));
-            scan.found.set(key, name);
+            listAs(key, name);
             choose(key, true);
+            countKeys();
             return 'The key is made.';
         } }) });
 
     begin();
+    countKeys();
     const more = page.fill(list, () => advance(scan), { once: true });
     choose(page.params.has('key') ? unescaped(page.params.get('key')) : null);
     page.tools.append(databases, button('New key', create, '.primary'));

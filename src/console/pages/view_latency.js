@@ -20,6 +20,6 @@ async function commands() {
 export default function (page) {
     const recording = new Recording(page, ['latency']), at = (share) => (row) => percentile(row.latency, share);
     return [heatMap(page, recording, 'Commands by running time', 300),
-        lines(page, recording, 'Percentiles, to the next power of two', micros, { 'p99.9': at(0.999), p99: at(0.99), median: at(0.5) }, { narrow: false }),
+        lines(page, recording, 'Percentiles, estimated from the map', micros, { 'p99.9': at(0.999), p99: at(0.99), median: at(0.5) }, { narrow: false }),
         page.card('By command, since the start', commands)];
 }
