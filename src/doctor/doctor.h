@@ -1,10 +1,10 @@
 /* doctor: what is wrong with a node, since when, and what to do about it.
  *
- *   case: the last 15 minutes by the second, keys, ──rules──▶ findings ──▶ the worst first, and a cause
- *         slow commands, clients, peers                                    before what it has caused
+ *   case: 15 minutes by the second, keys, ──rules──▶ findings: the worst first, and a
+ *         slow commands, clients, peers              cause before what it has caused
  *
  * Pure: it reads no clock and takes no memory, and one case always has the same findings. Who gathers the
- * case: telemetry/doctor_commands.c. The rules in words: docs/doctor.md. Cost: about 0.2 ms for 900 seconds.
+ * case: telemetry/doctor_commands.c. The rules in words: docs/doctor.md. Cost: rules times seconds.
  * Tests: test/unit/doctor_test.c, test/blackbox/doctor_test.py; its judge is the simulator, sim/doctor/. */
 #ifndef WEFT_DOCTOR_DOCTOR_H
 #define WEFT_DOCTOR_DOCTOR_H

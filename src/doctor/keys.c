@@ -79,14 +79,21 @@ static bool is_within(const struct doctor_case *c, const struct doctor_slow_comm
     return slow->ended_us > begin_us && slow->ended_us <= c->seconds[last][FIGURE_END_US];
 }
 
+/* A command that has lost its CPU in the middle is not to blame for that time. */
+static int64_t slow_us(const int64_t figures[DOCTOR_FIGURES], int64_t shards)
+{
+    return figures[FIGURE_SLOW_US] - figures[FIGURE_CPU_WAIT_US] / (shards ? shards : 1);
+}
+
 static enum doctor_severity grade_slow(const struct doctor_case *c, size_t i, int64_t usual)
 {
-    return c->seconds[i][FIGURE_SLOW_US] >= SLOW_SECOND_US ? DOCTOR_WARNING : DOCTOR_FINE;
+    return slow_us(c->seconds[i], c->seconds[i][FIGURE_SHARDS]) >= SLOW_SECOND_US ? DOCTOR_WARNING
+                                                                                  : DOCTOR_FINE;
 }
 
 static bool slow_counts(const struct doctor_case *c, const struct episode *e)
 {
-    return e->sum[FIGURE_SLOW_US] >= SLOW_EPISODE_US;
+    return slow_us(e->sum, e->most[FIGURE_SHARDS]) >= SLOW_EPISODE_US;
 }
 
 struct culprit {

@@ -1,4 +1,5 @@
-/* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/doctor.md). Tests: test/blackbox/doctor_test.py. */
+/* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/doctor.md).
+ * Tests: test/blackbox/doctor_test.py. */
 #include <stdio.h>
 
 #include "base/calendar.h"

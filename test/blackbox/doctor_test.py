@@ -348,7 +348,8 @@ def report_and_rights_keep_secrets(t):
     for line in report.split('# The last ')[1].strip().split('\n')[1:]:
         equal(sum(int((word + '*1').split('*')[1]) for word in line.split()[1:]), rows, line)
     c('AUTH', 'hush6', 'hush7')
-    true('big-key' in repr(findings(c)) and 'hush' not in repr((findings(c), c('DOCTOR'))), 'he may not read these keys')
+    told = repr((findings(c), c('DOCTOR')))
+    true('big-key' in told and 'hush' not in told, 'he may not read these keys: ' + told)
 
 
 @suite.test
