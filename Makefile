@@ -223,9 +223,9 @@ COUNT ?= 100
 coverage: deps-test
 	$(MAKE) MODE=coverage build/coverage/weft-sim build/coverage/weft-server build/coverage/weft-maelstrom unit
 	$(PY) test/coverage.py --seeds $(COUNT)
-#: doctor              how often DOCTOR is right: 1,050 simulated incidents and 1,000 healthy seeds, from SEED on
+#: doctor              how often DOCTOR is right: 1,008 simulated incidents and 1,000 healthy seeds, from SEED on
 doctor: build/weft-sim
-	build/weft-sim --doctor incident --seed $(SEED) --count 1050
+	build/weft-sim --doctor incident --seed $(SEED) --count 1008
 	build/weft-sim --doctor healthy --seed $(SEED) --count 1000
 #: hunt                simulates seeds from SEED=1 on for MINUTES=10
 hunt: build/weft-sim ; build/weft-sim --seed $(SEED) --hunt $(MINUTES) --jobs $(JOBS)

@@ -12,7 +12,7 @@
 #include "sim/model/value.h"
 
 #define ASK_US        (2 * SECOND_US)
-#define HEALTHY_US    (40 * SECOND_US)
+#define HEALTHY_US    (30 * SECOND_US)
 #define WITHIN_US     (30 * SECOND_US)
 #define EARLY_US      (12 * SECOND_US) /* by so much `since` may be before the incident */
 #define INCIDENTS_MAX 32

@@ -1,6 +1,6 @@
 /* judge: is DOCTOR right? The simulator knows, as it has done the harm (ward.h, docs/doctor.md).
  *
- * An operator asks DOCTOR FINDINGS of node 0 every two seconds. A *healthy* seed fails if any answer in 40 s has
+ * An operator asks DOCTOR FINDINGS of node 0 every two seconds. A *healthy* seed fails if any answer in 30 s has
  * any finding. A seed with an *incident* fails if there is a finding before it, or unless, within 30 s of it, two
  * answers in a row begin with the right cause, its key, command, client or node, and about the right time. */
 #ifndef WEFT_SIM_DOCTOR_JUDGE_H

@@ -1,6 +1,8 @@
 /* Episodes, the table of rules, and the order of findings; see doctor.h. */
 #include "doctor/internal.h"
 
+#define LATER_US (10 * SECOND_US) /* what began so much later than something is not its cause */
+
 /* ---- episodes ---- */
 
 static void add_second(struct episode *e, const int64_t second[DOCTOR_FIGURES], size_t index,
@@ -96,10 +98,14 @@ static void blame(struct doctor_finding *findings, size_t count)
     for (size_t i = count; i-- > 0;) {
         struct doctor_finding *cause = &findings[i];
         CHECK(!(cause->explains & ((2u << cause->cause) - 1)));
-        for (const struct doctor_finding *effect = cause + 1; effect < findings + count; effect++)
+        for (const struct doctor_finding *effect = cause + 1; effect < findings + count; effect++) {
+            /* A big key is blamed by its name, and may be noticed late. */
+            if (cause->since_us > effect->since_us + LATER_US && cause->cause != DOCTOR_BIG_KEY)
+                cause->explains &= ~(1u << effect->cause);
             if (cause->explains >> effect->cause & 1 && !cause->until_us && !effect->until_us &&
                 effect->severity > cause->severity)
                 cause->severity = effect->severity;
+        }
     }
 }
 

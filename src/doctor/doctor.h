@@ -128,8 +128,7 @@ struct doctor_case {
     /* How the node is now. */
     int64_t machine_bytes;
     bool evicts, logs, syncs_always;
-    bool script_is_busy;
-    int64_t busy_threshold_us;
+    int64_t script_since_us; /* one runs since then; 0: none */
     int64_t paused_until_us;
     bool master_is_away;
     int64_t master_away_since_us;

@@ -11,6 +11,7 @@
 #define BIG_IN_USE      10     /* a key that is a tenth of that is big if it makes commands slow, or is hot */
 #define SLOW_SECOND_US  30000  /* of slow commands in one second, */
 #define SLOW_EPISODE_US 200000 /* and in all */
+#define SLOW_LOGGED     100    /* with so many in the slow log, earlier ones may have left it */
 #define SLOW_LASTS_S    10
 
 static bool is_same(const struct doctor_name *a, const struct doctor_name *b)
@@ -98,7 +99,7 @@ static bool slow_counts(const struct doctor_case *c, const struct episode *e)
 
 struct culprit {
     const struct doctor_slow_command *worst; /* of the command that has taken most; NULL: none was logged */
-    int64_t count, sum_us;
+    int64_t count, sum_us, since_us;
 };
 
 static struct culprit find_culprit(const struct doctor_case *c, const struct episode *e)
@@ -113,10 +114,11 @@ static struct culprit find_culprit(const struct doctor_case *c, const struct epi
         while (kind < kinds && tried[kind] != first->command) kind++;
         if (kind < kinds || !is_within(c, first, e->first, e->last)) continue;
         tried[kinds++] = first->command;
-        struct culprit its = {first, 0, 0};
+        struct culprit its = {first, 0, 0, INT64_MAX};
         for (const struct doctor_slow_command *slow = first; slow < end; slow++) {
             if (slow->command != first->command || !is_within(c, slow, e->first, e->last)) continue;
             its.count++;
+            if (slow->ended_us - slow->took_us < its.since_us) its.since_us = slow->ended_us - slow->took_us;
             its.sum_us += slow->took_us;
             if (slow->took_us > its.worst->took_us) its.worst = slow;
         }
@@ -135,11 +137,11 @@ void doctor_slow_command(const struct doctor_case *c, struct doctor_finding *f)
 {
     struct episode e;
     f->explains = CAUSE(HOT_KEY) | CAUSE(OVERLOAD);
-    if (c->script_is_busy) {
+    if (c->script_since_us && c->now_us - c->script_since_us >= SECOND_US) {
         f->severity = DOCTOR_CRITICAL;
-        f->since_us = c->now_us - c->busy_threshold_us;
-        doctor_say(f, "A script has been running for more than %s, and all who need a key are told BUSY.",
-                   TIME(c->busy_threshold_us));
+        f->since_us = c->script_since_us;
+        doctor_say(f, "A script has been running for %s, and holds up all who need a key.",
+                   TIME(c->now_us - f->since_us));
         f->advice = "SCRIPT KILL ends it if it has not written; otherwise wait, or SHUTDOWN NOSAVE.";
         return;
     }
@@ -153,6 +155,7 @@ void doctor_slow_command(const struct doctor_case *c, struct doctor_finding *f)
             "Set slowlog-log-slower-than to 10000 and slowlog-max-len to 128; INFO commandstats has sums.";
         return;
     }
+    if (culprit.count < SLOW_LOGGED) f->since_us = culprit.since_us;
     struct slice command = {worst->command, strlen(worst->command)};
     struct doctor_name name = doctor_name(0, command, command.len);
     doctor_set_subject(f, ABOUT_COMMAND, &name);
@@ -207,10 +210,6 @@ void doctor_big_key(const struct doctor_case *c, struct doctor_finding *f)
     if (!found) return;
     f->severity = f->explains ? DOCTOR_WARNING : DOCTOR_NOTICE;
     f->since_us = found->since_us;
-    bool is_used = f->explains != 0;
-    int64_t limit = c->second_count ? c->seconds[c->second_count - 1][FIGURE_MAXMEMORY] : 0;
-    if (limit && (int64_t)found->bytes >= limit / 4)
-        f->explains |= CAUSE(MEMORY_LIMIT) | CAUSE(EVICTION_WAVE);
     doctor_set_subject(f, ABOUT_KEY, &found->name);
     doctor_say(f, "The %s ", found->type);
     doctor_say_key(f, &found->name);
@@ -218,7 +217,7 @@ void doctor_big_key(const struct doctor_case *c, struct doctor_finding *f)
     if (found->elements > 1) doctor_say(f, " for %s elements", COUNT(found->elements));
     if (f->explains & CAUSE(SLOW_COMMAND))
         doctor_say(f, ", and a command on it has taken %s.", TIME(culprit.worst->took_us));
-    else if (is_used)
+    else if (f->explains)
         doctor_say(f, ", and is most of the traffic.");
     else
         doctor_say(f, "; who reads all of it at once will hold up others.");

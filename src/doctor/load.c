@@ -165,13 +165,9 @@ void doctor_memory_limit(const struct doctor_case *c, struct doctor_finding *f)
     if (is_machine)
         f->advice =
             "Set maxmemory below that, before the system ends the process. TOP PREFIXES shows what takes it.";
-    else if (c->evicts)
-        f->advice =
-            "Nothing is left that maxmemory-policy may evict: give keys deadlines, choose allkeys-lru, or "
-            "raise maxmemory. TOP PREFIXES shows what takes it.";
     else
-        f->advice = "Raise maxmemory, delete keys, or, if this is a cache, set maxmemory-policy allkeys-lru. "
-                    "TOP PREFIXES shows what takes it.";
+        f->advice = "Raise maxmemory, or delete keys: TOP PREFIXES shows what takes it. A cache needs a "
+                    "maxmemory-policy that finds keys to evict, such as allkeys-lru.";
 }
 
 static int64_t keys_before(const struct doctor_case *c, size_t i)
@@ -217,9 +213,8 @@ void doctor_eviction_wave(const struct doctor_case *c, struct doctor_finding *f)
     struct episode e;
     if (!doctor_find(c, &sign, &e, f)) return;
     say_wave(c, &e, FIGURE_EVICTED, f);
-    f->advice =
-        "More is written than maxmemory holds. TOP PREFIXES shows what has grown, TOP CLIENTS who writes; "
-        "slow that down, or raise maxmemory.";
+    f->advice = "Unless maxmemory was lowered, more is written than it holds: TOP PREFIXES shows what has "
+                "grown, TOP CLIENTS who writes.";
 }
 
 /* Keys that live briefly expire as fast as they come; in a wave there are fewer afterwards. */

@@ -39,11 +39,10 @@ static enum doctor_severity grade_full(const struct doctor_case *c, size_t i, in
 static void say_failure(const struct doctor_case *c, const struct episode *e, struct doctor_finding *f)
 {
     int error = (int)e->most[FIGURE_LOG_ERROR];
-    if (error)
-        doctor_say(f, "The log cannot be written (%s)%s.", strerror(error),
-                   c->logs ? ", so writes are refused" : "");
-    else
-        doctor_say(f, "The last image could not be saved.");
+    doctor_say(f, c->logs && error ? "The write-ahead log cannot be written" : "Data cannot be saved");
+    if (error) doctor_say(f, " (%s)", strerror(error));
+    doctor_say(f, c->logs && error ? ", so writes are refused."
+                                   : "; with `save` rules writes may be refused (MISCONF).");
 }
 
 void doctor_disk_full(const struct doctor_case *c, struct doctor_finding *f)
@@ -129,7 +128,7 @@ void doctor_starved_cpu(const struct doctor_case *c, struct doctor_finding *f)
     const struct sign sign = {.grade = grade_starved, .counts = starving_counts, .lasts_s = 10, .gap_s = 2};
     struct episode e;
     if (!doctor_find(c, &sign, &e, f)) return;
-    f->explains = CAUSE(SLOW_DISK) | CAUSE(SLOW_COMMAND) | CAUSE(PEER_LAG) | CAUSE(OVERLOAD);
+    f->explains = CAUSE(SLOW_DISK) | CAUSE(PEER_LAG) | CAUSE(OVERLOAD);
     if (still_us(e.most) >= STALL_US) {
         doctor_say(f, "The whole process has stood still for about %s.", TIME(still_us(e.most)));
         f->advice =

@@ -8,7 +8,7 @@
 #include "cluster/cluster.h"
 #include "shard/census.h"
 #include "shard/hotkeys.h"
-#include "shard/internal.h"
+#include "shard/trace.h"
 #include "shard/replica.h"
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
@@ -31,6 +31,7 @@ struct part {
     struct doctor_big_key big[CENSUS_KEYS];
     struct doctor_slow_command slow[SLOW_MAX];
     struct doctor_readers readers;
+    int64_t script_since_us;
     struct replica_report replica;
     struct command_sums commands[COMMAND_COUNT_MAX];
 };
@@ -104,6 +105,8 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
     copy_keys(shard, *(const int64_t *)argument, part);
     copy_slow(shard, part);
     find_readers(shard, &part->readers);
+    for (const struct session *s = shard->sessions; s; s = s->all_next)
+        if (eval_is_under_way(shard, s)) part->script_since_us = eval_began_us(shard);
     if (shard->replica) replica_report(shard, &part->replica);
     for (uint16_t id = 0; id < command_count(); id++) {
         const struct command_stats *stats = &shard->command_stats[id];
@@ -253,6 +256,7 @@ static void add_part(struct gathered *g, const struct part *part, bool hides)
         g->slow[c->slow_count++].key.is_hidden = hides;
     }
     add_readers(&c->readers, &part->readers);
+    if (part->script_since_us) c->script_since_us = part->script_since_us;
     for (uint16_t id = 0; id < command_count(); id++) {
         struct command_sums *sums = &g->examination.commands[id];
         sums->calls += part->commands[id].calls;
@@ -298,8 +302,6 @@ static void look_at_node(struct doctor_case *c, const struct node *node, const s
     c->evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     c->logs = config->appendonly;
     c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
-    c->script_is_busy = atomic_load(&node->script) & NODE_SCRIPT_BUSY;
-    c->busy_threshold_us = config->busy_reply_threshold_ms * 1000;
     c->paused_until_us = atomic_load(&node->pause) >> 1;
     c->master_is_away = replica->role & REPLICA_FOLLOWS && replica->role & REPLICA_DOWN;
     c->master_away_since_us = replica->down_us;

@@ -53,7 +53,7 @@ void examination_write(const struct examination *e, struct reply *out)
     else if (!going_on)
         examination_print(out, "Nothing is wrong now. In the last %s:\n", doctor_time(seen_us).text);
     else
-        examination_print(out, "%zu finding%s, the worst first:\n", e->count, e->count > 1 ? "s" : "");
+        examination_print(out, "%zu finding%s:\n", e->count, e->count > 1 ? "s, the worst first" : "");
     for (size_t i = 0; i < e->count; i++) write_finding(e, &e->findings[i], out);
 }
 

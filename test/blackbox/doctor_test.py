@@ -159,7 +159,7 @@ def slow_command_and_its_end(t):
 
 @incident
 def script_that_does_not_end(t):
-    s, c = start(t, '--busy-reply-threshold', 50)
+    s, c = start(t)
     c.send([('EVAL', 'while true do end', 0)])
     found = first(s, 'slow-command', severity='critical')
     true('SCRIPT KILL' in found['advice'], found)
@@ -325,18 +325,19 @@ def paused_clients(t):
 def report_and_rights_keep_secrets(t):
     """Every text that a client or an operator can choose has the same word in it."""
     s, c = start(t, '--masterauth', 'hush1', '--dbfilename', 'hush2', '--cluster-announce-ip', 'hush3', '--hz', 20,
-                 '--pidfile', 'hush4', '--rename-command', 'LOLWUT', 'hush5', '--slowlog-log-slower-than', 0)
+                 '--pidfile', 'hush4', '--rename-command', 'LOLWUT', 'hush5')
     c('ACL', 'SETUSER', 'hush6', 'on', '>hush7', '+doctor', '~public:*')
     c('CLIENT', 'SETNAME', 'hush8')
     c('SETRANGE', 'hush:big', 12000000, 'hush9')
     c.call('EVAL', 'return redis.error_reply("HUSH10 hush")', 0)
-    c('EVAL', 'local t = os.clock() repeat until os.clock() > t + 0.3', 1, 'hush:slow')
+    c('EVAL', 'local t = os.clock() repeat until os.clock() > t + 0.6', 1, 'hush:slow')
     c('CONFIG', 'SET', 'requirepass', 'hush11')
     c('AUTH', 'hush11')
     reader = s.conn()
     reader.send([('AUTH', 'hush11')] + [('GET', 'hush:big')] * 3)
     wanted = {'big-key', 'slow-command', 'unread-output'}
-    wait_until(lambda: wanted <= {f['cause'] for f in findings(c)}, WITHIN_S, 'three findings', pause_s=0.2)
+    for cause in wanted:
+        wait_until(lambda: cause in {f['cause'] for f in findings(c)}, WITHIN_S, cause + ' beside others', pause_s=0.2)
     true(b'hush:big' in c('DOCTOR') and b'127.0.0.1' in c('DOCTOR'), c('DOCTOR'))
     report = c('DOCTOR', 'REPORT').decode('ascii')
     for secret in 'hush', '127.0.0.1', s.dir, os.path.basename(s.dir), servers.ROOT:

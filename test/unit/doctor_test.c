@@ -78,6 +78,16 @@ static void what_goes_on_comes_first_and_a_cause_before_its_effect(void **state)
     assert_int_equal(chart->f->severity, DOCTOR_CRITICAL);
 }
 
+static void what_began_later_is_no_cause(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_REJECTED, 800, 899, 1);
+    set(chart, FIGURE_CONNECTIONS, 895, 899, 1000);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 2);
+    assert_int_equal(chart->f[0].cause, DOCTOR_CLIENT_LIMIT);
+    assert_int_equal(chart->f[1].severity, DOCTOR_WARNING);
+}
+
 static void a_hot_key_has_a_past(void **state)
 {
     struct chart *chart = *state;
@@ -144,6 +154,7 @@ int main(void)
         TEST(nothing_is_found_in_health_or_without_a_past),
         TEST(a_blip_does_not_hide_an_earlier_episode),
         TEST(what_goes_on_comes_first_and_a_cause_before_its_effect),
+        TEST(what_began_later_is_no_cause),
         TEST(a_hot_key_has_a_past),
         TEST(figures_in_words),
         TEST(sentences_are_whole_and_printable),
