@@ -4,14 +4,14 @@
  * *pass* begins when something has changed, at most once a second; and once more, if the node's memory comes
  * to rest at another size. A busy shard gives the walk a thousandth of
  * its time. A quiet one gives a twentieth, as long as that stays below a five-hundredth in the long run.
- * Between, it looks again at the biggest keys each second, and at those that were hot (hotkeys.h): so a big key
- * that is used is found without a pass, and one that is deleted is not told of any more.
+ * Between, it looks again at the biggest keys each second, and at those that were hot (hotkeys.h): so a big
+ * key that is used is found without a pass, and one that is deleted is not told of any more.
  *
  * A key counts for up to three prefixes: "app:", "app:user:" of "app:user:17:cart"; a part that begins with a
  * digit ends them. Of a name without a colon the prefix ends with its first one of . _ - / | #, or is empty.
  *
- * Nothing here changes a partition, or counts as a use of a key. Memory is fixed: 125 KB a shard. Owned by the
- * shard's thread. Tests: test/blackbox/top_test.py, bench/truth.py. */
+ * Nothing here changes a partition, or counts as a use of a key. Memory is fixed: 125 KB a shard. Owned by
+ * the shard's thread. Tests: test/blackbox/top_test.py, bench/truth.py. */
 #ifndef WEFT_SHARD_CENSUS_H
 #define WEFT_SHARD_CENSUS_H
 
@@ -68,7 +68,8 @@ void census_free(struct shard *shard);
 /* How long the prefixes of a name are, the shortest first; returns how many it has: one at least. */
 size_t census_prefix_lengths(struct slice name, size_t lengths[CENSUS_DEPTH]);
 
-/* Biggest first; none without shard->key_census. Several shards may know of one key. Good until the next turn. */
+/* Biggest first; none without shard->key_census. Several shards may know of one key. Good until the next
+ * turn. */
 const struct census_key *census_biggest(const struct shard *shard, size_t *count);
 /* These two need shard->key_census: it is NULL with `track-big-keys no`, or when there was no memory. */
 struct census_state census_state(const struct shard *shard);

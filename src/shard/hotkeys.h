@@ -4,9 +4,9 @@
  *                     └─▶ tally since HOTKEYS START
  *
  * A command that takes long or moves much is always counted. Of the others one is *sampled* now and then, and
- * stands for all since the sample before. The span's count says when (stats.h), so the others pay nothing. How
- * often follows the load: every command while the shard has little to do; when it is busy, one for four reads of
- * a socket, but at least one in 64. Slices begin at the same monotonic times on all shards.
+ * stands for all since the sample before. The span's count says when (stats.h), so the others pay nothing.
+ * How often follows the load: every command while the shard has little to do; when it is busy, one for four
+ * reads of a socket, but at least one in 64. Slices begin at the same monotonic times on all shards.
  *
  * It reads no clock, and draws from a generator of its own. Memory is fixed: 245 KB a shard, and 90 KB more
  * after HOTKEYS START. Owned by the shard's thread. Tests: test/blackbox/top_test.py, bench/truth.py. */
@@ -26,8 +26,8 @@ enum { HOT_CALLS, HOT_CPU_NS, HOT_BYTES }; /* an item's sums; bytes of requests 
 #define HOTKEYS_MAX    64
 #define HOTKEYS_PAST_S 900
 
-/* Any key may be sampled once or twice, and then seems to have had many calls. So an item is believed if it has
- * so many samples, or one heavy command; or if none of its samples has stood for other calls. */
+/* Any key may be sampled once or twice, and then seems to have had many calls. So an item is believed if it
+ * has so many samples, or one heavy command; or if none of its samples has stood for other calls. */
 #define HOTKEYS_SURE 4
 static inline bool hotkeys_is_sure(const struct tally_item *item)
 {

@@ -456,8 +456,8 @@ void meter_turn_begin(struct shard *shard);
 void meter_turn_end(struct shard *shard);
 void meter_cron(struct shard *shard);
 #define METER_MUCH_BYTES 32768 /* a command that has moved this much has perhaps taken long */
-/* ctx's command was noted in the span, which has come to its `look_at`; or it `is_big`: it has moved much. Its
- * reply begins at `reply_start`. */
+/* ctx's command was noted in the span, which has come to its `look_at`; or it `is_big`: it has moved much.
+ * Its reply begins at `reply_start`. */
 void meter_look(struct shard *shard, const struct command_context *ctx, size_t reply_start, bool is_big);
 void meter_watch(struct shard *shard); /* every command, until the round ends */
 /* Commands of a session come into the round: may one of them be large, or have they waited long? */

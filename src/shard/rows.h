@@ -1,5 +1,6 @@
 /* rows: how the shards' parts of a scatter become one sorted list. Each shard writes rows into its part, each
- * with an order key; the asker sorts them. Used by CLIENT LIST, SLOWLOG GET and TOP CLIENTS. Control plane. */
+ * with an order key; the asker sorts them. Used by CLIENT LIST, SLOWLOG GET and TOP CLIENTS. Control
+ * plane. */
 #ifndef WEFT_SHARD_ROWS_H
 #define WEFT_SHARD_ROWS_H
 
@@ -21,8 +22,8 @@ static inline void row_text(struct reply *out, const char *name, struct slice va
     reply_bulk_slice(out, value);
 }
 
-/* For a scatter handler: asks every shard with a copy of `question`, and returns NULL; or, when the handler is
- * called again, the answers. */
+/* For a scatter handler: asks every shard with a copy of `question`, and returns NULL; or, when the handler
+ * is called again, the answers. */
 const struct scatter_part *rows_ask(struct command_context *ctx, scatter_run *run, const void *question,
                                     size_t size, uint16_t *count);
 

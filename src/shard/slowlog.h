@@ -1,6 +1,6 @@
-/* slowlog: the commands of this shard's sessions that took long, were large, or had to wait: a log for each, as
- * COMMANDLOG names them. Each is bounded by a directive, an entry by 32 arguments of 128 bytes. Ids grow over the
- * whole node. Owned by the shard's thread. */
+/* slowlog: the commands of this shard's sessions that took long, were large, or had to wait: a log for each,
+ * as COMMANDLOG names them. Each is bounded by a directive, an entry by 32 arguments of 128 bytes. Ids grow
+ * over the whole node. Owned by the shard's thread. */
 #ifndef WEFT_SHARD_SLOWLOG_H
 #define WEFT_SHARD_SLOWLOG_H
 
@@ -43,8 +43,8 @@ struct slowlog_entry *slowlog_add(struct slowlog *log, const struct command_cont
 void slowlog_clear(struct slowlog *log);
 /* Moves all of `from` into `into`, by id. */
 void slowlog_absorb(struct slowlog *into, struct slowlog *from);
-/* Writes the newest `max` entries as rows (shard/rows.h), each a reply as SLOWLOG GET shows it; `with_times`: and
- * a seventh element. */
+/* Writes the newest `max` entries as rows (shard/rows.h), each a reply as SLOWLOG GET shows it; `with_times`:
+ * and a seventh element. */
 void slowlog_write(const struct slowlog *log, uint64_t max, bool with_times, struct reply *out);
 
 #endif

@@ -23,8 +23,8 @@ void tally_add_sums(uint64_t into[TALLY_MEASURES], const uint64_t from[TALLY_MEA
     into[2] += from[2];
 }
 
-/* In units of the first measure, so that what came early, when the totals were small, counts no more than what
- * comes late. */
+/* In units of the first measure, so that what came early, when the totals were small, counts no more than
+ * what comes late. */
 static double weight_of(const uint64_t amounts[TALLY_MEASURES], const uint64_t totals[TALLY_MEASURES])
 {
     double others = real(amounts[1]) / real(totals[1] + 1) + real(amounts[2]) / real(totals[2] + 1);

@@ -4,9 +4,9 @@
  *       input           partition       input      run     output    sync        output
  *
  * No clock is read for it, and no command pays: a session notes when its input came, and when it stood at a
- * busy partition; the rest is filled in for the few commands that somebody follows (the command logs, traces).
- * So times are as fine as the shard reads its clock: at the begin of a turn, and behind each span (stats.h).
- * What bytes have spent in the system before the turn that read them, nobody sees.
+ * busy partition; the rest is filled in for the few commands that somebody follows (the command logs,
+ * traces). So times are as fine as the shard reads its clock: at the begin of a turn, and behind each span
+ * (stats.h). What bytes have spent in the system before the turn that read them, nobody sees.
  *
  * Owned by the session's shard. Tests: test/blackbox/top_test.py. */
 #ifndef WEFT_SHARD_WAY_H

@@ -19,8 +19,8 @@ struct top_grammar {
     bool has_past; /* LAST, AGO */
 };
 
-/* For a scatter handler: reads the words, asks every shard with them, and returns NULL; or, when the handler is
- * called again, the answers. NULL also after an error, which is replied. */
+/* For a scatter handler: reads the words, asks every shard with them, and returns NULL; or, when the handler
+ * is called again, the answers. NULL also after an error, which is replied. */
 const struct scatter_part *top_ask(struct command_context *ctx, const struct top_grammar *grammar,
                                    scatter_run *run, struct top_question *question, uint16_t *count);
 /* Has every shard written its answer? Else the error is replied. Who has written nothing has nothing to tell,
