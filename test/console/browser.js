@@ -417,6 +417,7 @@ const PARTS = {
         const times = [];
         for (let i = 0; i < 5; i++) {
             const fresh = await browser.newPage();
+            await sleep(2500); // a new window starts processes, which is not the page's time
             await fresh.goto(given.url, { waitUntil: 'commit' });
             times.push(await fresh.waitForFunction(() => document.querySelector('.tiles') && document.querySelectorAll('canvas').length === 6
                 && Math.round(performance.now())).then((time) => time.jsonValue()));
