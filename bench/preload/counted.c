@@ -2,7 +2,8 @@
  *
  * Its machine seems to have 32 MiB, so that it reserves no more address space than valgrind has. And for a
  * spell its clocks go so slowly that it seems as fast as in life: else every command would count as a slow
- * one. The file that WEFT_SPELL names has three words: begin and end (monotonic, ns), and how many times slower. */
+ * one. The file that WEFT_SPELL names has three words: begin and end (monotonic, ns), and how many times
+ * slower. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <semaphore.h>
@@ -17,7 +18,7 @@
 
 static const volatile struct spell {
     int64_t begin_ns, end_ns, times;
-} *spell;
+} * spell;
 
 __attribute__((constructor)) static void find_spell(void)
 {
@@ -50,7 +51,8 @@ static int64_t seeming_ns(int64_t now_ns)
 int clock_gettime(clockid_t clock, struct timespec *out)
 {
     int64_t now_ns = seeming_ns(real_ns());
-    *out = (struct timespec){now_ns / SECOND_NS + (clock == CLOCK_REALTIME ? 1800000000 : 0), now_ns % SECOND_NS};
+    *out = (struct timespec){now_ns / SECOND_NS + (clock == CLOCK_REALTIME ? 1800000000 : 0),
+                             now_ns % SECOND_NS};
     return 0;
 }
 
@@ -60,6 +62,7 @@ int sem_clockwait(sem_t *sem, clockid_t clock, const struct timespec *until)
     static __typeof__(sem_clockwait) *real;
     if (!real) real = dlsym(RTLD_NEXT, "sem_clockwait");
     int64_t now_ns = real_ns(), left_ns = until->tv_sec * SECOND_NS + until->tv_nsec - seeming_ns(now_ns);
-    int64_t end_ns = now_ns + left_ns * (now_ns > spell->begin_ns && now_ns < spell->end_ns ? spell->times : 1);
+    int64_t end_ns =
+        now_ns + left_ns * (now_ns > spell->begin_ns && now_ns < spell->end_ns ? spell->times : 1);
     return real(sem, clock, &(struct timespec){end_ns / SECOND_NS, end_ns % SECOND_NS});
 }

@@ -732,11 +732,15 @@ static void refuse_stream(struct shard *shard, struct session *session)
     if (is_quiet_reply(session)) reply_truncate(reply, before);
 }
 
-/* There are two copies of it, so that the usual one knows of no trace. */
-static inline __attribute__((always_inline)) void execute_with(struct shard *shard, struct request *request,
-                                                               struct trace *trace)
+static void execute(struct shard *shard, struct request *request)
 {
     struct session *session = request->session;
+    const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
+    struct trace *trace = NULL;
+    if (UNLIKELY(session->block || session->flags & (closes | SESSION_TRACED))) {
+        if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
+        if (request->sampled || trace_has_parent(session)) trace = trace_before(shard, request);
+    }
     const struct slice *argv = shard->args.items + request->args_at;
     meter_check_time(shard);
     if (UNLIKELY(request->argc == 0)) {
@@ -768,22 +772,6 @@ static inline __attribute__((always_inline)) void execute_with(struct shard *sha
         }
     }
     shard_want_output(shard, session);
-}
-
-static __attribute__((noinline)) void execute_traced(struct shard *shard, struct request *request)
-{
-    execute_with(shard, request, trace_before(shard, request));
-}
-
-static void execute(struct shard *shard, struct request *request)
-{
-    const struct session *session = request->session;
-    const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
-    if (UNLIKELY(session->block || session->flags & (closes | SESSION_TRACED))) {
-        if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
-        if (request->sampled || trace_has_parent(session)) return execute_traced(shard, request);
-    }
-    execute_with(shard, request, NULL);
 }
 
 /* Hash, slot and first prefetch for a single-key command, and for the first key of a script. */

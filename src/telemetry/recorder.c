@@ -1,5 +1,5 @@
-/* The flight recorder; see recorder.h. A row is the metrics' columns, then the recorder's own, in the order of
- * their ids. Row n lies in slot n % slots of its ring. */
+/* The flight recorder; see recorder.h. A row is the metrics' columns, then the recorder's own, in the order
+ * of their ids. Row n lies in slot n % slots of its ring. */
 #include "telemetry/recorder.h"
 
 #include <math.h>

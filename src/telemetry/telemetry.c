@@ -10,7 +10,7 @@
 #include "telemetry/snapshot.h"
 #include "telemetry/web.h"
 
-#define SETTLE_US   200000 /* behind the whole second: also shards with a slow command have handed in by then */
+#define SETTLE_US   200000 /* behind the whole second: shards with a slow command have handed in, too */
 #define RETRY_US    50000
 #define COMPLETIONS 64
 
