@@ -226,7 +226,7 @@ def promql(alert, metrics):
 def runbook(alerts, metrics):
     out = ['<!-- %s and views.json. -->' % MADE, '# Runbook', '',
            'What each alert of [deploy/prometheus/alerts.yml](../deploy/prometheus/alerts.yml) means, and what to do.',
-           'Whatever it is, ask the node first: `redis-cli DOCTOR`.']
+           'Whatever it is, ask the node first: `redis-cli --raw DOCTOR` ([doctor.md](doctor.md)).']
     for alert in alerts:
         lasts = '' if alert['for'] == '0m' else ', after ' + alert['for'].replace('m', ' min')
         out += ['', '## ' + alert['name'], '', '**%s** (%s%s)' % (alert['summary'], alert['severity'], lasts), '',
