@@ -568,7 +568,7 @@ def wait_and_tokens_promise_nothing_of_an_earlier_life(t):
         equal(plain(three.read()), 0)
         wait_until(lambda: cluster.info(3)['cluster_copies_taken'] == '2', 20, 'node 3 has joined anew')
         equal(three('WAIT', 1, 0), 0)
-        true(one.call('SESSION', 'WAIT', three('SESSION', 'TOKEN'), 200) != (':', 1), 'node 1 lacks what it has written')
+        true(one.call('SESSION', 'WAIT', three('SESSION', 'TOKEN'), 200) != (':', 1), 'node 1 lacks its write')
         three('SET', 'k', 'again')
         equal((three('WAIT', 1, 0), one('GET', 'k')), (1, b'again'))
 
