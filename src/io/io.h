@@ -130,8 +130,8 @@ int64_t io_conn_fd(struct io_conn *conn); /* a number for CLIENT LIST */
 
 /* ---- datagrams: sent at once or not at all; nothing completes, and nothing is received ---- */
 struct io_datagrams;
-/* To host:port by UDP, or to a unix socket; `address` as for io_connect(). Nobody need be there yet. NULL with
- * *error = -errno. */
+/* To host:port by UDP, or to a unix socket; `address` as for io_connect(). Nobody need be there yet.
+ * NULL with *error = -errno. */
 struct io_datagrams *io_datagrams_open(struct io *io, const char *address, uint16_t port, int *error);
 /* Never waits. 0: it is on its way, which does not mean that it arrives. Else it is not:
  *  -EAGAIN       there is no room now: a unix socket's reader is behind

@@ -286,8 +286,8 @@ bool place_has_all(const struct cluster_place *place, uint16_t replica)
 }
 
 /* The maker had seen changes of replicas that are gone, and so are these changes: all that is here has to
- * be enough. Those of its own earlier lives come with this one, if it is a return (store/returns.h). False: there are none.
- * `seen`: room for what the record refers to then. */
+ * be enough. Those of its own earlier lives come with this one, if it is a return (store/returns.h).
+ * False: there are none. `seen`: room for what the record refers to then. */
 static bool expect_less(const struct cluster *cluster, struct cluster_place *place, struct record *record,
                         char seen[MERGE_SEEN_MAX])
 {

@@ -103,7 +103,7 @@ enum peers_seen {
 #define PEERS_GONE_ERROR "GONE A node that this token names has left. What others have of its changes is here"
 enum peers_seen peers_see(const struct node *node, const struct token_entry *entries, size_t count);
 
-/* For a rest that is a multiple of the work before it: in a slice that took longer the thread has stood still. */
+/* For a rest that is a multiple of the work before it: in a longer slice the thread has stood still. */
 static inline int64_t peers_worked_us(int64_t took_us)
 {
     return took_us < 50000 ? took_us : 50000;
