@@ -29,6 +29,7 @@ struct model_options {
     bool evicts_volatile; /* ... those with a deadline only */
     bool fields_may_linger; /* as in Redis a field past its deadline may still count in HDEL and HSET, and be
                                given a new deadline, until the server has removed it */
+    bool drops_born_dead;   /* unlike Redis 8.0, SET with a deadline of the past stores nothing */
     bool may_oom;           /* commands that take memory may answer -OOM, having changed nothing */
     /* Thresholds of the small encodings; 0 means Redis's default. */
     size_t hash_entries_max; /* 512 */

@@ -115,10 +115,10 @@ static const struct value *set_generic(struct model_context *c, struct slice val
         model_put_keep_ttl(c, key, object);
     else
         model_put(c, key, object);
-    if (deadline_ms >= c->now_ms)
-        model_set_deadline(c, key, deadline_ms);
-    else if (deadline_ms >= 0)
+    if (deadline_ms >= 0 && deadline_ms < c->now_ms && c->model->options.drops_born_dead)
         model_drop(c, key); /* also for a shard whose turn has begun earlier */
+    else if (deadline_ms >= 0)
+        model_set_deadline(c, key, deadline_ms);
     return done;
 }
 

@@ -130,6 +130,7 @@ static void begin(struct run *run)
                                         .set_ints_max = (size_t)plan->set_ints_max,
                                         .list_entries_max = (size_t)plan->list_entries_max,
                                         .may_oom = true,
+                                        .drops_born_dead = true,
                                         .fields_may_linger = true};
         process->model = model_create(&options);
         if (plan->log && !plan->is_cluster) process->kept = kept_create();

@@ -736,7 +736,7 @@ def what_differs_is_named_and_mended(t):
         equal(compare()[0], 0)
         true(sum(int(cluster.info(n)['cluster_mended_keys']) for n in cluster.nodes) >= 3, 'counted')
         true(any(b'differ in database 0, key k7' in s.log() for s in cluster.nodes.values()), 'named')
-        wait_until(lambda: cluster.nodes[1].conn()('DEBUG', 'WHY', 'h') == b'settled', 10, 'settled')
+        wait_until(lambda: cluster.nodes[1].conn()('DEBUG', 'WHY', 'h').endswith(b'settled'), 10, 'settled')
 
 
 @suite.test

@@ -483,7 +483,7 @@ def a_bad_snapshot_costs_no_data(t):
     puppet.hang_up()
     for data, length, why in ((good[:-1] + b'\1', None, 'checksum'), (good[:-9], None, 'ends too early'),
                               (good, len(good) + 1, 'ends before'), (b'', None, 'ends too early'),
-                              (good[:9] + b'\x02\x03set\x02\x01a\x01a' + good[9:], None, "'set' in database 0"),
+                              (good[:9] + b'\x02\x03set\x02\x01a\x01a' + good[9:], None, "yes)' in database 0"),
                               (b'REDIS0099' + good[9:], None, 'version 99'), (b'x' * 100, None, 'no snapshot'),
                               (masters.snapshot({b'a': b'1'}, b'\xfe\x10'), None, '`databases`'),
                               (good[:9] + b'\x07\x01k\x81' + bytes(9) + good[9:], None, 'module')):

@@ -138,7 +138,9 @@ static void valkey_names(void **state)
     expect(&config, "commandlog-execution-slower-than", "7");
     assert_string_equal(files.notes, "2 directives given with their default values have no effect here\n");
     config_get(&config, (struct slice[]){SLICE("*log*"), SLICE("mptc*")}, 2, &all);
-    for (size_t i = 0; i < all.count; i++) assert_null(strstr(all.items[i].name.ptr, "commandlog"));
+    for (size_t i = 0; i < all.count; i++) /* but for the one that is weft's own */
+        if (!strstr(all.items[i].name.ptr, "commandlog-waiting"))
+            assert_null(strstr(all.items[i].name.ptr, "commandlog"));
     config_matches_free(&all);
     config_free(&config);
 }
