@@ -570,16 +570,16 @@ static int64_t next_look(const struct log *log)
 {
     if (log->looks_again) return log->now_us;
     if (log->state == LOG_OFF) return log->now_us + OFF_US;
-    int64_t at = log->now_us + IDLE_US;
+    bool is_everysec = atomic_load_explicit(&log->fsync, memory_order_relaxed) == CONFIG_FSYNC_EVERYSEC;
+    /* A change counts as old as the last look: the first one after a rest must not seem late. */
+    int64_t at = log->now_us + (is_everysec ? SYNC_US : IDLE_US);
     if (log->ended || log->gathers || (log->ends && !log->segment.then))
         at = sooner(at, log->now_us + BUSY_US);
     if (log->state == LOG_FAILED || log->state == LOG_ASKS) at = sooner(at, log->now_us + RETRY_US / 10);
     if (log->is_active) at = sooner(at, log->taken_us + log->take_us);
     static const int64_t ages_us[] = {SYNC_US, LATE_US};
     int64_t since_us = oldest_us(log);
-    bool counts =
-        since_us && atomic_load_explicit(&log->fsync, memory_order_relaxed) == CONFIG_FSYNC_EVERYSEC;
-    for (int i = 0; i < 2 && counts; i++)
+    for (int i = 0; i < 2 && since_us && is_everysec; i++)
         if (since_us + ages_us[i] > log->now_us) at = sooner(at, since_us + ages_us[i]);
     return at > log->now_us ? at : log->now_us + BUSY_US;
 }

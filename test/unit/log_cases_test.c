@@ -265,6 +265,20 @@ static void test_a_slow_start_counts(void **state)
     destroy(&node);
 }
 
+/* ... and on a good disk no answer waits, however long nothing had changed. */
+static void test_a_rest_is_no_delay(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_EVERYSEC);
+    for (int64_t rest_us = SECOND_US; rest_us < 3 * SECOND_US; rest_us += SECOND_US / 25) {
+        run(&node, rest_us);
+        uint64_t epoch = change(&node);
+        RUN_UNTIL(&node, atomic_load(&node.log->durable) >= epoch);
+    }
+    assert_int_equal(atomic_load(&node.log->report.late), 0);
+    destroy(&node);
+}
+
 /* Changes and images for a while; the last change's epoch. */
 static uint64_t work(struct node *node, int steps)
 {
@@ -622,9 +636,9 @@ static void test_somebody_waits(void **state)
 {
     struct node node;
     create(&node, CONFIG_FSYNC_EVERYSEC);
-    change(&node);
-    run(&node, 10000); /* it has slept, so this one counts as old */
     uint64_t epoch = change(&node);
+    RUN_UNTIL(&node, atomic_load(&node.log->durable) >= epoch); /* it has slept, so that one counts as old */
+    epoch = change(&node);
     run(&node, SECOND_US / 5);
     assert_true(atomic_load(&node.log->durable) < epoch);
     atomic_store(&node.log->awaited, epoch);
@@ -1009,6 +1023,7 @@ static void test_parts_after_their_image(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_a_slow_start_counts),
+                                       cmocka_unit_test(test_a_rest_is_no_delay),
                                        cmocka_unit_test(test_every_allocation_fails_once),
                                        cmocka_unit_test(test_a_bad_disk_gets_well),
                                        cmocka_unit_test(test_a_bad_disk_at_the_start),
