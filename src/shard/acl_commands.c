@@ -470,9 +470,6 @@ void cmd_acl_log(struct command_context *ctx)
     } else if (parts) {
         reply_log(ctx, parts, shards, wanted < 0 ? 0 : (uint64_t)wanted);
     } else {
-        bool *question = scatter_argument(ctx, sizeof *question);
-        if (!question) return;
-        *question = resets;
-        scatter_ask(ctx, read_log, question);
+        scatter_ask_copy(ctx, read_log, &resets, sizeof resets);
     }
 }

@@ -287,7 +287,7 @@ static void unblock_here(struct shard *shard, void *argument, struct scatter_par
 
 static void unblock_ask(struct command_context *ctx)
 {
-    struct unblock_query query = {0}, *sent;
+    struct unblock_query query = {0};
     if (ctx->argc > 4) {
         command_error_subcommand(ctx);
         return;
@@ -300,10 +300,7 @@ static void unblock_ask(struct command_context *ctx)
         }
     }
     if (!command_arg_int(ctx, 2, &query.id)) return;
-    sent = scatter_argument(ctx, sizeof query);
-    if (!sent) return;
-    *sent = query;
-    scatter_ask(ctx, unblock_here, sent);
+    scatter_ask_copy(ctx, unblock_here, &query, sizeof query);
 }
 
 void cmd_client_unblock(struct command_context *ctx)

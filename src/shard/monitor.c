@@ -255,10 +255,7 @@ void cmd_monitor(struct command_context *ctx)
     if (s->flags & SESSION_MONITOR) { /* asked again: Redis does not even answer */
         return;
     }
-    uint16_t *here = scatter_argument(ctx, sizeof *here);
-    if (!here) return;
-    *here = shard->index;
-    if (!scatter_ask(ctx, feed_here, here)) return;
+    if (!scatter_ask_copy(ctx, feed_here, &shard->index, sizeof shard->index)) return;
     s->flags |= SESSION_MONITOR | SESSION_MONITOR_SOON;
     monitor_add(shard, s);
     shard->fed_by = all_shards(shard);

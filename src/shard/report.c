@@ -269,12 +269,8 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
 
 static void ask(struct command_context *ctx, unsigned parts)
 {
-    struct question *question = scatter_argument(ctx, sizeof *question);
-    if (!question) return;
-    question->parts = parts;
-    question->asker = ctx->shard->index;
-    question->held = ctx->session->held;
-    scatter_ask(ctx, write_part, question);
+    const struct question question = {.parts = parts, .asker = ctx->shard->index, .held = ctx->session->held};
+    scatter_ask_copy(ctx, write_part, &question, sizeof question);
 }
 
 /* ---- adding up ---- */

@@ -29,8 +29,7 @@ const struct scatter_part *rows_ask(struct command_context *ctx, scatter_run *ru
                                     size_t size, uint16_t *count)
 {
     const struct scatter_part *parts = scatter_parts(ctx, count);
-    void *sent = parts ? NULL : scatter_argument(ctx, size);
-    if (sent) scatter_ask(ctx, run, memcpy(sent, question, size));
+    if (!parts) scatter_ask_copy(ctx, run, question, size);
     return parts;
 }
 

@@ -6,6 +6,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include <stdlib.h>
+#include <string.h>
 
 const struct scatter_part *scatter_parts(struct command_context *ctx, uint16_t *count)
 {
@@ -43,6 +44,12 @@ bool scatter_ask(struct command_context *ctx, scatter_run *run, void *argument)
     for (int i = 0; i < scatter->count; i++) reply_init(&scatter->parts[i].bytes, ctx->reply->resp);
     ctx->session->scatter = scatter;
     return true;
+}
+
+bool scatter_ask_copy(struct command_context *ctx, scatter_run *run, const void *question, size_t size)
+{
+    void *argument = scatter_argument(ctx, size);
+    return argument && scatter_ask(ctx, run, memcpy(argument, question, size));
 }
 
 bool scatter_ask_leader_first(struct command_context *ctx, scatter_run *run, void *argument)

@@ -62,6 +62,8 @@ void *scatter_argument(struct command_context *ctx,
                        size_t size); /* NULL: no memory, and the client is told */
 /* False: no memory, and the client is told. */
 bool scatter_ask(struct command_context *ctx, scatter_run *run, void *argument);
+/* The same with a copy of `question`, which points to nothing of the command. */
+bool scatter_ask_copy(struct command_context *ctx, scatter_run *run, const void *question, size_t size);
 /* The others are asked when shard 0 has answered: what it publishes counts everywhere before the reply. */
 bool scatter_ask_leader_first(struct command_context *ctx, scatter_run *run, void *argument);
 

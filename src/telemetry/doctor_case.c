@@ -335,10 +335,7 @@ static void ask(struct command_context *ctx)
                     "ERR DOCTOR needs the flight recorder: start the node with flight-recorder yes");
         return;
     }
-    int64_t *now_us = scatter_argument(ctx, sizeof *now_us);
-    if (!now_us) return;
-    *now_us = ctx->shard->now_monotonic_us;
-    scatter_ask(ctx, write_part, now_us);
+    scatter_ask_copy(ctx, write_part, &ctx->shard->now_monotonic_us, sizeof(int64_t));
 }
 
 struct examination *examination_gather(struct command_context *ctx, bool shows_names)

@@ -68,11 +68,9 @@ void cmd_latency_reset(struct command_context *ctx)
         reply_integer(ctx->reply, __builtin_popcount(events));
         return;
     }
-    unsigned *events = scatter_argument(ctx, sizeof *events);
-    if (!events) return;
-    *events = ctx->argc == 2 ? ~0u : 0;
-    for (int i = 2; i < ctx->argc; i++) *events |= 1u << latency_event_named(ctx->argv[i]);
-    scatter_ask(ctx, reset_here, events);
+    unsigned events = ctx->argc == 2 ? ~0u : 0;
+    for (int i = 2; i < ctx->argc; i++) events |= 1u << latency_event_named(ctx->argv[i]);
+    scatter_ask_copy(ctx, reset_here, &events, sizeof events);
 }
 
 /* ---- GRAPH ---- */
