@@ -3,6 +3,7 @@
 
     bench/telemetry.py [--requests 320000] [--rounds 3] [--before OLD-SERVER] [setting ...]
     bench/telemetry.py --slices 10000000
+    bench/telemetry.py --questions 10000 [--before OLD-SERVER]
 
 50 connections send GET and SET, 16 at once each, over 1,000 keys. Under valgrind the server is much slower, so its
 clocks are slowed meanwhile (preload/counted.c). What it does once a second is counted apart, while it is idle. The last
@@ -11,6 +12,9 @@ a second; by default that is once in ten.
 
 --slices runs the server as it is, with so many keys and under load: how long a shard needs for its sample, and how
 long /metrics takes.
+
+--questions fills the flight recorder (preload/leaps.c), connects so many clients, and asks TOP, METRICS HISTORY and
+DOCTOR: how much CPU time the shard's longest turn takes meanwhile (preload/turns.c), with its reading and sending.
 """
 import argparse
 import http.server
@@ -18,10 +22,12 @@ import json
 import mmap
 import os
 import re
+import resource
 import socket
 import statistics
 import struct
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -30,7 +36,14 @@ import urllib.request
 from servers import free_port
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+sys.path.append(os.path.join(ROOT, 'test', 'blackbox'))
+import resp  # noqa: E402
+
 PRELOAD = 'build/bench/counted.so'
+WATCHERS = ['build/bench/leaps.so', 'build/bench/turns.so']
+QUESTIONS = ['PING', 'TOP HOTKEYS LAST 900', 'TOP BIGKEYS', 'TOP PREFIXES', 'TOP CLIENTS', 'TOP CLIENTS BY AGE COUNT 100',
+             'METRICS HISTORY SECONDS -2000 commands', 'METRICS HISTORY MINUTES 0 commands keys busy_us latency',
+             'DOCTOR', 'DOCTOR REPORT']
 SLOWER, NEVER = 50, 1 << 62
 EXPORTERS = '--http-port {http} --statsd-address 127.0.0.1:{statsd} --otlp-endpoint http://127.0.0.1:{otlp} ' \
             '--telemetry-interval 1'
@@ -66,15 +79,19 @@ def load(port, requests):
                    stdout=subprocess.DEVNULL)
 
 
+def shared_words(path, *words):
+    with open(path, 'w+b', buffering=0) as f:
+        f.write(struct.pack('%dq' % len(words), *words))
+        return memoryview(mmap.mmap(f.fileno(), 0)).cast('q')
+
+
 class Counter:
     """A server under callgrind."""
 
     def __init__(self, binary, words, folder):
         self.port, self.out, self.dumps = free_port(), folder + '/counts', 0
         self.is_slow = False
-        with open(folder + '/spell', 'w+b', buffering=0) as f:
-            f.write(struct.pack('3q', NEVER, NEVER, SLOWER))
-            self.spell = memoryview(mmap.mmap(f.fileno(), 0)).cast('q')
+        self.spell = shared_words(folder + '/spell', NEVER, NEVER, SLOWER)
         self.process = subprocess.Popen(
             ['valgrind', '-q', '--tool=callgrind', '--callgrind-out-file=' + self.out, binary, '--port', str(self.port),
              '--shards', '1', '--io', 'epoll', '--save', '', '--dir', folder, *words],
@@ -154,6 +171,51 @@ def slices(keys, seconds=20):
     print('%d series' % sum(not line.startswith(b'#') for line in page.splitlines()))
 
 
+def live_a_day(c, leap, http_port):
+    """Its last quarter of an hour has other hot keys in every five seconds."""
+    for step, seconds in enumerate([60] * 1440 + [5] * 180):
+        names = [b'p%d:%d' % (i, step) for i in range(step * 37 % 50 + (600 if seconds == 5 else 1))]
+        c.pipeline([['SET', name, 'v' * (len(name) + step % 90)] for name in names])
+        for part in seconds - 1, 1:  # the actor puts a snapshot off that is very late
+            leap[0] += part
+            c('PING')
+            with socket.create_connection(('127.0.0.1', http_port)) as web:  # wakes the actor
+                web.sendall(b'GET /health/live HTTP/1.0\r\n\r\n')
+                web.recv(1000)
+
+
+def questions(binary, clients, tries=41):
+    port, http_port = free_port(), free_port()
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    with tempfile.TemporaryDirectory() as folder:
+        leap, turns = shared_words(folder + '/leap', 0), shared_words(folder + '/turns', 0, 0, 0, 0)
+        server = subprocess.Popen(
+            [binary, '--port', str(port), '--http-port', str(http_port), '--dir', folder, '--shards', '1', '--io',
+             'epoll', '--save', '', '--maxclients', str(clients + 10)], stdout=subprocess.PIPE, text=True,
+            env=dict(os.environ, LD_PRELOAD=' '.join(os.path.join(ROOT, name) for name in WATCHERS),
+                     WEFT_LEAP=folder + '/leap', WEFT_TURNS=folder + '/turns'))
+        try:
+            any('Ready to accept' in line for line in server.stdout)
+            c = resp.Conn(port)
+            live_a_day(c, leap, http_port)
+            crowd = [socket.create_connection(('127.0.0.1', port)) for _ in range(clients)]
+            print('%d minutes recorded, %d clients; the longest turn in us' % (
+                len(c('METRICS', 'HISTORY', 'MINUTES', 0, 'keys')[1]), len(crowd)))
+            print('%-58s %7s %7s' % ('', 'median', '9 of 10'))
+            for question in QUESTIONS:
+                longest = []
+                for _ in range(tries):
+                    turns[0] = 0
+                    answer = c(*question.split())
+                    assert not isinstance(answer, Exception), answer
+                    time.sleep(0.001)
+                    longest.append(turns[0] // 1000)
+                print('%-58s %7d %7d' % (question, statistics.median(longest), sorted(longest)[tries * 9 // 10]))
+        finally:
+            server.kill()
+            server.wait()
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split('\n')[0])
     parser.add_argument('--requests', type=int, default=320000)
@@ -162,9 +224,12 @@ def main():
     parser.add_argument('--rate', type=int, default=1000000)
     parser.add_argument('--before', help='a server without any of this')
     parser.add_argument('--slices', type=int, metavar='KEYS')
+    parser.add_argument('--questions', type=int, metavar='CLIENTS')
     parser.add_argument('settings', nargs='*', default=list(SETTINGS), help=', '.join(SETTINGS))
     options = parser.parse_args()
-    subprocess.run(['make', '-s', '-C', ROOT, PRELOAD, 'build/weft-server', 'build/weft-bench'], check=True)
+    subprocess.run(['make', '-s', '-C', ROOT, PRELOAD, *WATCHERS, 'build/weft-server', 'build/weft-bench'], check=True)
+    if options.questions:
+        return questions(options.before or ROOT + '/build/weft-server', options.questions)
     if options.slices:
         return slices(options.slices)
     otlp = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Receiver)

@@ -6,8 +6,8 @@
 hot        GETs by Zipf 1.0 over a million keys for ten seconds, with 1 and with 16 in flight on each connection. Every
            command that is sent is counted here. Wanted: 9 of the true first 10, each rate within 10 %.
 prefixes   ten million keys of 12 kinds, whose memory follows from MEMORY USAGE of each size that a kind has. Wanted:
-           every prefix within 5 %, the planted big keys found, and no slice of the walk above 200 us (those in which
-           the thread lost its CPU count, too: it needs a quiet machine).
+           every prefix within 5 %, the planted big keys found, and no slice of the walk above 200 us of its
+           thread's CPU time. Slices that were preempted are not judged.
 
 The status is 1 if something is missed.
 """

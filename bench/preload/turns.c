@@ -1,7 +1,7 @@
 /* How long a server's event loop lets everybody wait, in CPU time of its own thread: that counts neither other
  * programs nor a disk. A library that stands before the C library (LD_PRELOAD) in a server which sleeps in epoll
  * (Redis, Valkey, weft with `--io epoll`). WEFT_TURNS names a file of 32 bytes: nanoseconds of the longest turn of
- * any thread but the log's, how many turns there were, how many above 2 ms, and nanoseconds of the longest one during
+ * any thread but the log's and the telemetry actor's, how many turns there were, how many above 2 ms, and nanoseconds of the longest one during
  * which nobody else ran on the thread's core; whoever reads them may set them to 0.
  *
  * In a virtual machine this clock also counts what the host takes, and it leaps: a thread may be charged more than
@@ -51,7 +51,8 @@ static void note(_Atomic int64_t *most, int64_t value)
 static void end_turn(void)
 {
     char name[16] = "";
-    if (!began_ns && pthread_getname_np(pthread_self(), name, sizeof name) == 0 && strcmp(name, "log") == 0)
+    if (!began_ns && pthread_getname_np(pthread_self(), name, sizeof name) == 0 &&
+        (strcmp(name, "log") == 0 || strcmp(name, "telemetry") == 0))
         began_ns = -1;
     if (!turns || began_ns <= 0) return;
     int64_t took_ns = now_ns(CLOCK_THREAD_CPUTIME_ID) - began_ns;

@@ -12,6 +12,10 @@ int64_t io_realtime_us(struct io *io)
 {
     return io->ops->realtime_us(io);
 }
+int64_t io_thread_cpu_us(struct io *io)
+{
+    return io->ops->thread_cpu_us(io);
+}
 void io_entropy(struct io *io, void *buf, size_t len)
 {
     io->ops->entropy(io, buf, len);

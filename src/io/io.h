@@ -67,6 +67,8 @@ struct io_slice {
 
 /* ---- time and chance ---- */
 int64_t io_monotonic_us(struct io *io);
+int64_t
+io_thread_cpu_us(struct io *io); /* stands still while the calling thread does not run; a system call */
 int64_t io_realtime_us(struct io *io);
 void io_entropy(struct io *io, void *buf, size_t len);
 /* CPU time (user, system) of the process and of the calling thread, resident bytes; zero in the simulator. */

@@ -146,6 +146,7 @@ static const struct io_ops epoll_ops = {
     .monotonic_us = epoll_monotonic_us,
     .realtime_us = epoll_realtime_us,
     .entropy = epoll_entropy,
+    .thread_cpu_us = posix_thread_cpu_us,
     .usage = epoll_usage,
     .stall = epoll_stall,
     .wait = epoll_turn,

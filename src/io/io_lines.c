@@ -262,6 +262,10 @@ static void lines_entropy(struct io *io, void *buf, size_t len)
 {
     io_entropy(below(io), buf, len);
 }
+static int64_t lines_thread_cpu_us(struct io *io)
+{
+    return io_thread_cpu_us(below(io));
+}
 static void lines_usage(struct io *io, struct io_usage *out)
 {
     io_usage(below(io), out);
@@ -359,6 +363,7 @@ static const struct io_ops lines_ops = {
     .monotonic_us = lines_monotonic_us,
     .realtime_us = lines_realtime_us,
     .entropy = lines_entropy,
+    .thread_cpu_us = lines_thread_cpu_us,
     .usage = lines_usage,
     .stall = lines_stall,
     .wait = lines_wait,

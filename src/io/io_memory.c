@@ -320,6 +320,7 @@ static const struct io_ops memory_ops = {
     .monotonic_us = memory_monotonic_us,
     .realtime_us = memory_realtime_us,
     .entropy = memory_entropy,
+    .thread_cpu_us = posix_thread_cpu_us,
     .usage = memory_usage,
     .stall = memory_stall,
     .wait = memory_wait,

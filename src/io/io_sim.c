@@ -387,6 +387,10 @@ static void sim_entropy(struct io *io, void *buf, size_t len)
     for (size_t i = 0; i < len; i++) p[i] = (uint8_t)(prng_next(&sim_of(io)->node->entropy) >> 56);
 }
 
+static int64_t sim_thread_cpu_us(struct io *io)
+{
+    return sim_of(io)->usage.thread_user_us;
+}
 static void sim_usage(struct io *io, struct io_usage *out)
 {
     *out = sim_of(io)->usage;
@@ -409,6 +413,7 @@ static const struct io_ops sim_ops = {
     .monotonic_us = sim_monotonic_us,
     .realtime_us = sim_realtime_us,
     .entropy = sim_entropy,
+    .thread_cpu_us = sim_thread_cpu_us,
     .usage = sim_usage,
     .stall = sim_stall,
     .wait = sim_turn,

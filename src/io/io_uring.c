@@ -154,6 +154,7 @@ static const struct io_ops uring_ops = {
     .monotonic_us = uring_monotonic_us,
     .realtime_us = uring_realtime_us,
     .entropy = uring_entropy,
+    .thread_cpu_us = posix_thread_cpu_us,
     .usage = uring_usage,
     .stall = uring_stall,
     .wait = uring_turn,

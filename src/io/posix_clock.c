@@ -26,6 +26,10 @@ int64_t posix_realtime_us(void)
 {
     return clock_us(CLOCK_REALTIME);
 }
+int64_t posix_thread_cpu_us(struct io *unused)
+{
+    return clock_us(CLOCK_THREAD_CPUTIME_ID);
+}
 
 #define FINE_US 20000 /* nearer than this is near */
 

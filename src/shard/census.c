@@ -4,8 +4,9 @@
 #include <stdlib.h>
 #include "base/hash.h"
 
-#define SLICE_US       100
+#define SLICE_US       50
 #define SLICE_STEPS    256  /* whatever the clock says */
+#define PREEMPTED_US   50   /* of a slice, in which its thread did not run */
 #define STEP_BUCKETS   4    /* while a partition is held */
 #define REST_BUSY      1000 /* times as long as the slice took */
 #define REST_QUIET     20
@@ -250,6 +251,7 @@ void census_step(struct shard *shard)
     struct census *census = shard->key_census;
     shard->census_at_us = INT64_MAX;
     if (!census || shard->loader) return; /* cron begins anew */
+    int64_t cpu_before_us = io_thread_cpu_us(shard->io);
     int64_t start_us = io_monotonic_us(shard->io), now_us = start_us;
     bool goes_on = true;
     for (int steps = 0; goes_on && steps < SLICE_STEPS && now_us - start_us < SLICE_US; steps++) {
@@ -263,9 +265,13 @@ void census_step(struct shard *shard)
         }
         now_us = io_monotonic_us(shard->io);
     }
-    int64_t took_us = now_us - start_us, paid_us = took_us > SLICE_US ? took_us : SLICE_US;
+    /* If the thread has lost its CPU, it is charged for the switch and for cold caches, too. */
+    int64_t cpu_us = io_thread_cpu_us(shard->io) - cpu_before_us, passed_us = now_us - start_us;
+    bool was_preempted = passed_us - cpu_us > PREEMPTED_US;
+    int64_t took_us = cpu_us < passed_us ? cpu_us : passed_us;
+    int64_t paid_us = took_us > SLICE_US ? took_us : SLICE_US;
     census->state.slices++;
-    census->state.long_slices += took_us > CENSUS_SLICE_MAX_US;
+    census->state.long_slices += took_us > CENSUS_SLICE_MAX_US && !was_preempted;
     census->state.spent_us += (uint64_t)took_us;
     census->credit_us -= took_us;
     int64_t rest_us = paid_us * (shard->hot.is_quiet && census->credit_us > 0 ? REST_QUIET : REST_BUSY);

@@ -1,6 +1,6 @@
 /* census: what takes the memory: the biggest keys, and the keys by the prefixes of their names.
  *
- * A shard walks its share of the partitions in slices of 100 us, and holds one for some 40 keys at a time. A
+ * A shard walks its share of the partitions in slices of 50 us, and holds one for some 40 keys at a time. A
  * *pass* begins when something has changed, at most once a second; and once more, if the node's memory comes
  * to rest at another size. A busy shard gives the walk a thousandth of
  * its time. A quiet one gives a twentieth, as long as that stays below a five-hundredth in the long run.
@@ -21,7 +21,7 @@
 
 struct shard;
 
-#define CENSUS_SLICE_MAX_US 200 /* a slice that is longer has lost its CPU, or is a fault */
+#define CENSUS_SLICE_MAX_US 200 /* of CPU time: a slice that takes more without being preempted is a fault */
 #define CENSUS_DEPTH        3
 #define CENSUS_KEYS         32
 #define CENSUS_PREFIXES     TALLY_FOLD_MAX
@@ -44,10 +44,10 @@ struct census_key {
 };
 
 struct census_state {
-    uint64_t passes;  /* that have come to their end */
-    int64_t began_us; /* monotonic: the last of these */
-    int percent;      /* of the one under way; 100: there is none */
-    uint64_t slices, long_slices, spent_us;
+    uint64_t passes;                        /* that have come to their end */
+    int64_t began_us;                       /* monotonic: the last of these */
+    int percent;                            /* of the one under way; 100: there is none */
+    uint64_t slices, long_slices, spent_us; /* by the CPU time of its thread */
 };
 
 struct census_prefixes {

@@ -145,6 +145,7 @@ static void forget_weight(struct shard *shard, struct session *s)
 static void unlink_session(struct shard *shard, struct session *s)
 {
     if (shard->cron_at == s) shard->cron_at = s->all_next;
+    scatter_forget(shard, s);
     if (s->all_previous)
         s->all_previous->all_next = s->all_next;
     else if (shard->sessions == s)

@@ -736,10 +736,9 @@ static void execute(struct shard *shard, struct request *request)
 {
     struct session *session = request->session;
     const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
-    struct trace *trace = NULL;
     if (UNLIKELY(session->block || session->flags & (closes | SESSION_TRACED))) {
         if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
-        if (request->sampled || trace_has_parent(session)) trace = trace_before(shard, request);
+        if (request->sampled || trace_has_parent(session)) trace_before(shard, request);
     }
     const struct slice *argv = shard->args.items + request->args_at;
     meter_check_time(shard);
@@ -760,8 +759,10 @@ static void execute(struct shard *shard, struct request *request)
         else
             verdict = run(shard, session, request, argv);
         shard->executing = NULL;
-        if (UNLIKELY(trace != NULL)) trace_after(shard, trace, request, verdict == DONE);
-        if (UNLIKELY(shard->gates)) note_shown(shard, session, request->command, waited);
+        if (UNLIKELY(shard->gates || shard->traces)) {
+            if (shard->traces) trace_after(shard, request, verdict == DONE);
+            if (shard->gates) note_shown(shard, session, request->command, waited);
+        }
         if (LIKELY(verdict == DONE)) session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
         if (UNLIKELY(verdict == WAIT && !refuse_busy(shard, session, request->command))) {

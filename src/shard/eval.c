@@ -569,7 +569,7 @@ const struct command *eval_command(const struct shard *shard)
 
 int64_t eval_began_us(const struct shard *shard)
 {
-    return shard->eval->began_us;
+    return shard->eval && shard->eval->session ? shard->eval->began_us : 0;
 }
 
 bool eval_is_under_way(const struct shard *shard, const struct session *session)

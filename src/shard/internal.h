@@ -59,9 +59,13 @@ struct scatter {
     scatter_run *run;
     void *argument;
     uint16_t asker, count;
-    uint16_t asked;        /* next shard to ask */
-    bool is_led;           /* shard 0 is asked first, the others when it has answered */
-    _Atomic uint16_t left; /* answers still to come; 0: the parts are the asker's again */
+    uint16_t asked;             /* next shard to ask */
+    bool is_led;                /* shard 0 is asked first, the others when it has answered */
+    _Atomic uint16_t left;      /* answers still to come, and the conclusion; 0: all is the asker's again */
+    scatter_conclude *conclude; /* or NULL */
+    struct reply conclusion;
+    int64_t gathered_us; /* monotonic: only the conclusion is missing since then; 0: more is */
+    bool is_handed_in;   /* to the telemetry actor */
     struct scatter_part parts[];
 };
 
@@ -93,6 +97,7 @@ struct shard {
     struct session *partition_waiters; /* linked by wait_next */
     struct heap_node *wait_deadlines;  /* of waiters: session/waiter.h */
     struct scatter *scatters;          /* of this shard's sessions, not answered yet */
+    struct scatter *answering;         /* to which its own answer goes on */
     uint64_t mailed;                   /* shards that have got messages in this turn, one bit each */
     uint64_t posted;                   /* ... that have got letters, and are not woken yet */
     struct letter *letters;            /* out of the inbox, and put off: the oldest first */
@@ -165,9 +170,10 @@ struct shard {
     bool moving_asked, leaving, dismissed;
     uint32_t move_left, move_cursor;
     /* the log (persist.h) */
-    bool follows;                         /* it tells the log what it changes */
-    bool unlogged;                        /* the unit that runs has changed something */
-    bool gates;                           /* answers wait until what they show is durable */
+    bool follows;  /* it tells the log what it changes */
+    bool unlogged; /* the unit that runs has changed something */
+    bool gates;    /* answers wait until what they show is durable */
+    bool traces;   /* the request that runs is traced (trace.h); beside `gates`, to be tested with it */
     bool saves, saves_soon;               /* it writes images, and goes on at once, or in a moment */
     bool wakes_log;                       /* at the end of the turn */
     struct bitmap256 changed;             /* partitions, by the unit that runs */
@@ -213,9 +219,10 @@ struct shard {
     struct census *key_census; /* NULL: there is none */
     int64_t census_at_us;      /* monotonic: its next slice; INT64_MAX: none is due */
     struct latency_series latency[LATENCY_EVENTS];
-    int64_t trace_in;   /* commands until the next one is sampled; 0: none is */
-    int64_t notable_us; /* a command that takes this long is slow; INT64_MAX: none is */
-    bool time_alone;    /* every command */
+    struct trace *trace; /* while it `traces` */
+    int64_t trace_in;    /* commands until the next one is sampled; 0: none is */
+    int64_t notable_us;  /* a command that takes this long is slow; INT64_MAX: none is */
+    bool time_alone;     /* every command */
     uint64_t turn_commands, turn_most_commands,
         turn_most_us;                  /* stats.commands at its begin; of one turn: the most */
     uint64_t client_bytes, pool_bytes; /* counted for its sessions (their `weight`) and their buffer pool */
@@ -318,6 +325,7 @@ const struct command *eval_command(const struct shard *shard); /* EVAL or its si
 /* Partitions that the last script has used, if it has not stood still. */
 struct bitmap256 eval_touched(const struct shard *shard);
 bool eval_is_under_way(const struct shard *shard, const struct session *session);
+int64_t eval_began_us(const struct shard *shard); /* monotonic: the script that is under way; 0: none is */
 /* Goes on with the script of a client that has gone, outside of EXEC; see exec_finish. */
 bool eval_finish(struct shard *shard, struct session *session);
 void eval_step(struct shard *shard);   /* once per turn, after the first script */
@@ -412,7 +420,8 @@ static inline bool scatter_is_answered(const struct scatter *scatter)
 {
     return atomic_load_explicit(&scatter->left, memory_order_acquire) == 0;
 }
-void scatter_step(struct shard *shard); /* goes on asking; wakes those that are answered */
+void scatter_step(struct shard *shard); /* goes on answering and asking; wakes those that are answered */
+void scatter_forget(struct shard *shard, const struct session *session); /* it is about to leave the list */
 void scatter_free(struct session *session);
 
 /* ---- clients.c: accepting, closing, limits, output ---- */

@@ -15,7 +15,7 @@ struct report_most {
     uint64_t turn_commands, turn_us;      /* of one turn */
     uint64_t over_limit_us;               /* how long memory was above maxmemory, */
     uint64_t over_limit_now_us;           /* and for how long it is now */
-    uint64_t sample_us;                   /* that its sample took (sample.h) */
+    uint64_t sample_us;                   /* of CPU, that its sample took (sample.h) */
     uint64_t last_slow;                   /* the slow log's newest entry: its id << 32 | microseconds */
 };
 

@@ -201,6 +201,7 @@ static void destroy_actor(struct node *node, uint16_t index)
 {
     struct io *io = shard_io(node->shards[index]);
     while (atomic_load(&node->log_knocks)) cpu_relax(); /* it may be about to wake this one */
+    while (node->samples && atomic_load(&node->samples->wakes)) cpu_relax();
     shard_destroy(node->shards[index]);
     node->host.io_destroy(node->host.context, io);
     node->shards[index] = NULL;

@@ -97,7 +97,7 @@ static void copy_node(struct shard *shard, struct sample *sample)
 void sample_post(struct shard *shard, uint32_t times_max)
 {
     struct sample_door *door = shard->node->samples;
-    int64_t began_us = io_monotonic_us(shard->io);
+    int64_t cpu_before_us = io_thread_cpu_us(shard->io);
     struct sample *sample =
         atomic_load(&door->waiting) < SAMPLES_WAITING_MAX ? create(shard, times_max) : NULL;
     if (!sample) return;
@@ -107,7 +107,7 @@ void sample_post(struct shard *shard, uint32_t times_max)
     copy_commands(shard, sample, times_max);
     if (shard->index == 0) copy_node(shard, sample);
     sample->made_us = io_monotonic_us(shard->io);
-    sample->most.sample_us = (uint64_t)(sample->made_us - began_us);
+    sample->most.sample_us = (uint64_t)(io_thread_cpu_us(shard->io) - cpu_before_us);
     atomic_fetch_add(&door->waiting, 1);
     inbox_push(&door->inbox, &sample->letter);
 }

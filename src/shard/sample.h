@@ -28,8 +28,10 @@ enum sample_kind {
 /* Where they arrive: node->samples. Its letters are malloc'ed, and the actor's. */
 struct sample_door {
     struct inbox inbox;
-    _Atomic uint32_t waiting; /* of SAMPLE_COUNTERS */
-    struct io *io;            /* the actor's */
+    _Atomic uint32_t waiting;                      /* of SAMPLE_COUNTERS */
+    struct io *io;                                 /* the actor's */
+    struct scatter *_Atomic questions[SHARDS_MAX]; /* one of each shard, for scatter_conclude_all() */
+    _Atomic bool wakes; /* the actor is about to wake a shard: none is destroyed meanwhile */
 };
 
 /* ---- shards, while there is node->samples ---- */

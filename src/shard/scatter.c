@@ -1,12 +1,20 @@
 /* Scatter: one question to every shard, the answers gathered in shard order. The struct travels by pointer:
  * each shard writes its own part only; who writes the last one knocks at the asker. An answer never waits
- * for anything, so a unit may hold partitions while it asks. */
+ * for anything, so a unit may hold partitions while it asks; a long one is made in slices, one in a turn.
+ *
+ * Where it is much work to make the reply of the parts, the asker hands them in to the telemetry actor, which
+ * *concludes*. Whoever takes the pointer out of the door again does that: so nobody depends on the actor. */
 #include "shard/persist.h"
+#include "shard/sample.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"
 #include <stdlib.h>
 #include <string.h>
+
+#define SLICE_US    50
+#define SLICE_STEPS 64     /* whatever the clock says */
+#define PATIENCE_US 500000 /* with the telemetry actor */
 
 const struct scatter_part *scatter_parts(struct command_context *ctx, uint16_t *count)
 {
@@ -66,18 +74,131 @@ static bool waits_for_leader(const struct scatter *scatter)
            !MUTANT(users_change_at_once);
 }
 
-void scatter_answer(struct shard *shard, struct scatter *scatter)
+/* ---- answering ---- */
+
+/* One slice of it. */
+static void answer_on(struct shard *shard, struct scatter *scatter)
 {
-    uint16_t asker = scatter->asker; /* with the last answer the struct is the asker's */
-    bool leads = shard->index == 0 && scatter->is_led;
+    struct scatter_part *part = &scatter->parts[shard->index];
     struct session_unit asker_unit = {0}; /* it may be an EXEC on this shard that asks */
+    int64_t until_us = 0;
     persist_suspend(shard, &asker_unit);
-    scatter->run(shard, scatter->argument, &scatter->parts[shard->index]);
+    do {
+        part->goes_on = false;
+        scatter->run(shard, scatter->argument, part);
+        part->step++;
+        if (part->goes_on && !until_us) until_us = io_monotonic_us(shard->io) + SLICE_US;
+    } while (part->goes_on && part->step % SLICE_STEPS && io_monotonic_us(shard->io) < until_us);
     persist_resume(shard, &asker_unit);
-    bool is_last = atomic_fetch_sub(&scatter->left, 1) == 1;
+    if (part->goes_on) {
+        part->next = shard->answering;
+        shard->answering = scatter;
+        return;
+    }
+    uint16_t asker = scatter->asker; /* with the last answer the struct is the asker's */
+    uint16_t last = scatter->conclude ? 2 : 1;
+    bool leads = shard->index == 0 && scatter->is_led;
+    bool is_last = atomic_fetch_sub(&scatter->left, 1) == last;
     if ((is_last || leads) && asker != shard->index && !MUTANT(answer_knocks_not))
         node_knock_at(shard->node, asker);
 }
+
+void scatter_answer(struct shard *shard, struct scatter *scatter)
+{
+    scatter->parts[shard->index].at = shard->sessions;
+    answer_on(shard, scatter);
+}
+
+/* Takes out the one that has waited longest. */
+static struct scatter *next_to_answer(struct shard *shard)
+{
+    struct scatter **link = &shard->answering;
+    while ((*link)->parts[shard->index].next) link = &(*link)->parts[shard->index].next;
+    struct scatter *scatter = *link;
+    *link = NULL;
+    return scatter;
+}
+
+void scatter_forget(struct shard *shard, const struct session *session)
+{
+    for (struct scatter *scatter = shard->answering; scatter; scatter = scatter->parts[shard->index].next) {
+        struct scatter_part *part = &scatter->parts[shard->index];
+        if (part->at == session) part->at = session->all_next;
+        for (size_t i = 0; i < part->kept_count; i++)
+            if (part->kept[i] == session) part->kept[i] = NULL;
+    }
+}
+
+/* ---- concluding ---- */
+
+void scatter_ask_and_conclude(struct command_context *ctx, scatter_run *run, scatter_conclude *conclude,
+                              void *argument)
+{
+    if (!scatter_ask(ctx, run, argument)) return;
+    struct scatter *scatter = ctx->session->scatter;
+    if (!run) scatter->asked = scatter->count;
+    scatter->conclude = conclude;
+    atomic_store(&scatter->left, (uint16_t)(scatter->count - scatter->asked + 1));
+    reply_init(&scatter->conclusion, ctx->reply->resp);
+}
+
+static void conclude(const struct node *node, struct io *io, struct scatter *scatter)
+{
+    scatter->conclude(node, io_monotonic_us(io), scatter->argument, scatter->parts, scatter->count,
+                      &scatter->conclusion);
+}
+
+void scatter_conclude_all(struct node *node)
+{
+    for (uint16_t asker = 0; asker < SHARDS_MAX; asker++) {
+        struct scatter *_Atomic *place = &node->samples->questions[asker];
+        struct scatter *scatter = atomic_load(place) ? atomic_exchange(place, NULL) : NULL;
+        if (!scatter) continue;
+        conclude(node, node->samples->io, scatter);
+        struct io *io = shard_io(node->shards[asker]);
+        atomic_store(&node->samples->wakes, true);
+        atomic_store(&scatter->left, 0);
+        io_wake(io); /* not node_knock(): a shard that is alone does not say when it sleeps */
+        atomic_store(&node->samples->wakes, false);
+    }
+}
+
+/* The asker does it itself if the actor does not come, and in a transaction, for which others may wait. */
+static void have_concluded(struct shard *shard, struct scatter *scatter)
+{
+    struct sample_door *door = shard->node->samples;
+    struct scatter *_Atomic *place = &door->questions[shard->index], *mine = scatter;
+    if (!scatter->gathered_us) scatter->gathered_us = shard->now_monotonic_us;
+    if (scatter->session->multi.running || shard->now_monotonic_us - scatter->gathered_us > PATIENCE_US) {
+        if (scatter->is_handed_in && !atomic_compare_exchange_strong(place, &mine, NULL)) return;
+        conclude(shard->node, shard->io, scatter);
+        atomic_store(&scatter->left, 0);
+    } else if (!scatter->is_handed_in && !atomic_load(place)) {
+        scatter->is_handed_in = true;
+        atomic_store(place, scatter);
+        io_wake(door->io);
+    }
+}
+
+bool scatter_reply(struct command_context *ctx)
+{
+    if (!ctx->session->scatter) return false;
+    struct reply *out = ctx->reply, *made = &ctx->session->scatter->conclusion;
+    size_t len = reply_len(made), capacity;
+    if (made->failed) {
+        command_out_of_memory(ctx);
+    } else if (len <= METER_MUCH_BYTES || reply_len(out) || out->failed || (out->limit && len > out->limit)) {
+        reply_raw(out, made->begin, len);
+    } else { /* without a copy */
+        free(reply_detach(out, &len, &capacity));
+        char *buffer = reply_detach(made, &len, &capacity);
+        reply_attach(out, buffer, capacity);
+        out->at += len;
+    }
+    return true;
+}
+
+/* ---- asking ---- */
 
 /* Asks the shards that were not asked yet, as far as there is room in their rings. */
 static void ask_on(struct shard *shard, struct scatter *scatter)
@@ -95,6 +216,7 @@ static void ask_on(struct shard *shard, struct scatter *scatter)
         message->kind = MESSAGE_SCATTER;
         message->payload = scatter;
     }
+    if (scatter->conclude && atomic_load(&scatter->left) == 1) have_concluded(shard, scatter);
 }
 
 void scatter_send(struct shard *shard, struct scatter *scatter)
@@ -118,11 +240,12 @@ static void answered(struct shard *shard, struct session *session)
 
 void scatter_step(struct shard *shard)
 {
+    if (shard->answering) answer_on(shard, next_to_answer(shard));
     struct scatter *all = shard->scatters;
     shard->scatters = NULL;
     for (struct scatter *scatter = all, *next; scatter; scatter = next) {
         next = scatter->next;
-        if (scatter->asked < scatter->count) ask_on(shard, scatter);
+        ask_on(shard, scatter);
         if (scatter_is_answered(scatter)) {
             answered(shard, scatter->session);
         } else {
@@ -143,6 +266,7 @@ void scatter_free(struct session *session)
             break;
         }
     for (int i = 0; i < scatter->count && !MUTANT(answers_stay); i++) reply_free(&scatter->parts[i].bytes);
+    reply_free(&scatter->conclusion);
     free(scatter->argument);
     free(scatter);
     session->scatter = NULL;

@@ -71,7 +71,7 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
 void shard_destroy(struct shard *shard)
 {
     if (!shard) return;
-    CHECK(!shard->sessions && !shard->scatters && !shard->letters);
+    CHECK(!shard->sessions && !shard->scatters && !shard->answering && !shard->letters);
     load_free(shard);
     replica_free(shard);
     eval_free(shard);
@@ -322,7 +322,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     int64_t now = shard->now_monotonic_us;
     if (shard->ready || shard->output || shard->turn_waiters || shard->more_to_expire || shard->env.pending ||
         shard->evicts_more || shard->script_waits || shard->saves || shard->awaits_log_anew ||
-        shard->awaits_peers_anew || shard->merge_cursor || shard->has_copied ||
+        shard->awaits_peers_anew || shard->merge_cursor || shard->has_copied || shard->answering ||
         (UNLIKELY(shard->loader != NULL) && load_has_work(shard)))
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
@@ -410,7 +410,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
         load_step(shard);
         persist_look(shard); /* what clients change from now on is logged */
     }
-    if (shard->scatters) scatter_step(shard);
+    if (shard->scatters || shard->answering) scatter_step(shard);
     if (UNLIKELY(shard->reshard_waiters != NULL) && !atomic_load(&shard->node->resharding))
         shard_wake_list(shard, &shard->reshard_waiters);
     if (UNLIKELY(shard->wait_deadlines != NULL)) wait_step(shard);

@@ -51,8 +51,19 @@ int shard_rewrite_config(struct shard *shard, bool force);
 struct scatter_part {
     struct reply bytes; /* whatever `run` wrote */
     int64_t numbers[8];
+    /* A long answer is made in steps of a few microseconds, over several turns: `run` is called again if it has
+     * set `goes_on`. The rest is for it to keep its place. */
+    bool goes_on;
+    uint32_t step;               /* calls so far */
+    const struct session *at;    /* in shard->sessions: at first the first; passes over one that leaves */
+    const struct session **kept; /* `run`'s own array, in which one that leaves becomes NULL */
+    size_t kept_count;
+    struct scatter *next; /* of shard->answering */
 };
 typedef void scatter_run(struct shard *shard, void *argument, struct scatter_part *part);
+/* Makes a whole reply of the parts, on any thread; sets `out->failed` if there is no memory. */
+typedef void scatter_conclude(const struct node *node, int64_t now_monotonic_us, const void *argument,
+                              const struct scatter_part *parts, uint16_t count, struct reply *out);
 
 /* In a scatter handler: the parts, `*count` of them, when all shards have answered; NULL the first time, and
  * then the handler must have called scatter_ask() and return without a reply. `argument` is NULL or comes
@@ -66,5 +77,11 @@ bool scatter_ask(struct command_context *ctx, scatter_run *run, void *argument);
 bool scatter_ask_copy(struct command_context *ctx, scatter_run *run, const void *question, size_t size);
 /* The others are asked when shard 0 has answered: what it publishes counts everywhere before the reply. */
 bool scatter_ask_leader_first(struct command_context *ctx, scatter_run *run, void *argument);
+/* For a reply that is much work: the telemetry actor, which has to be there, makes it. With `run` NULL no
+ * shard is asked. When the handler is called again, scatter_reply() is all that it does. */
+void scatter_ask_and_conclude(struct command_context *ctx, scatter_run *run, scatter_conclude *conclude,
+                              void *argument);
+bool scatter_reply(struct command_context *ctx); /* false: nothing has been asked yet */
+void scatter_conclude_all(struct node *node);    /* the telemetry actor, in each turn */
 
 #endif

@@ -89,8 +89,9 @@ static double share_of(const struct tally_item *item, const double per_total[TAL
 static size_t least_of(const double *shares, size_t count)
 {
     size_t least = 0;
+    double its_share = shares[0];
     for (size_t i = 1; i < count; i++)
-        if (shares[i] < shares[least]) least = i;
+        if (UNLIKELY(shares[i] < its_share)) its_share = shares[least = i];
     return least;
 }
 

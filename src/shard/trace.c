@@ -68,17 +68,17 @@ static void lower_flag(const struct shard *shard, const struct request *request)
     if (!trace_has_parent(session)) session->flags &= ~(uint32_t)SESSION_TRACED;
 }
 
-struct trace *trace_before(struct shard *shard, const struct request *request)
+void trace_before(struct shard *shard, const struct request *request)
 {
     struct session *session = request->session;
-    if (request->command && is_left_out(session, request->command)) return NULL;
+    if (request->command && is_left_out(session, request->command)) return;
     uint16_t room = sizeof(struct trace) + (shard->config.telemetry_keys ? QUERY_BYTES : 0);
     struct span *span =
         request->command ? span_begin(shard->node->spans, SPAN_SERVER, SLICE(""), 0, room) : NULL;
     if (!span) {
         memset(session->trace_parent, 0, sizeof session->trace_parent);
         lower_flag(shard, request);
-        return NULL;
+        return;
     }
     struct trace *trace = (struct trace *)span->text;
     span->text_len = sizeof *trace;
@@ -86,7 +86,8 @@ struct trace *trace_before(struct shard *shard, const struct request *request)
     trace->errors = session->out.errors;
     trace->asked_us = session->flags & SESSION_WAITED ? session->way.received_us : 0;
     trace->began_us = eval_is_under_way(shard, session) ? eval_began_us(shard) : io_monotonic_us(shard->io);
-    return trace;
+    shard->trace = trace;
+    shard->traces = true;
 }
 
 /* "CLIENT LIST". */
@@ -171,11 +172,13 @@ void trace_give_up(struct shard *shard, struct session *session)
     }
 }
 
-void trace_after(struct shard *shard, struct trace *trace, const struct request *request, bool is_done)
+void trace_after(struct shard *shard, const struct request *request, bool is_done)
 {
+    struct trace *trace = shard->trace;
     struct session *session = request->session;
     struct span *span = trace->span;
     char db[NUMBER_I64_MAX];
+    shard->traces = false;
     if (!is_done) return span_free(span);
     int64_t ran_us = io_monotonic_us(shard->io);
     if (trace_has_parent(session)) {

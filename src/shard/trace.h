@@ -27,12 +27,11 @@ static inline bool trace_has_parent(const struct session *session)
     return memcmp(session->trace_parent + 16, "\0\0\0\0\0\0\0", 8) != 0;
 }
 
-/* Around a request that is `sampled`, or whose session has a parent. NULL: it is not traced after all. */
-struct trace *trace_before(struct shard *shard, const struct request *request);
-void trace_after(struct shard *shard, struct trace *trace, const struct request *request, bool is_done);
+/* Around a request that is `sampled`, or whose session has a parent. The second only if the first has set
+ * shard->traces. */
+void trace_before(struct shard *shard, const struct request *request);
+void trace_after(struct shard *shard, const struct request *request, bool is_done);
 /* Ends the spans of replies that have not gone for long: who does not read must not use up the bound. */
 void trace_give_up(struct shard *shard, struct session *session);
-
-int64_t eval_began_us(const struct shard *shard); /* eval.c: the script that is under way; monotonic */
 
 #endif

@@ -8,20 +8,30 @@
 #include "cluster/cluster.h"
 #include "shard/census.h"
 #include "shard/hotkeys.h"
-#include "shard/trace.h"
+#include "shard/internal.h"
 #include "shard/replica.h"
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
 
-#define SECOND_US INT64_C(1000000)
-#define SLOW_MAX  128 /* of a shard, the newest */
-#define SLOW_BIN  15  /* the first of the recorder's that has only slow commands */
+#define SECOND_US    INT64_C(1000000)
+#define SLOW_MAX     128 /* of a shard, the newest */
+#define STEP_CLIENTS 32
+#define SLOW_BIN     15 /* the first of the recorder's that has only slow commands */
 _Static_assert(METRIC_BIN_TOP_NS(SLOW_BIN - 1) >= DOCTOR_SLOW_US * 1000, "");
 _Static_assert(RECORDER_SECONDS_MAX <= DOCTOR_SECONDS_MAX, "");
 
 /* Hot keys are looked at in periods that begin so many seconds ago. The first reaches up to now. */
 static const int64_t period_ages_s[] = {5, 15, 30, 55, 120, 240, 480, 900};
 #define PERIODS ARRAY_LEN(period_ages_s)
+
+struct question {
+    struct doctor_case c; /* when it was asked, and what the configuration says */
+    int64_t zero_us;
+    bool shows_names, hides_keys;
+    examination_reply *reply;
+    size_t note_len;
+    char note[];
+};
 
 /* ---- a shard's part ---- */
 
@@ -41,15 +51,23 @@ static struct doctor_name name_of(const struct tally_item *item)
     return doctor_name(item->db, tally_name(item), item->name_len);
 }
 
-static void copy_keys(const struct shard *shard, int64_t now_us, struct part *part)
+static int64_t period_begin_us(int64_t now_us, size_t period)
 {
     const int64_t slice_us = 5 * SECOND_US;
-    int64_t to_us = INT64_MAX;
-    for (size_t i = 0; i < PERIODS && to_us > shard->node->started_monotonic_us; i++) {
-        int64_t from_us = (now_us - period_ages_s[i] * SECOND_US) / slice_us * slice_us;
-        hotkeys_between(shard, from_us, to_us, &part->periods[i]);
-        to_us = from_us;
-    }
+    return (now_us - period_ages_s[period] * SECOND_US) / slice_us * slice_us;
+}
+
+static void copy_period(const struct shard *shard, int64_t now_us, size_t period, struct hotkeys_list *out)
+{
+    int64_t to_us = period ? period_begin_us(now_us, period - 1) : INT64_MAX;
+    if (to_us > shard->node->started_monotonic_us)
+        hotkeys_between(shard, period_begin_us(now_us, period), to_us, out);
+    else
+        *out = (struct hotkeys_list){0};
+}
+
+static void copy_big(const struct shard *shard, struct part *part)
+{
     const struct census_key *keys = census_biggest(shard, &part->big_count);
     for (size_t i = 0; i < part->big_count; i++) {
         const uint64_t *sums = keys[i].item.sums;
@@ -83,9 +101,10 @@ static void add_readers(struct doctor_readers *into, const struct doctor_readers
     into->bytes = bytes;
 }
 
-static void find_readers(const struct shard *shard, struct doctor_readers *readers)
+static void find_readers(const struct shard *shard, const struct session **at, struct doctor_readers *readers)
 {
-    for (const struct session *s = shard->sessions; s; s = s->all_next) {
+    for (int i = 0; *at && i < STEP_CLIENTS; i++, *at = (*at)->all_next) {
+        const struct session *s = *at;
         if (!s->sending || s->flags & (SESSION_FOLLOWER | SESSION_CLOSING | SESSION_MUTE)) continue;
         uint64_t bytes = session_output_bytes(s);
         bool is_late = shard->now_monotonic_us - s->sending_since_us >= DOCTOR_UNREAD_US;
@@ -97,21 +116,33 @@ static void find_readers(const struct shard *shard, struct doctor_readers *reade
     }
 }
 
-static void write_part(struct shard *shard, void *argument, struct scatter_part *out)
+static void begin_part(struct shard *shard, struct part *part)
 {
-    if (!reply_room(&out->bytes, sizeof(struct part))) return;
-    struct part *part = memset(out->bytes.begin, 0, sizeof *part);
-    out->bytes.at += sizeof *part;
-    copy_keys(shard, *(const int64_t *)argument, part);
+    copy_big(shard, part);
     copy_slow(shard, part);
-    find_readers(shard, &part->readers);
-    for (const struct session *s = shard->sessions; s; s = s->all_next)
-        if (eval_is_under_way(shard, s)) part->script_since_us = eval_began_us(shard);
+    part->readers = (struct doctor_readers){0};
+    part->script_since_us = eval_began_us(shard);
+    part->replica = (struct replica_report){0};
     if (shard->replica) replica_report(shard, &part->replica);
     for (uint16_t id = 0; id < command_count(); id++) {
         const struct command_stats *stats = &shard->command_stats[id];
         part->commands[id] = (struct command_sums){stats->calls, stats->failed + stats->rejected, stats->ns};
     }
+}
+
+/* Its steps: the rest, each period, the clients. */
+static void write_part(struct shard *shard, void *argument, struct scatter_part *out)
+{
+    const struct question *q = argument;
+    if (!reply_room(&out->bytes, sizeof(struct part))) return;
+    struct part *part = (struct part *)out->bytes.begin;
+    if (!out->step)
+        begin_part(shard, part);
+    else if (out->step <= PERIODS)
+        copy_period(shard, q->c.now_us, out->step - 1, &part->periods[out->step - 1]);
+    else
+        find_readers(shard, &out->at, &part->readers);
+    out->goes_on = out->step < PERIODS || out->at;
 }
 
 /* ---- all together ---- */
@@ -285,91 +316,100 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     }
 }
 
-static void look_at_archive(struct doctor_case *c, const struct archive *archive, const struct config *config)
+static void look_at_archive(struct doctor_case *c, const struct archive *archive)
 {
     struct archive_report report;
     archive_report(archive, &report);
-    CHECK(moment_read_duration(config->archive_interval.ptr, &c->archive_interval_us));
     if (report.state == ARCHIVE_SHIPS || report.state == ARCHIVE_LOOKS) c->archive = DOCTOR_ARCHIVE_SHIPS;
     if (report.state == ARCHIVE_FENCED) c->archive = DOCTOR_ARCHIVE_FENCED;
     if (report.state == ARCHIVE_FAILED) c->archive = DOCTOR_ARCHIVE_FAILED;
 }
 
-static void look_at_node(struct doctor_case *c, const struct node *node, const struct config *config,
-                         const struct replica_report *replica)
+static void look_at_config(struct doctor_case *c, const struct config *config, bool has_archive)
 {
-    c->machine_bytes = node->memory_total;
+    if (has_archive) CHECK(moment_read_duration(config->archive_interval.ptr, &c->archive_interval_us));
+    c->skew_max_ms = config->cluster_max_skew_ms;
     c->evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     c->logs = config->appendonly;
     c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
+}
+
+static void look_at_node(struct doctor_case *c, const struct node *node, const struct replica_report *replica)
+{
+    c->machine_bytes = node->memory_total;
     c->paused_until_us = atomic_load(&node->pause) >> 1;
     c->master_is_away = replica->role & REPLICA_FOLLOWS && replica->role & REPLICA_DOWN;
     c->master_away_since_us = replica->down_us;
     for (size_t i = c->second_count; !replica->down_us && i-- > 0 && c->seconds[i][FIGURE_FOLLOWS];)
         c->master_away_since_us = c->seconds[i][FIGURE_END_US]; /* it has never been linked */
     if (!c->master_away_since_us) c->master_away_since_us = c->now_us;
-    c->skew_max_ms = config->cluster_max_skew_ms;
-    if (node->archive) look_at_archive(c, node->archive, config);
+    if (node->archive) look_at_archive(c, node->archive);
     if (node->cluster) look_at_peers(c, node->cluster);
 }
 
-static struct gathered *create(const struct scatter_part *parts, uint16_t count)
+static void destroy(struct gathered *g)
+{
+    free(g->big);
+    free(g->slow);
+    free(g);
+}
+
+static struct gathered *create(const struct doctor_case *known, const struct scatter_part *parts,
+                               uint16_t count)
 {
     for (uint16_t i = 0; i < count; i++)
         if (parts[i].bytes.failed) return NULL;
     struct gathered *g = malloc(sizeof *g);
     if (!g) return NULL;
-    memset(&g->examination, 0, sizeof g->examination);
+    g->examination = (struct examination){.c = *known};
     g->examination.c.big_keys = g->big = malloc(count * CENSUS_KEYS * sizeof *g->big);
     g->examination.c.slow = g->slow = malloc(count * SLOW_MAX * sizeof *g->slow);
     if (g->big && g->slow) return g;
-    examination_free(&g->examination);
+    destroy(g);
     return NULL;
 }
 
-static void ask(struct command_context *ctx)
+static void examine(const struct node *node, int64_t now_us, const void *argument,
+                    const struct scatter_part *parts, uint16_t count, struct reply *out)
 {
-    const struct telemetry *telemetry = ctx->shard->node->telemetry;
-    if (!telemetry || !telemetry->recorder) {
+    const struct question *q = argument;
+    struct gathered *g = create(&q->c, parts, count);
+    out->failed = !g;
+    if (!g) return;
+    struct examination *e = &g->examination;
+    e->c.now_us = now_us;
+    e->zero_us = q->zero_us;
+    e->node = node;
+    e->note = (struct slice){q->note, q->note_len};
+    read_seconds(g, node->telemetry->recorder);
+    add_periods(g, parts, count, q->hides_keys);
+    for (uint16_t i = 0; i < count; i++) add_part(g, part_of(parts, i), q->hides_keys);
+    e->c.readers.worst.is_hidden = !q->shows_names;
+    count_slow_log(g);
+    look_at_node(&e->c, node, &part_of(parts, 0)->replica);
+    e->count = doctor_examine(&e->c, e->findings);
+    q->reply(e, out);
+    destroy(g);
+}
+
+void examination_ask(struct command_context *ctx, bool shows_names, struct slice note,
+                     examination_reply *reply)
+{
+    const struct shard *shard = ctx->shard;
+    if (!shard->node->telemetry || !shard->node->telemetry->recorder) {
         reply_error(ctx->reply,
                     "ERR DOCTOR needs the flight recorder: start the node with flight-recorder yes");
         return;
     }
-    scatter_ask_copy(ctx, write_part, &ctx->shard->now_monotonic_us, sizeof(int64_t));
-}
-
-struct examination *examination_gather(struct command_context *ctx, bool shows_names)
-{
-    const struct shard *shard = ctx->shard;
-    uint16_t count;
-    const struct scatter_part *parts = scatter_parts(ctx, &count);
-    if (!parts) {
-        ask(ctx);
-        return NULL;
-    }
-    struct gathered *g = create(parts, count);
-    if (!g) {
-        command_out_of_memory(ctx);
-        return NULL;
-    }
-    struct examination *e = &g->examination;
-    bool hides_keys = !shows_names || !command_reads_all_keys(ctx);
-    e->c.now_us = shard->now_monotonic_us;
-    e->zero_us = shard->now_us - shard->now_monotonic_us;
-    read_seconds(g, shard->node->telemetry->recorder);
-    add_periods(g, parts, count, hides_keys);
-    for (uint16_t i = 0; i < count; i++) add_part(g, part_of(parts, i), hides_keys);
-    e->c.readers.worst.is_hidden = !shows_names;
-    count_slow_log(g);
-    look_at_node(&e->c, shard->node, ctx->config, &part_of(parts, 0)->replica);
-    e->count = doctor_examine(&e->c, e->findings);
-    return e;
-}
-
-void examination_free(struct examination *examination)
-{
-    struct gathered *g = (struct gathered *)examination;
-    free(g->big);
-    free(g->slow);
-    free(g);
+    struct question *q = scatter_argument(ctx, sizeof *q + note.len);
+    if (!q) return;
+    *q = (struct question){.c.now_us = shard->now_monotonic_us,
+                           .zero_us = shard->now_us - shard->now_monotonic_us,
+                           .shows_names = shows_names,
+                           .hides_keys = !shows_names || !command_reads_all_keys(ctx),
+                           .reply = reply,
+                           .note_len = note.len};
+    if (note.len) memcpy(q->note, note.ptr, note.len);
+    look_at_config(&q->c, ctx->config, shard->node->archive != NULL);
+    scatter_ask_and_conclude(ctx, write_part, examine, q);
 }

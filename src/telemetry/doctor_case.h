@@ -11,18 +11,25 @@ struct examination {
     struct doctor_finding findings[DOCTOR_CAUSES];
     size_t count;
     int64_t zero_us; /* the wall clock, when the monotonic one was 0 */
+    const struct node *node;
+    struct slice note; /* as given to examination_ask() */
     struct command_sums {
         uint64_t calls, failed, ns;
     } commands[COMMAND_COUNT_MAX];
 };
 
-/* For a scatter handler: asks the shards, or replies an error, and returns NULL; when the handler is called
- * again with their answers, examines them. Without `shows_names` no finding has a key or an address. */
-struct examination *examination_gather(struct command_context *ctx, bool shows_names);
-void examination_free(struct examination *examination);
+/* Writes the whole reply, on any thread. */
+typedef void examination_reply(const struct examination *examination, struct reply *out);
+
+/* For a scatter handler, unless scatter_reply() was true: asks the shards, or replies an error. The telemetry
+ * actor examines their answers, and calls `reply`. Without `shows_names` no finding has a key or an address.
+ * `note` is copied. */
+void examination_ask(struct command_context *ctx, bool shows_names, struct slice note,
+                     examination_reply *reply);
 
 /* doctor_commands.c: as plain text, for people. */
 void examination_write(const struct examination *examination, struct reply *out);
+void examination_reply_text(struct reply *out, struct reply *text); /* frees `text` */
 void examination_print(struct reply *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 #endif

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/calendar.h"
+#include "shard/shard.h"
 #include "telemetry/doctor_case.h"
 
 void examination_print(struct reply *out, const char *format, ...)
@@ -57,15 +58,24 @@ void examination_write(const struct examination *e, struct reply *out)
     for (size_t i = 0; i < e->count; i++) write_finding(e, &e->findings[i], out);
 }
 
-void cmd_doctor(struct command_context *ctx)
+void examination_reply_text(struct reply *out, struct reply *text)
 {
-    struct examination *e = examination_gather(ctx, true);
-    if (!e) return;
+    out->failed = text->failed;
+    if (!text->failed) reply_verbatim(out, "txt", text->begin, reply_len(text));
+    reply_free(text);
+}
+
+static void reply_for_people(const struct examination *e, struct reply *out)
+{
     struct reply text;
     reply_init(&text, 2);
     examination_write(e, &text);
-    command_reply_text(ctx, &text);
-    examination_free(e);
+    examination_reply_text(out, &text);
+}
+
+void cmd_doctor(struct command_context *ctx)
+{
+    if (!scatter_reply(ctx)) examination_ask(ctx, true, SLICE(""), reply_for_people);
 }
 
 static void put_text(struct reply *reply, const char *field, const char *text)
@@ -80,16 +90,13 @@ static void put_number(struct reply *reply, const char *field, int64_t number)
     reply_integer(reply, number);
 }
 
-void cmd_doctor_findings(struct command_context *ctx)
+static void reply_findings(const struct examination *e, struct reply *reply)
 {
     static const char *const abouts[] = {[ABOUT_NODE] = "",
                                          [ABOUT_KEY] = "key",
                                          [ABOUT_COMMAND] = "command",
                                          [ABOUT_CLIENT] = "client",
                                          [ABOUT_PEER] = "peer"};
-    struct reply *reply = ctx->reply;
-    struct examination *e = examination_gather(ctx, true);
-    if (!e) return;
     reply_array(reply, e->count);
     for (const struct doctor_finding *f = e->findings; f < e->findings + e->count; f++) {
         reply_map(reply, 9);
@@ -104,5 +111,9 @@ void cmd_doctor_findings(struct command_context *ctx)
         put_text(reply, "summary", f->summary);
         put_text(reply, "advice", f->advice);
     }
-    examination_free(e);
+}
+
+void cmd_doctor_findings(struct command_context *ctx)
+{
+    if (!scatter_reply(ctx)) examination_ask(ctx, true, SLICE(""), reply_findings);
 }

@@ -107,21 +107,31 @@ static void write_recorder(const struct node *node, enum recorder_scale scale, s
     free(figures);
 }
 
-void cmd_doctor_report(struct command_context *ctx)
+static void reply_report(const struct examination *e, struct reply *out)
 {
-    struct examination *e = examination_gather(ctx, false);
-    if (!e) return;
-    const struct node *node = shard_node(ctx->shard);
+    const struct node *node = e->node;
     struct reply text;
     reply_init(&text, 2);
     write_head(e, node, &text);
     examination_print(&text, "\n# Findings\n");
     examination_write(e, &text);
     examination_print(&text, "\n# Directives that are not as by default\n");
-    if (!config_tell_public(ctx->config, write_directive, &text)) text.failed = true;
+    reply_raw(&text, e->note.ptr, e->note.len);
     write_commands(e, &text);
     write_recorder(node, RECORDER_SECONDS, &text);
     write_recorder(node, RECORDER_MINUTES, &text);
-    command_reply_text(ctx, &text);
-    examination_free(e);
+    examination_reply_text(out, &text);
+}
+
+/* The directives are written here: the actor's copy of them may be a second old. */
+void cmd_doctor_report(struct command_context *ctx)
+{
+    if (scatter_reply(ctx)) return;
+    struct reply directives;
+    reply_init(&directives, 2);
+    if (config_tell_public(ctx->config, write_directive, &directives) && !directives.failed)
+        examination_ask(ctx, false, (struct slice){directives.begin, reply_len(&directives)}, reply_report);
+    else
+        command_out_of_memory(ctx);
+    reply_free(&directives);
 }

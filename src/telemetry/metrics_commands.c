@@ -1,4 +1,4 @@
-/* METRICS LIST and HISTORY: the flight recorder, read on the asking client's shard (docs/monitoring.md).
+/* METRICS LIST and HISTORY: the flight recorder, read by the telemetry actor (docs/monitoring.md).
  * Tests: test/blackbox/metrics_test.py. */
 #include <stdlib.h>
 
@@ -42,21 +42,23 @@ struct question {
     enum recorder_scale scale;
     int64_t since_ms;
     uint16_t ids[IDS_MAX], id_count;
-    uint16_t widths[NAMES_MAX];
+    uint16_t name_count, widths[NAMES_MAX];
+    const char *names[NAMES_MAX];
 };
 
-/* False: there is no such name. */
-static bool find(const struct command_context *ctx, int arg, uint16_t *first, uint16_t *count)
+/* NULL: there is no such name. */
+static const char *find(const struct command_context *ctx, int arg, uint16_t *first, uint16_t *count)
 {
     for (size_t i = 0; i < ARRAY_LEN(groups); i++) {
         *first = groups[i].first;
         *count = groups[i].count;
-        if (command_arg_is(ctx, arg, groups[i].name)) return true;
+        if (command_arg_is(ctx, arg, groups[i].name)) return groups[i].name;
     }
     *count = 1;
     for (*first = 0; *first < METRIC_COUNT; ++*first)
-        if (metrics[*first].column >= 0 && command_arg_is(ctx, arg, metrics[*first].id)) return true;
-    return false;
+        if (metrics[*first].column >= 0 && command_arg_is(ctx, arg, metrics[*first].id))
+            return metrics[*first].id;
+    return NULL;
 }
 
 /* False: the client is told. */
@@ -72,17 +74,19 @@ static bool parse(struct command_context *ctx, struct question *q)
     if (q->since_ms < 0) q->since_ms += io_realtime_us(shard_io(ctx->shard)) / 1000;
     for (int arg = FIRST_NAME; arg < ctx->argc; arg++) {
         uint16_t first, count;
-        if (!find(ctx, arg, &first, &count)) {
+        const char *found = find(ctx, arg, &first, &count);
+        if (!found) {
             struct slice name = ctx->argv[arg];
             int shown = name.len < COMMAND_WORD_SHOWN ? (int)name.len : COMMAND_WORD_SHOWN;
             reply_errorf(ctx->reply, "ERR '%.*s' is not a name of METRICS LIST", shown, name.ptr);
             return false;
         }
-        if (arg - FIRST_NAME == NAMES_MAX || q->id_count + count > IDS_MAX) {
+        if (q->name_count == NAMES_MAX || q->id_count + count > IDS_MAX) {
             reply_error(ctx->reply, "ERR too many metrics at once");
             return false;
         }
-        q->widths[arg - FIRST_NAME] = count;
+        q->names[q->name_count] = found;
+        q->widths[q->name_count++] = count;
         for (uint16_t i = 0; i < count; i++) q->ids[q->id_count++] = first + i;
     }
     return true;
@@ -111,43 +115,48 @@ static void reply_cell(struct reply *reply, const int64_t *cell, uint16_t width)
     }
 }
 
-static void reply_rows(struct command_context *ctx, const struct question *q, const int64_t *cells,
-                       size_t rows)
+static void reply_rows(struct reply *reply, const struct question *q, const int64_t *cells, size_t rows)
 {
-    struct reply *reply = ctx->reply;
     size_t column = 0;
-    reply_map(reply, 2 + (uint64_t)(ctx->argc - FIRST_NAME));
+    reply_map(reply, 2 + (uint64_t)q->name_count);
     for (; column < 2; column++) {
         reply_bulk_text(reply, column ? "length" : "time");
         reply_array(reply, rows);
         for (size_t row = 0; row < rows; row++)
             reply_integer(reply, cells[row * q->id_count + column] / 1000);
     }
-    for (int arg = FIRST_NAME; arg < ctx->argc; column += q->widths[arg++ - FIRST_NAME]) {
-        reply_bulk_slice(reply, ctx->argv[arg]);
+    for (size_t i = 0; i < q->name_count; column += q->widths[i++]) {
+        reply_bulk_text(reply, q->names[i]);
         reply_array(reply, rows);
         for (size_t row = 0; row < rows; row++)
-            reply_cell(reply, &cells[row * q->id_count + column], q->widths[arg - FIRST_NAME]);
+            reply_cell(reply, &cells[row * q->id_count + column], q->widths[i]);
     }
+}
+
+static void tell_history(const struct node *node, int64_t now_us, const void *argument,
+                         const struct scatter_part *parts, uint16_t count, struct reply *out)
+{
+    const struct recorder *recorder = node->telemetry->recorder;
+    const struct question *q = argument;
+    size_t rows = count_rows(recorder, q) + 1; /* one may come meanwhile */
+    int64_t *cells = malloc(rows * q->id_count * sizeof *cells);
+    out->failed = !cells;
+    if (!cells) return;
+    rows = recorder_copy(recorder, q->scale, q->ids, q->id_count, rows, cells);
+    size_t old = rows && cells[0] / 1000 <= q->since_ms;
+    reply_rows(out, q, cells + old * q->id_count, rows - old);
+    free(cells);
 }
 
 void cmd_metrics_history(struct command_context *ctx)
 {
     const struct telemetry *telemetry = shard_node(ctx->shard)->telemetry;
     struct question q;
-    if (!parse(ctx, &q)) return;
+    if (scatter_reply(ctx) || !parse(ctx, &q)) return;
     if (!telemetry || !telemetry->recorder) {
         reply_error(ctx->reply, "ERR nothing is recorded: the server was started with flight-recorder no");
         return;
     }
-    size_t rows = count_rows(telemetry->recorder, &q) + 1; /* one may come meanwhile */
-    int64_t *cells = malloc(rows * q.id_count * sizeof *cells);
-    if (!cells) {
-        command_out_of_memory(ctx);
-        return;
-    }
-    rows = recorder_copy(telemetry->recorder, q.scale, q.ids, q.id_count, rows, cells);
-    size_t old = rows && cells[0] / 1000 <= q.since_ms;
-    reply_rows(ctx, &q, cells + old * q.id_count, rows - old);
-    free(cells);
+    void *sent = scatter_argument(ctx, sizeof q);
+    if (sent) scatter_ask_and_conclude(ctx, NULL, tell_history, memcpy(sent, &q, sizeof q));
 }

@@ -94,6 +94,7 @@ bool telemetry_get_up(struct telemetry *t, int64_t until_us)
     t->now_us = io_monotonic_us(t->io);
     for (int i = 0; i < count; i++) take_completion(t, &completions[i]);
     web_step(t);
+    scatter_conclude_all(t->node);
     bool is_fresh = is_snapshot_due(t) && take_snapshot(t);
     if (is_fresh) t->next_snapshot_us = (t->now_us / SAMPLE_US + 1) * SAMPLE_US + SETTLE_US;
     bool stops = atomic_load(&t->stop);

@@ -1,11 +1,12 @@
 /* telemetry: the actor that knows how the node is, and tells whoever monitors it.
  *
- *   shards ──samples, 1 a second─▶ snapshot ──▶ recorder ◀── commands, on any shard
+ *   shards ──samples, 1 a second─▶ snapshot ──▶ recorder ──▶ replies to DOCTOR, METRICS HISTORY
  *            shard/sample.h        snapshot.h └▶ exporters, on the actor's own io
  *
  * Invariants
  *  O1 No shard ever waits for the actor, and it waits for no shard: what is late is left as it was.
- *  O2 It takes no partition, and changes nothing that a shard reads, but for the recorder and its counts.
+ *  O2 It takes no partition, and changes nothing that a shard reads, but for the recorder, its counts, and
+ *     the questions that shards hand in (shard/scatter.c).
  *  O3 What it keeps has a bound, whatever receivers do; what does not fit is dropped and counted.
  *
  * Tests: test/blackbox/metrics_test.py; the simulator with --telemetry. */

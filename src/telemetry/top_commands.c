@@ -227,7 +227,8 @@ void cmd_top_prefixes(struct command_context *ctx)
 
 /* ---- TOP CLIENTS ---- */
 
-#define CLIENTS_MAX 1000
+#define CLIENTS_MAX  1000
+#define STEP_CLIENTS 32
 
 enum { BY_NET, BY_CALLS, BY_BUFFER, BY_AGE, BY_IDLE };
 
@@ -286,33 +287,55 @@ static void put_client(struct reply *out, const struct session *s, int64_t now_u
     row_integer(out, "memory", (int64_t)session_memory(s));
 }
 
-struct ranked {
-    struct heap_node node; /* first */
-    const struct session *session;
+/* The best so far: part->kept, and a node for each. */
+struct ranking {
+    struct heap_node *least, *nodes;
+    const struct session *kept[];
 };
 
+static struct ranking *ranking_of(const struct scatter_part *part)
+{
+    return (struct ranking *)((char *)part->kept - offsetof(struct ranking, kept));
+}
+
+static bool begin_ranking(struct scatter_part *part, size_t count)
+{
+    struct ranking *ranking =
+        malloc(sizeof *ranking + count * (sizeof *ranking->kept + sizeof *ranking->nodes));
+    part->bytes.failed = !ranking;
+    if (!ranking) return false;
+    *ranking = (struct ranking){.nodes = (struct heap_node *)&ranking->kept[count]};
+    part->kept = ranking->kept;
+    return true;
+}
+
+static void rank_client(struct scatter_part *part, const struct session *s,
+                        const struct top_question *question)
+{
+    struct ranking *ranking = ranking_of(part);
+    int64_t rank = (int64_t)rank_of(s, question);
+    bool is_full = part->kept_count == (size_t)question->count;
+    if (s->flags & (SESSION_CLOSED | SESSION_CLOSING) || (is_full && rank <= ranking->least->key)) return;
+    struct heap_node *node = is_full ? ranking->least : &ranking->nodes[part->kept_count++];
+    if (is_full) heap_remove(&ranking->least, node);
+    part->kept[node - ranking->nodes] = s;
+    heap_push(&ranking->least, node, rank);
+}
+
+/* A step ranks some clients; when all are ranked, it writes one. */
 static void write_clients(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct top_question *question = argument;
-    struct ranked *best = malloc((size_t)question->count * sizeof *best);
-    struct heap_node *least = NULL;
-    int64_t count = 0;
-    part->bytes.failed = !best;
-    for (const struct session *s = shard->sessions; s && best; s = s->all_next) {
-        int64_t rank = (int64_t)rank_of(s, question);
-        if (s->flags & (SESSION_CLOSED | SESSION_CLOSING) || (count == question->count && rank <= least->key))
-            continue;
-        struct ranked *place = count < question->count ? &best[count++] : (struct ranked *)least;
-        if (&place->node == least) heap_remove(&least, least);
-        place->session = s;
-        heap_push(&least, &place->node, rank);
-    }
-    for (int64_t i = 0; i < count; i++) {
-        size_t mark = row_begin(&part->bytes, (uint64_t)best[i].node.key);
-        put_client(&part->bytes, best[i].session, shard->now_monotonic_us);
+    if (!part->step && !begin_ranking(part, (size_t)question->count)) return;
+    for (int i = 0; part->at && i < STEP_CLIENTS; i++, part->at = part->at->all_next)
+        rank_client(part, part->at, question);
+    if (!part->at && part->kept_count && part->kept[--part->kept_count]) {
+        size_t mark = row_begin(&part->bytes, (uint64_t)ranking_of(part)->nodes[part->kept_count].key);
+        put_client(&part->bytes, part->kept[part->kept_count], shard->now_monotonic_us);
         row_end(&part->bytes, mark);
     }
-    free(best);
+    part->goes_on = part->at || part->kept_count;
+    if (!part->goes_on) free(ranking_of(part));
 }
 
 void cmd_top_clients(struct command_context *ctx)

@@ -1,7 +1,9 @@
 #!/usr/bin/python3
 """The telemetry actor and its flight recorder, as METRICS shows them; the alert rules, as promtool plays them."""
+import ctypes
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -11,6 +13,7 @@ import tempfile
 import time
 import urllib.request
 
+import resp
 import server as servers
 from harness import Skip, Suite, equal, true, wait_until
 
@@ -168,6 +171,31 @@ def the_dashboards_queries_are_promql(t):
         with open(os.path.join(folder, 'rules.yml'), 'w') as f:
             json.dump({'groups': [{'name': 'panels', 'rules': rules}]}, f)
         promtool(folder, 'check', 'rules', 'rules.yml')
+
+
+@suite.test
+def questions_are_answered_while_the_actor_hangs(t):
+    server = t.start(shards=1)
+    c, libc = server.conn(), ctypes.CDLL(None)
+    seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
+    wait_until(lambda: history(c, 'keys')['keys'], 10, 'a second is recorded')
+    began = time.monotonic()
+    for _ in range(40):
+        history(c, 'keys')
+    true(time.monotonic() - began < 10, 'while it runs, nobody waits until its patience is at an end')
+    threads = pathlib.Path('/proc/%d/task' % server.pid).iterdir()
+    actor, = (int(thread.name) for thread in threads if (thread / 'comm').read_text() == 'telemetry\n')
+    if libc.ptrace(seize, actor, None, None):
+        raise Skip('ptrace is not allowed here')
+    libc.ptrace(interrupt, actor, None, None)
+    os.waitpid(actor, any_thread)
+    try:
+        other = server.conn()
+        other.send([['DOCTOR', 'REPORT']])
+        true(history(c, 'keys')['keys'], 'the history')
+        true(b'# Findings' in resp.plain(other.read()), 'the report')
+    finally:
+        libc.ptrace(detach, actor, None, None)
 
 
 if __name__ == '__main__':

@@ -323,5 +323,25 @@ def clients_by_traffic_buffer_and_age(t):
     true(first('IDLE')[b'idle-s'] >= 1, 'who has said nothing')
 
 
+@suite.test
+def clients_leave_while_they_are_ranked(t):
+    """TOP CLIENTS takes several turns, between which others are served."""
+    server = t.start(shards=1, args=['--enable-debug-command', 'yes'])
+    asker, killer, sleeper = conn(server), conn(server), conn(server)
+    killer('ACL', 'SETUSER', 'crowd', 'on', 'nopass')
+    crowd = [server.conn() for _ in range(700)]
+    for c in crowd:
+        c('AUTH', 'crowd', '')
+    everybody = ['TOP', 'CLIENTS', 'BY', 'AGE', 'COUNT', 1000]
+    equal(len({row[b'id'] for row in asker(*everybody)}), 703)
+    sleeper.send([['DEBUG', 'SLEEP', 0.3]])  # so that the next two come in one turn
+    time.sleep(0.05)
+    asker.send([everybody])
+    killer.send([['CLIENT', 'KILL', 'USER', 'crowd']])
+    users = [row[b'user'] for row in resp.plain(asker.read())]
+    equal((users.count(b'default'), set(users) - {b'default', b'crowd'}), (3, set()))
+    true(len(users) < 703, 'who has left is not shown')
+
+
 if __name__ == '__main__':
     suite.main()
