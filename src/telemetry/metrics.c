@@ -7,6 +7,11 @@
 
 #include "telemetry/snapshot.h"
 
+double metric_bin_top(const struct metric *metric, int bin)
+{
+    return (double)METRIC_BIN_TOP_NS(bin) / (metric->prometheus_scale < 1 ? 1e9 : 1e3);
+}
+
 void metric_add_to_bins(uint64_t bins[METRIC_BINS], const struct histogram *times)
 {
     uint32_t bucket = 0;

@@ -83,6 +83,8 @@ struct metric_series {
 bool metric_next(const struct snapshot *snapshot, enum metric_id id, struct metric_series *series);
 /* Of a row without labels; NAN: it does not apply. */
 double metric_value(const struct snapshot *snapshot, enum metric_id id);
+/* METRIC_BIN_TOP_NS in the unit that the histogram's name for Prometheus says: seconds or microseconds. */
+double metric_bin_top(const struct metric *metric, int bin);
 /* Adds times in nanoseconds. */
 void metric_add_to_bins(uint64_t bins[METRIC_BINS], const struct histogram *times);
 

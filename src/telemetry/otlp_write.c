@@ -140,11 +140,12 @@ void otlp_write_end(struct reply *out, size_t head)
 
 /* ---- metrics ---- */
 
-static uint8_t *put_bins(uint8_t *at, const struct metric_series *series, double scale)
+static uint8_t *put_bins(uint8_t *at, const struct metric *metric, const struct metric_series *series)
 {
     double bounds[METRIC_BINS - 1];
-    for (int i = 0; i < METRIC_BINS - 1; i++) bounds[i] = (double)METRIC_BIN_TOP_NS(i) / 1e9;
-    at = put_double(put_fixed(at, BINS_COUNT, series->count), BINS_SUM, series->value * scale);
+    for (int i = 0; i < METRIC_BINS - 1; i++) bounds[i] = metric_bin_top(metric, i);
+    at = put_double(put_fixed(at, BINS_COUNT, series->count), BINS_SUM,
+                    series->value * metric->prometheus_scale);
     at = put_bytes(at, BINS_COUNTS, series->bins, sizeof series->bins);
     return put_bytes(at, BINS_BOUNDS, bounds, sizeof bounds);
 }
@@ -158,7 +159,7 @@ static void write_point(struct reply *out, const struct metric *metric, const st
     uint8_t *point = at = begin(at, DATA_POINT);
     if (metric->type != METRIC_TYPE_GAUGE) at = put_time(at, POINT_START, since_us);
     at = put_time(at, POINT_TIME, now_us);
-    at = has_bins ? put_bins(at, series, metric->prometheus_scale)
+    at = has_bins ? put_bins(at, metric, series)
                   : put_double(at, POINT_VALUE, series->value * metric->prometheus_scale);
     for (int i = 0; i < series->label_count; i++)
         at =

@@ -68,7 +68,7 @@ static void put_sample(struct reply *out, const struct metric *metric, const cha
         if (bin == METRIC_BINS - 1)
             put(out, "+Inf");
         else
-            put_number(out, (double)METRIC_BIN_TOP_NS(bin) / (metric->prometheus_scale < 1 ? 1e9 : 1e3));
+            put_number(out, metric_bin_top(metric, bin));
         put(out, "\"");
     }
     put(out, series->label_count || bin >= 0 ? "} " : " ");

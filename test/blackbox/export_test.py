@@ -89,6 +89,12 @@ def totals_are_those_of_info_at_every_receiver(t):
                 for point in points:
                     equal(sum(map(int, point['bucketCounts'])), int(point['count']))
                     equal(len(point['bucketCounts']), len(point['explicitBounds']) + 1)
+                for name, unit_s in ('weft_command_duration_seconds', 1), ('redis_commands_latencies_usec', 1e-6):
+                    for point in metrics[name]['histogram']['dataPoints']:
+                        bounds = point['explicitBounds']
+                        most = sum(int(n) * top for n, top in zip(point['bucketCounts'], bounds))
+                        equal(round(bounds[0] * unit_s * 1e9), 1024, 'the first bound of %s, in ns' % name)
+                        true(point.get('sum', 0) <= 2 * most, 'sum and bounds have one unit: %s' % point)
                 request = otlp.requests('metrics')[-1]
                 equal(request['headers']['api-key'], 's3 cret')
                 equal(otlp.resource(request), {
@@ -395,6 +401,20 @@ def no_receiver_delays_a_client(t):
             worse.append('the end')
         if worse:
             raise out_of_bounds(machine, 'slower: %s' % worse)
+
+
+@suite.test
+def only_what_the_protocol_names_is_tried_again(t):
+    again, never = (429, 502, 503, 504), (400, 500, 505)
+    with Otlp() as otlp:
+        otlp.set_mode('as_told')
+        conns = {status: t.start(['--otlp-endpoint', '%s/%d' % (otlp.address, status)], shards=1).conn()
+                 for status in again + never}
+        for c in conns.values():
+            traced(c, ['PING'])
+        for status, c in conns.items():
+            wait_until(lambda: counts(c, 'otlp_spans')[1] or counts(c, 'otlp_spans')[2] > 1, 20, 'a second try, or none')
+            equal(counts(c, 'otlp_spans')[1], int(status in never), 'dropped after %d' % status)
 
 
 @suite.test

@@ -14,6 +14,7 @@ const MODES = {
     good: (response) => response.end(),
     busy: (response) => response.writeHead(503, {'retry-after': '1'}).end(),
     refusing: (response) => response.writeHead(401).end(),
+    as_told: (response) => response.writeHead(Number(response.req.url.split('/')[1])).end(), // by the path
     partial: (response, [where, name, rejected]) => response.end(where.v1[name + 'Response'].encode(
         {partialSuccess: {[rejected]: 1, errorMessage: 'too old\n'}}).finish()),
     garbage: (response) => response.socket.end('\x00\xff nothing like HTTP\r\n\r\n'),
