@@ -330,6 +330,7 @@ def report_and_rights_keep_secrets(t):
     c('CLIENT', 'SETNAME', 'hush8')
     c('SETRANGE', 'hush:big', 12000000, 'hush9')
     c.call('EVAL', 'return redis.error_reply("HUSH10 hush")', 0)
+    began = time.monotonic()
     c('EVAL', 'local t = os.clock() repeat until os.clock() > t + 0.6', 1, 'hush:slow')
     c('CONFIG', 'SET', 'requirepass', 'hush11')
     c('AUTH', 'hush11')
@@ -345,6 +346,8 @@ def report_and_rights_keep_secrets(t):
     for line in ('hz 20', 'requirepass (left out)', 'dbfilename (left out)', 'setrange 1 0 ', 'string 12', 'keys: 0',
                  '   The string (hidden) takes 1', *('. %s, ' % cause for cause in wanted)):
         true(line in report, 'no %r in the report:\n%s' % (line, report))
+    took_us, ago_s = map(int, re.search(r'# Slow commands.*\n(?:\S.*\n)*?eval (\d+) (\d+)\n', report).groups())
+    true(500000 < took_us < 60000000 and ago_s <= time.monotonic() - began, 'the script: %d, %d' % (took_us, ago_s))
     rows = int(re.search(r'# The last (\d+) seconds', report).group(1))
     for line in report.split('# The last ')[1].strip().split('\n')[1:]:
         equal(sum(int((word + '*1').split('*')[1]) for word in line.split()[1:]), rows, line)

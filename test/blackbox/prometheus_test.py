@@ -173,8 +173,12 @@ def names_and_totals_are_redis_exporters(t):
 def totals_that_move_equal_those_of_info(t):
     s = web.start(t)
     with s.conn() as c:
+        before = samples(scrape(s, OPENMETRICS).body.decode(), strict_parser)
         work(s)
         found = plain_samples(scrape(s).body.decode())
+        after = samples(web.ask(s, '/metrics', fields=OPENMETRICS).body.decode(), strict_parser)
+        name = 'redis_commands_processed_total'
+        true(value(before, name) < value(after, name) == value(found, name), 'each format is kept fresh')
         c.send_raw(b'INFO\r\n')
         info = dict(re.findall(r'(\w+):(\d+)\r', c.read()[1].decode('latin-1')))
     equal([value(found, 'redis_' + name) for name in ('commands_processed_total', 'connections_received_total',
