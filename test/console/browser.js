@@ -18,6 +18,7 @@ const HOSTILE = ['<img src=x onerror=window.broken=1>', '</script><script>window
     '\\x20blank\\x20', 'grüße 世界 🧵', '\\xed\\xa0\\x80\\xc0\\xaf', 'w'.repeat(150)];
 
 const cli = (lines, port = given.port, ...more) => execFileSync('redis-cli', ['-p', port, ...more], { input: `${lines}\n` }).toString().trimEnd();
+const db4 = (lines) => cli(lines, given.port, '-n', 4);
 const quote = (name) => `"${name.replaceAll('"', '\\"')}"`;
 const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
 let browser, page, trouble;
@@ -397,6 +398,89 @@ const PARTS = {
         await page.context().setOffline(false);
         await shows(/^$/, '.banner');
         trouble = trouble.filter((line) => !/ERR_INTERNET_DISCONNECTED/.test(line));
+    },
+
+    async damage() { // edits that must not lose anything
+        const add = () => page.getByRole('button', { name: /^Add/ }).click();
+        db4('HSET h a one b two\nHEXPIRE h 500 FIELDS 1 a\nRPUSH q one two');
+        await openKey('h', 4);
+        await press('Edit', row('one')).then(() => answer('Save', { Value: 'uno' }));
+        await press('Edit', row('uno')).then(() => answer('Save', { Field: 'b' }, /such a field/));
+        await add().then(() => answer('Add', { Field: 'b', Value: 'other' }, /such a field/));
+        await press('Edit', row('uno')).then(() => answer('Save', { Field: 'c' }));
+        assert.match(db4('HMGET h b c\nHTTL h FIELDS 2 a c'), /^two\nuno\n-2\n(4\d\d|500)$/, 'a field keeps its deadline');
+        db4('DEL h');
+        await add().then(() => answer('Add', { Field: 'd', Value: 'late' }, /meanwhile/));
+        await press('Expire').then(() => answer('Set', { 'Seconds from now': '5' }, /is gone/));
+        assert.equal(db4('EXISTS h'), '0');
+
+        await openKey('q', 4); // the queue moves at the last moment
+        await page.route('**/api/run', (route) => route.continue(void (route.request().postData().includes('LSET') && db4('LPUSH q new'))));
+        await press('Remove', row('two')).then(() => answer('Remove', {}, /meanwhile/));
+        await page.unroute('**/api/run');
+        assert.equal(db4('LRANGE q 0 -1'), 'new\none\ntwo');
+
+        db4('ACL SETUSER default -eval'); // look and write are two requests then
+        await press('Remove', row('two')).then(() => answer('Remove', {}, /meanwhile/));
+        await press('Reload').then(() => shows(/new/, '.detail'));
+        await press('Remove', row('two')).then(() => answer('Remove'));
+        db4('ACL SETUSER default +eval -lrem'); // half of a removal would leave its mark in the list
+        await press('Remove', row('one')).then(() => answer('Remove', {}, /Not allowed/));
+        assert.equal(db4('ACL SETUSER default +@all\nLRANGE q 0 -1'), 'OK\nnew\none');
+
+        await visit('cli');
+        await page.context().grantPermissions(['clipboard-write']);
+        await page.evaluate(() => navigator.clipboard.writeText('DEL a\nGET b'));
+        await page.keyboard.press('Control+V');
+        await shows(/several lines/, '.log');
+        assert.equal(await page.getByLabel('Command', { exact: true }).inputValue(), '');
+        for (const line of ['"AUTH" hush', 'acl setuser "no one" >hush', 'CONFIG "SET" masterauth hush nothing']) await type(line, /Not here|error/);
+        await page.keyboard.press('ArrowUp');
+        assert.doesNotMatch(await text() + await page.getByLabel('Command', { exact: true }).inputValue(), /hush/);
+    },
+
+    async extremes() {
+        db4(`ZADD z 1e100 one 2 two\nXADD "x[1]" * text ${'x'.repeat(300)}END`);
+        await openKey('z', 4);
+        await press('Edit', row('one')).then(() => answer('Save', { Member: 'two' }, /such a member/));
+        await press('Edit', row('one')).then(() => answer('Save', { Member: 'uno' }));
+        assert.equal(db4('ZRANGE z 0 -1 WITHSCORES'), 'two\n2\nuno\n1e+100');
+
+        await go('browse?db=4&match=x[1]');
+        await page.locator('.names button').click();
+        await press('View');
+        await shows(/xEND/, 'dialog');
+        await press('Close');
+        execFileSync('redis-cli', ['-p', given.port, '-n', 4, '-x', 'HSET', 'h', 'large'], { input: Buffer.alloc(5 << 20, 0xff) });
+        await openKey('h', 4);
+        await press('View');
+        await shows(/The first 256 KiB of 5 MiB/, 'dialog .note:last-child');
+        await press('Close');
+        await press('Remove').then(() => answer('Remove'));
+        assert.equal(db4('EXISTS h\nFLUSHDB'), '0\nOK');
+    },
+
+    async away() { // what is opened while the server is away comes by itself when it is back
+        await openKey('cart:42');
+        await page.route('**/api/run', (route) => (route.request().postData().includes('UNLINK') ? route.fulfill({ status: 504, body: '<html>' }) : route.continue()));
+        await press('Delete').then(() => answer('Delete', {}, /may have been done/));
+        await page.unroute('**/api/run');
+        for (const view of given.full ? ['config', 'nodes', 'browse'] : ['config', 'browse']) {
+            await page.context().setOffline(true);
+            await page.evaluate((hash) => { location.hash = hash; }, `#/${view}`);
+            await shows(/does not answer/);
+            await page.context().setOffline(false);
+            await shows(VIEWS[view]);
+        }
+        trouble = trouble.filter((line) => !/ERR_INTERNET_DISCONNECTED|status of 504/.test(line));
+        assert.deepEqual(await page.evaluate(async () => { // replies may be cut anywhere
+            const { Parser, plain } = await import('./resp.js'), parser = new Parser();
+            return [...'*3\r\n$4\r\n\r\n\r\n\r\n*0\r\n*2\r\n_\r\n|1\r\n+a\r\n+b\r\n:7\r\n=5\r\ntxt:x\r\n$0\r\n\r\n'].flatMap((byte) => parser.feed(byte)).map(plain);
+        }), [['\r\n\r\n', [], [null, 7]], 'x', '']);
+        if (!given.full) return;
+        process.kill(given.pid, 'SIGSTOP');
+        await until('a server that hangs is told of', async () => /does not answer/.test(await text('.banner')), 15).finally(() => process.kill(given.pid, 'SIGCONT'));
+        await shows(/^$/, '.banner');
     },
 
     async cluster() {

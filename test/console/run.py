@@ -108,8 +108,8 @@ def files(t):
 def one_node(t):
     s = node(t)
     with shop(s):
-        browse('views hostile rights' + (' types actions commands phone keyboard silence' if IS_FULL else ''), s,
-               config=s.config)
+        browse('views hostile rights damage away' +
+               (' types extremes actions commands phone keyboard silence' if IS_FULL else ''), s, config=s.config)
 
 
 def three_nodes(t):

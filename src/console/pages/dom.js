@@ -127,9 +127,10 @@ function field({ label, value = '', hint, kind = 'line', choices }) {
 }
 
 // A dialog. `submit` gets the fields' bytes, and returns what to say; if it throws, the dialog stays and tells why.
+// Without a verb it only shows its text.
 export function ask({ title, text, fields = [], verb, danger, submit }) {
     const controls = fields.map(field), problem = h('p.problem', { role: 'alert' });
-    const go = h(`button.${danger ? 'danger' : 'primary'}`, verb);
+    const go = verb && h(`button.${danger ? 'danger' : 'primary'}`, verb);
     const onsubmit = submits(async () => {
         if (go.ariaBusy) return;
         go.ariaBusy = 'true';
@@ -138,12 +139,13 @@ export function ask({ title, text, fields = [], verb, danger, submit }) {
             dialog.close();
             if (said) toast(said);
         } catch (error) {
-            problem.textContent = explain(error);
+            if (dialog.open) problem.textContent = explain(error);
+            else toast(explain(error), 'critical');
         }
         go.ariaBusy = null;
     });
     const dialog = h('dialog', { 'aria-label': title }, h('form', { onsubmit }, h('h2', title), text && h('.text', text),
-        controls.map((control) => control.element), problem, h('.buttons', button('Cancel', () => dialog.close()), go)));
+        controls.map((control) => control.element), problem, h('.buttons', button(verb ? 'Cancel' : 'Close', () => dialog.close()), go)));
     dialog.onclose = () => dialog.remove();
     document.body.append(dialog);
     dialog.showModal();

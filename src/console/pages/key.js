@@ -1,11 +1,11 @@
 // One key: what it is, a page of its value, and the ways to change it.
-import { callIn, change } from './api.js';
+import { callIn, change, changeIf } from './api.js';
 import { ask, badge, button, bytes, empty, h, note, table } from './dom.js';
-import { TYPES, formOf } from './values.js';
+import { TYPES, VALUE_MAX, formOf, isLarge } from './values.js';
 import { counted, escaped, isText, millis, readableLines, size, whole } from './text.js';
 
-const STRING_MAX = 256 * 1024; // bytes of a string at a time; a longer one is not edited
-const ROWS_MAX = 50, PAGE_BYTES = 2 ** 20;
+const ROWS_MAX = 50, PAGE_BYTES = 2 ** 20; // that are asked for
+const LISTED_MAX = 1000; // rows: HSCAN and SSCAN give all of a packed value at once
 const STALE = 'Somebody has changed this meanwhile. Nothing was written: cancel, and reload the key.';
 
 // JSON with its lines, and every token as it was: JSON.stringify would round large numbers. Other text: as it is.
@@ -22,10 +22,22 @@ function laidOut(text) {
     });
 }
 
+// All of a value, or its first VALUE_MAX bytes.
+function inFull(value) {
+    const part = value.slice(0, VALUE_MAX), isPlain = isText(part);
+    return [h('pre.value', { tabindex: 0, role: 'group', 'aria-label': 'Value' }, isPlain ? laidOut(readableLines(part)) : escaped(part)),
+        !isPlain && note('Not plain text: shown with escapes.'), isLarge(value) && note(`The first ${size(VALUE_MAX)} of ${size(value.length)}.`)];
+}
+
 // Shows the key in `element`. onchange(name) is called when it has got another name, with null when it is deleted.
 export function showKey(page, element, db, key, onchange) {
     const read = (...words) => callIn(db, ...words), starts = [null]; // of the pages up to the one that is shown
-    const write = async (said, ...commands) => { await change(db, ...commands); await reload(); return said; };
+    // A key that has expired meanwhile must not come back, without its deadline.
+    const write = async (said, typeName, conditions, commands) => {
+        await changeIf(db, key, [[['TYPE', key], typeName, STALE], ...conditions.filter(Boolean)], commands);
+        await reload();
+        return said;
+    };
     const turn = (next) => () => { if (next === undefined) starts.pop(); else starts.push(next); reload(); };
     const pager = (next) => (starts.length > 1 || next != null) && h('.tools.pager',
         starts.length > 1 && button('Previous', turn(), '.small'), `Page ${starts.length}`, next != null && button('Next', turn(next), '.small'));
@@ -37,23 +49,21 @@ export function showKey(page, element, db, key, onchange) {
     } });
     const expire = (ttl_ms) => ask({ title: 'Time to live', verb: 'Set',
         fields: [{ label: 'Seconds from now', kind: 'number', value: ttl_ms > 0 ? String(Math.ceil(ttl_ms / 1000)) : '', hint: 'Empty: it does not expire.' }],
-        submit(s) {
+        async submit(s) {
             if (s && !(s > 0)) throw new Error('That would delete the key: give a number above 0.');
-            return write('The time to live is set.', s ? ['EXPIRE', key, s] : ['PERSIST', key]);
+            const [isSet] = await change(db, s ? ['EXPIRE', key, s] : ['PERSIST', key]);
+            if (!isSet && await read('TYPE', key) === 'none') throw new Error('The key is gone.');
+            return reload().then(() => 'The time to live is set.');
         } });
     const remove = () => ask({ title: 'Delete the key?', text: bytes(key), verb: 'Delete', danger: true,
         submit: () => change(db, ['UNLINK', key]).then(() => onchange(null)).then(() => 'The key is deleted.') });
 
     async function string(length) {
-        const from = starts.at(-1) ?? 0, value = await read('GETRANGE', key, from, from + STRING_MAX - 1);
-        const edit = () => ask({ title: 'Edit the value', verb: 'Save', fields: formOf(TYPES.string, [value]), async submit(fresh) {
-            if (await read('GETRANGE', key, 0, STRING_MAX) !== value) throw new Error(STALE);
-            if (!(await change(db, ['SET', key, fresh, 'XX', 'KEEPTTL']))[0]) throw new Error(STALE);
-            return reload().then(() => 'The value is saved.');
-        } });
-        return [h('pre.value', { tabindex: 0, role: 'group', 'aria-label': 'Value' }, isText(value) ? laidOut(readableLines(value)) : escaped(value)),
-            length > STRING_MAX ? note(`Shown in pieces of ${size(STRING_MAX)}, and too long to be edited here.`) : h('.tools.pager', button('Edit the value', edit, '.small')),
-            pager(from + STRING_MAX < length ? from + STRING_MAX : null)];
+        const from = starts.at(-1) ?? 0, value = await read('GETRANGE', key, from, from + VALUE_MAX - 1);
+        const edit = () => ask({ title: 'Edit the value', verb: 'Save', fields: formOf(TYPES.string, [value]),
+            submit: (fresh) => write('The value is saved.', 'string', [[['GETRANGE', key, 0, VALUE_MAX], value, STALE]], [['SET', key, fresh, 'XX', 'KEEPTTL']]) });
+        return [inFull(value), length > VALUE_MAX ? note(`Shown in pieces of ${size(VALUE_MAX)}, and too long to be edited here.`)
+            : h('.tools.pager', button('Edit the value', edit, '.small')), pager(from + VALUE_MAX < length ? from + VALUE_MAX : null)];
     }
 
     async function groups() {
@@ -61,20 +71,27 @@ export function showKey(page, element, db, key, onchange) {
             ['Pending', (g) => whole(g.pending), 'number'], ['Not yet read', (g) => whole(g.lag), 'number']], (await read('XINFO', 'GROUPS', key)).slice(0, 100), 'There are none.')];
     }
 
-    async function collection(type, bytesEach) {
+    async function collection(name, bytesEach) {
+        const type = TYPES[name];
         const { rows, next } = await type.read(read, key, starts.at(-1), Math.max(1, Math.min(ROWS_MAX, Math.floor(PAGE_BYTES / bytesEach))));
-        const checked = async (row, said, commands) => {
-            if (!await type.holds(read, key, row)) throw new Error(STALE);
-            return write(said, ...commands);
+        const holds = (row) => type.holds && [...type.holds(key, row), STALE];
+        const free = (row, old) => {
+            const condition = type.free?.(key, row, old);
+            return condition && [...condition, `There is such a ${type.unit} already.`];
         };
         const content = (cell) => (Array.isArray(cell) ? cell.slice(0, 20).map(([field, value]) => h('div', h('b', bytes(field)), ' ', bytes(value))).concat(cell.length > 20 && '…') : bytes(cell));
-        const add = () => ask({ title: `Add: ${type.unit}`, verb: 'Add', fields: formOf(type), submit: (...row) => write('Added.', ...type.add(key, row)) });
-        const edit = (row) => ask({ title: `Edit: ${type.unit}`, verb: 'Save', fields: formOf(type, row), submit: (...fresh) => checked(row, 'Saved.', type.replace(key, row, fresh)) });
+        const add = () => ask({ title: `Add: ${type.unit}`, verb: 'Add', fields: formOf(type), submit: (...row) => write('Added.', name, [free(row)], type.add(key, row)) });
+        const edit = (row) => ask({ title: `Edit: ${type.unit}`, verb: 'Save', fields: formOf(type, row),
+            submit: async (...fresh) => write('Saved.', name, [holds(row), free(fresh, row)], await type.replace(key, row, fresh, read)) });
+        const view = (row) => ask({ title: `This ${type.unit}`, text: row.map((cell) => (Array.isArray(cell)
+            ? cell.slice(0, LISTED_MAX).map(([field, value]) => [h('b', bytes(field)), inFull(value)]).concat(cell.length > LISTED_MAX && '…') : inFull(cell))) });
         const drop = (row) => ask({ title: `Remove this ${type.unit}?`, text: row.map((cell) => h('div', content(cell))), verb: 'Remove', danger: true,
-            submit: () => checked(row, 'Removed.', type.remove(key, row)) });
-        const actions = (row) => [type.replace && button('Edit', () => edit(row), '.small'), button('Remove', () => drop(row), '.small')];
+            submit: () => write('Removed.', name, [holds(row)], type.remove(key, row)) });
+        const actions = (row) => [type.replace && !row.some(isLarge) ? button('Edit', () => edit(row), '.small') : button('View', () => view(row), '.small'),
+            button('Remove', () => drop(row), '.small')];
         return [table('Value', [...type.columns.map(([title, kind], i) => [title, (row) => content(row[i]), i === type.columns.length - 1 ? 'rest' : kind ? 'label' : 'tight']),
-            ['Actions', actions, 'actions']], rows.slice(0, 1000), 'Nothing is here.'),
+            ['Actions', actions, 'actions']], rows.slice(0, LISTED_MAX), 'Nothing is here.'),
+        rows.length > LISTED_MAX && note(`${whole(rows.length - LISTED_MAX)} more are not shown.`),
         h('.tools.pager', button(`Add: ${type.unit}`, add, '.small'), pager(next)), type === TYPES.stream && await groups().catch(() => null)];
     }
 
@@ -87,6 +104,6 @@ export function showKey(page, element, db, key, onchange) {
             button('Expire', () => expire(ttl_ms), '.small'), button('Delete', remove, '.small.warns'))),
         h('p.about', badge(name, 'notice'), h('span', counted(length, type.unit).replace('entrys', 'entries')), memory && h('span', `${size(memory)} of memory`),
             ttl_ms != null && h('span', ttl_ms < 0 ? 'does not expire' : `expires in ${millis(ttl_ms)}`)),
-        await (type.read ? collection(type, memory / length || 1) : string(length))];
+        await (type.read ? collection(name, memory / length || 1) : string(length))];
     }, { once: true });
 }

@@ -3,24 +3,36 @@
 //     main ──▶ view_*.js ──▶ page (cards), chart, dom ──▶ api ──▶ resp ──▶ POST api/run
 //
 // A view exports a function of a Page that returns its elements. Tests: test/console/.
-import { actAs, call, events, info } from './api.js';
+import { Silence, actAs, call, events, info } from './api.js';
 import { button, explain, h, icon, input, route, show, submits, toasts } from './dom.js';
 import { Page } from './page.js';
 import { clock, counted, readable, utf8 } from './text.js';
+// All at the start: a module that was asked for while the server was away stays missing until the page is reloaded.
+import * as overview from './view_overview.js';
+import * as latency from './view_latency.js';
+import * as slow from './view_slow.js';
+import * as keys from './view_keys.js';
+import * as browse from './view_browse.js';
+import * as clients from './view_clients.js';
+import * as shards from './view_shards.js';
+import * as nodes from './view_nodes.js';
+import * as storage from './view_storage.js';
+import * as config from './view_config.js';
+import * as cli from './view_cli.js';
 
-const BEAT_MS = 2000;
+const BEAT_MS = 2000, LATE_MS = 5000;
 const VIEWS = {
-    overview: ['Overview', 'M3 12h4l3-8 4 16 3-8h4'],
-    latency: ['Latency', 'M12 21a8 8 0 1 0 0-16 8 8 0 0 0 0 16zM12 9v4l3 2M9 2h6'],
-    slow: ['Slow commands', 'M6 3h12M6 21h12M7 3c0 7 10 11 10 18M17 3c0 7-10 11-10 18'],
-    keys: ['Hot and big keys', 'M12 3c1 4 6 6 6 12a6 6 0 0 1-12 0c0-2 1-4 2-5l2 2c1-2 2-5 2-9z'],
-    browse: ['Browse keys', 'M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zM15 15l6 6'],
-    clients: ['Clients', 'M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4'],
-    shards: ['Shards', 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z'],
-    nodes: ['Nodes', 'M9 3h6v5H9zM2 16h6v5H2zM16 16h6v5h-6zM11 8l-5 8M13 8l5 8M8 19h8'],
-    storage: ['Log and archive', 'M3 4h18v5H3zM5 9v11h14V9M10 13h4'],
-    config: ['Configuration', 'M4 7h16M4 17h16M9 4v6M15 14v6'],
-    cli: ['Command line', 'M4 6l6 6-6 6M13 18h7'],
+    overview: [overview, 'Overview', 'M3 12h4l3-8 4 16 3-8h4'],
+    latency: [latency, 'Latency', 'M12 21a8 8 0 1 0 0-16 8 8 0 0 0 0 16zM12 9v4l3 2M9 2h6'],
+    slow: [slow, 'Slow commands', 'M6 3h12M6 21h12M7 3c0 7 10 11 10 18M17 3c0 7-10 11-10 18'],
+    keys: [keys, 'Hot and big keys', 'M12 3c1 4 6 6 6 12a6 6 0 0 1-12 0c0-2 1-4 2-5l2 2c1-2 2-5 2-9z'],
+    browse: [browse, 'Browse keys', 'M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zM15 15l6 6'],
+    clients: [clients, 'Clients', 'M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4'],
+    shards: [shards, 'Shards', 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z'],
+    nodes: [nodes, 'Nodes', 'M9 3h6v5H9zM2 16h6v5H2zM16 16h6v5h-6zM11 8l-5 8M13 8l5 8M8 19h8'],
+    storage: [storage, 'Log and archive', 'M3 4h18v5H3zM5 9v11h14V9M10 13h4'],
+    config: [config, 'Configuration', 'M4 7h16M4 17h16M9 4v6M15 14v6'],
+    cli: [cli, 'Command line', 'M4 6l6 6-6 6M13 18h7'],
 };
 
 const root = h('div');
@@ -86,7 +98,7 @@ function showLogin(why) {
 
 function enter() {
     const status = new Page(), health = h('a.health', { href: route('overview') }), identity = h('.identity');
-    const nav = h('nav', { 'aria-label': 'Views' }, Object.entries(VIEWS).map(([name, [title, path]]) => h('a', { href: route(name) }, icon(path), title)));
+    const nav = h('nav', { 'aria-label': 'Views' }, Object.entries(VIEWS).map(([name, [, title, path]]) => h('a', { href: route(name) }, icon(path), title)));
     const menu = button('Menu', () => { menu.ariaExpanded = menu.ariaExpanded !== 'true'; }, '.menu');
     const main = h('main', { tabindex: -1 }), banner = h('.banner', { role: 'alert' });
     nav.onclick = () => { menu.ariaExpanded = false; };
@@ -116,19 +128,18 @@ function pauseButton() {
 async function open() {
     if (!frame) return;
     const [, wanted, query] = location.hash.match(/^#\/(\w*)\??(.*)/) ?? [];
-    const name = Object.hasOwn(VIEWS, wanted) ? wanted : 'overview', [title] = VIEWS[name], isFirst = !page;
+    const name = Object.hasOwn(VIEWS, wanted) ? wanted : 'overview', [view, title] = VIEWS[name], isFirst = !page;
     page?.leave();
     const opened = page = new Page(new URLSearchParams(query));
     for (const link of frame.nav.children) link.ariaCurrent = link.hash === route(name) ? 'page' : null;
     document.title = `${title} · weft ${location.host}`;
     let content;
     try {
-        const view = await import(`./view_${name}.js`);
-        if (page !== opened) return;
         if (!view.standsStill) opened.tools.append(pauseButton());
         content = await view.default(opened);
     } catch (error) {
         content = h('p.refused', explain(error));
+        if (error instanceof Silence) events.addEventListener('answer', open, { once: true, signal: opened.signal });
     }
     if (page !== opened) return;
     frame.main.replaceChildren(h('.title', h('h1', title), opened.tools), h(`.cards.${name}`, content));
@@ -136,14 +147,18 @@ async function open() {
     (frame.main.querySelector('[data-first]') ?? (isFirst ? null : frame.main))?.focus({ preventScroll: true });
 }
 
+const tellOfSilence = () => frame && show(frame.banner, h('p', `The server does not answer. What you see is from ${clock(answeredAt)}; trying on.`));
+
 // The next beat is set when this one has been answered: a server in trouble is not asked more and more.
 async function beat() {
+    const late = setTimeout(tellOfSilence, LATE_MS); // a server that hangs must not look healthy until the request gives up
     if (frame && !document.hidden) await Promise.all([frame.status.refresh(), isPaused || page?.refresh()]);
+    clearTimeout(late);
     setTimeout(beat, BEAT_MS);
 }
 
 events.addEventListener('answer', () => { answeredAt = Date.now(); if (frame) show(frame.banner); });
-events.addEventListener('silence', () => frame && show(frame.banner, h('p', `The server does not answer. What you see is from ${clock(answeredAt)}; trying on.`)));
+events.addEventListener('silence', tellOfSilence);
 events.addEventListener('stranger', () => frame && showLogin('The server no longer accepts this user and password.'));
 addEventListener('hashchange', open);
 addEventListener('keydown', (event) => {

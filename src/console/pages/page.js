@@ -15,16 +15,18 @@ export class Page {
     leave() { this.#leaving.abort(); }
 
     // `load` is called now and at every refresh, and gives what `element` shows. Who has no right is not asked again:
-    // that would fill ACL LOG. Returns a function that loads at once.
+    // that would fill ACL LOG. `once`: until the server has answered. Returns a function that loads at once.
     fill(element, load, { once = false } = {}) {
         let newest = 0;
         const loader = async () => {
             const turn = ++newest;
+            if (once) this.#loaders.delete(loader);
             try {
                 const content = await load();
                 if (turn === newest) show(element, content);
             } catch (error) {
                 if (error.code === 'NOPERM') this.#loaders.delete(loader);
+                if (error instanceof Silence) this.#loaders.add(loader);
                 if (turn === newest && !(error instanceof Silence && !once && element.firstChild)) show(element, h('p.refused', explain(error)));
             }
         };

@@ -20,26 +20,43 @@ export function toArray(bytes) {
 export const encode = (commands) => toArray(commands.map((words) =>
     `*${words.length}\r\n${words.map((word) => `$${String(word).length}\r\n${word}\r\n`).join('')}`).join(''));
 
-// The reply that begins at `at`, as {type, value, end}; null if it has not come as a whole.
-export function parse(bytes, at) {
-    const lineEnd = bytes.indexOf('\r\n', at);
-    if (lineEnd < 0) return null;
-    const type = bytes[at], line = bytes.slice(at + 1, lineEnd);
-    let end = lineEnd + 2;
-    if (type === '_' || (line === '-1' && '$*'.includes(type))) return { type: '_', value: null, end };
-    if ('$=!'.includes(type)) {
-        const stop = end + Number(line);
-        return stop + 2 > bytes.length ? null : { type, value: bytes.slice(type === '=' ? end + 4 : end, stop), end: stop + 2 };
+// Makes replies, {type, value}, of bytes that come in pieces. What it has read it does not read again.
+export class Parser {
+    #bytes = '';
+    #wanted = 0; // so many must be there before it is worth a look
+    #open = []; // aggregates that lack elements, the innermost last
+
+    // The replies that are whole with this piece.
+    feed(piece) {
+        const bytes = this.#bytes += piece, replies = [];
+        if (bytes.length < this.#wanted) return replies;
+        let at = 0;
+        this.#wanted = 0;
+        for (let lineEnd; (lineEnd = bytes.indexOf('\r\n', at)) >= 0;) {
+            const type = bytes[at], line = bytes.slice(at + 1, lineEnd), body = lineEnd + 2;
+            const isNull = type === '_' || (line === '-1' && '$*'.includes(type)), isBulk = !isNull && '$=!'.includes(type);
+            const end = isBulk ? body + Number(line) + 2 : body;
+            if (end > bytes.length) {
+                this.#wanted = end - at;
+                break;
+            }
+            at = end;
+            if (isNull) this.#put({ type: '_', value: null }, replies);
+            else if (isBulk) this.#put({ type, value: bytes.slice(type === '=' ? body + 4 : body, end - 2) }, replies);
+            else if (!'*~>%|'.includes(type)) this.#put({ type, value: line }, replies);
+            else if (line === '0') this.#put({ type, value: [] }, replies);
+            else this.#open.push({ type, value: [], count: line * ('%|'.includes(type) ? 2 : 1) });
+        }
+        this.#bytes = bytes.slice(at);
+        return replies;
     }
-    if (!'*~>%|'.includes(type)) return { type, value: line, end };
-    const value = [];
-    for (let left = line * ('%|'.includes(type) ? 2 : 1); left > 0; left--) {
-        const element = parse(bytes, end);
-        if (!element) return null;
-        value.push(element);
-        end = element.end;
+
+    #put(reply, replies) {
+        const outer = this.#open.at(-1);
+        if (reply.type === '|') return; // an attribute
+        if (!outer) replies.push(reply);
+        else if (outer.value.push(reply) === outer.count) this.#put(this.#open.pop(), replies);
     }
-    return type === '|' ? parse(bytes, end) : { type, value, end };
 }
 
 export const pairs = (list) => Array.from({ length: list.length / 2 }, (_, i) => [list[2 * i], list[2 * i + 1]]);

@@ -8,12 +8,15 @@ const hex = (bytes) => [...bytes].map((byte) => '\\x' + byte.charCodeAt(0).toStr
 
 export const utf8 = (text) => fromArray(new TextEncoder().encode(text));
 
+const SINGLE = Array.from({ length: 256 }, (_, code) => String.fromCharCode(code)).map((byte) => NAMED[byte] ?? hex(byte));
+
 function decoded(sequence) {
+    if (sequence.length === 1) return SINGLE[sequence.charCodeAt(0)]; // most of a binary value: an exception for each takes seconds
     try {
         const character = decodeURIComponent(hex(sequence).replaceAll('\\x', '%'));
         if (!INVISIBLE.test(character)) return character;
     } catch { /* not UTF-8 */ }
-    return NAMED[sequence] ?? hex(sequence);
+    return hex(sequence);
 }
 
 // For reading only: what is invisible, turns the direction of writing or is not UTF-8 is written as \xNN.

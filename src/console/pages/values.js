@@ -2,9 +2,17 @@
 //
 //   length      the command that counts        columns   [title, kind of field]; without a kind it is not edited
 //   read        -> {rows, next}; `from` and `next` are null at the beginning and the end
-//   holds       is the row still as it was shown?
-//   add, replace, remove   -> commands, which run as one transaction
+//   holds       -> [words, reply] if the row is still as it was shown
+//   free        -> [words, reply] if a row, new or in the place of an old one, overwrites no other
+//   add, replace, remove   -> commands, which run as one step
 import { pairs } from './resp.js';
+
+export const VALUE_MAX = 256 * 1024; // bytes that are shown at a time; a larger value is not edited
+export const isLarge = (value) => value.length > VALUE_MAX;
+
+// What ZADD takes: neither too large nor too small for a double.
+const isScore = (text) => /^[+-]?inf$/i.test(text) || (/^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(text)
+    && Number.isFinite(Number(text)) && (Number(text) !== 0 || !/^[^e]*[1-9]/i.test(text)));
 
 const scanned = (command, rowsOf) => async (ask, key, from, count) => {
     const rows = [];
@@ -28,15 +36,20 @@ export const TYPES = {
     hash: {
         length: 'HLEN', unit: 'field', columns: [['Field', 'line'], ['Value', 'long']],
         read: scanned('HSCAN', pairs),
-        holds: async (ask, key, [field, value]) => await ask('HGET', key, field) === value,
+        holds: (key, [field, value]) => (isLarge(value) ? [['HSTRLEN', key, field], value.length] : [['HGET', key, field], value]),
+        free: (key, [field], [old] = []) => field !== old && [['HEXISTS', key, field], 0],
         add: (key, row) => [['HSET', key, ...row]],
-        replace: (key, [old], row) => (old === row[0] ? [['HSETEX', key, 'KEEPTTL', 'FIELDS', 1, ...row]] : [['HSET', key, ...row], ['HDEL', key, old]]),
+        async replace(key, [old], row, ask) {
+            if (old === row[0]) return [['HSETEX', key, 'KEEPTTL', 'FIELDS', 1, ...row]];
+            const [deadline] = await ask('HPEXPIRETIME', key, 'FIELDS', 1, old);
+            return [deadline > 0 ? ['HSETEX', key, 'PXAT', deadline, 'FIELDS', 1, ...row] : ['HSET', key, ...row], ['HDEL', key, old]];
+        },
         remove: (key, [field]) => [['HDEL', key, field]],
     },
     list: {
         length: 'LLEN', unit: 'element', columns: [['Index'], ['Element', 'long']],
         read: ranged(async (ask, key, first, last) => (await ask('LRANGE', key, first, last)).map((element, i) => [String(first + i), element])),
-        holds: async (ask, key, [index, element]) => await ask('LINDEX', key, index) === element,
+        holds: (key, [index, element]) => [['LINDEX', key, index], element],
         add: (key, [element]) => [['RPUSH', key, element]],
         replace: (key, [index], [element]) => [['LSET', key, index, element]],
         remove(key, [index]) { // no command removes by index
@@ -47,7 +60,8 @@ export const TYPES = {
     set: {
         length: 'SCARD', unit: 'member', columns: [['Member', 'long']],
         read: scanned('SSCAN', (members) => members.map((member) => [member])),
-        holds: (ask, key, [member]) => ask('SISMEMBER', key, member),
+        holds: (key, [member]) => [['SISMEMBER', key, member], 1],
+        free: (key, [member], [old] = []) => member !== old && [['SISMEMBER', key, member], 0],
         add: (key, [member]) => [['SADD', key, member]],
         replace: (key, [old], [member]) => [['SADD', key, member], ...(old === member ? [] : [['SREM', key, old]])],
         remove: (key, [member]) => [['SREM', key, member]],
@@ -55,10 +69,11 @@ export const TYPES = {
     zset: {
         length: 'ZCARD', unit: 'member', columns: [['Score', 'line'], ['Member', 'long']],
         read: ranged(async (ask, key, first, last) => (await ask('ZRANGE', key, first, last, 'WITHSCORES')).map((pair) => pair.reverse())),
-        holds: async (ask, key, [score, member]) => await ask('ZSCORE', key, member) === score,
+        holds: (key, [score, member]) => [['ZSCORE', key, member], score],
+        free: (key, [, member], [, old] = []) => member !== old && [['ZSCORE', key, member], null],
         add: (key, row) => [['ZADD', key, ...row]],
-        replace(key, [, old], row) { // a transaction goes on behind an error: the old member must not go for a bad score
-            if (!/^[+-]?((\d+\.?\d*|\.\d+)(e[+-]?\d{1,2})?|inf)$/i.test(row[0]) && old !== row[1]) throw new Error('The score is not a number.');
+        replace(key, [, old], row) { // MULTI goes on behind an error: the old member must not go for a bad score
+            if (!isScore(row[0]) && old !== row[1]) throw new Error('The score is not a number.');
             return [['ZADD', key, ...row], ...(old === row[1] ? [] : [['ZREM', key, old]])];
         },
         remove: (key, [, member]) => [['ZREM', key, member]],
@@ -69,7 +84,6 @@ export const TYPES = {
             const entries = await ask('XREVRANGE', key, from ?? '+', '-', 'COUNT', count + 1);
             return { rows: entries.slice(0, count).map(([id, content]) => [id, pairs(content)]), next: entries[count]?.[0] ?? null };
         },
-        holds: () => true,
         add: (key, row) => [['XADD', key, '*', ...row]],
         remove: (key, [id]) => [['XDEL', key, id]],
     },

@@ -1,5 +1,5 @@
 // The keys, a page of SCAN at a time: never all of them, and no search that goes on while nobody asks.
-import { callIn, change, info } from './api.js';
+import { callIn, changeIf, info } from './api.js';
 import { ask, badge, button, bytes, empty, h, input, note, select, show, submits } from './dom.js';
 import { showKey } from './key.js';
 import { infoRows } from './resp.js';
@@ -56,23 +56,23 @@ export default function (page) {
                 scan.cursor !== '0' && button('More', () => more(), '.small'))];
     }
 
-    // A text without *, ? or [ is a beginning, and the key of just that name comes first.
+    // A text without *, ? or [ is a beginning. The key of just that name comes first, whatever its characters.
     function begin() {
         const text = unescaped(match.value), isPattern = /[*?[]/.test(text);
-        scan = { found: new Map(), cursor: null, total: 0, seen: 0, exact: text && !isPattern ? [text] : [], type: type.value,
+        scan = { found: new Map(), unlisted: [], cursor: null, total: 0, seen: 0, exact: text ? [text] : [], type: type.value,
             words: ['MATCH', isPattern ? text : `${text.replaceAll('\\', '\\\\')}*`, ...(type.value ? ['TYPE', type.value] : [])] };
     }
 
     async function advance(s) {
-        const keys = [], until = performance.now() + SEARCH_MS;
-        for (let step = PAGE; s.cursor !== '0' && keys.length < PAGE && performance.now() < until && s === scan && !page.signal.aborted;) {
+        const until = performance.now() + SEARCH_MS;
+        for (let step = PAGE; s.cursor !== '0' && s.unlisted.length < PAGE && performance.now() < until && s === scan && !page.signal.aborted;) {
             const [cursor, found] = await callIn(db, 'SCAN', s.cursor ?? 0, ...s.words, 'COUNT', step);
-            keys.push(...found);
+            s.unlisted.push(...found); // kept if the next step fails
             s.cursor = cursor;
             s.seen += step;
             if (found.length < PAGE / 4) step = Math.min(STEP_MAX, step * 4);
         }
-        const exact = s.exact.splice(0), names = [...exact, ...keys.sort()];
+        const exact = s.exact.splice(0), names = [...exact, ...s.unlisted.splice(0).sort()];
         const types = await Promise.all(names.map((key) => callIn(db, 'TYPE', key).catch(() => '')));
         names.forEach((key, i) => {
             if (types[i] === 'none' || (i < exact.length && (!types[i] || (s.type && s.type !== types[i])))) return;
@@ -91,8 +91,7 @@ export default function (page) {
 
     const create = () => ask({ title: 'A new key', verb: 'Next', fields: [{ label: 'Name' }, { label: 'Type', value: 'string', choices: Object.keys(TYPES) }],
         submit: (key, name) => void setTimeout(ask, 0, { title: `A new ${name}`, text: bytes(key), verb: 'Create', fields: formOf(TYPES[name]), async submit(...row) {
-            if (await callIn(db, 'TYPE', key) !== 'none') throw new Error('There is a key of this name.');
-            await change(db, ...TYPES[name].add(key, row));
+            await changeIf(db, key, [[['TYPE', key], 'none', 'There is a key of this name.']], TYPES[name].add(key, row));
             listAs(key, name);
             choose(key, true);
             countKeys();

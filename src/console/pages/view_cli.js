@@ -11,7 +11,7 @@ const ENDLESS = /^(MONITOR|[PS]?SUBSCRIBE)$/;
 const HARMFUL = { FLUSHALL: 'deletes all keys', FLUSHDB: 'deletes all keys of this database', SHUTDOWN: 'stops the server',
     KEYS: 'goes through all keys, while others wait', REPLICAOF: 'may replace all data', SLAVEOF: 'may replace all data' };
 const NEEDS_SESSION = /^(AUTH|HELLO|RESET|QUIT|WATCH|P?SYNC|CLIENT REPLY)( |$)/;
-const SECRET = /^\s*(auth|hello|migrate|acl\s+setuser|config\s+set\s.*(pass|secret|auth))/i;
+const SECRET = /^\W*(auth|hello|migrate|acl\W+setuser|config\W+set\W.*(pass|secret|auth))/i; // also in quotes
 
 // The words of a line, with redis-cli's quotes; null if one is not closed.
 function split(line) {
@@ -134,6 +134,11 @@ export default function (page) {
     }
 
     line.oninput = update;
+    line.onpaste = (event) => { // the field would join the lines: DEL a, GET b would delete three keys
+        if (!/[\r\n]/.test(event.clipboardData.getData('text').trim())) return;
+        event.preventDefault();
+        print('error', 'That is several lines: paste one at a time.');
+    };
     line.onkeydown = (event) => {
         const [first, ...rest] = candidates();
         let common = first ?? '';

@@ -12,7 +12,7 @@ export default function (page) {
     const kill = (c) => ask({ title: `Disconnect ${c.addr}?`, verb: 'Disconnect', danger: true,
         text: `Client ${c.id}${c.name && `, "${readable(c.name)}"`}, of user ${readable(c.user)}. Most clients connect again by themselves.`,
         async submit() {
-            const [killed] = await change(0, ['CLIENT', 'KILL', 'ID', c.id]);
+            const [killed] = await change(0, ['CLIENT', 'KILL', 'ID', c.id, 'ADDR', c.addr]); // ids begin anew with the server
             await Promise.all([top.reload(), found.reload()]);
             return killed ? 'The client is disconnected.' : 'It had gone already.';
         } });

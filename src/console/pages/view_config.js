@@ -1,5 +1,5 @@
 // Every directive with its value, what it means, and whether it has an effect here.
-import { call, change } from './api.js';
+import { call, change, json } from './api.js';
 import { ask, badge, button, bytes, choice, empty, h, input, show } from './dom.js';
 import { frame } from './page.js';
 import { size } from './text.js';
@@ -10,7 +10,7 @@ const FILTERS = { effect: 'With an effect', changed: 'Not the default', all: 'Al
 const meaning = (d) => [h('p', d.help), d.reason && h('p.note', d.state === 'idle' ? 'No effect here: ' : 'Refused unless it is the default: ', d.reason, '.')];
 
 export default async function (page) {
-    const directives = await (await fetch('directives.json')).json();
+    const directives = await json('directives.json');
     const search = input({ type: 'search', 'aria-label': 'Find directives', placeholder: 'Find', 'data-search': true, value: page.params.get('find') });
     const list = h('.part.cards');
     let values = null;
