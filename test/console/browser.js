@@ -1,6 +1,7 @@
 // What a person does with the console; run.py starts it. What the page shows and changes is judged by redis-cli.
 // In every part: no error in the browser's console, and no request to anywhere else.
 const assert = require('assert');
+const crypto = require('crypto');
 const fs = require('fs');
 const net = require('net');
 const { execFileSync } = require('child_process');
@@ -21,6 +22,8 @@ const cli = (lines, port = given.port, ...more) => execFileSync('redis-cli', ['-
 const db4 = (lines) => cli(lines, given.port, '-n', 4);
 const quote = (name) => `"${name.replaceAll('"', '\\"')}"`;
 const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
+const fingerprint = (path) => crypto.createHash('sha256')
+    .update(new crypto.X509Certificate(fs.readFileSync(path)).publicKey.export({ type: 'spki', format: 'der' })).digest('base64');
 let browser, page, trouble;
 
 async function until(what, holds, seconds = 30) {
@@ -497,6 +500,11 @@ const PARTS = {
         await until('node 2 has forgotten it, too', () => !/peer3/.test(cli('INFO cluster', given.other)));
     },
 
+    async encrypted() {
+        const { protocol, subjectName } = await (await page.goto(given.url)).securityDetails();
+        assert.deepEqual([protocol, subjectName], ['TLS 1.3', 'server']);
+    },
+
     async speed() { // each with an empty cache; the median of five
         const times = [];
         for (let i = 0; i < 5; i++) {
@@ -528,12 +536,12 @@ const PARTS = {
         await page.getByRole('group', { name: 'Clients found' }).getByText('checkout').waitFor();
     },
 
-    async growth() { // the beat is as fast as the answers; another view every twenty
-        await page.addInitScript(() => {
+    async growth() { // two tours of all views, twenty beats each, then the overview; unless `real`, a beat follows each answer
+        await page.addInitScript((real) => {
             const wait = setTimeout;
             window.beats = 0;
-            window.setTimeout = (f, ms, ...rest) => wait(f, f.name === 'beat' ? (window.beats++, 0) : ms, ...rest);
-        });
+            window.setTimeout = (f, ms, ...rest) => wait(f, f.name === 'beat' ? (window.beats++, real ? ms : 0) : ms, ...rest);
+        }, given.real);
         const browserOf = await page.context().newCDPSession(page), views = Object.keys(VIEWS), tour = views.length * 20;
         const stay = async (view, beats) => {
             await page.evaluate((hash) => { location.hash = hash; }, `#/${view}`);
@@ -541,24 +549,28 @@ const PARTS = {
                 const last = window.beats + n, timer = setInterval(() => window.beats >= last && done(clearInterval(timer)), 50);
             }), beats);
         };
-        const measure = async () => {
-            await stay('cli', 5);
+        const began = Date.now();
+        const measure = async (view, beats) => {
+            await stay(view, beats);
             for (let i = 0; i < 3; i++) await browserOf.send('HeapProfiler.collectGarbage');
-            return { ...await browserOf.send('Memory.getDOMCounters'), heap: (await browserOf.send('Runtime.getHeapUsage')).usedSize };
+            const { nodes, jsEventListeners: listeners } = await browserOf.send('Memory.getDOMCounters');
+            const { usedSize: heap } = await browserOf.send('Runtime.getHeapUsage');
+            console.log(`    ${((Date.now() - began) / 60000).toFixed(1)} min, ${view}: heap ${heap} bytes, ${nodes} DOM nodes, ${listeners} listeners`);
+            return { heap, nodes, listeners };
         };
         await go('overview');
         for (const view of views) await stay(view, 20);
-        const before = await measure();
+        const before = await measure('cli', 5);
         for (const view of views) await stay(view, 20);
-        await stay('overview', 20);
-        await browserOf.send('HeapProfiler.collectGarbage');
-        const opened = (await browserOf.send('Runtime.getHeapUsage')).usedSize;
-        await stay('overview', given.beats - tour);
-        await browserOf.send('HeapProfiler.collectGarbage');
-        const grown = (await browserOf.send('Runtime.getHeapUsage')).usedSize - opened, after = await measure();
-        console.log(`    ${given.beats} refreshes: ${JSON.stringify(before)} -> ${JSON.stringify(after)}; the open overview grew by ${grown} bytes`);
-        assert(after.nodes <= before.nodes + 50 && after.jsEventListeners <= before.jsEventListeners + 5, 'elements and listeners are given back');
-        assert(grown < 1e6 && after.heap < before.heap + 1e6, 'and memory');
+        const open = [await measure('overview', 20)];
+        for (let i = 0; i < 10; i++) open.push(await measure('overview', Math.ceil((given.beats - 2 * tour) / 10)));
+        const after = await measure('cli', 5);
+        const verdicts = [['the open overview', open[0], open.at(-1)], ['the page', before, after]].map(([what, from, to]) => {
+            const [heap, nodes, listeners] = ['heap', 'nodes', 'listeners'].map((name) => to[name] - from[name]);
+            console.log(`    ${what} grew by ${heap} bytes, ${nodes} DOM nodes, ${listeners} listeners`);
+            return heap < 1e6 && nodes <= 50 && listeners <= 5;
+        });
+        assert(verdicts.every(Boolean), 'it grows by at most 1 MB, 50 DOM nodes and 5 listeners');
     },
 
     async pictures() {
@@ -573,7 +585,8 @@ const PARTS = {
 
 (async () => {
     browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium']).toString().trim(),
-        args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'] });
+        args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync',
+            ...given.trusted ? [`--ignore-certificate-errors-spki-list=${fingerprint(given.trusted)}`] : []] });
     for (const name of given.parts) {
         const began = Date.now();
         page = await browser.newPage({ viewport: { width: 1280, height: 800 } });

@@ -5,7 +5,8 @@
 
 WEFT_CONSOLE=full (`make console`) adds the phone and the dark to every view, and `large`: WEFT_CONSOLE_KEYS=10000000
 keys, WEFT_CONSOLE_CLIENTS=10000 clients, and a page that stays open for WEFT_CONSOLE_BEATS=1800 refreshes, which is an
-hour, on a fast clock. Screenshots stay in build/console-test/; those of docs/ are made by `pictures`.
+hour, on a fast clock. `hour` keeps a page open on the real clock, for WEFT_CONSOLE_MINUTES=60 (at least 16).
+Screenshots stay in build/console-test/; those of docs/ are made by `pictures`.
 """
 import contextlib
 import filecmp
@@ -18,6 +19,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
@@ -33,7 +35,7 @@ IS_FULL = os.environ.get('WEFT_CONSOLE') == 'full'
 suite = Suite('web console')
 
 
-def browse(parts, s, **more):
+def browse(parts, s, timeout_s=3000, **more):
     """Runs these parts of browser.js against the server."""
     lock, installed = os.path.join(HERE, 'package-lock.json'), os.path.join(OUT, 'node_modules', 'lock.json')
     if not (os.path.exists(installed) and filecmp.cmp(lock, installed, False)):
@@ -43,9 +45,9 @@ def browse(parts, s, **more):
         subprocess.run(['npm', 'ci', '--silent', '--no-audit', '--ignore-scripts'], cwd=OUT, check=True, timeout=300)
         shutil.copy(lock, installed)
     given = dict(parts=os.environ.get('WEFT_CONSOLE_PARTS', parts).split(), port=s.port, pid=s.pid, full=IS_FULL,
-                 url='http://127.0.0.1:%d/' % s.http_port, **more)
-    done = subprocess.run(['node', os.path.join(HERE, 'browser.js'), json.dumps(given)], cwd=OUT, timeout=3000,
-                          env=dict(os.environ, NODE_PATH=os.path.join(OUT, 'node_modules')))
+                 url='%s://127.0.0.1:%d/' % ('https' if 'trusted' in more else 'http', s.http_port), **more)
+    done = subprocess.run(['node', os.path.join(HERE, 'browser.js'), json.dumps(given)], cwd=OUT,
+                          timeout=timeout_s, env=dict(os.environ, NODE_PATH=os.path.join(OUT, 'node_modules')))
     equal(done.returncode, 0, 'browser.js')
 
 
@@ -112,6 +114,18 @@ def one_node(t):
                (' types extremes actions commands phone keyboard silence' if IS_FULL else ''), s, config=s.config)
 
 
+@suite.test
+def over_tls(t):
+    """The browser trusts the server's key alone, and has no certificate of its own."""
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run([os.path.join(servers.ROOT, 'test', 'certificates.sh'), folder, 'server'], check=True)
+        s = web.start(t, '--http-tls', 'yes', '--tls-cert-file', folder + '/server.crt', '--tls-key-file',
+                      folder + '/server.key', '--tls-ca-cert-file', folder + '/ca.crt', '--tls-auth-clients',
+                      'optional', shards=2)
+        with shop(s):
+            browse('encrypted rights' + (' views commands' if IS_FULL else ''), s, trusted=folder + '/server.crt')
+
+
 def three_nodes(t):
     ports = {n: servers.free_port() for n in (1, 2, 3)}
 
@@ -140,6 +154,13 @@ def large(t):
         browse('speed large growth', s, keys=keys, clients=clients, beats=beats)
 
 
+def hour(t):
+    minutes = int(os.environ.get('WEFT_CONSOLE_MINUTES', 60))
+    s = web.start(t, shards=2)
+    with shop(s, 0.2):
+        browse('growth', s, timeout_s=minutes * 120, beats=minutes * 30, real=True)
+
+
 def pictures(t):
     """A minute and a half in which something goes wrong."""
     s = node(t)
@@ -158,5 +179,5 @@ def pictures(t):
 
 if __name__ == '__main__':
     suite.tests += [f for f in (three_nodes, large) if IS_FULL or f.__name__ in sys.argv]
-    suite.tests += [pictures] if 'pictures' in sys.argv else []
+    suite.tests += [f for f in (hour, pictures) if f.__name__ in sys.argv]
     suite.main()
