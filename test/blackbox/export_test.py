@@ -10,6 +10,7 @@ import tempfile
 import time
 
 from cluster import Cluster
+import delay
 from harness import Suite, equal, out_of_bounds, true, wait_until
 from receivers import Otlp, Statsd, VictoriaMetrics, attributes
 import server as servers
@@ -332,20 +333,12 @@ def the_log_has_fields(t):
 
 # ---- receivers that fail ----
 
-def p99s(conns, until):
-    """Of GETs that are sent to each in turn, in seconds: for 0.3 s, and until the condition holds."""
-    times = [[] for _ in conns]
-
-    def some():
-        end = time.monotonic() + 0.3
-        while time.monotonic() < end:
-            for c, its in zip(conns, times):
-                began = time.perf_counter()
-                c.call('GET', 'k')
-                its.append(time.perf_counter() - began)
-        return until()
-    wait_until(some, 15, 'the receiver\'s state has had its effect', pause_s=0)
-    return [sorted(its)[len(its) * 99 // 100] for its in times]
+@suite.test
+def a_delay_would_be_seen(t):
+    s = t.start(shards=1)
+    sleeper, sleeps = s.conn(), [('DEBUG', 'SLEEP', 0.1)]
+    took_us, = delay.p99s_us([s], lambda: sleeps and sleeper.send([sleeps.pop()]))
+    true(took_us > 10 * delay.TWIN_MAX_US, 'one pause of 0.1 s makes a p99 of %.0f us' % took_us)
 
 
 @suite.test
@@ -353,24 +346,21 @@ def no_receiver_delays_a_client(t):
     with Statsd() as statsd, Otlp() as otlp:
         s = t.start(EACH_SECOND + ['--otlp-endpoint', otlp.address, '--statsd-address', statsd.address,
                                    '--trace-sample', 0.01])
-        c, admin, twin = s.conn(), s.conn(), t.start().conn()
-        machine, worse = servers.Machine(), []
+        admin, twin, verdicts = s.conn(), t.start(), []
 
         def phase(name, *grow):
             """Until these counts have grown: (way, 0 sent | 1 dropped | 2 failures)."""
+            def has_grown():
+                verdicts.append((name, delay.is_delayed(name, s, twin)))
+                return all(counts(admin, way)[i] > n for (way, i), n in zip(grow, before))
             before = [counts(admin, way)[i] for way, i in grow]
-            ours, its = p99s([c, twin], lambda: all(counts(admin, w)[i] > n for (w, i), n in zip(grow, before)))
-            for _ in range(3):      # a hiccup of the machine passes; the receiver's state does not
-                ours, its = p99s([c, twin], lambda: True) if ours > 2 * its + 200e-6 else (ours, its)
-            print('    %-10s p99 %3.0f us, without exporters %3.0f us' % (name, ours * 1e6, its * 1e6))
-            if ours > 2 * its + 200e-6:
-                worse.append(name)
+            wait_until(has_grown, 15, 'the receiver\'s state has had its effect', pause_s=0)
         all_sent = ('statsd', 0), ('otlp_metrics', 0), ('otlp_spans', 0)
         phase('well', *all_sent)
         otlp.set_mode('busy')
         phase('busy', ('otlp_spans', 2))
         otlp.set_mode('good')
-        phase('back', ('otlp_spans', 0))
+        phase('not busy', ('otlp_spans', 0))
         first = otlp.requests('traces', 'busy')[-1]
         again = [x for x in otlp.requests('traces') if x['message'] == first['message']]
         true(len(again) == 1 and again[0]['at'] >= first['at'] + 1, 'it is sent again, after Retry-After')
@@ -395,12 +385,12 @@ def no_receiver_delays_a_client(t):
         for what in b'spans to otlp-endpoint', b'metrics to statsd-address':
             equal(s.log().count(b'Sending %s fails' % what), 1)
         otlp.hang()
-        began = time.monotonic()
+        machine, began = servers.Machine(), time.monotonic()
         s.stop()
-        if time.monotonic() - began > 3:
-            worse.append('the end')
-        if worse:
-            raise out_of_bounds(machine, 'slower: %s' % worse)
+        took_s = time.monotonic() - began
+        delay.conclude(verdicts)
+        if took_s > 3:
+            raise out_of_bounds(machine, 'the end takes %.1f s' % took_s)
 
 
 @suite.test

@@ -4,7 +4,6 @@ redis_exporter makes of weft and of Redis 8.0. WEFT_METRICS_KEYS=10000000 for th
 import json
 import os
 import re
-import socket
 import statistics
 import subprocess
 import sys
@@ -17,6 +16,7 @@ from prometheus_client import parser
 from prometheus_client.openmetrics import parser as strict_parser
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import delay  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
@@ -220,29 +220,23 @@ def prometheus_scrapes_it(t):
 
 @suite.test
 def scrapers_that_hang_delay_no_client(t):
-    """In turn without any, and with 120 that ask and do not read, and then are reset."""
-    s = web.start(t)
+    """A hundred a second ask and do not read; each is reset when 120 more have come."""
+    s, twin = web.start(t), t.start()
     wait_until(lambda: web.ask(s, '/metrics').status == 200, 10, 'there is a snapshot')
-    machine, took_us = servers.Machine(), {0: [], 120: []}
-    with s.conn() as c:
-        for count in [0, 120] * 3:
-            scrapers = [socket.socket() for _ in range(count)]
-            for sock in scrapers:
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-                sock.connect(('127.0.0.1', s.http_port))
-            for i in range(2400):
-                if count and i % 20 == 0:
-                    scrapers[i // 20].sendall(b'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n')
-                began = time.perf_counter()
-                c('SET', 'a', i)
-                took_us[count].append((time.perf_counter() - began) * 1e6)
-            for sock in scrapers:
-                sock.close()
-    without, hung = (statistics.quantiles(took, n=100)[98] for took in took_us.values())
-    print('    p99 of SET: %.0f us without, %.0f us with them' % (without, hung))
+    scrapers, due = [], time.monotonic()
+
+    def scrape_and_hang():
+        nonlocal due
+        while len(scrapers) < 120 or due < time.monotonic():
+            due = time.monotonic() + 0.01
+            scrapers.append(web.ask_and_hang(s, '/metrics'))
+            if len(scrapers) > 120:
+                scrapers.pop(0).close()
+    verdict = delay.is_delayed('hung', s, twin, scrape_and_hang)
+    for sock in scrapers:
+        sock.close()
     equal(web.ask(s, '/metrics').status, 200)
-    if hung > 2 * without + 500:
-        raise out_of_bounds(machine, 'clients are delayed')
+    delay.conclude([('hung', verdict)])
 
 
 @suite.test

@@ -41,6 +41,15 @@ def ask(s, path, method='GET', body=None, fields=(), host='127.0.0.1', source=No
         conn.close()
 
 
+def ask_and_hang(s, path):
+    """The socket of one who has asked, and has little room for the answer. To close it resets the connection."""
+    sock = socket.socket()
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    sock.connect(('127.0.0.1', s.http_port))
+    sock.sendall(b'GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n' % path.encode())
+    return sock
+
+
 def body_of(*commands):
     """Each is a line, or a list of words."""
     return b''.join(resp.encode(resp.split(c) if isinstance(c, str) else c) for c in commands)
