@@ -552,9 +552,14 @@ const PARTS = {
         const began = Date.now();
         const measure = async (view, beats) => {
             await stay(view, beats);
-            for (let i = 0; i < 3; i++) await browserOf.send('HeapProfiler.collectGarbage');
-            const { nodes, jsEventListeners: listeners } = await browserOf.send('Memory.getDOMCounters');
-            const { usedSize: heap } = await browserOf.send('Runtime.getHeapUsage');
+            let heap = Infinity, nodes = Infinity, listeners = Infinity;
+            for (let i = 0; i < 10; i++) { // the least counts: in the middle of a refresh the old elements and the new are both there
+                await browserOf.send('HeapProfiler.collectGarbage');
+                const counted = await browserOf.send('Memory.getDOMCounters');
+                heap = Math.min(heap, (await browserOf.send('Runtime.getHeapUsage')).usedSize);
+                nodes = Math.min(nodes, counted.nodes);
+                listeners = Math.min(listeners, counted.jsEventListeners);
+            }
             console.log(`    ${((Date.now() - began) / 60000).toFixed(1)} min, ${view}: heap ${heap} bytes, ${nodes} DOM nodes, ${listeners} listeners`);
             return { heap, nodes, listeners };
         };
