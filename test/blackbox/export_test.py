@@ -403,7 +403,7 @@ def only_what_the_protocol_names_is_tried_again(t):
         for c in conns.values():
             traced(c, ['PING'])
         for status, c in conns.items():
-            wait_until(lambda: counts(c, 'otlp_spans')[1] or counts(c, 'otlp_spans')[2] > 1, 20, 'a second try, or none')
+            wait_until(lambda: counts(c, 'otlp_spans')[1] or counts(c, 'otlp_spans')[2] > 1, 20, 'its fate is known')
             equal(counts(c, 'otlp_spans')[1], int(status in never), 'dropped after %d' % status)
 
 
