@@ -145,7 +145,7 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
         shard->env.expired_stay = !(command->flags & COMMAND_WRITE);
     if (UNLIKELY(shard->loader != NULL))
         shard->env.expired_stay = true; /* WATCH: the log does not follow yet */
-    if (LIKELY(stats->is_fast && !shard->time_alone)) {
+    if (LIKELY(stats->is_fast)) {
         uint64_t memory_before = ctx->partition ? partition_memory(ctx->partition) : 0;
         command->handler(ctx);
         NODE_RAN(shard, ctx);

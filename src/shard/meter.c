@@ -37,6 +37,11 @@ void meter_configure(struct shard *shard)
     shard->notable_us = logs[SLOWLOG_SLOW].least;
     if (spike_us > 0 && spike_us < shard->notable_us) shard->notable_us = spike_us;
     shard->time_alone = shard->notable_us < ALONE_BELOW_US;
+    for (uint16_t id = 0; id < command_count(); id++) {
+        const struct command *command = command_at(id);
+        shard->command_stats[id].is_fast =
+            !shard->time_alone && (command->flags & COMMAND_FAST || command->handler == cmd_set);
+    }
     trace_configure(shard);
     shard->config_is_new = true;
     hotkeys_configure(shard);

@@ -12,11 +12,8 @@ struct command_stats *command_stats_create(void)
 {
     struct command_stats *all = calloc(COMMAND_COUNT_MAX, sizeof *all);
     if (!all) return NULL;
-    for (uint16_t id = 0; id < command_count(); id++) {
-        const struct command *command = command_at(id);
-        all[id].is_fast = command->flags & COMMAND_FAST || (command->handler && command->handler == cmd_set);
-        all[id].no_touch = command->flags & COMMAND_LOOKS;
-    }
+    for (uint16_t id = 0; id < command_count(); id++)
+        all[id].no_touch = command_at(id)->flags & COMMAND_LOOKS;
     return all;
 }
 

@@ -41,7 +41,7 @@ LOOKS = [
     'CONFIG SET slowlog-log-slower-than {m}00 loglevel notice', 'CONFIG SET maxmemory-policy volatile-lru',
     'CONFIG SET maxmemory-policy allkeys-lfu', 'CONFIG SET hz {m}', 'LASTSAVE', 'ROLE', 'DEBUG LOG hello',
     'TOP HOTKEYS', 'TOP BIGKEYS', 'TOP PREFIXES', 'TOP CLIENTS', 'HOTKEYS START METRICS 1 CPU', 'HOTKEYS STOP',
-    'HOTKEYS GET', 'COMMANDLOG GET 10 delayed WITHTIMES',
+    'HOTKEYS GET', 'COMMANDLOG GET 10 delayed WITHTIMES', 'DOCTOR', 'DOCTOR REPORT', 'METRICS HISTORY SECONDS 0 keys',
 ]
 
 LISTENS = [

@@ -81,11 +81,11 @@ static void stats_add_up(void **state)
     assert_int_equal(a[2].rejected, 4);
     assert_int_equal(a[2].ns, 1400);
     assert_null(a[2].latency);
-    bool was_fast = a[1].is_fast;
+    a[1].is_fast = true;
     command_stats_reset(a);
     assert_int_equal(a[1].calls, 0);
     assert_null(a[1].latency);
-    assert_true(a[1].is_fast == was_fast);
+    assert_true(a[1].is_fast);
     command_stats_destroy(a);
     command_stats_destroy(b);
 }
