@@ -7,13 +7,16 @@ hot        GETs by Zipf 1.0 over a million keys for ten seconds, with 1 and with
            command that is sent is counted here. Wanted: 9 of the true first 10, each rate within 10 %.
 prefixes   ten million keys of 12 kinds, whose memory follows from MEMORY USAGE of each size that a kind has. Wanted:
            every prefix within 5 %, the planted big keys found, and no slice of the walk above 200 us of its
-           thread's CPU time. Slices that were preempted are not judged.
+           thread's CPU time. Slices that were preempted are not judged. Interrupts, and what the host of a virtual
+           machine takes, are in that time all the same: so an empty loop is timed meanwhile in the same way. If that has
+           long slices, too, the walk may have three times as many in a thousand; else none.
 
 The status is 1 if something is missed.
 """
 import argparse
 import collections
 import itertools
+import math
 import os
 import random
 import sys
@@ -94,6 +97,19 @@ def compare(told, true):
     return max((abs(rows.get(prefix, 0) / size - 1), prefix) for prefix, size in sums.items() if size)
 
 
+def spin(seconds, control):
+    """Counts slices of 50 us in which nothing is done, and those that src/shard/census.c would call too long."""
+    now_ns, end_ns = 0, time.monotonic_ns() + seconds * 1e9
+    while now_ns < end_ns:
+        before_ns = time.thread_time_ns()
+        began_ns = now_ns = time.monotonic_ns()
+        while now_ns - began_ns < 50000:
+            now_ns = time.monotonic_ns()
+        cpu_ns, passed_ns = time.thread_time_ns() - before_ns, now_ns - began_ns
+        control['slices'] += 1
+        control['long'] += min(cpu_ns, passed_ns) > 200000 and passed_ns - cpu_ns <= 50000
+
+
 def prefixes(options):
     with servers.Server(options.server, shards=options.shards) as server:
         c = connect(server)
@@ -103,9 +119,9 @@ def prefixes(options):
         for i, name in enumerate(planted):
             c('SETRANGE', name, 10 ** 6 * (len(planted) - i), 'x')
         began = time.monotonic()
-        before = c('TOP', 'PREFIXES')
+        before, control = c('TOP', 'PREFIXES'), collections.Counter()
         while True:
-            time.sleep(0.5)
+            spin(0.5, control)
             told = c('TOP', 'PREFIXES', 'COUNT', 128)
             passed_s = time.monotonic() - began
             if 0 <= told[b'age-ms'] < passed_s * 1000:
@@ -119,7 +135,10 @@ def prefixes(options):
     print('prefixes, %d keys   a whole pass %.0f s after the last write   worst %.2f %% off (%s)   big keys %s' % (
         told[b'keys'], passed_s, off * 100, prefix, 'found' if big == planted else 'MISSED'))
     print('the walk: %d slices of %.0f us, %d above 200 us' % (slices, spent_us / slices, long))
-    return off <= 0.05 and big == planted and long == 0
+    allowed = math.ceil(3 * slices * control['long'] / control['slices'])
+    print('an empty loop: %d slices, %d above 200 us; so the walk may have %d' % (
+        control['slices'], control['long'], allowed))
+    return off <= 0.05 and big == planted and long <= allowed
 
 
 def main():
