@@ -41,9 +41,9 @@ import resp  # noqa: E402
 
 PRELOAD = 'build/bench/counted.so'
 WATCHERS = ['build/bench/leaps.so', 'build/bench/turns.so']
-QUESTIONS = ['PING', 'TOP HOTKEYS LAST 900', 'TOP BIGKEYS', 'TOP PREFIXES', 'TOP CLIENTS', 'TOP CLIENTS BY AGE COUNT 100',
-             'METRICS HISTORY SECONDS -2000 commands', 'METRICS HISTORY MINUTES 0 commands keys busy_us latency',
-             'DOCTOR', 'DOCTOR REPORT']
+QUESTIONS = ['PING', 'TOP HOTKEYS LAST 900', 'TOP BIGKEYS', 'TOP PREFIXES', 'TOP CLIENTS',
+             'TOP CLIENTS BY AGE COUNT 100', 'METRICS HISTORY SECONDS -2000 commands',
+             'METRICS HISTORY MINUTES 0 commands keys busy_us latency', 'DOCTOR', 'DOCTOR REPORT']
 SLOWER, NEVER = 50, 1 << 62
 EXPORTERS = '--http-port {http} --statsd-address 127.0.0.1:{statsd} --otlp-endpoint http://127.0.0.1:{otlp} ' \
             '--telemetry-interval 1'

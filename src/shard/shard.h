@@ -51,8 +51,8 @@ int shard_rewrite_config(struct shard *shard, bool force);
 struct scatter_part {
     struct reply bytes; /* whatever `run` wrote */
     int64_t numbers[8];
-    /* A long answer is made in steps of a few microseconds, over several turns: `run` is called again if it has
-     * set `goes_on`. The rest is for it to keep its place. */
+    /* A long answer is made in steps of a few microseconds, over several turns: `run` is called again if it
+     * has set `goes_on`. The rest is for it to keep its place. */
     bool goes_on;
     uint32_t step;               /* calls so far */
     const struct session *at;    /* in shard->sessions: at first the first; passes over one that leaves */
