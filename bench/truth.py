@@ -8,8 +8,8 @@ hot        GETs by Zipf 1.0 over a million keys for ten seconds, with 1 and with
 prefixes   ten million keys of 12 kinds, whose memory follows from MEMORY USAGE of each size that a kind has. Wanted:
            every prefix within 5 %, the planted big keys found, and no slice of the walk above 200 us of its
            thread's CPU time. Slices that were preempted are not judged. Interrupts, and what the host of a virtual
-           machine takes, are in that time all the same: so an empty loop is timed meanwhile in the same way. If that has
-           long slices, too, the walk may have three times as many in a thousand; else none.
+           machine takes, are in that time all the same: so an empty loop is timed meanwhile in the same way. If that
+           has long slices, too, the walk may have three times as many in a thousand; else none.
 
 The status is 1 if something is missed.
 """
