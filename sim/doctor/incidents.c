@@ -234,6 +234,45 @@ static void overload(struct ward *ward)
     for (int i = ward_times(ward, ward->rate); i > 0; i--) life_ask(ward, ward->culprit);
 }
 
+/* ---- errors ---- */
+
+static const struct {
+    const char *change, *line; /* an operator's, after which the application's is refused */
+} refusals[] = {{"CONFIG SET min-replicas-to-write 1", "SET order #20"},
+                {"ACL SETUSER default -lpush", "LPUSH orders #20"},
+                {"ACL SETUSER shop on >new", "AUTH shop old"},
+                {"SCRIPT FLUSH", "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0"}};
+
+static void begin_refusals(struct ward *ward)
+{
+    ward->rate = ward_draw_scale(ward, 10, 200);
+    caller_say(ward->admins[0], "%s", refusals[ward->variant % ARRAY_LEN(refusals)].change);
+}
+
+static void be_refused(struct ward *ward)
+{
+    for (int i = ward_times(ward, ward->rate); i > 0; i--)
+        caller_say(ward->culprit, "%s", refusals[ward->variant % ARRAY_LEN(refusals)].line);
+}
+
+static void fit_release(struct ward *ward)
+{
+    ward->plan.error_percent /= 10;
+}
+
+static void release_defect(struct ward *ward)
+{
+    ward->rate = 30 + (ward->plan.rate + ward->plan.churn_rate + ward->plan.session_rate) *
+                          ward_draw(ward, 20, 60) / 100;
+}
+
+static void fail(struct ward *ward)
+{
+    for (int i = ward_times(ward, ward->rate); i > 0; i--)
+        caller_say(ward->culprit, ward->variant % 2 ? "HGET key:%d name" : "JSON.GET key:%d",
+                   ward_draw(ward, 0, ward->plan.keys - 1));
+}
+
 /* ---- memory ---- */
 
 static void begin_flood(struct ward *ward)
@@ -262,6 +301,11 @@ static void give_deadlines(struct ward *ward)
     int spread_ms = ward_draw_scale(ward, 1, 10000);
     for (int i = ward->plan.keys * ward_draw(ward, 80, 200) / 100; i > 0; i--)
         caller_say(ward->admins[0], "SET page:%d #50 PX %" PRId64, i, in_ms + ward_draw(ward, 0, spread_ms));
+}
+
+static void flush(struct ward *ward)
+{
+    caller_say(ward->culprit, ward->variant % 2 ? "FLUSHALL" : "FLUSHDB ASYNC");
 }
 
 static void let_be(struct ward *ward) {}
@@ -360,9 +404,12 @@ static void follow_nobody(struct ward *ward)
     caller_say(ward->admins[0], "REPLICAOF application 6379");
 }
 
+/* Its clients know that it is one, and only read. */
 static void fit_replica(struct ward *ward)
 {
-    fit_alone(ward);
+    fit_roomy(ward);
+    ward->plan.write_percent = ward->plan.session_rate = ward->plan.error_percent = 0;
+    if (ward->plan.skew == WARD_ONE_QUEUE) ward->plan.skew = WARD_ZIPF;
     ward->plan.archive_s = 0;
 }
 
@@ -388,5 +435,8 @@ const struct incident incidents[] = {
     {"overload", fit_overload, NULL, begin_overload, overload},
     {"paused", NULL, NULL, pause_clients, NULL},
     {"master-link", fit_replica, NULL, follow_nobody, NULL},
+    {"refused-commands", fit_alone, NULL, begin_refusals, be_refused},
+    {"error-wave", fit_release, NULL, release_defect, fail},
+    {"lost-keys", fit_alone, NULL, flush, NULL},
 };
 const size_t incident_count = ARRAY_LEN(incidents);

@@ -1,6 +1,6 @@
 /* What a healthy node lives through, also while an incident goes on; see ward.h. Much of it looks a little like
- * one: a favourite key, a full cache, keys that expire all the time, a connection for each request, and
- * *hiccups*, which pass before anybody would call. */
+ * one: a favourite key, a full cache, keys that expire all the time, a connection for each request, errors
+ * that are expected, distant nodes, and *hiccups*, which pass before anybody would call. */
 #include "sim/doctor/ward.h"
 
 #include <inttypes.h>
@@ -32,6 +32,9 @@ void life_draw(struct ward *ward)
     plan->stolen_percent = one_in(ward, 3) ? ward_draw(ward, 1, 12) : 0;
     plan->has_large_key = one_in(ward, 4);
     plan->reads_ranges = one_in(ward, 2);
+    /* Without another draw, so that those of sim/seeds.txt stay what they are. */
+    plan->error_percent = plan->keys % 6 ? 0 : 1 + plan->keys / 6 % 30;
+    plan->distance_us = plan->keys / 6 % 2 ? 30 * plan->keys : 0;
 }
 
 void life_settle(struct ward *ward)
@@ -60,6 +63,9 @@ static void make_weather(struct ward *ward)
         io_sim_fault_set_value(ward->world, IO_SIM_DISK_LATENCY, plan->log == WARD_ALWAYS ? 8000 : 100000);
         io_sim_fault_set_node(first, IO_SIM_DISK_LATENCY, (uint32_t)ward_draw(ward, 1, 100) * 10000);
     }
+    if (plan->distance_us) io_sim_fault_set_value(ward->world, IO_SIM_NET_REORDER, plan->distance_us);
+    for (int i = 1; i < plan->nodes && plan->distance_us; i++)
+        io_sim_fault_set_node(ward->nodes[i].world, IO_SIM_NET_REORDER, 1000000);
     if (ward->store && one_in(ward, 2))
         io_sim_fault_set_node(ward->store_world, IO_SIM_STORE_ERROR_503, 50000);
 }
@@ -92,7 +98,9 @@ void life_ask(struct ward *ward, struct caller *caller)
     int key = plan->skew == WARD_ZIPF ? ward_draw_scale(ward, 1, plan->keys - 1)
                                       : ward_draw(ward, 0, plan->keys - 1);
     if (plan->skew == WARD_ZIPF && one_in(ward, 7)) key = 0;
-    if (plan->skew == WARD_ONE_QUEUE && one_in(ward, 2))
+    if (plan->error_percent && ward_draw(ward, 1, 100) <= plan->error_percent)
+        caller_say(caller, "XGROUP CREATE events:%d workers $ MKSTREAM", key % 8); /* BUSYGROUP */
+    else if (plan->skew == WARD_ONE_QUEUE && one_in(ward, 2))
         caller_say(caller, one_in(ward, 3) ? "LPUSH queue job" : "RPOP queue");
     else if (ward_draw(ward, 1, 100) <= plan->write_percent)
         caller_say(caller, "SET key:%d #%d", key, plan->value_bytes);
@@ -110,8 +118,9 @@ static void begin_hiccup(struct ward *ward, int64_t now_us)
     case 1: caller_say(ward->admins[0], "BGSAVE"); break;
     case 2: caller_say(ward->admins[0], "CONFIG RESETSTAT"); break;
     case 3: io_sim_clock_step(first->world, ward_draw(ward, -100000, 100000)); break;
-    case 4:
-        for (int i = ward_draw(ward, 50, 250); i > 0; i--) caller_visit(ward); /* an application starts */
+    case 4: /* an application starts, and tries its scripts before it loads them */
+        for (int i = ward_draw(ward, 50, 250); i > 0; i--) caller_visit(ward);
+        for (int i = 0; i < 10; i++) caller_say(ward->callers[0], "EVALSHA %040d 0", i);
         break;
     case 5:
         if (ward->reads_at_us || !ward->plan.has_large_key || !ward->slow_reader->conn) break;

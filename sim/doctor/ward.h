@@ -34,6 +34,8 @@ struct ward_plan {
     int session_rate;   /* keys a second that live for some seconds */
     int churn_rate;     /* connections a second for one command each */
     int stolen_percent; /* of the CPUs, by others */
+    int error_percent;  /* of the commands fail, and the application expects it */
+    int distance_us;    /* up to so long a segment takes from another node */
     bool has_large_key;
     bool reads_ranges; /* by GETRANGE, which is timed by itself as GET is not */
 };

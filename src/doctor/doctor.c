@@ -1,7 +1,10 @@
 /* Episodes, the table of rules, and the order of findings; see doctor.h. */
 #include "doctor/internal.h"
 
-#define LATER_US (10 * SECOND_US) /* what began so much later than something is not its cause */
+#include <stdlib.h>
+
+#define LATER_US      (10 * SECOND_US) /* what began so much later than something is not its cause */
+#define FIRST_SECONDS 3                /* of a node, in which its clients have not come yet */
 
 /* ---- episodes ---- */
 
@@ -38,7 +41,7 @@ bool doctor_find(const struct doctor_case *c, const struct sign *sign, struct ep
             if (counts(c, sign, e)) break;
             *e = (struct episode){0};
         }
-        enum doctor_severity severity = sign->grade(c, i, sign->usual);
+        enum doctor_severity severity = sign->grade(c, i, sign);
         if (severity) add_second(e, c->seconds[i], i, severity);
     }
     if (!counts(c, sign, e)) return false;
@@ -49,6 +52,21 @@ bool doctor_find(const struct doctor_case *c, const struct sign *sign, struct ep
     return true;
 }
 
+static int compare_numbers(const void *a, const void *b)
+{
+    return (*(const int64_t *)a > *(const int64_t *)b) - (*(const int64_t *)a < *(const int64_t *)b);
+}
+
+int64_t doctor_usual_rate(const struct doctor_case *c, enum doctor_figure figure)
+{
+    int64_t rates[DOCTOR_SECONDS_MAX];
+    if (!c->second_count) return 0;
+    for (size_t i = 0; i < c->second_count; i++) rates[i] = doctor_rate(c->seconds[i], figure);
+    qsort(rates, c->second_count, sizeof *rates, compare_numbers);
+    size_t at = c->second_count / 4 > FIRST_SECONDS ? c->second_count / 4 : FIRST_SECONDS;
+    return rates[at < c->second_count ? at : c->second_count - 1];
+}
+
 /* ---- findings ---- */
 
 static const struct {
@@ -57,6 +75,7 @@ static const struct {
 } rules[DOCTOR_CAUSES] = {
     [DOCTOR_DISK_FULL] = {"disk-full", doctor_disk_full},
     [DOCTOR_DISK_FAILING] = {"disk-failing", doctor_disk_failing},
+    [DOCTOR_LOADING] = {"loading", doctor_loading},
     [DOCTOR_PAUSED] = {"paused", doctor_paused},
     [DOCTOR_STARVED_CPU] = {"starved-cpu", doctor_starved_cpu},
     [DOCTOR_SLOW_DISK] = {"slow-disk", doctor_slow_disk},
@@ -70,13 +89,18 @@ static const struct {
     [DOCTOR_MEMORY_LIMIT] = {"memory-limit", doctor_memory_limit},
     [DOCTOR_SLOW_COMMAND] = {"slow-command", doctor_slow_command},
     [DOCTOR_HOT_KEY] = {"hot-key", doctor_hot_key},
+    [DOCTOR_LOST_KEYS] = {"lost-keys", doctor_lost_keys},
     [DOCTOR_EVICTION_WAVE] = {"eviction-wave", doctor_eviction_wave},
     [DOCTOR_EXPIRY_WAVE] = {"expiry-wave", doctor_expiry_wave},
     [DOCTOR_PEER_LAG] = {"peer-lag", doctor_peer_lag},
     [DOCTOR_MASTER_LINK] = {"master-link", doctor_master_link},
     [DOCTOR_ARCHIVE_LAG] = {"archive-lag", doctor_archive_lag},
+    [DOCTOR_REFUSED_COMMANDS] = {"refused-commands", doctor_refused_commands},
     [DOCTOR_OVERLOAD] = {"overload", doctor_overload},
+    [DOCTOR_ERROR_WAVE] = {"error-wave", doctor_error_wave},
 };
+
+_Static_assert(DOCTOR_CAUSES <= 32, "`explains` has a bit for each");
 
 const char *doctor_cause_name(enum doctor_cause cause)
 {

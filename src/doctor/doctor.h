@@ -4,7 +4,7 @@
  *         slow commands, clients, peers              cause before what it has caused
  *
  * Pure: it reads no clock and takes no memory, and one case always has the same findings. Who gathers the
- * case: telemetry/doctor_commands.c. The rules in words: docs/doctor.md. Cost: rules times seconds.
+ * case: telemetry/doctor_case.c. The rules in words: docs/doctor.md. Cost: rules times seconds.
  * Tests: test/unit/doctor_test.c, test/blackbox/doctor_test.py; its judge is the simulator, sim/doctor/. */
 #ifndef WEFT_DOCTOR_DOCTOR_H
 #define WEFT_DOCTOR_DOCTOR_H
@@ -59,6 +59,15 @@ enum doctor_figure {
     FIGURE_DIFFERING,
     FIGURE_REFUSED_CHANGES,
     FIGURE_FOLLOWS,
+    FIGURE_LOADS,
+    FIGURE_SERVES, /* as a member of its cluster; -1: it has none */
+    FIGURE_ERRORS, /* all replies that are; the next ones are among them */
+    FIGURE_DENIED_LOGINS,
+    FIGURE_NOAUTH_ERRORS,
+    FIGURE_NOPERM_ERRORS,
+    FIGURE_READONLY_ERRORS,
+    FIGURE_NOREPLICAS_ERRORS,
+    FIGURE_NOSCRIPT_ERRORS,
     DOCTOR_FIGURES
 };
 
@@ -126,6 +135,7 @@ struct doctor_case {
     struct doctor_readers readers;
 
     /* How the node is now. */
+    int64_t started_us;
     int64_t machine_bytes;
     bool evicts, logs, syncs_always;
     int64_t script_since_us; /* one runs since then; 0: none */
@@ -144,6 +154,7 @@ struct doctor_case {
 enum doctor_cause {
     DOCTOR_DISK_FULL,
     DOCTOR_DISK_FAILING,
+    DOCTOR_LOADING,
     DOCTOR_PAUSED,
     DOCTOR_STARVED_CPU,
     DOCTOR_SLOW_DISK,
@@ -157,12 +168,15 @@ enum doctor_cause {
     DOCTOR_MEMORY_LIMIT,
     DOCTOR_SLOW_COMMAND,
     DOCTOR_HOT_KEY,
+    DOCTOR_LOST_KEYS,
     DOCTOR_EVICTION_WAVE,
     DOCTOR_EXPIRY_WAVE,
     DOCTOR_PEER_LAG,
     DOCTOR_MASTER_LINK,
     DOCTOR_ARCHIVE_LAG,
+    DOCTOR_REFUSED_COMMANDS,
     DOCTOR_OVERLOAD,
+    DOCTOR_ERROR_WAVE,
     DOCTOR_CAUSES
 };
 

@@ -19,14 +19,15 @@ struct episode {
 };
 
 struct sign {
-    /* `usual` is the sign's own. */
-    enum doctor_severity (*grade)(const struct doctor_case *c, size_t second, int64_t usual);
-    int64_t usual;
+    enum doctor_severity (*grade)(const struct doctor_case *c, size_t second, const struct sign *sign);
+    int64_t usual; /* for `grade`, like the last two */
     /* Is it worth telling? NULL: when it has `seconds`. */
     bool (*counts)(const struct doctor_case *c, const struct episode *e);
     size_t seconds;
     int64_t lasts_s; /* it is over when it has not been seen for so long */
     int64_t gap_s;   /* seconds that are further apart are not of one episode; 0: lasts_s */
+    enum doctor_figure figure;
+    int64_t least;
 };
 
 /* The newest episode that counts; it gives the finding its severity and times. False: there is none. */
@@ -37,12 +38,16 @@ static inline int64_t doctor_rate(const int64_t figures[DOCTOR_FIGURES], enum do
     int64_t length_us = figures[FIGURE_LENGTH_US]; /* the first second of a node is a short one */
     return (int64_t)((double)figures[figure] * 1e6 / (double)(length_us < SECOND_US ? SECOND_US : length_us));
 }
+/* The rate that a quarter of all seconds stay below: what has taken most of them has become the usual. */
+int64_t doctor_usual_rate(const struct doctor_case *c, enum doctor_figure figure);
 
 /* ---- the rules: each fills in its finding, or leaves it fine ---- */
 typedef void doctor_rule(const struct doctor_case *c, struct doctor_finding *f);
 doctor_rule doctor_hot_key, doctor_big_key, doctor_slow_command; /* keys.c */
 doctor_rule doctor_unread_output, doctor_connection_storm, doctor_client_limit, doctor_paused,
-    doctor_memory_limit, doctor_eviction_wave, doctor_expiry_wave, doctor_overload; /* load.c */
+    doctor_memory_limit, doctor_eviction_wave, doctor_expiry_wave, doctor_lost_keys,
+    doctor_overload;                                                    /* load.c */
+doctor_rule doctor_loading, doctor_refused_commands, doctor_error_wave; /* errors.c */
 doctor_rule doctor_disk_full, doctor_disk_failing, doctor_slow_disk, doctor_starved_cpu,
     doctor_clock_jump; /* machine.c */
 doctor_rule doctor_archive_lag, doctor_peer_lag, doctor_divergence, doctor_clock_skew,

@@ -86,7 +86,7 @@ static int64_t slow_us(const int64_t figures[DOCTOR_FIGURES], int64_t shards)
     return figures[FIGURE_SLOW_US] - figures[FIGURE_CPU_WAIT_US] / (shards ? shards : 1);
 }
 
-static enum doctor_severity grade_slow(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_slow(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     return slow_us(c->seconds[i], c->seconds[i][FIGURE_SHARDS]) >= SLOW_SECOND_US ? DOCTOR_WARNING
                                                                                   : DOCTOR_FINE;
@@ -136,7 +136,7 @@ static bool find_slow(const struct doctor_case *c, struct episode *e, struct doc
 void doctor_slow_command(const struct doctor_case *c, struct doctor_finding *f)
 {
     struct episode e;
-    f->explains = CAUSE(HOT_KEY) | CAUSE(OVERLOAD);
+    f->explains = CAUSE(HOT_KEY) | CAUSE(OVERLOAD) | CAUSE(ERROR_WAVE); /* BUSY */
     if (c->script_since_us && c->now_us - c->script_since_us >= SECOND_US) {
         f->severity = DOCTOR_CRITICAL;
         f->since_us = c->script_since_us;
@@ -221,6 +221,13 @@ void doctor_big_key(const struct doctor_case *c, struct doctor_finding *f)
         doctor_say(f, ", and is most of the traffic.");
     else
         doctor_say(f, "; who reads all of it at once will hold up others.");
-    f->advice = "Read it in parts (HSCAN, SSCAN, LRANGE, GETRANGE), trim it, or split it into several keys. "
-                "TOP BIGKEYS shows the others.";
+    bool may_be_queue = !f->explains && (!strcmp(found->type, "list") || !strcmp(found->type, "stream"));
+    f->advice =
+        may_be_queue
+            ? "If it is a queue, see whether its consumers run and keep up; if it is a log, trim it (LTRIM, "
+              "XTRIM). TOP BIGKEYS shows the others."
+            : "Read it in parts (HSCAN, SSCAN, LRANGE, GETRANGE), trim it, or split it into several keys. "
+              "TOP BIGKEYS shows the others.";
+    int64_t used = c->second_count ? c->seconds[c->second_count - 1][FIGURE_USED_BYTES] : 0;
+    if ((int64_t)found->bytes > used / 2) f->explains |= CAUSE(MEMORY_LIMIT);
 }

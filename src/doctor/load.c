@@ -2,22 +2,21 @@
 #include "doctor/internal.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 
 #define NEARLY            0.9 /* of a limit */
 #define STORM_RATE        200 /* connections a second, */
 #define STORM_TIMES       5   /* if that is so many times the usual; */
 #define STORM_ALWAYS_RATE 5000
 #define STORM_CONNECTIONS 1000 /* in all */
-#define FIRST_SECONDS     3    /* of a node, in which its clients have not come yet */
 #define WAVE_ONE_IN       200  /* keys, each second; */
 #define WAVE_PART         10   /* in all a tenth of them, */
 #define WAVE_KEYS         1000 /* and at least so many */
 #define WAVE_LASTS_S      30
+#define WAVE_MISSES       100 /* more than usual, and a tenth of the reads: then clients feel it */
 
 /* ---- clients ---- */
 
-static enum doctor_severity grade_closed(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_closed(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     return s[FIGURE_OUTPUT_CLOSED] || s[FIGURE_CLIENTS_EVICTED] ? DOCTOR_WARNING : DOCTOR_FINE;
@@ -54,27 +53,11 @@ void doctor_unread_output(const struct doctor_case *c, struct doctor_finding *f)
                 "client-output-buffer-limit does so by itself.";
 }
 
-static int compare_numbers(const void *a, const void *b)
-{
-    return (*(const int64_t *)a > *(const int64_t *)b) - (*(const int64_t *)a < *(const int64_t *)b);
-}
-
-/* What a quarter of all seconds stay below: a storm that has taken most of them has become the usual. */
-static int64_t usual_connections(const struct doctor_case *c)
-{
-    int64_t rates[DOCTOR_SECONDS_MAX];
-    if (!c->second_count || MUTANT(churn_is_storm)) return 0;
-    for (size_t i = 0; i < c->second_count; i++) rates[i] = doctor_rate(c->seconds[i], FIGURE_CONNECTIONS);
-    qsort(rates, c->second_count, sizeof *rates, compare_numbers);
-    size_t at = c->second_count / 4 > FIRST_SECONDS ? c->second_count / 4 : FIRST_SECONDS;
-    return rates[at < c->second_count ? at : c->second_count - 1];
-}
-
-static enum doctor_severity grade_storm(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_storm(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     int64_t rate =
         doctor_rate(c->seconds[i], FIGURE_CONNECTIONS) + doctor_rate(c->seconds[i], FIGURE_REJECTED);
-    bool storms = rate >= STORM_ALWAYS_RATE || (rate >= STORM_RATE && rate >= STORM_TIMES * usual);
+    bool storms = rate >= STORM_ALWAYS_RATE || (rate >= STORM_RATE && rate >= STORM_TIMES * sign->usual);
     return storms ? DOCTOR_WARNING : DOCTOR_FINE;
 }
 
@@ -85,20 +68,29 @@ static bool storm_counts(const struct doctor_case *c, const struct episode *e)
 
 void doctor_connection_storm(const struct doctor_case *c, struct doctor_finding *f)
 {
-    const struct sign sign = {grade_storm, usual_connections(c), storm_counts, .lasts_s = 10};
+    int64_t usual = MUTANT(churn_is_storm) ? 0 : doctor_usual_rate(c, FIGURE_CONNECTIONS);
+    const struct sign sign = {grade_storm, usual, storm_counts, .lasts_s = 10};
     struct episode e;
     if (!doctor_find(c, &sign, &e, f)) return;
     f->explains = CAUSE(CLIENT_LIMIT) | CAUSE(OVERLOAD);
     doctor_say(f,
                "%s clients have connected in %s, where %s a second are usual; up to %s were there at once.",
                COUNT(e.sum[FIGURE_CONNECTIONS] + e.sum[FIGURE_REJECTED]), TIME(e.sum[FIGURE_LENGTH_US]),
-               COUNT(sign.usual), COUNT(e.most[FIGURE_CLIENTS]));
+               COUNT(usual), COUNT(e.most[FIGURE_CLIENTS]));
+    int64_t stayed =
+        c->seconds[e.last][FIGURE_CLIENTS] - (e.first ? c->seconds[e.first - 1][FIGURE_CLIENTS] : 0);
+    if (!e.sum[FIGURE_REJECTED] && stayed > e.sum[FIGURE_CONNECTIONS] / 2) {
+        f->severity = DOCTOR_NOTICE;
+        f->advice = "Most have stayed, as when an application starts and fills its pools. If their number "
+                    "goes on growing, it leaks connections: CLIENT LIST shows their addresses.";
+        return;
+    }
     f->advice =
         "Some application connects for each request, or tries again without a pause: give it a pool and "
         "a back-off. CLIENT LIST shows their addresses.";
 }
 
-static enum doctor_severity grade_clients(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_clients(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     if (s[FIGURE_REJECTED]) return DOCTOR_CRITICAL;
@@ -120,7 +112,7 @@ void doctor_client_limit(const struct doctor_case *c, struct doctor_finding *f)
             ? "Either many came at once, or protected-mode has refused clients of other machines, as no "
               "password is set."
             : "TOP CLIENTS BY IDLE shows connections that somebody has forgotten, and `timeout` closes "
-              "such. Otherwise raise maxclients.";
+              "such. Otherwise raise maxclients; the limit of open files (ulimit -n) may hold it down.";
 }
 
 void doctor_paused(const struct doctor_case *c, struct doctor_finding *f)
@@ -142,7 +134,7 @@ static int64_t hard_limit(const struct doctor_case *c, const int64_t second[DOCT
     return is_hard && (!c->machine_bytes || limit < c->machine_bytes) ? limit : c->machine_bytes;
 }
 
-static enum doctor_severity grade_memory(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_memory(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     if (s[FIGURE_OOM_ERRORS] && !MUTANT(refusals_unseen)) return DOCTOR_CRITICAL;
@@ -165,14 +157,22 @@ void doctor_memory_limit(const struct doctor_case *c, struct doctor_finding *f)
     if (is_machine)
         f->advice =
             "Set maxmemory below that, before the system ends the process. TOP PREFIXES shows what takes it.";
+    else if (c->evicts && !f->until_us)
+        f->advice =
+            "The maxmemory-policy finds nothing to evict: volatile-* takes only keys with a time to live. "
+            "Give them one, choose allkeys-lru, or raise maxmemory. TOP PREFIXES shows what takes it.";
     else
         f->advice = "Raise maxmemory, or delete keys: TOP PREFIXES shows what takes it. A cache needs a "
                     "maxmemory-policy that finds keys to evict, such as allkeys-lru.";
 }
 
+/* Keys are counted a moment after shards have told how many have expired or were evicted: their number
+ * may fall a second earlier than these rise. */
 static int64_t keys_before(const struct doctor_case *c, size_t i)
 {
-    int64_t before = c->seconds[i ? i - 1 : 0][FIGURE_KEYS];
+    int64_t last = c->seconds[i ? i - 1 : 0][FIGURE_KEYS],
+            earlier = c->seconds[i > 1 ? i - 2 : 0][FIGURE_KEYS];
+    int64_t before = last > earlier ? last : earlier;
     return before ? before : c->seconds[i][FIGURE_KEYS]; /* they have just been loaded */
 }
 
@@ -181,21 +181,45 @@ static bool is_wave(const struct doctor_case *c, const struct episode *e, enum d
     return e->sum[gone] >= WAVE_KEYS && e->sum[gone] >= keys_before(c, e->first) / WAVE_PART;
 }
 
+struct reads {
+    double all, missed;
+};
+
+/* In the seconds from `first` up to, but without, `end`. */
+static struct reads count_reads(const struct doctor_case *c, size_t first, size_t end)
+{
+    struct reads reads = {0};
+    for (size_t i = first; i < end && i < c->second_count; i++) {
+        reads.all += (double)(c->seconds[i][FIGURE_HITS] + c->seconds[i][FIGURE_MISSES]);
+        reads.missed += (double)c->seconds[i][FIGURE_MISSES];
+    }
+    return reads;
+}
+
+/* Keys that nobody misses, such as a rate limiter's or a cache's cold ones, may go as fast as they like. */
+static void weigh_misses(const struct doctor_case *c, const struct episode *e, struct doctor_finding *f)
+{
+    struct reads since = count_reads(c, e->first, e->last + WAVE_LASTS_S);
+    struct reads before = e->first ? count_reads(c, 0, e->first) : since; /* it has never been otherwise */
+    double more = since.missed - (before.all > 0 ? since.all * before.missed / before.all : 0);
+    f->severity = more >= WAVE_MISSES && more >= since.all / 10 ? DOCTOR_WARNING : DOCTOR_NOTICE;
+    if (since.all > 0) doctor_say(f, "; %d %% of the reads missed", doctor_percent(since.missed, since.all));
+    if (since.all > 0 && before.all > 0 && e->first)
+        doctor_say(f, ", %d %% before", doctor_percent(before.missed, before.all));
+}
+
 static void say_wave(const struct doctor_case *c, const struct episode *e, enum doctor_figure gone,
                      struct doctor_finding *f)
 {
-    int64_t reads = e->sum[FIGURE_HITS] + e->sum[FIGURE_MISSES];
     doctor_say(f, "%s keys %s in %s; there were %s before, and %s after", COUNT(e->sum[gone]),
                gone == FIGURE_EVICTED ? "were evicted" : "have expired", TIME(e->sum[FIGURE_LENGTH_US]),
                COUNT(keys_before(c, e->first)), COUNT(c->seconds[e->last][FIGURE_KEYS]));
-    if (reads)
-        doctor_say(f, "; %d %% of the reads missed",
-                   doctor_percent((double)e->sum[FIGURE_MISSES], (double)reads));
+    weigh_misses(c, e, f);
     doctor_say(f, ".");
     f->explains = CAUSE(OVERLOAD);
 }
 
-static enum doctor_severity grade_evictions(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_evictions(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     return doctor_rate(c->seconds[i], FIGURE_EVICTED) > keys_before(c, i) / WAVE_ONE_IN ? DOCTOR_WARNING
                                                                                         : DOCTOR_FINE;
@@ -218,7 +242,7 @@ void doctor_eviction_wave(const struct doctor_case *c, struct doctor_finding *f)
 }
 
 /* Keys that live briefly expire as fast as they come; in a wave there are fewer afterwards. */
-static enum doctor_severity grade_expiries(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_expiries(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     int64_t before = keys_before(c, i);
@@ -240,13 +264,36 @@ void doctor_expiry_wave(const struct doctor_case *c, struct doctor_finding *f)
     struct episode e;
     if (!doctor_find(c, &sign, &e, f)) return;
     say_wave(c, &e, FIGURE_EXPIRED, f);
-    f->advice =
-        "What fills this cache gets all those misses at once. Add a random part to the time that keys live.";
+    f->advice = "If these keys are a cache, what fills it gets their misses all at once: add a random part "
+                "to the time that they live.";
+}
+
+static enum doctor_severity grade_losses(const struct doctor_case *c, size_t i, const struct sign *sign)
+{
+    const int64_t *s = c->seconds[i];
+    if (!i || i + 1 == c->second_count || s[FIGURE_LOADS] || !s[FIGURE_SERVES]) return DOCTOR_FINE;
+    int64_t before = c->seconds[i - 1][FIGURE_KEYS], lost = before - s[FIGURE_KEYS];
+    for (size_t k = i; k <= i + 1; k++) /* see keys_before() */
+        lost -= c->seconds[k][FIGURE_EXPIRED] + c->seconds[k][FIGURE_EVICTED];
+    return lost >= WAVE_KEYS && lost >= before / 2 ? DOCTOR_WARNING : DOCTOR_FINE;
+}
+
+void doctor_lost_keys(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!doctor_find(c, &(struct sign){.grade = grade_losses, .lasts_s = 60, .gap_s = 1}, &e, f)) return;
+    f->explains = CAUSE(OVERLOAD) | CAUSE(ERROR_WAVE);
+    doctor_say(f, "The number of keys has fallen from %s to %s in %s, and not by expiry or eviction.",
+               COUNT(keys_before(c, e.first)), COUNT(c->seconds[e.last][FIGURE_KEYS]),
+               TIME(e.sum[FIGURE_LENGTH_US]));
+    f->advice = "INFO commandstats shows FLUSHALL, FLUSHDB and DEL, here or on the node that this one has "
+                "them from. If that was a mistake, copy `dir` now, before the next image; an archive has the "
+                "moment before (restore-at).";
 }
 
 /* ---- work ---- */
 
-static enum doctor_severity grade_busy(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_busy(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     return (double)doctor_rate(c->seconds[i], FIGURE_BUSIEST_US) >= NEARLY * SECOND_US ? DOCTOR_WARNING
                                                                                        : DOCTOR_FINE;

@@ -30,7 +30,7 @@ static bool is_full(const int64_t s[DOCTOR_FIGURES])
     return error == ENOSPC || error == EDQUOT || error == EFBIG || (free >= 0 && free < bytes_needed(s));
 }
 
-static enum doctor_severity grade_full(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_full(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     if (!is_full(c->seconds[i])) return DOCTOR_FINE;
     return fails(c->seconds[i]) ? DOCTOR_CRITICAL : DOCTOR_WARNING;
@@ -60,7 +60,7 @@ void doctor_disk_full(const struct doctor_case *c, struct doctor_finding *f)
         "weft-data.";
 }
 
-static enum doctor_severity grade_failing(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_failing(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     return fails(c->seconds[i]) && !is_full(c->seconds[i]) ? DOCTOR_CRITICAL : DOCTOR_FINE;
 }
@@ -76,7 +76,7 @@ void doctor_disk_failing(const struct doctor_case *c, struct doctor_finding *f)
         "Do not restart before a BGSAVE has succeeded.";
 }
 
-static enum doctor_severity grade_slow(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_slow(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     int64_t limit_us = c->syncs_always || MUTANT(any_sync_holds_up) ? SLOW_SYNC_US : STALL_US;
@@ -111,7 +111,7 @@ static int64_t still_us(const int64_t s[DOCTOR_FIGURES])
     return s[FIGURE_LENGTH_US] - SECOND_US;
 }
 
-static enum doctor_severity grade_starved(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_starved(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     bool waits = doctor_rate(s, FIGURE_CPU_WAIT_US) > s[FIGURE_SHARDS] * SECOND_US / STARVED_PART;
@@ -147,7 +147,7 @@ void doctor_starved_cpu(const struct doctor_case *c, struct doctor_finding *f)
 
 /* ---- the clock ---- */
 
-static enum doctor_severity grade_clock(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_clock(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     int64_t step_us = c->seconds[i][FIGURE_CLOCK_STEP_US];
     return (MUTANT(clock_only_leaps) ? step_us : llabs(step_us)) >= CLOCK_STEP_US ? DOCTOR_WARNING

@@ -6,7 +6,7 @@
 #define PEER_LATE_MS    2000
 #define MASTER_AWAY_US  5000000
 
-static enum doctor_severity grade_archive(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_archive(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     int64_t late_us =
         c->seconds[i][FIGURE_ARCHIVE_LAG_US] - (MUTANT(interval_is_lag) ? 0 : 2 * c->archive_interval_us);
@@ -46,7 +46,7 @@ static void set_peer(struct doctor_finding *f, unsigned node)
     if (node && !f->until_us) doctor_set_subject(f, ABOUT_PEER, &(struct doctor_name){.number = node});
 }
 
-static enum doctor_severity grade_peers(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_peers(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     bool is_late = s[FIGURE_PEER_LAG_MS] >= (MUTANT(distance_is_lag) ? 1 : PEER_LATE_MS);
@@ -76,7 +76,7 @@ void doctor_peer_lag(const struct doctor_case *c, struct doctor_finding *f)
         "CLUSTER FORGET gives up a node that will not return.";
 }
 
-static enum doctor_severity grade_sums(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_sums(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     const int64_t *s = c->seconds[i];
     if (s[FIGURE_REFUSED_CHANGES]) return DOCTOR_CRITICAL;
@@ -101,7 +101,7 @@ void doctor_divergence(const struct doctor_case *c, struct doctor_finding *f)
         "with DOCTOR REPORT of each node.";
 }
 
-static enum doctor_severity grade_skew(const struct doctor_case *c, size_t i, int64_t usual)
+static enum doctor_severity grade_skew(const struct doctor_case *c, size_t i, const struct sign *sign)
 {
     return c->seconds[i][FIGURE_SKEW_MS] > c->skew_max_ms ? DOCTOR_WARNING : DOCTOR_FINE;
 }

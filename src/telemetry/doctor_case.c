@@ -189,6 +189,15 @@ static const uint16_t sources[DOCTOR_FIGURES] = {
     [FIGURE_DIFFERING] = METRIC_CLUSTER_DIFFERING_KEYS,
     [FIGURE_REFUSED_CHANGES] = METRIC_CLUSTER_REFUSED_CHANGES,
     [FIGURE_FOLLOWS] = METRIC_FOLLOWS_MASTER,
+    [FIGURE_LOADS] = METRIC_LOADING,
+    [FIGURE_SERVES] = METRIC_CLUSTER_SERVES,
+    [FIGURE_ERRORS] = METRIC_ERRORS,
+    [FIGURE_DENIED_LOGINS] = METRIC_DENIED_LOGINS,
+    [FIGURE_NOAUTH_ERRORS] = METRIC_NOAUTH_ERRORS,
+    [FIGURE_NOPERM_ERRORS] = METRIC_NOPERM_ERRORS,
+    [FIGURE_READONLY_ERRORS] = METRIC_READONLY_ERRORS,
+    [FIGURE_NOREPLICAS_ERRORS] = METRIC_NOREPLICAS_ERRORS,
+    [FIGURE_NOSCRIPT_ERRORS] = METRIC_NOSCRIPT_ERRORS,
 };
 #define COLUMNS (DOCTOR_FIGURES + METRIC_BINS - SLOW_BIN)
 
@@ -216,7 +225,8 @@ static void read_seconds(struct gathered *g, const struct recorder *recorder)
         int64_t row[COLUMNS];
         for (int k = 0; k < COLUMNS; k++) {
             int64_t figure = g->figures[i * COLUMNS + (size_t)k];
-            row[k] = figure != RECORDER_UNKNOWN ? figure : -(k == FIGURE_DISK_FREE_BYTES);
+            row[k] =
+                figure != RECORDER_UNKNOWN ? figure : -(k == FIGURE_DISK_FREE_BYTES || k == FIGURE_SERVES);
         }
         int64_t its_zero_us = row[FIGURE_CLOCK_STEP_US] - row[FIGURE_END_US];
         row[FIGURE_CLOCK_STEP_US] = i ? its_zero_us - zero_us : 0;
@@ -336,6 +346,7 @@ static void look_at_config(struct doctor_case *c, const struct config *config, b
 
 static void look_at_node(struct doctor_case *c, const struct node *node, const struct replica_report *replica)
 {
+    c->started_us = node->started_monotonic_us;
     c->machine_bytes = node->memory_total;
     c->paused_until_us = atomic_load(&node->pause) >> 1;
     c->master_is_away = replica->role & REPLICA_FOLLOWS && replica->role & REPLICA_DOWN;

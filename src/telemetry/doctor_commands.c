@@ -56,6 +56,10 @@ void examination_write(const struct examination *e, struct reply *out)
     else
         examination_print(out, "%zu finding%s:\n", e->count, e->count > 1 ? "s, the worst first" : "");
     for (size_t i = 0; i < e->count; i++) write_finding(e, &e->findings[i], out);
+    if (c->now_us - c->started_us >= DOCTOR_SECONDS_MAX * INT64_C(1000000)) return;
+    examination_print(out, "\nThe node was started at ");
+    write_moment(e, c->started_us, out);
+    examination_print(out, ". If nobody meant that, its log or the kernel's may say why.\n");
 }
 
 void examination_reply_text(struct reply *out, struct reply *text)

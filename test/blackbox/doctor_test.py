@@ -124,6 +124,7 @@ def nothing_is_wrong(t):
     rows, text = findings(c), c('DOCTOR')
     equal(of_the_test(rows), [])
     true(text.startswith(b'Nothing is wrong, and nothing was in the last ') or findings(c), text)
+    true(b'\nThe node was started at ' in text, text)
 
 
 @incident
@@ -319,6 +320,46 @@ def paused_clients(t):
     c('CLIENT', 'PAUSE', 60000, 'ALL')
     first(s, 'paused', severity='critical')
     c('CLIENT', 'UNPAUSE')
+
+
+@incident
+def old_password(t):
+    s, c = start(t)
+    c('ACL', 'SETUSER', 'shop', 'on', '>new')
+    found = first(s, 'refused-commands', lambda: c.pipeline([('AUTH', 'shop', 'old')] * 10), severity='critical')
+    true('WRONGPASS' in found['summary'], found)
+
+
+@incident
+def writes_to_a_replica(t):
+    master, (s, c) = t.start(), start(t)
+    c('REPLICAOF', '127.0.0.1', master.port)
+    true('READONLY' in first(s, 'refused-commands', lambda: c.call('SET', 'k', 1))['summary'], 'which error')
+
+
+@incident
+def commands_that_fail(t):
+    s, c = start(t)
+    c('SET', 'k', 1)
+    first(s, 'error-wave', lambda: c.pipeline([('HGET', 'k', 'name')] * 50))
+
+
+@incident
+def flush_by_mistake(t):
+    s, c = start(t)
+    c('DEBUG', 'POPULATE', 5000)
+    wait_until(lambda: c('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[-1][-1] == 5000, 10, 'they are recorded',
+               pause_s=0.2)
+    c('FLUSHALL')
+    true('from 5,000 to 0' in first(s, 'lost-keys')['summary'], 'how many')
+
+
+@incident
+def node_that_finds_no_cluster(t):
+    ports = [servers.free_port() for _ in range(3)]
+    s = t.start(args=['--cluster-node-id', 1, '--cluster-port', ports[0], '--cluster-secret', 'x' * 32,
+                      '--cluster-seeds', ','.join('127.0.0.1:%d' % port for port in ports)], awaits_data=False)
+    true('joined its cluster' in first(s, 'loading', severity='critical')['summary'], 'why')
 
 
 @incident

@@ -135,7 +135,7 @@ class Server:
     it."""
 
     def __init__(self, binary=WEFT, shards=None, args=(), port=None, config=None, start=True, timeout=60,
-                 defaults=True, env=None, host='127.0.0.1', prefix=()):
+                 defaults=True, env=None, host='127.0.0.1', prefix=(), awaits_data=True):
         self.binary = os.path.abspath(binary)
         self.version = version(self.binary)
         self.is_weft = 'weft' in self.version.lower()
@@ -151,6 +151,7 @@ class Server:
         self.env = env
         self.host = host
         self.prefix = list(prefix)      # words before the command
+        self.awaits_data = awaits_data  # False: it has started when it answers, be it with LOADING
         self.process = None
         if start:
             self.start()
@@ -195,7 +196,7 @@ class Server:
                 try:
                     with self.conn(timeout=5) as c:
                         reply = c.call('PING')
-                        if reply[0] in '+-' and not reply[1].startswith(b'LOADING'):
+                        if reply[0] in '+-' and not (self.awaits_data and reply[1].startswith(b'LOADING')):
                             return True
                 except (OSError, resp.ConnectionClosed):
                     pass

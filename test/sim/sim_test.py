@@ -84,7 +84,7 @@ def main():
                        '--twice')
     count.check(status == 0 and 'determinism' not in text, 'two runs of a seed, one hash', text)
     # A share, not each seed: so these are the same seeds for every commit. `make doctor` plays a thousand of each.
-    for what, seeds in ('incident', 42), ('healthy', 101):
+    for what, seeds in ('incident', 48), ('healthy', 101):
         status, text = run(options, '--doctor', what, '--seed', '1', '--count', str(seeds))
         count.check(status == 0, 'DOCTOR in %d %s seeds' % (seeds, what), text)
     # Two processes have other addresses, too.

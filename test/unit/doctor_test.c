@@ -26,7 +26,7 @@ static int healthy(void **state)
         s[FIGURE_LENGTH_US] = SECOND_US;
         s[FIGURE_SHARDS] = 2;
         s[FIGURE_KEYS] = s[FIGURE_MAXCLIENTS] = 10000;
-        s[FIGURE_DISK_FREE_BYTES] = -1;
+        s[FIGURE_DISK_FREE_BYTES] = s[FIGURE_SERVES] = -1;
     }
     chart->c = (struct doctor_case){.now_us = DOCTOR_SECONDS_MAX * SECOND_US,
                                     .seconds = chart->seconds,
@@ -105,6 +105,91 @@ static void a_hot_key_has_a_past(void **state)
         strstr(chart->f->summary, "\"k\" had 90 % of the calls of all keys: 90,000 calls a second"));
 }
 
+static void expect_one(struct chart *chart, enum doctor_cause cause, enum doctor_severity severity,
+                       const char *advice)
+{
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+    assert_int_equal(chart->f->cause, cause);
+    assert_int_equal(chart->f->severity, severity);
+    assert_non_null(strstr(chart->f->advice, advice));
+}
+
+static void refusals_count_when_they_are_new_or_of_writes(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_COMMANDS, 0, 899, 10000);
+    set(chart, FIGURE_NOPERM_ERRORS, 0, 899, 50);  /* a library's CLIENT SETINFO */
+    set(chart, FIGURE_NOAUTH_ERRORS, 800, 899, 1); /* a health check */
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 0);
+    set(chart, FIGURE_READONLY_ERRORS, 0, 799, 1);
+    expect_one(chart, DOCTOR_REFUSED_COMMANDS, DOCTOR_CRITICAL, "REPLICAOF");
+    set(chart, FIGURE_NOPERM_ERRORS, 890, 899, 500); /* what goes on is told rather */
+    set(chart, FIGURE_ERRORS, 890, 899, 501);
+    expect_one(chart, DOCTOR_REFUSED_COMMANDS, DOCTOR_CRITICAL, "ACL LOG");
+    assert_string_equal(chart->f->summary, "The node has refused 5,000 commands with NOPERM: 500 a second.");
+}
+
+static void errors_of_all_commands_never_become_usual(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_COMMANDS, 0, 899, 100);
+    set(chart, FIGURE_ERRORS, 0, 899, 50);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 0);
+    set(chart, FIGURE_ERRORS, 0, 899, 100);
+    expect_one(chart, DOCTOR_ERROR_WAVE, DOCTOR_WARNING, "errorstats");
+}
+
+static void a_wave_is_a_warning_only_if_more_reads_miss(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_HITS, 0, 899, 100);
+    set(chart, FIGURE_MISSES, 0, 899, 100);
+    set(chart, FIGURE_EXPIRED, 890, 890, 9000);
+    set(chart, FIGURE_KEYS, 890, 899, 1000);
+    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_NOTICE, "random part");
+    set(chart, FIGURE_HITS, 891, 899, 0);
+    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_WARNING, "random part");
+    set(chart, FIGURE_EXPIRED, 890, 890, 0);
+    set(chart, FIGURE_EXPIRED, 891, 891, 9000); /* shards had told their counts just before */
+    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_WARNING, "random part");
+    set(chart, FIGURE_EXPIRED, 891, 891, 0);
+    expect_one(chart, DOCTOR_LOST_KEYS, DOCTOR_WARNING, "FLUSHALL");
+}
+
+static void connections_that_stay_are_a_notice(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_CONNECTIONS, 895, 895, 1500);
+    expect_one(chart, DOCTOR_CONNECTION_STORM, DOCTOR_WARNING, "back-off");
+    set(chart, FIGURE_CLIENTS, 895, 899, 1500);
+    expect_one(chart, DOCTOR_CONNECTION_STORM, DOCTOR_NOTICE, "pools");
+}
+
+static void advice_on_memory_fits_what_has_filled_it(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_MAXMEMORY, 0, 899, 60000000);
+    set(chart, FIGURE_USED_BYTES, 890, 899, 60000000);
+    set(chart, FIGURE_OOM_ERRORS, 890, 899, 1);
+    chart->c.evicts = true;
+    expect_one(chart, DOCTOR_MEMORY_LIMIT, DOCTOR_CRITICAL, "volatile-*");
+    chart->c.big_keys =
+        &(struct doctor_big_key){doctor_name(0, SLICE("jobs"), 4), "list", 55000000, 55000, 1};
+    chart->c.big_key_count = 1;
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 2);
+    assert_int_equal(chart->f->cause, DOCTOR_BIG_KEY);
+    assert_non_null(strstr(chart->f->advice, "consumers"));
+}
+
+static void keys_that_make_way_for_loaded_ones_are_not_lost(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_LOADS, 890, 899, 1);
+    set(chart, FIGURE_KEYS, 890, 899, 10);
+    set(chart, FIGURE_ERRORS, 890, 899, 1000);
+    expect_one(chart, DOCTOR_LOADING, DOCTOR_CRITICAL, "INFO persistence");
+}
+
 static void figures_in_words(void **state)
 {
     assert_string_equal(COUNT(0), "0");
@@ -156,6 +241,12 @@ int main(void)
         TEST(what_goes_on_comes_first_and_a_cause_before_its_effect),
         TEST(what_began_later_is_no_cause),
         TEST(a_hot_key_has_a_past),
+        TEST(refusals_count_when_they_are_new_or_of_writes),
+        TEST(errors_of_all_commands_never_become_usual),
+        TEST(a_wave_is_a_warning_only_if_more_reads_miss),
+        TEST(connections_that_stay_are_a_notice),
+        TEST(advice_on_memory_fits_what_has_filled_it),
+        TEST(keys_that_make_way_for_loaded_ones_are_not_lost),
         TEST(figures_in_words),
         TEST(sentences_are_whole_and_printable),
     };

@@ -7,7 +7,7 @@ import { clock, count, counted, escaped, micros, perSecond, percent, readable, s
 
 const NAME_KEPT = 120; // bytes: a longer name may have been cut
 const PLACES = [ // where to look on, by a finding's cause
-    [/key|memory|evict/, 'keys', 'See the keys'], [/command/, 'slow', 'See slow commands'], [/output|connection/, 'clients', 'See the clients'],
+    [/key|memory|evict/, 'keys', 'See the keys'], [/slow-command/, 'slow', 'See slow commands'], [/output|connection/, 'clients', 'See the clients'],
     [/disk|archive/, 'storage', 'See log and archive'], [/peer|diverg|replica/, 'nodes', 'See the nodes'], [/cpu|overload/, 'shards', 'See the shards']];
 
 function link({ cause, about, subject, number }) {
