@@ -7,32 +7,20 @@ import { Silence, actAs, call, events, info } from './api.js';
 import { button, explain, h, icon, input, route, show, submits, toasts } from './dom.js';
 import { Page } from './page.js';
 import { clock, counted, readable, utf8 } from './text.js';
-// All at the start: a module that was asked for while the server was away stays missing until the page is reloaded.
-import * as overview from './view_overview.js';
-import * as latency from './view_latency.js';
-import * as slow from './view_slow.js';
-import * as keys from './view_keys.js';
-import * as browse from './view_browse.js';
-import * as clients from './view_clients.js';
-import * as shards from './view_shards.js';
-import * as nodes from './view_nodes.js';
-import * as storage from './view_storage.js';
-import * as config from './view_config.js';
-import * as cli from './view_cli.js';
 
 const BEAT_MS = 2000, LATE_MS = 5000;
 const VIEWS = {
-    overview: [overview, 'Overview', 'M3 12h4l3-8 4 16 3-8h4'],
-    latency: [latency, 'Latency', 'M12 21a8 8 0 1 0 0-16 8 8 0 0 0 0 16zM12 9v4l3 2M9 2h6'],
-    slow: [slow, 'Slow commands', 'M6 3h12M6 21h12M7 3c0 7 10 11 10 18M17 3c0 7-10 11-10 18'],
-    keys: [keys, 'Hot and big keys', 'M12 3c1 4 6 6 6 12a6 6 0 0 1-12 0c0-2 1-4 2-5l2 2c1-2 2-5 2-9z'],
-    browse: [browse, 'Browse keys', 'M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zM15 15l6 6'],
-    clients: [clients, 'Clients', 'M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4'],
-    shards: [shards, 'Shards', 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z'],
-    nodes: [nodes, 'Nodes', 'M9 3h6v5H9zM2 16h6v5H2zM16 16h6v5h-6zM11 8l-5 8M13 8l5 8M8 19h8'],
-    storage: [storage, 'Log and archive', 'M3 4h18v5H3zM5 9v11h14V9M10 13h4'],
-    config: [config, 'Configuration', 'M4 7h16M4 17h16M9 4v6M15 14v6'],
-    cli: [cli, 'Command line', 'M4 6l6 6-6 6M13 18h7'],
+    overview: ['Overview', 'M3 12h4l3-8 4 16 3-8h4'],
+    latency: ['Latency', 'M12 21a8 8 0 1 0 0-16 8 8 0 0 0 0 16zM12 9v4l3 2M9 2h6'],
+    slow: ['Slow commands', 'M6 3h12M6 21h12M7 3c0 7 10 11 10 18M17 3c0 7-10 11-10 18'],
+    keys: ['Hot and big keys', 'M12 3c1 4 6 6 6 12a6 6 0 0 1-12 0c0-2 1-4 2-5l2 2c1-2 2-5 2-9z'],
+    browse: ['Browse keys', 'M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zM15 15l6 6'],
+    clients: ['Clients', 'M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4'],
+    shards: ['Shards', 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z'],
+    nodes: ['Nodes', 'M9 3h6v5H9zM2 16h6v5H2zM16 16h6v5h-6zM11 8l-5 8M13 8l5 8M8 19h8'],
+    storage: ['Log and archive', 'M3 4h18v5H3zM5 9v11h14V9M10 13h4'],
+    config: ['Configuration', 'M4 7h16M4 17h16M9 4v6M15 14v6'],
+    cli: ['Command line', 'M4 6l6 6-6 6M13 18h7'],
 };
 
 const root = h('div');
@@ -98,7 +86,7 @@ function showLogin(why) {
 
 function enter() {
     const status = new Page(), health = h('a.health', { href: route('overview') }), identity = h('.identity');
-    const nav = h('nav', { 'aria-label': 'Views' }, Object.entries(VIEWS).map(([name, [, title, path]]) => h('a', { href: route(name) }, icon(path), title)));
+    const nav = h('nav', { 'aria-label': 'Views' }, Object.entries(VIEWS).map(([name, [title, path]]) => h('a', { href: route(name) }, icon(path), title)));
     const menu = button('Menu', () => { menu.ariaExpanded = menu.ariaExpanded !== 'true'; }, '.menu');
     const main = h('main', { tabindex: -1 }), banner = h('.banner', { role: 'alert' });
     nav.onclick = () => { menu.ariaExpanded = false; };
@@ -125,16 +113,25 @@ function pauseButton() {
     return button(label(), (event) => { isPaused = !isPaused; event.target.textContent = label(); });
 }
 
+// Null: it could not be fetched.
+const load = (name) => import(`./view_${name}.js`).catch((error) => { if (!(error instanceof TypeError)) throw error; return null; });
+
 async function open() {
     if (!frame) return;
     const [, wanted, query] = location.hash.match(/^#\/(\w*)\??(.*)/) ?? [];
-    const name = Object.hasOwn(VIEWS, wanted) ? wanted : 'overview', [view, title] = VIEWS[name], isFirst = !page;
+    const name = Object.hasOwn(VIEWS, wanted) ? wanted : 'overview', [title] = VIEWS[name], isFirst = !page;
     page?.leave();
     const opened = page = new Page(new URLSearchParams(query));
     for (const link of frame.nav.children) link.ariaCurrent = link.hash === route(name) ? 'page' : null;
     document.title = `${title} · weft ${location.host}`;
     let content;
     try {
+        const view = await load(name);
+        if (page !== opened) return;
+        if (!view) { // the browser does not ask a second time for a module that it has missed
+            events.addEventListener('answer', () => location.reload(), { signal: opened.signal });
+            throw new Error('The server does not answer.');
+        }
         if (!view.standsStill) opened.tools.append(pauseButton());
         content = await view.default(opened);
     } catch (error) {
@@ -173,3 +170,4 @@ setTheme();
 document.body.append(root, toasts);
 signIn(JSON.parse(sessionStorage.credentials ?? 'null')).catch((error) => showLogin(error.code === 'NOAUTH' ? '' : explain(error)));
 setTimeout(beat, BEAT_MS);
+setTimeout(() => Object.keys(VIEWS).forEach(load), BEAT_MS); // behind the first view, and while the server is there
