@@ -540,7 +540,11 @@ const PARTS = {
         await page.addInitScript((real) => {
             const wait = setTimeout;
             window.beats = 0;
-            window.setTimeout = (f, ms, ...rest) => wait(f, f.name === 'beat' ? (window.beats++, real ? ms : 0) : ms, ...rest);
+            window.setTimeout = (f, ms, ...rest) => {
+                if (f.name !== 'beat') return wait(f, ms, ...rest);
+                window.beats++;
+                return window.hold ? window.hold(f) : wait(f, real ? ms : 0);
+            };
         }, given.real);
         const browserOf = await page.context().newCDPSession(page), views = Object.keys(VIEWS), tour = views.length * 20;
         const stay = async (view, beats) => {
@@ -552,14 +556,13 @@ const PARTS = {
         const began = Date.now();
         const measure = async (view, beats) => {
             await stay(view, beats);
-            let heap = Infinity, nodes = Infinity, listeners = Infinity;
-            for (let i = 0; i < 10; i++) { // the least counts: in the middle of a refresh the old elements and the new are both there
-                await browserOf.send('HeapProfiler.collectGarbage');
-                const counted = await browserOf.send('Memory.getDOMCounters');
-                heap = Math.min(heap, (await browserOf.send('Runtime.getHeapUsage')).usedSize);
-                nodes = Math.min(nodes, counted.nodes);
-                listeners = Math.min(listeners, counted.jsEventListeners);
-            }
+            // Between two beats: in the middle of one the old elements and the new are both there.
+            await page.evaluate(async () => { window.held = await new Promise((done) => { window.hold = done; }); });
+            await sleep(200);
+            for (let i = 0; i < 3; i++) await browserOf.send('HeapProfiler.collectGarbage');
+            const { nodes, jsEventListeners: listeners } = await browserOf.send('Memory.getDOMCounters');
+            const { usedSize: heap } = await browserOf.send('Runtime.getHeapUsage');
+            await page.evaluate(() => { window.hold = null; window.held(); });
             console.log(`    ${((Date.now() - began) / 60000).toFixed(1)} min, ${view}: heap ${heap} bytes, ${nodes} DOM nodes, ${listeners} listeners`);
             return { heap, nodes, listeners };
         };
