@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/crc.h"
 #include "dial.h"
 #include "reply.h"
 
@@ -254,7 +255,7 @@ static void receive(struct client *c, struct connection *conn)
 {
     bool discard = conn->scan.skip >= DISCARD_MIN &&
                    c->o->socket_path == NULL && /* unix sockets copy all the same */
-                   !c->o->tls;
+                   !c->o->tls && !c->o->digest;
     size_t size = RECEIVE_SIZE;
     if (discard) size = conn->scan.skip < DISCARD_SIZE ? conn->scan.skip : DISCARD_SIZE;
     ssize_t n = discard ? recv(conn->line.fd, c->receive, size, MSG_TRUNC)
@@ -262,6 +263,7 @@ static void receive(struct client *c, struct connection *conn)
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (n <= 0) fail("connection", n < 0 ? strerror(errno) : "the server closed it");
     c->result->bytes_received += (uint64_t)n;
+    if (c->o->digest) c->result->reply_digest = crc64(c->result->reply_digest, c->receive, (size_t)n);
     if (discard) {
         reply_scan_skip(&conn->scan, (size_t)n);
     } else if (!reply_scan_feed(&conn->scan, c->receive, (size_t)n)) {

@@ -35,6 +35,7 @@ struct result {
     uint64_t requests, errors, pushes;
     uint64_t elapsed_ns, bytes_sent, bytes_received;
     uint64_t own_cpu_ns;
+    uint64_t reply_digest; /* with --digest: CRC64 of all bytes received */
     bool server_cpu_known;
     struct cpu_sample server_cpu;
     char first_error[128]; /* empty if there was none */

@@ -50,6 +50,9 @@ static const char help[] =
     "Report\n"
     "  --server-pid P           also the server's CPU time per request\n"
     "  --allow-errors           error replies are counted, and no reason to fail\n"
+    "  --digest                 a checksum of the replies, in the JSON: the same from all servers that "
+    "answer\n"
+    "                           alike, given --connections 1, --requests and no warm-up\n"
     "  --json                   one JSON object on stdout        --quiet   no progress on stderr\n"
     "\n"
     "Exit status: 0, 1 if the server gave error replies, 2 wrong usage, 3 connection or protocol failure.\n";
@@ -136,6 +139,7 @@ enum {
     OPT_CONFIG,
     OPT_SERVER_PID,
     OPT_ALLOW_ERRORS,
+    OPT_DIGEST,
     OPT_JSON,
     OPT_QUIET,
     OPT_HELP
@@ -178,6 +182,7 @@ static const struct option long_options[] = {
     {"config", required_argument, NULL, OPT_CONFIG},
     {"server-pid", required_argument, NULL, OPT_SERVER_PID},
     {"allow-errors", no_argument, NULL, OPT_ALLOW_ERRORS},
+    {"digest", no_argument, NULL, OPT_DIGEST},
     {"json", no_argument, NULL, OPT_JSON},
     {"quiet", no_argument, NULL, OPT_QUIET},
     {"help", no_argument, NULL, OPT_HELP},
@@ -268,6 +273,7 @@ static void read_option(struct options *o, int option, const char *name, const c
     case OPT_CONFIG: o->config = optarg; break;
     case OPT_SERVER_PID: o->server_pid = (pid_t)read_count(name, arg, 1, INT32_MAX); break;
     case OPT_ALLOW_ERRORS: o->allow_errors = true; break;
+    case OPT_DIGEST: o->digest = true; break;
     case OPT_JSON: o->json = true; break;
     case OPT_QUIET: o->quiet = true; break;
     case OPT_HELP: fputs(help, stdout); exit(EXIT_OK);
@@ -287,6 +293,8 @@ void options_parse(struct options *o, int argc, char **argv)
     if (o->in_process &&
         (o->open_rate > 0 || o->requests != UINT64_MAX || o->password || o->db || o->resp != 2 || o->tls))
         refuse("in-process", "", "does not go with one of the other options (see --help)");
+    if (o->digest && (o->connections != 1 || o->requests == UINT64_MAX || o->warmup_s > 0))
+        refuse("digest", "", "needs --connections 1, --requests and no --warmup");
     if (o->user != NULL && o->password == NULL) refuse("user", o->user, "needs --auth");
     if (o->mix == NULL && o->command_count == 0) o->mix = "get";
     if (o->requests == UINT64_MAX && o->duration_s == 0) o->duration_s = 5;

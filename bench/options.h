@@ -46,7 +46,7 @@ struct options {
     char *config;    /* ... its configuration file; NULL: none */
 
     pid_t server_pid; /* 0: unknown */
-    bool allow_errors, json, quiet;
+    bool allow_errors, digest, json, quiet;
 };
 
 /* Fills *o, or prints what is wrong and exits with EXIT_USAGE (--help: prints the help, exits with EXIT_OK).

@@ -51,6 +51,7 @@ static void print_json_result(const char *name, const struct result *r)
             per((double)r->server_cpu.total_ns, count), per((double)r->server_cpu.total_ns, elapsed_ns),
             per((double)r->server_cpu.user_ns, (double)(r->server_cpu.user_ns + r->server_cpu.system_ns)));
     }
+    if (r->reply_digest) printf(", \"reply_digest\": \"%016llx\"", (unsigned long long)r->reply_digest);
     if (r->first_error[0]) {
         printf(", \"first_error\": ");
         print_json_string(r->first_error);

@@ -184,6 +184,17 @@ class Replies(unittest.TestCase):
         self.assertEqual((got['requests'], got['errors']), (80, 0))
         self.assertEqual(got['bytes_received'], 10 * len(stream))
 
+    def test_digest_sees_every_byte_however_they_arrive(self):
+        def digest(*pieces):
+            with FakeServer(lambda count: pieces) as fake:
+                return run('--connections', 1, '--requests', 2, '--digest', port=fake.port)['run']['reply_digest']
+
+        head, value = b'$200000\r\n', b'v' * 200000
+        whole = digest(head + value + b'\r\n')
+        self.assertEqual(whole, digest(head, 0.01, value, 0.01, b'\r\n'))
+        self.assertNotEqual(whole, digest(head + value[:150000] + b'w' + value[150001:] + b'\r\n'))
+        self.assertIn('--connections 1', run('--digest', '--requests', 1, status=2))
+
     def test_errors_decide_the_exit_status(self):
         with FakeServer(lambda count: [b'-ERR x "y"\r\n' * count]) as fake:
             self.assertEqual(run('--requests', 10, port=fake.port, status=1)['run']['errors'], 10)
