@@ -24,6 +24,7 @@ import time
 from durability import SET, SETS, with_log
 from servers import Server, Spec, find_peers, weft_spec
 
+SHIPPED_S = 300
 MONTH_S = 30 * 86400
 PUT_DOLLARS, GB_MONTH_DOLLARS = 0.005 / 1000, 0.023  # S3 Standard in us-east-1; a LIST costs as a PUT
 WORDS = ['%x' % random.Random(i).getrandbits(8 + i % 24) for i in range(2000)]
@@ -54,6 +55,8 @@ def info(server):
 def wait_shipped(server):
     now_ms = time.time() * 1000 + 1
     while info(server)['newest_time_ms'] < now_ms:
+        if time.time() > now_ms / 1000 + SHIPPED_S:
+            raise SystemExit('the archive does not catch up:\n' + server.ask('INFO', 'archive'))
         time.sleep(0.05)
     return info(server)
 

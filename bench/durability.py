@@ -35,11 +35,11 @@ KEYS = 1000000
 SETS = 300000  # of one slice
 
 
-def sync_us(growing, later_us=0):
+def sync_us(growing, later_us=0, folder=None):
     """The median of fdatasync after 4 KiB, at a file's end or inside one that was written before. With a sleep before
     it, as preload/syncs.c has: that lasts longer than was asked for, and the disk has fallen asleep, too."""
     times = []
-    with tempfile.NamedTemporaryFile() as f:
+    with tempfile.NamedTemporaryFile(dir=folder) as f:
         if not growing:
             f.write(b'x' * (1 << 20))
             f.flush()

@@ -134,20 +134,25 @@ def running(specs, *fill):
             server.stop()
 
 
-def measure(started, cells, rounds=None):
-    """{cell name: {server name: medians}}, in rounds that interleave cells and servers."""
-    runs = collections.defaultdict(lambda: collections.defaultdict(list))
-    rounds = rounds or ROUNDS
+def turns(started, cells, rounds):
+    """(round, cell, server) in rounds that interleave cells and paused servers; each runs during its turn only."""
     for r in range(rounds):
         for i, cell in enumerate(cells):
-            turn = (r + i) % len(started)
-            for server in started[turn:] + started[:turn]:
+            first = (r + i) % len(started)
+            for server in started[first:] + started[:first]:
                 progress('round %d/%d  %s  %s' % (r + 1, rounds, cell.name, server.name))
                 server.resume()
-                runs[cell.name][server.name].append(
-                    server.slice('--connections', CONNECTIONS, '--duration', SLICE_S, '--seed', r + 1, *cell.words))
+                yield r, cell, server
                 server.pause()
     progress('')
+
+
+def measure(started, cells, rounds=None):
+    """{cell name: {server name: medians}}."""
+    runs = collections.defaultdict(lambda: collections.defaultdict(list))
+    for r, cell, server in turns(started, cells, rounds or ROUNDS):
+        runs[cell.name][server.name].append(
+            server.slice('--connections', CONNECTIONS, '--duration', SLICE_S, '--seed', r + 1, *cell.words))
     return {cell: {name: median_run(slices) for name, slices in by_server.items()} for cell, by_server in runs.items()}
 
 

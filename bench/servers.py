@@ -22,7 +22,6 @@ _last_port = PORT - 1
 SERVER_CORE = '0'
 LOAD_CORE = '1' if (os.cpu_count() or 1) > 1 else '0'
 ALL_CORES = '0-%d' % ((os.cpu_count() or 1) - 1)
-READY_S = 20
 # A slice in which neither side had a core to itself was disturbed by something else on the machine.
 BUSY_SHARE = 0.9
 SLICE_TRIES = 3
@@ -73,24 +72,35 @@ def free_port():
 
 
 class Server:
-    """One running server; a context manager. Not paused at first."""
+    """One running server; a context manager. Not paused at first. Its folder is made in `parent`."""
+    ready_s = 20
 
-    def __init__(self, spec):
+    def __init__(self, spec, parent=None):
         self.spec, self.name = spec, spec.name
         self.port = free_port()
-        self.dir = tempfile.mkdtemp(prefix='weft-bench-')
-        command = ['taskset', '-c', spec.cores, spec.binary, '--port', str(self.port), '--dir', self.dir, '--save', '',
-                   '--appendonly', 'no', *spec.args]
-        if spec.is_idle:
-            command = ['chrt', '--idle', '0', *command]
+        self.dir = tempfile.mkdtemp(prefix='weft-bench-', dir=parent)
+        self._start()
+
+    def _arguments(self, folder):
+        return ['--port', str(self.port), '--dir', folder, '--save', '', '--appendonly', 'no', *self.spec.args]
+
+    def _command(self):
+        return (['chrt', '--idle', '0'] if self.spec.is_idle else []) + [
+            'taskset', '-c', self.spec.cores, self.spec.binary, *self._arguments(self.dir)]
+
+    def _start(self):
         with open(os.path.join(self.dir, 'log'), 'wb') as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.dir,
-                                            env=dict(os.environ, **(spec.env or {})))
+            self.process = subprocess.Popen(self._command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                            cwd=self.dir, env=dict(os.environ, **(self.spec.env or {})))
         self.pid = self.process.pid
-        self._wait()
+        try:
+            self._wait()
+        except BaseException:
+            self.stop()
+            raise
 
     def _wait(self):
-        deadline = time.monotonic() + READY_S
+        deadline = time.monotonic() + self.ready_s
         while self.process.poll() is None and time.monotonic() < deadline:
             with contextlib.suppress(OSError):
                 if self.ask('PING').startswith('+PONG'):
@@ -98,7 +108,6 @@ class Server:
             time.sleep(0.02)  # also while it loads: who asks without rest takes a core
         with open(os.path.join(self.dir, 'log'), errors='replace') as log:
             text = log.read()[-2000:]
-        self.stop()
         raise SystemExit('%s did not start (%s):\n%s' % (self.name, ' '.join(self.process.args), text))
 
     def ask(self, *words):
@@ -144,10 +153,10 @@ class Server:
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
 
-    def load(self, *words, allow_errors=False, idle=False):
+    def load(self, *words, allow_errors=False, idle=False, cores=LOAD_CORE):
         """Runs weft-bench against it; its JSON as a dict. `idle`: only while nothing else wants its core."""
         command = (['chrt', '--idle', '0'] if idle else []) + [
-            'taskset', '-c', LOAD_CORE, BENCH, '--json', '--quiet', '--port', str(self.port), '--server-pid',
+            'taskset', '-c', cores, BENCH, '--json', '--quiet', '--port', str(self.port), '--server-pid',
             str(self.pid), *[str(w) for w in words]]
         done = subprocess.run(command + (['--allow-errors'] if allow_errors else []), stdout=subprocess.PIPE)
         if done.returncode != 0:
@@ -164,11 +173,12 @@ class Server:
                 break
         return run
 
+    def _kill(self):
+        self.process.kill()  # nothing to save, and large heaps take long to free
+        self.process.wait()
+
     def stop(self):
-        if self.process.poll() is None:
-            self.resume()
-            self.process.kill()  # nothing to save, and large heaps take long to free
-            self.process.wait()
+        self._kill()
         shutil.rmtree(self.dir, ignore_errors=True)
 
     def __enter__(self):

@@ -4,7 +4,7 @@
     t.start(args=['--archive-url', gateway.bucket('name')], env=gateway.env)
 
 All its state is in a private folder, and it ends with the test program. `durable`: the OSD has its data on the disk and
-may be killed; else in memory."""
+may be killed; else in memory, up to `memory_bytes`."""
 import datetime
 import glob
 import hashlib
@@ -63,7 +63,7 @@ paxos_min_wait = 0.02
 [osd]
 osd_data = {dir}/osd
 osd_objectstore = {store}
-memstore_device_bytes = 2G
+memstore_device_bytes = {memory_bytes}
 bluestore_block_size = 10G
 bluestore_cache_autotune = false
 bluestore_cache_size = 128M
@@ -92,7 +92,7 @@ DAEMONS = {'mon': ['ceph-mon', '-i', 'a'], 'osd': ['ceph-osd', '-i', '0'], 'rgw'
 
 
 class Gateway:
-    def __init__(self, durable=False):
+    def __init__(self, durable=False, memory_bytes=2 << 30):
         if not shutil.which('radosgw'):
             raise Skip('no radosgw: tools/deps.sh test')
         self.dir = tempfile.mkdtemp(prefix='weft-test-')
@@ -105,7 +105,7 @@ class Gateway:
         with open(self.path('ceph.conf'), 'w') as f:
             f.write(CONFIG.format(
                 dir=self.dir, fsid=fsid, port=port, port1=port + 1, port2=port + 2, port3=port + 3,
-                last=port + PORTS - 1, store='bluestore' if durable else 'memstore',
+                last=port + PORTS - 1, store='bluestore' if durable else 'memstore', memory_bytes=memory_bytes,
                 classes=glob.glob('/usr/lib/*/rados-classes')[0], kms=KMS_KEY + '=' + 'a' * 43 + '=',
                 certificate='ssl_certificate=%s ssl_private_key=%s' % (self.path('s3.crt'), self.path('s3.key'))))
         for name in 'mon', 'osd':
