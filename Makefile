@@ -20,10 +20,9 @@ CFLAGS.sim-O0  := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
 CFLAGS.sim-clang := $(CFLAGS.sim)
 CFLAGS.coverage := -O0 -g --coverage -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
 CFLAGS.mutants := -O2 -g -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
-ARCH    ?= -march=x86-64-v2
-ifneq ($(shell uname -m),x86_64)
-ARCH    :=
-endif
+# Other processors are to compute as x86 does: with a signed char, and without fused multiply-add.
+MACHINE := $(shell uname -m)
+ARCH    ?= $(if $(filter x86_64,$(MACHINE)),-march=x86-64-v2,-fsigned-char -ffp-contract=off)
 # Structs of some hundred bytes are cleared in a few instructions: "rep stos", which gcc would take, needs 20 ns.
 CLEARS  := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
 CFLAGS.release += $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$(CLEARS)")
@@ -39,7 +38,7 @@ OBJ     := $(SRC:%.c=$(OUT)/%.o) $(OUT)/build/gen/console_files.o
 LIB     := $(OUT)/libweft.a
 UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_test.c))
 # Those that also run with drawn limits (src/types/limits.h), which only the simulator's build has.
-LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -l drawn_limits.h test/unit/*_test.c))
+LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -sl drawn_limits.h test/unit/*_test.c))
 
 .PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
@@ -149,7 +148,7 @@ build/gen/console_files.c: tools/gen_console.py src/config/directives.json $(wil
 	@mkdir -p $(@D)
 	$(PY) tools/gen_console.py $(UPLOT) > $@.new && mv $@.new $@
 
--include $(shell find build -name '*.d' 2>/dev/null)
+-include $(shell find build -type f -name '*.d' 2>/dev/null)
 
 # Installs Debian packages that are missing; a look at dpkg's list when there are none.
 deps: ; @tools/deps.sh build
@@ -271,6 +270,10 @@ INSTALL    := PREFIX='$(PREFIX)' SYSCONFDIR='$(SYSCONFDIR)' DESTDIR='$(DESTDIR)'
 install: ; @$(INSTALL)
 #: uninstall           removes what install put there; configuration and data stay
 uninstall: ; @$(INSTALL) --remove
+
+.PHONY: image
+#: image               the container image, with Podman or Docker; IMAGE=weft, IMAGE_ARCH='amd64 arm64'
+image: deps ; +@tools/image.sh $(IMAGE_ARCH)
 
 #: clean               removes all that was built
 clean: ; rm -rf build

@@ -17,7 +17,10 @@ run) want=$run ;;
 test) want=$test ;;
 dev) want=$dev ;;
 scan) want=$scan ;;
-*) echo "usage: deps.sh build|run|test|dev|scan" >&2; exit 2 ;;
+podman) want="podman runc uidmap slirp4netns fuse-overlayfs iptables" ;;
+cross-amd64) want="gcc-x86-64-linux-gnu libc6-dev-amd64-cross" ;;
+cross-arm64) want="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
+*) echo "usage: deps.sh build|run|test|dev|scan|podman|cross-ARCH" >&2; exit 2 ;;
 esac
 command -v dpkg-query >/dev/null || exit 0
 

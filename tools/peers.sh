@@ -4,6 +4,8 @@
 #   tools/peers.sh redis8|valkey9|redis7     prints the path of that server's start script; exit 1 and a
 #                                            sentence on stderr if it is not to be had
 #   tools/peers.sh victoria-metrics          the same for a program of Debian forky that tests talk to (PROGRAMS)
+#   tools/peers.sh sysroot-arm64|-amd64      prints a root with the libraries that weft is built against, for that
+#                                            architecture and this machine's release of Debian
 #   tools/peers.sh                           the three servers, one "name path" line each (those to be had)
 #   tools/peers.sh check                     starts each of them and asks for a PING
 #
@@ -60,6 +62,7 @@ write_apt_config() {
     {
         printf 'Dir "%s/";\nDir::State::status "%s/var/lib/dpkg/status";\n' "$dir" "$dir"
         printf 'APT::Sandbox::User "root";\nAPT::Install-Recommends "false";\nAcquire::Languages "none";\n'
+        [ -z "${arch-}" ] || printf 'APT::Architecture "%s";\nAPT::Architectures { "%s"; };\n' "$arch" "$arch"
     } >"$dir/apt.conf"
     opts="trusted=yes"
     [ "$trust" = signed ] && opts="signed-by=/usr/share/keyrings/debian-archive-keyring.gpg"
@@ -110,6 +113,13 @@ write_wrapper() {
     mv "$1.new" "$1"
 }
 
+# Notes the package $1 and its files in the folder $2, as dpkg does.
+record() {
+    mkdir -p "$2/info"
+    { dpkg-deb -f "$1" && printf 'Status: install ok installed\n\n'; } >>"$2/status"
+    dpkg-deb --fsys-tarfile "$1" | tar -t | cut -c 2- >"$2/info/$(dpkg-deb -f "$1" Package).list"
+}
+
 # download <top> <package>...: unpacks them into <top>/root; its lists are up to date.
 download() {
     into=$1
@@ -117,11 +127,12 @@ download() {
     # Of all that an installation would bring, the libraries are what the programs need.
     private_apt "$into/apt" apt-get -s --no-install-recommends install "$@" \
         >"$into/resolve.log" 2>&1 || { say "cannot resolve $1: $(tail -n 1 "$into/resolve.log")"; return 1; }
-    packages=$(sed -n "s/^Inst \(lib[^ ]*\|$1\|${2-$1}\) (\([^ ]*\) .*/\1=\2/p" "$into/resolve.log" | sort -u)
+    packages=$(sed -n "s/^Inst \(lib[^ ]*\|zlib1g\|$1\|${2-$1}\) (\([^ ]*\) .*/\1=\2/p" "$into/resolve.log" | sort -u)
     (cd "$into/debs" && private_apt "$into/apt" apt-get -qq download $packages) >"$into/download.log" 2>&1 ||
         { say "cannot download $1: $(tail -n 1 "$into/download.log")"; return 1; }
     for deb in "$into"/debs/*.deb; do
         dpkg-deb -x "$deb" "$into/root" || return 1
+        record "$deb" "$into/root/var/lib/dpkg"
     done
     rm -rf "$into/debs" "$into/apt/var" # lists and packages are of no more use
 }
@@ -215,6 +226,20 @@ provide_program() {
     echo "$bin/$1"
 }
 
+# Provides the libraries of tools/deps.sh for the architecture $1; the path of their root on stdout.
+provide_sysroot() {
+    arch=$1
+    mkdir -p "$bin" || die "cannot write to $cache"
+    (
+        flock 9
+        [ ! -e "$cache/sysroot-$arch/done" ] || exit 0
+        release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+        prepare "sysroot-$arch" "$release" "$release-security" || exit 1
+        download "$top" $(grep '^build=' "$(dirname "$0")/deps.sh" | grep -o 'lib[a-z0-9.-]*-dev') && : >"$top/done"
+    ) 9>"$cache/sysroot-$arch.lock" || return 1
+    echo "$cache/sysroot-$arch/root"
+}
+
 # Starts one peer on a socket of its own, asks it for a PING and its version, stops it.
 check() {
     dir=$(mktemp -d)
@@ -236,13 +261,15 @@ check() {
 }
 
 if [ $# -gt 1 ]; then
-    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|one of: $PROGRAMS]"
+    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|sysroot-ARCH|one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
         provide $name >/dev/null && { check $name || failed=1; }
     done
     exit $failed
+elif [ "${1-}" = sysroot-amd64 ] || [ "${1-}" = sysroot-arm64 ]; then
+    provide_sysroot "${1#sysroot-}"
 elif [ $# -eq 1 ]; then
     case " $PROGRAMS " in
         *" $1 "*) provide_program "$1" ;;

@@ -1,0 +1,105 @@
+#!/bin/sh
+# Builds the container image from this machine's compiler and Debian's packages; no registry is asked. `make image`.
+#
+#   tools/image.sh [amd64|arm64 ...]     ${IMAGE:-weft}:VERSION-ARCH for each; this machine's is also :VERSION and :latest
+#   tools/image.sh --root [ARCH]         only the files of the image, in build/image/ARCH/root (for the Dockerfile)
+#
+# For another architecture than this machine's the server is cross-compiled, against libraries that tools/peers.sh
+# unpacks under build/image. Test: test/image_test.py.
+set -eu
+cd "$(dirname "$0")/.."
+umask 022
+name=${IMAGE:-weft}
+version=$(sed -n 's/^#define COMMAND_WEFT_VERSION *"\(.*\)"/\1/p' src/command/command.h)
+
+die() { echo "image.sh: $*" >&2; exit 1; }
+
+# Sets $program, and $system: the root that has its libraries, and dpkg's records of them.
+compile() {
+    case ${MAKEFLAGS-} in *-j*) jobs= ;; *) jobs=-j${JOBS:-$(nproc)} ;; esac
+    if [ "$arch" = "$native" ]; then
+        system='' program=build/release/weft-server
+        make $jobs $program
+    else
+        tools/deps.sh "cross-$arch"
+        system=$(WEFT_PEERS=$PWD/build/image tools/peers.sh "sysroot-$arch") program=build/$arch/weft-server
+        make $jobs "$program" OUT="build/$arch" MACHINE="$machine" CC="$triplet-gcc" EXTRA_CFLAGS="--sysroot=$system"
+    fi
+}
+
+# credit <system> <package>: its licence, and its version where scanners of images look for it.
+credit() {
+    install -D -m 644 "$1/usr/share/doc/$2/copyright" "$root/usr/share/doc/$2/copyright"
+    awk -v RS= "/^Package: $2\n/ && /\nArchitecture: ($arch|all)\n/" "$1/var/lib/dpkg/status" \
+        >"$root/var/lib/dpkg/status.d/$2"
+}
+
+credit_library() {
+    list=$(grep -l "/lib/$triplet/$1\$" "$system"/var/lib/dpkg/info/*.list) || die "no package has $1"
+    list=$(basename "$list" .list)
+    credit "$system" "${list%:*}"
+}
+
+# Copies the shared libraries that a file needs, and those that they need.
+add_libraries() {
+    for library in $(readelf -d "$1" | sed -n 's/.*(NEEDED).*\[\(.*\)\]/\1/p'); do
+        [ ! -e "$root/lib/$triplet/$library" ] || continue
+        from=$system/usr/lib/$triplet/$library
+        [ -e "$from" ] || from=$system/lib/$triplet/$library
+        install -D -m 755 "$from" "$root/lib/$triplet/$library"
+        credit_library "$library"
+        add_libraries "$from"
+    done
+}
+
+make_root() {
+    rm -rf "$root"
+    mkdir -p "$root/usr/bin" "$root/etc/ssl/certs" "$root/var/lib/dpkg/status.d"
+    mkdir -m 1777 "$root/data" # for whichever user the container is given
+    "$triplet-strip" --strip-debug -o "$root/usr/bin/weft-server" "$program"
+    chmod 755 "$root/usr/bin/weft-server"
+    add_libraries "$program"
+    loader=$(readelf -l "$program" | sed -n 's/.*interpreter: \(.*\)]/\1/p')
+    mkdir -p "$root${loader%/*}"
+    ln -sr "$root/lib/$triplet/${loader##*/}" "$root$loader"
+
+    # Mozilla's authorities, and not this machine's bundle, which may have its owner's.
+    awk 1 /usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
+    printf 'root:x:0:0::/:/nonexistent\nweft:x:999:999::/data:/nonexistent\n' >"$root/etc/passwd"
+    printf 'root:x:0:\nweft:x:999:\n' >"$root/etc/group"
+    echo 'hosts: files dns' >"$root/etc/nsswitch.conf"
+    cp /etc/os-release /etc/debian_version "$root/etc"
+
+    # What is inside the program.
+    credit_library liblua5.1.a
+    credit_library libxxhash.a
+    credit '' ca-certificates
+    install -D -m 644 "${UPLOT:-build/gen/uplot/node_modules/uplot}/LICENSE" "$root/usr/share/doc/uplot/copyright"
+    cp -R /usr/share/common-licenses "$root/usr/share"
+}
+
+# The Dockerfile's last stage, with the files from here.
+make_image() {
+    sed -n 's,^COPY .*,COPY root/ /,; /^FROM scratch/,$p' Dockerfile >"$root/../Dockerfile"
+    set -- --tag "$name:$version-$arch"
+    [ "$arch" != "$native" ] || set -- "$@" --tag "$name:$version" --tag "$name:latest"
+    # Podman's own format has no health check.
+    BUILDAH_FORMAT=docker tools/engine.sh build --quiet --platform "linux/$arch" "$@" \
+        --build-arg "REVISION=$(git describe --always --dirty --abbrev=40 2>/dev/null || :)" "build/image/$arch"
+    echo "$name:$version-$arch"
+}
+
+native=$(dpkg --print-architecture) || die "this needs Debian. Elsewhere: docker build -t weft ."
+only_root=
+[ "${1-}" != --root ] || { only_root=1 && shift; }
+for arch in ${*:-$native}; do
+    case $arch in
+    amd64) machine=x86_64 ;;
+    arm64) machine=aarch64 ;;
+    *) die "unknown architecture '$arch' (amd64 and arm64 are known)" ;;
+    esac
+    triplet=$machine-linux-gnu root=build/image/$arch/root
+    compile
+    make_root
+    [ -n "$only_root" ] || make_image
+done
