@@ -32,6 +32,7 @@ static const char help[] =
     "                           __key__ __element__ digits, __data__ value, __score__ __ttl__ numbers,\n"
     "                           {__tag__} hash tag\n"
     "  --keys N [100000]        --dist uniform|zipf:S|sequential|hotset:F:P    [uniform]\n"
+    "  --collections N          keys of each of list, set, hash and zset in --mix and --preload [--keys]\n"
     "  --elements N [1000]      per collection        --element-dist D         [uniform]\n"
     "  --prefix S --key-size N  prefix [per type, 4 bytes], whole key [16 bytes; what is left is digits]\n"
     "  --element-size N [16]    bytes of a member or field name\n"
@@ -121,6 +122,7 @@ enum {
     OPT_COMMAND,
     OPT_WEIGHT,
     OPT_KEYS,
+    OPT_COLLECTIONS,
     OPT_DIST,
     OPT_ELEMENTS,
     OPT_ELEMENT_DIST,
@@ -164,6 +166,7 @@ static const struct option long_options[] = {
     {"command", required_argument, NULL, OPT_COMMAND},
     {"weight", required_argument, NULL, OPT_WEIGHT},
     {"keys", required_argument, NULL, OPT_KEYS},
+    {"collections", required_argument, NULL, OPT_COLLECTIONS},
     {"dist", required_argument, NULL, OPT_DIST},
     {"elements", required_argument, NULL, OPT_ELEMENTS},
     {"element-dist", required_argument, NULL, OPT_ELEMENT_DIST},
@@ -226,6 +229,7 @@ static bool read_workload_option(struct options *o, int option, const char *name
         o->weights[o->command_count - 1] = (unsigned)read_count(name, arg, 1, 1000000);
         return true;
     case OPT_KEYS: o->keys = read_count(name, arg, 1, (uint64_t)1 << 40); return true;
+    case OPT_COLLECTIONS: o->collections = read_count(name, arg, 1, (uint64_t)1 << 40); return true;
     case OPT_DIST: o->dist = arg; return true;
     case OPT_ELEMENTS: o->elements = read_count(name, arg, 1, (uint64_t)1 << 40); return true;
     case OPT_ELEMENT_DIST: o->element_dist = arg; return true;
@@ -296,6 +300,7 @@ void options_parse(struct options *o, int argc, char **argv)
     if (o->digest && (o->connections != 1 || o->requests == UINT64_MAX || o->warmup_s > 0))
         refuse("digest", "", "needs --connections 1, --requests and no --warmup");
     if (o->user != NULL && o->password == NULL) refuse("user", o->user, "needs --auth");
+    if (o->collections == 0) o->collections = o->keys;
     if (o->mix == NULL && o->command_count == 0) o->mix = "get";
     if (o->requests == UINT64_MAX && o->duration_s == 0) o->duration_s = 5;
 }

@@ -32,7 +32,7 @@ struct options {
     const char *preload_kind; /* NULL: what the mix needs */
 
     const char *dist, *element_dist;
-    uint64_t keys, elements;
+    uint64_t keys, collections, elements;
     const char *prefix; /* NULL: one per type */
     uint32_t key_size, element_size;
     uint32_t value_size_min, value_size_max;

@@ -87,10 +87,11 @@ struct template
 {
     struct part *parts;
     uint32_t part_count;
-    uint64_t weight_end; /* sum of the weights up to and with this one */
-    uint64_t per_key;    /* preload: requests per key, */
-    uint64_t requests;   /* and in all */
-    char *text;          /* owns what the parts point to, with `patches` */
+    struct sampler *keys; /* one of the workload's */
+    uint64_t weight_end;  /* sum of the weights up to and with this one */
+    uint64_t per_key;     /* preload: requests per key, */
+    uint64_t requests;    /* and in all */
+    char *text;           /* owns what the parts point to, with `patches` */
     struct patch *patches;
 };
 
@@ -98,7 +99,7 @@ struct workload {
     struct template templates[ANY_TEMPLATES];
     unsigned template_count;
     uint64_t weight_total;
-    struct sampler keys, elements;
+    struct sampler keys, collections, elements;
     uint64_t ttl_min_s, ttl_count;
     uint32_t value_min, value_count;
     bool tags;
@@ -164,6 +165,7 @@ struct compiler {
     uint32_t part_count;
     uint32_t tag; /* position of a tag that waits for its key */
     uint32_t key_digits;
+    uint64_t key_count;
 };
 
 static void emit(struct compiler *c, const char *bytes, size_t len)
@@ -237,7 +239,7 @@ static void emit_placeholder(struct compiler *c, const struct placeholder *h)
     switch (h->kind) {
     case PATCH_KEY:
         emit_zeros(c, len);
-        add_patch(c, PATCH_KEY, digit_count(c->o->keys - 1));
+        add_patch(c, PATCH_KEY, digit_count(c->key_count - 1));
         break;
     case PATCH_ELEMENT:
         emit_zeros(c, len);
@@ -305,11 +307,12 @@ static const char *next_argument(const char **text, size_t *len)
     return p;
 }
 
-static void compile(struct workload *w, const struct options *o, const char *text, uint32_t key_digits,
-                    uint64_t weight)
+static void compile(struct workload *w, const struct options *o, const char *text, struct sampler *keys,
+                    uint32_t key_digits, uint64_t weight)
 {
     if (w->template_count == ANY_TEMPLATES) refuse(text, "too many commands");
-    struct compiler c = {.w = w, .o = o, .command = text, .tag = NO_TAG, .key_digits = key_digits};
+    struct compiler c = {
+        .w = w, .o = o, .command = text, .tag = NO_TAG, .key_digits = key_digits, .key_count = keys->count};
     c.patches = allocate(PATCHES_MAX * sizeof *c.patches);
     c.parts = allocate(PARTS_MAX * sizeof *c.parts);
     unsigned argument_count = 0;
@@ -325,6 +328,7 @@ static void compile(struct workload *w, const struct options *o, const char *tex
     struct template *t = &w->templates[w->template_count++];
     *t =
         (struct template){.parts = c.parts, .part_count = c.part_count, .text = c.text, .patches = c.patches};
+    t->keys = keys;
     w->weight_total += weight;
     t->weight_end = w->weight_total;
     const char *bytes = c.text;
@@ -353,10 +357,10 @@ static void write_key(FILE *out, const struct options *o, const char *prefix)
     fprintf(out, "%s%s__key__", o->tags ? "{__tag__}" : "", prefix);
 }
 
-static uint32_t key_digits_of(const struct options *o, const char *prefix)
+static uint32_t key_digits_of(const struct options *o, const char *prefix, const struct sampler *keys)
 {
     size_t other = strlen(prefix) + (o->tags ? TAG_LEN + 2 : 0);
-    if (other + digit_count(o->keys - 1) > o->key_size)
+    if (other + digit_count(keys->count - 1) > o->key_size)
         refuse("--key-size", "is too small for prefix and --keys");
     return o->key_size - (uint32_t)other;
 }
@@ -396,7 +400,8 @@ static void compile_pattern(struct workload *w, const struct options *o, const c
 {
     const char *prefix = o->prefix ? o->prefix : family == NO_FAMILY ? "" : family_prefixes[family];
     char *text = expand(o, pattern, prefix);
-    compile(w, o, text, family == NO_FAMILY ? 1 : key_digits_of(o, prefix), weight);
+    struct sampler *keys = family == STRING || family == COUNTER ? &w->keys : &w->collections;
+    compile(w, o, text, keys, family == NO_FAMILY ? 1 : key_digits_of(o, prefix, keys), weight);
     free(text);
 }
 
@@ -438,7 +443,9 @@ static struct workload *new_empty(const struct options *o)
     if (w->ttl_min_s == 0 || digit_count(w->ttl_min_s) != digit_count(w->ttl_min_s + w->ttl_count - 1))
         refuse("--ttl", "both ends must have the same number of digits, and be above 0");
     if (o->tags && o->keys < PARTITIONS) refuse("--keys", "hash tags need 256 keys or more");
-    if (!sampler_init(&w->keys, o->dist, o->keys)) refuse("--dist", "is no distribution (see --help)");
+    if (o->tags && o->collections < PARTITIONS) refuse("--collections", "hash tags need 256 keys or more");
+    if (!sampler_init(&w->keys, o->dist, o->keys) || !sampler_init(&w->collections, o->dist, o->collections))
+        refuse("--dist", "is no distribution (see --help)");
     if (!sampler_init(&w->elements, o->element_dist, o->elements))
         refuse("--element-dist", "is no distribution (see --help)");
     if (o->element_size - 1 < digit_count(o->elements - 1))
@@ -472,7 +479,8 @@ struct workload *workload_new(const struct options *o)
     struct compile_context c = {.w = new_empty(o), .o = o};
     for_each_in_mix(o, compile_named, &c);
     for (unsigned i = 0; i < o->command_count; i++)
-        compile(c.w, o, o->commands[i], key_digits_of(o, o->prefix ? o->prefix : "key:"), o->weights[i]);
+        compile(c.w, o, o->commands[i], &c.w->keys,
+                key_digits_of(o, o->prefix ? o->prefix : "key:", &c.w->keys), o->weights[i]);
     return c.w;
 }
 
@@ -510,7 +518,7 @@ struct workload *workload_new_preload(const struct options *o, uint64_t *request
         compile_pattern(c.w, o, preload_texts[f], f, 1);
         struct template *t = &c.w->templates[c.w->template_count - 1];
         t->per_key = f == STRING || f == COUNTER ? 1 : o->elements;
-        t->requests = t->per_key * o->keys;
+        t->requests = t->per_key * t->keys->count;
         *request_count += t->requests;
     }
     return c.w;
@@ -564,12 +572,13 @@ static inline void write_digits(char *end, uint32_t width, uint64_t n)
     if (width) end[-1] = (char)('0' + n % 10);
 }
 
-static inline void apply(struct workload *w, struct stream *s, const struct patch *p, char *bytes)
+static inline void apply(struct workload *w, struct sampler *keys, struct stream *s, const struct patch *p,
+                         char *bytes)
 {
     uint64_t n;
     switch (p->kind) {
     case PATCH_KEY:
-        n = w->is_preload ? w->fixed_key : sampler_draw(&w->keys, &s->prng);
+        n = w->is_preload ? w->fixed_key : sampler_draw(keys, &s->prng);
         if (p->tag != NO_TAG) memcpy(bytes + p->tag, w->tag_of_partition[n % PARTITIONS], TAG_LEN);
         break;
     case PATCH_ELEMENT: n = w->is_preload ? w->fixed_element : sampler_draw(&w->elements, &s->prng); break;
@@ -639,7 +648,7 @@ void workload_append(struct workload *w, struct stream *s, struct outbox *out)
         const struct part *part = &t->parts[i];
         char *bytes = out->bytes + out->byte_count;
         memcpy(bytes, part->bytes, part->len);
-        for (uint32_t j = 0; j < part->patch_count; j++) apply(w, s, &part->patches[j], bytes);
+        for (uint32_t j = 0; j < part->patch_count; j++) apply(w, t->keys, s, &part->patches[j], bytes);
         append_part(out, bytes, part->len);
         out->byte_count += part->len;
         if (part->value_after) append_value(w, s, out);

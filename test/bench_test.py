@@ -292,6 +292,14 @@ class Requests(unittest.TestCase):
                 self.assertEqual(sorted(got), wanted)
             self.assertEqual(len([r for r in fake.requests if r[0] == b'RPUSH']), 630)
 
+    def test_collections_are_counted_apart_from_keys(self):
+        with FakeServer() as fake:
+            got = run('--preload', '--requests', 3000, '--mix', 'get,hget', '--keys', 120, '--collections', 4,
+                      '--elements', 5, port=fake.port)
+            self.assertEqual(got['preload']['requests'], 120 + 4 * 5)
+            for command, count in ((b'SET', 120), (b'GET', 120), (b'HSET', 4), (b'HGET', 4)):
+                self.assertEqual({int(r[1][4:]) for r in fake.requests if r[0] == command}, set(range(count)))
+
     def test_tags_spread_over_partitions(self):
         def partition(key):
             crc = 0
