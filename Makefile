@@ -43,10 +43,11 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -sl drawn
 .PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
     archive s3 truth deps-scan tls-scan console
+.PHONY: evolve evolve-evidence
 .SECONDARY:
 
-#: all                 builds everything that runs: server, load generator, simulator, Maelstrom node
-all: build/weft-server build/weft-bench build/weft-maelstrom build/weft-sim
+#: all                 builds everything that runs: server, load generator, tuner, simulator, Maelstrom node
+all: build/weft-server build/weft-bench build/weft-tune build/weft-maelstrom build/weft-sim
 #: debug asan tsan     server and unit tests with assertions, or with a sanitizer, in build/<name>
 debug asan tsan: deps-test ; $(MAKE) MODE=$@ server unit
 server: $(OUT)/weft-server
@@ -57,6 +58,11 @@ build/weft-server: build/release/weft-server ; ln -sf release/weft-server $@
 build/weft-bench: build/release/weft-bench ; ln -sf release/weft-bench $@
 build/weft-maelstrom: build/release/weft-maelstrom ; ln -sf release/weft-maelstrom $@
 build/history-check: build/release/history-check ; ln -sf release/history-check $@
+# tools/tune as one file.
+build/weft-tune: $(filter-out %/__pycache__,$(wildcard tools/tune/*)) | deps
+	@mkdir -p $(@D)
+	$(PY) -c 'import zipapp; zipapp.create_archive("tools", "$@", "$(PY)", "tune.main:main", \
+	    lambda path: str(path.parent) == "tune" and path.suffix != "")'
 build/model-check: build/release/model-check ; ln -sf release/model-check $@
 
 $(OUT)/weft-server: $(OUT)/src/server/main.o $(LIB)
@@ -246,6 +252,14 @@ build/fuzz/%_fuzz: build/fuzz/test/fuzz/%_fuzz.o build/fuzz/libweft.a
 #: bench               weft beside Redis and Valkey
 bench: all
 	bench/run.sh
+
+#: evolve              looks for a better configuration for the load PROFILE=bench/profiles/cache.profile; also ARGS
+PROFILE ?= bench/profiles/cache.profile
+evolve: build/weft-server build/weft-bench build/weft-tune ; @build/weft-tune --profile $(PROFILE) $(ARGS)
+#: evolve-evidence     that search beside random search and Optuna, and with a planted default: 15 quiet minutes
+evolve-evidence: build/weft-server build/weft-bench
+	@tools/deps.sh tuning
+	@$(PY) bench/tuning.py $(ARGS)
 
 # Do the simulator's oracles see defects? Those of src/base/mutants.def (ARGS: tools/mutants.py --help), and COUNT
 # mechanical ones drawn by SEED over src/, each with SEEDS seeds of the simulator.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the Debian packages that are needed for something and missing. Usage: deps.sh build|run|test|dev|scan
+# Installs the Debian packages that are needed for something and missing. Usage: deps.sh build|run|test|dev|scan|tuning
 # With nothing missing it is one look at dpkg's list. Where there is no dpkg, it leaves packages to you.
 set -eu
 build="gcc make python3 liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev liblua5.1-0-dev"
@@ -20,7 +20,8 @@ scan) want=$scan ;;
 podman) want="podman runc uidmap slirp4netns fuse-overlayfs iptables" ;;
 cross-amd64) want="gcc-x86-64-linux-gnu libc6-dev-amd64-cross" ;;
 cross-arm64) want="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
-*) echo "usage: deps.sh build|run|test|dev|scan|podman|cross-ARCH" >&2; exit 2 ;;
+tuning) want="$build python3-optuna" ;;
+*) echo "usage: deps.sh build|run|test|dev|scan|tuning|podman|cross-ARCH" >&2; exit 2 ;;
 esac
 command -v dpkg-query >/dev/null || exit 0
 

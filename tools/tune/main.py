@@ -1,0 +1,100 @@
+"""The command line of weft-tune."""
+import argparse
+import os
+import random
+import signal
+import sys
+
+from . import Failure, judge, profile, result, say, search
+from .goal import MEASURES, OBJECTIVES, Goal
+from .knobs import KNOBS
+from .rig import Rig
+
+
+def _number(kind, least, most):
+    def number(text):
+        if not least <= kind(text) <= most:
+            raise argparse.ArgumentTypeError('a number from %g to %g is wanted' % (least, most))
+        return kind(text)
+    return number
+
+
+def _knob_names(text):
+    known = [knob.name for knob in KNOBS]
+    if not set(text.split(',')) <= set(known):
+        raise argparse.ArgumentTypeError('names of these are wanted: ' + ' '.join(known))
+    return text.split(',')
+
+
+def _allowance(text):
+    measure, _, percent = text.partition('=')
+    if measure not in MEASURES or not percent.isdigit():
+        raise argparse.ArgumentTypeError('MEASURE=PERCENT is wanted, with one of: ' + ' '.join(MEASURES))
+    return measure, int(percent)
+
+
+def _cpus(text):
+    ranges = [part.split('-') for part in text.split(',')]
+    if not all(len(ends) <= 2 and all(end.isdigit() and len(end) < 6 for end in ends) for ends in ranges):
+        raise argparse.ArgumentTypeError('a list such as 0-3,8 is wanted')
+    return sorted({cpu for ends in ranges for cpu in range(int(ends[0]), int(ends[-1]) + 1)})
+
+
+def _parser():
+    parser = argparse.ArgumentParser(
+        prog='weft-tune', allow_abbrev=False,
+        description='Finds the configuration that serves a load best, or says that the defaults are as good.',
+        epilog='Exit status: 0 with or without a gain, 1 failure, 2 wrong usage.')
+    mode = parser.add_mutually_exclusive_group(required=True)
+    mode.add_argument('--profile', metavar='FILE', help='tune for this load, with scratch servers on this machine')
+    add = parser.add_argument
+    add('--output', metavar='FILE', help='write the result there [stdout]')
+    add('--minutes', type=_number(float, 0, 10_000), default=3, metavar='M',
+        help='how long to search; the judgement takes one or two more [3]')
+    add('--objective', choices=OBJECTIVES, default='cpu', help='what to improve [cpu: CPU time per request]')
+    add('--only', type=_knob_names, metavar='NAME,NAME', help='change only these directives')
+    add('--seed', type=int, metavar='N', help='of all random choices [drawn]')
+    add = parser.add_argument_group('with --profile').add_argument
+    add('--allow', type=_allowance, action='append', default=[], metavar='MEASURE=PERCENT',
+        help='how much worse another measure may get; may be repeated [%s]'
+        % ' '.join('%s=%d' % (name, percent) for name, (_, percent) in MEASURES.items()))
+    add('--pairs', type=_number(int, 6, 1000), default=judge.PAIRS, metavar='N',
+        help='pairs of measurements behind each interval [%(default)s]')
+    add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs of the server, such as 0-3 [the first half]')
+    add('--load-cpus', type=_cpus, metavar='LIST', help='CPUs of the load [the others]')
+    add('--port', type=_number(int, 1, 65535), default=21100, metavar='P',
+        help='scratch servers take free ports from here on [%(default)s]')
+    return parser
+
+
+def tune(options):
+    """The text of the result."""
+    asked = profile.read(options.profile)
+    load = asked.fitted()
+    if load != asked:
+        say('The data set is scaled down to %d keys and %d collections.' % (load.keys, load.collections))
+    goal, rng = Goal(options.objective, dict(options.allow)), random.Random(options.seed)
+    programs = os.path.dirname(os.path.realpath(sys.argv[0]))
+    with Rig(load, programs, rng, options.port, options.only, options.server_cpus, options.load_cpus) as rig:
+        say('Searching for %g minutes: %s' % (options.minutes, ' '.join(rig.knobs)))
+        winner = search.evolve(rig, goal, 60 * options.minutes, rng, lambda generation, leader: say(
+            '%4.0f s, generation %d is led by: %s' % (rig.spent_s, generation, result.lines_of(leader))))
+        say('Judging each line, then the whole: ' + result.lines_of(winner))
+        return result.text(rig, goal, judge.judge(rig, goal, winner, options.pairs, rng))
+
+
+def main():
+    options = _parser().parse_args()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda number, _: sys.exit(128 + number))
+    try:
+        if options.output:
+            open(options.output, 'a').close()  # fails now, not after minutes; what is there stays until then
+        text = tune(options)
+        if options.output:
+            with open(options.output, 'w') as file:
+                file.write(text)
+        else:
+            sys.stdout.write(text)
+    except (Failure, OSError) as failure:
+        sys.exit('weft-tune: %s' % failure)

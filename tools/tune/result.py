@@ -1,0 +1,55 @@
+"""A verdict as a configuration file. It has directives only if they are a gain; all else is comment."""
+import statistics
+import time
+
+from .goal import MEASURES, describe
+
+BUSY = 0.9  # of its CPUs: who has so much is the bottleneck
+
+
+def lines_of(candidate):
+    return ', '.join('%s %s' % line for line in sorted(candidate))
+
+
+def _headline(goal, verdict):
+    if verdict.is_gain:
+        return 'These directives are better than the defaults.'
+    if verdict.intervals[goal.objective].high >= 0:
+        return 'The defaults are as good.'
+    broken = ' and '.join(MEASURES[guard][0] for guard in goal.broken(verdict.intervals))
+    if broken:
+        return 'Keep the defaults: the best that was found costs too much in %s (see --allow).' % broken
+    return 'Keep the defaults: the best that was found gains, but no line is shown to give 1 % (see --pairs).'
+
+
+def _cautions(rig):
+    server, load = (statistics.median(shares) for shares in zip(*rig.busy_shares))
+    if set(rig.server_cpus) & set(rig.load_cpus):
+        yield 'Server and load shared CPUs: throughput and latency say little about a server that has its own.'
+    if rig.profile.rate or server >= BUSY:
+        return
+    if load >= BUSY:
+        yield 'The load generator was the bottleneck: a change of the most that the server can do would not show.'
+    else:
+        yield 'Neither server nor load kept their CPUs busy: few connections, or other work on the machine.'
+
+
+def text(rig, goal, verdict):
+    comments = [_headline(goal, verdict), '']
+    if not verdict.is_gain:
+        comments.append('The best that was found: %s.' % lines_of(verdict.candidate))
+    comments += ['Against the defaults, with 95 %% intervals from %d pairs on loads that the search never saw:'
+                 % verdict.pairs, '    ' + describe(goal.objective, verdict.intervals[goal.objective])]
+    comments += ['    %s; may be %g %% worse' % (describe(guard, verdict.intervals[guard]), percent)
+                 for guard, percent in goal.allowed.items()]
+    comments += _cautions(rig)
+    comments += ['', 'By weft-tune on %s, for weft %s on %d CPUs (the load on %d), and this profile:'
+                 % (time.strftime('%Y-%m-%d'), rig.version, len(rig.server_cpus), len(rig.load_cpus))]
+    comments += ['    ' + line for line in rig.profile.text().splitlines()]
+    lines = [('# ' + comment).rstrip() for comment in comments]
+    for (name, value), intervals in verdict.reasons.items() if verdict.is_gain else ():
+        moved = [m for m, i in intervals.items() if m == goal.objective or i.low > 0 or i.high < 0]
+        lines += ['', '# %s. Against %s, with the other lines in place:' % (rig.knobs[name].what, rig.default[name])]
+        lines += ['#     ' + describe(measure, intervals[measure]) for measure in moved]
+        lines.append('%s %s' % (name, value))
+    return '\n'.join(lines) + '\n'
