@@ -1,13 +1,14 @@
 #!/bin/sh
-# Installs the Debian packages that are needed for something and missing. Usage: deps.sh build|run|test|dev|scan|tuning
+# Installs the Debian packages that are needed for something and missing. Usage: deps.sh build|run|test|s3|dev|scan|tuning
 # With nothing missing it is one look at dpkg's list. Where there is no dpkg, it leaves packages to you.
 set -eu
 build="gcc make python3 liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev liblua5.1-0-dev"
 build="$build libhttp-parser-dev npm ca-certificates"
 run="$build redis-tools"
-test="$run openssl chromium libcmocka-dev spin redis-server python3-redis python3-hypothesis python3-pytest"
+test="$run chromium libcmocka-dev spin redis-server python3-redis python3-hypothesis python3-pytest"
 test="$test libfuse3-dev iproute2 nodejs tcl tcl-tls procps ruby-sidekiq python3-celery python3-rq"
-test="$test libfaketime radosgw ceph-mon ceph-osd"
+s3="radosgw ceph-mon ceph-osd openssl"
+test="$test libfaketime $s3"
 test="$test prometheus python3-prometheus-client"
 dev="$test clang clang-format"
 scan="$build openssl testssl.sh"
@@ -15,13 +16,14 @@ case "${1:-build}" in
 build) want=$build ;;
 run) want=$run ;;
 test) want=$test ;;
+s3) want=$s3 ;;
 dev) want=$dev ;;
 scan) want=$scan ;;
 podman) want="podman runc uidmap slirp4netns fuse-overlayfs iptables" ;;
 cross-amd64) want="gcc-x86-64-linux-gnu libc6-dev-amd64-cross" ;;
 cross-arm64) want="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
 tuning) want="$build python3-optuna" ;;
-*) echo "usage: deps.sh build|run|test|dev|scan|tuning|podman|cross-ARCH" >&2; exit 2 ;;
+*) echo "usage: deps.sh build|run|test|s3|dev|scan|tuning|podman|cross-ARCH" >&2; exit 2 ;;
 esac
 command -v dpkg-query >/dev/null || exit 0
 

@@ -201,7 +201,8 @@ def check_text(report):
             check_shape(report, path, lines)
         else:
             used |= set(re.findall(r'#include "([^"]+)"', '\n'.join(lines)))
-    for path in files('tools/*.py', 'tools/tune/*.py', 'tools/*.sh', 'test/*.py', 'test/*/*.py', 'bench/*.py', 'bench/*.sh'):
+    for path in files('tools/*.py', 'tools/tune/*.py', 'tools/*.sh', 'test/*.py', 'test/*/*.py', 'bench/*.py',
+                      'bench/*.sh', 'bench/*/*.py', 'bench/*/*.sh'):
         check_lines(report, path, lines_of(path))
     for path in sources:
         if path.endswith('.h') and os.path.relpath(path, 'src') not in used:
