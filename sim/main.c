@@ -37,6 +37,7 @@ static const char usage[] =
     "  --archive         the node, or the cluster, archives to an object store, and is restored from it\n"
     "  --telemetry       with the actor that takes snapshots, and the flight recorder\n"
     "  --spans           the same, and it sends metrics and spans to receivers that are not there\n"
+    "  --tuned           tunable directives are drawn for each start of a node, and changed while it serves\n"
     "  --plot NAME       of a cluster: this one only (sim/run/plot.c)\n"
     "  --log L           nodes that keep their data: none, saves, everysec, always or no (appendfsync)\n"
     "  --no-oracle NAME  model, linear, transactions, order, memory, wire, ttl, liveness, audit, limits, config, "
@@ -87,6 +88,7 @@ enum option_key {
     OPTION_ARCHIVE,
     OPTION_TELEMETRY,
     OPTION_SPANS,
+    OPTION_TUNED,
     OPTION_PLOT,
     OPTION_DOCTOR,
 };
@@ -120,6 +122,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"archive", 0, 0, OPTION_ARCHIVE},
                                              {"telemetry", 0, 0, OPTION_TELEMETRY},
                                              {"spans", 0, 0, OPTION_SPANS},
+                                             {"tuned", 0, 0, OPTION_TUNED},
                                              {"plot", 1, 0, OPTION_PLOT},
                                              {"doctor", 1, 0, OPTION_DOCTOR},
                                              {0}};
@@ -231,6 +234,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_DOCTOR: hunt->doctor = optarg; break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
+    case OPTION_TUNED: plan->is_tuned = true; break;
     case OPTION_SPANS: plan->has_spans = plan->has_telemetry = true; break;
     case OPTION_TELEMETRY: plan->has_telemetry = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;

@@ -25,6 +25,10 @@ The table is a list of rows, one a line, in the order of --help:
     state         effect | idle | pending (src/config/config.h says what they mean)
     field         the member of struct config; idle rows may have one (for INFO), else they get a slot, as pending do
     reason        idle: ends "no effect here because ..."; pending: the error
+    tune          of what changes speed, never meaning or durability; weft-tune tries it, the simulator draws it
+                  values   those worth trying, ascending, as CONFIG GET shows them
+                  restart  true: it cannot be tried and taken back on a node that serves
+                  needs    a directive that must not be 0 for it to matter
     help          one line, our own words
     readers       state effect without a field: a word that the reading code contains
 
@@ -46,7 +50,7 @@ CHANGES = 'mutable immutable protected fixed'.split()
 STATES = 'effect idle pending'.split()
 FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only'.split()
 KEYS = set('name alias valkey group kind default min max values enum words change flags state field reason help '
-           'readers'.split())
+           'readers tune'.split())
 # Members of struct config that a special directive fills, for --check.
 SPECIAL_FIELDS = {'bind': 'bind_count', 'client-output-buffer-limit': 'output_limit',
                   'latency-tracking-info-percentiles': 'latency_percentile_count',
@@ -102,6 +106,23 @@ def check_row(row, seen):
         need(row['default'] in ('yes', 'no'), 'default is not yes or no')
     need('field' not in row or row['state'] != 'pending', 'a pending row has no field')
     need(row['state'] != 'effect' or 'field' in row or row['kind'] == 'special', 'an effect needs a field')
+    if 'tune' in row:
+        check_tune(row, need)
+
+
+def check_tune(row, need):
+    tune = row['tune']
+    values = tune.get('values', [])
+    need(set(tune) <= {'values', 'restart', 'needs'} and len(values) > 1, 'bad tune')
+    need(row['state'] == 'effect', 'what has no effect is not tuned')
+    need(tune.get('restart') or (row['change'] == 'mutable' and row['default'] in values),
+         'what is tuned while serving is mutable, and has its default among the values')
+    if row['kind'] == 'enum':
+        need(set(values) <= set(row['values']), 'tuned to what is no value')
+        return
+    numbers = [int(value) for value in values]
+    need(numbers == sorted(set(numbers)) and row['min'] <= numbers[0] and numbers[-1] <= row['max'],
+         'tuned values must ascend within the bounds')
 
 
 def load():
@@ -150,8 +171,9 @@ def row_fields(row, slots, out):
         f['words_min'], f['words_max'] = row['words']
         return f
     f['change'] = 'CONFIG_' + row['change'].upper()
-    if row.get('flags'):
-        f['flags'] = ' | '.join('CONFIG_FLAG_' + c_name(flag) for flag in row['flags'])
+    flags = row.get('flags', []) + (['tunable'] if 'tune' in row else [])
+    if flags:
+        f['flags'] = ' | '.join('CONFIG_FLAG_' + c_name(flag) for flag in flags)
     if 'min' in row:
         f['min'] = c_int64(row['min'])
         f['max'] = 'UINT64_C(%d)' % row['max']
@@ -224,6 +246,8 @@ def human(row):
         return ('any of ' if 'multi' in row.get('flags', []) else '') + ', '.join(names)
     if kind == 'int':
         return '%s … %s' % (size(row['min']), size(row['max']))
+    if kind == 'memory' and 'tune' in row:
+        return 'bytes, %s … %s' % (row['min'], row['max'])
     if kind in ('memory', 'memory-or-percent'):
         return 'bytes' + ('' if row['min'] <= 1 else ', from %s' % size(row['min'])) + \
             (' or percent' if kind != 'memory' else '')
@@ -263,6 +287,8 @@ def page(rows):
             text += ' Also `%s`.' % row['alias']
         if row.get('valkey'):
             text += ' In Valkey `%s`.' % row['valkey']
+        if 'tune' in row:
+            text += ' [Tunable](tuning.md).'
         if 'hidden' in row.get('flags', []):
             text += ' Hidden: `CONFIG GET` needs the exact name.'
         if row['state'] == 'idle':

@@ -145,7 +145,7 @@ static void look_at_session(struct process *process, const struct session *s)
         *known = (struct limit_session){.id = s->id, .shard = shard->index};
     uint32_t crons = shard->crons;
     uint64_t bytes = session_output_bytes(s);
-    bytes = bytes > REPLY_POOL_BYTES ? bytes - REPLY_POOL_BYTES : 0;
+    bytes = bytes > REPLY_FREE_BYTES ? bytes - REPLY_FREE_BYTES : 0;
     bool is_true = plan_clock_is_true(&process->run->plan);
     if (persists(output->hard_bytes && bytes > output->hard_bytes, &known->hard_cron, crons))
         complain(process, s, "is kept beyond the hard output limit of", (int64_t)output->hard_bytes);

@@ -713,6 +713,13 @@ static void draw_archive(struct plan *plan, const struct plan_options *options)
     if (!options->commands) plan->commands = 0; /* a node that waits for its bucket answers few */
 }
 
+static void draw_tuning(struct plan *plan, const struct plan_options *options)
+{
+    struct prng prng;
+    stream(&prng, plan, "tuning");
+    if (options->is_tuned) plan->tuning_seed = prng_next(&prng) | 1;
+}
+
 int64_t plan_burst(const struct plan *plan)
 {
     return (int64_t)plan->depth_max * (100 + 5 * plan->workload.transaction_percent) / 100;
@@ -738,6 +745,7 @@ void plan_draw(struct plan *plan, const struct plan_options *options)
     draw_log(plan, options);
     draw_cluster(plan, options);
     draw_archive(plan, options);
+    draw_tuning(plan, options);
 }
 
 /* ---- in words ---- */
@@ -758,6 +766,7 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
                                                  : "all nodes take writes to the same data");
     if (plan->has_spans) line(context, "spans", "of a quarter of the commands, for a receiver that is not there");
     if (plan->has_telemetry) line(context, "telemetry", "a snapshot each second");
+    if (plan->tuning_seed) line(context, "tuned", "directives that change speed only are drawn, and changed");
     if (plan->rots) line(context, "rot", "in the end one node is made to differ");
     if (plan->theme) line(context, "theme", theme_names[plan->theme]);
     snprintf(text, sizeof text, "%d per node, up to %d commands at once, every %lld us%s", plan->clients,

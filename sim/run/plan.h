@@ -93,7 +93,7 @@ struct plan_options { /* what the command line says; 0 or NULL: as the seed draw
     uint32_t families;    /* enum workload_family */
     int theme;            /* 1 + enum theme */
     int log;              /* 1 + enum plan_log */
-    bool is_cluster, has_archive, has_telemetry, has_spans;
+    bool is_cluster, has_archive, has_telemetry, has_spans, is_tuned;
     const char *plot;     /* the only one */
     int skew;             /* 1 + enum workload_skew */
     const char *only[16]; /* faults, or groups of them */
@@ -118,6 +118,7 @@ struct plan {
     bool is_cluster;    /* all nodes take writes to the same data: sim/oracle/peers.h */
     bool has_telemetry; /* the actor runs, and what it says is judged: sim/oracle/figures.h */
     bool has_spans;     /* ... and commands are traced: each span that is begun has to be freed at a stop */
+    uint64_t tuning_seed; /* of sim/run/tuning.h; 0: tunable directives keep their defaults */
     bool is_causal;     /* consistency causal */
     bool is_churn; /* of a cluster: a few seconds in which much is written, and members come and go */
     bool rots;     /* ... in the end one node is made to differ: sim/oracle/digests.h */

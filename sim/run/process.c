@@ -26,13 +26,14 @@
 #include "sim/oracle/statistics.h"
 #include "sim/oracle/units.h"
 #include "sim/run/heap.h"
+#include "sim/run/tuning.h"
 #include "sim/trace/story.h"
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
 
-/* Of heap, when there are no keys, and what clients take is left out: some 140 to 200 KB and 58 KB are seen. */
+/* Of heap, when there are no keys, and what clients take is left out: some 140 to 200 KB and 70 KB are seen. */
 #define HEAP_NODE  250000
-#define HEAP_SHARD 60000
+#define HEAP_SHARD 72300
 #define HEAP_ARCHIVE 700000 /* and its objects */
 #define HEAP_REQUESTS  (3 << 20) /* that wait for a receiver */
 #define HEAP_TELEMETRY 200000 /* and the recorder */
@@ -518,6 +519,7 @@ static bool load_config(struct process *process, struct io *io, int shards)
     bool loaded = start_load_config(&process->config, io, &arguments, NULL, fatal);
     config_arguments_free(&arguments);
     if (!loaded) run_fail(process->run, ORACLE_LIVENESS, NULL, "the configuration is refused: %s", fatal);
+    if (loaded && plan->tuning_seed) tuning_draw(process->run, &process->config);
     return loaded;
 }
 
@@ -1157,6 +1159,9 @@ void process_faults(struct run *run)
     ambush_keepers(run);
     ambush_logs(run);
     plot_go_on(run);
+    char line[TUNING_LINE_MAX];
+    struct process *tuned = run->plan.tuning_seed ? tuning_next(run, line) : NULL;
+    if (tuned) tell_operator(run, FAULT_CONFIG, tuned, line);
     for (int fault = 0; fault < PROCESS_FAULTS; fault++) {
         uint32_t rate = run->plan.process_rate[fault];
         if (!rate || fault == FAULT_MAIL_LATE || fault == FAULT_PREEMPT) continue;

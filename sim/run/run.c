@@ -115,6 +115,7 @@ static void begin(struct run *run)
     prng_seed(&run->schedule, plan->schedule_seed);
     prng_seed(&run->faults, plan->process_seed);
     prng_seed(&run->points, plan->points_seed);
+    prng_seed(&run->tuning, plan->tuning_seed);
     run->fibers = fibers_create(STACK_BYTES);
     CHECK(run->fibers);
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++)

@@ -460,7 +460,8 @@ struct run {
     struct client *clients;
     int client_count;
     struct link *links;
-    struct prng schedule, faults, points;
+    struct prng schedule, faults, points, tuning;
+    int64_t next_tuning_us;
     struct fibers *fibers;
     struct turn *turn; /* whose code runs now; NULL: the simulator's own */
     uint64_t op_count, tick;

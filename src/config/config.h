@@ -60,6 +60,12 @@ enum config_allow {
 enum config_tls_user { CONFIG_TLS_USER_CN, CONFIG_TLS_USER_URI, CONFIG_TLS_USER_OFF };
 enum config_tls_auth { CONFIG_TLS_AUTH_NO, CONFIG_TLS_AUTH_YES, CONFIG_TLS_AUTH_OPTIONAL };
 enum config_io { CONFIG_IO_AUTO, CONFIG_IO_URING, CONFIG_IO_EPOLL };
+enum config_supervised {
+    CONFIG_SUPERVISED_UPSTART,
+    CONFIG_SUPERVISED_SYSTEMD,
+    CONFIG_SUPERVISED_AUTO,
+    CONFIG_SUPERVISED_NO
+};
 enum config_pubsub { CONFIG_PUBSUB_ALLCHANNELS, CONFIG_PUBSUB_RESETCHANNELS };
 enum config_order { CONFIG_ORDER_STRICT, CONFIG_ORDER_RELAXED };
 
@@ -107,7 +113,7 @@ enum {
 #define CONFIG_BIND_MAX        16
 #define CONFIG_PERCENTILES_MAX 32
 #define CONFIG_SAVE_POINTS_MAX 64
-#define CONFIG_IDLE_NUMBERS    160 /* room for the values of idle directives; the generated table checks it */
+#define CONFIG_IDLE_NUMBERS    107 /* room for the values of idle directives; the generated table checks it */
 #define CONFIG_IDLE_TEXTS      64
 #define CONFIG_ROWS_MAX        320
 
@@ -122,6 +128,9 @@ struct config {
     /* weft */
     int64_t shards; /* 0: one per CPU */
     enum config_io io;
+    /* what changes speed only: docs/tuning.md */
+    int64_t batch_commands, turn_target_us, receive_buffer_bytes, reply_buffer_bytes;
+    int64_t background_slice_us, spin_us, packed_max_entries, eviction_tenacity;
     /* network */
     struct config_text bind[CONFIG_BIND_MAX]; /* each with its leading '-' if it may be missing */
     int bind_count;
@@ -139,6 +148,7 @@ struct config {
     struct config_output_limit output_limit[CONFIG_CLIENT_CLASSES];
     /* process */
     bool daemonize;
+    enum config_supervised supervised;
     struct config_text pidfile, logfile, dir;
     bool aof_load_truncated;
     struct config_text appendfilename, appenddirname;
@@ -219,7 +229,7 @@ struct config {
     int64_t commandlog_waiting_us; /* -1: never */
     bool flight_recorder, track_hot_keys, track_big_keys;
     int64_t http_port; /* 0: none */
-    struct config_text http_bind, http_hosts;
+    struct config_text http_bind, http_hosts, health_socket;
     bool http_tls, http_console;
     struct config_text statsd_address, otlp_endpoint;
     int64_t telemetry_interval_s;
@@ -236,6 +246,9 @@ struct config {
     struct config_asked asked[CONFIG_ASKED_MAX];
     int asked_count;
     uint64_t stamps[CONFIG_ROWS_MAX]; /* per directive: of the last config_follow() */
+    /* What variables have set, and CONFIG REWRITE leaves to them: directives, and users' names, a line each. */
+    bool from_environment[CONFIG_ROWS_MAX];
+    struct config_text environment_users;
 };
 
 void config_init(struct config *config); /* the defaults */
@@ -262,6 +275,7 @@ struct config_arguments {
     const char *file; /* NULL: none; points into argv */
     bool from_stdin;
     struct config_text options; /* the directives as lines of a file */
+    char *const *environment;   /* NULL, unless the caller sets it */
 };
 void config_arguments_parse(struct config_arguments *arguments, int argc, char *const *argv);
 /* Overwrites passwords, which every process of the machine can read there. After config_arguments_parse(). */

@@ -33,7 +33,8 @@ enum {
     CONFIG_FLAG_MULTI = 4,           /* takes several words */
     CONFIG_FLAG_DENY_LOADING = 8,    /* not while loading */
     CONFIG_FLAG_UNSET_IF_EMPTY = 16, /* REWRITE leaves it out while empty */
-    CONFIG_FLAG_START_ONLY = 32      /* ... always: it is done when the server runs */
+    CONFIG_FLAG_START_ONLY = 32,     /* ... always: it is done when the server runs */
+    CONFIG_FLAG_TUNABLE = 64         /* changes speed, never meaning or durability */
 };
 enum config_special {
     CONFIG_SPECIAL_NONE,

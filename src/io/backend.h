@@ -78,6 +78,7 @@ struct io {
     /* Of its own thread: ops->wait, until it has connections that speak TLS. */
     int (*wait)(struct io *io, int64_t deadline_us, struct io_completion *out, int max);
     struct tls_layer *tls; /* NULL: it never had one */
+    size_t receive_bytes;  /* as asked for: a backend follows when a turn begins */
 };
 
 struct io_conn {

@@ -10,7 +10,6 @@
 
 #include <sys/epoll.h>
 
-#define EPOLL_ARENA_BYTES     (1024 * 1024)
 #define EPOLL_EVENTS_MAX      256    /* of one epoll_wait; the rest comes with the next */
 #define EPOLL_ACCEPT_RETRY_US 100000 /* after running out of descriptors */
 #define EPOLL_HELPERS         4
@@ -29,7 +28,7 @@ struct epoll_io {
     int64_t now_us;          /* monotonic clock as last read in this turn; 0: not read */
     int64_t accept_retry_us; /* when to accept again after EMFILE; INT64_MAX: never */
     uint8_t *arena;
-    size_t arena_used;
+    size_t arena_bytes, arena_used;
     struct list conns, listeners;
     struct list readable;  /* conns that may have bytes */
     struct list sending;   /* conns whose io_send() has not been tried yet */

@@ -33,7 +33,7 @@ static void want_receive(struct epoll_io *e, struct epoll_conn *c)
 /* One receive. Returns whether `out` was filled. */
 static bool receive(struct epoll_io *e, struct epoll_conn *c, struct io_completion *out)
 {
-    size_t room = EPOLL_ARENA_BYTES - e->arena_used;
+    size_t room = e->arena_bytes - e->arena_used;
     size_t want = c->bulk ? RECV_BULK_BYTES : RECV_BYTES;
     if (want > room) want = room;
     uint8_t *data = e->arena + e->arena_used;
@@ -61,7 +61,7 @@ int epoll_receive_all(struct epoll_io *e, struct io_completion *out, int n, int 
 {
     struct list turn; /* those that are readable now; who stays readable goes to the end, for the next turn */
     list_init(&turn);
-    while (!list_empty(&e->readable) && n < max && EPOLL_ARENA_BYTES - e->arena_used >= RECV_LEAST_BYTES) {
+    while (!list_empty(&e->readable) && n < max && e->arena_bytes - e->arena_used >= RECV_LEAST_BYTES) {
         struct epoll_conn *c = LIST_OWNER(e->readable.next, struct epoll_conn, readable);
         list_remove(&c->readable);
         if (receive(e, c, &out[n])) n++;

@@ -33,6 +33,11 @@ int io_wait(struct io *io, int64_t deadline_us, struct io_completion *out, int m
 {
     return io->wait(io, deadline_us, out, max);
 }
+void io_set_receive_bytes(struct io *io, size_t bytes)
+{
+    CHECK(bytes >= IO_RECEIVE_BYTES_MIN && bytes <= IO_RECEIVE_BYTES_MAX);
+    io->receive_bytes = bytes;
+}
 void io_wake(struct io *target)
 {
     target->ops->wake(target);
@@ -225,7 +230,9 @@ void io_world_destroy(struct io_world *world)
 struct io *io_create(struct io_world *world, int *error)
 {
     struct io *io = world->ops->create(world, error);
-    if (io != NULL) io->wait = io->ops->wait;
+    if (io == NULL) return NULL;
+    io->wait = io->ops->wait;
+    io->receive_bytes = IO_RECEIVE_BYTES_FIRST;
     return io;
 }
 void io_destroy(struct io *io)

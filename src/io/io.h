@@ -87,6 +87,12 @@ void io_stall(struct io *io, int64_t us);
  * clock reaches `deadline_us` (a deadline <= now means: do not sleep). Fills up to `max` completions, returns
  * their number (0: woken or deadline). */
 int io_wait(struct io *io, int64_t deadline_us, struct io_completion *out, int max);
+/* The receive buffers of a turn (rule 6), from the next io_wait() on. io_uring takes more, up to the most,
+ * while many connections have a little each; without memory for the new size the old one stays. */
+#define IO_RECEIVE_BYTES_MIN   (64u << 10)
+#define IO_RECEIVE_BYTES_FIRST (1u << 20)
+#define IO_RECEIVE_BYTES_MAX   (8u << 20)
+void io_set_receive_bytes(struct io *io, size_t bytes);
 /* Makes the current or next io_wait() of `target` return. Any thread; cheap when already pending. */
 void io_wake(struct io *target);
 

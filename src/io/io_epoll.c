@@ -77,6 +77,18 @@ static void poll_until(struct epoll_io *e, int64_t deadline_us, bool may_sleep)
     note_events(e, count);
 }
 
+/* While nothing is in it. */
+static void resize_arena(struct epoll_io *e)
+{
+    uint8_t *arena = malloc(e->base.receive_bytes + IO_RECV_SLACK);
+    if (arena != NULL) {
+        free(e->arena);
+        e->arena = arena;
+        e->arena_bytes = e->base.receive_bytes;
+    }
+    e->base.receive_bytes = e->arena_bytes;
+}
+
 static int epoll_turn(struct io *io, int64_t deadline_us, struct io_completion *out, int max)
 {
     struct epoll_io *e = epoll_of(io);
@@ -85,6 +97,7 @@ static int epoll_turn(struct io *io, int64_t deadline_us, struct io_completion *
     memset(e->arena, 0xEE, e->arena_used); /* whoever kept a pointer into the last turn shall notice */
 #endif
     e->arena_used = 0;
+    if (UNLIKELY(e->arena_bytes != io->receive_bytes)) resize_arena(e);
     epoll_send_all(e);
     epoll_connect_known(e);
     int n = epoll_put_done(e, &e->done, out, 0, max);
@@ -204,7 +217,8 @@ static struct io *epoll_create_io(struct io_world *world, int *error)
     struct list *lists[] = {&e->conns,     &e->listeners, &e->readable,   &e->sending,
                             &e->done_lazy, &e->done,      &e->acceptable, &e->asking};
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) list_init(lists[i]);
-    e->arena = malloc(EPOLL_ARENA_BYTES + IO_RECV_SLACK);
+    e->base.receive_bytes = IO_RECEIVE_BYTES_FIRST;
+    resize_arena(e);
     e->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     int wake_error = wake_init(&e->wake);
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &e->wake_target};

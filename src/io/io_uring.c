@@ -39,6 +39,7 @@ static void prepare(struct uring_io *u)
     /* Many connections with little each need more buffers. A few with a lot do not: they can wait a turn, and
      * what circulates stays in the cache. */
     bool little = u->used_bytes < (size_t)u->used_count * (URING_BUFFER_BYTES / 4);
+    if (UNLIKELY(u->asked_bytes != u->base.receive_bytes)) uring_buffers_fit(u, u->base.receive_bytes);
     uring_buffers_recycle(u);
     arm_wake(u);
     uring_listeners_retry(u);

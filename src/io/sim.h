@@ -11,7 +11,6 @@
 #define SIM_NAME_MAX      64
 #define SIM_WINDOW_BYTES  (128 * 1024) /* of one direction: in flight and unread */
 #define SIM_RECV_BYTES    (64 * 1024)  /* of one completion */
-#define SIM_TURN_BYTES    (512 * 1024) /* of one io_wait(): rule 6 of io.h */
 #define SIM_DISK_BYTES    (INT64_C(1) << 40)
 #define SIM_REALTIME_0_US INT64_C(1750000000000000)
 

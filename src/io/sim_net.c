@@ -341,7 +341,8 @@ int sim_net_receive_all(struct sim_io *s, struct io_completion *out, int n, int 
     struct prng *g = &sim_of_io(s)->schedule;
     struct list turn; /* each connection is received from once in a turn */
     list_init(&turn);
-    while (!list_empty(&s->readable) && n < max && s->turn_bytes < SIM_TURN_BYTES) {
+    size_t enough = s->base.receive_bytes / 2; /* rule 6 of io.h: the last receive goes beyond it */
+    while (!list_empty(&s->readable) && n < max && s->turn_bytes < enough) {
         struct list *l = s->readable.next;
         if (chance(g, 4) && l->next != &s->readable) l = l->next; /* not always in order of arrival */
         list_remove(l);

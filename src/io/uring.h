@@ -18,8 +18,7 @@
 #define URING_SQ_ENTRIES      512
 #define URING_CQ_ENTRIES      4096
 #define URING_BUFFER_BYTES    (32 * 1024)
-#define URING_BUFFERS_MAX     256 /* a power of two: 8 MiB of address space */
-#define URING_BUFFERS_FIRST   32  /* published at the start; doubled each time they do not suffice */
+#define URING_BUFFERS_MAX     ((int)(IO_RECEIVE_BYTES_MAX / URING_BUFFER_BYTES)) /* a power of two */
 #define URING_BUFFER_GROUP    0
 #define URING_ACCEPT_RETRY_US 100000
 
@@ -56,11 +55,14 @@ struct uring_io {
     struct list starved;   /* conns that found no buffer */
     struct list asking;    /* conns whose host name is being looked up */
     int64_t files_in_flight;
-    /* Receive buffers: `live` of them are in circulation, each either with the kernel or in `used`. */
+    /* Receive buffers: `live` of them are in circulation, each either with the kernel or in `used`.
+     * They are the first `wanted`, and any behind these that the kernel has not given back yet. */
     struct io_uring_buf_ring *buffer_ring;
     uint8_t *buffers;
     uint16_t buffer_tail;
-    int live, used_count;
+    int live, wanted, used_count;
+    size_t asked_bytes; /* base.receive_bytes as it was followed last */
+    bool circulates[URING_BUFFERS_MAX];
     size_t used_bytes;
     uint16_t used[URING_BUFFERS_MAX]; /* held by this turn's completions; go back at the next io_wait() */
 };
@@ -114,7 +116,8 @@ static inline unsigned uring_ready(const struct uring_io *u)
     return io_uring_smp_load_acquire(u->ring.cq.ktail) - *u->ring.cq.khead;
 }
 void uring_buffers_recycle(struct uring_io *u);                 /* those of the last turn */
-bool uring_buffers_grow(struct uring_io *u);                    /* false: all are in circulation */
+void uring_buffers_fit(struct uring_io *u, size_t bytes);       /* so many circulate from now on */
+void uring_buffers_grow(struct uring_io *u);                    /* twice as many, if there are */
 void uring_buffer_used(struct uring_io *u, int bid, int bytes); /* a completion holds it */
 
 /* uring_probe.c: 0, or why this kernel does not let us. *multishot: whether receives may be multishot. */

@@ -77,9 +77,7 @@ int uring_open(struct uring_io *u)
         uring_close(u);
         return error;
     }
-    u->live = URING_BUFFERS_FIRST;
-    for (int i = 0; i < u->live; i++) publish(u, (uint16_t)i);
-    publish_end(u);
+    uring_buffers_fit(u, IO_RECEIVE_BYTES_FIRST);
     return 0;
 }
 
@@ -174,6 +172,13 @@ int uring_enter(struct uring_io *u, int64_t timeout_us)
     return n;
 }
 
+static void retire(struct uring_io *u, uint16_t bid)
+{
+    u->circulates[bid] = false;
+    u->live--;
+    madvise(u->buffers + (size_t)bid * URING_BUFFER_BYTES, URING_BUFFER_BYTES, MADV_DONTNEED);
+}
+
 void uring_buffers_recycle(struct uring_io *u)
 {
     if (u->used_count == 0) return;
@@ -181,24 +186,44 @@ void uring_buffers_recycle(struct uring_io *u)
     for (int i = 0; i < u->used_count; i++)
         memset(u->buffers + (size_t)u->used[i] * URING_BUFFER_BYTES, 0xEE, 4096);
 #endif
-    for (int i = 0; i < u->used_count; i++) publish(u, u->used[i]);
+    for (int i = 0; i < u->used_count; i++) {
+        if (LIKELY(u->used[i] < u->wanted))
+            publish(u, u->used[i]);
+        else
+            retire(u, u->used[i]);
+    }
     u->used_count = 0;
     u->used_bytes = 0;
     publish_end(u);
 }
 
-bool uring_buffers_grow(struct uring_io *u)
+static void want(struct uring_io *u, int count)
 {
-    if (u->live == URING_BUFFERS_MAX) return false;
-    int more = u->live;
-    for (int i = 0; i < more; i++) publish(u, (uint16_t)u->live++);
+    u->wanted = count;
+    for (int bid = 0; bid < count; bid++) {
+        if (u->circulates[bid]) continue;
+        u->circulates[bid] = true;
+        u->live++;
+        publish(u, (uint16_t)bid);
+    }
     publish_end(u);
-    return true;
+}
+
+void uring_buffers_fit(struct uring_io *u, size_t bytes)
+{
+    u->asked_bytes = bytes;
+    want(u, (int)(bytes / URING_BUFFER_BYTES));
+}
+
+void uring_buffers_grow(struct uring_io *u)
+{
+    if (u->wanted < URING_BUFFERS_MAX)
+        want(u, 2 * u->wanted < URING_BUFFERS_MAX ? 2 * u->wanted : URING_BUFFERS_MAX);
 }
 
 void uring_buffer_used(struct uring_io *u, int bid, int bytes)
 {
-    CHECK(u->used_count < u->live && bid < u->live);
+    CHECK(u->used_count < u->live && bid < URING_BUFFERS_MAX && u->circulates[bid]);
     u->used[u->used_count++] = (uint16_t)bid;
     if (bytes > 0) u->used_bytes += (size_t)bytes;
 }

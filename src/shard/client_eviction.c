@@ -16,8 +16,9 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 
-#define LIMIT_MIN (128 * 1024)
-#define CLASS_MIN 15 /* bits */
+#define LIMIT_MIN        (128 * 1024)
+#define CLASS_MIN        15           /* bits */
+#define REPLY_BUFFER_MAX (128 * 1024) /* reply-buffer-size at most */
 
 static int64_t limit_bytes(const struct shard *shard)
 {
@@ -34,17 +35,21 @@ static bool is_above(const struct shard *shard)
 
 /* ---- weighing ---- */
 
-static uint64_t pooled(uint64_t capacity)
+/* What does not count of a buffer that may be the pool's: who is closed does not depend on reply-buffer-size.
+ * More than the free bytes count as in a buffer that has grown for them. */
+static uint64_t spared(uint64_t capacity, uint64_t len, bool is_behind)
 {
-    return capacity == REPLY_POOL_BYTES ? capacity : 0;
+    uint64_t counted = len > REPLY_FREE_BYTES ? len + len / 2 : is_behind ? REPLY_FREE_BYTES : 0;
+    return capacity <= REPLY_BUFFER_MAX && capacity > counted ? capacity - counted : 0;
 }
 
 static uint64_t load_of(const struct shard *shard, const struct session *s)
 {
     uint64_t bytes = session_memory(s) + (s->input != s->tail ? s->input_len : 0); /* still io's */
     bool is_behind = s->sending && s->last_active_us != shard->now_monotonic_us;
-    if (is_behind) return bytes + (s->conn ? io_tls_backlog(s->conn) : 0);
-    return bytes - pooled((uint64_t)(s->out.end - s->out.begin)) - pooled(s->sending_capacity);
+    if (is_behind && s->conn) bytes += io_tls_backlog(s->conn);
+    return bytes - spared((uint64_t)(s->out.end - s->out.begin), reply_len(&s->out), is_behind) -
+           spared(s->sending_capacity, s->sending_len, is_behind);
 }
 
 static void set_load(struct shard *shard, struct session *s, uint64_t load)

@@ -251,22 +251,32 @@ static bool give_up_all(struct shard *shard, struct session *s)
  * does not depend on who is being answered when somebody looks. */
 static char *buffer_get(struct shard *shard)
 {
-    return shard->reply_pool_count ? shard->reply_pool[--shard->reply_pool_count] : malloc(REPLY_POOL_BYTES);
+    return shard->reply_pool_count ? shard->reply_pool[--shard->reply_pool_count]
+                                   : malloc(shard->reply_buffer_bytes);
 }
 
 static void buffer_put(struct shard *shard, char *buffer, size_t capacity)
 {
-    if (capacity == REPLY_POOL_BYTES && shard->reply_pool_count < REPLY_POOL_MAX)
+    if (capacity == shard->reply_buffer_bytes && shard->reply_pool_count < REPLY_POOL_MAX &&
+        clients_pool_bytes(shard) < REPLY_POOL_BYTES_MAX)
         shard->reply_pool[shard->reply_pool_count++] = buffer;
     else
         free(buffer);
+}
+
+/* Buffers of the old size that are in use are freed when they come back. */
+void clients_configure(struct shard *shard)
+{
+    if (shard->reply_buffer_bytes == shard->config.reply_buffer_bytes) return;
+    while (shard->reply_pool_count) free(shard->reply_pool[--shard->reply_pool_count]);
+    shard->reply_buffer_bytes = (uint32_t)shard->config.reply_buffer_bytes;
 }
 
 void clients_provide_buffer(struct shard *shard, struct session *s)
 {
     if (LIKELY(s->out.begin)) return;
     char *buffer = buffer_get(shard);
-    if (buffer) reply_attach(&s->out, buffer, REPLY_POOL_BYTES);
+    if (buffer) reply_attach(&s->out, buffer, shard->reply_buffer_bytes);
 }
 
 /* A transaction or a script that has begun goes to its end. False: it waits again. */
@@ -416,8 +426,7 @@ static void enforce_output_limit(struct shard *shard, struct session *s)
     if (UNLIKELY(!(s->flags & SESSION_AUTHENTICATED))) limit = &stranger;
     if (LIKELY(!limit->hard_bytes && !limit->soft_bytes) || s->flags & SESSION_FOLLOWER) return;
     uint64_t bytes = session_output_bytes(s);
-    bytes =
-        bytes > REPLY_POOL_BYTES ? bytes - REPLY_POOL_BYTES : 0; /* as in Redis, the first buffer is free */
+    bytes = bytes > REPLY_FREE_BYTES ? bytes - REPLY_FREE_BYTES : 0;
     bool over_soft = limit->soft_bytes && bytes > limit->soft_bytes;
     if (!over_soft)
         s->over_soft_limit_since_us = 0;

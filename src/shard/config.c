@@ -64,8 +64,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
     if (change->count && slice_equal(change->words[0], SLICE("replicaof"))) replica_configure(shard);
     if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
     config_free(&old);
-    notify_configure(shard);
-    meter_configure(shard);
+    shard_configure(shard);
 }
 
 /* ---- CONFIG SET on the session's shard ---- */

@@ -1,6 +1,6 @@
 /* Dispatch: from the bytes of ready sessions to executed commands.
  *
- * A round takes up to BATCH_MAX commands from the sessions that have input, in stages, so that cache and TLB
+ * A round takes up to batch-commands from the sessions that have input, in stages, so that cache and TLB
  * misses of different commands overlap: parse, hash and prefetch the partition; the directory; the bucket;
  * the item; execute in order. A command that has to wait blocks its session: its input is rewound to that
  * command and parsed again when the session is woken. So nothing but raw bytes is kept for waiting sessions,
@@ -800,9 +800,10 @@ static bool parse_session(struct shard *shard, struct session *session)
     struct resp_limits limits = {.bulk_len_max = shard->config.proto_max_bulk_len,
                                  .unauthenticated = !(session->flags & SESSION_AUTHENTICATED)};
     /* What follows AUTH is read by the limits that hold after it: one command at a time. */
-    uint32_t most = limits.unauthenticated ? shard->request_count + 1 : BATCH_MAX;
+    uint32_t most =
+        limits.unauthenticated ? shard->request_count + 1 : (uint32_t)shard->config.batch_commands;
     while (session->input_at < session->input_len) {
-        if (shard->request_count >= most || shard->request_count == BATCH_MAX) return false;
+        if (shard->request_count >= most) return false;
         struct request *request = &shard->requests[shard->request_count];
         uint32_t args_at = shard->args.count;
         size_t consumed = 0;
@@ -848,7 +849,7 @@ static void settle(struct shard *shard, struct session *session)
 static int collect(struct shard *shard, struct session **round)
 {
     int count = 0;
-    while (shard->ready && shard->request_count < BATCH_MAX) {
+    while (shard->ready && shard->request_count < shard->config.batch_commands) {
         struct session *session = shard->ready;
         uint32_t before = shard->request_count;
         bool all = true;

@@ -15,10 +15,11 @@
 #include "shard/slowlog.h"
 #include "shard/stats.h"
 
-#define BATCH_MAX        64 /* commands parsed ahead */
-#define COMPLETIONS_MAX  256
-#define REPLY_POOL_BYTES (16 * 1024)
-#define REPLY_POOL_MAX   128
+#define BATCH_MAX            256 /* batch-commands at most */
+#define COMPLETIONS_MAX      256
+#define REPLY_FREE_BYTES     (16 * 1024) /* of a client's output: they count for no limit, as in Redis */
+#define REPLY_POOL_MAX       128         /* buffers */
+#define REPLY_POOL_BYTES_MAX (2u << 20)
 
 enum message_kind {
     MESSAGE_SCATTER = 1, /* payload: struct scatter */
@@ -93,6 +94,7 @@ struct shard {
     /* The time as commands see it: read at the turn's begin, and again after what took a while (meter.c). */
     int64_t now_us, now_monotonic_us;
     int64_t turn_start_us;             /* monotonic */
+    int64_t spins_until_us;            /* monotonic: it does not sleep before */
     int intake;                        /* completions that the next turn takes at most */
     struct session *partition_waiters; /* linked by wait_next */
     struct heap_node *wait_deadlines;  /* of waiters: session/waiter.h */
@@ -124,7 +126,7 @@ struct shard {
     int64_t script_told_us;              /* what TIME says in the script; 0: nothing yet */
     int64_t attack_us, accept_warned_us; /* when somebody's HTTP, a lack of descriptors was logged last */
     char *reply_pool[REPLY_POOL_MAX];
-    uint32_t reply_pool_count;
+    uint32_t reply_pool_count, reply_buffer_bytes; /* the size of each */
     struct command_context ctx;
     /* By client-output-buffer-limit: more is not kept for a client (0: no limit); who has not read so much
      * waits. */
@@ -240,6 +242,7 @@ struct shard {
 };
 
 /* ---- shard.c ---- */
+void shard_configure(struct shard *shard);                /* its config has changed */
 void shard_set_time(struct shard *shard, int64_t now_us); /* what commands see */
 void shard_set_ready(struct shard *shard, struct session *session);
 void shard_want_output(struct shard *shard, struct session *session);
@@ -425,6 +428,7 @@ void scatter_forget(struct shard *shard, const struct session *session); /* it i
 void scatter_free(struct session *session);
 
 /* ---- clients.c: accepting, closing, limits, output ---- */
+void clients_configure(struct shard *shard); /* the config has changed */
 void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kind door, int64_t error);
 struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix);
 void clients_received(struct shard *shard, struct session *session, const struct io_completion *completion);
@@ -447,7 +451,7 @@ void clients_go_on_moving(struct shard *shard, struct session *session);
 void clients_provide_buffer(struct shard *shard, struct session *session);
 static inline uint64_t clients_pool_bytes(const struct shard *shard)
 {
-    return (uint64_t)shard->reply_pool_count * REPLY_POOL_BYTES;
+    return (uint64_t)shard->reply_pool_count * shard->reply_buffer_bytes;
 }
 
 /* ---- client_eviction.c: maxmemory-clients ---- */

@@ -6,7 +6,7 @@
  * node's budget at once what eviction has freed.
  *
  * Above the limit whoever wants to run a command makes room first, out of any partition, while it holds
- * none: it frees what waits to be freed (store/pending.c), then evicts. That takes EVICT_SLICE_US at most.
+ * none: it frees what waits to be freed (store/pending.c), then evicts. That takes one slice at most.
  * What is left then is the backlog: commands of all shards make room only for what is added to it, while one
  * shard at a time takes a slice off it in each of its turns. So nobody pays for everybody's backlog, and the
  * other shards serve clients. A write is refused only when nothing is left that could go. Partitions that
@@ -20,15 +20,14 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 
-#define EVICT_SLICE_US 500   /* of one command or turn */
-#define EVICT_LOOK     16    /* keys between two looks at the clock */
-#define FREE_WORK      64    /* allocations that are freed in place of evicting a key */
-#define FREE_LOOK      512   /* ... between two looks at the clock */
-#define FREE_TURN      16384 /* ... in a turn at most, however little time they seem to take */
-#define EXPIRE_STEPS   32    /* of a wheel, between two looks at the clock */
-#define DECAY_TICKS    10    /* cron ticks in which every slab gets its slab_decay */
-#define COMPACT_WORK   4096  /* objects that are looked at for compaction in a tick, about 0.5 ms */
-#define COMPACT_SLICE  256   /* ... while a partition is held */
+#define EVICT_LOOK    16    /* keys between two looks at the clock */
+#define FREE_WORK     64    /* allocations that are freed in place of evicting a key */
+#define FREE_LOOK     512   /* ... between two looks at the clock */
+#define FREE_TURN     16384 /* ... in a turn at most, however little time they seem to take */
+#define EXPIRE_STEPS  32    /* of a wheel, between two looks at the clock */
+#define DECAY_TICKS   10    /* cron ticks in which every slab gets its slab_decay */
+#define COMPACT_WORK  4096  /* objects that are looked at for compaction in a tick, about 0.5 ms */
+#define COMPACT_SLICE 256   /* ... while a partition is held */
 
 /* ---- accounting ---- */
 
@@ -174,12 +173,23 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
     return found;
 }
 
+/* Of one command or turn, by maxmemory-eviction-tenacity as Redis reads it. */
+static int64_t evict_slice_us(int64_t tenacity)
+{
+    if (tenacity <= 10) return tenacity ? 50 * tenacity : 1; /* EVICT_LOOK keys go in any case */
+    if (tenacity == 100) return INT64_MAX;
+    int64_t slice_us = 500;
+    for (; tenacity > 10; tenacity--) slice_us += slice_us * 15 / 100;
+    return slice_us;
+}
+
 /* Until no more than `spared` is above the limit, for a slice at most. */
 static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *busy)
 {
     int64_t start_us = io_monotonic_us(shard->io), now_us = start_us;
+    int64_t slice_us = evict_slice_us(shard->config.eviction_tenacity);
     enum found found = SOMETHING;
-    for (int i = 1; excess(shard) > spared && now_us < start_us + EVICT_SLICE_US; i++) {
+    for (int i = 1; excess(shard) > spared && now_us - start_us < slice_us; i++) {
         found = reclaim(shard, busy);
         if (found != SOMETHING) break;
         MARK("memory.reclaimed");

@@ -167,7 +167,7 @@ static void push(struct shard *shard, struct session *session, const struct topi
     bool waits = session->multi.running && !MUTANT(message_inside_exec);
     struct reply *out = waits ? &session->multi.later : &session->out;
     if (!waits) clients_provide_buffer(shard, session);
-    out->limit = hard ? hard + 2 * REPLY_POOL_BYTES : 0;
+    out->limit = hard ? hard + 2 * REPLY_FREE_BYTES : 0;
     out->resp = session->resp;
     reply_push(out, topic->kind == TOPIC_PATTERN ? 4 : 3);
     reply_bulk_text(out, kinds[topic->kind]);

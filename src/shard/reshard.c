@@ -68,8 +68,7 @@ static void join(struct shard *shard, struct config *config)
 {
     config_free(&shard->config);
     shard->config = *config;
-    notify_configure(shard);
-    meter_configure(shard);
+    shard_configure(shard);
     shard->is_new = false;
     free(config);
 }

@@ -17,18 +17,28 @@
 #define CRON_US        100000
 #define CRON_IDLE_US   1000000 /* when nothing has happened for CRON_IDLE runs: all rates show 0 by then */
 #define CRON_IDLE      STATS_RATE_SAMPLES
-#define BUSY_US        500 /* of clients' commands in a turn, about */
+#define BATCH_USUAL    64
 #define INTAKE_LEAST   4
-#define SLICE_US       200 /* of background work per turn: one command may meet it on three shards */
 #define UNREAD_MAX     (1u << 20)
 #define DAY_MS         INT64_C(86400000)
 #define EXPIRE_LOOK_US 1000
 
 /* ---- life ---- */
 
+/* Without the room for larger batches than usual, which is hardly ever touched. */
 static int64_t fixed_bytes(const struct shard *shard)
 {
-    return (int64_t)(sizeof *shard + COMMAND_COUNT_MAX * sizeof *shard->command_stats);
+    size_t untouched = (BATCH_MAX - BATCH_USUAL) * sizeof *shard->requests;
+    return (int64_t)(sizeof *shard - untouched + COMMAND_COUNT_MAX * sizeof *shard->command_stats);
+}
+
+void shard_configure(struct shard *shard)
+{
+    CHECK(shard->config.batch_commands <= BATCH_MAX);
+    io_set_receive_bytes(shard->io, (size_t)shard->config.receive_buffer_bytes);
+    clients_configure(shard);
+    notify_configure(shard);
+    meter_configure(shard);
 }
 
 struct shard *shard_create(struct node *node, uint16_t index, struct io *io, const struct config *config)
@@ -57,8 +67,7 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
     for (int i = 0; i < SHARDS_MAX; i++) reply_init(&shard->feed[i], 2);
     shard->ctx = (struct command_context){
         .env = &shard->env, .config = &shard->config, .partitions = node->partitions, .shard = shard};
-    notify_configure(shard);
-    meter_configure(shard);
+    shard_configure(shard);
     users_begin(shard);
     peers_begin(shard);
     persist_begin(shard);
@@ -271,8 +280,8 @@ static void read_limits(struct shard *shard)
     const struct config_output_limit *limit = &shard->config.output_limit[CONFIG_CLIENT_NORMAL];
     size_t hard = (size_t)limit->hard_bytes, soft = (size_t)limit->soft_bytes,
            most = hard > soft ? hard : soft;
-    shard->reply_limit = hard ? hard + 2 * REPLY_POOL_BYTES : 0;
-    shard->unread_max = (most > UNREAD_MAX ? most : UNREAD_MAX) + REPLY_POOL_BYTES;
+    shard->reply_limit = hard ? hard + 2 * REPLY_FREE_BYTES : 0;
+    shard->unread_max = (most > UNREAD_MAX ? most : UNREAD_MAX) + REPLY_FREE_BYTES;
 }
 
 void shard_set_time(struct shard *shard, int64_t now_us)
@@ -322,8 +331,8 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     int64_t now = shard->now_monotonic_us;
     if (shard->ready || shard->output || shard->turn_waiters || shard->more_to_expire || shard->env.pending ||
         shard->evicts_more || shard->script_waits || shard->saves || shard->awaits_log_anew ||
-        shard->awaits_peers_anew || shard->merge_cursor || shard->has_copied || shard->answering ||
-        (UNLIKELY(shard->loader != NULL) && load_has_work(shard)))
+        shard->awaits_peers_anew || shard->merge_cursor || shard->has_copied || now < shard->spins_until_us ||
+        shard->answering || (UNLIKELY(shard->loader != NULL) && load_has_work(shard)))
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
@@ -371,8 +380,8 @@ static void look_around(struct shard *shard)
 static void keep_house(struct shard *shard)
 {
     bool loads = UNLIKELY(shard->loader != NULL);
-    if (!loads) memory_expire(shard, SLICE_US);
-    memory_free(shard, SLICE_US);
+    if (!loads) memory_expire(shard, shard->config.background_slice_us);
+    memory_free(shard, shard->config.background_slice_us);
     if (UNLIKELY(shard->now_monotonic_us >= shard->census_at_us)) census_step(shard);
     peers_step(shard);
     persist_step(shard);
@@ -383,7 +392,7 @@ static void keep_house(struct shard *shard)
 static void set_intake(struct shard *shard, int taken)
 {
     int64_t busy_us = shard->span.start_us - shard->turn_start_us;
-    int64_t enough_us = shard->saves ? BUSY_US / 2 : BUSY_US; /* an image takes the rest */
+    int64_t enough_us = shard->config.turn_target_us / (shard->saves ? 2 : 1); /* an image takes the rest */
     int intake = shard->intake;
     if (busy_us > enough_us)
         intake = (int)(taken * enough_us / busy_us);
@@ -429,6 +438,8 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     cron(shard);
     meter_turn_end(shard);
     set_intake(shard, count);
+    if (UNLIKELY(shard->config.spin_us) && count)
+        shard->spins_until_us = shard->span.start_us + shard->config.spin_us;
     if (UNLIKELY(shard->reshard || shard->settles || shard->moving_asked)) reshard_step(shard);
     if (!shard->alone) mail_publish(shard);
     followers_rest(shard);

@@ -1,9 +1,10 @@
 /* shard: the actor that serves sessions and keeps house for its share of the partitions. One thread, one
  * io, one event loop.
  *
- * A turn: take completions -> parse (up to BATCH_MAX commands ahead) -> look-ups in stages -> execute ->
+ * A turn: take completions -> parse (up to batch-commands ahead) -> look-ups in stages -> execute ->
  * messages of other actors -> replies -> bounded slices of expiry and eviction -> publish mailboxes once ->
  * sleep. Who has been served hears of it when the turn ends, so after a long one the next takes in less.
+ * A spin (spin-us) is nothing but turns without a sleep between them.
  *
  * What leaves the actor: messages (base/ring.h) and nothing else. `node` is read-only after start, except
  * the mailbox rings in it, which are single-producer/single-consumer.

@@ -12,6 +12,7 @@ struct hash_config mutate_hash_config(const struct store_env *env)
         .listpack_entries_max = (uint64_t)env->config->hash_max_listpack_entries,
         .listpack_value_max = (uint64_t)env->config->hash_max_listpack_value_bytes,
         .hash_seed = env->hash_seed,
+        .packed_max = (uint64_t)env->config->packed_max_entries,
     };
 }
 

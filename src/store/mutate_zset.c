@@ -8,7 +8,8 @@ struct zset_limits mutate_zset_limits(const struct store_env *env)
     return (struct zset_limits){.listpack_entries = (uint64_t)env->config->zset_max_listpack_entries,
                                 .listpack_value = (uint64_t)env->config->zset_max_listpack_value_bytes,
                                 .hash_seed = env->hash_seed,
-                                .no_negative_zero = env->peers != NULL};
+                                .no_negative_zero = env->peers != NULL,
+                                .packed_max = (uint64_t)env->config->packed_max_entries};
 }
 
 int mutate_zset_prepare(struct entry *entry, uint64_t count, uint64_t member_len)

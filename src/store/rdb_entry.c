@@ -8,6 +8,7 @@
 #include "base/number.h"
 #include "store/build.h"
 #include "store/mutate.h"
+#include "store/mutate_hash.h"
 #include "store/mutate_set.h"
 #include "store/mutate_stream.h"
 #include "store/mutate_zset.h"
@@ -232,9 +233,7 @@ static int restore_field(void *context, struct slice field, struct slice value, 
         deadline_ms = HASH_NO_DEADLINE;
     else if (deadline_ms < env->now_ms && !env->expiry_paused)
         return RDB_OK;
-    struct hash_config config = {.listpack_entries_max = (uint64_t)env->config->hash_max_listpack_entries,
-                                 .listpack_value_max = (uint64_t)env->config->hash_max_listpack_value_bytes,
-                                 .hash_seed = env->hash_seed};
+    struct hash_config config = mutate_hash_config(env);
     bool created;
     if (hash_set(&r->build->value, &config, field, value, deadline_ms, &created) != VALUE_OK)
         return RDB_NO_MEMORY;

@@ -3,7 +3,6 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
-#define PACKED_COUNT_MAX LIMIT(packed_count)
 
 /* ---- the visible encoding, by Redis's rules ---- */
 
@@ -268,7 +267,7 @@ static int small_set(struct value *hash, const struct hash_config *config, const
     }
     uint32_t at = packed_find(hash, HASH_HEADER, hash_stride(hash), field->field);
     bool triples = field->deadline_ms != HASH_NO_DEADLINE || hash_form(hash) == HASH_TRIPLES;
-    if ((at == PACKED_NONE && hash->bytes[1] == PACKED_COUNT_MAX) ||
+    if ((at == PACKED_NONE && value_packed_is_full(hash->bytes[1], config->packed_max)) ||
         packed_len_with(hash, at, field, triples) > VALUE_PACKED_MAX)
         return convert_to_table(hash, config, field);
     if (triples && hash_form(hash) == HASH_PAIRS) {

@@ -32,7 +32,8 @@
 
 struct hash_config {
     uint64_t listpack_entries_max, listpack_value_max;
-    uint64_t hash_seed; /* for a table made now; each table remembers its own */
+    uint64_t hash_seed;  /* for a table made now; each table remembers its own */
+    uint64_t packed_max; /* packed-max-entries */
 };
 
 struct hash_field {

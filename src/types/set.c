@@ -5,8 +5,7 @@
 #include "base/mutant.h"
 #include "base/number.h"
 
-#define INTS_AREA_MAX    LIMIT(set_ints)
-#define PACKED_COUNT_MAX LIMIT(packed_count)
+#define INTS_AREA_MAX LIMIT(set_ints)
 
 /* ---- the visible encoding, by Redis's rules ---- */
 
@@ -144,7 +143,8 @@ static int table_add(struct value *set, struct slice member)
 static int packed_add(struct value *set, const struct set_config *config, struct slice member)
 {
     uint32_t count = set->bytes[1];
-    if (count == PACKED_COUNT_MAX || set->len + set_item_size(member) > VALUE_PACKED_MAX)
+    if (value_packed_is_full(count, config->packed_max) ||
+        set->len + set_item_size(member) > VALUE_PACKED_MAX)
         return convert_to_table(set, config, member);
     if (!packed_insert(set, set->len, &member, 1)) return VALUE_NO_MEMORY;
     set->bytes[1] = (uint8_t)(count + 1);
@@ -157,7 +157,7 @@ static int convert_to_packed(struct value *set, const struct set_config *config,
     uint8_t text[LIMIT_MOST(packed_count) * (1 + SET_SCRATCH)];
     uint32_t count = ints_count(set), len = SET_HEADER;
     enum set_visible visible = set_visible(set);
-    if (count >= PACKED_COUNT_MAX) return convert_to_table(set, config, member);
+    if (value_packed_is_full(count, config->packed_max)) return convert_to_table(set, config, member);
     for (uint32_t i = 0; i < count; i++) {
         size_t digits = number_format_i64((char *)text + len - SET_HEADER + 1, ints_at(set, i));
         text[len - SET_HEADER] = (uint8_t)digits;

@@ -26,7 +26,8 @@
 
 struct set_config {
     uint64_t intset_entries_max, listpack_entries_max, listpack_value_max;
-    uint64_t hash_seed; /* for a table made now; each table remembers its own */
+    uint64_t hash_seed;  /* for a table made now; each table remembers its own */
+    uint64_t packed_max; /* packed-max-entries */
 };
 
 uint64_t set_count(const struct value *set);

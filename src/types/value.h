@@ -19,6 +19,12 @@
 
 #define VALUE_PACKED_MAX LIMIT(packed_bytes) /* 2 KiB */
 
+/* Is this count of elements the end of a packed form? `packed_max` may have been higher when they came. */
+static inline bool value_packed_is_full(uint32_t count, uint64_t packed_max)
+{
+    return count >= packed_max || count >= LIMIT(packed_count);
+}
+
 /* Work of the <type>_free_some functions, which free a large value step by step: about one allocation each.
  * Between the steps nothing but the same function may touch the value; `cursor` is 0 at first. They return
  * true when the area owns nothing any more, and write off from *work what they did, at most down to 0 (one

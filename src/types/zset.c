@@ -238,10 +238,10 @@ bool zset_rank(const struct value *zset, struct slice member, uint32_t *rank, do
 }
 
 /* Is it sure that the small form can take this member, new or not? */
-static bool small_suffices(const struct value *zset, struct slice member)
+static bool small_suffices(const struct value *zset, const struct zset_limits *limits, struct slice member)
 {
     return zset->len + member.len + VARINT_MAX + 9 <= VALUE_PACKED_MAX &&
-           small_count(zset) < ZSET_PACKED_COUNT;
+           !value_packed_is_full(small_count(zset), limits->packed_max);
 }
 
 /* Whether the set is a skiplist to clients once it holds `count` members, this one among them. */
@@ -305,7 +305,8 @@ int zset_change(struct value *zset, const struct zset_limits *limits, struct sli
 {
     if (member.len > UINT32_MAX - 64) return VALUE_NO_MEMORY;
     if (!is_large(zset)) {
-        if (small_suffices(zset, member)) return small_change(zset, limits, member, decide, context, outcome);
+        if (small_suffices(zset, limits, member))
+            return small_change(zset, limits, member, decide, context, outcome);
         int made = become_large(zset, limits->hash_seed);
         if (made != VALUE_OK) return made;
     }

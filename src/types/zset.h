@@ -28,6 +28,7 @@ struct zset_limits {
     uint64_t listpack_entries, listpack_value; /* zset-max-listpack-entries, -value */
     uint64_t hash_seed;                        /* of the dictionary that a set gets when it becomes large */
     bool no_negative_zero; /* whatever clients see: other nodes hold the same set, perhaps in another form */
+    uint64_t packed_max;   /* packed-max-entries */
 };
 
 uint32_t zset_count(const struct value *zset);

@@ -76,7 +76,8 @@ def main():
     count.check(status == 0, '%d clusters' % clusters, text.split('faults fired:')[0])
     for words, seeds in (('--archive', 2 * options.count), ('--archive --twice', 5), ('--archive --cluster', 4),
                          ('--telemetry', 6), ('--telemetry --theme reshard --twice', 2), ('--telemetry --cluster', 2),
-                         ('--telemetry --archive', 8), ('--spans --twice', 4), ('--spans --cluster', 2)):
+                         ('--telemetry --archive', 8), ('--spans --twice', 4), ('--spans --cluster', 2),
+                         ('--tuned', 10), ('--tuned --theme memory --minutes 1', 3), ('--tuned --cluster', 1)):
         status, text = run(options, *words.split(), '--seed', str(options.first_seed), '--count', str(seeds), '--jobs',
                            options.jobs)
         count.check(status == 0, '%d seeds with %s' % (seeds, words), text.split('faults fired:')[0])

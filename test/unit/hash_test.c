@@ -292,11 +292,11 @@ static void model_run(uint64_t seed, int style, const struct hash_config *config
     slab_destroy(&r->slab);
 }
 
-static const struct hash_config redis_defaults = {512, 64, 0x1234};
+static const struct hash_config redis_defaults = {512, 64, 0x1234, 128};
 
 static void model(void **unused)
 {
-    struct hash_config odd = {5, 10, 77}, wide = {100000, 1000, 5}, none = {0, 0, 0};
+    struct hash_config odd = {5, 10, 77, 9}, wide = {100000, 1000, 5, 128}, none = {0, 0, 0, 128};
     for (int style = 0; style < 4; style++) {
         for (uint64_t seed = 1; seed <= (LIMITS_ROUNDS > 1 ? LIMITS_ROUNDS : 2); seed++) {
             limits_round((unsigned)seed - 1, 1);

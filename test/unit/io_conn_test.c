@@ -240,6 +240,55 @@ static void receiving_is_bounded(void **state)
     suite_destroy(s);
 }
 
+/* Up, down and up again while bytes flow: none is lost, and a turn takes what it may. */
+static void receive_bytes_change(void **state)
+{
+    static const size_t sizes[] = {IO_RECEIVE_BYTES_MIN, IO_RECEIVE_BYTES_MAX / 2, 100000, 300000};
+    struct pair *p = pair_create(false);
+    struct peer *peers[8];
+    size_t len = 12 * 32768, most[ARRAY_LEN(sizes)] = {0}; /* of a turn, in the round where that is least */
+    uint8_t *bytes = pattern(len, 5);
+    p->door.attach_to = p->s->ios[0];
+    for (int i = 0; i < 8; i++) {
+        peers[i] = peer_connect(p->s, 1, p->port);
+        UNTIL(p->s, p->door.accepted == i + 1 && (!encrypted || p->door.peers[i]->secured));
+    }
+    for (size_t round = 0; round < 4 * ARRAY_LEN(sizes); round++) { /* io_uring uses up what it has */
+        size_t at = round / 4, largest = 0;
+        io_set_receive_bytes(p->s->ios[0], sizes[at] + round);
+        for (int i = 0; i < 8; i++) {
+            io_recv_pause(p->door.peers[i]->conn);
+            p->door.peers[i]->in_len = 0;
+            peer_send(peers[i], bytes, len);
+        }
+        suite_settle(p->s);
+        for (int i = 0; i < 8; i++) io_recv_resume(p->door.peers[i]->conn);
+        for (size_t total = 0; total < 8 * len;) {
+            struct io_completion out[256];
+            size_t turn = 0;
+            int n = io_wait(p->s->ios[0], 0, out, 256);
+            for (int i = 0; i < n; i++) turn += (size_t)out[i].result;
+            dispatch(out, n);
+            total += turn;
+            if (turn > largest) largest = turn;
+            suite_wait(p->s, 1, 0);
+            if (p->s->simulated) io_sim_step(p->s->world, INT64_MAX);
+        }
+        if (!most[at] || largest < most[at]) most[at] = largest;
+        for (int i = 0; i < 8; i++) {
+            assert_memory_equal(p->door.peers[i]->in, bytes, len);
+            UNTIL(p->s, !peers[i]->sending);
+        }
+    }
+    if (!encrypted) { /* that has buffers of its own besides */
+        assert_true(most[0] < 2 * sizes[0] && most[2] < 2 * sizes[2] && most[3] < 2 * sizes[3]);
+        assert_true(most[1] > 2 * sizes[2]);
+    }
+    for (int i = 0; i < 8; i++) peer_close(p->s, peers[i]);
+    free(bytes);
+    pair_destroy(p);
+}
+
 static void pause_stops_and_resume_goes_on(void **state)
 {
     struct pair *p = pair_create(false);
@@ -590,6 +639,7 @@ int main(void)
         cmocka_unit_test(many_connections),
         cmocka_unit_test(data_of_a_turn_is_alive_at_once),
         cmocka_unit_test(receiving_is_bounded),
+        cmocka_unit_test(receive_bytes_change),
         cmocka_unit_test(pause_stops_and_resume_goes_on),
         cmocka_unit_test(close_while_sending),
         cmocka_unit_test(outcomes_wait_for_room),

@@ -226,12 +226,13 @@ static void model_run(uint64_t seed, int style, const struct set_config *config,
     while (twin.count) twin_remove(&twin, 0);
 }
 
-static const struct set_config redis_defaults = {512, 128, 64, 0x1234};
+static const struct set_config redis_defaults = {512, 128, 64, 0x1234, 128};
 
 static void model(void **unused)
 {
-    struct set_config odd = {20, 5, 10, 77}, wide = {100000, 100000, 1000, 5}, none = {0, 0, 0, 0},
-                      narrow = {512, 128, 3, 9}; /* integers that are too long for a listpack */
+    struct set_config odd = {20, 5, 10, 77, 9}, wide = {100000, 100000, 1000, 5, 128},
+                      none = {0, 0, 0, 0, 128},
+                      narrow = {512, 128, 3, 9, 128}; /* integers that are too long for a listpack */
     for (int style = 0; style < 4; style++) {
         for (uint64_t seed = 1; seed <= (LIMITS_ROUNDS > 1 ? LIMITS_ROUNDS : 2); seed++) {
             limits_round((unsigned)seed - 1, 1);
@@ -310,7 +311,7 @@ static void longest_integer(void **unused)
     static const struct {
         const char *integers[2], *encoding;
     } cases[] = {{{"5", "60"}, "listpack"}, {{"5", "2000"}, "hashtable"}, {{"-200", "5"}, "hashtable"}};
-    struct set_config config = {512, 128, 3, 9};
+    struct set_config config = {512, 128, 3, 9, 128};
     struct slab slab;
     assert_int_equal(slab_init(&slab, &map_memory, 64u << 20), 0);
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -327,7 +327,8 @@ static void run_model(uint64_t seed, unsigned kind)
     prng_seed(&m->prng, seed);
     m->kind = kind;
     m->limits = (struct zset_limits){prng_below(&m->prng, 3) ? 128 : prng_below(&m->prng, 1000),
-                                     prng_below(&m->prng, 3) ? 64 : prng_below(&m->prng, 1000), seed, false};
+                                     prng_below(&m->prng, 3) ? 64 : prng_below(&m->prng, 1000), seed, false,
+                                     seed % 4 ? 128 : 9};
     unsigned grow = 80;
     for (unsigned step = 0; step < 5000; step++) {
         if (step % 1000 == 0) grow = 40 + (unsigned)prng_below(&m->prng, 60);
@@ -382,7 +383,7 @@ static void test_lex_of_unequal_scores(void **state)
     struct slab slab;
     struct test_value zset;
     struct zset_outcome out;
-    struct zset_limits limits = {128, 64, 1, false};
+    struct zset_limits limits = {128, 64, 1, false, 128};
     static const char *const members[] = {"d", "b", "e", "a", "c"}; /* by rising score */
     assert_int_equal(slab_init(&slab, &map_memory, 64u << 20), 0);
     test_value_init(&zset, &slab, ZSET_EMPTY_AREA);
@@ -410,7 +411,7 @@ static void test_encoding(void **state)
     struct slab slab;
     struct test_value zset;
     struct zset_outcome out;
-    struct zset_limits limits = {3, 4, 1, false};
+    struct zset_limits limits = {3, 4, 1, false, 128};
     assert_int_equal(slab_init(&slab, &map_memory, 64u << 20), 0);
     test_value_init(&zset, &slab, ZSET_EMPTY_AREA);
     assert_false(zset_is_skiplist(&zset.value));
@@ -439,7 +440,7 @@ static void test_memory(void **state)
     struct test_value zset;
     struct zset_outcome out;
     struct prng prng;
-    struct zset_limits limits = {128, 64, 1, false};
+    struct zset_limits limits = {128, 64, 1, false, 128};
     assert_int_equal(slab_init(&slab, &map_memory, 1u << 30), 0);
     test_value_init(&zset, &slab, ZSET_EMPTY_AREA);
     prng_seed(&prng, 9);
