@@ -31,7 +31,7 @@ def made_up(**changes):
     slices = [{'round': i + 1, 'load': 'GET', 'server': name, 'requests': thousands * 1000, 'elapsed_s': 2,
                'p50_us': 50, 'p99_us': p99, 'cpu_ns': ms * 10**6, 'throttled_ns': 4 * 10**6 * i,
                'memory_bytes': (130 - 10 * i) << 20, 'generator_share': 0.95 if name == 'weft' or i == 0 else 0.5,
-               'others_share': 0.01 * i}
+               'others_share': 0.01 * i, 'settle_ns': 6 * 10**8 * i}
               for name, rounds in ROUNDS.items() for i, (thousands, ms, p99) in enumerate(rounds)]
     slices.append(slices.pop(0))
     return {'mode': 'memory', 'command': 'run.sh', 'engine': 'podman', 'connections': 50, 'value_bytes': 64,
@@ -39,7 +39,8 @@ def made_up(**changes):
             'layout': {'servers': [0, 1], 'load': [2]},
             'host': {'date': '2026-01-01', 'commit': 'c', 'cpu': 'c', 'cores': 4, 'threads': 4, 'is_virtual': False,
                      'memory_bytes': 1 << 33, 'kernel': '6', 'huge_pages': 'never'},
-            'groups': [{'title': 't', 'servers': servers, 'slices': slices, 'loads': [{'name': 'GET', 'rate': 0}]}],
+            'groups': [{'title': 't', 'servers': servers, 'slices': slices, 'is_logged': True,
+                        'loads': [{'name': 'GET', 'rate': 0}]}],
             **changes}
 
 
@@ -47,7 +48,7 @@ class Report(unittest.TestCase):
     def test_figures(self):
         text = report.to_markdown(made_up())
         self.assertIn('| GET | weft | 200,000 (100,000–300,000) † | 2.00 (1.00–3.00) | 50.0 (50.0–50.0) | '
-                      '700 (500–900) | 12 | 1 % |', text)
+                      '700 (500–900) | 12 | 1 % | 1.2 |', text)
         self.assertIn('| GET | Redis 8.0 | 50,000 (50,000–450,000) | 4.00 (2.00–5.00) |', text)
         self.assertIn('| 100 | 130 |', text)
 

@@ -24,7 +24,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from servers import BENCH, ROOT, Spec  # noqa: E402
 sys.path.append(os.path.join(ROOT, 'test', 'blackbox'))
 from archive import wait_shipped  # noqa: E402
-from container import Container, Limits, engine, image_id, redis_image, weft_image  # noqa: E402
+from container import Container, Limits, engine, redis_image, weft_image  # noqa: E402
 from durability import sync_us, with_log  # noqa: E402
 import host  # noqa: E402
 from radosgw import Gateway  # noqa: E402
@@ -65,7 +65,7 @@ def redis_specs(version, given, options):
     """Named by the version that is really there. From 8.0 on, io-threads always read."""
     image = redis_image(version, given)
     found = re.search(r'v=(\d+)\.(\d+)', engine('run', '--rm', '--network', 'none', '--entrypoint', image.entrypoint,
-                                                image.name, '--version'))
+                                                image.id, '--version'))
     name = 'Redis %s.%s' % found.groups()
     threads = ['--io-threads', str(options.cpus)] + ['--io-threads-do-reads', 'yes'] * (int(found.group(1)) < 8)
     return [Spec(name, image)] + [Spec('%s, io-threads %d' % (name, options.cpus), image, threads)] * (options.cpus > 1)
@@ -182,7 +182,7 @@ class Comparison:
         self.slice(server, SETS[0], 0, WARM_UP_S)
         said, spec = info(server), server.spec
         return {'name': spec.name, 'is_weft': spec.is_weft, 'image': spec.binary.name, 'origin': spec.binary.origin,
-                'image_id': image_id(spec.binary.name), 'version': said.get('weft_version', said['redis_version']),
+                'image_id': spec.binary.id, 'version': said.get('weft_version', said['redis_version']),
                 'allocator': said['mem_allocator'], 'io': said['multiplexing_api'], 'shards': said.get('shards'),
                 'arguments': [re.sub('^s3://.*', 's3://…', word) for word in spec.args],
                 'cgroup_version': server.cgroup.version, 'filled_bytes': filled_bytes}, tuple(digests)
@@ -203,7 +203,7 @@ class Comparison:
             runs = list(pool.map(generate, range(count)))
         loaded, busy_ns, took_ns = server.cgroup.usage(), host.busy_ns() - busy_ns, time.monotonic_ns() - began_ns
         self.settle(server)
-        after = server.cgroup.usage()
+        after, settle_ns = server.cgroup.usage(), time.monotonic_ns() - began_ns - took_ns
         check_replies(server.name, runs, count_calls(server) - calls)
         others_ns = busy_ns - (loaded.cpu_ns - before.cpu_ns) - sum(
             run['own_cpu_ns_per_request'] * run['requests'] for run in runs)
@@ -213,7 +213,7 @@ class Comparison:
                 'p99_us': max(run['latency_us']['p99'] for run in runs),
                 'cpu_ns': after.cpu_ns - before.cpu_ns, 'throttled_ns': after.throttled_ns - before.throttled_ns,
                 'memory_bytes': loaded.memory_bytes, 'generator_share': max(run['own_cpu_share'] for run in runs),
-                'others_share': round(max(0, others_ns) / took_ns / os.cpu_count(), 3)}
+                'others_share': round(max(0, others_ns) / took_ns / os.cpu_count(), 3), 'settle_ns': settle_ns}
 
     def check_recovery(self, server):
         """Was all that really written? One with an archive has to do without its disk."""
@@ -241,7 +241,7 @@ class Comparison:
             for server in started if group.is_logged else []:
                 say('%s: killing and recovering %s' % (group.title, server.name))
                 self.check_recovery(server)
-        return {'title': group.title, 'servers': lines, 'slices': slices,
+        return {'title': group.title, 'servers': lines, 'slices': slices, 'is_logged': group.is_logged,
                 'loads': [load._asdict() for load in group.loads]}
 
 
@@ -278,7 +278,7 @@ def parse_options():
 
 def main():
     options = parse_options()
-    for number in signal.SIGTERM, signal.SIGHUP:
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda number, _: sys.exit(128 + number))  # containers are removed on the way out
     for folder in options.dir, options.out:
         os.makedirs(folder, exist_ok=True)

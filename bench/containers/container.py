@@ -19,14 +19,14 @@ ENGINE = os.path.join(ROOT, 'tools', 'engine.sh')
 DEBIAN_PEERS = {'7.4': 'redis7', '8.0': 'redis8'}  # Debian has no 7.4: redis7 is 7.0
 PULL_S = 300
 
-Image = collections.namedtuple('Image', 'name origin entrypoint')  # entrypoint None: the image's own
+Image = collections.namedtuple('Image', 'name id origin entrypoint')  # entrypoint None: the image's own
 Limits = collections.namedtuple('Limits', 'cpus memory_bytes cores words')  # words: more for `run`
 
 
 def engine(*words, check=True, **how):
     """What Docker or Podman prints; if it fails the end of the program, or None."""
     try:
-        done = subprocess.run([ENGINE, *words], capture_output=True, text=True, **how)
+        done = subprocess.run([ENGINE, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, **how)
     except subprocess.TimeoutExpired:
         return None
     if done.returncode and check:
@@ -35,6 +35,7 @@ def engine(*words, check=True, **how):
 
 
 def image_id(name):
+    """Containers are started by this: a name may be given to another image during the run."""
     found = engine('image', 'inspect', '--format', '{{.Id}}', name, check=False)
     return found and found.rpartition(':')[2][:12]
 
@@ -61,7 +62,7 @@ def image_from_debian(version):
                         link.type, link.linkname = tarfile.SYMTYPE, 'usr/' + part
                         tar.addfile(link)
             engine('import', file.name, name)
-    return Image(name, 'debian', '/usr/bin/redis-server')
+    return Image(name, image_id(name), 'debian', '/usr/bin/redis-server')
 
 
 def redis_image(version, given):
@@ -69,9 +70,11 @@ def redis_image(version, given):
     is started itself: the official script of 8.0 would load four modules."""
     name = given or 'redis:' + version
     if given != 'debian' and pull(name):
-        return Image(name, 'given' if given else 'official', 'redis-server')
+        return Image(name, image_id(name), 'given' if given else 'official', 'redis-server')
     if given not in (None, 'debian'):
         raise SystemExit('cannot pull ' + given)
+    if given is None:
+        print("cannot pull %s: taking Debian's package" % name, file=sys.stderr)
     return image_from_debian(version)
 
 
@@ -80,7 +83,7 @@ def weft_image(given):
         subprocess.run(['make', '-s', '-C', ROOT, 'image'], stdout=sys.stderr, check=True)
     elif not pull(given):
         raise SystemExit('cannot pull ' + given)
-    return Image(given or 'weft', 'given' if given else 'built', None)
+    return Image(given or 'weft', image_id(given or 'weft'), 'given' if given else 'built', None)
 
 
 class Container(Server):
@@ -103,7 +106,7 @@ class Container(Server):
         words += ['--cpuset-cpus', ','.join(map(str, limits.cores))] if limits.cores else []
         words += ['--entrypoint', image.entrypoint] if image.entrypoint else []
         words += ['--env=' + name for name in self.spec.env or {}]  # their values stay out of `ps`
-        return [str(w) for w in words + [*limits.words, image.name, '--bind', '127.0.0.1', *self._arguments('/data')]]
+        return [str(w) for w in words + [*limits.words, image.id, '--bind', '127.0.0.1', *self._arguments('/data')]]
 
     def _wait(self):
         super()._wait()

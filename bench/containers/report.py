@@ -113,7 +113,9 @@ def figure_table(group):
             cells[0] += ' †' * is_generator_bound(slices)
             rows.append([load['name'], server['name'], *cells, '%.0f' % (sum(s['throttled_ns'] for s in slices) / 1e6),
                          '%.0f %%' % (100 * statistics.median(s['others_share'] for s in slices))])
-    return table(['load', 'server'] + [metric.title for metric in METRICS] + ['throttled ms', 'others'], rows, 2)
+            rows[-1] += ['%.1f' % (max(s['settle_ns'] for s in slices) / 1e9)] * group['is_logged']
+    return table(['load', 'server'] + [metric.title for metric in METRICS] + ['throttled ms', 'others'] +
+                 ['behind s'] * group['is_logged'], rows, 2)
 
 
 def server_table(group):
@@ -192,8 +194,10 @@ def caveats(facts):
 LEGEND = items([
     "**Ratios** are taken round by round. For each figure, Redis counts with whichever setting of io-threads has the "
     "better median. The word names who was ahead in every round; else it is \"unclear\".",
-    "**CPU** is the growth of the cgroup's CPU time, all threads and the kernel's part included, until the log is "
-    "synced and the archive has caught up. **Throttled** is the sum over all rounds.",
+    "**CPU** is the growth of the cgroup's CPU time, all threads and the kernel's part included. **Throttled** is "
+    "the sum over all rounds.",
+    '**Behind**, where there is a log, is the longest time from the end of a load until the log was synced and the '
+    'archive had caught up; CPU counts until then. Well above a second, that throughput could not be kept up.',
     '**Latency** at full speed is mostly waiting in line, and follows from the throughput. At a fixed rate it counts '
     'from when a request was due.',
     '**Memory** is what the cgroup is charged, less the page cache: after filling, and the most at the end of a slice.',
