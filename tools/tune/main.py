@@ -5,7 +5,7 @@ import random
 import signal
 import sys
 
-from . import Failure, judge, profile, result, say, search
+from . import Failure, judge, live, node, profile, record, result, say, search
 from .goal import MEASURES, OBJECTIVES, Goal
 from .knobs import KNOBS
 from .rig import Rig
@@ -47,6 +47,9 @@ def _parser():
         epilog='Exit status: 0 with or without a gain, 1 failure, 2 wrong usage.')
     mode = parser.add_mutually_exclusive_group(required=True)
     mode.add_argument('--profile', metavar='FILE', help='tune for this load, with scratch servers on this machine')
+    mode.add_argument('--record', type=node.address, metavar='HOST:PORT',
+                      help='write the profile of a running weft, Redis or Valkey')
+    mode.add_argument('--live', type=node.address, metavar='HOST:PORT', help='tune a weft while it serves')
     add = parser.add_argument
     add('--output', metavar='FILE', help='write the result there [stdout]')
     add('--minutes', type=_number(float, 0, 10_000), default=3, metavar='M',
@@ -54,16 +57,27 @@ def _parser():
     add('--objective', choices=OBJECTIVES, default='cpu', help='what to improve [cpu: CPU time per request]')
     add('--only', type=_knob_names, metavar='NAME,NAME', help='change only these directives')
     add('--seed', type=int, metavar='N', help='of all random choices [drawn]')
-    add = parser.add_argument_group('with --profile').add_argument
     add('--allow', type=_allowance, action='append', default=[], metavar='MEASURE=PERCENT',
         help='how much worse another measure may get; may be repeated [%s]'
         % ' '.join('%s=%d' % (name, percent) for name, (_, percent) in MEASURES.items()))
+    add = parser.add_argument_group('with --profile').add_argument
     add('--pairs', type=_number(int, 6, 1000), default=judge.PAIRS, metavar='N',
         help='pairs of measurements behind each interval [%(default)s]')
     add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs of the server, such as 0-3 [the first half]')
     add('--load-cpus', type=_cpus, metavar='LIST', help='CPUs of the load [the others]')
     add('--port', type=_number(int, 1, 65535), default=21100, metavar='P',
         help='scratch servers take free ports from here on [%(default)s]')
+    add = parser.add_argument_group('with --record').add_argument
+    add('--seconds', type=_number(float, 0.1, 86_400), default=10, metavar='S', help='how long to count commands [10]')
+    add('--sample', type=_number(int, 0, 1_000_000), default=50_000, metavar='N',
+        help='commands to look at by MONITOR, which slows the server down; 0: none [%(default)s]')
+    add = parser.add_argument_group('with --record and --live', 'A password is taken from the variable %s.'
+                                    % node.PASSWORD).add_argument
+    add('--user', metavar='NAME', help='log in as this user')
+    add('--tls', action='store_true', help="speak TLS, and check the server's certificate")
+    add('--cacert', metavar='FILE', help="the authority to trust [the system's]")
+    add('--cert', metavar='FILE', help='a client certificate')
+    add('--key', metavar='FILE', help='its private key')
     return parser
 
 
@@ -90,7 +104,7 @@ def main():
     try:
         if options.output:
             open(options.output, 'a').close()  # fails now, not after minutes; what is there stays until then
-        text = tune(options)
+        text = (record.run if options.record else live.run if options.live else tune)(options)
         if options.output:
             with open(options.output, 'w') as file:
                 file.write(text)

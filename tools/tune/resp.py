@@ -11,9 +11,10 @@ class Refused(Failure):
 
 
 class Connection:
-    """`address` is (host, port), or the path of a unix socket. What fails on the way raises OSError."""
+    """`address` is (host, port), or the path of a unix socket; `tls` an ssl.SSLContext. What fails on the way raises
+    OSError. Bytes that are no UTF-8 come as surrogates, and go back as they were."""
 
-    def __init__(self, address):
+    def __init__(self, address, tls=None):
         if isinstance(address, str):
             self.socket = socket.socket(socket.AF_UNIX)
             self.socket.settimeout(TIMEOUT_S)
@@ -24,11 +25,14 @@ class Connection:
                 raise
         else:
             self.socket = socket.create_connection(address, TIMEOUT_S)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname='localhost' if isinstance(address, str)
+                                          else address[0])
         self.input = self.socket.makefile('rb')
 
     def call(self, *words):
         """The reply as str, int, list or None."""
-        words = [str(word).encode() for word in words]
+        words = [str(word).encode(errors='surrogateescape') for word in words]
         self.socket.sendall(b'*%d\r\n' % len(words) + b''.join(b'$%d\r\n%s\r\n' % (len(w), w) for w in words))
         return self._read()
 
@@ -49,7 +53,7 @@ class Connection:
         if number < 0:
             return None
         if kind == b'$':
-            return self.input.read(number + 2)[:-2].decode(errors='replace')
+            return self.input.read(number + 2)[:-2].decode(errors='surrogateescape')
         return [self._read() for _ in range(number)]
 
     def info(self, *sections):

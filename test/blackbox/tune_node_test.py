@@ -1,0 +1,262 @@
+#!/usr/bin/python3
+"""weft-tune on running servers: --record finds a known load again, --live keeps what is better and takes back the rest.
+
+What --live decides is tried on made-up windows, as a busy machine would decide for it.
+"""
+import contextlib
+import io
+import math
+import os
+import random
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+
+from harness import Skip, Suite, equal, true, wait_until
+from server import ROOT, free_port
+
+sys.path.insert(0, os.path.join(ROOT, 'tools'))
+from tune import Failure, live, profile, record  # noqa: E402
+from tune.goal import Goal  # noqa: E402
+from tune.keeper import Keeper  # noqa: E402
+from tune.knobs import KNOBS  # noqa: E402
+from tune.resp import Connection  # noqa: E402
+
+suite = Suite('weft-tune --record and --live')
+TUNE, BENCH = (os.path.join(ROOT, 'build', name) for name in ('weft-tune', 'weft-bench'))
+LIVE = [knob for knob in KNOBS if not knob.restart]
+DEFAULTS = {knob.name: knob.default for knob in LIVE}
+
+
+def tune(*words, password='', status=0):
+    done = subprocess.run([TUNE, *map(str, words)], capture_output=True, text=True, timeout=100,
+                          env=dict(os.environ, REDISCLI_AUTH=password))
+    equal(done.returncode, status, done.stderr)
+    true('Traceback' not in done.stderr and not (password and password in done.stdout + done.stderr), done.stderr)
+    return done.stderr if status else done.stdout
+
+
+@contextlib.contextmanager
+def under_load(server, words):
+    command = [BENCH, '--quiet', '--port', str(server.port), *words.split()]
+    subprocess.run(command + ['--preload', '--requests', '0'], check=True, stdout=subprocess.DEVNULL)
+    with server.conn() as c, subprocess.Popen(command + ['--duration', '100'], stdout=subprocess.DEVNULL) as load:
+        try:
+            if '--auth' in command:
+                c('AUTH', command[command.index('--auth') + 1])
+            c('CONFIG', 'RESETSTAT')
+            wait_until(lambda: b'get:calls' in c('INFO', 'commandstats'), 10, 'the load runs')
+            yield
+        finally:
+            load.kill()
+
+
+def near(got, wanted, share, what):
+    true(abs(got - wanted) <= share * wanted, '%s is %g, not about %g' % (what, got, wanted))
+
+
+# ---- --record ----
+
+def finds_the_load_again(server):
+    with under_load(server, '--mix get:60,set:20,mget:5,hget:10,zrange:5 --keys 20000 --collections 5000 --elements 12 '
+                    '--dist zipf:0.9 --key-size 30 --element-size 11 --value-size 100-300 --ttl 5000 --multi 4 '
+                    '--range 7 --connections 3 --pipeline 8'), server.conn():
+        text = tune('--record', server.address, '--seconds', 0.4, '--sample', 20000)
+    got = profile.parse(text)
+    weights = dict(part.split(':') for part in got.mix.split(','))
+    for name, wanted in ('get', 600), ('set', 200), ('mget', 50), ('hget', 100), ('zrange', 50):
+        near(int(weights[name]), wanted, 0.4, name)
+    near(got.keys, 20000, 0.2, 'keys')
+    near(got.collections, 5000, 0.4, 'collections')
+    near(float(got.dist.removeprefix('zipf:')), 0.9, 0.1, 'the skew')
+    for size, wanted in zip(got.value_size.split('-'), (100, 300)):
+        near(int(size), wanted, 0.15, 'an end of the sizes')
+    equal((got.elements, got.key_size, got.element_size, got.multi, got.range, got.pipeline, got.rate),
+          (12, 30, 11, 4, 7, 8, 0), text)
+    true(got.connections in (3, 4, 5), text)  # this test's own are new
+    return got, text
+
+
+@suite.test
+def records_weft(t):
+    got, text = finds_the_load_again(t.start(['--batch-commands', 16, '--maxmemory', '1gb']))
+    equal(got.server, {'maxmemory': str(1 << 30), 'maxmemory-policy': 'noeviction', 'batch-commands': '16'})
+    true('from weft' in text, text)
+
+
+@suite.test
+def records_redis_and_valkey(t):
+    for peer in 'redis7', 'valkey9':
+        path = subprocess.run([os.path.join(ROOT, 'tools', 'peers.sh'), peer], capture_output=True, text=True)
+        if path.returncode:
+            raise Skip('no %s here' % peer)
+        got, text = finds_the_load_again(t.start(binary=path.stdout.split()[-1]))
+        true('from ' + peer[:-1] in text and not got.server, text)
+
+
+@suite.test
+def writes_no_keys_and_no_values(t):
+    """Also binary ones, in another database, beside commands that weft-bench does not have."""
+    server, stop = t.start(), threading.Event()
+
+    def work():
+        with server.conn() as c:
+            c('SELECT', 3)
+            while not stop.wait(0.001):
+                c('SETEX', b'secret\xff"\\\r\n%03d' % random.randrange(100), 900, b'hidden\0"\xc3 ' * 5)
+                c('PUBLISH', 'secret', 'hidden')
+
+    worker = threading.Thread(target=work)
+    worker.start()
+    try:
+        text = tune('--record', server.address, '--seconds', 0.3, '--sample', 300)
+    finally:
+        stop.set()
+        worker.join()
+    got = profile.parse(text)
+    true('secret' not in text and 'hidden' not in text and '127.0.0.1' not in text and 'publish' in text, text)
+    equal((got.mix, got.key_size, got.value_size, got.pipeline), ('set:1000', 14, '50', 1), text)
+    true(got.rate and 800 < int(got.ttl) <= 900, text)
+
+
+@suite.test
+def passwords_tls_and_few_rights(t):
+    with tempfile.TemporaryDirectory() as folder:
+        subprocess.run([os.path.join(ROOT, 'test', 'certificates.sh'), folder, 'server', 'ada'], check=True)
+        port = free_port()
+        server = t.start(['--requirepass', 'sesame', '--tls-port', port, '--tls-cert-file', folder + '/server.crt',
+                          '--tls-key-file', folder + '/server.key', '--tls-ca-cert-file', folder + '/ca.crt',
+                          '--user', 'ada', 'on', '>lovelace', '+info', '+ping'])
+        words = ['--record', '127.0.0.1:%d' % port, '--seconds', 0.2, '--cert', folder + '/ada.crt', '--key',
+                 folder + '/ada.key']
+        true('certificate' in tune(*words, password='sesame', status=1), 'an unknown authority is believed')
+        words += ['--cacert', folder + '/ca.crt']
+        true('REDISCLI_AUTH' in tune(*words, status=1), 'no hint')
+        true('WRONGPASS' in tune(*words, password='barley', status=1), 'no reason')
+        true('asked nothing' in tune(*words, password='sesame', status=1), 'a profile of nothing')
+        with under_load(server, '--auth sesame --keys 1000 --connections 2'):
+            true('refused' not in tune(*words, '--sample', 1000, password='sesame'), 'all is allowed')
+            text = tune(*words, '--user', 'ada', password='lovelace')
+        true(text.count('refused') == 3 and 'dist' in text.partition('Not seen')[2].partition('\n')[0], text)
+        equal(profile.parse(text).keys, 1000)
+
+
+@suite.test
+def tells_the_skew(t):
+    rng = random.Random(1)
+    for count in 300, 100000:
+        equal(record.skew(rng.choices(range(count), k=5000), count), 'uniform')
+        for exponent in 0.7, 1, 1.5:
+            uses = rng.choices(range(count), [k ** -exponent for k in range(1, count + 1)], k=20000)
+            near(float(record.skew(uses, count)[5:]), exponent, 0.05, 'the skew')
+    equal(record.skew([*range(1000), 7], 10 ** 9), 'uniform', 'one meeting')
+
+
+# ---- --live ----
+
+def made_up(seed, effect, over_limit=lambda setting: False):
+    """Tunes a node whose costs are effect(setting), with noise and drift: the setting that stays, and all tried."""
+    noise, tried = random.Random(seed), []
+
+    def measure(setting):
+        tried.append(setting)
+        costs = {name: noise.gauss(effect(setting).get(name, 0) + math.sin(len(tried) / 9) / 10, 0.02)
+                 for name in ('cpu', 'throughput', 'p99', 'memory')}
+        return live.Window(costs, over_limit(setting))
+
+    with contextlib.redirect_stderr(io.StringIO()):
+        setting, text = live.tune(live.Trials(measure, Goal(), random.Random(-seed << 32)), LIVE, DEFAULTS, lambda: True)
+    equal([line.split() for line in text.splitlines() if line and line[0] != '#'],
+          [[name, value] for name, value in setting.items() if value != DEFAULTS[name]])
+    return setting, tried
+
+
+def larger_batches(**costs):
+    """These costs for each doubling."""
+    return lambda setting: {name: cost * math.log2(int(setting['batch-commands']) / 64) for name, cost in costs.items()}
+
+
+@suite.test
+def keeps_a_gain_and_nothing_else(t):
+    won = [made_up(seed, larger_batches(cpu=-0.1))[0] for seed in range(20)]
+    true(sum(setting == {**DEFAULTS, 'batch-commands': '256'} for setting in won) >= 17, won)
+    true(sum(made_up(seed, larger_batches())[0] != DEFAULTS for seed in range(40)) <= 1, 'luck is kept')
+
+
+@suite.test
+def takes_back_what_worsens_p99(t):
+    for seed in range(10):
+        for costs in {'p99': 0.08}, {'throughput': 0.1}:
+            equal(made_up(seed, larger_batches(cpu=-0.2, **costs))[0]['batch-commands'], '64', costs)
+        setting, tried = made_up(seed, larger_batches(cpu=-0.2, p99=2))
+        equal((setting['batch-commands'], sum(s['batch-commands'] == '128' for s in tried)), ('64', live.STRIKES))
+        setting, tried = made_up(seed, larger_batches(cpu=-0.2), lambda s: s['batch-commands'] == '128')
+        equal((setting['batch-commands'], sum(s['batch-commands'] == '128' for s in tried)), ('64', 1))
+
+
+@suite.test
+def a_stall_is_seen(t):
+    """Though it holds up a single PING of hundreds."""
+    server = t.start(shards=1)
+    with under_load(server, '--keys 1000 --connections 2 --pipeline 32'), server.conn() as c, \
+            contextlib.closing(Connection((server.host, server.port))) as probe:
+        threading.Timer(0.2, c, ('DEBUG', 'SLEEP', 0.2)).start()
+        true(max(live.watch([probe]).costs['p99'] for _ in range(2)) > math.log(0.15), 'the stall is not in p99')
+
+
+@suite.test
+def an_interrupted_run_leaves_nothing(t):
+    server = t.start(['--batch-commands', 50])
+    c = server.conn()
+
+    def value():
+        return c('CONFIG', 'GET', 'batch-commands')[1]
+
+    true('fewer than' in tune('--live', server.address, status=1), 'an idle node is tuned')
+    true('does not try' in tune('--live', server.address, '--only', 'shards', status=1), 'shards are tried')
+    with under_load(server, '--keys 1000 --connections 2 --pipeline 32'):
+        for how in signal.SIGINT, signal.SIGKILL:
+            with subprocess.Popen([TUNE, '--live', server.address, '--only', 'batch-commands', '--seed', '1'],
+                                  stderr=subprocess.PIPE, start_new_session=True) as tuner:
+                wait_until(lambda: value() != b'50', 10, 'a value is tried')
+                os.killpg(tuner.pid, signal.SIGSTOP)  # so that the trial lasts
+                tried = value()
+                os.killpg(tuner.pid, how)
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(tuner.pid, signal.SIGCONT)
+                said = tuner.stderr.read()  # ends with the keeper
+            true(tried in (b'32', b'64', b'50') and b'CONFIG SET batch-commands 50' in said, said)
+            equal(value(), b'50', how.name)
+
+
+@suite.test
+def the_keeper(t):
+    server = t.start()
+    c, found = server.conn(), {'spin-us': '0', 'batch-commands': '64'}
+
+    def keeper():
+        return Keeper(lambda: Connection((server.host, server.port)), found)
+
+    def now():
+        return [int(c('CONFIG', 'GET', name)[1]) for name in found]
+
+    with keeper() as k:
+        k.set({'spin-us': '5', 'batch-commands': '16'})
+        equal((now(), c('CLIENT', 'KILL', 'TYPE', 'normal') > 0), ([5, 16], True))
+    equal(now(), [0, 64], 'after a lost connection')
+    with contextlib.suppress(Failure), keeper() as k:
+        k.set({'spin-us': '5', 'batch-commands': '16'})
+        c('CONFIG', 'SET', 'spin-us', 7)
+        k.set({'spin-us': '20'})
+    equal(now(), [7, 64], "somebody else's value")
+    c('CONFIG', 'SET', 'spin-us', 0)
+    with keeper() as k:
+        k.set({'batch-commands': '16'})
+        k.keep()
+    equal(now(), [0, 16], 'what is kept')
+
+
+if __name__ == '__main__':
+    suite.main()

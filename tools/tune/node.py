@@ -1,0 +1,47 @@
+"""Somebody's running server: the way to it, for --record and --live."""
+import argparse
+import os
+import ssl
+
+from . import Failure
+from .resp import Connection, Refused
+
+PASSWORD = 'REDISCLI_AUTH'  # no option: every process of the machine can read a command line
+
+
+def address(text):
+    """For argparse: HOST:PORT, [IPV6]:PORT, or the path of a unix socket."""
+    host, _, port = text.rpartition(':')
+    if '/' in text:
+        return text
+    if not host or not port.isdecimal() or not 0 < int(port) < 65536:
+        raise argparse.ArgumentTypeError('HOST:PORT or the path of a unix socket is wanted')
+    return host.strip('[]'), int(port)
+
+
+def connect(where, options):
+    """A connection that is logged in."""
+    context = None
+    if options.tls or options.cacert or options.cert:
+        context = ssl.create_default_context(cafile=options.cacert)
+        if options.cert:
+            context.load_cert_chain(options.cert, options.key)
+    password = os.environ.get(PASSWORD)
+    if options.user and password is None:
+        raise Failure('--user needs a password in the variable %s' % PASSWORD)
+    connection = Connection(where, context)
+    try:
+        if options.user or password:
+            connection.call('AUTH', *filter(None, [options.user]), password)
+        connection.call('PING')
+    except Refused as refusal:
+        connection.close()
+        if str(refusal).startswith('NOAUTH'):
+            raise Failure('the server wants a password: put it into the variable %s' % PASSWORD) from None
+        # A server that does not know AUTH repeats its arguments.
+        raise Failure(str(refusal).partition(', with args')[0]) from None
+    return connection
+
+
+def is_weft(info):
+    return 'weft_version' in info
