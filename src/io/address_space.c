@@ -19,6 +19,7 @@
 #include <errno.h>
 #include <semaphore.h>
 #include <stdatomic.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 #include <sys/mman.h>
@@ -93,6 +94,15 @@ static void run(enum advice advice, uint8_t *ptr, size_t len)
         madvise(ptr, len, advices[advice]); /* kernels that know none of it answer EINVAL, and that is fine */
         return;
     }
+    /* The system's pages may be larger than a slab's: 16 or 64 KiB on arm64. It refuses a part of one at the
+     * start, and would take all of one at the end. */
+    size_t page = (size_t)getpagesize(), head = -(uintptr_t)ptr & (page - 1);
+    if (head > len) head = len;
+    size_t tail = (len - head) & (page - 1);
+    memset(ptr, 0, head);
+    memset(ptr + len - tail, 0, tail);
+    ptr += head;
+    len -= head + tail;
     for (; len > PIECE; ptr += PIECE, len -= PIECE) give_back(ptr, PIECE);
     if (len > 0) give_back(ptr, len);
 }

@@ -18,6 +18,20 @@ static void give_back(void *ptr, size_t len)
     assert_true(io_memory_decommit(ptr, len, &ticket) && io_memory_is_back(ticket));
 }
 
+/* As a slab's pages of 4 KiB are where the system's have 64. */
+static void parts_of_pages_are_given_back(void **state)
+{
+    size_t part = (size_t)getpagesize() / 4, len = 16 * part;
+    uint8_t *p = io_memory_reserve(len);
+    for (size_t from = 0; from < len; from += part)
+        for (size_t to = from; to <= len; to += part) {
+            memset(p, 1, len);
+            give_back(p + from, to - from);
+            for (size_t i = 0; i < len; i += part / 2) assert_int_equal(p[i], i < from || i >= to);
+        }
+    io_memory_unreserve(p, len);
+}
+
 static void reserved_memory_costs_nothing_until_touched(void **state)
 {
     struct io_usage before, touched, after;
@@ -377,6 +391,7 @@ static void entropy_differs(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(parts_of_pages_are_given_back),
         cmocka_unit_test(reserved_memory_costs_nothing_until_touched),
         cmocka_unit_test(a_helper_gives_pages_back),
         cmocka_unit_test(a_helper_makes_pages_ready),
