@@ -104,6 +104,7 @@ SUITES = [
     ('tunable', 200, 'test/blackbox/tunable_test.py --server {server} --shards 2', False),
     ('tune-node', 300, 'test/blackbox/tune_node_test.py --server {server} --shards 2', False),
     ('start', 300, 'test/blackbox/start_test.py --server {server}', False),
+    ('environment', 200, 'test/blackbox/environment_test.py --server {server}', False),
     ('memory', 600, 'test/blackbox/memory_test.py --server {server}', False),
     ('s3', 400, 'test/blackbox/s3_test.py --server {server} --shards 1', True),
     ('fairness', 200, 'test/blackbox/fairness_test.py --server {server} --shards 4', True),

@@ -47,6 +47,7 @@ static void each_text(struct config *config, void (*visit)(struct config_text *)
     for (int i = 0; i < CONFIG_ASKED_MAX; i++) visit(&config->asked[i].value);
     visit(&config->file);
     visit(&config->users);
+    visit(&config->environment_users);
     for (size_t i = 0; i < config_row_count; i++) {
         struct config_text *text = (struct config_text *)((char *)config + config_rows[i].offset);
         bool idle = text >= config->idle_text && text < config->idle_text + CONFIG_IDLE_TEXTS;
@@ -122,6 +123,7 @@ static int asked_find(const struct config *config, const struct config_row *row)
 static void asked_forget(struct config *config, const struct config_row *row)
 {
     int i = asked_find(config, row);
+    config->from_environment[row - config_rows] = false;
     if (i == config->asked_count) return;
     struct config_asked *last = &config->asked[--config->asked_count];
     config_text_set(&config->asked[i].value, config_text_slice(&last->value));

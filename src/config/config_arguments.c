@@ -141,9 +141,11 @@ char *config_help_text(void)
     config_text_append(
         &out, SLICE("weft-server: a sharded cache server that speaks Redis's protocol\n\n"
                     "Usage: weft-server [FILE] [-] [--DIRECTIVE VALUE...]...\n"
-                    "       weft-server --help | --version\n\n"
+                    "       weft-server --help | --version | --health [ready|live]\n\n"
                     "FILE is a configuration file in redis.conf's format; '-' reads more of it from\n"
-                    "standard input; what the command line says counts last.\n\n"
+                    "standard input. Then come variables (WEFT_MAXMEMORY_POLICY is --maxmemory-policy);\n"
+                    "what the command line says counts last. --health asks the server that listens at\n"
+                    "$WEFT_HEALTH_SOCKET.\n\n"
                     "Examples:\n"
                     "  weft-server                              serves on port 6379\n"
                     "  weft-server --port 7000 --shards 4\n"

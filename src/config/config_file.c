@@ -1,5 +1,5 @@
-/* Reading the configuration: files with their includes, standard input, the command line's options, in this
- * order; the last word on a directive counts.
+/* Reading the configuration: files with their includes, standard input, variables, the command line's
+ * options, in this order; the last word on a directive counts.
  *
  * A line is `name word...`; '#' begins a comment only at the start of a line. `include` reads its file at
  * once, in place; a pattern that matches nothing is no error, a missing file is. Relative paths of includes
@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "config/config_environment.h"
 #include "config/config_table.h"
 #include "config/config_text.h"
 
@@ -29,6 +30,7 @@ struct load {
     char reason[CONFIG_ERROR_MAX];
     int depth, files;
     bool save_seen;
+    bool in_environment;  /* a variable is being followed, or a file that one includes */
     size_t idle_defaults; /* idle directives that the configuration gives, each at its default */
 };
 
@@ -137,6 +139,8 @@ static bool user_add(struct load *load, const struct slice *words, size_t count)
 {
     if (!load->loader->user) return true;
     const char *why = load->loader->user(load->loader->context, words, count, &load->config->users);
+    if (load->in_environment)
+        config_text_format(&load->config->environment_users, "%.*s\n", (int)words[0].len, words[0].ptr);
     if (why) REASON("Error in user declaration '%.*s': %s", (int)words[0].len, words[0].ptr, why);
     return !why;
 }
@@ -162,12 +166,13 @@ static bool apply_file_row(struct load *load, const struct config_row *row, cons
 
 /* ---- directives with a value ---- */
 
-/* The points of an earlier line stay in front of this one's. */
+/* The points of an earlier line stay in front of this one's. A variable's replace, and are replaced. */
 static bool set_save(struct load *load, const struct config_row *row, const struct slice *words, size_t count)
 {
     struct config *config = load->config;
     struct config_save_point before[CONFIG_SAVE_POINTS_MAX];
-    int before_count = load->save_seen ? config->save_count : 0;
+    bool adds = load->save_seen && config->from_environment[row - config_rows] == load->in_environment;
+    int before_count = adds ? config->save_count : 0;
     memcpy(before, config->save, sizeof(before));
     if (!config_row_set(config, row, words, count, load->reason)) return false;
     load->save_seen = true;
@@ -212,6 +217,7 @@ static bool apply_value_row(struct load *load, const struct config_row *row, con
     } else {
         set = set_words(load, row, words->items + 1, words->count - 1);
     }
+    load->config->from_environment[row - config_rows] = load->in_environment;
     if (set && row->state == CONFIG_IDLE) note_idle(load, row, config_row_is_default(load->config, row));
     return set;
 }
@@ -279,16 +285,114 @@ static bool load_text(struct load *load, struct slice text, const char *place)
     return true;
 }
 
+/* ---- variables ---- */
+
+/* `user` and `rename-command` may be given many times: a line of the value for each. */
+static bool apply_lines(struct load *load, const struct config_row *row, struct slice value)
+{
+    bool applied = true;
+    for (const char *at = value.ptr, *end = at + value.len; applied && at < end;) {
+        const char *newline = memchr(at, '\n', (size_t)(end - at)), *stop = newline ? newline : end;
+        struct slice words = config_trim((struct slice){at, (size_t)(stop - at)});
+        struct config_text line;
+        config_text_init(&line);
+        config_text_format(&line, "%s ", row->name);
+        config_text_append(&line, words);
+        applied = !words.len || apply_line(load, config_text_slice(&line));
+        config_text_free(&line);
+        at = newline ? newline + 1 : end;
+    }
+    return applied;
+}
+
+/* Nothing in it is a quote or an escape, unless the directive takes several words. */
+static bool apply_value(struct load *load, const struct config_row *row, struct slice value)
+{
+    struct slice items[] = {config_slice(row->name), value};
+    struct config_words words = {.items = items, .count = ARRAY_LEN(items)};
+    if (row->special == CONFIG_SPECIAL_SAVE) load->save_seen = false; /* of WEFT_INCLUDE */
+    if (row->kind != CONFIG_KIND_FILE) return apply_value_row(load, row, &words);
+    return row->words_max == 1 ? apply_file_row(load, row, &words) : apply_lines(load, row, value);
+}
+
+static bool apply_variable(struct load *load, const struct config_variable *variable)
+{
+    if (!variable->names_file) return apply_value(load, variable->row, config_slice(variable->value));
+    size_t len = 0;
+    const char *why = "unknown error";
+    char *bytes = load->loader->load(load->loader->context, variable->value, &len, &why);
+    while (bytes && len && (bytes[len - 1] == '\n' || bytes[len - 1] == '\r')) len--;
+    /* The path is not told: it may be the secret itself, by mistake. */
+    if (!bytes || !len) REASON("Cannot read the file that it names: %s", bytes ? "it is empty" : why);
+    bool applied = bytes && len && apply_value(load, variable->row, (struct slice){bytes, len});
+    free(bytes);
+    return applied;
+}
+
+/* Is it the only one for its directive? Their order means nothing, so none could win. */
+static bool is_alone(struct load *load, char *const *environment, const struct config_variable *variable)
+{
+    struct config_variable other;
+    for (char *const *at = environment; *at; at++) {
+        if (*at == variable->name.ptr || !config_variable_read(environment, *at, &other)) continue;
+        if (other.row != variable->row) continue;
+        REASON("%.*s sets %s, too: leave one of them out", (int)other.name.len, other.name.ptr,
+               other.row->name);
+        return false;
+    }
+    return true;
+}
+
+/* WEFT_INCLUDE, or all others; appends their names. An error does not show the value. */
+static bool load_variables(struct load *load, char *const *environment, bool includes,
+                           struct config_text *names)
+{
+    struct config_variable v;
+    for (char *const *at = environment; *at; at++) {
+        if (!config_variable_read(environment, *at, &v) || includes != !strcmp(v.row->name, "include"))
+            continue;
+        config_text_format(names, "%s%.*s", names->len ? ", " : "Variables: ", (int)v.name.len, v.name.ptr);
+        if (is_alone(load, environment, &v) && apply_variable(load, &v)) continue;
+        if (!load->fatal[0])
+            snprintf(load->fatal, CONFIG_FATAL_MAX,
+                     "\n*** FATAL CONFIG ERROR (weft) ***\nReading the variable %.*s\n%s", (int)v.name.len,
+                     v.name.ptr, load->reason);
+        return false;
+    }
+    return true;
+}
+
+static bool load_environment(struct load *load, char *const *environment)
+{
+    struct config_text sentence;
+    config_text_init(&sentence);
+    for (char *const *at = environment; *at; at++) {
+        config_variable_doubt(environment, *at, &sentence);
+        if (sentence.len) note(load, sentence.ptr);
+        config_text_free(&sentence);
+    }
+    load->in_environment = true;
+    bool loaded = load_variables(load, environment, true, &sentence) &&
+                  load_variables(load, environment, false, &sentence);
+    load->in_environment = false;
+    if (loaded && sentence.len) note(load, sentence.ptr);
+    config_text_free(&sentence);
+    return loaded;
+}
+
 bool config_load(struct config *config, const struct config_arguments *arguments, struct slice stdin_text,
                  const struct config_loader *loader, char fatal[CONFIG_FATAL_MAX])
 {
     struct load load = {.config = config, .loader = loader, .fatal = fatal};
     fatal[0] = 0;
+    /* A container's loopback address is of use to nobody. */
+    if (config_in_container(arguments->environment)) config_text_set(&config->http_bind, SLICE("* -::*"));
     if (arguments->file) {
         config_text_set(&config->file, config_slice(arguments->file));
         if (!load_file(&load, arguments->file)) return false;
     }
     if (arguments->from_stdin && !load_text(&load, stdin_text, "standard input")) return false;
+    if (arguments->environment && !load_environment(&load, arguments->environment)) return false;
     if (!load_text(&load, config_text_slice(&arguments->options), "the command line")) return false;
     if (load.idle_defaults) {
         char sentence[128];

@@ -4,8 +4,9 @@
  * first goes to its first place, the next to its next; without a place it is appended if it must be written
  * (not the default), behind a marker. Places that were not taken become empty lines, runs of which shrink to
  * one. Comments, order, and lines that only files have (include, rename-command) stay, but for those of
- * users; a line that does not parse or names nothing known becomes a comment. Pure; time O(lines *
- * directives' places). Tests: test/unit/config_rewrite_test.c.
+ * users; a line that does not parse or names nothing known becomes a comment. What a variable has set is not
+ * written, and its lines stay as they are. Pure; time O(lines * directives' places).
+ * Tests: test/unit/config_rewrite_test.c.
  */
 #include "config/config.h"
 
@@ -23,6 +24,7 @@ struct line {
 };
 
 struct rewrite {
+    const struct config *config;
     struct line *lines;
     size_t count, capacity;
     const struct config_row *row; /* whose lines are being put */
@@ -62,7 +64,8 @@ static void read_line(struct rewrite *rewrite, struct slice text)
     const struct config_row *row = split && words.count ? config_row_find(words.items[0]) : NULL;
     if (!row) config_text_append(&line->text, SLICE("# ??? "));
     config_text_append(&line->text, text);
-    if (row && (row->kind != CONFIG_KIND_FILE || is_user(row))) line->place_of = row;
+    bool is_place = row && (row->kind != CONFIG_KIND_FILE || is_user(row));
+    if (is_place && !rewrite->config->from_environment[row - config_rows]) line->place_of = row;
     if (split) config_words_free(&words);
 }
 
@@ -106,6 +109,16 @@ static char *join(struct rewrite *rewrite, size_t *len)
     return nothing;
 }
 
+/* `line`: "user NAME rules". */
+static bool is_of_a_variable(const struct config *config, const char *line)
+{
+    const char *name = line + strlen("user ");
+    size_t len = strcspn(name, " ");
+    for (const char *at = config->environment_users.ptr; *at; at = strchr(at, '\n') + 1)
+        if (strncmp(at, name, len) == 0 && at[len] == '\n') return true;
+    return false;
+}
+
 static void put_users(struct rewrite *rewrite, struct slice users)
 {
     struct config_text line;
@@ -114,7 +127,7 @@ static void put_users(struct rewrite *rewrite, struct slice users)
     for (const char *at = users.ptr, *end = at + users.len, *newline; at < end; at = newline + 1) {
         newline = memchr(at, '\n', (size_t)(end - at));
         config_text_set(&line, (struct slice){at, (size_t)(newline - at)});
-        put(rewrite, &line, true);
+        if (!is_of_a_variable(rewrite->config, line.ptr)) put(rewrite, &line, true);
     }
     config_text_free(&line);
 }
@@ -122,7 +135,7 @@ static void put_users(struct rewrite *rewrite, struct slice users)
 char *config_rewrite(const struct config *config, struct slice users, struct slice old_text, bool force,
                      size_t *len)
 {
-    struct rewrite rewrite = {.force = force};
+    struct rewrite rewrite = {.config = config, .force = force};
     struct config asked;
     config_copy_asked(&asked, config);
     const char *end = old_text.ptr + old_text.len;
@@ -135,7 +148,7 @@ char *config_rewrite(const struct config *config, struct slice users, struct sli
     for (size_t i = 0; i < config_row_count; i++) {
         rewrite.row = &config_rows[i];
         rewrite.placed = false;
-        config_row_lines(&asked, rewrite.row, put, &rewrite);
+        if (!config->from_environment[i]) config_row_lines(&asked, rewrite.row, put, &rewrite);
     }
     put_users(&rewrite, users);
     config_free(&asked);

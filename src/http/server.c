@@ -474,6 +474,12 @@ int http_server_listen(struct http_server *server, const char *address, uint16_t
     return error ? error : io_listener_port(listener);
 }
 
+int http_server_listen_unix(struct http_server *server, const char *path)
+{
+    struct io_listener *listener; /* goes with the io */
+    return io_listen_unix(server->io, path, 0, BACKLOG, server, &listener);
+}
+
 void http_server_secure(struct http_server *server, struct tls_context *context)
 {
     tls_context_release(server->tls);

@@ -49,6 +49,8 @@ struct http_server *http_server_create(struct io *io,
                                        const struct http_handler *handler); /* NULL: no memory */
 /* As io_listen_tcp(), until the io ends. The port, or -errno. */
 int http_server_listen(struct http_server *server, const char *address, uint16_t port);
+/* The same at a Unix socket, which those may use whom the umask allows it. 0 or -errno. */
+int http_server_listen_unix(struct http_server *server, const char *path);
 /* Who comes from now on speaks TLS. Takes the caller's reference. */
 void http_server_secure(struct http_server *server, struct tls_context *context);
 bool http_server_take(struct http_server *server, const struct io_completion *done); /* false: not its own */

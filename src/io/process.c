@@ -186,6 +186,11 @@ int io_current_directory(char *buf, size_t len)
 #define HEAP_KEPT_BYTES (64 << 20) /* free at the end of a heap before it is given back */
 #define HEAP_MMAP_BYTES (4 << 20)  /* from here on a block is a mapping of its own */
 
+static void end_by_signal(int number)
+{
+    _exit(128 + number);
+}
+
 void io_process_prepare(void)
 {
     int fd = open("/dev/null", O_RDWR);
@@ -193,6 +198,11 @@ void io_process_prepare(void)
     if (fd > STDERR_FILENO) close(fd);
     signal(SIGPIPE, SIG_IGN);
     signal(SIGXFSZ, SIG_IGN);
+    if (getpid() ==
+        1) { /* the kernel drops the signals that a container's first process has no handler for */
+        signal(SIGTERM, end_by_signal);
+        signal(SIGINT, end_by_signal);
+    }
     mallopt(M_TRIM_THRESHOLD, HEAP_KEPT_BYTES);
     mallopt(M_MMAP_THRESHOLD, HEAP_MMAP_BYTES);
 }
@@ -322,6 +332,14 @@ static int64_t lowest_limit(const char *mount, char *group, read_limit *read)
     }
 }
 
+/* Controllers of version 1 may share a tree: "cpu,cpuacct". */
+static bool is_among(const char *controller, char *names)
+{
+    for (const char *name; (name = strsep(&names, ",")) != NULL;)
+        if (strcmp(name, controller) == 0) return true;
+    return false;
+}
+
 /* Of this process's own groups, in the one tree of version 2 and in that of version 1's `controller`. */
 static int64_t cgroup_limit(const char *controller, read_limit *read)
 {
@@ -334,7 +352,7 @@ static int64_t cgroup_limit(const char *controller, read_limit *read)
         char *names = strchr(line, ':'), *group = names ? strchr(names + 1, ':') : NULL;
         if (group == NULL) continue;
         *group++ = 0;
-        bool is_tree = names[1] == 0, is_ours = strcmp(names + 1, controller) == 0;
+        bool is_tree = names[1] == 0, is_ours = is_among(controller, names + 1);
         if (!is_tree && !is_ours) continue;
         int64_t limit = lowest_limit(is_tree ? "/sys/fs/cgroup" : mount, group, read);
         if (limit < lowest) lowest = limit;

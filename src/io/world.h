@@ -50,6 +50,7 @@ int64_t io_address_space(void);       /* bytes that this process may map (ulimit
 int64_t io_files_max(int64_t wanted); /* raises RLIMIT_NOFILE towards `wanted`; returns what it got */
 /* The first thing that a program does. Standard descriptors that are closed lead to /dev/null: else the next
  * socket would get the log's number. Writing to a closed pipe or beyond `ulimit -f` is an error, not the end.
+ * Until io_signals_catch(), SIGTERM and SIGINT end it, also as the first process of a container.
  * Freed blocks of malloc() up to some megabytes stay with the process, so that replies of that size do not
  * fault their pages in anew each time. */
 void io_process_prepare(void);

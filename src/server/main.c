@@ -7,10 +7,12 @@
 #include "archive/archive.h"
 #include "base/environment.h"
 #include "command/command.h"
+#include "config/config_environment.h"
 #include "config/config_text.h"
 #include "io/world.h"
 #include "cluster/cluster.h"
 #include "log/log.h"
+#include "server/health.h"
 #include "server/import.h"
 #include "server/server.h"
 #include "server/start.h"
@@ -172,6 +174,7 @@ static bool load_config(struct config *config, struct io *io, const struct confi
     struct config_text notes;
     config_text_init(&notes);
     bool is_loaded = start_load_config(config, io, arguments, &notes, fatal);
+    config_environment_hide(environment);
     server_log_identify(config, environment);
     for (const char *at = notes.ptr; at < notes.ptr + notes.len; at += strlen(at) + 1)
         server_log(CONFIG_LOG_NOTICE, "%s", at);
@@ -180,6 +183,19 @@ static bool load_config(struct config *config, struct io *io, const struct confi
     fprintf(stderr, "%s\n", fatal);
     config_free(config);
     return false;
+}
+
+/* What goes wrong in a container, and is hard to see from outside. */
+static void advise_container(const struct config *config)
+{
+    if (config->protected_mode && !config->requirepass.len && !config->aclfile.len && !config->users.len)
+        server_log(CONFIG_LOG_WARNING, "There is no password, so clients from outside the container are "
+                                       "refused. Set REDIS_PASSWORD, or WEFT_PROTECTED_MODE=no");
+    if (!config->maxmemory_bytes || config->maxmemory_bytes >= (uint64_t)io_memory_total())
+        server_log(CONFIG_LOG_WARNING,
+                   "The container has %lld MB, and the kernel ends it when they are used up. Set "
+                   "WEFT_MAXMEMORY to less",
+                   (long long)(io_memory_total() >> 20));
 }
 
 static void choose_shards(struct config *config)
@@ -315,9 +331,11 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     if (!load_config(&config, io, arguments, environment)) return 1;
     choose_shards(&config);
     server_locate(&config);
-    if (config.export_file.len || config.verify_archive)
-        config.daemonize = false; /* who asked for it waits */
+    bool is_job = config.export_file.len || config.verify_archive;
+    /* Who asked for a job waits for it, and a container ends with its first process. */
+    if (is_job || config_in_container(environment)) config.daemonize = false;
     if (!server_enter(&server.process, &config, io, arguments)) return 1;
+    if (!is_job && config_in_container(environment)) advise_container(&config);
     if (!config.otlp_endpoint.len && environment_get(environment, "OTEL_EXPORTER_OTLP_ENDPOINT"))
         server_log(CONFIG_LOG_NOTICE,
                    "OTEL_EXPORTER_OTLP_ENDPOINT is not followed: set otlp-endpoint to send OTLP");
@@ -353,7 +371,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
         server_log(CONFIG_LOG_WARNING, "No thread gives memory back; the shards do: %s", strerror(-error));
     size_t limit = partition_limit();
     if (config.verify_archive) host.log_start = NULL, host.cluster_start = NULL;
-    if (config.verify_archive || config.export_file.len) host.telemetry_start = NULL;
+    if (is_job) host.telemetry_start = NULL;
     struct node *node = has_address_space(limit) ? start_node(&host, &config, first, limit) : NULL;
     if (node) {
         describe_process(&server, node);
@@ -374,10 +392,19 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     return status;
 }
 
+/* As in the `command:` that was written for the image of Redis or Valkey. */
+static bool names_a_server(const char *word)
+{
+    return !strcmp(word, "redis-server") || !strcmp(word, "valkey-server") || !strcmp(word, "weft-server");
+}
+
 int main(int argc, char **argv, char **environment)
 {
     struct config_arguments arguments;
+    if (argc > 1 && config_in_container(environment) && names_a_server(argv[1])) argc--, argv++;
+    if (argc > 1 && strcmp(argv[1], "--health") == 0) return health_ask(argv + 2, environment);
     config_arguments_parse(&arguments, argc, argv);
+    arguments.environment = environment;
     config_arguments_hide(argc, argv);
     int status = 0;
     if (arguments.action == CONFIG_SHOW_HELP) {

@@ -107,12 +107,13 @@ void server_log(enum config_log level, const char *format, ...)
     atomic_fetch_add(&the_log.lost, 1);
 }
 
-static void log_start_lines(const struct config_arguments *arguments)
+static void log_start_lines(const struct config *config, const struct config_arguments *arguments)
 {
+    bool has_variables = memchr(config->from_environment, true, sizeof config->from_environment);
     server_log(CONFIG_LOG_NOTICE, "oO0OoO0OoO0Oo weft is starting oO0OoO0OoO0Oo");
     server_log(CONFIG_LOG_NOTICE, "weft version=%s, redis_version=%s, bits=64, pid=%lld, just started",
                COMMAND_WEFT_VERSION, COMMAND_REDIS_VERSION, (long long)the_log.process_id);
-    if (arguments->file || arguments->options.len)
+    if (arguments->file || arguments->options.len || has_variables)
         server_log(CONFIG_LOG_NOTICE, "Configuration loaded");
     else
         server_log(CONFIG_LOG_WARNING, "Warning: no config file specified, using the default config.");
@@ -267,7 +268,7 @@ bool server_enter(struct server_process *process, struct config *config, struct 
     config_derive(config, "dir", (struct slice){absolute, strlen(absolute)});
     if (!enter_log(io, config) || (config->daemonize && !enter_daemon(process))) return false;
     the_log.process_id = io_process_id();
-    log_start_lines(arguments);
+    log_start_lines(config, arguments);
     if (config->trace_sample > 0 && !config->otlp_endpoint.len)
         server_log(CONFIG_LOG_WARNING, "trace-sample has no effect without otlp-endpoint");
     return enter_file_limit(config);

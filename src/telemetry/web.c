@@ -27,7 +27,7 @@
     "frame-ancestors 'none'; require-trusted-types-for 'script'\r\nReferrer-Policy: same-origin\r\n"
 
 struct web {
-    struct http_server *server;
+    struct http_server *server, *probes; /* of http-port, of health-socket; each may be NULL */
     int64_t due_us;
     struct {
         struct reply text;
@@ -123,6 +123,25 @@ static void serve_ready(struct telemetry *t, struct http_call *call)
 static void serve_live(struct telemetry *t, struct http_call *call)
 {
     tell_health(call, silence_us(t) > DEAD_US ? "A shard has not answered for a minute." : NULL);
+}
+
+static void serve_probe(void *context, struct http_call *call)
+{
+    if (strcmp(http_call_path(call), "/health/ready") == 0) return serve_ready(context, call);
+    if (strcmp(http_call_path(call), "/health/live") == 0) return serve_live(context, call);
+    http_say(call, 404, PRIVATE, "There is only /health/live and /health/ready.");
+}
+
+/* The image asks for it, and not its user: so the server goes on without, and its health check fails. */
+static void open_probes(struct telemetry *t)
+{
+    const char *path = t->config.health_socket.ptr;
+    char line[512];
+    t->web->probes = http_server_create(t->io, &(struct http_handler){t, serve_probe, NULL});
+    int error = t->web->probes ? http_server_listen_unix(t->web->probes, path) : -ENOMEM;
+    if (!error || !t->node->host.log) return;
+    snprintf(line, sizeof line, "Could not create the health-socket %s: %s", path, strerror(-error));
+    t->node->host.log(t->node->host.context, CONFIG_LOG_WARNING, line);
 }
 
 /* ---- metrics ---- */
@@ -235,17 +254,14 @@ static int listen_on(struct telemetry *t, struct slice word, char *error, size_t
     return 1;
 }
 
-bool web_start(struct telemetry *t, char *error, size_t error_len)
+static bool open_port(struct telemetry *t, char *error, size_t error_len)
 {
-    if (!t->config.http_port) return true;
-    struct web *web = t->web = calloc(1, sizeof *web);
-    if (web) web->server = http_server_create(t->io, &(struct http_handler){t, serve, take_over});
-    if (!web || !web->server) {
+    struct web *web = t->web;
+    web->server = http_server_create(t->io, &(struct http_handler){t, serve, take_over});
+    if (!web->server) {
         snprintf(error, error_len, "No memory for http-port");
         return false;
     }
-    web->due_us = INT64_MAX;
-    for (int i = 0; i < PROMETHEUS_FORMATS; i++) reply_init(&web->metrics[i].text, 2);
     struct tls_context *tls = console_take_tls(t->node);
     CHECK((tls != NULL) == t->config.http_tls);
     http_server_secure(web->server, tls);
@@ -261,9 +277,24 @@ bool web_start(struct telemetry *t, char *error, size_t error_len)
     return count > 0;
 }
 
+bool web_start(struct telemetry *t, char *error, size_t error_len)
+{
+    if (!t->config.http_port && !t->config.health_socket.len) return true;
+    struct web *web = t->web = calloc(1, sizeof *web);
+    if (!web) {
+        snprintf(error, error_len, "No memory for http-port or health-socket");
+        return false;
+    }
+    web->due_us = INT64_MAX;
+    for (int i = 0; i < PROMETHEUS_FORMATS; i++) reply_init(&web->metrics[i].text, 2);
+    if (t->config.health_socket.len) open_probes(t);
+    return !t->config.http_port || open_port(t, error, error_len);
+}
+
 bool web_take(struct telemetry *t, const struct io_completion *done)
 {
-    if (!t->web) return false;
+    if (t->web && t->web->probes && http_server_take(t->web->probes, done)) return true;
+    if (!t->web || !t->web->server) return false;
     struct tls_context *tls = done->op == IO_ACCEPT ? console_take_tls(t->node) : NULL;
     if (tls) http_server_secure(t->web->server, tls);
     return http_server_take(t->web->server, done);
@@ -272,7 +303,10 @@ bool web_take(struct telemetry *t, const struct io_completion *done)
 void web_step(struct telemetry *t)
 {
     if (!t->web) return;
-    t->web->due_us = http_server_step(t->web->server);
+    t->web->due_us = t->web->probes ? http_server_step(t->web->probes) : INT64_MAX;
+    if (!t->web->server) return;
+    int64_t due_us = http_server_step(t->web->server);
+    if (due_us < t->web->due_us) t->web->due_us = due_us;
     const struct http_server_stats *stats = http_server_stats(t->web->server);
     t->counts.http_requests = stats->requests;
     t->counts.http_refused = stats->refused;
@@ -289,6 +323,7 @@ void web_close(struct telemetry *t)
 {
     if (!t->web) return;
     http_server_destroy(t->web->server);
+    http_server_destroy(t->web->probes);
     for (int i = 0; i < PROMETHEUS_FORMATS; i++) reply_free(&t->web->metrics[i].text);
     free(t->web);
     t->web = NULL;

@@ -5,6 +5,8 @@
  *     GET  /, and its files              the console
  *     POST /api/run                      commands, and their replies (shard/console.h)
  *
+ * `health-socket` answers only the two probes, and never speaks TLS (server/health.h).
+ *
  * Any page that a browser has open can send requests here, and by DNS rebinding read the answers. So:
  *  W1 The console answers only to a Host that nobody else can own: an IP address, localhost, one of
  *     `http-hosts`. The same holds for /metrics at a loopback address; elsewhere scrapers use any name.
@@ -20,7 +22,8 @@
 
 struct telemetry;
 
-/* Makes telemetry->web, if there is an http-port, and listens; after shard_listen(). False: `error`. */
+/* Makes telemetry->web, if there is an http-port or a health-socket, and listens; after shard_listen().
+ * False: `error`. */
 bool web_start(struct telemetry *telemetry, char *error, size_t error_len);
 /* The others do nothing where there is none. */
 bool web_take(struct telemetry *telemetry, const struct io_completion *done); /* false: not its own */

@@ -6,6 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -70,6 +71,8 @@ static const char *judge_user(void *context, const struct slice *words, size_t c
     return NULL;
 }
 
+static char *environment[4]; /* of every load() */
+
 /* Loads `arguments` (NULL-terminated, without the program's name) over `files`; NULL or what went wrong. */
 static const char *load(struct config *config, struct files *files, const char *stdin_text,
                         const char *const *words)
@@ -86,6 +89,7 @@ static const char *load(struct config *config, struct files *files, const char *
     struct config_arguments arguments;
     config_arguments_parse(&arguments, argc, argv);
     assert_int_equal(arguments.action, CONFIG_RUN);
+    arguments.environment = environment;
     config_init(config);
     bool loaded = config_load(config, &arguments, config_slice(stdin_text), &loader, fatal);
     config_arguments_free(&arguments);
@@ -98,6 +102,41 @@ static void expect(const struct config *config, const char *name, const char *va
     assert_true(config_get_one(config, config_slice(name), &text));
     assert_string_equal(text.ptr, value);
     config_text_free(&text);
+}
+
+static void same_as_variable(const struct config_row *row, const char *name, const char *value)
+{
+    struct files files = {{{NULL, NULL}}, ""};
+    struct config by_option, by_variable;
+    struct config_text wanted;
+    char option[128], entry[256];
+    snprintf(option, sizeof option, "--%s", name);
+    snprintf(entry, sizeof entry, "WEFT_%s=%s", name, value);
+    for (char *at = entry; *at != '='; at++) *at = *at == '-' ? '_' : (char)toupper(*at);
+    bool is_taken = !load(&by_option, &files, "", (const char *[]){option, value, NULL});
+    environment[0] = entry;
+    assert_int_equal(!load(&by_variable, &files, "", NULL), is_taken);
+    environment[0] = NULL;
+    assert_true(!is_taken || by_variable.from_environment[row - config_rows]);
+    assert_true(config_get_one(&by_option, config_slice(name), &wanted));
+    expect(&by_variable, name, wanted.ptr);
+    config_text_free(&wanted);
+    config_free(&by_option);
+    config_free(&by_variable);
+}
+
+static void every_directive_is_a_variable(void **state)
+{
+    for (const struct config_row *row = config_rows; row < config_rows + config_row_count; row++) {
+        char most[32];
+        snprintf(most, sizeof most, "%llu", (unsigned long long)row->max);
+        const char *word = row->values && row->values[1].name ? row->values[1].name : "yes";
+        const char *values[] = {word, "no", most, "10 20", " a \"b' #\\n\n"};
+        const char *names[] = {row->name, row->alias, row->valkey};
+        for (size_t n = 0; n < ARRAY_LEN(names) && row->kind != CONFIG_KIND_FILE; n++)
+            for (size_t i = 0; names[n] && i < ARRAY_LEN(values); i++)
+                same_as_variable(row, names[n], values[i]);
+    }
 }
 
 static void last_word_counts(void **state)
@@ -422,12 +461,19 @@ static void secrets_are_hidden(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(last_word_counts), cmocka_unit_test(includes),
-        cmocka_unit_test(valkey_names),     cmocka_unit_test(users),
-        cmocka_unit_test(renames),          cmocka_unit_test(saves),
-        cmocka_unit_test(command_lines),    cmocka_unit_test(other_actions),
-        cmocka_unit_test(failures),         cmocka_unit_test(tells_what_has_no_effect),
-        cmocka_unit_test(stock_file),       cmocka_unit_test(secrets_are_hidden),
+        cmocka_unit_test(last_word_counts),
+        cmocka_unit_test(every_directive_is_a_variable),
+        cmocka_unit_test(includes),
+        cmocka_unit_test(valkey_names),
+        cmocka_unit_test(users),
+        cmocka_unit_test(renames),
+        cmocka_unit_test(saves),
+        cmocka_unit_test(command_lines),
+        cmocka_unit_test(other_actions),
+        cmocka_unit_test(failures),
+        cmocka_unit_test(tells_what_has_no_effect),
+        cmocka_unit_test(stock_file),
+        cmocka_unit_test(secrets_are_hidden),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

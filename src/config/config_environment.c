@@ -1,0 +1,148 @@
+/* See config_environment.h. */
+#include "config/config_environment.h"
+
+#include <ctype.h>
+
+#include "base/environment.h"
+#include "config/config_table.h"
+#include "config/config_text.h"
+
+#define PREFIX       "WEFT_"
+#define FILE_SUFFIX  "_FILE"
+#define NAME_LEN_MAX 80 /* no directive's is longer */
+
+bool config_in_container(char *const *environment)
+{
+    const char *value = environment_get(environment, PREFIX "CONTAINER");
+    return value && strcmp(value, "yes") == 0;
+}
+
+static bool starts_with(const char *text, const char *start)
+{
+    return strncmp(text, start, strlen(start)) == 0;
+}
+
+static bool ends_with(struct slice text, struct slice end)
+{
+    return text.len >= end.len && memcmp(text.ptr + text.len - end.len, end.ptr, end.len) == 0;
+}
+
+static bool contains(struct slice text, const char *part)
+{
+    return memmem(text.ptr, text.len, part, strlen(part)) != NULL;
+}
+
+/* X_PORT=tcp://…, X_PORT_6379_TCP…, X_SERVICE_HOST, X_SERVICE_PORT… */
+static bool is_of_a_service(const struct config_variable *v)
+{
+    const char *port = memmem(v->name.ptr, v->name.len, "_PORT_", 6);
+    return (ends_with(v->name, SLICE("_PORT")) && strstr(v->value, "://")) ||
+           (port && isdigit((unsigned char)port[6])) || contains(v->name, "_SERVICE_HOST") ||
+           contains(v->name, "_SERVICE_PORT");
+}
+
+static bool is_secret(const struct config_row *row)
+{
+    return row->flags & CONFIG_FLAG_SENSITIVE || strcmp(row->name, "user") == 0;
+}
+
+/* The name behind the prefix, as a directive would be spelt; cut if it is too long for one. */
+static struct slice spell(struct slice name, char out[NAME_LEN_MAX])
+{
+    size_t len = 0;
+    for (size_t i = strlen(PREFIX); i < name.len && len < NAME_LEN_MAX; i++)
+        out[len++] = name.ptr[i] == '_' ? '-' : (char)tolower((unsigned char)name.ptr[i]);
+    return (struct slice){out, len};
+}
+
+/* False: it is somebody else's. Else its row may still be NULL. */
+static bool look_up(char *const *environment, const char *entry, struct config_variable *v)
+{
+    const char *equals = strchr(entry, '=');
+    char spelt[NAME_LEN_MAX];
+    if (!equals) return false;
+    *v = (struct config_variable){.name = {entry, (size_t)(equals - entry)}, .value = equals + 1};
+    bool has_suffix = ends_with(v->name, SLICE(FILE_SUFFIX));
+    struct slice stem = {entry, v->name.len - (has_suffix ? strlen(FILE_SUFFIX) : 0)};
+    if (slice_equal(stem, SLICE("REDIS_PASSWORD"))) {
+        v->row = config_row_find(SLICE("requirepass"));
+        v->names_file = has_suffix;
+        return config_in_container(environment);
+    }
+    if (!starts_with(entry, PREFIX) || starts_with(entry, PREFIX "CONTAINER=") || is_of_a_service(v))
+        return false;
+    const struct config_row *of_stem = has_suffix ? config_row_find(spell(stem, spelt)) : NULL;
+    v->names_file = of_stem && is_secret(of_stem);
+    v->row = v->names_file ? of_stem : config_row_find(spell(v->name, spelt));
+    return true;
+}
+
+bool config_variable_read(char *const *environment, const char *entry, struct config_variable *variable)
+{
+    return look_up(environment, entry, variable) && variable->row &&
+           (variable->value[0] || variable->row->special == CONFIG_SPECIAL_SAVE);
+}
+
+/* ---- names that are wrong ---- */
+
+static size_t least(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Edit distance, in which two neighbours that are swapped count once. `a` has NAME_LEN_MAX bytes at most. */
+static size_t distance(struct slice a, struct slice b)
+{
+    size_t lines[3][NAME_LEN_MAX + 1] = {{0}};
+    for (size_t j = 0; j <= b.len; j++) {
+        size_t *line = lines[j % 3], *last = lines[(j + 2) % 3], *before = lines[(j + 1) % 3];
+        for (size_t i = 0; i <= a.len; i++) {
+            if (i == 0 || j == 0) {
+                line[i] = i + j;
+                continue;
+            }
+            line[i] = least(least(line[i - 1], last[i]) + 1, last[i - 1] + (a.ptr[i - 1] != b.ptr[j - 1]));
+            if (i > 1 && j > 1 && a.ptr[i - 1] == b.ptr[j - 2] && a.ptr[i - 2] == b.ptr[j - 1])
+                line[i] = least(line[i], before[i - 2] + 1);
+        }
+    }
+    return lines[b.len % 3][a.len];
+}
+
+/* The directive that is closest to it, if at most one letter in four is wrong; else NULL. */
+static const char *closest(struct slice name)
+{
+    const char *best = NULL;
+    size_t best_distance = name.len / 4 + 1;
+    for (const struct config_row *row = config_rows; row < config_rows + config_row_count; row++) {
+        size_t its = distance(name, config_slice(row->name));
+        if (its < best_distance) best = row->name, best_distance = its;
+    }
+    return best;
+}
+
+void config_variable_doubt(char *const *environment, const char *entry, struct config_text *sentence)
+{
+    struct config_variable v;
+    char spelt[NAME_LEN_MAX];
+    if (!look_up(environment, entry, &v) || v.row || starts_with(entry, PREFIX "TEST_")) return;
+    const char *meant = closest(spell(v.name, spelt)), *suffix = "";
+    if (!meant && ends_with(v.name, SLICE(FILE_SUFFIX))) {
+        meant = closest(spell((struct slice){entry, v.name.len - strlen(FILE_SUFFIX)}, spelt));
+        suffix = meant && is_secret(config_row_find(config_slice(meant))) ? FILE_SUFFIX : "";
+    }
+    if (!meant && !config_in_container(environment)) return;
+    config_text_format(sentence, "%.*s is ignored: there is no such directive", (int)v.name.len, v.name.ptr);
+    if (!meant) return;
+    config_text_append(sentence, SLICE(". Did you mean " PREFIX));
+    for (; *meant; meant++) config_text_format(sentence, "%c", *meant == '-' ? '_' : toupper(*meant));
+    config_text_format(sentence, "%s?", suffix);
+}
+
+void config_environment_hide(char *const *environment)
+{
+    struct config_variable v;
+    for (char *const *at = environment; at && *at; at++)
+        if (config_variable_read(environment, *at, &v) && is_secret(v.row) && !v.names_file)
+            memset(*at + v.name.len + 1, '*', strlen(v.value));
+}
