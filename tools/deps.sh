@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the Debian packages that are needed for something and missing. Usage: deps.sh build|run|test|s3|dev|scan|tuning
+# Installs the Debian packages that are needed for something and missing. Usage: deps.sh PURPOSE, one of those below.
 # With nothing missing it is one look at dpkg's list. Where there is no dpkg, it leaves packages to you.
 set -eu
 build="gcc make python3 liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev liblua5.1-0-dev"
