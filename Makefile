@@ -285,9 +285,13 @@ install: ; @$(INSTALL)
 #: uninstall           removes what install put there; configuration and data stay
 uninstall: ; @$(INSTALL) --remove
 
-.PHONY: image
+.PHONY: image image-test
 #: image               the container image, with Podman or Docker; IMAGE=weft, IMAGE_ARCH='amd64 arm64'
 image: deps ; +@tools/image.sh $(IMAGE_ARCH)
+#: image-test          builds it for both architectures, and runs it with limits
+image-test: deps-test build/weft-server
+	+tools/image.sh amd64 arm64
+	$(PY) test/image_test.py
 
 #: clean               removes all that was built
 clean: ; rm -rf build

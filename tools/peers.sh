@@ -4,6 +4,7 @@
 #   tools/peers.sh redis8|valkey9|redis7     prints the path of that server's start script; exit 1 and a
 #                                            sentence on stderr if it is not to be had
 #   tools/peers.sh victoria-metrics          the same for a program of Debian forky that tests talk to (PROGRAMS)
+#   tools/peers.sh qemu-user                 prints the folder that has qemu-aarch64 and qemu-x86_64
 #   tools/peers.sh sysroot-arm64|-amd64      prints a root with the libraries that weft is built against, for that
 #                                            architecture and this machine's release of Debian
 #   tools/peers.sh                           the three servers, one "name path" line each (those to be had)
@@ -240,6 +241,16 @@ provide_sysroot() {
     echo "$cache/sysroot-$arch/root"
 }
 
+# Debian 13's: Debian 12's takes memory for each page of the address space that weft reserves. They are static.
+provide_qemu() {
+    mkdir -p "$bin" || die "cannot write to $cache"
+    (
+        flock 9
+        [ -e "$cache/qemu-user/done" ] || { prepare qemu-user trixie && download "$top" qemu-user && : >"$top/done"; }
+    ) 9>"$cache/qemu-user.lock" || return 1
+    echo "$cache/qemu-user/root/usr/bin"
+}
+
 # Starts one peer on a socket of its own, asks it for a PING and its version, stops it.
 check() {
     dir=$(mktemp -d)
@@ -261,7 +272,7 @@ check() {
 }
 
 if [ $# -gt 1 ]; then
-    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|sysroot-ARCH|one of: $PROGRAMS]"
+    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|sysroot-ARCH|qemu-user|one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
@@ -270,6 +281,8 @@ elif [ "${1-}" = check ]; then
     exit $failed
 elif [ "${1-}" = sysroot-amd64 ] || [ "${1-}" = sysroot-arm64 ]; then
     provide_sysroot "${1#sysroot-}"
+elif [ "${1-}" = qemu-user ]; then
+    provide_qemu
 elif [ $# -eq 1 ]; then
     case " $PROGRAMS " in
         *" $1 "*) provide_program "$1" ;;
