@@ -156,14 +156,14 @@ def tells_the_skew(t):
 
 # ---- --live ----
 
-def made_up(seed, effect, over_limit=lambda setting: False):
+def made_up(seed, effect, over_limit=lambda setting: False, p99_noise=0.02):
     """Tunes a node whose costs are effect(setting), with noise and drift: the setting that stays, and all tried."""
     noise, tried = random.Random(seed), []
 
     def measure(setting):
         tried.append(setting)
-        costs = {name: noise.gauss(effect(setting).get(name, 0) + math.sin(len(tried) / 9) / 10, 0.02)
-                 for name in ('cpu', 'throughput', 'p99', 'memory')}
+        costs = {name: noise.gauss(effect(setting).get(name, 0) + math.sin(len(tried) / 9) / 10,
+                                   p99_noise if name == 'p99' else 0.02) for name in ('cpu', 'throughput', 'p99', 'memory')}
         return live.Window(costs, over_limit(setting))
 
     with contextlib.redirect_stderr(io.StringIO()):
@@ -194,6 +194,15 @@ def takes_back_what_worsens_p99(t):
         equal((setting['batch-commands'], sum(s['batch-commands'] == '128' for s in tried)), ('64', live.STRIKES))
         setting, tried = made_up(seed, larger_batches(cpu=-0.2), lambda s: s['batch-commands'] == '128')
         equal((setting['batch-commands'], sum(s['batch-commands'] == '128' for s in tried)), ('64', 1))
+
+
+@suite.test
+def noisy_latency_takes_more_pairs(t):
+    def kept(p99_noise):
+        return sum(made_up(seed, larger_batches(cpu=-0.1), p99_noise=p99_noise)[0] != DEFAULTS for seed in range(20))
+
+    true(kept(0.2) >= 16, 'a gain is given up too soon')
+    true(kept(1.5) <= 1, 'it is kept though nothing is known of p99')
 
 
 @suite.test

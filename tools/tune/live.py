@@ -27,6 +27,7 @@ PING_TIMEOUT_S = 5
 PROBES_MAX = 32  # connections
 RATE_LEAST = 2000  # commands a second, or the PINGs would be much of what is measured
 GLANCE_PAIRS, VERDICT_PAIRS = 5, 20
+VERDICT_ROUNDS = 4  # of so many pairs, while only the noise of p99 speaks against a gain
 LEVEL = 0.99  # of a gain: there are a dozen trials
 GAIN_LEAST = math.log(0.99)
 STRIKES = 2  # windows with twice the p99 of the other side's worst, which end a trial
@@ -104,12 +105,20 @@ class Trials:
 
     def verdict(self, old, new):
         """Intervals by measure, if `new` is better."""
-        differences, objective = self._pairs(old, new, VERDICT_PAIRS), self.goal.objective
-        intervals = {name: stats.interval(values) for name, values in differences.items()}
-        if stats.interval(differences[objective], LEVEL).high >= 0 or intervals[objective].centre > GAIN_LEAST:
-            raise Dropped('no gain is shown, ' + describe(objective, intervals[objective]))
-        if intervals['p99'].low > 0 or intervals['p99'].high > self.goal.limits.get('p99', 0):
-            raise Dropped(describe('p99', intervals['p99']))
+        differences = collections.defaultdict(list)
+        objective, limit = self.goal.objective, self.goal.limits.get('p99', 0)
+        for _ in range(VERDICT_ROUNDS):
+            for name, values in self._pairs(old, new, VERDICT_PAIRS).items():
+                differences[name] += values
+            intervals = {name: stats.interval(values) for name, values in differences.items()}
+            if stats.interval(differences[objective], LEVEL).high >= 0 or intervals[objective].centre > GAIN_LEAST:
+                raise Dropped('no gain is shown, ' + describe(objective, intervals[objective]))
+            if intervals['p99'].low > 0 or intervals['p99'].centre > limit:
+                raise Dropped(describe('p99', intervals['p99']))
+            if intervals['p99'].high <= limit:
+                break
+        else:
+            raise Dropped('too noisy to be sure of ' + describe('p99', intervals['p99']))
         if broken := self.goal.broken(intervals):
             raise Dropped(describe(broken[0], intervals[broken[0]]))
         return intervals
@@ -151,7 +160,7 @@ def tune(trials, knobs, found, has_time):
     except Dropped as why:
         return found, '# What had won did not hold when it was tried again: %s. The node is as it was.\n' % why
     lines = ['# These directives are in effect now. To outlast a restart they need CONFIG REWRITE, or the file.',
-             '# Against what the node had, with 95 %% intervals from %d new pairs:' % VERDICT_PAIRS]
+             '# Against what the node had, with 95 % intervals from new pairs:']
     lines += ['#     ' + describe(name, interval) for name, interval in whole.items()]
     for knob in (knob for knob in knobs if knob.name in reasons):
         before, intervals = reasons[knob.name]
