@@ -246,7 +246,7 @@ struct config {
     struct config_asked asked[CONFIG_ASKED_MAX];
     int asked_count;
     uint64_t stamps[CONFIG_ROWS_MAX]; /* per directive: of the last config_follow() */
-    /* What variables have set, and CONFIG REWRITE leaves to them: directives, and users' names, a line each. */
+    /* What variables have set, and CONFIG REWRITE leaves to them: directives; users' names, one a line. */
     bool from_environment[CONFIG_ROWS_MAX];
     struct config_text environment_users;
 };

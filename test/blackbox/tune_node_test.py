@@ -163,11 +163,13 @@ def made_up(seed, effect, over_limit=lambda setting: False, p99_noise=0.02):
     def measure(setting):
         tried.append(setting)
         costs = {name: noise.gauss(effect(setting).get(name, 0) + math.sin(len(tried) / 9) / 10,
-                                   p99_noise if name == 'p99' else 0.02) for name in ('cpu', 'throughput', 'p99', 'memory')}
+                                   p99_noise if name == 'p99' else 0.02)
+                 for name in ('cpu', 'throughput', 'p99', 'memory')}
         return live.Window(costs, over_limit(setting))
 
     with contextlib.redirect_stderr(io.StringIO()):
-        setting, text = live.tune(live.Trials(measure, Goal(), random.Random(-seed << 32)), LIVE, DEFAULTS, lambda: True)
+        trials = live.Trials(measure, Goal(), random.Random(-seed << 32))
+        setting, text = live.tune(trials, LIVE, DEFAULTS, lambda: True)
     equal([line.split() for line in text.splitlines() if line and line[0] != '#'],
           [[name, value] for name, value in setting.items() if value != DEFAULTS[name]])
     return setting, tried

@@ -24,7 +24,7 @@ def _set(server, values):
 
 
 class _Changes:
-    """In the keeper's process. `ours` has what each directive may be by our doing: two values while an answer is due."""
+    """In the keeper's process. `ours` has what each directive may be by our doing: two while an answer is due."""
 
     def __init__(self, connect, found):
         self.connect, self.found, self.server = connect, found, None

@@ -179,7 +179,8 @@ def _keys_of(command):
 
 def _from_keys(keys, total):
     """Fields of the profile, and how many keys each type has."""
-    counts = {kind: max(1, round(total * n / len(keys))) for kind, n in collections.Counter(k.type for k in keys).items()}
+    kinds = collections.Counter(key.type for key in keys)
+    counts = {kind: max(1, round(total * count / len(keys))) for kind, count in kinds.items()}
     strings = [key for key in keys if key.type == 'string']
     others = [key for key in keys if key.type in LENGTH_OF and key.type != 'string']
     fields = {'key_size': _mean(key.name_len for key in keys), 'keys': counts.get('string', 1000)}
