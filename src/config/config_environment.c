@@ -83,6 +83,11 @@ bool config_variable_read(char *const *environment, const char *entry, struct co
            (variable->value[0] || variable->row->special == CONFIG_SPECIAL_SAVE);
 }
 
+bool config_is_from_variable(const struct config *config, struct slice name)
+{
+    return config->from_environment[config_row_find(name) - config_rows];
+}
+
 /* ---- names that are wrong ---- */
 
 static size_t least(size_t a, size_t b)

@@ -31,6 +31,9 @@ bool config_variable_read(char *const *environment, const char *entry, struct co
  * variables with the same prefix: there only a name that is close to a directive's counts. */
 void config_variable_doubt(char *const *environment, const char *entry, struct config_text *sentence);
 
+/* Has a variable given this directive the value that it has? */
+bool config_is_from_variable(const struct config *config, struct slice name);
+
 /* Overwrites secrets, which `ps e` would show. After config_load(). */
 void config_environment_hide(char *const *environment);
 

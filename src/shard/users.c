@@ -18,6 +18,7 @@
 #include "acl/file.h"
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "config/config_environment.h"
 #include "session/client.h"
 #include "session/waiter.h"
 #include "shard/pubsub.h"
@@ -388,5 +389,14 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
         snprintf(error, error_len, "Aborting the start because of ACL errors: %.*s", (int)reply_len(&why),
                  reply_len(&why) ? why.begin : "");
     reply_free(&why);
-    return is_read ? 0 : -1;
+    if (!is_read) return -1;
+    /* Users override requirepass, as in Redis. But who sets a variable may never have seen these files. */
+    if (!config_is_from_variable(config, SLICE("requirepass")) ||
+        !acl_user_is_open(acl_default(shard->node->acl)))
+        return 0;
+    snprintf(error, error_len,
+             "A variable sets a password, but the user default would need none: %s overrides it. Give that "
+             "user its password there, or leave the variable out",
+             config->aclfile.len ? "the aclfile" : "a line `user default`");
+    return -1;
 }

@@ -112,6 +112,15 @@ def what_is_wrong_stops_the_start(t):
 
 
 @suite.test
+def a_password_is_never_overridden_by_none(t):
+    s = prepare(t)
+    for words in (['--user', 'default', 'on', 'nopass'], ['--aclfile', write(s, 'users', 'user ada on\n')]):
+        status, text = run(t, *s.args, '--dir', s.dir, *words, REDIS_PASSWORD='x', **IMAGE)
+        true(status == 1 and 'the user default would need none' in text, text)
+    login(prepare(t, config='user default on >y +@all', WEFT_REQUIREPASS='x').start(), 'y')
+
+
+@suite.test
 def typos_are_told_and_strangers_are_not(t):
     typos = {'WEFT_MAX_MEMORY': 'WEFT_MAXMEMORY', 'WEFT_PROT': 'WEFT_PORT', 'WEFT_APPENDONY': 'WEFT_APPENDONLY',
              'WEFT_REQUIRE_PASS_FILE': 'WEFT_REQUIREPASS_FILE', 'WEFT_LOG_FILE': 'WEFT_LOGFILE'}
