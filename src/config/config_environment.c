@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 
+#include "base/check.h"
 #include "base/environment.h"
 #include "config/config_table.h"
 #include "config/config_text.h"
@@ -43,7 +44,8 @@ static bool is_of_a_service(const struct config_variable *v)
 
 static bool is_secret(const struct config_row *row)
 {
-    return row->flags & CONFIG_FLAG_SENSITIVE || strcmp(row->name, "user") == 0;
+    return row->flags & CONFIG_FLAG_SENSITIVE || strcmp(row->name, "user") == 0 ||
+           strcmp(row->name, "rename-command") == 0;
 }
 
 /* The name behind the prefix, as a directive would be spelt; cut if it is too long for one. */
@@ -126,10 +128,23 @@ static const char *closest(struct slice name)
     return best;
 }
 
+/* Those by which other images get a password. */
+static bool is_of_another_image(const char *entry)
+{
+    static const char *const starts[] = {
+        "REDIS_ARGS=", "REDIS_EXTRA_FLAGS=", "VALKEY_EXTRA_FLAGS=", "VALKEY_PASSWORD"};
+    for (size_t i = 0; i < ARRAY_LEN(starts); i++)
+        if (starts_with(entry, starts[i])) return true;
+    return false;
+}
+
 void config_variable_doubt(char *const *environment, const char *entry, struct config_text *sentence)
 {
     struct config_variable v;
     char spelt[NAME_LEN_MAX];
+    if (config_in_container(environment) && is_of_another_image(entry))
+        return config_text_format(sentence, "%.*s is ignored: use REDIS_PASSWORD, " PREFIX "* or arguments",
+                                  (int)strcspn(entry, "="), entry);
     if (!look_up(environment, entry, &v) || v.row || starts_with(entry, PREFIX "TEST_")) return;
     const char *meant = closest(spell(v.name, spelt)), *suffix = "";
     if (!meant && ends_with(v.name, SLICE(FILE_SUFFIX))) {

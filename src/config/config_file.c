@@ -385,8 +385,10 @@ bool config_load(struct config *config, const struct config_arguments *arguments
 {
     struct load load = {.config = config, .loader = loader, .fatal = fatal};
     fatal[0] = 0;
-    /* A container's loopback address is of use to nobody. */
-    if (config_in_container(arguments->environment)) config_text_set(&config->http_bind, SLICE("* -::*"));
+    if (config_in_container(arguments->environment)) { /* its loopback address is of use to nobody */
+        config_text_set(&config->http_bind, SLICE("* -::*"));
+        config->from_environment[config_row_find(SLICE("http-bind")) - config_rows] = true;
+    }
     if (arguments->file) {
         config_text_set(&config->file, config_slice(arguments->file));
         if (!load_file(&load, arguments->file)) return false;

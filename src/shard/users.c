@@ -19,6 +19,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "config/config_environment.h"
+#include "config/config_text.h"
 #include "session/client.h"
 #include "session/waiter.h"
 #include "shard/pubsub.h"
@@ -292,15 +293,19 @@ void users_publish(struct shard *shard, struct acl *acl)
     node_knock(node, others);
 }
 
+/* The same users, of whom `default` has this password. NULL: no memory. */
+static struct acl *with_password(const struct acl *acl, struct slice password)
+{
+    struct acl_user *user = acl_user_copy(acl_default(acl));
+    struct acl *next = user && acl_user_set_password(user, password) ? acl_with(acl, user) : NULL;
+    if (!next) acl_user_release(user);
+    return next;
+}
+
 void users_set_password(struct shard *shard, struct slice password)
 {
-    struct acl_user *user = acl_user_copy(acl_default(shard->node->acl));
-    struct acl *next =
-        user && acl_user_set_password(user, password) ? acl_with(shard->node->acl, user) : NULL;
-    if (next)
-        users_publish(shard, next);
-    else
-        acl_user_release(user);
+    struct acl *next = with_password(shard->node->acl, password);
+    if (next) users_publish(shard, next);
 }
 
 /* ---- files ---- */
@@ -342,6 +347,12 @@ static bool read_text(struct shard *shard, struct slice text, const char *name, 
                       struct reply *why)
 {
     struct acl *acl = acl_file_read(text, name, all_channels(shard), otherwise, why);
+    /* Users override requirepass, as in Redis; but a variable wins over every file. */
+    if (acl && config_is_from_variable(&shard->config, SLICE("requirepass"))) {
+        struct acl *read = acl;
+        acl = with_password(read, config_text_slice(&shard->config.requirepass));
+        acl_release(read);
+    }
     if (!acl) return false;
     acl_succeed(acl, shard->node->acl);
     users_publish(shard, acl);
@@ -389,14 +400,5 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
         snprintf(error, error_len, "Aborting the start because of ACL errors: %.*s", (int)reply_len(&why),
                  reply_len(&why) ? why.begin : "");
     reply_free(&why);
-    if (!is_read) return -1;
-    /* Users override requirepass, as in Redis. But who sets a variable may never have seen these files. */
-    if (!config_is_from_variable(config, SLICE("requirepass")) ||
-        !acl_user_is_open(acl_default(shard->node->acl)))
-        return 0;
-    snprintf(error, error_len,
-             "A variable sets a password, but the user default would need none: %s overrides it. Give that "
-             "user its password there, or leave the variable out",
-             config->aclfile.len ? "the aclfile" : "a line `user default`");
-    return -1;
+    return is_read ? 0 : -1;
 }

@@ -67,7 +67,7 @@ def variables_stand_between_file_and_command_line(t):
 @suite.test
 def secrets_are_shown_nowhere(t):
     s = prepare(t, WEFT_REQUIREPASS=SECRET, WEFT_USER='ada on >lovelace +@all\nbob off', WEFT_LOGLEVEL='debug',
-                WEFT_REQUIREPAS='misspelt', config='')
+                WEFT_REQUIREPAS='misspelt', WEFT_RENAME_COMMAND='FLUSHALL renamed', config='')
     s.env['WEFT_MASTERAUTH_FILE'] = write(s, 'secret', 'of the master\r\n')
     c = login(s.start(), SECRET)
     login(s, 'ada', 'lovelace')
@@ -76,7 +76,7 @@ def secrets_are_shown_nowhere(t):
     with open('/proc/%d/environ' % s.pid, 'rb') as environ, open(s.config, 'rb') as config:
         shown = environ.read().replace(b'=misspelt', b'') + config.read() + s.log() + c('INFO', 'everything')
     true(b'WEFT_REQUIREPASS=*' in shown, 'the variables were seen')
-    for secret in (b'#word', b'lovelace', b'of the master', b'misspelt'):
+    for secret in (b'#word', b'lovelace', b'of the master', b'misspelt', b'renamed'):
         true(secret not in shown, secret)
 
 
@@ -84,7 +84,7 @@ def secrets_are_shown_nowhere(t):
 def a_rewrite_leaves_variables_out(t):
     s = prepare(t, '--hz', 30, config='timeout 1000\nrequirepass old\n', WEFT_TIMEOUT='2000', WEFT_REQUIREPASS='new',
                 WEFT_HZ='20', WEFT_MAXMEMORY='1gb', WEFT_SLOWLOG_MAX_LEN='5', WEFT_USER='ada on >x +@all',
-                WEFT_SHARDS='2').start()
+                WEFT_SHARDS='2', **IMAGE).start()
     c = login(s, 'new')
     c('CONFIG', 'SET', 'slowlog-max-len', 6)
     c('ACL', 'SETUSER', 'ad')
@@ -112,12 +112,15 @@ def what_is_wrong_stops_the_start(t):
 
 
 @suite.test
-def a_password_is_never_overridden_by_none(t):
-    s = prepare(t)
-    for words in (['--user', 'default', 'on', 'nopass'], ['--aclfile', write(s, 'users', 'user ada on\n')]):
-        status, text = run(t, *s.args, '--dir', s.dir, *words, REDIS_PASSWORD='x', **IMAGE)
-        true(status == 1 and 'the user default would need none' in text, text)
-    login(prepare(t, config='user default on >y +@all', WEFT_REQUIREPASS='x').start(), 'y')
+def the_password_wins_over_users_in_files(t):
+    for config, users in (('user default on nopass +@all -keys', ''), ('user default on >old +@all -keys', ''),
+                          ('aclfile users', 'user ada on'), ('aclfile users', 'user default on >old +@all -keys')):
+        s = prepare(t, config=config, REDIS_PASSWORD='new', **IMAGE)
+        write(s, 'users', users + '\n')
+        equal(login(s.start(), 'new').call('KEYS', '*')[0], '-' if '-keys' in config + users else '*', 'its rules stay')
+        if users:
+            login(s, 'new')('ACL', 'LOAD')
+        equal([s.conn().call(*words)[0] for words in (['PING'], ['AUTH', 'old'], ['AUTH', 'new'])], list('--+'), config)
 
 
 @suite.test
@@ -130,7 +133,7 @@ def typos_are_told_and_strangers_are_not(t):
             ('_PORT', 'tcp://10.0.0.1:6379'), ('_SERVICE_HOST', '10.0.0.1'), ('_SERVICE_PORT', '6379'),
             ('_SERVICE_PORT_REDIS', '6379'), ('_PORT_6379_TCP', 'tcp://10.0.0.1:6379'), ('_PORT_6379_TCP_PORT', '6379'),
             ('_PORT_6379_TCP_PROTO', 'tcp'), ('_PORT_6379_TCP_ADDR', '10.0.0.1'))})
-    far = {'WEFT_PASSWORD': 'x', 'WEFT_DISK': 'x', 'WEFT_' + 'LONG' * 100: 'x', 'WEFT_': 'x'}
+    far = {'WEFT_PASSWORD': 'x', 'WEFT_DISK': 'x', 'WEFT_' + 'LONG' * 100: 'x', 'WEFT_': 'x', 'REDIS_ARGS': 'x'}
     for env, told in (({}, typos), (IMAGE, {**typos, **far})):
         status, text = run(t, '--port', '0', **dict.fromkeys(typos, 'x'), **strangers, **far, **env)
         true('not listen anywhere' in text and 'Variables' not in text, text)
