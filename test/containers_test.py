@@ -54,10 +54,12 @@ class Report(unittest.TestCase):
 
     def test_ratios_pair_rounds_and_take_the_better_redis_for_each_figure(self):
         self.assertIn('| weft ÷ Redis 8.0 | GET | 2.00 (0.80–4.00) unclear | 0.50 (0.50–0.60) weft | '
-                      '1.00 (1.00–1.00) unclear | 1.25 (1.17–3.00) **Redis** |', report.to_markdown(made_up()))
+                      '1.00 (1.00–1.00) unclear | 1.25 (1.17–3.00) **Redis** |',
+                      report.to_markdown(made_up(rounds=5)))
 
     def test_who_is_ahead(self):
-        for figure, rounds, word in ((2, 1.5, 3), 3, 'weft'), ((.5, .4, .9), 3, '**Redis**'), ((2, 2, 2), 2, 'unclear'):
+        for figure, rounds, word in (((2, 1.5, 3), 5, 'weft'), ((.5, .4, .9), 5, '**Redis**'),
+                                     ((2, 2, 2), 4, 'unclear'), ((1.04, 1.03, 1.06), 9, 'unclear')):
             self.assertEqual(report.show_ratio(report.Spread(*figure), report.THROUGHPUT, rounds).split()[-1], word)
 
     def test_numbers(self):
@@ -72,6 +74,8 @@ class Report(unittest.TestCase):
 
         for words, facts in (('no cores of its own', made_up(layout={'servers': [], 'load': []})),
                              ('Redis 7.0 stands in', made_up(stand_in='Redis 7.0')),
+                             ('one figure of 16', made_up(rounds=5)),
+                             ('huge pages', made_up(host=dict(made_up()['host'], huge_pages='madvise'))),
                              ('folder is in memory', made_up(disk={'file_system': 'tmpfs'})),
                              ("Debian's builds", changed('servers', origin='debian')),
                              ('ran on epoll', changed('servers', io='epoll')),

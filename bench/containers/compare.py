@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """weft beside Redis in containers with the same limits; writes MODE.md and MODE.json.
 
-memory       beside Redis 8.0, nothing on disk: strings, MGET, hashes and sorted sets
+memory       beside Redis 8.0, nothing on disk: strings, MGET, inserts and deletes, hashes and sorted sets
 three-way    beside Redis 7.4 and 8.0, nothing on disk: strings
 persistent   weft's log, alone and with the S3 archive, beside the AOF of Redis 8.0, for each --fsync
 
@@ -36,9 +36,10 @@ VALUE_BYTES = 64
 COLLECTIONS = ['--keys', 10000, '--elements', 20]
 RATE = 20000
 WARM_UP_S = 0.2
-# The length of the right reply to each command of the loads: every key, field and member is there.
+# The length of the right reply to each command of the loads: what is read is always there.
 BULK_BYTES = len('$%d\r\n\r\n' % VALUE_BYTES) + VALUE_BYTES
-REPLY_BYTES = {'get': BULK_BYTES, 'set': len('+OK\r\n'), 'mget': len('*10\r\n') + 10 * BULK_BYTES, 'hget': BULK_BYTES,
+REPLY_BYTES = {'get': BULK_BYTES, 'set': len('+OK\r\n'), 'del': len(':1\r\n'),
+               'mget': len('*10\r\n') + 10 * BULK_BYTES, 'hget': BULK_BYTES,
                'hset': len(':0\r\n'), 'zadd': len(':0\r\n'), 'zrange': len('*10\r\n') + 10 * (len('$16\r\n\r\n') + 16)}
 
 Load = collections.namedtuple('Load', 'name words pipeline rate', defaults=[0])  # rate 0: as fast as it answers
@@ -46,6 +47,8 @@ MIXED = ['--mix', 'get:80,set:20', '--dist', 'zipf:0.99']
 GETS, SETS = ([Load('%s, P=%d' % (x.upper(), p), ['--mix', x], p) for p in (1, 16)] for x in ('get', 'set'))
 STRINGS = GETS + SETS + [Load('80:20 Zipf, %s/s' % format(RATE, ','), MIXED, 16, RATE)]
 OTHERS = [Load('MGET of 10, P=1', ['--mix', 'mget'], 1),
+          Load('keys come and go, 16 to 256 bytes, P=16',
+               ['--mix', 'set,del', '--prefix', 'new:', '--keys', 100000, '--value-size', '16-256'], 16),
           Load('hashes and sorted sets, P=16', ['--mix', 'hget:40,hset:10,zrange:40,zadd:10', *COLLECTIONS], 16)]
 
 Group = collections.namedtuple('Group', 'title specs loads is_logged', defaults=[False])  # is measured side by side

@@ -12,6 +12,7 @@ import statistics
 import sys
 
 BUSY_GENERATOR = 0.9  # of its core: then it may be what bounds the throughput
+CLEAR_ROUNDS, CLEAR_SHARE = 5, 0.05  # the least, for a side to be named as ahead
 DISTURBED = 0.1  # of the host's CPUs, taken by others
 TITLES = {'memory': 'weft beside Redis, in memory', 'three-way': 'weft beside two versions of Redis',
           'persistent': "weft's log and S3 archive beside Redis's AOF"}
@@ -74,8 +75,8 @@ def show(figure):
 
 
 def show_ratio(figure, metric, rounds):
-    """A side is named only if it was ahead in each round, of at least three."""
-    if rounds < 3 or figure.low <= 1 <= figure.high:
+    """A side is named only if it was ahead in each round, and by more than the luck of one process's start may give."""
+    if rounds < CLEAR_ROUNDS or figure.low <= 1 <= figure.high or abs(figure.median - 1) < CLEAR_SHARE:
         return show(figure) + ' unclear'
     return show(figure) + (' weft' if metric.best(figure.median, 1) != 1 else ' **Redis**')
 
@@ -174,12 +175,17 @@ def caveats(facts):
         "compiler flags, and Debian's jemalloc.",
         any(s['is_weft'] and s['io'] == 'epoll' for s in servers) and '**weft on io_uring.** It ran on epoll, as under '
         'the default seccomp profiles of Docker and Podman.',
-        facts['host']['is_virtual'] and "**Small differences, and steady tails.** Other guests of the virtual "
-        "machine's host take part in them.",
+        '**Small differences.** Between equal servers one is ahead in all rounds in one figure of %d. And each server '
+        'is one process, whose luck with addresses and hash seeds repeats in every round.' % 2**(facts['rounds'] - 1),
+        facts['host']['is_virtual'] and "**Steady tails.** Other guests of the virtual machine's host take part in "
+        'them.',
+        facts['host']['huge_pages'] != 'never' and '**How much is owed to huge pages.** weft asks the kernel for them; '
+        'Redis by default turns them off, for the sake of its `fork`.',
         disturbed and '**A quiet machine.** In %d of %d slices others took more than %.0f %% of the CPUs.' % (
             disturbed, len(slices), 100 * DISTURBED),
         '**A network.** All traffic is on loopback, where the sender also pays for the delivery.',
-        '**Other loads**: large values, eviction, expiry, scripts, TLS, or anything that takes minutes to show.',
+        '**Other loads**: growing tables, large values, eviction, expiry, scripts, TLS, or anything that takes minutes '
+        'to show. The loads named "SET" replace values by others of the same length.',
         disk and disk['file_system'] == 'tmpfs' and '**A disk.** The folder is in memory: give `--dir`.',
         disk and "**Rewrites of the log.** They are off for all, which spares Redis its `fork`.",
         disk and '**The same promise under `everysec`.** Redis hands a write to the kernel before it answers, so a '
@@ -193,7 +199,8 @@ def caveats(facts):
 
 LEGEND = items([
     "**Ratios** are taken round by round. For each figure, Redis counts with whichever setting of io-threads has the "
-    "better median. The word names who was ahead in every round; else it is \"unclear\".",
+    "better median. The word names who was ahead in every round, of %d or more, and by %.0f %% or more in the median; "
+    'else it is "unclear".' % (CLEAR_ROUNDS, 100 * CLEAR_SHARE),
     "**CPU** is the growth of the cgroup's CPU time, all threads and the kernel's part included. **Throttled** is "
     "the sum over all rounds.",
     '**Behind**, where there is a log, is the longest time from the end of a load until the log was synced and the '
