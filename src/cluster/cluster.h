@@ -236,6 +236,7 @@ struct cluster_trouble {
 
 enum cluster_life { CLUSTER_SEEKS, CLUSTER_JOINS, CLUSTER_LIVES, CLUSTER_REPLACED };
 #define CLUSTER_SEEDS_MAX 64
+#define CLUSTER_NAME_MAX  256 /* of a host in DNS, with the NUL */
 #define CLUSTER_NONCE     16
 
 struct cluster_link;
@@ -271,7 +272,7 @@ struct cluster_peer {
 };
 
 struct cluster_seed {
-    char host[MEMBER_HOST_MAX];
+    char host[CLUSTER_NAME_MAX];
     uint16_t port;
     struct cluster_link *link;
     int64_t retry_us, silent_us; /* silent: since then it does not answer; 0: it did */
@@ -281,7 +282,7 @@ struct cluster_seed {
 /* CLUSTER MEET; malloc'ed. */
 struct cluster_meeting {
     struct letter letter;
-    char host[MEMBER_HOST_MAX];
+    char host[CLUSTER_NAME_MAX];
     uint16_t port;
 };
 

@@ -29,6 +29,7 @@
 #include "io/hmac.h"
 
 #define TAKEN          "your cluster-node-id is taken by a node that lives"
+#define MYSELF         "this is myself"
 #define VERSION        8
 #define VERSION_OLDEST 7
 #define VERSION_BIRTHS 8    /* the first with those of members */
@@ -309,7 +310,7 @@ static void take_hello(struct cluster_link *link, const uint8_t *body, size_t le
     if (!take_greeting(link, body, len)) {
         refuse(link, "it runs a version too far from this one's. Upgrade by one release at a time");
     } else if (link->run == c->run) {
-        refuse(link, "this is myself");
+        refuse(link, MYSELF);
     } else {
         greet(link, MESSAGE_CHALLENGE);
         link->state = LINK_PROVES;
@@ -327,12 +328,16 @@ static void complain_of_secret(const struct cluster_link *link)
         link->node, address);
 }
 
+/* The address of a member that has ended may be somebody else's by now. That is no trouble, and no link: it
+ * would take the place of the one that this node has with him. */
 static void take_challenge(struct cluster_link *link, const uint8_t *body, size_t len)
 {
     uint8_t proof[HMAC_BYTES];
     size_t said = len < HMAC_BYTES ? 0 : len - HMAC_BYTES;
-    if (!take_greeting(link, body, said) || !is_proved(link, body + said)) {
-        complain_of_secret(link);
+    bool has_secret = take_greeting(link, body, said) && is_proved(link, body + said);
+    bool is_meant = !link->replica || link->node == member_node(link->replica);
+    if (!has_secret || !is_meant) {
+        if (is_meant && !member_is_out(&link->cluster->members, link->replica)) complain_of_secret(link);
         link_close(link);
         return;
     }
@@ -401,10 +406,10 @@ static void take_refusal(struct cluster_link *link, uint8_t *body, size_t len)
     for (size_t i = 0; i < len; i++) /* anybody may have said it, and INFO shows it */
         if (body[i] < ' ' || body[i] > '~') body[i] = '?';
     if (len == strlen(TAKEN) && !memcmp(body, TAKEN, len)) c->taken_us = c->now_us;
-    if (link->run == 0 && link->seed && len == strlen("this is myself") &&
-        !memcmp(body, "this is myself", len))
+    bool is_self = link->run == 0 && len == strlen(MYSELF) && !memcmp(body, MYSELF, len);
+    if (is_self && link->seed)
         link->seed->is_self = true;
-    else
+    else if (!is_self || !link->replica) /* else it has the address that a member had */
         cluster_complain(c, "A node refuses to be linked: %.*s", (int)(len < 200 ? len : 200), body);
     end_span(link, link->seed && link->seed->is_self ? NULL : "it is refused");
     link_close(link);

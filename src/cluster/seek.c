@@ -18,7 +18,8 @@
 #define STAY_US       10000000
 #define SILENT_US     3000000 /* who has said nothing for so long does not count */
 #define COMPLAIN_US   15000000
-#define UNANSWERED_US 5000000 /* all nodes may just be starting */
+#define UNANSWERED_US 5000000  /* all nodes may just be starting */
+#define ASK_AGAIN_US  15000000 /* who is behind a seed's name */
 
 /* "host:port,[::1]:port …" */
 bool seek_read_seeds(struct cluster *c, const struct config_text *text)
@@ -67,6 +68,18 @@ static void connect(struct cluster *c)
         seed->retry_us = c->now_us + SEED_RETRY_US;
         seed->link = link_connect(c, seed->host, seed->port, seed);
         if (!seed->link) seek_try_ends(c, seed, EHOSTUNREACH);
+    }
+}
+
+/* DNS may have given an old address that another node has by now, or this one. Then a seed is never reached,
+ * and the seeds are counted wrongly. */
+static void doubt_seeds(struct cluster *c)
+{
+    for (unsigned i = 0; i < c->seed_count; i++) {
+        struct cluster_seed *seed = &c->seeds[i];
+        if (c->now_us < seed->retry_us + ASK_AGAIN_US) continue;
+        if (link_works(seed->link)) link_close(seed->link);
+        seed->is_self = false;
     }
 }
 
@@ -207,6 +220,7 @@ void seek_step(struct cluster *c)
     }
     if (c->life == CLUSTER_REPLACED || atomic_load(&c->stop)) return;
     if (!c->alone_us) c->alone_us = c->now_us;
+    if (seeks) doubt_seeds(c);
     if (seeks) connect(c);
     decide(c);
     if (seeks) complain(c);

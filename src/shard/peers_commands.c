@@ -139,7 +139,8 @@ void cmd_cluster_meet(struct command_context *ctx)
     struct slice host = ctx->argv[2];
     int64_t port, offset = ctx->argc == 4 ? BUS_OFFSET : 0;
     if (!cluster || !command_arg_int(ctx, 3, &port) || (!offset && !command_arg_int(ctx, 4, &port))) return;
-    if (ctx->argc > 5 || !host.len || host.len >= MEMBER_HOST_MAX || port < 1 || port > UINT16_MAX - offset) {
+    if (ctx->argc > 5 || !host.len || host.len >= CLUSTER_NAME_MAX || port < 1 ||
+        port > UINT16_MAX - offset) {
         reply_error(ctx->reply, "ERR Invalid node address specified");
         return;
     }
