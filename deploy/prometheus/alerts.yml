@@ -3,7 +3,7 @@ groups:
   - name: weft
     rules:
       - alert: WeftGone
-        expr: "redis_up offset 10m unless redis_up"
+        expr: "redis_up offset 10m unless redis_up unless on (namespace, pod) redis_up{pod!=\"\"}"
         for: 1m
         labels:
           severity: critical

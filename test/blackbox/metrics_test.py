@@ -155,6 +155,12 @@ def each_alert_fires_and_none_on_a_healthy_node(t):
         if value is not None:
             healthy[name] = '%fx30' % (value * float(metrics[name]['scale']))
     tests = [case(alert['example'], alert, True) for alert in alerts] + [case(healthy, a, False) for a in alerts]
+    gone = next(alert for alert in alerts if alert['name'] == 'WeftGone')
+    for successor in 'weft-1', 'weft-2':    # of a pod, at another address
+        series = 'redis_up{instance="%s",namespace="n",pod="%s"}'
+        tests.append({**case({}, gone, successor != 'weft-1'), 'input_series': [
+            {'series': series % ('a', 'weft-1'), 'values': '1x12 stale'},
+            {'series': series % ('b', successor), 'values': '_x13 1x17'}]})
     with tempfile.TemporaryDirectory() as folder:
         with open(os.path.join(folder, 'cases.yml'), 'w') as f:
             json.dump({'rule_files': [os.path.join(servers.ROOT, 'deploy/prometheus/alerts.yml')], 'tests': tests}, f)
