@@ -127,6 +127,10 @@ build/disk/fuse: test/disk/fuse.c test/disk/disk.c test/disk/disk.h | deps-test
 build/disk/preload.so: test/disk/preload.c test/disk/disk.c test/disk/disk.h | deps-test
 	@mkdir -p $(@D)
 	$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $(filter %.c,$^) -ldl -lpthread
+# A pod's address and DNS for a plain process (test/kubernetes/play.py).
+build/kubernetes-test/pod_network.so: test/kubernetes/pod_network.c | deps
+	@mkdir -p $(@D)
+	$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl
 
 build/gen/command_table.c: tools/gen_commands.py $(wildcard src/command/table/*.json) | deps
 	@mkdir -p $(@D)
@@ -204,6 +208,11 @@ trace-page: deps-test build/weft-sim ; $(PY) test/sim/trace_page_test.py
 
 #: console             the web console in headless Chromium: all views and actions, three nodes, 10 M keys, 10,000 clients
 console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.py
+
+.PHONY: kubernetes
+#: kubernetes          deploy/kubernetes: its schemas, a real API server where one is to be had, its life by the real clock
+kubernetes: deps-test build/weft-server
+	for part in manifests api life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
 
 #: spin                checks the Promela models of what threads share, and that they find known bugs
 spin: deps-test ; $(PY) test/spin/run.py

@@ -79,6 +79,8 @@ SUITES = [
     ('stream', 200, 'test/blackbox/stream_test.py --server {server}', False),
     ('stream-group', 200, 'test/blackbox/stream_group_test.py --server {server} --shards 2', False),
     ('install', 400, 'test/counted.py test/install_test.py', False),
+    ('kubernetes-manifests', 400, 'test/kubernetes/manifests_test.py --server {server}', False),
+    ('kubernetes-life', 400, 'test/kubernetes/life_test.py --server {server}', False),
     ('command-table', 200, 'test/counted.py test/blackbox/command_table_test.py', False),
     ('bench', 200, 'test/counted.py test/bench_test.py', False),
     ('containers', 100, 'test/counted.py test/containers_test.py', False),

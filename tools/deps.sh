@@ -9,7 +9,7 @@ test="$run chromium libcmocka-dev spin redis-server python3-redis python3-hypoth
 test="$test libfuse3-dev iproute2 nodejs tcl tcl-tls procps ruby-sidekiq python3-celery python3-rq"
 s3="radosgw ceph-mon ceph-osd openssl"
 test="$test libfaketime $s3"
-test="$test prometheus python3-prometheus-client"
+test="$test prometheus python3-prometheus-client python3-yaml"
 dev="$test clang clang-format"
 scan="$build openssl testssl.sh"
 case "${1:-build}" in

@@ -240,14 +240,19 @@ def annotations(alert):
     return {'summary': alert['summary'], 'runbook': 'docs/runbook.md#' + alert['name'].lower()}
 
 
-def rules(alerts, metrics):
-    out = ['# %s and views.json.' % MADE, 'groups:', '  - name: weft', '    rules:']
+RULE_OBJECT = ['apiVersion: monitoring.coreos.com/v1', 'kind: PrometheusRule', 'metadata:', '  name: weft', '  labels:',
+               '    app.kubernetes.io/name: weft', 'spec:']
+
+
+def rules(alerts, metrics, within=()):
+    """A file of rules; or the same as the value of the last of the lines `within`."""
+    out = ['groups:', '  - name: weft', '    rules:']
     for alert in alerts:
         out += ['      - alert: ' + alert['name'], '        expr: ' + json.dumps(promql(alert, metrics)),
                 '        for: ' + alert['for'], '        labels:', '          severity: ' + alert['severity'],
                 '        annotations:']
         out += ['          %s: %s' % (key, json.dumps(text)) for key, text in annotations(alert).items()]
-    return '\n'.join(out) + '\n'
+    return '\n'.join(['# %s and views.json.' % MADE, *within, *('  ' * bool(within) + line for line in out)]) + '\n'
 
 
 def grafana_targets(row):
@@ -327,6 +332,7 @@ def documents(sections, metrics):
     views = load_views()
     return {'docs/metrics.md': metrics_page(sections), 'docs/runbook.md': runbook(views['alerts'], metrics),
             'deploy/prometheus/alerts.yml': rules(views['alerts'], metrics),
+            'deploy/kubernetes/components/prometheus-operator/rules.yaml': rules(views['alerts'], metrics, RULE_OBJECT),
             'deploy/grafana/weft.json': json.dumps(grafana(views['panels'], metrics), indent=1) + '\n',
             'deploy/datadog/weft.json': json.dumps(datadog(views['panels'], metrics), indent=1) + '\n'}
 

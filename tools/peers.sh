@@ -28,7 +28,7 @@ set -eu
 
 cache=${WEFT_PEERS:-${HOME:-/root}/.cache/weft-peers}
 bin=$cache/bin
-PROGRAMS="victoria-metrics prometheus-redis-exporter" # each is the name of its package, too
+PROGRAMS="victoria-metrics prometheus-redis-exporter kubectl" # each is the name of its package, too
 
 say() { printf 'peers.sh: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }

@@ -1,0 +1,16 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: weft
+spec:
+  sessionAffinity: ClientIP # all connections of a client go to one node, so it reads what it has written
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: weft-pods
+spec:
+  ports:
+    - name: cluster
+      port: 16379
+      targetPort: cluster

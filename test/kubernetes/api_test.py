@@ -1,0 +1,193 @@
+#!/usr/bin/python3
+"""deploy/kubernetes in a real control plane: etcd, kube-apiserver and kube-controller-manager on loopback, with the
+Pod Security level `restricted` enforced. There is no kubelet, so no pod runs: this program says when one is ready.
+
+    test/kubernetes/api_test.py [name ...]
+
+The programs are looked for in PATH, then in build/kubernetes-test/control-plane/bin. With micromamba they are
+installed there from conda-forge. Without them all tests are skipped.
+"""
+import atexit
+import functools
+import json
+import os
+import secrets
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'blackbox'))
+import server as servers  # noqa: E402
+from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
+from manifests import DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
+
+PROGRAMS = 'etcd', 'kube-apiserver', 'kube-controller-manager'
+PREFIX = os.path.join(ROOT, 'build', 'kubernetes-test', 'control-plane')
+CONTROLLERS = 'statefulset,serviceaccount,endpointslice,disruption'
+suite = Suite('a real control plane')
+
+
+def find_programs():
+    os.environ['PATH'] += os.pathsep + PREFIX + '/bin'
+    if not all(map(shutil.which, PROGRAMS)) and shutil.which('micromamba'):
+        subprocess.run(['micromamba', 'create', '-y', '-q', '-p', PREFIX, '-c', 'conda-forge', 'kubernetes-server',
+                        'etcd'], check=True)
+    if not all(map(shutil.which, PROGRAMS)):
+        raise Skip('needs %s, or micromamba' % ', '.join(PROGRAMS))
+
+
+@functools.cache
+def control_plane():
+    """Its kubeconfig. It ends with this program."""
+    def start(*words):
+        with open(os.path.join(folder, words[0] + '.log'), 'w') as log:
+            process = subprocess.Popen(words, cwd=folder, stdout=log, stderr=log)
+        atexit.register(lambda: (process.kill(), process.wait()))
+
+    def write(name, text):
+        with open(os.path.join(folder, name), 'w') as f:
+            f.write(text)
+    find_programs()
+    folder, token, port = tempfile.mkdtemp(prefix='weft-api-'), secrets.token_hex(16), servers.free_port()
+    if not os.environ.get('WEFT_KEEP'):
+        atexit.register(shutil.rmtree, folder)
+    etcd, peers = ('http://127.0.0.1:%d' % servers.free_port() for _ in range(2))
+    subprocess.run(['openssl', 'genrsa', '-out', folder + '/accounts.key', '2048'], check=True, capture_output=True)
+    write('tokens.csv', token + ',admin,admin,system:masters\n')
+    write('kubeconfig', json.dumps({
+        'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'test',
+        'clusters': [{'name': 'test', 'cluster': {'server': 'https://127.0.0.1:%d' % port,
+                                                  'certificate-authority': folder + '/apiserver.crt'}}],
+        'users': [{'name': 'test', 'user': {'token': token}}],
+        'contexts': [{'name': 'test', 'context': {'cluster': 'test', 'user': 'test'}}]}))
+    start('etcd', '--unsafe-no-fsync', '--listen-client-urls', etcd, '--advertise-client-urls', etcd,
+          '--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers, '--initial-cluster', 'default=' + peers)
+    start('kube-apiserver', '--etcd-servers', etcd, '--bind-address=127.0.0.1', '--advertise-address=127.0.0.1',
+          '--secure-port=%d' % port, '--endpoint-reconciler-type=none', '--cert-dir=.', '--token-auth-file=tokens.csv',
+          '--authorization-mode=RBAC', '--service-cluster-ip-range=198.51.100.0/24', '--service-account-issuer=test',
+          '--service-account-key-file=accounts.key', '--service-account-signing-key-file=accounts.key')
+    ask = [kubectl(), '--kubeconfig', folder + '/kubeconfig', '--cache-dir', folder + '/cache']
+    wait_until(lambda: subprocess.run([*ask, 'get', '--raw=/readyz'], capture_output=True).returncode == 0, 90,
+               'the API server is ready', pause_s=1)
+    start('kube-controller-manager', '--kubeconfig=kubeconfig', '--secure-port=0', '--leader-elect=false',
+          '--controllers=' + CONTROLLERS)
+    print('    ' + servers.version('kube-apiserver'), flush=True)
+    return ask
+
+
+class Namespace:
+    def __init__(self, name):
+        self.name = name
+        self('create', 'namespace', name)
+        self('label', 'namespace', name, *('pod-security.kubernetes.io/%s=restricted' % x for x in ('enforce', 'warn')))
+
+    def attempt(self, *words, given=None):
+        return subprocess.run([*control_plane(), '--namespace', self.name, *words], text=True, capture_output=True,
+                              input=given and json.dumps(given))
+
+    def __call__(self, *words, given=None):
+        """Without so much as a warning."""
+        done = self.attempt(*words, given=given)
+        equal((done.returncode, done.stderr), (0, ''), ' '.join(words))
+        return done.stdout
+
+    def all(self, kind):
+        return {x['metadata']['name']: x for x in json.loads(self('get', kind, '-o', 'json'))['items']}
+
+    def wait(self, condition, what):
+        wait_until(condition, 30, what, pause_s=0.3)
+
+    def wait_for_pods(self, count):
+        self.wait(lambda: sorted(self.all('pods')) == ['weft-%d' % (n + 1) for n in range(count)], '%d pods' % count)
+
+    def report(self, name, is_ready):
+        """As its kubelet."""
+        address = '192.0.2.' + name[len('weft-'):]
+        self('patch', 'pod', name, '--subresource=status', '--type=merge', '-p', json.dumps({'status': {
+            'phase': 'Running', 'podIP': address, 'podIPs': [{'ip': address}],
+            'conditions': [{'type': 'Ready', 'status': str(is_ready)}]}}))
+
+    def ready_in(self, service):
+        return sorted(x.get('hostname', x['targetRef']['name']) for part in self.all('endpointslices').values()
+                      if part['metadata']['labels']['kubernetes.io/service-name'] == service
+                      for x in part['endpoints'] or () if x['conditions']['ready'])
+
+
+def three_nodes(name):
+    """Their pods are there; none has been ready yet."""
+    space = Namespace(name)
+    space('apply', '-k', DEPLOY + '/overlays/three-nodes')
+    space.wait_for_pods(3)
+    return space
+
+
+@suite.test
+def one_node_is_admitted_and_may_become_three(t):
+    space = Namespace('one')
+    space('apply', '-k', DEPLOY + '/overlays/one-node')
+    space.wait_for_pods(1)
+    space('scale', 'statefulset/weft', '--replicas=0')
+    space.wait_for_pods(0)
+    equal(list(space.all('persistentvolumeclaims')), ['data-weft-1'])
+    space('apply', '-k', DEPLOY + '/overlays/three-nodes')
+    space.wait_for_pods(3)
+
+
+@suite.test
+def a_pod_that_could_gain_privileges_is_not(t):
+    space, objects = Namespace('planted'), render('one-node')
+    del container_of(objects)['securityContext']['allowPrivilegeEscalation']
+    done = space.attempt('apply', '-f', '-', given={'apiVersion': 'v1', 'kind': 'List', 'items': objects})
+    true('would violate PodSecurity' in done.stderr, done.stderr)
+    space.wait(lambda: any('violates PodSecurity' in x['message'] for x in space.all('events').values()), 'refused')
+    equal(space.all('pods'), {})
+
+
+@suite.test
+def pods_have_numbers_and_names_before_they_are_ready(t):
+    space = three_nodes('names')
+    space('create', '-f', '-', given={'apiVersion': 'v1', 'kind': 'Node', 'metadata': {'name': 'machine'}})
+    for name, pod in space.all('pods').items():
+        space('create', '-f', '-', given={'apiVersion': 'v1', 'kind': 'Binding', 'metadata': {'name': name},
+                                          'target': {'kind': 'Node', 'name': 'machine'}})
+        equal(('weft-' + pod['metadata']['labels']['apps.kubernetes.io/pod-index'], pod['spec']['hostname'],
+               pod['spec']['subdomain']), (name, name, 'weft-pods'))
+        space.report(name, name == 'weft-2')
+    space.wait(lambda: space.ready_in('weft-pods') == ['weft-1', 'weft-2', 'weft-3'], 'all have names')
+    space.wait(lambda: space.ready_in('weft') == ['weft-2'], 'clients get the one that is ready')
+    for count in (5, 3):
+        space('scale', 'statefulset/weft', '--replicas=%d' % count)
+        space.wait_for_pods(count)
+    equal(len(space.all('persistentvolumeclaims')), 5)
+
+
+@suite.test
+def restarts_and_evictions_take_one_pod_at_a_time(t):
+    def identities():
+        return {name: pod['metadata']['uid'] for name, pod in space.all('pods').items()}
+
+    def evict(name):
+        return space.attempt('create', '--raw', '/api/v1/namespaces/rolling/pods/%s/eviction' % name, '-f', '-',
+                             given={'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': name}})
+    space = three_nodes('rolling')
+    before = identities()
+    for name in before:
+        space.report(name, True)
+    space('rollout', 'restart', 'statefulset/weft')
+    for name in sorted(before, reverse=True):
+        space.wait(lambda: identities().get(name) not in (None, before[name]), name + ' is replaced')
+        space.report(name, False)
+        time.sleep(1)
+        now = identities()
+        equal([x for x in before if now.get(x) != before[x]], [name])
+        before = now
+        space.report(name, True)
+    space.wait(lambda: space.all('poddisruptionbudgets')['weft']['status']['disruptionsAllowed'] == 1, 'one may go')
+    equal(evict('weft-1').returncode, 0)
+    true('disruption budget' in evict('weft-2').stderr, 'a second one may not')
+
+
+if __name__ == '__main__':
+    suite.main()

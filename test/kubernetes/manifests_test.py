@@ -1,0 +1,157 @@
+#!/usr/bin/python3
+"""deploy/kubernetes against the schemas of Kubernetes and the Prometheus Operator (schemas.js), and what no schema
+says: that its parts fit together.
+
+    test/kubernetes/manifests_test.py [--server PATH] [name ...]
+"""
+import copy
+import filecmp
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import yaml
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'blackbox'))
+import server as servers  # noqa: E402
+from harness import Suite, equal, true  # noqa: E402
+from manifests import (HERE, OVERLAYS, ROOT, container_of, find, pod_of, port_of, render, render_own,  # noqa: E402
+                       selects, size_of)
+
+OUT = os.path.join(ROOT, 'build', 'kubernetes-test')
+suite = Suite("Kubernetes' manifests")
+PLAIN = {overlay: render(overlay) for overlay in OVERLAYS}
+MONITORED = {overlay: render(overlay, 'prometheus-operator') for overlay in OVERLAYS}
+
+
+def read(path):
+    with open(os.path.join(ROOT, path), encoding='utf-8') as f:
+        return f.read()
+
+
+def objections(objects):
+    """Of all objects, in one list."""
+    lock, installed = os.path.join(HERE, 'package-lock.json'), os.path.join(OUT, 'node_modules', 'lock.json')
+    if not (os.path.exists(installed) and filecmp.cmp(lock, installed, False)):
+        os.makedirs(OUT, exist_ok=True)
+        for name in ('package.json', 'package-lock.json'):
+            shutil.copy(os.path.join(HERE, name), OUT)
+        subprocess.run(['npm', 'ci', '--silent', '--no-audit', '--ignore-scripts'], cwd=OUT, check=True, timeout=300)
+        shutil.copy(lock, installed)
+    out = subprocess.check_output(['node', os.path.join(HERE, 'schemas.js')], input=json.dumps(objects).encode(),
+                                  env=dict(os.environ, NODE_PATH=os.path.join(OUT, 'node_modules')))
+    return sum(json.loads(out), [])
+
+
+@suite.test
+def all_objects_fit_their_schemas(t):
+    equal(objections(sum((*PLAIN.values(), *MONITORED.values()), [])), [])
+
+
+@suite.test
+def planted_mistakes_do_not(t):
+    mistakes = {
+        'containerPort must be integer': ('StatefulSet', lambda x: container_of(x)['ports'][0].update(
+            containerPort='6379')),
+        'readOnlyRootFileSystem is unknown': ('StatefulSet', lambda x: container_of(x)['securityContext'].update(
+            readOnlyRootFileSystem=True)),
+        'required property port': ('StatefulSet', lambda x: container_of(x)['livenessProbe']['httpGet'].pop('port')),
+        'sessionAffinity must be equal to one of': ('Service', lambda x: find(x, 'Service')['spec'].update(
+            sessionAffinity='ClientIp')),
+        'WEFT_APPENDONLY must be string': ('ConfigMap', lambda x: find(x, 'ConfigMap')['data'].update(
+            WEFT_APPENDONLY=True)),
+        'policy/v2': ('PodDisruptionBudget', lambda x: find(x, 'PodDisruptionBudget').update(apiVersion='policy/v2')),
+        'interval must match pattern': ('PodMonitor', lambda x: find(x, 'PodMonitor')['spec'][
+            'podMetricsEndpoints'][0].update(interval='soon')),
+    }
+    wrong = []
+    for kind, plant in mistakes.values():
+        objects = copy.deepcopy(MONITORED['three-nodes'])
+        plant(objects)
+        wrong.append(find(objects, kind))
+    said = objections(wrong)
+    equal(len(said), len(mistakes), repr(said))
+    for expected, sentence in zip(mistakes, said):
+        true(expected in sentence, '%r in %r' % (expected, sentence))
+
+
+@suite.test
+def selectors_and_ports_lead_to_the_pods(t):
+    for overlay in OVERLAYS:
+        objects = MONITORED[overlay]
+        pod, container = pod_of(objects), container_of(objects)
+        selectors = [x['spec']['selector'] for x in objects if 'selector' in x.get('spec', ())]
+        selectors += [x['labelSelector'] for x in pod['spec'].get('topologySpreadConstraints', ())]
+        true(len(selectors) >= 5, 'there are some')
+        for selector in selectors:
+            true(selects(selector.get('matchLabels', selector), pod['metadata']['labels']), repr(selector))
+        for port in (port for x in objects if x['kind'] == 'Service' for port in x['spec']['ports']):
+            equal(port_of(container, port['targetPort']), port['port'])
+        scraped, = find(objects, 'PodMonitor')['spec']['podMetricsEndpoints']
+        annotations = pod_of(PLAIN[overlay])['metadata']['annotations']
+        equal({str(port_of(container, scraped['port'])), annotations['prometheus.io/port']},
+              {find(objects, 'ConfigMap')['data']['WEFT_HTTP_PORT']})
+        equal(['prometheus.io/scrape' in x for x in (annotations, pod['metadata']['annotations'])], [True, False])
+
+
+@suite.test
+def pods_are_confined_and_no_secret_is_a_default(t):
+    for objects in PLAIN.values():
+        pod, container = pod_of(objects)['spec'], container_of(objects)
+        equal(container['securityContext'], {'allowPrivilegeEscalation': False, 'readOnlyRootFilesystem': True,
+                                             'capabilities': {'drop': ['ALL']}})
+        equal((pod['securityContext']['runAsNonRoot'], pod['securityContext']['seccompProfile']['type'],
+               pod['automountServiceAccountToken']), (True, 'RuntimeDefault', False))
+        names = [*find(objects, 'ConfigMap')['data'], *(x['name'] for x in container['env'])]
+        equal([x for x in names if re.search('PASS|SECRET', x) and not x.endswith('_FILE')], [])
+        equal([x for x in objects if x['kind'] == 'Secret'], [])
+
+
+@suite.test
+def the_image_is_this_version_and_knows_all_variables(t):
+    directives = set(re.findall(r'"name": "([\w-]+)"', read('src/config/directives.json')))
+    for objects in PLAIN.values():
+        name, version = container_of(objects)['image'].split(':')
+        true(version in servers.version(t.options.server), version)
+        for name in (*find(objects, 'ConfigMap')['data'], *(x['name'] for x in container_of(objects)['env'])):
+            true(re.sub('^WEFT_|_FILE$', '', name).lower().replace('_', '-') in directives, name)
+
+
+@suite.test
+def memory_and_disk_are_enough(t):
+    for objects in PLAIN.values():
+        settings, resources = find(objects, 'ConfigMap')['data'], container_of(objects)['resources']
+        maxmemory, limit = size_of(settings['WEFT_MAXMEMORY']), size_of(resources['limits']['memory'])
+        backlog = size_of(settings['WEFT_CLUSTER_BACKLOG_SIZE']) if 'WEFT_CLUSTER_PORT' in settings else 0
+        true(maxmemory <= 0.75 * limit and maxmemory + 8 * backlog <= 0.85 * limit, 'below WeftMachineMemory')
+        equal(resources['requests']['memory'], resources['limits']['memory'])
+        claim, = find(objects, 'StatefulSet')['spec']['volumeClaimTemplates']
+        true(size_of(claim['spec']['resources']['requests']['storage']) >= 5 * maxmemory, 'above WeftDiskNearlyFull')
+
+
+@suite.test
+def the_operator_gets_the_same_alerts_and_each_has_its_page(t):
+    rules = yaml.safe_load(read('deploy/prometheus/alerts.yml'))
+    equal(find(MONITORED['one-node'], 'PrometheusRule')['spec'], rules)
+    equal([rule['annotations']['runbook'] for group in rules['groups'] for rule in group['rules']],
+          ['docs/runbook.md#' + x.lower() for x in re.findall(r'^## (\w+)\n\n\*\*.*\n\n    .*\n\n.{40}',
+                                                              read('docs/runbook.md'), re.M)])
+
+
+@suite.test
+def the_overlay_of_the_docs_does_what_they_say(t):
+    own, = re.findall(r'^```yaml\n(.*?)^```', read('docs/kubernetes.md'), re.M | re.S)
+    objects = render_own(yaml.safe_load(own))
+    equal(objections(objects), [])
+    equal({x['metadata']['namespace'] for x in objects}, {'cache'})
+    container = container_of(objects)
+    equal((container['image'], container['resources']['limits'], find(objects, 'StatefulSet')['spec']['replicas'],
+           find(objects, 'ConfigMap')['data']['WEFT_MAXMEMORY'], find(objects, 'PodMonitor')['metadata']['name']),
+          ('registry.example.com/weft:0.1.0', {'cpu': '4', 'memory': '4Gi'}, 5, '2560mb', 'weft'))
+
+
+if __name__ == '__main__':
+    suite.main()
