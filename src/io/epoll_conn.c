@@ -52,6 +52,7 @@ static bool receive(struct epoll_io *e, struct epoll_conn *c, struct io_completi
         return true;
     }
     e->arena_used += ((size_t)n + 7) & ~(size_t)7;
+    CHECK(e->arena_used <= e->arena_bytes); /* which is a multiple of 8 */
     c->bulk = (size_t)n >= RECV_BYTES;
     c->has_bytes = (size_t)n == want || c->hung_up;
     return true;

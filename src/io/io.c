@@ -36,7 +36,7 @@ int io_wait(struct io *io, int64_t deadline_us, struct io_completion *out, int m
 void io_set_receive_bytes(struct io *io, size_t bytes)
 {
     CHECK(bytes >= IO_RECEIVE_BYTES_MIN && bytes <= IO_RECEIVE_BYTES_MAX);
-    io->receive_bytes = bytes;
+    io->receive_bytes = bytes & ~(size_t)7; /* what is received is aligned */
 }
 void io_wake(struct io *target)
 {

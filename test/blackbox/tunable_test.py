@@ -41,6 +41,14 @@ def talk(server, number, stop):
     return count
 
 
+def draw(chance, row, step):
+    """At first all are at one bound; then each is at either, or at some odd value between."""
+    if step < 6:
+        return row['min' if step < 3 else 'max']
+    return chance.choice((row['min'], row['max'], row['min'] + chance.randint(0, (row['max'] - row['min']) // 16),
+                          chance.randint(row['min'], row['max'])))
+
+
 def from_bound_to_bound(t, io):
     try:
         server = t.start(['--io', io, '--maxmemory', MAXMEMORY, '--maxmemory-policy', 'volatile-random'])
@@ -53,8 +61,7 @@ def from_bound_to_bound(t, io):
         clients = [pool.submit(talk, server, number, stop) for number in range(4)]
         try:
             for step in range(int(SECONDS / STEP_S)):
-                bounds = [('min',), ('max',)][step // 3] if step < 6 else ('min', 'max')
-                words = [word for row in ROWS for word in (row['name'], row[chance.choice(bounds)])]
+                words = [word for row in ROWS for word in (row['name'], draw(chance, row, step))]
                 equal(c.call('CONFIG', 'SET', *words), ('+', b'OK'))
                 time.sleep(STEP_S)
             wait_until(lambda: int(server.info('stats')['evicted_keys']), 30, 'keys are evicted')
