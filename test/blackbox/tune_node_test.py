@@ -9,6 +9,7 @@ import math
 import os
 import random
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -144,6 +145,21 @@ def passwords_tls_and_few_rights(t):
 
 
 @suite.test
+def odd_answers_end_it_with_a_sentence(t):
+    def serve(listener, answer):
+        with listener.accept()[0] as s, contextlib.suppress(OSError):
+            while said := s.recv(1000):
+                s.sendall(answer if b'INFO' in said else b'+OK\r\n')
+
+    for answer in (b':1\r\n', b'$-1\r\n', b'$13\r\ncmdstat_get:x\r\n', b'*1\r\n' * 5000, b'$99999999999999\r\n',
+                   b'+' * 100000, b'-ERR \x1b[2J\r\n'):
+        with socket.create_server(('127.0.0.1', 0)) as listener:
+            threading.Thread(target=serve, args=(listener, answer), daemon=True).start()
+            said = tune('--record', '127.0.0.1:%d' % listener.getsockname()[1], '--seconds', 0.1, status=1)
+        true('\x1b' not in said, said)
+
+
+@suite.test
 def tells_the_skew(t):
     rng = random.Random(1)
     for count in 300, 100000:
@@ -219,7 +235,8 @@ def a_stall_is_seen(t):
 
 @suite.test
 def an_interrupted_run_leaves_nothing(t):
-    server = t.start(['--batch-commands', 50])
+    file = tempfile.NamedTemporaryFile(suffix='.conf')
+    server = t.start(['--batch-commands', 50], config=file.name)
     c = server.conn()
 
     def value():
@@ -234,12 +251,15 @@ def an_interrupted_run_leaves_nothing(t):
                 wait_until(lambda: value() != b'50', 10, 'a value is tried')
                 os.killpg(tuner.pid, signal.SIGSTOP)  # so that the trial lasts
                 tried = value()
+                true('another' in tune('--live', server.address, status=1), 'two runs at once')
+                if how == signal.SIGKILL:
+                    c('CONFIG', 'REWRITE')
                 os.killpg(tuner.pid, how)
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(tuner.pid, signal.SIGCONT)
                 said = tuner.stderr.read()  # ends with the keeper
             true(tried in (b'32', b'64', b'50') and b'CONFIG SET batch-commands 50' in said, said)
-            equal(value(), b'50', how.name)
+            equal((value(), b'any more' in said, b'Run it again' in said), (b'50', True, how == signal.SIGKILL), said)
 
 
 @suite.test

@@ -28,14 +28,26 @@ class _Changes:
 
     def __init__(self, connect, found):
         self.connect, self.found, self.server = connect, found, None
+        self.rewrites = None  # the node's count of CONFIG REWRITEs before the first change
         self.ours = {name: {value} for name, value in found.items()}
 
     def _now(self):
         self.server = self.server or self.connect()
         return self.server.config(*self.found)
 
+    def _count_rewrites(self):
+        return self.server.info('commandstats').get('cmdstat_config|rewrite', '').partition(',')[0]
+
+    def warn_of_rewrite(self):
+        with contextlib.suppress(Failure, OSError):
+            if self.server and self.rewrites is not None and self._count_rewrites() not in ('', self.rewrites):
+                say('weft-tune: somebody has run CONFIG REWRITE meanwhile, so the configuration file may hold a value '
+                    'that was only tried. Run it again.')
+
     def set(self, values):
         now = self._now()
+        if self.rewrites is None:
+            self.rewrites = self._count_rewrites()
         for name in self.found:
             if now[name] not in self.ours[name]:
                 raise Failure('somebody else has set %s to %s' % (name, now[name]))
@@ -74,7 +86,11 @@ def _keep(pipe, changes):
             except (Failure, OSError) as failure:
                 fault = str(failure)
             pipe.write(json.dumps(fault).encode() + b'\n')
-    return changes.take_back()
+    is_well = changes.take_back()
+    if is_well:
+        with contextlib.suppress(OSError):  # the terminal may be gone
+            say('Nothing that was tried is in effect any more.')
+    return is_well
 
 
 class Keeper:
@@ -90,7 +106,9 @@ class Keeper:
             try:
                 own.close()
                 os.setsid()
-                is_well = _keep(other.makefile('rwb', 0), _Changes(connect, found))
+                changes = _Changes(connect, found)
+                is_well = _keep(other.makefile('rwb', 0), changes)
+                changes.warn_of_rewrite()
             except Exception:
                 traceback.print_exc()
             finally:

@@ -9,10 +9,10 @@ Tests: test/blackbox/tune_node_test.py.
 """
 import collections
 import contextlib
-import functools
 import itertools
 import math
 import random
+import re
 import time
 
 from . import Failure, node, say, stats
@@ -31,6 +31,7 @@ VERDICT_ROUNDS = 4  # of so many pairs, while only the noise of p99 speaks again
 LEVEL = 0.99  # of a gain: there are a dozen trials
 GAIN_LEAST = math.log(0.99)
 STRIKES = 2  # windows with twice the p99 of the other side's worst, which end a trial
+NAME = 'weft-tune-live-'  # of a run's connections, before a number of its own
 OVER_LIMIT = 1.02  # of maxmemory
 
 # costs: by measure, as goal.py has them; None when the node had too little to do.
@@ -115,7 +116,7 @@ class Trials:
                 raise Dropped('no gain is shown, ' + describe(objective, intervals[objective]))
             if intervals['p99'].low > 0 or intervals['p99'].centre > limit:
                 raise Dropped(describe('p99', intervals['p99']))
-            if intervals['p99'].high <= limit:
+            if stats.interval(differences['p99'], 1 - 0.05 / VERDICT_ROUNDS).high <= limit:  # each look is a chance
                 break
         else:
             raise Dropped('too noisy to be sure of ' + describe('p99', intervals['p99']))
@@ -181,13 +182,22 @@ def _choose_knobs(server, only):
     return knobs
 
 
+@node.understood()
 def run(options):
     """The text of the result."""
-    connect = functools.partial(node.connect, options.live, options)
+    name = '%s%08x' % (NAME, random.SystemRandom().getrandbits(32))
+
+    def connect():
+        connection = node.connect(options.live, options)
+        connection.call('CLIENT', 'SETNAME', name)
+        return connection
+
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(contextlib.closing(connect()))
         if not node.is_weft(server.info('everything')):
             raise Failure('--live tunes weft only')
+        if set(re.findall(r' name=(%s\S*)' % NAME, server.call('CLIENT', 'LIST'))) != {name}:
+            raise Failure('another weft-tune --live is at work on this node')
         knobs = _choose_knobs(server, options.only)
         found = server.config(*(knob.name for knob in knobs))
         keeper = stack.enter_context(Keeper(connect, found))
@@ -198,6 +208,7 @@ def run(options):
             probe.socket.settimeout(PING_TIMEOUT_S)
         if not watch(probes).costs:
             raise Failure('the node has fewer than %d commands a second: nothing could be measured' % RATE_LEAST)
+        say('A CONFIG REWRITE from now on would save values that are only tried.')
         say('If this machine is lost meanwhile, put the node back with: CONFIG SET '
             + ' '.join('%s %s' % pair for pair in found.items()))
 

@@ -1,5 +1,6 @@
 """Somebody's running server: the way to it, for --record and --live."""
 import argparse
+import contextlib
 import os
 import ssl
 
@@ -41,6 +42,17 @@ def connect(where, options):
         # A server that does not know AUTH repeats its arguments.
         raise Failure(str(refusal).partition(', with args')[0]) from None
     return connection
+
+
+@contextlib.contextmanager
+def understood():
+    """Around what reads replies and takes their forms for granted."""
+    try:
+        yield
+    except OSError:  # a certificate that is refused is a ValueError, too
+        raise
+    except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError) as error:
+        raise Failure('the server does not answer as weft or Redis would (%s)' % type(error).__name__) from None
 
 
 def is_weft(info):

@@ -16,8 +16,8 @@ import time
 
 from . import Failure, node, say
 from .knobs import KNOBS
-from .profile import COMMANDS, FAMILIES, Profile
-from .resp import Refused
+from .profile import COMMANDS, FAMILIES, Profile, parse
+from .resp import Refused, printable
 
 RANDOM_KEYS = 500
 BURSTS = 5  # of MONITOR; each ends at its share of --sample, or at one of these:
@@ -235,7 +235,7 @@ def _mix(calls, notes):
         raise Failure('in that time the server was asked nothing that weft-bench can play')
     if left_out:
         notes.append('Left out, as weft-bench has nothing like them: %s.' % ', '.join(
-            '%s %.0f %%' % (ascii(name)[1:-1], 100 * count / calls.total()) for name, count in left_out.most_common()))
+            '%s %.0f %%' % (name, 100 * count / calls.total()) for name, count in left_out.most_common()))
     weights = [(name, round(1000 * count / known.total())) for name, count in known.most_common()]
     return ','.join('%s:%d' % pair for pair in weights if pair[1])
 
@@ -258,6 +258,7 @@ def _from_counters(before, after, seconds, notes):
     return fields
 
 
+@node.understood()
 def run(options):
     """The text of the profile."""
     notes = []
@@ -295,4 +296,6 @@ def run(options):
     kind = 'weft' if node.is_weft(info) else 'valkey' if 'valkey_version' in info else 'redis'
     head = 'Recorded by weft-tune on %s from %s %s: %g s, samples of %d keys and %d commands.' % (
         time.strftime('%Y-%m-%d'), kind, info.get(kind + '_version', ''), options.seconds, len(keys), len(commands))
-    return ''.join('# %s\n' % line for line in [head, *notes]) + profile.text()
+    text = ''.join('# %s\n' % printable(line) for line in [head, *notes]) + profile.text()
+    parse(text, 'what was recorded')
+    return text

@@ -1,9 +1,16 @@
 """A blocking connection to a server that speaks RESP2."""
+import re
 import socket
 
 from . import Failure
 
 TIMEOUT_S = 60
+LINE_MAX, BULK_MAX, DEPTH_MAX = 1 << 16, 1 << 28, 8  # of a reply
+
+
+def printable(text):
+    """What a server says, fit for a terminal."""
+    return ''.join(c if c.isprintable() else '?' for c in text)
 
 
 class Refused(Failure):
@@ -36,25 +43,27 @@ class Connection:
         self.socket.sendall(b'*%d\r\n' % len(words) + b''.join(b'$%d\r\n%s\r\n' % (len(w), w) for w in words))
         return self._read()
 
-    def _read(self):
-        line = self.input.readline()
+    def _read(self, depth=0):
+        line = self.input.readline(LINE_MAX)
         if not line.endswith(b'\r\n'):
-            raise ConnectionError('the server closed the connection')
-        kind, text = line[:1], line[1:-2].decode(errors='replace')
+            raise ConnectionError('what the server sends is no RESP' if line else 'the server closed the connection')
+        kind, text = line[:1], printable(line[1:-2].decode(errors='replace'))
         if kind == b'-':
             raise Refused(text)
         if kind == b'+':
             return text
-        if kind not in (b':', b'$', b'*') or not text.lstrip('-').isdigit():
+        if kind not in (b':', b'$', b'*') or not re.fullmatch(r'-?[0-9]{1,19}', text):
             raise ConnectionError('what the server sends is no RESP')
         number = int(text)
         if kind == b':':
             return number
         if number < 0:
             return None
+        if number > BULK_MAX or depth > DEPTH_MAX:
+            raise ConnectionError('a reply of the server is too large')
         if kind == b'$':
             return self.input.read(number + 2)[:-2].decode(errors='surrogateescape')
-        return [self._read() for _ in range(number)]
+        return [self._read(depth + 1) for _ in range(number)]
 
     def info(self, *sections):
         return dict(line.split(':', 1) for line in self.call('INFO', *sections).splitlines() if ':' in line)
