@@ -133,6 +133,7 @@ def one_node_is_admitted_and_may_become_three(t):
     equal(list(space.all('persistentvolumeclaims')), ['data-weft-1'])
     space('apply', '-k', DEPLOY + '/overlays/three-nodes')
     space.wait_for_pods(3)
+    equal(space.all('services')['weft']['spec']['selector'], {'app.kubernetes.io/name': 'weft'})
 
 
 @suite.test

@@ -121,6 +121,11 @@ def one_node_keeps_its_data_behind_a_password(t):
             pass
         play.restart()
         ledger.check()
+        play.scale(3)   # by mistake
+        play.wait_for_lags()
+        for _ in range(20):
+            with play.connect() as c:
+                equal(c('EXISTS', 'count'), 1, 'clients stay with the data')
 
 
 @suite.test

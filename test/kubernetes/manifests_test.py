@@ -86,8 +86,9 @@ def selectors_and_ports_lead_to_the_pods(t):
         selectors = [x['spec']['selector'] for x in objects if 'selector' in x.get('spec', ())]
         selectors += [x['labelSelector'] for x in pod['spec'].get('topologySpreadConstraints', ())]
         true(len(selectors) >= 5, 'there are some')
+        labels = {**pod['metadata']['labels'], 'apps.kubernetes.io/pod-index': '1'}
         for selector in selectors:
-            true(selects(selector.get('matchLabels', selector), pod['metadata']['labels']), repr(selector))
+            true(selects(selector.get('matchLabels', selector), labels), repr(selector))
         for port in (port for x in objects if x['kind'] == 'Service' for port in x['spec']['ports']):
             equal(port_of(container, port['targetPort']), port['port'])
         scraped, = find(objects, 'PodMonitor')['spec']['podMetricsEndpoints']
