@@ -1095,6 +1095,7 @@ static bool listen_at(struct cluster *c, const struct config *config, char *erro
 {
     const char *address = config->bind_count ? config->bind[0].ptr : "*";
     if (*address == '-') address++;
+    if (!strcmp(address, "*") && strchr(c->address.host, ':')) address = "::*"; /* others come by IPv6 */
     int result = io_listen_tcp(c->io, strcmp(address, "localhost") ? address : "127.0.0.1",
                                (uint16_t)config->cluster_port, 64, c, &c->listener);
     if (result == 0) {

@@ -3,6 +3,7 @@
 import glob
 import os
 import re
+import socket
 import sys
 import tempfile
 import threading
@@ -13,7 +14,7 @@ from cluster import Cluster  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 from relay import Network  # noqa: E402
 from resp import plain  # noqa: E402
-from server import ServerFailed  # noqa: E402
+from server import ServerFailed, free_port  # noqa: E402
 
 suite = Suite('links')
 HOUR = 3600
@@ -344,6 +345,22 @@ def full_nodes_do_not_fill_each_other(t):
         equal((small('DBSIZE'), small.call('SET', 'own', 1)[0]), (count, '-'))
         cluster.nodes[1].conn()('FLUSHALL')
         wait_until(lambda: small.call('SET', 'own', 1)[0] == '+', 10, 'the small one has room again')
+
+
+@suite.test
+def nodes_that_announce_ipv6_listen_there(t):
+    try:
+        socket.create_server(('::1', 0), family=socket.AF_INET6).close()
+    except OSError:
+        raise Skip('this machine has no IPv6')
+    ports = {node: free_port() for node in (1, 2)}
+    seeds = ','.join('[::1]:%d' % port for port in ports.values())
+    first, second = (t.start(awaits_data=False, args=[
+        '--cluster-node-id', node, '--cluster-port', port, '--cluster-seeds', seeds, '--cluster-secret', 'shared',
+        '--cluster-announce-ip', '::1']) for node, port in ports.items())
+    wait_until(lambda: all(s.info('cluster')['cluster_state'] == 'serving' for s in (first, second)), 20, 'both serve')
+    first.conn()('SET', 'k', 'v')
+    wait_until(lambda: second.conn()('GET', 'k') == b'v', 10, 'a change arrives')
 
 
 if __name__ == '__main__':
