@@ -178,15 +178,15 @@ def data_outlives_the_container(t):
 def healthy_with_tls_only(t):
     with certificates() as folder, Container(
             '--volume', folder + ':/tls:ro', WEFT_PORT=0, WEFT_TLS_PORT=servers.free_port(), REDIS_PASSWORD='',
-            REDIS_PASSWORD_FILE='/tls/ca.crt', WEFT_TLS_CERT_FILE='/tls/server.crt', WEFT_TLS_KEY_FILE='/tls/server.key',
-            WEFT_TLS_CA_CERT_FILE='/tls/ca.crt') as s:
+            REDIS_PASSWORD_FILE='/tls/ca.crt', WEFT_TLS_CERT_FILE='/tls/server.crt',
+            WEFT_TLS_KEY_FILE='/tls/server.key', WEFT_TLS_CA_CERT_FILE='/tls/ca.crt') as s:
         s.wait()
         s.stop()
 
 
 def member(number, ports, *options, **more):
-    return Container(*options, '--add-host=seeds.test:127.0.0.1', WEFT_CLUSTER_NODE_ID=number, WEFT_CLUSTER_SECRET='shared',
-                     WEFT_CLUSTER_PORT=ports[number - 1],
+    return Container(*options, '--add-host=seeds.test:127.0.0.1', WEFT_CLUSTER_NODE_ID=number,
+                     WEFT_CLUSTER_SECRET='shared', WEFT_CLUSTER_PORT=ports[number - 1],
                      WEFT_CLUSTER_SEEDS=','.join('seeds.test:%d' % port for port in ports), **more)
 
 
@@ -201,8 +201,9 @@ def both_architectures_form_a_cluster(t):
                     image='%s-%s' % (IMAGE, OTHER), program=['/qemu', '/usr/bin/weft-server']) as second:
             both = first.conn(), second.conn()
             true(OTHER_MACHINE in info(both[1])['os'], info(both[1])['os'])
+            script = 'for i = 1, 1000 do redis.call("INCR", "n") redis.call("SADD", "s", i .. ARGV[1]) end'
             for c in both:
-                c('EVAL', 'for i = 1, 1000 do redis.call("INCR", "n") redis.call("SADD", "s", i .. ARGV[1]) end', 0, id(c))
+                c('EVAL', script, 0, id(c))
             for c in both:
                 wait_until(lambda: (c('GET', 'n'), c('SCARD', 's')) == (b'2000', 2000), 30, 'each has what both wrote')
             second.stop()

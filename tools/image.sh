@@ -1,7 +1,7 @@
 #!/bin/sh
 # Builds the container image from this machine's compiler and Debian's packages; no registry is asked. `make image`.
 #
-#   tools/image.sh [amd64|arm64 ...]     ${IMAGE:-weft}:VERSION-ARCH for each; this machine's is also :VERSION and :latest
+#   tools/image.sh [amd64|arm64 ...]     ${IMAGE:-weft}:VERSION-ARCH for each; this machine's also :VERSION, :latest
 #   tools/image.sh --root [ARCH]         only the files of the image, in build/image/ARCH/root (for the Dockerfile)
 #
 # For another architecture than this machine's the server is cross-compiled, against libraries that tools/peers.sh
