@@ -175,6 +175,18 @@ def data_outlives_the_container(t):
 
 
 @suite.test
+def a_folder_that_it_cannot_write_stops_the_start(t):
+    with tempfile.TemporaryDirectory() as folder:
+        os.chmod(folder, 0o555)
+        with Container('--volume', folder + ':/data') as s:
+            equal(engine('wait', s.name).stdout, b'1\n')
+            true('may not write to /data' in s.log(), s.log())
+        with Container('--volume', folder + ':/data', WEFT_SAVE='') as s:
+            s.wait()
+            s.stop()
+
+
+@suite.test
 def healthy_with_tls_only(t):
     with certificates() as folder, Container(
             '--volume', folder + ':/tls:ro', WEFT_PORT=0, WEFT_TLS_PORT=servers.free_port(), REDIS_PASSWORD='',

@@ -183,6 +183,11 @@ int io_current_directory(char *buf, size_t len)
     return getcwd(buf, len) ? 0 : -errno;
 }
 
+bool io_may_write(const char *path)
+{
+    return access(path, W_OK) == 0;
+}
+
 #define HEAP_KEPT_BYTES (64 << 20) /* free at the end of a heap before it is given back */
 #define HEAP_MMAP_BYTES (4 << 20)  /* from here on a block is a mapping of its own */
 

@@ -43,6 +43,7 @@ void io_daemon_ready(int starter);
 int64_t io_process_of(const char *path);
 int io_change_directory(const char *path); /* 0 or -errno */
 int io_current_directory(char *buf, size_t len);
+bool io_may_write(const char *path);
 int64_t io_process_id(void);
 bool io_locale_exists(const char *name);
 int64_t io_memory_total(void);        /* bytes of RAM, or the cgroup's limit when lower */

@@ -185,17 +185,28 @@ static bool load_config(struct config *config, struct io *io, const struct confi
     return false;
 }
 
-/* What goes wrong in a container, and is hard to see from outside. */
-static void advise_container(const struct config *config)
+/* Tells what goes wrong in a container, and is hard to see from outside. False: it must not serve. */
+static bool check_container(const struct config *config)
 {
-    if (config->protected_mode && !config->requirepass.len && !config->aclfile.len && !config->users.len)
-        server_log(CONFIG_LOG_WARNING, "There is no password, so clients from outside the container are "
-                                       "refused. Set REDIS_PASSWORD, or WEFT_PROTECTED_MODE=no");
+    if (config->save_count && !io_may_write(".")) {
+        server_log(
+            CONFIG_LOG_WARNING,
+            "Nothing could be saved: the container's user may not write to %s. Give the folder to that "
+            "user (chown 999:999, unless --user names another), or set WEFT_SAVE= to save nothing",
+            config->dir.ptr);
+        return false;
+    }
+    if (!config->requirepass.len && !config->aclfile.len && !config->users.len)
+        server_log(CONFIG_LOG_WARNING, "There is no password, so %s",
+                   config->protected_mode ? "clients from outside the container are refused. Set "
+                                            "REDIS_PASSWORD, or WEFT_PROTECTED_MODE=no"
+                                          : "whoever reaches the port may do everything");
     if (!config->maxmemory_bytes || config->maxmemory_bytes >= (uint64_t)io_memory_total())
         server_log(CONFIG_LOG_WARNING,
                    "The container has %lld MB, and the kernel ends it when they are used up. Set "
                    "WEFT_MAXMEMORY to less",
                    (long long)(io_memory_total() >> 20));
+    return true;
 }
 
 static void choose_shards(struct config *config)
@@ -335,7 +346,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     /* Who asked for a job waits for it, and a container ends with its first process. */
     if (is_job || config_in_container(environment)) config.daemonize = false;
     if (!server_enter(&server.process, &config, io, arguments)) return 1;
-    if (!is_job && config_in_container(environment)) advise_container(&config);
+    if (!is_job && config_in_container(environment) && !check_container(&config)) return 1;
     if (!config.otlp_endpoint.len && environment_get(environment, "OTEL_EXPORTER_OTLP_ENDPOINT"))
         server_log(CONFIG_LOG_NOTICE,
                    "OTEL_EXPORTER_OTLP_ENDPOINT is not followed: set otlp-endpoint to send OTLP");

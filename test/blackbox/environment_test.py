@@ -159,6 +159,8 @@ def the_image_takes_a_command_for_redis(t):
     s.args.insert(0, 'redis-server')
     equal(s.start().info()['process_id'], str(s.pid))
     true(b'There is no password' in s.log() and b'the kernel ends' in s.log(), s.log())
+    s = prepare(t, '--requirepass', '', '--protected-mode', 'no', '--bind', '127.0.0.1', REDIS_PASSWORD='x', **IMAGE)
+    true(b'may do everything' in s.start().log(), s.log())
 
 
 def health(t, s, *words):
