@@ -2,7 +2,7 @@
 """Is weft-tune honest, and is its search any good? Prints Markdown tables (docs/tuning.md). `make evolve-evidence`.
 
     bench/tuning.py               on real servers: about 15 minutes, on a quiet machine
-    bench/tuning.py --synthetic   on a noisy function whose optimum is known: the same figures on any machine
+    bench/tuning.py --synthetic   on a noisy function whose optimum is known: no server runs; TPE computes for 4 minutes
 
 weft-tune's search meets random search and Optuna's TPE (Debian's python3-optuna). All three get the same knobs, the
 same measuring time, the same guards, and are measured in turn with the default. The rivals' own computing is free.
@@ -131,21 +131,18 @@ def synthetic(options):
     rows = []
     for noise in (0.02, 0.08):
         for name, run in SEARCHES.items():
-            for passes in (1,) if run is races else (1, 4):
-                gains, shares, claims = [], [], []
-                for seed in range(1, options.seeds + 1):
-                    rig = SyntheticRig(seed, noise)
-                    winner, claim = run(rig, Goal(), options.seconds, random.Random(str(seed)), passes)
-                    gains.append(rig.truth(winner)['cpu'] - rig.truth(DEFAULT)['cpu'])
-                    shares.append(-100 * gains[-1] / rig.truth(DEFAULT)['cpu'])
-                    claims.append(claim)
-                error = 2 * statistics.stdev(shares) / math.sqrt(len(shares))
-                rows.append(['%d %%' % (100 * noise),
-                             name if run is races else '%s, %d× each' % (name, passes),
-                             '%.0f ± %.0f %%' % (statistics.mean(shares), error), '%.0f %%' % min(shares),
-                             '%+.1f %%' % stats.percent(statistics.mean(gains)),
-                             '' if run is races else '%+.1f %%' % stats.percent(statistics.mean(claims))])
-                say(' | '.join(rows[-1]))
+            gains, shares, claims = [], [], []
+            for seed in range(1, options.seeds + 1):
+                rig = SyntheticRig(seed, noise)
+                winner, claim = run(rig, Goal(), options.seconds, random.Random(str(seed)), options.passes)
+                gains.append(rig.truth(winner)['cpu'] - rig.truth(DEFAULT)['cpu'])
+                shares.append(-100 * gains[-1] / rig.truth(DEFAULT)['cpu'])
+                claims.append(claim)
+            error = 2 * statistics.stdev(shares) / math.sqrt(len(shares))
+            rows.append(['%d %%' % (100 * noise), name, '%.0f ± %.0f %%' % (statistics.mean(shares), error),
+                         '%.0f %%' % min(shares), '%+.1f %%' % stats.percent(statistics.mean(gains)),
+                         '' if run is races else '%+.1f %%' % stats.percent(statistics.mean(claims))])
+            say(' | '.join(rows[-1]))
     print('%d seeds, %g simulated seconds for each search.\n' % (options.seeds, options.seconds))
     print_table(['noise', 'search', 'share of the possible gain (mean ± 2 standard errors)', 'worst seed',
                  'CPU, in truth', 'as its best trial had it'], rows)
@@ -191,8 +188,8 @@ def real(options):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--synthetic', action='store_true')
-    parser.add_argument('--seconds', type=float, default=75, help='of measuring, for each search')
-    parser.add_argument('--seeds', type=int, default=30, help='with --synthetic')
+    parser.add_argument('--seconds', type=float, default=70, help='of measuring, for each search')
+    parser.add_argument('--seeds', type=int, default=20, help='with --synthetic')
     parser.add_argument('--profile', default=os.path.join(ROOT, 'bench', 'profiles', 'cache.profile'))
     parser.add_argument('--pairs', type=int, default=judge.PAIRS)
     parser.add_argument('--passes', type=int, default=2, help='how often the rivals measure each trial')

@@ -104,6 +104,7 @@ SUITES = [
     ('server-commands-4', 300, 'test/blackbox/server_commands_test.py --server {server} --shards 4', False),
     ('config', 300, 'test/blackbox/config_test.py --server {server} --shards 3', False),
     ('tunable', 200, 'test/blackbox/tunable_test.py --server {server} --shards 2', False),
+    ('tune', 400, 'test/counted.py test/tune_test.py', False),
     ('tune-node', 300, 'test/blackbox/tune_node_test.py --server {server} --shards 2', False),
     ('start', 300, 'test/blackbox/start_test.py --server {server}', False),
     ('environment', 200, 'test/blackbox/environment_test.py --server {server}', False),

@@ -8,7 +8,7 @@ import sys
 from . import Failure, judge, live, node, profile, record, result, say, search
 from .goal import MEASURES, OBJECTIVES, Goal
 from .knobs import KNOBS
-from .rig import Rig
+from .rig import SLICE_S, TRIAL_SLICES, Rig
 
 
 def _number(kind, least, most):
@@ -63,6 +63,8 @@ def _parser():
     add = parser.add_argument_group('with --profile').add_argument
     add('--pairs', type=_number(int, 6, 1000), default=judge.PAIRS, metavar='N',
         help='pairs of measurements behind each interval [%(default)s]')
+    add('--slice', type=_number(float, 0.01, 60), default=SLICE_S, metavar='S',
+        help='seconds of one measurement; those of the verdict take %d times as long [%%(default)s]' % TRIAL_SLICES)
     add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs of the server, such as 0-3 [the first half]')
     add('--load-cpus', type=_cpus, metavar='LIST', help='CPUs of the load [the others]')
     add('--port', type=_number(int, 1, 65535), default=21100, metavar='P',
@@ -89,7 +91,8 @@ def tune(options):
         say('The data set is scaled down to %d keys and %d collections.' % (load.keys, load.collections))
     goal, rng = Goal(options.objective, dict(options.allow)), random.Random(options.seed)
     programs = os.path.dirname(os.path.realpath(sys.argv[0]))
-    with Rig(load, programs, rng, options.port, options.only, options.server_cpus, options.load_cpus) as rig:
+    with Rig(load, programs, rng, options.port, options.only, options.server_cpus, options.load_cpus,
+             options.slice) as rig:
         say('Searching for %g minutes: %s' % (options.minutes, ' '.join(rig.knobs)))
         winner = search.evolve(rig, goal, 60 * options.minutes, rng, lambda generation, leader: say(
             '%4.0f s, generation %d is led by: %s' % (rig.spent_s, generation, result.lines_of(leader))))

@@ -79,15 +79,18 @@ class Profile:
     def _value_sizes(self):
         return [int(size) for size in self.value_size.split('-')]
 
+    def families(self):
+        """The types of keys that the mix uses."""
+        return {family for family, names in FAMILIES.items() for name, _ in self._weights() if name in names}
+
     def fitted(self):
         """Itself, or with fewer keys if it takes too long to fill; maxmemory shrinks with them."""
-        used = {name for name, _ in self._weights()}
         value = sum(self._value_sizes()) / len(self._value_sizes())
         members = self.collections * self.elements
         families = {'string': (self.keys, self.key_size + value), 'counter': (self.keys, self.key_size),
                     'list': (members, value), 'set': (members, self.element_size),
                     'hash': (members, self.element_size + value), 'zset': (members, self.element_size)}
-        filled = [size for family, size in families.items() if used.intersection(FAMILIES[family])]
+        filled = [families[family] for family in self.families()]
         excess = max(sum(count for count, _ in filled) / FILL_ITEMS_MAX,
                      sum(count * size for count, size in filled) / FILL_BYTES_MAX)
         if excess <= 1:

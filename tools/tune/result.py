@@ -43,13 +43,14 @@ def text(rig, goal, verdict):
     comments += ['    %s; may be %g %% worse' % (describe(guard, verdict.intervals[guard]), percent)
                  for guard, percent in goal.allowed.items()]
     comments += _cautions(rig)
-    comments += ['', 'By weft-tune on %s, for weft %s on %d CPUs (the load on %d), and this profile:'
+    comments += ['', 'By weft-tune on %s, for weft %s (CPUs: %d for the server, %d for the load) and this profile:'
                  % (time.strftime('%Y-%m-%d'), rig.version, len(rig.server_cpus), len(rig.load_cpus))]
     comments += ['    ' + line for line in rig.profile.text().splitlines()]
     lines = [('# ' + comment).rstrip() for comment in comments]
     for (name, value), intervals in verdict.reasons.items() if verdict.is_gain else ():
         moved = [m for m, i in intervals.items() if m == goal.objective or i.low > 0 or i.high < 0]
-        lines += ['', '# %s. Against %s, with the other lines in place:' % (rig.knobs[name].what, rig.default[name])]
+        lines += ['', '# %s.' % rig.knobs[name].what,
+                  '# Against %s, with the other lines in place:' % rig.default[name]]
         lines += ['#     ' + describe(measure, intervals[measure]) for measure in moved]
         lines.append('%s %s' % (name, value))
     return '\n'.join(lines) + '\n'

@@ -67,7 +67,7 @@ class Server:
         with contextlib.ExitStack() as stack:
             folder = stack.enter_context(tempfile.TemporaryDirectory(prefix='weft-tune-'))
             path = os.path.join(folder, 'socket')
-            directives = {**directives, 'bind': '127.0.0.1', 'port': port, 'unixsocket': path, 'dir': folder, 'save': ''}
+            directives = dict(directives, bind='127.0.0.1', port=port, unixsocket=path, dir=folder, save='')
             words = [word for name, value in directives.items() for word in ('--' + name, str(value))]
             log = stack.enter_context(open(os.path.join(folder, 'log'), 'w+', errors='replace'))
             self.process = stack.enter_context(_spawn([program, *words], cpus, stdout=log, stderr=log))
@@ -98,7 +98,7 @@ class Rig:
     spent_s   how long slices have taken so far, with all that was done for them
     """
 
-    def __init__(self, profile, programs, rng, port, only=None, server_cpus=None, load_cpus=None):
+    def __init__(self, profile, programs, rng, port, only=None, server_cpus=None, load_cpus=None, slice_s=SLICE_S):
         self.profile, self.programs, self.rng, self.port = profile, programs, rng, port
         cpus = sorted(os.sched_getaffinity(0))
         half = (len(cpus) + 1) // 2
@@ -106,7 +106,7 @@ class Rig:
         self.load_cpus = load_cpus or [cpu for cpu in cpus if cpu not in self.server_cpus] or cpus
         if not set(self.server_cpus + self.load_cpus) <= set(cpus):
             raise Failure('this process may use only the CPUs %s' % ','.join(map(str, cpus)))
-        self.slice_s = max(SLICE_S, SLICE_REQUESTS_MIN / profile.rate if profile.rate else 0)
+        self.slice_s = max(slice_s, SLICE_REQUESTS_MIN / profile.rate if profile.rate else 0)
         self.spent_s = 0
         self.busy_shares = []  # of each trial: how much of their CPUs (the server, the load) used
         self._servers = {}
@@ -119,6 +119,8 @@ class Rig:
         chosen = {}
         for knob in KNOBS:
             if (only and knob.name not in only) or (knob.needs and config[knob.needs] in ('0', 'no')):
+                continue
+            if knob.name == 'packed-max-entries' and not self.profile.families() & {'hash', 'set', 'zset'}:
                 continue
             values = [v for v in knob.values if knob.name != 'shards' or int(v) <= len(self.server_cpus)]
             if config[knob.name] not in values:

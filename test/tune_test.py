@@ -1,0 +1,194 @@
+#!/usr/bin/python3
+"""weft-tune: its statistics, search and judgement on made-up measurements (seeded), and short runs on real servers."""
+import dataclasses
+import itertools
+import math
+import os
+import random
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+
+ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+sys.path[:0] = [os.path.join(ROOT, 'tools'), os.path.join(ROOT, 'bench')]
+from tune import Failure, judge, profile, search, stats  # noqa: E402
+from tune.goal import Goal  # noqa: E402
+from tune.rig import DEFAULT, Rig  # noqa: E402
+from tuning import SyntheticRig, random_search  # noqa: E402
+
+BUILD = os.path.join(ROOT, 'build')
+PORT = int(os.environ.get('WEFT_TEST_PORT', '21100'))
+FLAT = (0,) * 9
+
+
+class Statistics(unittest.TestCase):
+    def test_interval_is_wilcoxons(self):
+        """By counting: of all 2^10 ways to sign ten ranks, so many may fall into a tail, and one more rank sum not."""
+        sums = sorted(sum(rank for rank, up in zip(range(1, 11), signs) if up)
+                      for signs in itertools.product((0, 1), repeat=10))
+        tail = sums[int(0.025 * len(sums))]
+        values = [3 ** i for i in range(10)]
+        averages = sorted((a + b) / 2 for a, b in itertools.combinations_with_replacement(values, 2))
+        self.assertEqual(stats.interval(values), (averages[tail - 1], averages[27], averages[-tail]))
+
+    def test_few_pairs_prove_nothing(self):
+        self.assertEqual(stats.interval([-1] * 5).high, math.inf)
+        self.assertEqual(stats.interval([-1] * 6).high, -1)
+
+    def test_interval_holds_the_truth_in_95_percent(self):
+        held = 0
+        for seed in range(1000):
+            rig = SyntheticRig(seed, 0.08)
+            candidate = frozenset({('k0', '0')})
+            low, _, high = judge.compare(rig, [candidate], 30, random.Random(str(seed)))[0]['cpu']
+            held += low <= rig.truth(candidate)['cpu'] - rig.truth(DEFAULT)['cpu'] <= high
+        self.assertTrue(930 <= held <= 970, held)
+
+    def test_a_machine_that_gets_faster_shows_no_gain(self):
+        """Who is always measured second would win every time."""
+        class Warming(SyntheticRig):
+            def trial(self, candidate, load):
+                self.spent_s += 1
+                return {m: cost - 0.03 * self.spent_s for m, cost in super().trial(candidate, load).items()}
+
+        runs = [judge.compare(Warming(n, 0.01, FLAT), [DEFAULT], 30, random.Random(str(n))) for n in range(400)]
+        self.assertLessEqual(sum(run[0]['cpu'].high < 0 for run in runs), 16)
+
+
+def tuned(seed, noise, budget_s, **shape):
+    rig, rng = SyntheticRig(seed, noise, **shape), random.Random(str(seed))
+    return rig, judge.judge(rig, Goal(), search.evolve(rig, Goal(), budget_s, rng), judge.PAIRS, rng)
+
+
+class Judgement(unittest.TestCase):
+    def test_pure_noise_and_drift_give_no_gain(self):
+        """The search always has a winner. Neither a gain nor a bias of the estimate comes of that."""
+        verdicts = [tuned(seed, 0.08, 20, weights=FLAT)[1] for seed in range(200)]
+        self.assertLessEqual(sum(verdict.is_gain for verdict in verdicts), 1)
+        self.assertLessEqual(sum(verdict.intervals['cpu'].high < 0 for verdict in verdicts), 10)
+        self.assertAlmostEqual(sum(verdict.intervals['cpu'].centre for verdict in verdicts) / 200, 0, delta=0.004)
+
+    def test_the_one_line_that_matters_is_found_and_no_other_is_kept(self):
+        verdicts = [tuned(seed, 0.04, 60, weights=(0.2,) + FLAT[1:])[1] for seed in range(40)]
+        self.assertTrue(all(verdict.is_gain and 'k0' in dict(verdict.candidate) for verdict in verdicts))
+        self.assertLessEqual(sum(len(verdict.candidate) > 1 for verdict in verdicts), 4)
+
+    def test_a_gain_that_breaks_a_guard_is_refused_unless_allowed(self):
+        trap = frozenset({('k8', '6')})
+        for seed in range(20):
+            rig, rng = SyntheticRig(seed, 0.03, FLAT, trap=0.2), random.Random(str(seed))
+            self.assertFalse(judge.judge(rig, Goal(), trap, 30, rng).is_gain)
+            self.assertTrue(judge.judge(rig, Goal(allowed={'p99': 150}), trap, 30, rng).is_gain)
+
+    def test_the_search_keeps_out_of_what_breaks_a_guard(self):
+        for seed in range(20):
+            rig, verdict = tuned(seed, 0.03, 60, trap=0.2)
+            self.assertTrue(verdict.is_gain)
+            self.assertNotIn(('k8', '6'), verdict.candidate)
+
+    def test_the_smallest_space_and_no_budget(self):
+        rig = SyntheticRig(1, 0.05, FLAT)
+        rig.knobs = {'k0': rig.Knob(['3', '4'], False, '')}
+        for budget_s in 0, 10:
+            self.assertEqual(search.evolve(rig, Goal(), budget_s, random.Random(1)), {('k0', '4')})
+
+    def test_races_keep_their_budget_and_beat_random_search(self):
+        left = [0, 0]
+        for seed in range(40):
+            rig, rng = SyntheticRig(seed, 0.05), random.Random(str(seed))
+            left[0] += rig.truth(search.evolve(rig, Goal(), 75, rng))['cpu']
+            self.assertTrue(70 <= rig.spent_s <= 77, rig.spent_s)
+            left[1] += rig.truth(random_search(rig, Goal(), 75, rng, 2)[0])['cpu']
+        self.assertLess(left[0], 0.7 * left[1])
+
+
+class Profiles(unittest.TestCase):
+    def test_text_is_read_back(self):
+        for name in os.listdir(os.path.join(ROOT, 'bench', 'profiles')):
+            load = profile.read(os.path.join(ROOT, 'bench', 'profiles', name))
+            for each in load, dataclasses.replace(load.varied(random.Random(1)), server={'maxmemory': '1000'}):
+                self.assertEqual(profile.parse(each.text()), each)
+
+    def test_faults_name_their_line(self):
+        for line in ('keys', 'keys 0', 'keys 1 2', 'mix get:0', 'mix eval', 'dist normal', 'host example', 'rate -1',
+                     'server cluster-seeds example:1', 'server maxmemory 1gb', 'server io --dir', 'server io'):
+            with self.subTest(line), self.assertRaisesRegex(Failure, '^profile:2: '):
+                profile.parse('# fine\n' + line)
+
+    def test_large_data_is_scaled_down_with_its_limit(self):
+        load = profile.parse('keys 20000000\nserver maxmemory 1000000000').fitted()
+        self.assertEqual((load.keys, load.server), (2000000, {'maxmemory': '100000000'}))
+        self.assertLessEqual(profile.parse('value-size 1000000').fitted().keys, 1074)
+        self.assertLessEqual(profile.parse('mix zadd\ncollections 1\nelements 50000000').fitted().elements, 2000000)
+
+    def test_unseen_loads_differ_a_little(self):
+        loads = [profile.Profile(pipeline=16).varied(random.Random(seed)) for seed in range(30)]
+        self.assertEqual(len({load.text() for load in loads}), 30)
+        self.assertTrue(all(12 <= load.pipeline <= 20 and load.rate == 0 for load in loads))
+
+
+class RealServers(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = folder.name
+
+    def start(self, text, *words):
+        path = os.path.join(self.folder, 'profile')
+        with open(path, 'w') as file:
+            file.write(text)
+        return subprocess.Popen([os.path.join(BUILD, 'weft-tune'), '--profile', path, '--port', str(PORT), *words],
+                                stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                                env=dict(os.environ, TMPDIR=self.folder, WEFT_REQUIREPASS='not for scratch servers'))
+
+    def test_a_planted_default_is_found(self):
+        tune = self.start('mix get\nkeys 30000\nconnections 2\npipeline 256\nserver batch-commands 1\n',
+                          '--only', 'batch-commands', '--minutes', '0', '--pairs', '20', '--slice', '0.03',
+                          '--allow', 'p99=10000', '--allow', 'throughput=10000')  # the machine may be busy
+        text, progress = tune.communicate()
+        self.assertEqual(tune.returncode, 0, progress)
+        self.assertRegex(text, r'Against 1, .*\n#     CPU per request -\d.*\n(#.*\n)*batch-commands \d+\n$')
+        self.assertEqual(os.listdir(self.folder), ['profile'])
+
+    def test_every_command_and_every_value_of_every_knob_runs(self):
+        load = profile.Profile(mix=','.join(profile.COMMANDS), keys=300, collections=30, connections=3, rate=20000,
+                               ttl='100-200', server={'maxmemory': '200000000', 'maxmemory-policy': 'allkeys-lru'})
+        cpu = min(os.sched_getaffinity(0))
+        with Rig(load, BUILD, random.Random(1), PORT, load_cpus=[cpu, cpu], slice_s=0.03) as rig:
+            for step in range(max(len(knob.values) for knob in rig.knobs.values())):
+                values = {name: knob.values[step % len(knob.values)] for name, knob in rig.knobs.items()}
+                costs = rig.slice(search.candidate_of(rig, values))
+                self.assertLess(math.exp(-costs['throughput']), 1.9 * load.rate, 'each generator has its share')
+
+    def test_a_load_that_is_refused_is_no_result(self):
+        tune = self.start('server maxmemory 1\n', '--minutes', '0')
+        text, progress = tune.communicate()
+        self.assertEqual((tune.returncode, text), (1, ''))
+        self.assertRegex(progress, 'weft-tune: the server refuses a part of this load: .*OOM')
+
+    def test_no_server_outlives_it(self):
+        def servers():
+            listing = subprocess.run(['ps', '-eww', '-o', 'args'], stdout=subprocess.PIPE, text=True).stdout
+            return re.findall('weft-server .*' + re.escape(self.folder), listing)
+
+        for number in signal.SIGTERM, signal.SIGKILL:
+            with self.start('keys 1000\n') as tune:
+                self.assertIn('Searching', tune.stderr.readline())
+                while not servers():
+                    self.assertIsNone(tune.poll())
+                time.sleep(0.2)
+                tune.send_signal(number)
+            deadline = time.monotonic() + 20
+            while servers() and time.monotonic() < deadline:
+                time.sleep(0.05)
+            self.assertEqual(servers(), [])
+            if number == signal.SIGTERM:
+                self.assertEqual(os.listdir(self.folder), ['profile'])
+
+
+if __name__ == '__main__':
+    unittest.main()
