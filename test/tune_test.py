@@ -11,11 +11,12 @@ import subprocess
 import sys
 import tempfile
 import time
+import types
 import unittest
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:0] = [os.path.join(ROOT, 'tools'), os.path.join(ROOT, 'bench')]
-from tune import Failure, judge, profile, search, stats  # noqa: E402
+from tune import Failure, judge, profile, result, search, stats  # noqa: E402
 from tune.goal import Goal  # noqa: E402
 from tune.rig import DEFAULT, Rig  # noqa: E402
 from tuning import SyntheticRig, random_search  # noqa: E402
@@ -106,6 +107,28 @@ class Judgement(unittest.TestCase):
         self.assertLess(left[0], 0.7 * left[1])
 
 
+class Results(unittest.TestCase):
+    def text(self, cpu, p99=(0, 0, 0), is_gain=False):
+        rig = types.SimpleNamespace(busy_shares=[(1, 1)], server_cpus=[0], load_cpus=[1], version='1',
+                                    profile=profile.Profile(), default={'k': '3'},
+                                    knobs={'k': SyntheticRig.Knob([], False, 'A knob')})
+        intervals = {m: stats.Interval(*i) for m, i in dict(cpu=cpu, p99=p99, throughput=cpu, memory=(0, 0, 0)).items()}
+        verdict = judge.Verdict({('k', '4')}, {('k', '4'): intervals}, intervals, 30, is_gain)
+        text = result.text(rig, Goal(), verdict)
+        self.assertEqual([line for line in text.splitlines() if line[:1] not in '#'], ['k 4'] * is_gain)
+        return text
+
+    def test_as_good_only_if_a_gain_is_excluded(self):
+        self.assertIn('The defaults are as good', self.text((-0.02, 0, 0.02)))
+        self.assertIn('the noise may hide one of 26 %', self.text((-0.3, -0.1, 0.01)))
+
+    def test_guards_are_told(self):
+        gain = (-0.2, -0.1, -0.05)
+        self.assertIn('costs too much in p99', self.text(gain, (0.2, 0.3, 0.4)))
+        self.assertIn('more is not excluded', self.text(gain, (-0.1, 0.1, 0.4), True))
+        self.assertNotIn('more is not excluded', self.text(gain, (-0.1, 0, 0.1), True))
+
+
 class Profiles(unittest.TestCase):
     def test_text_is_read_back(self):
         for name in os.listdir(os.path.join(ROOT, 'bench', 'profiles')):
@@ -147,7 +170,7 @@ class RealServers(unittest.TestCase):
 
     def test_a_planted_default_is_found(self):
         tune = self.start('mix get\nkeys 30000\nconnections 2\npipeline 256\nserver batch-commands 1\n',
-                          '--only', 'batch-commands', '--minutes', '0', '--pairs', '20', '--slice', '0.03',
+                          '--only', 'batch-commands', '--minutes', '0', '--pairs', '16', '--slice', '0.03',
                           '--allow', 'p99=10000', '--allow', 'throughput=10000')  # the machine may be busy
         text, progress = tune.communicate()
         self.assertEqual(tune.returncode, 0, progress)
@@ -165,10 +188,11 @@ class RealServers(unittest.TestCase):
                 self.assertLess(math.exp(-costs['throughput']), 1.9 * load.rate, 'each generator has its share')
 
     def test_a_load_that_is_refused_is_no_result(self):
-        tune = self.start('server maxmemory 1\n', '--minutes', '0')
-        text, progress = tune.communicate()
-        self.assertEqual((tune.returncode, text), (1, ''))
-        self.assertRegex(progress, 'weft-tune: the server refuses a part of this load: .*OOM')
+        for line, why in ('server maxmemory 1', 'the server refuses a part of this load: .*OOM'), ('rate 1', 'a rate '):
+            tune = self.start(line, '--minutes', '0')
+            text, progress = tune.communicate()
+            self.assertEqual((tune.returncode, text), (1, ''))
+            self.assertRegex(progress, 'weft-tune: ' + why)
 
     def test_no_server_outlives_it(self):
         def servers():

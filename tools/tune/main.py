@@ -53,7 +53,7 @@ def _parser():
     add = parser.add_argument
     add('--output', metavar='FILE', help='write the result there [stdout]')
     add('--minutes', type=_number(float, 0, 10_000), default=3, metavar='M',
-        help='how long to search; the judgement takes one or two more [3]')
+        help='how long to search; the judgement takes some more [3]')
     add('--objective', choices=OBJECTIVES, default='cpu', help='what to improve [cpu: CPU time per request]')
     add('--only', type=_knob_names, metavar='NAME,NAME', help='change only these directives')
     add('--seed', type=int, metavar='N', help='of all random choices [drawn]')

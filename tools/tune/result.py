@@ -3,7 +3,9 @@ import statistics
 import time
 
 from .goal import MEASURES, describe
+from .stats import percent
 
+AS_GOOD_PERCENT = 5  # a gain that the interval must exclude for these words
 BUSY = 0.9  # of its CPUs: who has so much is the bottleneck
 
 
@@ -14,8 +16,12 @@ def lines_of(candidate):
 def _headline(goal, verdict):
     if verdict.is_gain:
         return 'These directives are better than the defaults.'
-    if verdict.intervals[goal.objective].high >= 0:
-        return 'The defaults are as good.'
+    gain = verdict.intervals[goal.objective]
+    if gain.high >= 0:
+        if percent(gain.low) > -AS_GOOD_PERCENT:
+            return 'The defaults are as good.'
+        return 'Keep the defaults: no gain was shown, though the noise may hide one of %.0f %% (see --pairs).' % (
+            percent(-gain.low) if goal.objective == 'throughput' else -percent(gain.low))
     broken = ' and '.join(MEASURES[guard][0] for guard in goal.broken(verdict.intervals))
     if broken:
         return 'Keep the defaults: the best that was found costs too much in %s (see --allow).' % broken
@@ -40,8 +46,10 @@ def text(rig, goal, verdict):
         comments.append('The best that was found: %s.' % lines_of(verdict.candidate))
     comments += ['Against the defaults, with 95 %% intervals from %d pairs on loads that the search never saw:'
                  % verdict.pairs, '    ' + describe(goal.objective, verdict.intervals[goal.objective])]
-    comments += ['    %s; may be %g %% worse' % (describe(guard, verdict.intervals[guard]), percent)
-                 for guard, percent in goal.allowed.items()]
+    for guard, allowed in goal.allowed.items():
+        interval = verdict.intervals[guard]
+        doubt = ', and more is not excluded' if interval.centre <= goal.limits[guard] < interval.high else ''
+        comments.append('    %s; %g %% worse is allowed%s' % (describe(guard, interval), allowed, doubt))
     comments += _cautions(rig)
     comments += ['', 'By weft-tune on %s, for weft %s (CPUs: %d for the server, %d for the load) and this profile:'
                  % (time.strftime('%Y-%m-%d'), rig.version, len(rig.server_cpus), len(rig.load_cpus))]

@@ -29,6 +29,7 @@ from .resp import Connection
 DEFAULT = frozenset()
 SLICE_S = 0.1
 SLICE_REQUESTS_MIN = 1000  # a slow load gets longer slices: p99 needs so many
+RATE_MIN = 2000  # ... and a slower one would take hours
 TRIAL_SLICES = 3
 WARMUP_SHARE = 0.25
 SERVERS_MAX = 4
@@ -100,6 +101,8 @@ class Rig:
 
     def __init__(self, profile, programs, rng, port, only=None, server_cpus=None, load_cpus=None, slice_s=SLICE_S):
         self.profile, self.programs, self.rng, self.port = profile, programs, rng, port
+        if 0 < profile.rate < RATE_MIN:
+            raise Failure('a rate below %d is too low to measure: give that of your peak, or 0' % RATE_MIN)
         cpus = sorted(os.sched_getaffinity(0))
         half = (len(cpus) + 1) // 2
         self.server_cpus = server_cpus or [cpu for cpu in cpus if cpu not in (load_cpus or cpus[half:])] or cpus
