@@ -106,6 +106,7 @@ SUITES = [
     ('tunable', 200, 'test/blackbox/tunable_test.py --server {server} --shards 2', False),
     ('tune', 400, 'test/counted.py test/tune_test.py', False),
     ('tune-node', 300, 'test/blackbox/tune_node_test.py --server {server} --shards 2', False),
+    ('notify', 300, 'test/blackbox/notify_test.py --server {server} --shards 2', False),
     ('start', 300, 'test/blackbox/start_test.py --server {server}', False),
     ('environment', 200, 'test/blackbox/environment_test.py --server {server}', False),
     ('memory', 600, 'test/blackbox/memory_test.py --server {server}', False),

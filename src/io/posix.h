@@ -45,7 +45,7 @@ int posix_listen_unix(const char *path, uint32_t mode, int backlog, struct posix
  * file can have its inode's number, so this comes before close(). */
 void posix_socket_file_remove(struct posix_socket_file *file);
 int posix_socket(int family, bool nonblocking); /* TCP_NODELAY set unless AF_UNIX; the fd */
-/* As posix_parse_address; an address with a '/' in it is the path of a unix socket. */
+/* As posix_parse_address; with a '/' in it the path of a unix socket; "@name": an abstract one. */
 int posix_connect_address(const char *address, uint16_t port, union posix_address *out, socklen_t *len);
 int posix_set_keepalive(int fd, int seconds);
 void posix_peer_address(int fd, char *buf);

@@ -132,12 +132,17 @@ int posix_listen_unix(const char *path, uint32_t mode, int backlog, struct posix
 
 int posix_connect_address(const char *address, uint16_t port, union posix_address *out, socklen_t *len)
 {
-    if (strchr(address, '/') == NULL) return posix_parse_address(address, port, out, len);
+    bool is_abstract = address[0] == '@';
+    if (!is_abstract && strchr(address, '/') == NULL) return posix_parse_address(address, port, out, len);
     memset(out, 0, sizeof(*out));
     if (strlen(address) >= sizeof(out->local.sun_path)) return -ENAMETOOLONG;
     out->local.sun_family = AF_UNIX;
     strcpy(out->local.sun_path, address);
     *len = sizeof(out->local);
+    if (is_abstract) { /* its name begins with a NUL, and is as long as the address says */
+        out->local.sun_path[0] = 0;
+        *len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(address));
+    }
     return 0;
 }
 

@@ -8,12 +8,14 @@
 #include "base/environment.h"
 #include "command/command.h"
 #include "config/config_environment.h"
+#include "config/config_supervised.h"
 #include "config/config_text.h"
 #include "io/world.h"
 #include "cluster/cluster.h"
 #include "log/log.h"
 #include "server/health.h"
 #include "server/import.h"
+#include "server/notify.h"
 #include "server/server.h"
 #include "server/start.h"
 #include "server/verify.h"
@@ -308,6 +310,8 @@ static int serve(struct server *server, struct node *node, const struct config *
     server_log(CONFIG_LOG_NOTICE, "%lld shards, %s", (long long)config->shards, node->io_name);
     server_log(CONFIG_LOG_NOTICE, "Server initialized");
     bool ready = false;
+    struct notify notify = {0};
+    if (!export) notify_open(&notify, io, config, node->host.environment);
     while (shard_turn(first, 100000)) {
         if (export) export_step(export);
         if (!ready && !export && !load_is_under_way(node)) {
@@ -315,7 +319,10 @@ static int serve(struct server *server, struct node *node, const struct config *
             ready = true;
         }
         if (io_signals_stop_requested() && !atomic_load(&node->stop)) stop(node, export);
+        if (notify.socket) notify_step(&notify, node, ready);
     }
+    if (notify.socket) notify_step(&notify, node, ready);
+    notify_close(&notify);
     /* All of them first: an actor that stops may still wake another. */
     for (uint16_t i = 0; i < SHARDS_MAX; i++)
         if (server->threads[i]) io_thread_join(server->threads[i]);
@@ -345,6 +352,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     bool is_job = config.export_file.len || config.verify_archive;
     /* Who asked for a job waits for it, and a container ends with its first process. */
     if (is_job || config_in_container(environment)) config.daemonize = false;
+    if (config_notify_socket(&config, environment)) config.daemonize = false; /* systemd hears no child */
     if (!server_enter(&server.process, &config, io, arguments)) return 1;
     if (!is_job && config_in_container(environment) && !check_container(&config)) return 1;
     if (!config.otlp_endpoint.len && environment_get(environment, "OTEL_EXPORTER_OTLP_ENDPOINT"))

@@ -27,7 +27,7 @@ void info_seconds(struct reply *out, const char *field, uint64_t us);
 void info_human(struct reply *out, const char *field, uint64_t bytes); /* "1.50K", as Redis writes sizes */
 
 /* ---- info_lines.c: lines with several figures ---- */
-info_writer info_compiler, info_listeners, info_threads, info_followers, info_commands, info_errors,
-    info_percentiles, info_peers, info_databases, info_sizes, info_shards;
+info_writer info_compiler, info_supervisor, info_listeners, info_threads, info_followers, info_commands,
+    info_errors, info_percentiles, info_peers, info_databases, info_sizes, info_shards;
 
 #endif

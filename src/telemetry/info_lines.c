@@ -5,6 +5,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "config/config_supervised.h"
+
 /* ---- the server and its shards ---- */
 
 void info_compiler(const struct snapshot *s, struct reply *out)
@@ -20,6 +22,12 @@ static void listener(struct reply *out, const struct config *config, int index, 
     for (int i = 0; i < config->bind_count && n < sizeof addresses; i++)
         n += (size_t)snprintf(addresses + n, sizeof addresses - n, ",bind=%s", config->bind[i].ptr);
     info_line(out, "listener%d:name=%s%s,port=%d", index, name, addresses, port);
+}
+
+void info_supervisor(const struct snapshot *s, struct reply *out)
+{
+    info_text(out, "process_supervised",
+              config_notify_socket(s->config, s->node->host.environment) ? "systemd" : "no");
 }
 
 void info_listeners(const struct snapshot *s, struct reply *out)

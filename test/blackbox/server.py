@@ -167,16 +167,21 @@ class Server:
             words += ['--shards', str(self.shards)]
         return words + self.args
 
+    def launch(self):
+        """Starts the process, and does not wait for it."""
+        self.port = free_port() if self.port is None else self.port
+        env = dict(os.environ, ASAN_OPTIONS='allocator_may_return_null=1:' + os.environ.get('ASAN_OPTIONS', ''))
+        env.update(self.env or {})
+        with open(self.log_path, 'ab') as log:
+            self.process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=log,
+                                            stderr=subprocess.STDOUT, cwd=self.dir, env=env)
+        _running.add(self.process)
+
     def start(self):
         for attempt in range(5):
-            if self.port is None or attempt:
+            if attempt:
                 self.port = free_port()
-            env = dict(os.environ, ASAN_OPTIONS='allocator_may_return_null=1:' + os.environ.get('ASAN_OPTIONS', ''))
-            env.update(self.env or {})
-            with open(self.log_path, 'ab') as log:
-                self.process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=log,
-                                                stderr=subprocess.STDOUT, cwd=self.dir, env=env)
-            _running.add(self.process)
+            self.launch()
             if self._wait_ready():
                 return self
         raise ServerFailed('no port to be had:\n' + self.log_tail())
