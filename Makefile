@@ -27,7 +27,7 @@ ARCH    ?= $(if $(filter x86_64,$(MACHINE)),-march=x86-64-v2,-fsigned-char -ffp-
 CLEARS  := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
 CFLAGS.release += $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$(CLEARS)")
 CFLAGS  := -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
-LDFLAGS := $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
+LDFLAGS := -Wl,-z,now $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
 # Lua is linked into the program: what is installed needs no package of it.
 LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -lm -lpthread
 
@@ -42,7 +42,7 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -sl drawn
 
 .PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
-    archive s3 truth deps-scan tls-scan console
+    deb deb-test archive s3 truth deps-scan tls-scan console
 .PHONY: evolve evolve-evidence
 .SECONDARY:
 
@@ -289,10 +289,26 @@ tidy: deps-dev ; tools/tidy.py
 PREFIX     ?= /usr/local
 SYSCONFDIR ?= /etc
 INSTALL    := PREFIX='$(PREFIX)' SYSCONFDIR='$(SYSCONFDIR)' DESTDIR='$(DESTDIR)' tools/install.sh
-#: install             puts the server that was built under PREFIX=/usr/local, with a systemd unit; also DESTDIR
+MANUALS    := $(patsubst docs/man/%.in,build/man/%,$(wildcard docs/man/*.in))
+all: $(MANUALS)
+build/man/weft-bench.1: build/weft-bench
+build/man/weft-tune.1: build/weft-tune
+build/man/%: docs/man/%.in tools/gen_man.py tools/gen_config.py src/config/directives.json src/command/command.h | deps
+	@mkdir -p $(@D)
+	$(PY) tools/gen_man.py $< build/$(basename $*) > $@.new && mv $@.new $@
+#: install             puts the programs that were built under PREFIX=/usr/local, with a systemd unit; also DESTDIR
 install: ; @$(INSTALL)
 #: uninstall           removes what install put there; configuration and data stay
 uninstall: ; @$(INSTALL) --remove
+#: deb                 the Debian package, build/weft_*.deb (docs/debian.md)
+deb:
+	@tools/deps.sh deb
+	$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) build/weft-server $(MANUALS)
+	@tools/deb.sh
+#: deb-test            ... checked by lintian, and from installation to purge in a fresh Debian with systemd; needs root
+deb-test: deb
+	@tools/deps.sh deb-test && tools/deps.sh podman
+	$(PY) test/deb_test.py
 
 .PHONY: image image-test
 #: image               the container image, with Podman or Docker; IMAGE=weft, IMAGE_ARCH='amd64 arm64'

@@ -4,10 +4,13 @@
 Packages, compiler and root rights are played by small scripts in a PATH of their own, over a copy of the sources: the
 "compiler" fails until the "packages" are there, as a real one does.
 """
+import json
 import os
 import re
 import shutil
+import socket
 import subprocess
+import sys
 import tempfile
 import unittest
 
@@ -20,7 +23,7 @@ PROGRAMS = {
     'sudo': 'case "$1" in env) shift 2; "$@" ;; apt-get) "$@" ;; tee) cat >/dev/null ;; esac',
     'id': 'echo 1000',
     'compiler': '[ -e $T/there ] || { echo "liburing.h: No such file" >&2; exit 1; }\n'
-                'while [ "$1" != -o ]; do shift; done\ntouch "$2"; chmod +x "$2"',
+                'while [ "$1" != -o ]; do shift; done\necho "#!/bin/sh" >"$2"; chmod +x "$2"',
 }
 
 
@@ -31,10 +34,13 @@ class Install(unittest.TestCase):
         self.tree = os.path.join(self.dir, 'tree')
         shutil.copytree(ROOT, self.tree, ignore=shutil.ignore_patterns('build', '.git', 'node_modules', '__pycache__'))
         for name, text in PROGRAMS.items():
-            path = os.path.join(self.dir, name)
-            with open(path, 'w') as f:
-                f.write('#!/bin/sh\nT=%s\n%s\n' % (self.dir, text))
-            os.chmod(path, 0o755)
+            self.program(name, text)
+
+    def program(self, name, text):
+        path = os.path.join(self.dir, name)
+        with open(path, 'w') as f:
+            f.write('#!/bin/sh\nT=%s\n%s\n' % (self.dir, text))
+        os.chmod(path, 0o755)
 
     def make(self, *words, status=0):
         env = {k: v for k, v in os.environ.items() if not k.startswith('MAKE') and k != 'MFLAGS'}
@@ -52,50 +58,78 @@ class Install(unittest.TestCase):
         except FileNotFoundError:
             return ''
 
-    def test_compiling_waits_for_packages(self):
-        self.make('-j8', 'all')
-        self.assertEqual(self.apt().count('install -y'), 1, self.apt())
-        self.make('-j8', 'all')
-        self.assertEqual(self.apt().count('install -y'), 1, 'nothing is missing the second time')
-
     def test_run_builds_the_server_only(self):
         self.make('-j8', 'run')
         self.assertEqual(sorted(os.listdir(os.path.join(self.tree, 'build'))), ['gen', 'release', 'weft-server'])
 
-    def test_install(self):
+    def test_make_waits_for_packages_and_install_needs_none(self):
         there = os.path.join(self.dir, 'destination')
         self.assertIn('run make first', self.make('install', 'DESTDIR=' + there, status=2))
-        os.makedirs(os.path.join(self.tree, 'build', 'release'))
-        with open(os.path.join(self.tree, 'build', 'release', 'weft-server'), 'w') as f:
-            f.write('server')
-        os.chmod(f.name, 0o755)
-        words = ['install', 'DESTDIR=' + there, 'PREFIX=/opt/weft', 'SYSCONFDIR=/opt/etc']
-        self.make(*words)
-        files = {os.path.relpath(os.path.join(d, n), there): os.stat(os.path.join(d, n)).st_mode & 0o777
-                 for d, _, names in os.walk(there) for n in names}
-        self.assertEqual(files, {'opt/weft/bin/weft-server': 0o755, 'opt/etc/weft/weft.conf': 0o640,
-                                 'opt/weft/lib/systemd/system/weft.service': 0o644})
+        self.make('-j8', 'all')
+        self.assertEqual(self.apt().count('install -y'), 1, self.apt())
+        self.make('-j8', 'all')
+        self.assertEqual(self.apt().count('install -y'), 1, 'nothing is missing the second time')
+        os.remove(os.path.join(self.dir, 'apt'))
+        os.remove(os.path.join(self.dir, 'there'))
+        words = ['DESTDIR=' + there, 'PREFIX=/opt/weft', 'SYSCONFDIR=/opt/etc']
+        self.make('install', *words)
+
+        def files():
+            paths = [os.path.join(d, name) for d, _, names in os.walk(there) for name in names]
+            return {os.path.relpath(path, there + '/opt/weft'): os.stat(path).st_mode & 0o777 for path in paths}
+        wanted = {'bin/weft-server': 0o755, 'bin/weft-bench': 0o755, 'bin/weft-tune': 0o755, 'share/weft/setup': 0o755,
+                  'share/weft/weft.conf': 0o644, 'share/man/man1/weft-server.1': 0o644,
+                  'share/man/man5/weft.conf.5': 0o644, 'lib/systemd/system/weft.service': 0o644}
+        self.assertEqual({name: files().get(name) for name in wanted}, wanted)
         with open(os.path.join(there, 'opt/weft/lib/systemd/system/weft.service')) as f:
             unit = f.read()
         self.assertIn('ExecStart=/opt/weft/bin/weft-server /opt/etc/weft/weft.conf ', unit)
         self.assertIn('User=weft\n', unit)
-        self.assertNotIn('@PREFIX', unit)
+        self.assertNotRegex(unit, '@[A-Z]')
         self.assertNotIn(there, unit)
-        conf = os.path.join(there, 'opt/etc/weft/weft.conf')
-        with open(conf, 'a') as f:
-            f.write('# mine\n')
-        self.make(*words)
-        with open(conf) as f:
-            self.assertIn('# mine', f.read(), 'a configuration that is there stays')
-        self.make('uninstall', *words[1:])
-        self.assertTrue(os.path.exists(conf))
-        self.assertFalse(os.path.exists(os.path.join(there, 'opt/weft/bin/weft-server')))
+        self.make('uninstall', *words)
+        self.assertEqual(files(), {})
         self.assertEqual(self.apt(), '', 'no packages, no network')
+
+    def test_first_configuration(self):
+        conf = os.path.join(self.dir, 'etc', 'weft.conf')
+        self.program('redis-server', '')
+        self.program('install', '[ "$1" = -d ] || exit 1\nshift 7; mkdir -p "$1"')  # root makes the folder only
+        self.program('setpriv', 'echo "$2" >$T/writer; shift 5; "$@"')
+
+        def setup():
+            subprocess.run([os.path.join(ROOT, 'tools', 'setup.sh'), conf], check=True, stdout=subprocess.DEVNULL,
+                           env=dict(os.environ, PATH=self.dir + ':' + os.environ['PATH']))
+            with open(conf) as f:
+                return int(re.search(r'^port (\d+)$', f.read(), re.M)[1])
+        port = setup()
+        self.assertGreater(port, 6379, 'that is the installed Redis\'s')
+        self.assertEqual(os.stat(conf).st_mode & 0o777, 0o640)
+        with open(os.path.join(self.dir, 'writer')) as f:
+            self.assertEqual(f.read(), 'weft\n', 'root would follow a link that the service has laid there')
+        with socket.create_server(('127.0.0.1', port)):
+            self.assertEqual(setup(), port, 'a configuration that is there stays')
+            os.remove(conf)
+            self.assertGreater(setup(), port)
+
+    def test_manuals_have_every_option_and_directive(self):
+        def page(name, *program):
+            return subprocess.check_output([sys.executable, 'tools/gen_man.py', 'docs/man/%s.in' % name, *program],
+                                           cwd=ROOT, text=True).replace('\\-', '-')
+        with open(os.path.join(ROOT, 'src/config/directives.json')) as f:
+            self.assertEqual(re.findall(r'^\.TP\n\\fB(\S+)\\fR', page('weft.conf.5'), re.M),
+                             [row['name'] for row in json.load(f)])
+        for name in 'weft-bench', 'weft-tune':
+            program = os.path.join(ROOT, 'build', name)
+            options = re.findall(r'--[a-z-]+[a-z]', subprocess.check_output([program, '--help'], text=True,
+                                                                            env=dict(os.environ, COLUMNS='200')))
+            made = page(name + '.1', program)
+            self.assertEqual([option for option in options if option not in made], [])
 
     def test_help_names_every_target(self):
         with open(os.path.join(ROOT, 'Makefile')) as f:
             text = f.read().replace('\\\n', ' ')
-        phony = set(re.search(r'^\.PHONY:(.*)$', text, re.M).group(1).split())
+        phony = set(' '.join(re.findall(r'^\.PHONY:(.*)$', text, re.M)).split())
         told = {word for line in self.make('-s', 'help').split('\n') if line.startswith('    make ')
                 for word in line[9:29].split()}
         inner = {'FORCE', 'server', 'unit', 'deps', 'deps-run', 'deps-test', 'deps-dev', 'deps-scan'}

@@ -255,6 +255,23 @@ def human(row):
             'file': 'words'}[kind]
 
 
+def meaning(row):
+    text = row['help']
+    if row.get('alias'):
+        text += ' Also `%s`.' % row['alias']
+    if row.get('valkey'):
+        text += ' In Valkey `%s`.' % row['valkey']
+    if 'tune' in row:
+        text += ' [Tunable](tuning.md).'
+    if 'hidden' in row.get('flags', []):
+        text += ' Hidden: `CONFIG GET` needs the exact name.'
+    if row['state'] == 'idle':
+        text += ' **No effect here:** %s.' % row['reason']
+    elif row['state'] == 'pending':
+        text += ' **Refused%s:** %s.' % ('' if row['kind'] == 'file' else ' unless default', row['reason'])
+    return text
+
+
 def page(rows):
     count = {state: sum(r['state'] == state for r in rows) for state in STATES}
     out = ['# Configuration', '',
@@ -284,21 +301,8 @@ def page(rows):
                     '| directive | values | default | change | meaning |', '| --- | --- | --- | --- | --- |']
         default = '`%s`' % row['default'] if row.get('default') else '' if row['kind'] == 'file' else '`""`'
         change = {'mutable': 'yes', 'protected': 'guarded'}.get(row.get('change'), 'no')
-        text = row['help']
-        if row.get('alias'):
-            text += ' Also `%s`.' % row['alias']
-        if row.get('valkey'):
-            text += ' In Valkey `%s`.' % row['valkey']
-        if 'tune' in row:
-            text += ' [Tunable](tuning.md).'
-        if 'hidden' in row.get('flags', []):
-            text += ' Hidden: `CONFIG GET` needs the exact name.'
-        if row['state'] == 'idle':
-            text += ' **No effect here:** %s.' % row['reason']
-        elif row['state'] == 'pending':
-            text += ' **Refused%s:** %s.' % ('' if row['kind'] == 'file' else ' unless default', row['reason'])
         out.append('| `%s` | %s | %s | %s | %s |' % (row['name'], human(row), default, change,
-                                                     text.replace('|', '\\|')))
+                                                     meaning(row).replace('|', '\\|')))
     return '\n'.join(out) + '\n'
 
 

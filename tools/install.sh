@@ -1,49 +1,60 @@
 #!/bin/sh
-# Puts the server that `make` has built, a systemd unit and a first configuration file in their places, or removes
-# them again (--remove; configuration and data stay). Needs no network. `make install` calls it with
+# Puts what `make` has built in its places, or removes it again (--remove; configuration and data stay). The Debian
+# package is made of the same list. Needs no network. `make install` calls it with
 #
-#   PREFIX      bin/weft-server and lib/systemd/system/weft.service go there, and the unit names it
+#   PREFIX      all files go there, and the unit names it
 #   SYSCONFDIR  weft/weft.conf goes there, if there is none yet
-#   DESTDIR     put in front of every path, but not into the unit: for packages. The package then has to make the user
-#               weft, and give it the configuration
+#   DESTDIR     put in front of every path, but not into the unit: for packages. The package then has to run
+#               share/weft/setup when it is installed, which makes the user and the configuration
 #
-# Without root and DESTDIR only the program is installed. Test: test/install_test.py.
+# Without root and DESTDIR there is no service. Test: test/install_test.py.
 set -eu
-PATH=$PATH:/usr/sbin:/sbin # which a plain su leaves out
-here=$(dirname "$0")
-program=$here/../build/release/weft-server
-bin=$DESTDIR$PREFIX/bin/weft-server
-unit=$DESTDIR$PREFIX/lib/systemd/system/weft.service
-conf=$DESTDIR$SYSCONFDIR/weft/weft.conf
+case $PREFIX in /*) ;; *) echo "PREFIX must be an absolute path" >&2; exit 1 ;; esac
+case $DESTDIR in '' | /*) ;; *) DESTDIR=$PWD/$DESTDIR ;; esac
+cd "$(dirname "$0")/.."
+top=$DESTDIR$PREFIX
+unit=$top/lib/systemd/system/weft.service
+
+# Runs `$1 MODE SOURCE PLACE` for each file.
+each_file() {
+    for file in build/release/weft-server build/release/weft-bench build/weft-tune; do
+        $1 755 $file "bin/${file##*/}"
+    done
+    for file in docs/man/*.in; do
+        page=$(basename "$file" .in)
+        $1 644 "build/man/$page" "share/man/man${page##*.}/$page"
+    done
+    $1 755 tools/setup.sh share/weft/setup
+    $1 644 tools/weft.conf share/weft/weft.conf
+    for file in bench/profiles/*; do $1 644 "$file" "share/weft/${file#bench/}"; done
+    for file in deploy/grafana/* deploy/datadog/* deploy/prometheus/*; do
+        $1 644 "$file" "share/weft/${file#deploy/}"
+    done
+    for file in docs/*.*; do
+        [ "$file" = docs/plan.md ] || $1 644 "$file" "share/doc/weft/${file#docs/}"
+    done
+}
+check() { [ -e "$2" ] || { echo "$2 is not built yet: run make first (not as root)" >&2; exit 1; }; }
+put() { install -D -m "$1" "$2" "$top/$3"; }
+remove() { rm -f "$top/$3"; }
 
 if [ "${1-}" = --remove ]; then
-    rm -f "$bin" "$unit"
+    each_file remove
+    rm -f "$unit"
+    find "$top/share/weft" "$top/share/doc/weft" -type d -empty -delete 2>/dev/null || :
     exit 0
 fi
-[ -x "$program" ] || { echo "nothing is built yet: run make first (not as root)" >&2; exit 1; }
-case $PREFIX in /*) ;; *) echo "PREFIX must be an absolute path" >&2; exit 1 ;; esac
-
-install -D -m 755 "$program" "$bin"
-echo "$bin"
+each_file check
+each_file put
+echo "weft-server, weft-bench and weft-tune are in $top/bin."
 if [ -z "$DESTDIR" ] && [ "$(id -u)" != 0 ]; then
     echo "not root: no service is installed"
     exit 0
 fi
 
-mkdir -p "$(dirname "$unit")"
-sed "s,@PREFIX@,$PREFIX,g; s,@SYSCONFDIR@,$SYSCONFDIR,g" "$here/weft.service.in" >"$unit"
-chmod 644 "$unit"
-echo "$unit"
-# It may hold a password: nobody but the service's user reads it.
-if [ ! -e "$conf" ]; then
-    install -d -m 750 "$(dirname "$conf")"
-    install -m 640 "$here/weft.conf" "$conf"
-    echo "$conf"
-fi
+sed "s,@PREFIX@,$PREFIX,g; s,@SYSCONFDIR@,$SYSCONFDIR,g" tools/weft.service.in | install -D -m 644 /dev/stdin "$unit"
 [ -z "$DESTDIR" ] || exit 0
-id weft >/dev/null 2>&1 ||
-    useradd --system --user-group --no-create-home --home-dir /var/lib/weft --shell /usr/sbin/nologin weft
-chown weft:weft "$(dirname "$conf")" "$conf"
+"$top/share/weft/setup" "$SYSCONFDIR/weft/weft.conf"
 case $PREFIX in
 /usr | /usr/local) echo "start it: systemctl daemon-reload && systemctl enable --now weft" ;;
 *) echo "start it: systemctl enable --now $unit" ;;
