@@ -59,7 +59,7 @@ if [ "$(id -u)" != 0 ]; then
         exit 1
     }
 fi
-echo "installing:$missing"
+echo "installing, which can take some minutes without output:$missing"
 # redis-server's package starts a service on 6379; the tests want only its binary.
 policy=/usr/sbin/policy-rc.d
 made_policy=""
