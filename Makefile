@@ -42,7 +42,7 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -sl drawn
 
 .PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
-    deb deb-test archive s3 truth deps-scan tls-scan console
+    deb deb-test newcomer archive s3 truth deps-scan tls-scan console
 .PHONY: evolve evolve-evidence
 .SECONDARY:
 
@@ -309,6 +309,10 @@ deb:
 deb-test: deb
 	@tools/deps.sh deb-test && tools/deps.sh podman
 	$(PY) test/deb_test.py
+#: newcomer            times the docs' ways from an empty Debian to a running weft; ARGS='run migration image deb'; needs root
+newcomer: deps
+	@tools/deps.sh newcomer && tools/deps.sh podman
+	$(PY) test/newcomer.py $(ARGS)
 
 .PHONY: image image-test
 #: image               the container image, with Podman or Docker; IMAGE=weft, IMAGE_ARCH='amd64 arm64'

@@ -1,38 +1,27 @@
 #!/usr/bin/python3
 """The Debian package from installation to purge, in a fresh Debian whose first process is systemd. `make deb-test`.
 
-Needs root and Podman. The fresh root is made once by mmdebstrap, from this machine's mirror, and kept as
-build/debian-root.tar (WEFT_DEBIAN_ROOT names another place). Packages are fetched first; then the system is booted
-without a network. The steps build on each other, so the first that fails ends the run.
+Needs root and Podman. Packages are fetched first; then the system (fresh_debian.py) is booted without a network.
+The steps build on each other, so the first that fails ends the run.
 """
 import glob
 import os
-import platform
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
 import traceback
 
-ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), 'blackbox'))
+from fresh_debian import ENGINE, ROOT, boot, run, unpack  # noqa: E402
 from harness import equal, true, wait_until  # noqa: E402
 
-ENGINE = os.path.join(ROOT, 'tools', 'engine.sh')
 NAME = 'weft-deb-%d' % os.getpid()
 INSTALL = 'apt-get install -y '
 CLI = 'redis-cli -p 6380 '
 KEYS = 1000000
 STEPS = []
-
-
-def run(*words, status=0, **how):
-    got = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                         cwd=ROOT, timeout=900, **how)
-    true(status in (None, got.returncode), '%s: status %d\n%s' % (words[-1], got.returncode, got.stdout[-3000:]))
-    return got.stdout.strip()
 
 
 def sh(script, **how):
@@ -46,18 +35,6 @@ def unit(name):
 
 def info(section):
     return dict(line.split(':', 1) for line in sh(CLI + 'INFO ' + section).splitlines() if ':' in line)
-
-
-def fresh_root():
-    path = os.environ.get('WEFT_DEBIAN_ROOT') or os.path.join(ROOT, 'build', 'debian-root.tar')
-    if not os.path.exists(path):
-        release = platform.freedesktop_os_release()['VERSION_CODENAME']
-        run('apt-get', 'update', status=None)
-        mirror = run('apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Origin: Debian', 'Codename: ' + release)
-        run('mmdebstrap', '--variant=apt', '--include=systemd-sysv,dbus', '--format=tar', release, path + '.new',
-            mirror.split()[0])
-        os.rename(path + '.new', path)
-    return path
 
 
 def step(function):
@@ -76,17 +53,12 @@ def lintian_finds_nothing(work):
 @step
 def debian_boots(work):
     root = os.path.join(work, 'root')
-    os.mkdir(root)
-    run('tar', '-C', root, '-xf', fresh_root())
+    unpack(root)
     for name in 'old.deb', 'new.deb':
         shutil.copy(os.path.join(work, name), root)
     run(ENGINE, 'run', '--rm', '--network', 'host', '--rootfs', root, 'sh', '-ec',
         'apt-get update; apt-get install -y --download-only /new.deb redis-server curl man-db')
-    # The unit's sandbox is made of mounts, and its filter of system calls is to be the only one.
-    run(ENGINE, 'run', '--detach', '--name', NAME, '--hostname', 'fresh', '--network', 'none', '--systemd', 'always',
-        '--cap-add', 'SYS_ADMIN,SYS_PTRACE', '--security-opt', 'seccomp=unconfined',
-        '--security-opt', 'apparmor=unconfined', '--security-opt', 'unmask=ALL', '--rootfs', root, '/sbin/init')
-    wait_until(lambda: sh('systemctl is-system-running', status=None) in ('running', 'degraded'), 60, 'it boots', 0.5)
+    boot(root, NAME)
 
 
 @step

@@ -19,6 +19,7 @@ test) want=$test ;;
 s3) want=$s3 ;;
 dev) want=$dev ;;
 deb) want="$build debhelper build-essential" ;;
+newcomer) want="mmdebstrap git iproute2" ;;
 deb-test) want="lintian mmdebstrap" ;;
 scan) want=$scan ;;
 podman) want="podman runc uidmap slirp4netns fuse-overlayfs iptables" ;;

@@ -1,0 +1,48 @@
+"""A Debian with nothing but apt and systemd, for the tests that must begin on an empty machine. Needs root.
+
+It is made once by mmdebstrap, from this machine's mirror, and kept as build/debian-root.tar (WEFT_DEBIAN_ROOT names
+another place).
+"""
+import os
+import platform
+import subprocess
+import sys
+
+ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
+from harness import true, wait_until  # noqa: E402
+
+ENGINE = os.path.join(ROOT, 'tools', 'engine.sh')
+
+
+def run(*words, status=0, timeout=900, **how):
+    """What a program says, on either stream. With status=None it may fail."""
+    got = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                         cwd=ROOT, timeout=timeout, **how)
+    true(status in (None, got.returncode), '%s: status %d\n%s' % (words[-1], got.returncode, got.stdout[-3000:]))
+    return got.stdout.strip()
+
+
+def unpack(root):
+    """Makes the folder `root`, with the system in it."""
+    path = os.environ.get('WEFT_DEBIAN_ROOT') or os.path.join(ROOT, 'build', 'debian-root.tar')
+    if not os.path.exists(path):
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        release = platform.freedesktop_os_release()['VERSION_CODENAME']
+        run('apt-get', 'update', status=None)
+        mirror = run('apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Origin: Debian', 'Codename: ' + release)
+        run('mmdebstrap', '--variant=apt', '--include=systemd-sysv,dbus', '--format=tar', release, path + '.new',
+            mirror.split()[0])
+        os.rename(path + '.new', path)
+    os.mkdir(root)
+    run('tar', '-C', root, '-xf', path)
+
+
+def boot(root, name):
+    """Starts its systemd in a Podman container without a network. The caller removes the container."""
+    # The sandbox of weft's unit is made of mounts, and its filter of system calls is to be the only one.
+    run(ENGINE, 'run', '--detach', '--name', name, '--hostname', 'fresh', '--network', 'none', '--systemd', 'always',
+        '--cap-add', 'SYS_ADMIN,SYS_PTRACE', '--security-opt', 'seccomp=unconfined',
+        '--security-opt', 'apparmor=unconfined', '--security-opt', 'unmask=ALL', '--rootfs', root, '/sbin/init')
+    wait_until(lambda: run(ENGINE, 'exec', name, 'systemctl', 'is-system-running', status=None)
+               in ('running', 'degraded'), 60, 'it boots', 0.5)

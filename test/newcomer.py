@@ -1,0 +1,184 @@
+#!/usr/bin/python3
+"""Follows the docs from an empty Debian to a running weft, and says how long that takes. `make newcomer`.
+
+    test/newcomer.py [run|migration|image|deb ...]
+
+Each path gets a fresh root with a clone of the last commit, and of this machine only what reaches Debian's and npm's
+packages. The exception is `migration`, which goes on where `run` has ended. Installing is the time in apt-get, building
+the rest of `make`. Starting has a network of its own, so the ports of the docs are free. Needs root.
+"""
+import os
+import re
+import resource
+import shutil
+import ssl
+import sys
+import tempfile
+import time
+
+from fresh_debian import ENGINE, ROOT, boot, run, true, unpack
+
+# Mounts and processes end with the command. It is pivot_root, since Podman does not work after a chroot.
+ENTER = '''mount --bind "$0" "$0"; cd "$0"
+mount -t proc proc proc; mount --rbind /sys sys; mount --rbind /dev dev
+mount -t tmpfs tmpfs dev/shm; mount -t tmpfs tmpfs run
+pivot_root . mnt; umount -l /mnt; cd /root/weft; exec bash -ec "$1"'''
+TIMED_APT = '''#!/bin/bash
+TIMEFORMAT='%R %U %S'
+{ time /usr/bin/apt-get "$@" 2>&3; } 3>&2 2>>/apt-times
+'''
+HELPERS = r'''
+soon() { for i in $(seq 600); do eval "$1" >/dev/null 2>&1 && return; sleep 0.1; done; eval "$1"; }
+page() { printf 'GET /%s HTTP/1.1\r\nHost: localhost:8379\r\nConnection: close\r\n\r\n' "$1" >&3; cat <&3; }
+console() {
+    page '' 3<>/dev/tcp/127.0.0.1/8379 | grep -c '<html'
+    page uplot.js 3<>/dev/tcp/127.0.0.1/8379 | grep -c uPlot
+}
+'''
+PHASES = 'installing', 'building', 'starting'
+
+
+def clocks():
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.monotonic(), used.ru_utime + used.ru_stime
+
+
+def documented(page, first):
+    """The block of commands in a page that begins with these words."""
+    with open(os.path.join(ROOT, page)) as f:
+        found = re.search(r'^ {4,}%s.*\n(?: {4,}.*\n)*' % re.escape(first), f.read(), re.M)
+    true(found, '%s has no command `%s`' % (page, first))
+    return found[0]
+
+
+class Machine:
+    """A fresh root, and the seconds of wall time and CPU time that each phase has taken in it."""
+
+    def __init__(self, root):
+        self.root = root
+        self.times = {}
+        self.env = {'PATH': '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin', 'HOME': '/root',
+                    'DEBIAN_FRONTEND': 'noninteractive', 'NODE_EXTRA_CA_CERTS': '/etc/host-authorities.crt'}
+        if shutil.which('npm'):
+            self.env['npm_config_registry'] = run('npm', 'config', 'get', 'registry')
+
+    def create(self):
+        unpack(self.root)
+        run('git', 'clone', '--quiet', '--depth', '1', 'file://' + ROOT, self.root + '/root/weft')
+        for path in '/etc/resolv.conf', '/etc/hosts':
+            shutil.copy(path, self.root + path)
+        shutil.copy(ssl.get_default_verify_paths().cafile, self.root + self.env['NODE_EXTRA_CA_CERTS'])
+        settings = re.findall(r'^Acquire::(?:https?::|Check-).*\n', run('apt-config', 'dump') + '\n', re.M)
+        self.write('/etc/apt/apt.conf.d/99host', ''.join(settings))
+        self.write('/usr/local/bin/apt-get', TIMED_APT, 0o755)
+        self.sh('installing', 'apt-get update; apt-get install -y make')
+
+    def write(self, path, text, mode=0o644):
+        with open(self.root + path, 'w') as f:
+            f.write(text)
+        os.chmod(self.root + path, mode)
+
+    def count(self, phase, wall, cpu):
+        before = self.times.get(phase, (0, 0))
+        self.times[phase] = before[0] + wall, before[1] + cpu
+
+    def sh(self, phase, script):
+        """Runs a script in the source folder, and returns what it says."""
+        network, up = (['--net'], 'ip link set lo up; ') if phase == 'starting' else ([], '')
+        self.write('/apt-times', '')
+        began = clocks()
+        said = run('unshare', '--mount', '--pid', '--uts', '--ipc', '--kill-child', *network, 'sh', '-ec', up + ENTER,
+                   self.root, HELPERS + script, env=self.env, timeout=3600)
+        self.count(phase, *(now - then for now, then in zip(clocks(), began)))
+        with open(self.root + '/apt-times') as f:
+            for wall, user, system in (map(float, line.split()) for line in f):
+                self.count('installing', wall, user + system)
+                self.count(phase, -wall, -user - system)
+        return said
+
+
+def first_session(machine):
+    machine.sh('building', 'make run ARGS=--version')
+    # What README.md types, and the first line of each answer.
+    session = re.findall(r'6379(?:\(TX\))?> (.*)\n *(.*)', documented('README.md', '$ redis-cli'))
+    machine.write('/session', ''.join(command + '\n' for command, _ in session))
+    said = machine.sh('starting', '''make run ARGS='--http-port 8379' >/server.log &
+        soon 'redis-cli PING'; redis-cli --no-raw </session; redis-cli --raw DOCTOR; console
+        redis-cli SHUTDOWN; wait $!''')
+    true(re.match('.*'.join(re.escape(answer) for _, answer in session) + '.*shards', said, re.S), said)
+
+
+def migration(machine):
+    machine.sh('installing', 'apt-get install -y --no-install-recommends redis-server')
+    machine.sh('starting', r'''PATH=$PWD/build:$PATH; mkdir /srv/weft; cd /tmp; echo 127.0.0.1 old.example >>/etc/hosts
+        old() { redis-cli "$@"; }; new() { redis-cli -p 6380 "$@"; }
+        redis-server --save '' --enable-debug-command yes >old.log &
+        soon 'old PING'; old DEBUG POPULATE 100000
+        redis-benchmark -c 1 -l INCR counter >/dev/null 2>&1 &
+        %s &
+        weft=$!
+        soon 'new INFO replication | grep master_link_status:up'
+        new SET a b | grep READONLY
+        old CLIENT PAUSE 600000 WRITE
+        offset=$(old INFO replication | grep -oP 'master_repl_offset:\K\d+')
+        soon '(($(new INFO replication | grep -oP "slave_repl_offset:\K\d+") >= offset))'
+        new REPLICAOF NO ONE; new WAITAOF 1 0 0
+        counter=$(old GET counter); old SHUTDOWN NOSAVE
+        test "$(new INCR counter) $(new DBSIZE)" = "$((counter + 1)) 100001"
+        new SHUTDOWN; wait $weft; wait''' % documented('docs/migration.md', 'weft-server').strip())
+
+
+def image(machine):
+    page = 'docs/container.md'
+    machine.sh('building', 'make image')
+    machine.sh('installing', 'apt-get install -y redis-tools')
+    start = documented(page, 'export REDIS_PASSWORD')
+    load = documented(page, 'redis-benchmark').rstrip().removesuffix('-l')  # which has no end
+    # Podman by way of engine.sh, which mends its defaults on unusual hosts.
+    machine.sh('starting', '''docker() { tools/engine.sh "$@"; }; trap 'docker rm --force --volumes weft' EXIT
+        %s
+        soon 'docker exec weft weft-server --health'
+        %s -n 1000 -t set,get
+        console; docker stop weft''' % (start, load))
+
+
+def deb(machine):
+    page, name = 'docs/debian.md', 'weft-newcomer-%d' % os.getpid()
+    build, install = documented(page, 'make deb').split('\n', 1)
+    machine.sh('building', build)
+    machine.sh('installing', 'apt-get install -y sudo; apt-get install -y --download-only ./build/weft_*.deb')
+    load = re.sub(r'--duration \d+', '--duration 1', documented(page, 'port='))
+    try:
+        boot(machine.root, name)
+        cpu = lambda: int(run(ENGINE, 'stats', '--no-stream', '--format', '{{.CPUNano}}', name)) / 1e9  # noqa: E731
+        used, began = cpu(), time.monotonic()
+        run(ENGINE, 'exec', '--workdir', '/root/weft', name, 'bash', '-ec',
+            HELPERS + install.replace('apt install', 'apt install -y') + load + 'console')
+        machine.count('starting', time.monotonic() - began, cpu() - used)
+    finally:
+        run(ENGINE, 'rm', '--force', '--time', '0', name, status=None)
+
+
+PATHS = {'run': first_session, 'migration': migration, 'image': image, 'deb': deb}
+
+
+def main():
+    names = set(sys.argv[1:] or PATHS)
+    if not names <= set(PATHS) or os.geteuid() != 0:
+        sys.exit(__doc__)
+    if 'migration' in names:
+        names.add('run')
+    os.environ['WEFT_ENGINE'] = 'podman'
+    print('seconds, wall / CPU' + ''.join('%14s' % title for title in PHASES) + '  load')
+    with tempfile.TemporaryDirectory(prefix='weft-newcomer-') as work:
+        for name in filter(names.__contains__, PATHS):
+            machine = Machine(os.path.join(work, 'run' if name == 'migration' else name))
+            if name != 'migration':
+                machine.create()
+            PATHS[name](machine)
+            print('%-19s' % name + ''.join('%14s' % ('%.0f / %.0f' % machine.times.get(phase, (0, 0)))
+                                           for phase in PHASES) + '%6.1f' % os.getloadavg()[1], flush=True)
+
+
+if __name__ == '__main__':
+    main()
