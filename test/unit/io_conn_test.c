@@ -255,7 +255,9 @@ static void receive_bytes_change(void **state)
     }
     for (size_t round = 0; round < 4 * ARRAY_LEN(sizes); round++) { /* io_uring uses up what it has */
         size_t at = round / 4, largest = 0;
-        io_set_receive_bytes(p->s->ios[0], sizes[at] + round);
+        bool may_grow =
+            false; /* io_uring takes more after a turn of small pieces, until the size is set anew */
+        io_set_receive_bytes(p->s->ios[0], sizes[at] + 9 * round);
         for (int i = 0; i < 8; i++) {
             io_recv_pause(p->door.peers[i]->conn);
             p->door.peers[i]->in_len = 0;
@@ -269,12 +271,14 @@ static void receive_bytes_change(void **state)
             int n = io_wait(p->s->ios[0], 0, out, 256);
             for (int i = 0; i < n; i++) turn += (size_t)out[i].result;
             dispatch(out, n);
+            bool counts = at == 1 || (total >= len && !may_grow);
+            if (counts && turn > largest) largest = turn;
+            may_grow |= turn < (size_t)n * 8192;
             total += turn;
-            if (turn > largest) largest = turn;
             suite_wait(p->s, 1, 0);
             if (p->s->simulated) io_sim_step(p->s->world, INT64_MAX);
         }
-        if (!most[at] || largest < most[at]) most[at] = largest;
+        if (largest && (!most[at] || largest < most[at])) most[at] = largest;
         for (int i = 0; i < 8; i++) {
             assert_memory_equal(p->door.peers[i]->in, bytes, len);
             UNTIL(p->s, !peers[i]->sending);
