@@ -170,7 +170,7 @@ class RealServers(unittest.TestCase):
 
     def test_a_planted_default_is_found(self):
         tune = self.start('mix get\nkeys 30000\nconnections 2\npipeline 256\nserver batch-commands 1\n',
-                          '--only', 'batch-commands', '--minutes', '0', '--pairs', '16', '--slice', '0.03',
+                          '--only', 'batch-commands', '--minutes', '0', '--pairs', '48', '--slice', '0.03',
                           '--allow', 'p99=10000', '--allow', 'throughput=10000')  # the machine may be busy
         text, progress = tune.communicate()
         self.assertEqual(tune.returncode, 0, progress)
