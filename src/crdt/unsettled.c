@@ -691,9 +691,14 @@ void cell_own(struct unsettled *u, struct crdt_cell *cell, struct slice value)
     note_add(u, &cell->notes, STAMP_NEVER, NOTE_VALUE, value);
 }
 
+void cell_take_edits(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen)
+{
+    drop_notes(u, cell, is_seen_edit, seen);
+}
+
 bool cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen)
 {
-    drop_notes(u, cell, is_seen_edit, seen); /* those it did not see survive it */
+    cell_take_edits(u, cell, seen); /* those it did not see survive it */
     note_age(u, &u->cells_by_age, cell, seen->by);
     if (seen->by <= cell->stamp) return false;
     cell->stamp = seen->by;
@@ -807,7 +812,7 @@ void cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp
     if (stamp_was_seen(seen, cell->stamp)) floor = stamp_later(floor, cell->stamp);
     for (const struct crdt_note *n = note_first(u, cell->notes); n; n = note_next(u, cell->notes, n))
         if (stamp_was_seen(seen, n->stamp)) floor = stamp_later(floor, n->stamp);
-    drop_notes(u, cell, is_seen_edit, seen);
+    cell_take_edits(u, cell, seen);
     remove_up_to(u, cell, floor);
     if (floor > STAMP_SETTLED) note_age(u, &u->cells_by_age, cell, seen->by);
 }

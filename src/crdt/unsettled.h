@@ -317,6 +317,8 @@ struct crdt_key *cursor_next_key(struct unsettled *u, struct crdt_cursor *cursor
 struct crdt_cell *cursor_next_cell(const struct unsettled *u, struct crdt_cursor *cursor);
 
 /* ---- rules ---- */
+/* A write or a removal takes the increments and edits that it has seen. */
+void cell_take_edits(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen);
 /* A write. True: it is the newest one; nobody has its value yet: cell_own() or is_stored. */
 bool cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen);
 void cell_own(struct unsettled *u, struct crdt_cell *cell, struct slice value);

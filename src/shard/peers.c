@@ -338,9 +338,9 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
         if (is_orphan) return MERGE_COVERED;
     }
     if (result != MERGE_DONE) return result;
-    bool is_invalidation =
-        record->op == RECORD_KEY_DELETE && partition->sequence == sequence && shard->follows;
-    if (place->has_effects || is_invalidation) peers_log_cause(shard, place, db, record);
+    /* Of one that has changed nothing the log would not know: after a start it would come again, as news. */
+    bool is_unlogged = shard->follows && partition->sequence == sequence && record->op != RECORD_MESSAGE;
+    if (place->has_effects || is_unlogged) peers_log_cause(shard, place, db, record);
     if (UNLIKELY(record->op == RECORD_MESSAGE || shard->env.event_classes))
         peers_show(shard, place->merge.partition, db, record);
     return MERGE_DONE;

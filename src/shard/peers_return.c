@@ -5,8 +5,8 @@
  * of others, whether it is part of a copy under way, what would return, and what is unsettled. It stands at
  * the end of an image, around a copy, and behind a return. A start takes the last one, and recalls the
  * changes behind it: own ones to give them back, those of others to judge what comes back, should this node
- * begin the cluster anew. Where the log has only a change's effect (a sum for an increment), a small
- * RECORD_HEARD names the change. */
+ * begin the cluster anew. Where the log has only a change's effect (a sum for an increment), or it had none,
+ * a small RECORD_HEARD names the change. */
 #include "shard/peers.h"
 
 #include <inttypes.h>

@@ -70,7 +70,11 @@ static void remember_edit(struct past *p, struct slice element)
 /* Without a cell the value is as good as settled. */
 static void forget_cell(struct past *p, struct crdt_cell *cell)
 {
-    if (cell && recall_has_seen(p->change, cell_last(p->u, cell))) unsettled_drop_cell(p->u, cell);
+    const struct stamp_seen seen = {p->change->stamp, p->change->seen};
+    if (stamp_was_seen(&seen, cell_last(p->u, cell)))
+        unsettled_drop_cell(p->u, cell);
+    else
+        cell_take_edits(p->u, cell, &seen);
 }
 
 static void remember_deadline(struct past *p, int64_t deadline_ms)

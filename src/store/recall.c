@@ -161,7 +161,13 @@ void recall_remember(struct reply *records, struct merge *m, size_t bytes)
     struct record *changes = recall_list(records, from, len, &count);
     if (changes) qsort(changes, count, sizeof *changes, by_key_and_stamp);
     for (size_t i = 0; changes && i < count; i++) last = stamp_later(last, changes[i].stamp);
-    for (size_t i = 0; changes && i < count && merge_reserve(m); i++) merge_remember(m, &changes[i], last);
+    const struct record *flush = NULL; /* it has no key, so it stands before those of its database */
+    for (const struct record *c = changes; changes && c < changes + count && merge_reserve(m); c++) {
+        if (c->op == RECORD_FLUSH) flush = c;
+        bool is_edit = recall_kind(c) == RECALL_INCREMENT || recall_kind(c) == RECALL_TEXT;
+        if (is_edit && recall_has_seen(flush, c->stamp) && flush->keyspace == c->keyspace) continue;
+        merge_remember(m, c, last);
+    }
     free(changes);
     if (len) drop(records, len, false);
 }
@@ -275,8 +281,7 @@ void recall_logged(struct reply *out, uint8_t db, const struct record *change, b
     int count = recall_args_count(change);
     if ((change->flags & (RECORD_CREATES | RECORD_PART)) == RECORD_CREATES && kind != RECALL_CLEAR)
         tell(&t, RECORD_KEY_EXPIRE, NULL, 0, change->stamp); /* who creates a key sets its deadline */
-    if (kind == RECALL_FLUSH || (!is_own && (kind == RECALL_CLEAR || kind == RECALL_ELEMENT)))
-        t.seen = change->seen;
+    if (kind == RECALL_FLUSH || kind == RECALL_CLEAR || kind == RECALL_ELEMENT) t.seen = change->seen;
     if (is_own && kind == RECALL_STREAM) count = merge_is_of_group(op) ? change->args_count : 1;
     if (kind == RECALL_INCREMENT)
         tell_increment(&t, op, recall_element(change), change->args[count - 1], change->stamp);

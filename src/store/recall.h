@@ -4,8 +4,7 @@
  * They are records (stamp/record.h) with stamps and without sequences, whose keyspace is a database. They
  * name what was changed, and leave out what the partition has: values of strings, elements and entries.
  * Amounts are text. Of one key the older ones come first, where that matters. Those that are not this node's
- * to give have the flag RECALL_OTHERS; a write of others, or a FLUSH, says what it had seen, if that is
- * known.
+ * to give have the flag RECALL_OTHERS; a write or a FLUSH says what it had seen, if that is known.
  *
  * Without memory `out->failed` is set. Threading: the partition's holder. */
 #ifndef WEFT_STORE_RECALL_H

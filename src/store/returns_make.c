@@ -261,8 +261,8 @@ static bool is_used_unseen(struct plan *p, const struct record *removal)
     return false;
 }
 
-/* `whole`: the stamp of the value that returns, if one does. `own`: what was kept, or NULL. Also one that the
- * others had is set if they know nothing of the key any more: it would live for ever. */
+/* `whole`: the stamp of a value without a deadline, even if that has lost. `own`: what was kept, or NULL.
+ * Also one that the others had is set if they know nothing of the key any more: it would live for ever. */
 static void plan_deadline(struct plan *p, uint64_t whole, const struct record *own)
 {
     const struct crdt_key *key = wide_key(p);
@@ -298,11 +298,10 @@ static void plan_key(struct plan *p, const struct record *first, const struct re
         if ((recall_kind(c) != RECALL_PUSH && recall_kind(c) != RECALL_STREAM) || !is_news(p, c)) continue;
         if (!removes || judge(p, !is_used_unseen(p, c)) == RETURNS) recall_put(&p->out, c);
     }
-    plan_deadline(p,
-                  key == RETURNS && whole->op == RECORD_KEY_STORE && end[-1].op != RECORD_KEY_EXPIRE
-                      ? whole->stamp
-                      : STAMP_NEVER,
-                  end[-1].op == RECORD_KEY_EXPIRE ? &end[-1] : NULL);
+    const struct record *timed = end[-1].op == RECORD_KEY_EXPIRE ? &end[-1] : NULL;
+    bool is_written =
+        (key == RETURNS || (key == LOSES && !p->are_forgotten)) && whole->op == RECORD_KEY_STORE;
+    plan_deadline(p, is_written && !timed ? whole->stamp : STAMP_NEVER, timed);
 }
 
 static void make(struct plan *p, const struct record *change)

@@ -46,6 +46,10 @@ def restart_all(cluster, in_order=False):
     cluster.wait_joined()
 
 
+def rest(cluster):
+    wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in cluster.nodes), 30, 'rest')
+
+
 def settle_and_save(cluster, *nodes):
     for node in nodes:
         wait_until(lambda: cluster.info(node)['cluster_unsettled_keys'] == '0', 30, 'all is settled')
@@ -134,17 +138,20 @@ BEFORE = ['MSET set 10 taken 10 lost 10 deleted 10 text a older a newer a gone a
           'XREADGROUP GROUP stays quits STREAMS x >', 'XADD log 1-1 f 1']
 IN_ONE = ['MSET flushed 1 counted 1 late 1', 'SADD members a']     # database 1
 EARLY = ['INCR set', 'INCR taken', 'INCR deleted', 'APPEND text b', 'SET older theirs', 'HINCRBY h f 1',
+         'SET timed 1 EX 1000',
          'ZINCRBY z 1 m', 'HSET hash b 1', 'SADD members b', 'SADD removed a', 'SADD stored b', 'RPUSH jobs e',
          'RPUSH dropped c', 'RPUSH drained b', 'XADD log 2-2 f 2', 'SELECT 1', 'INCR counted', 'SADD members b']
 APART = ['SET set 100', 'INCR set', 'GETSET taken 0', 'GETSET lost 0', 'DEL deleted', 'APPEND text c', 'SET older own',
+         'SET timed 2', 'INCR timed',
          'SET newer own', 'SET gone own', 'HSET h f 100', 'HDEL h g', 'ZADD z 100 m', 'DEL hash members dropped log',
          'SADD members c', 'SREM removed a b', 'SUNIONSTORE stored source', 'LPOP jobs 2', 'RPOP jobs', 'RPUSH jobs f',
          'LPOP drained', 'LPUSH queue n', 'RPOP queue', 'LSET array 0 c',
          'XGROUP DESTROY x goes', 'XGROUP DELCONSUMER x stays quits',
          'SELECT 1', 'FLUSHDB', 'SET behind 1']
-LATE = ['INCRBY set 10', 'SET newer theirs', 'DEL gone', 'SET lost 5', 'HINCRBY h g 2', 'EXPIRE older 1000',
-        'SELECT 1', 'SET late 2']
+LATE = ['INCRBY set 10', 'DEL timed', 'SET newer theirs', 'DEL gone', 'SET lost 5', 'HINCRBY h g 2',
+        'EXPIRE older 1000', 'SELECT 1', 'SET late 2']
 MERGED = {b'set': b'112', b'taken': b'1', b'lost': b'5', b'deleted': b'1', b'text': b'abc', b'older': b'own',
+          b'timed': b'1',
           b'newer': b'theirs', b'h': ((b'f', b'101'), (b'g', b'2')), b'z': [b'm', b'101'], b'hash': ((b'b', b'1'),),
           b'members': (b'b', b'c'), b'removed': (b'a',), b'source': (b'x',), b'stored': (b'b', b'x'),
           b'jobs': [b'a', b'c', b'e', b'f'], b'dropped': [b'c'], b'drained': [b'b'],
@@ -253,10 +260,10 @@ CHANGES = {     # of key K, with an element E and a number N
 
 
 def random_changes(rng, keys):
-    """Lines for five phases: before the cut, then of each side by turns. No side removes an element that it has
+    """Lines for six phases: two before the cut, then of each side by turns. No side removes an element that it has
     written: merging takes an older write of the other side with it, a return may leave that."""
-    phases, number, written = [[] for _ in range(5)], 10000, set()
-    for i, phase in enumerate(phases):
+    phases, number, written = [[] for _ in range(6)], 10000, set()
+    for i, phase in zip((0, 0, 1, 2, 3, 4), phases):
         for key in keys:
             for _ in range(rng.randrange(3)):
                 number += 1
@@ -277,17 +284,19 @@ def random_changes_return_as_they_would_merge(t):
     phases = random_changes(rng, ['%s%d' % (kind, i) for kind in CHANGES for i in range(KEYS)])
 
     def outcome(meet_again):
-        with Cluster(t, 3, ['--appendonly', 'yes', '--cluster-backlog-size', '4mb']) as cluster:
+        backlog = '%dmb' % max(4, KEYS // 40)   # a founder remembers an eighth of it
+        with Cluster(t, 3, ['--appendonly', 'yes', '--cluster-backlog-size', backlog]) as cluster:
             run(cluster, 1, 'SADD source b c', *phases[0])
             cluster.wait_equal()
             settle_and_save(cluster, 1, 2, 3)
+            run(cluster, 2, *phases[1], 'WAIT 2 10000')     # logs have these, and images do not
             cluster.network.isolate(3)
-            in_turn(cluster, *zip((1, 3, 1, 3), phases[1:]))
+            in_turn(cluster, *zip((1, 3, 1, 3), phases[2:]))
             for node in cluster.nodes:
                 run(cluster, node, 'WAITAOF 1 0 0')
             meet_again(cluster)
             cluster.wait_joined()
-            wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in cluster.nodes), 30, 'rest')
+            rest(cluster)
             return {key: (sorted(value) if key[:1] in b'lt' else value, deadline)
                     for key, (_, value, deadline, _) in cluster.wait_equal().items() if value}
     merged, wrong = outcome(heal_only), []
@@ -300,6 +309,41 @@ def random_changes_return_as_they_would_merge(t):
                   got.get(key), 'merged:', merged.get(key))
         wrong += differ
     equal(wrong, [])
+
+
+@suite.test
+def what_all_had_does_not_return(t):
+    """Also a change that has lost, and left the value as it was."""
+    with Cluster(t, 3, DURABLE) as cluster:
+        run(cluster, 3, 'INCR n', 'WAIT 2 10000')
+        cluster.network.isolate(3)
+        changes = 'SET text %d', 'HSET h f %d', 'ZADD z %d m', 'SET n %d'
+        in_turn(cluster, (3, [x % 57 for x in changes]), (1, [x % 58 for x in changes]))
+        cluster.network.heal()
+        run(cluster, 3, 'INCR last', 'WAIT 2 10000')
+        all_end(1)(cluster)
+        rest(cluster)
+        equal(values(cluster),
+              {b'text': b'58', b'h': ((b'f', b'58'),), b'z': [b'm', b'58'], b'n': b'58', b'last': b'1'})
+        equal([cluster.info(3)['cluster_%s_changes' % what] for what in ('returned', 'outdated')], ['0', '0'])
+
+
+@suite.test
+def an_increment_that_two_have_taken_is_taken_once(t):
+    with Cluster(t, 3, DURABLE) as cluster:
+        run(cluster, 2, 'INCR set', 'INCR deleted', 'SELECT 1', 'INCR flushed', 'WAIT 2 10000')
+        cluster.network.isolate(2)
+        cluster.network.isolate(3)
+        in_turn(cluster, (3, ['MSET set 50 deleted 50', 'SELECT 1', 'SET flushed 50']),
+                (2, ['INCRBY set 10', 'INCRBY deleted 10', 'SELECT 1', 'INCRBY flushed 10']),
+                (1, ['SET set 100', 'DEL deleted', 'SELECT 1', 'FLUSHDB']))
+        cluster.nodes[3].kill()
+        heal(cluster)
+        run(cluster, 2, 'INCR last', 'WAIT 1 10000')
+        all_end(1)(cluster)
+        wait_until(lambda: cluster.info(3)['cluster_outdated_changes'] != '0', 10, 'it has returned')
+        rest(cluster)
+        equal(run(cluster, 1, 'MGET set deleted', 'SELECT 1', 'GET flushed')[::2], [[b'110', b'10'], b'10'])
 
 
 @suite.test
