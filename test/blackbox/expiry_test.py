@@ -2,69 +2,21 @@
 """Expiry on time: a million keys with deadlines within one second neither stall the server for more than 2 ms nor
 stay for more than a second; nothing goes early; the index does not grow with repeated deadlines.
 
-Stalls are measured from outside, by a client that asks all the time. What the machine adds is taken off: the time for
-which the client's own thread, and the one of the server that waited longest, were ready but had no CPU (schedstat); a
-disturbed test is repeated.
-On a real Redis (whose active cycle is allowed 25 ms and
-works by sampling) the bounds are wider: there the test only shows that the measuring works.
+Stalls are measured from outside, by a client that asks all the time (delays.py); a disturbed test is repeated. On a
+real Redis (whose active cycle is allowed 25 ms and works by sampling) the bounds are wider: there the test only shows
+that the measuring works.
 """
 import os
 import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
+from delays import Pinger  # noqa: E402
+from harness import Skip, Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
 from server import Machine  # noqa: E402
 
 suite = Suite('expiry')
 KEYS = int(os.environ.get('WEFT_EXPIRY_KEYS', '1000000'))
-
-
-def server_threads(server):
-    """What /proc tells of the time of each thread that a client may have to wait for."""
-    folder = '/proc/%d/task' % server.pid
-    out = []
-    for task in os.listdir(folder):
-        with open('%s/%s/comm' % (folder, task)) as f:
-            if f.read().strip() != 'weft-pages':
-                out.append(open('%s/%s/schedstat' % (folder, task)))
-    return out
-
-
-def waited_ns(files):
-    """How long each thread was ready to run but had no CPU, so far."""
-    out = []
-    for f in files:
-        f.seek(0)
-        out.append(int(f.read().split()[1]))
-    return out
-
-
-def probe(server, until_s, look=None):
-    """Round trips of a GET, one after the other, until the time; in ms without waiting for a CPU, with when each
-    began. look() is called between them, every 20 ms: a second thread would make this one wait for the interpreter."""
-    out = []
-    files = [open('/proc/thread-self/schedstat')] + server_threads(server)
-    looked = 0
-    with server.conn() as c:
-        while True:
-            began = time.time()
-            if began > until_s:
-                break
-            if look and began > looked + 0.02:
-                looked = began
-                look(began)
-                continue
-            waited = waited_ns(files)
-            before = time.perf_counter()
-            c.call(b'GET', b'probe')
-            took = time.perf_counter() - before
-            own, *others = (now - then for now, then in zip(waited_ns(files), waited))
-            out.append((began, max(0, took * 1000 - (own + max(others)) / 1e6)))
-            time.sleep(0.0002)
-    for f in files:
-        f.close()
-    return out
 
 
 def load(server, deadline_ms, window_ms, count):
@@ -90,7 +42,7 @@ def quantile(values, q):
 
 def mass_expiry(t, shards):
     stall_ms, linger_s = (2.0, 1.0) if t.server.is_weft else (60.0, 15.0)
-    problems = []
+    problems, unfit = [], 0
     machine = Machine()
     for attempt in range(4):
         s = t.start(shards=shards)
@@ -109,18 +61,17 @@ def mass_expiry(t, shards):
             continue
         with s.conn() as c:
             equal(c('DBSIZE'), KEYS + 1, 'nothing goes early')
-        quiet = [ms for _, ms in probe(s, time.time() + 0.5)] if time.time() + 0.5 < due else [0.3]
-        noise = max(quiet)
         gone = None
-        with s.conn() as c:
-            def count(now):
-                nonlocal gone
-                if gone is None and now > due + 1.0 and c('DBSIZE') == 1:
+        with Pinger(s, ('GET', 'probe')) as pinger, s.conn() as c:
+            time.sleep(max(0, due + 1.0 - time.time()))
+            while gone is None and time.time() < due + 2.0 + linger_s:
+                if c('DBSIZE') == 1:
                     gone = time.time() - (due + 1.0)
-            time.sleep(max(0, due - time.time() - 0.1))
-            found = probe(s, due + 2.0 + linger_s, count)
+                time.sleep(0.02)
+            time.sleep(max(0, due + 2.0 - time.time()))     # tables shrink, memory is given back
             stats = c('INFO', 'stats')
-        window = [ms for began, ms in found if due - 0.05 <= began <= due + 1.0 + linger_s]
+        noise = max((ms for began, ms in pinger.trips if due - 0.55 <= began < due - 0.05), default=0.3)
+        window = [ms for began, ms in pinger.trips if began >= due - 0.05]
         worst, p999 = max(window), quantile(window, 0.999)
         line = ('%d shards: worst round trip %.2f ms (p99.9 %.2f, quiet before %.2f), '
                 'gone %s after the last deadline') % (
@@ -131,6 +82,9 @@ def mass_expiry(t, shards):
         if gone is not None and gone <= linger_s and worst <= stall_ms + noise:
             return
         problems.append(line)
+        unfit += gone is not None and gone <= linger_s and noise > stall_ms
+    if unfit >= 2:
+        raise Skip('round trips take more than %g ms here while nothing expires: %s' % (stall_ms, '; '.join(problems)))
     raise out_of_bounds(machine, 'four times out of bounds (%g ms, %g s): %s' % (
         stall_ms, linger_s, '; '.join(problems)))
 

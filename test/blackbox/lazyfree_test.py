@@ -3,14 +3,13 @@
 counters tell, and what waits to be freed makes room before a write is refused or a key is evicted.
 """
 import math
-import multiprocessing
 import os
-import socket
 import subprocess
 import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from delays import Pinger  # noqa: E402
 from harness import Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
 from server import ROOT, Machine, Server  # noqa: E402
 
@@ -41,37 +40,14 @@ def fill(c, command, key, count, form, step=2000):
                 raise AssertionError(reply)
 
 
-def ping(address, stop, worst):
-    """Round trips one after the other; the longest in ms."""
-    s = socket.create_connection(address)
-    s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    s.sendall(b'PING\r\n')
-    s.recv(100)
-    stop.value = 2  # it runs
-    while stop.value == 2:
-        began = time.perf_counter()
-        s.sendall(b'PING\r\n')
-        s.recv(100)
-        took = (time.perf_counter() - began) * 1000
-        worst.value = max(worst.value, took)
-        time.sleep(0.0003)
-
-
-def worst_ping(port, c, action):
+def worst_ping(server, c, action):
     """Runs the action; the longest round trip of another client until all is freed, and how long that took."""
-    stop, worst = multiprocessing.Value('i', 1), multiprocessing.Value('d', 0)
-    pinger = multiprocessing.Process(target=ping, args=(('127.0.0.1', port), stop, worst))
-    pinger.start()
-    try:
-        wait_until(lambda: stop.value == 2, 10, 'the pinging client runs')
+    with Pinger(server) as pinger:
         before, began = info(c, 'memory', b'used_memory'), time.perf_counter()
         action()
         wait_until(lambda: info(c, 'memory', b'lazyfree_pending_objects') == 0, 60, 'all is freed', 0.005)
         took = time.perf_counter() - began
-    finally:
-        stop.value = 0
-        pinger.join()
-    return worst.value, took, before
+    return pinger.worst_ms(), took, before
 
 
 def measure(t, name, make, action, freed):
@@ -84,7 +60,7 @@ def measure(t, name, make, action, freed):
         c('FLUSHALL')
         make(c)
         c('CONFIG', 'RESETSTAT')
-        worst, took, before = worst_ping(s.port, c, lambda: action(c))
+        worst, took, before = worst_ping(s, c, lambda: action(c))
         best = worst if best is None else min(best, worst)
         after = info(c, 'memory', b'used_memory')
         print('  %-28s worst round trip %.2f ms while %d MB were freed in %.0f ms' %
@@ -148,21 +124,14 @@ OPERATIONS = [
 ]
 
 
-def worst_beside(port, c, command, form, action):
+def worst_beside(server, c, command, form, action):
     """The longest round trip of another client until the one that asked has got its next answer, too; in ms."""
     c('FLUSHALL')
     fill(c, command, b'big', SLICED, form)
-    stop, worst = multiprocessing.Value('i', 1), multiprocessing.Value('d', 0)
-    pinger = multiprocessing.Process(target=ping, args=(('127.0.0.1', port), stop, worst))
-    pinger.start()
-    try:
-        wait_until(lambda: stop.value == 2, 10, 'the pinging client runs')
+    with Pinger(server) as pinger:
         c(*[str(word) for word in action])
         c('TYPE', 'big')
-    finally:
-        stop.value = 0
-        pinger.join()
-    return worst.value
+    return pinger.worst_ms()
 
 
 def peers():
@@ -185,8 +154,8 @@ def what_moves_and_cuts(t):
             best = math.inf
             for _ in range(ROUNDS):
                 if best > SLICED_MS:
-                    best = min(best, worst_beside(s.port, c, command, form, action))
-            beside = ['%s %.1f' % (peer, worst_beside(p.port, p.conn(timeout=100), command, form, action))
+                    best = min(best, worst_beside(s, c, command, form, action))
+            beside = ['%s %.1f' % (peer, worst_beside(p, p.conn(timeout=100), command, form, action))
                       for peer, p in others]
             print('  %-18s worst round trip %.1f ms; %s' % (name, best, ', '.join(beside)), flush=True)
             if best > SLICED_MS:
@@ -209,7 +178,7 @@ def flush_of_one_of_two_databases(t):
         c.pipeline([[b'SET', b'key:%d' % (i + j), b'value'] for j in range(1000)])
     c('SELECT', '0')
     c('CONFIG', 'RESETSTAT')
-    worst, took, before = worst_ping(s.port, c, lambda: c('FLUSHDB'))
+    worst, took, before = worst_ping(s, c, lambda: c('FLUSHDB'))
     print('  FLUSHDB of 400,000 keys: worst round trip %.2f ms, freed in %.0f ms' % (worst, took * 1000))
     equal(c('DBSIZE'), 0)
     true(before - info(c, 'memory', b'used_memory') > 400000 * 20, 'memory came back')

@@ -2,7 +2,7 @@
 """CONFIG SET shards: partitions change hands 1 -> 4 -> 2 -> 7 while clients read, write and SCAN.
 
 Nothing is lost, every SCAN that was under way returns every key that was there all the time, no request is slow
-because of it. Only for weft. WEFT_RESHARD_KEYS sets the number of keys (the issue's goal is 8,000,000).
+because of it. Only for weft. WEFT_RESHARD_KEYS sets the number of keys (the goal is 8,000,000).
 """
 import os
 import random
@@ -11,6 +11,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+from delays import Pinger  # noqa: E402
 from harness import Skip, Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
 from server import Machine  # noqa: E402
 
@@ -71,7 +72,7 @@ def survive_under_load(t):
     s = t.start(shards=1)
     load(s, KEYS)
     stop = threading.Event()
-    problems, latencies, scans, moving = [], [], [0], [False]
+    problems, scans, moves = [], [0], []
 
     def guarded(body):
         def run():
@@ -93,13 +94,9 @@ def survive_under_load(t):
                 equal(reply, (':', mine[i]), 'counter:%d' % i)
 
     def reader(c):
-        """One request at a time, timed."""
         while not stop.is_set():
             i = random.randrange(KEYS)
-            before = time.perf_counter()
-            reply = c.call(b'GET', b'key:%d' % i)
-            latencies.append(((time.perf_counter() - before) * 1000, moving[0]))
-            equal(reply, ('$', b'%d' % i))
+            equal(c.call(b'GET', b'key:%d' % i), ('$', b'%d' % i))
             time.sleep(0.0005)
 
     def scanner(c):
@@ -118,18 +115,17 @@ def survive_under_load(t):
     with s.conn() as c:
         c('MSET', *[w for i in range(EXTRA) for w in ('counter:%d' % i, 0)])
     threads = [guarded(counters), guarded(reader), guarded(scanner)]
-    for thread in threads:
-        thread.start()
-    with s.conn(timeout=60) as c:
+    with Pinger(s, ('GET', 'key:0')) as pinger, s.conn(timeout=60) as c:
+        for thread in threads:
+            thread.start()
         time.sleep(1.5)
         for n in (4, 2, 7, 1, 4):
-            moving[0] = True
-            before = time.perf_counter()
+            before = time.time()
             equal(c.call('CONFIG', 'SET', 'shards', n), ('+', b'OK'))
-            took = time.perf_counter() - before
+            took = time.time() - before
             equal(c('CONFIG', 'GET', 'shards'), [b'shards', b'%d' % n])
             time.sleep(0.5)
-            moving[0] = False
+            moves.append((before, time.time()))
             print('    to %d shards: CONFIG SET took %.1f ms' % (n, took * 1000), flush=True)
             time.sleep(0.7)
             if stop.is_set():
@@ -143,8 +139,9 @@ def survive_under_load(t):
     if problems:
         raise AssertionError(problems[0])
     verify(s, KEYS)
-    still = sorted(ms for ms, m in latencies if not m)
-    during = sorted(ms for ms, m in latencies if m)
+    still, during = [], []
+    for began, ms in sorted(pinger.trips, key=lambda trip: trip[1]):
+        (during if any(first <= began <= last for first, last in moves) else still).append(ms)
     true(len(still) > 100 and len(during) > 100, 'enough round trips were timed')
     print('    round trips: p99.9 %.2f ms, worst %.2f ms; while moving p99.9 %.2f ms, worst %.2f ms; %d whole SCANs' % (
         still[int(len(still) * 0.999)], still[-1], during[int(len(during) * 0.999)], during[-1], scans[0]), flush=True)
