@@ -523,6 +523,10 @@ def play(model_check, path, *options):
 def record(reference, path, seed, commands, only, shards):
     with servers.Server(reference, shards=shards,
                         args=['--proto-max-bulk-len', '512mb', '--databases', '16']) as server:
+        if not server.is_weft:
+            # Redis 8.0's cycle removes a key in the millisecond of its deadline, in which commands still find it.
+            with server.conn() as c:
+                c('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
         tape = Tape(path)
         driver = Driver(server.port, tape, seed, only)
         alone = False
