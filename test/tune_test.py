@@ -169,12 +169,12 @@ class RealServers(unittest.TestCase):
                                 env=dict(os.environ, TMPDIR=self.folder, WEFT_REQUIREPASS='not for scratch servers'))
 
     def test_a_planted_default_is_found(self):
-        tune = self.start('mix get\nkeys 30000\nconnections 2\npipeline 256\nserver batch-commands 1\n',
-                          '--only', 'batch-commands', '--minutes', '0', '--pairs', '48', '--slice', '0.03',
+        tune = self.start('mix get\nkeys 1000\nconnections 2\nrate 5000\nserver spin-us 1000\n',   # never sleeps
+                          '--only', 'spin-us', '--minutes', '0', '--pairs', '8',
                           '--allow', 'p99=10000', '--allow', 'throughput=10000')  # the machine may be busy
         text, progress = tune.communicate()
         self.assertEqual(tune.returncode, 0, progress)
-        self.assertRegex(text, r'Against 1, .*\n#     CPU per request -\d.*\n(#.*\n)*batch-commands \d+\n$')
+        self.assertRegex(text, r'Against 1000, .*\n#     CPU per request -\d.*\n(#.*\n)*spin-us \d+\n$')
         self.assertEqual(os.listdir(self.folder), ['profile'])
 
     def test_every_command_and_every_value_of_every_knob_runs(self):
