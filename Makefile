@@ -43,7 +43,7 @@ LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -sl drawn
 .PHONY: FORCE doctor trace-page all run cluster test network migration upgrade sim hunt sim-determinism coverage spin debug asan tsan fuzz server unit bench mutants \
     mutants-mechanical tidy format install uninstall deps deps-run deps-test deps-dev clean help \
     deb deb-test newcomer archive s3 truth deps-scan tls-scan console
-.PHONY: evolve evolve-evidence
+.PHONY: evolve evolve-evidence tcl
 .SECONDARY:
 
 #: all                 builds everything that runs: server, load generator, tuner, simulator, Maelstrom node
@@ -213,6 +213,9 @@ console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.
 #: kubernetes          deploy/kubernetes: its schemas, a real API server where one is to be had, its life by the real clock
 kubernetes: deps-test build/weft-server
 	for part in manifests api life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
+
+#: tcl                 Redis's own test suite, with the slow units that `make test` leaves out
+tcl: deps-test build/weft-server ; $(PY) test/tcl/run.py
 
 #: spin                checks the Promela models of what threads share, and that they find known bugs
 spin: deps-test ; $(PY) test/spin/run.py

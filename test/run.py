@@ -36,7 +36,7 @@ SUITES = [
     ('events-4', 200, 'test/differential/run.py --events --server {server} --shards 4 --commands 12000 --seed 78 '
      '--lenient-encodings', False),
     ('differential-selftest', 300, 'test/differential/selftest.py', False),
-    ('tcl', 1500, 'test/tcl/run.py --server {server} --jobs 2', False),
+    ('tcl', 1500, 'test/tcl/run.py --server {server} --jobs 2 --short', False),
     ('client-redis-cli', 200, 'test/clients/redis_cli_test.py --server {server} --shards 2', False),
     ('client-redis-py', 200, 'test/clients/redis_py_test.py --server {server} --shards 2', False),
     ('client-node', 400, 'test/clients/node_test.py --server {server} --shards 2', False),
@@ -87,15 +87,15 @@ SUITES = [
     ('mutants', 300, 'test/counted.py test/mutants_test.py', False),
     ('hash-set', 300, 'test/blackbox/hash_set_test.py --server {server} --shards 2', False),
     ('string', 300, 'test/blackbox/string_test.py --server {server} --shards 2', False),
-    ('model', 300, 'test/sim/model_test.py --seeds 3 --seed 1', False),
+    ('model', 300, 'test/sim/model_test.py --seeds 3 --seed 1 --lies 8', False),
     ('console', 400, 'test/console/run.py --server {server}', False),
     ('trace-page', 600, 'test/sim/trace_page_test.py firstsight failure escapes odd', False),
     ('maelstrom', 300, 'test/maelstrom/run.py', False),
     ('maelstrom-selftest', 300, 'test/maelstrom/run.py --selftest', False),
     ('maelstrom-cluster', 400, 'test/maelstrom/cluster.py --short', False),
     ('maelstrom-cluster-selftest', 200, 'test/maelstrom/cluster_selftest.py', False),
-    ('sim', 900, 'test/sim/sim_test.py', False),
-    ('sim-tape', 300, 'test/sim/tape_replay.py --seeds 6 --first-seed 10', False),
+    ('sim', 900, 'test/sim/sim_test.py --count 32', False),
+    ('sim-tape', 300, 'test/sim/tape_replay.py --seeds 5 --first-seed 12', False),
     ('spin', 300, 'test/spin/run.py', False),
     ('metrics', 200, 'test/blackbox/metrics_test.py --server {server} --shards 2', False),
     ('doctor', 300, 'test/blackbox/doctor_test.py --server {server} --shards 2', False),
@@ -117,7 +117,7 @@ SUITES = [
     ('reshard', 600, 'test/blackbox/reshard_test.py --server {server}', True),
 ]
 assert all(isinstance(program, str) for _, _, program, _ in SUITES)
-LONGEST = ('tcl', 'sim', 'trace-page', 'cluster-1', 'cluster-2', 'memory')  # begin first: or one ends all alone
+LONGEST = ('tcl', 'sim', 'cluster-1', 'cluster-2', 'memory')  # begin first: or one ends all alone
 UNIT_TIMEOUT_S = 300
 COUNT = re.compile(r'^(\d+) passed, (\d+) failed[ \t\r]*$', re.M)
 

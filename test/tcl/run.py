@@ -47,6 +47,8 @@ UNITS = ['unit/type/' + u
 # Longest first, so that two lanes end at about the same time.
 LONG_FIRST = ['unit/type/list', 'unit/type/zset', 'unit/type/hash-field-expire', 'unit/type/set', 'unit/introspection',
               'unit/other', 'unit/expire', 'unit/maxmemory']
+# Half of the suite's time.
+NOT_SHORT = ['unit/maxmemory', 'unit/hyperloglog', 'unit/type/list-3', 'unit/info-keysizes', 'unit/geo']
 SILENCE_S = 150       # no packet for so long: the unit hangs
 UNIT_S = 900
 RERUNS_MAX = 12
@@ -318,6 +320,7 @@ def run_all(options, server, extra_args):
             leave_out = left_out(read_expected(), read_baseline()['passed'])
         runner = Runner(folder, log_dir, os.path.join(HERE, 'shim.tcl'), leave_out)
         wanted = options.units.split(',') if options.units else UNITS
+        wanted = [u for u in wanted if not (options.short and u in NOT_SHORT)]
         wanted = [u if u.startswith('unit/') else 'unit/' + u for u in wanted]
         wanted = [u for u in wanted if os.path.exists(os.path.join(folder, 'tests', u + '.tcl'))]
         wanted.sort(key=lambda u: LONG_FIRST.index(u) if u in LONG_FIRST else len(LONG_FIRST))
@@ -439,6 +442,7 @@ def main():
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--shards', type=int)
     parser.add_argument('--units', help='comma-separated, e.g. type/string,expire')
+    parser.add_argument('--short', action='store_true', help='without the five slowest units')
     parser.add_argument('--jobs', type=int, default=2)
     parser.add_argument('--logs', default=os.path.join(servers.ROOT, 'build', 'test-logs', 'tcl'))
     parser.add_argument('--keep', action='store_true', help='keep the private folder')

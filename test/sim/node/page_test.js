@@ -320,15 +320,19 @@ async function testFailure() {
     check('its key is open', (await page.textContent('#key-name')) === 'user:0');
     check('with the value that it should have seen', (await page.textContent('.value[data-node="0"] pre')) === '"4711"');
     check('the range is close around it', /ms|µs/.test(await page.textContent('#span')) && parseFloat(await page.textContent('#span')) < 50, await page.textContent('#span'));
-    // Its bar is where the pointer finds it.
-    const box = await page.locator('#timeline').boundingBox();
-    let found = '';
-    for (let y = 40; y < box.height && !found; y += 4) {
-        for (let x = 130; x < box.width - 20 && !found; x += 6) {
-            await page.mouse.move(box.x + x, box.y + y);
-            if (await page.isVisible('#tip') && (await page.textContent('#tip')).includes('linearizability failed')) found = await page.textContent('#tip');
+    // Its bar is where the pointer finds it. The search runs inside the page: each move of the real one waits for a frame.
+    const place = await page.evaluate(() => {
+        const box = document.getElementById('timeline').getBoundingClientRect(), tip = document.getElementById('tip');
+        for (let y = box.top + 40; y < box.bottom; y += 4) {
+            for (let x = box.left + 130; x < box.right - 20; x += 6) {
+                document.elementFromPoint(x, y).dispatchEvent(new PointerEvent('pointermove', { clientX: x, clientY: y, bubbles: true }));
+                if (!tip.hidden && tip.textContent.includes('linearizability failed')) { tip.hidden = true; return [x, y]; }
+            }
         }
-    }
+        return [0, 0];
+    });
+    await page.mouse.move(...place);
+    const found = await page.isVisible('#tip') ? await page.textContent('#tip') : '';
     check('its bar can be pointed at', found.includes('GET user:0') && found.includes('"17"'), found);
     await page.keyboard.press('4');
     await settle(page);
