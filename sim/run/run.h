@@ -470,7 +470,7 @@ struct run {
     bool quiet;                /* nothing is under way but what the operator asks */
     bool night;                /* clients and faults rest */
     int64_t hindered_until_us; /* by faults that make things slow */
-    int64_t held_us;           /* for how long shards with mail had to wait, all in all (SCHEDULE_HOLD) */
+    int64_t held_us;           /* for how long shards were held up, all in all: SCHEDULE_HOLD, NODE_MARKS */
     int64_t prompt_us;         /* within which all is answered that nothing hinders; 0: the seed has faults of
                                   which nobody knows when they hinder */
     bool stopping;             /* the end of the run */

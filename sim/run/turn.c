@@ -106,6 +106,7 @@ void turn_point(struct process *process, int shard, int point)
         if (run_now_us(run) + length_us > run->hindered_until_us)
             run->hindered_until_us = run_now_us(run) + length_us;
     }
+    if (point == NODE_MARKS) run->held_us += length_us; /* one command may come here for each partition */
     run->result.process_fired[FAULT_PREEMPT]++;
     turn->point = point;
     turn->preempted_us += length_us;
