@@ -71,10 +71,8 @@ static void remember_edit(struct past *p, struct slice element)
 static void forget_cell(struct past *p, struct crdt_cell *cell)
 {
     const struct stamp_seen seen = {p->change->stamp, p->change->seen};
-    if (stamp_was_seen(&seen, cell_last(p->u, cell)))
-        unsettled_drop_cell(p->u, cell);
-    else
-        cell_take_edits(p->u, cell, &seen);
+    cell_take_edits(p->u, cell, &seen);
+    if (!cell_has_edits(p->u, cell) && stamp_was_seen(&seen, cell->stamp)) unsettled_drop_cell(p->u, cell);
 }
 
 static void remember_deadline(struct past *p, int64_t deadline_ms)

@@ -2,6 +2,7 @@
 """All nodes of a cluster end, and start from their logs: the right one begins anew, and nothing counts twice.
 
     WEFT_RESTARTS=200 WEFT_RESTART_SEED=7 test/blackbox/restart_test.py"""
+import operator
 import os
 import random
 import shutil
@@ -259,29 +260,28 @@ CHANGES = {     # of key K, with an element E and a number N
 }
 
 
-def random_changes(rng, keys):
-    """Lines for six phases: two before the cut, then of each side by turns. No side removes an element that it has
-    written: merging takes an older write of the other side with it, a return may leave that."""
-    phases, number, written = [[] for _ in range(6)], 10000, set()
-    for i, phase in zip((0, 0, 1, 2, 3, 4), phases):
+def random_changes(rng, keys, sides):
+    """Lines for each of `sides`, which write by turns; 0 is before the cut. No side removes an element that it has
+    written: merging takes an older write of another side with it, a return may leave that."""
+    phases, number, written = [[] for _ in sides], 10000, set()
+    for side, phase in zip(sides, phases):
         for key in keys:
             for _ in range(rng.randrange(3)):
                 number += 1
                 line = rng.choice(CHANGES[key[0]] * 2 + ['DEL K', 'PEXPIREAT K 4000000000N']).split()
-                if (i % 2, key) in written and line[0] in ('DEL', 'HDEL', 'SREM', 'ZREM', 'SUNIONSTORE'):
+                if (side, key) in written and line[0] in ('DEL', 'HDEL', 'SREM', 'ZREM', 'SUNIONSTORE'):
                     continue
-                if i and key[0] in 'hsz' and line[0] not in ('DEL', 'HDEL', 'SREM', 'ZREM', 'PEXPIREAT'):
-                    written.add((i % 2, key))
+                if side and key[0] in 'hsz' and line[0] not in ('DEL', 'HDEL', 'SREM', 'ZREM', 'PEXPIREAT'):
+                    written.add((side, key))
                 phase.append(' '.join(line[:1] + [x if x in ('PXAT', 'MAXLEN') else x.replace('K', key).replace(
                     'E', rng.choice('ab')).replace('N', str(number)) for x in line[1:]]))
     return phases
 
 
-@suite.test
-def random_changes_return_as_they_would_merge(t):
-    """But for the order of what both sides have pushed or appended."""
+def return_as_they_would_merge(t, kinds, sides, ways, view):
+    """`sides` are nodes that do not hear each other. view(way, key, value, deadline): what is compared."""
     rng = random.Random(int(os.environ.get('WEFT_RESTART_SEED', '1')))
-    phases = random_changes(rng, ['%s%d' % (kind, i) for kind in CHANGES for i in range(KEYS)])
+    phases = random_changes(rng, ['%s%d' % (kind, i) for kind in kinds for i in range(KEYS)], [0, 0, *sides])
 
     def outcome(meet_again):
         backlog = '%dmb' % max(4, KEYS // 40)   # a founder remembers an eighth of it
@@ -290,25 +290,51 @@ def random_changes_return_as_they_would_merge(t):
             cluster.wait_equal()
             settle_and_save(cluster, 1, 2, 3)
             run(cluster, 2, *phases[1], 'WAIT 2 10000')     # logs have these, and images do not
-            cluster.network.isolate(3)
-            in_turn(cluster, *zip((1, 3, 1, 3), phases[2:]))
+            for node in set(sides) - {1}:
+                cluster.network.isolate(node)
+            in_turn(cluster, *zip(sides, phases[2:]))
             for node in cluster.nodes:
                 run(cluster, node, 'WAITAOF 1 0 0')
             meet_again(cluster)
             cluster.wait_joined()
             rest(cluster)
-            return {key: (sorted(value) if key[:1] in b'lt' else value, deadline)
-                    for key, (_, value, deadline, _) in cluster.wait_equal().items() if value}
+            return {key: (value, deadline) for key, (_, value, deadline, _) in cluster.wait_equal().items() if value}
     merged, wrong = outcome(heal_only), []
-    for meet_again in RETURNS + FOUNDINGS:
+    for meet_again in ways:
         got = outcome(meet_again)
-        differ = [key for key in sorted({*got, *merged}) if got.get(key) != merged.get(key) and
-                  not (meet_again in FOUNDINGS and key.startswith(b'l'))]
+        differ = [key for key in sorted({*got, *merged})
+                  if operator.ne(*(view(meet_again, key, *keys.get(key, ((), -1))) for keys in (got, merged)))]
         for key in differ[:6]:
             print(meet_again.__name__, [[x for x in lines if x.split()[1] == key.decode()] for lines in phases],
                   got.get(key), 'merged:', merged.get(key))
         wrong += differ
     equal(wrong, [])
+
+
+@suite.test
+def random_changes_return_as_they_would_merge(t):
+    """But for the order of what both sides have pushed or appended."""
+    def view(way, key, value, deadline):
+        if way not in FOUNDINGS or not key.startswith(b'l'):
+            return sorted(value) if key[:1] in b'lt' else value, deadline
+    return_as_they_would_merge(t, CHANGES, [1, 3, 1, 3], RETURNS + FOUNDINGS, view)
+
+
+def two_meet_first(cluster):
+    cluster.nodes[3].kill()
+    heal(cluster)
+    for node in 1, 2:
+        run(cluster, node, 'SELECT 2', 'SET met 1', 'WAIT 1 10000')
+
+
+@suite.test
+def so_do_those_of_three_sides(t):
+    """But for deadlines when all have ended: "Known faults" in docs/replication.md."""
+    def then(step):
+        return lambda cluster: (two_meet_first(cluster), step(cluster))
+    ways = [then(lambda cluster: cluster.nodes[3].start()), then(all_end(1)), then(all_end(2))]
+    return_as_they_would_merge(t, 'nhz', [1, 2, 3, 2, 1, 3], ways,
+                               lambda way, key, value, deadline: (value, way is ways[0] and deadline))
 
 
 @suite.test
@@ -329,21 +355,21 @@ def what_all_had_does_not_return(t):
 
 
 @suite.test
-def an_increment_that_two_have_taken_is_taken_once(t):
+def increments_are_taken_once_and_only_by_who_saw_them(t):
     with Cluster(t, 3, DURABLE) as cluster:
         run(cluster, 2, 'INCR set', 'INCR deleted', 'SELECT 1', 'INCR flushed', 'WAIT 2 10000')
         cluster.network.isolate(2)
         cluster.network.isolate(3)
         in_turn(cluster, (3, ['MSET set 50 deleted 50', 'SELECT 1', 'SET flushed 50']),
-                (2, ['INCRBY set 10', 'INCRBY deleted 10', 'SELECT 1', 'INCRBY flushed 10']),
-                (1, ['SET set 100', 'DEL deleted', 'SELECT 1', 'FLUSHDB']))
-        cluster.nodes[3].kill()
-        heal(cluster)
-        run(cluster, 2, 'INCR last', 'WAIT 1 10000')
+                (2, ['INCRBY set 10', 'INCRBY deleted 10', 'INCRBY unseen 10', 'SELECT 1', 'INCRBY flushed 10']),
+                (1, ['SET set 100', 'SET unseen 100', 'DEL deleted unseen', 'SELECT 1', 'FLUSHDB']),
+                (3, ['DEL unseen']))
+        two_meet_first(cluster)
         all_end(1)(cluster)
         wait_until(lambda: cluster.info(3)['cluster_outdated_changes'] != '0', 10, 'it has returned')
         rest(cluster)
-        equal(run(cluster, 1, 'MGET set deleted', 'SELECT 1', 'GET flushed')[::2], [[b'110', b'10'], b'10'])
+        equal(run(cluster, 1, 'MGET set deleted unseen', 'SELECT 1', 'GET flushed')[::2],
+              [[b'110', b'10', b'10'], b'10'])
 
 
 @suite.test
