@@ -85,6 +85,16 @@ class Judgement(unittest.TestCase):
             self.assertFalse(judge.judge(rig, Goal(), trap, 30, rng).is_gain)
             self.assertTrue(judge.judge(rig, Goal(allowed={'p99': 150}), trap, 30, rng).is_gain)
 
+    def test_a_guard_ends_at_the_percentage_that_is_printed(self):
+        def broken(allowed, rate, p99):
+            costs = {'throughput': -math.log(rate), 'p99': math.log(p99), 'memory': 0}
+            return Goal(allowed=allowed).broken({m: stats.Interval(cost, cost, cost) for m, cost in costs.items()})
+
+        halves = {'throughput': 50, 'p99': 50}
+        self.assertEqual(broken(halves, 0.51, 1.49), [])
+        self.assertEqual(broken(halves, 0.49, 1.51), ['throughput', 'p99'])
+        self.assertEqual(broken({'throughput': 100}, 0.001, 1), [])
+
     def test_the_search_keeps_out_of_what_breaks_a_guard(self):
         for seed in range(20):
             rig, verdict = tuned(seed, 0.03, 60, trap=0.2)

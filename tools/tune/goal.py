@@ -20,6 +20,13 @@ def describe(measure, interval):
     return '%s %s' % (MEASURES[measure][0], -interval if measure == 'throughput' else interval)
 
 
+def _limit(measure, percent):
+    """The difference of costs at which describe() says so many percent worse."""
+    if measure != 'throughput':
+        return math.log1p(percent / 100)
+    return -math.log1p(-percent / 100) if percent < 100 else math.inf
+
+
 class Goal:
     """`allowed` has percentages that take the place of those in MEASURES."""
 
@@ -27,7 +34,7 @@ class Goal:
         self.objective = objective
         self.allowed = {name: (allowed or {}).get(name, percent)
                         for name, (_, percent) in MEASURES.items() if name != objective}
-        self.limits = {name: math.log1p(percent / 100) for name, percent in self.allowed.items()}
+        self.limits = {name: _limit(name, percent) for name, percent in self.allowed.items()}
 
     def broken(self, intervals):
         """The guards whose estimate is beyond their limit."""
