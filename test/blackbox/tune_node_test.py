@@ -8,6 +8,7 @@ import io
 import math
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -82,8 +83,10 @@ def finds_the_load_again(server):
 
 @suite.test
 def records_weft(t):
-    got, text = finds_the_load_again(t.start(['--batch-commands', 16, '--maxmemory', '1gb']))
-    equal(got.server, {'maxmemory': str(1 << 30), 'maxmemory-policy': 'noeviction', 'batch-commands': '16'})
+    got, text = finds_the_load_again(t.start(['--batch-commands', 16, '--maxmemory', '1gb', '--appendonly', 'yes',
+                                              '--appendfsync', 'no']))
+    equal(got.server, {'maxmemory': str(1 << 30), 'maxmemory-policy': 'noeviction', 'appendonly': 'yes',
+                       'appendfsync': 'no', 'batch-commands': '16'})
     true('from weft' in text, text)
 
 
@@ -140,7 +143,8 @@ def passwords_tls_and_few_rights(t):
         with under_load(server, '--auth sesame --keys 1000 --connections 2'):
             true('refused' not in tune(*words, '--sample', 1000, password='sesame'), 'all is allowed')
             text = tune(*words, '--user', 'ada', password='lovelace')
-        true(text.count('refused') == 3 and 'dist' in text.partition('Not seen')[2].partition('\n')[0], text)
+        equal(re.findall(r'refused (.*)\.', text), ['CLIENT LIST', 'RANDOMKEY', 'CONFIG GET', 'MONITOR'])
+        true('dist' in text.partition('Not seen')[2].partition('\n')[0], text)
         equal(profile.parse(text).keys, 1000)
 
 

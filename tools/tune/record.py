@@ -121,20 +121,23 @@ def _sample(options):
     return commands
 
 
-def _settings(server, info):
-    """What the search has to begin with. CPUs and kernel may be others there, so not `shards` and `io`."""
+def _settings_of_info(info):
+    """What the search has to begin with."""
     settings = {}
     if int(info.get('maxmemory', 0)):
         settings.update({'maxmemory': info['maxmemory'], 'maxmemory-policy': info['maxmemory_policy']})
     if info.get('aof_enabled') == '1':
         settings['appendonly'] = 'yes'
-    with contextlib.suppress(Refused):
-        if 'appendonly' in settings:
-            settings.update(server.config('appendfsync'))
-        for knob in KNOBS:
-            value = server.config(knob.name).get(knob.name, knob.default)
-            if value != knob.default and knob.name not in ('shards', 'io'):
-                settings[knob.name] = value
+    return settings
+
+
+def _settings_of_config(server, is_logged):
+    """More of that. CPUs and kernel may be others where the search runs, so not `shards` and `io`."""
+    settings = server.config('appendfsync') if is_logged else {}
+    for knob in KNOBS:
+        value = server.config(knob.name).get(knob.name, knob.default)
+        if value != knob.default and knob.name not in ('shards', 'io'):
+            settings[knob.name] = value
     return settings
 
 
@@ -282,7 +285,10 @@ def run(options):
         sizes = _key_counts(info)
         with if_allowed('RANDOMKEY'):
             keys = _random_keys(server, max(sizes, key=sizes.get)) if sizes else []
-        fields.update(connections=max(1, clients), server=_settings(server, info))
+        settings = _settings_of_info(info)
+        with if_allowed('CONFIG GET'):
+            settings.update(_settings_of_config(server, 'appendonly' in settings))
+        fields.update(connections=max(1, clients), server=settings)
     total = sum(sizes.values())
     stored, counts = _from_keys(keys, total) if keys else ({'keys': max(1, total)}, dict.fromkeys(LENGTH_OF, total))
     fields.update(stored)
