@@ -347,8 +347,10 @@ static bool read_text(struct shard *shard, struct slice text, const char *name, 
                       struct reply *why)
 {
     struct acl *acl = acl_file_read(text, name, all_channels(shard), otherwise, why);
-    /* Users override requirepass, as in Redis; but a variable wins over every file. */
-    if (acl && config_is_from_variable(&shard->config, SLICE("requirepass"))) {
+    /* Users override requirepass, as in Redis; but a variable's password wins over every file. An empty one
+     * (of WEFT_INCLUDE) is none, and must not open the server. */
+    if (acl && shard->config.requirepass.len &&
+        config_is_from_variable(&shard->config, SLICE("requirepass"))) {
         struct acl *read = acl;
         acl = with_password(read, config_text_slice(&shard->config.requirepass));
         acl_release(read);

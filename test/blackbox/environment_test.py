@@ -124,6 +124,14 @@ def the_password_wins_over_users_in_files(t):
 
 
 @suite.test
+def an_empty_password_takes_none_away(t):
+    s = prepare(t, config='user default on >old +@all')
+    s.env['WEFT_INCLUDE'] = write(s, 'more.conf', 'requirepass ""\n')
+    s.start()
+    equal([s.conn().call(*words)[0] for words in (['PING'], ['AUTH', 'old'])], list('-+'))
+
+
+@suite.test
 def typos_are_told_and_strangers_are_not(t):
     typos = {'WEFT_MAX_MEMORY': 'WEFT_MAXMEMORY', 'WEFT_PROT': 'WEFT_PORT', 'WEFT_APPENDONY': 'WEFT_APPENDONLY',
              'WEFT_REQUIRE_PASS_FILE': 'WEFT_REQUIREPASS_FILE', 'WEFT_LOG_FILE': 'WEFT_LOGFILE'}
