@@ -163,6 +163,41 @@ class Profiles(unittest.TestCase):
         self.assertEqual(len({load.text() for load in loads}), 30)
         self.assertTrue(all(12 <= load.pipeline <= 20 and load.rate == 0 for load in loads))
 
+    def test_data_that_fits_into_maxmemory_does_so_in_unseen_loads(self):
+        full = profile.parse('keys 1000\nkey-size 20\nvalue-size 80\nserver maxmemory 100000')
+        for seed in range(30):
+            load = full.varied(random.Random(seed))
+            wanted = max(100000, load.keys * 100, load.keys * (20 + int(load.value_size)))
+            self.assertAlmostEqual(int(load.server['maxmemory']), wanted, delta=1)
+
+
+class SpyingRig(Rig):
+    """Has real servers, but no load: in place of costs it gives a server's directives and its process."""
+
+    def __init__(self, text):
+        super().__init__(profile.parse(text), BUILD, random.Random(1), PORT)
+
+    def _fill(self, server, load):
+        pass
+
+    def _measure(self, server, load, seed, seconds):
+        return dict(server.control.config('*'), pid=server.process.pid), None
+
+
+class WhatIsMeasured(unittest.TestCase):
+    def test_a_slice_has_its_own_lines_and_none_of_the_last(self):
+        with SpyingRig('server batch-commands 4') as rig:
+            seen = [rig.slice(frozenset(lines.items()))
+                    for lines in ({'batch-commands': '16'}, {'spin-us': '5'}, {'io': 'epoll'}, {})]
+        self.assertEqual([(s['batch-commands'], s['spin-us'], s['io']) for s in seen],
+                         [('16', '0', 'auto'), ('4', '5', 'auto'), ('4', '0', 'epoll'), ('4', '0', 'auto')])
+
+    def test_a_trial_has_its_lines_over_those_of_its_load(self):
+        with SpyingRig('server batch-commands 4\nserver spin-us 5\nserver maxmemory 100000000') as rig:
+            load = dataclasses.replace(rig.profile, server={**rig.profile.server, 'maxmemory': '120000000'})
+            seen = rig.trial(frozenset({('batch-commands', '16')}), (load, 1))
+        self.assertEqual((seen['batch-commands'], seen['spin-us'], seen['maxmemory']), ('16', '5', '120000000'))
+
 
 class RealServers(unittest.TestCase):
     def setUp(self):

@@ -83,27 +83,34 @@ class Profile:
         """The types of keys that the mix uses."""
         return {family for family, names in FAMILIES.items() for name, _ in self._weights() if name in names}
 
-    def fitted(self):
-        """Itself, or with fewer keys if it takes too long to fill; maxmemory shrinks with them."""
+    def _filled(self):
+        """(keys and elements, their bytes) of the data set."""
         value = sum(self._value_sizes()) / len(self._value_sizes())
         members = self.collections * self.elements
         families = {'string': (self.keys, self.key_size + value), 'counter': (self.keys, self.key_size),
                     'list': (members, value), 'set': (members, self.element_size),
                     'hash': (members, self.element_size + value), 'zset': (members, self.element_size)}
         filled = [families[family] for family in self.families()]
-        excess = max(sum(count for count, _ in filled) / FILL_ITEMS_MAX,
-                     sum(count * size for count, size in filled) / FILL_BYTES_MAX)
+        return sum(count for count, _ in filled), sum(count * size for count, size in filled)
+
+    def _server_for(self, factor):
+        """The directives for so many times the data."""
+        return {name: str(math.ceil(int(value) * factor)) if name == 'maxmemory' else value
+                for name, value in self.server.items()}
+
+    def fitted(self):
+        """Itself, or with fewer keys if it takes too long to fill; maxmemory shrinks with them."""
+        item_count, byte_count = self._filled()
+        excess = max(item_count / FILL_ITEMS_MAX, byte_count / FILL_BYTES_MAX)
         if excess <= 1:
             return self
         collections = math.ceil(self.collections / excess)
-        server = dict(self.server)
-        if 'maxmemory' in server:
-            server['maxmemory'] = str(math.ceil(int(server['maxmemory']) / excess))
-        return dataclasses.replace(self, keys=math.ceil(self.keys / excess), collections=collections, server=server,
-                                   elements=min(self.elements, math.ceil(members / excess / collections)))
+        elements = min(self.elements, math.ceil(self.collections * self.elements / excess / collections))
+        return dataclasses.replace(self, keys=math.ceil(self.keys / excess), collections=collections, elements=elements,
+                                   server=self._server_for(1 / excess))
 
     def varied(self, rng):
-        """A load like this one, as it may be on another day."""
+        """A load like this one, as it may be on another day. maxmemory grows with the data: what fits must fit."""
         def factor():
             return VARIATION ** rng.uniform(-1, 1)
 
@@ -115,10 +122,12 @@ class Profile:
         dist = self.dist
         if dist.startswith('zipf:'):  # a small change of the exponent is a large one of the skew
             dist = 'zipf:%.4g' % (float(dist[5:]) * factor() ** 0.25)
-        return dataclasses.replace(
+        load = dataclasses.replace(
             self, dist=dist, mix=','.join('%s:%d' % (name, min(vary(w), 10 ** 6)) for name, w in self._weights()),
             value_size='-'.join(str(round(size * size_factor)) for size in self._value_sizes()),
             **{name: vary(getattr(self, name)) for name in counts})
+        growth = max(1, *(new / max(1, old) for new, old in zip(load._filled(), self._filled())))
+        return dataclasses.replace(load, server=self._server_for(growth))
 
 
 def _read_line(words, fields):

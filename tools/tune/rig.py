@@ -113,7 +113,7 @@ class Rig:
         self.spent_s = 0
         self.busy_shares = []  # of each trial: how much of their CPUs (the server, the load) used
         self._servers = {}
-        with contextlib.closing(self._start(DEFAULT)) as server:
+        with contextlib.closing(self._start(profile, DEFAULT)) as server:
             config, self.version = server.control.config('*'), server.control.info('server')['weft_version']
         self.knobs = self._choose_knobs(config, only)
         self.default = {name: config[name] for name in self.knobs}
@@ -153,7 +153,7 @@ class Rig:
         if fixed not in self._servers:
             if len(self._servers) == SERVERS_MAX:
                 self._servers.pop(next(key for key in self._servers if key != DEFAULT)).close()
-            self._servers[fixed] = self._start(fixed)
+            self._servers[fixed] = self._start(self.profile, fixed)
             self._fill(self._servers[fixed], self.profile)
         server = self._servers[fixed]
         server.process.send_signal(signal.SIGCONT)
@@ -172,14 +172,14 @@ class Rig:
 
     def trial(self, candidate, load):
         profile, seed = load
-        with contextlib.closing(self._start(candidate)) as server:
+        with contextlib.closing(self._start(profile, candidate)) as server:
             self._fill(server, profile)
             costs, shares = self._measure(server, profile, seed, TRIAL_SLICES * self.slice_s)
         self.busy_shares.append(shares)
         return costs
 
-    def _start(self, candidate):
-        return Server(os.path.join(self.programs, 'weft-server'), {**self.profile.server, **dict(candidate)},
+    def _start(self, profile, candidate):
+        return Server(os.path.join(self.programs, 'weft-server'), {**profile.server, **dict(candidate)},
                       self.server_cpus, _free_port(self.port))
 
     def _bench(self, server, loads):
