@@ -18,7 +18,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:0] = [os.path.join(ROOT, 'tools'), os.path.join(ROOT, 'bench')]
 from tune import Failure, judge, profile, result, search, stats  # noqa: E402
 from tune.goal import Goal  # noqa: E402
-from tune.rig import DEFAULT, Rig  # noqa: E402
+from tune.rig import DEFAULT, Rig, share_out  # noqa: E402
 from tuning import SyntheticRig, random_search  # noqa: E402
 
 BUILD = os.path.join(ROOT, 'build')
@@ -185,6 +185,12 @@ class SpyingRig(Rig):
 
 
 class WhatIsMeasured(unittest.TestCase):
+    def test_server_and_load_get_whole_cores(self):
+        for cpus, server, load, wanted in (([0, 1, 2, 3], None, None, ([0, 2], [1, 3])), ([1], None, None, ([1], [1])),
+                                           ([0, 1, 2, 3], [3], None, ([3], [0, 1, 2])),
+                                           ([0, 1, 2, 3], None, [0], ([1, 2, 3], [0]))):
+            self.assertEqual(share_out(cpus, server, load, lambda cpu: cpu % 2), wanted)
+
     def test_a_slice_has_its_own_lines_and_none_of_the_last(self):
         with SpyingRig('server batch-commands 4') as rig:
             seen = [rig.slice(frozenset(lines.items()))

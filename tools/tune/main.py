@@ -65,7 +65,7 @@ def _parser():
         help='pairs of measurements behind each interval [%(default)s]')
     add('--slice', type=_number(float, 0.01, 60), default=SLICE_S, metavar='S',
         help='seconds of one measurement; those of the verdict take %d times as long [%%(default)s]' % TRIAL_SLICES)
-    add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs of the server, such as 0-3 [the first half]')
+    add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs of the server, such as 0-3 [half of the cores]')
     add('--load-cpus', type=_cpus, metavar='LIST', help='CPUs of the load [the others]')
     add('--port', type=_number(int, 1, 65535), default=21100, metavar='P',
         help='scratch servers take free ports from here on [%(default)s]')

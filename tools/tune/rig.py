@@ -16,6 +16,7 @@ import dataclasses
 import json
 import math
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -58,6 +59,23 @@ def _free_port(first):
             probe.bind(('127.0.0.1', port))
             return port
     raise Failure('no free port from %d on' % first)
+
+
+def _core_of(cpu):
+    """Named by its first hardware thread."""
+    try:
+        with open('/sys/devices/system/cpu/cpu%d/topology/thread_siblings_list' % cpu) as file:
+            return int(re.match(r'\d+', file.read())[0])
+    except OSError:
+        return cpu
+
+
+def share_out(cpus, server, load, core_of=_core_of):
+    """(the server's CPUs, the load's). Who has been given none takes the rest, or half. Linux often numbers the first
+    threads of all cores first: halves by number would put the load on the server's cores."""
+    second_half = sorted(cpus, key=lambda cpu: (core_of(cpu), cpu))[(len(cpus) + 1) // 2:]
+    server = server or [cpu for cpu in cpus if cpu not in (load or second_half)] or cpus
+    return server, load or [cpu for cpu in cpus if cpu not in server] or cpus
 
 
 class Server:
@@ -104,9 +122,7 @@ class Rig:
         if 0 < profile.rate < RATE_MIN:
             raise Failure('a rate below %d is too low to measure: give that of your peak, or 0' % RATE_MIN)
         cpus = sorted(os.sched_getaffinity(0))
-        half = (len(cpus) + 1) // 2
-        self.server_cpus = server_cpus or [cpu for cpu in cpus if cpu not in (load_cpus or cpus[half:])] or cpus
-        self.load_cpus = load_cpus or [cpu for cpu in cpus if cpu not in self.server_cpus] or cpus
+        self.server_cpus, self.load_cpus = share_out(cpus, server_cpus, load_cpus)
         if not set(self.server_cpus + self.load_cpus) <= set(cpus):
             raise Failure('this process may use only the CPUs %s' % ','.join(map(str, cpus)))
         self.slice_s = max(slice_s, SLICE_REQUESTS_MIN / profile.rate if profile.rate else 0)
