@@ -9,6 +9,7 @@ import os
 import pathlib
 import sys
 import tempfile
+import types
 import unittest
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -105,6 +106,42 @@ class Replies(unittest.TestCase):
     def test_servers_that_disagree_end_the_run(self):
         compare.check_alike({'a': ('1', '2'), 'b': ('1', '2')})
         self.assertRaises(SystemExit, compare.check_alike, {'a': ('1', '2'), 'b': ('1', '3')})
+
+
+class Counting:
+    """A server whose load takes 700 ns of CPU, and what it does behind its replies 300 more."""
+    name = 'x'
+
+    def __init__(self):
+        self.cgroup, self.calls, self.used = self, 50, host.Usage(5000, 40, 1)
+
+    def usage(self):
+        return self.used
+
+    def ask(self, *words):
+        return 'cmdstat_set:calls=%d' % self.calls
+
+    def load(self, *words, cores):
+        count, p99 = {'2': (10, 90), '3': (30, 70)}[cores]
+        if cores == '2':  # they run at once
+            self.calls, self.used = 90, host.Usage(5700, 42, 2)
+        return {'run': {'requests': count, 'bytes_received': 5 * count, 'elapsed_s': count / 10,
+                        'latency_us': {'p50': count, 'p99': p99}, 'own_cpu_ns_per_request': 1,
+                        'own_cpu_share': p99 / 100}}
+
+    def settle(self):
+        self.used = host.Usage(6000, 43, 3)
+
+
+class Slices(unittest.TestCase):
+    def test_all_generators_count_and_the_work_behind_the_replies(self):
+        options = types.SimpleNamespace(cpus=2, memory_mib=1, run_option=[], keys=1)
+        comparison = compare.Comparison(None, options, host.Layout([0, 1], [2, 3]))
+        comparison.settle = Counting.settle
+        got = comparison.slice(Counting(), compare.SETS[0], 1, 1)
+        wanted = {'requests': 40, 'elapsed_s': 3, 'p50_us': 30, 'p99_us': 90, 'generator_share': 0.9, 'cpu_ns': 1000,
+                  'throttled_ns': 3, 'memory_bytes': 2}
+        self.assertEqual({name: got[name] for name in wanted}, wanted)
 
 
 class Host(unittest.TestCase):
