@@ -111,7 +111,7 @@ class Install(unittest.TestCase):
             self.assertEqual(setup(), port, 'a configuration that is there stays')
             os.remove(conf)
             self.assertGreater(setup(), port)
-        if os.path.exists('/proc/net/if_inet6'):
+        if subprocess.run(['grep', '-qs', ' lo$', '/proc/net/if_inet6']).returncode == 0:
             with socket.create_server(('::1', port), family=socket.AF_INET6):
                 os.remove(conf)
                 self.assertGreater(setup(), port, 'a server that listens for IPv6, or for both')
