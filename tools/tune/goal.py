@@ -13,6 +13,7 @@ MEASURES = {
     'memory': ('resident memory', 10),
 }
 OBJECTIVES = ('cpu', 'throughput', 'p99')
+GAIN_LEAST = math.log(0.99)  # less is not worth a line in a configuration
 
 
 def describe(measure, interval):

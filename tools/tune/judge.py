@@ -5,15 +5,13 @@ number of pairs that is fixed beforehand, in new processes and on loads that not
 free of the search's luck, and a gain that does not exist is reported in at most 2.5 % of runs.
 """
 import collections
-import math
 
 from . import stats
-from .goal import MEASURES
+from .goal import GAIN_LEAST, MEASURES
 from .rig import DEFAULT
 
 PAIRS = 30
 SCREEN_PAIRS = 8
-GAIN_MIN = math.log(1.01)  # less is not worth a line in a configuration
 
 # candidate: what was judged. reasons: for each of its lines the intervals of having it; empty if no line earned its
 # place, and the winner was judged whole. intervals: of the candidate against the default, for each measure.
@@ -38,13 +36,13 @@ def _weigh(rig, candidate, line, pairs, rng):
 
 def _earns(goal, intervals):
     gain = intervals[goal.objective]
-    return gain.high < 0 and gain.centre <= -GAIN_MIN
+    return gain.high < 0 and gain.centre <= GAIN_LEAST
 
 
 def prune(rig, goal, candidate, pairs, rng):
     """The lines that are worth having, each with its intervals. A few pairs first sort out the hopeless."""
     for line in sorted(candidate):
-        if _weigh(rig, candidate, line, SCREEN_PAIRS, rng)[goal.objective].centre > -GAIN_MIN / 2:
+        if _weigh(rig, candidate, line, SCREEN_PAIRS, rng)[goal.objective].centre > GAIN_LEAST / 2:
             candidate -= {line}
     reasons = {}
     for line in sorted(candidate):

@@ -18,11 +18,6 @@ PATIENCE_S = 60  # with a node that cannot be reached when it is time to take ba
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 
-def _set(server, values):
-    if values:
-        server.call('CONFIG', 'SET', *(word for pair in values.items() for word in pair))
-
-
 class _Changes:
     """In the keeper's process. `ours` has what each directive may be by our doing: two while an answer is due."""
 
@@ -54,7 +49,7 @@ class _Changes:
         changes = {name: value for name, value in values.items() if value != now[name]}
         for name, value in changes.items():
             self.ours[name].add(value)
-        _set(self.server, changes)
+        self.server.config_set(changes)
         self.ours.update({name: {value} for name, value in changes.items()})
 
     def take_back(self):
@@ -62,8 +57,8 @@ class _Changes:
         while any(self.ours[name] != {value} for name, value in self.found.items()):
             try:
                 now = self._now()
-                _set(self.server, {name: value for name, value in self.found.items()
-                                   if now[name] != value and now[name] in self.ours[name]})
+                self.server.config_set({name: value for name, value in self.found.items()
+                                        if now[name] != value and now[name] in self.ours[name]})
                 break
             except (Failure, OSError) as failure:
                 self.server = None

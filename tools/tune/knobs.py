@@ -9,3 +9,8 @@ Knob = collections.namedtuple('Knob', 'name what default values restart needs', 
 
 KNOBS = [Knob(row['name'], row['help'].removesuffix('.'), row['default'], **row['tune'])
          for row in json.loads(pkgutil.get_data(__package__, 'directives.json')) if 'tune' in row]
+
+
+def matters(knob, config):
+    """To a server whose directives are `config`; one of another version may lack it."""
+    return knob.name in config and not (knob.needs and config[knob.needs] in ('0', 'no'))

@@ -16,9 +16,9 @@ import re
 import time
 
 from . import Failure, node, say, stats
-from .goal import MEASURES, Goal, describe
+from .goal import GAIN_LEAST, MEASURES, Goal, describe
 from .keeper import Keeper
-from .knobs import KNOBS
+from .knobs import KNOBS, matters
 
 WINDOW_S = 0.5
 SETTLE_S = 0.05  # after a change
@@ -29,7 +29,6 @@ RATE_LEAST = 2000  # commands a second, or the PINGs would be much of what is me
 GLANCE_PAIRS, VERDICT_PAIRS = 5, 20
 VERDICT_ROUNDS = 4  # of so many pairs, while only the noise of p99 speaks against a gain
 LEVEL = 0.99  # of a gain: there are a dozen trials
-GAIN_LEAST = math.log(0.99)
 STRIKES = 2  # windows with twice the p99 of the other side's worst, which end a trial
 NAME = 'weft-tune-live-'  # of a run's connections, before a number of its own
 OVER_LIMIT = 1.02  # of maxmemory
@@ -175,8 +174,7 @@ def _choose_knobs(server, only):
     knobs = [knob for knob in KNOBS if not knob.restart and (not only or knob.name in only)]
     if only and len(knobs) < len(set(only)):
         raise Failure('--live does not try %s' % ', '.join(knob.name for knob in KNOBS if knob.restart))
-    knobs = [knob for knob in knobs if server.config(knob.name) and
-             not (knob.needs and server.config(knob.needs)[knob.needs] == '0')]
+    knobs = [knob for knob in knobs if matters(knob, server.config(knob.name, knob.needs or knob.name))]
     if not knobs:
         raise Failure('none of these directives matters to this node')
     return knobs

@@ -72,6 +72,11 @@ class Connection:
         words = self.call('CONFIG', 'GET', *names)
         return dict(zip(words[::2], words[1::2]))
 
+    def config_set(self, values):
+        """All at once; there may be none."""
+        if values:
+            self.call('CONFIG', 'SET', *(word for pair in values.items() for word in pair))
+
     def close(self):
         self.input.close()
         self.socket.close()

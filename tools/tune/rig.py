@@ -24,7 +24,7 @@ import tempfile
 import time
 
 from . import Failure
-from .knobs import KNOBS
+from .knobs import KNOBS, matters
 from .resp import Connection
 
 DEFAULT = frozenset()
@@ -137,7 +137,7 @@ class Rig:
     def _choose_knobs(self, config, only):
         chosen = {}
         for knob in KNOBS:
-            if (only and knob.name not in only) or (knob.needs and config[knob.needs] in ('0', 'no')):
+            if (only and knob.name not in only) or not matters(knob, config):
                 continue
             if knob.name == 'packed-max-entries' and not self.profile.families() & {'hash', 'set', 'zset'}:
                 continue
@@ -173,10 +173,8 @@ class Rig:
             self._fill(self._servers[fixed], self.profile)
         server = self._servers[fixed]
         server.process.send_signal(signal.SIGCONT)
-        words = [word for name, value in {**self.default, **dict(candidate)}.items() if not self.knobs[name].restart
-                 for word in (name, value)]
-        if words:
-            server.control.call('CONFIG', 'SET', *words)
+        server.control.config_set({name: value for name, value in {**self.default, **dict(candidate)}.items()
+                                   if not self.knobs[name].restart})
         costs, _ = self._measure(server, self.profile, self.rng.getrandbits(32), length * self.slice_s)
         server.process.send_signal(signal.SIGSTOP)
         self.spent_s += time.monotonic() - began
