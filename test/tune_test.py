@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """weft-tune: its statistics, search and judgement on made-up measurements (seeded), and short runs on real servers."""
+import collections
 import dataclasses
 import itertools
 import math
@@ -84,6 +85,15 @@ class Judgement(unittest.TestCase):
             rig, rng = SyntheticRig(seed, 0.03, FLAT, trap=0.2), random.Random(str(seed))
             self.assertFalse(judge.judge(rig, Goal(), trap, 30, rng).is_gain)
             self.assertTrue(judge.judge(rig, Goal(allowed={'p99': 150}), trap, 30, rng).is_gain)
+
+    def test_the_luck_of_a_process_earns_no_line(self):
+        class Lucky(SyntheticRig):
+            def renew(self):
+                self._luck = collections.defaultdict(lambda: self.rng.gauss(0, 0.1))
+
+        line = frozenset({('k2', '0')})  # it needs a restart
+        kept = [judge.prune(Lucky(n, 0.01, FLAT), Goal(), line, 30, random.Random(str(n))) for n in range(100)]
+        self.assertLessEqual(sum(map(bool, kept)), 4)
 
     def test_a_guard_ends_at_the_percentage_that_is_printed(self):
         def broken(allowed, rate, p99):
@@ -190,6 +200,17 @@ class WhatIsMeasured(unittest.TestCase):
                                            ([0, 1, 2, 3], [3], None, ([3], [0, 1, 2])),
                                            ([0, 1, 2, 3], None, [0], ([1, 2, 3], [0]))):
             self.assertEqual(share_out(cpus, server, load, lambda cpu: cpu % 2), wanted)
+
+    def test_costs_from_two_generators(self):
+        """Each has seen all of the server's CPU time, and its own requests."""
+        rig = types.SimpleNamespace(server_cpus=[0, 1], load_cpus=[2, 3], _bench=lambda server, loads: [
+            {'requests_per_s': rate, 'server_cpu_share': 1.6, 'own_cpu_share': share, 'latency_us': {'p99': p99}}
+            for rate, share, p99 in ((300, 0.7, 50), (500, 0.4, 90))])
+        server = types.SimpleNamespace(resident_bytes=lambda: 10 ** 9)
+        costs, shares = Rig._measure(rig, server, profile.Profile(), 1, 0.1)
+        for measure, wanted in {'cpu': 1.6 / 800, 'throughput': 1 / 800, 'p99': 90, 'memory': 10 ** 9}.items():
+            self.assertAlmostEqual(costs[measure], math.log(wanted))
+        self.assertEqual(shares, (0.8, 0.7))
 
     def test_a_slice_has_its_own_lines_and_none_of_the_last(self):
         with SpyingRig('server batch-commands 4') as rig:

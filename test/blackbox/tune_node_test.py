@@ -228,6 +228,23 @@ def noisy_latency_takes_more_pairs(t):
 
 
 @suite.test
+def a_window_counts_the_kernel_and_not_its_pings(t):
+    class Probe:
+        pings = 0
+
+        def call(self, command):
+            self.pings += 1
+
+        def info(self, *sections):
+            n = 2 if self.pings else 1
+            return {'total_commands_processed': n * 10 ** 6 + self.pings, 'used_cpu_user': n * 1, 'used_cpu_sys': n * 3,
+                    'maxmemory': 100, 'used_memory': 103, 'used_memory_rss': 200}
+
+    costs, is_over_limit = live.watch([Probe()])
+    equal((costs['cpu'], costs['memory'], is_over_limit), (math.log(4 / 10 ** 6), math.log(200), True))
+
+
+@suite.test
 def a_stall_is_seen(t):
     """Though it holds up a single PING of hundreds."""
     server = t.start(shards=1)
