@@ -16,8 +16,10 @@ is_taken() {
     grep -qs "^ *[0-9]*: [0-9A-F]*:$(printf %04X "$1") [0-9A-F:]* 0A " /proc/net/tcp /proc/net/tcp6
 }
 
+group=--user-group
+if getent group weft >/dev/null; then group=--gid=weft; fi
 id weft >/dev/null 2>&1 ||
-    useradd --system --user-group --no-create-home --home-dir /var/lib/weft --shell /usr/sbin/nologin weft
+    useradd --system "$group" --no-create-home --home-dir /var/lib/weft --shell /usr/sbin/nologin weft
 if [ -e "$conf" ] || [ -L "$conf" ]; then exit 0; fi
 
 port=6379
