@@ -1,8 +1,8 @@
 /* OTLP's messages as protobuf: the few fields that weft has, by their numbers in opentelemetry-proto 1.x.
  *
  * A message's length stands before it, but is known after it: four bytes are left for that, a varint that is
- * longer than need be, which the format allows. Each item makes room for the most that it may take, and is
- * then written without checks. */
+ * longer than need be, which the format allows. What a span has many of is short, and gets one byte. Each
+ * item makes room for the most that it may take, and is then written without checks. */
 #include "telemetry/push_internal.h"
 
 #include "base/varint.h"
@@ -25,6 +25,8 @@ enum { ANSWER_PARTIAL = 1, PARTIAL_REJECTED = 1, PARTIAL_MESSAGE = 2 };
 
 #define PAIR_BYTES 32 /* beside its texts, at most */
 #define ITEM_BYTES 128
+#define SHORT_MAX  127 /* a length that is one byte */
+#define WORD_MAX   32  /* a text that is copied without a call */
 
 /* ---- fields: each returns where the next one begins. Their numbers are below 16 ---- */
 
@@ -81,13 +83,64 @@ static inline uint8_t *end(uint8_t *body, uint8_t *at)
     return at;
 }
 
-static inline uint8_t *put_pair(uint8_t *at, unsigned field, const struct span_attribute *pair)
+/* The same two for a message of SHORT_MAX bytes at most. */
+static inline uint8_t *begin_short(uint8_t *at, unsigned field)
+{
+    *at = (uint8_t)(field << 3 | BYTES);
+    return at + 2;
+}
+
+static inline uint8_t *end_short(uint8_t *body, uint8_t *at)
+{
+    DCHECK(at - body <= SHORT_MAX);
+    body[-1] = (uint8_t)(at - body);
+    return at;
+}
+
+static inline void copy_ends(uint8_t *to, const char *from, size_t len, size_t each)
+{
+    memcpy(to, from, each);
+    memcpy(to + len - each, from + len - each, each);
+}
+
+/* Of WORD_MAX bytes at most. */
+static inline uint8_t *put_word(uint8_t *at, unsigned field, const char *text, size_t len)
+{
+    DCHECK(len <= WORD_MAX);
+    uint8_t *body = begin_short(at, field);
+    body[-1] = (uint8_t)len;
+    if (len >= 16)
+        copy_ends(body, text, len, 16);
+    else if (len >= 8)
+        copy_ends(body, text, len, 8);
+    else if (len >= 4)
+        copy_ends(body, text, len, 4);
+    else if (len >= 2)
+        copy_ends(body, text, len, 2);
+    else if (len)
+        *body = (uint8_t)*text;
+    return body + len;
+}
+
+static uint8_t *put_long_pair(uint8_t *at, unsigned field, const struct span_attribute *pair)
 {
     uint8_t *body = begin(at, field);
     uint8_t *value = begin(put_bytes(body, PAIR_KEY, pair->name.ptr, pair->name.len), PAIR_VALUE);
     at = pair->text ? put_bytes(value, VALUE_TEXT, pair->text, (size_t)pair->number)
                     : put_varint(value, VALUE_NUMBER, (uint64_t)pair->number);
     return end(body, end(value, at));
+}
+
+static inline uint8_t *put_pair(uint8_t *at, unsigned field, const struct span_attribute *pair)
+{
+    const struct span_attribute p = *pair;
+    if (UNLIKELY(p.name.len > WORD_MAX || (p.text && p.number > WORD_MAX)))
+        return put_long_pair(at, field, pair);
+    uint8_t *body = begin_short(at, field);
+    uint8_t *value = begin_short(put_word(body, PAIR_KEY, p.name.ptr, p.name.len), PAIR_VALUE);
+    at = p.text ? put_word(value, VALUE_TEXT, p.text, (size_t)p.number)
+                : put_varint(value, VALUE_NUMBER, (uint64_t)p.number);
+    return end_short(body, end_short(value, at));
 }
 
 static uint8_t *put_texts(uint8_t *at, unsigned field, const char *name, const char *text)
@@ -206,13 +259,22 @@ uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, 
 
 /* ---- spans and lines ---- */
 
-static inline uint8_t *put_part(uint8_t *at, const struct span *span, const void *id, const void *parent,
-                                enum span_kind kind, const struct span_part *part, int64_t clock_us)
+/* What a span and its parts have alike. */
+static inline uint8_t *put_frame(uint8_t *at, const struct span *span, const void *id, enum span_kind kind,
+                                 int64_t began_us, int64_t ended_us)
 {
     at = put_bytes(put_bytes(at, SPAN_TRACE, span->ids.trace, 16), SPAN_ID, id, 8);
-    if (memcmp(parent, "\0\0\0\0\0\0\0", 8) != 0) at = put_bytes(at, SPAN_PARENT, parent, 8);
-    at = put_varint(put_bytes(at, SPAN_NAME, part->name.ptr, part->name.len), SPAN_KIND, kind);
-    return put_time(put_time(at, SPAN_START, part->began_us + clock_us), SPAN_END, part->ended_us + clock_us);
+    return put_time(put_time(put_varint(at, SPAN_KIND, kind), SPAN_START, began_us), SPAN_END, ended_us);
+}
+
+static inline uint8_t *put_part(uint8_t *at, const struct span *span, uint64_t id,
+                                const struct span_part *part, int64_t clock_us)
+{
+    CHECK(part->name.len <= WORD_MAX);
+    uint8_t *body = begin_short(at, SCOPE_ITEM);
+    at = put_frame(body, span, &id, SPAN_INTERNAL, part->began_us + clock_us, part->ended_us + clock_us);
+    at = put_bytes(at, SPAN_PARENT, span->ids.span, 8);
+    return end_short(body, put_word(at, SPAN_NAME, part->name.ptr, part->name.len));
 }
 
 void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_us)
@@ -220,10 +282,13 @@ void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_u
     /* What is not in its own text is a short constant; what is may be used twice. */
     uint8_t *at = room(out, 2u * span->text_len + (2 + SPAN_PARTS_MAX + SPAN_ATTRIBUTES_MAX) * ITEM_BYTES);
     if (!at) return;
-    const struct span_part whole = {span->name, span->began_us, span->ended_us};
     uint8_t *body = begin(at, SCOPE_ITEM);
-    at = put_part(body, span, span->ids.span, span->parent, span->letter.kind, &whole, clock_us);
-    for (unsigned i = 0; i < span->attribute_count; i++) at = put_pair(at, SPAN_PAIR, &span->attributes[i]);
+    at = put_frame(body, span, span->ids.span, span->letter.kind, span->began_us + clock_us,
+                   span->ended_us + clock_us);
+    if (memcmp(span->parent, "\0\0\0\0\0\0\0", 8) != 0) at = put_bytes(at, SPAN_PARENT, span->parent, 8);
+    at = put_bytes(at, SPAN_NAME, span->name.ptr, span->name.len);
+    for (const struct span_attribute *a = span->attributes, *stop = a + span->attribute_count; a < stop; a++)
+        at = put_pair(at, SPAN_PAIR, a);
     if (span->failure.ptr) {
         uint8_t *status = begin(at, SPAN_STATUS);
         at = put_bytes(status, STATUS_MESSAGE, span->failure.ptr, span->failure.len);
@@ -232,11 +297,8 @@ void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_u
     at = end(body, at);
     uint64_t id;
     memcpy(&id, span->ids.span, 8);
-    for (unsigned i = 0; i < span->part_count; i++) {
-        id += UINT64_C(0x9e3779b97f4a7c15);
-        body = begin(at, SCOPE_ITEM);
-        at = end(body, put_part(body, span, &id, span->ids.span, SPAN_INTERNAL, &span->parts[i], clock_us));
-    }
+    for (const struct span_part *part = span->parts, *stop = part + span->part_count; part < stop; part++)
+        at = put_part(at, span, id += UINT64_C(0x9e3779b97f4a7c15), part, clock_us);
     CHECK(at <= (uint8_t *)out->end);
     written(out, at);
 }
