@@ -15,6 +15,8 @@ long /metrics takes.
 
 --questions fills the flight recorder (preload/leaps.c), connects so many clients, and asks TOP, METRICS HISTORY and
 DOCTOR: how much CPU time the shard's longest turn takes meanwhile (preload/turns.c), with its reading and sending.
+Ten times a second the shard looks after its clients, asked or not, and the longer a question lasts the likelier that
+turn is the longest. So all is measured twice, the second time with that work paused.
 """
 import argparse
 import http.server
@@ -42,8 +44,8 @@ import resp  # noqa: E402
 PRELOAD = 'build/bench/counted.so'
 WATCHERS = ['build/bench/leaps.so', 'build/bench/turns.so']
 QUESTIONS = ['PING', 'TOP HOTKEYS LAST 900', 'TOP BIGKEYS', 'TOP PREFIXES', 'TOP CLIENTS',
-             'TOP CLIENTS BY AGE COUNT 100', 'METRICS HISTORY SECONDS -2000 commands',
-             'METRICS HISTORY MINUTES 0 commands keys busy_us latency', 'DOCTOR', 'DOCTOR REPORT']
+             'TOP CLIENTS BY AGE COUNT 100', 'TOP CLIENTS BY AGE COUNT 1000', 'METRICS HISTORY SECONDS -2000 commands',
+             'METRICS HISTORY MINUTES 0 commands keys busy_us latency', 'DOCTOR', 'DOCTOR REPORT', 'BLPOP nothing 0.1']
 SLOWER, NEVER = 50, 1 << 62
 EXPORTERS = '--http-port {http} --statsd-address 127.0.0.1:{statsd} --otlp-endpoint http://127.0.0.1:{otlp} ' \
             '--telemetry-interval 1'
@@ -184,14 +186,27 @@ def live_a_day(c, leap, http_port):
                 web.recv(1000)
 
 
-def questions(binary, clients, tries=41):
+def longest_turns(c, turns, question, tries=41):
+    """Microseconds: the median, that of nine in ten, the most."""
+    longest = []
+    for _ in range(tries):
+        turns[0] = 0
+        answer = c(*question.split())
+        assert not isinstance(answer, Exception), answer
+        time.sleep(0.001)
+        longest.append(turns[0] // 1000)
+    return statistics.median(longest), sorted(longest)[tries * 9 // 10], max(longest)
+
+
+def questions(binary, clients):
     port, http_port = free_port(), free_port()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with tempfile.TemporaryDirectory() as folder:
         leap, turns = shared_words(folder + '/leap', 0), shared_words(folder + '/turns', 0, 0, 0, 0)
         server = subprocess.Popen(
             [binary, '--port', str(port), '--http-port', str(http_port), '--dir', folder, '--shards', '1', '--io',
-             'epoll', '--save', '', '--maxclients', str(clients + 10)], stdout=subprocess.PIPE, text=True,
+             'epoll', '--save', '', '--maxclients', str(clients + 10), '--enable-debug-command', 'local'],
+            stdout=subprocess.PIPE, text=True,
             env=dict(os.environ, LD_PRELOAD=' '.join(os.path.join(ROOT, name) for name in WATCHERS),
                      WEFT_LEAP=folder + '/leap', WEFT_TURNS=folder + '/turns'))
         try:
@@ -201,16 +216,14 @@ def questions(binary, clients, tries=41):
             crowd = [socket.create_connection(('127.0.0.1', port)) for _ in range(clients)]
             print('%d minutes recorded, %d clients; the longest turn in us' % (
                 len(c('METRICS', 'HISTORY', 'MINUTES', 0, 'keys')[1]), len(crowd)))
-            print('%-58s %7s %7s' % ('', 'median', '9 of 10'))
+            print('%-58s %23s %23s' % ('', 'as it runs', 'periodic work paused'))
+            print('%-58s' % '' + ' %7s' * 6 % (('median', '9 of 10', 'most') * 2))
             for question in QUESTIONS:
-                longest = []
-                for _ in range(tries):
-                    turns[0] = 0
-                    answer = c(*question.split())
-                    assert not isinstance(answer, Exception), answer
-                    time.sleep(0.001)
-                    longest.append(turns[0] // 1000)
-                print('%-58s %7d %7d' % (question, statistics.median(longest), sorted(longest)[tries * 9 // 10]))
+                figures = ()
+                for is_paused in 0, 1:
+                    c('DEBUG', 'PAUSE-CRON', is_paused)
+                    figures += longest_turns(c, turns, question)
+                print('%-58s' % question + ' %7d' * 6 % figures, flush=True)
         finally:
             server.kill()
             server.wait()
