@@ -168,6 +168,7 @@ struct session {
     uint64_t shown;   /* the newest epoch of the log that its output shows, while answers wait for that */
     uint64_t told;    /* the epoch of its last change, for other nodes (shard/peers.h) */
     uint16_t told_as; /* ... and the replica that this node was then */
+    bool out_has_report, sends_report; /* a long `out`, `sending` has a reply that the telemetry actor made */
     /* transaction */
     struct session_multi multi;
     struct session_watch *watches;

@@ -470,11 +470,21 @@ static void evict_clients(struct shard *shard)
     client_eviction_step(shard);
 }
 
-static void send_piece(struct session *s)
+/* The system copies a piece on the shard's time, and one goes in a turn. Data is to go fast; a report is to
+ * keep nobody waiting. */
+#define SMALL_PIECE_BYTES (LIMIT(piece_bytes) < METER_MUCH_BYTES ? LIMIT(piece_bytes) : METER_MUCH_BYTES)
+
+static inline size_t piece_len(const struct session *s)
 {
     size_t left = s->sending_len - s->sending_at;
-    struct io_slice slice = {s->sending + s->sending_at,
-                             left < LIMIT(piece_bytes) ? left : LIMIT(piece_bytes)};
+    if (LIKELY(left <= SMALL_PIECE_BYTES)) return left;
+    if (s->sends_report) return SMALL_PIECE_BYTES;
+    return left < LIMIT(piece_bytes) ? left : LIMIT(piece_bytes);
+}
+
+static inline void send_piece(struct session *s)
+{
+    struct io_slice slice = {s->sending + s->sending_at, piece_len(s)};
     io_send(s->conn, &slice, 1);
 }
 
@@ -491,6 +501,10 @@ static void send_output(struct shard *shard, struct session *s)
         shard->stats.writes++;
         shard->stats.threaded_writes += shard->index > 0;
         if (!MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us; /* as in Redis */
+        if (UNLIKELY(s->sending_len > SMALL_PIECE_BYTES)) {
+            s->sends_report = s->out_has_report;
+            s->out_has_report = false;
+        }
         send_piece(s);
     } else if (!s->sending && s->flags & SESSION_CLOSE_AFTER_REPLY && !s->multi.running) {
         clients_close(shard, s);
@@ -540,9 +554,9 @@ void clients_flush_output(struct shard *shard)
 void clients_sent(struct shard *shard, struct session *s, int64_t result)
 {
     if (result >= 0 && !MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us;
-    if (UNLIKELY(s->sending_len - s->sending_at > LIMIT(piece_bytes)) && result >= 0 &&
+    if (UNLIKELY(s->sending_len - s->sending_at > piece_len(s)) && result >= 0 &&
         !(s->flags & (SESSION_CLOSING | SESSION_MUTE))) {
-        s->sending_at += LIMIT(piece_bytes);
+        s->sending_at += piece_len(s);
         send_piece(s);
         return;
     }

@@ -55,31 +55,42 @@ static size_t walk(const struct scatter_part *parts, uint16_t count, struct row 
     return rows;
 }
 
-struct row *rows_collect(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
-                         size_t *rows)
+/* NULL: no memory. */
+static struct row *sort(const struct scatter_part *parts, uint16_t count, size_t *rows)
 {
     bool failed = false;
     for (uint16_t i = 0; i < count; i++) failed |= parts[i].bytes.failed;
     *rows = failed ? 0 : walk(parts, count, NULL);
     struct row *views = failed ? NULL : malloc((*rows + 1) * sizeof *views);
-    if (!views) {
-        command_out_of_memory(ctx);
-        return NULL;
-    }
+    if (!views) return NULL;
     walk(parts, count, views);
     qsort(views, *rows, sizeof *views, by_order);
     return views;
 }
 
+struct row *rows_collect(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
+                         size_t *rows)
+{
+    struct row *sorted = sort(parts, count, rows);
+    if (!sorted) command_out_of_memory(ctx);
+    return sorted;
+}
+
+bool rows_write_last(struct reply *out, const struct scatter_part *parts, uint16_t count, uint64_t max)
+{
+    size_t rows;
+    struct row *sorted = sort(parts, count, &rows);
+    if (!sorted) return false;
+    uint64_t shown = max < rows ? max : rows;
+    reply_array(out, shown);
+    for (uint64_t i = 1; i <= shown; i++)
+        reply_raw(out, sorted[rows - i].body.ptr, sorted[rows - i].body.len);
+    free(sorted);
+    return true;
+}
+
 void rows_reply_last(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
                      uint64_t max)
 {
-    size_t rows;
-    struct row *sorted = rows_collect(ctx, parts, count, &rows);
-    if (!sorted) return;
-    uint64_t shown = max < rows ? max : rows;
-    reply_array(ctx->reply, shown);
-    for (uint64_t i = 1; i <= shown; i++)
-        reply_raw(ctx->reply, sorted[rows - i].body.ptr, sorted[rows - i].body.len);
-    free(sorted);
+    if (!rows_write_last(ctx->reply, parts, count, max)) command_out_of_memory(ctx);
 }

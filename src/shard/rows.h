@@ -39,5 +39,7 @@ struct row *rows_collect(struct command_context *ctx, const struct scatter_part 
 /* Replies an array of the `max` rows that come last, the last one first; each is one reply. */
 void rows_reply_last(struct command_context *ctx, const struct scatter_part *parts, uint16_t count,
                      uint64_t max);
+/* The same on any thread. False: no memory, and nothing is written. */
+bool rows_write_last(struct reply *out, const struct scatter_part *parts, uint16_t count, uint64_t max);
 
 #endif

@@ -82,11 +82,13 @@ static void answer_on(struct shard *shard, struct scatter *scatter)
     struct scatter_part *part = &scatter->parts[shard->index];
     struct session_unit asker_unit = {0}; /* it may be an EXEC on this shard that asks */
     int64_t until_us = 0;
+    bool is_one_step = scatter->conclude && !part->step; /* the handler has had its share of this turn */
     persist_suspend(shard, &asker_unit);
     do {
         part->goes_on = false;
         scatter->run(shard, scatter->argument, part);
         part->step++;
+        if (is_one_step) break;
         if (part->goes_on && !until_us) until_us = io_monotonic_us(shard->io) + SLICE_US;
     } while (part->goes_on && part->step % SLICE_STEPS && io_monotonic_us(shard->io) < until_us);
     persist_resume(shard, &asker_unit);
@@ -182,9 +184,10 @@ static void have_concluded(struct shard *shard, struct scatter *scatter)
 
 bool scatter_reply(struct command_context *ctx)
 {
-    if (!ctx->session->scatter) return false;
+    if (!ctx->session->scatter || !ctx->session->scatter->conclude) return false;
     struct reply *out = ctx->reply, *made = &ctx->session->scatter->conclusion;
     size_t len = reply_len(made), capacity;
+    if (len > METER_MUCH_BYTES) ctx->session->out_has_report = true;
     if (made->failed) {
         command_out_of_memory(ctx);
     } else if (len <= METER_MUCH_BYTES || reply_len(out) || out->failed || (out->limit && len > out->limit)) {

@@ -79,10 +79,11 @@ bool scatter_ask_copy(struct command_context *ctx, scatter_run *run, const void 
 /* The others are asked when shard 0 has answered: what it publishes counts everywhere before the reply. */
 bool scatter_ask_leader_first(struct command_context *ctx, scatter_run *run, void *argument);
 /* For a reply that is much work: the telemetry actor, which has to be there, makes it. With `run` NULL no
- * shard is asked. When the handler is called again, scatter_reply() is all that it does. */
+ * shard is asked. When the handler is called again, scatter_reply() is all that it does. A long reply is
+ * sent in small pieces. */
 void scatter_ask_and_conclude(struct command_context *ctx, scatter_run *run, scatter_conclude *conclude,
                               void *argument);
-bool scatter_reply(struct command_context *ctx); /* false: nothing has been asked yet */
+bool scatter_reply(struct command_context *ctx); /* false: no conclusion has been asked for */
 void scatter_conclude_all(struct node *node);    /* the telemetry actor, in each turn */
 
 #endif

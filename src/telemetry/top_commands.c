@@ -229,6 +229,8 @@ void cmd_top_prefixes(struct command_context *ctx)
 
 #define CLIENTS_MAX  1000
 #define STEP_CLIENTS 32
+#define FEW_ROWS     64  /* a shard sorts and copies so many itself */
+#define ROW_BYTES    512 /* enough for a client with a usual name */
 
 enum { BY_NET, BY_CALLS, BY_BUFFER, BY_AGE, BY_IDLE };
 
@@ -306,6 +308,7 @@ static bool begin_ranking(struct scatter_part *part, size_t count)
     if (!ranking) return false;
     *ranking = (struct ranking){.nodes = (struct heap_node *)&ranking->kept[count]};
     part->kept = ranking->kept;
+    if (count > FEW_ROWS) reply_room(&part->bytes, count * ROW_BYTES); /* so that no step moves them all */
     return true;
 }
 
@@ -338,12 +341,29 @@ static void write_clients(struct shard *shard, void *argument, struct scatter_pa
     if (!part->goes_on) free(ranking_of(part));
 }
 
+static void tell_clients(const struct node *node, int64_t now_us, const void *argument,
+                         const struct scatter_part *parts, uint16_t count, struct reply *out)
+{
+    const struct top_question *question = argument;
+    if (!rows_write_last(out, parts, count, (uint64_t)question->count)) out->failed = true;
+}
+
 void cmd_top_clients(struct command_context *ctx)
 {
     static const char *const orders[] = {"NET", "CALLS", "BUFFER", "AGE", "IDLE", NULL};
     static const struct top_grammar grammar = {.orders = orders, .count = 10, .count_max = CLIENTS_MAX};
     struct top_question question;
     uint16_t shards;
-    const struct scatter_part *parts = top_ask(ctx, &grammar, write_clients, &question, &shards);
-    if (parts) rows_reply_last(ctx, parts, shards, (uint64_t)question.count);
+    if (scatter_reply(ctx) || !parse(ctx, &grammar, &question)) return;
+    const struct scatter_part *parts = scatter_parts(ctx, &shards);
+    if (parts) {
+        rows_reply_last(ctx, parts, shards, (uint64_t)question.count);
+    } else if (question.count * ctx->shard->actors <= FEW_ROWS || !ctx->shard->node->telemetry) {
+        scatter_ask_copy(ctx, write_clients, &question, sizeof question);
+    } else {
+        void *sent = scatter_argument(ctx, sizeof question);
+        if (sent)
+            scatter_ask_and_conclude(ctx, write_clients, tell_clients,
+                                     memcpy(sent, &question, sizeof question));
+    }
 }

@@ -345,5 +345,23 @@ def clients_leave_while_they_are_ranked(t):
     true(len(users) < 703, 'who has left is not shown')
 
 
+@suite.test
+def a_long_report_goes_in_small_pieces(t):
+    """One in a turn; and whole, between other replies. Without the telemetry actor a shard makes the same."""
+    def turns():
+        return int(c('INFO', 'stats').split(b'eventloop_cycles:')[1].split()[0])
+
+    piece = 32768
+    for recorder in 'yes', 'no':
+        server = t.start(shards=1, args=['--flight-recorder', recorder])
+        c, name = conn(server), b''.join(b'%07d,' % i for i in range(200 * piece // 8))
+        c('CLIENT', 'SETNAME', name)
+        before = turns()
+        c.send([['ECHO', name[:50000]], ['TOP', 'CLIENTS', 'COUNT', 100], ['ECHO', 'end']])
+        first, told, last = (resp.plain(c.read()) for _ in range(3))
+        true((first, max(row[b'name'] for row in told), last) == (name[:50000], name, b'end'), 'all bytes, in order')
+        true(recorder == 'no' or turns() - before >= 200, 'a turn for each piece')
+
+
 if __name__ == '__main__':
     suite.main()
