@@ -230,6 +230,7 @@ def check_objects(report):
         source = o[len(OBJECTS) + 1:-1] + 'c'
         if not source.startswith('src/io/'):
             for symbol in run('nm', '-u', o).stdout.split():
+                symbol = re.sub(r'^__(\w+)_chk$', r'\1', symbol)    # of _FORTIFY_SOURCE
                 if symbol in ('U', 'w', 'v') or symbol in ours or symbol in PURE_SYMBOLS or \
                         symbol.startswith(PURE_PREFIXES):
                     continue
