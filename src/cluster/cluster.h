@@ -235,6 +235,8 @@ struct cluster_trouble {
 };
 
 enum cluster_life { CLUSTER_SEEKS, CLUSTER_JOINS, CLUSTER_LIVES, CLUSTER_REPLACED };
+/* As times of data: half a copy is only better than nothing, and whole data of no known age than that. */
+enum { CLUSTER_HALF_A_COPY_MS = 1, CLUSTER_UNDATED_MS };
 #define CLUSTER_SEEDS_MAX 64
 #define CLUSTER_NAME_MAX  256 /* of a host in DNS, with the NUL */
 #define CLUSTER_NONCE     16

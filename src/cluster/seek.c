@@ -53,7 +53,7 @@ void seek_hear(struct cluster *c, unsigned node, const struct table_head *head)
 int64_t seek_newest_ms(const struct cluster *c)
 {
     if (!atomic_load(&c->loaded)) return STILL_LOADS;
-    if (c->is_torn) return 0;
+    if (c->is_torn) return CLUSTER_HALF_A_COPY_MS;
     if (!atomic_load(&c->has_served)) return atomic_load(&c->newest_ms);
     /* Not its last change: the part that it has left may have taken back changes which it still has. */
     int64_t aside_ms = atomic_load(&c->aside_ms);

@@ -248,9 +248,10 @@ void peers_loaded(struct shard *shard)
     atomic_store(&cluster->nodes, standing->nodes);
     atomic_store(&cluster->lineage, (uint32_t)standing->lineage);
     if (aside_ms && aside_ms < newest_ms) newest_ms = aside_ms;
+    bool has_keys = atomic_load(&loading->keys) > 0;
+    if (has_keys && newest_ms < CLUSTER_UNDATED_MS) newest_ms = CLUSTER_UNDATED_MS;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        if (cluster->places[p].is_new) newest_ms = 0; /* half a copy is only better than nothing */
-    if (!newest_ms) newest_ms = atomic_load(&loading->keys) > 0;
+        if (cluster->places[p].is_new) newest_ms = has_keys ? CLUSTER_HALF_A_COPY_MS : 0;
     atomic_store(&cluster->newest_ms, newest_ms);
     atomic_store(&cluster->aside_ms, newest_ms ? newest_ms : 1); /* what it saves from now on is no newer */
     atomic_fetch_or(&cluster->arrived[0], 1);
