@@ -515,6 +515,7 @@ static void open_place(struct place *place, struct merge *m, const struct key *n
         struct stamp_seen seen = {f->stamp, {f->bytes + 1, f->len - 1}};
         key_find_again(u, place->key, &seen);
         place->key->deleted = stamp_later(place->key->deleted, f->stamp);
+        unsettled_note_key(u, place->key, f->stamp); /* so long somebody may count what the flush took */
     }
 }
 

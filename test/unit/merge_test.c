@@ -953,6 +953,33 @@ static void test_stories(void **state)
     cluster_free(c);
 }
 
+/* A has forgotten how long the list was that its FLUSHALL took; B still counts those elements. */
+static void test_push_that_settles_before_a_flush(void **state)
+{
+    enum { A, B, C };
+    struct cluster *c = calloc(1, sizeof *c);
+    char text[64];
+    play(c, "A RPUSH k a b; *; B RPUSH k c; A LLEN k; B LLEN k; C LLEN k; A FLUSHALL");
+    for (int i = 0; i < 9; i++) {
+        if (i / 3 == A) deliver(c, A, i % 3); /* not the FLUSHALL */
+        while (i / 3 != A && deliver(c, i / 3, i % 3)) continue;
+    }
+    for (int from = B; from <= C; from++) {
+        commit(&c->members[from]);
+        assert_true(deliver(c, from, A));
+    }
+    settle(c, &c->members[A]);
+    step(c, "A RPUSH k d");
+    step(c, "B RPOP k");
+    finish(c);
+    for (int i = A; i <= C; i++) {
+        show(&c->members[i], "k", text, sizeof text);
+        assert_string_equal(text, "[d]");
+    }
+    cluster_end(c);
+    cluster_free(c);
+}
+
 /* ---- the fold: a key as a function of all changes ever made ---- */
 
 struct fact {
@@ -1759,11 +1786,15 @@ static void test_cost(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_stories),           cmocka_unit_test(test_histories),
-        cmocka_unit_test(test_spoiled_copies),    cmocka_unit_test(test_cost),
-        cmocka_unit_test(test_cost_of_a_queue),   cmocka_unit_test(test_cost_of_a_group),
-        cmocka_unit_test(test_cost_of_a_counter), cmocka_unit_test(test_cost_of_fractions)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_stories),
+                                       cmocka_unit_test(test_histories),
+                                       cmocka_unit_test(test_spoiled_copies),
+                                       cmocka_unit_test(test_cost),
+                                       cmocka_unit_test(test_cost_of_a_queue),
+                                       cmocka_unit_test(test_cost_of_a_group),
+                                       cmocka_unit_test(test_cost_of_a_counter),
+                                       cmocka_unit_test(test_cost_of_fractions),
+                                       cmocka_unit_test(test_push_that_settles_before_a_flush)};
     if (getenv("COST")) cmocka_set_test_filter("test_cost*");
     limits_round(LIMITS_ROUNDS > 1, 1); /* small nodes: a list of ten elements has a tree */
     return cmocka_run_group_tests(tests, NULL, NULL);
