@@ -7,6 +7,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 
 static enum suite_backend backend;
 
@@ -208,9 +209,9 @@ static void unix_paths_that_are_taken(void **state)
     int fd = socket(AF_UNIX, SOCK_STREAM, 0);
     union {
         struct sockaddr any;
-        char room[110];
-    } a = {.any.sa_family = AF_UNIX};
-    strcpy(a.any.sa_data, path);
+        struct sockaddr_un local;
+    } a = {.local.sun_family = AF_UNIX};
+    strcpy(a.local.sun_path, path);
     assert_int_equal(bind(fd, &a.any, sizeof(a)), 0);
     close(fd);
     assert_int_equal(io_listen_unix(s->ios[0], path, 0, 16, &d, &d.listener), 0);
