@@ -105,8 +105,6 @@ int uring_enable(struct uring_io *u); /* makes the calling thread the ring's own
 void uring_close(struct uring_io *u);
 /* A zeroed entry; submits what is there when the queue is full. */
 struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t user_data);
-/* Hands the entries to the kernel now; completions stay where they are. */
-void uring_submit(struct uring_io *u);
 /* Cancels the operation with this user_data; no completion of the cancellation itself matters. */
 void uring_cancel(struct uring_io *u, uint64_t user_data);
 /* Submits, runs the kernel's deferred work and waits up to timeout_us (-1: for ever) for a completion.

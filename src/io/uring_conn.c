@@ -263,22 +263,13 @@ void uring_detach(struct io_conn *conn)
     complete_if_over(u, c);
 }
 
-/* A cancellation can miss a send, which then waits for ever if the peer is out of reach: so the socket is
- * shut down, too. Before that the send has had its try. */
-static void end_send(struct uring_io *u, struct uring_conn *c)
-{
-    uring_cancel(u, uring_data(c, TAG_SEND));
-    uring_submit(u);
-    shutdown(c->fd, SHUT_WR);
-}
-
 void uring_close_conn(struct io_conn *conn)
 {
     struct uring_conn *c = of_base(conn);
     struct uring_io *u = io_of(c);
     conn_begin_close(&c->state);
     disarm(u, c);
-    if (c->send_flying) end_send(u, c);
+    if (c->send_flying) uring_cancel(u, uring_data(c, TAG_SEND));
     if (list_linked(&c->asking)) {
         list_remove(&c->asking);
         finish_connect(u, c, -ECANCELED);

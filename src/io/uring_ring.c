@@ -122,21 +122,16 @@ static int enter(struct io_uring *ring, unsigned submit, unsigned wait, unsigned
     return n < 0 ? -errno : (int)n;
 }
 
-void uring_submit(struct uring_io *u)
-{
-    if (u->thread == 0) CHECK(uring_enable(u) == 0);
-    int n = enter(&u->ring, flush(&u->ring), 0, 0, -1);
-    CHECK(n >= 0 || n == -EINTR || n == -EAGAIN || n == -EBUSY);
-    /* Busy: the kernel has completions that the queue has no room for and wants us to make it. */
-    if (n == -EBUSY || n == -EAGAIN) enter(&u->ring, 0, 0, IORING_ENTER_GETEVENTS, -1);
-}
-
 struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t user_data)
 {
     struct io_uring_sq *sq = &u->ring.sq;
     for (int tries = 0; sq->sqe_tail + 1 - io_uring_smp_load_acquire(sq->khead) > sq->ring_entries; tries++) {
         CHECK(tries < 1000); /* the kernel takes nothing any more */
-        uring_submit(u);
+        if (u->thread == 0) CHECK(uring_enable(u) == 0);
+        int n = enter(&u->ring, flush(&u->ring), 0, 0, -1);
+        CHECK(n >= 0 || n == -EINTR || n == -EAGAIN || n == -EBUSY);
+        /* Busy: the kernel has completions that the queue has no room for and wants us to make it. */
+        if (n == -EBUSY || n == -EAGAIN) enter(&u->ring, 0, 0, IORING_ENTER_GETEVENTS, -1);
     }
     struct io_uring_sqe *sqe = &sq->sqes[sq->sqe_tail++ & sq->ring_mask];
     memset(sqe, 0, sizeof(*sqe));
