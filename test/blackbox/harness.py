@@ -14,10 +14,12 @@ A test gets a context: t.server is shared by the suite's tests and emptied befor
 server which is stopped after the test. Every server must be alive at the end, end with status 0 on SIGTERM, and
 leave no sanitizer report. Command line: [--server PATH] [--shards N] [name ...]. The last line is the count.
 
-A test that has nothing to say about the server at hand (CONFIG SET shards on a Redis) raises Skip.
+A test that has nothing to say about the server at hand (CONFIG SET shards on a Redis) raises Skip. The module
+`random` is seeded with the test's name. No test judges wall-clock time (test/README.md).
 """
 import argparse
 import os
+import random
 import sys
 import time
 import traceback
@@ -63,17 +65,13 @@ def reference(args=(), wanted=''):
 
 
 def wait_until(condition, seconds, what, pause_s=0.02):
-    """Polls until the condition holds; fails with `what` after the time, or four times that if others keep the machine
-    busy (and says so)."""
-    machine = servers.Machine()
-    began, patience = time.monotonic(), 1
+    """Polls until the condition holds. `seconds` is how long that may take on an idle machine; it fails, with `what`,
+    only PATIENCE_S later. So it shows that something happens, never how soon."""
+    limit_s = seconds + servers.PATIENCE_S
+    deadline = time.monotonic() + limit_s
     while not condition():
-        if time.monotonic() > began + seconds * patience:
-            if patience > 1 or not machine.is_busy:
-                raise AssertionError('not within %g s: %s' % (seconds * patience, what))
-            patience = 4
-            print('    others take %.0f %% of the CPUs: waiting longer until %s' % (machine.others() * 100, what),
-                  flush=True)
+        if time.monotonic() > deadline:
+            raise AssertionError('not within %g s: %s' % (limit_s, what))
         time.sleep(pause_s)
 
 
@@ -124,6 +122,7 @@ class Suite:
 
     def run_one(self, function, options):
         context = Context(self, options)
+        random.seed(function.__name__)
         if self._shared is not None and self._shared.alive():
             with self._shared.conn() as c:
                 c('FLUSHALL')
@@ -144,12 +143,15 @@ class Suite:
         options = parser.parse_args()
         print('%s: %s%s' % (self.title, servers.version(options.server),
                             ', %d shards' % options.shards if options.shards else ''), flush=True)
+        unknown = set(options.names) - {function.__name__ for function in self.tests}
+        if unknown:
+            parser.error('no such test: ' + ', '.join(sorted(unknown)))
         passed = failed = skipped = 0
         for function in self.tests:
             name = function.__name__
             if options.names and name not in options.names:
                 continue
-            began = time.monotonic()
+            began, cpu_before = time.monotonic(), sum(os.times()[:4])
             try:
                 self.run_one(function, options)
             except Skip as e:
@@ -168,7 +170,8 @@ class Suite:
                                            traceback.format_exc().strip().split('\n'))), flush=True)
                 continue
             passed += 1
-            print('  ok %s (%.1f s)' % (name, time.monotonic() - began), flush=True)
+            print('  ok %s (%.1f s, %.1f s of CPU)' % (
+                name, time.monotonic() - began, sum(os.times()[:4]) - cpu_before), flush=True)
         if self._shared is not None:
             try:
                 self._shared.stop()

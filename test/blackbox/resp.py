@@ -14,6 +14,8 @@ Replies are hashable, so multisets of them can be compared.
 import socket
 
 CRLF = b'\r\n'
+RECEIVE = 100000    # below malloc's mmap threshold: a larger buffer costs three more system calls for each recv()
+PATIENCE_S = 60     # how long a test waits for what must happen: this detects a hang, and says nothing about speed
 
 
 class ProtocolError(Exception):
@@ -30,9 +32,7 @@ def encode(args):
     for arg in args:
         if not isinstance(arg, bytes):
             arg = str(arg).encode()
-        out.append(b'$%d\r\n' % len(arg))
-        out.append(arg)
-        out.append(CRLF)
+        out.append(b'$%d\r\n%b\r\n' % (len(arg), arg))
     return b''.join(out)
 
 
@@ -46,7 +46,7 @@ def split(line):
 class Conn:
     """One connection. Not thread-safe; one per thread."""
 
-    def __init__(self, port, host='127.0.0.1', timeout=30.0, unix=None):
+    def __init__(self, port, host='127.0.0.1', timeout=PATIENCE_S, unix=None):
         if unix:
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)
@@ -81,7 +81,7 @@ class Conn:
 
     def _fill(self):
         try:
-            data = self.sock.recv(1 << 18)
+            data = self.sock.recv(RECEIVE)
         except ConnectionResetError as e:
             raise ConnectionClosed(str(e)) from e
         if not data:
@@ -108,7 +108,7 @@ class Conn:
             have = len(parts[0])
             while have < n + 2:
                 try:
-                    data = self.sock.recv(1 << 18)
+                    data = self.sock.recv(RECEIVE)
                 except ConnectionResetError as e:
                     raise ConnectionClosed(str(e)) from e
                 if not data:
@@ -125,10 +125,16 @@ class Conn:
 
     def read(self):
         """The next reply, whole."""
-        line = self._line()
-        kind = line[:1].decode('latin-1')
-        rest = line[1:]
-        if kind in '+-,(' and kind:
+        buf, pos = self.buf, self.pos
+        end = buf.find(CRLF, pos)
+        if end > pos:     # the usual case, without further calls: tests read millions of replies
+            kind, rest, self.pos = chr(buf[pos]), buf[pos + 1:end], end + 2
+        else:
+            line = self._line()
+            if not line:
+                raise ProtocolError('a reply starts with an empty line')
+            kind, rest = chr(line[0]), line[1:]
+        if kind in '+-,(':
             return (kind, rest)
         if kind == ':':
             return (kind, int(rest))
@@ -149,7 +155,7 @@ class Conn:
         if kind == '|':
             attributes = tuple([self.read() for _ in range(2 * int(rest))])
             return (kind, (attributes, self.read()))
-        raise ProtocolError('reply starts with %r' % line[:40])
+        raise ProtocolError('reply starts with %r' % (kind.encode('latin-1') + rest[:39]))
 
     def pipeline(self, commands):
         """Sends all, then reads all; for pipelines whose replies fit the server's output buffer limits."""
@@ -167,7 +173,7 @@ class Conn:
         """Like call(), but the plain value; an error reply is raised."""
         return plain(self.call(*args))
 
-    def at_end(self, timeout=5.0):
+    def at_end(self, timeout=PATIENCE_S):
         """True if the server closes the connection within the time and nothing more comes before that."""
         if self.pos < len(self.buf):
             return False

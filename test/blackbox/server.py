@@ -13,6 +13,8 @@ folders.
 """
 import atexit
 import collections
+import fcntl
+import functools
 import os
 import random
 import re
@@ -22,6 +24,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -31,6 +34,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 WEFT = os.path.join(ROOT, 'build', 'weft-server')
 PORT_BASE = int(os.environ.get('WEFT_TEST_PORT', '22000'))
 PORT_COUNT = int(os.environ.get('WEFT_TEST_PORT_COUNT', '900'))
+PATIENCE_S = resp.PATIENCE_S
 
 REPORTS = re.compile(rb'ERROR: (?:Address|Leak|Memory)Sanitizer|WARNING: ThreadSanitizer|runtime error:|'
                      rb'CHECK failed|REDIS BUG REPORT START')
@@ -91,30 +95,50 @@ def _kill_leftovers():
 atexit.register(_kill_leftovers)
 
 
-_given = collections.deque(maxlen=200)     # ports: who has got one may not listen there yet
+_given = collections.deque()     # the latest ports handed out: their servers may not listen yet, or be restarting
+_port_order = random.Random(0)
+_port_lock = threading.Lock()
+
+
+@functools.cache
+def _reservations():
+    """A file in which a process locks byte N to keep all other test processes away from port N."""
+    return open(os.path.join(tempfile.gettempdir(), 'weft-test-ports-%d' % os.getuid()), 'ab')
+
+
+def _reserve(port):
+    if port in _given:
+        return False
+    try:
+        fcntl.lockf(_reservations(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+    except OSError:
+        return False
+    _given.append(port)
+    if len(_given) > 200:
+        fcntl.lockf(_reservations(), fcntl.LOCK_UN, 1, _given.popleft())
+    try:
+        with socket.socket() as s:
+            s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            s.bind(('127.0.0.1', port))
+    except OSError:
+        return False
+    return True
 
 
 def free_port(count=1):
     """A port which nothing listens on now, out of the tests' range; `count` consecutive ones."""
-    for _ in range(500):
-        port = PORT_BASE + random.randrange(PORT_COUNT - count)
-        if any(port + i in _given for i in range(count)):
-            continue
-        _given.extend(range(port, port + count))
-        try:
-            for i in range(count):
-                with socket.socket() as s:
-                    s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                    s.bind(('127.0.0.1', port + i))
-        except OSError:
-            continue
-        return port
+    with _port_lock:
+        for _ in range(5000):
+            port = PORT_BASE + _port_order.randrange(PORT_COUNT - count)
+            if all(_reserve(port + i) for i in range(count)):
+                return port
     raise ServerFailed('no free port from %d on' % PORT_BASE)
 
 
+@functools.cache
 def version(binary):
     """The first line of `binary --version`."""
-    out = subprocess.run([binary, '--version'], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=20)
+    out = subprocess.run([binary, '--version'], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=PATIENCE_S)
     return out.stdout.decode('utf-8', 'replace').strip().split('\n')[0]
 
 
@@ -199,13 +223,13 @@ class Server:
                                    (' '.join(self.command()), self.process.returncode, self.log_tail()))
             if b'eady to accept connections' in log:
                 try:
-                    with self.conn(timeout=5) as c:
+                    with self.conn() as c:
                         reply = c.call('PING')
                         if reply[0] in '+-' and not (self.awaits_data and reply[1].startswith(b'LOADING')):
                             return True
                 except (OSError, resp.ConnectionClosed):
                     pass
-            time.sleep(0.02)
+            time.sleep(0.01)
         self.kill()
         raise ServerFailed('%s was not ready after %d s:\n%s' % (self.binary, self.timeout, self.log_tail()))
 
@@ -252,7 +276,7 @@ class Server:
 
     # -- the end
 
-    def stop(self, how=signal.SIGTERM, timeout=20):
+    def stop(self, how=signal.SIGTERM, timeout=PATIENCE_S):
         """Ends it politely; raises ServerFailed unless it exits with status 0 and without a sanitizer's report."""
         if self.process is None:
             return
@@ -285,7 +309,7 @@ class Server:
         """Stops it and starts it again where it was."""
         kept, self.process = self.process, None
         kept.send_signal(signal.SIGTERM)
-        if kept.wait(20) != 0:
+        if kept.wait(PATIENCE_S) != 0:
             raise ServerFailed('%s ended with status %d:\n%s' % (self.binary, kept.returncode, self.log_tail()))
         _running.discard(kept)
         if without_data:
