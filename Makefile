@@ -288,7 +288,10 @@ mutants-mechanical: deps ; $(PY) tools/mutate.py --seed $(SEED) --count $(COUNT)
 #: format              lays out the C sources
 format: deps-dev ; clang-format -i $(wildcard src/*/*.[ch] bench/*.[ch] test/unit/*.[ch])
 #: tidy                checks the rules of the house
-tidy: deps-dev ; tools/tidy.py
+tidy: deps-dev $(OBJ) $(MAINS:%.c=$(OUT)/%.o) ; tools/tidy.py
+#: lint                runs the linters and mypy on the files added since release 0.1.0; FILES='a.c b.py' for some
+.PHONY: lint
+lint: $(TABLES) ; @tools/deps.sh lint && $(PY) tools/lint/lint.py $(FILES)
 
 PREFIX     ?= /usr/local
 SYSCONFDIR ?= /etc

@@ -86,6 +86,7 @@ SUITES = [
     ('command-table', 10, 'test/counted.py test/blackbox/command_table_test.py'),
     ('bench', 10, 'test/counted.py test/bench_test.py'),
     ('containers', 10, 'test/counted.py test/containers_test.py'),
+    ('lint', 10, 'test/counted.py test/lint_test.py'),
     ('mutants', 10, 'test/counted.py test/mutants_test.py'),
     ('hash-set', 10, 'test/blackbox/hash_set_test.py --server {server} --shards 2'),
     ('string', 10, 'test/blackbox/string_test.py --server {server} --shards 2'),

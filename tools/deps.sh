@@ -10,6 +10,8 @@ test="$test libfuse3-dev iproute2 nodejs tcl tcl-tls procps ruby-sidekiq python3
 s3="radosgw ceph-mon ceph-osd openssl"
 test="$test libfaketime $s3"
 test="$test prometheus python3-prometheus-client python3-yaml"
+lint="git clang-tidy flake8 mypy shellcheck eslint"
+test="$test $lint"
 dev="$test clang clang-format"
 scan="$build openssl testssl.sh"
 case "${1:-build}" in
@@ -18,6 +20,7 @@ run) want=$run ;;
 test) want=$test ;;
 s3) want=$s3 ;;
 dev) want=$dev ;;
+lint) want="$build libcmocka-dev libfuse3-dev $lint" ;;
 deb) want="$build debhelper build-essential" ;;
 newcomer) want="mmdebstrap git iproute2" ;;
 deb-test) want="lintian mmdebstrap" ;;
@@ -26,7 +29,7 @@ podman) want="podman runc uidmap slirp4netns fuse-overlayfs iptables" ;;
 cross-amd64) want="gcc-x86-64-linux-gnu libc6-dev-amd64-cross" ;;
 cross-arm64) want="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
 tuning) want="$build python3-optuna" ;;
-*) echo "usage: deps.sh build|run|test|s3|dev|scan|tuning|podman|cross-ARCH" >&2; exit 2 ;;
+*) echo "usage: deps.sh build|run|test|s3|dev|lint|scan|tuning|podman|cross-ARCH" >&2; exit 2 ;;
 esac
 command -v dpkg-query >/dev/null || exit 0
 

@@ -201,7 +201,7 @@ def check_text(report):
             check_shape(report, path, lines)
         else:
             used |= set(re.findall(r'#include "([^"]+)"', '\n'.join(lines)))
-    for path in files('tools/*.py', 'tools/tune/*.py', 'tools/*.sh', 'test/*.py', 'test/*/*.py', 'bench/*.py',
+    for path in files('tools/*.py', 'tools/*/*.py', 'tools/*.sh', 'test/*.py', 'test/*/*.py', 'bench/*.py',
                       'bench/*.sh', 'bench/*/*.py', 'bench/*/*.sh'):
         check_lines(report, path, lines_of(path))
     for path in sources:
@@ -263,7 +263,7 @@ def check_fresh(report):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.split('\n')[0])
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--no-build', action='store_true', help='leave out what needs objects')
     options = parser.parse_args()
     report = Report()

@@ -1,0 +1,126 @@
+#!/usr/bin/python3
+"""Runs clang-tidy, flake8, mypy, shellcheck and eslint on the files that were added after release 0.1.0.
+
+Run it from the repository's root, usually as `make lint` or `make lint FILES='a.c b.py'`. Telling new files from
+released ones needs the git history. Without it, named files are checked, and a run without names is an error.
+
+Exit status: 0 if nothing was found, 1 after findings, 2 if the check could not be made.
+"""
+import argparse
+import os
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+import released
+
+LANGUAGES = {'.c': 'c', '.h': 'c', '.py': 'python', '.sh': 'shell', '.js': 'javascript', '.mjs': 'javascript'}
+INTERPRETERS = {rb'\bpython3?\b': 'python', rb'\b(ba|da)?sh\b': 'shell', rb'\bnode\b': 'javascript'}
+C_FLAGS = ('-xc -std=gnu17 -Isrc -I. -Ibuild/gen -isystem /usr/include/fuse3 -D_GNU_SOURCE -DWEFT_DEBUG=1 '
+           '-Wno-everything').split()
+CLANG_DIAGNOSTIC = re.compile(r'(.+?):\d+:\d+: (?:warning|error): ')
+
+
+@dataclass
+class Job:
+    """One run of one linter."""
+    linter: str
+    command: list[str]
+
+
+def language_of(path: str) -> str | None:
+    extension = os.path.splitext(path)[1]
+    if extension:
+        return LANGUAGES.get(extension)
+    with open(path, 'rb') as file:
+        first = file.readline(200)
+    if not first.startswith(b'#!'):
+        return None
+    return next((language for pattern, language in INTERPRETERS.items() if re.search(pattern, first)), None)
+
+
+def plan_jobs(files: dict[str, str]) -> list[Job]:
+    """The linter runs for {path: language}."""
+    def written_in(language: str) -> list[str]:
+        return sorted(path for path in files if files[path] == language)
+
+    jobs = []
+    typed = [path for path in written_in('python') if not path.startswith('test/')]
+    # One run for each directory: scripts in different directories may have the same module name.
+    for directory in sorted({os.path.dirname(path) for path in typed}):
+        paths = [path for path in typed if os.path.dirname(path) == directory]
+        jobs.append(Job('mypy', [sys.executable, '-m', 'mypy', '--config-file', 'mypy.ini', *paths]))
+    for linter, language, command in (('flake8', 'python', [sys.executable, '-m', 'flake8', '--jobs=1']),
+                                      ('shellcheck', 'shell', ['shellcheck', '--external-sources', '--format=gcc']),
+                                      ('eslint', 'javascript', ['eslint', '--format=unix', '--max-warnings=0'])):
+        if written_in(language):
+            jobs.append(Job(linter, command + written_in(language)))
+    # A header is checked as a file of its own, so it has to include what it uses.
+    for path in written_in('c'):
+        simulated = ['-DWEFT_SIM=1'] if path.startswith('sim/') else []
+        jobs.append(Job('clang-tidy', ['clang-tidy', '--quiet', path, '--', *C_FLAGS, *simulated]))
+    return jobs
+
+
+def drop_findings_in(exempt: set[str], output: str) -> str:
+    """clang-tidy reports a finding in a header if the path to it starts in the checked file. Compiler errors stay."""
+    kept = []
+    keep = True
+    for line in output.splitlines(keepends=True):
+        if diagnostic := CLANG_DIAGNOSTIC.match(line):
+            keep = os.path.relpath(diagnostic[1]) not in exempt or '[clang-diagnostic-error' in line
+        if keep:
+            kept.append(line)
+    return ''.join(kept)
+
+
+def run_job(job: Job, exempt: set[str]) -> str:
+    """Returns what the linter found, or why it failed; nothing if the files are clean."""
+    # Debian's eslint finds its modules without help only under Debian's own build of Node.js.
+    environment = dict(os.environ, NODE_PATH='/usr/share/nodejs')
+    try:
+        done = subprocess.run(job.command, capture_output=True, text=True, errors='replace', env=environment)
+    except FileNotFoundError:
+        return f'{job.linter} is not installed: run tools/deps.sh lint\n'
+    if done.returncode == 0:
+        return ''
+    if job.linter == 'clang-tidy' and done.returncode == 1 and CLANG_DIAGNOSTIC.match(done.stdout):
+        return drop_findings_in(exempt, done.stdout)
+    return done.stdout + done.stderr or f'exit status {done.returncode}\n'
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument('--release', default=released.RELEASE, help='the commit whose files are exempt')
+    parser.add_argument('files', nargs='*', help='check only these (default: all new files)')
+    options = parser.parse_args()
+    named = {os.path.relpath(path) for path in options.files}
+    for path in named:
+        if not os.path.isfile(path):
+            parser.error(f'{path} is not a file')
+    try:
+        exempt, new = released.split_files(options.release)
+    except released.NoHistory:
+        if not named:
+            print(f'lint: cannot tell which files are new, because commit {options.release} is not in the git history. '
+                  'Use a full clone (git fetch --unshallow), or name the files: make lint FILES=...', file=sys.stderr)
+            return 2
+        exempt, new = set(), set()
+    for path in sorted(named & exempt):
+        print(f'lint: {path} is exempt: it was in commit {options.release}')
+    files = {path: language for path in (named or new) - exempt if (language := language_of(path))}
+    jobs = plan_jobs(files)
+    failed = set()
+    with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        for job, findings in zip(jobs, pool.map(lambda job: run_job(job, exempt), jobs)):
+            if findings:
+                print(f'== {job.linter}\n{findings.rstrip()}', flush=True)
+                failed.add(job.linter)
+    print(f'lint: {len(files)} files checked, ' + (f'findings of {", ".join(sorted(failed))}' if failed else 'clean'))
+    return 1 if failed else 0
+
+
+if __name__ == '__main__':
+    sys.exit(main())
