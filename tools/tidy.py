@@ -37,6 +37,7 @@ PURE_HEADERS = set('''
     stdint.h stdio.h stdlib.h string.h strings.h
     emmintrin.h immintrin.h nmmintrin.h smmintrin.h tmmintrin.h arm_neon.h
     sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h lua5.1/lauxlib.h lua5.1/lua.h lua5.1/lualib.h
+    openssl/sha.h
 '''.split())
 PURE_SYMBOLS = set('''
     malloc calloc realloc free aligned_alloc
@@ -53,6 +54,8 @@ PURE_SYMBOLS = set('''
     __isoc23_strtoull _GLOBAL_OFFSET_TABLE_ __cpu_model
     __memcpy_chk __memmove_chk __memset_chk __snprintf_chk __vsnprintf_chk __strcpy_chk __strcat_chk __vasprintf_chk
 '''.split())
+# Of OpenSSL only these: its other digest functions allocate, and read its configuration file.
+PURE_SYMBOLS |= set('SHA1_Init SHA1_Update SHA1_Final SHA256_Init SHA256_Update SHA256_Final'.split())
 PURE_PREFIXES = ('XXH', 'ZSTD_', 'json_', 'http_parser_', 'http_should_keep_alive', 'lua_', 'luaL_', 'luaopen_',
                  '__atomic_', '__cpu_model', '__popcount', '__clz', '__ctz', '__mul', '__div', '__udiv', '__umod',
                  '__float', '__fix', '__ext', '__trunc')
