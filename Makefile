@@ -29,8 +29,8 @@ CLEARS  := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
 CFLAGS.release += $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$(CLEARS)")
 CFLAGS  := -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
 LDFLAGS := -Wl,-z,now $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
-# Lua is linked into the program: what is installed needs no package of it.
-LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -lm -lpthread
+# Lua is linked into the program: what is installed needs no package of it. For the --wrap see src/script/intern.h.
+LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -Wl,--wrap=luaS_newlstr -lm -lpthread
 
 TABLES  := $(addprefix build/gen/,command_table.c config_table.c metric_table.c)
 MAINS   := src/server/main.c src/maelstrom/main.c
