@@ -323,15 +323,15 @@ void cmd_hscan(struct command_context *ctx)
 {
     struct entry entry;
     struct field_scan walk = {.now_ms = hash_now_ms(ctx)};
-    uint64_t cursor;
-    if (!element_scan_cursor(ctx, &cursor)) return;
+    uint64_t position;
+    if (!element_scan_cursor(ctx, &position)) return;
     if (!command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) return;
-    if (!element_scan_begin(ctx, entry.item != NULL, &walk.scan)) return;
+    if (!element_scan_begin(ctx, entry.item != NULL, position, &walk.scan)) return;
     if (!hash_is_hashtable(&entry.value)) {
-        cursor = show_all(&entry.value, &walk);
+        position = show_all(&entry.value, &walk);
     } else {
-        do cursor = hash_scan(&entry.value, cursor, show_field, &walk);
-        while (cursor != 0 && element_scan_wants_more(&walk.scan));
+        do position = hash_scan(&entry.value, position, show_field, &walk);
+        while (element_scan_wants_more(&walk.scan, position));
     }
-    element_scan_end(&walk.scan, cursor);
+    element_scan_end(&walk.scan, position);
 }

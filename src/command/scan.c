@@ -1,15 +1,12 @@
 /* Going through the keys of a database: SCAN, KEYS, RANDOMKEY.
  *
- * A SCAN cursor is partition | table cursor's upper bits << 8:
+ * A SCAN cursor (command/scan_cursor.h) names a partition, and a position in its table:
  *
- *     52                                8 7         0
- *     | top 45 bits of the table cursor  | partition |
+ *     45                                8 7         0
+ *     | top 38 bits of the position      | partition |
  *
- * The dispatcher reads the low byte and runs the command where that partition is. 53 bits in all, because
- * some clients keep cursors in floating-point numbers. The 19 bits that are cut off are less than a bucket's
- * share of the hash space, so a call may show a key of the last one again (with odds below one in ten
- * thousand) but never misses one. Compared with a real Redis by test/differential;
- * test/unit/command_scan_test.c.
+ * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
+ * by test/differential; test/unit/command_scan_test.c.
  */
 #include "command/command.h"
 
@@ -17,9 +14,10 @@
 
 #include "base/glob.h"
 #include "base/mutant.h"
+#include "command/scan_cursor.h"
 
-#define CURSOR_CUT_BITS 19
-#define EXPIRE_STEPS    64
+#define POSITION_BITS (SCAN_CURSOR_BITS - 8)
+#define EXPIRE_STEPS  64
 
 struct scan_options {
     struct slice pattern; /* ptr NULL: any */
@@ -95,18 +93,20 @@ static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned
                           struct scan_walk *walk)
 {
     unsigned partition = cursor & (PARTITION_COUNT - 1), end = partition + limit;
-    uint64_t at = (cursor / PARTITION_COUNT) << CURSOR_CUT_BITS;
+    uint64_t from = scan_cursor_position(cursor / PARTITION_COUNT, POSITION_BITS), at = from;
+    bool advanced = false;
     uint64_t wanted = (uint64_t)walk->options->count;
     uint64_t turns_left =
         wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + PARTITION_COUNT; /* of empty buckets */
     if (end > PARTITION_COUNT) end = PARTITION_COUNT;
-    while (partition < end && walk->seen < wanted && turns_left-- > 0) {
+    while (partition < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
         bury_dead(ctx, ctx->partitions[partition]);
         at = partition_scan(ctx->partitions[partition], ctx->db, at, show_key, walk);
         if (at == 0) partition++;
+        advanced |= at == 0 || scan_cursor_advances(from, at, POSITION_BITS);
     }
     if (partition == (MUTANT(scan_ends_with_shard) ? end : PARTITION_COUNT)) return 0;
-    return (at >> CURSOR_CUT_BITS) * PARTITION_COUNT + partition;
+    return scan_cursor_of(at, POSITION_BITS) * PARTITION_COUNT + partition;
 }
 
 /* The cursor and the count of keys come first in the reply but are known last: moves the keys, written from

@@ -5,20 +5,27 @@
 
 #include "base/glob.h"
 #include "base/mutant.h"
+#include "command/scan_cursor.h"
 
-bool element_scan_cursor(struct command_context *ctx, uint64_t *cursor)
+bool element_scan_cursor(struct command_context *ctx, uint64_t *position)
 {
-    if (command_parse_cursor(ctx->argv[2], cursor)) return true;
-    reply_error(ctx->reply, "ERR invalid cursor");
-    return false;
+    uint64_t cursor;
+    if (!command_parse_cursor(ctx->argv[2], &cursor)) {
+        reply_error(ctx->reply, "ERR invalid cursor");
+        return false;
+    }
+    *position = scan_cursor_position(cursor, SCAN_CURSOR_BITS);
+    return true;
 }
 
-bool element_scan_begin(struct command_context *ctx, bool present, struct element_scan *scan)
+bool element_scan_begin(struct command_context *ctx, bool present, uint64_t position,
+                        struct element_scan *scan)
 {
-    *scan = (struct element_scan){.reply = ctx->reply, .start = reply_len(ctx->reply), .count = 10};
+    *scan = (struct element_scan){
+        .reply = ctx->reply, .start = reply_len(ctx->reply), .from = position, .count = 10};
     if (!present) {
         uint64_t next = 0;
-        if (MUTANT(scan_missing_key_cursor)) command_parse_cursor(ctx->argv[2], &next);
+        if (MUTANT(scan_missing_key_cursor)) next = position;
         element_scan_end(scan, next); /* Redis does not look at the options then */
         return false;
     }
@@ -56,17 +63,19 @@ bool element_scan_matches(const struct element_scan *scan, struct slice element)
     return scan->pattern.ptr == NULL || glob_match(scan->pattern, element, false);
 }
 
-bool element_scan_wants_more(struct element_scan *scan)
+bool element_scan_wants_more(struct element_scan *scan, uint64_t position)
 {
+    if (position == 0) return false;
+    if (!scan_cursor_advances(scan->from, position, SCAN_CURSOR_BITS)) return true;
     uint64_t calls_max = scan->count > UINT64_MAX / 16 ? UINT64_MAX : scan->count * 10;
     return scan->seen < scan->count && ++scan->calls < calls_max;
 }
 
-void element_scan_end(struct element_scan *scan, uint64_t cursor)
+void element_scan_end(struct element_scan *scan, uint64_t position)
 {
     struct reply *reply = scan->reply;
     char digits[NUMBER_I64_MAX + 1], head[64];
-    int digits_len = (int)number_format_u64(digits, cursor);
+    int digits_len = (int)number_format_u64(digits, scan_cursor_of(position, SCAN_CURSOR_BITS));
     size_t head_len = (size_t)snprintf(head, sizeof head, "*2\r\n$%d\r\n%.*s\r\n*%llu\r\n", digits_len,
                                        digits_len, digits, (unsigned long long)scan->shown);
     size_t elements_len = reply_len(reply) - scan->start;

@@ -127,15 +127,15 @@ void cmd_sscan(struct command_context *ctx)
 {
     struct entry entry;
     struct element_scan scan;
-    uint64_t cursor;
-    if (!element_scan_cursor(ctx, &cursor)) return;
+    uint64_t position;
+    if (!element_scan_cursor(ctx, &position)) return;
     if (!command_open_read_typed(ctx, 1, ITEM_SET, &entry)) return;
-    if (!element_scan_begin(ctx, entry.item != NULL, &scan)) return;
+    if (!element_scan_begin(ctx, entry.item != NULL, position, &scan)) return;
     if (!set_is_hashtable(&entry.value)) {
-        cursor = show_all(&entry.value, &scan);
+        position = show_all(&entry.value, &scan);
     } else {
-        do cursor = set_scan(&entry.value, cursor, show_member, &scan);
-        while (cursor != 0 && element_scan_wants_more(&scan));
+        do position = set_scan(&entry.value, position, show_member, &scan);
+        while (element_scan_wants_more(&scan, position));
     }
-    element_scan_end(&scan, cursor);
+    element_scan_end(&scan, position);
 }

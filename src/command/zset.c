@@ -300,28 +300,21 @@ static uint64_t show_all(const struct value *zset, struct score_scan *walk)
     return 0;
 }
 
-/* Some clients keep a cursor in a floating-point number, so they get its upper 53 bits. What is cut off is
- * less than a bucket's share of the hash space: a call may, very rarely, show a member again, but misses
- * none. */
-#define CURSOR_CUT_BITS 11
-
 void cmd_zscan(struct command_context *ctx)
 {
     struct entry entry;
     struct score_scan walk = {.skiplist = false};
-    uint64_t cursor;
-    if (!element_scan_cursor(ctx, &cursor)) return;
+    uint64_t position;
+    if (!element_scan_cursor(ctx, &position)) return;
     if (!command_open_read_typed(ctx, 1, ITEM_ZSET, &entry)) return;
-    if (!element_scan_begin(ctx, entry.item != NULL, &walk.scan)) return;
+    if (!element_scan_begin(ctx, entry.item != NULL, position, &walk.scan)) return;
     walk.skiplist = zset_is_skiplist(&entry.value);
     if (!walk.skiplist) {
-        cursor = show_all(&entry.value, &walk);
+        position = show_all(&entry.value, &walk);
     } else {
-        cursor <<= CURSOR_CUT_BITS;
         do {
-            cursor = zset_scan(&entry.value, cursor, show_member, &walk);
-        } while (cursor != 0 && element_scan_wants_more(&walk.scan));
-        cursor >>= CURSOR_CUT_BITS;
+            position = zset_scan(&entry.value, position, show_member, &walk);
+        } while (element_scan_wants_more(&walk.scan, position));
     }
-    element_scan_end(&walk.scan, cursor);
+    element_scan_end(&walk.scan, position);
 }

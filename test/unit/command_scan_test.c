@@ -1,7 +1,10 @@
 /* SCAN, KEYS and RANDOMKEY over real partitions: what stays is seen, whatever comes and goes between the
- * calls and however few partitions a call may walk; cursors fit into a double; bad cursors are refused. */
+ * calls and however few partitions a call may walk; cursors have at most 14 digits; bad cursors are refused. */
 #pragma GCC diagnostic ignored "-Wunused-function" /* the fixture offers more than this program uses */
 #include "store_node.h"
+
+#include "command/scan_cursor.h"
+#include "command/scan_element.h"
 
 #define KEYS_STAY 6000
 
@@ -119,7 +122,7 @@ static void what_stays_is_seen(void **state)
                      1 + (unsigned long long)prng_below(&f->node->prng, seed * 40));
             f->ctx.scan_partitions = (uint16_t)prng_below(&f->node->prng, 4);
             cursor = scan_once(f, cursor, options, seen, &shown);
-            assert_true(cursor < 1ull << 53);
+            assert_true(cursor < 100000000000000);
             for (int i = 0; i < 20; i++) { /* tables grow and shrink between the calls */
                 snprintf(name, sizeof name, "other%d", (int)prng_below(&f->node->prng, 4000));
                 if (prng_below(&f->node->prng, 3))
@@ -138,6 +141,17 @@ static void what_stays_is_seen(void **state)
         free(seen);
         teardown(f);
     }
+}
+
+/* A bucket ends just behind the position that a cursor stands for, and the element between them is all that
+ * COUNT asks for. A call that stopped there would return the cursor that it was given. */
+static void a_call_gets_past_its_own_cursor(void **state)
+{
+    uint64_t from = scan_cursor_position(12345, SCAN_CURSOR_BITS);
+    struct element_scan scan = {.from = from, .count = 1, .seen = 1};
+    assert_true(element_scan_wants_more(&scan, from + 256));
+    assert_false(element_scan_wants_more(&scan, scan_cursor_position(12346, SCAN_CURSOR_BITS)));
+    assert_false(element_scan_wants_more(&scan, 0));
 }
 
 static uint64_t scan_all(struct fixture *f, const char *const *options)
@@ -227,9 +241,8 @@ static void random_keys_are_even(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_stays_is_seen),
-        cmocka_unit_test(options_select),
-        cmocka_unit_test(bad_arguments),
+        cmocka_unit_test(what_stays_is_seen),   cmocka_unit_test(a_call_gets_past_its_own_cursor),
+        cmocka_unit_test(options_select),       cmocka_unit_test(bad_arguments),
         cmocka_unit_test(random_keys_are_even),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
