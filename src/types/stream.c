@@ -933,7 +933,7 @@ bool stream_free_some(struct value *stream, uint32_t *cursor, uint32_t *work)
 }
 
 /* *cursor counts groups and what is in them first, from GROUPS_END on chunks. */
-#define GROUPS_END ((uint64_t)1 << 40)
+#define GROUPS_END ((uint64_t)1 << 63)
 
 static bool compact_chunks(struct value *stream, uint64_t *cursor, uint32_t *work)
 {

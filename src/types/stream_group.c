@@ -13,8 +13,8 @@
 
 struct groups {
     struct zset_tree by_name;
-    uint32_t unused;
-    uint64_t bytes; /* of all groups and the tree, this struct left out */
+    uint32_t pending; /* entries of all groups; a slab has no room for 2^32 */
+    uint64_t bytes;   /* of all groups and the tree, this struct left out */
 };
 
 _Static_assert(sizeof(struct stream_group) % 8 == 0 && sizeof(struct stream_consumer) % 8 == 0,
@@ -131,7 +131,7 @@ static void close_groups(struct value *stream)
 {
     struct groups *groups = groups_of(stream);
     if (groups->by_name.count > 0) return;
-    CHECK(groups->bytes == 0);
+    CHECK(groups->bytes == 0 && groups->pending == 0);
     slab_free(stream->slab, root_read(stream).groups, sizeof *groups);
     root_set_groups(stream, 0);
 }
@@ -174,6 +174,7 @@ void stream_group_remove(struct value *stream, struct stream_group *group, uint8
     struct root gone = {.tag = TAG_GROUP, .groups = slab_handle_of(slab, group->name)};
     uint64_t used = slab->used_bytes;
     groups->bytes -= group->bytes;
+    groups->pending -= group->pending.count;
     zset_tree_remove(&groups->by_name, slab, gone.groups);
     groups->bytes += slab->used_bytes - used;
     close_groups(stream);
@@ -182,10 +183,8 @@ void stream_group_remove(struct value *stream, struct stream_group *group, uint8
 
 uint64_t stream_pending_count(const struct value *stream)
 {
-    uint64_t count = 0;
-    for (uint32_t i = stream_group_count(stream); i-- > 0;)
-        count += stream_group_at(stream, i)->pending.count;
-    return count;
+    const struct groups *groups = groups_of(stream);
+    return groups ? groups->pending : 0;
 }
 
 /* ---- consumers ---- */
@@ -220,6 +219,7 @@ void stream_consumer_remove(struct value *stream, struct stream_group *group,
     struct slab *slab = stream->slab;
     uint64_t used = slab->used_bytes;
     slab_handle items[ZSET_TREE_LEAF_MAX], item = slab_handle_of(slab, consumer->name);
+    groups_of(stream)->pending -= consumer->pending.count;
     while (consumer->pending.count > 0) {
         uint32_t n = zset_tree_cut(&consumer->pending, slab, 0, ZSET_TREE_LEAF_MAX, items);
         for (uint32_t i = 0; i < n; i++) {
@@ -294,6 +294,7 @@ int stream_pending_set(struct value *stream, struct stream_group *group, struct 
         zset_tree_remove(&owner->pending, slab, item);
     account(stream, group, used);
     if (!item) return VALUE_NO_MEMORY;
+    if (!pending) groups_of(stream)->pending++;
     if (is_newest) group->highest = id;
     pending = slab_ptr(slab, item);
     pending->consumer = slab_handle_of(slab, consumer->name);
@@ -310,6 +311,7 @@ void stream_pending_remove(struct value *stream, struct stream_group *group, str
     zset_tree_remove(&stream_pending_consumer(stream, pending)->pending, slab, item);
     zset_tree_remove(&group->pending, slab, item);
     slab_free(slab, item, sizeof *pending);
+    groups_of(stream)->pending--;
     account(stream, group, used);
 }
 
@@ -493,27 +495,26 @@ static void compact_consumer(struct value *stream, struct stream_group *group, u
     for (uint32_t i = 0; i < pending->count; i++) stream_pending_at(stream, pending, i)->consumer = item;
 }
 
+/* The upper half of *at is the rank of a group. The lower half counts the group itself, its consumers and its
+ * pending entries. */
 bool stream_groups_compact_some(struct value *stream, uint64_t *at, uint32_t *work)
 {
     struct slab *slab = stream->slab;
     struct root root = root_read(stream);
     if (!root.groups) return true;
     root_set_groups(stream, slab_relocate(slab, root.groups, sizeof(struct groups)));
-    uint64_t begin = 0; /* the place of the group at hand: itself, its consumers, its pending entries */
-    for (uint32_t i = 0; i < stream_group_count(stream); i++) {
+    for (uint32_t i = (uint32_t)(*at >> 32); i < stream_group_count(stream); *at = (uint64_t)++i << 32) {
         struct stream_group *group = stream_group_at(stream, i);
-        uint64_t consumers = group->consumers.count, end = begin + 1 + consumers + group->pending.count;
-        for (; *at < end; ++*at, value_work_done(work, 1)) {
+        uint32_t consumers = group->consumers.count, parts = 1 + consumers + group->pending.count;
+        for (uint32_t part = (uint32_t)*at; part < parts; part++, ++*at, value_work_done(work, 1)) {
             if (*work == 0) return false;
-            uint64_t part = *at - begin;
             if (part == 0)
                 group = group_at(slab, compact_named(&groups_of(stream)->by_name, slab, i, sizeof *group));
             else if (part <= consumers)
-                compact_consumer(stream, group, (uint32_t)(part - 1));
+                compact_consumer(stream, group, part - 1);
             else
-                compact_pending(stream, group, (uint32_t)(part - 1 - consumers));
+                compact_pending(stream, group, part - 1 - consumers);
         }
-        begin = end;
     }
     return true;
 }
@@ -544,7 +545,7 @@ void stream_groups_verify(const struct value *stream)
     const struct groups *groups = groups_of(stream);
     if (!groups) return;
     CHECK(groups->by_name.count > 0);
-    uint64_t all = zset_tree_verify(&groups->by_name, stream->slab);
+    uint64_t all = zset_tree_verify(&groups->by_name, stream->slab), all_pending = 0;
     for (uint32_t i = 0; i < groups->by_name.count; i++) {
         const struct stream_group *group = stream_group_at(stream, i);
         slab_handle item = slab_handle_of(stream->slab, group->name);
@@ -558,6 +559,7 @@ void stream_groups_verify(const struct value *stream)
         }
         CHECK(pending == group->pending.count && bytes == group->bytes);
         all += bytes;
+        all_pending += pending;
     }
-    CHECK(all == groups->bytes);
+    CHECK(all == groups->bytes && all_pending == groups->pending);
 }
