@@ -9,6 +9,7 @@
 #include <http_parser.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #define SLOTS           (2 * HTTP_SERVER_CONNS_MAX)
 #define BACKLOG         511
@@ -33,6 +34,7 @@ struct http_call {
     int64_t since_us;
     bool has_ended; /* the peer sends no more */
     bool is_paused, is_relayed;
+    enum { INTERIM_NONE, INTERIM_WANTED, INTERIM_SENDING } interim; /* "100 Continue" */
     struct bytes early; /* what has come behind the request that is being answered */
     struct bytes body, answer;
     /* the request */
@@ -154,6 +156,27 @@ static const char *status_text(int status)
     }
 }
 
+static void send_answer(struct http_call *c)
+{
+    io_send(c->conn, &(struct io_slice){c->answer.ptr, c->answer.len}, 1);
+}
+
+/* Asks a client that has sent "Expect: 100-continue" for its body. */
+static void send_interim(struct http_call *c)
+{
+    static const char text[] = "HTTP/1.1 100 Continue\r\n\r\n";
+    c->interim = INTERIM_SENDING;
+    io_send(c->conn, &(struct io_slice){text, sizeof text - 1}, 1);
+}
+
+/* A connection has one send at a time, so the answer to a client that did not wait may be due now. */
+static void on_interim_sent(struct http_call *c, int64_t result)
+{
+    c->interim = INTERIM_NONE;
+    if (result < 0) return hang_up(c);
+    if (c->state == ANSWERS) send_answer(c);
+}
+
 static void answer(struct http_call *c, int status, const char *fields, struct slice body, enum state then)
 {
     char bytes[ANSWER_HEAD_MAX];
@@ -173,7 +196,7 @@ static void answer(struct http_call *c, int status, const char *fields, struct s
     append(c, &c->answer, body.ptr, body.len);
     enter(c, ANSWERS);
     c->then = then;
-    io_send(c->conn, &(struct io_slice){c->answer.ptr, c->answer.len}, 1);
+    if (c->interim != INTERIM_SENDING) send_answer(c);
 }
 
 void http_respond(struct http_call *c, int status, const char *fields, struct slice body)
@@ -254,6 +277,9 @@ static int on_head(http_parser *parser)
     if (http_call_field(c, "transfer-encoding") || parser->flags & F_CHUNKED) return stop_parser(c, 411);
     if (len > HTTP_SERVER_BODY_MAX) return stop_parser(c, 413);
     c->head[strcspn(c->head, "?")] = 0;
+    const char *expect = http_call_field(c, "expect");
+    if (expect && parser->http_minor > 0 && strncasecmp(expect, "100-continue", strlen("100-continue")) == 0)
+        c->interim = INTERIM_WANTED;
     return reserve(c, &c->body, len) ? 0 : stop_parser(c, 503);
 }
 
@@ -303,6 +329,7 @@ static bool begin_request(struct http_call *c)
     c->parser.data = c;
     c->part = IN_PATH;
     c->is_complete = false;
+    c->interim = INTERIM_NONE;
     c->refusal = 400;
     c->head[0] = 0;
     c->head_len = c->fields_at = 0;
@@ -324,7 +351,10 @@ static size_t parse(struct http_call *c, const char *data, size_t len)
         return len;
     }
     size_t parsed = http_parser_execute(&c->parser, &calls, data, len);
-    if (!c->is_complete && HTTP_PARSER_ERRNO(&c->parser) == HPE_OK) return len;
+    if (!c->is_complete && HTTP_PARSER_ERRNO(&c->parser) == HPE_OK) {
+        if (c->interim == INTERIM_WANTED) send_interim(c);
+        return len;
+    }
     if (c->is_complete)
         handler->serve(handler->context, c);
     else
@@ -431,6 +461,8 @@ bool http_server_take(struct http_server *server, const struct io_completion *do
         on_detached(c, done->socket);
     else if (done->op == IO_RECV && is_in_use(c))
         on_received(c, done);
+    else if (done->op == IO_SENT && is_in_use(c) && c->interim == INTERIM_SENDING)
+        on_interim_sent(c, done->result);
     else if (done->op == IO_SENT && is_in_use(c))
         on_answered(c, done->result);
     return true;

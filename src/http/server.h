@@ -10,6 +10,7 @@
  *     needs room gets it from the connection that has been in its state for longest: peers that only hold on
  *     keep nobody out.
  *  2. A head has HTTP_SERVER_HEAD_MAX bytes, a body HTTP_SERVER_BODY_MAX; its length must be told.
+ *     "Expect: 100-continue" is answered once the head is within these bounds.
  *  3. A request has HTTP_SERVER_PATIENCE_US from its first byte to its last, an answer as long to be taken.
  *  4. One request at a time: while a connection is answered, nothing more is read from it.
  *

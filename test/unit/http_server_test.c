@@ -146,6 +146,43 @@ static void a_pipeline_cut_anywhere(void **state)
     assert_all_is_given_back(r);
 }
 
+static void a_client_that_expects_100_is_asked_for_its_body(void **state)
+{
+    struct rig *r = *state;
+    static const char head[] = "POST /a HTTP/1.1\r\nExpect: 100-Continue\r\nContent-Length: 4\r\n\r\n";
+    static const char interim[] = "HTTP/1.1 100 Continue\r\n\r\n";
+    static const char final[] =
+        "HTTP/1.1 200 OK\r\nConnection: keep-alive\r\nContent-Length: 8\r\n\r\n<1 /a ->";
+    struct peer *p = come(r);
+    for (size_t before = 0, round = 0; round < 2; round++, before = p->in_len) {
+        say(r, p, head);
+        TURN_UNTIL(r, p->in_len >= before + strlen(interim));
+        say(r, say(r, p, "bo"), "dy");
+        TURN_UNTIL(r, p->in_len >= before + strlen(interim) + strlen(final));
+        assert_memory_equal(p->in + before, interim, strlen(interim));
+        assert_memory_equal(p->in + before + strlen(interim), final, strlen(final));
+    }
+    /* A client need not wait: this body takes several reads, and its end may come before the 100 has gone. */
+    for (size_t len = 1024; len <= 256 * 1024; len *= 2) {
+        char *request = calloc(1, len + 100);
+        int head_len =
+            sprintf(request, "POST /a HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: %zu\r\n\r\n", len);
+        p = say_part(r, come(r), request, (size_t)head_len + len);
+        TURN_UNTIL(r, has_heard(p, final));
+        assert_int_equal(p->in_len, strlen(final) + (has_heard(p, interim) ? strlen(interim) : 0));
+        free(request);
+    }
+    /* Neither HTTP/1.0 nor a request that is refused gets one. */
+    p = say(r, come(r), "POST /a HTTP/1.0\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n");
+    struct peer *refused =
+        say(r, come(r), "POST /a HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 4194305\r\n\r\n");
+    TURN_UNTIL(r, has_heard(refused, " 413 "));
+    say(r, p, "body");
+    TURN_UNTIL(r, p->closed);
+    assert_true(has_heard(p, " 200 ") && !has_heard(p, " 100 ") && !has_heard(refused, " 100 "));
+    assert_all_is_given_back(r);
+}
+
 static void what_is_refused_ends_the_connection(void **state)
 {
     struct rig *r = *state;
@@ -235,8 +272,11 @@ static void patience_ends(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        TEST(a_pipeline_cut_anywhere), TEST(what_is_refused_ends_the_connection),
-        TEST(a_socket_is_handed_over_with_the_body), TEST(the_oldest_make_room), TEST(patience_ends)};
+    const struct CMUnitTest tests[] = {TEST(a_pipeline_cut_anywhere),
+                                       TEST(a_client_that_expects_100_is_asked_for_its_body),
+                                       TEST(what_is_refused_ends_the_connection),
+                                       TEST(a_socket_is_handed_over_with_the_body),
+                                       TEST(the_oldest_make_room),
+                                       TEST(patience_ends)};
     return suite_main("HTTP server", &backend, tests, ARRAY_LEN(tests));
 }
