@@ -94,6 +94,15 @@ void client_describe(struct reply *out, const struct session *s, const struct co
     put_text(out, " lib-name=", s->library_name);
     put_text(out, " lib-ver=", s->library_version);
     put_number(out, " io-thread=", shard);
+    REPLY_RAW_LITERAL(out, "\n");
+}
+
+void client_describe_in_list(struct reply *out, const struct session *s, const struct command *running,
+                             uint64_t argv_bytes, int64_t now_us, uint16_t shard)
+{
+    client_describe(out, s, running, argv_bytes, now_us, shard);
+    if (out->failed) return;
+    reply_truncate(out, reply_len(out) - 1); /* the line end */
     put_number(out, " shard=", shard);
     REPLY_RAW_LITERAL(out, "\n");
 }

@@ -4,11 +4,14 @@
 
 #include "session/session.h"
 
-/* Appends the session's line of CLIENT LIST, with its line end. `running` is the command it runs now and
- * `argv_bytes` the bytes of its arguments (NULL and 0: it runs none). `now_us`: wall clock. `shard`: where it
- * lives. */
+/* Appends the session's line of CLIENT INFO and ACL LOG, with its line end. It has only fields that Redis has:
+ * go-redis fails on any other. `running` is the command it runs now and `argv_bytes` the bytes of its
+ * arguments (NULL and 0: it runs none). `now_us`: wall clock. `shard`: where it lives. */
 void client_describe(struct reply *out, const struct session *session, const struct command *running,
                      uint64_t argv_bytes, int64_t now_us, uint16_t shard);
+/* The same for CLIENT LIST, where the line ends with weft's own field `shard`. */
+void client_describe_in_list(struct reply *out, const struct session *session, const struct command *running,
+                             uint64_t argv_bytes, int64_t now_us, uint16_t shard);
 
 /* Types of clients as CLIENT LIST TYPE and CLIENT KILL TYPE name them. Masters and replicas are known but not
  * had. */

@@ -50,8 +50,8 @@ static void list_one(const struct list_query *query, const struct session *s, st
     if (!is_listed(query, s)) return;
     size_t mark = row_begin(out, s->id);
     bool self = s == query->self;
-    client_describe(out, s, self ? query->command : NULL, self ? query->argv_bytes : 0,
-                    s->shard->now_monotonic_us, s->shard->index);
+    client_describe_in_list(out, s, self ? query->command : NULL, self ? query->argv_bytes : 0,
+                            s->shard->now_monotonic_us, s->shard->index);
     row_end(out, mark);
 }
 

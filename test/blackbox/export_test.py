@@ -174,7 +174,7 @@ def client_trace_shows_where_the_time_went(t):
     with Otlp() as otlp:
         s = t.start(['--otlp-endpoint', otlp.address, '--appendonly', 'yes', '--appendfsync', 'always'], shards=2)
         c, other = s.conn(), s.conn()
-        while re.search(rb'shard=\d+', c('CLIENT INFO'))[0] == re.search(rb'shard=\d+', other('CLIENT INFO'))[0]:
+        while re.search(rb'thread=\d+', c('CLIENT INFO'))[0] == re.search(rb'thread=\d+', other('CLIENT INFO'))[0]:
             c, spare = s.conn(), c  # noqa: F841
         began = time.time()
         c('SELECT', 3)

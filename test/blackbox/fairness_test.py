@@ -108,7 +108,7 @@ def connect(server, wanted):
     unwanted = []  # open until there is one: the next client goes where there are fewest
     while True:
         conn = server.conn(timeout=60)
-        shard = int(re.search(rb' shard=(\d+)', conn('CLIENT', 'INFO')).group(1))
+        shard = int(re.search(rb' io-thread=(\d+)', conn('CLIENT', 'INFO')).group(1))
         if wanted(shard):
             for c in unwanted:
                 c.close()
