@@ -49,18 +49,27 @@ void hash_drop_due(struct command_context *ctx, struct entry *entry)
     while (entry->item && mutate_hash_expire_fields(entry, ctx->now_ms, 1 << 16) > 0) continue;
 }
 
-void hash_drop_due_together(struct command_context *ctx, struct entry *entry, int first, int count)
+bool hash_is_expiring(const struct command_context *ctx, const struct entry *entry, struct slice name)
+{
+    struct hash_field field;
+    return entry->item && hash_find(&entry->value, name, &field) &&
+           hash_field_is_due(&field, hash_now_ms(ctx)) && !dead_fields_stay(ctx);
+}
+
+void hash_drop_due_among(struct command_context *ctx, struct entry *entry, int first, int end, int step)
 {
     bool dropped = false;
-    if (LIKELY(!ctx->env->event_classes) || dead_fields_stay(ctx)) return;
-    for (int i = first; i < first + count && entry->item; i++) {
-        struct hash_field field;
-        if (!hash_find(&entry->value, ctx->argv[i], &field) || !hash_field_is_due(&field, hash_now_ms(ctx)))
-            continue;
+    for (int i = first; i < end; i += step) {
+        if (!hash_is_expiring(ctx, entry, ctx->argv[i])) continue;
         drop_dead_field(ctx, entry, ctx->argv[i]);
         dropped = true;
     }
     if (dropped) entry_notify_taken(entry, CONFIG_EVENT_HASH, "hexpired");
+}
+
+void hash_drop_due_together(struct command_context *ctx, struct entry *entry, int first, int count)
+{
+    if (UNLIKELY(ctx->env->event_classes)) hash_drop_due_among(ctx, entry, first, first + count, 1);
 }
 
 /* ---- setting ---- */

@@ -15,6 +15,10 @@ bool hash_peek(const struct command_context *ctx, const struct entry *entry, str
 bool hash_get(struct command_context *ctx, struct entry *entry, struct slice field, struct hash_field *out);
 /* Takes all due fields out, however many (unless they have to stay for now). */
 void hash_drop_due(struct command_context *ctx, struct entry *entry);
+/* Whether the field is there, has expired, and is this command's to remove or replace. */
+bool hash_is_expiring(const struct command_context *ctx, const struct entry *entry, struct slice name);
+/* Removes such fields among argv[first], argv[first + step], ... before argv[end], with one event. */
+void hash_drop_due_among(struct command_context *ctx, struct entry *entry, int first, int end, int step);
 /* Before a command looks at the fields that `count` arguments name: those that are due give one event. */
 void hash_drop_due_together(struct command_context *ctx, struct entry *entry, int first, int count);
 

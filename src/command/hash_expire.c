@@ -365,29 +365,38 @@ static bool parse_set_options(struct command_context *ctx, struct set_options *o
     return false;
 }
 
-/* FNX wants none of the fields to be there, FXX all. */
+/* FNX wants none of the fields to be there, FXX all. If that fails, the expired ones that were looked at are
+ * removed. Otherwise they are overwritten: removing the last would take the key and its TTL along. */
 static bool set_condition_met(struct command_context *ctx, struct entry *entry,
                               const struct set_options *options)
 {
     struct hash_field field;
     if (!options->only_new && !options->only_present) return true;
-    for (int i = 0; i < options->count; i++)
-        if (hash_get(ctx, entry, ctx->argv[options->first + 2 * i], &field) != options->only_present)
-            return false;
+    for (int i = options->first; i < ctx->argc; i += 2) {
+        if (hash_peek(ctx, entry, ctx->argv[i], &field) == options->only_present) continue;
+        hash_drop_due_among(ctx, entry, options->first, i + 1, 2);
+        return false;
+    }
     return true;
+}
+
+/* Reports the expired fields that FNX has found, and that are about to be overwritten. */
+static void note_expired(struct command_context *ctx, const struct entry *entry,
+                         const struct set_options *options)
+{
+    uint64_t expired = 0;
+    for (int i = options->first; i < ctx->argc && options->only_new; i += 2)
+        expired += hash_is_expiring(ctx, entry, ctx->argv[i]);
+    ctx->env->stats.expired_fields += expired;
+    if (expired) entry_notify(entry, CONFIG_EVENT_HASH, "hexpired");
 }
 
 /* Memory is reserved. */
 static void set_fields(struct command_context *ctx, struct entry *entry, const struct set_options *options)
 {
-    int64_t deadline_ms = options->keep    ? HASH_KEEP_DEADLINE
-                          : options->timed ? options->deadline_ms
-                                           : HASH_NO_DEADLINE;
     for (int i = options->first; i < ctx->argc; i += 2) {
-        struct hash_field old;
-        bool created;
-        if (options->keep) hash_get(ctx, entry, ctx->argv[i], &old);
-        if (!entry->item) CHECK(mutate_hash_prepare(entry, NULL, 0) == VALUE_OK);
+        bool created, keep = options->keep && !hash_is_expiring(ctx, entry, ctx->argv[i]);
+        int64_t deadline_ms = keep ? HASH_KEEP_DEADLINE : options->deadline_ms;
         CHECK(mutate_hash_set(entry, ctx->argv[i], ctx->argv[i + 1], deadline_ms, &created) == VALUE_OK);
     }
 }
@@ -403,6 +412,8 @@ void cmd_hsetex(struct command_context *ctx)
         return;
     }
     bool past = options.timed && options.deadline_ms <= command_past_ms(ctx);
+    if (!past && !command_reserve(ctx, &entry, options.first, options.count)) return;
+    note_expired(ctx, &entry, &options);
     if (past) { /* set and gone at once */
         mutate_key_touch(&entry);
         entry_notify(&entry, CONFIG_EVENT_HASH, "hset");
@@ -413,7 +424,6 @@ void cmd_hsetex(struct command_context *ctx)
         return;
     }
     const struct slice *texts = ctx->argv + options.first;
-    if (!past && !command_reserve(ctx, &entry, options.first, options.count)) return;
     CHECK(mutate_hash_prepare(&entry, texts, 2 * (uint64_t)options.count) == VALUE_OK);
     if (past) {
         mutate_hash_prepare_deadlines(&entry);
