@@ -78,7 +78,7 @@ HEAP    := malloc calloc realloc free
 $(OUT)/weft-sim: LDLIBS += $(HEAP:%=-Wl,--wrap=%)
 $(OUT)/weft-sim: $(OUT)/sim/main.o $(SIMOBJ) $(LIB)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
-# Its make runs beside this one: the two must not both fetch uPlot.
+# Its make runs beside this one: the two must not both generate that file.
 build/weft-sim: FORCE | deps build/gen/console_files.c
 	$(MAKE) MODE=sim build/sim/weft-sim
 	ln -sf sim/weft-sim $@
@@ -147,17 +147,10 @@ build/gen/trace_page.html: tools/trace_page.py $(wildcard sim/trace/page/*) | de
 	@mkdir -p $(@D)
 	$(PY) tools/trace_page.py --template > $@.new && mv $@.new $@
 $(OUT)/sim/trace/html.o: build/gen/trace_page.html
-# The web console, which the server has inside. Its charts are uPlot's, which Debian does not have; UPLOT=folder names
-# a copy of that package for a build without npm. If npm fails the build goes on, and the next one tries again.
-UPLOT ?= build/gen/uplot/node_modules/uplot
-build/gen/uplot/node_modules/uplot: src/console/package-lock.json | deps
-	@mkdir -p build/gen/uplot && cp src/console/package*.json build/gen/uplot
-	@cd build/gen/uplot && npm ci --silent --prefer-offline --fetch-retries=0 --fetch-timeout=20000 --no-audit \
-	    --ignore-scripts || echo "warning: npm could not fetch uPlot: the web console will have no charts" >&2
-build/gen/console_files.c: tools/gen_console.py src/config/directives.json $(wildcard src/console/pages/*) \
-    $(UPLOT) | deps
+# The web console, which the server has inside.
+build/gen/console_files.c: tools/gen_console.py src/config/directives.json $(wildcard src/console/pages/*) | deps
 	@mkdir -p $(@D)
-	$(PY) tools/gen_console.py $(UPLOT) > $@.new && mv $@.new $@
+	$(PY) tools/gen_console.py > $@.new && mv $@.new $@
 
 -include $(shell find build -type f -name '*.d' 2>/dev/null)
 

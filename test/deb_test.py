@@ -124,7 +124,7 @@ def the_way_to_the_dashboard(work):
         commands = re.findall(r'^    sudo ((?:sed|systemctl restart) .*)', f.read(), re.M)
     sh('\n'.join(commands[:2]))
     true('<html' in sh('curl -fsS localhost:8379/'), 'the console')
-    true('uPlot' in sh('curl -fsS localhost:8379/uplot.js | grep -o uPlot | sort -u'), 'its charts')
+    true('class Plot' in sh('curl -fsS localhost:8379/plot.js'), 'its charts')
     wait_until(lambda: 'redis_up 1' in sh('curl -sS localhost:8379/metrics'), 10, 'metrics', 0.5)
     equal(sh(CLI + 'DBSIZE'), str(KEYS), 'the restart has saved and loaded')
 

@@ -121,7 +121,7 @@ def what_is_inside(t):
         equal([n for n, f in files.items() if f.mode & 0o6022 or f.uid], [], 'what its user could change or gain')
         packages = {os.path.basename(n) for n in files if n.startswith('var/lib/dpkg/status.d/')}
         true({'libc6', 'libssl3', 'liblua5.1-0-dev'} <= packages, packages)
-        equal({n.split('/')[3] for n in files if n.endswith('/copyright')}, packages | {'uplot'})
+        equal({n.split('/')[3] for n in files if n.endswith('/copyright')}, packages)
         trusted = ssl.create_default_context(
             cadata=archive.extractfile('etc/ssl/certs/ca-certificates.crt').read().decode()).get_ca_certs()
         true(any('Amazon Root CA 1' in str(ca['subject']) for ca in trusted), 'S3\'s authority')

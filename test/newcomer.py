@@ -3,7 +3,7 @@
 
     test/newcomer.py [run|migration|image|deb ...]
 
-Each path gets a fresh root with a clone of the last commit, and of this machine only what reaches Debian's and npm's
+Each path gets a fresh root with a clone of the last commit, and of this machine only what reaches Debian's
 packages. The exception is `migration`, which goes on where `run` has ended. Installing is the time in apt-get, building
 the rest of `make`. Starting has a network of its own, so the ports of the docs are free. Needs root.
 """
@@ -11,7 +11,6 @@ import os
 import re
 import resource
 import shutil
-import ssl
 import sys
 import tempfile
 import time
@@ -32,7 +31,7 @@ soon() { for i in $(seq 600); do eval "$1" >/dev/null 2>&1 && return; sleep 0.1;
 page() { printf 'GET /%s HTTP/1.1\r\nHost: localhost:8379\r\nConnection: close\r\n\r\n' "$1" >&3; cat <&3; }
 console() {
     page '' 3<>/dev/tcp/127.0.0.1/8379 | grep -c '<html'
-    page uplot.js 3<>/dev/tcp/127.0.0.1/8379 | grep -c uPlot
+    page plot.js 3<>/dev/tcp/127.0.0.1/8379 | grep -c 'class Plot'
 }
 '''
 PHASES = 'installing', 'building', 'starting'
@@ -58,16 +57,13 @@ class Machine:
         self.root = root
         self.times = {}
         self.env = {'PATH': '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin', 'HOME': '/root',
-                    'DEBIAN_FRONTEND': 'noninteractive', 'NODE_EXTRA_CA_CERTS': '/etc/host-authorities.crt'}
-        if shutil.which('npm'):
-            self.env['npm_config_registry'] = run('npm', 'config', 'get', 'registry')
+                    'DEBIAN_FRONTEND': 'noninteractive'}
 
     def create(self):
         unpack(self.root)
         run('git', 'clone', '--quiet', '--depth', '1', 'file://' + ROOT, self.root + '/root/weft')
         for path in '/etc/resolv.conf', '/etc/hosts':
             shutil.copy(path, self.root + path)
-        shutil.copy(ssl.get_default_verify_paths().cafile, self.root + self.env['NODE_EXTRA_CA_CERTS'])
         settings = re.findall(r'^Acquire::(?:https?::|Check-).*\n', run('apt-config', 'dump') + '\n', re.M)
         self.write('/etc/apt/apt.conf.d/99host', ''.join(settings))
         self.write('/usr/local/bin/apt-get', TIMED_APT, 0o755)

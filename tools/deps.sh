@@ -3,10 +3,10 @@
 # With nothing missing it is one look at dpkg's list. Where there is no dpkg, it leaves packages to you.
 set -eu
 build="gcc make python3 liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev liblua5.1-0-dev"
-build="$build libhttp-parser-dev npm ca-certificates"
+build="$build libhttp-parser-dev ca-certificates"
 run="$build redis-tools"
 test="$run chromium libcmocka-dev spin redis-server python3-redis python3-hypothesis python3-pytest"
-test="$test libfuse3-dev iproute2 nodejs tcl tcl-tls procps ruby-sidekiq python3-celery python3-rq"
+test="$test libfuse3-dev iproute2 nodejs npm tcl tcl-tls procps ruby-sidekiq python3-celery python3-rq"
 s3="radosgw ceph-mon ceph-osd openssl"
 test="$test libfaketime $s3"
 test="$test prometheus python3-prometheus-client python3-yaml"

@@ -74,8 +74,6 @@ make_root() {
     credit_library liblua5.1.a
     credit_library libxxhash.a
     credit '' ca-certificates
-    uplot=${UPLOT:-build/gen/uplot/node_modules/uplot} # make has warned if it is missing
-    [ ! -d "$uplot" ] || install -D -m 644 "$uplot/LICENSE" "$root/usr/share/doc/uplot/copyright"
     cp -R /usr/share/common-licenses "$root/usr/share"
 }
 

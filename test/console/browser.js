@@ -100,6 +100,51 @@ const PARTS = {
         }));
     },
 
+    // A plot with known data, in place of the view's.
+    async charts() {
+        await visit('slow');
+        const seen = await page.evaluate(async () => {
+            const { Plot, color, drawSeries } = await import('./plot.js');
+            const leaving = new AbortController(), times = [0, 1, 2, 3, 4, 5, 6].map((i) => 1e12 + i * 10000);
+            const values = [5, 5, null, 8, null, 2, 2];
+            const [plot, other] = [490, 290].map((width) => {
+                const place = document.body.appendChild(document.createElement('div'));
+                place.className = 'plot';
+                place.style.width = `${width}px`;
+                const made = new Plot(place, 134, leaving.signal, () => {});
+                made.update({ times, top: 10, steps: [5], space: 32, label: String, markers: (i) => [{ value: values[i], look: 'series0' }],
+                    paint: (context) => drawSeries(context, made, times, values, color('series0'), { filled: false }) });
+                return Object.assign(made, { place, canvas: place.firstChild });
+            });
+            const pixel = (seconds, value) => plot.canvas.getContext('2d').getImageData(plot.x(1e12 + seconds * 1000), plot.y(value), 1, 1).data;
+            const inked = (seconds, value) => pixel(seconds, value)[3] > 0;
+            const point = (type, x, y) => {
+                const { left, top } = plot.canvas.getBoundingClientRect();
+                plot.canvas.dispatchEvent(new PointerEvent(type, { clientX: left + x, clientY: top + y }));
+                return [plot.index, plot.value && Math.round(plot.value), other.index, other.value, plot.place.querySelectorAll('.cursor i').length];
+            };
+            const result = { line: inked(55, 2), gap: inked(20, 6.5) || inked(40, 2), dot: inked(30, 8),
+                hover: point('pointermove', plot.x(times[3]) - 20, plot.y(7)), inGap: point('pointermove', plot.x(times[4]), plot.y(1)), left: point('pointerleave', 0, 0) };
+            const root = document.documentElement.dataset, theme = root.theme;
+            result.red = ['dark', 'light', theme].map((name) => {
+                root.theme = name;
+                dispatchEvent(new Event('theme'));
+                return pixel(20, 0)[0]; // of the grid
+            }).slice(0, 2);
+            plot.place.style.width = '600px';
+            await new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)));
+            result.resized = [plot.canvas.width, inked(30, 8)];
+            leaving.abort();
+            for (const { place } of [plot, other]) place.remove();
+            return result;
+        });
+        assert.deepEqual(seen, { line: true, gap: false, dot: true, hover: [3, 7, 3, null, 1], inGap: [4, 1, 4, null, 0],
+            left: [null, null, null, null, 0], red: [0x22, 0xec], resized: [600, true] });
+        await visit('latency');
+        await page.locator('.plot canvas').first().hover();
+        await shows(/ran for .* to /, '.legend');
+    },
+
     async phone() {
         await page.setViewportSize({ width: 360, height: 740 });
         await page.emulateMedia({ colorScheme: 'dark' });

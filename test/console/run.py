@@ -91,7 +91,7 @@ def node(t):
 def files(t):
     s = web.start(t)
     names = os.listdir(os.path.join(servers.ROOT, 'src', 'console', 'pages'))
-    names += ['uplot.js', 'uplot.css', 'directives.json']
+    names += ['directives.json']
     total = 0
     for path in ('/' + name.replace('index.html', '') for name in names):
         plain, packed = web.ask(s, path), web.ask(s, path, fields={'Accept-Encoding': 'gzip'})
@@ -107,10 +107,16 @@ def files(t):
 
 
 @suite.test
+def axis_labels(t):
+    done = subprocess.run(['node', os.path.join(HERE, 'ticks_test.mjs')], env=dict(os.environ, TZ='Asia/Kolkata'))
+    equal(done.returncode, 0, 'ticks_test.mjs')
+
+
+@suite.test
 def one_node(t):
     s = node(t)
     with shop(s):
-        browse('views hostile rights damage away' +
+        browse('views charts hostile rights damage away' +
                (' types extremes actions commands phone keyboard silence' if IS_FULL else ''), s, config=s.config)
 
 

@@ -1,15 +1,14 @@
-// Charts of what the flight recorder holds (METRICS HISTORY), drawn by uPlot.
-import uPlot from './uplot.js';
+// Charts of what the flight recorder holds (METRICS HISTORY).
 import { call } from './api.js';
 import { choice, empty, h, show } from './dom.js';
 import { frame } from './page.js';
+import { Plot, color, drawSeries } from './plot.js';
 import { clock, count, micros, size } from './text.js';
+import { BINARY_STEPS, DECIMAL_STEPS, WHOLE_STEPS } from './ticks.js';
 
 const SPANS = { '120s': '2 min', '900s': '15 min', '86400s': '24 h' };
 const COLORS = 8; // --series0 … of style.css
 let span = '900s'; // the same for all views
-
-const color = (name) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`);
 
 // Series of a view. Only what is new is asked for, and what has left the span is dropped.
 export class Recording {
@@ -54,37 +53,19 @@ export function percentile(bins, share) {
     return least + (binMicros(i) - least) * (1 + left / bins[i]);
 }
 
-const axis = (more) => ({ stroke: () => color('faint'), font: '11px Inter, system-ui, sans-serif', ticks: { show: false },
-    grid: { stroke: () => color('grid'), width: 1 }, ...more });
-
-const timeAxis = () => axis({ size: 26, space: 80, grid: { show: false },
-    values: (u, times, _, __, step) => times.map((t) => clock(t * 1000).slice(-8, step < 60 ? undefined : -3)) });
-
-// A card with a plot. `describe(rows)` gives {key, options, data}: the plot is made anew when the key changes.
-// `legend(row, plot)` tells of the row under the pointer, else of the newest.
+// A card with a plot. `describe(rows, times)` gives the content for Plot.update().
+// `legend(row, plot)` describes the row under the cursor, or else the newest.
 function plotCard(page, recording, title, { narrow, height }, describe, legend) {
     const place = h('.plot', { role: 'img', 'aria-label': `Chart: ${title}` }), caption = h('.legend');
-    let plot, key, rows = [];
-    const tell = () => legend(rows[plot?.cursor.idx] ?? rows.at(-1), plot);
-    const resizes = new ResizeObserver(() => plot?.setSize({ width: place.clientWidth, height }));
-    resizes.observe(place);
-    addEventListener('theme', () => plot?.redraw(false, true), { signal: page.signal });
-    page.signal.addEventListener('abort', () => { resizes.disconnect(); plot?.destroy(); });
+    let plot, rows = [];
+    const current = () => legend(rows[plot.index] ?? rows.at(-1), plot);
     page.fill(caption, async () => {
         rows = await recording.rows();
         if (!rows.length || page.signal.aborted) return empty('Nothing is recorded yet for this span.');
-        if (!uPlot) return [tell(), empty('No chart: this server was built without uPlot.')];
-        const wanted = describe(rows), data = [rows.map((row) => row.time / 1000), ...wanted.data];
-        if (plot && key === wanted.key) plot.setData(data);
-        else {
-            plot?.destroy();
-            key = wanted.key;
-            plot = new uPlot({ width: place.clientWidth, height, legend: { show: false }, padding: [8, 22, 0, 0], ...wanted.options,
-                cursor: { y: false, drag: { x: false }, sync: { key: 'time' }, ...wanted.options.cursor },
-                scales: { x: { range: (u, least, most) => [Math.min(least, most - 60), most] }, ...wanted.options.scales },
-                hooks: { setCursor: [() => show(caption, tell())], ...wanted.options.hooks } }, data, place);
-        }
-        return tell();
+        const times = rows.map((row) => row.time), content = { times, ...describe(rows, times) };
+        plot ??= new Plot(place, height, page.signal, () => rows.length && show(caption, current()));
+        plot.update(content);
+        return current();
     });
     return frame(title, { narrow }, caption, place);
 }
@@ -92,47 +73,48 @@ function plotCard(page, recording, title, { narrow, height }, describe, legend) 
 // `series` is {label: row => number}, or a function of the newest row that gives that.
 export function lines(page, recording, title, format, series, { narrow = true, height = 150, most = 0 } = {}) {
     const seriesOf = (row) => Object.entries(typeof series === 'function' ? series(row) : series);
-    const incrs = format === size ? Array.from({ length: 50 }, (_, i) => 2 ** i) // steps between the lines of the grid
-        : format === count ? Array.from({ length: 36 }, (_, i) => [1, 2, 5][i % 3] * 10 ** Math.floor(i / 3)) : undefined;
-    return plotCard(page, recording, title, { narrow, height }, (rows) => {
-        const all = seriesOf(rows.at(-1));
-        return { key: all.length, data: all.map(([, value]) => rows.map((row) => value(row) ?? null)), options: {
-            scales: { y: { range: (u, _, highest) => [0, Math.max(most, highest * 1.1) || 1] } },
-            axes: [timeAxis(), axis({ size: 66, space: 32, incrs, values: (u, values) => values.map((v) => (v ? format(v) : '0')) })],
-            series: [{}, ...all.map((_, i) => ({ width: 1.5, points: { show: (u) => u.data[0].length < 3 }, stroke: () => color(`series${i % COLORS}`),
-                fill: i === 0 && all.length < 3 ? () => `${color('series0')}1f` : undefined }))] } };
-    }, (row) => [seriesOf(row).map(([label, value], i) => h('span', h(`i.series${i % COLORS}`), label, h('b', format(value(row))))),
+    const steps = format === size ? BINARY_STEPS : format === count ? WHOLE_STEPS : DECIMAL_STEPS;
+    const look = (i) => `series${i % COLORS}`;
+    return plotCard(page, recording, title, { narrow, height }, (rows, times) => {
+        const columns = seriesOf(rows.at(-1)).map(([, value]) => rows.map((row) => value(row) ?? NaN).map(Number));
+        const highest = Math.max(0, ...columns.map((values) => Math.max(...values.filter(Number.isFinite))));
+        return {
+            top: Math.max(most, highest * 1.1) || 1, steps, space: 32, label: format,
+            markers: (index) => columns.map((values, i) => ({ value: values[index], look: look(i) })),
+            paint: (context, plot) => columns.forEach((values, i) =>
+                drawSeries(context, plot, times, values, color(look(i)), { filled: i === 0 && columns.length < 3 })),
+        };
+    }, (row) => [seriesOf(row).map(([label, value], i) => h('span', h(`i.${look(i)}`), label, h('b', format(value(row))))),
         h('span.when', clock(row.time))]);
 }
 
-// Time across, running time up, and the colour says how many. Rows are merged until a cell is some pixels wide.
+// Rows are merged until a cell is some pixels wide.
+function drawHeat(context, plot, rows) {
+    const per = Math.ceil(rows.length / (plot.width / 5)), columns = new Map();
+    for (const row of rows.filter((r) => r.latency)) {
+        const at = Math.floor(row.time / (per * (span === '86400s' ? 60000 : 1000)));
+        const column = columns.get(at) ?? { from: row.time - row.length, bins: [] };
+        columns.set(at, { ...column, to: row.time, bins: row.latency.map((n, i) => n + (column.bins[i] ?? 0)) });
+    }
+    const top = Math.log(2 + Math.max(...[...columns.values()].map((column) => Math.max(...column.bins))));
+    const shades = Array.from({ length: 6 }, (_, i) => color(`heat${i}`));
+    const x = (time) => Math.max(plot.left, Math.round(plot.x(time))), y = (bin) => Math.round(plot.y(bin));
+    for (const { from, to, bins } of columns.values()) {
+        bins.forEach((n, i) => {
+            context.fillStyle = shades[Math.floor(Math.log(n) / top * shades.length)] ?? 'transparent';
+            context.fillRect(x(from), y(i + 1), x(to) - x(from) + 1, y(i) - y(i + 1) - 1);
+        });
+    }
+}
+
+// Time across, running time up, and the colour says how many.
 export function heatMap(page, recording, title, height) {
-    let shown = [];
-    const draw = (u) => {
-        const { ctx, bbox } = u, per = Math.ceil(shown.length / (bbox.width / 5)), columns = new Map();
-        for (const row of shown.filter((r) => r.latency)) {
-            const at = Math.floor(row.time / (per * (span === '86400s' ? 60000 : 1000)));
-            const column = columns.get(at) ?? { from: row.time - row.length, bins: [] };
-            columns.set(at, { ...column, to: row.time, bins: row.latency.map((n, i) => n + (column.bins[i] ?? 0)) });
-        }
-        const top = Math.log(2 + Math.max(...[...columns.values()].map((column) => Math.max(...column.bins))));
-        const shades = Array.from({ length: 6 }, (_, i) => color(`heat${i}`));
-        const x = (ms) => Math.max(bbox.left, Math.round(u.valToPos(ms / 1000, 'x', true))), y = (bin) => Math.round(u.valToPos(bin, 'y', true));
-        for (const { from, to, bins } of columns.values()) {
-            bins.forEach((n, i) => {
-                ctx.fillStyle = shades[Math.floor(Math.log(n) / top * shades.length)] ?? 'transparent';
-                ctx.fillRect(x(from), y(i + 1), x(to) - x(from) + 1, y(i) - y(i + 1) - 1);
-            });
-        }
-    };
-    return plotCard(page, recording, title, { height }, (rows) => {
-        shown = rows;
-        return { key: 0, data: [rows.map((row) => (row.latency ?? []).findLastIndex(Boolean))], options: {
-            cursor: { y: true, points: { show: false } }, hooks: { draw: [draw] }, series: [{}, { paths: () => null, points: { show: false } }],
-            scales: { y: { range: (u, _, highest) => [0, Math.max(12, highest + 2)] } },
-            axes: [timeAxis(), axis({ size: 66, incrs: [1, 2, 4], space: 24, values: (u, bins) => bins.map((i) => (i ? micros(binMicros(i - 1)) : '0')) })] } };
-    }, (row, plot) => {
-        const bin = plot?.cursor.top >= 0 ? Math.floor(plot.posToVal(plot.cursor.top, 'y')) : -1;
+    return plotCard(page, recording, title, { height }, (rows) => ({
+        top: Math.max(12, ...rows.map((row) => (row.latency ?? []).findLastIndex(Boolean) + 2)),
+        steps: BINARY_STEPS, space: 24, label: (bin) => micros(binMicros(bin - 1)),
+        paint: (context, plot) => drawHeat(context, plot, rows),
+    }), (row, plot) => {
+        const bin = Math.floor(plot.value ?? -1);
         return [h('span', 'few', h('i.heat'), 'many'), h('span.when', clock(row.time)), bin >= 0
             && h('b', `${count(row.latency?.[bin] ?? 0)} ran for ${bin ? micros(binMicros(bin - 1)) : 0} to ${micros(binMicros(bin))}`)];
     });
