@@ -88,6 +88,7 @@ SUITES = [
     ('containers', 10, 'test/counted.py test/containers_test.py'),
     ('lint', 10, 'test/counted.py test/lint_test.py'),
     ('mutants', 10, 'test/counted.py test/mutants_test.py'),
+    ('client-info', 1, 'test/blackbox/client_info_test.py --server {server} --shards 2'),
     ('hash-set', 10, 'test/blackbox/hash_set_test.py --server {server} --shards 2'),
     ('string', 10, 'test/blackbox/string_test.py --server {server} --shards 2'),
     ('model', 10, 'test/sim/model_test.py --seeds 3 --seed 1 --lies 8'),
