@@ -32,10 +32,10 @@ def content(path):
         return b''
 
 
-def survivors(kept, last, luck):
+def survivors(kept, last, luck, rng):
     """Of the pages that were written since the last sync some are there. The file is as long as it was at one time."""
-    size = len(last if random.random() < luck else kept)
-    pages = [(last if random.random() < luck else kept)[at:at + PAGE].ljust(PAGE, b'\0') for at in range(0, size, PAGE)]
+    size = len(last if rng.random() < luck else kept)
+    pages = [(last if rng.random() < luck else kept)[at:at + PAGE].ljust(PAGE, b'\0') for at in range(0, size, PAGE)]
     return b''.join(pages)[:size]
 
 
@@ -51,7 +51,7 @@ class Disk:
         subprocess.run(['make', '-s', '-C', ROOT, program], check=True)
         self.program = os.path.join(ROOT, program)
         self.folder = tempfile.mkdtemp(prefix='weft-disk-')
-        self.process = None
+        self.process, self.random = None, random.Random(1)
         atexit.register(self.close)
         for kind in ('now', 'data', 'names', 'held', 'seen'):
             os.mkdir(os.path.join(self.folder, kind))
@@ -81,6 +81,11 @@ class Disk:
         self._unmount()
         shutil.rmtree(self.folder, ignore_errors=True)
 
+    def holds(self, text, synced):
+        """Has a file these bytes: as far as it was synced, or as far as it was written?"""
+        folder = os.path.join(self.folder, 'data' if synced else 'held')
+        return any(text in content(os.path.join(folder, name)) for name in os.listdir(folder))
+
     def cut_power(self, luck=0.0):
         """Whoever uses it has ended."""
         self._unmount()
@@ -98,7 +103,7 @@ class Disk:
     def _bring_back(self, old, was, before, folder, luck):
         """`folder` becomes what is left of the one that had this inode number, and was `before`."""
         os.mkdir(folder)
-        is_last = random.random() < luck and os.path.isdir(before)
+        is_last = self.random.random() < luck and os.path.isdir(before)
         names = names_of(before) if is_last else content(os.path.join(old, 'names', str(was))).decode()
         for line in names.splitlines():
             kind, child, name = line.split(' ', 2)
@@ -107,7 +112,7 @@ class Disk:
                 self._bring_back(old, int(child), os.path.join(before, name), to, luck)
                 continue
             kept, last = (content(os.path.join(old, where, child)) for where in ('data', 'held'))
-            left = survivors(kept, last, luck) if luck else kept
+            left = survivors(kept, last, luck, self.random) if luck else kept
             with open(to, 'wb') as f:
                 f.write(left)
             number = str(os.stat(to).st_ino)

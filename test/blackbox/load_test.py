@@ -4,7 +4,6 @@ and fields, streams with their groups, several databases; from `dir` or by --imp
 ones stop the start with a sentence. What --export writes passes the real servers' checkers, and they load it.
 """
 import hashlib
-import itertools
 import os
 import random
 import shutil
@@ -33,9 +32,9 @@ def values(peer):
 
 def fill(c, peer):
     """Builds every value under a name of its own, in three databases; some with deadlines. {(db, name): content}"""
-    names = []
+    names, rng = [], random.Random(1)
     for i, commands in enumerate(values(peer)):
-        db, name = i % 3 * 5, random.choice([b'key:%d', b'%d', b'a long name of a key with the number %d']) % i
+        db, name = i % 3 * 5, rng.choice([b'key:%d', b'%d', b'a long name of a key with the number %d']) % i
         c('SELECT', db)
         dump_test.build(c, commands)
         if i % 4 == 0:
@@ -124,7 +123,8 @@ def valkey9(t):
 def change(c, content):
     """Changes of all kinds behind what fill() has made; the last one is a transaction."""
     c('SELECT', 0)
-    for words in ('SET was v PX 60', 'SET stays v PX 60', 'PERSIST stays', 'HSET h f v g w', 'HPEXPIRE h 60 FIELDS 1 f',
+    for words in ('MULTI', 'SET stays v PX 60', 'PERSIST stays', 'EXEC',    # time stands still in a transaction
+                  'SET was v PX 60', 'HSET h f v g w', 'HPEXPIRE h 60 FIELDS 1 f',
                   'MSET x 1 y 2', 'INCRBYFLOAT x 2.5', 'RENAME y yy', 'SADD s a b c', 'SPOP s', 'XADD st 5-5 a b',
                   'XGROUP CREATE st g 0', 'XREADGROUP GROUP g me STREAMS st >', 'ZADD z 1 a 2 b 3 c',
                   'ZREMRANGEBYSCORE z 2 3', 'SETRANGE r 5 abc', 'PFADD p a b c', 'GETDEL yy', 'MULTI',
@@ -323,12 +323,10 @@ def such_a_snapshot_shows_one_moment(t):
 
     def rename():
         with ours.conn() as own:
-            names = list(range(count))
-            for turn in itertools.count():
-                if stop.is_set():
-                    return
+            names, rng = list(range(count)), random.Random(1)
+            while not stop.wait(0.002):
                 lines = []
-                for i in random.sample(range(count), 50):
+                for i in rng.sample(range(count), 50):
                     lines += [('MULTI',), ('RENAME', 'k%d' % names[i], 'k%d' % (names[i] + count)),
                               ('INCR', 'given'), ('DECR', 'taken'), ('EXEC',)]
                     names[i] += count
@@ -338,8 +336,9 @@ def such_a_snapshot_shows_one_moment(t):
     thread = threading.Thread(target=rename)
     thread.start()
     try:
+        wait_until(lambda: c('GET', 'given'), 60, 'keys are renamed')
         for _ in range(4):
-            given = int(c('GET', 'given') or 0)
+            given = int(c('GET', 'given'))
             equal(c('SAVE'), b'OK')
             real = real_with(t, ours)
             equal(real('DBSIZE'), count + 2)

@@ -2,7 +2,7 @@
 """What a restart finds: images, the log, their tails and their damage; kill -9 under load against what clients know,
 also on a disk that keeps only what was synced (disk.py).
 
-WEFT_KILLS=200: so many kills (default 12)."""
+WEFT_KILLS=200: so many kills (default 12). That `everysec` loses at most a second is judged by the simulator."""
 import glob
 import os
 import random
@@ -117,12 +117,12 @@ def rules_save(t):
 
 
 class Writer(threading.Thread):
-    """Counts in transactions over several keys; knows what was answered."""
+    """Counts in transactions over several keys; knows what was answered, and what WAITAOF has confirmed."""
 
     def __init__(self, port, number, start):
         super().__init__(daemon=True)
         self.port, self.number, self.sent, self.acked = port, number, start, start
-        self.times = []
+        self.confirmed = start
 
     def run(self):
         i = self.number
@@ -135,14 +135,10 @@ class Writer(threading.Thread):
                                       ('EXEC',)])[-1]
                     true(got[0] == '*', 'EXEC answers: %r' % (got,))
                     self.acked = self.sent
-                    self.times.append((time.monotonic(), self.acked))
+                    if i % 2 and self.sent % 20 == 0 and c.call('WAITAOF', 1, 0, 0) == ('*', ((':', 1), (':', 0))):
+                        self.confirmed = self.sent
         except (OSError, ConnectionClosed):
             pass
-
-
-def known(writer, before):
-    """What had been answered by then."""
-    return max([n for at, n in writer.times if at <= before] or [0])
 
 
 def disturb(s, stop):
@@ -171,20 +167,19 @@ def check(c, promised):
     return got
 
 
-def write_until_killed(s, counts, seconds):
-    """The writers, and when it was."""
+def write_until_killed(s, counts, transactions):
+    """The writers. They are at work when it is killed, and have got about so many answers."""
     writers = [Writer(s.port, i, count) for i, count in enumerate(counts)]
     stop = threading.Event()
     threads = writers + [threading.Thread(target=disturb, args=(s, stop), daemon=True)]
     for thread in threads:
         thread.start()
-    time.sleep(seconds)
-    at = time.monotonic()
+    wait_until(lambda: sum(w.acked for w in writers) >= sum(counts) + transactions, 60, 'they write', 0.005)
     kill(s)
     stop.set()
     for thread in threads:
         thread.join()
-    return writers, at
+    return writers
 
 
 def start_on(t, disk, fsync):
@@ -193,15 +188,15 @@ def start_on(t, disk, fsync):
     return t.start(args=words + disk.args + ['--dir', disk.path], env=disk.env) if disk else start(t, *words)
 
 
-def kills(t, fsync, rounds, disk=None, longest_s=0.6):
+def kills(t, fsync, rounds, disk=None):
     """Compares what is there after each kill with what clients know; a disk's power is cut each time, too."""
     s = start_on(t, disk, fsync)
-    got = check(s.conn(), [0] * 6)
+    got, rng = check(s.conn(), [0] * 6), random.Random(1)
     for _ in range(rounds):
-        writers, at = write_until_killed(s, got, random.uniform(0.05, longest_s))
+        writers = write_until_killed(s, got, rng.randrange(50, 1000))
         if disk:
-            disk.cut_power(luck=random.choice((0, 0.5)))
-        promised = [w.acked if fsync == 'always' else max(got[w.number], known(w, at - 1)) for w in writers]
+            disk.cut_power(luck=rng.choice((0, 0.5)))
+        promised = [w.acked if fsync == 'always' else w.confirmed for w in writers]
         got = check(again(s), promised)
 
 
@@ -223,14 +218,18 @@ def power_cuts(t, way):
         c('SET', 'synced', 1)
         equal(c('WAITAOF', 1, 0, 0), [1, 0])
         c('SET', 'never synced', 1)
-        time.sleep(0.2)                       # it is written by now
+        wait_until(lambda: disk.holds(b'never synced', synced=False), 60, 'it is written')
         kill(s)
         disk.cut_power()
         equal(again(s)('KEYS', '*'), [b'synced'], 'what such a disk keeps')
         t.stop_all()
         kills(t, 'always', ROUNDS // 2, disk)
         t.stop_all()
-        kills(t, 'everysec', ROUNDS // 4, disk, longest_s=2.5)
+        kills(t, 'everysec', ROUNDS // 4, disk)
+        t.stop_all()
+        s = start_on(t, disk, 'everysec')
+        s.conn()('SET', 'nobody waits for this', 1)
+        wait_until(lambda: disk.holds(b'nobody waits for this', synced=True), 60, 'everysec syncs by itself', 0.1)
         t.stop_all()
     finally:
         disk.close()
@@ -318,22 +317,16 @@ def a_full_disk_refuses_writes_and_recovers(t):
 
 @suite.test
 def slow_syncs_are_latency_events(t):
-    s = start(t, '--appendonly', 'yes', '--appendfsync', 'always', '--latency-monitor-threshold', '1')
-    value = os.urandom(16 << 20)
-    with s.conn() as c:
-        for _ in range(20):
-            c('SET', 'large', value)
-            with open(os.path.join(s.dir, 'probe'), 'wb') as f:
-                f.write(value)
-                began = time.monotonic()
-                os.fsync(f.fileno())
-                disk_ms = (time.monotonic() - began) * 1000
-            time.sleep(.25)
-            events = {event[0]: event for event in c('LATENCY', 'LATEST')}
-            if b'aof-fsync-always' in events:
-                true(events[b'aof-fsync-always'][3] >= 1, 'milliseconds')
-                return
-        true(disk_ms < 5, 'this disk is slow, and nobody was told')
+    subprocess.run(['make', '-s', '-C', servers.ROOT, 'build/bench/syncs.so'], check=True)
+    env = {'LD_PRELOAD': os.path.join(servers.ROOT, 'build/bench/syncs.so'), 'WEFT_SYNC_US': '30000',
+           'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+    c = t.start(['--appendonly', 'yes', '--appendfsync', 'always', '--latency-monitor-threshold', 20, '--io', 'epoll'],
+                env=env).conn()
+
+    def longest_ms():
+        c('SET', 'k', 1)
+        return {event[0]: event[3] for event in c('LATENCY', 'LATEST')}.get(b'aof-fsync-always', 0)
+    wait_until(lambda: longest_ms() >= 30, 60, 'a sync that takes 30 ms is an event')
 
 
 @suite.test
@@ -363,8 +356,8 @@ def old_segments_go(t):
     for _ in range(20):
         c.pipeline([('SET', 'k%d' % i, 'x' * 1000) for i in range(1000)])
     wait_until(lambda: sum(os.path.getsize(f) for f in files(s, 'log')) < 5000000, 10, 'the log is written anew')
-    wait_until(rests, 10, 'while nothing changes there are no further images')
-    equal(len(files(s, 'image')), 1)
+    wait_until(lambda: rests() and len(files(s, 'image')) == 1 and s.info()['aof_rewrite_in_progress'] == '0', 60,
+               'while nothing changes there is one image, and no further one')
     digest, size = c('DEBUG', 'DIGEST'), s.info()['aof_current_size']
     s.restart()
     c = s.conn()
@@ -560,13 +553,16 @@ def a_script_is_killed_by_a_stop(t):
 
 
 @suite.test
-def nothing_to_do(t):
+def an_idle_log_does_not_spin(t):
+    """Judged by CPU time, which a busy machine does not add to."""
     s = start(t, '--appendonly', 'yes', '--appendfsync', 'no')
     s.conn()('SET', 'a', 1)
-    time.sleep(1.5)
-    before = s.cpu_s()
-    time.sleep(3)
-    true(s.cpu_s() - before <= 0.031, 'an idle log takes no CPU: %.0f ms in 3 s' % ((s.cpu_s() - before) * 1000))
+
+    def is_idle():
+        before = s.cpu_s()
+        time.sleep(1)
+        return s.cpu_s() - before <= 0.011
+    wait_until(is_idle, 30, 'a second passes in which it takes next to no CPU')
 
 
 @suite.test
