@@ -2,7 +2,6 @@
 that says whatever a test wants. See replica_test.py."""
 import contextlib
 import os
-import random
 import select
 import socket
 import struct
@@ -31,11 +30,6 @@ def real(t, peer, *args):
     return t.start(binary=_paths[peer], args=['--repl-diskless-sync-delay', 0, '--repl-backlog-size', '64mb', *args])
 
 
-class _Dice(commands.Draw):
-    def __init__(self, seed):
-        self.int = random.Random(seed).randint
-
-
 # What the differential test does not say: it is not the same on two servers, waits, or is Valkey's own.
 MORE = [commands.compile_template(text) for text in '''
 XADD <x> [MAXLEN ~ <cnt>|MAXLEN ~ <cnt> LIMIT 200|MINID ~ 5 LIMIT 2] * f <v>
@@ -60,12 +54,13 @@ NO_WRITES = ('@dumpcross @reload ASKING CLIENT CLUSTER COMMAND HELLO MEMORY READ
 
 class Writer(threading.Thread):
     """Says what the differential test does, and more, until it is stopped. It turns to new keys now and then, so that
-    what went wrong with the old ones is still there at the end."""
+    what went wrong with the old ones is still there at the end. It writes at full speed only while somebody waits
+    for it."""
 
     def __init__(self, server, seed):
         super().__init__(daemon=True)
-        self.conn, self.dice, self.language = server.conn(), _Dice(seed), commands.Language(without=NO_WRITES)
-        self.said, self.runs, self.error = 0, True, None
+        self.conn, self.dice, self.language = server.conn(), commands.Draw(seed), commands.Language(without=NO_WRITES)
+        self.said, self.wanted, self.runs, self.error = 0, 0, True, None
         self.start()
 
     def batch(self, suffix):
@@ -84,13 +79,15 @@ class Writer(threading.Thread):
                 batch = self.batch(b':%d' % self.said) + [[b'DISCARD']]
                 self.conn.pipeline(batch)
                 self.said += len(batch)
+                if self.said >= self.wanted:
+                    time.sleep(len(batch) / 4000)
         except (OSError, resp.ConnectionClosed) as e:
             self.error = e
 
     def write(self, count):
         """Waits until it has said so much more."""
-        enough = self.said + count
-        while self.said < enough and self.is_alive():
+        self.wanted = self.said + count
+        while self.said < self.wanted and self.is_alive():
             time.sleep(0.005)
 
     def stop(self):

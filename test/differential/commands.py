@@ -9,39 +9,28 @@ A template is the command line with choices in it:
 so `SET <s> <v> [NX|XX] [GET]` stands for all its spellings. Parts in [ ] appear with a probability of 1/3.
 About one command in seven is then mutated (see mutate()): a missing, doubled, garbled, swapped or extra argument.
 
-Everything is drawn through hypothesis (class Draw), so failing sequences shrink: towards fewer commands, the first
-alternatives, the first words of each pool.
+Every choice comes from one seeded generator (class Draw), so a seed always gives the same sequences.
 
 A *step* is (connection, words). Words that start with '@' are directions to the runner (see runner.py), e.g. @soon.
 """
 import functools
+import random
 import re
 
-from hypothesis import strategies as st
-
 CONNECTIONS = 2
-ROWS = 8
 
 
 class Draw:
-    """Primitive choices, each one hypothesis draw."""
+    """Primitive choices."""
 
-    _ints = {}
-
-    def __init__(self, draw):
-        self._draw = draw
-
-    def int(self, low, high):
-        strategy = self._ints.get((low, high))
-        if strategy is None:
-            strategy = self._ints[low, high] = st.integers(low, high)
-        return self._draw(strategy)
+    def __init__(self, seed):
+        self.int = random.Random(seed).randint
 
     def pick(self, pool):
         return pool[self.int(0, len(pool) - 1)]
 
     def one_in(self, n):
-        """True once in n; shrinks to False."""
+        """True once in n."""
         return self.int(0, n - 1) == n - 1
 
 
@@ -690,28 +679,14 @@ class Language:
         first = [b'HSET', names[b'KEY'], names[b'FIELD'], b'1'] if of_fields else [b'SETNX', names[b'KEY'], b'1']
         return [(0, first)] + [(0, [names.get(w, w) for w in tame(g.pick(templates)(g))]) for _ in range(g.int(3, 8))]
 
-    def strategy(self, length_max):
-        """hypothesis strategy for whole sequences: a flat list of (connection, words)."""
-        @st.composite
-        def step(draw):
-            return self.step(Draw(draw))
-
-        @st.composite
-        def fill(draw):
-            return self.fill(Draw(draw))
-
-        @st.composite
-        def sequences(draw):
-            proto3 = draw(st.booleans())
-            steps = [(0, [b'HELLO', b'3'])] if proto3 else []
-            for block in draw(st.lists(fill(), max_size=8)) if self.fills else []:
-                steps += block
-            # A list that may shrink to nothing is short on average; so a sequence is a row of lists.
-            for _ in range(ROWS):
-                for block in draw(st.lists(step(), max_size=length_max // ROWS)):
-                    steps += block
-            return space_deadlines(steps)
-        return sequences()
+    def sequence(self, g, length_max):
+        """A flat list of (connection, words): some values to work on, then at most so many draws of step()."""
+        steps = [(0, [b'HELLO', b'3'])] if g.one_in(2) else []
+        for _ in range(g.int(0, 8) if self.fills else 0):
+            steps += self.fill(g)
+        for _ in range(g.int(1, length_max)):
+            steps += self.step(g)
+        return space_deadlines(steps)
 
 
 def short_life(g, names):

@@ -6,13 +6,9 @@
     run.py --events                  keyspace events, too (events.py)
     run.py --families set,zset       only these families (see commands.py); --without CMD,CMD leaves commands out
 
-hypothesis draws the sequences and shrinks those which fail; a shrunk sequence is kept as a readable file in
-regressions/, which every later run replays first. One kind of difference (command and both kinds of reply) is
-reported once a run; sequences are cut where it shows up again.
-
-A difference counts when the sequence shows one again in at least one of two further runs. What does not is printed as
-"did not reproduce" and kept in build/differential/; more than UNSTEADY_MAX of them fail the run, for then either the
-test or the server is not what it should be. A server that dies counts in any case.
+The seed draws the sequences. One that fails is shrunk and kept as a readable file in regressions/, which every later
+run replays first. One kind of difference (command and both kinds of reply) is reported once a run; sequences are cut
+where it shows up again. Every difference fails the run, also one that never shows again.
 
 The last line is a count of sequences. Before it stand the numbers of commands and what could not be compared.
 """
@@ -20,7 +16,6 @@ import argparse
 import glob
 import hashlib
 import os
-import random
 import sys
 import time
 
@@ -28,19 +23,14 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
 
-from hypothesis import HealthCheck, Phase, given, seed, settings  # noqa: E402
-
 import commands  # noqa: E402
 import compare  # noqa: E402
 import events  # noqa: E402
 import runner  # noqa: E402
 import server as servers  # noqa: E402
 
-BATCH = 40              # sequences per hypothesis run
-LENGTH_MAX = 160
+LENGTH_MAX = 120
 SHRINK_S = 20
-CONFIRM_RUNS = 2
-UNSTEADY_MAX = 3
 
 
 # ---------------------------------------------------------------- sequence files
@@ -91,7 +81,6 @@ class Hunt:
         self.sequences = 0
         self.cut = 0
         self.failures = 0
-        self.unsteady = 0
 
     def try_sequence(self, steps):
         """None or the Mismatch."""
@@ -101,69 +90,16 @@ class Hunt:
             return m
         return None
 
-    def try_confirmed(self, steps):
-        """None or a Mismatch that is worth reporting."""
-        first = self.try_sequence(steps)
-        if first is None or first.fatal or first.signature in self.known:
-            return first
-        counting, self.pair.counting = self.pair.counting, False
-        again = next(filter(None, (self.try_sequence(steps) for _ in range(CONFIRM_RUNS))), None)
-        self.pair.counting = counting
-        if again is None:
-            self.unsteady += 1
-            path = self.write(self.options.unsteady, steps, first)
-            print('\ndid not reproduce, kept as %s\n%s' % (os.path.relpath(path), first.text), flush=True)
-        return again
-
-    def batch(self, batch_seed):
-        """One hypothesis run; a new kind of difference is shrunk, kept, reported."""
-        best = None                # (steps, mismatch), the smallest seen with the first signature
-        shrinking_since = None
-        broken = []
-
-        @seed(batch_seed)
-        @settings(max_examples=BATCH, deadline=None, database=None, print_blob=False, report_multiple_bugs=False,
-                  suppress_health_check=list(HealthCheck),
-                  phases=[Phase.generate] + ([] if self.options.no_shrink else [Phase.shrink]))
-        @given(self.language.strategy(LENGTH_MAX))
-        def body(steps):
-            nonlocal best, shrinking_since
-            if shrinking_since and time.monotonic() - shrinking_since > SHRINK_S:
-                return
-            if not shrinking_since:
-                self.sequences += 1
-                if self.pair.compared >= self.options.commands:
-                    return
-            try:
-                mismatch = self.try_sequence(steps) if shrinking_since else self.try_confirmed(steps)
-            except runner.ReferenceFailed as e:
-                broken.append(e)
-            if broken:
-                return
-            if mismatch is None:
-                return
-            if mismatch.signature in self.known:
-                self.cut += not shrinking_since
-                return
-            if best is not None and mismatch.signature != best[1].signature:
-                return
-            if best is None:
-                shrinking_since = time.monotonic()
-                self.pair.counting = False
-            if best is None or len(steps) <= len(best[0]):
-                best = (steps, mismatch)
-            raise AssertionError('difference')
-
-        try:
-            body()
-        except Exception:          # hypothesis re-raises ours, or complains that the shrinking was cut short
-            if best is None:
-                raise
-        if broken:
-            raise broken[0]
-        if best is not None:
-            self.keep(*best)
-        self.pair.counting = True
+    def play(self, steps):
+        """One new sequence; a new kind of difference is shrunk, kept, reported."""
+        self.sequences += 1
+        mismatch = self.try_sequence(steps)
+        if mismatch and mismatch.signature in self.known:
+            self.cut += 1
+        elif mismatch:
+            self.pair.counting = False
+            self.keep(steps, mismatch)
+            self.pair.counting = True
 
     def reduce(self, steps, mismatch):
         """Drops steps, then words of repeated arguments, as long as the same difference stays."""
@@ -222,7 +158,7 @@ class Hunt:
             if lacking:
                 self.pair.not_compared[' '.join(sorted(lacking)), 'regression file with a command left out'] += 1
                 continue
-            mismatch = self.try_confirmed(steps)
+            mismatch = self.try_sequence(steps)
             if mismatch:
                 failed += 1
                 self.known[mismatch.signature] = path
@@ -238,14 +174,11 @@ def parse(words=None):
     parser.add_argument('--reference')
     parser.add_argument('--shards', type=int, default=1)
     parser.add_argument('--commands', type=int, default=50000)
-    parser.add_argument('--seed', type=int)
+    parser.add_argument('--seed', type=int, default=1)
     parser.add_argument('--families')
     parser.add_argument('--without', default='')
     parser.add_argument('--failures', type=int, default=8, help='stop after so many kinds of difference')
-    parser.add_argument('--seconds', type=int, default=600, help='stop after so long')
     parser.add_argument('--regressions', default=os.path.join(HERE, 'regressions'))
-    parser.add_argument('--unsteady', default=os.path.join(servers.ROOT, 'build', 'differential'),
-                        help='folder for sequences whose difference did not reproduce')
     parser.add_argument('--no-shrink', action='store_true', help='keep failing sequences as they are')
     parser.add_argument('--replay', nargs='*')
     parser.add_argument('--lenient-encodings', action='store_true',
@@ -260,8 +193,6 @@ def main():
     options = parse()
     options.reference = options.reference or servers.find_reference()
     compare.options['lenient_encodings'] = options.lenient_encodings
-    if options.seed is None:
-        options.seed = random.SystemRandom().randrange(1 << 32)
 
     both = options.both.split() + (['--notify-keyspace-events', events.CLASSES] if options.events else [])
     dut, ref = runner.start_pair(options.server, options.reference, options.shards, options.arg, both)
@@ -297,27 +228,16 @@ def hunt(options, dut, ref, pair_class=runner.Pair):
         print('MISSING COMMAND %s' % name)
     failed += len(lacking)
     pair.compared = 0
-    number = 0
-    while options.replay is None and pair.compared < options.commands and h.failures < options.failures and \
-            h.unsteady <= UNSTEADY_MAX and \
-            time.monotonic() - began < options.seconds:
-        h.batch(options.seed * 100003 + number)
-        number += 1
+    draw = commands.Draw(options.seed)
+    while options.replay is None and pair.compared < options.commands and h.failures < options.failures:
+        h.play(language.sequence(draw, LENGTH_MAX))
 
     summary(options, h, pair, missing, time.monotonic() - began)
-    if options.replay is None and not h.failures and pair.compared < options.commands:
-        print('stopped early: only %d of %d commands' % (pair.compared, options.commands))
-        failed += 1
     # A server which crashed, or which a sanitizer complains about, fails the run at the latest now.
     try:
         dut.stop()
     except servers.ServerFailed as e:
         print(e)
-        failed += 1
-    if h.unsteady:
-        print('%d differences did not reproduce; their sequences are in %s' % (h.unsteady, options.unsteady))
-    if h.unsteady > UNSTEADY_MAX:
-        print('that is more than %d: the run does not pass' % UNSTEADY_MAX)
         failed += 1
     good = h.sequences - h.cut - h.failures
     print('%d passed, %d failed' % (passed + good, failed + h.failures))

@@ -2,8 +2,7 @@
 """Proves that the differential test can fail, and that it does not fail by chance.
 
 Two real servers are compared; between one of them and the test stands one fault, which changes requests on their way
-there or replies on their way back. Every fault of FAULTS must be found. What happens only once must be reported as
-"did not reproduce" and not fail the run; what happens again and again but never twice at one place must fail it.
+there or replies on their way back. Every fault of FAULTS must be found, also one that happens only once.
 """
 import contextlib
 import io
@@ -31,7 +30,6 @@ def fault(cls):
 class Fault:
     """Changes nothing."""
     found = True           # must the run fail?
-    unsteady = 0           # differences that do not reproduce; if the run fails, at least so many
 
     def __init__(self, server):
         self.server = server
@@ -191,40 +189,17 @@ class SuddenDeath(Fault):
         return words
 
 
+@fault
 class Once(Fault):
     """The third RPUSH errs, and never again."""
-    found = False
-    unsteady = 1
     left = 3
-    quiet_flushes = 1 << 30
-
-    def request(self, words):
-        # Every sequence begins and ends with a FLUSHALL.
-        if words == [b'FLUSHALL'] and self.left <= 0:
-            self.left -= 1
-            if -self.left > self.quiet_flushes:
-                self.left = type(self).left
-        return words
 
     def reply(self, words, reply):
         if words[0] == b'RPUSH' and reply[0] == ':':
-            self.left -= self.left > 0
+            self.left -= 1
             if self.left == 0:
-                self.left = -1
                 return (':', reply[1] + 1)
         return reply
-
-
-@fault
-class Often(Once):
-    """RPUSH errs again and again, but never when the sequence is repeated."""
-    found = True
-    unsteady = run.UNSTEADY_MAX + 1
-    left = 1
-    quiet_flushes = 8
-
-
-fault(Once)
 
 
 @fault
@@ -292,17 +267,14 @@ def main():
             if sys.argv[1:] and cls.__name__ not in sys.argv[1:]:
                 continue
             options = run.parse(['--commands', str(COMMANDS), '--seed', '20251122', '--failures', '1', '--regressions',
-                                 os.path.join(folder, cls.__name__), '--unsteady', os.path.join(folder, 'unsteady'),
-                                 '--no-shrink'])
+                                 os.path.join(folder, cls.__name__), '--no-shrink'])
             found, text = hunt_with(cls, options, reference)
-            once = text.count('did not reproduce, kept')
-            good = found == cls.found and (once >= cls.unsteady if found else once == cls.unsteady)
+            good = found == cls.found
             passed, failed = passed + good, failed + (not good)
-            lines = [x for x in text.split('\n') if x.startswith(('    ', 'did not', 'that is more'))]
-            print('%s %s: %s%s' % ('  ok' if good else '  FAILED', cls.__name__, 'found' if found else 'not found',
-                                   ' (%d did not reproduce)' % once if once else ''), flush=True)
+            print('%s %s: %s' % ('  ok' if good else '  FAILED', cls.__name__, 'found' if found else 'not found'),
+                  flush=True)
             if not good:
-                print('\n'.join(x[:200] for x in lines[:10] + text.split('\n')[-40:]))
+                print('\n'.join(x[:200] for x in text.split('\n')[-40:]))
     print('%d passed, %d failed' % (passed, failed))
     return 1 if failed else 0
 

@@ -22,7 +22,6 @@ succeeded.
 import argparse
 import collections
 import os
-import random
 import re
 import struct
 import subprocess
@@ -127,22 +126,6 @@ DIRECTIONS = (b'@SLEEP', b'@RELOAD', b'@DUMPCROSS')
 NOT_IN_MULTI = {b'MULTI', b'EXEC', b'DISCARD', b'WATCH', b'UNWATCH', b'HELLO', b'RESET', b'QUIT'} | set(DIRECTIONS)
 
 
-class Chance:
-    """What language.Draw is to hypothesis, from a plain random generator."""
-
-    def __init__(self, seed):
-        self.random = random.Random(seed)
-
-    def int(self, low, high):
-        return self.random.randint(low, high)
-
-    def pick(self, pool):
-        return pool[self.int(0, len(pool) - 1)]
-
-    def one_in(self, n):
-        return self.int(1, n) == n
-
-
 class RawConn(resp.Conn):
     """Keeps the bytes of the reply that was read last."""
 
@@ -245,7 +228,7 @@ class Driver:
     def __init__(self, port, tape, seed, only):
         self.port = port
         self.tape = tape
-        self.chance = Chance(seed)
+        self.chance = language.Draw(seed)
         # The model has no geographic indexes and no HyperLogLogs.
         self.language = language.Language({name for name in language.Language().names
                                            if name.startswith(('GEO', 'PF'))})
@@ -746,7 +729,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--model-check', default=os.path.join(ROOT, 'build', 'model-check'))
     parser.add_argument('--seeds', type=int, default=3)
-    parser.add_argument('--seed', type=int, default=None, help='of the first run; the others follow it')
+    parser.add_argument('--seed', type=int, default=1, help='of the first run; the others follow it')
     parser.add_argument('--commands', type=int, default=20000, help='per seed')
     parser.add_argument('--lies', type=int, default=30, help='per seed')
     parser.add_argument('--only', default='', help='names of commands')
@@ -765,7 +748,6 @@ def main():
         return 1
     print('reference: %s' % servers.version(reference))
     only = {n.upper() for n in args.only.split(',') if n}
-    seed = args.seed if args.seed is not None else random.randrange(1 << 31)
     passed, failed = model_scripts.run(args.model_check, Tape, State(1, None), play)
     used = collections.Counter()
     succeeded = collections.Counter()
@@ -778,7 +760,7 @@ def main():
         failed += len(failures)
         for failure in failures:
             print('  ' + failure)
-        for n in range(seed, seed + args.seeds):
+        for n in range(args.seed, args.seed + args.seeds):
             started = time.monotonic()
             tape = record(reference, path, n, args.commands, only, args.shards)
             recorded = time.monotonic()
@@ -804,10 +786,10 @@ def main():
             else:
                 failed += 1
                 continue
-            believed = tell_lies(args.model_check, path, tape, Chance(n), args.lies, known)
+            believed = tell_lies(args.model_check, path, tape, language.Draw(n), args.lies, known)
             passed += args.lies - len(believed)
             failed += len(believed)
-            told, believed_too = tell_exec_lies(args.model_check, path, tape, Chance(n)) if args.lies else (0, [])
+            told, believed_too = tell_exec_lies(args.model_check, path, tape, language.Draw(n)) if args.lies else (0, [])
             execs.update(ran for _, ran in tape.execs)
             passed += told - len(believed_too)
             failed += len(believed_too)
