@@ -15,8 +15,9 @@
  *  3. A connection's IO_CLOSED or IO_DETACHED comes after the last completion of all its operations.
  *  4. What did not fit into the caller's array stays in the completion queue or in `done`.
  *
- * Files: uring_ring.c (ring, buffers, probe), uring_conn.c, uring_listen.c, uring_file.c; this one is the
- * turn. Threading: one thread, except wake(). Tests: test/unit/io_*_test.c run over every backend.
+ * Files: uring_ring.c (ring, buffers, probe), uring_conn.c, uring_listen.c, uring_cancel.c, uring_file.c;
+ * this one is the turn. Threading: one thread, except wake(). Tests: test/unit/io_*_test.c run over every
+ * backend.
  */
 #include "io/uring.h"
 
@@ -42,7 +43,8 @@ static void prepare(struct uring_io *u)
     if (UNLIKELY(u->asked_bytes != u->base.receive_bytes)) uring_buffers_fit(u, u->base.receive_bytes);
     uring_buffers_recycle(u);
     arm_wake(u);
-    uring_listeners_retry(u);
+    uring_listeners_arm(u);
+    uring_cancel_again(u);
     uring_connect_known(u);
     if (list_empty(&u->starved)) return;
     if (little) uring_buffers_grow(u);
@@ -55,14 +57,15 @@ static void prepare(struct uring_io *u)
     }
 }
 
-static int handle(struct uring_io *u, const struct io_uring_cqe *cqe, struct io_completion *out, int n)
+static int handle(struct uring_io *u, const struct io_uring_cqe *cqe, struct io_completion *out, int n,
+                  int max)
 {
     void *object = (void *)(uintptr_t)(cqe->user_data & ~(uint64_t)TAG_MASK);
     switch ((enum uring_tag)(cqe->user_data & TAG_MASK)) {
     case TAG_RECV: return uring_on_recv(u, object, cqe, out, n);
     case TAG_SEND: uring_on_send(u, object, cqe->res); return n;
     case TAG_CONNECT: uring_on_connect(u, object, cqe->res); return n;
-    case TAG_ACCEPT: return uring_on_accept(u, object, cqe, out, n);
+    case TAG_ACCEPT: return uring_on_acceptable(u, out, n, max);
     case TAG_FILE: return uring_on_file(u, object, cqe->res, out, n);
     case TAG_WAKE:
         u->woken = true;
@@ -72,7 +75,7 @@ static int handle(struct uring_io *u, const struct io_uring_cqe *cqe, struct io_
     }
 }
 
-/* Takes completions from the queue while `out` has room; each puts out one at most. */
+/* Takes completions from the queue while `out` has room. */
 static int harvest(struct uring_io *u, struct io_completion *out, int n, int max)
 {
     struct io_uring_cq *cq = &u->ring.cq;
@@ -81,9 +84,16 @@ static int harvest(struct uring_io *u, struct io_completion *out, int n, int max
         struct io_uring_cqe cqe = cq->cqes[head & cq->ring_mask];
         io_uring_smp_store_release(cq->khead,
                                    ++head); /* a handler may enter the kernel, which may need the place */
-        n = handle(u, &cqe, out, n);
+        n = handle(u, &cqe, out, n, max);
     }
     return n;
+}
+
+/* The caller's deadline, or an earlier time at which prepare() has something to do. */
+static int64_t sleep_until_us(const struct uring_io *u, int64_t deadline_us)
+{
+    int64_t until_us = u->accept_retry_us < deadline_us ? u->accept_retry_us : deadline_us;
+    return !list_empty(&u->cancellations) && u->cancel_again_us < until_us ? u->cancel_again_us : until_us;
 }
 
 static int uring_turn(struct io *io, int64_t deadline_us, struct io_completion *out, int max)
@@ -92,18 +102,19 @@ static int uring_turn(struct io *io, int64_t deadline_us, struct io_completion *
     CHECK(max > 0);
     if (u->thread == 0) CHECK(uring_enable(u) == 0);
     u->woken = false;
-    if (u->accept_retry_us < deadline_us) deadline_us = u->accept_retry_us;
     prepare(u);
     int n = uring_put_done(u, &u->done, out, 0, max);
     for (;;) {
         bool idle = n == 0 && list_empty(&u->done) && uring_ready(u) == 0;
-        int64_t timeout_us = idle ? posix_sleep_us(&u->now_us, deadline_us) : 0;
+        int64_t until_us = sleep_until_us(u, deadline_us);
+        int64_t timeout_us = idle ? posix_sleep_us(&u->now_us, until_us) : 0;
         if (timeout_us != 0 && !wake_may_sleep(&u->wake)) timeout_us = 0;
         int status = uring_enter(u, timeout_us);
         bool woken = wake_take(&u->wake);
         n = harvest(u, out, n, max);
         n = uring_put_done(u, &u->done, out, n, max);
-        if (n > 0 || timeout_us == 0 || status == -ETIME || woken || u->woken) break;
+        bool is_late = status == -ETIME && until_us == deadline_us;
+        if (n > 0 || timeout_us == 0 || is_late || woken || u->woken) break;
         /* What came was of no interest to the caller: a cancelled receive, a lazy send, a signal. */
         u->now_us = 0;
         prepare(u);
@@ -142,8 +153,7 @@ static void uring_destroy(struct io *io)
 {
     struct uring_io *u = uring_of(io);
     CHECK(u->files_in_flight == 0); /* the kernel may still write into the caller's buffers */
-    while (!list_empty(&u->listeners))
-        uring_listener_discard(LIST_OWNER(u->listeners.next, struct uring_listener, link));
+    uring_listeners_destroy(u);
     while (!list_empty(&u->conns)) uring_conn_discard(LIST_OWNER(u->conns.next, struct uring_conn, link));
     uring_close(u);
     wake_destroy(&u->wake);
@@ -210,11 +220,15 @@ static struct io *uring_create(struct io_world *world, int *error)
     u->base.world = world;
     u->multishot = ((struct uring_world *)world)->multishot;
     u->accept_retry_us = INT64_MAX;
-    struct list *lists[] = {&u->conns, &u->listeners, &u->done, &u->done_lazy, &u->starved, &u->asking};
+    u->listeners_fd = -1;
+    struct list *lists[] = {&u->conns,   &u->listeners, &u->done,         &u->done_lazy,
+                            &u->starved, &u->asking,    &u->cancellations};
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) list_init(lists[i]);
     *error = wake_init(&u->wake);
+    if (*error == 0) *error = uring_listeners_open(u);
     if (*error == 0) *error = uring_open(u);
     if (*error == 0) return &u->base;
+    uring_listeners_destroy(u);
     wake_destroy(&u->wake);
     free(u);
     return NULL;

@@ -25,7 +25,7 @@
 enum uring_tag {
     TAG_NONE, /* nobody waits for it: cancellations */
     TAG_WAKE,
-    TAG_ACCEPT,
+    TAG_ACCEPT, /* the poll of listeners_fd; it has no object */
     TAG_RECV,
     TAG_SEND,
     TAG_CONNECT,
@@ -49,6 +49,10 @@ struct uring_io {
     bool wake_armed;
     int64_t now_us;          /* monotonic clock as last read in this turn; 0: not read */
     int64_t accept_retry_us; /* when to accept again after EMFILE; INT64_MAX: never */
+    int listeners_fd;        /* the epoll instance that has the listeners */
+    bool accept_armed;       /* the ring polls it */
+    int64_t cancel_again_us; /* when to repeat the cancellations, while there are any */
+    struct list cancellations;
     struct list conns, listeners;
     struct list done;      /* conns with completions to put out */
     struct list done_lazy; /* conns whose only completion is that of io_send_lazy() */
@@ -74,19 +78,25 @@ struct uring_listener {
     struct posix_socket_file file; /* removed with the listener */
     int fd;
     uint16_t port;
-    bool armed, dying;
+};
+
+/* Linked from uring_cancel() until its owner unlinks it, at the operation's last completion. */
+struct uring_cancellation {
+    struct list link;
+    uint64_t user_data;
 };
 
 struct uring_conn {
     struct io_conn base;
     struct list link; /* in conns */
     struct list starving, asking;
-    int fd;                   /* -1: none, or none any more */
-    bool recv_armed : 1;      /* a receive is in flight */
-    bool recv_cancelling : 1; /* and is being cancelled */
-    bool send_flying : 1;     /* the kernel has the send */
-    struct conn_state state;  /* its `out` is in done or done_lazy */
-    struct route *route;      /* of the connect under way; the kernel reads its address */
+    int fd;                  /* -1: none, or none any more */
+    bool recv_armed : 1;     /* a receive is in flight */
+    bool send_flying : 1;    /* the kernel has the send */
+    struct conn_state state; /* its `out` is in done or done_lazy */
+    struct route *route;     /* of the connect under way; the kernel reads its address */
+    struct uring_cancellation recv_cancellation;
+    struct uring_cancellation close_cancellation; /* of the send or the connect; never both are in flight */
     struct msghdr message;
 };
 
@@ -105,8 +115,6 @@ int uring_enable(struct uring_io *u); /* makes the calling thread the ring's own
 void uring_close(struct uring_io *u);
 /* A zeroed entry; submits what is there when the queue is full. */
 struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t user_data);
-/* Cancels the operation with this user_data; no completion of the cancellation itself matters. */
-void uring_cancel(struct uring_io *u, uint64_t user_data);
 /* Submits, runs the kernel's deferred work and waits up to timeout_us (-1: for ever) for a completion.
  * 0, or -ETIME, or -EINTR. */
 int uring_enter(struct uring_io *u, int64_t timeout_us);
@@ -119,6 +127,10 @@ void uring_buffers_recycle(struct uring_io *u);                 /* those of the 
 void uring_buffers_fit(struct uring_io *u, size_t bytes);       /* so many circulate from now on */
 void uring_buffers_grow(struct uring_io *u);                    /* twice as many, if there are */
 void uring_buffer_used(struct uring_io *u, int bid, int bytes); /* a completion holds it */
+
+/* uring_cancel.c: cancels the operation with this user_data, unless that is under way already. */
+void uring_cancel(struct uring_io *u, struct uring_cancellation *cancellation, uint64_t user_data);
+void uring_cancel_again(struct uring_io *u); /* repeats cancellations when that is due */
 
 /* uring_probe.c: 0, or why this kernel does not let us. *multishot: whether receives may be multishot. */
 int uring_probe(bool *multishot);
@@ -149,11 +161,10 @@ void uring_local_address(struct io_conn *conn, char *buf);
 int64_t uring_conn_fd(struct io_conn *conn);
 
 /* uring_listen.c */
-void uring_listener_arm(struct uring_io *u, struct uring_listener *l);
-int uring_on_accept(struct uring_io *u, struct uring_listener *l, const struct io_uring_cqe *cqe,
-                    struct io_completion *out, int n);
-void uring_listeners_retry(struct uring_io *u); /* those that ran out of descriptors */
-void uring_listener_discard(struct uring_listener *l);
+int uring_listeners_open(struct uring_io *u); /* 0 or -errno */
+void uring_listeners_arm(struct uring_io *u); /* unless accepting pauses after an error */
+int uring_on_acceptable(struct uring_io *u, struct io_completion *out, int n, int max);
+void uring_listeners_destroy(struct uring_io *u);
 int uring_listen_tcp(struct io *io, const char *address, uint16_t port, int backlog, void *user,
                      struct io_listener **out);
 int uring_listen_unix(struct io *io, const char *path, uint32_t mode, int backlog, void *user,

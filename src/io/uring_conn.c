@@ -42,9 +42,7 @@ void uring_conn_arm(struct uring_io *u, struct uring_conn *c)
 static void disarm(struct uring_io *u, struct uring_conn *c)
 {
     list_remove(&c->starving);
-    if (!c->recv_armed || c->recv_cancelling) return;
-    uring_cancel(u, uring_data(c, TAG_RECV));
-    c->recv_cancelling = true;
+    if (c->recv_armed) uring_cancel(u, &c->recv_cancellation, uring_data(c, TAG_RECV));
 }
 
 /* Bytes into `out`; joined with the entry before when they continue it in memory. */
@@ -65,7 +63,10 @@ int uring_on_recv(struct uring_io *u, struct uring_conn *c, const struct io_urin
 {
     int result = cqe->res;
     int bid = cqe->flags & IORING_CQE_F_BUFFER ? (int)(cqe->flags >> IORING_CQE_BUFFER_SHIFT) : -1;
-    if (!(cqe->flags & IORING_CQE_F_MORE)) c->recv_armed = c->recv_cancelling = false;
+    if (!(cqe->flags & IORING_CQE_F_MORE)) {
+        c->recv_armed = false;
+        list_remove(&c->recv_cancellation.link);
+    }
     if (bid >= 0) uring_buffer_used(u, bid, result);
     if (result > 0) {
         CHECK(bid >= 0 && !c->state.ended);
@@ -130,6 +131,7 @@ static void finish_send(struct uring_io *u, struct uring_conn *c, int64_t result
 void uring_on_send(struct uring_io *u, struct uring_conn *c, int result)
 {
     c->send_flying = false;
+    if (UNLIKELY(c->state.close_asked)) list_remove(&c->close_cancellation.link);
     bool again = result == -EINTR || result == -EAGAIN;
     if (result > 0) outgoing_advance(&c->state.outgoing, (size_t)result);
     if (result < 0 && !again)
@@ -164,6 +166,8 @@ static struct uring_conn *conn_create(struct uring_io *u, int fd, void *user)
     conn_init(&c->state, user);
     list_init(&c->starving);
     list_init(&c->asking);
+    list_init(&c->recv_cancellation.link);
+    list_init(&c->close_cancellation.link);
     list_append(&u->conns, &c->link);
     return c;
 }
@@ -174,6 +178,8 @@ static void conn_free(struct uring_conn *c)
     list_remove(&c->state.out);
     list_remove(&c->starving);
     list_remove(&c->asking);
+    list_remove(&c->recv_cancellation.link);
+    list_remove(&c->close_cancellation.link);
     route_free(c->route);
     free(c);
 }
@@ -232,6 +238,7 @@ static void finish_connect(struct uring_io *u, struct uring_conn *c, int result)
 
 void uring_on_connect(struct uring_io *u, struct uring_conn *c, int result)
 {
+    list_remove(&c->close_cancellation.link);
     if (c->state.close_asked) result = -ECANCELED;
     if (result < 0 && !c->state.close_asked) { /* on to the next address */
         close(c->fd);
@@ -269,12 +276,12 @@ void uring_close_conn(struct io_conn *conn)
     struct uring_io *u = io_of(c);
     conn_begin_close(&c->state);
     disarm(u, c);
-    if (c->send_flying) uring_cancel(u, uring_data(c, TAG_SEND));
+    if (c->send_flying) uring_cancel(u, &c->close_cancellation, uring_data(c, TAG_SEND));
     if (list_linked(&c->asking)) {
         list_remove(&c->asking);
         finish_connect(u, c, -ECANCELED);
     } else if (c->state.connecting)
-        uring_cancel(u, uring_data(c, TAG_CONNECT));
+        uring_cancel(u, &c->close_cancellation, uring_data(c, TAG_CONNECT));
     complete_if_over(u, c);
 }
 

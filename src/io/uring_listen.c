@@ -1,65 +1,67 @@
-/* Listeners of the io_uring backend: one multishot accept each. A listener that was unlistened is gone for
- * its owner at once, but its memory stays until the cancelled accept has come back; what it still accepts is
- * closed. */
+/* Listeners of the io_uring backend.
+ *
+ * The ring never holds a listening socket. The kernel tears a ring down some time after its process has
+ * exited, so an accept in flight would keep the address bound after a kill, and an immediate restart would
+ * fail. The listeners are in an epoll instance instead, which holds no reference to them; the ring polls that
+ * instance, and connections are taken with accept4(). */
 #include "io/uring.h"
 
-#include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
-#include <string.h>
+#include <sys/epoll.h>
 
-void uring_listener_arm(struct uring_io *u, struct uring_listener *l)
+#define READY_MAX 16 /* listeners served at once; the others stay ready */
+
+void uring_listeners_arm(struct uring_io *u)
 {
-    if (l->armed || l->dying) return;
-    struct io_uring_sqe *sqe = uring_entry(u, IORING_OP_ACCEPT, l->fd, uring_data(l, TAG_ACCEPT));
-    sqe->ioprio = IORING_ACCEPT_MULTISHOT;
-    sqe->accept_flags = SOCK_CLOEXEC;
-    l->armed = true;
+    if (u->accept_retry_us != INT64_MAX && posix_monotonic_us() < u->accept_retry_us) return;
+    u->accept_retry_us = INT64_MAX;
+    if (u->accept_armed || list_empty(&u->listeners)) return;
+    uring_entry(u, IORING_OP_POLL_ADD, u->listeners_fd, TAG_ACCEPT)->poll32_events = POLLIN;
+    u->accept_armed = true;
 }
 
-static void listener_free(struct uring_listener *l)
+/* An error such as EMFILE is reported once, and accepting pauses for a moment. */
+static int accept_from(struct uring_io *u, const struct uring_listener *l, struct io_completion *out, int n,
+                       int max)
 {
-    list_remove(&l->link);
-    free(l);
-}
-
-int uring_on_accept(struct uring_io *u, struct uring_listener *l, const struct io_uring_cqe *cqe,
-                    struct io_completion *out, int n)
-{
-    int result = cqe->res;
-    if (!(cqe->flags & IORING_CQE_F_MORE)) l->armed = false;
-    if (l->dying) {
-        if (result >= 0) close(result);
-        if (!l->armed) listener_free(l);
-        return n;
-    }
-    bool again = result >= 0 || posix_accept_error_is_transient(-result) || result == -EAGAIN;
-    if (result >= 0) {
-        out[n++] = (struct io_completion){.user = l->user, .op = IO_ACCEPT, .socket = result};
-    } else if (!again) {
+    while (n < max) {
+        int fd = accept4(l->fd, NULL, NULL, SOCK_CLOEXEC), error = fd < 0 ? errno : 0;
+        if (error == EAGAIN) break;
+        if (posix_accept_error_is_transient(error)) continue;
         out[n++] = (struct io_completion){
-            .user = l->user, .op = IO_ACCEPT, .socket = IO_SOCKET_NONE, .result = result};
+            .user = l->user, .op = IO_ACCEPT, .socket = error ? IO_SOCKET_NONE : fd, .result = -error};
+        if (!error) continue;
         u->accept_retry_us = posix_monotonic_us() + URING_ACCEPT_RETRY_US;
+        break;
     }
-    if (again) uring_listener_arm(u, l);
     return n;
 }
 
-void uring_listeners_retry(struct uring_io *u)
+int uring_on_acceptable(struct uring_io *u, struct io_completion *out, int n, int max)
 {
-    if (u->accept_retry_us == INT64_MAX || posix_monotonic_us() < u->accept_retry_us) return;
-    u->accept_retry_us = INT64_MAX;
-    for (struct list *l = u->listeners.next; l != &u->listeners; l = l->next)
-        uring_listener_arm(u, LIST_OWNER(l, struct uring_listener, link));
+    struct epoll_event ready[READY_MAX];
+    u->accept_armed = false;
+    int count = epoll_wait(u->listeners_fd, ready, max - n < READY_MAX ? max - n : READY_MAX, 0);
+    /* Each listener leaves room for those behind it, so that a busy one starves none. */
+    for (int i = 0; i < count; i++) n = accept_from(u, ready[i].data.ptr, out, n, max - (count - 1 - i));
+    return n;
+}
+
+int uring_listeners_open(struct uring_io *u)
+{
+    u->listeners_fd = epoll_create1(EPOLL_CLOEXEC);
+    return u->listeners_fd < 0 ? -errno : 0;
 }
 
 static int listener_create(struct uring_io *u, int fd, uint16_t port, struct posix_socket_file file,
                            void *user, struct io_listener **out)
 {
     struct uring_listener *l = calloc(1, sizeof(*l));
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = l};
     int error = l == NULL ? -ENOMEM : 0;
-    /* On a non-blocking descriptor io_uring would not wait but answer EAGAIN. */
-    if (error == 0 && fcntl(fd, F_SETFL, 0) < 0) error = -errno;
-    if (error < 0) {
+    if (error == 0 && epoll_ctl(u->listeners_fd, EPOLL_CTL_ADD, fd, &event) < 0) error = -errno;
+    if (error != 0) {
         posix_socket_file_remove(&file);
         close(fd);
         free(l);
@@ -71,7 +73,6 @@ static int listener_create(struct uring_io *u, int fd, uint16_t port, struct pos
     l->fd = fd;
     l->port = port;
     list_append(&u->listeners, &l->link);
-    uring_listener_arm(u, l);
     *out = &l->base;
     return 0;
 }
@@ -93,30 +94,23 @@ int uring_listen_unix(struct io *io, const char *path, uint32_t mode, int backlo
     return fd < 0 ? fd : listener_create(uring_of(io), fd, 0, file, user, out);
 }
 
-static void stop_listening(struct uring_listener *l)
-{
-    shutdown(l->fd,
-             SHUT_RDWR); /* refuses clients and frees the port now; the accept in flight holds the socket */
-    posix_socket_file_remove(&l->file);
-    close(l->fd);
-}
-
 void uring_unlisten(struct io_listener *listener)
 {
     struct uring_listener *l = (struct uring_listener *)listener;
-    struct uring_io *u = uring_of(listener->io);
-    stop_listening(l);
-    l->dying = true;
-    if (l->armed)
-        uring_cancel(u, uring_data(l, TAG_ACCEPT));
-    else
-        listener_free(l);
+    epoll_ctl(uring_of(listener->io)->listeners_fd, EPOLL_CTL_DEL, l->fd, NULL);
+    posix_socket_file_remove(&l->file);
+    close(l->fd);
+    list_remove(&l->link);
+    free(l);
 }
 
-void uring_listener_discard(struct uring_listener *l)
+void uring_listeners_destroy(struct uring_io *u)
 {
-    if (!l->dying) stop_listening(l);
-    listener_free(l);
+    for (struct list *l = u->listeners.next, *next; l != &u->listeners; l = next) {
+        next = l->next;
+        uring_unlisten(&LIST_OWNER(l, struct uring_listener, link)->base);
+    }
+    if (u->listeners_fd >= 0) close(u->listeners_fd);
 }
 
 uint16_t uring_listener_port(const struct io_listener *listener)

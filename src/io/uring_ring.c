@@ -141,13 +141,6 @@ struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t us
     return sqe;
 }
 
-void uring_cancel(struct uring_io *u, uint64_t user_data)
-{
-    struct io_uring_sqe *sqe = uring_entry(u, IORING_OP_ASYNC_CANCEL, -1, TAG_NONE);
-    sqe->addr = user_data;
-    sqe->flags = IOSQE_CQE_SKIP_SUCCESS;
-}
-
 /* Begins a receive into whatever buffer is next. A multishot one tries at once, so that bytes and an end that
  * are there already are both seen; a single one polls first, which sees them as well, and it rarely finds
  * something at once. */
