@@ -60,6 +60,13 @@ enum config_allow {
 enum config_tls_user { CONFIG_TLS_USER_CN, CONFIG_TLS_USER_URI, CONFIG_TLS_USER_OFF };
 enum config_tls_auth { CONFIG_TLS_AUTH_NO, CONFIG_TLS_AUTH_YES, CONFIG_TLS_AUTH_OPTIONAL };
 enum config_io { CONFIG_IO_AUTO, CONFIG_IO_URING, CONFIG_IO_EPOLL };
+enum config_shutdown { /* flags */
+                       CONFIG_SHUTDOWN_DEFAULT = 0,
+                       CONFIG_SHUTDOWN_SAVE = 1,
+                       CONFIG_SHUTDOWN_NOSAVE = 2,
+                       CONFIG_SHUTDOWN_NOW = 4,
+                       CONFIG_SHUTDOWN_FORCE = 8
+};
 enum config_supervised {
     CONFIG_SUPERVISED_UPSTART,
     CONFIG_SUPERVISED_SYSTEMD,
@@ -149,6 +156,7 @@ struct config {
     /* process */
     bool daemonize;
     enum config_supervised supervised;
+    int shutdown_on_sigint, shutdown_on_sigterm; /* enum config_shutdown */
     struct config_text pidfile, logfile, dir;
     bool aof_load_truncated;
     struct config_text appendfilename, appenddirname;

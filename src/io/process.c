@@ -99,12 +99,12 @@ void io_thread_give_way(void)
 /* ---- signals ---- */
 
 static _Atomic(struct io *) signal_io;
-static atomic_bool stop_requested;
+static _Atomic(enum io_signal) stop_requested;
 
 static void on_signal(int number)
 {
     int saved = errno;
-    atomic_store(&stop_requested, true);
+    atomic_store(&stop_requested, number == SIGINT ? IO_SIGNAL_INTERRUPT : IO_SIGNAL_TERMINATE);
     struct io *io = atomic_load(&signal_io);
     if (io != NULL) io_wake(io);
     errno = saved;
@@ -126,9 +126,9 @@ void io_signals_catch(struct io *io)
     CHECK(sigaction(SIGHUP, &action, NULL) == 0);
 }
 
-bool io_signals_stop_requested(void)
+enum io_signal io_signals_stop_requested(void)
 {
-    return atomic_exchange(&stop_requested, false);
+    return atomic_exchange(&stop_requested, IO_SIGNAL_NONE);
 }
 
 /* ---- the process ---- */

@@ -28,9 +28,10 @@ void io_thread_give_way(void);
 int io_thread_detached(const char *name, void (*run)(void *), void *argument);
 int io_cpu_count(void); /* CPUs this process may use */
 
-/* ---- signals (real worlds only): SIGTERM and SIGINT call io_wake(io); has one come since the last look? */
+/* ---- signals (real worlds only): SIGTERM and SIGINT call io_wake(io) ---- */
 void io_signals_catch(struct io *io);
-bool io_signals_stop_requested(void);
+enum io_signal { IO_SIGNAL_NONE, IO_SIGNAL_TERMINATE, IO_SIGNAL_INTERRUPT };
+enum io_signal io_signals_stop_requested(void); /* the latest one since the last call */
 
 /* ---- the process ---- */
 /* Goes on as a daemon: 0 in the child. The parent waits for io_daemon_ready(*starter) and exits with 0, or,

@@ -282,15 +282,17 @@ static bool begin(struct node *node, const struct config *config, struct export 
     return begun;
 }
 
-static void stop(struct node *node, struct export *export)
+static void stop(struct node *node, struct export *export, enum io_signal signal)
 {
+    const struct config *config = &node->shards[0]->config;
+    int flags = signal == IO_SIGNAL_INTERRUPT ? config->shutdown_on_sigint : config->shutdown_on_sigterm;
     server_log(CONFIG_LOG_WARNING, "Received a signal, scheduling shutdown...");
-    if (atomic_load(&node->stop) || atomic_load(&node->last_image)) atomic_store(&node->stops_now, true);
+    if (atomic_load(&node->last_image)) /* a second signal does not wait */
+        flags = CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_NOW;
     if (export)
         export_cancel(export);
-    else /* the second one does not wait */
-        persist_ask_stop(node->shards[0],
-                         atomic_load(&node->last_image) ? PERSIST_NO_SAVE : PERSIST_BY_RULES);
+    else
+        persist_ask_stop(node->shards[0], flags);
 }
 
 static int serve(struct server *server, struct node *node, const struct config *config)
@@ -318,7 +320,8 @@ static int serve(struct server *server, struct node *node, const struct config *
             get_ready(server, node, config, io);
             ready = true;
         }
-        if (io_signals_stop_requested() && !atomic_load(&node->stop)) stop(node, export);
+        enum io_signal signal = io_signals_stop_requested();
+        if (signal != IO_SIGNAL_NONE && !atomic_load(&node->stop)) stop(node, export, signal);
         if (notify.socket) notify_step(&notify, node, ready);
     }
     if (notify.socket) notify_step(&notify, node, ready);

@@ -165,9 +165,11 @@ struct session {
     size_t sending_len, sending_at, sending_capacity; /* ... of which so much has gone */
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
-    uint64_t shown;   /* the newest epoch of the log that its output shows, while answers wait for that */
-    uint64_t told;    /* the epoch of its last change, for other nodes (shard/peers.h) */
-    uint16_t told_as; /* ... and the replica that this node was then */
+    uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
+    uint32_t awaited_snapshot;         /* its output waits for this one (shard/persist.h); 0: none */
+    bool needs_snapshot;               /* ... and is never sent if that fails */
+    uint64_t told;                     /* the epoch of its last change, for other nodes (shard/peers.h) */
+    uint16_t told_as;                  /* ... and the replica that this node was then */
     bool out_has_report, sends_report; /* a long `out`, `sending` has a reply that the telemetry actor made */
     /* transaction */
     struct session_multi multi;

@@ -181,6 +181,7 @@ struct shard {
     struct bitmap256 changed;             /* partitions, by the unit that runs */
     uint64_t shown;                       /* the newest epoch of what has been given back, while it gates */
     uint64_t durable;                     /* as it was when it looked last */
+    uint32_t snapshots_done;              /* the same */
     struct session *held_back;            /* sessions whose output waits for that, by output_next */
     bool awaits_log, awaits_log_anew;     /* so do commands of sessions: WAITAOF, SAVE */
     bool awaits_peers, awaits_peers_anew; /* ... for other nodes: WAIT */

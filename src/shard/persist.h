@@ -28,6 +28,10 @@ static inline bool persist_logs(const struct config *config)
 {
     return config->appendonly || config->archive_url.len;
 }
+static inline bool persist_is_on(const struct config *config)
+{
+    return config->save_count > 0 || persist_logs(config);
+}
 /* After a CONFIG SET, by every shard; `moves`, by one of them: `dir` is another one. */
 void persist_configure(struct node *node, const struct config *config, bool moves);
 
@@ -39,9 +43,9 @@ void persist_step(struct shard *shard);        /* keeps house: images */
 void persist_wake(struct shard *shard);        /* at the end of each turn: the log, if it sleeps */
 
 /* ---- persist_commands.c ---- */
-enum persist_stop { PERSIST_BY_RULES, PERSIST_SAVE, PERSIST_NO_SAVE };
-/* Any shard: the node shall stop, and save before if there is a reason. If that fails it stays. */
-void persist_ask_stop(struct shard *shard, enum persist_stop how);
+/* Any shard: the node shall stop, after a snapshot if `flags` (enum config_shutdown) or the settings call for
+ * one. If that fails the node stays, unless the stop is forced. */
+void persist_ask_stop(struct shard *shard, int flags);
 bool persist_take_back_stop(struct node *node);  /* false: too late, or nobody has asked */
 void persist_look_at_stop(struct shard *shard);  /* shard 0, while node->last_image */
 void persist_cron(struct shard *shard);          /* `save` rules */

@@ -161,13 +161,14 @@ static bool is_kept(const struct log *log, const struct config *config)
     return persist_logs(config) && atomic_load(&log->has_base) && !atomic_load(&log->error);
 }
 
-void persist_ask_stop(struct shard *shard, enum persist_stop how)
+void persist_ask_stop(struct shard *shard, int flags)
 {
     struct node *node = shard->node;
     struct log *log = node->log;
     const struct config *config = &shard->config;
-    bool saves =
-        how == PERSIST_SAVE || (how == PERSIST_BY_RULES && (config->save_count > 0 || persist_logs(config)));
+    bool saves = flags & CONFIG_SHUTDOWN_SAVE || (!(flags & CONFIG_SHUTDOWN_NOSAVE) && persist_is_on(config));
+    atomic_store(&node->stops_anyway, (flags & CONFIG_SHUTDOWN_FORCE) != 0);
+    atomic_store(&node->stops_now, (flags & CONFIG_SHUTDOWN_NOW) != 0);
     bool loads = load_is_under_way(node) || atomic_load(&node->role) & REPLICA_LOADS;
     if (!log || !saves || is_kept(log, config) || loads) {
         node_stop(node, 0);

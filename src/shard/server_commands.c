@@ -127,9 +127,8 @@ void cmd_shutdown(struct command_context *ctx)
         return;
     }
     if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, "User requested shutdown...");
-    atomic_store(&node->stops_anyway, force);
-    atomic_store(&node->stops_now, now);
-    persist_ask_stop(ctx->shard, save ? PERSIST_SAVE : nosave ? PERSIST_NO_SAVE : PERSIST_BY_RULES);
+    persist_ask_stop(ctx->shard, (save ? CONFIG_SHUTDOWN_SAVE : 0) | (nosave ? CONFIG_SHUTDOWN_NOSAVE : 0) |
+                                     (now ? CONFIG_SHUTDOWN_NOW : 0) | (force ? CONFIG_SHUTDOWN_FORCE : 0));
 }
 
 /* ---- CONFIG RESETSTAT ---- */
