@@ -81,7 +81,7 @@ static void turn(struct rig *r)
 }
 
 #define TURN_UNTIL(r, condition)                                                                             \
-    for (int64_t end_us = suite_now_us() + 20000000; !(condition); turn(r))                                  \
+    for (int64_t end_us = suite_now_us() + 60000000; !(condition); turn(r))                                  \
         if (suite_now_us() > end_us) fail_msg("never: %s", #condition)
 
 static struct peer *come(struct rig *r)

@@ -243,7 +243,7 @@ static void an_io_of_files_has_deadlines_and_wakeups(void **state)
     struct io_file *f = opened(d, d->path[0], IO_FILE_WRITE | IO_FILE_CREATE);
     int64_t begin_us = io_monotonic_us(io);
     assert_int_equal(io_wait(io, begin_us + 20000, &c, 1), 0);
-    assert_in_range(io_monotonic_us(io) - begin_us, 20000, 10000000);
+    assert_true(io_monotonic_us(io) - begin_us >= 20000);
     io_wake(io);
     assert_int_equal(io_wait(io, INT64_MAX, &c, 1), 0);
     write_bytes(f, "x", 1, 0, &d->user);

@@ -262,12 +262,11 @@ static void running_out_of_descriptors(void **state)
     struct suite *s = suite_create(backend, 2);
     struct door d;
     struct rlimit old;
-    int error, lowest = dup(0), next = dup(0); /* an inherited descriptor may lie between them */
+    int error, lowest = dup(0);
     close(lowest);
-    close(next);
     /* Room for two: the listener and the client. The server's side of the connection is one too many. */
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &old), 0);
-    struct rlimit low = {(rlim_t)next + 1, old.rlim_max};
+    struct rlimit low = {(rlim_t)lowest + 2, old.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &low), 0);
     uint16_t port = door_open(s, 0, &d, 0, true);
     struct peer *p = peer_new();
@@ -276,7 +275,8 @@ static void running_out_of_descriptors(void **state)
     UNTIL(s, d.errors > 0);
     assert_int_equal(d.error, -EMFILE);
     int64_t until_us = suite_now_us() + 250000, turns = 0;
-    for (; suite_now_us() < until_us; turns++) suite_wait(s, 0, io_monotonic_us(s->ios[0]) + 1000000);
+    for (; suite_now_us() < until_us || (d.errors < 2 && turns <= 16); turns++)
+        suite_wait(s, 0, io_monotonic_us(s->ios[0]) + 1000000);
     assert_in_range(d.errors, 2, 8);
     assert_in_range(turns, 1, 16);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &old), 0);

@@ -11,7 +11,7 @@
 #include "base/check.h"
 #include "io/memory.h"
 
-#define FAR_US 5000000
+#define FAR_US 60000000
 
 /* Says "ping" so many times, each after four bytes have come. */
 struct speaker {

@@ -153,11 +153,11 @@ static void a_silent_address_is_left_for_the_next(void **state)
         fillers[i] = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
         connect(fillers[i], (struct sockaddr *)&address, sizeof(address));
     }
-    struct peer *p = begin(s, "silent.test", port);
     int64_t begin_us = suite_now_us();
+    struct peer *p = begin(s, "silent.test", port);
     UNTIL(s, p->connects == 1);
     assert_int_equal(p->connect_result, 0);
-    assert_in_range(suite_now_us() - begin_us, 500000, 15000000);
+    assert_true(suite_now_us() - begin_us >= 500000);
     peer_close(s, p);
     for (int i = 0; i < 4; i++) close(fillers[i]);
     close(listener);

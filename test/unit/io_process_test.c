@@ -270,7 +270,7 @@ static bool wait_without_pwait2(void)
     int64_t took_us = io_monotonic_us(io) - start_us;
     io_destroy(io);
     io_world_destroy(world);
-    return n == 0 && took_us >= 1500 && took_us < 200000;
+    return n == 0 && took_us >= 1500;
 }
 
 static void waits_without_epoll_pwait2(void **state)

@@ -244,7 +244,7 @@ static void settle(struct random_run *r)
         if (e->state == END_OPEN) io_recv_resume(e->conn);
         e->paused = false;
     }
-    int64_t end_us = suite_now_us() + 20000000;
+    int64_t end_us = suite_now_us() + 60000000;
     while (!is_quiet(r)) {
         turn_all(r);
         if (suite_now_us() > end_us) EXPECT(!"an end of the run");

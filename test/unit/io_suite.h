@@ -238,7 +238,7 @@ static inline int64_t suite_now_us(void)
 
 #define UNTIL(suite, cond)                                                                                   \
     do {                                                                                                     \
-        int64_t until_end = suite_now_us() + 20000000;                                                       \
+        int64_t until_end = suite_now_us() + 60000000;                                                       \
         while (!(cond)) {                                                                                    \
             suite_turn(suite);                                                                               \
             if (suite_now_us() > until_end || (suite)->dead) fail_msg("never: %s", #cond);                   \

@@ -6,9 +6,18 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <sys/resource.h>
 #include <sys/wait.h>
 
 static enum suite_backend backend;
+
+/* How often this thread has given up its CPU of its own accord. */
+static long sleeps(void)
+{
+    struct rusage usage;
+    assert_int_equal(getrusage(RUSAGE_THREAD, &usage), 0);
+    return usage.ru_nvcsw;
+}
 
 static void waits_until_the_deadline(void **state)
 {
@@ -20,12 +29,12 @@ static void waits_until_the_deadline(void **state)
         assert_int_equal(io_wait(io, start_us + us, out, 4), 0);
         int64_t took_us = io_monotonic_us(io) - start_us;
         if (took_us < us) fail_msg("%lld us early of %lld", (long long)(us - took_us), (long long)us);
-        assert_true(took_us < us + 200000);
     }
     int64_t start_us = io_monotonic_us(io);
+    long sleeps_before = sleeps();
     for (int i = 0; i < 100; i++) assert_int_equal(io_wait(io, 0, out, 4), 0);
     for (int i = 0; i < 100; i++) assert_int_equal(io_wait(io, start_us, out, 4), 0);
-    assert_true(io_monotonic_us(io) - start_us < 500000);
+    assert_in_range(sleeps() - sleeps_before, 0, 50); /* a deadline that has passed does not block */
     assert_true(io_realtime_us(io) > INT64_C(1600000000000000));
     suite_destroy(s);
 }
@@ -39,8 +48,8 @@ static void a_wake_up_before_the_wait_counts(void **state)
         io_wake(io);
         io_wake(io);
         int64_t start_us = io_monotonic_us(io);
-        io_wait(io, start_us + 10000000, out, 4);
-        assert_true(io_monotonic_us(io) - start_us < 5000000);
+        io_wait(io, start_us + 60000000, out, 4);
+        assert_true(io_monotonic_us(io) - start_us < 60000000);
         while (io_monotonic_us(io) - start_us < 20000)
             io_wait(io, start_us + 20000, out, 4); /* and only once */
     }

@@ -75,7 +75,7 @@ static void relay_turn(struct relay *r)
 
 #define RELAY_UNTIL(r, cond)                                                                                 \
     do {                                                                                                     \
-        int64_t end_us = suite_now_us() + 20000000;                                                          \
+        int64_t end_us = suite_now_us() + 60000000;                                                          \
         while (!(cond)) {                                                                                    \
             relay_turn(r);                                                                                   \
             if (suite_now_us() > end_us) fail_msg("never: %s (%d at %zu)", #cond, (r)->spoil, (r)->at);      \

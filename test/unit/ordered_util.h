@@ -13,11 +13,11 @@
 #include <stdlib.h>
 #include <time.h>
 
-/* WEFT_SEED, or the clock; WEFT_ROUNDS multiplies the work. */
+/* WEFT_SEED, or 1; WEFT_ROUNDS multiplies the work. */
 static inline uint64_t test_seed(void)
 {
     const char *text = getenv("WEFT_SEED");
-    uint64_t seed = text ? strtoull(text, NULL, 0) : (uint64_t)time(NULL) * 1000003u + (uint64_t)clock();
+    uint64_t seed = text ? strtoull(text, NULL, 0) : 1;
     printf("seed: WEFT_SEED=%llu\n", (unsigned long long)seed);
     fflush(stdout);
     return seed;

@@ -4,7 +4,8 @@
  * Redis says. The form:
  *
  *     # a comment
- *     == title [weft]                 a section; [weft]: weft alone; [simulated]: not weft-server either
+ *     == title [weft]                 a section; [weft]: weft alone; [simulated]: not weft-server either;
+ *                                     [timed]: real servers only on request, since it needs them to be quick
  *     options --shards 2              of the node; before the first section: of all sections
  *     config save ""                  a line of its configuration file
  *     > SET a 1                       client 1 says this; words as in redis-cli, <1000*x> is 1000 times x
