@@ -2,7 +2,7 @@
 """Clients that wait: BLPOP and its kin, WAIT, CLIENT UNBLOCK. An element goes to exactly one client or stays where it
 is, whoever pushes, whatever ends the waiting, and however many shards there are.
 
-All of it passes on a real Redis, too. WEFT_BLOCKING_S: seconds of the storm.
+All of it passes on a real Redis, too. WEFT_BLOCKING_S: least seconds of each storm.
 """
 import os
 import random
@@ -12,11 +12,11 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Suite, equal, true, wait_until  # noqa: E402
-from resp import ConnectionClosed, encode  # noqa: E402
+from harness import Suite, equal, goes_on_until, true, wait_until  # noqa: E402
+from resp import PATIENCE_S, ConnectionClosed, encode  # noqa: E402
 
 suite = Suite('blocking')
-SECONDS = float(os.environ.get('WEFT_BLOCKING_S', '4'))
+SECONDS = float(os.environ.get('WEFT_BLOCKING_S', '0'))
 
 
 def blocked(t, count):
@@ -44,7 +44,7 @@ def is_silent(c, seconds=0.05):
     except socket.timeout:
         return True
     finally:
-        c.sock.settimeout(20)
+        c.sock.settimeout(PATIENCE_S)
 
 
 def answer(c):
@@ -181,14 +181,12 @@ def sorted_sets(t):
 @suite.test
 def timeouts(t):
     a = t.server.conn()
-    for text, least, most in (('0.001', 0, 0.3), ('0.0001', 0, 0.3), ('0.2', 0.195, 0.6)):
+    for text, least in (('0.001', 0), ('0.0001', 0), ('0.2', 0.195)):
         for words in (['BLPOP', 'q', text], ['BLMOVE', 'q', 'p', 'LEFT', 'RIGHT', text], ['BZPOPMIN', 'q', text]):
             began = time.monotonic()
             equal(a.call(*words), ('*', None), 'null array')
             took = time.monotonic() - began
             true(took >= least, '%s ended after %.4f s' % (words, took))
-            if t.server.is_weft and took > most:
-                print('    %s took %.3f s' % (words, took))
     equal(a('WAIT', '1', '20'), 0)
     equal(a('INFO', 'clients').count(b'blocked_clients:0'), 1)
 
@@ -274,12 +272,12 @@ def pushed_is_delivered_or_left(t):
     """The storm: workers with short timeouts that come, go, are unblocked and killed, on keys of several partitions,
     while the number of shards changes. Every element is seen once, or still there."""
     seen, pushed = [], []
-    lock, stop = threading.Lock(), time.monotonic() + SECONDS
+    lock, goes_on = threading.Lock(), goes_on_until(lambda: len(seen) > 5000, SECONDS)
     queues = ['queue%d' % i for i in range(5)]
 
     def worker(seed):
         r = random.Random(seed)
-        while time.monotonic() < stop:
+        while goes_on():
             with t.server.conn() as c:
                 for _ in range(r.randint(1, 200)):
                     some = r.sample(queues, r.randint(1, 3))
@@ -294,13 +292,13 @@ def pushed_is_delivered_or_left(t):
                     if words[0] != 'BLMOVE' and isinstance(got, list):
                         with lock:
                             seen.extend(got[1] if isinstance(got[1], list) else [got[1]])
-                    if time.monotonic() > stop:
+                    if not goes_on():
                         break
 
     def pusher(seed):
         r = random.Random(seed)
         with t.server.conn() as c:
-            while time.monotonic() < stop:
+            while goes_on():
                 some = [b'%d:%d' % (seed, len(pushed) + i) for i in range(r.randint(1, 4))]
                 some = [b'%s-%d' % (s, r.getrandbits(60)) for s in some]
                 with lock:
@@ -316,7 +314,7 @@ def pushed_is_delivered_or_left(t):
 
     def disturb():
         with t.server.conn() as c:
-            while time.monotonic() < stop:
+            while goes_on():
                 lines = c('CLIENT', 'LIST').decode().split('\n')
                 ids = [line.split()[0][3:] for line in lines if ' flags=b ' in line]
                 if ids:
@@ -341,7 +339,7 @@ def pushed_is_delivered_or_left(t):
         equal(found, sorted(pushed), 'each once')
         if t.server.is_weft:
             c('CONFIG', 'SET', 'shards', str(t.server.shards or 1))
-    true(len(seen) > 100, 'workers got something')
+    true(len(seen) > 5000, 'workers got something')
 
 
 # ---------------------------------------------------------------- streams
@@ -458,7 +456,7 @@ def streams_do_not_wait(t):
         began = time.monotonic()
         equal(c('XREAD', 'BLOCK', '30', 'STREAMS', 's', '$'), None)
         equal(c('XREADGROUP', 'GROUP', 'g', 'c', 'BLOCK', '30', 'STREAMS', 's', '>'), None)
-        true(0.06 <= time.monotonic() - began < 3, 'timeouts')
+        true(time.monotonic() - began >= 0.06, 'a timeout does not end early')
         (a,) = waiting(t, ['XREAD', 'BLOCK', '9000000000000000000', 'STREAMS', 's', '$'])
         true(is_silent(a), 'a very long timeout')
         add(c, 1)
@@ -472,9 +470,9 @@ def two_streams_at_once_serve_two(t):
         for key in ('s', 't'):
             c('XGROUP', 'CREATE', key, 'g', '$', 'MKSTREAM')
     readers, writers = [t.server.conn() for _ in range(2)], [t.server.conn() for _ in range(2)]
-    until = time.monotonic() + SECONDS / 2
+    until = time.monotonic() + SECONDS
     rounds = 0
-    while time.monotonic() < until:
+    while rounds < 400 or time.monotonic() < until:
         rounds += 1
         for i, c in enumerate(readers):
             c.send_raw(encode(['XREADGROUP', 'GROUP', 'g', 'c%d' % i, 'BLOCK', '0', 'STREAMS', 's', 't', '>', '>']))
@@ -482,22 +480,21 @@ def two_streams_at_once_serve_two(t):
         for c, key in zip(writers, ('s', 't')):
             c.send_raw(encode(['XADD', key, '*', 'f', 'v']))
         for c in readers + writers:
-            c.sock.settimeout(5)
             true(c.read()[0] != '-', 'served in round %d' % rounds)
 
 
 @suite.test
 def stream_storm(t):
     """Entries added = entries delivered once each + entries left, while consumers time out, go and are unblocked."""
-    stop = time.monotonic() + SECONDS / 2
     streams, seen, added, lock = ['x%d' % i for i in range(4)], [], [], threading.Lock()
+    goes_on = goes_on_until(lambda: len(seen) > 2000, SECONDS)
     with t.server.conn() as c:
         for s in streams:
             c('XGROUP', 'CREATE', s, 'g', '0', 'MKSTREAM')
 
     def consumer(seed):
         r = random.Random(seed)
-        while time.monotonic() < stop:
+        while goes_on():
             with t.server.conn() as c:
                 for _ in range(r.randint(1, 200)):
                     some = r.sample(streams, r.randint(1, 3))
@@ -506,13 +503,13 @@ def stream_storm(t):
                     if isinstance(got, list):
                         with lock:
                             seen.extend((key, e[0]) for key, entries in got for e in entries)
-                    if time.monotonic() > stop:
+                    if not goes_on():
                         break
 
     def producer(seed):
         r = random.Random(seed)
         with t.server.conn() as c:
-            while time.monotonic() < stop:
+            while goes_on():
                 key = r.choice(streams)
                 got = c('XADD', key, '*', 'f', 'v')
                 with lock:
@@ -520,7 +517,7 @@ def stream_storm(t):
 
     def disturb():
         with t.server.conn() as c:
-            while time.monotonic() < stop:
+            while goes_on():
                 ids = [line.split()[0][3:] for line in c('CLIENT', 'LIST').decode().split('\n') if ' flags=b ' in line]
                 if ids:
                     c('CLIENT', 'UNBLOCK', random.choice(ids))
@@ -544,7 +541,7 @@ def stream_storm(t):
     print('    %d added, %d seen, %d left' % (len(added), len(seen), len(left)))
     equal(sorted(pending), sorted(seen), 'what was answered is pending, once')
     equal(sorted(seen + left), sorted(added), 'each once')
-    true(len(seen) > 100, 'consumers got something')
+    true(len(seen) > 2000, 'consumers got something')
 
 
 if __name__ == '__main__':

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """What concurrent clients may never see, whatever the number of shards: each test runs clients against each other for
-a while and checks an invariant that only atomic, isolated, ordered execution keeps.
+a number of rounds and checks an invariant that only atomic, isolated, ordered execution keeps.
 
     torn MSET, torn EXEC, torn FLUSHALL          readers would see a mixture
     a lost or doubled member                     SMOVE, LMOVE, RENAME, SUNIONSTORE conserve
@@ -9,7 +9,7 @@ a while and checks an invariant that only atomic, isolated, ordered execution ke
 
 Keys are spread over slots (no common tag), so with several shards nearly every command crosses shards. On weft each
 test runs a second time while CONFIG SET shards hands the partitions over. selftest.py shows that every one of these
-checkers fails on a server which breaks its promise.
+checkers fails on a server which breaks its promise. WEFT_CONCURRENCY_S: run each test for at least so many seconds.
 """
 import itertools
 import os
@@ -19,40 +19,67 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Skip, Suite, equal, true  # noqa: E402
+from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('concurrency')
-SECONDS = float(os.environ.get('WEFT_CONCURRENCY_S', '1.5'))
+SECONDS = float(os.environ.get('WEFT_CONCURRENCY_S', '0'))
+ROUNDS = 300
+
+
+class Stop:
+    """One client's view of the end of the test. Each time the client asks counts as a round."""
+
+    def __init__(self, event, rounds):
+        self.event, self.rounds_left = event, rounds
+
+    def is_set(self):
+        self.rounds_left -= 1
+        return self.event.is_set()
+
+    def wait(self, seconds):
+        self.rounds_left -= 1
+        return self.event.wait(seconds)
 
 
 class Crowd:
-    """Threads which run until the time is over or one of them finds something wrong."""
+    """Threads which run until each has done its rounds, or one of them finds something wrong. So a test does no less
+    work on a busy machine, and a client that starves fails it."""
 
-    def __init__(self, server):
+    def __init__(self, server, rounds=ROUNDS):
         self.server = server
+        self.rounds = rounds
         self.stop = threading.Event()
         self.problems = []
-        self.threads = []
+        self.clients = []
         self.counts = {}
+        self.lock = threading.Lock()
 
-    def add(self, name, body, *args):
+    def add(self, name, body, *args, rounds=None):
         """body(conn, stop, *args) -> how often it did its thing."""
+        conn, stop = self.server.conn(), Stop(self.stop, rounds or self.rounds)
+
         def run():
             try:
-                with self.server.conn() as c:
-                    n = body(c, self.stop, *args)
-                self.counts[name] = self.counts.get(name, 0) + (n or 0)
+                with conn:
+                    n = body(conn, stop, *args)
+                with self.lock:
+                    self.counts[name] = self.counts.get(name, 0) + (n or 0)
             except Exception as e:     # whatever happened, it is a finding
                 self.problems.append('%s: %s: %s' % (name, type(e).__name__, e))
                 self.stop.set()
-        self.threads.append(threading.Thread(target=run, daemon=True))
+        self.clients.append((threading.Thread(target=run, daemon=True), stop))
 
     def run(self, seconds=SECONDS):
-        for thread in self.threads:
+        def is_done():
+            return self.problems or all(stop.rounds_left < 0 or not thread.is_alive() for thread, stop in self.clients)
+        for thread, _ in self.clients:
             thread.start()
         self.stop.wait(seconds)
-        self.stop.set()
-        for thread in self.threads:
+        try:
+            wait_until(is_done, 60, 'every client has done its rounds')
+        finally:
+            self.stop.set()
+        for thread, _ in self.clients:
             thread.join(60)
             true(not thread.is_alive(), 'a client hangs')
         if self.problems:
@@ -61,16 +88,18 @@ class Crowd:
             true(count > 0, '%s did nothing: the test would prove nothing' % name)
 
 
+SHARD_COUNTS = [2, 4, 1, 3, 7, 2]
+
+
 def reshard(c, stop):
-    """Keeps moving partitions."""
-    done = 0
-    for n in itertools.cycle([2, 4, 1, 3, 7, 2]):
-        if stop.is_set():
-            c('CONFIG', 'SET', 'shards', 2)
+    """Keeps moving partitions, and puts them back in the end."""
+    done, before = 0, c('CONFIG', 'GET', 'shards')[1]
+    for n in itertools.cycle(SHARD_COUNTS):
+        if stop.wait(0.02):
+            c('CONFIG', 'SET', 'shards', before)
             return done
         equal(c.call('CONFIG', 'SET', 'shards', n), ('+', b'OK'))
         done += 1
-        time.sleep(0.1)
 
 
 def scenario(body):
@@ -80,7 +109,7 @@ def scenario(body):
     def moving(t):
         if not t.server.is_weft:
             raise Skip('only weft changes its number of shards')
-        body(t, lambda crowd: crowd.add('reshard', reshard))
+        body(t, lambda crowd: crowd.add('reshard', reshard, rounds=len(SHARD_COUNTS)))
     moving.__name__ = body.__name__ + '_while_resharding'
     suite.test(moving)
     return body
@@ -227,7 +256,7 @@ def torn_flushall(t, also=nothing):
 
     crowd = Crowd(t.server)
     crowd.add('fill', fill)
-    crowd.add('flush', flush)
+    crowd.add('flush', flush, rounds=60)
     crowd.add('look', look)
     crowd.add('look', look)
     also(crowd)
@@ -431,7 +460,7 @@ def own_writes_are_read(t, also=nothing):
 
     crowd = Crowd(t.server)
     for i in range(4):
-        crowd.add('session', session, i)
+        crowd.add('session', session, i, rounds=80)
     also(crowd)
     crowd.run()
 
@@ -481,7 +510,7 @@ def store_buffering(t, also=nothing):
             if stop.is_set():
                 gate.abort()
             try:
-                gate.wait(20)
+                gate.wait(60)
             except threading.BrokenBarrierError:
                 return n
             key = b'%d' % n
@@ -593,9 +622,9 @@ def watch_sees_every_kind_of_change(t, also=nothing):
         return n
 
     crowd = Crowd(t.server)
-    crowd.add('watcher', watcher)
+    crowd.add('watcher', watcher, rounds=20)
     also(crowd)
-    crowd.run(min(SECONDS, 2))
+    crowd.run()
 
 
 if __name__ == '__main__':

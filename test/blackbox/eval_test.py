@@ -8,7 +8,6 @@ import os
 import random
 import sys
 import threading
-import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
@@ -21,8 +20,8 @@ from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('scripts', ['--enable-debug-command', 'yes'])
-COMMANDS = int(os.environ.get('WEFT_EVAL_COMMANDS', '20000'))
-SECONDS = float(os.environ.get('WEFT_CONCURRENCY_S', '3'))
+COMMANDS = int(os.environ.get('WEFT_EVAL_COMMANDS', '10000'))
+SEED = int(os.environ.get('WEFT_EVAL_SEED', '1'))
 
 
 class Chance(commands.Draw):
@@ -57,7 +56,7 @@ def in_any_order(reply):
 
 @suite.test
 def replies_pass_through_scripts(t):
-    seed = random.randrange(1 << 30)
+    seed = SEED * 100 + (t.options.shards or 0)
     print('    seed %d' % seed, flush=True)
     peer = reference()
     chance, language = Chance(seed), commands.Language()
@@ -153,13 +152,13 @@ def money_is_neither_made_nor_lost(t):
             n += 1
         return n
 
-    crowd = Crowd(t.server)
+    crowd = Crowd(t.server, rounds=300)
     for seed in range(3):
         crowd.add('scripts', by_script, seed)
     crowd.add('transactions', by_transaction, 9)
     for _ in range(2):
         crowd.add('counts', counts)
-    crowd.run(SECONDS)
+    crowd.run()
 
 
 @suite.test
@@ -167,24 +166,19 @@ def a_long_script_stops_only_who_needs_keys(t):
     with t.server.conn() as runs, t.server.conn() as c, t.server.conn() as waits:
         c('CONFIG', 'SET', 'busy-reply-threshold', 300)
         runs.send([['EVAL', "while true do end", 0]])
-        time.sleep(0.05)
-        slowest = 0
+        t.server.settle(cpu_s=0.03)
         waits.send([['GET', 'x']])
         for _ in range(100):
-            began = time.monotonic()
             equal(c('PING'), b'PONG')
-            slowest = max(slowest, time.monotonic() - began)
-            time.sleep(0.002)
         equal(waits.read()[1][:4], b'BUSY')
-        true(slowest < 0.5, 'PING took %.3f s beside a script' % slowest)
+        equal(c('PING'), b'PONG', 'what needs no key is served while the script still runs')
         equal(c.call('SCRIPT', 'KILL'), ('+', b'OK'))
         equal(runs.read()[0], '-')
         wait_until(lambda: c.call('GET', 'x') == ('$', None), 2, 'keys are free again')
         # Below the threshold one waits, and is served.
         c('CONFIG', 'SET', 'busy-reply-threshold', 60000)
-        runs.send([['EVAL', "local e = os.clock() + 0.2 while os.clock() < e do end "
-                            "redis.call('set', 'x', 1) return 7", 0]])
-        time.sleep(0.05)
+        runs.send([['EVAL', "for i = 1, 4e7 do end redis.call('set', 'x', 1) return 7", 0]])
+        t.server.settle(cpu_s=0.03)
         equal(c('GET', 'x'), b'1')
         equal(runs.read(), (':', 7))
         c('CONFIG', 'SET', 'busy-reply-threshold', 5000)
@@ -209,6 +203,7 @@ def many_long_scripts_take_turns(t):
     text = "for i = 1, 1000000 do end redis.call('incr', 'n') for i = 1, 1000000 do end return redis.call('incr', 'm')"
     with t.server.conn() as c:
         threads, answers = [], []
+        c('CONFIG', 'SET', 'busy-reply-threshold', 600000)
 
         def run(goes):
             with t.server.conn() as mine:

@@ -1,134 +1,84 @@
 #!/usr/bin/python3
-"""Expiry on time: a million keys with deadlines within one second neither stall the server for more than 2 ms nor
-stay for more than a second; nothing goes early; the index does not grow with repeated deadlines.
-
-Stalls are measured from outside, by a client that asks all the time (delays.py); a disturbed test is repeated. On a
-real Redis (whose active cycle is allowed 25 ms and works by sampling) the bounds are wider: there the test only shows
-that the measuring works.
+"""Expiry: keys that are due together go in slices, nothing goes early or is visible late, and the index does not grow
+with repeated TTLs. How long clients wait meanwhile is measured by bench/stalls.py.
 """
 import os
 import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from delays import Pinger  # noqa: E402
-from harness import Skip, Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
-from server import Machine  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('expiry')
-KEYS = int(os.environ.get('WEFT_EXPIRY_KEYS', '1000000'))
+KEYS = int(os.environ.get('WEFT_EXPIRY_KEYS', '200000'))
+LOAD = "for i = ARGV[1], ARGV[2] - 1 do redis.call('SET', 'dying:' .. i, 'v', 'PX', 1 + i * 7919 % 300) end"
 
 
-def load(server, deadline_ms, window_ms, count):
-    """count keys in three families whose deadlines are spread over the window."""
-    with server.conn(timeout=120) as c:
-        for at in range(0, count, 2000):
-            parts = []
-            for i in range(at, min(at + 2000, count)):
-                key = b'dying:%d' % i
-                when = b'%d' % (deadline_ms + i * 7919 % window_ms)
-                parts.append(b'*5\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$%d\r\n%s\r\n' % (
-                    len(key), key, len(when), when))
-            c.send_raw(b''.join(parts))
-            for _ in parts:
-                if c.read() != ('+', b'OK'):
-                    raise AssertionError('SET failed')
-
-
-def quantile(values, q):
-    values = sorted(values)
-    return values[min(len(values) - 1, int(len(values) * q))]
+def load_due_keys(c, count):
+    """Switches active expiry off, so that they pile up."""
+    c('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+    for at in range(0, count, 10000):
+        c('EVAL', LOAD, 0, at, min(at + 10000, count))
 
 
 def mass_expiry(t, shards):
-    stall_ms, linger_s = (2.0, 1.0) if t.server.is_weft else (60.0, 15.0)
-    problems, unfit = [], 0
-    machine = Machine()
-    for attempt in range(4):
-        s = t.start(shards=shards)
-        # Long enough to load them all; a slow machine shifts the window, it does not thin it out.
-        start = time.time()
-        load(s, int((start + 3600) * 1000), 1000, 20000)
-        per_key = (time.time() - start) / 20000
-        with s.conn() as c:
-            c('FLUSHALL')
-            c('SET', 'probe', 'x')
-        due = time.time() + per_key * KEYS * (1.3 + attempt) + 1.0
-        load(s, int(due * 1000), 1000, KEYS)
-        if time.time() > due:
-            problems.append('loading took too long')
-            s.stop()
-            continue
-        with s.conn() as c:
-            equal(c('DBSIZE'), KEYS + 1, 'nothing goes early')
-        gone = None
-        with Pinger(s, ('GET', 'probe')) as pinger, s.conn() as c:
-            time.sleep(max(0, due + 1.0 - time.time()))
-            while gone is None and time.time() < due + 2.0 + linger_s:
-                if c('DBSIZE') == 1:
-                    gone = time.time() - (due + 1.0)
-                time.sleep(0.02)
-            time.sleep(max(0, due + 2.0 - time.time()))     # tables shrink, memory is given back
-            stats = c('INFO', 'stats')
-        noise = max((ms for began, ms in pinger.trips if due - 0.55 <= began < due - 0.05), default=0.3)
-        window = [ms for began, ms in pinger.trips if began >= due - 0.05]
-        worst, p999 = max(window), quantile(window, 0.999)
-        line = ('%d shards: worst round trip %.2f ms (p99.9 %.2f, quiet before %.2f), '
-                'gone %s after the last deadline') % (
-            shards or 1, worst, p999, noise, '%.2f s' % gone if gone is not None else 'NOT')
-        print('    ' + line, flush=True)
-        true(b'expired_keys:%d' % KEYS in stats or gone is None, 'expired_keys counts them: %r' % stats)
-        s.stop()
-        if gone is not None and gone <= linger_s and worst <= stall_ms + noise:
-            return
-        problems.append(line)
-        unfit += gone is not None and gone <= linger_s and noise > stall_ms
-    if unfit >= 2:
-        raise Skip('round trips take more than %g ms here while nothing expires: %s' % (stall_ms, '; '.join(problems)))
-    raise out_of_bounds(machine, 'four times out of bounds (%g ms, %g s): %s' % (
-        stall_ms, linger_s, '; '.join(problems)))
+    s = t.start(shards=shards)
+    c = s.conn()
+    c('SET', 'stays', 'x', 'EX', 3600)
+    load_due_keys(c, KEYS)
+    equal(c('DBSIZE'), KEYS + 1)
+    c('DEBUG', 'SET-ACTIVE-EXPIRE', 1)
+    wait_until(lambda: c('DBSIZE') == 1, 15, 'all go without being touched')
+    stats = s.info('stats')
+    equal((int(stats['expired_keys']), c('GET', 'stays')), (KEYS, b'x'))
+    true(int(stats['expired_time_cap_reached_count']) > 0, 'the work was interrupted for clients')
 
 
 @suite.test
-def a_million_keys_one_shard(t):
+def many_keys_one_shard(t):
     mass_expiry(t, 1)
 
 
 @suite.test
-def a_million_keys_two_shards(t):
+def many_keys_two_shards(t):
     mass_expiry(t, 2)
+
+
+def server_ms(c):
+    seconds, us = c('TIME')
+    return int(seconds) * 1000 + int(us) // 1000
 
 
 @suite.test
 def never_early_never_late(t):
-    """Deadlines over one second: before its own a key is there, after it it is not."""
+    """Deadlines over one second: by the server's clock, a key is there before its own and not after it."""
     c = t.server.conn()
     n = 2000
-    start = int(time.time() * 1000) + 300
+    start = server_ms(c) + 300
     deadlines = [start + i * 911 % 1000 for i in range(n)]
     c.pipeline([[b'SET', b'k:%d' % i, b'v', b'PXAT', b'%d' % d] for i, d in enumerate(deadlines)])
     while True:
-        before = int(time.time() * 1000)
+        before = server_ms(c)
         replies = c.call(b'MGET', *[b'k:%d' % i for i in range(n)])[1]
-        after = int(time.time() * 1000)
+        after = server_ms(c)
         for i, (reply, deadline) in enumerate(zip(replies, deadlines)):
             if reply[1] is None and after < deadline:
                 raise AssertionError('k:%d went %d ms early' % (i, deadline - after))
-            # The server's clock may be read once per turn.
-            if reply[1] is not None and before > deadline + 5:
+            if reply[1] is not None and before > deadline:
                 raise AssertionError('k:%d is %d ms late' % (i, before - deadline))
         if before > start + 1010:
             break
+        time.sleep(0.01)
     wait_until(lambda: c('DBSIZE') == 0, 1.0, 'all are gone without being touched')
 
 
 @suite.test
 def untouched_keys_and_fields_go_by_themselves(t):
     c = t.server.conn()
-    c.pipeline([[b'SET', b's', b'v', b'PX', b'100'], [b'RPUSH', b'l', b'1'], [b'PEXPIRE', b'l', b'120'],
-                [b'HSET', b'h', b'a', b'1', b'b', b'2'], [b'HPEXPIRE', b'h', b'100', b'FIELDS', b'1', b'a'],
-                [b'HSET', b'h2', b'a', b'1'], [b'HPEXPIRE', b'h2', b'100', b'FIELDS', b'1', b'a']])
-    equal(c('DBSIZE'), 4)
+    replies = c.pipeline([['MULTI'], ['SET', 's', 'v', 'PX', 100], ['RPUSH', 'l', 1], ['PEXPIRE', 'l', 120],
+                          ['HSET', 'h', 'a', 1, 'b', 2], ['HPEXPIRE', 'h', 100, 'FIELDS', 1, 'a'],
+                          ['HSET', 'h2', 'a', 1], ['HPEXPIRE', 'h2', 100, 'FIELDS', 1, 'a'], ['DBSIZE'], ['EXEC']])
+    equal(replies[-1][1][-1], (':', 4))
     # DBSIZE and HLEN touch nothing: only the active cycle can make them fall.
     wait_until(lambda: c('DBSIZE') == 1, 2.5, 'keys, and the hash whose last field went, disappear')
     wait_until(lambda: c('HLEN', 'h') == 1, 2.5, 'the field disappears')
@@ -157,18 +107,19 @@ def renewed_deadlines_cost_no_memory(t):
 
     def used():
         return int(next(x for x in c('INFO', 'memory').split(b'\r\n') if x.startswith(b'used_memory:'))[12:])
-    batch = [[b'SET', b'session:%d' % i, b'v' * 20, b'EX', b'1800'] for i in range(5000)]
+    renew = "for i = 0, 4999 do redis.call('SET', 'session:' .. i, string.rep('v', 20), 'EX', 1800) end"
     for _ in range(10):
-        c.pipeline(batch)
+        c('EVAL', renew, 0)
     first = used()
     for _ in range(60):
-        c.pipeline(batch)
+        c('EVAL', renew, 0)
     second = used()
     true(second < first * 1.15 + (1 << 20), 'used_memory went from %d to %d by 300,000 renewals' % (first, second))
     # A later deadline given by EXPIRE is the one that counts, an earlier one too.
-    c.pipeline([[b'PEXPIRE', b'session:1', b'60'], [b'PEXPIRE', b'session:1', b'100000'],
-                [b'PEXPIRE', b'session:2', b'100000'],
-                [b'PEXPIRE', b'session:2', b'60'], [b'PEXPIRE', b'session:3', b'60'], [b'PERSIST', b'session:3']])
+    c.pipeline([[b'MULTI'], [b'PEXPIRE', b'session:1', b'60'], [b'PEXPIRE', b'session:1', b'1000000'],
+                [b'PEXPIRE', b'session:2', b'1000000'],
+                [b'PEXPIRE', b'session:2', b'60'], [b'PEXPIRE', b'session:3', b'60'], [b'PERSIST', b'session:3'],
+                [b'EXEC']])
     time.sleep(0.15)
     if s.is_weft:     # Redis finds two of five thousand by luck only
         wait_until(lambda: c('DBSIZE') == 4999, 2.5, 'exactly one expires')

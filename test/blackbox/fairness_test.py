@@ -1,113 +1,91 @@
 #!/usr/bin/python3
-"""Everybody gets on: whoever needs a partition takes it (src/shard/take.h), and nobody waits for long because others
+"""Everybody gets on: whoever needs a partition takes it (src/shard/take.h), and nobody waits for ever because others
 always come first.
 
     fifty busy clients on hot keys     against transactions over all partitions
     transactions back to back          against single commands
     one slow command on one key        against everybody who does not need that key, and is served by another shard
 
-Each side has to come to a least number of answers, and its longest wait has a bound: far above what it takes, far
-below what a client that starves would see. The busy side is a process of its own, so that the waits that are measured
-are the server's. WEFT_FAIRNESS_S: seconds of each measurement.
+Each side goes on until both have had their number of answers, so a side that starves fails the test. How long they wait
+is measured by bench/stalls.py.
 """
-import multiprocessing
 import os
 import re
+import select
 import selectors
 import sys
-import threading
-import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Suite, out_of_bounds, true  # noqa: E402
-from resp import Conn, encode  # noqa: E402
-from server import Machine  # noqa: E402
+from concurrency_test import Crowd  # noqa: E402
+from harness import Suite, true, wait_until  # noqa: E402
+from resp import encode, plain  # noqa: E402
 
 suite = Suite('fairness')
-SECONDS = float(os.environ.get('WEFT_FAIRNESS_S', '3'))
-LONGEST_S = 1.0
 EVERYWHERE = [['MULTI'], ['DBSIZE'], ['INCR', 'transactions'], ['EXEC']]  # DBSIZE needs every partition
+HOT_KEYS = (50, [['SET', 'hot:%d' % (i % 3), 'x' * 20] for i in range(100)], b'+OK\r\n' * 100)
+TRANSACTIONS = (1, [['MULTI'], ['DBSIZE'], ['SET', 'a', '1'], ['EXEC']] * 20,
+                b'+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:2\r\n+OK\r\n' * 20)
 
 
-def keep_busy(port, clients, request, reply_bytes, seconds, result):
-    """Sends the request again on each connection as soon as it is answered, for a while; puts (answers, longest
-    wait)."""
-    chooser = selectors.DefaultSelector()
-    for _ in range(clients):
-        conn = Conn(port)
-        conn.sock.sendall(request)
-        chooser.register(conn.sock, selectors.EVENT_READ, [reply_bytes, time.monotonic(), conn])
-    answers, longest, open_ones = 0, 0.0, clients
-    end = time.monotonic() + seconds
-    while open_ones and time.monotonic() < end + 20:
-        for key, _ in chooser.select(1):
-            state = key.data
-            state[0] -= len(key.fileobj.recv(1 << 16))
-            if state[0] > 0:
-                continue
-            now = time.monotonic()
-            answers += 1
-            longest = max(longest, now - state[1])
-            if now < end:
-                key.fileobj.sendall(request)
-                state[0], state[1] = reply_bytes, time.monotonic()
-            else:
-                chooser.unregister(key.fileobj)
-                open_ones -= 1
-    result.put((answers, longest if not open_ones else 20.0))
+def keep_busy(c, stop, server, clients, commands, replies):
+    """Sends the commands again on each connection as soon as they are answered. A round ends when every connection has
+    had an answer."""
+    request, rounds = b''.join(map(encode, commands)), 0
+    conns = [server.conn() for _ in range(clients)]
+    due = {conn.sock: len(replies) for conn in conns}     # bytes
+    with selectors.DefaultSelector() as chooser:
+        for sock in due:
+            sock.sendall(request)
+            chooser.register(sock, selectors.EVENT_READ)
+        while not stop.is_set():
+            unanswered = set(due)
+            while unanswered and not stop.event.is_set():
+                for key, _ in chooser.select(1):
+                    sock = key.fileobj
+                    due[sock] -= len(sock.recv(1 << 16))
+                    if due[sock] == 0:
+                        unanswered.discard(sock)
+                        sock.sendall(request)
+                        due[sock] = len(replies)
+            rounds += 1
+    for conn in conns:
+        conn.close()
+    return rounds
 
 
-def measure(conn, commands, until):
-    """(answers, longest wait) of one client that sends these again and again."""
-    answers, longest = 0, 0.0
-    while not until():
-        began = time.monotonic()
-        replies = conn.pipeline(commands)
-        longest = max(longest, time.monotonic() - began)
-        true(all(r[0] != '-' for r in replies), 'an error: %r' % (replies,))
-        answers += 1
-    return answers, longest
-
-
-def against(t, clients, request, reply_bytes, commands, least_busy, least_single):
+def against(server, load, commands):
     """Busy clients against a single one: both get on."""
-    machine = Machine()
-    result = multiprocessing.Queue()
-    busy = multiprocessing.Process(target=keep_busy,
-                                   args=(t.server.port, clients, request, reply_bytes, SECONDS, result))
-    busy.start()
-    with t.server.conn() as c:
-        answers, longest = measure(c, commands, lambda: not result.empty() or not busy.is_alive())
-    busy_answers, busy_longest = result.get(timeout=30)
-    busy.join()
-    print('    busy: %d answers, longest wait %.0f ms; single: %d, %.0f ms' % (
-        busy_answers, busy_longest * 1000, answers, longest * 1000), flush=True)
-    if longest > LONGEST_S or busy_longest > LONGEST_S or answers < least_single or busy_answers < least_busy:
-        raise out_of_bounds(machine, 'busy clients: %d answers, longest wait %.3f s; the single one: %d, %.3f s' % (
-            busy_answers, busy_longest, answers, longest))
+    def single(c, stop):
+        answers = 0
+        while not stop.is_set():
+            replies = c.pipeline(commands)
+            true(all(r[0] != '-' for r in replies), 'an error: %r' % (replies,))
+            answers += 1
+        return answers
+    crowd = Crowd(server)
+    crowd.add('busy', keep_busy, server, *load, rounds=300)
+    crowd.add('single', single, rounds=1000)
+    crowd.run()
 
 
 @suite.test
 def transactions_over_everything_against_hot_keys(t):
-    hot = b''.join(encode(['SET', 'hot:%d' % (i % 3), 'x' * 20]) for i in range(100))
-    against(t, 50, hot, 100 * len('+OK\r\n'), EVERYWHERE, least_busy=200 * SECONDS, least_single=20 * SECONDS)
+    against(t.server, HOT_KEYS, EVERYWHERE)
 
 
 @suite.test
 def single_commands_against_transactions_over_everything(t):
-    transaction = b''.join(map(encode, [['MULTI'], ['DBSIZE'], ['SET', 'a', '1'], ['EXEC']]))
-    with t.server.conn() as c:
+    s = t.start()
+    with s.conn() as c:
         c('MSET', 'a', '1', 'single', '1')
-    reply = b'+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:2\r\n+OK\r\n'
-    against(t, 1, transaction * 20, len(reply) * 20, [['GET', 'single']], least_busy=10 * SECONDS,
-            least_single=100 * SECONDS)
+    against(s, TRANSACTIONS, [['GET', 'single']])
 
 
 def connect(server, wanted):
     """A connection whose shard is wanted, and that shard."""
     unwanted = []  # open until there is one: the next client goes where there are fewest
     while True:
-        conn = server.conn(timeout=60)
+        conn = server.conn()
         shard = int(re.search(rb' io-thread=(\d+)', conn('CLIENT', 'INFO')).group(1))
         if wanted(shard):
             for c in unwanted:
@@ -116,34 +94,32 @@ def connect(server, wanted):
         unwanted.append(conn)
 
 
+def time_us(reply):
+    seconds, us = plain(reply)
+    return int(seconds) * 1000000 + int(us)
+
+
 def one_slow_command(t, shards):
+    """By the server's own clock, the others' commands run between the beginning and the end of the slow one."""
     server = t.start(shards=shards)
-    machine = Machine()
     slow, slow_shard = connect(server, lambda shard: True)
-    for at in range(0, 400000, 10000):
+    for at in range(0, 200000, 10000):
         slow.call('RPUSH', 'long', *['%d' % (i * 7919 % 1000003) for i in range(at, at + 10000)])
     others = [connect(server, lambda shard: shard != slow_shard)[0] for _ in range(3)]
-    took = []
 
-    def sort():
-        for _ in range(2):
-            began = time.monotonic()
-            slow.call('SORT', 'long', 'ALPHA', 'LIMIT', '300000', '1')
-            took.append(time.monotonic() - began)
-
-    thread = threading.Thread(target=sort)
-    thread.start()
-    longest, answers = 0.0, 0
-    reads = [[['SET', 'other:%d' % i, '1'], ['GET', 'other:%d' % i]] for i in range(3)]
-    while thread.is_alive():
-        for c, commands in zip(others, reads):
-            n, wait = measure(c, commands, iter([False, True]).__next__)
-            longest, answers = max(longest, wait), answers + n
-    thread.join()
-    print('    the slow command took %.0f ms; others: %d answers, longest wait %.0f ms' % (
-        min(took) * 1000, answers, longest * 1000), flush=True)
-    if longest > min(took) / 2:
-        raise out_of_bounds(machine, 'others waited %.3f s while one command took %.3f s' % (longest, min(took)))
+    def all_are_served_meanwhile():
+        slow.send([['TIME'], ['SORT', 'long', 'ALPHA', 'LIMIT', '150000', '1'], ['TIME']])
+        times = [[] for _ in others]
+        while not select.select([slow.sock], [], [], 0.002)[0]:
+            for i, c in enumerate(others):
+                replies = c.pipeline([['TIME'], ['SET', 'other:%d' % i, '1'], ['GET', 'other:%d' % i], ['TIME']])
+                true(replies[2] == ('$', b'1'), replies)
+                times[i].append((time_us(replies[0]), time_us(replies[3])))
+        began, _, ended = (slow.read() for _ in range(3))
+        quarter = (time_us(ended) - time_us(began)) // 4
+        return all(any(time_us(began) + quarter < first and last < time_us(ended) - quarter for first, last in spans)
+                   for spans in times)
+    wait_until(all_are_served_meanwhile, 1, 'clients of other shards are served in the middle of a slow command')
 
 
 @suite.test

@@ -73,6 +73,8 @@ class Session:
                     [i for i in reversed(order) if commands[i][0].upper() not in reads]
         for i in order:
             replies[i] = self.command(commands[i])
+            if len(order) > 1 and not transaction:
+                pause()
         self.client.send_raw(b''.join(map(encode_reply, replies)))
 
     def command(self, words):

@@ -25,6 +25,7 @@ import time
 import traceback
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import resp  # noqa: E402
 import server as servers  # noqa: E402
 
 
@@ -73,6 +74,32 @@ def wait_until(condition, seconds, what, pause_s=0.02):
         if time.monotonic() > deadline:
             raise AssertionError('not within %g s: %s' % (limit_s, what))
         time.sleep(pause_s)
+
+
+def goes_on_until(is_enough, seconds=0):
+    """The loop condition for the threads of a stress test: a function that is true until is_enough() holds and
+    `seconds` have passed. It also turns false when patience ends, so the test must assert that it got enough."""
+    earliest, has_ended = time.monotonic() + seconds, False
+
+    def goes_on():
+        nonlocal has_ended
+        late_s = time.monotonic() - earliest
+        if late_s >= 0 and (is_enough() or late_s > servers.PATIENCE_S):
+            has_ended = True
+        return not has_ended
+    return goes_on
+
+
+def stays_open(limit_s, since, action):
+    """Runs the action on a connection that the server may close limit_s after the time `since`. Fails if it is closed
+    earlier. False if it is closed later: the test was too slow to show anything, and has to begin again."""
+    try:
+        action()
+    except resp.ConnectionClosed:
+        took_s = time.monotonic() - since
+        true(took_s >= limit_s, 'closed after %.2f s, though it may have %g s' % (took_s, limit_s))
+        return False
+    return True
 
 
 class Context:

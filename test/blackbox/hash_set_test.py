@@ -48,14 +48,23 @@ def normal(line, reply):
     return reply
 
 
+def same_ttls(line, want, got, passed_s):
+    """Whether two replies to HTTL differ by no more than the time that has passed explains."""
+    return line[0].upper() == b'HTTL' and want[0] == got[0] == '*' and len(want[1]) == len(got[1]) and all(
+        a == b or min(a, b) > 0 and abs(a - b) <= passed_s for (_, a), (_, b) in zip(want[1], got[1]))
+
+
 def compare(real, ours, lines):
     """Runs the lines on both. Returns the differences, and which commands succeeded."""
     problems, succeeded, done = [], set(), []
-    for line, want, got in zip(lines, real.pipeline(lines), ours.pipeline(lines)):
+    began = time.monotonic()
+    replies = real.pipeline(lines), ours.pipeline(lines)
+    passed_s = time.monotonic() - began
+    for line, want, got in zip(lines, *replies):
         done.append(line)
         if want[0] != '-':
             succeeded.add(line[0].upper().decode())
-        if normal(line, want) != normal(line, got):
+        if normal(line, want) != normal(line, got) and not same_ttls(line, want, got, passed_s):
             problems.append('%r: %s, not %s; before it: %r' % (line, show(got), show(want), done[-6:-1]))
     return problems, succeeded
 
@@ -666,10 +675,10 @@ def fields_die_on_time(t):
         count = 20 if key == 'small' else n
         fields = ['f%d' % i for i in range(count)]
         c('HSET', key, 'stays', 1, *[w for f in fields for w in (f, 'v')])
-        for i in range(0, count, 500):
-            part = fields[i:i + 500]
-            equal(c('HPEXPIRE', key, 150, 'FIELDS', len(part), *part), [1] * len(part))
-        equal(c('HLEN', key), count + 1)
+        c('MULTI')      # time stands still in a transaction
+        c('HPEXPIRE', key, 150, 'FIELDS', count, *fields)
+        c('HLEN', key)
+        equal(c('EXEC'), [[1] * count, count + 1])
     time.sleep(0.16)
     for key in ('small', 'large'):      # hidden from the moment on
         equal(c('HGETALL', key), [b'stays', b'1'])

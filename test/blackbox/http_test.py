@@ -4,7 +4,9 @@ only hold on. What is cut, late or malformed: test/unit/http_server_test.c."""
 import gzip
 import json
 import os
+import random
 import shutil
+import select
 import socket
 import ssl
 import subprocess
@@ -133,7 +135,13 @@ def not_ready_while_it_hangs(t):
         c.read()
         wait_until(lambda: is_ready(s), 10, 'the script has ended')
         c.send([['DEBUG', 'SLEEP', 7]])
-        wait_until(lambda: is_unready(s, b'has not answered'), 7, 'a shard is stuck', pause_s=0.1)
+
+        def is_seen_stuck():
+            if select.select([c.sock], [], [], 0)[0]:       # the test has missed it
+                c.read()
+                c.send([['DEBUG', 'SLEEP', 7]])
+            return is_unready(s, b'has not answered')
+        wait_until(is_seen_stuck, 7, 'a shard is stuck', pause_s=0.1)
         equal(ask(s, '/metrics').status, 200)
         c.read()
     wait_until(lambda: is_ready(s), 10, 'the shard is back')
@@ -280,7 +288,7 @@ def tls_as_for_clients(t):
             return x.getpeercert()['subject'][0][0][1]
 
     true(is_refused(nobody) and is_refused(None), 'a certificate is needed')
-    value = os.urandom(3000000)
+    value = random.randbytes(3000000)
     equal(run(s, 'ACL WHOAMI', ['ECHO', value], tls=ada).body, b'$3\r\nada\r\n$3000000\r\n' + value + b'\r\n' + OK)
     wait_until(lambda: b'\nredis_up 1\n' in ask(s, '/metrics', tls=ada).body, 5, 'a scrape')
     equal(shown(), 'server')

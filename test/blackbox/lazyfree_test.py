@@ -1,23 +1,18 @@
 #!/usr/bin/python3
 """Large values are freed, moved and cut in slices: nobody waits for it who does not need the key. Memory comes back,
 counters tell, and what waits to be freed makes room before a write is refused or a key is evicted.
+How long clients wait is measured by bench/stalls.py.
 """
-import math
 import os
-import subprocess
 import sys
-import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from delays import Pinger  # noqa: E402
-from harness import Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
-from server import ROOT, Machine, Server  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('lazy free')
 MB = 1 << 20
-COUNT = int(os.environ.get('WEFT_LAZYFREE_COUNT', '2000000'))
-WORST_MS = 40  # a shard that frees so many elements at once stands still for 75 ms and more
-ROUNDS = 3     # the machine may be busy
+COUNT = int(os.environ.get('WEFT_LAZYFREE_COUNT', '200000'))
+LEAST_SLICES = 10
 
 
 def info(c, section, name):
@@ -28,48 +23,42 @@ def info(c, section, name):
 
 
 def fill(c, command, key, count, form, step=2000):
-    for at in range(0, count, step * 10):
-        batch = []
-        for start in range(at, min(at + step * 10, count), step):
-            args = [command, key]
-            for i in range(start, min(start + step, count)):
-                args += [part % i for part in form]
-            batch.append(args)
-        for reply in c.pipeline(batch):
-            if isinstance(reply, tuple) and reply[0] == '-':
-                raise AssertionError(reply)
+    """Element i of the key gets the arguments `part % i` for each part of the form."""
+    for at in range(0, count, step):
+        c(command, key, *[part % i for i in range(at, min(at + step, count)) for part in form])
 
 
-def worst_ping(server, c, action):
-    """Runs the action; the longest round trip of another client until all is freed, and how long that took."""
-    with Pinger(server) as pinger:
-        before, began = info(c, 'memory', b'used_memory'), time.perf_counter()
-        action()
-        wait_until(lambda: info(c, 'memory', b'lazyfree_pending_objects') == 0, 60, 'all is freed', 0.005)
-        took = time.perf_counter() - began
-    return pinger.worst_ms(), took, before
+def start_sliced(t):
+    """With short slices: the work on a value of this size takes far more than LEAST_SLICES of them."""
+    return t.start(['--background-slice-us', 20], shards=1)
 
 
-def measure(t, name, make, action, freed):
-    """`make` fills the key "big"; `action` takes it away."""
-    s = t.start(shards=1)  # the other client is on the shard that frees
-    c = s.conn(timeout=300)
-    best = None
-    machine = Machine()
-    for attempt in range(ROUNDS):
-        c('FLUSHALL')
-        make(c)
-        c('CONFIG', 'RESETSTAT')
-        worst, took, before = worst_ping(s, c, lambda: action(c))
-        best = worst if best is None else min(best, worst)
-        after = info(c, 'memory', b'used_memory')
-        print('  %-28s worst round trip %.2f ms while %d MB were freed in %.0f ms' %
-              (name, worst, (before - after) // MB, took * 1000), flush=True)
-        equal(info(c, 'memory', b'lazyfreed_objects'), 1)
-        true(before - after > freed, '%s: memory came back: %d of %d' % (name, before - after, freed))
-        if best < WORST_MS:
-            return
-    raise out_of_bounds(machine, '%s: another client waited for %.1f ms' % (name, best))
+def in_slices(server, c, *command):
+    """Runs the command, and asserts that the work it leaves is spread over many iterations of the event loop, in each
+    of which other clients are served. Returns the bytes that came back."""
+    before, polls = info(c, 'memory', b'used_memory'), []
+
+    def is_done():
+        server.settle()
+        polls.append(1)
+        return info(c, 'memory', b'lazyfree_pending_objects') == 0
+    c('CONFIG', 'RESETSTAT')
+    c(*command)
+    wait_until(is_done, 5, 'all is freed')
+    slices = info(c, 'stats', b'eventloop_cycles') - 2 * len(polls)
+    print('    %s: %d slices' % (command[0], slices), flush=True)
+    true(slices >= LEAST_SLICES, '%s: all was done in %d iterations of the event loop' % (command[0], slices))
+    return before - info(c, 'memory', b'used_memory')
+
+
+def is_freed_lazily(t, make, command, least_bytes):
+    """`make` fills the key "big"; the command takes it away."""
+    s = start_sliced(t)
+    c = s.conn()
+    make(c)
+    freed = in_slices(s, c, *command)
+    equal(info(c, 'memory', b'lazyfreed_objects'), 1)
+    true(freed > least_bytes, 'memory came back: %d of %d' % (freed, least_bytes))
 
 
 def make_set(c):
@@ -88,100 +77,70 @@ def make_hash(c):
 
 @suite.test
 def unlink_of_a_set(t):
-    measure(t, 'UNLINK set', make_set, lambda c: c('UNLINK', 'big'), COUNT * 17)
+    is_freed_lazily(t, make_set, ['UNLINK', 'big'], COUNT * 17)
 
 
 @suite.test
 def unlink_of_a_sorted_set(t):
-    measure(t, 'UNLINK sorted set', make_zset, lambda c: c('UNLINK', 'big'), COUNT * 25)
+    is_freed_lazily(t, make_zset, ['UNLINK', 'big'], COUNT * 25)
 
 
 @suite.test
 def set_over_a_hash(t):
-    measure(t, 'SET over a hash', make_hash, lambda c: c('SET', 'big', 'small'), COUNT * 20)
+    is_freed_lazily(t, make_hash, ['SET', 'big', 'small'], COUNT * 20)
 
 
 @suite.test
 def expiry_of_a_sorted_set(t):
-    def expire(c):
-        c('PEXPIRE', 'big', '1')
-        wait_until(lambda: c('EXISTS', 'big') == 0, 10, 'the key expires')
-    measure(t, 'expiry of a sorted set', make_zset, expire, COUNT * 25)
+    s = start_sliced(t)
+    c = s.conn()
+    make_zset(c)
+    c('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+    c('PEXPIRE', 'big', 1)
+    c('DEBUG', 'SLEEP', 0.005)
+    true(in_slices(s, c, 'EXISTS', 'big') > COUNT * 25, 'memory came back')
+    equal((c('DBSIZE'), info(c, 'memory', b'lazyfreed_objects')), (0, 1))
 
 
-# What else frees, moves or cuts: the worst that another client meets, here and at the peers. "other" is in another
-# partition than "big".
-SLICED = 300000
-SLICED_MS = 10
-OPERATIONS = [
-    ('ZREMRANGEBYRANK', b'ZADD', [b'%d', b'member:%012d'], ['ZREMRANGEBYRANK', 'big', 10, SLICED // 2]),
-    ('ZREMRANGEBYSCORE', b'ZADD', [b'%d', b'member:%012d'], ['ZREMRANGEBYSCORE', 'big', 10, '+inf']),
-    ('RENAME sorted set', b'ZADD', [b'%d', b'member:%012d'], ['RENAME', 'big', 'other']),
-    ('RENAME hash', b'HSET', [b'field:%011d', b'%d'], ['RENAME', 'big', 'other']),
-    ('COPY set', b'SADD', [b'member:%012d'], ['COPY', 'big', '{big}:2']),
-    ('LTRIM', b'RPUSH', [b'member:%012d'], ['LTRIM', 'big', SLICED // 4, SLICED // 2]),
-    ('DEL sorted set', b'ZADD', [b'%d', b'member:%012d'], ['DEL', 'big']),
-]
-
-
-def worst_beside(server, c, command, form, action):
-    """The longest round trip of another client until the one that asked has got its next answer, too; in ms."""
-    c('FLUSHALL')
-    fill(c, command, b'big', SLICED, form)
-    with Pinger(server) as pinger:
-        c(*[str(word) for word in action])
-        c('TYPE', 'big')
-    return pinger.worst_ms()
-
-
-def peers():
-    for name in ('redis8', 'valkey9'):
-        got = subprocess.run(['sh', os.path.join(ROOT, 'tools', 'peers.sh'), name], stdout=subprocess.PIPE,
-                             stderr=subprocess.DEVNULL, universal_newlines=True)
-        if got.returncode == 0:
-            yield name, got.stdout.strip()
+def operations(count):
+    """What else frees, moves or cuts: (name, what fills "big" and how, the command, what to ask then, the answer).
+    "other" is in another partition than "big"."""
+    zset, names = (b'ZADD', [b'%d', b'member:%012d']), [b'member:%012d']
+    return [
+        ('ZREMRANGEBYRANK', *zset, ['ZREMRANGEBYRANK', 'big', 10, count // 2], 'ZCARD big', count - count // 2 + 9),
+        ('ZREMRANGEBYSCORE', *zset, ['ZREMRANGEBYSCORE', 'big', 10, '+inf'], 'ZCARD big', 10),
+        ('RENAME sorted set', *zset, ['RENAME', 'big', 'other'], 'ZCARD other', count),
+        ('RENAME hash', b'HSET', [b'field:%011d', b'%d'], ['RENAME', 'big', 'other'], 'HLEN other', count),
+        ('COPY set', b'SADD', names, ['COPY', 'big', '{big}:2'], 'SCARD {big}:2', count),
+        ('LTRIM', b'RPUSH', names, ['LTRIM', 'big', count // 4, count // 2], 'LLEN big', count // 2 - count // 4 + 1),
+        ('DEL sorted set', *zset, ['DEL', 'big'], 'EXISTS big', 0),
+    ]
 
 
 @suite.test
 def what_moves_and_cuts(t):
-    """Also beside the peers, which do some of it in one piece."""
-    s = t.start(shards=1)
-    c = s.conn(timeout=100)
-    machine, late = Machine(), []
-    others = [(name, Server(path)) for name, path in peers()]
-    try:
-        for name, command, form, action in OPERATIONS:
-            best = math.inf
-            for _ in range(ROUNDS):
-                if best > SLICED_MS:
-                    best = min(best, worst_beside(s, c, command, form, action))
-            beside = ['%s %.1f' % (peer, worst_beside(p, p.conn(timeout=100), command, form, action))
-                      for peer, p in others]
-            print('  %-18s worst round trip %.1f ms; %s' % (name, best, ', '.join(beside)), flush=True)
-            if best > SLICED_MS:
-                late.append('%s: %.1f ms' % (name, best))
-    finally:
-        for _, peer in others:
-            peer.stop()
-    if late:
-        raise out_of_bounds(machine, 'another client waited for ' + ', '.join(late))
+    s = start_sliced(t)
+    c = s.conn()
+    for name, adds, form, command, question, answer in operations(COUNT // 2):
+        c('FLUSHALL')
+        fill(c, adds, b'big', COUNT // 2, form)
+        if name == 'LTRIM':     # drops whole nodes, without touching their elements
+            c(*command)
+        else:
+            in_slices(s, c, *command)
+        equal(c(question), answer, name)
 
 
 @suite.test
 def flush_of_one_of_two_databases(t):
-    s = t.start(shards=1)
+    s = start_sliced(t)
     c = s.conn()
-    for i in range(0, 400000, 1000):
-        c.pipeline([[b'SET', b'key:%d' % (i + j), b'value'] for j in range(1000)])
+    c('DEBUG', 'POPULATE', 400000)
     c('SELECT', '1')
-    for i in range(0, 4000, 1000):  # in every partition
-        c.pipeline([[b'SET', b'key:%d' % (i + j), b'value'] for j in range(1000)])
+    c('DEBUG', 'POPULATE', 4000)  # in every partition
     c('SELECT', '0')
-    c('CONFIG', 'RESETSTAT')
-    worst, took, before = worst_ping(s, c, lambda: c('FLUSHDB'))
-    print('  FLUSHDB of 400,000 keys: worst round trip %.2f ms, freed in %.0f ms' % (worst, took * 1000))
+    true(in_slices(s, c, 'FLUSHDB') > 400000 * 20, 'memory came back')
     equal(c('DBSIZE'), 0)
-    true(before - info(c, 'memory', b'used_memory') > 400000 * 20, 'memory came back')
     equal(info(c, 'memory', b'lazyfreed_objects'), 400000)
     c('SELECT', '1')
     equal(c('DBSIZE'), 4000)
@@ -214,17 +173,17 @@ def it_moves_with_its_partition(t):
     s = t.start(shards=2)
     c = s.conn()
     for key in (b'a', b'b', b'c', b'd'):
-        fill(c, b'SADD', key, 300000, [b'member:%012d'])
+        fill(c, b'SADD', key, 100000, [b'member:%012d'])
     full = info(c, 'memory', b'used_memory')
     c.pipeline([[b'UNLINK', b'a', b'b', b'c', b'd'], [b'CONFIG', b'SET', b'shards', b'5']])
     c('CONFIG', 'SET', 'shards', '3')
     wait_until(lambda: info(c, 'memory', b'lazyfree_pending_objects') == 0, 30, 'all is freed')
-    wait_until(lambda: info(c, 'memory', b'used_memory') < full - 4 * 300000 * 17, 5, 'memory came back')
+    wait_until(lambda: info(c, 'memory', b'used_memory') < full - 4 * 100000 * 17, 5, 'memory came back')
     equal(info(c, 'memory', b'lazyfreed_objects'), 4)
     c.close()
     # Stopping in the midst of it is clean.
     c = s.conn()
-    fill(c, b'SADD', b'a', 300000, [b'member:%012d'])
+    fill(c, b'SADD', b'a', 100000, [b'member:%012d'])
     c('UNLINK', 'a')
 
 

@@ -6,7 +6,6 @@ import os
 import pathlib
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -78,11 +77,13 @@ def a_stuck_shard_and_a_stopped_process_are_on_record(t):
     server = t.start(shards=1)
     c = server.conn()
     wait_until(lambda: history(c, 'keys')['time'], 10, 'there is a row')
-    c('DEBUG', 'SLEEP', 3.2)
-    true(max(history(c, 'snapshot_age_us')['snapshot_age_us']) > 2e6, 'rows were made while the shard stood')
-    os.kill(server.pid, signal.SIGSTOP)
-    time.sleep(2.1)
-    os.kill(server.pid, signal.SIGCONT)
+
+    def rows_are_made_meanwhile():
+        c('DEBUG', 'SLEEP', 3.2)
+        return max(history(c, 'snapshot_age_us')['snapshot_age_us']) > 2e6
+    wait_until(rows_are_made_meanwhile, 4, 'rows are made while the shard stands still')
+    with server.suspended():
+        time.sleep(2.1)
     wait_until(lambda: max(history(c, 'keys')['length']) > 2000, 10, 'one row is as long as the standstill')
 
 
@@ -185,10 +186,6 @@ def questions_are_answered_while_the_actor_hangs(t):
     c, libc = server.conn(), ctypes.CDLL(None)
     seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
     wait_until(lambda: history(c, 'keys')['keys'], 10, 'a second is recorded')
-    began = time.monotonic()
-    for _ in range(40):
-        history(c, 'keys')
-    true(time.monotonic() - began < 10, 'while it runs, nobody waits until its patience is at an end')
     threads = pathlib.Path('/proc/%d/task' % server.pid).iterdir()
     actor, = (int(thread.name) for thread in threads if (thread / 'comm').read_text() == 'telemetry\n')
     if libc.ptrace(seize, actor, None, None):

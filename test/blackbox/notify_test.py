@@ -8,7 +8,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('notifications to systemd')
@@ -29,7 +29,7 @@ class Manager:
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind(re.sub('^@', '\0', self.address))
 
-    def hear(self, seconds=30):
+    def hear(self, seconds=servers.PATIENCE_S):
         """The next message; None if there is none in time."""
         self.socket.settimeout(seconds)
         try:
@@ -118,23 +118,26 @@ def saving_and_loading_get_their_time(t):
     equal(s.process.wait(60), 0)
     list(iter(lambda: m.hear(0.01), None))
 
-    s.launch()
-    heard = [m.hear()]
-    while 'READY' not in heard[-1] and heard[-1]['STATUS'].split('%')[0] == heard[0]['STATUS'].split('%')[0]:
-        time.sleep(0.01)
-        s.process.send_signal(signal.SIGSTOP)  # so that loading takes more than the second between two messages
-        time.sleep(1)
-        s.process.send_signal(signal.SIGCONT)
-        heard.append(m.hear())
-    if 'READY' not in heard[-1]:
-        m.until('READY')
+    def progress_is_reported():
+        """False if all was loaded before the server could be held up."""
+        s.launch()
+        heard = [m.hear()]
+        while 'READY' not in heard[-1] and heard[-1]['STATUS'].split('%')[0] == heard[0]['STATUS'].split('%')[0]:
+            time.sleep(0.01)
+            with s.suspended():  # so that loading takes more than the second between two messages
+                time.sleep(1)
+            heard.append(m.hear())
+        true(EXTEND in heard[0] and heard[0]['STATUS'].startswith('Loading: '), heard)
+        if 'READY' in heard[-1]:
+            s.kill()
+            return False
+        true(EXTEND in heard[-1] and re.fullmatch(r'Loading: \d+ %, \d+ s left', heard[-1]['STATUS']), heard)
+        return True
+    wait_until(progress_is_reported, 10, 'loading reports its progress')
+    m.until('READY')
     with s.conn() as c:
         equal(c('DBSIZE'), 1000000, 'ready is when all is there')
         c('CONFIG', 'SET', 'save', '')
-    true(EXTEND in heard[0] and heard[0]['STATUS'].startswith('Loading: '), heard)
-    if 'READY' in heard[-1]:
-        raise Skip('all was loaded before the server could be stopped')
-    true(EXTEND in heard[-1] and re.fullmatch(r'Loading: \d+ %, \d+ s left', heard[-1]['STATUS']), heard)
 
 
 @suite.test
@@ -156,6 +159,7 @@ def a_save_that_fails_is_not_stopping(t):
 def a_start_that_stands_still_gets_no_more_time(t):
     m = Manager(t, '--archive-url', 's3://bucket/x')
     m.server.env.update(AWS_ACCESS_KEY_ID='a', AWS_SECRET_ACCESS_KEY='b', AWS_REGION='us-east-1',
+                        AWS_EC2_METADATA_DISABLED='true',
                         AWS_ENDPOINT_URL_S3='http://127.0.0.1:%d' % servers.free_port())
     m.server.launch()
     true(EXTEND in m.hear(), 'the first message asks for time')

@@ -1,14 +1,12 @@
 #!/usr/bin/python3
 """/metrics, as its real readers see it: Prometheus, promtool, the strict parser of OpenMetrics; and beside what
-redis_exporter makes of weft and of Redis 8.0. WEFT_METRICS_KEYS=10000000 for the full size of the last test."""
+redis_exporter makes of weft and of Redis 8.0. What scrapes cost is measured by bench/stalls.py."""
 import json
 import os
 import re
-import statistics
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.parse
 import urllib.request
 
@@ -16,11 +14,10 @@ from prometheus_client import parser
 from prometheus_client.openmetrics import parser as strict_parser
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-import delay  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from harness import Skip, Suite, equal, out_of_bounds, reference, true, wait_until  # noqa: E402
+from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
 
 suite = Suite('prometheus')
 OPENMETRICS = {'Accept': 'application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5'}
@@ -79,7 +76,7 @@ class Program:
         """'' while it does not answer."""
         try:
             return LOCAL.open('http://127.0.0.1:%d%s?%s' % (self.port, path, urllib.parse.urlencode(query)),
-                              timeout=30).read().decode()
+                              timeout=servers.PATIENCE_S).read().decode()
         except OSError:
             return ''
 
@@ -211,63 +208,54 @@ def prometheus_scrapes_it(t):
 
             series = len(plain_samples(scrape(s).body.decode()))
             wait_until(lambda: query('sum(redis_db_keys)') == [301], 30, 'it has scraped', pause_s=0.2)
-            equal([query(x) for x in ('up', 'redis_up', 'count({__name__=~"redis_.*|weft_.*"})',
-                                      'redis_commands_total{cmd="set"}', 'redis_keyspace_misses_total')],
+            equal([query(x) for x in ('max_over_time(up[1h])', 'last_over_time(redis_up[1h])',
+                                      'count(last_over_time({__name__=~"redis_.*|weft_.*"}[1h]))',
+                                      'last_over_time(redis_commands_total{cmd="set"}[1h])',
+                                      'last_over_time(redis_keyspace_misses_total[1h])')],
                   [[1], [1], [series], [300], [100]])
-            true(0 < query('histogram_quantile(0.5, weft_command_duration_seconds_bucket)')[0] < 0.01, 'seconds')
+            longest, = query('histogram_quantile(1, last_over_time(weft_command_duration_seconds_bucket[1h]))')
+            true(0.02 <= longest < 20, 'DEBUG SLEEP 0.02 is in seconds, not in milliseconds: %g' % longest)
             wait_until(lambda: all(rule['health'] == 'ok' for rule in rules()), 10, 'it has evaluated all alerts')
 
 
 @suite.test
-def scrapers_that_hang_delay_no_client(t):
-    """A hundred a second ask and do not read; each is reset when 120 more have come."""
-    s, twin = web.start(t), t.start()
+def scrapers_that_hang_keep_nobody_out(t):
+    """They ask and do not read; each is reset when 120 more have come."""
+    s = web.start(t)
     wait_until(lambda: web.ask(s, '/metrics').status == 200, 10, 'there is a snapshot')
-    scrapers, due = [], time.monotonic()
-
-    def scrape_and_hang():
-        nonlocal due
-        while len(scrapers) < 120 or due < time.monotonic():
-            due = time.monotonic() + 0.01
+    scrapers = []
+    with s.conn() as c:
+        for i in range(240):
             scrapers.append(web.ask_and_hang(s, '/metrics'))
             if len(scrapers) > 120:
                 scrapers.pop(0).close()
-    verdict = delay.is_delayed('hung', s, twin, scrape_and_hang)
+            equal(c('INCR', 'n'), i + 1)
+    equal(web.ask(s, '/metrics').status, 200)
     for sock in scrapers:
         sock.close()
-    equal(web.ask(s, '/metrics').status, 200)
-    delay.conclude([('hung', verdict)])
 
 
-@suite.test
-def a_scrape_is_short_under_load(t):
-    """With all commands called, as each has series of its own."""
-    keys = int(os.environ.get('WEFT_METRICS_KEYS', 100000))
-    s = web.start(t)
-    with s.conn(timeout=600) as c:
-        c('DEBUG', 'POPULATE', keys)
+def call_every_command(s):
+    """Each has series of its own. They are refused, which is counted too."""
+    with s.conn() as c:
         c('ACL', 'SETUSER', 'nobody', 'on', 'nopass')
         names = [name.split(b'|') for name in c('COMMAND', 'LIST')]
         c('AUTH', 'nobody', 'x')
         c.pipeline([name for name in names if name[0] not in (b'quit', b'reset', b'hello')])
-    load = subprocess.Popen(['redis-benchmark', '-p', str(s.port), '-P', '16', '-c', '8', '-r', str(keys), '-l', '-q',
-                             '-n', '2000', '-t', 'get,set,incr,lpush,rpush,lpop,rpop,sadd,hset,spop,zadd,zpopmin,mset'],
-                            stdout=subprocess.DEVNULL)
-    try:
-        series, machine, took_ms = len(plain_samples(scrape(s).body.decode())), servers.Machine(), []
-        for _ in range(3 if keys == 100000 else 20):
-            time.sleep(1)   # so that the text is written anew
-            began = time.monotonic()
-            size = len(web.ask(s, '/metrics').body)
-            took_ms.append((time.monotonic() - began) * 1000)
-    finally:
-        load.kill()
-        load.wait()
-    print('    %d keys: %d series, %d bytes, median %.1f ms, at most %.1f ms' % (
-        keys, series, size, statistics.median(took_ms), max(took_ms)))
+
+
+def usual_load(s, keys):
+    return ['redis-benchmark', '-p', str(s.port), '-P', '16', '-c', '8', '-r', str(keys), '-q', '-n', '2000', '-t',
+            'get,set,incr,lpush,rpush,lpop,rpop,sadd,hset,spop,zadd,zpopmin,mset']
+
+
+@suite.test
+def the_number_of_series_is_bounded(t):
+    s = web.start(t)
+    call_every_command(s)
+    subprocess.run(usual_load(s, 100000), stdout=subprocess.DEVNULL, check=True)
+    series = len(plain_samples(scrape(s).body.decode()))
     true(1500 < series <= 3000, '%d series' % series)
-    if statistics.median(took_ms) > 20:
-        raise out_of_bounds(machine, 'a scrape takes %.0f ms' % statistics.median(took_ms))
 
 
 if __name__ == '__main__':

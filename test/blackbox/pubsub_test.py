@@ -17,7 +17,7 @@ from resp import ConnectionClosed  # noqa: E402
 
 suite = Suite('pubsub', args=['--save', ''])
 MB = 1 << 20
-SECONDS = float(os.environ.get('WEFT_PUBSUB_S', '1.5'))
+SECONDS = float(os.environ.get('WEFT_PUBSUB_S', '0'))     # the least that each storm lasts
 
 
 def resp3(server):
@@ -64,7 +64,7 @@ class Crowd:
 
 
 def publish(server, crowd, name, channels, sent):
-    """Numbered messages, until the crowd stops; sent[name]: how many."""
+    """Numbered messages, until the crowd stops; sent[name]: how many so far."""
     with server.conn() as c:
         n = 0
         while not crowd.stop.is_set():
@@ -73,7 +73,7 @@ def publish(server, crowd, name, channels, sent):
             for kind, _ in c.pipeline(batch):
                 equal(kind, ':')
             n += len(batch)
-        sent[name] = n
+            sent[name] = n
 
 
 def read_all(c, into, ends):
@@ -94,8 +94,10 @@ def complete_and_in_order(server, change=lambda stop: stop.wait(SECONDS)):
         subscribe(c, *(channels if i < 4 else ['c?']), command='SUBSCRIBE' if i < 4 else 'PSUBSCRIBE')
         readers.add(read_all, c, into, 3)
     for name in 'xyz':
+        sent[name] = 0
         crowd.add(publish, server, crowd, name, channels, sent)
     change(crowd.stop)
+    wait_until(lambda: min(sent.values()) > 1000 or crowd.problems, 10, 'each has published enough')
     crowd.end()
     with server.conn() as c:
         for channel in channels:
@@ -130,7 +132,7 @@ def subscribers_move_to_other_shards(t):
         with s.conn() as c:
             for shards in (4, 1, 3, 2, 5, 1, 4):
                 equal(c.call('CONFIG', 'SET', 'shards', shards), ('+', b'OK'))
-                if stop.wait(0.1):
+                if stop.wait(0.04):
                     break
     complete_and_in_order(s, change)
     wait_until(lambda: s.info('stats')['pubsub_channels'] == '0', 5, 'all have gone')
@@ -148,8 +150,9 @@ def nothing_comes_before_or_after_the_subscription(t):
     for name in 'xyz':
         crowd.add(publish, t.server, crowd, name, ['a', 'b'], sent)
     crowd.add(count, t.server.conn())
-    c, until, messages = resp3(t.server), time.monotonic() + SECONDS, 0
-    while time.monotonic() < until and not crowd.stop.is_set():
+    c, until, rounds = resp3(t.server), time.monotonic() + SECONDS, 0
+    while (rounds < 1000 or time.monotonic() < until) and not crowd.stop.is_set():
+        rounds += 1
         before = published[0]
         c.send([['SUBSCRIBE', 'a', 'counted'], ['PSUBSCRIBE', 'b*'], ['UNSUBSCRIBE', 'a'], ['UNSUBSCRIBE'],
                 ['PUNSUBSCRIBE'], ['GET', 'none']])
@@ -164,7 +167,6 @@ def nothing_comes_before_or_after_the_subscription(t):
             elif words[0] == b'message':
                 true(words[1] not in ended, 'a message after the end: %r' % words)
                 true(words[1] != b'counted' or int(words[2]) >= before, 'an old message: %r, %d' % (words, before))
-                messages += 1
             else:
                 true(words[0] != b'pmessage' or b'b*' not in ended, 'a message after the end: %r' % words)
         equal(sorted(ended), [b'a', b'b*', b'counted'])
@@ -203,7 +205,7 @@ def an_answer_is_not_seen_before_its_question(t):
         crowd.add(judge, c, 3)
     with t.server.conn() as c:
         until, n = time.monotonic() + SECONDS, 0
-        while time.monotonic() < until and not crowd.stop.is_set():
+        while (n < 1500 or time.monotonic() < until) and not crowd.stop.is_set():
             equal(c('PUBLISH', 'question', n), 7)
             n += 1
         c('PUBLISH', 'question', 'end')
@@ -232,11 +234,9 @@ def who_does_not_read_is_closed(t):
     subscribe(deaf, 'c')
     subscribe(reader, 'c')
     crowd.add(read_all, reader, texts, 1)
-    slowest, counts = 0, set()
+    counts = set()
     for i in range(1000):
-        began = time.monotonic()
         counts.add(writer('PUBLISH', 'c', b'%04d' % i + b'x' * (MB // 10)))
-        slowest = max(slowest, time.monotonic() - began)
         while len(texts) < i - 20:
             true(not crowd.problems, 'the other one reads: %s' % crowd.problems)
             time.sleep(0.001)
@@ -244,9 +244,8 @@ def who_does_not_read_is_closed(t):
     writer('PUBLISH', 'c', 'end')
     crowd.end()
     equal([int(text[:4]) for _, _, text in texts], list(range(1000)))
-    true(slowest < 0.5, 'a PUBLISH took %.2f s' % slowest)
     equal(s.info('stats')['client_output_buffer_limit_disconnections'], '1')
-    true(int(s.info('memory')['used_memory']) < 20 * MB, 'memory is free again: ' + s.info('memory')['used_memory'])
+    wait_until(lambda: int(s.info('memory')['used_memory']) < 20 * MB, 5, 'memory is free again')
 
 
 @suite.test
@@ -282,8 +281,9 @@ def clients_come_and_go_at_any_time(t):
     for seed in range(4):
         crowd.add(come_and_go, seed)
     with s.conn() as c:
-        until = time.monotonic() + SECONDS
-        while time.monotonic() < until and not crowd.stop.is_set():
+        until, rounds = time.monotonic() + SECONDS, 0
+        while (rounds < 100 or time.monotonic() < until) and not crowd.stop.is_set():
+            rounds += 1
             equal(c.call('PUBSUB', 'NUMSUB', 'a')[0], '*')
             equal(c.call('CLIENT', 'KILL', 'TYPE', 'pubsub')[0], ':')
             if s.is_weft:

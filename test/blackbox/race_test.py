@@ -5,8 +5,9 @@ clients that come, go and are killed, and a stop in the middle of it. Checked is
 report.
 
 What is meant to race says so in the source (RACES in src/store/partition.c). Without --server it builds that
-server; where ThreadSanitizer does not run it says so. WEFT_RACE_S: seconds of each test.
+server; where ThreadSanitizer does not run it says so. WEFT_RACE_S: least seconds of each test.
 """
+import contextlib
 import os
 import random
 import subprocess
@@ -22,7 +23,8 @@ from concurrency_test import Crowd, reshard  # noqa: E402
 from harness import Suite, equal  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 
-SECONDS = float(os.environ.get('WEFT_RACE_S', '4'))
+SECONDS = float(os.environ.get('WEFT_RACE_S', '2'))
+ROUNDS = 12
 KEYS = [b'k%d' % i for i in range(12)]
 EVERYTHING = [
     'SET {k} {v}', 'SET {k} {v} PX 3', 'GET {k}', 'INCR n', 'DEL {k}', 'UNLINK {k}', 'PEXPIRE {k} 2',
@@ -81,9 +83,11 @@ def look(c, stop):
 def monitor(c, stop):
     equal(c('MONITOR'), b'OK')
     n = 0
+    c.sock.settimeout(0.1)      # the last command of the others may have come already
     while not stop.is_set():
-        c.read()
-        n += 1
+        with contextlib.suppress(TimeoutError):
+            c.read()
+            n += 1
     return n
 
 
@@ -122,10 +126,10 @@ def be_replica(c, stop, server):
 
 
 def crowd_of(server):
-    crowd = Crowd(server)
+    crowd = Crowd(server, ROUNDS)
     for _ in range(4):
         crowd.add('work', work)
-    crowd.add('look', look)
+    crowd.add('look', look, rounds=3 * len(LOOKS))
     for _ in range(2):
         crowd.add('listen', listen)
     crowd.add('monitor', monitor)
@@ -159,7 +163,7 @@ def browse(c, stop, server):
 @suite.test
 def everything_by_http(t):
     server = web.start(t)
-    crowd = Crowd(server)
+    crowd = Crowd(server, ROUNDS)
     crowd.add('work', work)
     crowd.add('reshard', reshard)
     for _ in range(2):
@@ -182,7 +186,7 @@ def follow(c, stop):
 
 @suite.test
 def everything_while_following(t):
-    crowd = Crowd(t.start(args=['--appendonly', 'yes', '--replica-read-only', 'no']))
+    crowd = Crowd(t.start(args=['--appendonly', 'yes', '--replica-read-only', 'no']), ROUNDS)
     for body in (work, work, look, listen, follow):
         crowd.add(body.__name__, body)
     crowd.add('reshard', reshard)
@@ -209,7 +213,7 @@ def everything_in_a_cluster(t):
             cluster.add(3, '--consistency', 'causal')
             cluster.wait_joined(60)
             return 1
-        crowd = Crowd(cluster.nodes[1])
+        crowd = Crowd(cluster.nodes[1], ROUNDS)
         for body in (look_at_peers, reshard, shake):
             crowd.add(body.__name__, body)
         crowd.run(SECONDS)
@@ -228,7 +232,7 @@ def stopped_while_resharding(t):
                 return 1
         return run
 
-    crowd = Crowd(server)
+    crowd = Crowd(server, ROUNDS)
     for _ in range(3):
         crowd.add('work', ends(work))
     crowd.add('reshard', ends(reshard))
@@ -239,7 +243,7 @@ def stopped_while_resharding(t):
         return 1
     crowd.add('shut down', shut_down)
     crowd.run(SECONDS / 2)
-    equal(server.process.wait(20), 0, 'exit status')
+    equal(server.process.wait(servers.PATIENCE_S), 0, 'exit status')
     equal(servers.REPORTS.search(server.log()), None, server.log_tail(100))
     server.process = None
 
@@ -263,8 +267,8 @@ def main():
         if reason:
             print('skipped: ThreadSanitizer does not run here: %s\n0 passed, 0 failed' % reason)
             return
-        subprocess.run(['make', '-s', '-C', servers.ROOT, '-j2', 'MODE=tsan', 'server'], check=True)
-        sys.argv += ['--server', os.path.join(servers.ROOT, 'build', 'tsan', 'weft-server')]
+        subprocess.run(['make', '-s', '-C', servers.ROOT, '-j2', 'MODE=race', 'server'], check=True)
+        sys.argv += ['--server', os.path.join(servers.ROOT, 'build', 'race', 'weft-server')]
     suite.main()
 
 

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """CONFIG SET shards: partitions change hands 1 -> 4 -> 2 -> 7 while clients read, write and SCAN.
 
-Nothing is lost, every SCAN that was under way returns every key that was there all the time, no request is slow
-because of it. Only for weft. WEFT_RESHARD_KEYS sets the number of keys (the goal is 8,000,000).
+Nothing is lost, and every SCAN that was under way returns every key that was there all the time. Only for weft.
+WEFT_RESHARD_KEYS sets the number of keys. How long clients wait meanwhile is measured by bench/stalls.py.
 """
 import os
 import random
@@ -11,13 +11,10 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from delays import Pinger  # noqa: E402
-from harness import Skip, Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
-from server import Machine  # noqa: E402
+from harness import Skip, Suite, equal, wait_until  # noqa: E402
 
 suite = Suite('reshard')
-KEYS = int(os.environ.get('WEFT_RESHARD_KEYS', '1000000'))
-SLOW_MS = 5.0
+KEYS = int(os.environ.get('WEFT_RESHARD_KEYS', '100000'))
 
 
 def only_weft(t):
@@ -50,29 +47,13 @@ def verify(s, count):
 EXTRA = 64
 
 
-class Slow(AssertionError):
-    pass
-
-
 @suite.test
 def keys_survive_under_load(t):
-    """Everything but the delay must hold each time; the delay is measured up to three times: the machine is noisy."""
-    machine = Machine()
-    for attempt in range(3):
-        try:
-            return survive_under_load(t)
-        except Slow as e:
-            if attempt == 2:
-                raise out_of_bounds(machine, str(e)) from e
-            print('    again: %s' % e, flush=True)
-
-
-def survive_under_load(t):
     only_weft(t)
     s = t.start(shards=1)
     load(s, KEYS)
     stop = threading.Event()
-    problems, scans, moves = [], [0], []
+    problems, scans, steps = [], [0], [0]
 
     def guarded(body):
         def run():
@@ -105,6 +86,7 @@ def survive_under_load(t):
             while True:
                 cursor, keys = (r[1] for r in c.call(b'SCAN', cursor, b'COUNT', b'2000', b'MATCH', b'key:*')[1])
                 seen.update(k[1] for k in keys)
+                steps[0] += 1
                 if cursor == b'0':
                     break
                 if stop.is_set():
@@ -115,40 +97,22 @@ def survive_under_load(t):
     with s.conn() as c:
         c('MSET', *[w for i in range(EXTRA) for w in ('counter:%d' % i, 0)])
     threads = [guarded(counters), guarded(reader), guarded(scanner)]
-    with Pinger(s, ('GET', 'key:0')) as pinger, s.conn(timeout=60) as c:
-        for thread in threads:
-            thread.start()
-        time.sleep(1.5)
-        for n in (4, 2, 7, 1, 4):
-            before = time.time()
+    for thread in threads:
+        thread.start()
+    with s.conn() as c:
+        for n in (4, 2, 7, 1, 4):       # each after a third of a SCAN
+            step = steps[0] + KEYS // 6000
+            wait_until(lambda: steps[0] > step or problems, 60, 'the SCAN goes on')
             equal(c.call('CONFIG', 'SET', 'shards', n), ('+', b'OK'))
-            took = time.time() - before
             equal(c('CONFIG', 'GET', 'shards'), [b'shards', b'%d' % n])
-            time.sleep(0.5)
-            moves.append((before, time.time()))
-            print('    to %d shards: CONFIG SET took %.1f ms' % (n, took * 1000), flush=True)
-            time.sleep(0.7)
-            if stop.is_set():
-                break
-        end = time.monotonic() + 60
-        while scans[0] < 1 and time.monotonic() < end and not stop.is_set():
-            time.sleep(0.1)
+    done = scans[0]
+    wait_until(lambda: scans[0] > done or problems, 120, 'the SCAN that was under way ends')
     stop.set()
     for thread in threads:
         thread.join(60)
     if problems:
         raise AssertionError(problems[0])
     verify(s, KEYS)
-    still, during = [], []
-    for began, ms in sorted(pinger.trips, key=lambda trip: trip[1]):
-        (during if any(first <= began <= last for first, last in moves) else still).append(ms)
-    true(len(still) > 100 and len(during) > 100, 'enough round trips were timed')
-    print('    round trips: p99.9 %.2f ms, worst %.2f ms; while moving p99.9 %.2f ms, worst %.2f ms; %d whole SCANs' % (
-        still[int(len(still) * 0.999)], still[-1], during[int(len(during) * 0.999)], during[-1], scans[0]), flush=True)
-    true(scans[0] >= 1, 'at least one SCAN ran from begin to end')
-    # The scanner and this test's own threads make the machine noisy: what counts is the difference.
-    if during[int(len(during) * 0.999)] > still[int(len(still) * 0.999)] + SLOW_MS:
-        raise Slow('no request is slower by more than %g ms because partitions move' % SLOW_MS)
 
 
 @suite.test

@@ -3,8 +3,10 @@
 what weft answers through real sockets. test/unit/script_test.c, which describes their form, plays them to a node on
 virtual time.
 
-    test/blackbox/script_test.py [--server PATH] [--shards N] [file ...]
+    test/blackbox/script_test.py [--server PATH] [--shards N] [--timed] [file ...]
     test/blackbox/script_test.py --record FILE        writes the real server's answers where the file has a ?
+
+A section marked [timed] holds only if its commands follow each other quickly. Here it is played with --timed only.
 """
 import argparse
 import fnmatch
@@ -27,6 +29,8 @@ DIRECTIVE = re.compile(r'(\d*|!|sweep|starve)> |\d*< |wait |close |options |conf
 WORD = re.compile(r'"((?:[^"\\]|\\.)*)"(?=\s|$)|\'((?:[^\'\\]|\\.)*)\'(?=\s|$)|([^\s"\']\S*)')
 ESCAPES = {b'n': b'\n', b'r': b'\r', b't': b'\t', b'b': b'\b', b'a': b'\a'}
 QUIET_S = 0.05
+BUSY_S = 0.03       # a server that works so long on a line is in an endless script
+TELLS_SECONDS = re.compile(rb'(H?TTL|OBJECT IDLETIME) ', re.I)
 ABOUT_WEFT = re.compile(r'\[(weft|simulated)\]')
 
 
@@ -106,10 +110,11 @@ class Player:
         self.server = server
         self.conns, self.values = {}, {}
         self.recorded = {}
+        self.began = time.monotonic()
 
     def conn(self, client):
         if client not in self.conns:
-            self.conns[client] = self.server.conn(timeout=10)
+            self.conns[client] = self.server.conn()
         return self.conns[client]
 
     def close(self, client):
@@ -127,9 +132,25 @@ class Player:
         except (socket.timeout, TimeoutError):
             return '...'
 
-    def expect(self, client, line):
+    def settle(self):
+        """What was sent takes effect before the next line, also if nothing answers."""
+        if self.server.alive():
+            self.server.settle(BUSY_S)
+
+    def differs_by_time_passed(self, wanted, shown, command):
+        """Whether the seconds in two replies differ by no more than the time that has passed explains."""
+        if not TELLS_SECONDS.match(command):
+            return False
+        passed_s, rounding_s = time.monotonic() - self.began, 1 if command.upper().startswith(b'OBJECT') else 0.5
+        pairs = zip(*(map(int, re.findall(r'-?\d+', text)) for text in (wanted, shown)))
+        return re.sub(r'\d+', '', wanted) == re.sub(r'\d+', '', shown) and all(
+            a == b or min(a, b) >= 0 and abs(a - b) <= passed_s + rounding_s for a, b in pairs)
+
+    def expect(self, client, line, command=b''):
         wanted = line[2]
-        got = self.hear(client, QUIET_S if wanted == '...' else 8)
+        if wanted == '...':
+            self.settle()
+        got = self.hear(client, QUIET_S if wanted == '...' else resp.PATIENCE_S)
         shown = got if isinstance(got, str) else render(got)
         if wanted == '?':
             self.recorded[line[0]] = shown
@@ -138,7 +159,7 @@ class Player:
         elif wanted.startswith('~ '):
             if not fnmatch.fnmatchcase(shown, wanted[2:].replace('\\[', '[[]').replace('\\]', ']')):
                 raise Wrong('%d: %s\n    heard %s' % (line[0], wanted, shown))
-        elif shown != wanted:
+        elif shown != wanted and not self.differs_by_time_passed(wanted, shown, command):
             raise Wrong('%d: says %s\n    hears %s' % (line[0], wanted, shown))
 
     def play(self, section):
@@ -156,21 +177,25 @@ class Player:
                 except (ConnectionResetError, BrokenPipeError):
                     pass
                 if at < len(lines) and not DIRECTIVE.match(lines[at][2]):
-                    self.expect(client, lines[at])
+                    self.expect(client, lines[at], b' '.join(words[:3]))
                     at += 1
+                else:
+                    self.settle()
             elif heard:
                 self.expect(int(heard[1] or 1), [line[0], line[1], heard[2]])
             elif line[2].startswith('wait '):
                 time.sleep(int(line[2][5:]) / 1000)
+                self.settle()
             elif line[2].startswith('close '):
                 self.close(int(line[2][6:]))
+                self.settle()
             elif line[2] == 'restart':
                 for client in list(self.conns):
                     self.close(client)
                 self.server.restart()
             elif line[2].startswith('unix '):
                 client, path = line[2].split()[1:]
-                self.conns[int(client)] = resp.Conn(None, timeout=10, unix=os.path.join(self.server.dir, path))
+                self.conns[int(client)] = resp.Conn(None, unix=os.path.join(self.server.dir, path))
             elif line[2].startswith('logged '):
                 if line[2][7:].encode() not in self.server.log():
                     raise Wrong('%d: not in the log: %s' % (line[0], line[2][7:]))
@@ -233,6 +258,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--shards', type=int, default=2)
+    parser.add_argument('--timed', action='store_true')
     parser.add_argument('--record', metavar='FILE')
     parser.add_argument('files', nargs='*')
     options = parser.parse_args()
@@ -243,6 +269,8 @@ def main():
     passed = failed = 0
     for path in options.files or sorted(glob.glob(os.path.join(SCRIPTS, '*.script'))):
         for section in read_file(path):
+            if '[timed]' in section.title and not options.timed:
+                continue
             for name, binary in (('Redis', reference), ('weft', options.server)):
                 if not binary or '[simulated]' in section.title or (
                         name == 'Redis' and ABOUT_WEFT.search(section.title)):

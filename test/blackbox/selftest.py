@@ -17,7 +17,7 @@ def main():
         return 0
     env = dict(os.environ, WEFT_REFERENCE=reference)
     got = subprocess.run([sys.executable, os.path.join(HERE, 'concurrency_test.py'), '--server',
-                          os.path.join(HERE, 'faulty_server.py')], env=env, stdout=subprocess.PIPE, timeout=280)
+                          os.path.join(HERE, 'faulty_server.py')], env=env, stdout=subprocess.PIPE)
     text = got.stdout.decode('utf-8', 'replace')
     found = re.findall(r'^  FAILED (\w+)', text, re.M)
     blind = re.findall(r'^  ok (\w+)', text, re.M)

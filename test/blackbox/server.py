@@ -13,6 +13,7 @@ folders.
 """
 import atexit
 import collections
+import contextlib
 import fcntl
 import functools
 import os
@@ -273,6 +274,37 @@ class Server:
     def cpu_s(self):
         """User plus system CPU seconds used so far."""
         return ticks_of(self.pid) / os.sysconf('SC_CLK_TCK')
+
+    def is_idle(self):
+        """Whether all its threads sleep."""
+        states = set()
+        for thread in os.listdir('/proc/%d/task' % self.pid):
+            try:
+                with open('/proc/%d/task/%s/stat' % (self.pid, thread), 'rb', buffering=0) as f:
+                    states.add(f.read(100).rsplit(b')', 1)[1][1:2])
+            except (FileNotFoundError, ProcessLookupError):
+                pass
+        return not states & {b'R', b'D'}
+
+    def settle(self, cpu_s=PATIENCE_S):
+        """Waits until it has handled what was sent to it: until it is idle, or has worked for cpu_s more seconds.
+        Use this instead of a sleep, which a busy machine outlasts."""
+        until_cpu_s, deadline, quiet = self.cpu_s() + cpu_s, time.monotonic() + PATIENCE_S, 0
+        while quiet < 3 and self.cpu_s() < until_cpu_s:     # three looks: one may miss work that passes between threads
+            if time.monotonic() > deadline:
+                raise ServerFailed('%s is still busy after %d s' % (self.binary, PATIENCE_S))
+            time.sleep(0.001)
+            quiet = quiet + 1 if self.is_idle() else 0
+
+    @contextlib.contextmanager
+    def suspended(self):
+        """Stops the process during the block: it finds all that was sent meanwhile at once."""
+        os.kill(self.pid, signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, self.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            yield
+        finally:
+            os.kill(self.pid, signal.SIGCONT)
 
     # -- the end
 

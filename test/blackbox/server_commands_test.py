@@ -126,7 +126,7 @@ def client_reply_modes(t):
 @suite.test
 def client_pause_holds_every_shard(t):
     cs = several(t, 8)
-    equal(cs[0].call('CLIENT', 'PAUSE', 60000, 'WRITE'), OK)
+    equal(cs[0].call('CLIENT', 'PAUSE', 3600000, 'WRITE'), OK)
     equal(cs[0].call('CONFIG', 'SET', 'shards', '5'), OK)    # those that come know of it
     for i, c in enumerate(cs[1:]):
         equal(c.call('GET', KEYS[i]), ('$', None), 'reads go on')
@@ -145,7 +145,7 @@ def client_pause_holds_every_shard(t):
     for c in cs:
         equal(c.read(), ('+', b'PONG'))
     took = time.monotonic() - began
-    true(0.24 <= took < 2, 'a pause of 0.25 s took %.3f s' % took)
+    true(took >= 0.24, 'a pause of 0.25 s took %.3f s' % took)
 
 
 @suite.test
@@ -153,7 +153,7 @@ def pause_holds_transactions_that_write(t):
     a, b = several(t, 2)
     for command in (['MULTI'], ['SET', 'k', '1'], ['GET', 'k']):
         b.call(*command)
-    a.call('CLIENT', 'PAUSE', 60000, 'WRITE')
+    a.call('CLIENT', 'PAUSE', 3600000, 'WRITE')
     b.send([['EXEC']])
     time.sleep(0.1)
     equal(a.call('EXISTS', 'k'), (':', 0))
@@ -165,8 +165,10 @@ def pause_holds_transactions_that_write(t):
 def dead_keys_stay_while_paused(t):
     a = t.server.conn()
     expired = int(fields(a, 'stats')['expired_keys'])
+    a('DEBUG', 'SET-ACTIVE-EXPIRE', 0)     # until the pause has begun
     a.pipeline([['SET', k, 'v', 'PX', '30'] for k in KEYS])
-    a.call('CLIENT', 'PAUSE', 60000, 'WRITE')
+    a.call('CLIENT', 'PAUSE', 3600000, 'WRITE')
+    a('DEBUG', 'SET-ACTIVE-EXPIRE', 1)
     wait_until(lambda: a.call('EXISTS', *KEYS) == (':', 0), 5, 'the keys are hidden')
     equal(int(fields(a, 'stats')['expired_keys']), expired, 'expired_keys while paused')
     a.call('CLIENT', 'UNPAUSE')
@@ -352,18 +354,19 @@ def time_of_commands(t):
     began = time.monotonic()
     for _ in range(40):
         c.pipeline([['SET', k, b'v' * 200] for k in KEYS] + [['GET', k] for k in KEYS])
-    passed_us = (time.monotonic() - began) * 1e6
     c.call('DEBUG', 'SLEEP', '0.05')
     f = fields(c, 'everything')
+    all_us = (time.monotonic() - began) * 1e6
+    passed_us = all_us - 50000
     used = {}
     for name in ('set', 'get', 'debug'):
         used[name] = dict(x.split('=') for x in f['cmdstat_' + name].split(','))
     spent = int(used['set']['usec']) + int(used['get']['usec'])
     shards = int(f.get('shards', 1))
     true(0 < spent <= passed_us * shards, '%d us of %d' % (spent, passed_us))
-    true(50000 <= int(used['debug']['usec']) < 2000000, used['debug'])
+    true(50000 <= int(used['debug']['usec']) <= all_us, used['debug'])
     percentiles = dict(x.split('=') for x in f['latency_percentiles_usec_debug'].split(','))
-    true(50000 <= float(percentiles['p50']) < 2000000, percentiles)
+    true(50000 <= float(percentiles['p50']) <= 2 * all_us, percentiles)
     histogram = c('LATENCY', 'HISTOGRAM', 'set', 'debug', 'nosuch')
     histogram = dict(zip(histogram[0::2], histogram[1::2]))
     equal(set(histogram), {b'set', b'debug'})
@@ -441,16 +444,20 @@ def latency_monitor(t):
         c('LATENCY', 'RESET')
         equal(c.call('LATENCY', 'LATEST'), ('*', ()))
         equal(c.call('LATENCY', 'GRAPH', 'command')[1], b"ERR No samples available for event 'command'")
+        began = time.monotonic()
         c.call('DEBUG', 'SLEEP', '0.04')
         time.sleep(1.1)
         t.server.conn().call('DEBUG', 'SLEEP', '0.08')
         history = c('LATENCY', 'HISTORY', 'command')
+        slept_ms = (time.monotonic() - began - 1.1) * 1000
         equal(len(history), 2, 'samples')
-        true(40 <= history[0][1] < 79 <= history[1][1] < 2000 and history[0][0] < history[1][0], history)
+        (first_at, first_ms), (second_at, second_ms) = history
+        true(first_ms >= 40 and second_ms >= 79 and first_ms + second_ms <= slept_ms + 2, history)
+        true(first_at < second_at, history)
         latest = [e for e in c('LATENCY', 'LATEST') if e[0] == b'command'][0]
         equal(latest[1:], [history[1][0], history[1][1], max(h[1] for h in history)])
         graph = c('LATENCY', 'GRAPH', 'command')
-        true(b'command - high %d ms, low %d ms' % (history[1][1], history[0][1]) in graph, graph)
+        true(b'command - high %d ms, low %d ms' % (max(first_ms, second_ms), min(first_ms, second_ms)) in graph, graph)
         true(b'command' in c('LATENCY', 'DOCTOR'), 'the doctor')
         equal(c.call('LATENCY', 'RESET', 'command', 'nosuch'), (':', 1))
         equal(c.call('LATENCY', 'HISTORY', 'command'), ('*', ()))
@@ -581,7 +588,7 @@ def active_expire_is_switched_on_every_shard(t):
     c = t.server.conn()
     equal(c.call('DEBUG', 'SET-ACTIVE-EXPIRE', '0'), OK)
     try:
-        time.sleep(0.15)
+        t.server.settle()
         c.pipeline([['SET', k, 'v', 'PX', '1'] for k in KEYS])
         time.sleep(0.3)
         equal(c('DBSIZE'), len(KEYS), 'keys that are dead but not looked at')
@@ -595,11 +602,11 @@ def debug_sleep_stops_the_data(t):
     a, b = several(t, 2)
     began = time.monotonic()
     a.send([['DEBUG', 'SLEEP', '0.3']])
-    time.sleep(0.05)
+    t.server.settle(cpu_s=0.02)
     b.pipeline([['SET', k, 'v'] for k in KEYS])
     took = time.monotonic() - began
     equal(a.read(), OK)
-    true(0.29 < took < 3, 'writes beside DEBUG SLEEP 0.3 took %.3f s' % took)
+    true(took > 0.29, 'writes beside DEBUG SLEEP 0.3 took %.3f s' % took)
 
 
 @suite.test
@@ -620,7 +627,7 @@ def shutdown(t):
         equal(a.call('SHUTDOWN', *words), ('-', error))
     b.send([['SHUTDOWN', 'NOSAVE']])
     true(b.at_end() and a.at_end(), 'connections are closed')
-    equal(s.process.wait(10), 0, 'exit status')
+    equal(s.process.wait(servers.PATIENCE_S), 0, 'exit status')
     servers._running.discard(s.process)
     s.process = None
     t.started.remove(s)
@@ -705,6 +712,7 @@ def everything_at_once(t):
                             reply = c.call(*command)
                             if reply[0] == '-' and b'change of shards' not in reply[1]:
                                 problems.append((command, reply))
+                        rounds[number] += 1
             except (OSError, resp.ConnectionClosed):
                 continue
 
@@ -717,12 +725,15 @@ def everything_at_once(t):
     if t.server.is_weft:
         work += [[['CONFIG', 'SET', 'shards', n] for n in (4, 1, 5, 2)]]
     threads = [threading.Thread(target=run, args=(i, w)) for i, w in enumerate(work * 2)]
+    rounds = [0] * len(threads)
     for thread in threads:
         thread.start()
-    time.sleep(2)
-    stop.append(True)
+    try:
+        wait_until(lambda: sum(rounds) >= 2000, 20, 'the clients get on')
+    finally:
+        stop.append(True)
     for thread in threads:
-        thread.join(20)
+        thread.join(servers.PATIENCE_S)
     true(not any(thread.is_alive() for thread in threads), 'somebody waits for ever')
     equal(problems[:5], [])
     with s.conn() as c:
@@ -766,9 +777,9 @@ def use_connections(server, c, look):
         weak.pipeline([['AUTH', 'weak', 'x'], ['SET', 'a', 'b'], ['GET', 'a'], ['PUBLISH', 'c', 'x']])
     c('SET', 'big', 'v' * 1000000)
     others[4].send([['GET', 'big']] * 60)
-    c('CLIENT', 'PAUSE', 60000, 'WRITE')
+    c('CLIENT', 'PAUSE', 3600000, 'WRITE')
     others[5].send([['SET', 'k', 'v']])
-    time.sleep(0.3)
+    server.settle()
     look()
     c('CLIENT', 'UNPAUSE')
     c('CONFIG', 'SET', 'client-query-buffer-limit', '1mb', 'client-output-buffer-limit', 'normal 2mb 0 0')

@@ -39,7 +39,7 @@ def directives(path):
     return out
 
 
-def run_server(t, *args, data=None, timeout=20):
+def run_server(t, *args, data=None, timeout=60):
     """Runs the server until it ends by itself; (status, output)."""
     got = subprocess.run([t.options.server] + [str(a) for a in args], input=data, stdout=subprocess.PIPE,
                          stderr=subprocess.STDOUT, timeout=timeout)
@@ -137,7 +137,7 @@ def a_second_start_touches_nothing(t):
         c.sendall(b'PING\r\n')
         equal(c.recv(100), b'+PONG\r\n')
     s.process.send_signal(signal.SIGTERM)
-    equal(s.process.wait(20), 0)
+    equal(s.process.wait(60), 0)
     servers._running.discard(s.process)
     s.process = None
     equal([n for n in ('socket', 'pid') if os.path.exists(os.path.join(s.dir, n))], [], 'its own files go with it')
@@ -159,7 +159,7 @@ def without_standard_descriptors(t):
         equal([os.readlink('/proc/%d/fd/%d' % (p.pid, n)) for n in range(3)], ['/dev/null'] * 3)
     finally:
         p.terminate()
-        equal(p.wait(20), 0)
+        equal(p.wait(60), 0)
 
 
 @suite.test
@@ -168,7 +168,7 @@ def few_open_files(t):
         script = 'ulimit -n %d; exec "$0" "$@"' % files
         how = {'user': 65534} if os.getuid() == 0 else {}      # root may raise the limit
         try:
-            p = subprocess.Popen(['timeout', '10', 'sh', '-c', script, t.options.server] + list(words), cwd='/', **how,
+            p = subprocess.Popen(['timeout', '90', 'sh', '-c', script, t.options.server] + list(words), cwd='/', **how,
                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
             if b'Permission denied' in (first := p.stdout.readline()):
                 raise PermissionError
@@ -240,7 +240,7 @@ def limited_address_space(t):
         raise Skip('Redis reserves no address space')
     s = t.start(start=False)
     got = subprocess.run([t.options.server, '--port', '0', '--unixsocket', os.path.join(s.dir, 's')],
-                         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=20,
+                         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60,
                          preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (4 << 30, 4 << 30)))
     out = got.stdout.decode()
     found = re.search(r'limited to (\d+) kB, and weft needs (\d+) kB.*`ulimit -v unlimited`.*LimitAS=infinity', out)
@@ -288,8 +288,8 @@ def exit_status_of_signals_and_shutdown(t):
         s = t.start()
         with s.conn() as c:
             c.send([words])
-            true(c.at_end(10), 'closed without a reply')
-        equal(s.process.wait(10), 0, 'exit status after %s' % words)
+            true(c.at_end(60), 'closed without a reply')
+        equal(s.process.wait(60), 0, 'exit status after %s' % words)
         servers._running.discard(s.process)
         s.process = None
     # A busy server stops as well.
@@ -317,7 +317,7 @@ def log_lines(t):
     true('Server initialized' in log, 'Server initialized')
     true('Ready to accept connections' in log, 'Ready to accept connections')
     s.process.send_signal(signal.SIGTERM)
-    s.process.wait(10)
+    s.process.wait(60)
     equal(s.process.returncode, 0)
     true('User requested shutdown' in s.log().decode('utf-8', 'replace') or
          'shutdown' in s.log().decode('utf-8', 'replace').lower(), 'the log says why it ended')
@@ -379,7 +379,7 @@ def odd_configuration_files(t):
     wanted = "can't open config file '%s': %%s" % path
 
     def refuses(why, **how):
-        got = subprocess.run([t.options.server, path], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=20,
+        got = subprocess.run([t.options.server, path], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60,
                              stdin=subprocess.DEVNULL, **how)
         true(got.returncode == 1 and wanted % why in got.stdout.decode(), got.stdout[-300:])
     os.mkdir(path)
@@ -412,7 +412,7 @@ def configuration_from_a_socket(t):
     ours.sendall(b'\xef\xbb\xbfport 0\r\nhz 0x\r\n')     # with a mark and line ends from Windows
     ours.close()
     got = subprocess.run([t.options.server, '-'], stdin=theirs, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                         timeout=20, cwd=s.dir)
+                         timeout=60, cwd=s.dir)
     theirs.close()
     if not t.server.is_weft:
         raise Skip('Redis knows no such mark')
@@ -511,7 +511,7 @@ def config_set_and_rewrite(t):
     true('# a comment that stays' in text and '# another' in text, 'comments stay: ' + text)
     true(re.search(r'^maxmemory (20mb|20971520)$', text, re.M), text)
     s.process.send_signal(signal.SIGTERM)
-    equal(s.process.wait(10), 0)
+    equal(s.process.wait(60), 0)
     s.process = None
     s.start()
     with s.conn() as c:
@@ -556,16 +556,15 @@ def identity(t):
 
 
 @suite.test
-def idle_cpu(t):
-    """An idle server uses less than 0.5 % of a CPU (real servers tick ten times a second and stay below too)."""
-    s = t.start(['--hz', '10'])
+def an_idle_server_sleeps(t):
+    """It wakes for its timers only. What that costs is measured by bench/stalls.py."""
+    s = t.start(['--hz', '10'], shards=2)
     keep = [s.conn() for _ in range(20)]
-    time.sleep(0.5)
-    # Ticks are 10 ms, so 0.5 % shows over a few seconds.
-    before = s.cpu_s()
-    time.sleep(6)
-    used = s.cpu_s() - before
-    true(used <= 0.03 + 0.011, '%.0f ms CPU in 6 s, 30 ms are allowed (the clock ticks every 10 ms)' % (used * 1000))
+    s.settle()
+    began, before = time.monotonic(), int(s.info('stats')['eventloop_cycles'])
+    time.sleep(1)
+    cycles = int(s.info('stats')['eventloop_cycles']) - before
+    true(cycles <= 20 + 40 * (time.monotonic() - began), '%d iterations of the event loops' % cycles)
     for c in keep:
         c.close()
 

@@ -77,7 +77,7 @@ class Conn(resp.Conn):
 def refused(s, tls):
     """What a client hears that is not let in; with TLS 1.3 that comes with its first answer."""
     try:
-        with Conn(s, tls, timeout=10) as c:
+        with Conn(s, tls) as c:
             c('PING')
     except (ssl.SSLError, resp.ConnectionClosed, OSError) as e:
         return str(e) or type(e).__name__
@@ -122,9 +122,9 @@ def redis_py(t):
     equal(p.execute()[1::2], [b'%d' % i for i in range(20000)])
     listener = r.pubsub()
     listener.subscribe('news')
-    equal(listener.get_message(timeout=5)['type'], 'subscribe')
+    equal(listener.get_message(timeout=resp.PATIENCE_S)['type'], 'subscribe')
     r.publish('news', 'x' * 100000)
-    equal(listener.get_message(timeout=5)['data'], b'x' * 100000)
+    equal(listener.get_message(timeout=resp.PATIENCE_S)['data'], b'x' * 100000)
     listener.close()
     r.close()
 
@@ -343,7 +343,7 @@ def new_certificates_under_load(t):
         equal(c.call('CONFIG', 'SET', 'tls-cert-file', path('two.crt')), ('+', b'OK'))
         with Conn(s) as new:
             equal(dict(x[0] for x in new.sock.getpeercert()['subject'])['commonName'], 'one')
-    true(load.done > 20, load.done)
+        wait_until(lambda: load.done > 20 or load.error, 20, 'the clients go on')
 
 
 @suite.test
@@ -365,7 +365,7 @@ def plain_text_at_the_tls_port_and_the_reverse(t):
     s = start(t)
     for words in (b'PING\r\n', b'*1\r\n$4\r\nPING\r\n' * 10000, b'GET / HTTP/1.1\r\n\r\n',
                   b'\x16\x03\x01\xff\xff' * 9000, bytes(range(256)) * 300):
-        with socket.create_connection(('127.0.0.1', s.tls_port), 10) as plain:
+        with socket.create_connection(('127.0.0.1', s.tls_port), 60) as plain:
             try:
                 plain.sendall(words)
                 while plain.recv(65536):
@@ -373,7 +373,7 @@ def plain_text_at_the_tls_port_and_the_reverse(t):
             except (ConnectionResetError, BrokenPipeError):
                 pass
     try:
-        context().wrap_socket(socket.create_connection(('127.0.0.1', s.port), 10), server_hostname='127.0.0.1')
+        context().wrap_socket(socket.create_connection(('127.0.0.1', s.port), 60), server_hostname='127.0.0.1')
     except (ssl.SSLError, OSError):
         pass
     else:
@@ -395,7 +395,7 @@ def renegotiation_is_refused(t):
     s = start(t)
     got = subprocess.run(['openssl', 's_client', '-tls1_2', '-connect', '127.0.0.1:%d' % s.tls_port, '-cert',
                           path('ada.crt'), '-key', path('ada.key')], input=b'R\nPING\n', stdout=subprocess.PIPE,
-                         stderr=subprocess.STDOUT, timeout=30)
+                         stderr=subprocess.STDOUT, timeout=60)
     true(b'no renegotiation' in got.stdout.lower(), got.stdout[-1000:])
     equal(cli(s, 'PING'), 'PONG')
 
@@ -442,12 +442,8 @@ def half_open_handshakes_are_bounded(t):
     equal(cli(s, 'PING'), 'PONG')
     memory = int(s.info('memory')['used_memory_rss'])
     true(memory < 200 << 20, 'they take %d bytes' % memory)
-    alone_after = None
-    while alone_after is None and time.monotonic() < began + 40:
-        if s.info('clients')['connected_clients'] == '1':
-            alone_after = time.monotonic() - began
-        time.sleep(0.2)
-    true(alone_after and alone_after > 9, alone_after)
+    wait_until(lambda: s.info('clients')['connected_clients'] == '1', 15, 'they are given up', pause_s=0.2)
+    true(time.monotonic() - began > 9, 'not before their time')
     for peer in peers:
         peer.close()
 
@@ -456,16 +452,15 @@ def half_open_handshakes_are_bounded(t):
 def half_a_record_and_gone(t):
     """redis#12540, and the same at any place of a handshake."""
     s = start(t)
-    end = time.monotonic() + 4
     tls = context()
 
     def come_and_go(seed):
         r = random.Random(seed)
-        while time.monotonic() < end:
+        for _ in range(50):
             out, back = ssl.MemoryBIO(), ssl.MemoryBIO()
             peer = tls.wrap_bio(back, out, server_hostname='127.0.0.1')
             left = r.randrange(4000)
-            with socket.create_connection(('127.0.0.1', s.tls_port), 10) as sock:
+            with socket.create_connection(('127.0.0.1', s.tls_port), 60) as sock:
                 step = peer.do_handshake
                 while left > 0:
                     try:
@@ -505,7 +500,7 @@ def links_between_nodes(t):
     second = node(2)
     wait_until(lambda: second.conn().call('GET', 'k') == ('$', b'1'), 10, 'it has joined')
     equal(second.conn()('INCR', 'k'), 2)
-    equal(second.conn()('WAIT', 1, 5000), 1)
+    equal(second.conn()('WAIT', 1, 60000), 1)
     equal(first.conn()('GET', 'k'), b'2')
     second.stop()
     with tempfile.TemporaryDirectory(prefix='weft-test-') as other:

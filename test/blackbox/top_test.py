@@ -62,8 +62,12 @@ def hot_keys_by_each_measure_are_there_without_being_asked_for(t):
     for turn in range(400):     # in a fixed rhythm, which samples must not fall in with
         batch = [['GET', 'often' if i % 4 == 0 else 'rare:%d:%d' % (turn, i)] for i in range(64)]
         cs[turn % 4].pipeline(batch + ([['GET', 'wide'], ['SORT', 'long', 'LIMIT', 0, 1]] if turn % 10 == 0 else []))
-    calls, net, cpu = (rows(c, 'HOTKEYS BY ' + by)[0] for by in ('CALLS', 'NET', 'CPU'))
-    equal([calls[b'key'], net[b'key'], cpu[b'key']], [b'often', b'wide', b'long'])
+    calls, net = (rows(c, 'HOTKEYS BY ' + by)[0] for by in ('CALLS', 'NET'))
+    equal([calls[b'key'], net[b'key']], [b'often', b'wide'])
+    by_cpu = rows(c, 'HOTKEYS BY CPU COUNT 64')     # a command that is preempted may get ahead of the SORTs
+    times = [row[b'cpu-us'] for row in by_cpu]
+    equal(times, sorted(times, reverse=True))
+    cpu, = (row for row in by_cpu if row[b'key'] == b'long')
     near(calls[b'calls'], 400 * 16, 0.4, 'calls')       # at worst 100 samples: four deviations
     equal((net[b'calls'], cpu[b'calls']), (41, 41), 'heavy commands are all counted')
     near(net[b'net-bytes'], 41 * 100000, 0.001, 'bytes')
@@ -261,8 +265,10 @@ def entries_tell_where_the_time_went(t):
         return [e for e in logged(c, 'delayed', b'STRLEN') if e[6][b'partition-us'] >= 0.8 * e[2] >= 4000]
 
     wait_until(waits_for_a_script, 5, 'a wait for a partition is told as such')
+    began = time.monotonic()
     c('BLPOP', 'none', 0.3)
-    true(all(e[2] < 300000 for e in logged(c, 'delayed', b'BLPOP')), 'who asks to wait is not delayed')
+    delays_us = [e[2] for e in logged(c, 'delayed', b'BLPOP')]
+    true(sum(delays_us) < (time.monotonic() - began - 0.29) * 1e6, 'the wait that was asked for is no delay')
 
     c('SET', 'large', b'v' * 2 ** 25)
     other.send([['GET', 'large']])
@@ -328,21 +334,21 @@ def clients_by_traffic_buffer_and_age(t):
 @suite.test
 def clients_leave_while_they_are_ranked(t):
     """TOP CLIENTS takes several turns, between which others are served."""
-    server = t.start(shards=1, args=['--enable-debug-command', 'yes'])
-    asker, killer, sleeper = conn(server), conn(server), conn(server)
+    server = t.start(shards=1)
+    asker, killer = conn(server), conn(server)
     killer('ACL', 'SETUSER', 'crowd', 'on', 'nopass')
     crowd = [server.conn() for _ in range(700)]
     for c in crowd:
         c('AUTH', 'crowd', '')
     everybody = ['TOP', 'CLIENTS', 'BY', 'AGE', 'COUNT', 1000]
-    equal(len({row[b'id'] for row in asker(*everybody)}), 703)
-    sleeper.send([['DEBUG', 'SLEEP', 0.3]])  # so that the next two come in one turn
-    time.sleep(0.05)
-    asker.send([everybody])
-    killer.send([['CLIENT', 'KILL', 'USER', 'crowd']])
+    equal(len({row[b'id'] for row in asker(*everybody)}), 702)
+    server.settle()
+    with server.suspended():  # so that these two come in one turn
+        asker.send([everybody])
+        killer.send([['CLIENT', 'KILL', 'USER', 'crowd']])
     users = [row[b'user'] for row in resp.plain(asker.read())]
-    equal((users.count(b'default'), set(users) - {b'default', b'crowd'}), (3, set()))
-    true(len(users) < 703, 'who has left is not shown')
+    equal((users.count(b'default'), set(users) - {b'default', b'crowd'}), (2, set()))
+    true(len(users) < 702, 'who has left is not shown')
 
 
 @suite.test

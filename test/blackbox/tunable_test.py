@@ -95,13 +95,14 @@ def a_spin_ends(t):
     server = t.start(['--spin-us', 1000])
     c = server.conn()
     c('CONFIG', 'RESETSTAT')
-    for _ in range(50):
-        c('PING')
-        time.sleep(0.002)
-    true(int(server.info('stats')['eventloop_cycles']) > 1000, 'it has slept at once')
-    before = server.cpu_s()
-    time.sleep(0.5)
-    true(server.cpu_s() - before < 0.1, 'it spins though nobody asks')
+    questions = []
+
+    def has_spun():
+        questions.append(1)
+        cycles = int(c('INFO', 'stats').split(b'eventloop_cycles:')[1].split()[0])
+        return cycles > 1000 + 20 * len(questions)
+    wait_until(has_spun, 1, 'it polls after a request, and does not sleep at once', pause_s=0.002)
+    server.settle()     # fails if it spins though nobody asks
 
 
 if __name__ == '__main__':

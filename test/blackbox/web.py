@@ -30,7 +30,7 @@ def _is_free(port):
 
 
 def ask(s, path, method='GET', body=None, fields=(), host='127.0.0.1', source=None, tls=None):
-    how = dict(timeout=30, source_address=source and (source, 0))
+    how = dict(timeout=servers.PATIENCE_S, source_address=source and (source, 0))
     conn = http.client.HTTPSConnection(host, s.http_port, context=tls, **how) if tls else \
         http.client.HTTPConnection(host, s.http_port, **how)
     try:

@@ -2,7 +2,7 @@
 """Random streams of commands, multibulk and inline, some of them damaged, cut anywhere: weft and a real Redis must send
 the same bytes and close at the same place.
 
-    test/blackbox/wire_differential_test.py [--server PATH] [--shards N] [--seed N] [--seconds N]
+    test/blackbox/wire_differential_test.py [--server PATH] [--shards N] [--seed N] [--streams N]
 
 A failing stream is printed, with what both have answered. Commands whose replies are the server's own words (HELP) or
 in no order are not among these.
@@ -61,12 +61,11 @@ def stream(r):
     return data, sorted(r.randrange(len(data) + 1) for _ in range(r.choice([0, 0, 1, 3])))
 
 
-def answer(server, data, cuts):
+def answer(server, admin, data, cuts):
     """All that the server sends until it closes, without what names it."""
-    with server.conn() as c:
-        c('FLUSHALL')
+    admin('FLUSHALL')
     out = b''
-    with socket.create_connection(('127.0.0.1', server.port), 20) as s:
+    with socket.create_connection(('127.0.0.1', server.port), servers.PATIENCE_S) as s:
         s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             for start, end in zip([0] + cuts, cuts + [len(data)]):
@@ -91,8 +90,8 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--shards', type=int)
-    parser.add_argument('--seed', type=int, default=random.randrange(1 << 32))
-    parser.add_argument('--seconds', type=float, default=20)
+    parser.add_argument('--seed', type=int, default=1)
+    parser.add_argument('--streams', type=int, default=3000)
     options = parser.parse_args()
     reference = servers.find_reference()
     if not reference:
@@ -101,11 +100,11 @@ def main():
     print('seed %d' % options.seed, flush=True)
     r = random.Random(options.seed)
     real, weft = servers.Server(reference), servers.Server(options.server, shards=options.shards)
+    real_admin, weft_admin = real.conn(), weft.conn()
     passed = failed = 0
-    until = time.monotonic() + options.seconds
-    while time.monotonic() < until and failed < 5:
+    while passed + failed < options.streams and failed < 5:
         data, cuts = stream(r)
-        want, got = answer(real, data, cuts), answer(weft, data, cuts)
+        want, got = answer(real, real_admin, data, cuts), answer(weft, weft_admin, data, cuts)
         if want == got:
             passed += 1
             continue

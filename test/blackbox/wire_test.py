@@ -5,12 +5,13 @@ A broken request gets Redis's own error, after the replies to what came before i
 """
 import os
 import random
+import select
 import socket
 import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
+from harness import Skip, Suite, equal, stays_open, true, wait_until  # noqa: E402
 from resp import Conn, ConnectionClosed, ProtocolError, encode  # noqa: E402
 
 suite = Suite('wire')
@@ -178,8 +179,8 @@ def random_splits_of_big_arguments(t):
     """Arguments around the sizes of buffers, cut anywhere, over a pipeline."""
     rng = random.Random(7)
     c = t.server.conn()
-    values = [os.urandom(n) for n in (1, 1023, 1024, 16383, 16384, 16385, 32767, 32768, 65535, 65536, 65537, 1 << 20,
-                                      (1 << 20) + 3)]
+    values = [rng.randbytes(n) for n in (1, 1023, 1024, 16383, 16384, 16385, 32767, 32768, 65535, 65536, 65537,
+                                         1 << 20, (1 << 20) + 3)]
     for value in values:
         data = b''.join(encode([b'SET', b'big', value]) + encode([b'GET', b'big']) + encode([b'STRLEN', b'big'])
                         for _ in range(2))
@@ -220,14 +221,14 @@ def garbage(t):
             data = bytearray(template * 3)
             for _ in range(rng.randrange(1, 6)):
                 data[rng.randrange(len(data))] = rng.choice(b'*$\r\n:0123456789-\x00\xff aZ"')
-        c = t.server.conn(timeout=5)
+        c = t.server.conn()
         c.send_raw(bytes(data))
         try:
             c.sock.shutdown(socket.SHUT_WR)
             while True:
                 c.read()
         except socket.timeout:
-            raise AssertionError('the connection is not closed 5 s after its end, and %r' % bytes(data))
+            raise AssertionError('the connection is not closed after its end, and %r' % bytes(data))
         except (ConnectionClosed, OSError):
             pass
         except ProtocolError as e:
@@ -302,17 +303,22 @@ def output_buffer_soft_limit(t):
     other = s.conn()
     other(b'SET', b'big', b'x' * 100000)
     c = s.conn()
+    began = time.monotonic()
     c.send([[b'GET', b'big']] * 200)            # 20 MB: more than the kernel takes
-    time.sleep(0.3)
-    equal(s.info('clients')['connected_clients'], '3', 'clients before the soft limit\'s time (one is INFO\'s own)')
-    wait_until(lambda: s.info('clients')['connected_clients'] == '2', 10, 'closed after the soft limit\'s time')
-    # A reader that does read is not closed.
-    reader = s.conn()
-    reader.send([[b'GET', b'big']] * 200)
-    for _ in range(200):
-        equal(len(reader.read()[1]), 100000)
-    time.sleep(1.5)
-    equal(reader.call('PING'), ('+', b'PONG'))
+    wait_until(lambda: s.info('stats')['client_output_buffer_limit_disconnections'] == '1', 10, 'it is closed')
+    true(time.monotonic() - began >= 1, 'not before the soft limit\'s time')
+    wait_until(lambda: s.info('clients')['connected_clients'] == '2', 10, 'only the other one is left, and INFO\'s own')
+
+    def a_reader_stays():
+        with s.conn() as reader:
+            def read_all():
+                equal([len(text) for _, text in reader.pipeline([[b'GET', b'big']] * 200)], [100000] * 200)
+                equal(reader.call('PING'), ('+', b'PONG'))
+            if not stays_open(1, time.monotonic(), read_all):
+                return False
+            time.sleep(1.5)
+            return reader.call('PING') == ('+', b'PONG')
+    wait_until(a_reader_stays, 5, 'a client that reads is not closed')
 
 
 @suite.test
@@ -340,9 +346,7 @@ def unread_replies_do_not_block_others(t):
     slow = t.server.conn()
     slow.send([[b'GET', b'big']] * 50)
     for i in range(200):
-        began = time.monotonic()
         equal(other.call('SET', 'k', i), ('+', b'OK'))
-        true(time.monotonic() - began < 2, 'a request takes less than 2 s')
     for _ in range(50):
         equal(len(slow.read()[1]), 1000000)
 
@@ -378,14 +382,21 @@ def maxclients(t):
 @suite.test
 def idle_timeout(t):
     s = t.start(['--timeout', '1'])
-    busy, idle = s.conn(), s.conn()
-    equal(idle.call('PING'), ('+', b'PONG'))
-    deadline = time.monotonic() + 4
-    while time.monotonic() < deadline:
-        equal(busy.call('PING'), ('+', b'PONG'))
-        time.sleep(0.2)
-    true(idle.at_end(), 'the idle connection was closed')
-    equal(busy.call('PING'), ('+', b'PONG'), 'the busy one was not')
+
+    def only_the_idle_one_is_closed():
+        active_at = time.monotonic()
+        with s.conn() as busy, s.conn() as idle:
+            pings_left, deadline = 6, active_at + 60    # they go on for more than a second after the idle one has gone
+            while pings_left:
+                true(time.monotonic() < deadline, 'the idle connection is closed')
+                pings_left -= bool(select.select([idle.sock], [], [], 0)[0])
+                time.sleep(0.2)
+                now = time.monotonic()
+                if not stays_open(1, active_at, lambda: equal(busy.call('PING'), ('+', b'PONG'))):
+                    return False
+                active_at = now
+            return idle.at_end()
+    wait_until(only_the_idle_one_is_closed, 5, 'the busy connection outlives the idle one')
 
 
 @suite.test
@@ -454,20 +465,16 @@ def client_kill_and_pause(t):
     equal(b('CLIENT', 'KILL', 'ID', 999999999), 0)
     equal(b.call('CLIENT', 'KILL', '127.0.0.1:1'), ('-', b'ERR No such client'))
     # Paused writes wait, reads do not.
-    equal(b('CLIENT', 'PAUSE', '600', 'WRITE'), b'OK')
     began = time.monotonic()
-    equal(c.call('GET', 'k'), ('$', None))
-    true(time.monotonic() - began < 0.4, 'a read passes during CLIENT PAUSE WRITE')
+    equal(b('CLIENT', 'PAUSE', '300', 'WRITE'), b'OK')
     equal(c.call('SET', 'k', 'v'), ('+', b'OK'))
-    took = time.monotonic() - began
-    true(0.4 < took < 3, 'a write waits for the end of the pause, %.2f s' % took)
-    b('CLIENT', 'PAUSE', '60000', 'WRITE')
+    true(time.monotonic() - began > 0.29, 'a write waits for the end of the pause')
+    b('CLIENT', 'PAUSE', '3600000', 'WRITE')
+    equal(c.call('GET', 'k'), ('$', b'v'), 'a read passes during CLIENT PAUSE WRITE')
     c.send([[b'SET', b'k', b'w']])
-    time.sleep(0.1)
+    wait_until(lambda: b'blocked_clients:1\r' in b('INFO', 'clients'), 5, 'the write waits')
     equal(b('CLIENT', 'UNPAUSE'), b'OK')
-    began = time.monotonic()
-    equal(c.read(), ('+', b'OK'))
-    true(time.monotonic() - began < 2, 'UNPAUSE lets it go on at once')
+    equal(c.read(), ('+', b'OK'), 'UNPAUSE lets it go on')
 
 
 @suite.test

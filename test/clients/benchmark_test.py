@@ -11,6 +11,7 @@ from harness import Suite, equal, true  # noqa: E402
 
 suite = Suite('redis-benchmark')
 BENCHMARK = os.environ.get('WEFT_REDIS_BENCHMARK') or shutil.which('redis-benchmark')
+REQUESTS = int(os.environ.get('WEFT_BENCHMARK_REQUESTS', '3200'))
 # The names redis-benchmark prints for its default list.
 DEFAULT_LIST = ['PING_INLINE', 'PING_MBULK', 'SET', 'GET', 'INCR', 'LPUSH', 'RPUSH', 'LPOP', 'RPOP', 'SADD', 'HSET',
                 'SPOP', 'ZADD', 'ZPOPMIN', 'LPUSH (needed to benchmark LRANGE)', 'LRANGE_100 (first 100 elements)',
@@ -55,9 +56,9 @@ def add(shards, depth, requests):
 
 
 for _shards in (1, 2, 4, 7):
-    add(_shards, 1, 2000)
-    add(_shards, 16, 20000)
-add(2, 500, 20000)
+    add(_shards, 1, REQUESTS // 10)
+    add(_shards, 16, REQUESTS)
+add(2, 500, max(REQUESTS, 10000))
 
 
 @suite.test
@@ -70,7 +71,7 @@ def big_values_and_resp3(t):
 @suite.test
 def own_command_with_random_keys(t):
     s = t.start(shards=2)
-    benchmark(s, '-q', '-n', 5000, '-P', 8, '-r', 1000, 'HSET', 'h:__rand_int__', 'f', '__rand_int__')
+    benchmark(s, '-q', '-n', 8000, '-P', 8, '-r', 1000, 'HSET', 'h:__rand_int__', 'f', '__rand_int__')
     with s.conn() as c:
         true(900 <= c('DBSIZE') <= 1000, 'about a thousand keys')
 

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """redis-py (Debian's python3-redis): pipelines are MULTI, WATCH, big and binary values, iterators, reconnects."""
 import os
+import random
 import sys
 import threading
 import time
@@ -13,7 +14,7 @@ suite = Suite('redis-py ' + redis.__version__)
 
 
 def client(t, **kw):
-    return redis.Redis(port=t.server.port, socket_timeout=30, **kw)
+    return redis.Redis(port=t.server.port, socket_timeout=60, **kw)
 
 
 @suite.test
@@ -103,7 +104,7 @@ def binary_and_big(t):
     every_byte = bytes(range(256)) * 3
     r.set(every_byte, every_byte)
     equal(r.get(every_byte), every_byte)
-    big = os.urandom(1 << 20) * 20
+    big = random.randbytes(1 << 20) * 20
     r.set('big', big)
     true(r.get('big') == big, 'a 20 MB value')
     equal(r.getrange('big', 5 << 20, (5 << 20) + 99), big[5 << 20:(5 << 20) + 100])
@@ -159,8 +160,9 @@ def collections(t):
 def hash_field_expiry(t):
     r = client(t)
     r.hset('h', mapping={'a': 1, 'b': 2})
-    equal(r.execute_command('HPEXPIRE', 'h', 80, 'FIELDS', 2, 'a', 'none'), [1, -2])
-    true(0 < r.execute_command('HPTTL', 'h', 'FIELDS', 1, 'a')[0] <= 80, 'HPTTL')
+    equal(r.execute_command('HPEXPIRE', 'h', 800000, 'FIELDS', 2, 'a', 'none'), [1, -2])
+    true(700000 < r.execute_command('HPTTL', 'h', 'FIELDS', 1, 'a')[0] <= 800000, 'HPTTL')
+    r.execute_command('HPEXPIRE', 'h', 80, 'FIELDS', 1, 'a')
     wait_until(lambda: r.hget('h', 'a') is None, 2, 'the field expires')
     equal(r.hgetall('h'), {b'b': b'2'})
 
@@ -187,7 +189,7 @@ def reconnects(t):
     victim = r.client_id()
     killer = client(t)
     equal(killer.client_kill_filter(_id=victim), 1)
-    time.sleep(0.3)  # the end of the connection has to be there before redis-py looks
+    t.server.settle()  # the end of the connection has to be there before redis-py looks
     # redis-py opens a new connection by itself.
     equal(r.get('k'), b'v')
     true(r.client_id() != victim, 'a new connection')
@@ -213,7 +215,7 @@ def clients_and_configuration(t):
             true(field in info, field)
     r.set('x', 1)
     equal(r.info('keyspace')['db0']['keys'], 1)
-    true(abs(r.time()[0] - time.time()) < 5, 'TIME')
+    true(int(time.time()) - 1 <= r.time()[0] <= time.time(), 'TIME')
 
 
 @suite.test

@@ -15,12 +15,16 @@ import contextlib
 import multiprocessing
 import os
 import time
+from collections.abc import Iterable, Iterator, Sequence
+from multiprocessing.connection import Connection
+from typing import IO, Any
 
+Span = tuple[float, float]
 TICK_S = 0.001
 LATE_S = 0.0005     # a sleep that ends so much later was held up
 
 
-def waited_s(schedstat):
+def waited_s(schedstat: IO[str]) -> float:
     """How long a thread was ready to run but had no CPU, so far."""
     return int(os.pread(schedstat.fileno(), 100, 0).split()[1]) / 1e9
 
@@ -29,16 +33,16 @@ class Watcher:
     """Runs a generator in a process of its own, so that no interpreter's lock delays it. It gives one item, or None,
     for each step, and has made its first when this returns."""
 
-    def __init__(self, steps):
+    def __init__(self, steps: Iterator[Any]) -> None:
         context = multiprocessing.get_context('fork')
-        self._ends = context.RawValue('b', False)
+        self._ends: Any = context.RawValue('b', False)
         self._pipe, theirs = context.Pipe(duplex=False)
         self._process = context.Process(target=self._run, args=(steps, theirs, os.getpid()), daemon=True)
         self._process.start()
         theirs.close()
         self._pipe.recv()
 
-    def _run(self, steps, pipe, parent):
+    def _run(self, steps: Iterator[Any], pipe: Connection, parent: int) -> None:
         next(steps)
         pipe.send(None)
         items = []
@@ -48,7 +52,7 @@ class Watcher:
                 items.append(item)
         pipe.send(items)
 
-    def stop(self):
+    def stop(self) -> list[Any]:
         """The items."""
         self._ends.value = True
         with self._pipe:
@@ -57,7 +61,7 @@ class Watcher:
         return items
 
 
-def stalls_of(cpu):
+def stalls_of(cpu: int) -> Iterator[Span | None]:
     """Sleeps on it, and tells from when to when it was neither woken nor waiting for others. Without the right to go
     before all others it misses what happens while it waits for them."""
     os.sched_setaffinity(0, {cpu})
@@ -73,9 +77,9 @@ def stalls_of(cpu):
             then, waited = now, waits
 
 
-def united(spans):
+def united(spans: Iterable[Span]) -> list[Span]:
     """In order, and apart."""
-    out = []
+    out: list[Span] = []
     for began, ended in sorted(spans):
         if out and began <= out[-1][1]:
             began, earlier = out.pop()
@@ -84,12 +88,12 @@ def united(spans):
     return out
 
 
-def overlap_s(spans, began, ended):
+def overlap_s(spans: list[Span], began: float, ended: float) -> float:
     near = spans[max(0, bisect.bisect(spans, (began,)) - 1):bisect.bisect(spans, (ended,))]
     return sum(max(0, min(ended, last) - max(began, first)) for first, last in near)
 
 
-def waits_of(pid, files):
+def waits_of(pid: int, files: dict[str, Any]) -> dict[str, float]:
     """waited_s() of each thread that a client may have to wait for. `files` keeps them open; threads come and go."""
     waits = {}
     for task in os.listdir('/proc/%d/task' % pid):
@@ -103,9 +107,9 @@ def waits_of(pid, files):
     return waits
 
 
-def round_trips(server, command):
+def round_trips(server: Any, command: Sequence[str]) -> Iterator[tuple[float, float, float]]:
     """When each began and ended, and how many seconds of it were spent waiting for a CPU."""
-    files = {}
+    files: dict[str, Any] = {}
     with server.conn(timeout=100) as c, open('/proc/thread-self/schedstat') as own:
         while True:
             before, waited = waits_of(server.pid, files), waited_s(own)
@@ -122,15 +126,15 @@ class Pinger:
     """A client that sends one command again and again during the block. Then `trips` has when each began, and its
     ms."""
 
-    def __init__(self, server, command=('PING',)):
+    def __init__(self, server: Any, command: Sequence[str] = ('PING',)) -> None:
         self._steps = round_trips(server, command)
 
-    def __enter__(self):
+    def __enter__(self) -> 'Pinger':
         self._cpus = [Watcher(stalls_of(cpu)) for cpu in os.sched_getaffinity(0)]
         self._client = Watcher(self._steps)
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         try:
             trips = self._client.stop()
         finally:
@@ -138,5 +142,5 @@ class Pinger:
         self.trips = [(began, max(0, ended - began - waited - overlap_s(stalls, began, ended)) * 1000)
                       for began, ended, waited in trips]
 
-    def worst_ms(self):
+    def worst_ms(self) -> float:
         return max((ms for _, ms in self.trips), default=0)
