@@ -15,8 +15,11 @@ CFLAGS.release := -O2 -g -fno-plt -fno-semantic-interposition $(HARDEN)
 CFLAGS.debug   := -O0 -g3 -DWEFT_DEBUG=1
 CFLAGS.asan    := -O1 -g -Wno-format-truncation -DWEFT_DEBUG=1 -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 CFLAGS.tsan    := -O1 -g -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
+# Of test/blackbox/race_test.py: without optimization it is built in less than half the time.
+CFLAGS.race    := -O0 -g1 -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
 CFLAGS.fuzz    := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all
-CFLAGS.sim     := -O2 -g -DWEFT_DEBUG=1 -DWEFT_SIM=1
+# Line numbers only, which saves a quarter of the build; for a debugger there is sim-O0.
+CFLAGS.sim     := -O2 -g1 -DWEFT_DEBUG=1 -DWEFT_SIM=1
 CFLAGS.sim-O0  := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
 CFLAGS.sim-clang := $(CFLAGS.sim)
 CFLAGS.coverage := -O0 -g --coverage -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
@@ -54,6 +57,11 @@ debug asan tsan: deps-test ; $(MAKE) MODE=$@ server unit
 server: $(OUT)/weft-server
 unit: $(UNIT)
 $(UNIT:%=%.o): | deps-test
+# The tests' own code takes longer to compile than to run. `make debug` builds them for a debugger.
+ifneq ($(filter release sim,$(MODE)),)
+$(UNIT:%=%.o): CFLAGS += -O1 -g0 -Wno-format-truncation -Wno-maybe-uninitialized
+$(UNIT): LDFLAGS += -Wl,--strip-debug
+endif
 
 build/weft-server: build/release/weft-server ; ln -sf release/weft-server $@
 build/weft-bench: build/release/weft-bench ; ln -sf release/weft-bench $@
@@ -214,11 +222,25 @@ tcl: deps-test build/weft-server ; $(PY) test/tcl/run.py
 #: spin                checks the Promela models of what threads share, and that they find known bugs
 spin: deps-test ; $(PY) test/spin/run.py
 
+# Built beforehand, since suites that run at the same time share them.
+TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so
 #: test                runs all tests; the last line counts
 test: deps-test
-	$(MAKE) -j$(JOBS) all build/history-check build/model-check unit
+	$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
 	$(MAKE) -j$(JOBS) MODE=sim $(LIMITED)
 	$(PY) test/run.py
+
+.PHONY: test-long bench-stalls
+#: test-long           the single-node suites at their full sizes, with random input from SEED
+test-long: deps-test build/weft-server
+	WEFT_CONCURRENCY_S=3 WEFT_BLOCKING_S=4 WEFT_PUBSUB_S=2 WEFT_RACE_S=4 WEFT_EXPIRY_KEYS=1000000 \
+	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
+	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \
+	    $(PY) test/run.py concurrency blocking pubsub race expiry reshard lazyfree memory client-benchmark eval acl
+	$(PY) test/blackbox/wire_differential_test.py --shards 2 --seed $(SEED) --streams 20000
+	$(PY) test/blackbox/script_test.py --timed
+#: bench-stalls        how long clients wait while the server expires, frees, evicts or reshards; for a quiet machine
+bench-stalls: deps-test build/weft-server ; $(PY) bench/stalls.py $(ARGS)
 
 SEED ?= 1
 MINUTES ?= 10
