@@ -1,8 +1,8 @@
 /* SHA-1 by OpenSSL; see sha1.h.
  *
- * This uses the low-level functions, which OpenSSL 3 deprecates but still provides. Their replacement (EVP, also
- * behind the one-call SHA1()) allocates for each digest, can fail, and reads openssl.cnf on first use. Commands
- * and the simulator need a pure function. */
+ * This uses the low-level functions, which OpenSSL 3 deprecates but still provides. Their replacement (EVP,
+ * also behind the one-call SHA1()) allocates for each digest, can fail, and reads openssl.cnf on first use.
+ * Commands and the simulator need a pure function. */
 #include "base/sha1.h"
 
 #define OPENSSL_API_COMPAT 10101
