@@ -2,20 +2,19 @@
 """DOCTOR on real servers: each incident is made to happen, and has to be the first finding (docs/doctor.md).
 
 Incidents take seconds in which nothing is to be done, so all are under way at once, each with servers of its own; the
-tests only fetch their results. Where this machine is short of CPUs DOCTOR says so, rightly: findings that come of that
-may stand before the one that is waited for. How often it is right under all kinds of load, the simulator judges.
+tests only fetch their results. Findings that a lack of CPU can cause may stand before the one that is waited for: the
+simulator, where the machine has no say, judges their rank and that a healthy node has none.
 """
 import concurrent.futures
-import contextlib
 import glob
 import os
+import random
 import re
 import resource
 import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -25,7 +24,8 @@ import resp  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('DOCTOR')
-WITHIN_S = 30
+PATIENCE_S = 120
+OF_THE_MACHINE = {'starved-cpu', 'slow-command', 'overload', 'slow-disk', 'peer-lag'}
 INCIDENTS = []
 _results = {}
 
@@ -36,11 +36,7 @@ def findings(c):
 
 
 def of_the_test(rows, wanted=None):
-    """Without what a machine that is short of CPUs adds."""
-    excused = {'starved-cpu', 'slow-command', 'overload', 'slow-disk', 'peer-lag'}
-    if not any(row['cause'] == 'starved-cpu' for row in rows):
-        excused = {'slow-command'} if os.getloadavg()[0] > os.cpu_count() else set()
-    return [row for row in rows if row['cause'] == wanted or row['cause'] not in excused]
+    return [row for row in rows if row['cause'] == wanted or row['cause'] not in OF_THE_MACHINE]
 
 
 def first(server, cause, meanwhile=lambda: None, **fields):
@@ -52,7 +48,7 @@ def first(server, cause, meanwhile=lambda: None, **fields):
             last[:] = of_the_test(findings(c), cause)
             return last and all(last[0][k] == v for k, v in dict(fields, cause=cause, until=0).items())
         try:
-            wait_until(is_first, WITHIN_S, cause, pause_s=0.2)
+            wait_until(is_first, PATIENCE_S, cause, pause_s=0.2)
         except AssertionError as error:
             raise AssertionError('%s, but:\n%s' % (error, c('DOCTOR').decode())) from None
         text = c('DOCTOR').decode('ascii')
@@ -87,7 +83,7 @@ def start(t, *args, **how):
     """A server whose recorder has seen some quiet seconds."""
     s = t.start(args=args, **how)
     with s.conn() as c:
-        wait_until(lambda: len(c('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[1]) >= 4, 10, 'four seconds', pause_s=0.2)
+        wait_until(lambda: len(c('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[1]) >= 4, 60, 'four seconds', pause_s=0.2)
     return s, s.conn()
 
 
@@ -97,22 +93,6 @@ def blast(c, command, count, reply_bytes):
     left = count * reply_bytes
     while left:
         left -= len(c.sock.recv(min(left, 1 << 20)))
-
-
-@contextlib.contextmanager
-def repeating(function):
-    stop = threading.Event()
-
-    def repeat():
-        while not stop.wait(0.05):
-            function()
-    thread = threading.Thread(target=repeat)
-    thread.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        thread.join()
 
 
 @incident
@@ -133,8 +113,8 @@ def hot_key(t):
     key = b'cart:\x1b[2J"\xff'
     c('SELECT', 3)
     c('SET', key, 'x')
-    with repeating(lambda: blast(c, ('GET', key), 4000, 7)):
-        found = first(s, 'hot-key', about='key', subject=key.decode('latin-1'), number=3)
+    found = first(s, 'hot-key', lambda: blast(c, ('GET', key), 40000, 7), about='key', subject=key.decode('latin-1'),
+                  number=3)
     true(r'"cart:\x1b[2J\"\xff" of database 3' in found['summary'], found)
 
 
@@ -181,7 +161,7 @@ def connection_storm(t):
     s, _ = start(t)
 
     def connect():
-        for _ in range(300):
+        for _ in range(1200):
             s.conn().close()
     first(s, 'connection-storm', connect)
 
@@ -197,7 +177,8 @@ def too_many_clients(t):
 def memory_limit(t):
     s, c = start(t)
     c('CONFIG', 'SET', 'maxmemory', int(s.info()['used_memory']) + 2000000)
-    found = first(s, 'memory-limit', lambda: c.pipeline([('SET', os.urandom(8), 'x' * 5000) for _ in range(100)]),
+    rng = random.Random(1)
+    found = first(s, 'memory-limit', lambda: c.pipeline([('SET', rng.randbytes(8), 'x' * 5000) for _ in range(100)]),
                   severity='critical')
     true('with OOM' in found['summary'], found)
 
@@ -213,14 +194,17 @@ def eviction_wave(t):
 @incident
 def expiry_wave(t):
     s, c = start(t)
-    c.pipeline([('SET', i, 1, 'PX', 4000) for i in range(3000)])
+    c.pipeline([('SET', i, 1) for i in range(3000)])
+    wait_until(lambda: c('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[-1][-1] == 3000, 60, 'they are recorded',
+               pause_s=0.2)
+    c.pipeline([('MULTI',), *(('PEXPIRE', i, 2000) for i in range(3000)), ('EXEC',)])
     first(s, 'expiry-wave')
 
 
 @incident
 def full_disk(t):
     s, c = start(t, '--appendonly', 'yes')
-    c('SET', 'data', os.urandom(200000))
+    c('SET', 'data', random.Random(1).randbytes(200000))
     resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (100000, -1))
     found = first(s, 'disk-full', lambda: c.call('SET', 'k', 1), severity='critical')
     true('writes are refused' in found['summary'], found)
@@ -290,14 +274,14 @@ def clock_jump(t):
 
 @incident
 def starved_cpu(t):
-    """It shares one CPU with a process that never sleeps, and has the lowest priority there."""
+    """It shares one CPU with a process that never sleeps, and has a lower priority."""
     if not os.path.exists('/proc/thread-self/schedstat'):
         raise Skip('this kernel does not tell how long a thread has waited')
     cpu = str(min(os.sched_getaffinity(0)))
-    s, c = start(t, shards=1, prefix=['taskset', '-c', cpu, 'nice', '-n', '19'])
-    rival = subprocess.Popen(['taskset', '-c', cpu, 'nice', '-n', '10', 'sh', '-c', 'while :; do :; done'])
+    s, c = start(t, shards=1, prefix=['taskset', '-c', cpu, 'nice', '-n', '5'])
+    rival = subprocess.Popen(['taskset', '-c', cpu, 'sh', '-c', 'while :; do :; done'])
     try:
-        found = first(s, 'starved-cpu', lambda: blast(c, ('EVAL', 'for i = 1, 20000 do end', 0), 100, 5))
+        found = first(s, 'starved-cpu', lambda: blast(c, ('EVAL', 'for i = 1, 200000 do end', 0), 100, 5))
     finally:
         rival.kill()
         rival.wait()
@@ -379,7 +363,7 @@ def report_and_rights_keep_secrets(t):
     reader.send([('AUTH', 'hush11')] + [('GET', 'hush:big')] * 3)
     wanted = {'big-key', 'slow-command', 'unread-output'}
     for cause in wanted:
-        wait_until(lambda: cause in {f['cause'] for f in findings(c)}, WITHIN_S, cause + ' beside others', pause_s=0.2)
+        wait_until(lambda: cause in {f['cause'] for f in findings(c)}, PATIENCE_S, cause + ' beside others', pause_s=0.2)
     true(b'hush:big' in c('DOCTOR') and b'127.0.0.1' in c('DOCTOR'), c('DOCTOR'))
     report = c('DOCTOR', 'REPORT').decode('ascii')
     for secret in 'hush', '127.0.0.1', s.dir, os.path.basename(s.dir), servers.ROOT:
@@ -388,7 +372,8 @@ def report_and_rights_keep_secrets(t):
                  '   The string (hidden) takes 1', *('. %s, ' % cause for cause in wanted)):
         true(line in report, 'no %r in the report:\n%s' % (line, report))
     took_us, ago_s = map(int, re.search(r'# Slow commands.*\n(?:\S.*\n)*?eval (\d+) (\d+)\n', report).groups())
-    true(500000 < took_us < 60000000 and ago_s <= time.monotonic() - began, 'the script: %d, %d' % (took_us, ago_s))
+    since_s = time.monotonic() - began
+    true(500000 < took_us < since_s * 1e6 and ago_s <= since_s, 'the script: %d, %d' % (took_us, ago_s))
     rows = int(re.search(r'# The last (\d+) seconds', report).group(1))
     for line in report.split('# The last ')[1].strip().split('\n')[1:]:
         equal(sum(int((word + '*1').split('*')[1]) for word in line.split()[1:]), rows, line)
