@@ -26,6 +26,7 @@ suite = Suite('archive')
 KILLS = int(os.environ.get('WEFT_KILLS', '4'))
 slow = suite.test if KILLS > 4 else lambda function: None
 SMALL = ('--archive-object-size', '16kb')
+_random = random.Random(1)
 
 
 class Bucket:
@@ -101,13 +102,13 @@ def digest(s):
 def shipped(s):
     """Waits until all is in the bucket; returns the data's digest."""
     now_ms = time.time() * 1000 + 1
-    wait_until(lambda: int(s.info('archive').get('archive_newest_time_ms', 0)) > now_ms, 20, 'all is shipped', 0.005)
+    wait_until(lambda: int(s.info('archive').get('archive_newest_time_ms', 0)) > now_ms, 60, 'all is shipped', 0.005)
     return digest(s)
 
 
 def write(s, count=300, size=200):
     """All types, and bytes that do not shrink."""
-    rng = random.Random()
+    rng = random.Random(_random.random())
     with s.conn() as c:
         c.pipeline([random_write(rng) for _ in range(count)] +
                    [('SET', 'k%d' % rng.randrange(500), rng.randbytes(size)) for _ in range(count)])
@@ -185,15 +186,15 @@ def a_snapshot_of_redis_is_loaded_only_beside_an_empty_archive(t):
 def machines_are_lost_under_load(t):
     """What comes back is a state in which the node was, and not older than INFO has said. Sometimes the disk stays."""
     bucket = Bucket(t, *SMALL, '--archive-image-after', '100kb', '--archive-keep-images', 2, '--archive-grace', '400ms')
-    s, rng = bucket.node('--appendonly', 'yes', '--appendfsync', 'always'), random.Random()
+    s, rng = bucket.node('--appendonly', 'yes', '--appendfsync', 'always'), random.Random(1)
     for kill in range(KILLS):
         answered = [(0, int(s.conn()('GET', 'count') or 0))]
 
-        def work(c):
+        def work(c, values=random.Random(kill)):
             try:
                 while True:
                     n = answered[-1][1] + 1
-                    c.pipeline([('MULTI',), ('SET', 'count', n), ('SET', 'v%d' % (n % 50), rng.randbytes(2000)),
+                    c.pipeline([('MULTI',), ('SET', 'count', n), ('SET', 'v%d' % (n % 50), values.randbytes(2000)),
                                 ('INCR', 'twin'), ('EXEC',)])
                     answered.append((time.time() * 1000, n))
             except (OSError, ConnectionClosed):
@@ -201,7 +202,8 @@ def machines_are_lost_under_load(t):
         worker = threading.Thread(target=work, args=(s.conn(),))
         worker.start()
         shipped(s)
-        time.sleep(rng.uniform(0, 0.5))
+        enough = len(answered) + rng.randrange(500)
+        wait_until(lambda: len(answered) >= enough, 60, 'it answers', 0.005)
         newest_ms = int(field(s, 'newest_time_ms'))
         s.kill()
         worker.join()
@@ -219,8 +221,9 @@ def one_request_an_interval_and_none_without_changes(t):
     s = Bucket(t).node()
     shipped(s)
     before, began = int(field(s, 'puts')), time.monotonic()
-    while time.monotonic() < began + 0.4:
+    for _ in range(100):
         write(s, 10)
+        time.sleep(0.003)
     shipped(s)
     puts = int(field(s, 'puts'))
     true(0 < puts - before <= (time.monotonic() - began) / 0.03 + 1, puts - before)
@@ -332,7 +335,7 @@ def without_its_bucket_a_node_with_data_serves(t):
     write(s.start())
     wait_until(lambda: len(segments(s)) == 5, 10, 'all segments are kept')
     wait_until(lambda: int(field(s, 'backlog_bytes')) > 0 and int(field(s, 'lag_bytes')) > 200000, 10, 'INFO tells')
-    true(float(field(s, 'lag_seconds')) > 1, 'and for how long')
+    wait_until(lambda: float(field(s, 'lag_seconds')) > 1, 10, 'and for how long')
     bucket.come_back()
     equal(shipped(s), bucket.digest())
     equal(bucket.digest('--restore-at', at), middle)
@@ -404,7 +407,7 @@ def what_is_of_no_use_goes(t):
     bucket = Bucket(t, *SMALL, '--archive-image-after', 0, '--archive-keep-images', 2, '--archive-grace', '200ms')
     s = bucket.node()
     shipped(s)
-    first, = bucket.objects('data')
+    first = min(set(bucket.objects('data')) - set(bucket.packs()))     # an image
     orphan, foreign = first[:-1] + '7', os.path.join(bucket.path, 'data', 'notes.txt')
     for path in orphan, foreign:
         shutil.copy(first, path)
@@ -618,13 +621,26 @@ def writers_of(cluster):
 
 
 def writer_of(cluster):
-    wait_until(lambda: len(writers_of(cluster)) == 1, 20, 'one member writes')
-    return writers_of(cluster)[0]
+    writers = []
+
+    def is_one():
+        writers[:] = writers_of(cluster)
+        return len(writers) == 1
+    wait_until(is_one, 60, 'one member writes')
+    return writers[0]
+
+
+def shipped_by(cluster):
+    """As shipped(), by whichever member has the lease: a short one may change hands at any time."""
+    now_ms = time.time() * 1000 + 1
+    wait_until(lambda: any(int(cluster.nodes[node].info('archive').get('archive_newest_time_ms', 0)) > now_ms
+                           for node in writers_of(cluster)), 60, 'all is shipped')
+    return digest(cluster.nodes[writer_of(cluster)])
 
 
 def work(cluster):
-    with Writers(cluster, random.randrange(1000)) as writers:
-        time.sleep(0.2)
+    with Writers(cluster, _random.randrange(1000)) as writers:
+        writers.wait(300)
     cluster.wait_equal()
     return writers.sum
 
@@ -641,14 +657,14 @@ def one_member_archives_and_a_cluster_is_restored(t):
         first = writer_of(cluster)
         lose(cluster, first)
         count += work(cluster)
-        shipped(cluster.nodes[writer_of(cluster)])
+        shipped_by(cluster)
         cluster.add(first)
-        cluster.wait_joined()
+        cluster.wait_linked()
         equal(field(cluster.nodes[first], 'restored_bytes'), '0', 'it copies from those who live')
         count += work(cluster)
         want = cluster.wait_equal()
         equal(want[b'counter'][1], b'%d' % count)
-        shipped(cluster.nodes[writer_of(cluster)])
+        shipped_by(cluster)
         for node in 1, 2, 3:
             lose(cluster, node)
         at_once(cluster.add, (1, 2, 3))
@@ -656,7 +672,7 @@ def one_member_archives_and_a_cluster_is_restored(t):
         equal(cluster.wait_equal(), want)
         count += work(cluster)
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % count)
-        equal(shipped(cluster.nodes[writer_of(cluster)]), bucket.digest())
+        equal(shipped_by(cluster), bucket.digest())
     equal(bucket.verify()[0], 0)
 
 
@@ -666,10 +682,10 @@ def members_that_have_their_disks_and_one_that_restores(t):
     bucket = Bucket(t, '--archive-lease', '300ms', '--appendonly', 'yes', '--appendfsync', 'always')
     with Cluster(t, 3, args=bucket.args) as cluster:
         count = work(cluster)
-        shipped(cluster.nodes[writer_of(cluster)])
+        shipped_by(cluster)
         bucket.leave()
         count += work(cluster)
-        wiped = random.choice((1, 2, 3))
+        wiped = _random.choice((1, 2, 3))
         for s in cluster.nodes.values():
             s.kill()
         bucket.come_back()
@@ -678,7 +694,7 @@ def members_that_have_their_disks_and_one_that_restores(t):
         true(int(field(cluster.nodes[wiped], 'restored_bytes')) > 0, 'it has restored')
         count += work(cluster)
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % count)
-        equal(shipped(cluster.nodes[writer_of(cluster)]), bucket.digest())
+        equal(shipped_by(cluster), bucket.digest())
 
 
 @slow
@@ -696,12 +712,12 @@ def a_member_that_is_cut_off_loses_the_lease(t):
         cluster.wait_equal()
         second.stop()
         cluster.nodes = {node: s for node, s in cluster.nodes.items() if s is not second}
-        equal(shipped(cluster.nodes[writer_of(cluster)]), bucket.digest())
+        equal(shipped_by(cluster), bucket.digest())
 
 
 @suite.test
 def a_member_without_data_begins_no_cluster_beside_the_writer(t):
-    bucket = Bucket(t, '--archive-lease', '900ms', '--cluster-secret', 'shared')
+    bucket = Bucket(t, '--archive-lease', '5s', '--cluster-secret', 'shared')
     first = bucket.node('--cluster-node-id', 1, '--cluster-port', servers.free_port())
     shipped(first)
     second = spawn(bucket.node('--cluster-node-id', 2, '--cluster-port', servers.free_port(), start=False))

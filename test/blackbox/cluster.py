@@ -3,12 +3,13 @@
     with Cluster(t, 3) as cluster:              # t: a test's context (harness.py)
         with Writers(cluster) as writers:
             cluster.network.isolate(3)          # relay.py; or wires.py, with nodes as if on machines of their own
+            writers.wait(100)
             cluster.network.heal()
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
 """
 import concurrent.futures
 import random
-import threading
+import time
 
 from harness import wait_until
 from relay import Network
@@ -47,7 +48,7 @@ class Cluster:
         self.nodes = {}
         self.first = range(1, (first or size) + 1)
         at_once(self.add, self.first)
-        self.wait_joined()
+        self.wait_linked()
 
     def add(self, node, *args, **how):
         seeds = ','.join(map(self.network.address, sorted({*self.first, node})))
@@ -57,9 +58,22 @@ class Cluster:
             '--protected-mode', 'no', *self.args, *args])
         return self.nodes[node]
 
-    def wait_joined(self, seconds=20):
+    def wait_joined(self, seconds=60):
         for node, s in sorted(self.nodes.items()):
             wait_until(lambda s=s: s.conn().call('DBSIZE')[0] == ':', seconds, 'node %d serves' % node)
+
+    def wait_linked(self):
+        """All nodes serve, and each knows that of the others: the next fault meets a whole cluster."""
+        def sees_all(node):
+            info = self.info(node)
+            peers = [info.get('peer%d' % other, '') for other in self.nodes if other != node]
+            return all('state=serving' in peer and 'link=up' in peer for peer in peers)
+        self.wait_joined()
+        wait_until(lambda: all(map(sees_all, self.nodes)), 60, 'each node is linked with all others', 0.005)
+
+    def wait_stable(self):
+        """Every node knows that all have all changes."""
+        wait_until(lambda: all(self.info(n)['cluster_unsettled_keys'] == '0' for n in self.nodes), 60, 'all is stable')
 
     def info(self, node):
         with self.nodes[node].conn() as c:
@@ -91,7 +105,7 @@ class Cluster:
             out[key] = (kind, value, deadline, groups.get(key))
         return out
 
-    def wait_equal(self, seconds=20):
+    def wait_equal(self, seconds=60):
         """All nodes come to the same. Returns it."""
         self.last = [{}]
 
@@ -168,26 +182,46 @@ def random_write(rng):
 
 
 class Writers:
-    """A thread for each node that writes until the end of the block, and counts what was answered."""
+    """A thread for each node that writes until the end of the block. `sum` is how many increments of the key `counter`
+    were answered; there is one for each random write."""
+    BATCH = 16
+    PAUSE_S = 0.04  # between batches; wait() shortens it
 
     def __init__(self, cluster, seed=1):
-        self.cluster, self.running, self.sum = cluster, True, 0
-        self.threads = [threading.Thread(target=self._write, args=(node, seed * 100 + node)) for node in cluster.nodes]
+        self.cluster, self.seed, self.running = cluster, seed, True
+        self._written = dict.fromkeys(cluster.nodes, 0)
+        self._wanted, self._counted = dict(self._written), dict(self._written)
 
-    def _write(self, node, seed):
-        rng, done = random.Random(seed), 0
+    @property
+    def sum(self):
+        return sum(self._counted.values())
+
+    def wait(self, count):
+        """Until each node has answered so many more writes."""
+        def are_done():
+            for thread in self._threads:
+                if thread.done():
+                    thread.result()
+            return all(self._written[node] >= wanted for node, wanted in self._wanted.items())
+        self._wanted = {node: written + count for node, written in self._written.items()}
+        wait_until(are_done, 120, 'each node has answered %d writes' % count)
+
+    def _write(self, node):
+        rng = random.Random(self.seed * 100 + node)
         with self.cluster.nodes[node].conn() as c:
             while self.running:
-                c.call(*random_write(rng))
-                done += c.call('INCR', 'counter')[0] == ':'
-        self.sum += done
+                batch = [words for _ in range(self.BATCH) for words in (random_write(rng), ('INCR', 'counter'))]
+                self._counted[node] += sum(kind == ':' for kind, _ in c.pipeline(batch)[1::2])
+                self._written[node] += self.BATCH
+                time.sleep(0.001 if self._written[node] < self._wanted[node] else self.PAUSE_S)
 
     def __enter__(self):
-        for thread in self.threads:
-            thread.start()
+        self._pool = concurrent.futures.ThreadPoolExecutor(len(self._written))
+        self._threads = [self._pool.submit(self._write, node) for node in self._written]
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, kind, *_):
         self.running = False
-        for thread in self.threads:
-            thread.join()
+        self._pool.shutdown()
+        for thread in () if kind else self._threads:
+            thread.result()

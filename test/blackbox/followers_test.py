@@ -194,11 +194,12 @@ def migrate(t, peers, has_field_deadlines, *args):
     for shards in (3, t.options.shards or 1):
         line.left = random.Random(SEED + shards).randrange(1, 20000)
         master.conn()('CONFIG', 'SET', 'shards', shards)
-        enough = writers[0].said + COMMANDS // 3
-        while (writers[0].said < enough or line.left is not None) and writers[0].is_alive():
+        writers[0].wanted = writers[0].said + COMMANDS // 3
+        writers[1].wanted = writers[1].said + COMMANDS // 3
+        while all(w.is_alive() for w in writers) and (line.left is not None or any(w.said < w.wanted for w in writers)):
             for server in followers:
                 is_one_moment(server)
-            time.sleep(0.002)
+            time.sleep(0.01)
     for writer in writers:
         writer.stop()
     true(same(master, *followers) > 100, 'keys')
@@ -387,6 +388,11 @@ def a_member_of_a_cluster_is_followed(t):
             for i in range(COMMANDS // 20):
                 conns[i % 2]('XADD', 'shared', '*', 'n', i)
                 time.sleep(0.001)
+        cluster.network.isolate(2)      # so that one comes late for sure
+        for c in reversed(conns):
+            time.sleep(0.005)
+            c('XADD', 'shared', '*', 'n', 'last')
+        cluster.network.heal()
         for count in (0, 5, -5):    # runs of them, all over a list
             conns[1].pipeline([('RPUSH', count, *'abbcbabbbcabbba'), ('WAIT', 1, 0), ('LREM', count, count, 'b')])
         cluster.wait_equal()

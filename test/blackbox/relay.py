@@ -36,6 +36,7 @@ class Network:
         self.cuts = set()
         self.rates = {}
         self.bytes = {}  # (from, to): passed
+        self._connections = {}  # by the socket that was accepted: (from, to)
         self._targets = links
         self._listeners = {}
         for node in links:
@@ -68,6 +69,10 @@ class Network:
     def heal(self):
         self.cuts = set()
 
+    def holds_bytes_of(self, node):
+        """Is a connection of that node still open here? Then what it has sent may yet arrive."""
+        return any(node in ends for ends in list(self._connections.values()))
+
     def close(self):
         self._running = False
         for listener in self._listeners.values():
@@ -92,11 +97,13 @@ class Network:
                     return
                 head += part
             source = head[-2] | head[-1] << 8
+            self._connections[client] = source, node
             server = socket.create_connection(('127.0.0.1', self._targets[node]), 5)
             self._pass(client, server, source, node, head)
         except OSError:
             pass
         finally:
+            self._connections.pop(client, None)
             client.close()
             if server:
                 server.close()

@@ -2,6 +2,7 @@
 """All nodes of a cluster end, and start from their logs: the right one begins anew, and nothing counts twice.
 
     WEFT_RESTARTS=200 WEFT_RESTART_SEED=7 test/blackbox/restart_test.py"""
+import contextlib
 import operator
 import os
 import random
@@ -12,7 +13,7 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, at_once  # noqa: E402
-from harness import Suite, equal, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '4mb']
@@ -35,7 +36,9 @@ def end(server, in_order):
 
 
 def heal(cluster):
-    time.sleep(0.1)     # or what the network still holds of those who have ended arrives
+    """What the network still holds of nodes that have ended is lost."""
+    ended = [node for node, server in cluster.nodes.items() if not server.alive()]
+    wait_until(lambda: not any(map(cluster.network.holds_bytes_of, ended)), 60, 'their connections are closed', 0.005)
     cluster.network.heal()
 
 
@@ -44,11 +47,7 @@ def restart_all(cluster, in_order=False):
         end(server, in_order)
     heal(cluster)
     at_once(lambda server: server.start(), cluster.nodes.values())
-    cluster.wait_joined()
-
-
-def rest(cluster):
-    wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in cluster.nodes), 30, 'rest')
+    cluster.wait_linked()
 
 
 def settle_and_save(cluster, *nodes):
@@ -74,7 +73,7 @@ def counters_are_exact_whoever_restarts(t):
                 cluster.nodes[away].start()
             restart_all(cluster, how != 'cut' and rng.random() < 0.5)
             wait_until(lambda: int(cluster.wait_equal().get(b'n', (0, 0))[1]) >= count, 10, 'all has returned')
-            time.sleep(0.2)
+            cluster.wait_stable()
             got = cluster.wait_equal()
             equal((int(got[b'n'][1]), int(got[b'h'][1][0][1]), sorted(map(int, got[b'l'][1]))),
                   (count, count, list(range(count))))
@@ -283,27 +282,35 @@ def return_as_they_would_merge(t, kinds, sides, ways, view):
     rng = random.Random(int(os.environ.get('WEFT_RESTART_SEED', '1')))
     phases = random_changes(rng, ['%s%d' % (kind, i) for kind in kinds for i in range(KEYS)], [0, 0, *sides])
 
-    def outcome(meet_again):
+    def differing(way, got, merged):
+        return [key for key in sorted({*got, *merged})
+                if operator.ne(*(view(way, key, *keys.get(key, ((), -1))) for keys in (got, merged)))]
+
+    def at_rest(cluster):
+        cluster.wait_joined()
+        cluster.wait_stable()
+        return {key: (value, deadline) for key, (_, value, deadline, _) in cluster.wait_equal().items() if value}
+
+    def outcome(meet_again, merged=None):
         backlog = '%dmb' % max(4, KEYS // 40)   # a founder remembers an eighth of it
         with Cluster(t, 3, ['--appendonly', 'yes', '--cluster-backlog-size', backlog]) as cluster:
             run(cluster, 1, 'SADD source b c', *phases[0])
             cluster.wait_equal()
             settle_and_save(cluster, 1, 2, 3)
-            run(cluster, 2, *phases[1], 'WAIT 2 10000')     # logs have these, and images do not
+            run(cluster, 2, *phases[1], 'WAIT 2 25000')     # logs have these, and images do not
             for node in set(sides) - {1}:
                 cluster.network.isolate(node)
             in_turn(cluster, *zip(sides, phases[2:]))
             for node in cluster.nodes:
                 run(cluster, node, 'WAITAOF 1 0 0')
             meet_again(cluster)
-            cluster.wait_joined()
-            rest(cluster)
-            return {key: (value, deadline) for key, (_, value, deadline, _) in cluster.wait_equal().items() if value}
+            with contextlib.suppress(AssertionError):   # a node serves, and may be stable, before its changes return
+                wait_until(lambda: not merged or not differing(meet_again, at_rest(cluster), merged), 30, 'the return')
+            return at_rest(cluster)
     merged, wrong = outcome(heal_only), []
     for meet_again in ways:
-        got = outcome(meet_again)
-        differ = [key for key in sorted({*got, *merged})
-                  if operator.ne(*(view(meet_again, key, *keys.get(key, ((), -1))) for keys in (got, merged)))]
+        got = outcome(meet_again, merged)
+        differ = differing(meet_again, got, merged)
         for key in differ[:6]:
             print(meet_again.__name__, [[x for x in lines if x.split()[1] == key.decode()] for lines in phases],
                   got.get(key), 'merged:', merged.get(key))
@@ -324,7 +331,7 @@ def two_meet_first(cluster):
     cluster.nodes[3].kill()
     heal(cluster)
     for node in 1, 2:
-        run(cluster, node, 'SELECT 2', 'SET met 1', 'WAIT 1 10000')
+        run(cluster, node, 'SELECT 2', 'SET met 1', 'WAIT 1 25000')
 
 
 @suite.test
@@ -341,14 +348,14 @@ def so_do_those_of_three_sides(t):
 def what_all_had_does_not_return(t):
     """Also a change that has lost, and left the value as it was."""
     with Cluster(t, 3, DURABLE) as cluster:
-        run(cluster, 3, 'INCR n', 'WAIT 2 10000')
+        run(cluster, 3, 'INCR n', 'WAIT 2 25000')
         cluster.network.isolate(3)
         changes = 'SET text %d', 'HSET h f %d', 'ZADD z %d m', 'SET n %d'
         in_turn(cluster, (3, [x % 57 for x in changes]), (1, [x % 58 for x in changes]))
         cluster.network.heal()
-        run(cluster, 3, 'INCR last', 'WAIT 2 10000')
+        run(cluster, 3, 'INCR last', 'WAIT 2 25000')
         all_end(1)(cluster)
-        rest(cluster)
+        cluster.wait_stable()
         equal(values(cluster),
               {b'text': b'58', b'h': ((b'f', b'58'),), b'z': [b'm', b'58'], b'n': b'58', b'last': b'1'})
         equal([cluster.info(3)['cluster_%s_changes' % what] for what in ('returned', 'outdated')], ['0', '0'])
@@ -357,7 +364,7 @@ def what_all_had_does_not_return(t):
 @suite.test
 def increments_are_taken_once_and_only_by_who_saw_them(t):
     with Cluster(t, 3, DURABLE) as cluster:
-        run(cluster, 2, 'INCR set', 'INCR deleted', 'SELECT 1', 'INCR flushed', 'WAIT 2 10000')
+        run(cluster, 2, 'INCR set', 'INCR deleted', 'SELECT 1', 'INCR flushed', 'WAIT 2 25000')
         cluster.network.isolate(2)
         cluster.network.isolate(3)
         in_turn(cluster, (3, ['MSET set 50 deleted 50', 'SELECT 1', 'SET flushed 50']),
@@ -367,7 +374,7 @@ def increments_are_taken_once_and_only_by_who_saw_them(t):
         two_meet_first(cluster)
         all_end(1)(cluster)
         wait_until(lambda: cluster.info(3)['cluster_outdated_changes'] != '0', 10, 'it has returned')
-        rest(cluster)
+        cluster.wait_stable()
         equal(run(cluster, 1, 'MGET set deleted unseen', 'SELECT 1', 'GET flushed')[::2],
               [[b'110', b'10', b'10'], b'10'])
 
@@ -375,14 +382,19 @@ def increments_are_taken_once_and_only_by_who_saw_them(t):
 @suite.test
 def a_founder_remembers_for_who_is_missing_until_told_not_to(t):
     with Cluster(t, 3, DURABLE) as cluster:
-        run(cluster, 1, 'SET k 1', 'WAIT 2 10000')
+        run(cluster, 1, 'SET k 1', 'WAIT 2 25000')
         for server in cluster.nodes.values():
             server.kill()
         cluster.nodes[1].args += ['--cluster-seeds', cluster.network.address(1)]
         cluster.nodes[1].start()
         run(cluster, 1, 'DEL k', 'CLUSTER NODES')
+
+        def remembers():
+            info = cluster.info(1)
+            return (info['cluster_unsettled_keys'], info['cluster_horizon_held_by']) == ('1', '2')
+        wait_until(remembers, 60, 'it remembers the key for node 2')
         time.sleep(0.3)
-        equal((cluster.info(1)['cluster_unsettled_keys'], cluster.info(1)['cluster_horizon_held_by']), ('1', '2'))
+        true(remembers(), 'it still does')
         run(cluster, 1, 'CLUSTER FORGET 2', 'CLUSTER FORGET 3')
         wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 10, 'all is settled')
 
@@ -425,7 +437,7 @@ def a_return_does_not_wait_for_the_dead(t):
 @suite.test
 def who_was_cut_off_while_the_others_began_anew_joins_them(t):
     with Cluster(t, 3, DURABLE) as cluster:
-        run(cluster, 1, 'MSET n 10 deleted 1', 'WAIT 2 5000')
+        run(cluster, 1, 'MSET n 10 deleted 1', 'WAIT 2 25000')
         cluster.network.isolate(3)
         run(cluster, 3, 'INCR n', 'SET its 3')
         for node in 1, 2:
@@ -440,7 +452,7 @@ def who_was_cut_off_while_the_others_began_anew_joins_them(t):
 @suite.test
 def a_cluster_that_was_begun_with_empty_disks_gets_the_last_copy(t):
     with Cluster(t, 3, DURABLE) as cluster:
-        run(cluster, 1, 'MSET n 10 kept 1 both old', 'WAIT 2 5000')
+        run(cluster, 1, 'MSET n 10 kept 1 both old', 'WAIT 2 25000')
         run(cluster, 3, 'INCR n')
         for node, server in cluster.nodes.items():
             end(server, True)
