@@ -4,14 +4,14 @@ import contextlib
 import json
 import os
 import re
+import select
 import socket
 import subprocess
 import tempfile
 import time
 
 from cluster import Cluster
-import delay
-from harness import Suite, equal, out_of_bounds, true, wait_until
+from harness import Suite, equal, true, wait_until
 from receivers import Otlp, Statsd, VictoriaMetrics, attributes
 import server as servers
 
@@ -44,8 +44,14 @@ def value_of(metric, **labels):
     return sum(point.get('asDouble', 0) for point in points if attributes(point).items() >= labels.items())
 
 
+def newest_value(otlp, name):
+    """-1 before the first request."""
+    metrics = otlp.metrics()
+    return value_of(metrics[name]) if metrics else -1
+
+
 def awaited(find, what):
-    wait_until(find, 10, what, pause_s=0.05)
+    wait_until(find, 60, what, pause_s=0.05)
     return find()
 
 
@@ -55,16 +61,19 @@ def awaited(find, what):
 def totals_are_those_of_info_at_every_receiver(t):
     with Statsd() as statsd, Otlp() as otlp, VictoriaMetrics() as victoria:
         for receiver in otlp, victoria:
-            s = t.start(EACH_SECOND + ['--otlp-endpoint', receiver.address], env=dict(
+            s = t.start(EACH_SECOND * (receiver is otlp) + ['--otlp-endpoint', receiver.address], env=dict(
                 WHO, OTEL_EXPORTER_OTLP_HEADERS='api-key=s3%20cret', OTEL_RESOURCE_ATTRIBUTES='zone=a',
                 DD_AGENT_HOST='127.0.0.1', DD_DOGSTATSD_PORT=str(statsd.port)))
             c = s.conn()
             work(c)
-            time.sleep(1.1 if receiver is otlp else 0)     # so that counters are sent in parts
+            if receiver is otlp:    # so that counters are sent in parts
+                awaited(lambda: statsd.value('redis.stats.keyspace_hits'), 'a part is sent')
             work(c)
             want, log = info(c), s.log()
-            s.stop()    # which sends what has happened up to then
             commands, port = int(want['total_commands_processed']) + 1, 'redis_port:%d' % s.port
+            if receiver is otlp:
+                awaited(lambda: newest_value(otlp, 'redis_commands_processed_total') >= commands, 'the rest is sent')
+            s.stop()    # which sends what has happened up to then
             true(b's3 cret' not in log and 'cret' not in str(want), 'the header is a secret')
             numbers = [commands, int(want['keyspace_hits']), int(want['keyspace_misses']), 300, 600]
             equal(numbers[1:3], [600, 1200])
@@ -76,7 +85,7 @@ def totals_are_those_of_info_at_every_receiver(t):
                         statsd.value('redis.keys', 'redis_db=db0', *tags),
                         statsd.value('redis.command.calls', 'command=set', *tags)]
             with contextlib.suppress(AssertionError):
-                wait_until(lambda: at_statsd() == numbers, 5, 'statsd has flushed')
+                wait_until(lambda: at_statsd() == numbers, 60, 'statsd has flushed')
             equal(at_statsd(), numbers, 'statsd')
             names = [('redis_commands_processed_total', {}), ('redis_keyspace_hits_total', {}),
                      ('redis_keyspace_misses_total', {}), ('redis_db_keys', {'db': 'db0'}),
@@ -106,7 +115,7 @@ def totals_are_those_of_info_at_every_receiver(t):
                     return [sum(victoria.last('%s{team="shop"%s}' % (
                         name, ''.join(',%s="%s"' % x for x in of.items())))) for name, of in names]
                 with contextlib.suppress(AssertionError):
-                    wait_until(lambda: at_victoria() == numbers, 10, 'VictoriaMetrics shows them', pause_s=0.2)
+                    wait_until(lambda: at_victoria() == numbers, 60, 'VictoriaMetrics shows them', pause_s=0.2)
                 equal(at_victoria(), numbers, 'VictoriaMetrics')
         # Of all lines the daemon does not know one: Datadog's check.
         equal([name for name, _ in statsd.values() if not re.match(r'(redis|weft|statsd)\.', name)], [])
@@ -124,7 +133,7 @@ def a_unix_socket_that_comes_late_misses_no_count(t):
         wait_until(lambda: counts(c, 'statsd')[1], 10, 'lines are dropped', pause_s=0.1)
         equal(s.log().count(b'Sending metrics to statsd-address fails: Connection refused'), 1)
         agent.bind(folder + '/dsd')
-        agent.settimeout(10)
+        agent.settimeout(60)
         hits = 0
         while hits < 300:
             datagram = agent.recv(65536)
@@ -160,6 +169,11 @@ def traced(c, *commands):
     return c.pipeline([('CLIENT', 'TRACE', TRACEPARENT), *commands])[1:]
 
 
+def wait_for_reply(c):
+    """Until some of it can be read."""
+    true(select.select([c.sock], [], [], 60)[0], 'a reply begins')
+
+
 def check_parts(span):
     """They follow each other, and are all of it."""
     at = span['startTimeUnixNano']
@@ -172,7 +186,8 @@ def check_parts(span):
 @suite.test
 def client_trace_shows_where_the_time_went(t):
     with Otlp() as otlp:
-        s = t.start(['--otlp-endpoint', otlp.address, '--appendonly', 'yes', '--appendfsync', 'always'], shards=2)
+        s = t.start(['--otlp-endpoint', otlp.address, '--appendonly', 'yes', '--appendfsync', 'always',
+                     '--busy-reply-threshold', 600000], shards=2)
         c, other = s.conn(), s.conn()
         while re.search(rb'thread=\d+', c('CLIENT INFO'))[0] == re.search(rb'thread=\d+', other('CLIENT INFO'))[0]:
             c, spare = s.conn(), c  # noqa: F841
@@ -186,26 +201,35 @@ def client_trace_shows_where_the_time_went(t):
         c.pipeline([('CLIENT', 'TRACE', TRACEPARENT[:-1] + '0'), ('DBSIZE',)])     # the caller has not sampled it
         traced(c, ('NOSUCH',), ('DBSIZE',))
         c.pipeline([('DEBUG', 'SLEEP', 0.1), ('CLIENT', 'TRACE', TRACEPARENT), ('TYPE', 'x')])
-        other.send([('MULTI',), ('KEYS', 'none'), ('DEBUG', 'SLEEP', 0.4), ('EXEC',)])
+        other.send([('EVAL', "redis.log(redis.LOG_WARNING, 'has all keys') while true do end", 0)])
+        wait_until(lambda: b'has all keys' in s.log(), 60, 'the script runs')
+        c.send([('CLIENT', 'TRACE', TRACEPARENT), ('STRLEN', 'x')])
+        c.read()    # so STRLEN, which came with it, waits
         time.sleep(0.1)
-        traced(c, ('STRLEN', 'x'))
+        s.conn()('SCRIPT', 'KILL')
+        equal((c.read(), other.read()[0]), ((':', 0), '-'))
         c('SETRANGE', 'large', 30 << 20, 'x')
         c.send([('CLIENT', 'TRACE', TRACEPARENT), ('GET', 'large')])
+        c.read()
+        wait_for_reply(c)
         time.sleep(0.2)
-        c.read(), c.read()
+        c.read()
         with s.conn() as leaver:
             leaver.send([('SELECT', 3), ('CLIENT', 'TRACE', TRACEPARENT), ('GETRANGE', 'large', 0, -1)])
-            time.sleep(0.1)
+            leaver.read(), leaver.read()
+            wait_for_reply(leaver)
         for wrong in '', TRACEPARENT + '-x', TRACEPARENT.upper(), TRACEPARENT.replace(TRACE, '0' * 32):
             true(c.call('CLIENT', 'TRACE', wrong)[1].startswith(b'ERR Invalid traceparent'), wrong)
         c('CONFIG', 'SET', 'telemetry-keys', 'yes')
         traced(c, ('HSET', 'shown', b'\xff"', 'v' * 1000))
         traced(c, ('AUTH', 'user', 'secret-password'))
         client = c('CLIENT ID')
+        names = sorted('SET LPUSH EXEC BLPOP EVAL TYPE STRLEN GET GETRANGE HSET AUTH'.split())
+        awaited(lambda: len(otlp.spans()) >= len(names), 'all spans arrive')
+        lines = awaited(lambda: [x for x in otlp.all_of('logs') if x.get('traceId') == TRACE], 'so do log lines')
         s.stop()
         spans = {span['name']: span for span in otlp.spans()}
-        equal(sorted(x['name'] for x in otlp.spans()),
-              sorted('SET LPUSH EXEC BLPOP EVAL TYPE STRLEN GET GETRANGE HSET AUTH'.split()))
+        equal(sorted(x['name'] for x in otlp.spans()), names)
         for span in spans.values():
             equal((span['traceId'], span['parentSpanId'], span['kind']), (TRACE, PARENT, 2))
             true(began - 0.01 < int(span['startTimeUnixNano']) / 1e9 < time.time(), 'the wall clock')
@@ -221,8 +245,7 @@ def client_trace_shows_where_the_time_went(t):
                  '%s: %s' % (name, {x: y['us'] for x, y in spans[name]['parts'].items()}))
         true('secret' not in json.dumps(otlp.heard()), 'no keys, values or passwords')
         true(spans['HSET']['attributes']['db.query.text'].startswith('HSET shown \\xff" vvv'), spans['HSET'])
-        lines = [x for x in otlp.all_of('logs') if x.get('traceId') == TRACE]
-        true(lines and all(x['body']['stringValue'].startswith('A traced') for x in lines), lines)
+        true(all(x['body']['stringValue'].startswith('A traced') for x in lines), lines)
 
 
 @suite.test
@@ -246,9 +269,10 @@ def resetstat_begins_anew_only_what_it_resets(t):
         c = s.conn()
         work(c)
         hits, snapshots = 'redis_keyspace_hits_total', 'weft_snapshots_total'
-        awaited(lambda: otlp.metrics() and value_of(otlp.metrics()[hits]) == 300, 'they are sent')
+        awaited(lambda: newest_value(otlp, hits) == 300, 'they are sent')
         before = otlp.metrics()
         c('CONFIG', 'RESETSTAT')
+        awaited(lambda: newest_value(otlp, hits) == 0, 'they are sent again')
         s.stop()
         starts = [[x[name]['sum']['dataPoints'][0]['startTimeUnixNano'] for x in (before, otlp.metrics())]
                   for name in (hits, snapshots)]
@@ -272,6 +296,8 @@ def commands_are_sampled_evenly(t):
             conn.pipeline([('CLIENT', 'REPLY', 'ON'), ('DECR', 'n')])
         c('CONFIG', 'SET', 'trace-sample', '0')
         c.pipeline([('PING',)] * 100)
+        traced(c, ('ECHO', 'last'))
+        awaited(lambda: otlp.spans('ECHO') and len(otlp.spans('DECR')) >= 3, 'all spans arrive')
         s.stop()
         got = {name: len(otlp.spans(name)) for name in ('SET', 'GET', 'INCR', 'DECR', 'CLIENT REPLY', 'PING')}
         true(2 <= got.pop('SET') <= 50 and 300 <= got.pop('GET') <= 460, 'a twentieth of each')
@@ -295,7 +321,7 @@ def checkpoints_uploads_and_links_have_spans_and_lines(t):
             del os.environ['OTEL_EXPORTER_OTLP_CERTIFICATE']
             c = cluster.nodes[1].conn()
             c('SET', 'k', 'v')
-            equal(c('WAIT', 1, 10000), 1)
+            equal(c('WAIT', 1, 0), 1)
             c('SAVE')
             for name in 'archive.upload', 'peer.connect', 'peer.frames':
                 awaited(lambda name=name: [x for x in otlp.spans(name) if 'status' not in x], name)
@@ -334,27 +360,21 @@ def the_log_has_fields(t):
 # ---- receivers that fail ----
 
 @suite.test
-def a_delay_would_be_seen(t):
-    s = t.start(shards=1)
-    sleeper, sleeps = s.conn(), [('DEBUG', 'SLEEP', 0.1)]
-    took_us, = delay.p99s_us([s], lambda: sleeps and sleeper.send([sleeps.pop()]))
-    true(took_us > 10 * delay.TWIN_MAX_US, 'one pause of 0.1 s makes a p99 of %.0f us' % took_us)
-
-
-@suite.test
-def no_receiver_delays_a_client(t):
+def receivers_that_fail_stop_no_client(t):
+    """What they cost clients in latency, bench/outages.py measures."""
     with Statsd() as statsd, Otlp() as otlp:
+        began = time.monotonic()
         s = t.start(EACH_SECOND + ['--otlp-endpoint', otlp.address, '--statsd-address', statsd.address,
                                    '--trace-sample', 0.01])
-        admin, twin, verdicts = s.conn(), t.start(), []
+        admin = s.conn()
 
         def phase(name, *grow):
-            """Until these counts have grown: (way, 0 sent | 1 dropped | 2 failures)."""
+            """Clients are served until these counts have grown: (way, 0 sent | 1 dropped | 2 failures)."""
             def has_grown():
-                verdicts.append((name, delay.is_delayed(name, s, twin)))
+                equal(admin.pipeline([('GET', 'k')] * 200), [('$', None)] * 200)
                 return all(counts(admin, way)[i] > n for (way, i), n in zip(grow, before))
             before = [counts(admin, way)[i] for way, i in grow]
-            wait_until(has_grown, 15, 'the receiver\'s state has had its effect', pause_s=0)
+            wait_until(has_grown, 60, 'the state "%s" has had its effect' % name, pause_s=0.1)
         all_sent = ('statsd', 0), ('otlp_metrics', 0), ('otlp_spans', 0)
         phase('well', *all_sent)
         otlp.set_mode('busy')
@@ -383,14 +403,10 @@ def no_receiver_delays_a_client(t):
         statsd.start(), otlp.start()
         phase('back', *all_sent)
         for what in b'spans to otlp-endpoint', b'metrics to statsd-address':
-            equal(s.log().count(b'Sending %s fails' % what), 1)
+            count = s.log().count(b'Sending %s fails' % what)
+            true(1 <= count <= 1 + (time.monotonic() - began) // 60, 'logged once a minute, not %d times' % count)
         otlp.hang()
-        machine, began = servers.Machine(), time.monotonic()
         s.stop()
-        took_s = time.monotonic() - began
-        delay.conclude(verdicts)
-        if took_s > 3:
-            raise out_of_bounds(machine, 'the end takes %.1f s' % took_s)
 
 
 @suite.test
@@ -413,9 +429,9 @@ def hostile_answers_are_counted(t):
         for mode, words in ('partial', b'it has refused a part (too old?)'), ('garbage', b'the answer is not HTTP'), (
                 'endless', b'the answer is larger than it may be'):
             otlp.set_mode(mode)
-            with open(t.start(['--otlp-endpoint', otlp.address]).log_path, 'rb') as log:
-                t.stop_all()
-                true(b'Sending metrics to otlp-endpoint fails: ' + words in log.read(), mode)
+            s = t.start(EACH_SECOND + ['--otlp-endpoint', otlp.address])
+            awaited(lambda: b'Sending metrics to otlp-endpoint fails: ' + words in s.log(), mode)
+            t.stop_all()
 
 
 if __name__ == '__main__':

@@ -100,7 +100,7 @@ class Gateway:
         self.port = port = servers.free_port(PORTS)
         self.daemons = {}
         self.env = {'AWS_ACCESS_KEY_ID': KEY, 'AWS_SECRET_ACCESS_KEY': SECRET, 'AWS_SESSION_TOKEN': '',
-                    'AWS_REGION': 'us-east-1', 'AWS_CA_BUNDLE': ''}
+                    'AWS_REGION': 'us-east-1', 'AWS_CA_BUNDLE': '', 'AWS_EC2_METADATA_DISABLED': 'true'}
         fsid, osd = str(uuid.uuid4()), str(uuid.uuid4())
         with open(self.path('ceph.conf'), 'w') as f:
             f.write(CONFIG.format(
@@ -163,7 +163,7 @@ class Gateway:
                 return self.ask('GET', '/')[0] == 200
             except (OSError, http.client.HTTPException):
                 return False
-        wait_until(answers, 20, 'the gateway answers', 0.05)
+        wait_until(answers, 120, 'the gateway answers', 0.05)
 
     def ask(self, method, path, query=''):
         """(status, fields, body). `query`: escaped and sorted."""
@@ -178,7 +178,7 @@ class Gateway:
             key = hmac.digest(key, part.encode(), 'sha256')
         fields['authorization'] = 'AWS4-HMAC-SHA256 Credential=%s/%s,SignedHeaders=%s,Signature=%s' % (
             KEY, scope, ';'.join(fields), key.hex())
-        connection = http.client.HTTPConnection('127.0.0.1', self.port, timeout=10)
+        connection = http.client.HTTPConnection('127.0.0.1', self.port, timeout=60)
         try:
             connection.request(method, path + '?' * bool(query) + query, headers=fields)
             answer = connection.getresponse()

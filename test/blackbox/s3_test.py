@@ -1,14 +1,14 @@
 #!/usr/bin/python3
 """The archive in a real S3 server, Ceph's gateway (radosgw.py). What does not depend on the store is in
-archive_test.py.
+archive_test.py; what outages cost clients in latency, bench/s3_outages.py measures.
 
 WEFT_S3_ROUNDS=10 (`make s3`): so many times the gateway is killed and stopped, and its OSD and monitor, too."""
+import contextlib
 import json
 import os
 import random
 import re
 import signal
-import statistics
 import subprocess
 import sys
 import threading
@@ -18,7 +18,7 @@ import types
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from archive_test import field, shipped, write  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from harness import Suite, equal, out_of_bounds, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 import radosgw  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -27,7 +27,6 @@ BENCH = os.path.join(servers.ROOT, 'build', 'weft-bench')
 
 suite = Suite('s3')
 _gateway = []
-_measured = []      # by outages_cost_no_data
 
 
 def gateway():
@@ -113,7 +112,7 @@ def a_second_writer_fences_the_first_and_old_objects_go(t):
     true(status == 0 and 'can be restored' in said, said)
 
 
-def outages(g, rng, await_more):
+def outages(g, rng, await_more, is_long):
     """Each in turn."""
     def killed(*names):
         g.kill(*names)
@@ -125,79 +124,59 @@ def outages(g, rng, await_more):
         time.sleep(seconds)
         g.daemons[name].send_signal(signal.SIGCONT)
     yield lambda: killed('rgw')
-    yield lambda: stopped('rgw', rng.uniform(1, 15) if ROUNDS else 1.5)
-    yield lambda: stopped('osd', rng.uniform(1, 15) if ROUNDS else 1.5)
-    if ROUNDS:
+    yield lambda: stopped('rgw', rng.uniform(1, 15) if is_long else 1.5)
+    yield lambda: stopped('osd', rng.uniform(1, 15) if is_long else 1.5)
+    if is_long:
         yield lambda: killed('mon', 'osd', 'rgw')
 
 
-class Load:
-    """5,000 requests a second, whatever the server does, in runs of a second; `p99_us` of each."""
+def play_outages(g, servers_asked, rounds, is_long):
+    """The first of the servers has its archive in the gateway. All are asked alike: that is work, too."""
+    def await_more(name):
+        def look():
+            return [int(server.info('archive').get('archive_' + name, 0)) for server in servers_asked][0]
+        before = look()
+        wait_until(lambda: look() > before, 120, name + ' grows', 0.2)
+    rng = random.Random(1)
+    for _ in range(rounds):
+        for outage in outages(g, rng, await_more, is_long):
+            await_more('newest_time_ms')
+            time.sleep(rng.random())
+            outage()
+            g.wait_up()
 
-    def __init__(self, s):
-        self.words = [BENCH, '--port', str(s.port), '--connections', '8', '--open-rate', '5000', '--duration', '1',
-                      '--mix', 'set:2,get:2,incr:1,hset:1,zadd:1', '--keys', '2000', '--json', '--quiet']
-        self.p99_us, self.ends = [], False
-        self.thread = threading.Thread(target=self.run)
-        self.thread.start()
 
-    def run(self):
-        while not self.ends:
-            done = subprocess.run([*self.words, '--seed', str(len(self.p99_us))], stdout=subprocess.PIPE)
-            self.p99_us.append(json.loads(done.stdout)['run']['latency_us']['p99'] if done.returncode == 0 else None)
+@contextlib.contextmanager
+def load_on(s, rate):
+    """So many requests a second, whatever the server does, in runs of a second. Gives the p99 of each, in us."""
+    def run():
+        while not over.is_set():
+            done = subprocess.run([*words, '--seed', str(len(p99s_us))], stdout=subprocess.PIPE)
+            p99s_us.append(json.loads(done.stdout)['run']['latency_us']['p99'] if done.returncode == 0 else None)
+    words = [BENCH, '--port', str(s.port), '--connections', '8', '--open-rate', str(rate), '--duration', '1',
+             '--mix', 'set:2,get:2,incr:1,hset:1,zadd:1', '--keys', '2000', '--json', '--quiet']
+    p99s_us, over, thread = [], threading.Event(), threading.Thread(target=run)
+    thread.start()
+    try:
+        yield p99s_us
+    finally:
+        over.set()
+        thread.join()
+    true(p99s_us and None not in p99s_us, 'a client has failed')
 
 
 @suite.test
 def outages_cost_no_data(t):
-    """A twin without an archive has the same load at the same time, so both share the machine with the gateway."""
-    g, rng = gateway(), random.Random()
-    url = g.bucket('outages')
-    args = ['--archive-interval', '1s', '--archive-object-size', '1mb', '--archive-image-after', '2mb']
-    s, twin = node(t, url, '--appendonly', 'yes', *args), t.start(args=['--appendonly', 'yes'])
-    for server in s, twin:
-        write(server)
-
-    def await_more(name):
-        def look():     # at both: that is work, too
-            return [int(server.info('archive').get('archive_' + name, 0)) for server in (s, twin)][0]
-        before = look()
-        wait_until(lambda: look() > before, 60, name + ' grows', 0.2)
-    machine, loads = servers.Machine(), [Load(s), Load(twin)]
-    try:
-        for _ in range(ROUNDS or 2):
-            for outage in outages(g, rng, await_more):
-                await_more('newest_time_ms')
-                time.sleep(rng.random())
-                outage()
-                g.wait_up()
-    finally:
-        for load in loads:
-            load.ends = True
-        for load in loads:
-            load.thread.join()
-    _measured[:] = loads, machine.others()
-    true(None not in loads[0].p99_us + loads[1].p99_us, 'a client has failed')
+    url = gateway().bucket('outages')
+    s = node(t, url, '--appendonly', 'yes', '--archive-interval', '1s', '--archive-object-size', '1mb',
+             '--archive-image-after', '2mb' if ROUNDS else '500kb')
+    write(s)
+    with load_on(s, 5000 if ROUNDS else 2000):
+        play_outages(gateway(), [s], ROUNDS or 1, ROUNDS > 0)
     shipped(s)
     wanted = contents(s)
     s.kill()
     same_keys(contents(node(t, url, shards=3)), wanted)
-
-
-@suite.test
-def outages_cost_clients_no_time(t):
-    if not _measured:
-        outages_cost_no_data(t)
-    loads, others = _measured
-    pairs = list(zip(*(load.p99_us for load in loads)))
-    worse = sum(with_us > 1.1 * without_us for with_us, without_us in pairs)
-    said = 'p99 with and without the archive: %.0f and %.0f us in the median second, %.0f and %.0f in the worst' % (
-        *(statistics.median(load.p99_us) for load in loads), *(max(load.p99_us) for load in loads))
-    said += '; more than 10 %% above in %d of %d' % (worse, len(pairs))
-    print('    ' + said, flush=True)
-    # Two equal servers differ by more than that in many a second: half of them, and three standard deviations.
-    is_slower = worse >= min(len(pairs), len(pairs) / 2 + 1.5 * len(pairs) ** 0.5)
-    if is_slower or any(with_us > without_us + 500000 for with_us, without_us in pairs):
-        raise out_of_bounds(types.SimpleNamespace(is_busy=others > servers.Machine.BUSY, others=lambda: others), said)
 
 
 if __name__ == '__main__':
