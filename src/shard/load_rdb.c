@@ -1,8 +1,10 @@
 /* Snapshots of Redis and Valkey as a format of load.h: keys whose time has come are left out, libraries of
- * functions are kept for the next snapshot. Of a master's all keys count, and libraries are only counted. */
+ * functions are kept for the next snapshot. Of a master's, and of one that an append-only file begins with,
+ * all keys count, as later commands may prolong them. A master's libraries are only counted. */
 #include "shard/load.h"
 
 #include "shard/internal.h"
+#include "shard/losses.h"
 #include "store/rdb_entry.h"
 #include "store/rdb_file.h"
 
@@ -19,6 +21,7 @@ struct pending {
     struct slice value;
     int64_t deadline_ms;
     uint8_t type;
+    bool has_metadata;
 };
 
 struct load_snapshot {
@@ -30,7 +33,9 @@ struct load_snapshot {
     uint64_t keys, expired_keys, empty_keys, libraries;
     uint64_t taken, bytes; /* ... of at least so many */
     int64_t stream_db;
+    struct losses losses;
     bool only_checks;
+    bool is_aof_base;  /* commands follow */
     char text[160];    /* for `wrong` */
     const char *wrong; /* with a key */
     uint32_t count;    /* of the batch: all lie in the piece that is being taken */
@@ -60,16 +65,19 @@ static int put(struct load_snapshot *r, const struct pending *p)
 {
     struct entry entry;
     int result = RDB_CORRUPT;
+    unsigned losses = 0;
     if (r->only_checks)
         result = rdb_object_check_value(p->partition, p->type, p->value);
     else if (entry_find(&entry, p->partition, &p->key))
         r->wrong = "a key stands there twice";
     else
-        result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms);
+        result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms, &losses);
     if (r->only_checks && (result == RDB_OK || result == RDB_EMPTY)) {
         result = RDB_OK;
     } else if (result == RDB_OK) {
         *(entry.item ? &r->keys : &r->expired_keys) += 1; /* a hash may have lost all its fields */
+        if (p->has_metadata) losses |= RDB_LOSS_KEY_METADATA;
+        if (losses) losses_add(&r->losses, losses, &p->key);
     } else if (result == RDB_EMPTY) {
         r->empty_keys++;
         result = RDB_OK;
@@ -107,7 +115,8 @@ static int take_key(void *context, const struct rdb_file_key *from)
         .key = {.name = from->name, .hash = key_hash(env, from->name), .db = (uint8_t)from->db},
         .value = from->value,
         .deadline_ms = from->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : from->deadline_ms,
-        .type = from->type};
+        .type = from->type,
+        .has_metadata = from->has_metadata};
     partition_prefetch_directory(p->partition, &p->key);
     return r->count == BATCH || !from->in_place ? put_batch(r) : RDB_OK;
 }
@@ -131,6 +140,9 @@ static void take_note(void *context, struct slice name, struct slice value)
     int64_t number;
     if (slice_equal(name, SLICE("used-mem")) && number_parse_i64(value.ptr, value.len, &number))
         atomic_store(&r->shard->node->loading.used_bytes, number);
+    bool says_aof = slice_equal(name, SLICE("aof-base")) || slice_equal(name, SLICE("aof-preamble"));
+    if (says_aof && slice_equal(value, SLICE("1")) && r->shard->node->loading.then)
+        r->is_aof_base = r->shard->env.expiry_paused = true; /* until take() returns */
     bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));
     if (!is_version || r->shard->index != 0 || !host->log) return;
     snprintf(line, sizeof line, "Loading RDB produced by version %.*s", value.len > 32 ? 32 : (int)value.len,
@@ -208,7 +220,12 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
         *taken = LOAD_ENOUGH;
         return true;
     }
-    if (!load_snapshot_take(r, input->bytes, input->len, input->is_last, taken, why)) return false;
+    struct store_env *env = &r->shard->env;
+    bool was_paused = env->expiry_paused;
+    env->expiry_paused |= r->is_aof_base;
+    bool is_right = load_snapshot_take(r, input->bytes, input->len, input->is_last, taken, why);
+    env->expiry_paused = was_paused;
+    if (!is_right) return false;
     if (!r->file.ended) return true;
     if (*taken < input->len || !input->is_last) note_rest(r, r->taken);
     *taken = LOAD_ENOUGH;
@@ -223,10 +240,25 @@ static void tell_empty(const struct load_snapshot *r)
     if (r->empty_keys && host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
 }
 
+/* Every shard reads these items, and a master's snapshot may be read twice: one of them warns. */
+static void warn_of_modules(const struct load_snapshot *r)
+{
+    const struct node_host *host = &r->shard->node->host;
+    char line[320];
+    if (!r->file.skipped_modules || r->shard->index != 0 || r->only_checks || !host->log) return;
+    snprintf(line, sizeof line,
+             "Skipped data that modules keep outside of keys (such as search indexes), as weft has no "
+             "modules: %s",
+             r->file.skipped_names);
+    host->log(host->context, CONFIG_LOG_WARNING, line);
+}
+
 void load_snapshot_end(struct load_snapshot *r)
 {
     if (!r) return;
     tell_empty(r);
+    warn_of_modules(r);
+    losses_log(&r->losses, r->shard);
     rdb_file_free(&r->file);
     free(r);
 }

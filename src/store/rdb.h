@@ -6,7 +6,8 @@
  * A payload is <type byte> <body> <2 bytes version> <8 bytes CRC64>. Types we write are those that every
  * version since the stated one reads, and that a real Redis turns into its own best encoding: STRING, LIST,
  * SET, HASH, ZSET_2 (8), STREAM_LISTPACKS_2 (10) and _3 (11), HASH_METADATA (12). We read all that Redis up
- * to 8.0 can write, but modules.
+ * to 8.8 and Valkey up to 9.1 can write, but modules and arrays. A newer version number is no reason to refuse
+ * a value; an unknown type is. Valkey numbers its own types from 22 on, and its versions from 80 on.
  *
  * Hostile payloads: every length is checked against the bytes that are there before anything is allocated;
  * packed blobs are checked entry by entry while they are walked. What the visitor may see before an error is
@@ -23,8 +24,9 @@
 #include <stdint.h>
 #include <stdbool.h>
 
-#define RDB_VERSION        12 /* the newest whose payloads we read: Redis 7.4 and 8.0 */
-#define RDB_VERSION_VALKEY 80 /* ... and this one: Valkey 9.0 and 9.1 */
+#define RDB_VERSION        12  /* the newest in which we read every type: Redis 7.4 to 8.4 */
+#define RDB_VERSION_VALKEY 80  /* Valkey 9.0 and 9.1; a payload of this version or above has Valkey's types */
+#define RDB_VERSION_MAX    255 /* a footer with more than this was not written by either server */
 #define RDB_FOOTER_SIZE    10
 #define RDB_STRING_MAX     (UINT32_MAX - (2u << 20)) /* ITEM_STRING_MAX */
 
@@ -54,6 +56,8 @@ enum rdb_type {
     RDB_HASH_LISTPACK_EX_PRE_GA = 23,
     RDB_HASH_METADATA = 24,
     RDB_HASH_LISTPACK_EX = 25,
+    RDB_STREAM_LISTPACKS_4 = 26, /* Redis 8.6: with the records of idempotent producers */
+    RDB_STREAM_LISTPACKS_5 = 27, /* Redis 8.8: with pending entries that XNACK has released */
     RDB_TYPES,
     RDB_VALKEY_HASH_2 = 128, /* 22 in Valkey's files and payloads */
 };
@@ -63,9 +67,26 @@ enum {
     RDB_CORRUPT = -1,     /* not the bytes of a value */
     RDB_UNSUPPORTED = -2, /* a value of a module */
     RDB_NO_MEMORY = -3,
-    RDB_BAD_FOOTER = -4, /* checksum wrong, or a version we do not know */
-    RDB_EMPTY = -5,      /* a collection without elements: some versions of Redis have saved such */
+    RDB_BAD_FOOTER = -4,   /* checksum wrong, or an impossible version */
+    RDB_EMPTY = -5,        /* a collection without elements: some versions of Redis have saved such */
+    RDB_UNKNOWN_TYPE = -6, /* a type that a newer server has introduced */
 };
+
+/* In Redis 8.6 and later, in front of a type byte: what modules have attached to the key. */
+#define RDB_KEY_METADATA 243
+
+/* State that was read, but cannot be kept as it was. Bits; whoever loads the value has to warn of them. */
+enum rdb_loss {
+    RDB_LOSS_PRODUCERS = 1 << 0,    /* a stream's idempotent-producer records or settings */
+    RDB_LOSS_RELEASED = 1 << 1,     /* pending entries without a consumer: RDB_RELEASED_CONSUMER got them */
+    RDB_LOSS_KEY_METADATA = 1 << 2, /* of modules */
+};
+#define RDB_LOSS_KINDS 3
+/* Every pending entry has a consumer here. This is the name that Redis's XPENDING shows for released ones. */
+#define RDB_RELEASED_CONSUMER SLICE("")
+
+/* What a type that we do not read is, for messages: " (an array)"; "" if even that is unknown. */
+const char *rdb_unknown_type_hint(uint8_t type, bool is_valkey);
 
 /* ---- writing ---- */
 
@@ -122,6 +143,13 @@ struct rdb_visitor {
 
 /* A payload with footer. */
 int rdb_read_dump(const void *payload, size_t len, const struct rdb_visitor *visitor);
+/* What a payload with a good footer begins with. */
+struct rdb_dump_head {
+    size_t len;   /* up to the value, the type byte included */
+    uint8_t type; /* as it stands there */
+    bool is_valkey, has_key_metadata;
+};
+int rdb_read_dump_head(const void *payload, size_t len, struct rdb_dump_head *head);
 /* Checks footer and type byte only: RDB_OK or RDB_BAD_FOOTER. */
 int rdb_check_footer(const void *payload, size_t len);
 /* One value of `type` at the start of `bytes`; *used is how many it took. */

@@ -167,6 +167,7 @@ struct restoring {
     bool begun;
     enum { RESTORE, RESTORE_EXACT, CHECK_ONLY } purpose;
     bool negative_zero; /* was seen */
+    unsigned losses;
 };
 
 static int as_rdb_result(int value_result)
@@ -247,7 +248,9 @@ static int restore_stream(void *context, enum rdb_type type, struct rdb_reader *
     r->kind = RDB_KIND_STREAM;
     r->begun = true;
     uint32_t chunk_entries = mutate_stream_chunk_entries(r->entry->partition->env);
-    return rdb_stream_read(reader, type, chunk_entries, &r->build->value);
+    int result = rdb_stream_read(reader, type, chunk_entries, &r->build->value);
+    r->losses = reader->losses;
+    return result;
 }
 
 /* The encoding that the thresholds allow to a value that came as a whole. */
@@ -271,13 +274,15 @@ static int read_value(struct slice bytes, int type, const struct rdb_visitor *vi
     return result == RDB_OK && used != bytes.len ? RDB_CORRUPT : result;
 }
 
-static int restore(struct entry *entry, struct slice bytes, int type, int64_t deadline_ms, int purpose)
+static int restore(struct entry *entry, struct slice bytes, int type, int64_t deadline_ms, int purpose,
+                   unsigned *losses)
 {
     struct build build;
     struct restoring r = {.build = &build, .entry = entry, .deadline_ms = deadline_ms, .purpose = purpose};
     struct rdb_visitor visitor = {
         &r, restore_begin, restore_string, restore_element, restore_member, restore_field, restore_stream};
     int result = read_value(bytes, type, &visitor);
+    if (losses) *losses = r.losses;
     if (!r.begun) return result;
     if (purpose == CHECK_ONLY) {
         build_drop(&build);
@@ -298,27 +303,37 @@ static int restore(struct entry *entry, struct slice bytes, int type, int64_t de
 
 int rdb_object_restore(struct entry *entry, struct slice payload, int64_t deadline_ms)
 {
-    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE);
+    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE, NULL);
+}
+
+int rdb_object_import(struct entry *entry, struct slice payload, int64_t deadline_ms, unsigned *losses)
+{
+    struct rdb_dump_head head;
+    TRY(restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE, losses));
+    CHECK(rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_OK);
+    if (head.has_key_metadata) *losses |= RDB_LOSS_KEY_METADATA;
+    return RDB_OK;
 }
 
 int rdb_object_restore_exact(struct entry *entry, struct slice payload, int64_t deadline_ms)
 {
-    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE_EXACT);
+    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE_EXACT, NULL);
 }
 
 int rdb_object_check(struct entry *entry, struct slice payload)
 {
-    return restore(entry, payload, AS_DUMPED, ITEM_NO_DEADLINE, CHECK_ONLY);
+    return restore(entry, payload, AS_DUMPED, ITEM_NO_DEADLINE, CHECK_ONLY, NULL);
 }
 
 int rdb_object_check_value(struct partition *partition, uint8_t type, struct slice value)
 {
-    return restore(&(struct entry){.partition = partition}, value, type, ITEM_NO_DEADLINE, CHECK_ONLY);
+    return restore(&(struct entry){.partition = partition}, value, type, ITEM_NO_DEADLINE, CHECK_ONLY, NULL);
 }
 
-int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms)
+int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms,
+                    unsigned *losses)
 {
-    return restore(entry, value, type, deadline_ms, RESTORE);
+    return restore(entry, value, type, deadline_ms, RESTORE, losses);
 }
 
 /* ---- a whole partition ---- */

@@ -11,7 +11,7 @@
 
 #define VERSION_WITH_SUM 5
 
-/* s: a string; l: a length; d: a double as text; a digit: so many bytes; (...): a count, and so often what is
+/* s: a string; l: a length; d: a double as text; m: a module's fields, up to their end mark; a digit: so many bytes; (...): a count, and so often what is
  * between them. Values have their key in front. */
 static const char *const forms[256] = {
     [RDB_STRING] = "s",
@@ -39,10 +39,13 @@ static const char *const forms[256] = {
     [RDB_HASH_LISTPACK_EX_PRE_GA] = "s",
     [RDB_HASH_METADATA] = "8(lss)",
     [RDB_HASH_LISTPACK_EX] = "8s",
+    [RDB_STREAM_LISTPACKS_4] = "(ss)llllllll(slll(888l)(s88(88)))ll(s(sll))ll",
+    [RDB_STREAM_LISTPACKS_5] = "(ss)llllllll(slll(888l)(s88(88))(88))ll(s(sll))ll",
     [RDB_VALKEY_HASH_2] = "(ss8)",
+    [RDB_FILE_KEY_METADATA] = "(4m)",
     [RDB_FILE_SLOT_INFO] = "lll",
     [RDB_FILE_LIBRARY] = "s",
-    [RDB_FILE_MODULE] = "l",
+    [RDB_FILE_MODULE] = "lm",
     [RDB_FILE_IDLE] = "l",
     [RDB_FILE_FREQUENCY] = "1",
     [RDB_FILE_NOTE] = "ss",
@@ -78,20 +81,11 @@ __attribute__((format(printf, 3, 4))) static int fail(struct rdb_file *file, int
 
 enum { WHOLE = 1 }; /* beside RDB_OK: there is more to come; and errors */
 
-static int measure_string(struct rdb_reader *r, uint64_t *skip)
+static int measure_module_field(struct rdb_form *form, struct rdb_reader *r)
 {
-    uint64_t len, unpacked;
-    bool special;
-    TRY(rdb_read_len_or_special(r, &len, &special));
-    if (!special) {
-        *skip = len;
-    } else if (len == RDB_LZF) {
-        TRY(rdb_read_len(r, skip));
-        TRY(rdb_read_len(r, &unpacked));
-    } else {
-        if (len > RDB_LZF) return RDB_CORRUPT;
-        *skip = UINT64_C(1) << len;
-    }
+    bool is_last;
+    TRY(rdb_measure_module_field(r, &form->skip, &is_last));
+    if (!is_last) form->at--;
     return RDB_OK;
 }
 
@@ -121,7 +115,8 @@ static int measure_one(struct rdb_form *form, struct rdb_reader *r)
     uint64_t number;
     char what = *form->at++;
     switch (what) {
-    case 's': return measure_string(r, &form->skip);
+    case 's': return rdb_measure_string(r, &form->skip);
+    case 'm': return measure_module_field(form, r);
     case 'l': return rdb_read_len(r, &number);
     case '(': return enter_loop(form, r);
     case ')': repeat_loop(form); return RDB_OK;
@@ -201,21 +196,53 @@ static void name_module(uint64_t id, char name[10])
     name[9] = 0;
 }
 
-static int refuse_module(struct rdb_file *file, uint64_t id)
+#define KEY_SHOWN 64 /* bytes */
+
+static void show_key(const struct rdb_file *file, char key[KEY_SHOWN + 1])
 {
-    char module[10], key[65];
-    size_t len = file->key.name.len < sizeof key - 1 ? file->key.name.len : sizeof key - 1;
-    name_module(id, module);
-    if (file->item == RDB_FILE_MODULE)
-        return fail(file, RDB_UNSUPPORTED, "it has data of the module type '%s', which weft does not know",
-                    module);
+    size_t len = file->key.name.len < KEY_SHOWN ? file->key.name.len : KEY_SHOWN;
     for (size_t i = 0; i < len; i++) {
         char c = file->key.name.ptr[i];
         key[i] = c >= ' ' && c <= '~' ? c : '?';
     }
     key[len] = 0;
+}
+
+static int refuse_module(struct rdb_file *file, uint64_t id)
+{
+    char module[10], key[KEY_SHOWN + 1];
+    name_module(id, module);
+    show_key(file, key);
     return fail(file, RDB_UNSUPPORTED,
                 "the key '%s' has a value of the module type '%s', which weft does not know", key, module);
+}
+
+static int refuse_type(struct rdb_file *file)
+{
+    char key[KEY_SHOWN + 1];
+    show_key(file, key);
+    return fail(file, RDB_UNKNOWN_TYPE,
+                "the key '%s' in database %" PRIu64
+                " has a value of type %u%s, which weft cannot read (%s RDB "
+                "version %u)",
+                key, file->key.db, file->item, rdb_unknown_type_hint(file->item, file->is_valkey),
+                file->is_valkey ? "Valkey" : "Redis", file->version);
+}
+
+static void skip_module(struct rdb_file *file, uint64_t id)
+{
+    char module[10];
+    size_t len = strlen(file->skipped_names), room = sizeof file->skipped_names - len;
+    name_module(id, module);
+    file->skipped_modules++;
+    if (!strstr(file->skipped_names, module) && room >= sizeof ", ''" + sizeof module)
+        snprintf(file->skipped_names + len, room, "%s'%s'", len ? ", " : "", module);
+}
+
+/* Valkey's types part from Redis's at 22. */
+static bool is_known_type(const struct rdb_file *file)
+{
+    return forms[file->item] && file->item < (file->is_valkey ? RDB_HASH_METADATA_PRE_GA + 1 : RDB_TYPES);
 }
 
 /* Nobody can have it, and all are told. */
@@ -229,6 +256,7 @@ static int end_name(struct rdb_file *file, struct rdb_reader *r)
     const char *begin = (const char *)r->at, *end = (const char *)r->end;
     if (rdb_read_string(r, &file->name, &file->key.name) != RDB_OK)
         return fail(file, RDB_CORRUPT, "a key's name is damaged");
+    if (!is_known_type(file)) return refuse_type(file);
     file->key.in_place = file->key.name.ptr >= begin && file->key.name.ptr < end;
     file->has_name = true;
     file->is_wanted = is_of_module(file) || file->visitor->wants(file->visitor->context, file->key.name);
@@ -253,6 +281,7 @@ static int end_value(struct rdb_file *file, struct rdb_reader *r)
             return fail(file, result, "a value of type %u could not be taken", file->key.type);
     }
     file->key.deadline_ms = RDB_NO_DEADLINE;
+    file->key.has_metadata = false;
     return RDB_OK;
 }
 
@@ -305,7 +334,11 @@ static int end_item(struct rdb_file *file, struct rdb_reader *r)
         TRY(rdb_read_little(r, (uint32_t)rdb_bytes_left(r), &number));
         file->key.deadline_ms = (int64_t)(file->item == RDB_FILE_DEADLINE_S ? number * 1000 : number);
         return RDB_OK;
-    case RDB_FILE_MODULE: TRY(rdb_read_len(r, &number)); return refuse_module(file, number);
+    case RDB_FILE_MODULE:
+        TRY(rdb_read_len(r, &number));
+        skip_module(file, number);
+        return RDB_OK;
+    case RDB_FILE_KEY_METADATA: file->key.has_metadata = true; return RDB_OK;
     case RDB_FILE_END: return end_file(file, r);
     default: return RDB_OK; /* when a key was used */
     }
@@ -324,9 +357,13 @@ static int begin_item(struct rdb_file *file, uint8_t item)
     if (file->is_valkey && item == RDB_FILE_SLOT_IMPORT)
         return fail(file, RDB_UNSUPPORTED,
                     "it was saved while slots came from another node, so their keys are not all there");
-    bool is_known = forms[item] && item != RDB_VALKEY_HASH_2 &&
-                    !(file->is_valkey && item > RDB_HASH_METADATA_PRE_GA && item < RDB_TYPES);
-    if (!is_known) return fail(file, RDB_CORRUPT, "there is no item of type %u", item);
+    /* Before Redis 8.6 only forks used the number of RDB_FILE_KEY_METADATA, each in its own way. */
+    bool is_known = forms[item] && (item != RDB_FILE_KEY_METADATA || file->version > RDB_VERSION);
+    if (item >= RDB_FILE_ITEMS && !is_known)
+        return fail(file, RDB_UNKNOWN_TYPE,
+                    "it has the opcode %u%s, which weft cannot read (%s RDB version %u)", item,
+                    item == RDB_FILE_HASH_TEMPLATE && !file->is_valkey ? " (a hash template)" : "",
+                    file->is_valkey ? "Valkey" : "Redis", file->version);
     file->form = (struct rdb_form){.at = item < RDB_FILE_ITEMS ? "s" : forms[item]};
     return RDB_OK;
 }
@@ -370,12 +407,7 @@ static bool read_header(struct rdb_file *file, struct rdb_reader *r)
         is_ours &= r->at[i] >= '0' && r->at[i] <= '9';
         version = version * 10 + (uint32_t)(r->at[i] - '0');
     }
-    if (!is_ours || version == 0) {
-        fail(file, RDB_CORRUPT, "it is no snapshot of Redis or Valkey");
-    } else if (version > (file->is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION)) {
-        fail(file, RDB_UNSUPPORTED, "its format is version %u, and the newest that weft knows is %u", version,
-             file->is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION);
-    }
+    if (!is_ours || version == 0) fail(file, RDB_CORRUPT, "it is no snapshot of Redis or Valkey");
     file->version = (uint16_t)version;
     r->at += 9;
     return file->result == RDB_OK;

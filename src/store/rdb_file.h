@@ -8,7 +8,8 @@
  * is passed over without being read, and one that does not fit into a piece is gathered until it is whole.
  * That is all the memory there is: one key with its value.
  *
- * Read are Redis's versions up to 12 (8.0, 8.2) and Valkey's 80 (9.0, 9.1), but no values of modules. A
+ * Every version is read; what stops the reading is a type or an item that we do not know, or a module's value.
+ * What modules keep outside of values is skipped, and noted for a warning. A
  * snapshot is written the same way, key by key, into a buffer that its user empties whenever he likes.
  *
  * Hostile files: nothing is believed that is not there; memory grows with the bytes that have come. Values
@@ -22,7 +23,9 @@
 /* Items that are no keys; lower ones are types (enum rdb_type). 246, libraries of a candidate of Redis 7.0,
  * is not read. */
 enum rdb_file_item {
-    RDB_FILE_ITEMS = 243,
+    RDB_FILE_ITEMS = 224,         /* types are numbered upwards from 0, these downwards from 255 */
+    RDB_FILE_HASH_TEMPLATE = 242, /* Redis 8.10: field names that hashes share; not read */
+    RDB_FILE_KEY_METADATA = RDB_KEY_METADATA,
     RDB_FILE_SLOT_IMPORT = 243, /* Valkey: slots come from another node */
     RDB_FILE_SLOT_INFO = 244,
     RDB_FILE_LIBRARY = 245, /* of functions: its code */
@@ -47,6 +50,7 @@ struct rdb_file_key {
     uint8_t type; /* enum rdb_type */
     /* Name and value are in the piece that is being read, and valid as long as that is. */
     bool in_place;
+    bool has_metadata; /* of modules, which was skipped */
 };
 
 /* What returns a number returns RDB_OK, or a result that ends the reading. */
@@ -81,6 +85,8 @@ struct rdb_file {
     size_t kept;                    /* bytes in `value` */
     struct rdb_scratch second;
     uint64_t sum;
+    uint64_t skipped_modules; /* items with data that a module keeps outside of keys */
+    char skipped_names[96];   /* of their types, each once, as far as there is room: "'a', 'b'" */
     int result;
     char why[RDB_FILE_WHY_MAX]; /* a sentence without its end, unless result is RDB_OK */
 };

@@ -320,6 +320,8 @@ static int read_typed(struct rdb_reader *r, uint8_t type)
     case RDB_STREAM_LISTPACKS:
     case RDB_STREAM_LISTPACKS_2:
     case RDB_STREAM_LISTPACKS_3:
+    case RDB_STREAM_LISTPACKS_4:
+    case RDB_STREAM_LISTPACKS_5:
         if (!r->visitor->stream) return RDB_UNSUPPORTED;
         return r->visitor->stream(r->visitor->context, (enum rdb_type)type, r);
     case RDB_MODULE:
@@ -359,18 +361,57 @@ int rdb_check_footer(const void *payload, size_t len)
     const uint8_t *footer = (const uint8_t *)payload + len - RDB_FOOTER_SIZE;
     uint64_t version = dump_version(payload, len), sum = 0;
     for (int i = 0; i < 8; i++) sum |= (uint64_t)footer[2 + i] << 8 * i;
-    bool is_known = version <= RDB_VERSION || version == RDB_VERSION_VALKEY;
-    return is_known && crc64(0, payload, len - 8) == sum ? RDB_OK : RDB_BAD_FOOTER;
+    return version <= RDB_VERSION_MAX && crc64(0, payload, len - 8) == sum ? RDB_OK : RDB_BAD_FOOTER;
+}
+
+const char *rdb_unknown_type_hint(uint8_t type, bool is_valkey)
+{
+    enum { ARRAY = 28, TEMPLATE_FIRST = 29, TEMPLATE_LAST = 32 };
+    if (is_valkey) return "";
+    if (type == ARRAY) return " (an array)";
+    return type >= TEMPLATE_FIRST && type <= TEMPLATE_LAST ? " (a hash with a template)" : "";
+}
+
+/* A count of classes; each is four bytes of name and version, and the fields of its module. */
+static int skip_key_metadata(struct rdb_reader *r)
+{
+    uint64_t classes, name, len;
+    TRY(rdb_read_len(r, &classes));
+    for (; classes > 0; classes--) {
+        TRY(rdb_read_little(r, 4, &name));
+        for (bool is_last = false; !is_last; r->at += len) {
+            TRY(rdb_measure_module_field(r, &len, &is_last));
+            if (len > rdb_bytes_left(r)) return RDB_CORRUPT;
+        }
+    }
+    return RDB_OK;
+}
+
+int rdb_read_dump_head(const void *payload, size_t len, struct rdb_dump_head *head)
+{
+    struct rdb_reader r = {.at = payload, .end = (const uint8_t *)payload + len - RDB_FOOTER_SIZE};
+    unsigned version = dump_version(payload, len);
+    uint64_t type;
+    *head = (struct rdb_dump_head){.is_valkey = version >= RDB_VERSION_VALKEY};
+    TRY(rdb_read_little(&r, 1, &type));
+    if (type == RDB_KEY_METADATA && version > RDB_VERSION && !head->is_valkey) {
+        head->has_key_metadata = true;
+        TRY(skip_key_metadata(&r));
+        TRY(rdb_read_little(&r, 1, &type));
+    }
+    head->type = (uint8_t)type;
+    head->len = (size_t)(r.at - (const uint8_t *)payload);
+    if (type < (head->is_valkey ? RDB_HASH_METADATA_PRE_GA + 1 : RDB_TYPES)) return RDB_OK;
+    return version <= RDB_VERSION ? RDB_CORRUPT : RDB_UNKNOWN_TYPE;
 }
 
 int rdb_read_dump(const void *payload, size_t len, const struct rdb_visitor *visitor)
 {
-    if (rdb_check_footer(payload, len) != RDB_OK) return RDB_BAD_FOOTER;
-    const uint8_t *type = payload;
-    if (len == RDB_FOOTER_SIZE || *type >= RDB_TYPES) return RDB_CORRUPT;
+    struct rdb_dump_head head;
     size_t used;
-    bool is_valkeys = dump_version(payload, len) == RDB_VERSION_VALKEY && *type >= RDB_HASH_METADATA_PRE_GA;
-    if (is_valkeys && *type != RDB_HASH_METADATA_PRE_GA) return RDB_CORRUPT;
-    return read_bytes(is_valkeys ? RDB_VALKEY_HASH_2 : *type, type + 1, len - RDB_FOOTER_SIZE - 1, true,
+    if (rdb_check_footer(payload, len) != RDB_OK) return RDB_BAD_FOOTER;
+    TRY(rdb_read_dump_head(payload, len, &head));
+    uint8_t type = head.is_valkey && head.type == RDB_HASH_METADATA_PRE_GA ? RDB_VALKEY_HASH_2 : head.type;
+    return read_bytes(type, (const uint8_t *)payload + head.len, len - RDB_FOOTER_SIZE - head.len, true,
                       visitor, &used);
 }

@@ -89,6 +89,35 @@ int rdb_read_string(struct rdb_reader *r, struct rdb_scratch *scratch, struct sl
     return RDB_OK;
 }
 
+int rdb_measure_string(struct rdb_reader *r, uint64_t *len)
+{
+    uint64_t first, unpacked;
+    bool special;
+    TRY(rdb_read_len_or_special(r, &first, &special));
+    if (!special) {
+        *len = first;
+    } else if (first == RDB_LZF) {
+        TRY(rdb_read_len(r, len));
+        TRY(rdb_read_len(r, &unpacked));
+    } else {
+        if (first > RDB_LZF) return RDB_CORRUPT;
+        *len = UINT64_C(1) << first;
+    }
+    return RDB_OK;
+}
+
+int rdb_measure_module_field(struct rdb_reader *r, uint64_t *len, bool *is_last)
+{
+    enum { END, SIGNED, UNSIGNED, FLOAT, DOUBLE, STRING };
+    uint64_t kind, number;
+    TRY(rdb_read_len(r, &kind));
+    *is_last = kind == END;
+    *len = kind == FLOAT ? 4 : kind == DOUBLE ? 8 : 0;
+    if (kind == SIGNED || kind == UNSIGNED) return rdb_read_len(r, &number);
+    if (kind == STRING) return rdb_measure_string(r, len);
+    return kind < STRING ? RDB_OK : RDB_CORRUPT;
+}
+
 void rdb_reader_free(struct rdb_reader *r)
 {
     free(r->first.bytes);

@@ -16,7 +16,8 @@ struct rdb_scratch {
 struct rdb_reader {
     const uint8_t *at, *end;
     const struct rdb_visitor *visitor;
-    bool whole; /* the value must end with the bytes */
+    bool whole;      /* the value must end with the bytes */
+    unsigned losses; /* enum rdb_loss, of what has been read */
     struct rdb_scratch first, second;
 };
 
@@ -40,6 +41,10 @@ enum { RDB_INT_8, RDB_INT_16, RDB_INT_32, RDB_LZF };
 int rdb_read_len_or_special(struct rdb_reader *r, uint64_t *len, bool *special);
 /* *out is in the payload, or in `scratch` until that is used again. */
 int rdb_read_string(struct rdb_reader *r, struct rdb_scratch *scratch, struct slice *out);
+/* Reads how a string is stored; *len bytes of it follow, which need not be there yet. */
+int rdb_measure_string(struct rdb_reader *r, uint64_t *len);
+/* The same for one field of a module's data. *is_last: it is the mark that ends them. */
+int rdb_measure_module_field(struct rdb_reader *r, uint64_t *len, bool *is_last);
 void rdb_reader_free(struct rdb_reader *r);
 
 #endif

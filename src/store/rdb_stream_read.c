@@ -211,24 +211,12 @@ static struct delivery *take_delivery(struct deliveries *all, struct stream_id i
     return found;
 }
 
-static int read_consumer(struct rdb_reader *r, enum rdb_type type, struct value *stream,
-                         struct stream_group *group, struct deliveries *all)
+/* The deliveries of the next `count` IDs are the consumer's. */
+static int read_pending(struct rdb_reader *r, uint64_t count, struct value *stream,
+                        struct stream_group *group, struct stream_consumer *consumer, struct deliveries *all)
 {
-    struct slice name;
     struct stream_id id;
-    uint64_t seen_ms, active_ms, pending;
-    TRY(rdb_read_string(r, &r->first, &name));
-    if (stream_consumer_find(stream, group, name)) return RDB_CORRUPT;
-    struct stream_consumer *consumer = stream_consumer_add(stream, group, name);
-    if (!consumer) return RDB_NO_MEMORY;
-    TRY(rdb_read_little(r, 8, &seen_ms));
-    active_ms = seen_ms;
-    if (type == RDB_STREAM_LISTPACKS_3) TRY(rdb_read_little(r, 8, &active_ms));
-    if ((int64_t)seen_ms < 0 || (int64_t)active_ms < STREAM_NEVER_ACTIVE) return RDB_CORRUPT;
-    consumer->seen_ms = (int64_t)seen_ms;
-    consumer->active_ms = (int64_t)active_ms;
-    TRY(rdb_read_len(r, &pending));
-    for (; pending > 0; pending--) {
+    for (; count > 0; count--) {
         TRY(read_raw_id(r, &id));
         const struct delivery *delivery = take_delivery(all, id);
         if (!delivery) return RDB_CORRUPT;
@@ -239,6 +227,38 @@ static int read_consumer(struct rdb_reader *r, enum rdb_type type, struct value 
     return RDB_OK;
 }
 
+static int read_consumer(struct rdb_reader *r, enum rdb_type type, struct value *stream,
+                         struct stream_group *group, struct deliveries *all)
+{
+    struct slice name;
+    uint64_t seen_ms, active_ms, pending;
+    TRY(rdb_read_string(r, &r->first, &name));
+    if (stream_consumer_find(stream, group, name)) return RDB_CORRUPT;
+    struct stream_consumer *consumer = stream_consumer_add(stream, group, name);
+    if (!consumer) return RDB_NO_MEMORY;
+    TRY(rdb_read_little(r, 8, &seen_ms));
+    active_ms = seen_ms;
+    if (type >= RDB_STREAM_LISTPACKS_3) TRY(rdb_read_little(r, 8, &active_ms));
+    if ((int64_t)seen_ms < 0 || (int64_t)active_ms < STREAM_NEVER_ACTIVE) return RDB_CORRUPT;
+    consumer->seen_ms = (int64_t)seen_ms;
+    consumer->active_ms = (int64_t)active_ms;
+    TRY(rdb_read_len(r, &pending));
+    return read_pending(r, pending, stream, group, consumer, all);
+}
+
+/* What XNACK has released belongs to no consumer. Its delivery time is 0, so anybody can claim it at once. */
+static int read_released(struct rdb_reader *r, struct value *stream, struct stream_group *group,
+                         struct deliveries *all)
+{
+    uint64_t count;
+    TRY(rdb_read_len(r, &count));
+    if (count == 0) return RDB_OK;
+    r->losses |= RDB_LOSS_RELEASED;
+    struct stream_consumer *consumer = stream_consumer_find(stream, group, RDB_RELEASED_CONSUMER);
+    if (!consumer) consumer = stream_consumer_add(stream, group, RDB_RELEASED_CONSUMER);
+    return consumer ? read_pending(r, count, stream, group, consumer, all) : RDB_NO_MEMORY;
+}
+
 static int read_members(struct rdb_reader *r, enum rdb_type type, struct value *stream,
                         struct stream_group *group, struct deliveries *all)
 {
@@ -246,6 +266,7 @@ static int read_members(struct rdb_reader *r, enum rdb_type type, struct value *
     TRY(read_deliveries(r, all));
     TRY(rdb_read_len(r, &consumers));
     for (; consumers > 0; consumers--) TRY(read_consumer(r, type, stream, group, all));
+    if (type >= RDB_STREAM_LISTPACKS_5) TRY(read_released(r, stream, group, all));
     return all->taken == all->count ? RDB_OK : RDB_CORRUPT;
 }
 
@@ -269,6 +290,30 @@ static int read_group(struct rdb_reader *r, enum rdb_type type, struct value *st
     return result;
 }
 
+/* Settings, then each producer's name with its (idempotency ID, entry ID) records, then two counters. */
+static int skip_producers(struct rdb_reader *r)
+{
+    enum { DEFAULT_DURATION_S = 100, DEFAULT_RECORDS_MAX = 100 };
+    uint64_t duration_s, records_max, producers, records, counter;
+    struct slice name;
+    struct stream_id id;
+    TRY(rdb_read_len(r, &duration_s));
+    TRY(rdb_read_len(r, &records_max));
+    TRY(rdb_read_len(r, &producers));
+    if (producers > 0 || duration_s != DEFAULT_DURATION_S || records_max != DEFAULT_RECORDS_MAX)
+        r->losses |= RDB_LOSS_PRODUCERS;
+    for (; producers > 0; producers--) {
+        TRY(rdb_read_string(r, &r->first, &name));
+        TRY(rdb_read_len(r, &records));
+        for (; records > 0; records--) {
+            TRY(rdb_read_string(r, &r->first, &name));
+            TRY(read_id(r, &id));
+        }
+    }
+    TRY(rdb_read_len(r, &counter));
+    return rdb_read_len(r, &counter);
+}
+
 int rdb_stream_read(struct rdb_reader *r, enum rdb_type type, uint32_t chunk_entries, struct value *stream)
 {
     uint64_t groups;
@@ -276,5 +321,5 @@ int rdb_stream_read(struct rdb_reader *r, enum rdb_type type, uint32_t chunk_ent
     TRY(read_state(r, type, stream));
     TRY(rdb_read_len(r, &groups));
     for (; groups > 0; groups--) TRY(read_group(r, type, stream));
-    return RDB_OK;
+    return type >= RDB_STREAM_LISTPACKS_4 ? skip_producers(r) : RDB_OK;
 }

@@ -262,13 +262,13 @@ static void footers(void **state)
 {
     struct rdb_writer w;
     struct text out = {0};
-    for (int version = RDB_VERSION - 1; version <= RDB_VERSION + 1; version++) {
+    for (int version = RDB_VERSION - 1; version <= RDB_VERSION_MAX + 1; version++) {
         rdb_writer_init(&w, false);
         rdb_write_byte(&w, RDB_STRING);
         rdb_write_string(&w, "x", 1);
         rdb_write_footer(&w, (uint16_t)version);
         assert_int_equal(read_dump(w.begin, rdb_writer_len(&w), &out),
-                         version <= RDB_VERSION ? RDB_OK : RDB_BAD_FOOTER);
+                         version <= RDB_VERSION_MAX ? RDB_OK : RDB_BAD_FOOTER);
         rdb_writer_free(&w);
     }
     assert_int_equal(read_dump("", 0, &out), RDB_BAD_FOOTER);
@@ -714,9 +714,9 @@ static void lies(void **state)
     expect_refused(&body);
     ADD(&body, "\x08\1x"); /* no such type */
     expect_refused(&body);
-    ADD(&body, "\x1a\1x");
+    ADD(&body, "\x1c\1x");
     expect_refused(&body);
-    static const uint8_t unsupported[] = {6, 7, 15, 19, 21};
+    static const uint8_t unsupported[] = {6, 7, 15, 19, 21, 26, 27};
     for (size_t i = 0; i < sizeof unsupported; i++) {
         add_byte(&body, unsupported[i]);
         ADD(&body, "\1x");
