@@ -205,14 +205,25 @@ void cmd_bitpos(struct command_context *ctx)
 
 /* ---- BITOP ---- */
 
-enum operation { OPERATION_AND, OPERATION_OR, OPERATION_XOR, OPERATION_NOT, OPERATION_NONE };
+enum operation {
+    OPERATION_AND,
+    OPERATION_OR,
+    OPERATION_XOR,
+    OPERATION_NOT,
+    /* Those of Redis 8.2, which are only taken from a master or an append-only file. Of X, Y1, Y2...: */
+    OPERATION_DIFF,  /* in X and in no Y */
+    OPERATION_DIFF1, /* in some Y and not in X */
+    OPERATION_ANDOR, /* in X and in some Y */
+    OPERATION_ONE,   /* in exactly one of all */
+    OPERATION_NONE
+};
 
 static enum operation parse_operation(const struct command_context *ctx)
 {
-    static const char *const names[] = {"AND", "OR", "XOR", "NOT"};
+    static const char *const names[] = {"AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"};
     int i = 0;
     while (i < OPERATION_NONE && !command_arg_is(ctx, 1, names[i])) i++;
-    return (enum operation)i;
+    return i > OPERATION_NOT && !ctx->obeys ? OPERATION_NONE : (enum operation)i;
 }
 
 /* Shorter sources count as filled up with zeros. */
@@ -230,8 +241,7 @@ static void combine(enum operation operation, uint8_t *result, size_t result_len
     case OPERATION_XOR:
         for (size_t i = 0; i < source.len; i++) result[i] ^= s[i];
         break;
-    case OPERATION_NOT:
-    case OPERATION_NONE: CHECK(!"an operation of several sources");
+    default: CHECK(!"an operation of several sources");
     }
 }
 
@@ -242,7 +252,36 @@ static struct slice source_at(struct command_context *ctx, int index, char *scra
     return command_open(ctx, index, &entry) ? entry_string(&entry, scratch) : SLICE("");
 }
 
-static void compute(struct command_context *ctx, enum operation operation, uint8_t *result, size_t len)
+/* `result` has room for twice `len` bytes: the second half holds the bits that several sources have. */
+static void compute_one(struct command_context *ctx, uint8_t *result, size_t len)
+{
+    char scratch[SCRATCH];
+    uint8_t *several = result + len;
+    memset(result, 0, 2 * len);
+    for (int at = 3; at < ctx->argc; at++) {
+        struct slice source = source_at(ctx, at, scratch);
+        for (size_t i = 0; i < source.len; i++) several[i] |= result[i] & (uint8_t)source.ptr[i];
+        combine(OPERATION_OR, result, len, source);
+    }
+    for (size_t i = 0; i < len; i++) result[i] &= (uint8_t)~several[i];
+}
+
+static void compute_with_others(struct command_context *ctx, enum operation operation, uint8_t *result,
+                                size_t len)
+{
+    char scratch[SCRATCH];
+    memset(result, 0, len);
+    for (int i = 4; i < ctx->argc; i++) combine(OPERATION_OR, result, len, source_at(ctx, i, scratch));
+    struct slice first = source_at(ctx, 3, scratch);
+    for (size_t i = 0; i < len; i++) {
+        unsigned x = i < first.len ? (uint8_t)first.ptr[i] : 0, y = result[i];
+        result[i] = (uint8_t)(operation == OPERATION_DIFF    ? x & ~y
+                              : operation == OPERATION_DIFF1 ? ~x & y
+                                                             : x & y);
+    }
+}
+
+static void compute_plain(struct command_context *ctx, enum operation operation, uint8_t *result, size_t len)
 {
     char scratch[SCRATCH];
     struct slice first = source_at(ctx, 3, scratch);
@@ -251,6 +290,16 @@ static void compute(struct command_context *ctx, enum operation operation, uint8
     if (operation == OPERATION_NOT)
         for (size_t i = 0; i < len; i++) result[i] = (uint8_t)~result[i];
     for (int i = 4; i < ctx->argc; i++) combine(operation, result, len, source_at(ctx, i, scratch));
+}
+
+static void compute(struct command_context *ctx, enum operation operation, uint8_t *result, size_t len)
+{
+    if (operation == OPERATION_ONE)
+        compute_one(ctx, result, len);
+    else if (operation > OPERATION_NOT)
+        compute_with_others(ctx, operation, result, len);
+    else
+        compute_plain(ctx, operation, result, len);
 }
 
 void cmd_bitop(struct command_context *ctx)
@@ -271,7 +320,7 @@ void cmd_bitop(struct command_context *ctx)
         size_t source_len = source.item ? entry_string_len(&source) : 0;
         if (source_len > len) len = source_len;
     }
-    uint8_t *result = malloc(len + 1);
+    uint8_t *result = malloc((operation == OPERATION_ONE ? 2 * len : len) + 1);
     struct entry target;
     int done = result != NULL ? VALUE_OK : VALUE_NO_MEMORY;
     if (result != NULL && len) compute(ctx, operation, result, len);

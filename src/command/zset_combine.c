@@ -15,7 +15,8 @@
 #include "types/set.h"
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
-enum aggregate { SUM, MIN, MAX };
+/* COUNT is Redis 8.8's: a sum in which every score is 1. It is only taken from a master or an append-only file. */
+enum aggregate { SUM, MIN, MAX, COUNT };
 
 struct source {
     struct entry entry; /* no item: an empty set */
@@ -109,9 +110,9 @@ static int parse_option(struct command_context *ctx, int i, bool store, struct c
         return i + 1;
     }
     if (weighs && remaining >= 2 && command_arg_is(ctx, i, "AGGREGATE")) {
-        static const char *const words[] = {[SUM] = "SUM", [MIN] = "MIN", [MAX] = "MAX"};
+        static const char *const words[] = {[SUM] = "SUM", [MIN] = "MIN", [MAX] = "MAX", [COUNT] = "COUNT"};
         for (size_t k = 0; k < ARRAY_LEN(words); k++) {
-            if (!command_arg_is(ctx, i + 1, words[k])) continue;
+            if (!command_arg_is(ctx, i + 1, words[k]) || (k == COUNT && !ctx->obeys)) continue;
             c->aggregate = (enum aggregate)k;
             return i + 2;
         }
@@ -195,7 +196,7 @@ static bool add_union(struct combination *c, struct value *result, const struct 
         if (!source->entry.item) continue;
         source_iter_begin(&iter, source);
         while (source_iter_next(&iter, &member, &addend.score)) {
-            addend.score = weighted(source, addend.score);
+            addend.score = weighted(source, c->aggregate == COUNT ? 1 : addend.score);
             if (zset_change(result, limits, member, decide_sum, &addend, &outcome) != VALUE_OK) return false;
         }
     }
@@ -205,9 +206,10 @@ static bool add_union(struct combination *c, struct value *result, const struct 
 /* Is the member in all other sources? Then its aggregated score. */
 static bool in_all(const struct combination *c, struct slice member, double *score)
 {
-    double sum = weighted(&c->sources[0], *score), other;
+    double sum = weighted(&c->sources[0], c->aggregate == COUNT ? 1 : *score), other;
     for (uint32_t i = 1; i < c->n; i++) {
         if (!source_find(&c->sources[i], member, &other)) return false;
+        if (c->aggregate == COUNT) other = 1;
         sum = aggregated(c->aggregate, sum, other * c->sources[i].weight);
     }
     *score = sum;

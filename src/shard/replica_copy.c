@@ -237,12 +237,14 @@ static void finish(struct replica_copy *c)
                 (double)(r->shard->now_monotonic_us - c->loads_us) / 1e6);
     replica_leave_out(r, facts.libraries);
     r->place = r->offered;
-    r->lacks_db = facts.db >= r->shard->config.databases;
-    r->session->db = r->lacks_db ? 0 : (uint8_t)facts.db;
+    r->player.lacks_db = facts.db >= r->shard->config.databases;
+    r->session->db = r->player.lacks_db ? 0 : (uint8_t)facts.db;
     r->copies++;
     c->phase = ENDS;
     set_loading(c, false);
-    if (r->state == REPLICA_PLAYS) replica_is_up(r);
+    if (r->state != REPLICA_PLAYS) return;
+    if (c->has_mark) r->stream_awaited_us = r->shard->now_monotonic_us;
+    replica_is_up(r);
 }
 
 /* All partitions are held. What is loaded is no event. */

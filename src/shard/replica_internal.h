@@ -3,6 +3,7 @@
 #define WEFT_SHARD_REPLICA_INTERNAL_H
 
 #include "shard/internal.h"
+#include "shard/player.h"
 #include "shard/replica.h"
 
 #define REPLICA_SLICE_US 1000 /* of a turn */
@@ -49,12 +50,10 @@ struct replica {
     } in;
     struct reply out; /* is being sent, unless empty */
     /* the stream */
-    struct resp_parser parser;
-    struct resp_args args;
-    int64_t queued_bytes; /* of a transaction that has not run yet */
-    bool lacks_db;        /* the one that it is in, until its next SELECT */
+    struct player player;
     /* monotonic */
     int64_t due_us, dial_us, heard_us, hungry_us, spoken_us, down_us;
+    int64_t stream_awaited_us; /* since then the master may be waiting for an ACK; 0: it is not */
     char why[REPLICA_WHY_MAX];
     uint64_t bytes_in, copies, resumes, left_out;
 };

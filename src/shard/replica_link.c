@@ -20,6 +20,7 @@
 #define ANSWER_MAX  1024    /* bytes */
 #define REDIAL_US   1000000 /* from one try to the next */
 #define WORD_US     1000000 /* the master hears of us so often */
+#define NUDGE_US    2000    /* ... and at most so often while it has not begun its stream */
 #define POLL_US     1000
 #define LOST_AT_END (-1) /* in place of an errno: the master has closed it */
 
@@ -194,7 +195,7 @@ void replica_begin(struct shard *shard)
     if (!r && !follows) return;
     if (!r) {
         r = shard->replica = config_alloc(sizeof *r);
-        *r = (struct replica){.shard = shard};
+        *r = (struct replica){.shard = shard, .player = {.shard = shard, .source = PLAYER_MASTER}};
         reply_init(&r->out, 2);
     }
     if (r->state == REPLICA_PLAYS && replica_input(r).len)
@@ -222,7 +223,7 @@ static void dial(struct replica *r)
     char why[TLS_ERROR_MAX] = "no memory";
     int error = 0;
     r->dial_us = shard->now_monotonic_us + REDIAL_US;
-    if (!r->session) r->session = session_create(shard, 0, shard->now_monotonic_us);
+    if (!r->session) r->session = r->player.session = session_create(shard, 0, shard->now_monotonic_us);
     struct tls_context *tls = config->tls_replication ? secure_to_master(shard, config, why) : NULL;
     if (!r->session || (config->tls_replication && !tls)) {
         tls_context_release(tls);
@@ -457,11 +458,21 @@ static void judge_silence(struct replica *r)
         fail(r, "it has been silent for %" PRId64 " s (repl-timeout)", timeout_s);
 }
 
+/* After a diskless snapshot a master holds its commands back until an ACK comes, and ignores one that comes
+ * before its child process has exited. So ACKs are repeated quickly, and then ever less often, until the first
+ * command arrives. */
+static int64_t next_ack_us(const struct replica *r)
+{
+    int64_t interval_us =
+        r->stream_awaited_us ? NUDGE_US + (r->spoken_us - r->stream_awaited_us) / 4 : WORD_US;
+    return r->spoken_us + (interval_us < WORD_US ? interval_us : WORD_US);
+}
+
 /* How far it has come; while a snapshot is loaded only that it lives. */
 static void give_word(struct replica *r)
 {
     if (r->state < REPLICA_COPIES || !can_send(r)) return;
-    if (!r->owes_word && r->shard->now_monotonic_us - r->spoken_us < WORD_US) return;
+    if (!r->owes_word && r->shard->now_monotonic_us < next_ack_us(r)) return;
     r->owes_word = false;
     if (r->copy && r->shard->role & REPLICA_DOWN) {
         REPLY_RAW_LITERAL(&r->out, "\n");
@@ -507,6 +518,7 @@ void replica_step(struct shard *shard)
         r->due_us = r->dial_us;
     else
         r->due_us = now_us + WORD_US / 10;
+    if (r->stream_awaited_us && can_send(r) && next_ack_us(r) < r->due_us) r->due_us = next_ack_us(r);
     if (has_ended(r)) replica_free(shard);
 }
 
@@ -541,7 +553,7 @@ void replica_report(const struct shard *shard, struct replica_report *out)
     if (r->copy)
         replica_copy_report(r->copy, out);
     else if (r->state == REPLICA_PLAYS)
-        out->read_offset += r->queued_bytes + (int64_t)replica_input(r).len;
+        out->read_offset += (int64_t)(r->player.offset - r->player.played_offset + replica_input(r).len);
 }
 
 void replica_free(struct shard *shard)
@@ -551,7 +563,7 @@ void replica_free(struct shard *shard)
     CHECK(!r->conn && !r->copy);
     drop_input(r);
     reply_free(&r->out);
-    resp_args_free(&r->args);
+    player_free(&r->player);
     if (r->session) session_destroy(r->session);
     free(r);
     shard->replica = NULL;

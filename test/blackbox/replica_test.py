@@ -445,9 +445,9 @@ def again(node, puppet):
 @suite.test
 def what_cannot_be_played_halts(t):
     puppet, node, c = linked(t, args=['--client-query-buffer-limit', '1mb'])
-    for said, why in ((['JSON.SET k $ 1'], 'JSON.SET is none'), (['MULTI', 'DEL k', 'BF.ADD f 1', 'EXEC'], 'BF.ADD'),
+    for said, why in ((['JSON.SET k $ 1'], 'this command: JSON.SET'), (['MULTI', 'DEL k', 'BF.ADD f 1', 'EXEC'], 'BF.ADD'),
                       (['LPUSH k 1'], 'LPUSH fails here: WRONGTYPE'), (['SELECT 16'], 'out of range'),
-                      (['SET k'], 'SET is none'), (['MSETEX 2 k v'], 'MSETEX'),
+                      (['SET k'], 'SET with this number of arguments'), (['MSETEX 2 k v'], 'MSETEX'),
                       (['MSETEX 1 k v a b c'], 'MSETEX'), (['SHUTDOWN'], 'SHUTDOWN'), (['CONFIG SET dir /'], 'CONFIG'),
                       (['EVAL "return 1" 0'], 'EVAL'), (['EXEC'], 'EXEC'), (['MULTI', 'MULTI'], 'MULTI'),
                       (b'*1\r\n$7\r\na\r\nrole\r\n', 'A??ROLE'), (b'SET k 1\r\n', 'no command'),
@@ -484,7 +484,8 @@ def a_bad_snapshot_costs_no_data(t):
     for data, length, why in ((good[:-1] + b'\1', None, 'checksum'), (good[:-9], None, 'ends too early'),
                               (good, len(good) + 1, 'ends before'), (b'', None, 'ends too early'),
                               (good[:9] + b'\x02\x03set\x02\x01a\x01a' + good[9:], None, "yes)' in database 0"),
-                              (b'REDIS0099' + good[9:], None, 'version 99'), (b'x' * 100, None, 'no snapshot'),
+                              (b'REDIS0099\x63' + good[10:], None, "'a' in database 0 has a value of type 99"),
+                              (b'x' * 100, None, 'no snapshot'),
                               (masters.snapshot({b'a': b'1'}, b'\xfe\x10'), None, '`databases`'),
                               (good[:9] + b'\x07\x01k\x81' + bytes(9) + good[9:], None, 'module')):
         puppet.offer(data, length)

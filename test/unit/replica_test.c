@@ -182,6 +182,38 @@ static void switch_everywhere(struct slice copy, bool has_keys)
     }
 }
 
+/* How many ACKs come within so much virtual time. */
+static int count_acks(int64_t within_us)
+{
+    int count = 0;
+    for (int64_t until_us = io_sim_now_us(node.world) + within_us; io_sim_now_us(node.world) < until_us;) {
+        char *said = script_node_hear(&node, MASTER, until_us - io_sim_now_us(node.world), NULL);
+        bool is_ack = strstr(said, "'ACK'");
+        free(said);
+        if (!is_ack) break;
+        count++;
+    }
+    return count;
+}
+
+/* After a diskless snapshot Redis ignores ACKs until its child process has exited, and sends no command before it
+ * has accepted one. So another ACK has to follow soon, but not for ever. */
+static void acknowledge_until_commands_come(struct slice copy, bool has_keys)
+{
+    bool is_diskless = memmem(copy.ptr, copy.len, "$EOF:", 5);
+    begin(has_keys);
+    free(greet());
+    script_node_say(&node, MASTER, memcpy(malloc(copy.len), copy.ptr, copy.len), copy.len);
+    assert_in_range(count_acks(200000), 1, is_diskless ? 30 : 1);
+    assert_in_range(count_acks(100000), is_diskless ? 1 : 0, is_diskless ? 4 : 0);
+    script_node_say(&node, MASTER, strdup(INCR("a")), strlen(INCR("a")));
+    count_acks(100000); /* one may be on its way */
+    expect("MGET a b old\r\n", stream[1].state);
+    assert_in_range(count_acks(2000000), 1, 2);
+    script_node_close(&node, MASTER);
+    let_go();
+}
+
 static void in_all_ways(void (*run)(struct slice copy, bool has_keys))
 {
     for (int i = 0; i < 4; i++) {
@@ -210,6 +242,11 @@ static void the_switch_comes_at_any_time(void **state)
     in_all_ways(switch_everywhere);
 }
 
+static void the_first_write_is_not_held_back(void **state)
+{
+    in_all_ways(acknowledge_until_commands_come);
+}
+
 static void each_allocation_fails(void **state)
 {
     in_all_ways(starve_everywhere);
@@ -218,8 +255,8 @@ static void each_allocation_fails(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(the_link_ends_behind_each_byte),
-                                       cmocka_unit_test(the_switch_comes_at_any_time),
-                                       cmocka_unit_test(each_allocation_fails)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_link_ends_behind_each_byte), cmocka_unit_test(the_switch_comes_at_any_time),
+        cmocka_unit_test(the_first_write_is_not_held_back), cmocka_unit_test(each_allocation_fails)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
