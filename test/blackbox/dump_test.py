@@ -342,7 +342,7 @@ def options_and_errors(t):
     real, ours = peer('redis8'), t.server.conn()
     good = payload(b'\0\2ab')
     bad_sum = good[:-1] + bytes([good[-1] ^ 1])
-    newer = payload(b'\0\2ab', 13)
+    newer = payload(b'\0\2ab', 300)
     cut = payload(b'\0\x20ab')  # Redis would take a little more from the footer
     payloads = {b'{good}': good, b'{bad_sum}': bad_sum, b'{newer}': newer, b'{cut}': cut, b'{nothing}': b'',
                 b'{empty_set}': payload(b'\2\0'), b'{twice}': payload(b'\2\2\1a\1a')}
