@@ -6,6 +6,17 @@ spec:
   replicas: 3
   template:
     spec:
+      # The scheduler does not score the constraints below on machines that lack one of their labels. This rule
+      # spreads the pods where there are no zone labels.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: weft
       # ScheduleAnyway lets three pods run on one machine. With enough machines take DoNotSchedule.
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
