@@ -212,6 +212,7 @@ static void watch(struct archive *a)
     if (a->has_data && a->now_us >= a->began_us + START_US) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->log) ship_watch(a);
     complain(a);
+    status_watch(a);
 }
 
 int64_t archive_lie_down(struct archive *a)
@@ -248,11 +249,13 @@ static void take_answers(struct archive *a)
         if (is_clear && request->user != &a->mark.deletion && request->user != &a->sweeper.call) {
             if (a->has_complained) archive_say(a, CONFIG_LOG_NOTICE, "The archive's bucket answers again");
             a->has_complained = false;
+            status_note_answer(a, request->user);
             a->answered_us = a->now_us;
             a->failures = bucket_stats(a->bucket)->failures;
         }
         a->looks_again = true;
     }
+    status_note_failures(a);
 }
 
 bool archive_get_up(struct archive *a, int64_t until_us)
@@ -361,7 +364,7 @@ struct archive *archive_create(const struct archive_host *host, struct io *io, c
     a->log = log;
     a->has_data = found != NULL;
     a->found_number = found ? found->number : 0;
-    a->now_us = a->began_us = a->answered_us = a->report.covered_us = io_monotonic_us(io);
+    a->now_us = a->began_us = a->progress_us = a->answered_us = a->report.covered_us = io_monotonic_us(io);
     io_entropy(io, &a->self.life, sizeof a->self.life);
     if (log) memcpy(a->folder, log->folder, sizeof a->folder);
     if (!read_settings(a, config, error) || !equip(a, config, error)) {

@@ -95,8 +95,9 @@ const char *archive_state_name(enum archive_state state);
 
 struct archive_report {
     enum archive_state state;
-    uint64_t restore_bytes, restored_bytes; /* in all, about; so far */
-    int64_t restores_us;                    /* since then: monotonic; 0: it has not */
+    uint64_t restore_bytes, restored_bytes;    /* in all, about; so far */
+    uint64_t download_bytes, downloaded_bytes; /* the same, compressed; with objects that are arriving */
+    int64_t restores_us;                       /* since then: monotonic; 0: it has not */
     /* All changes up to then, by the wall clock, and up to this epoch of the log can be restored from the
      * bucket alone; 0: nothing is known. */
     int64_t covered_ms;
@@ -107,8 +108,12 @@ struct archive_report {
     uint64_t manifest, images, objects, bytes;
     int64_t oldest_ms;          /* that can be restored; 0: nothing */
     uint64_t shipped_bytes;     /* by this process, before they were compressed */
+    int64_t failing_since_us;   /* monotonic: every request has failed since; 0: the last one succeeded */
+    int refusal_status;         /* bucket_stats.refusal_status of the last of these */
     struct bucket_stats bucket; /* `error`: also the archive's own */
 };
 void archive_report(const struct archive *archive, struct archive_report *out);
+/* How much of `restore_bytes` is done, going by what has been downloaded: unpacking follows in bursts. */
+uint64_t archive_restore_progress(const struct archive_report *report);
 
 #endif

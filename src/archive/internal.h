@@ -43,6 +43,7 @@ struct fetch {
     enum { FETCH_MANIFESTS, FETCH_PACKS, FETCH_IMAGE } kind;
     struct manifest_source source; /* of the image */
     uint64_t next, asked, end;
+    uint64_t received_bytes; /* of whole objects */
     struct call calls[ARCHIVE_WINDOW];
 };
 
@@ -91,13 +92,18 @@ struct archive {
     /* archive.c */
     struct fibers *fibers;
     struct task main, imager, sweeper;
-    int64_t now_us, began_us, watched_us, complained_us, progress_us; /* monotonic */
-    int64_t answered_us, stopped_us; /* by the bucket, last; the log, 0: it runs */
-    uint64_t failures;               /* of the bucket, that were seen */
-    bool has_complained;             /* of the bucket, since it has answered last */
+    int64_t now_us, began_us, watched_us, complained_us; /* monotonic */
+    int64_t answered_us, stopped_us;                     /* by the bucket, last; the log, 0: it runs */
+    uint64_t failures;                                   /* of the bucket, that were seen */
+    bool has_complained;                                 /* of the bucket, since it has answered last */
     bool quits, looks_again;
     struct archive_report report;
     char why[ARCHIVE_SENTENCE_MAX]; /* the last function that returned false, unless it `quits` */
+
+    /* status.c */
+    int64_t progress_us;              /* monotonic: the last line about a restore */
+    uint64_t checked_outage_failures; /* the bucket's failures that report.failing_since_us accounts for */
+    bool has_warned_of_fence, has_warned_of_versions;
 
     /* lead.c */
     struct manifest stored;      /* the newest that is known */
@@ -179,6 +185,12 @@ void archive_warn(struct archive *a);
 void archive_decide(struct archive *a, enum archive_start start); /* unless that has been done */
 int64_t archive_time_ms(const struct archive *a);
 bool archive_is_last(const struct archive *a); /* it is to stop, and the log has ended */
+
+/* ---- status.c ---- */
+void status_begin_restore(struct archive *a, uint64_t download_bytes);
+void status_note_answer(struct archive *a, const struct call *call); /* a clear one, and not the sweeper's */
+void status_note_failures(struct archive *a);                        /* after each batch of answers */
+void status_watch(struct archive *a);                                /* several times a second */
 
 /* ---- lead.c ---- */
 bool lead_run(struct archive *a);  /* the main task. False: a->why */

@@ -209,10 +209,6 @@ static bool claim(struct archive *a, bool restores)
     a->told = a->recent.len;
     if (!lead_commit(a)) return false;
     a->self.term = a->witness = head->term;
-    if (bucket_stats(a->bucket)->fence == BUCKET_FENCE_MISSING)
-        archive_say(
-            a, CONFIG_LOG_WARNING,
-            "The archive's store knows no conditional writes: two writers may both go on, and damage it");
     return read_recent(a);
 }
 

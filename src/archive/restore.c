@@ -2,12 +2,9 @@
 #include "archive/internal.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/moment.h"
-
-#define PROGRESS_US 5000000 /* between two lines in the server's log */
 
 static bool disk_fails(struct archive *a, int64_t error)
 {
@@ -39,17 +36,6 @@ static bool end_file(struct archive *a)
     return (!synced && !closed) || disk_fails(a, synced ? synced : closed);
 }
 
-static void tell_progress(struct archive *a)
-{
-    const struct archive_report *report = &a->report;
-    if (a->now_us < a->progress_us + PROGRESS_US || report->restored_bytes >= report->restore_bytes) return;
-    double share = (double)(report->restored_bytes + 1) / (double)report->restore_bytes;
-    a->progress_us = a->now_us;
-    archive_say(a, CONFIG_LOG_NOTICE, "Restoring: %.0f %% of %" PRIu64 " MB are here, about %.0f s left",
-                100 * share, report->restore_bytes >> 20,
-                (double)(a->now_us - a->report.restores_us) / 1e6 * (1 - share) / share);
-}
-
 static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
                         size_t len)
 {
@@ -63,7 +49,6 @@ static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at,
     }
     io_file_write(a->main.file, &(struct io_slice){bytes, len}, 1, at, &a->main);
     int64_t result = task_await_file(&a->main);
-    tell_progress(a);
     return result >= 0 || disk_fails(a, result);
 }
 
@@ -146,13 +131,18 @@ bool restore_run(struct archive *a)
     a->report.state = ARCHIVE_RESTORES;
     a->report.restore_bytes =
         image.bytes + (is_last ? a->stored.head.log_bytes : chosen[1].log_bytes) - image.log_bytes;
-    a->report.restores_us = a->progress_us = a->now_us;
-    archive_say(a, CONFIG_LOG_NOTICE, "Restoring from the archive: %.1f MB, with the image of %s",
-                (double)a->report.restore_bytes / 1e6, moment_write(image.from_ms, text));
+    a->report.restores_us = a->now_us;
+    status_begin_restore(a, image.packed + (is_last ? a->stored.head.log_packed : chosen[1].log_packed) -
+                                image.log_packed);
+    archive_say(a, CONFIG_LOG_NOTICE,
+                "Restoring from the archive: %.1f MB (%.1f MB to download), with the snapshot of %s",
+                (double)a->report.restore_bytes / 1e6, (double)a->report.download_bytes / 1e6,
+                moment_write(image.from_ms, text));
     bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
     task_close(&a->main);
     if (!is_here || !store_tickets(a) || !name_image(a, &image)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
+    a->report.downloaded_bytes = a->report.download_bytes;
     archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
                 (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));
     return true;

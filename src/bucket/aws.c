@@ -207,12 +207,22 @@ static int compare_fields(const void *a, const void *b)
     return strcmp(((const struct aws_field *)a)->name, ((const struct aws_field *)b)->name);
 }
 
+static const struct dialect {
+    const char *name, *scope_end;
+    const char *hash_field, *date_field, *token_field;
+} dialects[] = {
+    [AWS_DIALECT_S3] = {"AWS4", "s3/aws4_request", "x-amz-content-sha256", "x-amz-date",
+                        "x-amz-security-token"},
+    [AWS_DIALECT_GOOGLE] = {"GOOG4", "storage/goog4_request", "x-goog-content-sha256", "x-goog-date", NULL},
+};
+
 /* `scope`: "20130524/us-east-1/s3/aws4_request"; each of its parts makes a key of the one before. */
-static void make_signature(const char *secret, const char *scope, const char *text, char hex[AWS_HASH_HEX])
+static void make_signature(const struct dialect *dialect, const char *secret, const char *scope,
+                           const char *text, char hex[AWS_HASH_HEX])
 {
-    char key[sizeof((struct aws_keys *)0)->secret + 4];
+    char key[sizeof((struct aws_keys *)0)->secret + 8];
     uint8_t made[HMAC_BYTES];
-    size_t key_len = (size_t)snprintf(key, sizeof key, "AWS4%s", secret);
+    size_t key_len = (size_t)snprintf(key, sizeof key, "%s%s", dialect->name, secret);
     for (size_t len; *scope; scope += len + (scope[len] == '/')) {
         len = strcspn(scope, "/");
         hmac_make(key, key_len, scope, len, made);
@@ -225,15 +235,17 @@ static void make_signature(const char *secret, const char *scope, const char *te
 void aws_sign(struct http_text *head, const struct aws_request *request, const struct aws_keys *keys,
               const char *region, int64_t now_s)
 {
+    const struct dialect *dialect = &dialects[request->dialect];
     struct calendar d = calendar_of(now_s);
     char date[64], scope[AWS_REGION_MAX + 32], names[512], whole[2 * AWS_TOKEN_MAX], hex[AWS_HASH_HEX];
     snprintf(date, sizeof date, "%04d%02d%02dT%02d%02d%02dZ", d.year, d.month, d.day, d.hour, d.minute,
              d.second);
-    snprintf(scope, sizeof scope, "%.8s/%s/s3/aws4_request", date, region);
+    snprintf(scope, sizeof scope, "%.8s/%s/%s", date, region, dialect->scope_end);
     struct aws_field fields[AWS_FIELDS_MAX + 4] = {
-        {"host", request->host}, {"x-amz-content-sha256", request->body_hash}, {"x-amz-date", date}};
+        {"host", request->host}, {dialect->hash_field, request->body_hash}, {dialect->date_field, date}};
     size_t count = 3;
-    if (keys->token[0]) fields[count++] = (struct aws_field){"x-amz-security-token", keys->token};
+    if (keys->token[0] && dialect->token_field)
+        fields[count++] = (struct aws_field){dialect->token_field, keys->token};
     for (int i = 0; i < request->field_count; i++) fields[count++] = request->fields[i];
     qsort(fields, count, sizeof *fields, compare_fields);
 
@@ -249,8 +261,8 @@ void aws_sign(struct http_text *head, const struct aws_request *request, const s
     http_print(&text, "\n%s\n%s", names, request->body_hash);
     head->is_cut |= text.is_cut || signed_names.is_cut;
     aws_hash(whole, text.len, hex);
-    snprintf(whole, sizeof whole, "AWS4-HMAC-SHA256\n%s\n%s\n%s", date, scope, hex);
-    make_signature(keys->secret, scope, whole, hex);
-    http_print(head, "authorization: AWS4-HMAC-SHA256 Credential=%s/%s,SignedHeaders=%s,Signature=%s\r\n",
-               keys->id, scope, names, hex);
+    snprintf(whole, sizeof whole, "%s-HMAC-SHA256\n%s\n%s\n%s", dialect->name, date, scope, hex);
+    make_signature(dialect, keys->secret, scope, whole, hex);
+    http_print(head, "authorization: %s-HMAC-SHA256 Credential=%s/%s,SignedHeaders=%s,Signature=%s\r\n",
+               dialect->name, keys->id, scope, names, hex);
 }

@@ -49,16 +49,21 @@ struct aws_field {
 };
 #define AWS_FIELDS_MAX 8
 
+/* Google Cloud Storage accepts both, but refuses a request that mixes x-amz- and x-goog- headers. Its own
+ * signature is version 4 with other names. */
+enum aws_dialect { AWS_DIALECT_S3, AWS_DIALECT_GOOGLE };
+
 struct aws_request {
     const char *method, *host;
     const char *path, *query; /* escaped; the parameters ascending, each with its '=' */
     struct aws_field fields[AWS_FIELDS_MAX];
     int field_count;
     const char *body_hash;
+    enum aws_dialect dialect;
 };
 
 void aws_hash(const void *bytes, size_t len, char hex[AWS_HASH_HEX]); /* SHA-256 */
-/* Writes the request's line and fields, signed for S3. */
+/* Writes the request's line and fields, signed in its dialect. */
 void aws_sign(struct http_text *head, const struct aws_request *request, const struct aws_keys *keys,
               const char *region, int64_t now_s);
 

@@ -106,6 +106,8 @@ static void note_failure(struct bucket *bucket, const struct bucket_request *req
     for (; *error; error++) /* a part of it is the store's word */
         if (*error < ' ' || *error > '~') *error = '?';
     bucket->stats.error_ms = io_realtime_us(bucket->io) / 1000;
+    bucket->stats.error_verb = request->verb;
+    bucket->stats.refusal_status = 0; /* a store that has one sets it afterwards */
     bucket->stats.failures++;
 }
 
@@ -201,6 +203,11 @@ int64_t bucket_deadline_us(const struct bucket *bucket)
 const struct bucket_stats *bucket_stats(const struct bucket *bucket)
 {
     return &bucket->stats;
+}
+
+uint64_t bucket_arriving_bytes(const struct bucket *bucket)
+{
+    return bucket->store->arriving_bytes ? bucket->store->arriving_bytes(bucket) : 0;
 }
 
 void bucket_stop(struct bucket *bucket)

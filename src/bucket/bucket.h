@@ -94,7 +94,10 @@ struct bucket_stats {
     uint64_t requests[BUCKET_VERBS];     /* as the store counts (and charges) them: every try, every page */
     uint64_t failures;                   /* tries that failed */
     uint64_t sent_bytes, received_bytes; /* of bodies */
+    uint64_t delete_markers;             /* deletes that only hid the object: the bucket is versioned */
     enum bucket_fence fence;
+    enum bucket_verb error_verb;  /* of the request that failed last */
+    int refusal_status;           /* its HTTP status, if retrying cannot help; else 0 */
     int64_t error_ms;             /* wall clock of the last failure; 0: there was none */
     char error[BUCKET_ERROR_MAX]; /* what it was: one line of plain words, without secrets */
 };
@@ -111,6 +114,8 @@ bool bucket_take(struct bucket *bucket, const struct io_completion *done);
 struct bucket_request *bucket_next(struct bucket *bucket);
 int64_t bucket_deadline_us(const struct bucket *bucket); /* monotonic; INT64_MAX: none */
 const struct bucket_stats *bucket_stats(const struct bucket *bucket);
+/* What has been received so far for the gets that are under way. */
+uint64_t bucket_arriving_bytes(const struct bucket *bucket);
 
 /* Gives up: all requests end soon, most as BUCKET_UNKNOWN, and connections close. Turns go on until
  * bucket_is_stopped(). Nothing may be submitted after it. */

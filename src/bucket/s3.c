@@ -1,8 +1,11 @@
 /* The store s3://bucket/prefix. Each slot has a connection; a try is one exchange, or a few.
  *
- * A put that is to happen only if the name is free rests on "If-None-Match: *" alone, which all stores that
- * have conditions get right. A refusal proves nothing: it may be our own earlier try that is there, or a
- * rival who has lost, too. So each object carries the hash of its bytes, and we look:
+ * A put that is to happen only if the name is free rests on "If-None-Match: *". Google Cloud Storage
+ * ignores that, so once a response has given it away these puts, and only these, use its own dialect with
+ * "x-goog-if-generation-match: 0".
+ *
+ * A refusal proves nothing: it may be our own earlier try that is there, or a rival who has lost, too.
+ * So each object carries the hash of its bytes, and we look:
  *
  *     LOOK_FIRST ── none ──▶ ASK ── 409, 412 ──▶ LOOK ── our hash: done;  another: exists;  none: try again
  *                             └──── 200 ───────▶ PROBE ── 412: the fence holds;  200: the store ignores
@@ -14,6 +17,7 @@
  * hash (a store may drop such fields) is fetched whole: COMPARE. */
 #include "bucket/credentials.h"
 #include "bucket/s3_address.h"
+#include "bucket/s3_hints.h"
 #include "bucket/store.h"
 #include "base/check.h"
 #include "base/mutant.h"
@@ -24,11 +28,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define PAGE_KEYS      1000
-#define PAGE_BYTES_MAX (4u << 20)
-#define PAGES_SPARE    1000 /* that bring no name of ours, before a listing is given up */
-#define PAGE_TOKEN_MAX 2048
-#define HASH_FIELD     "x-amz-meta-sha256"
+#define PAGE_KEYS         1000
+#define PAGE_BYTES_MAX    (4u << 20)
+#define PAGES_SPARE       1000 /* that bring no name of ours, before a listing is given up */
+#define PAGE_TOKEN_MAX    2048
+#define HASH_FIELD        "x-amz-meta-sha256"
+#define GOOGLE_HASH_FIELD "x-goog-meta-sha256"
+#define PASSING_CODES     "RequestTimeout SlowDown IncompleteBody BadDigest XAmzContentSHA256Mismatch"
 
 enum step { ASK, LOOK_FIRST, LOOK, COMPARE, PROBE };
 
@@ -39,6 +45,9 @@ try {
     bool waits_for_keys;
     uint32_t issue; /* of the keys that it was signed with */
     char hash[AWS_HASH_HEX];
+    char checksum[CHECKSUM_TEXT_MAX]; /* "": the put went without one */
+    enum aws_dialect dialect;         /* of the last exchange */
+    bool falls_back;                  /* the put was refused in Google's dialect, and is repeated in S3's */
     size_t pages;
     char page_token[PAGE_TOKEN_MAX];
 };
@@ -49,6 +58,10 @@ struct s3 {
     struct s3_address address;
     struct credentials credentials;
     bool refuses_conditions;
+    /* SPEAKS_S3_ONLY: it answers like Google, but a gateway in between accepts only S3's signatures. */
+    enum { SPEAKS_S3, SPEAKS_GOOGLE, SPEAKS_S3_ONLY } speaks;
+    bool needs_checksum; /* with each put, of this kind: */
+    enum checksum_kind checksum_kind;
     struct try tries[BUCKET_AT_ONCE];
 };
 
@@ -95,8 +108,32 @@ static void print_listing(const struct s3 *s, int slot, struct http_text *query)
     print_key(s, query, r->after, "");
 }
 
+static void describe_put(struct s3 *s, int slot, struct aws_request *aws, struct http_request *http)
+{
+    const struct bucket_request *r = request_of(s, slot);
+    struct try *t = &s->tries[slot];
+    bool has_condition = r->if_absent && !s->refuses_conditions;
+    if (MUTANT(put_without_condition)) has_condition = false;
+    http->body = r->body_len ? r->body : "";
+    http->body_len = r->body_len;
+    aws->body_hash = t->hash;
+    if (has_condition && s->speaks == SPEAKS_GOOGLE && !t->falls_back) {
+        aws->dialect = AWS_DIALECT_GOOGLE;
+        add_field(aws, GOOGLE_HASH_FIELD, t->hash);
+        add_field(aws, "x-goog-if-generation-match", "0");
+        return;
+    }
+    add_field(aws, HASH_FIELD, t->hash);
+    add_field(aws, "x-amz-server-side-encryption", s->address.encryption);
+    add_field(aws, "x-amz-server-side-encryption-aws-kms-key-id", s->address.kms_key);
+    if (has_condition) add_field(aws, "if-none-match", "*");
+    if (s->needs_checksum && checksum_base64(s->checksum_kind, http->body, http->body_len, t->checksum))
+        add_field(aws, s->checksum_kind == CHECKSUM_MD5 ? "content-md5" : "x-amz-checksum-sha256",
+                  t->checksum);
+}
+
 /* Fills in what depends on the verb. `range`: room for that field. */
-static void describe(const struct s3 *s, int slot, struct aws_request *aws, struct http_request *http,
+static void describe(struct s3 *s, int slot, struct aws_request *aws, struct http_request *http,
                      char range[64])
 {
     const struct bucket_request *r = request_of(s, slot);
@@ -105,14 +142,7 @@ static void describe(const struct s3 *s, int slot, struct aws_request *aws, stru
                   : r->verb == BUCKET_GET ? r->limit
                                           : HTTP_COMPLAINT_MAX;
     if (verb == BUCKET_PUT) {
-        http->body = r->body_len ? r->body : "";
-        http->body_len = r->body_len;
-        aws->body_hash = s->tries[slot].hash;
-        add_field(aws, HASH_FIELD, aws->body_hash);
-        add_field(aws, "x-amz-server-side-encryption", s->address.encryption);
-        add_field(aws, "x-amz-server-side-encryption-aws-kms-key-id", s->address.kms_key);
-        if (r->if_absent && !s->refuses_conditions && !MUTANT(put_without_condition))
-            add_field(aws, "if-none-match", "*");
+        describe_put(s, slot, aws, http);
     } else if (s->tries[slot].step == COMPARE) {
         http->limit = r->body_len;
     } else if (verb == BUCKET_GET && r->verb == BUCKET_PUT) {
@@ -152,6 +182,7 @@ static void send_signed(struct s3 *s, int slot, const struct aws_keys *keys)
     if (head.is_cut || path.is_cut || query.is_cut)
         return bucket_fail(&s->bucket, slot, BUCKET_STAYS, 0, "the request would be too long");
     t->issue = s->credentials.issue;
+    t->dialect = aws.dialect;
     http_begin(&t->http, &http);
 }
 
@@ -187,7 +218,8 @@ static void s3_begin(struct bucket *bucket, int slot)
     bool is_put = r->verb == BUCKET_PUT;
     if (is_put && !bucket->slots[slot].failures) aws_hash(r->body_len ? r->body : "", r->body_len, t->hash);
     t->pages = 0;
-    t->page_token[0] = 0;
+    t->page_token[0] = t->checksum[0] = 0;
+    t->falls_back = false;
     /* Some stores say 500 to the loser of a race. */
     bool looks = bucket->stats.fence != BUCKET_FENCE_HOLDS || bucket->slots[slot].may_be_done;
     begin_step(s, slot, is_put && r->if_absent && looks ? LOOK_FIRST : ASK);
@@ -206,7 +238,7 @@ static bool is_among(const char *code, const char *list)
 /* Mends what we can: the keys, the clock, the region. */
 static enum bucket_failure judge(struct s3 *s, int slot, const struct http_answer *answer, const char *code)
 {
-    const char *region = http_field(answer, "x-amz-bucket-region");
+    char region[AWS_REGION_MAX];
     int64_t their_s = http_date_s(http_field(answer, "date"));
     int status = answer->status;
     bool has_expired = is_among(code, "ExpiredToken TokenRefreshRequired");
@@ -215,14 +247,13 @@ static enum bucket_failure judge(struct s3 *s, int slot, const struct http_answe
         credentials_drop(&s->credentials, s->tries[slot].issue);
     if (strcmp(code, "AccessDenied") == 0) credentials_doubt(&s->credentials);
     if (has_expired || status == 408 || status == 409 || status == 429) return BUCKET_PASSES;
-    if (is_among(code, "RequestTimeout SlowDown IncompleteBody BadDigest XAmzContentSHA256Mismatch"))
-        return BUCKET_PASSES;
+    if (is_among(code, PASSING_CODES)) return BUCKET_PASSES;
     if (strcmp(code, "RequestTimeTooSkewed") == 0 && their_s >= 0) {
         s->aws.clock_error_s += their_s - aws_now_s(&s->aws);
         return BUCKET_PASSES;
     }
-    bool is_elsewhere = status == 301 || status == 307 || strcmp(code, "AuthorizationHeaderMalformed") == 0;
-    if (is_elsewhere && region && (!s->bucket.slots[slot].failures || strcmp(region, s->aws.region) != 0) &&
+    if (s3_hints_region(answer, code, region) &&
+        (!s->bucket.slots[slot].failures || strcmp(region, s->aws.region) != 0) &&
         aws_set_region(&s->aws, region))
         return BUCKET_PASSES;
     if (status == 400 && s->tries[slot].page_token[0]) return BUCKET_PASSES; /* it knows its token no more */
@@ -237,9 +268,11 @@ static void on_refusal(struct s3 *s, int slot, const struct http_answer *answer,
     if (after) number_parse_u64(after, strlen(after), &after_s);
     aws_xml((struct slice){answer->body, answer->body_len}, "Message", message, sizeof message);
     bool tells_more = message[0] && strcmp(message, code) != 0;
-    bucket_fail(&s->bucket, slot, judge(s, slot, answer, code),
-                (int64_t)(after_s < 3600 ? after_s : 3600) * 1000000, "the store answers %d %s%s%s",
-                answer->status, code, tells_more ? ": " : "", tells_more ? message : "");
+    enum bucket_failure failure = judge(s, slot, answer, code);
+    bucket_fail(&s->bucket, slot, failure, (int64_t)(after_s < 3600 ? after_s : 3600) * 1000000,
+                "the store answers %d %s%s%s", answer->status, code, tells_more ? ": " : "",
+                tells_more ? message : "");
+    if (failure == BUCKET_STAYS) s->bucket.stats.refusal_status = answer->status;
 }
 
 static void on_error(struct s3 *s, int slot, const struct http_answer *answer)
@@ -265,6 +298,7 @@ static bool on_look(struct s3 *s, int slot, const struct http_answer *answer, co
 {
     const char *hash = http_field(answer, HASH_FIELD);
     const struct bucket_request *r = request_of(s, slot);
+    if (!hash) hash = http_field(answer, GOOGLE_HASH_FIELD);
     if (answer->status == 206 && !hash && s->tries[slot].step != COMPARE) {
         begin_step(s, slot, COMPARE);
     } else if (answer->status == 200 || (answer->status == 206 && hash)) {
@@ -286,12 +320,27 @@ static bool on_look(struct s3 *s, int slot, const struct http_answer *answer, co
     return true;
 }
 
-static bool on_put(struct s3 *s, int slot, const struct http_answer *answer)
+/* True if a refused put is worth repeating at once with other headers. Each change is made once per try. */
+static bool adapt_put(struct s3 *s, int slot, const struct http_answer *answer, const char *code)
+{
+    struct try *t = &s->tries[slot];
+    if (t->dialect == AWS_DIALECT_GOOGLE) {
+        t->falls_back = (answer->status == 400 || answer->status == 403) && !is_among(code, PASSING_CODES) &&
+                        s->bucket.stats.fence != BUCKET_FENCE_HOLDS;
+        return t->falls_back;
+    }
+    if (t->checksum[0] || !s3_hints_checksum(answer, code, &s->checksum_kind)) return false;
+    s->needs_checksum = checksum_base64(s->checksum_kind, "", 0, t->checksum); /* is it available? */
+    return s->needs_checksum;
+}
+
+static bool on_put(struct s3 *s, int slot, const struct http_answer *answer, const char *code)
 {
     enum bucket_fence *fence = &s->bucket.stats.fence;
     bool has_condition = request_of(s, slot)->if_absent && !s->refuses_conditions;
     bool is_lost = has_condition && (answer->status == 412 || answer->status == 409);
     if (is_lost && answer->status == 412) *fence = BUCKET_FENCE_HOLDS;
+    if (answer->status == 200 && s->tries[slot].falls_back) s->speaks = SPEAKS_S3_ONLY;
     if (answer->status == 200 && has_condition && *fence == BUCKET_FENCE_UNTRIED) {
         begin_step(s, slot, PROBE);
     } else if (answer->status == 200 || (is_lost && MUTANT(lost_race_is_won))) {
@@ -301,6 +350,8 @@ static bool on_put(struct s3 *s, int slot, const struct http_answer *answer)
     } else if (answer->status == 501 && has_condition && *fence != BUCKET_FENCE_HOLDS) {
         s->refuses_conditions = true;
         *fence = BUCKET_FENCE_MISSING;
+        begin_step(s, slot, ASK);
+    } else if (adapt_put(s, slot, answer, code)) {
         begin_step(s, slot, ASK);
     } else {
         return false;
@@ -391,6 +442,7 @@ static bool on_page(struct s3 *s, int slot, const struct http_answer *answer)
 static bool on_delete(struct s3 *s, int slot, const struct http_answer *answer, const char *code)
 {
     if (answer->status != 200 && answer->status != 204 && !is_absent(answer, code)) return false;
+    s->bucket.stats.delete_markers += s3_hints_delete_marker(answer);
     bucket_end(&s->bucket, slot, BUCKET_DONE);
     return true;
 }
@@ -405,10 +457,11 @@ static void on_answer(struct s3 *s, int slot, struct http_answer *answer)
     stats->received_bytes += answer->body_len;
     if (s->tries[slot].step == PROBE) return on_probe(s, slot, answer);
     if (answer->error) return on_error(s, slot, answer);
+    if (s->speaks == SPEAKS_S3 && s3_hints_google(answer)) s->speaks = SPEAKS_GOOGLE;
     if (answer->status >= 300)
         aws_xml((struct slice){answer->body, answer->body_len}, "Code", code, sizeof code);
     bool is_known = s->tries[slot].step != ASK ? on_look(s, slot, answer, code)
-                    : verb == BUCKET_PUT       ? on_put(s, slot, answer)
+                    : verb == BUCKET_PUT       ? on_put(s, slot, answer, code)
                     : verb == BUCKET_GET       ? on_get(s, slot, answer, code)
                     : verb == BUCKET_LIST      ? on_page(s, slot, answer)
                                                : on_delete(s, slot, answer, code);
@@ -449,6 +502,16 @@ static int64_t s3_deadline_us(const struct bucket *bucket)
     return due_us;
 }
 
+static uint64_t s3_arriving_bytes(const struct bucket *bucket)
+{
+    const struct s3 *s = (const struct s3 *)bucket;
+    uint64_t bytes = 0;
+    for (int i = 0; i < BUCKET_AT_ONCE; i++)
+        if (request_of(s, i) && request_of(s, i)->verb == BUCKET_GET)
+            bytes += http_arriving_bytes(&s->tries[i].http);
+    return bytes;
+}
+
 static void s3_stop(struct bucket *bucket)
 {
     struct s3 *s = (struct s3 *)bucket;
@@ -481,6 +544,7 @@ struct bucket *s3_open(struct io *io, const char *address, char *const *environm
                                               .destroy = s3_destroy,
                                               .go_on = s3_go_on,
                                               .deadline_us = s3_deadline_us,
+                                              .arriving_bytes = s3_arriving_bytes,
                                               .stop = s3_stop,
                                               .is_stopped = s3_is_stopped};
     struct s3 *s = calloc(1, sizeof *s);

@@ -37,6 +37,7 @@ struct bucket_store {
     /* For one that has connections and times of its own; else NULL. */
     void (*go_on)(struct bucket *bucket);
     int64_t (*deadline_us)(const struct bucket *bucket);
+    uint64_t (*arriving_bytes)(const struct bucket *bucket);
     void (*stop)(struct bucket *bucket);
     bool (*is_stopped)(const struct bucket *bucket);
 };

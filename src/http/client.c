@@ -211,6 +211,11 @@ static void on_connected(struct http_client *c, int error)
     go_on(c);
 }
 
+size_t http_arriving_bytes(const struct http_client *c)
+{
+    return c->step == HTTP_RUNNING && c->answer.status < 300 ? c->answer.body_len : 0;
+}
+
 void http_take(struct http_client *c, const struct io_completion *done)
 {
     CHECK(done->user == c && c->link != HTTP_NONE);

@@ -70,6 +70,8 @@ void http_take(struct http_client *client, const struct io_completion *done);
 /* Once, when the exchange has ended; else NULL. It is good until the next http_begin(). */
 struct http_answer *http_answer(struct http_client *client);
 int64_t http_deadline_us(const struct http_client *client); /* monotonic; INT64_MAX: none */
+/* How much of a successful response's body has arrived, while the exchange runs; else 0. */
+size_t http_arriving_bytes(const struct http_client *client);
 /* The first field of that name, in whatever case; NULL: none. */
 const char *http_field(const struct http_answer *answer, const char *name);
 

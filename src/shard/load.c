@@ -421,7 +421,7 @@ void load_progress(const struct node *node, int64_t now_monotonic_us, struct loa
     bool is_held = atomic_load(&loading->is_held);
     if (node->archive) archive_report(node->archive, &fetched);
     uint64_t total = (is_held ? fetched.restore_bytes : loading->total_bytes) + fetched.restore_bytes;
-    uint64_t read = atomic_load(&loading->read_bytes) / loading->shards + fetched.restored_bytes;
+    uint64_t read = atomic_load(&loading->read_bytes) / loading->shards + archive_restore_progress(&fetched);
     if (read > total) read = total; /* a snapshot with commands behind it was read on a little too far */
     int64_t began_us = fetched.restores_us ? fetched.restores_us : loading->started_monotonic_us;
     double took_s = (double)(now_monotonic_us - began_us) / 1e6;

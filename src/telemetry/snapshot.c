@@ -137,6 +137,13 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
     if (node->cluster) take_peers(s, node->cluster);
 }
 
+uint64_t snapshot_expiring_keys(const struct snapshot *s)
+{
+    uint64_t keys = 0;
+    for (uint32_t db = 0; db < s->report->database_count; db++) keys += s->report->databases[db].expires;
+    return keys;
+}
+
 void snapshot_choose_timed(struct snapshot *s)
 {
     const struct command_stats *commands = s->report->commands;

@@ -62,6 +62,7 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
                    const struct report *report, struct io *io, int64_t now_us);
 void snapshot_choose_timed(struct snapshot *s);
 
+uint64_t snapshot_expiring_keys(const struct snapshot *s); /* of all databases */
 /* Is this another member of the cluster? */
 bool snapshot_has_peer(const struct snapshot *s, uint16_t replica);
 /* `then_us` is monotonic, or 0 for never: the result is 0 then; in seconds -1. */

@@ -1,8 +1,6 @@
 /* The S3 store on the wire: signatures, addresses, every source of credentials, and answers that a store
  * should not give. What requests mean is in sim_bucket_test.c. */
-#include "web_suite.h"
-
-#include "bucket/s3_address.h"
+#include "s3_suite.h"
 
 /* ---- signatures: the examples in S3's API reference ---- */
 
@@ -22,16 +20,16 @@ static void assert_signature(struct aws_request request, const char *body, const
 
 static void published_signatures(void **state)
 {
-    assert_signature((struct aws_request){"GET", NULL, "/test.txt", "", {{"range", "bytes=0-9"}}, 1, NULL},
-                     "", "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41");
+    assert_signature(
+        (struct aws_request){"GET", NULL, "/test.txt", "", {{"range", "bytes=0-9"}}, .field_count = 1}, "",
+        "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41");
     assert_signature((struct aws_request){"PUT",
                                           NULL,
                                           "/test%24file.text",
                                           "",
                                           {{"x-amz-storage-class", "REDUCED_REDUNDANCY"},
                                            {"date", "Fri, 24 May 2013 00:00:00 GMT"}},
-                                          2,
-                                          NULL},
+                                          .field_count = 2},
                      "Welcome to Amazon S3.",
                      "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd");
     assert_signature((struct aws_request){"GET", NULL, "/", .query = "lifecycle="}, "",
@@ -95,87 +93,6 @@ static void addresses(void **state)
         assert_has(text, cases[i][2]);
         assert_null(strstr(text, "hush"));
     }
-}
-
-/* ---- a bucket whose every peer is the test's server ---- */
-
-struct user {
-    struct web *web;
-    struct bucket *bucket;
-    char *environment[8];
-    struct bucket_request request;
-};
-
-#define KEYS "AWS_ACCESS_KEY_ID=ID", "AWS_SECRET_ACCESS_KEY=hush"
-
-/* A variable that ends in ':' gets the server's port behind it. */
-static struct user *user_create(const char *parameters, const char *const *variables)
-{
-    struct user *u = calloc(1, sizeof *u);
-    char url[256], error[BUCKET_ERROR_MAX];
-    u->web = web_create(suite_create(SUITE_SIM, 1));
-    for (int i = 0; variables[i]; i++) {
-        bool has_port = variables[i][strlen(variables[i]) - 1] == ':';
-        assert_true(asprintf(&u->environment[i], "%s%.0d", variables[i], has_port ? u->web->port : 0) > 0);
-    }
-    snprintf(url, sizeof url, "s3://b/p=1?endpoint=http://127.0.0.1:%d%s", u->web->port, parameters);
-    u->bucket = bucket_open(u->web->io, &(struct bucket_settings){url, u->environment, 0}, error);
-    if (!u->bucket) fail_msg("%s", error);
-    return u;
-}
-#define USER(parameters, ...) user_create(parameters, (const char *[]){__VA_ARGS__, NULL})
-
-static struct bucket_request *user_turn(struct user *u)
-{
-    struct io_completion done[64];
-    int count = web_turn(u->web, bucket_deadline_us(u->bucket), done);
-    for (int i = 0; i < count; i++) assert_true(bucket_take(u->bucket, &done[i]));
-    return bucket_next(u->bucket);
-}
-
-static void user_wait(struct user *u, int64_t seconds)
-{
-    int64_t until_us = io_monotonic_us(u->web->io) + seconds * 1000000;
-    while (io_monotonic_us(u->web->io) < until_us) assert_null(user_turn(u));
-}
-
-static void user_destroy(struct user *u)
-{
-    assert_int_equal(u->web->asked, u->web->planned);
-    assert_null(strstr(bucket_stats(u->bucket)->error, "hush"));
-    web_destroy(u->web);
-    bucket_close(u->bucket);
-    free(u->request.data);
-    free(u->request.entries);
-    for (int i = 0; u->environment[i]; i++) free(u->environment[i]);
-    free(u);
-}
-
-static enum bucket_outcome user_ask(struct user *u, struct bucket_request request)
-{
-    free(u->request.data);
-    free(u->request.entries);
-    u->request = request;
-    bucket_submit(u->bucket, &u->request);
-    while (!user_turn(u)) continue;
-    return u->request.outcome;
-}
-
-static const struct bucket_request get = {BUCKET_GET, "n", .limit = 10};
-
-/* A get that succeeds; what the store has seen of it. */
-static const char *user_get(struct user *u)
-{
-    struct talk *talk = web_answer(u->web, 200, "", "v");
-    if (user_ask(u, get) != BUCKET_DONE) fail_msg("%s", bucket_stats(u->bucket)->error);
-    return talk->request;
-}
-
-static void assert_refused(struct user *u, const char *words)
-{
-    assert_int_equal(user_ask(u, get), BUCKET_REFUSED);
-    assert_has(bucket_stats(u->bucket)->error, words);
-    user_destroy(u);
 }
 
 static void store_file(struct user *u, const char *path, const char *text)

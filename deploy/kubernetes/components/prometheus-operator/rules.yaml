@@ -137,6 +137,14 @@ spec:
           annotations:
             summary: "The node has given the archive up."
             runbook: "docs/runbook.md#weftarchivestopped"
+        - alert: WeftArchiveUnfenced
+          expr: "weft_archive_unfenced == 1"
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The archive's store ignores conditional writes, so a second writer could damage the archive."
+            runbook: "docs/runbook.md#weftarchiveunfenced"
         - alert: WeftPeerUnreachable
           expr: "weft_peer_link_up == 0"
           for: 1m
