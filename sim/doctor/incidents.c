@@ -5,6 +5,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "sim/s3/server.h"
+
 static void name_key(struct ward *ward, const char *prefix)
 {
     snprintf(ward->subject, sizeof ward->subject, "%s:%d", prefix, ward_draw(ward, 0, 99999));
@@ -295,6 +297,35 @@ static void limit_memory(struct ward *ward)
                ward_used_bytes(ward) + ward->rate * 1500 * ward_draw(ward, 1, 10));
 }
 
+/* A release has lost the EX of its SET. The limit is some minutes away. */
+static void forget_ttl(struct ward *ward)
+{
+    ward->rate = ward_draw(ward, 100, 300);
+    caller_say(ward->admins[0], "CONFIG SET maxmemory-policy %s maxmemory %" PRId64,
+               ward->variant % 2 ? "noeviction" : "volatile-lru",
+               ward_used_bytes(ward) + (int64_t)ward->rate * 1500 * ward_draw(ward, 100, 3000));
+}
+
+static void fit_consumer(struct ward *ward)
+{
+    fit_roomy(ward);
+    ward->plan.command_us = ward_draw(ward, 2, 40);
+}
+
+static void forget_ack(struct ward *ward)
+{
+    name_key(ward, "jobs");
+    ward->rate = ward_draw(ward, 1000, 3000);
+    caller_say(ward->culprit, "XGROUP CREATE %s workers $ MKSTREAM", ward->subject);
+}
+
+static void consume(struct ward *ward)
+{
+    for (int i = ward_times(ward, ward->rate); i > 0; i--)
+        caller_say(ward->culprit, "XADD %s * job #10", ward->subject);
+    caller_say(ward->culprit, "XREADGROUP GROUP workers first STREAMS %s >", ward->subject);
+}
+
 static void give_deadlines(struct ward *ward)
 {
     int64_t in_ms = (ward->strikes_at_us - ward_now_us(ward)) / 1000;
@@ -376,6 +407,12 @@ static void lose_store(struct ward *ward)
         io_sim_fault_set_node(ward->store_world, faults[ward->variant % 4], 1000000);
 }
 
+static void lock_out(struct ward *ward)
+{
+    object_store_reconfigure(ward->store, ward->variant % 2 ? "bucket" : "renamed",
+                             ward->variant % 2 ? "OTHER" : "KEY");
+}
+
 static void lose_peer(struct ward *ward)
 {
     struct ward_node *peer = choose_peer(ward);
@@ -438,5 +475,8 @@ const struct incident incidents[] = {
     {"refused-commands", fit_alone, NULL, begin_refusals, be_refused},
     {"error-wave", fit_release, NULL, release_defect, fail},
     {"lost-keys", fit_alone, NULL, flush, NULL},
+    {"archive-access", fit_archive, NULL, lock_out, NULL},
+    {"unacked-entries", fit_consumer, NULL, forget_ack, consume},
+    {"memory-growth", fit_roomy, NULL, forget_ttl, flood},
 };
 const size_t incident_count = ARRAY_LEN(incidents);

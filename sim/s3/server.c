@@ -441,6 +441,12 @@ struct io *object_store_io(struct object_store *store)
     return store->io;
 }
 
+void object_store_reconfigure(struct object_store *store, const char *bucket, const char *access_key)
+{
+    store->config.bucket = bucket;
+    store->config.access_key = access_key;
+}
+
 const struct object_store_config *object_store_config(const struct object_store *store)
 {
     return &store->config;

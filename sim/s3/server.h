@@ -44,6 +44,8 @@ struct object_store *object_store_create(struct io_world *node, const struct obj
 void object_store_destroy(struct object_store *store);
 struct io *object_store_io(struct object_store *store);
 const struct object_store_config *object_store_config(const struct object_store *store);
+/* From now on it has this bucket only, and accepts this key only. Neither is copied. */
+void object_store_reconfigure(struct object_store *store, const char *bucket, const char *access_key);
 void object_store_turn(struct object_store *store);
 
 /* For oracles, past all faults. The bytes are good until the next turn; NULL: no such object. */

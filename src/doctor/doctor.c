@@ -75,6 +75,7 @@ static const struct {
 } rules[DOCTOR_CAUSES] = {
     [DOCTOR_DISK_FULL] = {"disk-full", doctor_disk_full},
     [DOCTOR_DISK_FAILING] = {"disk-failing", doctor_disk_failing},
+    [DOCTOR_ARCHIVE_ACCESS] = {"archive-access", doctor_archive_access},
     [DOCTOR_LOADING] = {"loading", doctor_loading},
     [DOCTOR_PAUSED] = {"paused", doctor_paused},
     [DOCTOR_STARVED_CPU] = {"starved-cpu", doctor_starved_cpu},
@@ -85,6 +86,7 @@ static const struct {
     [DOCTOR_UNREAD_OUTPUT] = {"unread-output", doctor_unread_output},
     [DOCTOR_CONNECTION_STORM] = {"connection-storm", doctor_connection_storm},
     [DOCTOR_CLIENT_LIMIT] = {"client-limit", doctor_client_limit},
+    [DOCTOR_UNACKED_ENTRIES] = {"unacked-entries", doctor_unacked_entries},
     [DOCTOR_BIG_KEY] = {"big-key", doctor_big_key},
     [DOCTOR_MEMORY_LIMIT] = {"memory-limit", doctor_memory_limit},
     [DOCTOR_SLOW_COMMAND] = {"slow-command", doctor_slow_command},
@@ -98,6 +100,8 @@ static const struct {
     [DOCTOR_REFUSED_COMMANDS] = {"refused-commands", doctor_refused_commands},
     [DOCTOR_OVERLOAD] = {"overload", doctor_overload},
     [DOCTOR_ERROR_WAVE] = {"error-wave", doctor_error_wave},
+    [DOCTOR_MEMORY_GROWTH] = {"memory-growth", doctor_memory_growth},
+    [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
 };
 
 _Static_assert(DOCTOR_CAUSES <= 32, "`explains` has a bit for each");

@@ -68,6 +68,7 @@ enum doctor_figure {
     FIGURE_READONLY_ERRORS,
     FIGURE_NOREPLICAS_ERRORS,
     FIGURE_NOSCRIPT_ERRORS,
+    FIGURE_EXPIRING_KEYS, /* of FIGURE_KEYS, those with a TTL */
     DOCTOR_FIGURES
 };
 
@@ -101,6 +102,8 @@ struct doctor_big_key {
     const char *type;
     uint64_t bytes, elements;
     int64_t since_us;
+    uint64_t pending;         /* a stream's entries that were delivered and not acknowledged */
+    int64_t pending_since_us; /* since then these have been many; 0: they are not */
 };
 
 struct doctor_slow_command {
@@ -122,6 +125,15 @@ struct doctor_readers {
 #define DOCTOR_UNREAD_US    3000000
 #define DOCTOR_UNREAD_BYTES 65536
 
+/* The archive's object store. */
+struct doctor_bucket {
+    int64_t failing_since_us; /* every request has failed since; 0: the last one succeeded */
+    int refusal_status;       /* the last failure's HTTP status, if retrying cannot help; else 0 */
+    bool delays_start;        /* the node answers LOADING until the store works */
+    bool is_unfenced;         /* it ignores conditional writes */
+    char error[512];          /* of the last failure, in printable ASCII; "": none, or it is to be hidden */
+};
+
 struct doctor_case {
     int64_t now_us;
     const int64_t (*seconds)[DOCTOR_FIGURES]; /* the oldest first */
@@ -138,12 +150,14 @@ struct doctor_case {
     int64_t started_us;
     int64_t machine_bytes;
     bool evicts, logs, syncs_always;
+    bool evicts_any_key;     /* also those without a TTL */
     int64_t script_since_us; /* one runs since then; 0: none */
     int64_t paused_until_us;
     bool master_is_away;
     int64_t master_away_since_us;
     enum { DOCTOR_NO_ARCHIVE, DOCTOR_ARCHIVE_SHIPS, DOCTOR_ARCHIVE_FENCED, DOCTOR_ARCHIVE_FAILED } archive;
     int64_t archive_interval_us;
+    struct doctor_bucket bucket;
     unsigned late_node, skewed_node; /* the worst of a cluster; 0: none is */
     int64_t skew_max_ms;             /* that is allowed */
 };
@@ -154,6 +168,7 @@ struct doctor_case {
 enum doctor_cause {
     DOCTOR_DISK_FULL,
     DOCTOR_DISK_FAILING,
+    DOCTOR_ARCHIVE_ACCESS,
     DOCTOR_LOADING,
     DOCTOR_PAUSED,
     DOCTOR_STARVED_CPU,
@@ -164,6 +179,7 @@ enum doctor_cause {
     DOCTOR_UNREAD_OUTPUT,
     DOCTOR_CONNECTION_STORM,
     DOCTOR_CLIENT_LIMIT,
+    DOCTOR_UNACKED_ENTRIES,
     DOCTOR_BIG_KEY,
     DOCTOR_MEMORY_LIMIT,
     DOCTOR_SLOW_COMMAND,
@@ -177,6 +193,8 @@ enum doctor_cause {
     DOCTOR_REFUSED_COMMANDS,
     DOCTOR_OVERLOAD,
     DOCTOR_ERROR_WAVE,
+    DOCTOR_MEMORY_GROWTH,
+    DOCTOR_ARCHIVE_UNFENCED,
     DOCTOR_CAUSES
 };
 

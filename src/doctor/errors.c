@@ -29,6 +29,8 @@ void doctor_loading(const struct doctor_case *c, struct doctor_finding *f)
                     ? "INFO persistence shows how far it is. A restart would begin anew."
                     : "INFO cluster says whether it copies, or still seeks the others. If it seeks, its log "
                       "says why: more than half of cluster-seeds must answer, with the same cluster-secret.";
+    if (!f->until_us && c->bucket.delays_start && c->bucket.failing_since_us)
+        f->advice = "It needs the archive's store, where requests fail: INFO archive has the last error.";
 }
 
 /* ---- refusals ---- */

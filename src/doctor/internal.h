@@ -51,7 +51,12 @@ doctor_rule doctor_loading, doctor_refused_commands, doctor_error_wave; /* error
 doctor_rule doctor_disk_full, doctor_disk_failing, doctor_slow_disk, doctor_starved_cpu,
     doctor_clock_jump; /* machine.c */
 doctor_rule doctor_archive_lag, doctor_peer_lag, doctor_divergence, doctor_clock_skew,
-    doctor_master_link; /* others.c */
+    doctor_master_link;                                     /* others.c */
+doctor_rule doctor_archive_access, doctor_archive_unfenced; /* bucket.c */
+doctor_rule doctor_memory_growth, doctor_unacked_entries;   /* growth.c */
+
+/* bucket.c: appends a sentence that quotes the store's last error, if there is one to show. */
+void doctor_say_bucket_error(const struct doctor_case *c, struct doctor_finding *f);
 
 /* ---- words.c ---- */
 void doctor_say(struct doctor_finding *f, const char *format, ...) /* appends to its summary */

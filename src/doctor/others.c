@@ -37,6 +37,7 @@ void doctor_archive_lag(const struct doctor_case *c, struct doctor_finding *f)
                TIME(e.most[FIGURE_ARCHIVE_LAG_US]), SIZE(e.most[FIGURE_ARCHIVE_LAG_BYTES]));
     if (failures) doctor_say(f, " and %s failed request%s", COUNT(failures), doctor_plural(failures));
     doctor_say(f, ": that much would be lost with this machine.");
+    if (!f->until_us) doctor_say_bucket_error(c, f);
     f->advice =
         "INFO archive has the last error. Look at the way to the bucket, its credentials, and the bandwidth.";
 }

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 #include "base/hash.h"
+#include "types/stream_group.h"
 
 #define SLICE_US       50
 #define SLICE_STEPS    256  /* whatever the clock says */
@@ -69,9 +70,22 @@ static bool is_among_biggest(const struct census *census, uint64_t bytes)
     return census->key_count < CENSUS_KEYS || bytes > census->keys[CENSUS_KEYS - 1].item.sums[BIG_BYTES];
 }
 
+/* Before the key is forgotten. */
+static int64_t many_pending_since_us(const struct shard *shard, uint64_t hash, uint8_t db)
+{
+    const struct census *census = shard->key_census;
+    for (const struct census_key *key = census->keys; key < census->keys + census->key_count; key++)
+        if (key->item.hash == hash && key->item.db == db && key->pending_since_us)
+            return key->pending_since_us;
+    return shard->now_monotonic_us;
+}
+
 static void note_size(struct shard *shard, const struct entry *entry, uint64_t hash, uint64_t bytes)
 {
     struct census *census = shard->key_census;
+    uint64_t pending = item_type(entry->item) == ITEM_STREAM ? stream_pending_count(&entry->value) : 0;
+    int64_t pending_since_us =
+        pending >= CENSUS_MANY_PENDING ? many_pending_since_us(shard, hash, entry->key.db) : 0;
     int64_t since_us = forget(census, hash, entry->key.db, bytes);
     if (!is_among_biggest(census, bytes)) return;
     if (census->key_count < CENSUS_KEYS) census->key_count++;
@@ -80,7 +94,9 @@ static void note_size(struct shard *shard, const struct entry *entry, uint64_t h
     *key = (struct census_key){.item = {.hash = hash,
                                         .sums = {bytes, entry_count(entry), item_type(entry->item)},
                                         .db = entry->key.db},
-                               .since_us = since_us ? since_us : shard->now_monotonic_us};
+                               .since_us = since_us ? since_us : shard->now_monotonic_us,
+                               .pending = pending,
+                               .pending_since_us = pending_since_us};
     key->partition = (uint8_t)entry->partition->id;
     tally_set_name(&key->item, entry->key.name);
 }

@@ -24,6 +24,7 @@ struct shard;
 #define CENSUS_SLICE_MAX_US 200 /* of CPU time: a slice that takes more without being preempted is a fault */
 #define CENSUS_DEPTH        3
 #define CENSUS_KEYS         32
+#define CENSUS_MANY_PENDING 10000
 #define CENSUS_PREFIXES     TALLY_FOLD_MAX
 
 enum {
@@ -39,7 +40,9 @@ enum {
 
 struct census_key {
     struct tally_item item;
-    int64_t since_us; /* monotonic: it has been seen at least half as big since then */
+    int64_t since_us;         /* monotonic: it has been seen at least half as big since then */
+    uint64_t pending;         /* a stream's entries that were delivered and not acknowledged */
+    int64_t pending_since_us; /* monotonic: at least CENSUS_MANY_PENDING since then; 0: there are fewer */
     uint8_t partition;
 };
 

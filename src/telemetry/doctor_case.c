@@ -1,6 +1,7 @@
 /* What DOCTOR looks at; see doctor_case.h. */
 #include "telemetry/doctor_case.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "archive/archive.h"
@@ -71,9 +72,11 @@ static void copy_big(const struct shard *shard, struct part *part)
     const struct census_key *keys = census_biggest(shard, &part->big_count);
     for (size_t i = 0; i < part->big_count; i++) {
         const uint64_t *sums = keys[i].item.sums;
-        part->big[i] =
-            (struct doctor_big_key){name_of(&keys[i].item), command_type_name((enum item_type)sums[BIG_TYPE]),
-                                    sums[BIG_BYTES], sums[BIG_ELEMENTS], keys[i].since_us};
+        part->big[i] = (struct doctor_big_key){
+            name_of(&keys[i].item),  command_type_name((enum item_type)sums[BIG_TYPE]),
+            sums[BIG_BYTES],         sums[BIG_ELEMENTS],
+            keys[i].since_us,        keys[i].pending,
+            keys[i].pending_since_us};
     }
 }
 
@@ -198,6 +201,7 @@ static const uint16_t sources[DOCTOR_FIGURES] = {
     [FIGURE_READONLY_ERRORS] = METRIC_READONLY_ERRORS,
     [FIGURE_NOREPLICAS_ERRORS] = METRIC_NOREPLICAS_ERRORS,
     [FIGURE_NOSCRIPT_ERRORS] = METRIC_NOSCRIPT_ERRORS,
+    [FIGURE_EXPIRING_KEYS] = METRIC_EXPIRING_KEYS,
 };
 #define COLUMNS (DOCTOR_FIGURES + METRIC_BINS - SLOW_BIN)
 
@@ -333,6 +337,14 @@ static void look_at_archive(struct doctor_case *c, const struct archive *archive
     if (report.state == ARCHIVE_SHIPS || report.state == ARCHIVE_LOOKS) c->archive = DOCTOR_ARCHIVE_SHIPS;
     if (report.state == ARCHIVE_FENCED) c->archive = DOCTOR_ARCHIVE_FENCED;
     if (report.state == ARCHIVE_FAILED) c->archive = DOCTOR_ARCHIVE_FAILED;
+    c->bucket.is_unfenced = report.bucket.fence == BUCKET_FENCE_MISSING;
+    c->bucket.delays_start = archive_start(archive) == ARCHIVE_START_WAITS;
+    if (!report.failing_since_us || report.state == ARCHIVE_FENCED || report.state == ARCHIVE_FAILED) return;
+    c->bucket.failing_since_us = report.failing_since_us;
+    c->bucket.refusal_status = report.refusal_status;
+    snprintf(c->bucket.error, sizeof c->bucket.error, "%s", report.bucket.error);
+    for (char *at = c->bucket.error; *at; at++) /* the archive's own errors may contain a path */
+        if (*at < ' ' || *at > '~') *at = '?';
 }
 
 static void look_at_config(struct doctor_case *c, const struct config *config, bool has_archive)
@@ -340,6 +352,9 @@ static void look_at_config(struct doctor_case *c, const struct config *config, b
     if (has_archive) CHECK(moment_read_duration(config->archive_interval.ptr, &c->archive_interval_us));
     c->skew_max_ms = config->cluster_max_skew_ms;
     c->evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    c->evicts_any_key = config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LRU ||
+                        config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LFU ||
+                        config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_RANDOM;
     c->logs = config->appendonly;
     c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
 }
@@ -398,6 +413,7 @@ static void examine(const struct node *node, int64_t now_us, const void *argumen
     e->c.readers.worst.is_hidden = !q->shows_names;
     count_slow_log(g);
     look_at_node(&e->c, node, &part_of(parts, 0)->replica);
+    if (!q->shows_names) e->c.bucket.error[0] = 0; /* it may name a host, a path or an account */
     e->count = doctor_examine(&e->c, e->findings);
     q->reply(e, out);
     destroy(g);

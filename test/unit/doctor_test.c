@@ -174,7 +174,7 @@ static void advice_on_memory_fits_what_has_filled_it(void **state)
     chart->c.evicts = true;
     expect_one(chart, DOCTOR_MEMORY_LIMIT, DOCTOR_CRITICAL, "volatile-*");
     chart->c.big_keys =
-        &(struct doctor_big_key){doctor_name(0, SLICE("jobs"), 4), "list", 55000000, 55000, 1};
+        &(struct doctor_big_key){doctor_name(0, SLICE("jobs"), 4), "list", 55000000, 55000, .since_us = 1};
     chart->c.big_key_count = 1;
     assert_int_equal(doctor_examine(&chart->c, chart->f), 2);
     assert_int_equal(chart->f->cause, DOCTOR_BIG_KEY);
@@ -212,7 +212,7 @@ static void sentences_are_whole_and_printable(void **state)
     prng_seed(&prng, 1);
     memset(bytes, 0xff, sizeof bytes);
     const struct doctor_name name = doctor_name(15, (struct slice){bytes, sizeof bytes}, 1000);
-    const struct doctor_big_key big = {name, "hash", UINT32_MAX, UINT32_MAX, 1};
+    const struct doctor_big_key big = {name, "hash", UINT32_MAX, UINT32_MAX, .since_us = 1};
     const struct doctor_slow_command slow = {"sort", true, name, 1, 19 * SECOND_US, SECOND_US};
     for (int round = 0; round < 2000; round++) {
         for (int i = 0; i < 20; i++)
