@@ -5,11 +5,16 @@
  * As the protocol wants it, only 429, 502, 503, 504 and what got no answer are tried again, after a pause
  * that doubles or is told by Retry-After; other answers drop the request. Metrics are totals: newer ones take
  * the place of those that have not gone. While `gathered` is full spans stay `waiting`, within their bound.
+ *
+ * With delta temporality a request is never replaced. It is repeated byte for byte, so that a receiver which
+ * already has it can tell; if it is refused for good, its increases go into the next one (deltas.h).
  */
 #include "telemetry/push_internal.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "base/environment.h"
 #include "base/number.h"
@@ -41,6 +46,7 @@ struct channel {
     struct letter *waiting, **waiting_end;
     struct batch gathered, body;
     bool is_out;
+    bool may_have_arrived; /* `body`, by a try whose outcome is unknown */
     int64_t pause_us, again_us;
 };
 
@@ -51,6 +57,8 @@ struct otlp {
     struct prng prng;
     int64_t told_us; /* wall clock: metrics, last */
     struct otlp_row rows[METRIC_COUNT];
+    double commands;       /* their total then */
+    struct deltas *deltas; /* NULL: metrics are cumulative */
     int64_t notable_us;
     struct channel channels[PUSH_WAYS]; /* but PUSH_STATSD */
 };
@@ -76,6 +84,23 @@ static bool read_headers(struct otlp *o, const char *list)
     return !text.is_cut;
 }
 
+/* "lowmemory" asks for deltas of what a program counts itself, which is how weft gets its counters. As the
+ * specification says, an unknown value is ignored with a warning. False: no memory. */
+static bool choose_temporality(struct push *push)
+{
+    static const char variable[] = "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE";
+    const char *wanted = environment_get(push->host.environment, variable);
+    if (!wanted || strcasecmp(wanted, "cumulative") == 0) return true;
+    if (strcasecmp(wanted, "delta") == 0 || strcasecmp(wanted, "lowmemory") == 0) {
+        push->otlp->deltas = deltas_create(push->otlp->told_us);
+        return push->otlp->deltas != NULL;
+    }
+    push_say(push, CONFIG_LOG_WARNING,
+             "%s is '%.40s', not cumulative, delta or lowmemory: metrics are sent as cumulative", variable,
+             wanted);
+    return true;
+}
+
 bool otlp_open(struct push *push, const struct config *config, char *error, size_t error_len)
 {
     char *const *environment = push->host.environment;
@@ -99,6 +124,7 @@ bool otlp_open(struct push *push, const struct config *config, char *error, size
     prng_seed(&o->prng, push->spans.secret);
     o->told_us = io_realtime_us(push->io);
     for (enum metric_id id = 0; id < METRIC_COUNT; id++) o->rows[id].since_us = o->told_us;
+    if (!choose_temporality(push)) return false;
     EACH_WAY(way)
     {
         const char *exporter = environment_get(environment, signals[way].variable);
@@ -129,6 +155,7 @@ void otlp_close(struct push *push)
         reply_free(&c->gathered.bytes);
         reply_free(&c->body.bytes);
     }
+    deltas_destroy(o->deltas);
     if (o->tls) tls_context_release(o->tls);
     free(o);
 }
@@ -145,6 +172,22 @@ static void drop(struct push *push, enum push_way way, struct batch *batch)
 {
     push_dropped(push, way, batch->count);
     empty(batch);
+}
+
+static bool has_deltas(const struct push *push, enum push_way way)
+{
+    return way == PUSH_METRICS && push->otlp->deltas;
+}
+
+/* The request will not be sent again. Unless the receiver may have it, its increases go into the next one;
+ * what is gathered lacks them, and is written anew. */
+static void give_up_body(struct push *push, enum push_way way)
+{
+    struct channel *c = &push->otlp->channels[way];
+    drop(push, way, &c->body);
+    if (!has_deltas(push, way) || c->may_have_arrived) return;
+    deltas_recall(push->otlp->deltas);
+    drop(push, way, &c->gathered);
 }
 
 static void begin_batch(struct push *push, struct batch *batch, int64_t wait_us)
@@ -165,16 +208,32 @@ static void note_reset(struct otlp *o, const struct snapshot *snapshot)
     }
 }
 
+static void observe_totals(struct push *push, const struct snapshot *snapshot, bool was_reset)
+{
+    deltas_begin_round(push->otlp->deltas, snapshot->now_us, was_reset);
+    for (enum metric_id id = 0; id < METRIC_COUNT; id++) {
+        struct metric_series series = {0};
+        if (!metrics[id].prometheus || metrics[id].type == METRIC_TYPE_GAUGE) continue;
+        while (metric_next(snapshot, id, &series))
+            if (!deltas_observe(push->otlp->deltas, id, &series)) push_dropped(push, PUSH_METRICS, 1);
+    }
+}
+
 void otlp_tell(struct push *push, const struct snapshot *snapshot)
 {
     struct otlp *o = push->otlp;
     struct channel *c = &o->channels[PUSH_METRICS];
     if (!push->ways[PUSH_METRICS].is_on) return;
-    if (metric_value(snapshot, METRIC_COMMANDS) < o->rows[METRIC_COMMANDS].sum) note_reset(o, snapshot);
+    double commands = metric_value(snapshot, METRIC_COMMANDS);
+    if (o->deltas)
+        observe_totals(push, snapshot, commands < o->commands);
+    else if (commands < o->commands)
+        note_reset(o, snapshot);
+    o->commands = commands;
     o->told_us = snapshot->now_us;
     drop(push, PUSH_METRICS, &c->gathered);
     begin_batch(push, &c->gathered, 0);
-    c->gathered.count = otlp_write_metrics(&c->gathered.bytes, snapshot, o->rows);
+    c->gathered.count = otlp_write_metrics(&c->gathered.bytes, snapshot, o->rows, o->deltas);
 }
 
 /* So that who reads the log finds the trace. */
@@ -281,7 +340,9 @@ static void take_answer(struct push *push, enum push_way way, const struct http_
                    signals[way].variable);
     push_failed(push, way, answer->error ? answer->why : why);
     pause_channel(push, c, answer->error ? NULL : http_field(answer, "retry-after"));
-    if (!answer->error && !is_later) drop(push, way, &c->body);
+    c->may_have_arrived |= answer->error ? answer->was_sent : status == 502 || status == 504;
+    bool is_accepted = answer->error == -EFBIG && status / 100 == 2; /* only its answer is too long */
+    if ((!answer->error && !is_later) || (is_accepted && has_deltas(push, way))) give_up_body(push, way);
 }
 
 /* When it has something to do again. */
@@ -292,13 +353,15 @@ static int64_t step_channel(struct push *push, enum push_way way)
     if (answer) take_answer(push, way, answer);
     gather(push, c);
     if (c->is_out) return http_deadline_us(&c->client);
-    if (way == PUSH_METRICS && c->gathered.count) drop(push, way, &c->body);
+    if (way == PUSH_METRICS && !has_deltas(push, way) && c->gathered.count) drop(push, way, &c->body);
     if (!c->body.count && c->gathered.count && (push->now_us >= c->gathered.due_us || push->ends_at_us)) {
         struct batch spare = c->body;
         c->body = c->gathered;
         c->gathered = spare;
+        c->may_have_arrived = false;
+        if (has_deltas(push, way)) deltas_post(push->otlp->deltas);
         otlp_write_end(&c->body.bytes, c->body.head);
-        if (c->body.bytes.failed) drop(push, way, &c->body);
+        if (c->body.bytes.failed) give_up_body(push, way);
     }
     if (!c->body.count) return c->gathered.count ? c->gathered.due_us : c->waiting ? 0 : INT64_MAX;
     if (push->now_us < c->again_us) return push->ends_at_us ? INT64_MAX : c->again_us;

@@ -18,7 +18,7 @@ enum { SPAN_TRACE = 1, SPAN_ID = 2, SPAN_PARENT = 4, SPAN_NAME, SPAN_KIND, SPAN_
 enum { SPAN_STATUS = 15, STATUS_MESSAGE = 2, STATUS_CODE = 3, STATUS_ERROR = 2 };
 enum { LINE_TIME = 1, LINE_SEVERITY, LINE_SEVERITY_TEXT, LINE_BODY = 5, LINE_TRACE = 9, LINE_SPAN };
 enum { ROW_NAME = 1, ROW_HELP, ROW_GAUGE = 5, ROW_SUM = 7, ROW_HISTOGRAM = 9 };
-enum { DATA_POINT = 1, DATA_TEMPORALITY, DATA_IS_MONOTONIC, CUMULATIVE = 2 };
+enum { DATA_POINT = 1, DATA_TEMPORALITY, DATA_IS_MONOTONIC, DELTA = 1, CUMULATIVE = 2 };
 enum { POINT_START = 2, POINT_TIME, POINT_VALUE, POINT_PAIR = 7 };
 enum { BINS_COUNT = 4, BINS_SUM, BINS_COUNTS, BINS_BOUNDS, BINS_PAIR = 9 };
 enum { ANSWER_PARTIAL = 1, PARTIAL_REJECTED = 1, PARTIAL_MESSAGE = 2 };
@@ -220,9 +220,16 @@ static void write_point(struct reply *out, const struct metric *metric, const st
     written(out, end(point, at));
 }
 
+static bool next_point(const struct snapshot *snapshot, const struct deltas *deltas, enum metric_id id,
+                       struct metric_series *series)
+{
+    return deltas && metrics[id].type != METRIC_TYPE_GAUGE ? deltas_next(deltas, id, series)
+                                                           : metric_next(snapshot, id, series);
+}
+
 /* Names say their units, as for Prometheus; one that was told besides, receivers would append to some. */
 static uint32_t write_row(struct reply *out, const struct snapshot *snapshot, enum metric_id id,
-                          struct otlp_row *state)
+                          struct otlp_row *state, const struct deltas *deltas)
 {
     static const unsigned kinds[] = {[METRIC_TYPE_GAUGE] = ROW_GAUGE,
                                      [METRIC_TYPE_COUNTER] = ROW_SUM,
@@ -231,29 +238,31 @@ static uint32_t write_row(struct reply *out, const struct snapshot *snapshot, en
     struct metric_series series = {0};
     uint32_t points = 0;
     uint8_t *at = room(out, ITEM_BYTES + strlen(metric->prometheus) + strlen(metric->help));
-    if (!at || !metric_next(snapshot, id, &series)) return 0;
+    if (!at || !next_point(snapshot, deltas, id, &series)) return 0;
     size_t row = written(out, at = begin(at, SCOPE_ITEM));
     at = put_text(put_text(at, ROW_NAME, metric->prometheus), ROW_HELP, metric->help);
     size_t data = written(out, at = begin(at, kinds[metric->type]));
-    if (metric->type != METRIC_TYPE_GAUGE) at = put_varint(at, DATA_TEMPORALITY, CUMULATIVE);
+    if (metric->type != METRIC_TYPE_GAUGE) at = put_varint(at, DATA_TEMPORALITY, deltas ? DELTA : CUMULATIVE);
     if (metric->type == METRIC_TYPE_COUNTER) at = put_varint(at, DATA_IS_MONOTONIC, true);
     written(out, at);
     state->sum = 0;
     do {
-        write_point(out, metric, &series, state->since_us, snapshot->now_us);
+        write_point(out, metric, &series, deltas ? deltas_since_us(deltas) : state->since_us,
+                    snapshot->now_us);
         state->sum += series.value;
         points++;
-    } while (metric_next(snapshot, id, &series));
+    } while (next_point(snapshot, deltas, id, &series));
     end_at(out, data);
     end_at(out, row);
     return points;
 }
 
-uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows)
+uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows,
+                            const struct deltas *deltas)
 {
     uint32_t points = 0;
     for (enum metric_id id = 0; id < METRIC_COUNT; id++)
-        if (metrics[id].prometheus) points += write_row(out, snapshot, id, &rows[id]);
+        if (metrics[id].prometheus) points += write_row(out, snapshot, id, &rows[id], deltas);
     return points;
 }
 

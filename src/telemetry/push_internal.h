@@ -4,6 +4,7 @@
 
 #include "base/span.h"
 #include "resp/reply.h"
+#include "telemetry/deltas.h"
 #include "telemetry/identity.h"
 #include "telemetry/push.h"
 
@@ -55,8 +56,10 @@ struct otlp_row {
     int64_t since_us; /* wall clock: it has counted from 0 since */
     double sum;       /* of its series, as they were written last */
 };
-/* `rows`: one for each metric. Returns the number of points. */
-uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows);
+/* `rows`: one for each metric. `deltas`: what counters and histograms report; NULL: their totals.
+ * Returns the number of points. */
+uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows,
+                            const struct deltas *deltas);
 /* `clock_us`: by how much the wall clock is ahead. With its parts, or as a line. */
 void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_us);
 void otlp_write_line(struct reply *out, const struct span *line, int64_t clock_us);
