@@ -17,11 +17,13 @@ The table is a list of rows, one a line, in the order of --help:
     default       as CONFIG GET shows it
     min, max      of numbers
     values        of enums: names, or name=number; without numbers they count from 0
+    also          of enums: name=number of other servers' words, accepted in place of that value
     enum          prefix of the C constants that must have these numbers (CONFIG_POLICY, ...)
     words         of kind file: least and most words behind the name, -1 is any
     change        mutable | immutable | protected | fixed (weft's own: may be set to what it is, so that a client
                   can write back all that CONFIG GET told it)
-    flags         hidden, sensitive, multi, deny-loading, unset-if-empty, start-only
+    flags         hidden, sensitive, multi, deny-loading, unset-if-empty, start-only, list (a string that a
+                  file may give as several words)
     state         effect | idle | pending (src/config/config.h says what they mean)
     field         the member of struct config; idle rows may have one (for INFO), else they get a slot, as pending do
     reason        idle: ends "no effect here because ..."; pending: the error
@@ -48,9 +50,9 @@ PAGE = os.path.join(ROOT, 'docs/configuration.md')
 KINDS = 'bool int memory memory-or-percent octal enum string special file'.split()
 CHANGES = 'mutable immutable protected fixed'.split()
 STATES = 'effect idle pending'.split()
-FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only'.split()
+FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only list'.split()
 KEYS = set('name alias valkey group kind default min max values enum words change flags state field reason help '
-           'readers tune'.split())
+           'readers tune also'.split())
 # Members of struct config that a special directive fills, for --check.
 SPECIAL_FIELDS = {'bind': 'bind_count', 'client-output-buffer-limit': 'output_limit',
                   'latency-tracking-info-percentiles': 'latency_percentile_count',
@@ -62,7 +64,8 @@ GROUPS = {
     'weft': 'weft\'s own', 'network': 'Network', 'clients': 'Clients', 'data': 'Data types and databases',
     'memory': 'Memory', 'security': 'Security', 'observability': 'Observability', 'process': 'Process',
     'scripting': 'Scripting', 'persistence': 'Persistence', 'replication': 'Replication', 'cluster': 'Cluster',
-    'tls': 'TLS', 'valkey': 'Valkey\'s own', 'file': 'Only in files and on the command line',
+    'tls': 'TLS', 'valkey': 'Valkey\'s own', 'redis': 'Redis 8.2 to 8.8', 'keydb': 'KeyDB\'s own',
+    'file': 'Only in files and on the command line',
 }
 
 
@@ -185,6 +188,10 @@ def row_fields(row, slots, out):
         out.append('static const struct config_name %s[] = {%s, {NULL, 0}};' % (
             symbol, ', '.join('{%s, %d}' % (c_string(n), v) for n, v in enum_values(row))))
         f['values'] = symbol
+        if 'also' in row:
+            out.append('static const struct config_name also_%s[] = {%s, {NULL, 0}};' % (
+                symbol, ', '.join('{%s, %d}' % (c_string(n), v) for n, v in enum_values({'values': row['also']}))))
+            f['also'] = 'also_' + symbol
     if 'field' in row:
         member = row['field']
         store = {'bool': 'BOOL', 'enum': 'ENUM', 'string': 'TEXT'}.get(kind, 'INT64')
@@ -261,6 +268,8 @@ def meaning(row):
         text += ' Also `%s`.' % row['alias']
     if row.get('valkey'):
         text += ' In Valkey `%s`.' % row['valkey']
+    if 'also' in row:
+        text += ' Also accepts %s.' % ', '.join('`%s`' % value.split('=')[0] for value in row['also'])
     if 'tune' in row:
         text += ' [Tunable](tuning.md).'
     if 'hidden' in row.get('flags', []):
@@ -282,7 +291,7 @@ def page(rows):
            'the last counts. '
            '`CONFIG GET`, `CONFIG SET` and `CONFIG REWRITE` work as in Redis 8.0, error texts included. '
            'A line that weft does not know, or a value out of bounds, stops the start with file and line.', '',
-           'Of %d directives (Redis 7.0 to 8.0, Valkey 9.1, and weft\'s own)' % len(rows), '',
+           'Of %d directives (Redis 7.0 to 8.8, Valkey 9.1, KeyDB, and weft\'s own)' % len(rows), '',
            '- **%d have their effect.**' % count['effect'],
            '- **%d have no effect here.** They are checked, kept, and returned by `CONFIG GET`; giving one a value '
            'that is not its default writes the reason to the log. These are matters of tuning, or concern parts '

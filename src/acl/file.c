@@ -76,8 +76,9 @@ static void apply(struct reading *reading, struct acl_user *user, const struct s
 static void read_line(struct reading *reading, struct slice line)
 {
     struct config_words words;
-    config_words_split_spaces(line, &words);
-    if (words.count < 2 || !slice_equal(words.items[0], SLICE("user"))) {
+    if (!config_words_split_spaces(line, &words)) {
+        reading->why->failed = true;
+    } else if (words.count < 2 || !slice_equal(words.items[0], SLICE("user"))) {
         complain(reading, "%s:%d should start with user keyword followed by the username. ", reading->name,
                  reading->line);
     } else if (acl_file_has_blanks(words.items[1])) {

@@ -126,7 +126,7 @@ static enum acl_rule_result add_rules(struct acl_user *user, struct slice rule, 
     struct config_words words;
     struct slice inner = {rule.ptr + 1, strnlen(rule.ptr + 1, rule.len - 2)};
     if (!add_selector(user, all_channels)) return ACL_RULE_NO_MEMORY;
-    if (!config_words_split(inner, &words)) return ACL_RULE_OK;
+    if (!config_words_split(inner, &words)) return words.no_memory ? ACL_RULE_NO_MEMORY : ACL_RULE_OK;
     enum acl_rule_result result = ACL_RULE_OK;
     struct acl_selector *selector = &user->selectors[user->selector_count - 1];
     for (size_t i = 0; i < words.count && result == ACL_RULE_OK; i++)

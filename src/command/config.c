@@ -6,11 +6,10 @@
 void cmd_config_get(struct command_context *ctx)
 {
     struct config_matches matches;
-    if (!config_has_room()) {
+    if (!config_get(ctx->config, ctx->argv + 2, (size_t)ctx->argc - 2, &matches)) {
         command_out_of_memory(ctx);
         return;
     }
-    config_get(ctx->config, ctx->argv + 2, (size_t)ctx->argc - 2, &matches);
     reply_map(ctx->reply, matches.count);
     for (size_t i = 0; i < matches.count; i++) {
         const struct config_match *match = &matches.items[i];

@@ -76,7 +76,7 @@ static bool parse_db(struct command_context *ctx, int index, uint8_t *db)
     int64_t number;
     if (!command_arg_range(ctx, index, INT32_MIN, INT32_MAX, &number, NULL)) return false;
     if (number < 0 || number >= ctx->config->databases) {
-        reply_error(ctx->reply, "ERR DB index is out of range");
+        reply_error(ctx->reply, config_database_error(ctx->config, number));
         return false;
     }
     *db = (uint8_t)number;

@@ -5,11 +5,12 @@
  *  2. config_set() works on a copy and puts it in place only if every pair was accepted.
  *  3. A value that config_get() shows is one that config_set() takes.
  *
- * Cost: a copy is about 80 small allocations; look-up by name is a linear pass over some 250 names. Control
+ * Cost: a copy counts about 150 references; look-up by name is a linear pass over some 250 names. Control
  * plane. Tests: test/unit/config_set_test.c.
  */
 #include "config/config.h"
 
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -47,20 +48,13 @@ static void each_text(struct config *config, void (*visit)(struct config_text *)
     for (int i = 0; i < CONFIG_ASKED_MAX; i++) visit(&config->asked[i].value);
     visit(&config->file);
     visit(&config->users);
+    visit(&config->included_users);
     visit(&config->environment_users);
     for (size_t i = 0; i < config_row_count; i++) {
         struct config_text *text = (struct config_text *)((char *)config + config_rows[i].offset);
         bool idle = text >= config->idle_text && text < config->idle_text + CONFIG_IDLE_TEXTS;
         if (config_rows[i].store == CONFIG_STORE_TEXT && !idle) visit(text);
     }
-}
-
-/* Replaces a borrowed text by one of its own. */
-static void text_own(struct config_text *text)
-{
-    struct slice borrowed = config_text_slice(text);
-    config_text_init(text);
-    config_text_append(text, borrowed);
 }
 
 void config_init(struct config *config)
@@ -71,11 +65,9 @@ void config_init(struct config *config)
         const struct config_row *row = &config_rows[i];
         if (row->kind == CONFIG_KIND_FILE) continue;
         char reason[CONFIG_ERROR_MAX];
-        struct config_words words;
+        struct config_words words = {0};
         if (row->flags & CONFIG_FLAG_MULTI)
-            config_words_split_spaces(config_slice(row->initial), &words);
-        else
-            words = (struct config_words){NULL, 0, NULL};
+            CHECK(config_words_split_spaces(config_slice(row->initial), &words));
         struct slice initial = config_slice(row->initial);
         bool set = words.count ? config_row_set(config, row, words.items, words.count, reason)
                                : config_row_set(config, row, &initial, 1, reason);
@@ -88,25 +80,31 @@ void config_init(struct config *config)
 void config_free(struct config *config)
 {
     each_text(config, config_text_free);
-    for (size_t i = 0; i < config->rename_count; i++) {
-        config_text_free(&config->renames[i].from);
-        config_text_free(&config->renames[i].to);
+    if (config->rename_references && atomic_fetch_sub(config->rename_references, 1) == 1) {
+        for (size_t i = 0; i < config->rename_count; i++) {
+            config_text_free(&config->renames[i].from);
+            config_text_free(&config->renames[i].to);
+        }
+        free(config->renames);
+        free((void *)config->rename_references);
     }
-    free(config->renames);
     config->renames = NULL;
+    config->rename_references = NULL;
     config->rename_count = 0;
 }
 
 void config_copy(struct config *to, const struct config *from)
 {
     *to = *from;
-    each_text(to, text_own);
-    to->renames = config_alloc(from->rename_count * sizeof(*to->renames));
-    for (size_t i = 0; i < from->rename_count; i++) {
-        to->renames[i] = from->renames[i];
-        text_own(&to->renames[i].from);
-        text_own(&to->renames[i].to);
-    }
+    each_text(to, config_text_retain);
+    if (to->rename_references) atomic_fetch_add(to->rename_references, 1);
+}
+
+const char *config_database_error(const struct config *config, int64_t number)
+{
+    return config->databases_reduced && number >= CONFIG_DATABASES_MAX
+               ? "ERR DB index is out of range: weft supports at most 256 databases (0 to 255)"
+               : "ERR DB index is out of range";
 }
 
 /* ---- what was asked for ---- */
@@ -126,7 +124,7 @@ static void asked_forget(struct config *config, const struct config_row *row)
     config->from_environment[row - config_rows] = false;
     if (i == config->asked_count) return;
     struct config_asked *last = &config->asked[--config->asked_count];
-    config_text_set(&config->asked[i].value, config_text_slice(&last->value));
+    config_text_share(&config->asked[i].value, &last->value);
     config->asked[i].row = last->row;
     config_text_free(&last->value);
 }
@@ -147,46 +145,51 @@ void config_derive(struct config *config, const char *name, struct slice value)
     CHECK(set);
 }
 
-void config_copy_asked(struct config *to, const struct config *from)
+bool config_copy_asked(struct config *to, const struct config *from)
 {
     char reason[CONFIG_ERROR_MAX];
     config_copy(to, from);
     for (int i = 0; i < to->asked_count; i++) {
         struct slice value = config_text_slice(&to->asked[i].value);
-        bool set = config_row_set(to, &config_rows[to->asked[i].row], &value, 1, reason);
-        CHECK(set); /* it was one */
+        if (!config_row_set(to, &config_rows[to->asked[i].row], &value, 1, reason)) return false;
     }
+    return true;
 }
 
 /* ---- CONFIG GET ---- */
 
-static void match_push(const struct config *config, const struct config_row *row, struct slice name,
+/* False: no memory. */
+static bool match_push(const struct config *config, const struct config_row *row, struct slice name,
                        struct config_matches *matches)
 {
     for (size_t i = 0; i < matches->count; i++)
-        if (config_name_equal(name, config_text_slice(&matches->items[i].name))) return;
+        if (config_name_equal(name, config_text_slice(&matches->items[i].name))) return true;
     if ((matches->count & (matches->count - 1)) == 0) { /* full at powers of two */
         size_t capacity = matches->count ? matches->count * 2 : 1;
-        matches->items = realloc(matches->items, capacity * sizeof(matches->items[0]));
-        CHECK(matches->items != NULL);
+        struct config_match *grown = realloc(matches->items, capacity * sizeof(matches->items[0]));
+        if (!grown) return false;
+        matches->items = grown;
     }
     struct config_match *match = &matches->items[matches->count++];
-    config_text_init(&match->name);
-    config_text_init(&match->value);
+    config_text_init_fallible(&match->name);
+    config_text_init_fallible(&match->value);
     config_text_append(&match->name, name);
     config_row_get(config, row, &match->value);
+    return !config_text_failed(&match->name) && !config_text_failed(&match->value);
 }
 
-static void match_glob(const struct config *config, struct slice pattern, struct config_matches *matches)
+static bool match_glob(const struct config *config, struct slice pattern, struct config_matches *matches)
 {
     for (size_t i = 0; i < config_row_count; i++) {
         const struct config_row *row = &config_rows[i];
         if (row->kind == CONFIG_KIND_FILE || (row->flags & CONFIG_FLAG_HIDDEN)) continue;
         const char *names[] = {row->name, row->alias};
         for (int n = 0; n < 2 && names[n]; n++)
-            if (glob_match(pattern, config_slice(names[n]), true))
-                match_push(config, row, config_slice(names[n]), matches);
+            if (glob_match(pattern, config_slice(names[n]), true) &&
+                !match_push(config, row, config_slice(names[n]), matches))
+                return false;
     }
+    return true;
 }
 
 static bool has_glob(struct slice pattern)
@@ -196,18 +199,20 @@ static bool has_glob(struct slice pattern)
     return false;
 }
 
-void config_get(const struct config *config, const struct slice *patterns, size_t count,
+bool config_get(const struct config *config, const struct slice *patterns, size_t count,
                 struct config_matches *matches)
 {
     *matches = (struct config_matches){NULL, 0};
-    for (size_t i = 0; i < count; i++) {
-        if (has_glob(patterns[i])) {
-            match_glob(config, patterns[i], matches);
-            continue;
-        }
+    bool is_whole = true;
+    for (size_t i = 0; is_whole && i < count; i++) {
         const struct config_row *row = find_value(patterns[i]);
-        if (row) match_push(config, row, patterns[i], matches);
+        if (has_glob(patterns[i]))
+            is_whole = match_glob(config, patterns[i], matches);
+        else if (row)
+            is_whole = match_push(config, row, patterns[i], matches);
     }
+    if (!is_whole) config_matches_free(matches);
+    return is_whole;
 }
 
 void config_matches_free(struct config_matches *matches)
@@ -247,16 +252,6 @@ bool config_is_sensitive(struct slice name)
     return row && (row->flags & CONFIG_FLAG_SENSITIVE);
 }
 
-static bool has_value(const struct config *config, const struct config_row *row, struct slice value)
-{
-    struct config_text now;
-    config_text_init(&now);
-    config_row_get(config, row, &now);
-    bool same = slice_equal(value, config_text_slice(&now));
-    config_text_free(&now);
-    return same;
-}
-
 /* May this row be set at run time, as the i-th of these pairs? */
 static bool may_set(const struct config *config, const struct config_row *row, const struct slice *words,
                     size_t i, unsigned flags, char error[CONFIG_ERROR_MAX])
@@ -265,7 +260,7 @@ static bool may_set(const struct config *config, const struct config_row *row, c
     snprintf(name, sizeof(name), "%.*s", (int)words[i].len, words[i].ptr);
     const char *why = NULL;
     if (row->change == CONFIG_IMMUTABLE ||
-        (row->change == CONFIG_FIXED && !has_value(config, row, words[i + 1])))
+        (row->change == CONFIG_FIXED && !config_row_has_value(config, row, words[i + 1])))
         why = "can't set immutable config";
     else if (row->change == CONFIG_PROTECTED && !(flags & CONFIG_MAY_SET_PROTECTED))
         why = "can't set protected config";
@@ -284,7 +279,10 @@ static bool set_pair(struct config *config, const struct config_row *row, struct
 {
     if (!(row->flags & CONFIG_FLAG_MULTI)) return config_row_set(config, row, &value, 1, reason);
     struct config_words words;
-    config_words_split_spaces(value, &words);
+    if (!config_words_split_spaces(value, &words)) {
+        snprintf(reason, CONFIG_ERROR_MAX, CONFIG_NO_MEMORY);
+        return false;
+    }
     bool set = config_row_set(config, row, words.items, words.count, reason);
     config_words_free(&words);
     return set;
@@ -294,36 +292,48 @@ static void note_idle(const struct config *config, const struct config_row *row,
                       const struct config_loader *notes)
 {
     if (!notes || !notes->note || row->state != CONFIG_IDLE || config_row_is_default(config, row)) return;
-    struct config_text sentence;
-    config_text_init(&sentence);
-    config_text_format(&sentence, "%s has no effect here because %s", row->name, row->reason);
-    notes->note(notes->context, sentence.ptr);
-    config_text_free(&sentence);
+    char sentence[CONFIG_ERROR_MAX];
+    snprintf(sentence, sizeof sentence, "%s has no effect here because %s", row->name, row->reason);
+    notes->note(notes->context, sentence);
 }
 
-void config_changes(const struct config *config, const struct slice *words, size_t count,
-                    struct config_matches *changes)
+bool config_force(struct config *config, struct slice name, struct slice value)
 {
-    *changes = (struct config_matches){NULL, 0};
-    for (size_t i = 0; i < count; i += 2) {
-        const struct config_row *row = find_value(words[i]);
-        CHECK(row);
-        match_push(config, row, config_slice(row->name), changes);
-    }
+    char reason[CONFIG_ERROR_MAX];
+    bool set = set_pair(config, find_value(name), value, reason);
+    CHECK(set || strcmp(reason, CONFIG_NO_MEMORY) == 0);
+    return set;
 }
 
-void config_follow(struct config *config, const struct slice *words, size_t count, uint64_t stamp)
+void config_update_init(struct config_update *update, const struct config *config, const struct slice *words,
+                        size_t count, uint64_t stamp)
 {
     CHECK(count % 2 == 0);
-    for (size_t i = 0; i < count; i += 2) {
-        const struct config_row *row = find_value(words[i]);
-        char reason[CONFIG_ERROR_MAX];
-        CHECK(row);
-        if (config->stamps[row - config_rows] >= stamp && !MUTANT(config_older_wins)) continue;
-        bool set = set_pair(config, row, words[i + 1], reason);
-        CHECK(set); /* it was shown by a config of the same table */
-        asked_forget(config, row);
-        config->stamps[row - config_rows] = stamp;
+    config_copy(&update->values, config);
+    memset(update->is_set, 0, sizeof update->is_set);
+    for (size_t i = 0; i < count; i += 2) update->is_set[find_value(words[i]) - config_rows] = true;
+    update->stamp = stamp;
+}
+
+static bool update_sets_row(const struct config_update *update, const struct config *config, size_t index)
+{
+    if (!update->is_set[index]) return false;
+    if (MUTANT(config_older_wins)) return true;
+    return config->stamps[index] < update->stamp;
+}
+
+bool config_update_sets(const struct config_update *update, const struct config *config, struct slice name)
+{
+    return update_sets_row(update, config, (size_t)(find_value(name) - config_rows));
+}
+
+void config_follow(struct config *config, const struct config_update *update)
+{
+    for (size_t i = 0; i < config_row_count; i++) {
+        if (!update_sets_row(update, config, i)) continue;
+        config_row_copy(config, &update->values, &config_rows[i]);
+        asked_forget(config, &config_rows[i]);
+        config->stamps[i] = update->stamp;
     }
 }
 

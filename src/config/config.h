@@ -1,6 +1,6 @@
 /* config: what the operator asked for.
  *
- * One table (directives.json) names every directive of Redis 7.0 to 8.0, of Valkey 9.1 and weft's own: kind,
+ * One table (directives.json) names every directive of Redis 7.0 to 8.8, Valkey 9.1, KeyDB and weft's own: kind,
  * bounds, default, who may change it, whether weft honours it. From it come the parser, CONFIG GET, SET and
  * REWRITE, --help, the documentation. A directive is in one of three states:
  *
@@ -10,8 +10,9 @@
  *              default is accepted, anything else is refused
  *
  * Everything here is pure: no I/O, no clock; files come in through struct config_loader. A struct config
- * belongs to one actor; actors hand each other copies. Small strings are malloc'ed (control plane); when
- * malloc fails the process stops. Tests: test/unit/config_*_test.c, test/fuzz/config_fuzz.c,
+ * belongs to one actor; actors hand each other copies. Copies share their strings, so making
+ * one needs no memory. Loading the configuration stops the process when malloc fails; CONFIG GET, SET and REWRITE report it.
+ * Tests: test/unit/config_*_test.c, test/fuzz/config_fuzz.c,
  * test/blackbox/config_test.py.
  */
 #ifndef WEFT_CONFIG_CONFIG_H
@@ -23,10 +24,19 @@
 
 #include "base/slice.h"
 
-/* An owned string: NUL behind the last byte, `ptr` never NULL. May hold NUL bytes (passwords). */
+/* What an append to a text does when malloc fails. */
+enum config_text_mode {
+    CONFIG_TEXT_STRICT,   /* stops the process: for start-up */
+    CONFIG_TEXT_FALLIBLE, /* leaves the text as it was, and FAILED */
+    CONFIG_TEXT_FAILED,
+};
+
+/* A reference-counted string, copied on write: NUL behind the last byte, `ptr` never NULL. May hold NUL bytes
+ * (passwords). Made and changed only by the functions of config_text.h. */
 struct config_text {
     char *ptr;
     size_t len;
+    enum config_text_mode mode;
 };
 
 /* The order of these is the order of "values" in directives.json (the generated table asserts it). */
@@ -120,16 +130,17 @@ enum {
 #define CONFIG_BIND_MAX        16
 #define CONFIG_PERCENTILES_MAX 32
 #define CONFIG_SAVE_POINTS_MAX 64
-#define CONFIG_IDLE_NUMBERS    107 /* room for the values of idle directives; the generated table checks it */
+#define CONFIG_IDLE_NUMBERS    144 /* room for the values of idle directives; the generated table checks it */
 #define CONFIG_IDLE_TEXTS      64
-#define CONFIG_ROWS_MAX        320
+#define CONFIG_ROWS_MAX        384
+#define CONFIG_DATABASES_MAX   256 /* stored formats have 8 bits for the number */
 
 /* What the operator wrote for a directive whose value is another one by now: see config_derive(). */
 struct config_asked {
     struct config_text value;
     int row; /* in the table */
 };
-#define CONFIG_ASKED_MAX 4
+#define CONFIG_ASKED_MAX 6
 
 struct config {
     /* weft */
@@ -195,7 +206,8 @@ struct config {
     bool repl_field_deadlines;
     /* data */
     int64_t databases;
-    int64_t hz; /* 1..500 */
+    bool databases_reduced; /* more than CONFIG_DATABASES_MAX were asked for */
+    int64_t hz;             /* 1..500 */
     int64_t hash_max_listpack_entries, hash_max_listpack_value_bytes;
     int64_t hll_sparse_max_bytes;   /* longer HyperLogLogs become dense */
     int64_t list_max_listpack_size; /* > 0: entries; -1..-5: 4, 8, 16, 32, 64 KiB */
@@ -212,7 +224,9 @@ struct config {
     struct config_text requirepass, aclfile;
     int64_t acllog_max_len;
     enum config_pubsub acl_pubsub_default;
-    struct config_text users; /* the lines `user` of the configuration that was read */
+    struct config_text users;          /* the lines `user` of the configuration that was read */
+    struct config_text included_users; /* those of included files, sorted by name */
+    bool requirepass_is_fallback;      /* from a variable that yields to the passwords of ACL users */
     enum config_allow enable_protected_configs, enable_debug_command;
     /* TLS */
     int64_t tls_port; /* 0: none */
@@ -245,8 +259,9 @@ struct config {
     double trace_sample; /* 0 to 1 */
     /* the file */
     struct config_text file; /* what CONFIG REWRITE rewrites; empty: none. The server makes it absolute. */
-    struct config_rename *renames;
+    struct config_rename *renames; /* shared by copies; fixed after config_load() */
     size_t rename_count;
+    _Atomic size_t *rename_references; /* NULL: there are none */
     /* idle directives: kept for CONFIG GET and REWRITE */
     int64_t oom_score_adj[3];
     int64_t idle_number[CONFIG_IDLE_NUMBERS];
@@ -261,8 +276,11 @@ struct config {
 
 void config_init(struct config *config); /* the defaults */
 void config_free(struct config *config);
-void config_copy(struct config *to, const struct config *from); /* `to` must not be initialised */
+void config_copy(struct config *to,
+                 const struct config *from); /* `to` must not be initialised. Needs no memory. */
 void config_text_set(struct config_text *text, struct slice value);
+/* The error reply for a database number that does not exist. */
+const char *config_database_error(const struct config *config, int64_t number);
 bool config_is_host(struct slice word); /* can this be an address or a host's name? */
 
 /* Sets a directive to what its value comes to on this machine: 0 shards to the count of CPUs, a relative path
@@ -307,6 +325,7 @@ struct config_loader {
      * returns NULL or why not. */
     const char *(*user)(void *context, const struct slice *words, size_t count, struct config_text *users);
     config_note_fn note;
+    config_note_fn warn; /* for a setting that does not do what it asks for */
 };
 
 #define CONFIG_FATAL_MAX 2048
@@ -330,16 +349,18 @@ struct config_matches {
 };
 /* Every directive that one of the glob patterns matches, each once, in order of the patterns, then of the
  * table; an alias is a directive of its own; a hidden one must be named exactly. A name without a glob is
- * returned as written. */
-void config_get(const struct config *config, const struct slice *patterns, size_t count,
+ * returned as written. False: no memory, and nothing to free. */
+bool config_get(const struct config *config, const struct slice *patterns, size_t count,
                 struct config_matches *matches);
 void config_matches_free(struct config_matches *matches);
-/* The value of one directive by name or alias in any case, as CONFIG GET shows it. False: there is none. */
+/* The value of one directive by name or alias in any case, as CONFIG GET shows it. False: there is none.
+ * Needs memory only for values that are not strings. */
 bool config_get_one(const struct config *config, struct slice name, struct config_text *value);
 /* The same for one whose value is one of some words; takes no memory. */
 const char *config_get_word(const struct config *config, struct slice name);
 
 #define CONFIG_ERROR_MAX 512
+#define CONFIG_NO_MEMORY "out of memory" /* the reason when malloc has failed */
 enum {
     CONFIG_MAY_SET_PROTECTED = 1, /* by enable-protected-configs and where the client is */
     CONFIG_WHILE_LOADING = 2,
@@ -349,15 +370,23 @@ enum {
  * another port, …) is the caller's: compare the fields of old and new. If that fails: config_set_error(). */
 bool config_set(struct config *config, const struct slice *words, size_t count, unsigned flags,
                 const struct config_loader *notes, char error[CONFIG_ERROR_MAX]);
-/* What the actors that hold copies hear of a config_set() elsewhere: canonical words (config_changes() of the
- * config that was set) and a stamp that grows with every CONFIG SET of the node. A directive that has
- * followed this stamp or a later one stays as it is, so all copies come to the same values in whatever order
- * they hear of changes. */
-void config_follow(struct config *config, const struct slice *words, size_t count, uint64_t stamp);
-/* The `count` words of a successful config_set() with the values as CONFIG GET shows them;
- * config_matches_free() it. */
-void config_changes(const struct config *config, const struct slice *words, size_t count,
-                    struct config_matches *changes);
+/* Sets one directive, even an immutable one, to a valid value. False: no memory. */
+bool config_force(struct config *config, struct slice name, struct slice value);
+
+/* A successful config_set(), for the actors that hold copies. Making and applying one needs no memory. */
+struct config_update {
+    struct config values;
+    bool is_set[CONFIG_ROWS_MAX]; /* by row of the table */
+    uint64_t stamp;               /* grows with every CONFIG SET of the node */
+};
+/* `words`: the `count` words that were set on `config`. config_free() its `values` afterwards. */
+void config_update_init(struct config_update *update, const struct config *config, const struct slice *words,
+                        size_t count, uint64_t stamp);
+/* Would config_follow() set this directive? */
+bool config_update_sets(const struct config_update *update, const struct config *config, struct slice name);
+/* A directive that has followed this stamp or a later one stays as it is, so all copies come to the same
+ * values in whatever order they receive updates. */
+void config_follow(struct config *config, const struct config_update *update);
 /* "ERR CONFIG SET failed (possibly related to argument 'name') - reason". */
 void config_set_error(char error[CONFIG_ERROR_MAX], const char *name, const char *reason);
 /* May this argument of CONFIG SET be shown in MONITOR and SLOWLOG? */
@@ -365,7 +394,7 @@ bool config_is_sensitive(struct slice name);
 
 /* The new text of the configuration file: comments, order and unknown lines stay, changed directives are
  * replaced in place, others are appended under a marker, if they differ from the default. Malloc'ed, NUL
- * behind. `users`: the lines `user` of now. `force`: every directive, default or not. */
+ * behind. `users`: the lines `user` of now. `force`: every directive, default or not. NULL: no memory. */
 char *config_rewrite(const struct config *config, struct slice users, struct slice old_text, bool force,
                      size_t *len);
 

@@ -159,5 +159,5 @@ char *config_help_text(void)
         group = row->group;
         help_row(row, &out);
     }
-    return out.ptr;
+    return config_text_take(&out);
 }

@@ -125,6 +125,11 @@ static bool rename_add(struct load *load, struct slice from, struct slice to)
         REASON("%s", why);
         return false;
     }
+    if (!config->rename_references) {
+        config->rename_references = config_alloc(sizeof *config->rename_references);
+        *config->rename_references = 1;
+    }
+    CHECK(*config->rename_references == 1);
     config->renames = realloc(config->renames, (config->rename_count + 1) * sizeof(config->renames[0]));
     CHECK(config->renames != NULL);
     struct config_rename *rename = &config->renames[config->rename_count++];
@@ -202,6 +207,23 @@ static bool set_words(struct load *load, const struct config_row *row, const str
     return is_known;
 }
 
+static bool set_list(struct load *load, const struct config_row *row, const struct slice *words, size_t count)
+{
+    struct config_text list;
+    config_text_init(&list);
+    bool has_comment = false;
+    for (size_t i = 0; i < count; i++) {
+        has_comment |= words[i].len && words[i].ptr[0] == '#';
+        if (i) config_text_append(&list, SLICE(" "));
+        config_text_append(&list, words[i]);
+    }
+    struct slice value = config_text_slice(&list);
+    if (has_comment) REASON("wrong number of arguments");
+    bool set = !has_comment && set_words(load, row, &value, 1);
+    config_text_free(&list);
+    return set;
+}
+
 static bool apply_value_row(struct load *load, const struct config_row *row, const struct config_words *words)
 {
     bool set;
@@ -214,6 +236,8 @@ static bool apply_value_row(struct load *load, const struct config_row *row, con
         }
         set = set_words(load, row, inner.items, inner.count);
         config_words_free(&inner);
+    } else if ((row->flags & CONFIG_FLAG_LIST) && words->count > 2) {
+        set = set_list(load, row, words->items + 1, words->count - 1);
     } else {
         set = set_words(load, row, words->items + 1, words->count - 1);
     }
@@ -380,6 +404,20 @@ static bool load_environment(struct load *load, char *const *environment)
     return loaded;
 }
 
+static void limit_databases(struct load *load)
+{
+    struct config *config = load->config;
+    char text[192];
+    if (config->databases <= CONFIG_DATABASES_MAX) return;
+    snprintf(text, sizeof text,
+             "databases is %lld, but weft supports at most %d: only the databases 0 to %d can be used",
+             (long long)config->databases, CONFIG_DATABASES_MAX, CONFIG_DATABASES_MAX - 1);
+    if (load->loader->warn) load->loader->warn(load->loader->context, text);
+    snprintf(text, sizeof text, "%d", CONFIG_DATABASES_MAX);
+    config_derive(config, "databases", config_slice(text));
+    config->databases_reduced = true;
+}
+
 bool config_load(struct config *config, const struct config_arguments *arguments, struct slice stdin_text,
                  const struct config_loader *loader, char fatal[CONFIG_FATAL_MAX])
 {
@@ -396,6 +434,7 @@ bool config_load(struct config *config, const struct config_arguments *arguments
     if (arguments->from_stdin && !load_text(&load, stdin_text, "standard input")) return false;
     if (arguments->environment && !load_environment(&load, arguments->environment)) return false;
     if (!load_text(&load, config_text_slice(&arguments->options), "the command line")) return false;
+    limit_databases(&load);
     if (load.idle_defaults) {
         char sentence[128];
         snprintf(sentence, sizeof(sentence), "%zu %s no effect here", load.idle_defaults,

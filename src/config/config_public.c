@@ -12,17 +12,14 @@ static bool is_public(const struct config_row *row)
            row->special == CONFIG_SPECIAL_NOTIFY_KEYSPACE_EVENTS;
 }
 
-bool config_tell_public(const struct config *config,
+void config_tell_public(const struct config *config,
                         void (*tell)(void *context, const char *name, const char *value), void *context)
 {
-    if (!config_has_room()) return false;
     for (const struct config_row *row = config_rows; row < config_rows + config_row_count; row++) {
         if (row->kind == CONFIG_KIND_FILE || config_row_is_default(config, row)) continue;
-        struct config_text value;
-        config_text_init(&value);
+        struct config_scratch scratch;
+        struct config_text value = config_text_in(&scratch);
         if (is_public(row)) config_row_get(config, row, &value);
         tell(context, row->name, !is_public(row) ? NULL : value.len ? value.ptr : "\"\"");
-        config_text_free(&value);
     }
-    return true;
 }

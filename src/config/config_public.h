@@ -5,8 +5,8 @@
 #include "config/config.h"
 
 /* Calls `tell` for each directive that differs from its default. `value` is NULL unless it can only be
- * numbers or words of weft: paths, hosts, names and passwords are all left out. False: no memory. */
-bool config_tell_public(const struct config *config,
+ * numbers or words of weft: paths, hosts, names and passwords are all left out. */
+void config_tell_public(const struct config *config,
                         void (*tell)(void *context, const char *name, const char *value), void *context);
 
 #endif

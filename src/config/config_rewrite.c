@@ -30,19 +30,27 @@ struct rewrite {
     const struct config_row *row; /* whose lines are being put */
     bool placed;                  /* a line of its has been */
     bool marked, force;
+    bool no_memory;
 };
 
-static struct line *push(struct rewrite *rewrite)
+/* Appends a line made of two parts. */
+static void push(struct rewrite *rewrite, struct slice prefix, struct slice text,
+                 const struct config_row *place_of)
 {
     if (rewrite->count == rewrite->capacity) {
-        rewrite->capacity = rewrite->capacity ? rewrite->capacity * 2 : 256;
-        rewrite->lines = realloc(rewrite->lines, rewrite->capacity * sizeof(rewrite->lines[0]));
-        CHECK(rewrite->lines != NULL);
+        size_t capacity = rewrite->capacity ? rewrite->capacity * 2 : 256;
+        struct line *grown = realloc(rewrite->lines, capacity * sizeof(rewrite->lines[0]));
+        rewrite->no_memory |= !grown;
+        if (!grown) return;
+        rewrite->lines = grown;
+        rewrite->capacity = capacity;
     }
     struct line *line = &rewrite->lines[rewrite->count++];
-    config_text_init(&line->text);
-    line->place_of = NULL;
-    return line;
+    config_text_init_fallible(&line->text);
+    config_text_append(&line->text, prefix);
+    config_text_append(&line->text, text);
+    line->place_of = place_of;
+    rewrite->no_memory |= config_text_failed(&line->text);
 }
 
 /* The only lines of their kind that change while the server runs. */
@@ -53,19 +61,18 @@ static bool is_user(const struct config_row *row)
 
 static void read_line(struct rewrite *rewrite, struct slice text)
 {
-    struct line *line = push(rewrite);
     if (text.len == 0 || text.ptr[0] == '#') {
-        config_text_append(&line->text, text);
+        push(rewrite, SLICE(""), text, NULL);
         rewrite->marked |= slice_equal(text, SLICE(MARKER));
         return;
     }
     struct config_words words;
     bool split = config_words_split(text, &words);
     const struct config_row *row = split && words.count ? config_row_find(words.items[0]) : NULL;
-    if (!row) config_text_append(&line->text, SLICE("# ??? "));
-    config_text_append(&line->text, text);
-    bool is_place = row && (row->kind != CONFIG_KIND_FILE || is_user(row));
-    if (is_place && !rewrite->config->from_environment[row - config_rows]) line->place_of = row;
+    bool is_place = row && (row->kind != CONFIG_KIND_FILE || is_user(row)) &&
+                    !rewrite->config->from_environment[row - config_rows];
+    rewrite->no_memory |= words.no_memory;
+    push(rewrite, row ? SLICE("") : SLICE("# ??? "), text, is_place ? row : NULL);
     if (split) config_words_free(&words);
 }
 
@@ -73,9 +80,10 @@ static void put(void *context, struct config_text *text, bool force)
 {
     struct rewrite *rewrite = context;
     if (text == NULL) return; /* not to be in the file at all */
+    rewrite->no_memory |= config_text_failed(text);
     for (size_t i = 0; i < rewrite->count; i++) {
         if (rewrite->lines[i].place_of != rewrite->row) continue;
-        config_text_set(&rewrite->lines[i].text, config_text_slice(text));
+        config_text_share(&rewrite->lines[i].text, text);
         rewrite->lines[i].place_of = NULL;
         rewrite->placed = true;
         return;
@@ -83,16 +91,17 @@ static void put(void *context, struct config_text *text, bool force)
     /* Save points belong together: where one is written, all are. */
     bool joins = rewrite->placed && rewrite->row->special == CONFIG_SPECIAL_SAVE;
     if (!force && !rewrite->force && !joins) return;
-    if (!rewrite->marked) config_text_append(&push(rewrite)->text, SLICE(MARKER));
+    if (!rewrite->marked) push(rewrite, SLICE(""), SLICE(MARKER), NULL);
     rewrite->marked = true;
-    config_text_append(&push(rewrite)->text, config_text_slice(text));
+    push(rewrite, SLICE(""), config_text_slice(text), NULL);
 }
 
 static char *join(struct rewrite *rewrite, size_t *len)
 {
     struct config_text out;
     bool was_empty = false;
-    config_text_init(&out);
+    config_text_init_fallible(&out);
+    if (rewrite->no_memory) out.mode = CONFIG_TEXT_FAILED;
     for (size_t i = 0; i < rewrite->count; i++) {
         struct line *line = &rewrite->lines[i];
         bool is_empty = line->place_of != NULL || line->text.len == 0;
@@ -103,10 +112,7 @@ static char *join(struct rewrite *rewrite, size_t *len)
     }
     free(rewrite->lines);
     *len = out.len;
-    if (out.len) return out.ptr;
-    char *nothing = config_alloc(1);
-    nothing[0] = 0;
-    return nothing;
+    return config_text_take(&out);
 }
 
 /* `line`: "user NAME rules". */
@@ -122,12 +128,13 @@ static bool is_of_a_variable(const struct config *config, const char *line)
 static void put_users(struct rewrite *rewrite, struct slice users)
 {
     struct config_text line;
-    config_text_init(&line);
+    config_text_init_fallible(&line);
     rewrite->row = config_row_find(SLICE("user"));
     for (const char *at = users.ptr, *end = at + users.len, *newline; at < end; at = newline + 1) {
         newline = memchr(at, '\n', (size_t)(end - at));
         config_text_set(&line, (struct slice){at, (size_t)(newline - at)});
-        if (!is_of_a_variable(rewrite->config, line.ptr)) put(rewrite, &line, true);
+        if (config_text_failed(&line) || !is_of_a_variable(rewrite->config, line.ptr))
+            put(rewrite, &line, true);
     }
     config_text_free(&line);
 }
@@ -137,7 +144,7 @@ char *config_rewrite(const struct config *config, struct slice users, struct sli
 {
     struct rewrite rewrite = {.config = config, .force = force};
     struct config asked;
-    config_copy_asked(&asked, config);
+    rewrite.no_memory = !config_copy_asked(&asked, config);
     const char *end = old_text.ptr + old_text.len;
     for (const char *at = old_text.ptr; at < end;) {
         const char *newline = memchr(at, '\n', (size_t)(end - at));

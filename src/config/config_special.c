@@ -54,10 +54,21 @@ static bool bind_set(struct config *config, const struct slice *words, size_t co
         REASON("Failed to bind to specified addresses.");
         return false;
     }
-    for (int i = 0; i < CONFIG_BIND_MAX; i++)
-        config_text_set(&config->bind[i], (size_t)i < count ? words[i] : SLICE(""));
-    config->bind_count = (int)count;
-    return true;
+    struct config_text fresh[CONFIG_BIND_MAX];
+    bool is_whole = true;
+    for (size_t i = 0; i < CONFIG_BIND_MAX; i++) {
+        config_text_init(&fresh[i]);
+        if (i < count && !config_text_try_set(&fresh[i], words[i])) is_whole = false;
+    }
+    for (size_t i = 0; i < CONFIG_BIND_MAX; i++) {
+        if (is_whole) config_text_share(&config->bind[i], &fresh[i]);
+        config_text_free(&fresh[i]);
+    }
+    if (is_whole)
+        config->bind_count = (int)count;
+    else
+        REASON(CONFIG_NO_MEMORY);
+    return is_whole;
 }
 
 static void bind_get(const struct config *config, struct config_text *out)
@@ -119,7 +130,7 @@ static void output_limit_lines(const struct config *config, config_put_fn put, v
     for (int i = 0; i < CONFIG_CLIENT_CLASSES; i++) {
         const struct config_output_limit *limit = &config->output_limit[i], *initial = &output_defaults[i];
         struct config_text line;
-        config_text_init(&line);
+        config_text_init_fallible(&line);
         config_text_format(&line, "client-output-buffer-limit %s ",
                            i == CONFIG_CLIENT_REPLICA ? "replica" : class_names[i]);
         config_format_memory(limit->hard_bytes, &line);
@@ -290,7 +301,7 @@ static void save_get(const struct config *config, struct config_text *out)
 static void save_lines(const struct config *config, bool force, config_put_fn put, void *context)
 {
     struct config_text line;
-    config_text_init(&line);
+    config_text_init_fallible(&line);
     for (int i = 0; i < config->save_count; i++) {
         config_text_format(&line, "save %" PRId64 " %" PRId64, config->save[i].seconds,
                            config->save[i].changes);
@@ -356,6 +367,36 @@ void config_special_get(const struct config *config, const struct config_row *ro
     CHECK(false);
 }
 
+#define COPY(member) memcpy(&to->member, &from->member, sizeof to->member)
+
+void config_special_copy(struct config *to, const struct config *from, const struct config_row *row)
+{
+    switch ((enum config_special)row->special) {
+    case CONFIG_SPECIAL_BIND:
+        for (int i = 0; i < CONFIG_BIND_MAX; i++) config_text_share(&to->bind[i], &from->bind[i]);
+        COPY(bind_count);
+        return;
+    case CONFIG_SPECIAL_CLIENT_OUTPUT_BUFFER_LIMIT: COPY(output_limit); return;
+    case CONFIG_SPECIAL_LATENCY_TRACKING_INFO_PERCENTILES:
+        COPY(latency_percentiles);
+        COPY(latency_percentile_count);
+        return;
+    case CONFIG_SPECIAL_NOTIFY_KEYSPACE_EVENTS: COPY(notify_events); return;
+    case CONFIG_SPECIAL_OOM_SCORE_ADJ_VALUES: COPY(oom_score_adj); return;
+    case CONFIG_SPECIAL_REPLICAOF:
+        COPY(master_host);
+        COPY(master_port);
+        return;
+    case CONFIG_SPECIAL_SAVE:
+        COPY(save);
+        COPY(save_count);
+        return;
+    case CONFIG_SPECIAL_TRACE_SAMPLE: COPY(trace_sample); return;
+    case CONFIG_SPECIAL_NONE: break;
+    }
+    CHECK(false);
+}
+
 void config_special_lines(const struct config *config, const struct config_row *row, config_put_fn put,
                           void *context)
 {
@@ -373,15 +414,14 @@ void config_special_lines(const struct config *config, const struct config_row *
         break;
     default: break;
     }
-    config_text_init(&line);
+    config_text_init_fallible(&line);
     config_text_format(&line, "%s ", row->name);
     size_t before = line.len;
     if (row->special == CONFIG_SPECIAL_NOTIFY_KEYSPACE_EVENTS) {
-        struct config_text letters;
-        config_text_init(&letters);
+        struct config_scratch scratch;
+        struct config_text letters = config_text_in(&scratch);
         events_format(config->notify_events, true, &letters);
         config_text_append_quoted(&line, config_text_slice(&letters));
-        config_text_free(&letters);
     } else {
         config_special_get(config, row, &line);
     }

@@ -34,7 +34,8 @@ enum {
     CONFIG_FLAG_DENY_LOADING = 8,    /* not while loading */
     CONFIG_FLAG_UNSET_IF_EMPTY = 16, /* REWRITE leaves it out while empty */
     CONFIG_FLAG_START_ONLY = 32,     /* ... always: it is done when the server runs */
-    CONFIG_FLAG_TUNABLE = 64         /* changes speed, never meaning or durability */
+    CONFIG_FLAG_TUNABLE = 64,        /* changes speed, never meaning or durability */
+    CONFIG_FLAG_LIST = 128           /* a string; several words in a file are joined by spaces */
 };
 enum config_special {
     CONFIG_SPECIAL_NONE,
@@ -62,6 +63,7 @@ struct config_row {
     const char *reason; /* idle, pending: why */
     const char *group;
     const struct config_name *values; /* enums */
+    const struct config_name *also;   /* other servers' words for those values; NULL: none */
     int64_t min;
     uint64_t max;
     uint32_t offset; /* of the value in struct config */
@@ -75,8 +77,9 @@ extern const size_t config_row_count;
 /* By name or alias, in any case; NULL if there is none. */
 const struct config_row *config_row_find(struct slice name);
 
-/* A copy with the values that the operator asked for, not what they came to (config_derive). */
-void config_copy_asked(struct config *to, const struct config *from);
+/* A copy with the values that the operator asked for, not what they came to (config_derive). False:
+ * no memory; the copy must still be freed. */
+bool config_copy_asked(struct config *to, const struct config *from);
 
 /* ---- one directive (config_value.c, config_special.c) ----
  * Sets a value from words. False: `reason` says why in Redis's words, the value is as it was. */
@@ -84,10 +87,14 @@ bool config_row_set(struct config *config, const struct config_row *row, const s
                     size_t count, char reason[CONFIG_ERROR_MAX]);
 /* Appends the value as CONFIG GET shows it. */
 void config_row_get(const struct config *config, const struct config_row *row, struct config_text *out);
+/* Copies the value from another configuration. Needs no memory. */
+void config_row_copy(struct config *to, const struct config *from, const struct config_row *row);
+/* Would CONFIG GET show this value? Needs no memory. */
+bool config_row_has_value(const struct config *config, const struct config_row *row, struct slice value);
 const char *config_row_word(const struct config *config, const struct config_row *row); /* an enum's */
 bool config_row_is_default(const struct config *config, const struct config_row *row);
 /* The lines that REWRITE puts for this directive: calls put() for each, with `force` for those that must be
- * written even if the file has none. */
+ * written even if the file has none. A line that has `failed` is incomplete. */
 typedef void (*config_put_fn)(void *context, struct config_text *line, bool force);
 void config_row_lines(const struct config *config, const struct config_row *row, config_put_fn put,
                       void *context);
@@ -95,6 +102,7 @@ void config_row_lines(const struct config *config, const struct config_row *row,
 bool config_special_set(struct config *config, const struct config_row *row, const struct slice *words,
                         size_t count, char reason[CONFIG_ERROR_MAX]);
 void config_special_get(const struct config *config, const struct config_row *row, struct config_text *out);
+void config_special_copy(struct config *to, const struct config *from, const struct config_row *row);
 void config_special_lines(const struct config *config, const struct config_row *row, config_put_fn put,
                           void *context);
 /* Digits and an optional unit (b k kb m mb g gb); "" is 0. */

@@ -3,6 +3,7 @@
 #include "config/config_text.h"
 
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -18,57 +19,128 @@ void *config_alloc(size_t size)
     return ptr;
 }
 
-#define ROOM_BYTES (1u << 20) /* some copies of all texts; big enough to be asked of the system */
-
-bool config_has_room(void)
+static struct config_text_header *header_of(const struct config_text *text)
 {
-    void *room = malloc(ROOM_BYTES);
-    free(room);
-    return room != NULL;
+    return text->ptr == empty ? NULL : (struct config_text_header *)(void *)text->ptr - 1;
 }
 
 void config_text_init(struct config_text *text)
 {
-    text->ptr = (char *)(uintptr_t)empty;
-    text->len = 0;
+    *text = (struct config_text){.ptr = (char *)(uintptr_t)empty};
+}
+
+void config_text_init_fallible(struct config_text *text)
+{
+    config_text_init(text);
+    text->mode = CONFIG_TEXT_FALLIBLE;
+}
+
+struct config_text config_text_in(struct config_scratch *scratch)
+{
+    atomic_init(&scratch->header.references, 1);
+    scratch->header.capacity = sizeof scratch->bytes - 1;
+    scratch->bytes[0] = 0;
+    return (struct config_text){.ptr = scratch->bytes};
 }
 
 void config_text_free(struct config_text *text)
 {
-    if (text->ptr != empty) free(text->ptr);
+    struct config_text_header *header = text->ptr ? header_of(text) : NULL;
+    if (header && atomic_fetch_sub(&header->references, 1) == 1) free(header);
+    text->ptr = (char *)(uintptr_t)empty;
+    text->len = 0;
+}
+
+void config_text_retain(struct config_text *text)
+{
+    struct config_text_header *header = header_of(text);
+    if (header) atomic_fetch_add(&header->references, 1);
+}
+
+void config_text_share(struct config_text *text, const struct config_text *from)
+{
+    struct config_text shared = *from;
+    config_text_retain(&shared);
+    config_text_free(text);
+    text->ptr = shared.ptr;
+    text->len = shared.len;
+}
+
+char *config_text_take(struct config_text *text)
+{
+    char *block = (char *)header_of(text);
+    if (config_text_failed(text)) {
+        config_text_free(text);
+        return NULL;
+    }
+    if (!block) return calloc(1, 1);
+    CHECK(header_of(text)->references == 1);
+    memmove(block, text->ptr, text->len + 1);
     config_text_init(text);
+    return block;
+}
+
+/* Gives the text a block of its own with room for `more` bytes. */
+static bool reserve(struct config_text *text, size_t more)
+{
+    struct config_text_header *header = header_of(text);
+    size_t len = text->len;
+    if (config_text_failed(text)) return false;
+    if (header && header->references == 1 && header->capacity - len >= more) return true;
+    size_t capacity = 2 * len + more;
+    struct config_text_header *grown = malloc(sizeof *grown + capacity + 1);
+    if (!grown) {
+        CHECK(text->mode == CONFIG_TEXT_FALLIBLE);
+        text->mode = CONFIG_TEXT_FAILED;
+        return false;
+    }
+    atomic_init(&grown->references, 1);
+    grown->capacity = capacity;
+    memcpy(grown + 1, text->ptr, len + 1);
+    config_text_free(text);
+    text->ptr = (char *)(grown + 1);
+    text->len = len;
+    return true;
+}
+
+bool config_text_try_set(struct config_text *text, struct slice value)
+{
+    struct config_text fresh; /* first, because `value` may lie within `text` */
+    config_text_init_fallible(&fresh);
+    config_text_append(&fresh, value);
+    if (config_text_failed(&fresh)) return false;
+    config_text_share(text, &fresh);
+    config_text_free(&fresh);
+    return true;
 }
 
 void config_text_set(struct config_text *text, struct slice value)
 {
-    struct config_text fresh; /* first, because `value` may lie within `text` */
-    config_text_init(&fresh);
-    config_text_append(&fresh, value);
-    config_text_free(text);
-    *text = fresh;
+    if (config_text_try_set(text, value)) return;
+    CHECK(text->mode != CONFIG_TEXT_STRICT);
+    text->mode = CONFIG_TEXT_FAILED;
 }
 
 void config_text_append(struct config_text *text, struct slice bytes)
 {
-    if (bytes.len == 0) return;
-    char *grown = realloc(text->ptr == empty ? NULL : text->ptr, text->len + bytes.len + 1);
-    CHECK(grown != NULL);
-    memcpy(grown + text->len, bytes.ptr, bytes.len);
-    text->ptr = grown;
+    if (bytes.len == 0 || !reserve(text, bytes.len)) return;
+    memcpy(text->ptr + text->len, bytes.ptr, bytes.len);
     text->len += bytes.len;
-    grown[text->len] = 0;
+    text->ptr[text->len] = 0;
 }
 
 void config_text_format(struct config_text *text, const char *format, ...)
 {
-    char *made = NULL;
     va_list arguments;
     va_start(arguments, format);
-    int len = vasprintf(&made, format, arguments);
+    int len = vsnprintf(NULL, 0, format, arguments);
     va_end(arguments);
     CHECK(len >= 0);
-    config_text_append(text, (struct slice){made, (size_t)len});
-    free(made);
+    if (len == 0 || !reserve(text, (size_t)len)) return;
+    va_start(arguments, format);
+    vsnprintf(text->ptr + text->len, (size_t)len + 1, format, arguments);
+    va_end(arguments);
+    text->len += (size_t)len;
 }
 
 void config_text_append_quoted(struct config_text *text, struct slice bytes)
@@ -154,19 +226,28 @@ static bool scan_word(struct scan *scan)
     return true;
 }
 
-static void words_push(struct config_words *words, struct slice word)
+/* False: no memory; the words are freed. */
+static bool words_push(struct config_words *words, struct slice word)
 {
     if ((words->count & (words->count - 1)) == 0) { /* full at powers of two */
         size_t capacity = words->count ? words->count * 2 : 1;
-        words->items = realloc(words->items, capacity * sizeof(struct slice));
-        CHECK(words->items != NULL);
+        struct slice *grown = realloc(words->items, capacity * sizeof(struct slice));
+        if (!grown) {
+            config_words_free(words);
+            words->no_memory = true;
+            return false;
+        }
+        words->items = grown;
     }
     words->items[words->count++] = word;
+    return true;
 }
 
 bool config_words_split(struct slice line, struct config_words *words)
 {
-    *words = (struct config_words){NULL, 0, config_alloc(line.len + 1)};
+    *words = (struct config_words){.storage = malloc(line.len + 1)};
+    words->no_memory = !words->storage;
+    if (words->no_memory) return false;
     struct scan scan = {line.ptr, line.ptr + line.len, words->storage};
     for (;;) {
         while (scan.at < scan.end && (is_blank(*scan.at) || *scan.at == 0)) scan.at++;
@@ -176,27 +257,27 @@ bool config_words_split(struct slice line, struct config_words *words)
             config_words_free(words);
             return false;
         }
-        words_push(words, (struct slice){begin, (size_t)(scan.out - begin)});
+        if (!words_push(words, (struct slice){begin, (size_t)(scan.out - begin)})) return false;
     }
 }
 
-void config_words_split_spaces(struct slice text, struct config_words *words)
+bool config_words_split_spaces(struct slice text, struct config_words *words)
 {
-    *words = (struct config_words){NULL, 0, NULL};
-    if (text.len == 0) return;
+    *words = (struct config_words){0};
     size_t begin = 0;
-    for (size_t i = 0; i <= text.len; i++) {
+    for (size_t i = 0; text.len && i <= text.len; i++) {
         if (i < text.len && text.ptr[i] != ' ') continue;
-        words_push(words, (struct slice){text.ptr + begin, i - begin});
+        if (!words_push(words, (struct slice){text.ptr + begin, i - begin})) return false;
         begin = i + 1;
     }
+    return true;
 }
 
 void config_words_free(struct config_words *words)
 {
     free(words->items);
     free(words->storage);
-    *words = (struct config_words){NULL, 0, NULL};
+    *words = (struct config_words){0};
 }
 
 struct slice config_trim(struct slice line)

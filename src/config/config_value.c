@@ -45,6 +45,11 @@ static struct config_text *text_at(struct config *config, const struct config_ro
     return (struct config_text *)((char *)config + row->offset);
 }
 
+static const struct config_text *text_of(const struct config *config, const struct config_row *row)
+{
+    return text_at((struct config *)(uintptr_t)config, row);
+}
+
 /* ---- numbers ---- */
 
 bool config_parse_memory(struct slice word, uint64_t *bytes)
@@ -138,15 +143,21 @@ static bool check_bounds(const struct config_row *row, int64_t value, char *reas
 
 /* ---- enums ---- */
 
+static const struct config_name *name_find(const struct config_name *names, struct slice word)
+{
+    while (names && names->name && !config_name_equal(word, config_slice(names->name))) names++;
+    return names && names->name ? names : NULL;
+}
+
 static bool parse_enum(const struct config_row *row, const struct slice *words, size_t count, int64_t *value,
                        char *reason)
 {
     int bits = 0;
     size_t matched = 0;
     for (size_t i = 0; i < count; i++) {
-        const struct config_name *name = row->values;
-        while (name->name && !config_name_equal(words[i], config_slice(name->name))) name++;
-        if (!name->name) break;
+        const struct config_name *name = name_find(row->values, words[i]);
+        if (!name) name = name_find(row->also, words[i]);
+        if (!name) break;
         bits |= name->value;
         matched++;
     }
@@ -299,8 +310,9 @@ static bool set_any(struct config *config, const struct config_row *row, const s
     }
     if (row->kind != CONFIG_KIND_STRING) return set_number(config, row, words, count, reason);
     if (!check_string(row, words[0], reason)) return false;
-    config_text_set(text_at(config, row), words[0]);
-    return true;
+    if (config_text_try_set(text_at(config, row), words[0])) return true;
+    REASON(CONFIG_NO_MEMORY);
+    return false;
 }
 
 bool config_row_set(struct config *config, const struct config_row *row, const struct slice *words,
@@ -321,7 +333,10 @@ void config_row_get(const struct config *config, const struct config_row *row, s
     switch (row->kind) {
     case CONFIG_KIND_SPECIAL: config_special_get(config, row, out); return;
     case CONFIG_KIND_STRING:
-        config_text_append(out, config_text_slice(text_at((struct config *)(uintptr_t)config, row)));
+        if (out->len)
+            config_text_append(out, config_text_slice(text_of(config, row)));
+        else
+            config_text_share(out, text_of(config, row));
         return;
     case CONFIG_KIND_BOOL:
         config_text_append(out, config_slice(number_load(config, row) ? "yes" : "no"));
@@ -340,14 +355,28 @@ void config_row_get(const struct config *config, const struct config_row *row, s
         config_text_format(out, "%" PRId64, value);
 }
 
+void config_row_copy(struct config *to, const struct config *from, const struct config_row *row)
+{
+    if (row->kind == CONFIG_KIND_SPECIAL)
+        config_special_copy(to, from, row);
+    else if (row->kind == CONFIG_KIND_STRING)
+        config_text_share(text_at(to, row), text_of(from, row));
+    else
+        number_store(to, row, number_load(from, row));
+}
+
+bool config_row_has_value(const struct config *config, const struct config_row *row, struct slice value)
+{
+    if (row->kind == CONFIG_KIND_STRING) return slice_equal(config_text_slice(text_of(config, row)), value);
+    struct config_scratch scratch;
+    struct config_text shown = config_text_in(&scratch);
+    config_row_get(config, row, &shown);
+    return slice_equal(config_text_slice(&shown), value);
+}
+
 bool config_row_is_default(const struct config *config, const struct config_row *row)
 {
-    struct config_text now;
-    config_text_init(&now);
-    config_row_get(config, row, &now);
-    bool same = slice_equal(config_text_slice(&now), config_slice(row->initial));
-    config_text_free(&now);
-    return same;
+    return config_row_has_value(config, row, config_slice(row->initial));
 }
 
 void config_row_lines(const struct config *config, const struct config_row *row, config_put_fn put,
@@ -359,9 +388,10 @@ void config_row_lines(const struct config *config, const struct config_row *row,
         return;
     }
     struct config_text line, value;
-    config_text_init(&line);
-    config_text_init(&value);
+    config_text_init_fallible(&line);
+    config_text_init_fallible(&value);
     config_row_get(config, row, &value);
+    line.mode = value.mode;
     if (row->flags & CONFIG_FLAG_START_ONLY || (row->flags & CONFIG_FLAG_UNSET_IF_EMPTY && value.len == 0)) {
         put(context, NULL, false);
     } else {

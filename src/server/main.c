@@ -179,7 +179,7 @@ static bool load_config(struct config *config, struct io *io, const struct confi
     config_environment_hide(environment);
     server_log_identify(config, environment);
     for (const char *at = notes.ptr; at < notes.ptr + notes.len; at += strlen(at) + 1)
-        server_log(CONFIG_LOG_NOTICE, "%s", at);
+        server_log((enum config_log)at[0], "%s", at + 1);
     config_text_free(&notes);
     if (is_loaded) return true;
     fprintf(stderr, "%s\n", fatal);

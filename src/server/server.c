@@ -3,6 +3,7 @@
  * the next one that can says how many are missing. */
 #include "server/server.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -11,6 +12,7 @@
 
 #include "base/span.h"
 #include "command/command.h"
+#include "config/config_text.h"
 #include "http/server.h"
 #include "io/world.h"
 #include "shard/console.h"
@@ -198,10 +200,11 @@ bool server_prepare(const struct config *old, struct config *next, const char **
     if (strcmp(next->dir.ptr, old->dir.ptr) == 0) return true;
     char absolute[PATH_LEN_MAX];
     int error = enter_directory(next, absolute);
-    if (error)
-        snprintf(reason, CONFIG_ERROR_MAX, "%s", strerror(-error));
-    else
-        config_text_set(&next->dir, (struct slice){absolute, strlen(absolute)});
+    if (error == 0 && !config_text_try_set(&next->dir, (struct slice){absolute, strlen(absolute)})) {
+        enter_directory(old, absolute);
+        error = -ENOMEM;
+    }
+    if (error) snprintf(reason, CONFIG_ERROR_MAX, "%s", strerror(-error));
     return error == 0;
 }
 

@@ -129,10 +129,21 @@ static bool judge_users_again(struct reader *reader, char fatal[CONFIG_FATAL_MAX
     return !why;
 }
 
+static void add_note(struct config_text *notes, enum config_log level, const char *sentence)
+{
+    if (!notes) return;
+    config_text_append(notes, (struct slice){&(char){(char)level}, 1});
+    config_text_append(notes, (struct slice){sentence, strlen(sentence) + 1});
+}
+
 static void note(void *context, const char *sentence)
 {
-    struct config_text *notes = ((struct reader *)context)->notes;
-    if (notes) config_text_append(notes, (struct slice){sentence, strlen(sentence) + 1});
+    add_note(((struct reader *)context)->notes, CONFIG_LOG_NOTICE, sentence);
+}
+
+static void warn(void *context, const char *sentence)
+{
+    add_note(((struct reader *)context)->notes, CONFIG_LOG_WARNING, sentence);
 }
 
 bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
@@ -140,7 +151,7 @@ bool start_load_config(struct config *config, struct io *io, const struct config
 {
     struct reader reader = {.io = io, .config = config, .notes = notes};
     struct config_loader loader = {&reader,      load_file, glob_files, knows_locale,
-                                   judge_rename, read_user, note};
+                                   judge_rename, read_user, note,       warn};
     struct slice stdin_text = {"", 0};
     char *text = NULL;
     config_init(config);

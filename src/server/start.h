@@ -9,7 +9,7 @@
 #include "shard/node.h"
 
 /* config_init() and config_load(), with files read through `io`. False with the whole text of what is wrong.
- * Sentences about what has no effect are appended to `notes` (or NULL), each with a NUL. */
+ * Log lines are appended to `notes` (or NULL): each is a byte with its enum config_log, a sentence, a NUL. */
 bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
                        struct config_text *notes, char fatal[CONFIG_FATAL_MAX]);
 /* A node with config->shards shards (none of 0) which do not run yet; the first has `first` as its io, the

@@ -30,7 +30,7 @@ void cmd_select(struct command_context *ctx)
     int64_t db;
     if (!command_arg_range(ctx, 1, INT32_MIN, INT32_MAX, &db, NULL)) return;
     if (db < 0 || db >= ctx->config->databases) {
-        reply_error(ctx->reply, "ERR DB index is out of range");
+        reply_error(ctx->reply, config_database_error(ctx->config, db));
         return;
     }
     ctx->session->db = (uint8_t)db;

@@ -250,8 +250,7 @@ static bool set_user(struct shard *shard, const struct order *order, struct scat
     struct acl_user *user = known ? acl_user_copy(known) : acl_user_create(name, all_channels);
     struct reply why;
     reply_init(&why, 2);
-    bool fits = user && config_has_room() &&
-                acl_user_set_all(user, order->argv + 3, (size_t)order->argc - 3, all_channels, &why);
+    bool fits = user && acl_user_set_all(user, order->argv + 3, (size_t)order->argc - 3, all_channels, &why);
     tell(part, &why);
     bool is_set = fits && publish(shard, acl_with(shard->node->acl, user));
     if (!is_set) acl_user_release(user);
@@ -324,7 +323,7 @@ static bool load(struct shard *shard, const struct order *order, struct scatter_
 {
     struct reply why;
     reply_init(&why, 2);
-    bool is_loaded = config_has_room() && users_load(shard, &why);
+    bool is_loaded = users_load(shard, &why);
     tell(part, &why);
     return is_loaded;
 }

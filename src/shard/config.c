@@ -17,15 +17,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* What travels to the shards: the words of the change behind it. */
+/* What travels to the shards. Applying it needs no memory, except on shard 0, which goes first. */
 struct change {
-    uint64_t stamp;
+    struct config_update update;
     bool reshards; /* it has set node->resharding */
-    size_t count;
-    struct slice words[];
+    bool sets_tls, sets_replicaof;
+    bool is_dropped; /* shard 0 had no memory for it, so no shard applies it */
 };
 
 enum {
+    PART_NO_MEMORY,
     PART_TLS_FAILED,
     PART_LISTEN_FAILED,
     PART_RESHARD_FAILED,
@@ -34,25 +35,36 @@ enum {
 
 /* ---- on every shard ---- */
 
+/* Gives the user `default` its new password, if there is one. False: no memory, and nothing has changed. */
+static bool follow_password(struct shard *shard, const struct config_update *update)
+{
+    struct slice password = config_text_slice(&update->values.requirepass);
+    return !config_update_sets(update, &shard->config, SLICE("requirepass")) ||
+           slice_equal(password, config_text_slice(&shard->config.requirepass)) ||
+           users_set_password(shard, password);
+}
+
 static void follow(struct shard *shard, void *argument, struct scatter_part *part)
 {
-    const struct change *change = argument;
+    struct change *change = argument;
+    if (shard->index == 0 && !follow_password(shard, &change->update)) {
+        part->numbers[PART_NO_MEMORY] = change->is_dropped = true;
+        if (change->reshards) reshard_overruled(shard);
+    }
+    if (change->is_dropped) return;
     struct config old;
     config_copy(&old, &shard->config);
-    config_follow(&shard->config, change->words, change->count, change->stamp);
+    config_follow(&shard->config, &change->update);
     const struct config *config = &shard->config;
     if (shard->index == 0) {
         char error[TLS_ERROR_MAX];
-        part->numbers[PART_TLS_FAILED] = secure_find_change(change->words, change->count) < change->count &&
-                                         !secure_configure(shard, error, sizeof error);
+        part->numbers[PART_TLS_FAILED] = change->sets_tls && !secure_configure(shard, error, sizeof error);
         part->numbers[PART_LISTEN_FAILED] = listen_again(shard, &old) != 0;
         part->numbers[PART_RESHARDS] = old.shards != config->shards;
         if (old.shards != config->shards)
             part->numbers[PART_RESHARD_FAILED] = !reshard_begin(shard, (uint16_t)config->shards);
         else if (change->reshards && !MUTANT(reshard_overruled))
             reshard_overruled(shard);
-        if (!slice_equal(config_text_slice(&old.requirepass), config_text_slice(&config->requirepass)))
-            users_set_password(shard, config_text_slice(&config->requirepass));
         if (shard->node->host.configured) shard->node->host.configured(shard->node->host.context, config);
     } else {
         users_look(shard); /* requirepass */
@@ -61,7 +73,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
         shard->index == 0 && !slice_equal(config_text_slice(&old.dir), config_text_slice(&config->dir));
     persist_configure(shard->node, config, moves);
     persist_look(shard);
-    if (change->count && slice_equal(change->words[0], SLICE("replicaof"))) replica_configure(shard);
+    if (change->sets_replicaof) replica_configure(shard);
     if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
     config_free(&old);
     shard_configure(shard);
@@ -69,25 +81,24 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
 
 /* ---- CONFIG SET on the session's shard ---- */
 
-static struct change *change_create(struct node *node, const struct config_matches *changes, bool reshards)
+static void change_release(void *argument)
 {
-    size_t count = changes->count * 2, bytes = 0;
-    for (size_t i = 0; i < changes->count; i++)
-        bytes += changes->items[i].name.len + changes->items[i].value.len;
-    struct change *change = malloc(sizeof *change + count * sizeof change->words[0] + bytes);
-    if (!change) return NULL;
-    change->stamp = atomic_fetch_add(&node->config_stamp, 1) + 1;
-    change->count = count;
-    change->reshards = reshards;
-    char *at = (char *)&change->words[count];
-    for (size_t i = 0; i < count; i++) {
-        const struct config_match *match = &changes->items[i / 2];
-        const struct config_text *text = i % 2 ? &match->value : &match->name;
-        memcpy(at, text->ptr, text->len);
-        change->words[i] = (struct slice){at, text->len};
-        at += text->len;
-    }
-    return change;
+    config_free(&((struct change *)argument)->update.values);
+}
+
+/* Sends the directives that `words` name, with their values in `next`, to all shards. Takes `change`. False:
+ * no memory, which has been answered. */
+static bool change_send(struct command_context *ctx, struct change *change, const struct config *next,
+                        const struct slice *words, size_t count)
+{
+    if (!scatter_ask_leader_first(ctx, follow, change)) return false;
+    ctx->session->scatter->release = change_release;
+    config_update_init(&change->update, next, words, count,
+                       atomic_fetch_add(&ctx->shard->node->config_stamp, 1) + 1);
+    change->reshards = next->shards != ctx->config->shards;
+    change->sets_tls = secure_find_change(words, count) < count;
+    change->sets_replicaof = count && slice_equal(words[0], SLICE("replicaof"));
+    return true;
 }
 
 static void note(void *context, const char *sentence)
@@ -154,10 +165,8 @@ static void ask(struct command_context *ctx)
     char error[CONFIG_ERROR_MAX] = "", reason[CONFIG_ERROR_MAX];
     const char *name = NULL;
     struct config next;
-    if (!config_has_room()) {
-        command_out_of_memory(ctx);
-        return;
-    }
+    struct change *change = scatter_argument(ctx, sizeof *change);
+    if (!change) return;
     config_copy(&next, ctx->config);
     unsigned flags = (may ? CONFIG_MAY_SET_PROTECTED : 0) | (shard->loader ? CONFIG_WHILE_LOADING : 0);
     bool set = config_set(&next, words, count, flags, &notes, error);
@@ -166,32 +175,26 @@ static void ask(struct command_context *ctx)
         refuse_tls(error, words[tls]);
     else if (set && !prepare(shard, ctx->config, &next, &name, reason))
         config_set_error(error, name, reason);
-    if (!error[0]) {
-        struct config_matches changes;
-        bool reshards = next.shards != ctx->config->shards;
-        config_changes(&next, words, count, &changes);
-        struct change *change = change_create(shard->node, &changes, reshards);
-        CHECK(change); /* a few hundred bytes: there was room */
-        if (!scatter_ask_leader_first(ctx, follow, change) && reshards)
-            atomic_store(&shard->node->resharding, false);
-        config_matches_free(&changes);
-    } else {
+    if (error[0]) {
         reply_error(ctx->reply, error);
+        free(change);
+    } else if (!change_send(ctx, change, &next, words, count) && next.shards != ctx->config->shards) {
+        atomic_store(&shard->node->resharding, false);
     }
     config_free(&next);
 }
 
 void config_tell(struct command_context *ctx, const char *name, const char *value)
 {
-    struct config_match match = {{(char *)(uintptr_t)name, strlen(name)},
-                                 {(char *)(uintptr_t)value, strlen(value)}};
-    struct change *change = config_has_room()
-                                ? change_create(ctx->shard->node, &(struct config_matches){&match, 1}, false)
-                                : NULL;
+    struct slice words[] = {config_slice(name), config_slice(value)};
+    struct config next;
+    config_copy(&next, ctx->config);
+    struct change *change = config_force(&next, words[0], words[1]) ? calloc(1, sizeof *change) : NULL;
     if (change)
-        scatter_ask_leader_first(ctx, follow, change);
+        change_send(ctx, change, &next, words, ARRAY_LEN(words));
     else
         command_out_of_memory(ctx);
+    config_free(&next);
 }
 
 void cmd_config_set(struct command_context *ctx)
@@ -202,6 +205,10 @@ void cmd_config_set(struct command_context *ctx)
     char error[CONFIG_ERROR_MAX];
     if (!parts) {
         ask(ctx);
+        return;
+    }
+    if (parts[0].numbers[PART_NO_MEMORY]) {
+        command_out_of_memory(ctx);
         return;
     }
     users_look(shard);            /* requirepass */
@@ -246,7 +253,7 @@ int shard_rewrite_config(struct shard *shard, bool force)
     char *fresh = config_rewrite(config, (struct slice){users.begin, reply_len(&users)},
                                  (struct slice){old ? old : "", len}, force, &fresh_len);
     reply_free(&users);
-    error = io_file_store_atomic(shard->io, config->file.ptr, fresh, fresh_len);
+    error = fresh ? io_file_store_atomic(shard->io, config->file.ptr, fresh, fresh_len) : -ENOMEM;
     free(fresh);
     free(old);
     return error;
@@ -256,10 +263,6 @@ void cmd_config_rewrite(struct command_context *ctx)
 {
     if (!ctx->config->file.len) {
         reply_error(ctx->reply, "ERR The server is running without a config file");
-        return;
-    }
-    if (!config_has_room()) {
-        command_out_of_memory(ctx);
         return;
     }
     int error = shard_rewrite_config(ctx->shard, false);

@@ -59,6 +59,7 @@ struct scatter {
     struct scatter *next; /* of the asking shard's that are not answered yet */
     scatter_run *run;
     void *argument;
+    void (*release)(void *argument); /* frees what the argument refers to; may be NULL */
     uint16_t asker, count;
     uint16_t asked;             /* next shard to ask */
     bool is_led;                /* shard 0 is asked first, the others when it has answered */
@@ -357,8 +358,8 @@ void users_end(struct shard *shard);
  * every shard follows. */
 void users_publish(struct shard *shard, struct acl *acl);
 /* Shard 0: CONFIG SET requirepass. Without memory for it nobody gets in as "default" by password. */
-void users_set_password(struct shard *shard, struct slice password);
-void users_write(const struct acl *acl, struct reply *out); /* as lines of a file */
+bool users_set_password(struct shard *shard, struct slice password); /* false: no memory */
+void users_write(const struct acl *acl, struct reply *out);          /* as lines of a file */
 /* ... without "default", if requirepass says all about him. */
 void users_write_config(const struct acl *acl, struct slice requirepass, struct reply *out);
 /* Shard 0: reads the users of `aclfile`. False: `why` says what is wrong (failed: no memory). */

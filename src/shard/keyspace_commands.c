@@ -79,7 +79,7 @@ void cmd_swapdb(struct command_context *ctx)
     if (!database_index(ctx, 1, "ERR invalid first DB index", &a)) return;
     if (!database_index(ctx, 2, "ERR invalid second DB index", &b)) return;
     if (a < 0 || a >= databases || b < 0 || b >= databases) {
-        reply_error(ctx->reply, "ERR DB index is out of range");
+        reply_error(ctx->reply, config_database_error(ctx->config, a > b ? a : b));
         return;
     }
     followers_begin_all(ctx->shard);

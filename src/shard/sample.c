@@ -88,7 +88,7 @@ static void copy_node(struct shard *shard, struct sample *sample)
     while (sample->shard_count < SHARDS_MAX && node->shards[sample->shard_count]) sample->shard_count++;
     sample->numbers.clients_of_node = atomic_load(&node->client_count);
     if (shard->replica) replica_report(shard, &sample->replica);
-    if (!shard->config_is_new || !config_has_room()) return;
+    if (!shard->config_is_new) return;
     sample->config = malloc(sizeof *sample->config);
     if (sample->config) config_copy(sample->config, &shard->config);
     shard->config_is_new = !sample->config;

@@ -270,6 +270,7 @@ void scatter_free(struct session *session)
         }
     for (int i = 0; i < scatter->count && !MUTANT(answers_stay); i++) reply_free(&scatter->parts[i].bytes);
     reply_free(&scatter->conclusion);
+    if (scatter->release) scatter->release(scatter->argument);
     free(scatter->argument);
     free(scatter);
     session->scatter = NULL;

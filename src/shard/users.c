@@ -302,10 +302,11 @@ static struct acl *with_password(const struct acl *acl, struct slice password)
     return next;
 }
 
-void users_set_password(struct shard *shard, struct slice password)
+bool users_set_password(struct shard *shard, struct slice password)
 {
     struct acl *next = with_password(shard->node->acl, password);
     if (next) users_publish(shard, next);
+    return next != NULL;
 }
 
 /* ---- files ---- */

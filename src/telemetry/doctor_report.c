@@ -129,7 +129,8 @@ void cmd_doctor_report(struct command_context *ctx)
     if (scatter_reply(ctx)) return;
     struct reply directives;
     reply_init(&directives, 2);
-    if (config_tell_public(ctx->config, write_directive, &directives) && !directives.failed)
+    config_tell_public(ctx->config, write_directive, &directives);
+    if (!directives.failed)
         examination_ask(ctx, false, (struct slice){directives.begin, reply_len(&directives)}, reply_report);
     else
         command_out_of_memory(ctx);

@@ -85,7 +85,7 @@ static const char *load(struct config *config, struct files *files, const char *
         argc++;
     }
     struct config_loader loader = {files,        load_from_table, glob_in_table, knows_locale,
-                                   judge_rename, judge_user,      take_note};
+                                   judge_rename, judge_user,      take_note,     take_note};
     struct config_arguments arguments;
     config_arguments_parse(&arguments, argc, argv);
     assert_int_equal(arguments.action, CONFIG_RUN);
@@ -300,7 +300,11 @@ static void command_lines(void **state)
         {{"--appendonly", "yes"}, "appendonly", "yes"},
         {{"--durable", "--port", "7"}, "appendonly", "yes"},
         {{"--appendfsync", "no", "--durable"}, "appendfsync", "everysec"},
-        {{"--activedefrag", "yes"}, NULL, ">>> 'activedefrag \"yes\"'\nActive defragmentation"},
+        {{"--activedefrag", "yes"}, "activedefrag", "yes"},
+        {{"--import-mode", "yes"}, NULL, ">>> 'import-mode \"yes\"'\nimport mode is not implemented"},
+        {{"--databases", "1000"}, "databases", "256"},
+        {{"--http-bind", "127.0.0.1", "-::1"}, "http-bind", "127.0.0.1 -::1"},
+        {{"--repl-diskless-load", "flushdb"}, "repl-diskless-load", "disabled"},
     };
     struct files files = {{{"x", "port 8"}}, ""};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {

@@ -199,8 +199,8 @@ static void refuses_what_it_cannot_keep(void **state)
 {
     struct config config;
     config_init(&config);
-    assert_non_null(strstr(set(&config, "activedefrag", "yes"), "cannot be enabled"));
-    expect(&config, "activedefrag", "no");
+    assert_non_null(strstr(set(&config, "import-mode", "yes"), "not implemented"));
+    expect(&config, "import-mode", "no");
     assert_string_equal(set(&config, "maxmemory-clients", "10%"), "OK");
     expect_refused(&config, "maxmemory-clients", "200%", "percentage argument must be less or equal to 100");
     expect(&config, "maxmemory-clients", "10%");
@@ -351,8 +351,7 @@ static void copies_follow(void **state)
     config_init(&second);
     const char *one[] = {"maxmemory", "1mb", "client-output-buffer-limit", "replica 1 2 3"};
     const char *two[] = {"maxmemory", "2mb", "save", ""};
-    struct config_matches changes[2];
-    struct slice words[2][4];
+    struct config_update updates[2];
     for (int c = 0; c < 2; c++) {
         struct config setter;
         config_init(&setter);
@@ -360,24 +359,19 @@ static void copies_follow(void **state)
         struct slice set_words[4];
         for (int i = 0; i < 4; i++) set_words[i] = config_slice(texts[i]);
         assert_true(config_set(&setter, set_words, 4, 0, NULL, error));
-        config_changes(&setter, set_words, 4, &changes[c]);
-        assert_int_equal(changes[c].count, 2);
-        for (int i = 0; i < 4; i++) {
-            const struct config_match *match = &changes[c].items[i / 2];
-            words[c][i] = config_text_slice(i % 2 ? &match->value : &match->name);
-        }
+        config_update_init(&updates[c], &setter, set_words, 4, (uint64_t)c + 1);
         config_free(&setter);
     }
-    config_follow(&first, words[0], 4, 1);
-    config_follow(&first, words[1], 4, 2);
-    config_follow(&second, words[1], 4, 2);
-    config_follow(&second, words[0], 4, 1);
+    config_follow(&first, &updates[0]);
+    config_follow(&first, &updates[1]);
+    config_follow(&second, &updates[1]);
+    config_follow(&second, &updates[0]);
     for (int i = 0; i < 2; i++) {
         const struct config *config = i ? &second : &first;
         expect(config, "maxmemory", "2097152");
         expect(config, "save", "");
         expect(config, "client-output-buffer-limit", "normal 0 0 0 slave 1 2 3 pubsub 33554432 8388608 60");
-        config_matches_free(&changes[i]);
+        config_free(&updates[i].values);
     }
     config_free(&first);
     config_free(&second);
