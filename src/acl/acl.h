@@ -99,7 +99,8 @@ enum acl_rule_result {
     ACL_RULE_AFTER_ALL_CHANNELS,
     ACL_RULE_NO_PASSWORD, /* such as is to be removed */
     ACL_RULE_NO_DIGEST,
-    ACL_RULE_TOO_DEEP, /* first argument of a subcommand */
+    ACL_RULE_TOO_DEEP,  /* first argument of a subcommand */
+    ACL_RULE_DATABASES, /* Valkey's restriction to some databases */
 };
 /* The only one that he has from now on; "": he needs none. False: no memory. */
 bool acl_user_set_password(struct acl_user *user, struct slice password);

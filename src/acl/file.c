@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "acl/internal.h"
+#include "config/config_encoding.h"
 #include "config/config_text.h"
 
 bool acl_file_has_blanks(struct slice text)
@@ -19,6 +21,46 @@ void acl_file_write_user(const struct acl_user *user, struct reply *out)
     reply_raw(out, user->name.ptr, user->name.len);
     REPLY_RAW_LITERAL(out, " ");
     acl_user_describe(user, out);
+}
+
+/* Inside parentheses a quote begins a quoted word, and a word that ends in ')' closes the selector. */
+static void store_selector(const struct acl_selector *selector, struct reply *out)
+{
+    struct reply rules;
+    struct config_words words = {0};
+    struct config_text text;
+    reply_init(&rules, 2);
+    config_text_init_fallible(&text);
+    acl_selector_describe(selector, &rules);
+    bool is_split =
+        !rules.failed && config_words_split_spaces((struct slice){rules.begin, reply_len(&rules)}, &words);
+    for (size_t i = 0; i < words.count; i++) {
+        struct slice word = words.items[i];
+        config_text_append(&text, i ? SLICE(" ") : SLICE(" ("));
+        if (config_word_needs_quotes(word) || word.ptr[word.len - 1] == ')')
+            config_text_append_quoted(&text, word);
+        else
+            config_text_append(&text, word);
+    }
+    config_text_append(&text, SLICE(")"));
+    reply_raw(out, text.ptr, text.len);
+    out->failed |= !is_split || config_text_failed(&text);
+    config_text_free(&text);
+    config_words_free(&words);
+    reply_free(&rules);
+}
+
+void acl_file_store_user(const struct acl_user *user, struct reply *out)
+{
+    struct acl_user root = {.is_on = user->is_on,
+                            .needs_no_password = user->needs_no_password,
+                            .skips_sanitizing = user->skips_sanitizing,
+                            .name = user->name,
+                            .passwords = user->passwords,
+                            .selectors = user->selectors,
+                            .selector_count = 1};
+    acl_file_write_user(&root, out);
+    for (uint32_t i = 1; i < user->selector_count; i++) store_selector(&user->selectors[i], out);
 }
 
 /* ---- reading ---- */
@@ -63,6 +105,9 @@ static void apply(struct reading *reading, struct acl_user *user, const struct s
             joined.failed ? ACL_RULE_NO_MEMORY : acl_user_set(user, rule, reading->all_channels);
         if (result == ACL_RULE_NO_MEMORY)
             reading->why->failed = true;
+        else if (result == ACL_RULE_NO_DIGEST && slice_equal(rule, SLICE("#")))
+            complain(reading, "%s:%d: A comment must be on a line of its own. ", reading->name,
+                     reading->line);
         else if (result == ACL_RULE_UNKNOWN)
             complain(reading, "%s:%d: Error in applying operation '%.*s': %s. ", reading->name, reading->line,
                      (int)rule.len, rule.ptr, acl_rule_text(result));
@@ -73,10 +118,31 @@ static void apply(struct reading *reading, struct acl_user *user, const struct s
     }
 }
 
+/* Splits at runs of spaces and tabs. False: no memory. */
+static bool split(struct slice line, struct config_words *words)
+{
+    char *spaced = malloc(line.len);
+    *words = (struct config_words){0};
+    if (!spaced) return false;
+    for (size_t i = 0; i < line.len; i++) spaced[i] = line.ptr[i] == '\t' ? ' ' : line.ptr[i];
+    bool is_split = config_words_split_spaces((struct slice){spaced, line.len}, words);
+    words->storage = spaced;
+    /* ACL SAVE writes the user with the empty name as "user  on ...". */
+    bool is_nameless =
+        words->count > 2 && !words->items[1].len &&
+        (slice_equal(words->items[2], SLICE("on")) || slice_equal(words->items[2], SLICE("off")));
+    size_t kept = 0;
+    for (size_t i = 0; i < words->count; i++)
+        if (words->items[i].len || (i == 1 && is_nameless)) words->items[kept++] = words->items[i];
+    words->count = kept;
+    return is_split;
+}
+
 static void read_line(struct reading *reading, struct slice line)
 {
     struct config_words words;
-    if (!config_words_split_spaces(line, &words)) {
+    size_t before = reply_len(reading->why);
+    if (!split(line, &words)) {
         reading->why->failed = true;
     } else if (words.count < 2 || !slice_equal(words.items[0], SLICE("user"))) {
         complain(reading, "%s:%d should start with user keyword followed by the username. ", reading->name,
@@ -97,13 +163,16 @@ static void read_line(struct reading *reading, struct slice line)
             reading->why->failed = true;
         }
     }
+    const char *invisible = reply_len(reading->why) > before ? config_invisible_character(line) : NULL;
+    if (invisible) complain(reading, "Line %d contains %s. ", reading->line, invisible);
     config_words_free(&words);
 }
 
 static uint32_t count_lines(struct slice text)
 {
-    uint32_t count = 1;
-    for (size_t i = 0; i < text.len; i++) count += text.ptr[i] == '\n';
+    uint32_t count = 0;
+    struct config_lines lines = config_lines_of(text);
+    for (struct slice line; config_lines_next(&lines, &line);) count += line.len && line.ptr[0] != '#';
     return count;
 }
 
@@ -120,19 +189,20 @@ static bool add_default(struct acl *acl, struct acl_user *otherwise)
 struct acl *acl_file_read(struct slice text, const char *name, bool all_channels, struct acl_user *otherwise,
                           struct reply *why)
 {
-    struct reading reading = {.acl = acl_create_empty(count_lines(text) + 1),
-                              .name = name,
-                              .all_channels = all_channels,
-                              .why = why};
-    if (!reading.acl) return NULL;
-    const char *end = text.ptr + text.len;
-    for (const char *at = text.ptr; at < end && !why->failed;) {
-        const char *newline = memchr(at, '\n', (size_t)(end - at)), *stop = newline ? newline : end;
-        struct slice line = config_trim((struct slice){at, (size_t)(stop - at)});
-        reading.line++;
-        at = newline ? newline + 1 : end;
-        if (line.len) read_line(&reading, line);
+    struct reading reading = {.name = name, .all_channels = all_channels, .why = why};
+    struct config_text decoded;
+    config_text_init_fallible(&decoded);
+    const char *undecodable = config_decode(text, &decoded);
+    if (undecodable) complain(&reading, "Cannot read %s: %s. ", name, undecodable);
+    if (!undecodable && !config_text_failed(&decoded))
+        reading.acl = acl_create_empty(count_lines(config_text_slice(&decoded)) + 1);
+    struct config_lines lines = config_lines_of(config_text_slice(&decoded));
+    for (struct slice line; reading.acl && !why->failed && config_lines_next(&lines, &line);) {
+        reading.line = lines.number;
+        if (line.len && line.ptr[0] != '#') read_line(&reading, line);
     }
+    config_text_free(&decoded);
+    if (!reading.acl) return NULL;
     if (!reply_len(why) && !why->failed && add_default(reading.acl, otherwise)) return reading.acl;
     if (reply_len(why))
         REPLY_RAW_LITERAL(why,

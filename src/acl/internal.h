@@ -43,6 +43,9 @@ void acl_texts_remove(struct acl_texts *texts, uint32_t index);
 void acl_texts_clear(struct acl_texts *texts);
 uint64_t acl_texts_bytes(const struct acl_texts *texts);
 
+/* ---- foreign.c ---- */
+bool acl_is_foreign(struct slice name); /* "delex", "client|capa", "@array" */
+
 /* ---- selector.c ---- */
 enum acl_rule_result acl_selector_set(struct acl_selector *selector, struct slice rule);
 bool acl_selector_copy(struct acl_selector *to, const struct acl_selector *from);

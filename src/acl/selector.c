@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "base/check.h"
+#include "config/config_text.h"
 
 /* ---- commands ---- */
 
@@ -74,10 +75,17 @@ static bool note_rule(struct acl_selector *s, struct slice rule)
     return true;
 }
 
+/* A rule about something that weft does not have. */
+static enum acl_rule_result set_unknown(struct acl_selector *s, struct slice rule)
+{
+    if (!acl_is_foreign((struct slice){rule.ptr + 1, rule.len - 1})) return ACL_RULE_UNKNOWN;
+    return note_rule(s, rule) ? ACL_RULE_OK : ACL_RULE_NO_MEMORY;
+}
+
 static enum acl_rule_result set_category(struct acl_selector *s, struct slice rule)
 {
     uint32_t category = command_category_find(rule.ptr + 2, rule.len - 2);
-    if (!category) return ACL_RULE_UNKNOWN;
+    if (!category) return set_unknown(s, rule);
     if (!note_rule(s, rule)) return ACL_RULE_NO_MEMORY;
     for (uint16_t id = 0; id < command_count(); id++) {
         const struct command *row = command_at(id);
@@ -119,6 +127,7 @@ static enum acl_rule_result set_one(struct acl_selector *s, struct slice rule)
         set_command(s, command, *rule.ptr == '+');
         return note_rule(s, rule) ? ACL_RULE_OK : ACL_RULE_NO_MEMORY;
     }
+    if (acl_is_foreign(name)) return set_unknown(s, rule);
     const char *bar = memrchr(name.ptr, '|', name.len);
     if (!bar || *rule.ptr == '-') return ACL_RULE_UNKNOWN;
     struct slice word = {bar + 1, (size_t)(name.ptr + name.len - bar - 1)};
@@ -219,6 +228,11 @@ enum acl_rule_result acl_selector_set(struct acl_selector *s, struct slice rule)
         set_all_commands(s, true);
     } else if (is_either(rule, "nocommands", "-@all")) {
         set_all_commands(s, false);
+    } else if (config_name_equal(rule, SLICE("alldbs"))) {
+        return ACL_RULE_OK; /* every user may use all databases */
+    } else if (config_name_equal(rule, SLICE("resetdbs")) ||
+               (rule.len >= 3 && strncasecmp(rule.ptr, "db=", 3) == 0)) {
+        return ACL_RULE_DATABASES;
     } else if (!rule.len) {
         return ACL_RULE_SYNTAX;
     } else if (*rule.ptr == '~' || *rule.ptr == '%') {

@@ -196,7 +196,9 @@ const char *acl_rule_text(enum acl_rule_result result)
         [ACL_RULE_NO_PASSWORD] = "The password you are trying to remove from the user does not exist",
         [ACL_RULE_NO_DIGEST] = "The password hash must be exactly 64 characters and contain only lowercase "
                                "hexadecimal characters",
-        [ACL_RULE_TOO_DEEP] = "Allowing first-arg of a subcommand is not supported"};
+        [ACL_RULE_TOO_DEEP] = "Allowing first-arg of a subcommand is not supported",
+        [ACL_RULE_DATABASES] = "weft cannot restrict a user to some databases (db=, resetdbs). Restrict it "
+                               "by key patterns instead"};
     return texts[result];
 }
 

@@ -26,7 +26,7 @@ bool seek_read_seeds(struct cluster *c, const struct config_text *text)
 {
     const char *at = text->ptr, *end = at + text->len;
     while (at < end) {
-        size_t len = strcspn(at, ", ");
+        size_t len = strcspn(at, ",; \t\r\n");
         const char *colon = memrchr(at, ':', len);
         struct cluster_seed *seed = &c->seeds[c->seed_count];
         if (len) {
@@ -37,6 +37,7 @@ bool seek_read_seeds(struct cluster *c, const struct config_text *text)
                 c->seed_count == CLUSTER_SEEDS_MAX)
                 return false;
             memcpy(seed->host, at + has_brackets, host_len);
+            if (strpbrk(seed->host, "/|\"'[]=@")) return false; /* a URL, or another separator */
             seed->port = (uint16_t)port;
             c->seed_count++;
         }

@@ -4,7 +4,7 @@
  *
  * As Redis reads it: FILE only comes first; '-' means standard input, first or last; an argument that begins
  * with "--" is a directive if the one before has got a value already, else it is that one's value; a
- * directive and its value may come as one argument ("--port 7000"); "--save" without a value means "".
+ * directive and its value may come as one argument ("--port 7000", "--port=7000"); "--save" without a value means "".
  * "--durable" is short for the log that most want: "appendonly yes", "appendfsync everysec". In the
  * same way "--verify-archive" needs no "yes". The directives become lines of a file, so that there is one
  * parser. Pure. Tests: test/unit/config_file_test.c.
@@ -29,6 +29,13 @@ static bool put_directive(struct config_text *options, const char *argument, con
     if (options->len) config_text_append(options, SLICE("\n"));
     if (strcmp(argument, "--durable") == 0) {
         config_text_append(options, SLICE("appendonly yes\nappendfsync everysec"));
+        return false;
+    }
+    size_t name_len = strcspn(argument, " =");
+    if (argument[name_len] == '=') {
+        config_text_format(options, "%.*s ", (int)name_len - 2, argument + 2);
+        config_text_append_quoted(options, config_slice(argument + name_len + 1));
+        config_text_append(options, SLICE(" "));
         return false;
     }
     config_text_format(options, "%s ", argument + 2);
@@ -61,6 +68,8 @@ void config_arguments_parse(struct config_arguments *arguments, int argc, char *
     for (; i < argc; i++) {
         if (!strcmp(argv[i], "-") && (i == 1 || i == argc - 1)) {
             arguments->from_stdin = true;
+        } else if (!needs_value && !strcmp(argv[i], "--help")) {
+            arguments->action = CONFIG_SHOW_HELP;
         } else if (!needs_value && is_option(argv[i])) {
             needs_value = put_directive(&arguments->options, argv[i], i + 1 < argc ? argv[i + 1] : NULL);
         } else {
@@ -83,7 +92,7 @@ void config_arguments_hide(int argc, char *const *argv)
         char *secret = argv[i];
         bool is_name = !needs_value && is_option(secret);
         if (is_name) {
-            size_t len = strcspn(secret, " ");
+            size_t len = strcspn(secret, " =");
             hides = is_secret((struct slice){secret + 2, len - 2});
             secret += len; /* "--requirepass x" may be one argument */
         }
@@ -134,14 +143,34 @@ static void help_row(const struct config_row *row, struct config_text *out)
     config_text_append(out, SLICE("\n"));
 }
 
+static void help_common(struct config_text *out)
+{
+    static const char *const options[][2] = {
+        {"--port NUMBER", "TCP port to listen on [6379]"},
+        {"--bind ADDRESS...", "addresses to listen on [all]"},
+        {"--requirepass TEXT", "password; without one, only local clients are served"},
+        {"--maxmemory BYTES", "memory limit for data, such as 2gb [none]"},
+        {"--maxmemory-policy NAME", "what to evict at the limit, such as allkeys-lru [noeviction]"},
+        {"--dir PATH", "directory for snapshots and the WAL [the current one]"},
+        {"--durable", "log every write to the WAL, synced each second"},
+        {"--shards NUMBER", "threads that serve clients [one per CPU]"},
+        {"--http-port NUMBER", "port of the web console and /metrics [none]"},
+        {"--logfile PATH", "server log [standard output]"}};
+    config_text_append(out, SLICE("Common options:\n"));
+    for (size_t i = 0; i < ARRAY_LEN(options); i++)
+        config_text_format(out, "  %-26s%s\n", options[i][0], options[i][1]);
+}
+
 char *config_help_text(void)
 {
     struct config_text out;
     config_text_init(&out);
+    config_text_append(&out, SLICE("weft-server: a sharded cache server that speaks Redis's protocol\n\n"
+                                   "Usage: weft-server [FILE] [-] [--DIRECTIVE VALUE...]...\n"
+                                   "       weft-server --help | --version | --health [ready|live]\n\n"));
+    help_common(&out);
     config_text_append(
-        &out, SLICE("weft-server: a sharded cache server that speaks Redis's protocol\n\n"
-                    "Usage: weft-server [FILE] [-] [--DIRECTIVE VALUE...]...\n"
-                    "       weft-server --help | --version | --health [ready|live]\n\n"
+        &out, SLICE("\nAn option may also be written --port=7000.\n"
                     "FILE is a configuration file in redis.conf's format; '-' reads more of it from\n"
                     "standard input. Then come variables (WEFT_MAXMEMORY_POLICY is --maxmemory-policy);\n"
                     "what the command line says counts last. --health asks the server that listens at\n"

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/environment.h"
-#include "config/config_table.h"
+#include "config/config_load.h"
 #include "config/config_text.h"
 
 #define PREFIX       "WEFT_"
@@ -71,7 +71,8 @@ static bool look_up(char *const *environment, const char *entry, struct config_v
         v->names_file = has_suffix;
         return config_in_container(environment);
     }
-    if (!starts_with(entry, PREFIX) || starts_with(entry, PREFIX "CONTAINER=") || is_of_a_service(v))
+    if (!starts_with(entry, PREFIX) || starts_with(entry, PREFIX "CONTAINER=") ||
+        starts_with(entry, CONFIG_REDIS_RUST_OPT_IN "=") || is_of_a_service(v))
         return false;
     const struct config_row *of_stem = has_suffix ? config_row_find(spell(stem, spelt)) : NULL;
     v->names_file = of_stem && is_secret(of_stem);
@@ -82,7 +83,9 @@ static bool look_up(char *const *environment, const char *entry, struct config_v
 bool config_variable_read(char *const *environment, const char *entry, struct config_variable *variable)
 {
     return look_up(environment, entry, variable) && variable->row &&
-           (variable->value[0] || variable->row->special == CONFIG_SPECIAL_SAVE);
+           (variable->value[strspn(variable->value, "\r\n")] ||
+            (variable->value[0] && variable->row->flags & CONFIG_FLAG_SENSITIVE) ||
+            variable->row->special == CONFIG_SPECIAL_SAVE);
 }
 
 bool config_is_from_variable(const struct config *config, struct slice name)
@@ -117,8 +120,9 @@ static size_t distance(struct slice a, struct slice b)
 }
 
 /* The directive that is closest to it, if at most one letter in four is wrong; else NULL. */
-static const char *closest(struct slice name)
+const char *config_closest_name(struct slice name)
 {
+    if (name.len > NAME_LEN_MAX) return NULL;
     const char *best = NULL;
     size_t best_distance = name.len / 4 + 1;
     for (const struct config_row *row = config_rows; row < config_rows + config_row_count; row++) {
@@ -128,11 +132,12 @@ static const char *closest(struct slice name)
     return best;
 }
 
-/* Those by which other images get a password. */
+/* Those by which other images get a password or TLS. */
 static bool is_of_another_image(const char *entry)
 {
     static const char *const starts[] = {
-        "REDIS_ARGS=", "REDIS_EXTRA_FLAGS=", "VALKEY_EXTRA_FLAGS=", "VALKEY_PASSWORD"};
+        "REDIS_ARGS=",    "REDIS_EXTRA_FLAGS=", "VALKEY_EXTRA_FLAGS=", "VALKEY_PASSWORD", "KEYDB_PASSWORD",
+        "REDIS_ACLFILE=", "VALKEY_ACLFILE=",    "REDIS_TLS_",          "VALKEY_TLS_"};
     for (size_t i = 0; i < ARRAY_LEN(starts); i++)
         if (starts_with(entry, starts[i])) return true;
     return false;
@@ -146,12 +151,13 @@ void config_variable_doubt(char *const *environment, const char *entry, struct c
         return config_text_format(sentence, "%.*s is ignored: use REDIS_PASSWORD, " PREFIX "* or arguments",
                                   (int)strcspn(entry, "="), entry);
     if (!look_up(environment, entry, &v) || v.row || starts_with(entry, PREFIX "TEST_")) return;
-    const char *meant = closest(spell(v.name, spelt)), *suffix = "";
+    const char *meant = config_closest_name(spell(v.name, spelt)), *suffix = "";
     if (!meant && ends_with(v.name, SLICE(FILE_SUFFIX))) {
-        meant = closest(spell((struct slice){entry, v.name.len - strlen(FILE_SUFFIX)}, spelt));
+        meant = config_closest_name(spell((struct slice){entry, v.name.len - strlen(FILE_SUFFIX)}, spelt));
         suffix = meant && is_secret(config_row_find(config_slice(meant))) ? FILE_SUFFIX : "";
     }
-    if (!meant && !config_in_container(environment)) return;
+    bool is_about_security = contains(v.name, "PASS") || contains(v.name, "_TLS") || contains(v.name, "_ACL");
+    if (!meant && !is_about_security && !config_in_container(environment)) return;
     config_text_format(sentence, "%.*s is ignored: there is no such directive", (int)v.name.len, v.name.ptr);
     if (!meant) return;
     config_text_append(sentence, SLICE(". Did you mean " PREFIX));
@@ -162,7 +168,11 @@ void config_variable_doubt(char *const *environment, const char *entry, struct c
 void config_environment_hide(char *const *environment)
 {
     struct config_variable v;
-    for (char *const *at = environment; at && *at; at++)
-        if (config_variable_read(environment, *at, &v) && is_secret(v.row) && !v.names_file)
-            memset(*at + v.name.len + 1, '*', strlen(v.value));
+    for (char *const *at = environment; at && *at; at++) {
+        if (!starts_with(*at, "REDIS_REQUIRE_PASS=") &&
+            !(config_variable_read(environment, *at, &v) && is_secret(v.row) && !v.names_file))
+            continue;
+        char *value = strchr(*at, '=') + 1;
+        memset(value, '*', strlen(value));
+    }
 }

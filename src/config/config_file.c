@@ -10,12 +10,14 @@
  */
 #include "config/config.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "config/config_encoding.h"
 #include "config/config_environment.h"
-#include "config/config_table.h"
+#include "config/config_load.h"
 #include "config/config_text.h"
 
 #define CONFIG_DEPTH_MAX 16
@@ -23,22 +25,21 @@
 
 #define REASON(...) snprintf(load->reason, CONFIG_ERROR_MAX, __VA_ARGS__)
 
-struct load {
-    struct config *config;
-    const struct config_loader *loader;
-    char *fatal;
-    char reason[CONFIG_ERROR_MAX];
-    int depth, files;
-    bool save_seen;
-    bool in_environment;  /* a variable is being followed, or a file that one includes */
-    size_t idle_defaults; /* idle directives that the configuration gives, each at its default */
-};
-
 static bool load_text(struct load *load, struct slice text, const char *place);
 
 static void note(const struct load *load, const char *sentence)
 {
     if (load->loader->note) load->loader->note(load->loader->context, sentence);
+}
+
+void config_load_warn(const struct load *load, const char *format, ...)
+{
+    char sentence[CONFIG_ERROR_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(sentence, sizeof sentence, format, arguments);
+    va_end(arguments);
+    if (load->loader->warn) load->loader->warn(load->loader->context, sentence);
 }
 
 static void note_idle(struct load *load, const struct config_row *row, bool is_default)
@@ -97,6 +98,8 @@ static bool load_include(struct load *load, struct slice pattern)
     struct config_text path;
     resolve(load, pattern, &path);
     bool loaded = true;
+    enum config_source source = load->source;
+    load->source = CONFIG_SOURCE_INCLUDE;
     if (strpbrk(path.ptr, "*?[")) {
         char **names = NULL;
         size_t count = 0;
@@ -110,6 +113,7 @@ static bool load_include(struct load *load, struct slice pattern)
     } else {
         loaded = load_file(load, path.ptr);
     }
+    load->source = source;
     config_text_free(&path);
     return loaded;
 }
@@ -140,16 +144,6 @@ static bool rename_add(struct load *load, struct slice from, struct slice to)
     return true;
 }
 
-static bool user_add(struct load *load, const struct slice *words, size_t count)
-{
-    if (!load->loader->user) return true;
-    const char *why = load->loader->user(load->loader->context, words, count, &load->config->users);
-    if (load->in_environment)
-        config_text_format(&load->config->environment_users, "%.*s\n", (int)words[0].len, words[0].ptr);
-    if (why) REASON("Error in user declaration '%.*s': %s", (int)words[0].len, words[0].ptr, why);
-    return !why;
-}
-
 static bool apply_file_row(struct load *load, const struct config_row *row, const struct config_words *words)
 {
     size_t count = words->count - 1;
@@ -159,7 +153,7 @@ static bool apply_file_row(struct load *load, const struct config_row *row, cons
     }
     if (!strcmp(row->name, "include")) return load_include(load, words->items[1]);
     if (!strcmp(row->name, "rename-command")) return rename_add(load, words->items[1], words->items[2]);
-    if (!strcmp(row->name, "user")) return user_add(load, words->items + 1, count);
+    if (!strcmp(row->name, "user")) return config_users_declare(load, words->items + 1, count);
     if (row->state == CONFIG_IDLE) {
         note_idle(load, row, false);
         return true;
@@ -242,8 +236,35 @@ static bool apply_value_row(struct load *load, const struct config_row *row, con
         set = set_words(load, row, words->items + 1, words->count - 1);
     }
     load->config->from_environment[row - config_rows] = load->in_environment;
+    load->is_given[row - config_rows] = true;
     if (set && row->state == CONFIG_IDLE) note_idle(load, row, config_row_is_default(load->config, row));
     return set;
+}
+
+/* Adds the likely cause to the reason why a line has failed. */
+static void add_hint(struct load *load, struct slice line, const struct config_words *words)
+{
+    size_t len = strlen(load->reason);
+    char *hint = load->reason + len;
+    size_t room = CONFIG_ERROR_MAX - len;
+    const char *dashes = load->source == CONFIG_SOURCE_COMMAND_LINE ? "--" : "";
+    struct slice name = words->items[0];
+    const char *equals = memchr(name.ptr, '=', name.len);
+    if (equals) name.len = (size_t)(equals - name.ptr);
+    const char *meant = config_row_find(words->items[0]) ? NULL : config_closest_name(name);
+    const char *invisible = config_invisible_character(line);
+    bool has_comment = false;
+    for (size_t i = 1; i < words->count; i++)
+        has_comment |= words->items[i].len && words->items[i].ptr[0] == '#' &&
+                       (i > 1 && (words->items[i].len == 1 || !config_name_equal(name, SLICE("user"))));
+    if (invisible)
+        snprintf(hint, room, "\nThe line contains %s.", invisible);
+    else if (!*dashes && (equals || (words->count > 1 && slice_equal(words->items[1], SLICE("=")))))
+        snprintf(hint, room, "\nPut a space between the name and the value, not '='.");
+    else if (meant)
+        snprintf(hint, room, "\nDid you mean %s%s?", dashes, meant);
+    else if (has_comment && !*dashes)
+        snprintf(hint, room, "\nA comment must be on a line of its own.");
 }
 
 static bool apply_line(struct load *load, struct slice line)
@@ -268,6 +289,7 @@ static bool apply_line(struct load *load, struct slice line)
                                : "Bad directive or wrong number of arguments");
         applied = false;
     }
+    if (!applied) add_hint(load, line, &words);
     config_words_free(&words);
     return applied;
 }
@@ -292,21 +314,20 @@ static void fail_at(struct load *load, int line_number, const char *place, struc
 
 static bool load_text(struct load *load, struct slice text, const char *place)
 {
-    int line_number = 0;
-    const char *end = text.ptr + text.len;
-    bool is_marked =
-        text.len >= 3 && memcmp(text.ptr, "\xef\xbb\xbf", 3) == 0; /* as UTF-8, by some editors */
-    for (const char *at = text.ptr + (is_marked ? 3 : 0); at < end;) {
-        const char *newline = memchr(at, '\n', (size_t)(end - at));
-        const char *stop = newline ? newline : end;
-        struct slice line = config_trim((struct slice){at, (size_t)(stop - at)});
-        line_number++;
-        at = newline ? newline + 1 : end;
-        if (line.len == 0 || line.ptr[0] == '#' || apply_line(load, line)) continue;
-        fail_at(load, line_number, place, line);
-        return false;
+    struct config_text decoded;
+    config_text_init(&decoded);
+    const char *why = config_decode(text, &decoded);
+    if (why)
+        snprintf(load->fatal, CONFIG_FATAL_MAX, "Fatal error, can't read the configuration in %.512s: %s",
+                 place, why);
+    bool loaded = !why;
+    struct config_lines lines = config_lines_of(config_text_slice(&decoded));
+    for (struct slice line; loaded && config_lines_next(&lines, &line);) {
+        loaded = line.len == 0 || line.ptr[0] == '#' || apply_line(load, line);
+        if (!loaded) fail_at(load, lines.number, place, line);
     }
-    return true;
+    config_text_free(&decoded);
+    return loaded;
 }
 
 /* ---- variables ---- */
@@ -315,16 +336,14 @@ static bool load_text(struct load *load, struct slice text, const char *place)
 static bool apply_lines(struct load *load, const struct config_row *row, struct slice value)
 {
     bool applied = true;
-    for (const char *at = value.ptr, *end = at + value.len; applied && at < end;) {
-        const char *newline = memchr(at, '\n', (size_t)(end - at)), *stop = newline ? newline : end;
-        struct slice words = config_trim((struct slice){at, (size_t)(stop - at)});
+    struct config_lines lines = config_lines_of(value);
+    for (struct slice words; applied && config_lines_next(&lines, &words);) {
         struct config_text line;
         config_text_init(&line);
         config_text_format(&line, "%s ", row->name);
         config_text_append(&line, words);
         applied = !words.len || apply_line(load, config_text_slice(&line));
         config_text_free(&line);
-        at = newline ? newline + 1 : end;
     }
     return applied;
 }
@@ -339,18 +358,52 @@ static bool apply_value(struct load *load, const struct config_row *row, struct 
     return row->words_max == 1 ? apply_file_row(load, row, &words) : apply_lines(load, row, value);
 }
 
-static bool apply_variable(struct load *load, const struct config_variable *variable)
+bool config_load_set(struct load *load, const char *directive, struct slice value)
 {
-    if (!variable->names_file) return apply_value(load, variable->row, config_slice(variable->value));
+    bool was_in_environment = load->in_environment;
+    load->in_environment = true;
+    bool applied = apply_value(load, config_row_find(config_slice(directive)), value);
+    load->in_environment = was_in_environment;
+    return applied;
+}
+
+bool config_load_fail_variable(struct load *load, struct slice name)
+{
+    if (!load->fatal[0])
+        snprintf(load->fatal, CONFIG_FATAL_MAX,
+                 "\n*** FATAL CONFIG ERROR (weft) ***\nReading the variable %.*s\n%s", (int)name.len,
+                 name.ptr, load->reason);
+    return false;
+}
+
+static bool apply_secret_file(struct load *load, const struct config_row *row, struct slice named)
+{
+    struct config_text path, text;
     size_t len = 0;
     const char *why = "unknown error";
-    char *bytes = load->loader->load(load->loader->context, variable->value, &len, &why);
-    while (bytes && len && (bytes[len - 1] == '\n' || bytes[len - 1] == '\r')) len--;
+    config_text_init(&path);
+    config_text_init(&text);
+    config_text_append(&path, named);
+    char *bytes = load->loader->load(load->loader->context, path.ptr, &len, &why);
+    if (bytes) why = config_decode((struct slice){bytes, len}, &text);
+    struct slice secret = config_trim_line_ends(config_text_slice(&text));
+    if (!why && !secret.len) why = "it is empty";
     /* The path is not told: it may be the secret itself, by mistake. */
-    if (!bytes || !len) REASON("Cannot read the file that it names: %s", bytes ? "it is empty" : why);
-    bool applied = bytes && len && apply_value(load, variable->row, (struct slice){bytes, len});
+    if (why) REASON("Cannot read the file that it names: %s", why);
+    bool applied = !why && apply_value(load, row, secret);
     free(bytes);
+    config_text_free(&text);
+    config_text_free(&path);
     return applied;
+}
+
+/* An environment file with CRLF leaves a CR after each value. A secret keeps it: see config_audit.c. */
+static bool apply_variable(struct load *load, const struct config_variable *variable)
+{
+    struct slice value = config_slice(variable->value);
+    if (variable->names_file) return apply_secret_file(load, variable->row, config_trim_line_ends(value));
+    return apply_value(load, variable->row,
+                       variable->row->flags & CONFIG_FLAG_SENSITIVE ? value : config_trim_line_ends(value));
 }
 
 /* Is it the only one for its directive? Their order means nothing, so none could win. */
@@ -377,11 +430,7 @@ static bool load_variables(struct load *load, char *const *environment, bool inc
             continue;
         config_text_format(names, "%s%.*s", names->len ? ", " : "Variables: ", (int)v.name.len, v.name.ptr);
         if (is_alone(load, environment, &v) && apply_variable(load, &v)) continue;
-        if (!load->fatal[0])
-            snprintf(load->fatal, CONFIG_FATAL_MAX,
-                     "\n*** FATAL CONFIG ERROR (weft) ***\nReading the variable %.*s\n%s", (int)v.name.len,
-                     v.name.ptr, load->reason);
-        return false;
+        return config_load_fail_variable(load, v.name);
     }
     return true;
 }
@@ -392,11 +441,11 @@ static bool load_environment(struct load *load, char *const *environment)
     config_text_init(&sentence);
     for (char *const *at = environment; *at; at++) {
         config_variable_doubt(environment, *at, &sentence);
-        if (sentence.len) note(load, sentence.ptr);
+        if (sentence.len) config_load_warn(load, "%s", sentence.ptr);
         config_text_free(&sentence);
     }
     load->in_environment = true;
-    bool loaded = load_variables(load, environment, true, &sentence) &&
+    bool loaded = load_variables(load, environment, true, &sentence) && config_redis_rust_read(load) &&
                   load_variables(load, environment, false, &sentence);
     load->in_environment = false;
     if (loaded && sentence.len) note(load, sentence.ptr);
@@ -407,34 +456,47 @@ static bool load_environment(struct load *load, char *const *environment)
 static void limit_databases(struct load *load)
 {
     struct config *config = load->config;
-    char text[192];
+    char text[16];
     if (config->databases <= CONFIG_DATABASES_MAX) return;
-    snprintf(text, sizeof text,
-             "databases is %lld, but weft supports at most %d: only the databases 0 to %d can be used",
-             (long long)config->databases, CONFIG_DATABASES_MAX, CONFIG_DATABASES_MAX - 1);
-    if (load->loader->warn) load->loader->warn(load->loader->context, text);
+    config_load_warn(
+        load, "databases is %lld, but weft supports at most %d: only the databases 0 to %d can be used",
+        (long long)config->databases, CONFIG_DATABASES_MAX, CONFIG_DATABASES_MAX - 1);
     snprintf(text, sizeof text, "%d", CONFIG_DATABASES_MAX);
     config_derive(config, "databases", config_slice(text));
     config->databases_reduced = true;
 }
 
+static bool load_sources(struct load *load, const struct config_arguments *arguments, struct slice stdin_text)
+{
+    load->source = CONFIG_SOURCE_FILE;
+    if (arguments->file) {
+        config_text_set(&load->config->file, config_slice(arguments->file));
+        if (!load_file(load, arguments->file)) return false;
+    }
+    load->source = CONFIG_SOURCE_STDIN;
+    if (arguments->from_stdin && !load_text(load, stdin_text, "standard input")) return false;
+    load->source = CONFIG_SOURCE_VARIABLE;
+    if (arguments->environment && !load_environment(load, arguments->environment)) return false;
+    load->source = CONFIG_SOURCE_COMMAND_LINE;
+    return load_text(load, config_text_slice(&arguments->options), "the command line");
+}
+
 bool config_load(struct config *config, const struct config_arguments *arguments, struct slice stdin_text,
                  const struct config_loader *loader, char fatal[CONFIG_FATAL_MAX])
 {
-    struct load load = {.config = config, .loader = loader, .fatal = fatal};
+    struct load load = {
+        .config = config, .loader = loader, .environment = arguments->environment, .fatal = fatal};
     fatal[0] = 0;
     if (config_in_container(arguments->environment)) { /* its loopback address is of use to nobody */
         config_text_set(&config->http_bind, SLICE("* -::*"));
         config->from_environment[config_row_find(SLICE("http-bind")) - config_rows] = true;
     }
-    if (arguments->file) {
-        config_text_set(&config->file, config_slice(arguments->file));
-        if (!load_file(&load, arguments->file)) return false;
-    }
-    if (arguments->from_stdin && !load_text(&load, stdin_text, "standard input")) return false;
-    if (arguments->environment && !load_environment(&load, arguments->environment)) return false;
-    if (!load_text(&load, config_text_slice(&arguments->options), "the command line")) return false;
+    bool loaded = load_sources(&load, arguments, stdin_text) && config_redis_rust_finish(&load) &&
+                  config_users_resolve(&load);
+    config_users_free(&load);
+    if (!loaded) return false;
     limit_databases(&load);
+    config_audit(&load);
     if (load.idle_defaults) {
         char sentence[128];
         snprintf(sentence, sizeof(sentence), "%zu %s no effect here", load.idle_defaults,

@@ -76,6 +76,8 @@ extern const size_t config_row_count;
 
 /* By name or alias, in any case; NULL if there is none. */
 const struct config_row *config_row_find(struct slice name);
+/* The name of the directive that is spelt most like `name`; NULL if none is close. */
+const char *config_closest_name(struct slice name);
 
 /* A copy with the values that the operator asked for, not what they came to (config_derive). False:
  * no memory; the copy must still be freed. */

@@ -280,6 +280,13 @@ void config_words_free(struct config_words *words)
     *words = (struct config_words){0};
 }
 
+bool config_word_needs_quotes(struct slice word)
+{
+    for (size_t i = 0; i < word.len; i++)
+        if (is_blank(word.ptr[i]) || !word.ptr[i] || word.ptr[i] == '"' || word.ptr[i] == '\'') return true;
+    return word.len == 0;
+}
+
 struct slice config_trim(struct slice line)
 {
     const char *begin = line.ptr, *end = line.ptr + line.len;

@@ -67,6 +67,8 @@ bool config_words_split(struct slice line, struct config_words *words);
 bool config_words_split_spaces(struct slice text, struct config_words *words);
 void config_words_free(struct config_words *words);
 
+bool config_word_needs_quotes(struct slice word); /* to come through config_words_split() unchanged */
+
 struct slice config_trim(struct slice line);            /* blanks, tabs, CR and LF at both ends */
 bool config_name_equal(struct slice a, struct slice b); /* ASCII letters in any case */
 

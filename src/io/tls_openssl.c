@@ -268,6 +268,12 @@ static BIO *load(struct builder *b, const char *what, const char *path, char **t
         refuse(b, "Failed to load %s %s: %s", what, path, strerror(-error));
         return NULL;
     }
+    if (len >= 2 && (memcmp(*text, "\xff\xfe", 2) == 0 || memcmp(*text, "\xfe\xff", 2) == 0)) {
+        refuse(b, "Failed to load %s %s: it is encoded as UTF-16; save it as UTF-8", what, path);
+        free(*text);
+        *text = NULL;
+        return NULL;
+    }
     BIO *bio = BIO_new_mem_buf(*text, (int)len);
     CHECK(bio != NULL);
     return bio;

@@ -168,20 +168,24 @@ static void host_configured(void *context, const struct config *config)
     server_configured(config);
 }
 
+static void log_notes(const struct config_text *notes, enum config_log least)
+{
+    for (const char *at = notes->ptr; at < notes->ptr + notes->len; at += strlen(at) + 1)
+        if (at[0] >= (char)least) server_log((enum config_log)at[0], "%s", at + 1);
+}
+
 /* What is to be said of the configuration waits until that has told how. */
 static bool load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
-                        char *const *environment)
+                        char *const *environment, struct config_text *notes)
 {
     char fatal[CONFIG_FATAL_MAX];
-    struct config_text notes;
-    config_text_init(&notes);
-    bool is_loaded = start_load_config(config, io, arguments, &notes, fatal);
+    config_text_init(notes);
+    bool is_loaded = start_load_config(config, io, arguments, notes, fatal);
     config_environment_hide(environment);
     server_log_identify(config, environment);
-    for (const char *at = notes.ptr; at < notes.ptr + notes.len; at += strlen(at) + 1)
-        server_log((enum config_log)at[0], "%s", at + 1);
-    config_text_free(&notes);
+    log_notes(notes, CONFIG_LOG_NOTICE);
     if (is_loaded) return true;
+    config_text_free(notes);
     fprintf(stderr, "%s\n", fatal);
     config_free(config);
     return false;
@@ -349,14 +353,18 @@ static int run(const struct config_arguments *arguments, char *const *environmen
         return 1;
     }
     server_log_start(io);
-    if (!load_config(&config, io, arguments, environment)) return 1;
+    struct config_text notes;
+    if (!load_config(&config, io, arguments, environment, &notes)) return 1;
     choose_shards(&config);
     server_locate(&config);
     bool is_job = config.export_file.len || config.verify_archive;
     /* Who asked for a job waits for it, and a container ends with its first process. */
     if (is_job || config_in_container(environment)) config.daemonize = false;
     if (config_notify_socket(&config, environment)) config.daemonize = false; /* systemd hears no child */
-    if (!server_enter(&server.process, &config, io, arguments)) return 1;
+    bool has_entered = server_enter(&server.process, &config, io, arguments);
+    if (has_entered && config.logfile.len) log_notes(&notes, CONFIG_LOG_WARNING); /* so far only on stdout */
+    config_text_free(&notes);
+    if (!has_entered) return 1;
     if (!is_job && config_in_container(environment) && !check_container(&config)) return 1;
     if (!config.otlp_endpoint.len && environment_get(environment, "OTEL_EXPORTER_OTLP_ENDPOINT"))
         server_log(CONFIG_LOG_NOTICE,

@@ -25,7 +25,6 @@
 struct reader {
     struct io *io;
     struct config *config;
-    struct config_text users; /* the words behind each "user", quoted, a line for each */
     struct config_text *notes;
 };
 
@@ -57,20 +56,7 @@ static const char *judge_rename(void *context, struct slice from, struct slice t
     return NULL;
 }
 
-static bool is_declared(const struct config_text *users, struct slice name)
-{
-    struct slice lines = {users->ptr, users->len};
-    while (lines.len) { /* "user NAME rules" */
-        bool is_name = lines.len > name.len + 5 && lines.ptr[name.len + 5] == ' ' &&
-                       slice_equal((struct slice){lines.ptr + 5, name.len}, name);
-        if (is_name) return true;
-        size_t len = (size_t)((const char *)memchr(lines.ptr, '\n', lines.len) + 1 - lines.ptr);
-        lines = (struct slice){lines.ptr + len, lines.len - len};
-    }
-    return false;
-}
-
-/* Notes it as ACL LIST shows it: without blanks and passwords in the clear. */
+/* Notes it as ACL SAVE writes it: without blanks and passwords in the clear. */
 static const char *judge_user(void *context, const struct slice *words, size_t count,
                               struct config_text *users)
 {
@@ -78,11 +64,10 @@ static const char *judge_user(void *context, const struct slice *words, size_t c
     bool all_channels = config->acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS;
     const char *why = NULL;
     size_t taken;
-    if (is_declared(users, words[0]))
-        return "Duplicate user found. A user can only be defined once in config files";
     if (acl_file_has_blanks(words[0])) return "Spaces not allowed in ACL usernames";
     struct acl_user *user = acl_user_create(words[0], all_channels);
-    for (size_t i = 1; user && !why && i < count; i += taken) {
+    CHECK(user != NULL);
+    for (size_t i = 1; !why && i < count; i += taken) {
         struct reply joined;
         struct slice rule = acl_join_rule(words + i, count - i, &taken, &joined);
         enum acl_rule_result result = taken ? acl_user_set(user, rule, all_channels) : ACL_RULE_SYNTAX;
@@ -91,42 +76,12 @@ static const char *judge_user(void *context, const struct slice *words, size_t c
     }
     struct reply line;
     reply_init(&line, 2);
-    if (user && !why) acl_file_write_user(user, &line);
+    if (!why) acl_file_store_user(user, &line);
     REPLY_RAW_LITERAL(&line, "\n");
     config_text_append(users, (struct slice){line.begin, why ? 0 : reply_len(&line)});
     reply_free(&line);
     acl_user_release(user);
     return why;
-}
-
-static const char *read_user(void *context, const struct slice *words, size_t count,
-                             struct config_text *users)
-{
-    struct reader *reader = context;
-    for (size_t i = 0; i < count; i++) {
-        config_text_append_quoted(&reader->users, words[i]);
-        config_text_append(&reader->users, i + 1 < count ? SLICE(" ") : SLICE("\n"));
-    }
-    return judge_user(context, words, count, users);
-}
-
-/* acl-pubsub-default may stand below the users: what counts for all of them is its last value. */
-static bool judge_users_again(struct reader *reader, char fatal[CONFIG_FATAL_MAX])
-{
-    struct config_text *users = &reader->config->users;
-    const char *why = NULL, *end = reader->users.ptr + reader->users.len;
-    config_text_free(users);
-    for (const char *at = reader->users.ptr, *newline; at < end && !why; at = newline + 1) {
-        struct config_words words;
-        newline = memchr(at, '\n', (size_t)(end - at));
-        CHECK(config_words_split((struct slice){at, (size_t)(newline - at)}, &words));
-        why = judge_user(reader, words.items, words.count, users);
-        if (why)
-            snprintf(fatal, CONFIG_FATAL_MAX, "Error in user declaration '%.*s': %s", (int)words.items[0].len,
-                     words.items[0].ptr, why);
-        config_words_free(&words);
-    }
-    return !why;
 }
 
 static void add_note(struct config_text *notes, enum config_log level, const char *sentence)
@@ -150,12 +105,11 @@ bool start_load_config(struct config *config, struct io *io, const struct config
                        struct config_text *notes, char fatal[CONFIG_FATAL_MAX])
 {
     struct reader reader = {.io = io, .config = config, .notes = notes};
-    struct config_loader loader = {&reader,      load_file, glob_files, knows_locale,
-                                   judge_rename, read_user, note,       warn};
+    struct config_loader loader = {&reader,      load_file,  glob_files, knows_locale,
+                                   judge_rename, judge_user, note,       warn};
     struct slice stdin_text = {"", 0};
     char *text = NULL;
     config_init(config);
-    config_text_init(&reader.users);
     if (arguments->from_stdin) {
         int error = 0;
         text = io_file_load(io, "/dev/stdin", CONFIG_FILE_MAX, &stdin_text.len, &error);
@@ -166,9 +120,7 @@ bool start_load_config(struct config *config, struct io *io, const struct config
         }
         stdin_text.ptr = text;
     }
-    bool loaded =
-        config_load(config, arguments, stdin_text, &loader, fatal) && judge_users_again(&reader, fatal);
-    config_text_free(&reader.users);
+    bool loaded = config_load(config, arguments, stdin_text, &loader, fatal);
     free(text);
     return loaded;
 }

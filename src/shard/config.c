@@ -244,7 +244,12 @@ int shard_rewrite_config(struct shard *shard, bool force)
     size_t fresh_len;
     struct reply users;
     reply_init(&users, 2);
-    if (!config->aclfile.len) users_write_config(shard->acl, config_text_slice(&config->requirepass), &users);
+    /* An included file may declare `default`; then it must be compared with that, even as a fresh user. */
+    if (memmem(config->included_users.ptr, config->included_users.len, "user default ",
+               strlen("user default ")))
+        users_write(shard->acl, &users);
+    else if (!config->aclfile.len)
+        users_write_config(shard->acl, config_text_slice(&config->requirepass), &users);
     if (users.failed) {
         reply_free(&users);
         free(old);

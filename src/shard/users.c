@@ -316,7 +316,7 @@ bool users_set_password(struct shard *shard, struct slice password)
 void users_write(const struct acl *acl, struct reply *out)
 {
     for (uint32_t i = 0; i < acl->count; i++) {
-        acl_file_write_user(acl->users[i], out);
+        acl_file_store_user(acl->users[i], out);
         REPLY_RAW_LITERAL(out, "\n");
     }
 }
@@ -330,7 +330,7 @@ void users_write_config(const struct acl *acl, struct slice requirepass, struct 
     out->failed |= !fresh || line.failed;
     for (uint32_t i = 0; i < acl->count && !out->failed; i++) {
         size_t before = reply_len(out);
-        acl_file_write_user(acl->users[i], out);
+        acl_file_store_user(acl->users[i], out);
         REPLY_RAW_LITERAL(out, "\n");
         struct slice written = {out->begin + before, reply_len(out) - before};
         if (slice_equal(written, (struct slice){line.begin, reply_len(&line)})) reply_truncate(out, before);
@@ -344,19 +344,62 @@ static bool all_channels(const struct shard *shard)
     return shard->config.acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS;
 }
 
-static bool read_text(struct shard *shard, struct slice text, const char *name, struct acl_user *otherwise,
-                      struct reply *why)
+/* Is requirepass the password of `default`, whatever the users' lines say? They override it, as in Redis; but
+ * a variable's password wins over every file. An empty one (of WEFT_INCLUDE) is none, and must not open the
+ * server. */
+static bool requirepass_wins(const struct config *config, const struct acl *read)
 {
-    struct acl *acl = acl_file_read(text, name, all_channels(shard), otherwise, why);
-    /* Users override requirepass, as in Redis; but a variable's password wins over every file. An empty one
-     * (of WEFT_INCLUDE) is none, and must not open the server. */
-    if (acl && shard->config.requirepass.len &&
-        config_is_from_variable(&shard->config, SLICE("requirepass"))) {
+    return config->requirepass.len && config_is_from_variable(config, SLICE("requirepass")) &&
+           (!config->requirepass_is_fallback || !acl_default(read)->passwords.count);
+}
+
+static void warn(const struct shard *shard, const char *sentence)
+{
+    const struct node_host *host = &shard->node->host;
+    if (host->log) host->log(host->context, CONFIG_LOG_WARNING, sentence);
+}
+
+/* Says so when clients will not be asked for the password that the configuration seems to set. */
+static void audit_default(const struct shard *shard, const struct acl *acl, bool is_declared)
+{
+    const struct config *config = &shard->config;
+    const struct acl_user *user = acl_default(acl);
+    bool is_fallback =
+        config->requirepass_is_fallback && config_is_from_variable(config, SLICE("requirepass"));
+    char line[256];
+    if (!config->requirepass.len) {
+        if (!is_declared && acl->count > 1)
+            warn(shard, "Users are configured, but not the user 'default', so clients need no password. Add "
+                        "the line: user default off");
+        return;
+    }
+    if (!user->needs_no_password &&
+        acl_authenticate(acl, user->name, config_text_slice(&config->requirepass)))
+        return;
+    snprintf(line, sizeof line, "%s is ignored: the user 'default' is declared in %s, and %s",
+             is_fallback ? "REDIS_REQUIRE_PASS" : "requirepass",
+             config->aclfile.len ? "the aclfile" : "a line `user`",
+             !user->is_on              ? "is off"
+             : user->needs_no_password ? "needs no password (nopass)"
+                                       : "does not have that password");
+    warn(shard, line);
+}
+
+/* If the text does not declare the user `default`, that is as requirepass makes it. */
+static bool read_text(struct shard *shard, struct slice text, const char *name, struct reply *why)
+{
+    struct slice password = config_text_slice(&shard->config.requirepass);
+    struct acl *fresh = acl_create(password);
+    struct acl *acl = fresh ? acl_file_read(text, name, all_channels(shard), acl_default(fresh), why) : NULL;
+    bool is_declared = acl && acl_default(acl) != acl_default(fresh);
+    acl_release(fresh);
+    if (acl && requirepass_wins(&shard->config, acl)) {
         struct acl *read = acl;
-        acl = with_password(read, config_text_slice(&shard->config.requirepass));
+        acl = with_password(read, password);
         acl_release(read);
     }
     if (!acl) return false;
+    audit_default(shard, acl, is_declared);
     acl_succeed(acl, shard->node->acl);
     users_publish(shard, acl);
     return true;
@@ -376,7 +419,7 @@ bool users_load(struct shard *shard, struct reply *why)
         reply_raw(why, reason, strlen(reason));
         return false;
     }
-    bool is_read = read_text(shard, (struct slice){text, len}, name, NULL, why);
+    bool is_read = read_text(shard, (struct slice){text, len}, name, why);
     free(text);
     return is_read;
 }
@@ -398,7 +441,7 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
     if (config->aclfile.len)
         is_read = users_load(shard, &why);
     else if (lines.len)
-        is_read = read_text(shard, lines, "the configuration", acl_default(shard->acl), &why);
+        is_read = read_text(shard, lines, "the configuration", &why);
     if (!is_read)
         snprintf(error, error_len, "Aborting the start because of ACL errors: %.*s", (int)reply_len(&why),
                  reply_len(&why) ? why.begin : "");

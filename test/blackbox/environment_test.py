@@ -142,7 +142,7 @@ def typos_are_told_and_strangers_are_not(t):
             ('_SERVICE_PORT_REDIS', '6379'), ('_PORT_6379_TCP', 'tcp://10.0.0.1:6379'), ('_PORT_6379_TCP_PORT', '6379'),
             ('_PORT_6379_TCP_PROTO', 'tcp'), ('_PORT_6379_TCP_ADDR', '10.0.0.1'))})
     far = {'WEFT_PASSWORD': 'x', 'WEFT_DISK': 'x', 'WEFT_' + 'LONG' * 100: 'x', 'WEFT_': 'x', 'REDIS_ARGS': 'x'}
-    for env, told in (({}, typos), (IMAGE, {**typos, **far})):
+    for env, told in (({}, {*typos, 'WEFT_PASSWORD'}), (IMAGE, {**typos, **far})):
         status, text = run(t, '--port', '0', **dict.fromkeys(typos, 'x'), **strangers, **far, **env)
         true('not listen anywhere' in text and 'Variables' not in text, text)
         equal({line.split()[6] for line in text.split('\n') if 'is ignored' in line}, set(told))
