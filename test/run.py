@@ -109,6 +109,7 @@ SUITES = [
     ('server-commands-1', 10, 'test/blackbox/server_commands_test.py --server {server} --shards 1'),
     ('server-commands-4', 10, 'test/blackbox/server_commands_test.py --server {server} --shards 4'),
     ('config', 10, 'test/blackbox/config_test.py --server {server} --shards 3'),
+    ('config-files', 10, 'test/blackbox/config_files_test.py --server {server}'),
     ('tunable', 10, 'test/blackbox/tunable_test.py --server {server} --shards 2'),
     ('tune', 40, 'test/counted.py test/tune_test.py'),
     ('tune-node', 40, 'test/blackbox/tune_node_test.py --server {server} --shards 2'),

@@ -39,6 +39,7 @@ def refusal(s):
     try:
         s.start()
     except servers.ServerFailed:
+        s.kill()
         return s.log().decode()
     raise AssertionError('it started')
 
@@ -55,9 +56,8 @@ def read(s, name):
 
 
 def again(s):
-    s.stop()
     os.truncate(s.log_path, 0)
-    return s.start()
+    return s.restart()
 
 
 @suite.test
@@ -129,7 +129,9 @@ def a_rewrite_with_users_from_elsewhere(t):
 def secret_files_and_variables(t):
     for encoding in ('utf-8-sig', 'utf-16'):
         login(prepare(t, {'secret': 's3cret\r\n'.encode(encoding)}, WEFT_REQUIREPASS_FILE='secret\r').start(), 's3cret')
-    s = prepare(t, {}, '--logfile', 'own.log', WEFT_REQUIREPASS='s3cret\n', WEFT_HZ='20\r').start()
+    s = prepare(t, {}, '--logfile', 'own.log', WEFT_REQUIREPASS='s3cret\n', WEFT_HZ='20\r')
+    s.launch()
+    wait_until(lambda: os.path.exists(s.dir + '/own.log') and 'Ready to' in read(s, 'own.log'), 60, 'it serves')
     equal(login(s, 's3cret\n')('CONFIG', 'GET', 'hz')[1], b'20')
     true('# requirepass contains a line break' in read(s, 'own.log'), read(s, 'own.log'))
 
