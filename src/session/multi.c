@@ -98,8 +98,9 @@ bool session_watch_is_dirty(const struct session *s, struct partition *const *pa
     return false;
 }
 
-static bool is_watched(const struct session *s, const struct key *key)
+static bool is_watched(const struct session *s, const struct partition *partition, const struct key *key)
 {
+    if (!follow_token(partition->follows, key->name, key->hash, key->db)) return false; /* by nobody at all */
     for (uint32_t i = s->watch_void; i < s->watch_count; i++)
         if (s->watches[i].db == key->db && slice_equal(s->watches[i].name, key->name)) return true;
     return false;
@@ -123,7 +124,7 @@ static bool watch_key(struct command_context *ctx, struct slice name)
     struct entry entry;
     bool found = command_open_in_db(ctx, name, ctx->db, &entry); /* an expired key is absent from here on */
     struct key key = entry.key;
-    if (is_watched(s, &key)) return true;
+    if (is_watched(s, entry.partition, &key)) return true;
     if (!reserve_watch(s)) return false;
     struct session_watch *w = &s->watches[s->watch_count];
     struct partition *partition = entry.partition;

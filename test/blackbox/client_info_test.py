@@ -5,8 +5,8 @@ from harness import Suite, equal, wait_until
 suite = Suite('client descriptions')
 
 # Redis 8.0's, in its order. go-redis fails on a field that it does not know.
-FIELDS = (b'id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem multi-mem rbs rbp '
-          b'obl oll omem tot-mem events cmd user redir resp lib-name lib-ver io-thread').split()
+FIELDS = (b'id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem multi-mem rbs '
+          b'rbp obl oll omem tot-mem events cmd user redir resp lib-name lib-ver io-thread').split()
 
 
 def fields(line):
