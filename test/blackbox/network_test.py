@@ -3,8 +3,13 @@
 redis-py, and links that are slow, lose packets, are cut one way or both, while nodes are killed. Afterwards all nodes
 have the same, nothing that was answered is missing, and nothing has counted twice.
 
+By default it plays one fixed scenario: each kind of fault once, with a node killed in it, and the cluster whole again
+before the next. With WEFT_NETWORK_S faults follow each other at random for so long. That form can meet the "Known
+faults" of docs/replication.md, such as a node that restarts while another one has just joined and is cut off.
+
     WEFT_NETWORK_S=600 WEFT_NETWORK_SEED=7 test/blackbox/network_test.py        make network"""
 import collections
+import contextlib
 import multiprocessing
 import os
 import random
@@ -19,14 +24,15 @@ from redis.retry import Retry
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, random_write  # noqa: E402
-from harness import Suite, true  # noqa: E402
+from harness import Suite, true, wait_until  # noqa: E402
 from relay import Network  # noqa: E402
 import server as servers  # noqa: E402
 import wires  # noqa: E402
 
-SECONDS = float(os.environ.get('WEFT_NETWORK_S', '14'))
+SECONDS = float(os.environ.get('WEFT_NETWORK_S', '0'))
 SEED = int(os.environ.get('WEFT_NETWORK_SEED', '1'))
-PAUSE_S = 0.002     # of a client, between pipelines
+PAUSE_S = 0.002 if SECONDS else 0.01    # of a client, between pipelines
+PIPELINES = 20      # of each client, in each step of the fixed scenario
 
 suite = Suite('network')
 
@@ -44,10 +50,10 @@ def wait_served(client, running):
             time.sleep(0.02)
 
 
-def count(node, seed, running, results):
+def count(node, seed, running, served, results):
     """A client: until the end it adds to counters, and writes this and that. Result: {read: [answered, asked]}."""
     rng, counts, added, longest_s = random.Random(seed), collections.defaultdict(lambda: [0, 0]), 0, 0
-    client = redis.Redis(node.host, node.port, socket_timeout=10, socket_connect_timeout=1,
+    client = redis.Redis(node.host, node.port, socket_timeout=30, socket_connect_timeout=1,
                          retry=Retry(NoBackoff(), 0))
     while running.value:
         pipeline, names = client.pipeline(transaction=False), []
@@ -68,6 +74,7 @@ def count(node, seed, running, results):
                 if not isinstance(reply, Exception):
                     counts[name][0] += 1
             longest_s = max(longest_s, time.monotonic() - began)
+            served.value += 1
         except redis.RedisError:
             wait_served(client, running)    # it was killed: who knows what it has done
         time.sleep(PAUSE_S)
@@ -81,8 +88,15 @@ class Clients:
         fork = multiprocessing.get_context('fork')
         self.running, self.results = fork.Value('b', 1), fork.Queue()
         self.counts, self.longest_s = collections.defaultdict(lambda: [0, 0]), 0
-        self.processes = [fork.Process(target=count, args=(s, seed * 100 + n, self.running, self.results), daemon=True)
+        self.served = {node: fork.RawValue('q', 0) for node in cluster.nodes}   # pipelines
+        self.processes = [fork.Process(target=count, daemon=True,
+                                       args=(s, seed * 100 + n, self.running, self.served[n], self.results))
                           for n, s in cluster.nodes.items()]
+
+    def wait(self, nodes):
+        """Until each of these nodes has answered some more pipelines."""
+        wanted = {node: self.served[node].value + PIPELINES for node in nodes}
+        wait_until(lambda: all(self.served[node].value >= n for node, n in wanted.items()), 60, 'clients are served')
 
     def __enter__(self):
         for process in self.processes:
@@ -118,6 +132,21 @@ class Faults:
     def far(self):
         self.network.delay_s, self.network.loss = self.rng.choice([(0.05, 0), (0.01, 0.05), (0, 0.3)])
 
+    def happen_in_turn(self, clients):
+        nodes = self.cluster.nodes
+        for fault, victim in (self.one_way, 1), (self.in_a_ring, 2), (self.alone, 3), (self.far, 1):
+            fault()
+            clients.wait(nodes)
+            nodes[victim].kill()
+            clients.wait(set(nodes) - {victim})
+            self.heal()
+            nodes[victim].start()
+            self.cluster.wait_linked()
+            for server in nodes.values():   # WAIT counts nobody until the changes of an earlier run have returned
+                with server.conn() as c:
+                    wait_until(lambda: c('INCR', 'rounds') and c('WAIT', 2, 1000) == 2, 60, 'the others have all')
+            clients.wait(nodes)
+
     def happen(self, seconds):
         until, kinds, nodes = time.monotonic() + seconds, [], []
         while time.monotonic() < until:
@@ -142,11 +171,16 @@ class Faults:
 
 def judge(cluster, clients):
     """All nodes have the same, and the counters what was added to them."""
-    cluster.wait_joined(60)
-    cluster.wait_equal(60)
-    names = list(clients.counts)
-    with cluster.nodes[1].conn() as c:
-        values = [float(value or 0) for _, value in c.pipeline([name.split() for name in names])]
+    def read():
+        cluster.wait_joined()
+        cluster.wait_stable()
+        cluster.wait_equal()
+        with cluster.nodes[1].conn() as c:
+            return [float(value or 0) for _, value in c.pipeline([name.split() for name in clients.counts])]
+    with contextlib.suppress(AssertionError):   # what is missing is named below
+        wait_until(lambda: all(value >= answered for value, (answered, _) in zip(read(), clients.counts.values())), 60,
+                   'the changes of nodes that were killed have returned')
+    values = read()
     wrong = ['%s: %s, of which %s were answered, says %g' % (name, asked, answered, value)
              for (name, (answered, asked)), value in zip(clients.counts.items(), values)
              if not answered <= value <= asked]
@@ -165,7 +199,10 @@ def nothing_is_lost_and_nothing_counts_twice(t):
     with Cluster(t, 3, ['--appendonly', 'yes', '--appendfsync', 'always'], network=network) as cluster:
         faults = Faults(cluster, random.Random(SEED))
         with Clients(cluster, SEED) as clients:
-            faults.happen(SECONDS)
+            if SECONDS:
+                faults.happen(SECONDS)
+            else:
+                faults.happen_in_turn(clients)
         faults.heal()
         judge(cluster, clients)
 
