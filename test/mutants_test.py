@@ -13,6 +13,7 @@ import shutil
 import sys
 import tempfile
 import unittest
+from unittest import mock
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, 'tools'))
@@ -20,7 +21,7 @@ import mutants  # noqa: E402
 import mutate  # noqa: E402
 
 # Behaves by the mutant's name: what it does, then from which seed on ("oracle_wire_3"). Logs its words.
-STAND_IN = r'''#!/usr/bin/python3
+STAND_IN = r'''#!/usr/bin/python3 -IS
 import os, re, signal, sys, time
 words = sys.argv[1:]
 with open(%(log)r, 'a') as log:
@@ -87,7 +88,12 @@ class StandIn(unittest.TestCase):
         with open(self.log, 'w', encoding='utf-8'):
             pass
         out, err = io.StringIO(), io.StringIO()
-        with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
+        run_sim = mutants.run_sim
+
+        def impatient_with_hangs(sim, sim_words, timeout_s, memory_bytes):
+            return run_sim(sim, sim_words, 0.2 if 'hang__1' in sim_words else timeout_s, memory_bytes)
+        with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err), \
+                mock.patch.object(mutants, 'run_sim', impatient_with_hangs):
             status = mutants.main(['--sim', self.path('sim'), '--mutants', self.path('list.def'),
                                    '--json', self.path('out/report.json'), *words])
         with open(self.path('out/report.json'), encoding='utf-8') as f:
@@ -117,7 +123,7 @@ class HuntTest(StandIn):
         self.assertEqual(sum('--mutant oracle_wire_1 ' in line for line in log), 1)
 
     def test_hang_and_memory(self):
-        _, report, _, _ = self.hunt(['hang__1', 'memory__1'], '--seeds', '2', '--timeout', '1.5', '--memory', '120')
+        _, report, _, _ = self.hunt(['hang__1', 'memory__1'], '--seeds', '2', '--memory', '120')
         self.assertEqual([row['killer'] for row in report['mutants']], ['hang', 'memory'])
 
     def test_seed_that_fails_anyway_does_not_count(self):
@@ -146,7 +152,7 @@ class HuntTest(StandIn):
             self.hunt(['oracle_wire_1'], '--only', 'nobody')
 
     def test_out_of_time_is_undecided(self):
-        _, report, text, _ = self.hunt(['oracle_wire_1', 'hang__1'], '--minutes', '0.0001', '--timeout', '1')
+        _, report, text, _ = self.hunt(['oracle_wire_1', 'hang__1'], '--minutes', '1e-12')
         self.assertEqual(report['survivors'], [])
         self.assertTrue(report['undecided'])
         self.assertIn('undecided', text)
@@ -325,10 +331,13 @@ int unseen(int n)
 PROGRAM = r'''#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/time.h>
 #include "base/sum.h"
 
 int main(int argc, char **argv)
 {
+    /* A loop without end is killed by its CPU time, which does not depend on the machine's load. */
+    setitimer(ITIMER_VIRTUAL, &(struct itimerval){.it_value.tv_usec = 100000}, NULL);
     int seed = argc > 2 && strcmp(argv[1], "--seed") == 0 ? atoi(argv[2]) : 0;
     if (seed == 2 || sum_below(seed + 3) == (seed + 3) * (seed + 2) / 2) return seed == 2;
     puts("oracle: arithmetic");
@@ -358,7 +367,7 @@ class MechanicalTest(unittest.TestCase):
         out, err = io.StringIO(), io.StringIO()
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             status = mutate.main(['--dir', os.path.join(self.root, 'build', 'm'), '--json',
-                                  os.path.join(self.root, 'report.json'), '--timeout', '1', *words])
+                                  os.path.join(self.root, 'report.json'), *words])
         self.assertEqual(status, 0)
         return out.getvalue()
 
