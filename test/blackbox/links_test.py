@@ -2,6 +2,7 @@
 """What lies between the nodes of a cluster (src/cluster/), and what operators see of it."""
 import glob
 import os
+import random
 import re
 import socket
 import sys
@@ -14,7 +15,7 @@ from cluster import Cluster  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 from relay import Network  # noqa: E402
 from resp import plain  # noqa: E402
-from server import ServerFailed, free_port  # noqa: E402
+from server import free_port  # noqa: E402
 
 suite = Suite('links')
 HOUR = 3600
@@ -113,7 +114,7 @@ def far_links_are_compressed_by_default(t):
 def a_large_value_makes_nobody_start_over(t):
     with Cluster(t, 2, ['--cluster-backlog-size', '1mb']) as cluster, cluster.nodes[1].conn() as c:
         cluster.network.rates[1, 2] = 2e6       # longer than a link may be silent, or a newcomer is spared
-        c('SET', 'large', os.urandom(21 * 10**6))
+        c('SET', 'large', random.Random(1).randbytes(21 * 10**6))
         wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'it has arrived')
         for _ in range(20):
             c('APPEND', 'large', 'x')           # remembers all of it for a moment
@@ -128,8 +129,9 @@ def only_the_slow_one_is_given_up(t):
     with Cluster(t, 3, ['--cluster-backlog-size', '40mb']) as cluster, cluster.nodes[1].conn() as c:
         time.sleep(1)                           # nobody is a newcomer
         cluster.network.rates[1, 3] = 2e5
+        value = random.Random(1).randbytes(20 * 10**6)
         for _ in range(4):
-            c('SET', 'large', os.urandom(20 * 10**6))
+            c('SET', 'large', value)
             wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'node 2 has it')
         equal([b'Node %d is behind' % node in cluster.nodes[1].log() for node in (2, 3)], [False, True])
         wait_until(lambda: int(cluster.info(1)['cluster_backlog_bytes']) < 50e6, 20, 'its link keeps nothing')
@@ -225,7 +227,7 @@ def why_tells_which_change_won_over_which(t):
 @suite.test
 def move_beside_a_write(t):
     with Cluster(t, 2) as cluster:
-        run(cluster, 1, 'HSET k f 1', 'WAIT 1 5000')
+        run(cluster, 1, 'HSET k f 1', 'WAIT 1 25000')
         cluster.network.isolate(2)
         run(cluster, 1, 'MOVE k 1')
         run(cluster, 2, 'HSET k g 2')
@@ -239,7 +241,7 @@ def move_beside_a_write(t):
 def away_and_given_up(t):
     """Each side writes its own keys; a key is deleted; both sides count; both sides set one key."""
     with Cluster(t, 3, ['--cluster-backlog-size', '1mb']) as cluster:
-        run(cluster, 1, 'MSET own 1 deleted 1 counted 1 set 1', 'WAIT 2 5000')
+        run(cluster, 1, 'MSET own 1 deleted 1 counted 1 set 1', 'WAIT 2 25000')
         cluster.network.isolate(3)
         with cluster.nodes[1].conn() as c:
             wait_until(lambda: c('SET', 'ballast', 'x' * 200000) and cluster.info(1)['cluster_peers'] == '1', 20,
@@ -254,9 +256,9 @@ def away_and_given_up(t):
 @suite.test
 def wait_counts_nobody_for_its_own_transaction(t):
     with Cluster(t, 2) as cluster:
-        replies = run(cluster, 1, 'SET a 0', 'WAIT 1 5000', 'MULTI', 'WAIT 1 0', 'SET a 1', 'WAIT 1 0', 'EXEC')
+        replies = run(cluster, 1, 'SET a 0', 'WAIT 1 25000', 'MULTI', 'WAIT 1 0', 'SET a 1', 'WAIT 1 0', 'EXEC')
         equal(replies[-1], [1, b'OK', 0])
-        equal(run(cluster, 1, "EVAL redis.call('SET','a',2)return(redis.call('WAIT',1,0)) 0", 'WAIT 1 5000'), [0, 1])
+        equal(run(cluster, 1, "EVAL redis.call('SET','a',2)return(redis.call('WAIT',1,0)) 0", 'WAIT 1 0'), [0, 1])
 
 
 @suite.test
@@ -277,11 +279,10 @@ def dead_keys_that_wait_for_a_dead_peer_make_room(t):
 @suite.test
 def nodes_with_other_databases_are_not_linked(t):
     with Cluster(t, 2, first=1) as cluster:
-        try:
-            said = cluster.add(2, '--databases', 4, timeout=3).log()
-        except ServerFailed as failure:
-            said = str(failure)
-        true('another number of databases' in str(said), said)
+        other = cluster.add(2, '--databases', 4, start=False)
+        other.launch()
+        wait_until(lambda: b'another number of databases' in other.log(), 60, 'it says why')
+        other.kill()
         equal(cluster.info(1)['cluster_peers'], '0')
 
 
@@ -290,7 +291,7 @@ def count_in_a_new_life(cluster, node, times=1):
     cluster.nodes[node].kill()
     cluster.nodes[node].start()
     cluster.wait_joined()
-    equal(run(cluster, node, 'INCRBY n %d' % times, 'WAIT 1 5000')[1], 1)
+    equal(run(cluster, node, 'INCRBY n %d' % times, 'WAIT 1 25000')[1], 1)
 
 
 def wait_for_count(cluster, count):

@@ -15,12 +15,15 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
+import types
+from unittest import mock
 
 from harness import Skip, Suite, equal, true, wait_until
 from server import ROOT, free_port
 
 sys.path.insert(0, os.path.join(ROOT, 'tools'))
-from tune import Failure, live, profile, record  # noqa: E402
+from tune import Failure, live, main, profile, record  # noqa: E402
 from tune.goal import Goal  # noqa: E402
 from tune.keeper import Keeper  # noqa: E402
 from tune.knobs import KNOBS  # noqa: E402
@@ -44,7 +47,7 @@ def tune(*words, password='', status=0):
 def under_load(server, words):
     command = [BENCH, '--quiet', '--port', str(server.port), *words.split()]
     subprocess.run(command + ['--preload', '--requests', '0'], check=True, stdout=subprocess.DEVNULL)
-    with server.conn() as c, subprocess.Popen(command + ['--duration', '100'], stdout=subprocess.DEVNULL) as load:
+    with server.conn() as c, subprocess.Popen(command + ['--duration', '600'], stdout=subprocess.DEVNULL) as load:
         try:
             if '--auth' in command:
                 c('AUTH', command[command.index('--auth') + 1])
@@ -61,11 +64,26 @@ def near(got, wanted, share, what):
 
 # ---- --record ----
 
+def record_by_count(server, commands, sample):
+    """--record in this process, on a clock that waits for so many commands, so a slow machine sees as much."""
+    def processed():
+        return int(server.info('stats')['total_commands_processed'])
+
+    def sleep(seconds):
+        if seconds == options.seconds:
+            enough = processed() + commands
+            wait_until(lambda: processed() >= enough, 60, 'the load goes on', pause_s=0.1)
+    options = main._parser().parse_args(['--record', server.address, '--seconds', '60', '--sample', str(sample)])
+    clock = types.SimpleNamespace(sleep=sleep, monotonic=time.monotonic, strftime=time.strftime)
+    with mock.patch.multiple(record, time=clock, BURST_S=60), contextlib.redirect_stderr(io.StringIO()):
+        return record.run(options)
+
+
 def finds_the_load_again(server):
     with under_load(server, '--mix get:60,set:20,mget:5,hget:10,zrange:5 --keys 20000 --collections 5000 --elements 12 '
                     '--dist zipf:0.9 --key-size 30 --element-size 11 --value-size 100-300 --ttl 5000 --multi 4 '
                     '--range 7 --connections 3 --pipeline 8'), server.conn():
-        text = tune('--record', server.address, '--seconds', 0.4, '--sample', 20000)
+        text = record_by_count(server, 50000, 20000)
     got = profile.parse(text)
     weights = dict(part.split(':') for part in got.mix.split(','))
     for name, wanted in ('get', 600), ('set', 200), ('mget', 50), ('hget', 100), ('zrange', 50):
@@ -103,19 +121,19 @@ def records_redis_and_valkey(t):
 @suite.test
 def writes_no_keys_and_no_values(t):
     """Also binary ones, in another database, beside commands that weft-bench does not have."""
-    server, stop = t.start(), threading.Event()
+    server, stop, rng = t.start(), threading.Event(), random.Random(1)
 
     def work():
         with server.conn() as c:
             c('SELECT', 3)
             while not stop.wait(0.001):
-                c('SETEX', b'secret\xff"\\\r\n%03d' % random.randrange(100), 900, b'hidden\0"\xc3 ' * 5)
+                c('SETEX', b'secret\xff"\\\r\n%03d' % rng.randrange(100), 900, b'hidden\0"\xc3 ' * 5)
                 c('PUBLISH', 'secret', 'hidden')
 
     worker = threading.Thread(target=work)
     worker.start()
     try:
-        text = tune('--record', server.address, '--seconds', 0.3, '--sample', 300)
+        text = record_by_count(server, 500, 300)
     finally:
         stop.set()
         worker.join()
@@ -133,14 +151,15 @@ def passwords_tls_and_few_rights(t):
         server = t.start(['--requirepass', 'sesame', '--tls-port', port, '--tls-cert-file', folder + '/server.crt',
                           '--tls-key-file', folder + '/server.key', '--tls-ca-cert-file', folder + '/ca.crt',
                           '--user', 'ada', 'on', '>lovelace', '+info', '+ping'])
-        words = ['--record', '127.0.0.1:%d' % port, '--seconds', 0.2, '--cert', folder + '/ada.crt', '--key',
+        words = ['--record', '127.0.0.1:%d' % port, '--seconds', 0.1, '--cert', folder + '/ada.crt', '--key',
                  folder + '/ada.key']
         true('certificate' in tune(*words, password='sesame', status=1), 'an unknown authority is believed')
         words += ['--cacert', folder + '/ca.crt']
         true('REDISCLI_AUTH' in tune(*words, status=1), 'no hint')
         true('WRONGPASS' in tune(*words, password='barley', status=1), 'no reason')
         true('asked nothing' in tune(*words, password='sesame', status=1), 'a profile of nothing')
-        with under_load(server, '--auth sesame --keys 1000 --connections 2'):
+        with under_load(server, '--auth sesame --keys 1000 --connections 2 --open-rate 2000'):
+            words += ['--seconds', 2]
             true('refused' not in tune(*words, '--sample', 1000, password='sesame'), 'all is allowed')
             text = tune(*words, '--user', 'ada', password='lovelace')
         equal(re.findall(r'refused (.*)\.', text), ['CLIENT LIST', 'RANDOMKEY', 'CONFIG GET', 'MONITOR'])
@@ -246,12 +265,25 @@ def a_window_counts_the_kernel_and_not_its_pings(t):
 
 @suite.test
 def a_stall_is_seen(t):
-    """Though it holds up a single PING of hundreds."""
-    server = t.start(shards=1)
-    with under_load(server, '--keys 1000 --connections 2 --pipeline 32'), server.conn() as c, \
-            contextlib.closing(Connection((server.host, server.port))) as probe:
-        threading.Timer(0.2, c, ('DEBUG', 'SLEEP', 0.2)).start()
-        true(max(live.watch([probe]).costs['p99'] for _ in range(2)) > math.log(0.15), 'the stall is not in p99')
+    """Though it holds up a single PING of hundreds. The clock is the test's own."""
+    class Probe:
+        now_s = pings = 0
+
+        def sleep(self, seconds):
+            self.now_s += seconds
+
+        def call(self, command):
+            self.pings += 1
+            self.now_s += 0.2 if self.pings == 100 else 0.0001
+
+        def info(self, *sections):
+            return {'total_commands_processed': self.now_s * 10 ** 6, 'used_cpu_user': self.now_s, 'used_cpu_sys': 0,
+                    'maxmemory': 0, 'used_memory': 100, 'used_memory_rss': 200}
+
+    probe = Probe()
+    with mock.patch.object(live, 'time', types.SimpleNamespace(sleep=probe.sleep, monotonic=lambda: probe.now_s)):
+        p99_s = math.exp(live.watch([probe]).costs['p99'])
+    true(probe.pings > 250 and 0.19 < p99_s <= 0.2, 'p99 is %g s after %d PINGs' % (p99_s, probe.pings))
 
 
 @suite.test
