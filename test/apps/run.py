@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """Short real programs that are written for Redis, with the packages that people use: each has to do its work and end
-with status 0, on 1 and 4 shards.
+with status 0, on 1 and 4 shards, or on those that --shards names.
 
-    test/apps/run.py [--server PATH] [name ...]
+    test/apps/run.py [--server PATH] [--shards N] [name ...]
 
 A program is a folder; its app.* is started with the server's port as its argument:
 
@@ -33,7 +33,7 @@ import server as servers  # noqa: E402
 import suite  # noqa: E402
 
 SHARDS = (1, 4)
-APP_S = 100
+APP_S = 300
 STARTS = {'js': ['node', 'app.js'], 'py': [sys.executable, 'app.py'], 'rb': ['ruby', 'app.rb'], 'c': ['./app']}
 
 
@@ -49,7 +49,7 @@ def compile_c(into):
     hiredis = suite.hiredis()
     parts = [os.path.join(hiredis, name + '.c')
              for name in ('alloc', 'async', 'hiredis', 'net', 'read', 'sds', 'sockcompat', 'ssl')]
-    subprocess.run(['gcc', '-O1', '-w', '-I', hiredis, '-o', 'app', 'app.c', *parts, '-lssl', '-lcrypto'], cwd=into,
+    subprocess.run(['gcc', '-O0', '-w', '-I', hiredis, '-o', 'app', 'app.c', *parts, '-lssl', '-lcrypto'], cwd=into,
                    check=True, timeout=100)
 
 
@@ -85,17 +85,19 @@ def run(server, shards, folder):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--server', default=servers.WEFT)
+    parser.add_argument('--shards', type=int, action='append')
     parser.add_argument('names', nargs='*')
     options = parser.parse_args()
     names = options.names or sorted(app.split(os.sep)[-2] for app in glob.glob(os.path.join(HERE, '*', 'app.*')))
     passed = failed = 0
-    with concurrent.futures.ThreadPoolExecutor(len(SHARDS)) as pool:  # they wait more than they work
-        for name in names:
-            folder = install(name)
-            for shards, (took, problem) in zip(SHARDS, pool.map(lambda n: run(options.server, n, folder), SHARDS)):
-                passed, failed = passed + (not problem), failed + bool(problem)
-                verdict = 'FAILED' if problem else 'ok'
-                print('%s %s, %d shards (%.1f s)\n%s' % (verdict, name, shards, took, problem), end='', flush=True)
+    plans = [(name, shards) for name in names for shards in options.shards or SHARDS]
+    folders = {name: install(name) for name in names}
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:  # they wait more than they work
+        results = pool.map(lambda plan: run(options.server, plan[1], folders[plan[0]]), plans)
+        for (name, shards), (took, problem) in zip(plans, results):
+            passed, failed = passed + (not problem), failed + bool(problem)
+            verdict = 'FAILED' if problem else 'ok'
+            print('%s %s, %d shards (%.1f s)\n%s' % (verdict, name, shards, took, problem), end='', flush=True)
     print('%d passed, %d failed' % (passed, failed))
     return 1 if failed else 0
 

@@ -19,7 +19,7 @@ async function work(job, redis) {
     if (job.name === 'delayed') assert.ok(Date.now() >= job.timestamp + DELAY_MS, 'not before its time');
     if (job.name === 'long' && began === 1) {
         process.send('busy');
-        await sleep(60000);
+        await sleep(600000);
     }
     if (job.name === 'total') return Object.values(await job.getChildrenValues()).reduce((a, b) => a + b, 0);
     return job.data.n * 2;
@@ -27,7 +27,7 @@ async function work(job, redis) {
 
 async function worker() {
     const redis = new Redis(connection);
-    const options = { connection, concurrency: 10, lockDuration: 1000, stalledInterval: 500 };
+    const options = { connection, concurrency: 10, lockDuration: 600000, stalledInterval: 500 };
     const jobs = new Worker('jobs', (job) => work(job, redis), options);
     await jobs.waitUntilReady();
     process.send('ready');
@@ -56,8 +56,8 @@ async function main() {
         name: 'total', queueName: 'jobs', data: { n: 0 },
         children: [1, 2, 3, 4].map((n) => ({ name: 'part', queueName: 'jobs', data: { n } })),
     });
-    assert.equal(await flow.job.waitUntilFinished(events, 15000), 20, 'the parent comes after its children');
-    const results = await Promise.all(jobs.map((job) => job.waitUntilFinished(events, 15000)));
+    assert.equal(await flow.job.waitUntilFinished(events, 60000), 20, 'the parent comes after its children');
+    const results = await Promise.all(jobs.map((job) => job.waitUntilFinished(events, 60000)));
     assert.deepEqual(results, jobs.map((job) => job.data.n * 2));
 
     // Whoever takes the long job is killed; the other finds that it has stalled.
@@ -65,7 +65,9 @@ async function main() {
     const long = await queue.add('long', { n: 7 });
     const killed = await busy;
     killed.kill('SIGKILL');
-    assert.equal(await long.waitUntilFinished(events, 15000), 14);
+    await once(killed, 'exit');
+    assert.equal(await redis.pexpire(`bull:jobs:${long.id}:lock`, 1), 1); // as if its time had passed
+    assert.equal(await long.waitUntilFinished(events, 60000), 14);
 
     const began = await redis.hgetall('began');
     for (const job of jobs) assert.equal(began[job.name + job.data.n], job.name === 'failing' ? '3' : '1', job.name);

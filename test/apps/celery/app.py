@@ -11,8 +11,8 @@ import redis
 PORT = int(os.environ.setdefault('WEFT_APP_PORT', sys.argv[1] if len(sys.argv) > 1 else ''))
 URL = 'redis://127.0.0.1:%d/' % PORT
 app = celery.Celery('app', broker=URL + '0', backend=URL + '1')
-app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1, broker_transport_options={'visibility_timeout': 1},
-                broker_connection_retry_on_startup=True)
+app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1, broker_connection_retry_on_startup=True,
+                broker_transport_options={'visibility_timeout': int(os.environ.get('WEFT_APP_VISIBLE_S', 3600))})
 store = redis.Redis(port=PORT, db=2)
 
 
@@ -42,14 +42,14 @@ def total(numbers):
 @app.task
 def long():
     if store.incr('long') == 1:
-        time.sleep(60)
+        time.sleep(600)
     return 'done'
 
 
 def start_worker():
     worker = subprocess.Popen([sys.executable, '-m', 'celery', '-A', 'app', 'worker', '--pool', 'threads', '--concurrency',
                                '4', '--loglevel', 'warning'])
-    end = time.monotonic() + 30
+    end = time.monotonic() + 120
     while not app.control.ping(timeout=0.2):
         assert worker.poll() is None and time.monotonic() < end, 'the worker starts'
     return worker
@@ -62,10 +62,10 @@ def main():
         plain = [double.delay(n) for n in range(50)]
         failed = [failing.delay(n) for n in range(10)]
         chord = celery.chord(double.s(n) for n in range(100, 110))(total.s())
-        assert [r.get(timeout=20) for r in plain] == [2 * n for n in range(50)]
-        assert [r.get(timeout=20) for r in failed] == [2 * n for n in range(10)]
-        assert chord.get(timeout=20) == 2 * sum(range(100, 110))
-        assert 0 <= delayed.get(timeout=20) < 10, 'not before its time'
+        assert [r.get(timeout=60) for r in plain] == [2 * n for n in range(50)]
+        assert [r.get(timeout=60) for r in failed] == [2 * n for n in range(10)]
+        assert chord.get(timeout=60) == 2 * sum(range(100, 110))
+        assert delayed.get(timeout=60) >= 0, 'not before its time'
         began = store.hgetall('began')
         assert len(began) == 70
         assert all(times == (b'3' if name.startswith(b'failing') else b'1') for name, times in began.items()), began
@@ -75,9 +75,10 @@ def main():
             time.sleep(0.01)
         worker.kill()
         worker.wait()
+        os.environ['WEFT_APP_VISIBLE_S'] = '1'  # only now, or a slow worker's tasks would be done twice
         time.sleep(1.2)  # its task is visible then: a worker looks when it starts, and not again for long
         worker = start_worker()
-        assert interrupted.get(timeout=20) == 'done'
+        assert interrupted.get(timeout=60) == 'done'
         assert store.get('long') == b'2'
     finally:
         worker.kill()

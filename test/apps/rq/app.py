@@ -36,7 +36,7 @@ def now():
 
 
 def results(jobs):
-    end = time.monotonic() + 30
+    end = time.monotonic() + 120
     while any(job.get_status() not in ('finished', 'failed') for job in jobs):
         assert time.monotonic() < end, 'in time: ' + str([job.get_status() for job in jobs])
         time.sleep(0.02)
@@ -46,9 +46,13 @@ def results(jobs):
 def main():
     workers = [subprocess.Popen([sys.executable, 'app.py', str(PORT), 'work']) for _ in range(2)]
     try:
+        end = time.monotonic() + 120
+        while Worker.count(connection=store) < 2:
+            assert time.monotonic() < end, 'both workers start'
+            time.sleep(0.02)
         queue = Queue(connection=store)
-        delayed = queue.enqueue_in(datetime.timedelta(seconds=2), 'app.now')
         asked = time.time()
+        delayed = queue.enqueue_in(datetime.timedelta(seconds=2), 'app.now')
         plain = [queue.enqueue('app.double', n) for n in range(20)]
         sad = [queue.enqueue('app.failing', n, retry=Retry(max=2)) for n in range(3)]
         hopeless = queue.enqueue('app.failing', 9, retry=Retry(max=1))

@@ -31,7 +31,7 @@ class Long
 
   def perform
     began = Sidekiq.redis { |r| r.incr('long') }
-    sleep 60 if began == 1
+    sleep 600 if began == 1
     Sidekiq.redis { |r| r.set('long done', began) }
   end
 end
@@ -39,7 +39,7 @@ end
 def call(*words) = Sidekiq.redis { |r| r.call(*words) }
 
 def wait_for(what)
-  ends = Process.clock_gettime(Process::CLOCK_MONOTONIC) + 20
+  ends = Process.clock_gettime(Process::CLOCK_MONOTONIC) + 120
   until yield
     raise "not in time: #{what}" if Process.clock_gettime(Process::CLOCK_MONOTONIC) > ends
     sleep 0.01

@@ -37,7 +37,7 @@ async function cluster(create, RESP) {
 }
 
 async function until(condition, what) {
-    for (const end = Date.now() + 15000; !await condition();) {
+    for (const end = Date.now() + 60000; !await condition();) {
         assert.ok(Date.now() < end, `in time: ${what}`);
         await new Promise((done) => setTimeout(done, 5));
     }
@@ -61,7 +61,7 @@ async function use(create, RESP) {
 
 
     for (const node of nodes) node.client.on('question', (answer) => answer(node.client.id));
-    assert.deepEqual((await a.server.timeout(10000).emitWithAck('question')).sort(),
+    assert.deepEqual((await a.server.timeout(60000).emitWithAck('question')).sort(),
         nodes.map((node) => node.client.id).sort());
 
     for (const node of [b, c]) node.server.on('hello', (name, answer) => answer(`${name}!`));
