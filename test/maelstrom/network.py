@@ -3,7 +3,8 @@ delays, reorders, loses and repeats messages, cuts clients off, and parts nodes 
 
 Everything runs in one thread on real time; chance comes from one seeded generator. A client has one request under way.
 If no answer has come within the timeout its outcome is unknown, and the client is replaced by one with a new name, as
-Jepsen does; answers to the old one are thrown away.
+Jepsen does; answers to the old one are thrown away. A timeout waits up to `grace_s` longer while the node itself has
+the request, so that the faults decide which outcomes are unknown, and a slow machine does not.
 """
 import collections
 import concurrent.futures
@@ -17,8 +18,8 @@ import time
 
 # Maelstrom's errors which say that nothing was done, and never will be.
 DEFINITE = {1, 10, 11, 12, 14, 20, 21, 22, 30}
-INIT_TIMEOUT_S = 20
-END_TIMEOUT_S = 20
+INIT_TIMEOUT_S = 60
+END_TIMEOUT_S = 60
 LINE_MAX = 1 << 22
 
 
@@ -42,6 +43,7 @@ class Client:
         self.name, self.process, self.node = name, process, node
         self.next_msg_id = 0
         self.waiting = None  # (msg_id, what to call with the body of the answer, or None when none came)
+        self.delivered = self.answered = 0  # the last msg_id that its node has got, and has answered
 
 
 class Node:
@@ -108,6 +110,7 @@ class Network:
         self.timers, self.sequence = [], 0
         self.clients, self.client_count = {}, 0
         self.cut = set()
+        self.grace_s = 0
         self.log = open(log_path, 'ab')
         self.selector = selectors.DefaultSelector()
         self.nodes = {'n%d' % (i + 1): Node(command, self.log, self.selector, self.take) for i in range(node_count)}
@@ -139,6 +142,8 @@ class Network:
         """What a node has said."""
         self.counts['links ended'] += 'end' in message['body']
         if message['dest'] not in self.nodes:
+            if client := self.clients.get(message['dest']):
+                client.answered = max(client.answered, message['body'].get('in_reply_to', 0))
             self.carry(message, self.to_client, self.faults)
         elif (message['src'], message['dest']) in self.parted:
             self.counts['parted'] += 1
@@ -146,6 +151,8 @@ class Network:
             self.carry(message, self.to_node, self.node_faults)
 
     def to_node(self, message):
+        if client := self.clients.get(message['src']):
+            client.delivered = max(client.delivered, message['body']['msg_id'])
         self.nodes[message['dest']].write_line(json.dumps(message).encode())
 
     def to_client(self, message):
@@ -198,10 +205,12 @@ class Network:
         client.waiting = (msg_id, call)
         message = {'src': client.name, 'dest': client.node, 'body': dict(body, msg_id=msg_id)}
         self.carry(message, self.to_node, self.faults)
-        self.after(timeout_s, lambda: self.time_out(client, msg_id))
+        self.after(timeout_s, lambda: self.time_out(client, msg_id, self.grace_s))
 
-    def time_out(self, client, msg_id):
-        if client.waiting and client.waiting[0] == msg_id:
+    def time_out(self, client, msg_id, grace_s):
+        if grace_s > 0 and client.answered < msg_id == client.delivered:
+            self.after(0.1, lambda: self.time_out(client, msg_id, grace_s - 0.1))
+        elif client.waiting and client.waiting[0] == msg_id:
             call = client.waiting[1]
             client.waiting = None
             self.counts['timeouts'] += 1

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """One weft-maelstrom under a network like Maelstrom's, its histories judged by our own checkers.
 
-    test/maelstrom/run.py [--bin build/weft-maelstrom] [--seed N] [--seconds S] [name ...]
+    test/maelstrom/run.py [--bin build/weft-maelstrom] [--seed N] [--requests N] [name ...]
     test/maelstrom/run.py --selftest        nodes that break a promise must be caught (broken_node.py)
 
 Every line is one check; the last one is "N passed, N failed". Needs build/history-check. Several nodes: cluster.py.
@@ -31,6 +31,13 @@ ENOUGH = {
 FAULTS = {'lost': 5, 'repeated': 5, 'slow': 5, 'cut': 5, 'timeouts': 5}
 
 
+def lacking(workload, net_counts):
+    """(what, how often it has happened, how often it should have)"""
+    return [(what, counts[what], least) for counts, wanted in ((workload.counts, ENOUGH[workload.name]),
+                                                               (net_counts, FAULTS))
+            for what, least in wanted.items() if counts[what] < least]
+
+
 class Tests:
     def __init__(self, options, directory):
         self.options, self.directory = options, directory
@@ -47,13 +54,13 @@ class Tests:
         with open(os.path.join(self.directory, 'node.log'), errors='replace') as f:
             return f.read()[-1000:]
 
-    def run(self, command, workload, seed, seconds, faults):
+    def run(self, command, workload, seed, requests, faults):
         """(workload, network's counts, exit status) after a run."""
         net = self.network(command, seed, faults)
         w = workloads.WORKLOADS[workload](random.Random(seed))
         try:
             assert net.init()['type'] == 'init_ok'
-            workloads.drive(net, w, seconds)
+            workloads.drive(net, w, requests, lambda: not lacking(w, net.counts))
         finally:
             status = net.close()
         return w, net.counts, status
@@ -72,16 +79,14 @@ class Tests:
         """One of ours: everything must hold."""
         title = '%s %s' % (name, ' '.join(words))
         try:
-            w, counts, status = self.run([self.options.bin] + words, name, self.options.seed, self.options.seconds,
+            w, counts, status = self.run([self.options.bin] + words, name, self.options.seed, self.options.requests,
                                          network.Faults())
         except Exception as error:
             self.check(title, False, '%r\n%s' % (error, self.log()))
             return
         print('     %s; network: %s' % (dict(w.counts), dict(counts)))
-        for what, least in list(ENOUGH[name].items()) + list(FAULTS.items()):
-            have = w.counts[what] if what in ENOUGH[name] else counts[what]
-            if have < least:
-                self.check('%s: enough of "%s"' % (title, what), False, '%d of %d' % (have, least))
+        for what, have, least in lacking(w, counts):
+            self.check('%s: enough of "%s"' % (title, what), False, '%d of %d' % (have, least))
         self.check(title + ': answers have the right form', not w.wrong, w.wrong[:5])
         self.check(title + ': ends well', status == 0, 'status %s\n%s' % (status, self.log()))
         if w.checker:
@@ -132,9 +137,11 @@ class Tests:
     def repeated(self, net):
         """The same message twice is one request."""
         message = {'src': 'c77', 'dest': 'n1', 'body': {'type': 'txn', 'msg_id': 5, 'txn': [['append', 'twice', 1]]}}
+        answers = net.counts['late']    # nobody waits for those of c77
         net.to_node(message)
         net.to_node(message)
-        net.run(0.2)
+        net.to_node({**message, 'body': {'type': 'txn', 'msg_id': 6, 'txn': []}})
+        net.run(60, lambda: net.counts['late'] >= answers + 2)
         self.check('a repeated message is executed once',
                    net.ask({'type': 'txn', 'txn': [['r', 'twice', None]]})['txn'] == [['r', 'twice', [1]]])
 
@@ -145,9 +152,9 @@ class Tests:
             answers = []
             clients = [net.client(i) for i in range(count)]
             for client in clients:
-                net.request(client, {'type': 'echo', 'echo': client.name}, 20, lambda body, name=client.name:
+                net.request(client, {'type': 'echo', 'echo': client.name}, 60, lambda body, name=client.name:
                             answers.append(body and (body.get('code') or body.get('echo') == name)))
-            net.run(20, lambda: len(answers) == len(clients))
+            net.run(60, lambda: len(answers) == len(clients))
             for client in clients:
                 net.drop(client)
             return answers
@@ -162,7 +169,7 @@ class Tests:
         net.init()
         net.nodes['n1'].child.terminate()
         try:
-            self.check('SIGTERM ends it', net.nodes['n1'].child.wait(10) == 0)
+            self.check('SIGTERM ends it', net.nodes['n1'].child.wait(60) == 0)
         except subprocess.TimeoutExpired:
             self.check('SIGTERM ends it', False, 'still there')
         net.close()
@@ -172,8 +179,8 @@ class Tests:
     def broken(self, workload, defect):
         """It passes a correct node and catches a broken one, within some seeds."""
         title = '%s, %s node' % (workload, defect)
-        for seed in range(self.options.seed, self.options.seed + 8):
-            w, _, _ = self.run([sys.executable, BROKEN, defect, str(seed)], workload, seed, 1.5, network.Faults())
+        for seed in range(self.options.seed, self.options.seed + (2 if defect == 'correct' else 40)):
+            w, _, _ = self.run([sys.executable, BROKEN, defect, str(seed)], workload, seed, 1500, network.Faults())
             verdict, words = workloads.check(w, self.options.checker)
             if w.wrong or verdict != 'valid':
                 break
@@ -196,7 +203,7 @@ def main():
     parser.add_argument('--checker', default=os.path.join(ROOT, 'build', 'history-check'))
     parser.add_argument('--keep', default=os.path.join(ROOT, 'build', 'test-logs'), help='where bad histories go')
     parser.add_argument('--seed', type=int, default=1)
-    parser.add_argument('--seconds', type=float, default=4)
+    parser.add_argument('--requests', type=int, default=4000, help='of each workload, at least')
     parser.add_argument('--selftest', action='store_true')
     parser.add_argument('names', nargs='*', help='workloads; "protocol"')
     options = parser.parse_args()

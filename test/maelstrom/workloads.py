@@ -13,6 +13,7 @@ import network
 
 OPS_PER_KEY = 100   # then a key is retired: histories of a key stay short enough to be decided
 PROCESSES = 12
+PATIENCE_S = 120
 
 
 class Echo:
@@ -148,13 +149,18 @@ class TxnListAppend:
 WORKLOADS = {w.name: w for w in (Echo, LinKv, TxnListAppend)}
 
 
-def drive(net, workload, seconds, timeout_s=0.1):
-    """Runs the workload under the network's faults, then reads everything once more over a healed network."""
-    ends = time.monotonic() + seconds
+def drive(net, workload, requests, is_enough=lambda: True, timeout_s=0.1):
+    """Runs the workload under the network's faults for so many requests, and on until is_enough(). Then it reads
+    everything once more over a healed network."""
+    asked, is_over, net.grace_s = 0, False, 2
     clients = {p: net.client(p) for p in range(PROCESSES)}
     busy = set()
 
     def ask(process):
+        nonlocal asked
+        if is_over:
+            return
+        asked += 1
         request, began = workload.request(process), time.monotonic_ns()
         busy.add(process)
 
@@ -164,18 +170,17 @@ def drive(net, workload, seconds, timeout_s=0.1):
             if body is None:
                 net.drop(clients[process])
                 clients[process] = net.client(process)
-            if time.monotonic() < ends:
-                net.after(net.random.random() * 0.002, lambda: ask(process))
+            net.after(net.random.random() * 0.002, lambda: ask(process))
 
         net.request(clients[process], request, timeout_s, answered)
 
     for process in clients:
         ask(process)
     net.after(0.3, net.begin_cuts)
-    net.run(seconds)
+    net.run(PATIENCE_S + requests / 100, lambda: asked >= requests and is_enough())
+    is_over = True
     net.heal()
-    net.timers = [t for t in net.timers if t[2] != net.begin_cuts]
-    net.run(5, lambda: not busy)
+    net.run(PATIENCE_S, lambda: not busy)
     for request in workload.final_requests():
         began = time.monotonic_ns()
         workload.done(request, net.ask(request), began, time.monotonic_ns())
