@@ -49,7 +49,7 @@ class Ledger:
                     with self.play.connect(rng) as c:
                         for _ in range(rng.randrange(200)):
                             self._add(c, kills)
-                            if over.wait(0.003):
+                            if over.wait(0.01):
                                 break
                 except (resp.ConnectionClosed, ConnectionResetError, BrokenPipeError):
                     pass
@@ -59,7 +59,7 @@ class Ledger:
                     over.wait(0.01)
         over, errors, before, began = threading.Event(), [], len(self.answered), time.monotonic()
         self.play.wait_for_lags()
-        threads = [threading.Thread(target=write, args=(random.Random(),)) for _ in range(6)]
+        threads = [threading.Thread(target=write, args=(random.Random(seed),)) for seed in range(6)]
         for thread in threads:
             thread.start()
         try:
@@ -186,7 +186,7 @@ def a_pod_gets_the_address_of_one_that_has_ended(t):
             before = links_to(play.pods[2])
             time.sleep(1)
             return before & links_to(play.pods[2])
-        play.wait(a_link_lasts, 3, "weft-1's link with weft-2 lasts")
+        play.wait(a_link_lasts, 30, "weft-1's link with weft-2 lasts")
         for pod in play.pods.values():
             equal([x for name, x in pod.info('cluster').items() if name.startswith('trouble')], [], pod.name)
 

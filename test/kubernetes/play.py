@@ -115,7 +115,7 @@ class Pod:
         return word
 
     def delete(self):
-        self.deleted_at = self.deleted_at or time.monotonic()
+        self.deleted_at = self.deleted_at or self.play.now
 
     def step(self):
         """False: it has gone."""
@@ -124,7 +124,7 @@ class Pod:
             assert self.is_signalled and status == 0, '%s has ended with status %d' % (self.name, status)
             return False
         if self.deleted_at:
-            since_s = time.monotonic() - self.deleted_at
+            since_s = self.play.now - self.deleted_at
             pause_s = self.container.get('lifecycle', {}).get('preStop', {}).get('sleep', {}).get('seconds', 0)
             assert since_s < self.template['spec']['terminationGracePeriodSeconds'], self.name + ' does not stop'
             if since_s >= pause_s * self.play.pace and not self.is_signalled:
@@ -164,8 +164,10 @@ class Play:
         self.pods = {}          # by ordinal
         self.pending = set()    # ordinals for which there is no machine
         self.reused = {}        # by ordinal: the address of its next pod, instead of a new one
-        net = '127.%d.%d.' % (random.randrange(64, 250), random.randrange(250))
+        net = '127.%d.%d.' % (random.randrange(64, 250), random.randrange(250))   # plays may run side by side
         self._addresses = (net + str(n) for n in itertools.count(1))
+        self.now = time.monotonic()     # one reading for each step, so that a pause does not outrun a lag
+        self._random = random.Random(1)
         self._past = []         # of (when, addresses by name, endpoints)
         self._endpoints, self._known = [], {}
         self._lock, self._over, self._failure = threading.RLock(), threading.Event(), None
@@ -214,12 +216,12 @@ class Play:
     def wait_for_lags(self):
         self.wait(lambda: self._past and all(x[1:] == self._now() for x in self._past), 60, 'DNS and endpoints know')
 
-    def connect(self, rng=random):
+    def connect(self, rng=None):
         """Through the Service for clients. OSError: it has no endpoint, or one that is gone."""
         with self._lock:
             if not self._endpoints:
                 raise ConnectionRefusedError('the Service has no endpoint')
-            pod = rng.choice(self._endpoints)
+            pod = (rng or self._random).choice(self._endpoints)
             port, = find(self.objects, 'Service')['spec']['ports']
             return pod.conn(port_of(pod.container, port['targetPort']))
 
@@ -262,7 +264,7 @@ class Play:
 
     def _publish(self):
         """What was true a while ago."""
-        now, dns_lag_s = time.monotonic(), self.dns_lag_s * self.pace
+        now, dns_lag_s = self.now, self.dns_lag_s * self.pace
         self._past = (self._past or [(0, {}, [])]) + [(now, *self._now())]
         while self._past[1:] and self._past[1][0] <= now - max(dns_lag_s, ENDPOINTS_LAG_S * self.pace):
             del self._past[0]
@@ -278,6 +280,7 @@ class Play:
     def _run(self):
         while not self._over.wait(0.02) and not self._failure:
             with self._lock:
+                self.now = time.monotonic()
                 try:
                     self.pods = {n: pod for n, pod in self.pods.items() if pod.step()}
                     self._control()
