@@ -14,6 +14,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from resp import plain  # noqa: E402
 import server as servers  # noqa: E402
 
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '4mb']
@@ -25,7 +26,7 @@ suite = Suite('restart')
 
 def run(cluster, node, *lines):
     with cluster.nodes[node].conn() as c:
-        return [c(*line.split()) for line in lines]
+        return [plain(reply) for reply in c.pipeline([line.split() for line in lines])]
 
 
 def end(server, in_order):
@@ -194,6 +195,7 @@ def both_sides_change(t, meet_again, but=None):
         equal([(group[0], group[2], group[3]) for group in got[b'x'][3]], [(b'stays', [], [])])
         wait_until(lambda: run(cluster, 1, 'SELECT 1', 'MGET flushed counted late behind', 'SMEMBERS members')[1:] ==
                    [[None, b'1', b'2', b'1'], [b'b']], 10, 'FLUSHDB has taken what it had seen')
+        t.stop_all()
 
 
 def kill_and_start(cluster):
@@ -306,7 +308,9 @@ def return_as_they_would_merge(t, kinds, sides, ways, view):
             meet_again(cluster)
             with contextlib.suppress(AssertionError):   # a node serves, and may be stable, before its changes return
                 wait_until(lambda: not merged or not differing(meet_again, at_rest(cluster), merged), 30, 'the return')
-            return at_rest(cluster)
+            got = at_rest(cluster)
+            t.stop_all()
+            return got
     merged, wrong = outcome(heal_only), []
     for meet_again in ways:
         got = outcome(meet_again, merged)
