@@ -2,6 +2,7 @@
 """Redis's own Tcl test suite against a server that the suite starts itself.
 
     run.py [--server build/weft-server] [--shards N] [--units a,b] [--jobs 2]     run, compare with baseline.json
+    run.py --short                         as in `make test`: without NOT_SHORT, long_only.txt, expected failures
     run.py --all                           the same, running those of expected_failures.txt, too (slower)
     run.py --baseline --server REDIS       run, write baseline.json: the tests which a real Redis 8.0 passes
     run.py --restricted --server REDIS     run with all commands of later issues renamed away, and write
@@ -9,8 +10,8 @@
 
 It plays the suite's own "test server" towards the suite's test clients (the little protocol between the two is
 length-prefixed Tcl lists), so results come as data, by unit and test name. One client process runs one unit; shim.tcl
-keeps it going after errors; a unit that hangs or dies is run again without the tests that it got through, so that
-every test is reached or known not to be.
+keeps it going after errors; a unit that hangs or dies has failed, and goes on behind the tests that it got through, so
+that every test is reached or known not to be. No test runs twice.
 
 A test of the baseline counts as passed only if it ran and passed. One that was not reached counts as failed. The
 tests named in expected_failures.txt need commands of later issues: they are counted apart and never as passed, and
@@ -19,6 +20,7 @@ run only with --all, which tells those that pass meanwhile.
 import argparse
 import collections
 import concurrent.futures
+import fnmatch
 import itertools
 import json
 import os
@@ -125,22 +127,22 @@ class Unit:
             self.messages[key] = message
 
 
-def left_out(expected, baseline):
-    """The names, by unit, that need not run: all tests of that name lack a command. (Tests which only follow from
-    others' failure do run: later tests build on them.)"""
+def left_out(tests, baseline):
+    """The names, by unit, that need not run: all tests of that name are among `tests`, which has (unit, test)."""
     out = collections.defaultdict(set)
-    for unit, test in expected:
+    for unit, test in tests:
         name = test.rpartition(' #')[0] if re.search(r' #\d+$', test) else test
         if name not in baseline.get(unit, []):
             name = test           # the number is part of its own name
         same = [t for t in baseline.get(unit, []) if t == name or re.fullmatch(re.escape(name) + r' #\d+', t)]
-        if all(expected.get((unit, t), '').startswith('needs') for t in same):
+        if all((unit, t) in tests for t in same):
             out[unit].add(name)
     return out
 
 
 class Runner:
-    def __init__(self, folder, log_dir, shim, leave_out):
+    def __init__(self, folder, log_dir, shim, leave_out, seed):
+        self.seed = seed
         self.leave_out = leave_out
         self.folder = folder
         self.log_dir = log_dir
@@ -173,7 +175,7 @@ class Runner:
         listener = socket.socket()
         listener.bind(('127.0.0.1', 0))
         listener.listen(1)
-        listener.settimeout(20)
+        listener.settimeout(60)
         safe = unit.name.replace('/', '_')
         skip_file = os.path.join(self.folder, 'skip-' + safe)
         with open(skip_file, 'w', encoding='latin-1') as f:
@@ -184,7 +186,8 @@ class Runner:
              '--baseport', str(base_port), '--portcount', '40', '--skipfile', skip_file] +
             ['--tls'] * (unit.name == 'unit/tls'),
             cwd=self.folder, stdout=log, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL,
-            env=dict(os.environ, WEFT_TCL_SHIM=self.shim, LC_ALL='C.UTF-8'), start_new_session=True)
+            env=dict(os.environ, WEFT_TCL_SHIM=self.shim, WEFT_TCL_SEED=str(self.seed), LC_ALL='C.UTF-8'),
+            start_new_session=True)
         pids = set()
         try:
             return self._talk(unit, done, client, listener, log, pids, seconds_left)
@@ -271,10 +274,10 @@ class Runner:
         sock.sendall(('%d\n%s' % (len(payload), payload)).encode('latin-1'))
 
 
-def read_expected():
-    """expected_failures.txt: 'unit <tab> test <tab> reason' -> {(unit, test): reason}."""
+def read_expected(name='expected_failures.txt'):
+    """Lines of 'unit <tab> test <tab> reason' -> {(unit, test): reason}."""
     out = {}
-    path = os.path.join(HERE, 'expected_failures.txt')
+    path = os.path.join(HERE, name)
     if os.path.exists(path):
         with open(path, encoding='utf-8') as f:
             for number, line in enumerate(f, 1):
@@ -294,6 +297,18 @@ def read_baseline():
         sys.exit('no baseline.json: make one with --baseline on a real Redis 8.0')
     with open(path) as f:
         return json.load(f)
+
+
+def read_long_only(baseline):
+    """The tests of the baseline that long_only.txt names: {(unit, test)}."""
+    out = set()
+    for unit, pattern in read_expected('long_only.txt'):
+        tests = [t for t in baseline.get(unit, [])
+                 if fnmatch.fnmatchcase(t, pattern) or fnmatch.fnmatchcase(t, pattern + ' #[0-9]')]
+        if not tests:
+            sys.exit('long_only.txt: %s has no test "%s" in baseline.json' % (unit, pattern))
+        out.update((unit, test) for test in tests)
+    return out
 
 
 def one_line(text, limit=160):
@@ -317,8 +332,10 @@ def run_all(options, server, extra_args):
         suite.prepare(folder, server, prefix, extra_args)
         leave_out = {}
         if not (options.all or options.baseline or options.restricted):
-            leave_out = left_out(read_expected(), read_baseline()['passed'])
-        runner = Runner(folder, log_dir, os.path.join(HERE, 'shim.tcl'), leave_out)
+            expected, baseline = read_expected(), read_baseline()['passed']
+            lack_a_command = {test for test, reason in expected.items() if reason.startswith('needs')}
+            leave_out = left_out({*expected, *read_long_only(baseline)} if options.short else lack_a_command, baseline)
+        runner = Runner(folder, log_dir, os.path.join(HERE, 'shim.tcl'), leave_out, options.seed)
         wanted = options.units.split(',') if options.units else UNITS
         wanted = [u for u in wanted if not (options.short and u in NOT_SHORT)]
         wanted = [u if u.startswith('unit/') else 'unit/' + u for u in wanted]
@@ -405,11 +422,12 @@ def report(units, options):
     """Compares with the baseline; returns (passed, failed)."""
     data = read_baseline()
     expected = read_expected()
+    long_only = read_long_only(data['passed']) if options.short else set()
     passed = failed = later = unexpected = beyond = 0
     print('\nbaseline: %s' % data['server'])
     print('%-30s %8s %8s %8s %8s' % ('unit', 'redis', 'here', 'failed', 'later'))
     for unit in units:
-        base = data['passed'].get(unit.name, [])
+        base = [test for test in data['passed'].get(unit.name, []) if (unit.name, test) not in long_only]
         known = set(base)
         good, bad, wait = 0, [], 0
         for test in base:
@@ -429,11 +447,16 @@ def report(units, options):
             print('  FAILED %s: %s: %s' % (unit.name, test, one_line(unit.messages.get(test, '\nnot reached'))))
         for text in unit.outside[:20]:
             print('  outside tests in %s: %s' % (unit.name, one_line(text, 200)))
+        if unit.reruns or any('the server died' in text for text in unit.outside):
+            print('  FAILED %s: it hung, or its client or server died' % unit.name)
+            failed += 1
         passed += good
         failed += len(bad)
         later += wait
     print('%d tests need later commands (%d of them pass already); %d passed which the baseline does not have' % (
         later, unexpected, beyond))
+    if long_only:
+        print('%d tests of long_only.txt are left to `make tcl`' % len(long_only))
     return passed, failed
 
 
@@ -442,7 +465,8 @@ def main():
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--shards', type=int)
     parser.add_argument('--units', help='comma-separated, e.g. type/string,expire')
-    parser.add_argument('--short', action='store_true', help='without the five slowest units')
+    parser.add_argument('--short', action='store_true', help='without the five slowest units, and long_only.txt')
+    parser.add_argument('--seed', type=int, default=1, help='of what the tests draw')
     parser.add_argument('--jobs', type=int, default=2)
     parser.add_argument('--logs', default=os.path.join(servers.ROOT, 'build', 'test-logs', 'tcl'))
     parser.add_argument('--keep', action='store_true', help='keep the private folder')

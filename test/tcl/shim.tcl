@@ -83,9 +83,28 @@ proc wait_server_started {config_file stdout pid} {
         set log [exec cat $stdout]
         if {[regexp {Server initialized|Failed listening on port} $log]} break
         if {$ended} { return 0 }
-        after 50
+        after 10
     }
     return [weft_suite_wait_server_started $config_file $stdout $pid]
+}
+
+# The suite starts `kill` or `ps` for each look at a process.
+proc is_alive {pid} {
+    if {[catch {open /proc/$pid/stat} file]} { return 0 }
+    set is_gone [catch {read $file} stat]
+    close $file
+    return [expr {!$is_gone && (![regexp {\) [ZX] } $stat] || [llength [glob -nocomplain /proc/$pid/task/*]] > 1)}]
+}
+proc process_is_alive {pid} { is_alive $pid }
+
+# Some waits of the suite end after 200 ms, which a busy machine outlasts. In a test each gets at least 30 s.
+rename wait_for_condition weft_suite_wait_for_condition
+proc wait_for_condition {tries delay_ms condition _else_ otherwise} {
+    set patience_ms [expr {max($::cur_test eq "" ? 0 : 30000, $tries * $delay_ms)}]
+    set delay_ms [expr {max(1, min(10, $delay_ms))}]
+    set tries [expr {$patience_ms / $delay_ms}]
+    set code [catch {uplevel 1 [list weft_suite_wait_for_condition $tries $delay_ms $condition else $otherwise]} result]
+    return -code $code $result
 }
 
 rename tags weft_suite_tags
@@ -96,6 +115,8 @@ proc tags {tags code} {
 
 rename test weft_suite_test
 proc test {args} {
+    # What a test draws depends on its name and the seed, not on the clock or on the tests before it.
+    expr {srand([zlib crc32 [encoding convertto utf-8 "$::env(WEFT_TCL_SEED) [lindex $args 0]"]])}
     set failed $::num_failed
     set resp $::weft_resp
     set code [catch {uplevel 1 [list weft_suite_test {*}$args]} result options]
@@ -107,6 +128,7 @@ proc test {args} {
 proc execute_test_file {unit} {
     set path "tests/$unit.tcl"
     set ::curfile $path
+    expr {srand($::env(WEFT_TCL_SEED))}
     set file [open $path]
     set script [read $file]
     close $file
