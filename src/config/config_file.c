@@ -397,13 +397,20 @@ static bool apply_secret_file(struct load *load, const struct config_row *row, s
     return applied;
 }
 
-/* An environment file with CRLF leaves a CR after each value. A secret keeps it: see config_audit.c. */
+/* An environment file with CRLF leaves a CR after each value, and `echo` an LF. A secret keeps both (see
+ * config_audit.c); another string keeps an LF. */
 static bool apply_variable(struct load *load, const struct config_variable *variable)
 {
+    const struct config_row *row = variable->row;
     struct slice value = config_slice(variable->value);
-    if (variable->names_file) return apply_secret_file(load, variable->row, config_trim_line_ends(value));
-    return apply_value(load, variable->row,
-                       variable->row->flags & CONFIG_FLAG_SENSITIVE ? value : config_trim_line_ends(value));
+    if (variable->names_file) return apply_secret_file(load, row, config_trim_line_ends(value));
+    if (row->flags & CONFIG_FLAG_SENSITIVE) return apply_value(load, row, value);
+    if (row->kind != CONFIG_KIND_STRING || value.ptr[value.len - 1] != '\n')
+        return apply_value(load, row, config_trim_line_ends(value));
+    config_load_warn(
+        load, "%.*s ends with a line break, which counts as part of it. If that is a mistake, remove it",
+        (int)variable->name.len, variable->name.ptr);
+    return apply_value(load, row, value);
 }
 
 /* Is it the only one for its directive? Their order means nothing, so none could win. */

@@ -368,8 +368,8 @@ static void audit_default(const struct shard *shard, const struct acl *acl, bool
         config->requirepass_is_fallback && config_is_from_variable(config, SLICE("requirepass"));
     char line[256];
     if (!config->requirepass.len) {
-        if (!is_declared && acl->count > 1)
-            warn(shard, "Users are configured, but not the user 'default', so clients need no password. Add "
+        if (!is_declared)
+            warn(shard, "The configured users do not include 'default', so clients need no password. Add "
                         "the line: user default off");
         return;
     }

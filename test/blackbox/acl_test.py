@@ -372,7 +372,7 @@ def acl_file(t):
              "name in ACL. users.acl:2 should start with user keyword followed by the username. users.acl:3: Error in "
              "applying operation '+foo': Unknown command or category name in ACL. WARNING: Duplicate user 'bob' found "
              "on line 4. "),
-            ('user a\tb on\n', "'users.acl:1: username 'a\tb' contains invalid characters. "),
+            ('user a\vb on\n', "'users.acl:1: username 'a\vb' contains invalid characters. "),
             ('user bob (~x\n', 'users.acl:1: Unmatched parenthesis in selector definition.')):
         write(text)
         equal(admin.call('ACL LOAD'), ('-', ('ERR ' + why + 'WARNING: ACL errors detected, no change to the previously '

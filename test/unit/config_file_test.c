@@ -184,7 +184,7 @@ static void valkey_names(void **state)
     config_free(&config);
 }
 
-/* Lines of users are judged by who knows the rules, in their order. */
+/* Lines of users are judged by who knows the rules, and sorted by name. */
 static void users(void **state)
 {
     struct files files = {{{"r.conf", "user default on\nport 1\nUSER bob \"a b\" off\n"}}, ""};
@@ -192,7 +192,7 @@ static void users(void **state)
     struct config config;
     const char *why = load(&config, &files, "", words);
     if (why) fail_msg("%s", why);
-    assert_string_equal(config.users.ptr, "default 2\nbob 3\n");
+    assert_string_equal(config.users.ptr, "bob 3\ndefault 2\n");
     config_free(&config);
 }
 

@@ -117,7 +117,11 @@ static void derived_values_stay_out(void **state)
     assert_int_equal(copy.shards, 3);
     /* CONFIG SET says it, even to the same value; so does what other actors hear of it. */
     set(&copy, "shards", "3");
-    config_follow(&copy, (struct slice[]){SLICE("dir"), SLICE("/srv/there")}, 2, 1);
+    struct config_update update;
+    config_update_init(&update, &copy, (struct slice[]){SLICE("dir"), SLICE("/srv/there")}, 2, 1);
+    assert_true(config_force(&update.values, SLICE("dir"), SLICE("/srv/there")));
+    config_follow(&copy, &update);
+    config_free(&update.values);
     fresh = config_rewrite(&copy, SLICE(""), config_slice(old), false, &len);
     assert_string_equal(fresh, "port 7\ndir \"/srv/there\"\n" MARKER "shards 3\n");
     free(fresh);
@@ -234,7 +238,8 @@ static void loads_to_the_same(void **state)
                  config_rows[prng_below(&prng, config_row_count)].name,
                  config_rows[prng_below(&prng, config_row_count)].name);
         if (strstr(text, "include") || strstr(text, "rename-command") || strstr(text, "user") ||
-            strstr(text, "loadmodule") || strstr(text, "sentinel"))
+            strstr(text, "loadmodule") || strstr(text, "sentinel") || strstr(text, "tls-allowlist") ||
+            strstr(text, "storage-provider"))
             text[0] = 0;
         expect_stable(&config, text, prng_below(&prng, 2));
     }

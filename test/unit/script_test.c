@@ -46,7 +46,7 @@
 #define SECTIONS_MAX 1000
 #define WORDS_MAX    2000
 #define KEPT_MAX     8
-#define SWEEP_MAX    200
+#define SWEEP_MAX    2000
 
 struct section {
     char *title;
