@@ -11,6 +11,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define ADVICE ". Correct the file or the setting, or import a snapshot (dump.rdb) of the same data instead"
+
 struct aof_reader {
     struct player player; /* its offsets are those of the file */
     char *kept;           /* the beginning of a command that was not whole */
@@ -128,10 +130,10 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     /* The loader names the first byte that was not taken, but the command may have begun in an earlier piece. */
     if (player->error_offset >= input_offset) {
         *taken = player->error_offset - input_offset;
-        snprintf(why, LOAD_WHY_MAX, "%s", player->error);
+        snprintf(why, LOAD_WHY_MAX, "%s" ADVICE, player->error);
     } else {
         *taken = 0;
-        snprintf(why, LOAD_WHY_MAX, "in what begins at byte %" PRIu64 ": %s", player->error_offset,
+        snprintf(why, LOAD_WHY_MAX, "in what begins at byte %" PRIu64 ": %s" ADVICE, player->error_offset,
                  player->error);
     }
     return false;

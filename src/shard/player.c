@@ -78,12 +78,17 @@ static void clear_queue(struct player *p)
 
 /* ---- running ---- */
 
+/* A single server wrote the file, so its commands keep their single-node meaning in a cluster member, too.
+ * Peers hear of no change while the node loads. */
 static void call_for_file(struct shard *shard)
 {
+    const struct store_peers *peers = shard->env.peers;
     bool is_logged = shard->env.record_unit_end != NULL;
+    shard->env.peers = NULL;
     if (is_logged) mutate_unit_begin(&shard->env);
     shard->ctx.command->handler(&shard->ctx);
     if (is_logged) mutate_unit_end(&shard->env);
+    shard->env.peers = peers;
 }
 
 static void call_for_master(struct shard *shard, struct session *session)
