@@ -619,8 +619,6 @@ class Language:
         self.wheel = []
         for family, weight, template in self.templates:
             self.wheel += [template] * max(1, round(weight * FAMILY_WEIGHT[family] * 12 / totals[family]))
-        # Drawn as (column, row): hypothesis prefers the ends of ranges above 127, which would distort the weights.
-        self.rows = -(-len(self.wheel) // 100)
 
     def step(self, g):
         """A list of (connection, words): mostly one, sometimes a block that belongs together."""
@@ -648,7 +646,7 @@ class Language:
         return steps
 
     def command(self, g):
-        words = self.wheel[(g.int(0, 99) * self.rows + g.int(0, self.rows - 1)) % len(self.wheel)](g)
+        words = g.pick(self.wheel)(g)
         if g.int(0, 6) == 6 and not words[0].startswith(b'@'):
             words = mutate(g, words)
         return tame(words)

@@ -101,7 +101,8 @@ def _sets_inside(command, ref, dut, skew_ms):
 
 
 def _sort(command, ref, dut, skew_ms):
-    """BY a constant pattern leaves a set in no order; BY with ALPHA leaves equal weights in no order."""
+    """BY a constant pattern leaves a set in no order; BY with ALPHA leaves equal weights in no order. For ALPHA a string
+    ends at its first zero byte in Redis, so those that agree up to there are in no order either."""
     words = [w.upper() for w in command]
     if b'BY' in words[1:]:
         by = words.index(b'BY', 1)
@@ -109,6 +110,10 @@ def _sort(command, ref, dut, skew_ms):
             if b'LIMIT' in words:
                 return _shape(command, ref, dut, skew_ms)
             return _multiset(command, ref, dut, skew_ms)
+    elif b'ALPHA' in words and b'GET' not in words and ref[0] == dut[0] == '*':
+        ref_keys, dut_keys = ([item[1].partition(b'\0')[0] for item in reply[1]] for reply in (ref, dut))
+        if ref_keys == dut_keys:
+            return None if b'LIMIT' in words else _multiset(command, ref, dut, skew_ms)
     return 'differs'
 
 

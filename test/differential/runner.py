@@ -8,6 +8,7 @@ Steps for the same connection travel as one pipeline to both servers. Three kind
   - DBSIZE, which may count keys past their deadline: those are touched first.
   - ranges by name (ZLEXCOUNT, ... BYLEX) of a large sorted set whose scores differ: where a bound is not one place
     in it, what Redis finds depends on the random levels of its skip list; these are left out.
+  - geo searches with COUNT among members that share a position: which of them come first is not defined.
   - directions:  @soon COMMAND   runs a command that gives its key or a field a deadline a few ms ahead, waits until
                                  both servers must have seen it pass, then looks at the key
                  @reload         DEBUG RELOAD on both: everything passes through the RDB codec
@@ -56,6 +57,10 @@ def is_lex(words):
     return name in LEX or (name in (b'ZRANGE', b'ZRANGESTORE') and b'BYLEX' in [w.upper() for w in words[3:]])
 
 
+def is_counted_geo_search(words):
+    return name_of(words).startswith((b'GEORADIUS', b'GEOSEARCH')) and b'COUNT' in [w.upper() for w in words[3:]]
+
+
 def has_one_place(members, bound):
     """Do those below a bound like "(a" or "[a" all stand before those above it? Then any search finds one place."""
     if bound[:1] not in (b'(', b'['):
@@ -66,7 +71,8 @@ def has_one_place(members, bound):
 
 def is_special(words):
     name = name_of(words)
-    return name in RANDOM or name in SCANS or name == b'DBSIZE' or name.startswith(b'@') or is_lex(words)
+    return name in RANDOM or name in SCANS or name == b'DBSIZE' or name.startswith(b'@') or is_lex(words) or \
+        is_counted_geo_search(words)
 
 
 def words_text(words):
@@ -267,6 +273,8 @@ class Pair:
             self.soon(conn, words[1:])
         elif is_lex(words):
             self.lex(conn, words)
+        elif is_counted_geo_search(words):
+            self.geo_search(conn, words)
         elif name == b'@DUMPCROSS':
             self.dump_across(conn, words)
         elif name == b'@RELOAD':
@@ -326,6 +334,15 @@ class Pair:
                            'a range by name over different scores depends on the skip list\'s levels')
                 return
         self.pipeline(conn, [words])
+
+    def geo_search(self, conn, words):
+        key, a = words[2 if name_of(words) == b'GEOSEARCHSTORE' else 1], self.ref.conns[conn]
+        members = [m[1] for m in flat(a.call(b'ZRANGE', key, b'0', b'-1')) or ()]
+        positions = flat(a.call(b'GEOPOS', key, *members)) if members else ()
+        if len(set(positions)) < len(positions):
+            self.count(words, ('-', b''), 'members at one position are in no order')
+        else:
+            self.pipeline(conn, [words])
 
     def take_expired(self, conn):
         """Keys past their deadline count in DBSIZE until something meets them: a full SCAN does."""
