@@ -1,0 +1,158 @@
+#!/usr/bin/python3
+"""Every public name of release 0.1.0 (0.1.0/names.txt) is still accepted or shown. The other programs are taken
+from build/.
+
+    test/released/names_test.py [--server PATH] [name ...]
+"""
+import contextlib
+import os
+import re
+import subprocess
+import tempfile
+
+import names
+import stored
+import server as servers
+import web
+from harness import Suite, equal, true, wait_until
+
+suite = Suite('names of release 0.1.0')
+# Values for the directives that CONFIG GET does not show. The release refuses `loadmodule` and `sentinel`.
+FILE_DIRECTIVES = {'include': [os.devnull], 'rename-command': ['LOLWUT', 'RENAMED'], 'user': ['someone', 'off'],
+                   'io-threads-do-reads': ['no'], 'list-max-ziplist-entries': [1], 'list-max-ziplist-value': [1],
+                   'lua-replicate-commands': ['yes'], 'loadmodule': None, 'sentinel': None}
+
+
+def lines(*kinds):
+    with open(os.path.join(stored.FIXTURES, 'names.txt')) as file:
+        found = {line for line in file.read().splitlines() if line.split()[0] in kinds}
+    equal({line.split()[0] for line in found}, set(kinds), 'kinds in names.txt')
+    return found
+
+
+def released(kind):
+    return sorted(line.split(' ', 1)[1] for line in lines(kind))
+
+
+def run(*command, env=None):
+    return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          text=True, timeout=servers.PATIENCE_S, env={'LC_ALL': 'C', **(env or {})})
+
+
+@suite.test
+def commands(t):
+    equal(sorted(lines('command') - names.commands(t.server)), [], 'missing')
+
+
+@suite.test
+def info_fields_and_metrics(t):
+    missing = lines('info', 'metric')
+
+    def all_were_seen():
+        missing.difference_update(names.info_fields(nodes), names.metrics(nodes))
+        return not missing
+
+    with names.deployment(t) as nodes, contextlib.suppress(AssertionError):
+        wait_until(all_were_seen, 10, 'all names', 0.3)  # metrics follow once a second
+    equal(sorted(missing), [], 'missing')
+
+
+@suite.test
+def table_of_metrics(t):
+    with open(os.path.join(servers.ROOT, 'docs', 'metrics.md')) as file:
+        equal(sorted(lines('table') - names.documented_metrics(file.read())), [], 'missing')
+
+
+@suite.test
+def directives(t):
+    """CONFIG GET knows each of them, and the command line accepts it."""
+    wanted = released('directive')
+    with t.server.conn() as c:
+        replies = {name: c('CONFIG', 'GET', name) for name in wanted}
+    equal([name for name, reply in replies.items() if reply[:1] != [name.encode()]], [], 'missing')
+    flags = []
+    for name, (_, value) in replies.items():
+        if value and name not in ('port', 'dir'):
+            flags += ['--' + name, value.decode()]
+    for name in released('file-directive'):
+        if FILE_DIRECTIVES[name]:
+            flags += ['--' + name, *FILE_DIRECTIVES[name]]
+    with t.start(flags).conn() as c:
+        true(b'someone' in c('ACL', 'USERS'), 'the last flag took effect')
+
+
+@suite.test
+def variables(t):
+    """An empty variable sets nothing, but in a container the server warns of every name that it does not know."""
+    env = dict.fromkeys(released('variable') + ['WEFT_NOT_A_DIRECTIVE'], '')
+    with tempfile.TemporaryDirectory() as directory:
+        with open(directory + '/secret', 'w') as file:
+            file.write('from-a-file')
+        health = {'WEFT_HEALTH_SOCKET': directory + '/health'}
+        env.update(health, WEFT_CONTAINER='yes', WEFT_MAXMEMORY='1gb', WEFT_MASTERAUTH_FILE=file.name)
+        s = t.start(['--bind', '127.0.0.1', '--http-port', 0], env=env)
+        unknown = re.findall(r'(WEFT_\w+) is ignored', s.log().decode())
+        equal([name for name in unknown if name in env], ['WEFT_NOT_A_DIRECTIVE'], 'unknown variables')
+        with s.conn() as c:
+            equal(c('CONFIG', 'GET', 'maxmemory')[1], b'1073741824')
+            equal(c('CONFIG', 'GET', 'masterauth')[1], b'from-a-file')
+        for words in ([], ['ready'], ['live']):
+            wait_until(lambda: run(s.binary, '--health', *words, env=health).returncode == 0, 10, '--health')
+
+
+@suite.test
+def server_flags(t):
+    """Those that are not directives. stored_test.py uses --verify-archive."""
+    for flag, text in (('--help', 'Usage'), ('-h', 'Usage'), ('--version', 'weft v='), ('-v', 'weft v=')):
+        done = run(t.options.server, flag)
+        equal((done.returncode, text in done.stdout), (0, True), flag)
+    equal(t.start(['--durable']).info()['aof_enabled'], '1')
+
+
+@suite.test
+def flags_of_the_tools(t):
+    for program in ('weft-bench', 'weft-sim'):
+        # The last word stops the program before it starts any work, whether or not the flag takes a value.
+        path, flags = os.path.join(servers.ROOT, 'build', program), released(program) + ['--not-a-flag']
+        unknown = [flag for flag in flags
+                   if re.search(f"unrecognized option '{flag}'|is ambiguous", run(path, flag, '--?', '--?').stdout)]
+        equal(unknown, ['--not-a-flag'], program)
+    offered = re.findall(r'^  (--[\w-]+)', run(os.path.join(servers.ROOT, 'build', 'weft-tune'), '--help').stdout, re.M)
+    equal(sorted(set(released('weft-tune')) - set(offered)), [], 'missing in weft-tune')
+
+
+def shard_figures(server, name):
+    info = server.info('weft')
+    return [int(re.search(rf'\b{name}=(\d+)', info[f'shard{i}'])[1]) for i in range(int(info['shards']))]
+
+
+@suite.test
+def bench_locality(t):
+    """The keys of one connection all belong to the shard that serves it, or to the two others."""
+    s = t.start(shards=3)
+    bench = [os.path.join(servers.ROOT, 'build', 'weft-bench'), '--port', str(s.port), '--connections', '1', '--mix',
+             'set', '--keys', '1000', '--requests', '300', '--pipeline', '50', '--key-size', '22', '--quiet']
+    for locality, shards_with_keys in (('local', 1), ('remote', 2)):
+        before = shard_figures(s, 'commands')
+        done = run(*bench, '--locality', locality, '--shards', '3')
+        equal(done.returncode, 0, done.stdout)
+        served = [now - then >= 300 for now, then in zip(shard_figures(s, 'commands'), before)]
+        has_keys = [keys > 0 for keys in shard_figures(s, 'keys')]
+        equal((sum(has_keys), has_keys[served.index(True)]), (shards_with_keys, locality == 'local'), locality)
+        with s.conn() as c:
+            c('FLUSHALL')
+    equal(run(*bench, '--locality', 'local').returncode, 2, 'without --shards')
+
+
+@suite.test
+def routes(t):
+    s = web.start(t)
+    for route in released('route'):
+        method, path = route.split()
+        body = web.body_of('QUIT') if method == 'POST' else None
+        wait_until(lambda: web.ask(s, path, method, body, {'Content-Type': 'application/x-resp'}).status == 200, 10,
+                   route)
+
+
+if __name__ == '__main__':
+    suite.main()
