@@ -214,9 +214,8 @@ def main():
     parser.add_argument('kinds', nargs='*', default=list(kinds)[:-1], help=', '.join(kinds))
     options = parser.parse_args()
     print('%20s %8s %6s %16s %8s %6s' % ('', 'p99, us', 'ratio', '', 'p99.9', 'ratio'))
-    machine = servers.Machine()
     worst = max(compare(kinds[name], options) for name in options.kinds)
-    print('the greatest ratio of p99 is %.2f; others took %.0f %% of the CPUs' % (worst, machine.others() * 100))
+    print('the greatest ratio of p99 is %.2f' % worst)
     return worst > RATIO_MAX
 
 

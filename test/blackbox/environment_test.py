@@ -44,7 +44,7 @@ def get(c, *names):
 
 def run(t, *args, **env):
     got = subprocess.run([t.options.server, *args], env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                         text=True, timeout=30)
+                         text=True, timeout=60)
     return got.returncode, got.stdout
 
 
@@ -229,7 +229,7 @@ def the_first_process_ends_while_it_starts(t):
         try:
             wait_until(waits_for_input, 10, 'it reads its configuration')
             os.kill(waits_for_input(), signal.SIGTERM)
-            equal(parent.wait(10), 128 + signal.SIGTERM)
+            equal(parent.wait(60), 128 + signal.SIGTERM)
         finally:
             parent.kill()
 

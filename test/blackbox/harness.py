@@ -33,14 +33,6 @@ class Skip(Exception):
     pass
 
 
-def out_of_bounds(machine, what):
-    """What to raise when a bound on time was missed: a failure, unless others had too much of the machine."""
-    if machine.is_busy:
-        return Skip('%s, but others took %.0f %% of the CPUs meanwhile: nothing is said about the server' % (
-            what, machine.others() * 100))
-    return AssertionError(what)
-
-
 def equal(got, want, what=''):
     if got != want:
         raise AssertionError('%sgot %.500r, wanted %.500r' % (what + ': ' if what else '', got, want))

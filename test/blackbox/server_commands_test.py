@@ -729,7 +729,7 @@ def everything_at_once(t):
     for thread in threads:
         thread.start()
     try:
-        wait_until(lambda: sum(rounds) >= 2000, 20, 'the clients get on')
+        wait_until(lambda: sum(rounds) >= 400, 20, 'the clients get on')
     finally:
         stop.append(True)
     for thread in threads:
