@@ -1,7 +1,7 @@
 /* Stream commands of Redis 8.2 and later that no older command can stand in for. They are not in the command
  * table, so clients cannot run them: shard/player_newer.c does, for a master or an append-only file. Each has
- * its key at argv[1], checks its own arguments, and replies OK or an error. Threading: the partition's holder.
- * Tests: test/blackbox/import_test.py. */
+ * its key at argv[1], checks its own arguments, and replies OK or an error. Threading: the partition's
+ * holder. Tests: test/blackbox/import_test.py. */
 #ifndef WEFT_COMMAND_NEWER_H
 #define WEFT_COMMAND_NEWER_H
 

@@ -1,7 +1,8 @@
 /* Stream commands of newer servers (contract in newer.h).
  *
- * An entry is *referenced* while some group has not read it yet, or has it pending. When it is removed, KEEPREF
- * leaves it pending, DELREF acknowledges it in every group, and ACKED removes it only if it is not referenced. */
+ * An entry is *referenced* while some group has not read it yet, or has it pending. When it is removed,
+ * KEEPREF leaves it pending, DELREF acknowledges it in every group, and ACKED removes it only if it is not
+ * referenced. */
 #include "command/newer.h"
 
 #include "command/stream.h"

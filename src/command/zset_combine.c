@@ -15,7 +15,8 @@
 #include "types/set.h"
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
-/* COUNT is Redis 8.8's: a sum in which every score is 1. It is only taken from a master or an append-only file. */
+/* COUNT is Redis 8.8's: a sum in which every score is 1. It is only taken from a master or an append-only
+ * file. */
 enum aggregate { SUM, MIN, MAX, COUNT };
 
 struct source {

@@ -1,7 +1,7 @@
 /* Redis's append-only files as a format of load.h: shard 0 alone gives their bytes to the player (player.h).
  *
- * A command that cannot be played, or fails, stops the start. If the last file ends in the middle of a command
- * or transaction, that part is left out with a warning, unless aof-load-truncated says no. */
+ * A command that cannot be played, or fails, stops the start. If the last file ends in the middle of a
+ * command or transaction, that part is left out with a warning, unless aof-load-truncated says no. */
 #include "shard/load.h"
 
 #include "shard/internal.h"
@@ -127,7 +127,8 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     if (play_input(r, (struct slice){(const char *)input->bytes, input->len}) &&
         (!input->is_last || end_file(r, input->is_last_file)))
         return true;
-    /* The loader names the first byte that was not taken, but the command may have begun in an earlier piece. */
+    /* The loader names the first byte that was not taken, but the command may have begun in an earlier
+     * piece. */
     if (player->error_offset >= input_offset) {
         *taken = player->error_offset - input_offset;
         snprintf(why, LOAD_WHY_MAX, "%s" ADVICE, player->error);

@@ -1,6 +1,6 @@
-/* Warnings about state of newer servers that weft cannot keep as it was (enum rdb_loss). Snapshots, the player
- * and RESTORE all log them in the same words. A `struct losses` belongs to one thread.
- * Tests: test/blackbox/import_test.py. */
+/* Warnings about state of newer servers that weft cannot keep as it was (enum rdb_loss). Snapshots, the
+ * player and RESTORE all log them in the same words. A `struct losses` belongs to one thread. Tests:
+ * test/blackbox/import_test.py. */
 #ifndef WEFT_SHARD_LOSSES_H
 #define WEFT_SHARD_LOSSES_H
 

@@ -1,4 +1,5 @@
-/* Plays an append-only file's or a master's commands (contract in player.h). Replies are read only for errors. */
+/* Plays an append-only file's or a master's commands (contract in player.h). Replies are read only for
+ * errors. */
 #include "shard/player.h"
 
 #include "shard/internal.h"
@@ -160,7 +161,8 @@ static enum player_result run_atomically(struct player *p, const struct player_c
 
 /* ---- one command ---- */
 
-/* The source may have had the same names by rename-command, or the usual ones. NULL: weft has no such command. */
+/* The source may have had the same names by rename-command, or the usual ones. NULL: weft has no such
+ * command. */
 static const struct command *find(const struct config *config, const struct slice *argv, int argc)
 {
     const struct command *container = NULL;
@@ -199,7 +201,8 @@ static enum player_result play_control(struct player *p, const struct command *c
     return PLAYER_GOES_ON;
 }
 
-/* Outside a transaction, what one command has become runs at once. If it has to wait, it is rewritten again. */
+/* Outside a transaction, what one command has become runs at once. If it has to wait, it is rewritten
+ * again. */
 static enum player_result play_rewritten(struct player *p)
 {
     if (p->in_multi) return PLAYER_GOES_ON;

@@ -7,8 +7,8 @@
  * maxmemory), and no TTL counts as passed: a later command may prolong it.
  *
  * Invariants
- *  Y1 Nothing is skipped in silence. A command is applied, or left out with a warning if it changes no data that
- *     weft has (functions, idempotent producers), or the player fails and names it.
+ *  Y1 Nothing is skipped in silence. A command is applied, or left out with a warning if it changes no data
+ *     that weft has (functions, idempotent producers), or the player fails and names it.
  *  Y2 A transaction runs when its EXEC has arrived, with all its partitions locked. If one of its commands
  *     fails, those before it have run.
  *
@@ -25,7 +25,8 @@
 enum player_source {
     /* The caller has locked all partitions. Commands do not count in the statistics. */
     PLAYER_FILE,
-    /* The player locks partitions as a client does. A transaction is at most client-query-buffer-limit long. */
+    /* The player locks partitions as a client does. A transaction is at most client-query-buffer-limit
+     * long. */
     PLAYER_MASTER,
 };
 
@@ -56,9 +57,10 @@ struct player {
     uint64_t played_offset;      /* all before it has run; behind `offset` inside a transaction */
     uint64_t functions_left_out; /* commands about functions and scripts */
     bool wants_ack;              /* REPLCONF GETACK has come */
-    bool lacks_db; /* the input is in a database that does not exist here, until its next SELECT */
+    bool lacks_db;               /* its database does not exist here, until the next SELECT */
     bool in_multi;
-    /* After PLAYER_FAILED: a sentence of printable characters without its end, and where the command begins. */
+    /* After PLAYER_FAILED: a sentence of printable characters without its end, and where the command
+     * begins. */
     char error[PLAYER_ERROR_MAX];
     uint64_t error_offset;
     /* private */

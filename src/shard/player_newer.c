@@ -145,7 +145,8 @@ static enum player_rewrite rewrite_xadd_or_xtrim(struct player *p, bool is_xadd,
     struct stream_options options = take_stream_options(argv, argc);
     if (options.has_producer) {
         warn(p, RDB_LOSS_PRODUCERS, argv[1]);
-        /* An entry that was added is written with its ID. This one was a duplicate, and has changed nothing. */
+        /* An entry that was added is written with its ID. This one was a duplicate, and has changed
+         * nothing. */
         if (options.end < *argc && slice_is_word(argv[options.end], "*")) return REWRITE_QUEUED;
     }
     if (options.policy.len == 0 || options.trim_len == 0) return REWRITE_IN_PLACE;

@@ -11,8 +11,8 @@ enum player_rewrite {
     REWRITE_NO_MEMORY,
 };
 
-/* player_newer.c. `command` is argv's row in the command table, or NULL. Runs nothing, so it may be repeated for
- * a command that is parsed again. */
+/* player_newer.c. `command` is argv's row in the command table, or NULL. Runs nothing, so it may be repeated
+ * for a command that is parsed again. */
 enum player_rewrite player_rewrite(struct player *player, const struct command *command, struct slice *argv,
                                    int *argc);
 

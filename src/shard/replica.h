@@ -12,7 +12,8 @@
  *  R1 Outside REPLICA_LOADS the data is what the master had at one moment, which `offset` names: a command or
  *     transaction is played when all of it is there. (But for what clients write, if they may.)
  *  R2 Nothing of the master is passed over in silence. What concerns no data (functions, idempotent
- *     producers) is logged; at anything else that weft cannot do it *halts*, says why, and waits for the next REPLICAOF.
+ *     producers) is logged; at anything else that weft cannot do it *halts*, says why, and waits for the
+ *     next REPLICAOF.
  *  R3 Only the master lets keys die: for its commands no deadline has passed; for clients what is dead is
  *     hidden.
  *  R4 Data is dropped for a snapshot only when all of that has arrived, and is found good.

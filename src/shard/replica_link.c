@@ -459,8 +459,8 @@ static void judge_silence(struct replica *r)
 }
 
 /* After a diskless snapshot a master holds its commands back until an ACK comes, and ignores one that comes
- * before its child process has exited. So ACKs are repeated quickly, and then ever less often, until the first
- * command arrives. */
+ * before its child process has exited. So ACKs are repeated quickly, and then ever less often, until the
+ * first command arrives. */
 static int64_t next_ack_us(const struct replica *r)
 {
     int64_t interval_us =

@@ -6,8 +6,8 @@
  * A payload is <type byte> <body> <2 bytes version> <8 bytes CRC64>. Types we write are those that every
  * version since the stated one reads, and that a real Redis turns into its own best encoding: STRING, LIST,
  * SET, HASH, ZSET_2 (8), STREAM_LISTPACKS_2 (10) and _3 (11), HASH_METADATA (12). We read all that Redis up
- * to 8.8 and Valkey up to 9.1 can write, but modules and arrays. A newer version number is no reason to refuse
- * a value; an unknown type is. Valkey numbers its own types from 22 on, and its versions from 80 on.
+ * to 8.8 and Valkey up to 9.1 can write, but modules and arrays. A newer version number is no reason to
+ * refuse a value; an unknown type is. Valkey numbers its own types from 22 on, and its versions from 80 on.
  *
  * Hostile payloads: every length is checked against the bytes that are there before anything is allocated;
  * packed blobs are checked entry by entry while they are walked. What the visitor may see before an error is

@@ -11,8 +11,8 @@
 
 #define VERSION_WITH_SUM 5
 
-/* s: a string; l: a length; d: a double as text; m: a module's fields, up to their end mark; a digit: so many bytes; (...): a count, and so often what is
- * between them. Values have their key in front. */
+/* s: a string; l: a length; d: a double as text; m: a module's fields, up to their end mark; a digit: so many
+ * bytes; (...): a count, and so often what is between them. Values have their key in front. */
 static const char *const forms[256] = {
     [RDB_STRING] = "s",
     [RDB_LIST] = "(s)",

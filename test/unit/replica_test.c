@@ -196,8 +196,8 @@ static int count_acks(int64_t within_us)
     return count;
 }
 
-/* After a diskless snapshot Redis ignores ACKs until its child process has exited, and sends no command before it
- * has accepted one. So another ACK has to follow soon, but not for ever. */
+/* After a diskless snapshot Redis ignores ACKs until its child process has exited, and sends no command
+ * before it has accepted one. So another ACK has to follow soon, but not for ever. */
 static void acknowledge_until_commands_come(struct slice copy, bool has_keys)
 {
     bool is_diskless = memmem(copy.ptr, copy.len, "$EOF:", 5);
