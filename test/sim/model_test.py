@@ -126,32 +126,43 @@ DIRECTIONS = (b'@SLEEP', b'@RELOAD', b'@DUMPCROSS')
 NOT_IN_MULTI = {b'MULTI', b'EXEC', b'DISCARD', b'WATCH', b'UNWATCH', b'HELLO', b'RESET', b'QUIT'} | set(DIRECTIONS)
 
 
+class Tap:
+    """A socket that keeps what it has received."""
+
+    def __init__(self, sock):
+        self._sock, self.received = sock, bytearray()
+
+    def recv(self, size):
+        data = self._sock.recv(size)
+        self.received += data
+        return data
+
+    def __getattr__(self, name):
+        return getattr(self._sock, name)
+
+
 class RawConn(resp.Conn):
-    """Keeps the bytes of the reply that was read last."""
+    """Gives the bytes of replies, too."""
 
     def __init__(self, *args, **kwargs):
         super().__init__(*args, **kwargs)
-        self.raw = []
+        self.sock = Tap(self.sock)
 
-    def _line(self):
-        line = super()._line()
-        self.raw.append(line + b'\r\n')
-        return line
-
-    def _exactly(self, n):
-        data = super()._exactly(n)
-        self.raw.append(data + b'\r\n')
-        return data
+    def _take_parsed(self):
+        """The bytes that were parsed since the last call."""
+        count = len(self.sock.received) - (len(self.buf) - self.pos)
+        parsed = bytes(self.sock.received[:count])
+        del self.sock.received[:count]
+        return parsed
 
     def reply(self):
         """(tree, bytes)"""
-        self.raw = []
+        self._take_parsed()
         tree = self.read()
-        return tree, b''.join(self.raw)
+        return tree, self._take_parsed()
 
     def items(self):
         """The reply as a tree, and the bytes of each item if it is an array."""
-        self.raw = []
         line = self._line()
         if line[:1] != b'*' or line == b'*-1':
             return (line[:1].decode(), line[1:]), None
