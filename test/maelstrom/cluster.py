@@ -8,7 +8,8 @@ that no link survives. Every request must be answered with "ok" (total availabil
 anomalies.py. As in Maelstrom, partitions are between nodes: clients always reach theirs.
 
 A partition lasts until every client has got some answers, so a node that waits for others is found out, and a slow
-machine changes nothing but the time that it takes. That the checks can fail: cluster_selftest.py.
+machine changes nothing but the time that it takes, as long as this program keeps up with what nodes send.
+For five nodes that needs most of a CPU, so `make test` has three (--short). That the checks can fail: cluster_selftest.py.
 """
 import argparse
 import concurrent.futures
@@ -28,7 +29,7 @@ CLIENTS = 2       # of each node
 REQUESTS = 8      # of each client, until the network changes
 PAUSE_S = 0.03    # between them, at most
 PATIENCE_S = 60   # for an answer, and for the nodes to agree at the end
-RUNS_AT_ONCE = 4  # they mostly wait
+RUNS_AT_ONCE = 2
 
 
 # ---- partitions: the (from, to) between which nothing passes ----
@@ -177,7 +178,7 @@ def read_options():
     parser.add_argument('--latency', type=float, default=10, help='between nodes, in ms; some take 20 times as long')
     parser.add_argument('--cut', type=float, default=0, help='partitions last up to so many seconds longer')
     parser.add_argument('--nodes', type=int, action='append')
-    parser.add_argument('--short', action='store_true', help='each size in one of the modes, by turns')
+    parser.add_argument('--short', action='store_true', help='3 nodes, in one of the modes by turns')
     parser.add_argument('names', nargs='*', default=list(WORKLOADS), metavar='workload')
     return parser.parse_args()
 
@@ -195,7 +196,7 @@ def report(results):
 def main():
     options = read_options()
     plans = [(name, node_count, consistency) for i, name in enumerate(options.names)
-             for j, node_count in enumerate(options.nodes or (3, 5))
+             for j, node_count in enumerate(options.nodes or ([3] if options.short else [3, 5]))
              for k, consistency in enumerate(('eventual', 'causal')) if not options.short or (i + j + k) % 2]
     with concurrent.futures.ProcessPoolExecutor(RUNS_AT_ONCE) as pool:
         runs = [pool.submit(run, options, *plan) for plan in [plans[0] + (True,)] + plans]
