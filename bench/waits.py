@@ -31,9 +31,7 @@ def seconds_of(action: Callable[[], object]) -> float:
 def until_stable(context: Context) -> float:
     """From a write until three nodes know that all have it."""
     with Cluster(context, 3) as cluster, cluster.nodes[1].conn() as client:
-        client('SET', 'k', 1)
-        client('WAIT', 2, 0)
-        return seconds_of(cluster.wait_stable)
+        return seconds_of(lambda: client.pipeline([('SET', 'k', 1), ('WAIT', 2, 0)])) + seconds_of(cluster.wait_stable)
 
 
 def session_wait(context: Context) -> float:
