@@ -16,7 +16,7 @@ from collections.abc import Callable
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'blackbox'))
 import server as servers  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster  # type: ignore[attr-defined]  # noqa: E402 (the tests' module, not bench/cluster.py)
 from harness import Context  # noqa: E402
 
 HOLDBACK_S = 0.3

@@ -363,7 +363,7 @@ def report_and_rights_keep_secrets(t):
     reader.send([('AUTH', 'hush11')] + [('GET', 'hush:big')] * 3)
     wanted = {'big-key', 'slow-command', 'unread-output'}
     for cause in wanted:
-        wait_until(lambda: cause in {f['cause'] for f in findings(c)}, PATIENCE_S, cause + ' beside others', pause_s=0.2)
+        wait_until(lambda: cause in {f['cause'] for f in findings(c)}, PATIENCE_S, cause + ' beside others', 0.2)
     true(b'hush:big' in c('DOCTOR') and b'127.0.0.1' in c('DOCTOR'), c('DOCTOR'))
     report = c('DOCTOR', 'REPORT').decode('ascii')
     for secret in 'hush', '127.0.0.1', s.dir, os.path.basename(s.dir), servers.ROOT:

@@ -101,8 +101,8 @@ def _sets_inside(command, ref, dut, skew_ms):
 
 
 def _sort(command, ref, dut, skew_ms):
-    """BY a constant pattern leaves a set in no order; BY with ALPHA leaves equal weights in no order. For ALPHA a string
-    ends at its first zero byte in Redis, so those that agree up to there are in no order either."""
+    """BY a constant pattern leaves a set in no order; BY with ALPHA leaves equal weights in no order. For ALPHA a
+    string ends at its first zero byte in Redis, so those that agree up to there are in no order either."""
     words = [w.upper() for w in command]
     if b'BY' in words[1:]:
         by = words.index(b'BY', 1)

@@ -9,7 +9,8 @@ anomalies.py. As in Maelstrom, partitions are between nodes: clients always reac
 
 A partition lasts until every client has got some answers, so a node that waits for others is found out, and a slow
 machine changes nothing but the time that it takes, as long as this program keeps up with what nodes send.
-For five nodes that needs most of a CPU, so `make test` has three (--short). That the checks can fail: cluster_selftest.py.
+For five nodes that needs most of a CPU, so `make test` has three (--short).
+That the checks can fail: cluster_selftest.py.
 """
 import argparse
 import concurrent.futures

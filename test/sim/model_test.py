@@ -800,7 +800,9 @@ def main():
             believed = tell_lies(args.model_check, path, tape, language.Draw(n), args.lies, known)
             passed += args.lies - len(believed)
             failed += len(believed)
-            told, believed_too = tell_exec_lies(args.model_check, path, tape, language.Draw(n)) if args.lies else (0, [])
+            told, believed_too = 0, []
+            if args.lies:
+                told, believed_too = tell_exec_lies(args.model_check, path, tape, language.Draw(n))
             execs.update(ran for _, ran in tape.execs)
             passed += told - len(believed_too)
             failed += len(believed_too)
