@@ -5,7 +5,7 @@ set -eu
 build="gcc make python3 liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev liblua5.1-0-dev"
 build="$build libhttp-parser-dev ca-certificates"
 run="$build redis-tools"
-test="$run chromium libcmocka-dev spin redis-server python3-redis python3-hypothesis python3-pytest"
+test="$run chromium libcmocka-dev spin redis-server python3-redis python3-pytest"
 test="$test libfuse3-dev iproute2 nodejs npm tcl tcl-tls procps ruby-sidekiq python3-celery python3-rq"
 s3="radosgw ceph-mon ceph-osd openssl"
 test="$test libfaketime $s3"
