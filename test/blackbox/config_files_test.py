@@ -156,7 +156,8 @@ def what_has_no_effect_is_named(t):
             ([], {'WEFT_REQUIREPASS': ''}, 'no password: WEFT_REQUIREPASS is empty'),
             ([], {'REDIS_PASSWORD': 'hidden'}, 'no password: REDIS_PASSWORD is not used'),
             (['--requirepass', 'x'], {'REDIS_REQUIRE_PASS': 'hidden'}, 'REDIS_REQUIRE_PASS is ignored'),
-            ([], {'ACL_FILE': 'x', 'TLS_KEY_PATH': 'x'}, 'Ignoring ACL_FILE, TLS_KEY_PATH. Set WEFT_REDIS_RUST_ENV=yes'),
+            ([], {'ACL_FILE': 'x', 'TLS_KEY_PATH': 'x'},
+             'Ignoring ACL_FILE, TLS_KEY_PATH. Set WEFT_REDIS_RUST_ENV=yes'),
             ([], {'TLS_CERT_PATH': 'x', **RUST}, 'TLS_KEY_PATH\nIt is not set'),
             ([], {'TLS_REQUIRE_CLIENT_CERT': 'always', **RUST}, 'It must be yes'),
             ([], {'TLS_CERT_PATH': 'x', 'TLS_KEY_PATH': 'x', 'TLS_REQUIRE_CLIENT_CERT': '1', **RUST}, 'TLS_CA_PATH\n')):

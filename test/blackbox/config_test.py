@@ -77,6 +77,10 @@ def same_answers_to_every_value(t):
                 refused += 1
                 a.call('CONFIG', 'SET', name, pairs(b, name)[name])  # so that both go on from the same value
                 continue
+            if wanted[0] == '-' and b'modified Jemalloc' in wanted[1]:  # Debian's build lacks what Redis's own has
+                equal(got, ('+', b'OK'), name)
+                b('CONFIG', 'SET', name, 'no')
+                continue
             if name in EXCUSED and got[0] == wanted[0]:
                 continue
             now_a, now_b = pairs(a, name).get(name), pairs(b, name).get(name)
