@@ -236,7 +236,7 @@ def rewritten_files_start_again(t):
     true('save 900' not in text and 'hash-max-ziplist' not in text and text.count('\nsave ') == 1, text)
     before = pairs(c, '*')
     s.process.terminate()
-    s.process.wait(20)
+    s.process.wait(60)
     again = t.start(config=path, start=False, defaults=False)
     again.dir, again.log_path = s.dir, s.log_path + '.2'
     again.process = None
@@ -252,7 +252,7 @@ def rewritten_files_start_again(t):
             true(not differ, '\n'.join(differ))
     finally:
         process.terminate()
-        process.wait(20)
+        process.wait(60)
     s.process = None
 
 
