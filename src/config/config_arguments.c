@@ -4,7 +4,8 @@
  *
  * As Redis reads it: FILE only comes first; '-' means standard input, first or last; an argument that begins
  * with "--" is a directive if the one before has got a value already, else it is that one's value; a
- * directive and its value may come as one argument ("--port 7000", "--port=7000"); "--save" without a value means "".
+ * directive and its value may come as one argument ("--port 7000", "--port=7000");
+ * "--save" without a value means "".
  * "--durable" is short for the log that most want: "appendonly yes", "appendfsync everysec". In the
  * same way "--verify-archive" needs no "yes". The directives become lines of a file, so that there is one
  * parser. Pure. Tests: test/unit/config_file_test.c.

@@ -28,7 +28,8 @@ struct config_variable {
 /* False: it sets no directive. */
 bool config_variable_read(char *const *environment, const char *entry, struct config_variable *variable);
 /* Appends a sentence if it sets no directive, but seems to be meant to. Outside the image other programs have
- * variables with the same prefix: there only a name that is close to a directive's, or is about security, counts. */
+ * variables with the same prefix: there only a name that is close to a directive's, or is about security,
+ * counts. */
 void config_variable_doubt(char *const *environment, const char *entry, struct config_text *sentence);
 
 /* Has a variable given this directive the value that it has? */
