@@ -3,59 +3,54 @@
 
 #include <stdlib.h>
 
+#include "acl/user_tree.h"
 #include "base/check.h"
 #include "base/sha256.h"
 
-static int compare(struct slice a, struct slice b)
+struct acl *acl_create_empty(void)
 {
-    int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
-    return order ? order : (a.len > b.len) - (a.len < b.len);
-}
-
-/* Where the user with this name is, or would be. */
-static uint32_t place_of(const struct acl *acl, struct slice name, bool *found)
-{
-    uint32_t low = 0, high = acl->count;
-    *found = false;
-    while (low < high && !*found) {
-        uint32_t middle = low + (high - low) / 2;
-        int order = compare(acl->users[middle]->name, name);
-        *found = order == 0;
-        if (order < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return high;
-}
-
-struct acl *acl_create_empty(uint32_t capacity)
-{
-    struct acl *acl =
-        capacity > ACL_USERS_MAX ? NULL : calloc(1, sizeof *acl + capacity * sizeof acl->users[0]);
+    struct acl *acl = calloc(1, sizeof *acl);
     if (acl) atomic_init(&acl->references, 1);
     return acl;
 }
 
+static uint64_t bytes_of(const struct acl_user *user)
+{
+    return user ? acl_user_bytes(user) + sizeof(struct user_tree) : 0;
+}
+
+/* Gives `next` the users of `acl` (which may be the same), with `user`, or nobody, in place of `known`. Takes the
+ * caller's reference to `user` if it succeeds. */
+static bool replace(struct acl *next, const struct acl *acl, const struct acl_user *known,
+                    struct acl_user *user)
+{
+    struct user_tree *users;
+    if (!known && acl->count == ACL_USERS_MAX) return false;
+    if (!user_tree_change(acl->users, user ? user->name : known->name, user, &users)) return false;
+    next->bytes = acl->bytes - bytes_of(known) + bytes_of(user);
+    next->count = user_tree_count(users);
+    user_tree_release(next->users);
+    next->users = users;
+    acl_user_release(user);
+    return true;
+}
+
 bool acl_add(struct acl *acl, struct acl_user *user)
 {
-    bool found;
-    uint32_t place = place_of(acl, user->name, &found);
-    if (found) return false;
-    memmove(acl->users + place + 1, acl->users + place, (acl->count - place) * sizeof acl->users[0]);
-    acl->users[place] = user;
-    acl->count++;
-    acl->bytes += acl_user_bytes(user) + sizeof user;
-    return true;
+    DCHECK(!acl_find(acl, user->name));
+    if (replace(acl, acl, NULL, user)) return true;
+    acl_user_release(user);
+    return false;
 }
 
 void acl_succeed(struct acl *acl, const struct acl *before)
 {
-    acl->stamp = before->stamp + 1;
+    acl->stamp = acl->altered = before->stamp + 1;
     for (uint32_t i = 0; i < acl->count; i++) {
-        const struct acl_user *known = acl_find(before, acl->users[i]->name);
-        acl->users[i]->stamp = acl->stamp;
-        acl->users[i]->born = known ? known->born : acl->stamp;
+        struct acl_user *user = acl_at(acl, i);
+        const struct acl_user *known = acl_find(before, user->name);
+        user->stamp = acl->stamp;
+        user->born = known ? known->born : acl->stamp;
     }
 }
 
@@ -64,18 +59,17 @@ struct acl *acl_create(struct slice password)
     static const struct slice all[] = {SLICE("on"), SLICE("nopass"), SLICE("~*"), SLICE("&*"),
                                        SLICE("+@all")};
     struct acl_user *user = acl_user_create(SLICE("default"), true);
-    struct acl *acl = acl_create_empty(1);
+    struct acl *acl = acl_create_empty();
     bool is_made = user && acl;
     for (size_t i = 0; is_made && i < sizeof all / sizeof all[0]; i++)
         is_made = acl_user_set(user, all[i], true) == ACL_RULE_OK;
     if (is_made && password.len) is_made = acl_user_set_password(user, password);
-    if (!is_made) {
+    if (!is_made || !replace(acl, acl, NULL, user)) {
         acl_user_release(user);
         free(acl);
         return NULL;
     }
-    acl_add(acl, user);
-    acl->stamp = user->stamp = user->born = 1;
+    acl->stamp = acl->altered = user->stamp = user->born = 1;
     return acl;
 }
 
@@ -88,30 +82,30 @@ struct acl *acl_retain(struct acl *acl)
 void acl_release(struct acl *acl)
 {
     if (!acl || atomic_fetch_sub_explicit(&acl->references, 1, memory_order_acq_rel) > 1) return;
-    for (uint32_t i = 0; i < acl->count; i++) acl_user_release(acl->users[i]);
+    user_tree_release(acl->users);
     free(acl);
 }
 
 struct acl_user *acl_find(const struct acl *acl, struct slice name)
 {
-    bool found;
-    uint32_t place = place_of(acl, name, &found);
-    return found ? acl->users[place] : NULL;
+    return user_tree_find(acl->users, name);
 }
 
-/* With `user`, or with nobody if that is NULL, in place of `taken` users at `place`. */
-static struct acl *change(const struct acl *acl, uint32_t place, uint32_t taken, struct acl_user *user)
+struct acl_user *acl_at(const struct acl *acl, uint32_t rank)
 {
-    struct acl *next = acl_create_empty(acl->count - taken + (user != NULL));
-    if (!next) return NULL;
-    for (uint32_t i = 0; i < place; i++) next->users[next->count++] = acl_user_retain(acl->users[i]);
-    if (user) next->users[next->count++] = user;
-    for (uint32_t i = place + taken; i < acl->count; i++)
-        next->users[next->count++] = acl_user_retain(acl->users[i]);
+    return user_tree_at(acl->users, rank);
+}
+
+/* With `user`, or with nobody if that is NULL, in place of `known`. */
+static struct acl *change(const struct acl *acl, const struct acl_user *known, struct acl_user *user)
+{
+    struct acl *next = acl_create_empty();
+    if (!next || !replace(next, acl, known, user)) {
+        free(next);
+        return NULL;
+    }
     next->stamp = acl->stamp + 1;
-    next->bytes = acl->bytes;
-    if (taken) next->bytes -= acl_user_bytes(acl->users[place]) + sizeof user;
-    if (user) next->bytes += acl_user_bytes(user) + sizeof user;
+    next->altered = known ? next->stamp : acl->altered;
     if (user) user->stamp = next->stamp;
     if (user && !user->born) user->born = next->stamp;
     return next;
@@ -119,16 +113,14 @@ static struct acl *change(const struct acl *acl, uint32_t place, uint32_t taken,
 
 struct acl *acl_with(const struct acl *acl, struct acl_user *user)
 {
-    bool found;
-    uint32_t place = place_of(acl, user->name, &found);
-    return change(acl, place, found, user);
+    return change(acl, acl_find(acl, user->name), user);
 }
 
 struct acl *acl_without(const struct acl *acl, struct slice name)
 {
-    bool found;
-    uint32_t place = place_of(acl, name, &found);
-    return change(acl, place, found, NULL);
+    const struct acl_user *known = acl_find(acl, name);
+    CHECK(known);
+    return change(acl, known, NULL);
 }
 
 struct acl_user *acl_now(const struct acl *acl, struct acl_user *user)

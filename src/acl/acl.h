@@ -40,12 +40,15 @@ struct acl_user {
     uint32_t selector_count; /* the first is the user's own, the others stand in parentheses */
 };
 
+struct user_tree;
+
 struct acl {
     _Atomic uint32_t references;
-    uint64_t stamp; /* grows with each change */
-    uint64_t bytes; /* of memory that its users take */
+    uint64_t stamp;   /* grows with each change */
+    uint64_t altered; /* the stamp of the last change that did more than add a user */
+    uint64_t bytes;   /* of memory that its users take */
     uint32_t count;
-    struct acl_user *users[]; /* by name */
+    struct user_tree *users; /* acl/user_tree.h */
 };
 
 /* ---- all users ---- */
@@ -54,16 +57,18 @@ struct acl *acl_create(struct slice password);
 struct acl *acl_retain(struct acl *acl);
 void acl_release(struct acl *acl);
 struct acl_user *acl_find(const struct acl *acl, struct slice name); /* NULL: there is none */
-/* Nobody yet, and room for so many. NULL: no memory, or too many. */
-struct acl *acl_create_empty(uint32_t capacity);
-/* To one that nobody else sees yet, and that has room. False: there is somebody with this name. */
+/* In the order of names; rank < count. */
+struct acl_user *acl_at(const struct acl *acl, uint32_t rank);
+struct acl *acl_create_empty(void); /* NULL: no memory */
+/* Adds a user with a new name to an acl that no other thread sees yet. It takes the caller's reference, also
+ * when it fails. False: no memory, or too many users. */
 bool acl_add(struct acl *acl, struct acl_user *user);
 /* It takes the place of `before`: those who have the names of users there are the same persons. */
 void acl_succeed(struct acl *acl, const struct acl *before);
 /* The same users but for this one, who comes or takes the place of the one with his name; `user` is the new
  * acl's. NULL: no memory, or too many; nothing has changed. */
 struct acl *acl_with(const struct acl *acl, struct acl_user *user);
-struct acl *acl_without(const struct acl *acl, struct slice name);
+struct acl *acl_without(const struct acl *acl, struct slice name); /* of a user that it has */
 static inline struct acl_user *acl_default(const struct acl *acl)
 {
     return acl_find(acl, SLICE("default"));

@@ -156,24 +156,12 @@ static void read_line(struct reading *reading, struct slice line)
     } else {
         for (size_t i = 2; i < words.count; i++) words.items[i] = config_trim(words.items[i]);
         struct acl_user *user = acl_user_create(words.items[1], reading->all_channels);
-        if (user) {
-            apply(reading, user, words.items + 2, words.count - 2);
-            acl_add(reading->acl, user);
-        } else {
-            reading->why->failed = true;
-        }
+        if (user) apply(reading, user, words.items + 2, words.count - 2);
+        if (!user || !acl_add(reading->acl, user)) reading->why->failed = true;
     }
     const char *invisible = reply_len(reading->why) > before ? config_invisible_character(line) : NULL;
     if (invisible) complain(reading, "Line %d contains %s. ", reading->line, invisible);
     config_words_free(&words);
-}
-
-static uint32_t count_lines(struct slice text)
-{
-    uint32_t count = 0;
-    struct config_lines lines = config_lines_of(text);
-    for (struct slice line; config_lines_next(&lines, &line);) count += line.len && line.ptr[0] != '#';
-    return count;
 }
 
 static bool add_default(struct acl *acl, struct acl_user *otherwise)
@@ -181,9 +169,9 @@ static bool add_default(struct acl *acl, struct acl_user *otherwise)
     if (acl_default(acl)) return true;
     struct acl *fresh = otherwise ? NULL : acl_create(SLICE(""));
     if (fresh) otherwise = acl_default(fresh);
-    if (otherwise) acl_add(acl, acl_user_retain(otherwise));
+    bool is_added = otherwise && acl_add(acl, acl_user_retain(otherwise));
     acl_release(fresh);
-    return otherwise != NULL;
+    return is_added;
 }
 
 struct acl *acl_file_read(struct slice text, const char *name, bool all_channels, struct acl_user *otherwise,
@@ -194,8 +182,7 @@ struct acl *acl_file_read(struct slice text, const char *name, bool all_channels
     config_text_init_fallible(&decoded);
     const char *undecodable = config_decode(text, &decoded);
     if (undecodable) complain(&reading, "Cannot read %s: %s. ", name, undecodable);
-    if (!undecodable && !config_text_failed(&decoded))
-        reading.acl = acl_create_empty(count_lines(config_text_slice(&decoded)) + 1);
+    if (!undecodable && !config_text_failed(&decoded)) reading.acl = acl_create_empty();
     struct config_lines lines = config_lines_of(config_text_slice(&decoded));
     for (struct slice line; reading.acl && !why->failed && config_lines_next(&lines, &line);) {
         reading.line = lines.number;

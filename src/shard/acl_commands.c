@@ -21,7 +21,7 @@ void cmd_acl_users(struct command_context *ctx)
 {
     const struct acl *acl = ctx->shard->acl;
     reply_array(ctx->reply, acl->count);
-    for (uint32_t i = 0; i < acl->count; i++) reply_bulk_slice(ctx->reply, acl->users[i]->name);
+    for (uint32_t i = 0; i < acl->count; i++) reply_bulk_slice(ctx->reply, acl_at(acl, i)->name);
 }
 
 void cmd_acl_list(struct command_context *ctx)
@@ -32,7 +32,7 @@ void cmd_acl_list(struct command_context *ctx)
     reply_array(ctx->reply, acl->count);
     for (uint32_t i = 0; i < acl->count; i++) {
         reply_clear(&line);
-        acl_file_write_user(acl->users[i], &line);
+        acl_file_write_user(acl_at(acl, i), &line);
         reply_bulk(ctx->reply, line.begin, reply_len(&line));
         ctx->reply->failed |= line.failed;
     }

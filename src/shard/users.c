@@ -233,8 +233,10 @@ void users_hear(struct shard *shard)
 {
     struct acl *acl = atomic_exchange(&shard->node->doors[shard->index].acl, NULL);
     if (!acl) return;
+    bool only_added = acl->altered <= shard->acl->stamp;
     acl_release(shard->acl);
     shard->acl = acl;
+    if (only_added) return; /* no session's user has changed */
     bool is_open = acl_user_is_open(acl_default(acl));
     struct acl_user *user = NULL, *now = NULL; /* most sessions have the same */
     for (struct session *s = shard->sessions, *next; s; s = next) {
@@ -316,7 +318,7 @@ bool users_set_password(struct shard *shard, struct slice password)
 void users_write(const struct acl *acl, struct reply *out)
 {
     for (uint32_t i = 0; i < acl->count; i++) {
-        acl_file_store_user(acl->users[i], out);
+        acl_file_store_user(acl_at(acl, i), out);
         REPLY_RAW_LITERAL(out, "\n");
     }
 }
@@ -330,7 +332,7 @@ void users_write_config(const struct acl *acl, struct slice requirepass, struct 
     out->failed |= !fresh || line.failed;
     for (uint32_t i = 0; i < acl->count && !out->failed; i++) {
         size_t before = reply_len(out);
-        acl_file_store_user(acl->users[i], out);
+        acl_file_store_user(acl_at(acl, i), out);
         REPLY_RAW_LITERAL(out, "\n");
         struct slice written = {out->begin + before, reply_len(out) - before};
         if (slice_equal(written, (struct slice){line.begin, reply_len(&line)})) reply_truncate(out, before);
