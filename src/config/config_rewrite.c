@@ -30,6 +30,7 @@ struct rewrite {
     struct line *lines;
     size_t count, capacity;
     const struct config_row *row; /* whose lines are being put */
+    size_t searched;              /* so many lines have no place left for it */
     bool placed;                  /* a line of its has been */
     bool marked, force;
     bool no_memory;
@@ -83,7 +84,8 @@ static void put(void *context, struct config_text *text, bool force)
     struct rewrite *rewrite = context;
     if (text == NULL) return; /* not to be in the file at all */
     rewrite->no_memory |= config_text_failed(text);
-    for (size_t i = 0; i < rewrite->count; i++) {
+    while (rewrite->searched < rewrite->count) {
+        size_t i = rewrite->searched++;
         if (rewrite->lines[i].place_of != rewrite->row) continue;
         config_text_share(&rewrite->lines[i].text, text);
         rewrite->lines[i].place_of = NULL;
@@ -179,6 +181,7 @@ static void put_users(struct rewrite *rewrite, struct slice users)
     struct config_lines lines = config_lines_of(config_text_slice(&rewrite->config->included_users));
     rewrite->no_memory |= !now;
     rewrite->row = config_row_find(SLICE("user"));
+    rewrite->searched = 0;
     while (config_lines_next(&lines, &included)) {
         while (i < count && by_user_name(&now[i], &included) < 0) put_user(rewrite, now[i++], "");
         if (i == count || by_user_name(&now[i], &included) > 0) { /* deleted: it must not come back */
@@ -207,6 +210,7 @@ char *config_rewrite(const struct config *config, struct slice users, struct sli
     config_text_free(&decoded);
     for (size_t i = 0; i < config_row_count; i++) {
         rewrite.row = &config_rows[i];
+        rewrite.searched = 0;
         rewrite.placed = false;
         if (!config->from_environment[i]) config_row_lines(&asked, rewrite.row, put, &rewrite);
     }
