@@ -2,7 +2,7 @@
  *
  *     if (!element_scan_cursor(ctx, &position)) return;
  *     if (!command_open_read_typed(...)) return;
- *     if (!element_scan_begin(ctx, entry.item != NULL, position, &scan)) return;    an absent key was answered
+ *     if (!element_scan_begin(ctx, entry.item != NULL, position, &scan)) return;  an absent key was answered
  *     ... walk; per element: scan.seen++; if (element_scan_matches(...)) reply it; scan.shown += strings ...
  *     element_scan_end(&scan, next_position);
  */

@@ -4,7 +4,7 @@
 
 #include "session/session.h"
 
-/* Appends the session's line of CLIENT INFO and ACL LOG, with its line end. It has only fields that Redis has:
+/* Appends the session's line of CLIENT INFO and ACL LOG, with its line end. It has only Redis's fields:
  * go-redis fails on any other. `running` is the command it runs now and `argv_bytes` the bytes of its
  * arguments (NULL and 0: it runs none). `now_us`: wall clock. `shard`: where it lives. */
 void client_describe(struct reply *out, const struct session *session, const struct command *running,

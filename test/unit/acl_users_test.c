@@ -1,5 +1,5 @@
-/* Many users: an acl finds and lists them after any sequence of changes, old versions stay as they were, and a
- * change copies only a few nodes of the tree. */
+/* Many users: an acl finds and lists them after any sequence of changes, old versions stay as they were, and
+ * a change copies only a few nodes of the tree. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* SCAN, KEYS and RANDOMKEY over real partitions: what stays is seen, whatever comes and goes between the
- * calls and however few partitions a call may walk; cursors have at most 14 digits; bad cursors are refused. */
+ * calls and however few partitions a call may walk; cursors fit into 14 digits; bad cursors are refused. */
 #pragma GCC diagnostic ignored "-Wunused-function" /* the fixture offers more than this program uses */
 #include "store_node.h"
 
