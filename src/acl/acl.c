@@ -19,8 +19,8 @@ static uint64_t bytes_of(const struct acl_user *user)
     return user ? acl_user_bytes(user) + sizeof(struct user_tree) : 0;
 }
 
-/* Gives `next` the users of `acl` (which may be the same), with `user`, or nobody, in place of `known`. Takes the
- * caller's reference to `user` if it succeeds. */
+/* Gives `next` the users of `acl` (which may be the same), with `user`, or nobody, in place of `known`.
+ * Takes the caller's reference to `user` if it succeeds. */
 static bool replace(struct acl *next, const struct acl *acl, const struct acl_user *known,
                     struct acl_user *user)
 {

@@ -27,8 +27,8 @@ static inline uint32_t user_tree_count(const struct user_tree *tree)
 struct acl_user *user_tree_find(const struct user_tree *tree, struct slice name); /* NULL: none */
 struct acl_user *user_tree_at(const struct user_tree *tree, uint32_t rank);       /* rank < count */
 
-/* Makes *changed a new tree, in which `name` is `user` (whose name it must be), or nobody if that is NULL. The
- * caller keeps its references to both arguments. False: no memory, and there is no new tree. */
+/* Makes *changed a new tree, in which `name` is `user` (whose name it must be), or nobody if that is NULL.
+ * The caller keeps its references to both arguments. False: no memory, and there is no new tree. */
 bool user_tree_change(const struct user_tree *tree, struct slice name, struct acl_user *user,
                       struct user_tree **changed);
 void user_tree_release(struct user_tree *tree);
