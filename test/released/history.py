@@ -1,0 +1,155 @@
+"""The commands that made the fixtures. Between them they write every type, in its small and its large encodings, and
+change it in every way that has a WAL record of its own. Only record.py uses them."""
+import shlex
+
+FAR_MS = 7258118400000  # the year 2200
+
+
+def script(text):
+    return [shlex.split(line.replace('FAR', str(FAR_MS))) for line in text.strip().splitlines() if line.strip()]
+
+
+def numbered(prefix, count):
+    return [f'{prefix}{i}' for i in range(count)]
+
+
+def interleave(first, second):
+    return [item for pair in zip(first, second) for item in pair]
+
+
+CREATE = script('''
+    SET flushed-by-flushall 1
+    FLUSHALL
+    MSET string:int 12345 string:negative -9223372036854775808 string:short hello string:empty '' '' empty-name
+    MSET string:deleted 1 string:renamed moved string:persisted 1 string:float 10.5 string:expired 1
+    SET string:ttl value PXAT FAR
+    PEXPIREAT string:persisted FAR
+    SETBIT bitmap 4000 1
+    PFADD hyperloglog:sparse a b c
+    GEOADD geo 13.361389 38.115556 Palermo 15.087269 37.502669 Catania
+    HSET hash:small a 1 b two c 1.5 gone 1
+    HSET hash:field-ttl a 1 b 2 c 3
+    HPEXPIREAT hash:field-ttl FAR FIELDS 2 a b
+    SADD set:ints 1 -2 70000 5000000000
+    SADD set:small a b c
+    ZADD zset:small 1 a 2.5 b -inf lowest +inf highest 1e-300 tiny 0 gone
+    RPUSH list:small a b c 1 2 3 b
+    PEXPIREAT list:small FAR
+    XADD stream:small 1-1 a 1
+    XADD stream:small 2-1 a 2 b 2
+    XADD stream:small 3-1 other 3
+    XADD stream:small 4-1 a 4
+    XGROUP CREATE stream:small workers 0
+    XGROUP CREATE stream:small idle $
+    XGROUP CREATE stream:small destroyed 0
+    XREADGROUP GROUP workers alice COUNT 2 STREAMS stream:small >
+    XREADGROUP GROUP workers bob COUNT 1 STREAMS stream:small >
+    XGROUP CREATECONSUMER stream:small workers without-entries
+    XGROUP CREATECONSUMER stream:small workers removed
+    XGROUP CREATE stream:empty waiting $ MKSTREAM
+    SELECT 1
+    SET string:short in-database-1
+    HSET hash:small other database
+    SELECT 2
+    SET flushed-by-flushdb 1
+    SELECT 15
+    SET last-database 15 PXAT FAR
+    SELECT 0
+''') + [
+    ['SET', b'binary:\x00\xff\r\n', bytes(range(256))],
+    ['SET', 'long-name:' + 'k' * 300, 'v'],
+    ['SET', 'string:medium', 'm' * 500],
+    ['SET', 'string:raw', 'r' * 5000],
+    ['SET', 'string:large', ' '.join(numbered('w', 500)) * 120],
+    ['PFADD', 'hyperloglog:dense', *numbered('v', 4000)],
+    ['HSET', 'hash:large', *interleave(numbered('f', 700), numbered('v', 700))],
+    ['HSET', 'hash:long-value', 'f', 'h' * 70000],
+    ['HPEXPIREAT', 'hash:large', FAR_MS + 1, 'FIELDS', 300, *numbered('f', 300)],
+    ['SADD', 'set:large', *numbered('m', 700)],
+    ['SADD', 'set:many-ints', *range(0, 3000, 2)],
+    ['ZADD', 'zset:large', *interleave([i / 4 for i in range(700)], numbered('m', 700))],
+    ['RPUSH', 'list:large', *numbered('element-', 1000), 'l' * 70000],
+    *(['XADD', 'stream:large', f'{i}-0', 'field', f'value-{i}'] for i in range(1, 501)),
+    ['XGROUP', 'CREATE', 'stream:large', 'workers', 0],
+    ['XREADGROUP', 'GROUP', 'workers', 'carol', 'COUNT', 300, 'STREAMS', 'stream:large', '>'],
+]
+
+CHANGE = script('''
+    DEL string:deleted
+    RENAME string:renamed string:new-name
+    PERSIST string:persisted
+    PEXPIREAT string:expired 1
+    PEXPIREAT set:large FAR
+    INCRBY string:int 5
+    INCRBYFLOAT string:float 0.25
+    APPEND string:short ' world'
+    SETRANGE string:large 100000 patched
+    BITFIELD bitmap SET u8 16 255
+    PFADD hyperloglog:sparse d
+    PFMERGE hyperloglog:merged hyperloglog:sparse hyperloglog:dense
+    HINCRBY hash:small a 41
+    HINCRBYFLOAT hash:small c 0.25
+    HDEL hash:small gone
+    HPERSIST hash:field-ttl FIELDS 1 b
+    HSETEX hash:field-ttl PXAT FAR FIELDS 1 d 4
+    HDEL hash:large f1 f699
+    SMOVE set:small set:moved-to a
+    SREM set:ints 1
+    SUNIONSTORE set:stored set:small set:ints
+    ZINCRBY zset:small 0.5 a
+    ZREM zset:small gone
+    ZREMRANGEBYRANK zset:large 10 19
+    LSET list:small 0 first
+    LINSERT list:small BEFORE c inserted
+    LREM list:small -1 b
+    LPUSH list:small head
+    LMOVE list:small list:moved-to RIGHT LEFT
+    LTRIM list:large 5 -1
+    XACK stream:small workers 1-1
+    XCLAIM stream:small workers bob 0 2-1 RETRYCOUNT 7
+    XDEL stream:small 3-1
+    XGROUP DESTROY stream:small destroyed
+    XGROUP DELCONSUMER stream:small workers removed
+    XGROUP SETID stream:small idle 2-1 ENTRIESREAD 2
+    XTRIM stream:large MAXLEN 480
+    COPY hash:large copy:hash DB 1
+    COPY hash:long-value copy:long-value
+    COPY list:large copy:list
+    COPY stream:small copy:stream
+    MOVE geo 3
+    MULTI
+    SET transaction:a 1
+    RPUSH transaction:b 1
+    EXEC
+    EVAL "redis.call('SET', KEYS[1], 1) redis.call('SADD', KEYS[2], 1)" 2 script:a script:b
+    SELECT 2
+    FLUSHDB
+    SET after-flushdb 1
+    SELECT 0
+''')
+
+# Not available in a cluster.
+CHANGE_ALONE = script('''
+    SWAPDB 1 4
+    XSETID stream:small 9-9 ENTRIESADDED 9
+''')
+
+# What each member of a cluster does while it cannot reach the other.
+APART = {
+    1: script('''
+        SET only-on-1 a
+        INCRBY string:int 100
+        SADD set:small from-1
+        HSET hash:small from-1 1
+        ZINCRBY zset:small 10 b
+        DEL string:medium
+    '''),
+    2: script('''
+        SET only-on-2 b PXAT FAR
+        INCRBY string:int 1000
+        SADD set:small from-2
+        HSET hash:small from-2 2
+        RPUSH list:small from-2
+        XADD stream:large 600-0 from 2
+    '''),
+}

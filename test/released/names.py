@@ -1,0 +1,78 @@
+"""Collects the public names that running servers show. Each is a line of names.txt: a kind, then the name."""
+import contextlib
+import re
+import tempfile
+
+import stored  # noqa: F401 (it puts test/blackbox on the path)
+import server as servers
+import web
+from cluster import Cluster
+from harness import wait_until
+
+
+class ClusterWithHttp(Cluster):
+    def add(self, node, *args, **how):
+        port = servers.free_port()
+        server = super().add(node, '--http-port', port, *args, **how)
+        server.http_port = port
+        return server
+
+
+@contextlib.contextmanager
+def deployment(t):
+    """Servers for which nearly every field and metric applies: two members with an archive, and a replica."""
+    with tempfile.TemporaryDirectory() as bucket:
+        args = ['--shards', 2, '--appendonly', 'yes', '--maxmemory', '1gb', '--archive-url', 'file://' + bucket]
+        with ClusterWithHttp(t, 2, args) as cluster:
+            member = cluster.nodes[1]
+            replica = web.start(t, '--replicaof', '127.0.0.1', member.port, shards=2)
+            with member.conn() as c:
+                c.pipeline([('SET', 'string', 1, 'EX', 10000), ('GET', 'string'), ('INCR', 'string', 'extra'),
+                            ('HSET', 'hash', 'f', 1), ('SADD', 'set', 1), ('ZADD', 'zset', 1, 1), ('RPUSH', 'list', 1)])
+            wait_until(lambda: replica.info().get('master_link_status') == 'up', 30, 'the replica is connected')
+            yield [member, cluster.nodes[2], replica]
+            for server in (replica, *cluster.nodes.values()):
+                server.kill()
+
+
+def commands(server):
+    with server.conn() as c:
+        return {'command ' + name.decode() for name in c('COMMAND', 'LIST')}
+
+
+def info_fields(nodes):
+    """'info SECTION FIELD', and 'info SECTION FIELD PART' for lines such as db0:keys=1,expires=0."""
+    found = set()
+    for server in nodes:
+        with server.conn() as c:
+            text = c('INFO', 'everything').decode()
+        for line in filter(None, text.split('\r\n')):
+            if line.startswith('# '):
+                section = line[2:]
+                continue
+            field, _, value = line.partition(':')
+            field = re.sub(r'^(cmdstat|errorstat|latency_percentiles_usec)_.*', r'\1_*', field)
+            found.add(f'info {section} {field}')
+            found |= {f'info {section} {field} {part}' for part in re.findall(r'(?:^|,)([a-z][\w.-]*)=', value)}
+    return found
+
+
+def metrics(nodes):
+    """'metric NAME', and 'metric NAME LABEL' for each of its labels."""
+    found = set()
+    for server in nodes:
+        for name, labels in re.findall(r'^(\w+)(\{.*\})? ', web.ask(server, '/metrics').body.decode(), re.M):
+            found.add('metric ' + name)
+            found |= {f'metric {name} {label}' for label in re.findall(r'[{,](\w+)="', labels)}
+    return found
+
+
+def documented_metrics(page):
+    """From docs/metrics.md, which is generated from the server's table of metrics. It also has the names that are sent
+    to Datadog, and those that appear only in rare states, such as while a snapshot is loaded."""
+    found = set()
+    for line in page.splitlines():
+        for kind, cell in zip(('info', 'prometheus', 'datadog', 'recorder'), line.split('|')[-5:-1]):
+            if name := re.match(r' `([\w.]+)', cell):
+                found.add(f'table {kind} {name[1]}')
+    return found

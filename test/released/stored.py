@@ -1,0 +1,80 @@
+"""What record.py and stored_test.py share: reading all data from a server, and starting servers on a fixture."""
+import hashlib
+import json
+import os
+import sys
+import tarfile
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
+from harness import equal  # noqa: E402
+
+FIXTURES = os.path.join(HERE, '0.1.0')
+DATABASES = 16
+SHOWN_MAX = 700  # of a value's JSON; a longer one is represented by its SHA-256
+
+
+def as_text(value):
+    if isinstance(value, (list, tuple)):
+        return [as_text(item) for item in value]
+    return value.decode('latin-1') if isinstance(value, bytes) else value
+
+
+def pick(flat, *names):
+    fields = dict(zip(flat[::2], flat[1::2]))
+    return [fields[name.encode()] for name in names]
+
+
+def read_hash(c, key):
+    fields = sorted(c('HKEYS', key))
+    return list(zip(fields, c('HMGET', key, *fields), c('HPEXPIRETIME', key, 'FIELDS', len(fields), *fields)))
+
+
+def read_stream(c, key):
+    """The pending entries include their consumer, delivery time and delivery count."""
+    *stream, groups = pick(c('XINFO', 'STREAM', key, 'FULL', 'COUNT', 0), 'last-generated-id', 'max-deleted-entry-id',
+                           'entries-added', 'entries', 'groups')
+    return stream + [pick(group, 'name', 'last-delivered-id', 'entries-read', 'pending')
+                     + [pick(consumer, 'name', 'pel-count') for consumer in pick(group, 'consumers')[0]]
+                     for group in groups]
+
+
+READERS = {
+    'string': lambda c, key: c('GET', key),
+    'list': lambda c, key: c('LRANGE', key, 0, -1),
+    'set': lambda c, key: sorted(c('SMEMBERS', key)),
+    'zset': lambda c, key: c('ZRANGE', key, 0, -1, 'WITHSCORES'),
+    'hash': read_hash,
+    'stream': read_stream,
+}
+
+
+def contents(server):
+    """One line of JSON for each key: database, name, type, expiry time, value."""
+    lines = []
+    with server.conn() as c:
+        for database in range(DATABASES):
+            c('SELECT', database)
+            for key in sorted(c('KEYS', '*')):
+                kind = c('TYPE', key).decode()
+                value = as_text(READERS[kind](c, key))
+                if len(json.dumps(value)) > SHOWN_MAX:
+                    value = {'sha256': hashlib.sha256(json.dumps(value).encode()).hexdigest()}
+                lines.append(json.dumps([database, as_text(key), kind, c('PEXPIRETIME', key), value]))
+    return lines
+
+
+def expected(name):
+    with open(os.path.join(FIXTURES, name + '.jsonl')) as file:
+        return file.read().splitlines()
+
+
+def assert_holds(server, name):
+    got, wanted = set(contents(server)), set(expected(name))
+    equal(sorted(got - wanted), sorted(wanted - got), 'keys that differ from %s.jsonl' % name)
+
+
+def unpack(name, directory):
+    with tarfile.open(os.path.join(FIXTURES, name + '.tar.xz')) as archive:
+        archive.extractall(directory)
+    return directory
