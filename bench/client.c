@@ -404,9 +404,11 @@ struct client *client_new(const struct options *o)
     c->receive = allocate(DISCARD_SIZE);
     for (uint32_t i = 0; i < c->count; i++) {
         struct connection *conn = &c->connections[i];
-        conn->line = dial(o);
+        unsigned shard = 0;
+        conn->line = dial(o, &shard);
         reply_scan_init(&conn->scan);
         stream_init(&conn->stream, o->seed, i);
+        if (o->locality != LOCALITY_ANY) stream_set_locality(&conn->stream, o->locality, shard, o->shards);
         struct epoll_event event = {.events = EPOLLIN, .data.ptr = conn};
         if (epoll_ctl(c->epoll, EPOLL_CTL_ADD, conn->line.fd, &event) < 0) fail("epoll_ctl", strerror(errno));
     }

@@ -97,7 +97,20 @@ static void ask(struct line *line, char *reply, size_t reply_size, int count, ..
     if (scan.errors > 0) fail(name, scan.first_error);
 }
 
-struct line dial(const struct options *o)
+static unsigned ask_shard(struct line *line, unsigned shard_count)
+{
+    char reply[8192], id[24];
+    ask(line, reply, sizeof reply, 2, "CLIENT", "ID");
+    snprintf(id, sizeof id, "%llu", strtoull(reply + 1, NULL, 10));
+    ask(line, reply, sizeof reply, 4, "CLIENT", "LIST", "ID", id);
+    const char *field = strstr(reply, " shard=");
+    if (field == NULL) fail("--locality", "the server's CLIENT LIST has no shard= field; only weft has one");
+    unsigned long shard = strtoul(field + strlen(" shard="), NULL, 10);
+    if (shard >= shard_count) fail("--locality", "the server has more shards than --shards says");
+    return (unsigned)shard;
+}
+
+struct line dial(const struct options *o, unsigned *shard)
 {
     struct line line = {.fd = o->socket_path ? connect_unix(o->socket_path) : connect_tcp(o->host, o->port)};
     const char *why;
@@ -113,6 +126,7 @@ struct line dial(const struct options *o)
         snprintf(number, sizeof number, "%u", o->db);
         ask(&line, reply, sizeof reply, 2, "SELECT", number);
     }
+    if (o->locality != LOCALITY_ANY) *shard = ask_shard(&line, o->shards);
     line_unblock(&line);
     return line;
 }

@@ -6,7 +6,8 @@
 #include "line.h"
 #include "options.h"
 
-/* A connection that no longer blocks. Prints why and exits with EXIT_FAILED if anything fails. */
-struct line dial(const struct options *o);
+/* A connection that no longer blocks. With --locality, *shard is set to the server's shard that serves it.
+ * Prints why and exits with EXIT_FAILED if anything fails. */
+struct line dial(const struct options *o, unsigned *shard);
 
 #endif

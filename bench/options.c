@@ -44,6 +44,9 @@ static const char help[] =
     "  --seed N [1]\n"
     "weft\n"
     "  --tags                   a hash tag before the prefix that spreads keys evenly over the partitions\n"
+    "  --locality local|remote --shards N    implies --tags: each connection uses only the keys that its "
+    "own\n"
+    "                           shard expires and compacts, or only the others. N is the server's shards\n"
     "  --in-process --shards N  the node runs inside weft-bench, its clients are in memory: shows how it\n"
     "                           scales, as nothing else needs the cores. No latency; not with --open-rate,\n"
     "                           --requests, --auth, --db, --resp, --tls\n"
@@ -136,6 +139,7 @@ enum {
     OPT_PRELOAD,
     OPT_SEED,
     OPT_TAGS,
+    OPT_LOCALITY,
     OPT_SHARDS,
     OPT_IN_PROCESS,
     OPT_CONFIG,
@@ -180,6 +184,7 @@ static const struct option long_options[] = {
     {"preload", optional_argument, NULL, OPT_PRELOAD},
     {"seed", required_argument, NULL, OPT_SEED},
     {"tags", no_argument, NULL, OPT_TAGS},
+    {"locality", required_argument, NULL, OPT_LOCALITY},
     {"shards", required_argument, NULL, OPT_SHARDS},
     {"in-process", no_argument, NULL, OPT_IN_PROCESS},
     {"config", required_argument, NULL, OPT_CONFIG},
@@ -250,6 +255,12 @@ static bool read_workload_option(struct options *o, int option, const char *name
         return true;
     case OPT_SEED: o->seed = read_count(name, arg, 0, UINT64_MAX); return true;
     case OPT_TAGS: o->tags = true; return true;
+    case OPT_LOCALITY:
+        if (strcmp(arg, "local") != 0 && strcmp(arg, "remote") != 0)
+            refuse(name, arg, "local or remote is wanted");
+        o->locality = *arg == 'l' ? LOCALITY_LOCAL : LOCALITY_REMOTE;
+        o->tags = true;
+        return true;
     case OPT_SHARDS: o->shards = (unsigned)read_count(name, arg, 1, 64); return true;
     default: return false;
     }
@@ -292,7 +303,12 @@ void options_parse(struct options *o, int argc, char **argv)
     while ((option = getopt_long(argc, argv, "", long_options, &index)) != -1)
         read_option(o, option, option == '?' ? "" : long_options[index].name, optarg);
     if (optind < argc) refuse("", argv[optind], "is no option (see --help)");
-    if (o->in_process != (o->shards > 0)) refuse("in-process", "", "goes with --shards");
+    if (o->locality != LOCALITY_ANY && o->shards == 0) refuse("locality", "", "needs --shards");
+    if (o->locality != LOCALITY_ANY && o->in_process) refuse("locality", "", "does not go with --in-process");
+    if (o->locality == LOCALITY_REMOTE && o->shards == 1)
+        refuse("locality", "remote", "needs 2 shards or more");
+    if (o->locality == LOCALITY_ANY && o->in_process != (o->shards > 0))
+        refuse("shards", "", "and --in-process go together, unless --locality is given");
     if (o->config != NULL && !o->in_process) refuse("config", o->config, "needs --in-process");
     if (o->in_process &&
         (o->open_rate > 0 || o->requests != UINT64_MAX || o->password || o->db || o->resp != 2 || o->tls))

@@ -13,6 +13,8 @@ enum {
     EXIT_FAILED = 3 /* no connection, lost connection, no RESP, timeout */
 };
 
+enum locality { LOCALITY_ANY, LOCALITY_LOCAL, LOCALITY_REMOTE };
+
 #define OPTIONS_COMMANDS_MAX 16
 
 struct options {
@@ -40,6 +42,7 @@ struct options {
     unsigned multi, range;
     uint64_t seed;
 
+    enum locality locality;
     unsigned shards;
     bool tags;
     bool in_process; /* a node of `shards` shards in this process, instead of a server */

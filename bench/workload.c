@@ -555,6 +555,28 @@ size_t workload_wire_size_max(const struct workload *w)
 void stream_init(struct stream *s, uint64_t seed, uint64_t number)
 {
     prng_seed(&s->prng, seed * 0x9e3779b97f4a7c15u + number);
+    s->partition_first = 0;
+    s->partition_count = PARTITIONS;
+}
+
+void stream_set_locality(struct stream *s, enum locality locality, unsigned shard, unsigned shard_count)
+{
+    CHECK(shard < shard_count && shard_count <= PARTITIONS);
+    /* The inverse of node_keeper(): shard = partition * shard_count / PARTITIONS. */
+    uint32_t first = (shard * PARTITIONS + shard_count - 1) / shard_count;
+    uint32_t end = ((shard + 1) * PARTITIONS + shard_count - 1) / shard_count;
+    s->partition_first = locality == LOCALITY_REMOTE ? end : first;
+    s->partition_count = locality == LOCALITY_REMOTE ? PARTITIONS - (end - first) : end - first;
+}
+
+/* With tags, key n is in partition n % PARTITIONS. */
+static inline uint64_t draw_key(struct sampler *keys, struct stream *s)
+{
+    uint64_t key = sampler_draw(keys, &s->prng);
+    if (LIKELY(s->partition_count == PARTITIONS)) return key;
+    uint64_t partition = s->partition_first + (key % PARTITIONS) * s->partition_count / PARTITIONS;
+    key = key - key % PARTITIONS + partition % PARTITIONS;
+    return key < keys->count ? key : key - PARTITIONS;
 }
 
 static const char digit_pairs[] =
@@ -578,7 +600,7 @@ static inline void apply(struct workload *w, struct sampler *keys, struct stream
     uint64_t n;
     switch (p->kind) {
     case PATCH_KEY:
-        n = w->is_preload ? w->fixed_key : sampler_draw(keys, &s->prng);
+        n = w->is_preload ? w->fixed_key : draw_key(keys, s);
         if (p->tag != NO_TAG) memcpy(bytes + p->tag, w->tag_of_partition[n % PARTITIONS], TAG_LEN);
         break;
     case PATCH_ELEMENT: n = w->is_preload ? w->fixed_element : sampler_draw(&w->elements, &s->prng); break;

@@ -38,6 +38,7 @@ struct outbox {
 
 struct stream {
     struct prng prng;
+    uint32_t partition_first, partition_count; /* where its keys are; the range may wrap around */
 };
 
 struct workload;
@@ -50,6 +51,8 @@ struct workload *workload_new_preload(const struct options *o, uint64_t *request
 void workload_free(struct workload *w);
 
 void stream_init(struct stream *s, uint64_t seed, uint64_t number);
+/* Limits the stream to the partitions that `shard` maintains (local), or to all others (remote). */
+void stream_set_locality(struct stream *s, enum locality locality, unsigned shard, unsigned shard_count);
 
 /* The most bytes that one request copies, and the most parts it makes. */
 size_t workload_request_size_max(const struct workload *w);
