@@ -216,14 +216,14 @@ console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.
 kubernetes: deps-test build/weft-server
 	for part in manifests api life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
 
-#: tcl                 Redis's own test suite, with the slow units that `make test` leaves out
-tcl: deps-test build/weft-server ; $(PY) test/tcl/run.py
+#: tcl                 Redis's own test suite, with the slow and the timed tests that `make test` leaves out
+tcl: deps-test build/weft-server ; $(PY) test/tcl/run.py --seed $(SEED)
 
 #: spin                checks the Promela models of what threads share, and that they find known bugs
 spin: deps-test ; $(PY) test/spin/run.py
 
 # Built beforehand, since suites that run at the same time share them.
-TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so
+TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build/kubernetes-test/pod_network.so
 #: test                runs all tests; the last line counts
 test: deps-test
 	$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
@@ -231,22 +231,27 @@ test: deps-test
 	$(PY) test/run.py
 
 .PHONY: test-long bench-stalls
-#: test-long           the single-node suites at their full sizes, with random input from SEED
-test-long: deps-test build/weft-server
+#: test-long           the suites that `make test` shortens at their full sizes, with random input from SEED
+test-long: deps-test build/weft-server build/weft-maelstrom
 	WEFT_CONCURRENCY_S=3 WEFT_BLOCKING_S=4 WEFT_PUBSUB_S=2 WEFT_RACE_S=4 WEFT_EXPIRY_KEYS=1000000 \
 	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
 	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \
 	    $(PY) test/run.py concurrency blocking pubsub race expiry reshard lazyfree memory client-benchmark eval acl
 	$(PY) test/blackbox/wire_differential_test.py --shards 2 --seed $(SEED) --streams 20000
 	$(PY) test/blackbox/script_test.py --timed
+	for shards in 1 4; do for words in '--commands 55000' '--events --commands 12000'; do \
+	    $(PY) test/differential/run.py --shards $$shards --seed $(SEED) --lenient-encodings $$words || exit 1; done; done
+	$(PY) test/blackbox/cluster_test.py --shards 1
+	$(PY) test/apps/run.py
+	$(PY) test/maelstrom/cluster.py --seed $(SEED)
 #: bench-stalls        how long clients wait while the server expires, frees, evicts or reshards; for a quiet machine
 bench-stalls: deps-test build/weft-server ; $(PY) bench/stalls.py $(ARGS)
 
 SEED ?= 1
 MINUTES ?= 10
 JOBS ?= 2
-#: sim                 the simulator's kept seeds, and fresh ones: the commit's, or from SEED on
-sim: build/weft-sim ; $(PY) test/sim/sim_test.py $(if $(filter file,$(origin SEED)),,--first-seed $(SEED))
+#: sim                 the simulator's kept seeds, and more of each kind than `make test` plays, from SEED on
+sim: build/weft-sim ; $(PY) test/sim/sim_test.py --full --first-seed $(SEED)
 #: sim-determinism     the same hashes from gcc and clang, -O0 and -O2, and from two runs?
 sim-determinism: deps-dev build/weft-sim
 	$(MAKE) MODE=sim-O0 build/sim-O0/weft-sim

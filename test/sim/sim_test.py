@@ -1,102 +1,92 @@
 #!/usr/bin/python3
-"""The simulator as a test: seeds that failed once, a number of fresh ones, determinism, and that findings are reported.
+"""The simulator as a test: seeds that failed once, some of each kind, determinism, and that findings are reported.
 
-    test/sim/sim_test.py [--sim build/weft-sim] [--count 60] [--first-seed N] [--jobs 2]
+    test/sim/sim_test.py [--sim build/weft-sim] [--full] [--count N] [--first-seed 1] [--jobs 2]
 
-Each seed is a whole run: nodes, clients and faults on virtual time (docs/simulator.md). Which ones are fresh, the
-commit decides: each commit plays others, and every run of it the same.
+Each seed is a whole run: nodes, clients and faults on virtual time (docs/simulator.md). The seeds are always the same.
+--full (`make sim`) plays more of each kind, and `make hunt` plays new ones.
 """
 import argparse
+import concurrent.futures
 import os
-import re
 import subprocess
 import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
-
-class Count:
-    def __init__(self):
-        self.passed = self.failed = 0
-
-    def check(self, good, name, text=''):
-        if good:
-            self.passed += 1
-        else:
-            self.failed += 1
-            print('  FAILED %s\n%s' % (name, '\n'.join('      ' + line for line in text.splitlines()[-40:])))
+# Arguments, and how many seeds: by default, and with --full. --twice fails unless two runs have the same hash.
+KINDS = [
+    ('', 10, 60), ('--twice', 1, 3), ('--cluster', 2, 7),
+    ('--archive', 24, 120), ('--archive --twice', 2, 5), ('--archive --cluster', 2, 4),
+    ('--telemetry', 1, 6), ('--telemetry --theme reshard --twice', 1, 2), ('--telemetry --cluster', 1, 2),
+    ('--telemetry --archive', 4, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
+    ('--tuned', 3, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
+    # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
+    ('--doctor incident', 48, 48), ('--doctor healthy', 20, 101),
+]
+SEEDS_IN_TWO_PROCESSES = 2, 12
 
 
 def run(options, *words):
-    got = subprocess.run([options.sim, *words], capture_output=True, text=True, timeout=900)
+    got = subprocess.run([options.sim, *map(str, words)], capture_output=True, text=True)
     return got.returncode, got.stdout + got.stderr
 
 
 def kept_seeds():
     """Lines of sim/seeds.txt: the words of a command line, and behind # what the seed once found."""
     with open(os.path.join(ROOT, 'sim', 'seeds.txt')) as lines:
-        for line in lines:
-            words = line.split('#')[0].split()
-            if words:
-                yield words
+        return list(dict.fromkeys(filter(None, (tuple(line.split('#')[0].split()) for line in lines))))
 
 
-def seed_of_commit():
-    """1 outside of a repository."""
-    try:
-        got = subprocess.run(['git', 'rev-parse', 'HEAD'], cwd=ROOT, capture_output=True, text=True)
-        return int(got.stdout[:8], 16)
-    except (OSError, ValueError):
-        return 1
+# Each check returns whether it holds, and what the simulator printed.
+
+def passes(options, *words):
+    status, text = run(options, *words)
+    return status == 0, text.split('faults fired:')[0]
+
+
+def two_processes_agree(options, *words):
+    """They have other addresses, too."""
+    texts = [run(options, *words, '--quiet')[1] for _ in range(2)]
+    return texts[0] == texts[1] and 'hash: ' in texts[0], '\n'.join(texts)
+
+
+def finding_is_reported(options, *words):
+    status, text = run(options, *words, '--quiet')
+    return status == 1 and 'oracle: model' in text and 'replay: ' in text, text
+
+
+def checks(options):
+    first = options.first_seed
+    for words, *counts in KINDS:
+        count = options.count if options.count and not words else counts[options.full]
+        yield passes, *words.split(), '--seed', 1 if '--doctor' in words else first, '--count', count
+    for words in kept_seeds():
+        yield passes, *words
+    for seed in range(first, first + SEEDS_IN_TWO_PROCESSES[options.full]):
+        yield two_processes_agree, '--seed', seed
+    yield finding_is_reported, '--seed', 1, '--canary'   # an impossible demand on the replies
 
 
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--sim', default=os.path.join(ROOT, 'build', 'weft-sim'))
-    parser.add_argument('--count', type=int, default=60)
-    parser.add_argument('--first-seed', type=int, default=None, help="of the fresh ones; the commit's")
-    parser.add_argument('--jobs', default='2')
+    parser.add_argument('--full', action='store_true')
+    parser.add_argument('--count', type=int, help='of seeds without further arguments')
+    parser.add_argument('--first-seed', type=int, default=1)
+    parser.add_argument('--jobs', type=int, default=2)
     options = parser.parse_args()
-    if options.first_seed is None:
-        options.first_seed = seed_of_commit()
-    count = Count()
-    for words in kept_seeds():
-        status, text = run(options, *words)
-        count.check(status == 0, ' '.join(words), text)
-    print('fresh seeds from %d on' % options.first_seed)
-    status, text = run(options, '--seed', str(options.first_seed), '--count', str(options.count), '--jobs',
-                       options.jobs)
-    print(text[text.find('\n%d seeds' % options.count):].strip() if status == 0 else text)
-    failed = len(re.findall(r'^seed \d+ FAILED', text, re.M))
-    count.passed += options.count - failed
-    count.failed += failed
-    clusters = options.count // 8
-    status, text = run(options, '--cluster', '--seed', str(options.first_seed), '--count', str(clusters), '--jobs',
-                       options.jobs)
-    count.check(status == 0, '%d clusters' % clusters, text.split('faults fired:')[0])
-    for words, seeds in (('--archive', 2 * options.count), ('--archive --twice', 5), ('--archive --cluster', 4),
-                         ('--telemetry', 6), ('--telemetry --theme reshard --twice', 2), ('--telemetry --cluster', 2),
-                         ('--telemetry --archive', 8), ('--spans --twice', 4), ('--spans --cluster', 2),
-                         ('--tuned', 10), ('--tuned --theme memory --minutes 1', 3), ('--tuned --cluster', 1)):
-        status, text = run(options, *words.split(), '--seed', str(options.first_seed), '--count', str(seeds), '--jobs',
-                           options.jobs)
-        count.check(status == 0, '%d seeds with %s' % (seeds, words), text.split('faults fired:')[0])
-    status, text = run(options, '--seed', str(options.first_seed), '--count', str(max(3, options.count // 20)),
-                       '--twice')
-    count.check(status == 0 and 'determinism' not in text, 'two runs of a seed, one hash', text)
-    # A share, not each seed: so these are the same seeds for every commit. `make doctor` plays a thousand of each.
-    for what, seeds in ('incident', 48), ('healthy', 101):
-        status, text = run(options, '--doctor', what, '--seed', '1', '--count', str(seeds))
-        count.check(status == 0, 'DOCTOR in %d %s seeds' % (seeds, what), text)
-    # Two processes have other addresses, too.
-    for seed in range(options.first_seed, options.first_seed + 12):
-        texts = [run(options, '--seed', str(seed), '--quiet')[1] for _ in range(2)]
-        count.check(texts[0] == texts[1] and 'hash: ' in texts[0], 'two processes, one hash', '\n'.join(texts))
-    # A finding must be reported: an impossible demand on the replies is one.
-    status, text = run(options, '--seed', '1', '--canary', '--quiet')
-    count.check(status == 1 and 'oracle: model' in text and 'replay: ' in text, 'a wrong reply is reported', text)
-    print('%d passed, %d failed' % (count.passed, count.failed))
-    return 1 if count.failed else 0
+    planned, failed = list(checks(options)), 0
+    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
+        results = pool.map(lambda check: check[0](options, *check[1:]), planned)
+        for (check, *words), (holds, text) in zip(planned, results):
+            print('  %s %s: %s' % ('ok' if holds else 'FAILED', check.__name__, ' '.join(map(str, words))), flush=True)
+            if not holds:
+                failed += 1
+                print('\n'.join('      ' + line for line in text.splitlines()[-40:]))
+    print('%d passed, %d failed' % (len(planned) - failed, failed))
+    return 1 if failed else 0
 
 
-sys.exit(main())
+if __name__ == '__main__':
+    sys.exit(main())
