@@ -58,8 +58,9 @@ server: $(OUT)/weft-server
 unit: $(UNIT)
 $(UNIT:%=%.o): | deps-test
 # The tests' own code takes longer to compile than to run. `make debug` builds them for a debugger.
+QUICK   := -O1 -g0 -Wno-format-truncation -Wno-maybe-uninitialized
 ifneq ($(filter release sim,$(MODE)),)
-$(UNIT:%=%.o): CFLAGS += -O1 -g0 -Wno-format-truncation -Wno-maybe-uninitialized
+$(UNIT:%=%.o): CFLAGS += $(QUICK)
 $(UNIT): LDFLAGS += -Wl,--strip-debug
 endif
 
@@ -81,6 +82,10 @@ $(OUT)/weft-bench: $(patsubst %.c,$(OUT)/%.o,$(wildcard bench/*.c)) $(LIB)
 # The simulator: all of sim/ but the mains of its tools.
 SIMOBJ  := $(patsubst %.c,$(OUT)/%.o,$(filter-out %/main.c,$(wildcard sim/*.c sim/*/*.c)))
 SIMLIB  := $(OUT)/libweft-sim.a
+# In the release mode only tests use these objects.
+ifeq ($(MODE),release)
+$(SIMOBJ): CFLAGS += $(QUICK)
+endif
 # Of sim/run/heap.h.
 HEAP    := malloc calloc realloc free
 $(OUT)/weft-sim: LDLIBS += $(HEAP:%=-Wl,--wrap=%)
