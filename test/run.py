@@ -62,6 +62,7 @@ SUITES = [
     ('pubsub-4', 10, 'test/blackbox/pubsub_test.py --server {server} --shards 4'),
     ('race', 50, 'test/blackbox/race_test.py --shards 4'),
     ('persistence', 60, 'test/blackbox/persistence_test.py --server {server} --shards 2'),
+    ('stop-start', 20, 'test/blackbox/stop_start_test.py --server {server} --shards 2'),
     ('archive', 60, 'test/blackbox/archive_test.py --server {server} --shards 2'),
     ('cluster-1', 100, 'test/blackbox/cluster_test.py --server {server} --shards 1'),
     ('cluster-2', 100, 'test/blackbox/cluster_test.py --server {server} --shards 2'),

@@ -59,6 +59,17 @@ void log_image_fail(struct log *log, const char *what, int64_t error)
     end(log, true);
 }
 
+void log_image_postpone(struct log *log)
+{
+    int state = atomic_load(&log->image_state);
+    if (state == LOG_IMAGE_NONE || state == LOG_IMAGE_BACKED_UP) return;
+    span_end(log->image_span, log->now_us);
+    log->image_span = NULL;
+    log->image_epoch = 0;
+    log->image_ticket = atomic_load(&log->image_done);
+    set_state(log, LOG_IMAGE_NONE);
+}
+
 static void fail(struct log *log, const char *what, int64_t error)
 {
     log_image_fail(log, what, error);
@@ -83,6 +94,8 @@ static void closed(struct log *log, int64_t result)
     log->base.run = log->image.name.run;
     log->base.number = log->place.image = log->image.name.number;
     log->place.image_bytes = log->image.bytes;
+    log->is_moving = false;
+    log_note_mode(log, atomic_load(&log->wanted) ? LOG_MODE_WAL : LOG_MODE_SNAPSHOT);
     log_set_synced(log, log->synced);
     log_set_gates(log);
     if (atomic_exchange(&log->error, 0))

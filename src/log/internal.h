@@ -44,10 +44,13 @@ void log_image_step(struct log *log);
 void log_image_take(struct log *log, struct log_chunk *chunk); /* a shard has sent it */
 /* Unless it is whole. */
 void log_image_fail(struct log *log, const char *what, int64_t error);
+/* Gives up the one under way, unless it is whole, without a failure: whoever asked for it gets the next. */
+void log_image_postpone(struct log *log);
 bool log_image_is_asked(const struct log *log); /* one that has not begun */
 
 /* ---- log.c ---- */
 void log_tell_size(struct log *log); /* INFO, and who decides whether a new image is due */
+void log_note_mode(struct log *log, enum log_mode mode); /* the run has its image: see mode.h */
 void log_set_gates(struct log *log);
 void log_set_synced(struct log *log, uint64_t epoch);
 void log_fail(struct log *log, const char *what, int64_t error);

@@ -68,10 +68,12 @@ void log_fail(struct log *log, const char *what, int64_t error)
     atomic_store(&log->error, (int)error);
     log->state = LOG_FAILED;
     atomic_store(&log->has_base, false);
-    log->is_strict = false; /* nothing is accepted that could be promised */
+    log->is_strict = log->is_moving = false; /* nothing is accepted that could be promised */
     log->retry_us = log->now_us + RETRY_US;
+    bool moves = atomic_load(&log->moves_to) != NULL; /* what is asked for can still be done there */
+    if (moves) log_image_postpone(log);
     log_image_fail(log, "the log has failed", error);
-    if (log_image_is_asked(log) && atomic_load(&log->image_state) == LOG_IMAGE_NONE) {
+    if (!moves && log_image_is_asked(log) && atomic_load(&log->image_state) == LOG_IMAGE_NONE) {
         atomic_store(&log->report.image_failed, true);
         log->image_ticket = atomic_load(&log->image_asked);
         atomic_store(&log->image_done, log->image_ticket);
@@ -412,7 +414,8 @@ static void rest(struct log *log)
     char *folder = atomic_exchange(&log->moves_to, NULL), path[LOG_PATH_MAX];
     if (!folder) return;
     snprintf(path, sizeof path, "%s/pid", log->folder);
-    if (log->host.owner) io_file_remove(log->io, path); /* somebody else may have it */
+    int64_t self = 0, owner = log->host.owner ? log->host.owner(log->host.context, path, &self) : 0;
+    if (owner && owner == self) io_file_remove(log->io, path); /* another server may use the directory now */
     snprintf(log->folder, sizeof log->folder, "%s/" LOG_FOLDER, folder);
     free(folder);
     log->base.run = 0;
@@ -449,18 +452,39 @@ static void start_run(struct log *log)
 }
 
 /* Two processes in one folder would remove each other's files. */
-int log_claim_folder(struct log *log)
+static int claim(struct log *log, struct io *io, const char *folder)
 {
     char path[LOG_PATH_MAX], text[32];
     int64_t self;
-    int error = io_dir_make(log->io, log->folder);
+    int error = io_dir_make(io, folder);
     if (error || !log->host.owner) return error;
-    snprintf(path, sizeof path, "%s/pid", log->folder);
+    snprintf(path, sizeof path, "%s/pid", folder);
     int64_t owner = log->host.owner(log->host.context, path, &self);
     if (owner == self) return 0;
-    if (owner) log_say(log, CONFIG_LOG_WARNING, "%s belongs to process %lld", log->folder, (long long)owner);
+    if (owner) log_say(log, CONFIG_LOG_WARNING, "%s belongs to process %lld", folder, (long long)owner);
     int len = snprintf(text, sizeof text, "%lld\n", (long long)self);
-    return owner ? -EBUSY : io_file_store_atomic(log->io, path, text, (size_t)len);
+    return owner ? -EBUSY : io_file_store_atomic(io, path, text, (size_t)len);
+}
+
+int log_claim_folder(struct log *log)
+{
+    return claim(log, log->io, log->folder);
+}
+
+int log_claim_dir(struct log *log, struct io *io, const char *dir)
+{
+    char folder[sizeof log->folder];
+    if (snprintf(folder, sizeof folder, "%s/" LOG_FOLDER, dir) >= (int)sizeof folder) return -ENAMETOOLONG;
+    return claim(log, io, folder);
+}
+
+/* Like the pid file, this is left out where there are no processes. */
+void log_note_mode(struct log *log, enum log_mode mode)
+{
+    if (!log->host.owner || (log->noted_run == log->base.run && log->noted_mode == mode)) return;
+    log->noted_run = log->base.run;
+    log->noted_mode = mode;
+    log_mode_write(log->io, log->folder, log->base.run, mode);
 }
 
 static void begin_run(struct log *log)
@@ -513,7 +537,10 @@ static void steer(struct log *log)
     uint32_t rests = atomic_load(&log->rest_asked);
     bool is_asked = rests % 2 == 0 && (is_on(&log->wanted) || is_on(&log->lasts) || log_image_is_asked(log));
     bool needed = !stops && !moves && (is_asked || (image != LOG_IMAGE_NONE && image != LOG_IMAGE_BACKED_UP));
-    if (stops || moves) log_image_fail(log, "the log ends", -ECANCELED);
+    if (stops) log_image_fail(log, "the log ends", -ECANCELED);
+    if (moves) log_image_postpone(log);
+    log->is_moving = is_on(&log->wanted) && (log->is_moving || (moves && !atomic_load(&log->error)));
+    if (log->state == LOG_ON && log->has_base && is_on(&log->wanted)) log_note_mode(log, LOG_MODE_WAL);
     switch (log->state) {
     case LOG_OFF:
         if (rests % 2) log->is_strict = atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS; /* as log_relax */
@@ -556,7 +583,7 @@ void log_set_gates(struct log *log)
     bool is_late = fsync == CONFIG_FSYNC_EVERYSEC && since_us && log->now_us >= since_us + LATE_US &&
                    !MUTANT(late_syncs_unseen);
     bool gates = is_on(&log->wanted) && !log_rests(log) &&
-                 (log->has_base ? fsync == CONFIG_FSYNC_ALWAYS || is_late : log->is_strict);
+                 (log->has_base ? fsync == CONFIG_FSYNC_ALWAYS || is_late : log->is_strict || log->is_moving);
     if (gates == is_on(&log->gates)) return;
     if (gates && is_late) atomic_fetch_add_explicit(&log->report.late, 1, memory_order_relaxed);
     atomic_store(&log->gates, gates);

@@ -26,6 +26,7 @@
 #include "config/config.h"
 #include "log/folder.h"
 #include "log/lane.h"
+#include "log/mode.h"
 
 #define LOG_PARTITIONS 256
 
@@ -155,6 +156,7 @@ struct log {
     int64_t now_us;                                                            /* monotonic */
     enum log_state { LOG_OFF, LOG_ASKS, LOG_OPENS, LOG_ON, LOG_FAILED } state; /* opens: or closes */
     bool is_strict; /* until the run has an image answers wait: it was wanted from the start on */
+    bool is_moving; /* the same, from a change of `dir` until the new directory has a snapshot */
     bool goes_on;   /* it begins with what was found */
     struct log_file segment;
     uint64_t segment_bytes; /* from here on the next one begins */
@@ -181,6 +183,8 @@ struct log {
         uint32_t run;
         uint64_t number;
     } base;
+    uint32_t noted_run; /* what was last written to LOG_MODE */
+    enum log_mode noted_mode;
     struct log_trash trash;
     uint64_t cleaned_from; /* kept_from, when it has looked for trash */
     bool looks_again;      /* at once */
@@ -204,6 +208,8 @@ struct log *log_create(const struct log_host *host, struct io *io, const char *d
 void log_go_on_from(struct log *log, const struct log_place *place);
 /* Before its thread runs, for who writes there first: makes the folder this process's. 0 or -errno. */
 int log_claim_folder(struct log *log);
+/* Any thread, with its own io: the same for the data directory in `dir`, which the log is about to move to. */
+int log_claim_dir(struct log *log, struct io *io, const char *dir);
 /* Before its thread runs: data is being loaded, and a first image of it may take long. Only under "always"
  * answers wait for that. */
 void log_relax(struct log *log);

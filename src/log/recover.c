@@ -258,6 +258,8 @@ void log_found_free(struct log_found *found)
 
 /* ---- playing ---- */
 
+#define SAVE_TAIL_MAX_MS 60000
+
 static const char gap[] = "changes are missing before it";
 
 static const char *apply(struct log_replay *replay, struct applier *applier, const struct record *record)
@@ -368,6 +370,10 @@ int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len,
     replay->number = block.number + 1;
     replay->run = block.run;
     replay->has_image |= block.kind == LOG_BLOCK_END;
+    if (block.kind == LOG_BLOCK_END) replay->image_ended_ms = block.time_ms;
+    replay->image_has_records |=
+        block.kind == LOG_BLOCK_IMAGE || (block.kind == LOG_BLOCK_IMAGED && block.bytes > sizeof(uint64_t));
+    replay->has_units |= block.kind == LOG_BLOCK_UNITS;
     replay->bytes += (uint64_t)n;
     if (block.kind == LOG_BLOCK_UNITS || !replay->newest_ms) replay->newest_ms = block.time_ms;
     return n;
@@ -377,6 +383,13 @@ void log_replay_end(struct log_replay *replay)
 {
     for (unsigned p = replay->first; p < replay->end; p++)
         applier_adopt(&replay->units, replay->partitions[p]);
+}
+
+/* A save also logs what changes while it runs, and at a stop until the last client has gone. */
+bool log_replay_looks_like_wal(const struct log_replay *replay)
+{
+    return replay->has_units &&
+           (!replay->image_has_records || replay->newest_ms - replay->image_ended_ms > SAVE_TAIL_MAX_MS);
 }
 
 void log_replay_free(struct log_replay *replay)

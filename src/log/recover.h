@@ -22,6 +22,9 @@ struct log_found {
     bool has_tickets;   /* the folder has LOG_TICKETS */
     uint64_t cut_bytes; /* of a torn tail, or behind a damage that is repaired, */
     size_t dropped;     /* and so many segments behind that */
+    /* Set while the files are loaded. */
+    _Atomic uint16_t shards_loaded;
+    bool looks_like_wal; /* log_replay_looks_like_wal() */
 };
 
 #define LOG_REASON_MAX 1024
@@ -53,6 +56,8 @@ struct log_replay {
     bool has_image; /* its end has been read */
     uint64_t changes, bytes;
     int64_t newest_ms; /* when the last change was written, or the image, if none follows it */
+    int64_t image_ended_ms;
+    bool image_has_records, has_units; /* in any partition */
     struct log_early *early;
     size_t early_count, early_capacity, text_len, text_capacity;
     uint8_t *text; /* of these records */
@@ -63,6 +68,9 @@ struct log_replay {
 int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len, char reason[LOG_REASON_MAX]);
 /* All files have been played: the wanted partitions go on with their numbers. */
 void log_replay_end(struct log_replay *replay);
+/* For files without a note of their mode (mode.h): do they hold changes that a save alone would not have left?
+ * In doubt false. */
+bool log_replay_looks_like_wal(const struct log_replay *replay);
 void log_replay_free(struct log_replay *replay); /* what it owns */
 
 #endif

@@ -263,12 +263,23 @@ static void describe_process(const struct server *server, struct node *node)
     io_executable_path(node->executable, sizeof node->executable);
 }
 
-static void get_ready(struct server *server, struct node *node, const struct config *config, struct io *io)
+static bool is_joining(const struct node *node)
+{
+    return node->cluster && !atomic_load(&node->cluster->serves);
+}
+
+static void end_loading(struct server *server, struct node *node, const struct config *config, struct io *io)
 {
     bool is_foreign = node->loading.plan && !node->found->count;
     int error = is_foreign ? import_keep_functions(node) : 0;
     if (error) server_log(CONFIG_LOG_WARNING, "Functions could not be kept: %s", strerror(-error));
     server_ready(&server->process, config, io);
+    if (is_joining(node))
+        server_log(CONFIG_LOG_NOTICE, "Joining the cluster; clients get -LOADING until that is done");
+}
+
+static void log_ready(const struct config *config)
+{
     if (config->port) server_log(CONFIG_LOG_NOTICE, "Ready to accept connections tcp");
     if (config->tls_port) server_log(CONFIG_LOG_NOTICE, "Ready to accept connections tls");
     if (config->unixsocket.len) server_log(CONFIG_LOG_NOTICE, "Ready to accept connections unix");
@@ -311,24 +322,29 @@ static int serve(struct server *server, struct node *node, const struct config *
     }
     io_signals_catch(io); /* before there is a file that a signal would leave behind */
     if (!begin(node, config, &export)) return 1;
-    for (uint16_t i = 1; i < config->shards; i++)
-        if (!host_start(server, node->shards[i])) exit(1); /* the others run: nothing can be taken apart */
     server_log(CONFIG_LOG_NOTICE, "%lld shards, %s", (long long)config->shards, node->io_name);
     server_log(CONFIG_LOG_NOTICE, "Server initialized");
-    bool ready = false;
+    bool loaded = false, ready = false;
     struct notify notify = {0};
     if (!export) notify_open(&notify, io, config, node->host.environment);
+    /* After the lines above: if loading fails, the reason is to be the last line of the log. */
+    for (uint16_t i = 1; i < config->shards; i++)
+        if (!host_start(server, node->shards[i])) exit(1); /* the others run: nothing can be taken apart */
     while (shard_turn(first, 100000)) {
         if (export) export_step(export);
-        if (!ready && !export && !load_is_under_way(node)) {
-            get_ready(server, node, config, io);
+        if (!loaded && !export && !load_is_under_way(node)) {
+            end_loading(server, node, config, io);
+            loaded = true;
+        }
+        if (!ready && loaded && !is_joining(node)) {
+            log_ready(config);
             ready = true;
         }
         enum io_signal signal = io_signals_stop_requested();
         if (signal != IO_SIGNAL_NONE && !atomic_load(&node->stop)) stop(node, export, signal);
-        if (notify.socket) notify_step(&notify, node, ready);
+        if (notify.socket) notify_step(&notify, node, loaded);
     }
-    if (notify.socket) notify_step(&notify, node, ready);
+    if (notify.socket) notify_step(&notify, node, loaded);
     notify_close(&notify);
     /* All of them first: an actor that stops may still wake another. */
     for (uint16_t i = 0; i < SHARDS_MAX; i++)

@@ -205,9 +205,27 @@ static bool load_own(struct node *node, char *error, size_t error_len)
     return begun;
 }
 
+/* A restored backup must not be passed over in silence. */
+static void warn_of_foreign_files(struct node *node, const struct config *config)
+{
+    const char *const paths[] = {config->dbfilename.ptr, config->appenddirname.ptr,
+                                 config->appendfilename.ptr};
+    for (size_t i = 0; i < ARRAY_LEN(paths) && node->host.log; i++) {
+        char line[1024];
+        if (!import_exists(shard_io(node->shards[0]), paths[i])) continue;
+        snprintf(line, sizeof line,
+                 "%.300s is not loaded, because weft's own data in " LOG_FOLDER
+                 " comes first. To replace that "
+                 "data with it, start once with `--import %.300s`",
+                 paths[i], paths[i]);
+        node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
+    }
+}
+
 static bool load(struct node *node, const struct config *config, char *error, size_t error_len)
 {
     if (node->found && node->found->count) {
+        warn_of_foreign_files(node, config);
         import_recall_functions(node);
         return load_own(node, error, error_len);
     }

@@ -529,8 +529,17 @@ void clients_try_output(struct shard *shard)
         s->output_next = shard->output;
         shard->output = s;
         /* Nobody knows what a restart would find of it: as if the connection had broken before the answer. */
-        if (is_lost && !(s->flags & SESSION_CLOSING)) clients_close(shard, s);
+        if (is_lost && !s->awaited_snapshot && !(s->flags & SESSION_CLOSING)) clients_close(shard, s);
     }
+}
+
+static bool waits_for_disk(struct shard *shard, struct session *s)
+{
+    if (s->sending || !reply_len(&s->out) || s->flags & SESSION_CLOSING) return false;
+    enum persist_output output = s->awaited_snapshot ? persist_check_snapshot(shard, s) : PERSIST_OUTPUT_GOES;
+    if (output == PERSIST_OUTPUT_IS_LOST) clients_close(shard, s);
+    if (output != PERSIST_OUTPUT_GOES) return output == PERSIST_OUTPUT_WAITS;
+    return shard->gates && persist_holds_back(shard, s);
 }
 
 void clients_flush_output(struct shard *shard)
@@ -539,8 +548,7 @@ void clients_flush_output(struct shard *shard)
     while (shard->output) {
         struct session *s = shard->output;
         shard->output = s->output_next;
-        if (UNLIKELY(shard->gates) && !s->sending && reply_len(&s->out) && !(s->flags & SESSION_CLOSING) &&
-            persist_holds_back(shard, s)) {
+        if (UNLIKELY(shard->gates || s->awaited_snapshot) && waits_for_disk(shard, s)) {
             hold_back(shard, s);
             continue;
         }

@@ -30,8 +30,9 @@ enum {
     PART_TLS_FAILED,
     PART_LISTEN_FAILED,
     PART_RESHARD_FAILED,
-    PART_RESHARDS
-}; /* numbers of shard 0's part */
+    PART_RESHARDS,
+    PART_SNAPSHOT /* that brings the data to a new `dir` */
+};                /* numbers of shard 0's part */
 
 /* ---- on every shard ---- */
 
@@ -71,7 +72,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
     }
     bool moves =
         shard->index == 0 && !slice_equal(config_text_slice(&old.dir), config_text_slice(&config->dir));
-    persist_configure(shard->node, config, moves);
+    part->numbers[PART_SNAPSHOT] = persist_configure(shard->node, config, moves);
     persist_look(shard);
     if (change->sets_replicaof) replica_configure(shard);
     if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
@@ -138,7 +139,9 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
     const char *why = listen_probe(shard, old, next, DOOR_TCP, name);
     if (!why) why = listen_probe(shard, old, next, DOOR_TLS, name);
     if (why) snprintf(reason, CONFIG_ERROR_MAX, "%s", why);
-    bool prepared = !why && (!host->prepare || host->prepare(host->context, old, next, name, reason));
+    if (!why) *name = "dir";
+    bool prepared = !why && persist_prepare_move(shard, next, reason) &&
+                    (!host->prepare || host->prepare(host->context, old, next, name, reason));
     if (!prepared && reshards) atomic_store(&node->resharding, false);
     return prepared;
 }
@@ -211,6 +214,8 @@ void cmd_config_set(struct command_context *ctx)
         command_out_of_memory(ctx);
         return;
     }
+    if (parts[0].numbers[PART_SNAPSHOT])
+        persist_await_snapshot(ctx->session, (uint32_t)parts[0].numbers[PART_SNAPSHOT], true);
     users_look(shard);            /* requirepass */
     client_eviction_go_on(shard); /* all have weighed theirs by now */
     if (parts[0].numbers[PART_TLS_FAILED])

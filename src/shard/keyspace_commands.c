@@ -3,6 +3,7 @@
  * test/blackbox/server_commands_test.py. */
 #include "shard/followers.h"
 #include "shard/internal.h"
+#include "shard/persist.h"
 
 static uint64_t keys_of(const struct command_context *ctx, uint8_t db)
 {
@@ -50,6 +51,7 @@ void cmd_flushall(struct command_context *ctx)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
     repeat_flush(ctx, SLICE("FLUSHALL"));
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
+    if (ctx->shard && persist_has_files(ctx->shard->node)) persist_save_before_reply(ctx);
     reply_ok(ctx->reply);
 }
 

@@ -6,6 +6,7 @@
 
 #include "archive/archive.h"
 #include "base/mark.h"
+#include "shard/persist.h"
 #include "shard/take.h"
 
 #include <inttypes.h>
@@ -198,6 +199,7 @@ static void finish(struct loader *l)
     l->plan->format->end(l->reader);
     l->reader = NULL;
     l->finished = true;
+    persist_loaded(l->shard);
     uint16_t left = atomic_fetch_sub(&loading->shards_left, 1) - 1;
     if (left == 1 && loading->then) node_knock_at(node, 0);
     if (left > 0) return;

@@ -92,6 +92,7 @@ static void end(void *reader)
     }
     atomic_fetch_add(&node->loading.keys, keys);
     atomic_store(&node->loading.newest_ms, r->replay.newest_ms); /* all have read the same blocks */
+    if (r->shard->index == 0) node->found->looks_like_wal = log_replay_looks_like_wal(&r->replay);
     log_replay_free(&r->replay);
     free(r->large);
     free(r);

@@ -1,6 +1,7 @@
 /* See persist.h. */
 #include "shard/persist.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -122,6 +123,24 @@ bool persist_holds_back(struct shard *shard, const struct session *session)
     return session->shown > atomic_load(&log->durable); /* it has not heard of us before that, perhaps */
 }
 
+void persist_await_snapshot(struct session *session, uint32_t snapshot, bool is_needed)
+{
+    session->awaited_snapshot = snapshot;
+    session->needs_snapshot |= is_needed;
+}
+
+enum persist_output persist_check_snapshot(struct shard *shard, struct session *session)
+{
+    struct log *log = shard->node->log;
+    atomic_fetch_or(&shard->node->log_waiters, UINT64_C(1)
+                                                   << shard->index); /* first, or news could be missed */
+    if ((int32_t)(atomic_load(&log->image_done) - session->awaited_snapshot) < 0) return PERSIST_OUTPUT_WAITS;
+    bool is_lost = session->needs_snapshot && atomic_load(&log->report.image_failed);
+    session->awaited_snapshot = 0;
+    session->needs_snapshot = false;
+    return is_lost ? PERSIST_OUTPUT_IS_LOST : PERSIST_OUTPUT_GOES;
+}
+
 uint64_t persist_await(struct shard *shard)
 {
     shard->wakes_log = true;
@@ -187,7 +206,16 @@ void persist_end(struct shard *shard)
     atomic_fetch_and(&log->alive, ~bit(shard));
 }
 
-/* Commands that wait for it: WAITAOF, SAVE. */
+/* The client of a SHUTDOWN is closed with all others, unless the stop has failed or was aborted. */
+static void answer_shutdown(struct shard *shard, struct waiter *waiter)
+{
+    if (atomic_load(&shard->node->last_image) == waiter->wants.image || atomic_load(&shard->node->stop))
+        shard->awaits_log = shard->awaits_log_anew = true;
+    else
+        wait_answer_now(shard, waiter, "-" PERSIST_NO_STOP "\r\n");
+}
+
+/* Commands that wait for it: WAITAOF, SAVE, SHUTDOWN. */
 static void answer_waiters(struct shard *shard)
 {
     struct log *log = shard->node->log;
@@ -202,7 +230,9 @@ static void answer_waiters(struct shard *shard)
     for (struct session *s = shard->sessions; s; s = s->all_next) {
         if (s->block != SESSION_WAITS_KEYS) continue;
         const struct command_wait *wants = &s->waiter->wants;
-        if (wants->epoch && !shard->config.appendonly)
+        if (s->waiter->command->handler == cmd_shutdown)
+            answer_shutdown(shard, s->waiter);
+        else if (wants->epoch && !shard->config.appendonly)
             wait_answer_now(shard, s->waiter, "-" PERSIST_NO_LOG "\r\n");
         else if (wants->epoch && wants->epoch <= durable)
             wait_answer_now(shard, s->waiter, "*2\r\n:1\r\n:0\r\n");
@@ -261,8 +291,11 @@ void persist_look(struct shard *shard)
         persist_look_at_stop(shard);
     if (LIKELY(!shard->held_back)) return;
     uint64_t durable = atomic_load(&log->durable);
-    if (durable == shard->durable && shard->gates && !atomic_load(&shard->node->stop)) return;
+    uint32_t snapshots_done = atomic_load(&log->image_done);
+    bool is_news = durable != shard->durable || snapshots_done != shard->snapshots_done;
+    if (!is_news && shard->gates && !atomic_load(&shard->node->stop)) return;
     shard->durable = durable;
+    shard->snapshots_done = snapshots_done;
     clients_try_output(shard);
 }
 
@@ -347,10 +380,36 @@ static bool back_up(void *context)
     return backup_begin(context);
 }
 
-void persist_configure(struct node *node, const struct config *config, bool moves)
+bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX])
+{
+    struct log *log = shard->node->log;
+    bool moves = next->dir.len && strcmp(next->dir.ptr, shard->config.dir.ptr) != 0;
+    int error = log && moves && persist_is_on(next) ? log_claim_dir(log, shard->io, next->dir.ptr) : 0;
+    if (error == -EBUSY)
+        snprintf(reason, CONFIG_ERROR_MAX, "another running server keeps its data there");
+    else if (error)
+        snprintf(reason, CONFIG_ERROR_MAX, "%s", strerror(-error));
+    return error == 0;
+}
+
+static uint32_t move(struct node *node, const struct config *config)
+{
+    char line[1200];
+    free(atomic_exchange(&node->log->moves_to, strdup(config->dir.ptr)));
+    if (!persist_is_on(config)) return 0;
+    snprintf(
+        line, sizeof line,
+        "Moving the data to %.900s. The old directory is no longer updated: set `dir` in the configuration "
+        "before the next start, for example with CONFIG REWRITE",
+        config->dir.ptr);
+    say(node, CONFIG_LOG_WARNING, line);
+    return log_ask_image(node->log); /* after moves_to, so it is not written in the old directory */
+}
+
+uint32_t persist_configure(struct node *node, const struct config *config, bool moves)
 {
     struct log *log = node->log;
-    if (!log) return;
+    if (!log) return 0;
     atomic_store(&log->wanted, persist_logs(config));
     bool is_spool = persist_logs(config) && !config->appendonly;
     atomic_store(&log->fsync, is_spool ? CONFIG_FSYNC_NO : (int)config->appendfsync);
@@ -358,8 +417,9 @@ void persist_configure(struct node *node, const struct config *config, bool move
     /* Who asked for it is answered when all shards have been here: from then on answers wait. */
     if (config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS && atomic_load(&log->has_base))
         atomic_store(&log->gates, true);
-    if (moves) free(atomic_exchange(&log->moves_to, strdup(config->dir.ptr)));
+    uint32_t snapshot = moves ? move(node, config) : 0;
     log_wake(log);
+    return snapshot;
 }
 
 static void decided(void *context)

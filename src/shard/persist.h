@@ -32,8 +32,13 @@ static inline bool persist_is_on(const struct config *config)
 {
     return config->save_count > 0 || persist_logs(config);
 }
-/* After a CONFIG SET, by every shard; `moves`, by one of them: `dir` is another one. */
-void persist_configure(struct node *node, const struct config *config, bool moves);
+/* After a CONFIG SET, by every shard; `moves`, by one of them: `dir` is another one. Returns the snapshot
+ * that brings the data there (persist_await_snapshot), or 0. */
+uint32_t persist_configure(struct node *node, const struct config *config, bool moves);
+/* Before a CONFIG SET takes effect: can the data be kept in next->dir? False: `reason`. */
+bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX]);
+/* Each shard, when it has loaded its share and before the node serves: persist_set_aside.c. */
+void persist_loaded(struct shard *shard);
 
 void persist_begin(struct shard *shard); /* before its first turn */
 void persist_end(struct shard *shard);
@@ -46,8 +51,14 @@ void persist_wake(struct shard *shard);        /* at the end of each turn: the l
 /* Any shard: the node shall stop, after a snapshot if `flags` (enum config_shutdown) or the settings call for
  * one. If that fails the node stays, unless the stop is forced. */
 void persist_ask_stop(struct shard *shard, int flags);
-bool persist_take_back_stop(struct node *node);  /* false: too late, or nobody has asked */
-void persist_look_at_stop(struct shard *shard);  /* shard 0, while node->last_image */
+bool persist_take_back_stop(struct node *node); /* false: too late, or nobody has asked */
+void persist_look_at_stop(struct shard *shard); /* shard 0, while node->last_image */
+/* FLUSHALL: with `save` rules and no WAL it is answered after a snapshot, as in Redis. */
+void persist_save_before_reply(struct command_context *ctx);
+/* After FLUSHALL: could a restart find anything? */
+bool persist_has_files(const struct node *node);
+/* SHUTDOWN, after persist_ask_stop(): its client gets an error if the node stays, and else no reply. */
+void persist_await_stop(struct command_context *ctx);
 void persist_cron(struct shard *shard);          /* `save` rules */
 void persist_count_changes(struct shard *shard); /* tells what it has changed up to now */
 /* For INFO. */
@@ -66,12 +77,19 @@ void persist_resume(struct shard *shard, struct session_unit *unit);
 /* It never ends, as the node stops in the middle of it: nothing of it is to be found again. */
 void persist_drop_unit(struct shard *shard);
 
-#define PERSIST_NO_LOG "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
+#define PERSIST_NO_STOP "ERR Errors trying to SHUTDOWN. Check logs."
+#define PERSIST_NO_LOG  "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
 
 /* What a session is answered now shows data that others have changed: whatever they have, it is not newer. */
 void persist_show_all(struct shard *shard, struct session *session);
 /* While shard->gates: the session's output shows what is not durable yet, and has to wait for that. The
  * shard is told when it is. */
 bool persist_holds_back(struct shard *shard, const struct session *session);
+/* The session's output is held back until this snapshot has ended; its commands go on, so this works inside
+ * EXEC and scripts too. `is_needed`: if the snapshot fails, the client is closed without its replies. */
+void persist_await_snapshot(struct session *session, uint32_t snapshot, bool is_needed);
+enum persist_output { PERSIST_OUTPUT_GOES, PERSIST_OUTPUT_WAITS, PERSIST_OUTPUT_IS_LOST };
+/* While session->awaited_snapshot; if it waits, the shard is told when that changes. */
+enum persist_output persist_check_snapshot(struct shard *shard, struct session *session);
 
 #endif

@@ -70,6 +70,22 @@ void cmd_bgrewriteaof(struct command_context *ctx)
     reply_status(ctx->reply, "Background append only file rewriting started");
 }
 
+void persist_save_before_reply(struct command_context *ctx)
+{
+    struct shard *shard = ctx->shard;
+    if (!shard || !shard->node->log || shard->loader || !ctx->config->save_count || ctx->config->appendonly)
+        return;
+    persist_count_changes(shard);
+    uint32_t snapshot = log_ask_image(shard->node->log);
+    if (ctx->session && !ctx->obeys) persist_await_snapshot(ctx->session, snapshot, false);
+}
+
+bool persist_has_files(const struct node *node)
+{
+    struct log *log = node->log;
+    return log && (node->loading.plan || is_saving(log) || atomic_load(&log->report.image_bytes));
+}
+
 /* Before the first one: when the node started, as in Redis. */
 void cmd_lastsave(struct command_context *ctx)
 {
@@ -182,10 +198,20 @@ void persist_ask_stop(struct shard *shard, int flags)
     node_knock_at(node, 0);
 }
 
+void persist_await_stop(struct command_context *ctx)
+{
+    const struct node *node = ctx->shard->node;
+    struct command_wait wait = {.image = atomic_load(&node->last_image),
+                                .too_late = "-" PERSIST_NO_STOP "\r\n"};
+    if (atomic_load(&node->stop)) return;
+    if (!wait.image || !command_wait(ctx, &wait)) reply_error(ctx->reply, PERSIST_NO_STOP);
+}
+
 bool persist_take_back_stop(struct node *node)
 {
     if (!atomic_exchange(&node->last_image, 0)) return false;
     atomic_store(&node->log->lasts, false);
+    node_knock(node, atomic_exchange(&node->log_waiters, 0)); /* the client of a SHUTDOWN may wait there */
     return true;
 }
 

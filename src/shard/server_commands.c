@@ -129,6 +129,7 @@ void cmd_shutdown(struct command_context *ctx)
     if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, "User requested shutdown...");
     persist_ask_stop(ctx->shard, (save ? CONFIG_SHUTDOWN_SAVE : 0) | (nosave ? CONFIG_SHUTDOWN_NOSAVE : 0) |
                                      (now ? CONFIG_SHUTDOWN_NOW : 0) | (force ? CONFIG_SHUTDOWN_FORCE : 0));
+    persist_await_stop(ctx);
 }
 
 /* ---- CONFIG RESETSTAT ---- */

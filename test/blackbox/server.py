@@ -222,7 +222,7 @@ class Server:
                     return False
                 raise ServerFailed('%s ended with status %s while starting:\n%s' %
                                    (' '.join(self.command()), self.process.returncode, self.log_tail()))
-            if b'eady to accept connections' in log:
+            if b'eady to accept connections' in log or (not self.awaits_data and b'Joining the cluster;' in log):
                 try:
                     with self.conn() as c:
                         reply = c.call('PING')
