@@ -262,11 +262,12 @@ static void running_out_of_descriptors(void **state)
     struct suite *s = suite_create(backend, 2);
     struct door d;
     struct rlimit old;
-    int error, lowest = dup(0);
+    int error, lowest = dup(0), next = dup(0); /* an inherited descriptor may lie between them */
     close(lowest);
+    close(next);
     /* Room for two: the listener and the client. The server's side of the connection is one too many. */
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &old), 0);
-    struct rlimit low = {(rlim_t)lowest + 2, old.rlim_max};
+    struct rlimit low = {(rlim_t)next + 1, old.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &low), 0);
     uint16_t port = door_open(s, 0, &d, 0, true);
     struct peer *p = peer_new();
