@@ -208,7 +208,7 @@ struct log *log_create(const struct log_host *host, struct io *io, const char *d
 void log_go_on_from(struct log *log, const struct log_place *place);
 /* Before its thread runs, for who writes there first: makes the folder this process's. 0 or -errno. */
 int log_claim_folder(struct log *log);
-/* Any thread, with its own io: the same for the data directory in `dir`, which the log is about to move to. */
+/* Any thread, with its own io: the same for `dir`, which the log is about to move to. */
 int log_claim_dir(struct log *log, struct io *io, const char *dir);
 /* Before its thread runs: data is being loaded, and a first image of it may take long. Only under "always"
  * answers wait for that. */

@@ -1,8 +1,8 @@
 /* mode: whether the data directory was last written with the WAL on, or by a save alone.
  *
  * Both leave a snapshot and segments that look alike, but a start with all persistence off treats them
- * differently: it loads a saved snapshot every time, and an old WAL only once. The file LOG_MODE says which it
- * is, as "wal RUN" or "snapshot RUN". It is a hint: no data depends on it, and release 0.1.0 wrote none.
+ * differently: it loads a saved snapshot every time, and an old WAL only once. The file LOG_MODE says which
+ * it is, as "wal RUN" or "snapshot RUN". It is a hint: no data depends on it, and release 0.1.0 wrote none.
  *
  * Both functions block on the disk. Tests: test/blackbox/stop_start_test.py. */
 #ifndef WEFT_LOG_MODE_H

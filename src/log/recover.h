@@ -68,8 +68,8 @@ struct log_replay {
 int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len, char reason[LOG_REASON_MAX]);
 /* All files have been played: the wanted partitions go on with their numbers. */
 void log_replay_end(struct log_replay *replay);
-/* For files without a note of their mode (mode.h): do they hold changes that a save alone would not have left?
- * In doubt false. */
+/* For files without a note of their mode (mode.h): do they hold changes that a save alone would not have
+ * left? In doubt false. */
 bool log_replay_looks_like_wal(const struct log_replay *replay);
 void log_replay_free(struct log_replay *replay); /* what it owns */
 
