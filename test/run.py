@@ -117,6 +117,7 @@ SUITES = [
     ('notify', 10, 'test/blackbox/notify_test.py --server {server} --shards 2'),
     ('start', 10, 'test/blackbox/start_test.py --server {server}'),
     ('environment', 10, 'test/blackbox/environment_test.py --server {server}'),
+    ('eviction', 3, 'test/blackbox/eviction_test.py --server {server} --shards 2'),
     ('memory', 40, 'test/blackbox/memory_test.py --server {server}'),
     ('s3', 80, 'test/blackbox/s3_test.py --server {server} --shards 1'),
     ('cloud', 15, 'test/blackbox/cloud_test.py --server {server} --shards 2'),

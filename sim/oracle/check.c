@@ -245,6 +245,21 @@ static void keyspace_of_model(const struct process *process, char *out, size_t s
     }
 }
 
+/* The same text, but for the digits of each avg_ttl, which depend on the moment of the reply. partition_verify
+ * checks the sums that they are made of. */
+static bool is_same_keyspace(struct slice told, const char *wanted)
+{
+    const char *at = told.ptr, *end = told.ptr + told.len, *begin = wanted;
+    for (; *wanted; wanted++) {
+        if (wanted - begin >= 8 && memcmp(wanted - 8, "avg_ttl=", 8) == 0) {
+            while (at < end && *at >= '0' && *at <= '9') at++;
+        } else if (at == end || *at++ != *wanted) {
+            return false;
+        }
+    }
+    return at == end;
+}
+
 bool check_keyspace(struct process *process, bool is_last)
 {
     struct client *client = operator_of(process->run, process);
@@ -254,7 +269,7 @@ bool check_keyspace(struct process *process, bool is_last)
     char wanted[2048];
     keyspace_of_model(process, wanted, sizeof wanted);
     struct slice text = value_parse(&arena, op->reply, op->reply_len).value->text;
-    bool right = slice_equal(text, (struct slice){wanted, strlen(wanted)});
+    bool right = is_same_keyspace(text, wanted);
     if (!right && is_last)
         run_fail(process->run, ORACLE_MODEL, NULL, "node %d: INFO keyspace says\n%.*s\nbut it should be\n%s",
                  process->index, (int)text.len, text.ptr, wanted);

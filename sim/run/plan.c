@@ -474,9 +474,7 @@ static void reconcile(struct plan *plan)
     if (plan->clients > most) plan->clients = most;
     plan->demands_room = strncmp(plan->policy_name, "allkeys", 7) == 0 &&
                          !plan->process_rate[FAULT_ALLOCATION] &&
-                         /* One large message to many clients takes more at once than a command has to evict.
-                          * */
-                         !(plan->workload.families & (FAMILY_FLUSH | FAMILY_PUBSUB));
+                         !(plan->workload.families & FAMILY_FLUSH);
 }
 
 /* A client sends a burst of depth_max / 2 units on average, then thinks, so that the commands fill the time.

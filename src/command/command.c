@@ -25,7 +25,7 @@ bool command_open(const struct command_context *ctx, int index, struct entry *en
 {
     struct slice name = ctx->argv[index];
     if (LIKELY(ctx->partition && ctx->key.name.ptr == name.ptr))
-        return entry_find(entry, ctx->partition, &ctx->key);
+        return entry_access(entry, ctx->partition, &ctx->key);
     return command_open_in_db(ctx, name, ctx->db, entry);
 }
 
@@ -35,7 +35,7 @@ bool command_open_in_db(const struct command_context *ctx, struct slice name, ui
     key.db = db;
     struct partition *partition = command_partition(ctx, &key);
     CHECK(partition->env == ctx->env); /* P1: somebody forgot to borrow it */
-    return entry_find(entry, partition, &key);
+    return entry_access(entry, partition, &key);
 }
 
 static __attribute__((noinline)) void command_missed(const struct command_context *ctx,

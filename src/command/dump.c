@@ -1,8 +1,8 @@
 /* DUMP and RESTORE: values in Redis's own payload format, to and from a real Redis. The format is the store's
- * matter (store/rdb.h); here are arguments, order of checks and replies. IDLETIME and FREQ are checked and
- * have no effect: a restored key counts as just used. Compared with a real Redis by
+ * matter (store/rdb.h); here are arguments, order of checks and replies. Compared with a real Redis by
  * test/blackbox/dump_test.py. */
 #include "command/command.h"
+#include "store/usage.h"
 #include "store/rdb_entry.h"
 
 #include <stdlib.h>
@@ -25,6 +25,7 @@ void cmd_dump(struct command_context *ctx)
 
 struct options {
     bool replace, absolute, idle, freq;
+    int64_t usage; /* the argument of IDLETIME or FREQ */
 };
 
 /* Two options exclude each other and take a number. Replies the error. */
@@ -38,6 +39,7 @@ static bool parse_usage(struct command_context *ctx, int index, struct options *
     }
     if (!command_arg_int(ctx, index + 1, &number)) return false;
     *(idle ? &options->idle : &options->freq) = true;
+    options->usage = number;
     if (number >= 0 && (idle || number <= 255)) return true;
     reply_error(ctx->reply, idle ? "ERR Invalid IDLETIME value, must be >= 0"
                                  : "ERR Invalid FREQ value, must be >= 0 and <= 255");
@@ -87,6 +89,15 @@ static int restore_nothing(struct entry *entry, struct slice payload)
     return RDB_OK;
 }
 
+/* As in Redis, only the option that the eviction policy uses has an effect. */
+static void restore_usage(struct command_context *ctx, struct item *item, const struct options *options)
+{
+    if (usage_counts_accesses(ctx->config))
+        usage_set_frequency(item, ctx->env, options->freq ? (unsigned)options->usage : USAGE_NEW_FREQUENCY);
+    else if (options->idle)
+        usage_set_idle_ms(item, ctx->env, (options->usage < INT32_MAX ? options->usage : INT32_MAX) * 1000);
+}
+
 void cmd_restore(struct command_context *ctx)
 {
     struct options options = {0};
@@ -102,6 +113,7 @@ void cmd_restore(struct command_context *ctx)
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
     switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
     case RDB_OK:
+        if (!past && entry.item) restore_usage(ctx, entry.item, &options);
         if (!past) entry_notify(&entry, CONFIG_EVENT_GENERIC, "restore");
         reply_ok(ctx->reply);
         break;

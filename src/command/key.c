@@ -2,6 +2,7 @@
  * any type is the store's matter; here are arguments, order of checks and replies. TTLs: expire.c; iteration:
  * scan.c. Compared with a real Redis by test/differential. */
 #include "command/command.h"
+#include "store/usage.h"
 
 #include "store/carry.h"
 
@@ -230,12 +231,6 @@ void cmd_object_encoding(struct command_context *ctx)
         reply_null(ctx->reply);
 }
 
-static bool policy_is_lfu(const struct command_context *ctx)
-{
-    return ctx->config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LFU ||
-           ctx->config->maxmemory_policy == CONFIG_POLICY_VOLATILE_LFU;
-}
-
 static bool policy_is_lru(const struct command_context *ctx)
 {
     return ctx->config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LRU ||
@@ -252,7 +247,8 @@ void cmd_object_refcount(struct command_context *ctx)
         reply_null(ctx->reply);
         return;
     }
-    bool shares = !ctx->config->maxmemory_bytes || !(policy_is_lfu(ctx) || policy_is_lru(ctx));
+    bool shares =
+        !ctx->config->maxmemory_bytes || !(usage_counts_accesses(ctx->config) || policy_is_lru(ctx));
     bool shared = shares && item_type(entry.item) == ITEM_STRING &&
                   item_representation(entry.item) == ITEM_INT && entry_integer(&entry, &number) &&
                   number >= 0 && number < 10000;
@@ -263,28 +259,26 @@ void cmd_object_refcount(struct command_context *ctx)
     " Please note that when switching between policies at runtime LRU and LFU data will take some time to "  \
     "adjust."
 
-/* weft keeps no access times: a key that is there counts as just used. */
 void cmd_object_idletime(struct command_context *ctx)
 {
     struct entry entry;
     if (!command_open_read(ctx, 2, &entry))
         reply_null(ctx->reply);
-    else if (policy_is_lfu(ctx))
+    else if (usage_counts_accesses(ctx->config))
         reply_error(ctx->reply,
                     "ERR An LFU maxmemory policy is selected, idle time not tracked." POLICY_HINT);
     else
-        reply_integer(ctx->reply, 0);
+        reply_integer(ctx->reply, usage_idle_ms(entry.item, ctx->env) / 1000);
 }
 
-/* The clock's access count, 0 to 3, stands for Redis's logarithmic counter. */
 void cmd_object_freq(struct command_context *ctx)
 {
     struct entry entry;
     if (!command_open_read(ctx, 2, &entry))
         reply_null(ctx->reply);
-    else if (!policy_is_lfu(ctx))
+    else if (!usage_counts_accesses(ctx->config))
         reply_error(ctx->reply,
                     "ERR An LFU maxmemory policy is not selected, access frequency not tracked." POLICY_HINT);
     else
-        reply_integer(ctx->reply, table_access(entry.slot));
+        reply_integer(ctx->reply, usage_frequency(entry.item, ctx->env));
 }

@@ -314,7 +314,7 @@ static bool set_pairs(struct command_context *ctx)
     for (int i = 0; i < count; i++) {
         struct entry entry;
         if (count > 1 && i < KEPT_KEYS)
-            entry_find(&entry, partitions[i], &keys[i]);
+            entry_access(&entry, partitions[i], &keys[i]);
         else
             command_open(ctx, 1 + 2 * i, &entry);
         int done = mutate_string_set(&entry, ctx->argv[2 + 2 * i], ITEM_NO_DEADLINE);

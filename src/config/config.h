@@ -149,6 +149,7 @@ struct config {
     /* what changes speed only: docs/tuning.md */
     int64_t batch_commands, turn_target_us, receive_buffer_bytes, reply_buffer_bytes;
     int64_t background_slice_us, spin_us, packed_max_entries, eviction_tenacity;
+    int64_t maxmemory_samples, lfu_log_factor, lfu_decay_time;
     /* network */
     struct config_text bind[CONFIG_BIND_MAX]; /* each with its leading '-' if it may be missing */
     int bind_count;

@@ -10,6 +10,7 @@
 #include "cluster/cluster.h"
 #include "command/digest.h"
 #include "store/rdb_entry.h"
+#include "store/usage.h"
 
 /* Opens argv[2]; replies the error when there is no such key. */
 static bool open_key(struct command_context *ctx, struct entry *entry)
@@ -169,11 +170,12 @@ static void debug_object(struct command_context *ctx)
         return;
     }
     free(payload);
+    int64_t idle_ms = usage_counts_accesses(ctx->config) ? 0 : usage_idle_ms(entry.item, ctx->env);
     /* Without the type in front and the footer: what the value takes in a snapshot. */
     snprintf(line, sizeof line,
-             "Value at:%p refcount:1 encoding:%s serializedlength:%zu lru:%u lru_seconds_idle:0",
+             "Value at:%p refcount:1 encoding:%s serializedlength:%zu lru:%u lru_seconds_idle:%u",
              (void *)entry.item, entry_encoding(&entry), len - 1 - RDB_FOOTER_SIZE,
-             (unsigned)(ctx->now_ms / 1000 & 0xffffff));
+             (unsigned)((ctx->now_ms - idle_ms) / 1000 & 0xffffff), (unsigned)(idle_ms / 1000));
     reply_status(ctx->reply, line);
 }
 

@@ -14,6 +14,7 @@
 #include "shard/shard.h"
 #include "shard/slowlog.h"
 #include "shard/stats.h"
+#include "store/evict.h"
 
 #define BATCH_MAX            256 /* batch-commands at most */
 #define COMPLETIONS_MAX      256
@@ -148,6 +149,7 @@ struct shard {
     /* memory */
     int64_t uncounted_bytes; /* what it takes more, or less, than it has told the node's budget */
     uint64_t evict_cursor;
+    struct evict_pool evict_pool;
     uint32_t free_cursor, decay_cursor;
     uint64_t spent_at;                    /* what memory.c found nothing to evict at */
     struct session_untold *suspended;     /* units of which other nodes have yet to hear */

@@ -19,10 +19,13 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "store/usage.h"
 
-#define EVICT_LOOK    16    /* keys between two looks at the clock */
-#define FREE_WORK     64    /* allocations that are freed in place of evicting a key */
-#define FREE_LOOK     512   /* ... between two looks at the clock */
+#define EVICT_LOOK    16  /* keys between two looks at the clock */
+#define SPARE_PICKS   8   /* partitions that may be busy or empty when keys are sampled */
+#define REFRESH_MAX   16  /* calls of partition_refresh_usage in one visit; an idle shard comes every 10 s */
+#define FREE_WORK     64  /* allocations that are freed in place of evicting a key */
+#define FREE_LOOK     512 /* ... between two looks at the clock */
 #define FREE_TURN     16384 /* ... in a turn at most, however little time they seem to take */
 #define EXPIRE_STEPS  32    /* of a wheel, between two looks at the clock */
 #define DECAY_TICKS   10    /* cron ticks in which every slab gets its slab_decay */
@@ -72,11 +75,16 @@ static uint64_t changes(const struct shard *shard)
     return sum;
 }
 
-static bool reclaim_from(const struct node *node, struct partition *partition)
+/* Evicts the candidate, or without one the best key of this partition. What waits to be freed goes first. */
+static bool reclaim_from(const struct node *node, struct partition *partition,
+                         const struct evict_candidate *candidate)
 {
-    if (!partition->pending) return peers_let_evict(node, partition) && partition_evict(partition);
-    partition_free_some(partition, FREE_WORK);
-    return true;
+    if (partition->pending) {
+        partition_free_some(partition, FREE_WORK);
+        return true;
+    }
+    if (!peers_let_evict(node, partition)) return false;
+    return candidate ? partition_evict_candidate(partition, candidate) : partition_evict(partition);
 }
 
 enum found { NOTHING, SOMETHING, PERHAPS };
@@ -90,10 +98,11 @@ static void set_backlog(struct shard *shard, int64_t bytes)
 }
 
 /* Gives the partition back; true: something has gone. */
-static bool reclaim_and_leave(struct shard *shard, struct partition *partition)
+static bool reclaim_and_leave(struct shard *shard, struct partition *partition,
+                              const struct evict_candidate *candidate)
 {
-    bool freed =
-        excess(shard) <= 0 || reclaim_from(shard->node, partition); /* others may have made room meanwhile */
+    /* Others may have made room meanwhile. */
+    bool freed = excess(shard) <= 0 || reclaim_from(shard->node, partition, candidate);
     if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partition);
     take_account(shard, partition);
     if (freed) memory_count(shard); /* while it is held: who takes it next sees what has gone */
@@ -141,7 +150,27 @@ static bool somebody_frees(const struct shard *shard)
     return any;
 }
 
-/* Frees a part of a large value, or evicts a key, in the partition under the cursor or the next that has one.
+/* Samples keys and evicts the best candidate of all partitions. False: the free ones have none. */
+static bool evict_best(struct shard *shard)
+{
+    struct evict_pool *pool = &shard->evict_pool;
+    struct partition **partitions = shard->node->partitions;
+    unsigned wanted = evict_pool_begin(pool, partitions, &shard->env);
+    if (!wanted) return false;
+    for (unsigned tries = wanted + SPARE_PICKS; wanted && tries; tries--) {
+        struct partition *partition = partitions[evict_pool_pick(pool, &shard->prng)];
+        if (!take_is_free(partition) || !take_try(shard, partition)) continue;
+        wanted -= evict_pool_sample(pool, partition, wanted);
+        take_leave(shard, partition);
+    }
+    for (struct evict_candidate best; evict_pool_pop(pool, &best);) {
+        struct partition *partition = partitions[best.partition];
+        if (take_try(shard, partition) && reclaim_and_leave(shard, partition, &best)) return true;
+    }
+    return false;
+}
+
+/* Frees a part of a large value, or evicts the best key; failing that, looks into every partition.
  * PERHAPS: partitions that are held, *busy among them, may have some. It insists on that one alone: an EXEC
  * that waits may hold them all, and every command comes here. */
 static enum found reclaim(struct shard *shard, uint16_t *busy)
@@ -153,6 +182,7 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
         memory_count(shard);
         return SOMETHING;
     }
+    if (evict_best(shard)) return SOMETHING;
     for (int i = 0; i < PARTITION_COUNT; i++) {
         uint16_t p = (uint16_t)(shard->evict_cursor++ % PARTITION_COUNT);
         struct partition *partition = shard->node->partitions[p];
@@ -160,7 +190,7 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
             MARK("memory.busy");
             *busy = p;
             if (!MUTANT(busy_is_empty)) found = PERHAPS;
-        } else if (reclaim_and_leave(shard, partition)) {
+        } else if (reclaim_and_leave(shard, partition, NULL)) {
             return SOMETHING;
         }
     }
@@ -168,7 +198,7 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
         shard->spent_at = seen;
     } else {
         struct partition *partition = shard->node->partitions[*busy];
-        if (take_insist(shard, partition) && reclaim_and_leave(shard, partition)) return SOMETHING;
+        if (take_insist(shard, partition) && reclaim_and_leave(shard, partition, NULL)) return SOMETHING;
     }
     return found;
 }
@@ -282,6 +312,15 @@ static void decay_partition(struct shard *shard, struct partition *partition, ui
     }
 }
 
+static void refresh_usage(struct shard *shard, struct partition *partition)
+{
+    bool more = true;
+    for (int calls = 0; more && calls < REFRESH_MAX && take_try(shard, partition); calls++) {
+        more = partition_refresh_usage(partition);
+        take_leave(shard, partition);
+    }
+}
+
 void memory_decay(struct shard *shard)
 {
     unsigned first, end;
@@ -293,7 +332,9 @@ void memory_decay(struct shard *shard)
     for (unsigned i = 0, count = end - first; i < count / DECAY_TICKS + 1 && count; i++) {
         struct partition *partition = shard->node->partitions[first + shard->decay_cursor++ % count];
         decay_partition(shard, partition, &work);
+        refresh_usage(shard, partition);
     }
+    if (shard->index == 0) usage_decay_by_time(&shard->env);
 }
 
 /* ---- expiry ---- */

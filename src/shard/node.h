@@ -182,6 +182,7 @@ struct node {
     struct ring *rings[SHARDS_MAX][SHARDS_MAX]; /* [from][to] */
     struct node_door doors[SHARDS_MAX];
     struct budget budget;
+    _Alignas(64) struct usage_decay usage_decay;
     /* Who listens (topic.h): by partition, and in the last place those that belong to all; patterns. */
     struct chain topics[PARTITION_COUNT + 1], patterns;
     _Atomic uint64_t topic_counts[3]; /* by enum topic_kind */

@@ -83,6 +83,8 @@ void report_count_partition(const struct partition *partition, uint16_t database
         partition_read_tally(partition, (uint8_t)db, &tally);
         databases[db].keys += tally.keys;
         databases[db].expires += tally.expires;
+        databases[db].deadline_sum_high += tally.deadline_sum_ms >> 32;
+        databases[db].deadline_sum_low += (uint32_t)tally.deadline_sum_ms;
         databases[db].timed_hashes += tally.timed_hashes;
         databases[db].table_bytes += tally.table_bytes;
         out->keys += tally.keys;
@@ -90,6 +92,15 @@ void report_count_partition(const struct partition *partition, uint16_t database
     out->data_bytes += tally.used_bytes;
     out->held_bytes += tally.held_bytes;
     out->pending_objects += tally.pending_objects;
+}
+
+uint64_t report_average_ttl_ms(const struct report_database *database, int64_t now_ms)
+{
+    if (!database->expires) return 0;
+    unsigned __int128 sum_ms =
+        ((unsigned __int128)database->deadline_sum_high << 32) + database->deadline_sum_low;
+    int64_t deadline_ms = (int64_t)(sum_ms / database->expires);
+    return deadline_ms > now_ms ? (uint64_t)(deadline_ms - now_ms) : 0;
 }
 
 static void count_partitions(struct shard *shard, const struct question *question, struct report_numbers *out,

@@ -46,7 +46,11 @@ struct report_numbers {
 
 struct report_database {
     uint64_t keys, expires, timed_hashes, table_bytes;
+    uint64_t deadline_sum_high, deadline_sum_low; /* in units of 2^32 ms and of 1 ms */
 };
+
+/* Of the keys that have a TTL; 0 without any. */
+uint64_t report_average_ttl_ms(const struct report_database *database, int64_t now_ms);
 
 enum report_part {
     REPORT_COMMANDS = 1 << 0, /* calls, time, histograms of each command */

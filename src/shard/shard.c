@@ -10,6 +10,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "store/usage.h"
 #include <stdio.h>
 
 #include <stdlib.h>
@@ -62,6 +63,7 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
     shard->env = (struct store_env){.hash_seed = node->hash_seed,
                                     .config = &shard->config,
                                     .prng = &shard->prng,
+                                    .decay = &node->usage_decay,
                                     .expiry_ms = node->expiry_ms,
                                     .next_expiry_ms = INT64_MAX};
     for (int i = 0; i < SHARDS_MAX; i++) reply_init(&shard->feed[i], 2);
@@ -296,6 +298,7 @@ static void read_time(struct shard *shard)
 {
     shard_set_time(shard, peers_time_us(shard->node, shard->io));
     shard->now_monotonic_us = shard->turn_start_us = io_monotonic_us(shard->io);
+    usage_set_time(&shard->env, shard->now_monotonic_us / 1000);
     shard->active_expire_off = atomic_load_explicit(&shard->node->active_expire_off, memory_order_relaxed);
     shard_read_pause(shard);
     replica_look(shard);

@@ -10,6 +10,7 @@
 #include "store/mutate_set.h"
 #include "store/mutate_zset.h"
 #include "store/rdb_entry.h"
+#include "store/usage.h"
 
 void applier_start(struct applier *applier, uint16_t partition, uint64_t sequence)
 {
@@ -384,6 +385,7 @@ static enum apply_result apply_to_key(struct partition *partition, const struct 
     struct key key = {.name = record->key, .hash = key_hash(partition->env, record->key), .db = db};
     if (!entry_find(&entry, partition, &key) && !is_whole(record->op) && !(record->flags & RECORD_CREATES))
         return APPLY_CORRUPT;
+    if (entry.item && !(record->flags & RECORD_PART)) usage_touch(entry.item, partition->env);
     switch (record->op) {
     case RECORD_KEY_DELETE:
     case RECORD_KEY_EXPIRE:

@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "store/internal.h"
+#include "store/usage.h"
 #include "types/hash.h"
 
 static bool resize_build(struct value *value, uint32_t len)
@@ -38,7 +39,7 @@ static bool replace_item(struct entry *entry, const struct build *build, int64_t
     struct slab *slab = &partition->slab;
     struct item *old = entry->item;
     struct slice name = item_key(old);
-    bool filed = file_ms != ITEM_NO_DEADLINE, had = item_deadline(old) != ITEM_NO_DEADLINE;
+    bool filed = file_ms != ITEM_NO_DEADLINE;
     if (filed && !wheel_prepare(&partition->wheel, slab, partition->env->now_ms)) return false;
     uint32_t len = build->value.len;
     uint32_t header =
@@ -47,9 +48,10 @@ static bool replace_item(struct entry *entry, const struct build *build, int64_t
     if (!handle) return false;
     struct item *item = slab_ptr(slab, handle);
     item_init(item, header, name.len, len);
+    usage_copy(item, old);
     memcpy(item->rest + item_key_offset(header), name.ptr, name.len);
     if (filed) item_expiry_put(item, (struct item_expiry){.deadline_ms = file_ms});
-    partition_keyspace(partition, entry->key.db)->expires += (uint32_t)filed - (uint32_t)had;
+    keyspace_count_deadline(partition_keyspace(partition, entry->key.db), item_deadline(old), file_ms);
     entry_free_value(entry); /* may move the old item: it is not `old` from here on */
     if (item_has_expiry(entry->item)) wheel_remove(&partition->wheel, slab, *entry->slot);
     slab_free(slab, *entry->slot, item_size(entry->item));

@@ -44,10 +44,10 @@ static bool compact_item(struct partition *partition, slab_handle *slot, uint64_
     struct slab *slab = &partition->slab;
     struct entry entry;
     slab_handle handle = slab_relocate(slab, *slot, item_size(slab_ptr(slab, *slot)));
-    bool moved = handle != *slot;
+    slab_handle from = *slot;
     *slot = handle;
     entry_at(&entry, partition, slot);
-    if (moved && item_has_expiry(entry.item)) wheel_moved(&partition->wheel, slab, handle);
+    if (handle != from && item_has_expiry(entry.item)) wheel_moved(&partition->wheel, slab, from, handle);
     value_work_done(work, 1);
     switch (item_representation(entry.item)) {
     case ITEM_LARGE: compact_large(&entry); return true;

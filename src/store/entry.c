@@ -6,6 +6,7 @@
 #include "base/number.h"
 #include "store/event.h"
 #include "store/follow.h"
+#include "store/usage.h"
 
 static bool resize_area(struct value *value, uint32_t len)
 {
@@ -40,10 +41,12 @@ static void move_parts(struct item *to, struct item *from, uint32_t header, uint
     uint32_t kept = old_len < value_len ? old_len : value_len;
     struct item_expiry expiry = {.deadline_ms = ITEM_NO_DEADLINE};
     if (item_has_expiry(from)) expiry = item_expiry(from);
+    const struct item head = *from;
     const uint8_t *body = item_key_bytes(from);
     uint8_t *target = to->rest + item_key_offset(header);
     memmove(target, body, key_len + kept); /* before the header words: they may overlap it */
     item_init(to, header, key_len, value_len);
+    usage_copy(to, &head);
     if (header & ITEM_HAS_EXPIRY) item_expiry_put(to, expiry);
     if (value_len > kept) memset(target + key_len + kept, 0, value_len - kept);
 }
@@ -66,9 +69,10 @@ bool entry_reshape(struct entry *entry, uint32_t header, uint32_t value_len)
         struct item *moved = slab_ptr(slab, handle);
         move_parts(moved, item, header, value_len);
         slab_free(slab, *entry->slot, old_size);
+        if (filed && !MUTANT(wheel_move_untold))
+            wheel_moved(&entry->partition->wheel, slab, *entry->slot, handle);
         *entry->slot = handle;
         entry->item = moved;
-        if (filed && !MUTANT(wheel_move_untold)) wheel_moved(&entry->partition->wheel, slab, handle);
     }
     entry_refresh(entry);
     return true;
@@ -97,11 +101,12 @@ bool entry_insert(struct entry *entry, enum item_type type, enum item_representa
     }
     struct item *item = slab_ptr(slab, handle);
     item_init(item, header, key_len, value_len);
+    usage_init(item, partition->env);
     memcpy(item->rest + item_key_offset(header), entry->key.name.ptr, key_len);
     if (filed) {
         item_expiry_put(item, (struct item_expiry){.deadline_ms = deadline_ms});
         partition_file(partition, handle, deadline_ms);
-        keyspace->expires++;
+        keyspace_count_deadline(keyspace, ITEM_NO_DEADLINE, deadline_ms);
     }
     partition->creation = partition->sequence + 1;
     entry_at(entry, partition, slot);
@@ -144,7 +149,7 @@ void entry_remove(struct entry *entry)
     entry_free_value(entry);
     if (item_has_expiry(entry->item)) {
         wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
-        if (item_deadline(entry->item) != ITEM_NO_DEADLINE) keyspace->expires--;
+        keyspace_count_deadline(keyspace, item_deadline(entry->item), ITEM_NO_DEADLINE);
     }
     slab_handle handle = *entry->slot;
     size_t size = item_size(entry->item);
@@ -180,7 +185,8 @@ bool entry_set_deadline(struct entry *entry, int64_t deadline_ms)
 {
     struct partition *partition = entry->partition;
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
-    bool had = item_deadline(entry->item) != ITEM_NO_DEADLINE, has = deadline_ms != ITEM_NO_DEADLINE;
+    int64_t old_ms = item_deadline(entry->item);
+    bool had = old_ms != ITEM_NO_DEADLINE, has = deadline_ms != ITEM_NO_DEADLINE;
     int64_t file_at = filing_time(entry, deadline_ms);
     bool need_block = has || file_at != INT64_MAX;
     if (need_block && !wheel_prepare(&partition->wheel, &partition->slab, partition->env->now_ms))
@@ -202,7 +208,7 @@ bool entry_set_deadline(struct entry *entry, int64_t deadline_ms)
         wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
         CHECK(entry_reshape(entry, entry->item->header & ~ITEM_HAS_EXPIRY, entry->value.len));
     }
-    keyspace->expires += (uint32_t)has - (uint32_t)had;
+    keyspace_count_deadline(keyspace, old_ms, deadline_ms);
     return true;
 }
 

@@ -13,22 +13,24 @@ static bool match_handle(void *context, slab_handle handle, const void *wanted)
 }
 
 /* An item knows its name but not its keyspace; most nodes use one. */
-bool entry_of_item(struct entry *entry, struct partition *partition, slab_handle handle)
+bool entry_of_handle(struct entry *entry, struct partition *partition, uint64_t hash, slab_handle handle)
 {
-    struct item *item = slab_ptr(&partition->slab, handle);
-    struct key key = {.name = item_key(item)};
-    key.hash = key_hash(partition->env, key.name);
     for (int db = 0; db < partition->databases; db++) {
-        key.db = (uint8_t)db;
-        struct keyspace *keyspace = partition_keyspace(partition, key.db);
+        struct keyspace *keyspace = partition_keyspace(partition, (uint8_t)db);
         slab_handle *slot =
-            table_find(&keyspace->table, &partition->slab, key.hash, match_handle, partition, &handle);
+            table_find(&keyspace->table, &partition->slab, hash, match_handle, partition, &handle);
         if (!slot) continue;
-        entry->key = key;
         entry_at(entry, partition, slot);
+        entry->key = (struct key){.name = item_key(entry->item), .hash = hash, .db = (uint8_t)db};
         return true;
     }
     return false;
+}
+
+bool entry_of_item(struct entry *entry, struct partition *partition, slab_handle handle)
+{
+    struct slice name = item_key(slab_ptr(&partition->slab, handle));
+    return entry_of_handle(entry, partition, key_hash(partition->env, name), handle);
 }
 
 static void look_again(struct partition *partition, slab_handle handle)

@@ -136,8 +136,8 @@ bool image_some(struct image *image, uint64_t bytes)
     struct partition *partition = image->partition;
     struct store_env *env = partition->env;
     CHECK(env && env->unit_depth == 0 && !partition_is_cut(partition)); /* P1 */
-    bool paused = env->expiry_paused, no_touch = env->no_touch;
-    env->expiry_paused = env->no_touch = true; /* what is dead leaves by a record of its own */
+    bool paused = env->expiry_paused;
+    env->expiry_paused = true; /* what is dead leaves by a record of its own */
     uint64_t enough = image->bytes + bytes;
     while (image->bytes < enough && (image->parts || image->keyspace < partition->databases)) {
         uint8_t db;
@@ -148,7 +148,6 @@ bool image_some(struct image *image, uint64_t bytes)
             tell_bucket(image, db);
     }
     env->expiry_paused = paused;
-    env->no_touch = no_touch;
     return image->parts || image->keyspace < partition->databases;
 }
 

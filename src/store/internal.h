@@ -13,6 +13,21 @@ static inline struct keyspace *partition_keyspace(struct partition *partition, u
     return partition_keyspace_at(partition, partition->keyspace_of_db[db]);
 }
 
+/* What a deadline adds to keyspace->deadline_sum_ms. It is capped (in the year 2248) so that the sum fits. */
+static inline uint64_t deadline_weight_ms(int64_t deadline_ms)
+{
+    const int64_t most_ms = INT64_C(1) << 43;
+    return (uint64_t)(deadline_ms < 0 ? 0 : deadline_ms < most_ms ? deadline_ms : most_ms);
+}
+
+/* Keeps P4 when a key's deadline changes; either may be ITEM_NO_DEADLINE. */
+static inline void keyspace_count_deadline(struct keyspace *keyspace, int64_t old_ms, int64_t new_ms)
+{
+    if (old_ms == new_ms) return;
+    keyspace->expires += (uint32_t)(new_ms != ITEM_NO_DEADLINE) - (uint32_t)(old_ms != ITEM_NO_DEADLINE);
+    keyspace->deadline_sum_ms += deadline_weight_ms(new_ms) - deadline_weight_ms(old_ms);
+}
+
 /* False: no database has this keyspace. */
 static inline bool partition_database_of(const struct partition *partition, uint64_t keyspace, uint8_t *db)
 {
@@ -69,6 +84,8 @@ static inline void partition_file(struct partition *partition, slab_handle handl
 
 /* False: it is of a keyspace that was flushed, and about to go. */
 bool entry_of_item(struct entry *entry, struct partition *partition, slab_handle handle);
+/* The same for a handle that may have been freed: it is read only if a table has it under this hash. */
+bool entry_of_handle(struct entry *entry, struct partition *partition, uint64_t hash, slab_handle handle);
 
 /* What entry_memory() adds to an item's own bytes: its share of a bucket. */
 #define ENTRY_TABLE_SHARE 6u

@@ -1,10 +1,11 @@
 /* The item: one key with its value, in one slab allocation of the key's partition.
  *
- *   header u32 | [ long lengths: key u32, value u32 ] | [ stamp u64 ] | [ expiry 16 B ] | key | value area
+ *   header u32 | usage u16 | [ long lengths: 2 x u32 ] | [ stamp u64 ] | [ expiry 16 B ] | key | value area
  *
  *   header bits   0-2 type   3-5 representation   6 expiry block   7 stamp   8 long lengths
- *                 9 first in its wheel slot   10-17 key length   18-29 value length
+ *                 9 first in its wheel slot   10-17 key length   18-28 value length   29-31 usage
  *                 (both lengths are unused when "long lengths" is set)
+ *   usage         when or how often the key was accessed (store/usage.h)
  *   expiry block  deadline i64 (ITEM_NO_DEADLINE: filed for a hash field's sake) | previous u32 | next u32:
  *                 the item's place in a slot list of the partition's timing wheel (store/wheel.h)
  *
@@ -36,8 +37,9 @@ enum item_representation { ITEM_INT, ITEM_INLINE, ITEM_RAW, ITEM_LARGE, ITEM_COL
 #define ITEM_INLINE_MAX  LIMIT(string_inline) /* 1 KiB: longest string kept inline */
 #define ITEM_EMBSTR_MAX  44                   /* Redis calls longer ones "raw" */
 
-struct item {
+struct __attribute__((packed)) item {
     uint32_t header;
+    uint16_t usage;
     uint8_t rest[];
 };
 
@@ -60,8 +62,9 @@ struct item_large {
 #define ITEM_HAS_STAMP       (1u << 7)
 #define ITEM_LONG            (1u << 8)
 #define ITEM_WHEEL_HEAD      (1u << 9)
+#define ITEM_USAGE_BITS      (7u << 29)
 #define ITEM_KEY_SHORT_MAX   255u
-#define ITEM_VALUE_SHORT_MAX 4095u
+#define ITEM_VALUE_SHORT_MAX 2047u
 
 static inline enum item_type item_type(const struct item *item)
 {
@@ -85,7 +88,7 @@ static inline uint32_t item_key_len(const struct item *item)
 }
 static inline uint32_t item_value_len(const struct item *item)
 {
-    if (LIKELY(!(item->header & ITEM_LONG))) return (item->header >> 18) & 0xfff;
+    if (LIKELY(!(item->header & ITEM_LONG))) return (item->header >> 18) & ITEM_VALUE_SHORT_MAX;
     uint32_t len;
     memcpy(&len, item->rest + 4, 4);
     return len;

@@ -456,8 +456,8 @@ bool merge_read(struct merge *m, struct slice piece, bool *is_last)
     struct store_env *env = m->partition->env;
     struct reader r = {
         .merge = m, .at = (const uint8_t *)piece.ptr, .end = (const uint8_t *)piece.ptr + piece.len};
-    bool paused = env->expiry_paused, no_touch = env->no_touch, is_good = true;
-    env->expiry_paused = env->no_touch = true;
+    bool paused = env->expiry_paused, is_good = true;
+    env->expiry_paused = true;
     *is_last = false;
     while (is_good && r.at < r.end) {
         char letter = (char)take_byte(&r);
@@ -465,6 +465,5 @@ bool merge_read(struct merge *m, struct slice piece, bool *is_last)
         *is_last = letter == 'e';
     }
     env->expiry_paused = paused;
-    env->no_touch = no_touch;
     return is_good;
 }

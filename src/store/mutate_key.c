@@ -10,6 +10,7 @@
 #include "store/follow.h"
 #include "store/mutate_stream.h"
 #include "store/tell.h"
+#include "store/usage.h"
 
 int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
 {
@@ -111,13 +112,14 @@ int mutate_key_rename(struct entry *from, struct entry *to)
     struct partition *from_partition = from->partition, *to_partition = to->partition;
     bool owns_nodes = item_representation(from->item) >= ITEM_LARGE,
          shares = owns_nodes && from_partition == to_partition;
+    const struct item usage = *from->item;
     entry_replaces(from);
     int result = shares ? share_value(from, to) : copy_value(from, to);
     if (result != VALUE_OK) return result;
     entry_find(from, from_partition, &from_key); /* the new item may have moved its slot */
     if (shares) entry_disown_value(from);
     result = mutate_key_delete(from, RECORD_DELETED);
-    entry_find(to, to_partition, &to_key);
+    if (entry_find(to, to_partition, &to_key)) usage_copy(to->item, &usage);
     return result;
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/mutant.h"
 #include "base/number.h"
+#include "store/usage.h"
 
 /* What a new value will look like; `int_bytes` backs an integer. */
 struct shape {
@@ -52,7 +53,7 @@ static bool set_in_place(struct entry *entry, const struct shape *shape)
     uint32_t key_len = item_key_len(item);
     size_t size = item_size(item);
     if (slab_rounded(size) != slab_rounded(size - entry->value.len + shape->len)) return false;
-    uint32_t keep = item->header & (ITEM_HAS_EXPIRY | ITEM_HAS_STAMP | ITEM_WHEEL_HEAD);
+    uint32_t keep = item->header & (ITEM_HAS_EXPIRY | ITEM_HAS_STAMP | ITEM_WHEEL_HEAD | ITEM_USAGE_BITS);
     item->header = item_header(ITEM_STRING, shape->representation, key_len, shape->len) | keep;
     memcpy(entry->value.bytes, shape->bytes, shape->len);
     entry->value.len = shape->len;
@@ -75,11 +76,12 @@ static bool replace_item(struct entry *entry, const struct shape *shape, int64_t
     if (!handle) return false;
     struct item *item = slab_ptr(slab, handle);
     item_init(item, header, name.len, shape->len);
+    usage_copy(item, old);
     memcpy(item->rest + item_key_offset(header), name.ptr, name.len);
     if (has) item_expiry_put(item, (struct item_expiry){.deadline_ms = deadline_ms});
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
-    bool had = item_deadline(old) != ITEM_NO_DEADLINE;
-    keyspace->expires += (uint32_t)has - (uint32_t)(had || MUTANT(expires_miscounted));
+    keyspace_count_deadline(keyspace, item_deadline(old), deadline_ms);
+    if (MUTANT(expires_miscounted)) keyspace->expires -= item_deadline(old) == ITEM_NO_DEADLINE;
     if (!MUTANT(large_string_leaks))
         entry_free_value(entry); /* may move the old item: it is not `old` from here on */
     if (item_has_expiry(entry->item)) wheel_remove(&partition->wheel, slab, *entry->slot);

@@ -1,4 +1,4 @@
-/* Partitions: life, look-up, iteration, expiry and eviction slices; see partition.h. */
+/* Partitions: life, look-up, iteration and expiry slices; see partition.h. */
 #include "store/partition.h"
 
 #include <stdlib.h>
@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "store/internal.h"
 #include "store/follow.h"
+#include "store/usage.h"
 
 /* ---- the table's view of items ---- */
 
@@ -153,6 +154,7 @@ RACES void partition_read_tally(const struct partition *partition, uint8_t db, s
     const struct keyspace keyspace = *(const volatile struct keyspace *)seen_keyspace(partition, db);
     *out = (struct partition_tally){.keys = keyspace.table.count,
                                     .expires = keyspace.expires,
+                                    .deadline_sum_ms = keyspace.deadline_sum_ms,
                                     .timed_hashes = keyspace.timed_hashes,
                                     .table_bytes = table_memory(&keyspace.table),
                                     .used_bytes = seen->slab.used_bytes,
@@ -163,6 +165,15 @@ RACES void partition_read_tally(const struct partition *partition, uint8_t db, s
 RACES uint64_t partition_seems_to_have(const struct partition *partition, uint8_t db)
 {
     return *(const volatile uint32_t *)&seen_keyspace(partition, db)->table.count;
+}
+
+RACES uint64_t partition_count_hint(const struct partition *partition, bool only_volatile)
+{
+    const volatile struct keyspace *first = &partition->first, *others = partition->others;
+    uint64_t count = only_volatile ? first->expires : first->table.count;
+    for (unsigned k = 0; k + 1 < partition->databases; k++)
+        count += only_volatile ? others[k].expires : others[k].table.count;
+    return count;
 }
 
 RACES bool partition_has_pending(const struct partition *partition)
@@ -184,7 +195,8 @@ void entry_at(struct entry *entry, struct partition *partition, slab_handle *slo
     entry_refresh(entry);
 }
 
-bool entry_find(struct entry *entry, struct partition *partition, const struct key *key)
+__attribute__((always_inline)) static inline bool find(struct entry *entry, struct partition *partition,
+                                                       const struct key *key)
 {
     CHECK(partition->env);
     entry->key = *key;
@@ -204,7 +216,18 @@ bool entry_find(struct entry *entry, struct partition *partition, const struct k
         }
         return false;
     }
-    if (partition->env->config->maxmemory_bytes && !partition->env->no_touch) table_touch(entry->slot);
+    return true;
+}
+
+bool entry_find(struct entry *entry, struct partition *partition, const struct key *key)
+{
+    return find(entry, partition, key);
+}
+
+bool entry_access(struct entry *entry, struct partition *partition, const struct key *key)
+{
+    if (!find(entry, partition, key)) return false;
+    if (LIKELY(!partition->env->no_touch)) usage_touch(entry->item, partition->env);
     return true;
 }
 
@@ -276,76 +299,4 @@ bool partition_expire(struct partition *partition, int steps)
     }
     wheel_release_if_empty(&partition->wheel, &partition->slab);
     return partition_next_expiry_ms(partition) <= now_ms;
-}
-
-/* ---- eviction ---- */
-
-#define EVICT_WORK 64u /* of freeing that counts as one key */
-
-static bool evict_slot(struct partition *partition, uint8_t keyspace, slab_handle *slot)
-{
-    struct entry entry;
-    entry_at(&entry, partition, slot);
-    entry.key = (struct key){.name = item_key(entry.item)};
-    entry.key.hash = key_hash(partition->env, entry.key.name);
-    CHECK(partition_database_of(partition, keyspace, &entry.key.db));
-    partition->env->stats.evicted_keys++;
-    mutate_key_delete(&entry, RECORD_EVICTED);
-    wheel_release_if_empty(&partition->wheel, &partition->slab); /* or 256 empty ones would count for ever */
-    return true;
-}
-
-/* A victim among the items with a deadline: the one that dies first. */
-static bool evict_volatile_ttl(struct partition *partition)
-{
-    slab_handle handle = wheel_first(&partition->wheel, &partition->slab);
-    if (!handle) return false;
-    struct item *item = slab_ptr(&partition->slab, handle);
-    struct key key = {.name = item_key(item)};
-    key.hash = key_hash(partition->env, key.name);
-    for (int k = 0; k < partition->databases; k++) {
-        slab_handle *slot = table_find(&partition_keyspace_at(partition, (unsigned)k)->table,
-                                       &partition->slab, key.hash, key_matches, partition, &key);
-        if (slot && *slot == handle) return evict_slot(partition, (uint8_t)k, slot);
-    }
-    CHECK(!"an item of the wheel is in a table");
-    return false;
-}
-
-static bool is_volatile(void *context, slab_handle handle)
-{
-    struct partition *partition = context;
-    return item_deadline(slab_ptr(&partition->slab, handle)) != ITEM_NO_DEADLINE;
-}
-
-bool partition_evict(struct partition *partition)
-{
-    int policy = partition->env->config->maxmemory_policy;
-    if (policy == CONFIG_POLICY_NOEVICTION) return false;
-    if (UNLIKELY(partition->pending)) {
-        partition_free_some(partition, EVICT_WORK);
-        return true;
-    }
-    /* Where hashes that are filed for a field's sake hide those that die first, any with a deadline will do.
-     */
-    if (policy == CONFIG_POLICY_VOLATILE_TTL && evict_volatile_ttl(partition)) return true;
-    bool only_volatile = policy == CONFIG_POLICY_VOLATILE_TTL || policy == CONFIG_POLICY_VOLATILE_LRU ||
-                         policy == CONFIG_POLICY_VOLATILE_LFU || policy == CONFIG_POLICY_VOLATILE_RANDOM;
-    bool random = policy == CONFIG_POLICY_ALLKEYS_RANDOM || policy == CONFIG_POLICY_VOLATILE_RANDOM;
-    /* Keyspaces in turn, starting at a random one that has candidates. */
-    unsigned start = (unsigned)prng_below(partition->env->prng, partition->databases);
-    for (unsigned i = 0; i < partition->databases; i++) {
-        uint8_t k = (uint8_t)((start + i) % partition->databases);
-        struct keyspace *keyspace = partition_keyspace_at(partition, k);
-        if (!table_count(&keyspace->table) || (only_volatile && !keyspace->expires)) continue;
-        slab_handle *slot = NULL;
-        if (random && !only_volatile)
-            slot = table_random(&keyspace->table, &partition->slab, partition->env->prng);
-        else
-            slot = table_clock(&keyspace->table, &partition->slab, &partition->clock_hand,
-                               only_volatile && !(MUTANT(evict_random_any) && random) ? is_volatile : NULL,
-                               partition, random);
-        if (slot) return evict_slot(partition, k, slot);
-    }
-    return false;
 }

@@ -13,7 +13,7 @@
  *      hides it.
  *  P3  An empty collection does not exist: entry_close deletes a collection that became empty; but a stream
  *      may be empty.
- *  P4  keyspaces[k].expires == number of its items with a deadline.
+ *  P4  keyspaces[k].expires == number of its items with a deadline, and deadline_sum_ms is their sum.
  *  P5  keyspaces[k].timed_hashes == number of its hashes with a field that has a deadline.
  *
  * An empty partition costs less than 4 KiB. Tests: test/unit/store_*_test.c.
@@ -78,6 +78,13 @@ struct store_likeness {
     bool is_told; /* for who takes it in place of the records */
 };
 
+/* The node's decay clock for access counters (store/usage.h). */
+struct usage_decay {
+    _Atomic uint32_t clock;
+    _Atomic int64_t counted_until_ms; /* uptime at which the policy was last seen to be LFU */
+    int64_t period_began_ms;          /* of lfu-decay-time; 0: none has */
+};
+
 /* What a holder brings along. One per actor; changes only between commands. */
 struct store_env {
     int64_t now_ms;     /* wall clock of this turn */
@@ -86,6 +93,11 @@ struct store_env {
     const struct config *config;
     struct prng *prng;
     struct store_stats stats;
+    /* For store/usage.h. */
+    int64_t uptime_ms;
+    uint16_t usage_tick;
+    struct usage_decay *decay; /* NULL: counters do not decay */
+    uint64_t first_reuses, decay_credit;
     /* When to look for due items: per partition (PARTITION_COUNT of them, of the whole node, written by
      * holders and read by others; may be NULL), and the least that was filed through this environment and
      * was news; who uses it sets it back to INT64_MAX. */
@@ -129,6 +141,7 @@ struct keyspace {
     struct table table;
     uint32_t expires;
     uint32_t timed_hashes;
+    uint64_t deadline_sum_ms; /* for the average TTL: keyspace_count_deadline */
 };
 
 /* compact.c: where a pass over all keys has come to. */
@@ -161,7 +174,7 @@ struct partition {
     uint64_t epoch;                       /* of the last change that was logged: log/lane.h */
     uint64_t creation;                    /* sequence of the change that makes the newest key; 0: none */
     struct partition *reserved_next;      /* of env->reserved */
-    uint64_t clock_hand;                  /* eviction: where CLOCK goes on */
+    int64_t refreshed_ms;                 /* how far partition_refresh_usage has come */
     struct wheel wheel;
     size_t limit_bytes;       /* of address space that the slab has */
     slab_handle pending;      /* pending.c */
@@ -232,6 +245,8 @@ void partition_prefetch_item(struct partition *partition, const struct key *key)
 
 /* Opens a key; deletes it first if its deadline has passed (P2). True when it exists. */
 bool entry_find(struct entry *entry, struct partition *partition, const struct key *key);
+/* The same for a client's command: it counts as an access, unless env->no_touch is set. */
+bool entry_access(struct entry *entry, struct partition *partition, const struct key *key);
 
 /* The bytes of a string entry. Integers are formatted into `scratch` (at least 21 bytes). */
 struct slice entry_string(const struct entry *entry, char *scratch);
@@ -265,12 +280,14 @@ static inline int64_t partition_next_expiry_ms(const struct partition *partition
 /* Counters of a partition and one of its databases, also for those who do not hold it: then they are of about
  * now, each for itself. */
 struct partition_tally {
-    uint64_t keys, expires, timed_hashes, table_bytes;
+    uint64_t keys, expires, deadline_sum_ms, timed_hashes, table_bytes;
     uint64_t used_bytes, held_bytes, pending_objects;
 };
 void partition_read_tally(const struct partition *partition, uint8_t db, struct partition_tally *out);
 /* Keys of a database, also for those who do not hold the partition: then it is a hint. */
 uint64_t partition_seems_to_have(const struct partition *partition, uint8_t db);
+/* The same for all databases together: their keys, or only those with a TTL. */
+uint64_t partition_count_hint(const struct partition *partition, bool only_volatile);
 /* Does something wait to be freed? Also for those who do not hold it: then it is a hint. */
 bool partition_has_pending(const struct partition *partition);
 /* Frees about `work` allocations of what waits to be freed (pending.c: large values); true when more waits.
@@ -288,7 +305,7 @@ bool partition_cut_some(struct partition *partition, uint32_t work);
  * values end. */
 bool partition_compact_some(struct partition *partition, uint32_t *work);
 /* Evicts one key by the configured policy, or frees a part of what waits; false when the policy finds none
- * here. */
+ * here. It compares this partition's keys only: store/evict.h compares those of all. */
 bool partition_evict(struct partition *partition);
 
 #endif

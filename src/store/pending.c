@@ -100,6 +100,7 @@ bool pending_take_keyspace(struct partition *partition, struct keyspace *keyspac
     push(partition, &pending);
     table_init(&keyspace->table);
     keyspace->expires = keyspace->timed_hashes = 0;
+    keyspace->deadline_sum_ms = 0;
     return true;
 }
 

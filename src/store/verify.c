@@ -89,6 +89,7 @@ static void verify_keyspace(struct verification *v, unsigned number)
     const struct keyspace *keyspace = partition_keyspace_at(partition, number);
     struct table_iter iter;
     uint32_t expires = 0, timed_hashes = 0;
+    uint64_t deadline_sum_ms = 0;
     /* The hashes of keys are the holder's knowledge. */
     table_check(&keyspace->table, &partition->slab, partition->env ? &store_item_table : NULL, partition);
     table_iter_begin(&iter, &keyspace->table, &partition->slab);
@@ -97,6 +98,7 @@ static void verify_keyspace(struct verification *v, unsigned number)
         entry_at(&entry, partition, &handle);
         verify_item(v, &entry);
         expires += item_deadline(entry.item) != ITEM_NO_DEADLINE;
+        deadline_sum_ms += deadline_weight_ms(item_deadline(entry.item));
         timed_hashes += entry_is_timed_hash(&entry);
         v->filed += item_has_expiry(entry.item);
         v->bytes += entry_memory(&entry) - ENTRY_TABLE_SHARE;
@@ -105,6 +107,8 @@ static void verify_keyspace(struct verification *v, unsigned number)
     if (expires != keyspace->expires)
         complain(v, "keyspace %u has %u keys with a deadline, but counts %u (P4)", number, expires,
                  keyspace->expires);
+    if (deadline_sum_ms != keyspace->deadline_sum_ms)
+        complain(v, "keyspace %u has a wrong sum of deadlines (P4)", number);
     if (timed_hashes != keyspace->timed_hashes)
         complain(v, "keyspace %u has %u hashes with a field that has a deadline, but counts %u (P5)", number,
                  timed_hashes, keyspace->timed_hashes);

@@ -70,8 +70,16 @@ static void push(struct wheel *wheel, struct slab *slab, slab_handle handle, uns
 void wheel_file(struct wheel *wheel, struct slab *slab, slab_handle item, int64_t filing_time_ms)
 {
     DCHECK(wheel->slots);
-    push(wheel, slab, item, slot_for(wheel, filing_time_ms));
+    unsigned slot = slot_for(wheel, filing_time_ms);
+    push(wheel, slab, item, slot);
     wheel->count++;
+    /* Reservoir sampling: the hand jumps here with a chance of 1 / count. Without it the hands of all
+     * partitions would start at the newest keys. */
+    wheel->chance = wheel->chance * 1664525u + 1013904223u + item;
+    if (UNLIKELY((uint64_t)wheel->chance * wheel->count >> 32 == 0)) {
+        wheel->hand = item;
+        wheel->hand_slot = (uint16_t)slot;
+    }
 }
 
 /* Points what stands before `item` (another item or a slot head) at `for_previous`. */
@@ -94,6 +102,7 @@ void wheel_remove(struct wheel *wheel, struct slab *slab, slab_handle handle)
     struct item *item = slab_ptr(slab, handle);
     struct item_expiry expiry = item_expiry(item);
     DCHECK(wheel->count > 0);
+    if (wheel->hand == handle) wheel->hand = expiry.next;
     relink_previous(wheel, slab, item, expiry, expiry.next);
     if (expiry.next) {
         struct item *next = slab_ptr(slab, expiry.next);
@@ -106,8 +115,9 @@ void wheel_remove(struct wheel *wheel, struct slab *slab, slab_handle handle)
     wheel->count--;
 }
 
-void wheel_moved(struct wheel *wheel, struct slab *slab, slab_handle handle)
+void wheel_moved(struct wheel *wheel, struct slab *slab, slab_handle from, slab_handle handle)
 {
+    if (wheel->hand == from) wheel->hand = handle;
     struct item *item = slab_ptr(slab, handle);
     struct item_expiry expiry = item_expiry(item);
     relink_previous(wheel, slab, item, expiry, handle);
@@ -158,6 +168,20 @@ slab_handle wheel_first(const struct wheel *wheel, struct slab *slab)
         if (best) return best;
     }
     return 0;
+}
+
+slab_handle wheel_sample(struct wheel *wheel, struct slab *slab)
+{
+    CHECK(wheel->count);
+    while (!wheel->hand) {
+        unsigned slot = (wheel->hand_slot + 1u) % WHEEL_SLOTS;
+        uint64_t ahead = wheel->occupied[slot / 64] >> (slot & 63);
+        wheel->hand_slot = (uint16_t)(ahead ? slot + (unsigned)__builtin_ctzll(ahead) : slot | 63);
+        wheel->hand = slots_of(wheel, slab)[wheel->hand_slot];
+    }
+    slab_handle item = wheel->hand;
+    wheel->hand = item_expiry(slab_ptr(slab, item)).next;
+    return item;
 }
 
 /* Did wheel_pop run out of steps while it spread a slot? What is left in it may be due before all at lower

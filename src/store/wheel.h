@@ -30,7 +30,10 @@
 struct wheel {
     slab_handle slots; /* WHEEL_SLOTS list heads in the slab; 0 until the first item is filed */
     uint32_t count;
-    int64_t now_ms; /* everything before it has fired */
+    slab_handle hand;   /* the next item for wheel_sample, or 0 */
+    uint32_t chance;    /* state of a random generator */
+    uint16_t hand_slot; /* in which the hand was last seen */
+    int64_t now_ms;     /* everything before it has fired */
     uint64_t occupied[WHEEL_LEVELS];
 };
 
@@ -45,13 +48,15 @@ void wheel_file(struct wheel *wheel, struct slab *slab, slab_handle item, int64_
 void wheel_turn_back(struct wheel *wheel, struct slab *slab, int64_t now_ms);
 void wheel_remove(struct wheel *wheel, struct slab *slab, slab_handle item);
 /* The item's allocation moved (its expiry block was copied along): mends its neighbours' links. */
-void wheel_moved(struct wheel *wheel, struct slab *slab, slab_handle item);
+void wheel_moved(struct wheel *wheel, struct slab *slab, slab_handle from, slab_handle item);
 /* Takes one item out that is due at `now_ms`; 0 when there is none. Moves items to lower levels on its way,
  * at most `*steps` of them (decremented; when it reaches 0 the answer is 0 although more may be due). */
 slab_handle wheel_pop(struct wheel *wheel, struct slab *slab, int64_t now_ms, int *steps);
 /* An item with a deadline of its own, out of an early slot: the earliest of some of them, so near to the
  * earliest of all; 0 when there is none among those looked at. */
 slab_handle wheel_first(const struct wheel *wheel, struct slab *slab);
+/* The next item of a round over all that are filed, which began at a random one. There must be one. */
+slab_handle wheel_sample(struct wheel *wheel, struct slab *slab);
 /* A time not later than the earliest filing time; INT64_MAX when empty. */
 int64_t wheel_next_ms(const struct wheel *wheel);
 /* When the wheel comes to a slot, 0 … WHEEL_SLOTS - 1. For checks. */

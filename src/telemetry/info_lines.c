@@ -162,8 +162,9 @@ void info_databases(const struct snapshot *s, struct reply *out)
     for (int db = 0; db < s->report->database_count; db++) {
         const struct report_database *database = &s->report->databases[db];
         if (database->keys)
-            info_line(out, "db%d:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0,subexpiry=%" PRIu64, db,
-                      database->keys, database->expires, database->timed_hashes);
+            info_line(out, "db%d:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=%" PRIu64 ",subexpiry=%" PRIu64,
+                      db, database->keys, database->expires,
+                      report_average_ttl_ms(database, s->now_us / 1000), database->timed_hashes);
     }
 }
 

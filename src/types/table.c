@@ -148,7 +148,6 @@ static int refill_from(struct refill *refill, const struct slab *slab, const str
             struct table_segment to = refill->to[side];
             slab_handle *placed = place(table_buckets(slab, to), to, hash, *slot);
             if (!placed) return (int)side;
-            for (unsigned access = table_access(slot); access > 0; access--) table_touch(placed);
             refill->counts[side]++;
         }
     }
@@ -465,7 +464,6 @@ void table_remove(struct table *table, struct slab *slab, const struct table_typ
           bucket->tags[index] == table_tag(hash));
     bucket->tags[index] = 0;
     bucket->handles[index] = 0;
-    bucket->access[index / 4] &= (uint8_t) ~(3u << (index % 4 * 2));
     if (UNLIKELY(at != home)) control_recompute(slab, segment, home, at, type, context);
     table->count--;
     uint32_t items = table->count;
@@ -526,7 +524,6 @@ static bool copy_bucket(const struct table_bucket *bucket, struct table_bucket *
                         void *context, uint32_t *count)
 {
     copy->control = bucket->control;
-    memcpy(copy->access, bucket->access, sizeof copy->access);
     for (unsigned used = ~table_bucket_tags(bucket, 0) & 0xfff; used; used &= used - 1) {
         unsigned i = (unsigned)__builtin_ctz(used);
         copy->handles[i] = item(context, bucket->handles[i]);

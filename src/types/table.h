@@ -4,12 +4,11 @@
  * bucket, one cache line:
  *
  *     0          12        13         16                                                       64
- *     | tag x 12 | control | access   | handle x 12                                            |
- *     | 8 bits   | 8 bits  | 12 x 2   | 32 bits each                                           |
+ *     | tag x 12 | control | unused   | handle x 12                                            |
+ *     | 8 bits   | 8 bits  | 24 bits  | 32 bits each                                           |
  *
  *     tag      the low 8 bits of the hash, 0 replaced by 255; 0 marks a free slot. One 16-byte compare
  *              finds the candidates of a bucket; a look at a full one brings a wrong one in 4 % of cases
- *     access   how often the item was used lately, up to 3: for CLOCK eviction (table_touch, table_clock)
  *     control  bit 0: items that belong here stand in the next bucket; bits 1-4: ... in stash bucket 0, 1,
  *              2, 3 or later; bits 5-7 are free (a snapshot's colours)
  *
@@ -61,7 +60,7 @@
 struct table_bucket {
     uint8_t tags[TABLE_SLOTS];
     uint8_t control;
-    uint8_t access[3];
+    uint8_t unused[3];
     slab_handle handles[TABLE_SLOTS];
 };
 _Static_assert(sizeof(struct table_bucket) == 64, "a bucket is a cache line");
@@ -267,21 +266,6 @@ static inline void table_replace(slab_handle *slot, slab_handle item)
     *slot = item;
 }
 
-/* The item was used: raises its access count. */
-static inline void table_touch(slab_handle *slot)
-{
-    struct table_bucket *bucket = (struct table_bucket *)((uintptr_t)slot & ~(uintptr_t)63);
-    unsigned index = (unsigned)(slot - bucket->handles), shift = index % 4 * 2;
-    unsigned access = bucket->access[index / 4];
-    if (((access >> shift) & 3) < 3) bucket->access[index / 4] = (uint8_t)(access + (1u << shift));
-}
-static inline unsigned table_access(const slab_handle *slot)
-{
-    const struct table_bucket *bucket = (const struct table_bucket *)((uintptr_t)slot & ~(uintptr_t)63);
-    unsigned index = (unsigned)(slot - bucket->handles);
-    return (bucket->access[index / 4] >> (index % 4 * 2)) & 3;
-}
-
 /* ---- walking ---- */
 
 /* Calls back for every item whose hash is in [cursor, next) and returns next; 0 when all is done. Begins with
@@ -306,12 +290,10 @@ slab_handle table_iter_next(struct table_iter *iter); /* 0 at the end */
 /* A random item; NULL when there is none. Each item is equally likely (rejection sampling over slots; after
  * 1,000 misses in a row, which only colliding hashes can cause, the next one at hand is taken). */
 slab_handle *table_random(const struct table *table, const struct slab *slab, struct prng *prng);
-/* The next victim of CLOCK eviction from *hand on (0 at first): the first item whose access count is 0; those
- * passed by lose one count each. With `ignore_access` counts are neither looked at nor changed. `eligible`
- * (may be NULL) says which items may be taken at all. NULL when four rounds found none. */
-slab_handle *table_clock(const struct table *table, const struct slab *slab, uint64_t *hand,
-                         bool (*eligible)(void *context, slab_handle item), void *context,
-                         bool ignore_access);
+/* Up to `wanted` different items that lie next to each other from a random slot on, prefetched. Returns how
+ * many: at least one, unless the table is empty. Cheaper than table_random, and less uniform. */
+unsigned table_sample(const struct table *table, const struct slab *slab, struct prng *prng,
+                      slab_handle *items, unsigned wanted);
 
 /* For compaction (base/slab.h): moves buckets and directory where the slab wants it, and returns the first
  * slot from *hand on (0 at first), NULL at the end; *hand + 1 is where to go on. The caller relocates the

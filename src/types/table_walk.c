@@ -1,4 +1,4 @@
-/* Walking over a table: scan in the order of hashes, random items, the clock of eviction, all items, and the
+/* Walking over a table: scan in the order of hashes, random items, samples for eviction, all items, and the
  * check of the invariants. See table.h. */
 #include "types/table_shape.h"
 
@@ -154,7 +154,27 @@ slab_handle *table_random(const struct table *table, const struct slab *slab, st
     return first_from(table, slab, index);
 }
 
-/* ---- clock ---- */
+unsigned table_sample(const struct table *table, const struct slab *slab, struct prng *prng,
+                      slab_handle *items, unsigned wanted)
+{
+    if (table->count == 0) return 0;
+    struct table_segment segment = table_segment_of(table, slab, prng_next(prng));
+    const struct table_bucket *buckets = table_buckets(slab, segment);
+    uint32_t total = table_segment_buckets(segment);
+    uint32_t start = (uint32_t)prng_below(prng, (uint64_t)total * TABLE_SLOTS), at = start / TABLE_SLOTS;
+    unsigned count = 0, before_start = (1u << start % TABLE_SLOTS) - 1;
+    for (uint32_t i = 0; i <= total && count < wanted; i++, at = at + 1 < total ? at + 1 : 0) {
+        unsigned used = used_slots(&buckets[at]) & (i == 0 ? ~before_start : i == total ? before_start : ~0u);
+        for (; used && count < wanted; used &= used - 1) {
+            items[count] = buckets[at].handles[__builtin_ctz(used)];
+            __builtin_prefetch(slab_ptr(slab, items[count++]));
+        }
+    }
+    if (count == 0) items[count++] = *table_random(table, slab, prng); /* the segment is empty */
+    return count;
+}
+
+/* ---- compaction ---- */
 
 /* Where the hand stands: its low 8 bits are a slot of the home bucket or, at a segment's last home bucket, of
  * the stash; `slots` is the end of these. */
@@ -168,38 +188,6 @@ static uint32_t hand_slots(const struct place *place)
     uint32_t stash = place->home + 1 == place->segment.homes ? place->segment.stash : 0;
     return TABLE_SLOTS * (1 + stash);
 }
-
-/* Takes one from the access count; false when it was 0. */
-static bool access_lower(struct table_bucket *bucket, unsigned index)
-{
-    unsigned shift = index % 4 * 2, access = bucket->access[index / 4];
-    if (((access >> shift) & 3) == 0) return false;
-    bucket->access[index / 4] = (uint8_t)(access - (1u << shift));
-    return true;
-}
-
-slab_handle *table_clock(const struct table *table, const struct slab *slab, uint64_t *hand,
-                         bool (*eligible)(void *context, slab_handle item), void *context, bool ignore_access)
-{
-    if (table->count == 0) return NULL;
-    for (uint64_t left = (uint64_t)table->buckets * 4 + 1; left > 0; left--) {
-        struct place place = place_of(table, slab, *hand & ~(uint64_t)0xff);
-        uint32_t slots = hand_slots(&place);
-        for (uint32_t at = *hand & 0xff; at < slots; at++) {
-            struct table_bucket *bucket = hand_bucket(&place, at);
-            unsigned index = at % TABLE_SLOTS;
-            if (bucket->tags[index] == 0) continue;
-            if (!ignore_access && access_lower(bucket, index)) continue;
-            if (eligible && !eligible(context, bucket->handles[index])) continue;
-            *hand = place.start | (at < 0xff ? at : 0xff);
-            return &bucket->handles[index];
-        }
-        *hand = place.end;
-    }
-    return NULL;
-}
-
-/* ---- compaction ---- */
 
 static void relocate_segment(struct table *table, struct slab *slab, struct place *place)
 {
@@ -262,7 +250,7 @@ static uint32_t check_segment(const struct table *table, const struct slab *slab
     for (uint32_t at = 0; at < table_segment_buckets(segment); at++) {
         for (unsigned i = 0; i < TABLE_SLOTS; i++) {
             if (buckets[at].tags[i] == 0) {
-                CHECK(buckets[at].handles[i] == 0 && table_access(&buckets[at].handles[i]) == 0);
+                CHECK(buckets[at].handles[i] == 0);
                 continue;
             }
             count++;

@@ -157,8 +157,8 @@ def reply_difference(command, ref, dut, queued=(), skew_ms=0):
         return None, None
     if is_error(ref) or is_error(dut):
         return 'differs', None
-    if name == b'OBJECT' and len(command) > 1 and command[1].upper() == b'IDLETIME':
-        return None, 'weft keeps no access times'
+    if name == b'OBJECT' and len(command) > 1 and command[1].upper() == b'IDLETIME' and ref[0] == dut[0] == ':':
+        return None, 'the servers round idle times at different moments'
     if name == b'OBJECT' and len(command) > 1 and command[1].upper() == b'REFCOUNT' and ref[0] == dut[0] == ':':
         return None, 'how often Redis shares the object with its own buffers'
     if name == b'COMMAND' and (len(command) == 1 or command[1].upper() in (b'LIST', b'COUNT')):

@@ -321,65 +321,31 @@ static void random_is_fair(void **unused)
 
 /* ---- clock ---- */
 
-static bool odd_only(void *context, slab_handle item)
+static void samples_reach_every_item(void **unused)
 {
-    return item & 1;
-}
-
-static void clock_evicts_the_unused(void **unused)
-{
-    struct fixture f;
-    fixture_init(&f, 9, GOOD, 20000);
-    for (slab_handle key = 1; key <= 20000; key++) insert(&f, key);
-    for (slab_handle key = 1; key <= 20000; key++) {
-        for (int i = 0; i < (key % 10 == 0 ? 3 : 0); i++) table_touch(find(&f, key));
-        assert_int_equal(table_access(find(&f, key)), key % 10 == 0 ? 3 : 0);
+    for (int equal = 0; equal < 2; equal++) { /* with equal hashes nearly all are in the stash */
+        struct fixture f;
+        slab_handle keys = equal ? 1000 : 20000, items[10];
+        uint8_t *seen = calloc(keys + 1, 1);
+        struct prng prng;
+        prng_seed(&prng, 9);
+        fixture_init(&f, 9, equal ? EQUAL : GOOD, keys);
+        for (slab_handle key = 1; key <= keys; key++) insert(&f, key);
+        for (slab_handle round = 0; round < 10 * keys; round++)
+            for (unsigned i = table_sample(&f.table, &f.slab, &prng, items, 10); i-- > 0;) seen[items[i]] = 1;
+        for (slab_handle key = 1; key <= keys; key++) assert_true(seen[key]);
+        while (f.count > 0) { /* each is there, and only once in its sample */
+            unsigned count = table_sample(&f.table, &f.slab, &prng, items, 10);
+            assert_in_range(count, 1, 10);
+            while (count-- > 0) {
+                assert_non_null(find(&f, items[count]));
+                erase(&f, items[count]);
+            }
+        }
+        assert_int_equal(table_sample(&f.table, &f.slab, &prng, items, 10), 0);
+        free(seen);
+        fixture_done(&f);
     }
-    uint64_t hand = 0;
-    int wrong = 0; /* rebuilt segments may show an item to the hand twice, or hide it for a round */
-    for (int i = 0; i < 17000; i++) { /* 18,000 were never used */
-        slab_handle *slot = table_clock(&f.table, &f.slab, &hand, NULL, NULL, false);
-        assert_non_null(slot);
-        slab_handle key = *slot;
-        wrong += key % 10 == 0;
-        erase(&f, key);
-    }
-    assert_true(LIMIT(table_sizes) < LIMIT_MOST(table_sizes) || wrong <= 17);
-    check_all(&f);
-    slab_handle *slot = table_clock(&f.table, &f.slab, &hand, odd_only, NULL, true);
-    assert_non_null(slot);
-    assert_true(*slot & 1);
-    while (f.count > 0) {
-        slot = table_clock(&f.table, &f.slab, &hand, NULL, NULL, false);
-        assert_non_null(slot);
-        erase(&f, *slot);
-    }
-    assert_null(table_clock(&f.table, &f.slab, &hand, NULL, NULL, false));
-    /* Nobody is eligible. */
-    insert(&f, 2);
-    insert(&f, 4);
-    assert_null(table_clock(&f.table, &f.slab, &hand, odd_only, NULL, false));
-    fixture_done(&f);
-    fixture_init(&f, 9, EQUAL, 1000); /* a long stash */
-    for (slab_handle key = 1; key <= 1000; key++) insert(&f, key);
-    for (hand = 0; f.count > 0;) {
-        slot = table_clock(&f.table, &f.slab, &hand, NULL, NULL, false);
-        assert_non_null(slot);
-        erase(&f, *slot);
-    }
-    fixture_done(&f);
-}
-
-static void access_survives_growth(void **unused)
-{
-    struct fixture f;
-    fixture_init(&f, 21, GOOD, 5000);
-    for (slab_handle key = 1; key <= 5000; key++) {
-        insert(&f, key);
-        for (slab_handle i = 0; i < key % 4; i++) table_touch(find(&f, key));
-    }
-    for (slab_handle key = 1; key <= 5000; key++) assert_int_equal(table_access(find(&f, key)), key % 4);
-    fixture_done(&f);
 }
 
 /* ---- memory and cost ---- */
@@ -462,8 +428,7 @@ static void small_segments(void **unused)
         scan_hostile_cursor(unused);
         each(unused);
         random_is_fair(unused);
-        clock_evicts_the_unused(unused);
-        access_survives_growth(unused);
+        samples_reach_every_item(unused);
     }
     limits_round(0, 0);
 }
@@ -477,8 +442,7 @@ int main(void)
         cmocka_unit_test(scan_hostile_cursor),
         cmocka_unit_test(each),
         cmocka_unit_test(random_is_fair),
-        cmocka_unit_test(clock_evicts_the_unused),
-        cmocka_unit_test(access_survives_growth),
+        cmocka_unit_test(samples_reach_every_item),
         cmocka_unit_test(small_segments),
         cmocka_unit_test(bytes_per_item),
         cmocka_unit_test(cost),

@@ -15,7 +15,7 @@
 #include "store/wheel.h"
 
 #define ITEMS      400
-#define ITEM_BYTES (4 + sizeof(struct item_expiry) + 4)
+#define ITEM_BYTES (sizeof(struct item) + sizeof(struct item_expiry) + 4)
 #define HORIZON_MS (1ll << (6 * WHEEL_LEVELS))
 
 static const struct slab_memory memory = {
@@ -64,8 +64,8 @@ static void move(struct model *m, int i)
     memcpy(slab_ptr(&m->slab, to), item_of(m, i), ITEM_BYTES);
     memset(item_of(m, i), 0xee, ITEM_BYTES);
     slab_free(&m->slab, m->items[i].handle, ITEM_BYTES);
+    wheel_moved(&m->wheel, &m->slab, m->items[i].handle, to);
     m->items[i].handle = to;
-    wheel_moved(&m->wheel, &m->slab, to);
 }
 
 /* Any distance: each level, and beyond the wheel, now and then with both ends at a boundary. */
@@ -125,6 +125,15 @@ static void pop_due(struct model *m)
     assert_true(earliest(m) > m->now_ms);
 }
 
+/* Whatever has happened to the item under the hand, a sample is an item that is filed. */
+static void sample(struct model *m)
+{
+    slab_handle handle = wheel_sample(&m->wheel, &m->slab);
+    uint16_t i;
+    memcpy(&i, item_key_bytes(slab_ptr(&m->slab, handle)), 2);
+    assert_true(i < ITEMS && m->items[i].handle == handle);
+}
+
 static void random_step(struct model *m)
 {
     int i = (int)prng_below(&m->prng, ITEMS);
@@ -170,6 +179,7 @@ static void run(uint64_t seed, int64_t start_ms, int steps)
     for (int i = 0; i < steps; i++) {
         random_step(m);
         check(m);
+        if (m->count && i % 8 == 0) sample(m);
         if (prng_below(&m->prng, 4) == 0) pop_due(m);
     }
     m->now_ms += 8 * HORIZON_MS;

@@ -1,0 +1,210 @@
+/* Sampling, ranking and evicting keys: see evict.h. */
+#include "store/evict.h"
+
+#include "store/internal.h"
+#include "store/usage.h"
+
+#define SAMPLES_MAX  16  /* from one partition at a time */
+#define POOL_LIFE_MS 100 /* after which ranks and counts are too old to compare */
+#define RECOUNT_MAX  256 /* evictions between two counts of all partitions */
+#define FREE_WORK    64u /* of freeing that counts as one key */
+
+/* ---- policies ---- */
+
+static bool is_volatile_only(int policy)
+{
+    return policy == CONFIG_POLICY_VOLATILE_TTL || policy == CONFIG_POLICY_VOLATILE_LRU ||
+           policy == CONFIG_POLICY_VOLATILE_LFU || policy == CONFIG_POLICY_VOLATILE_RANDOM;
+}
+
+static bool is_random(int policy)
+{
+    return policy == CONFIG_POLICY_ALLKEYS_RANDOM || policy == CONFIG_POLICY_VOLATILE_RANDOM;
+}
+
+static bool may_evict(const struct item *item, int policy)
+{
+    if (MUTANT(evict_random_any)) {
+        if (is_random(policy)) return true;
+    }
+    return !is_volatile_only(policy) || item_deadline(item) != ITEM_NO_DEADLINE;
+}
+
+static uint64_t rank_of(const struct item *item, const struct store_env *env)
+{
+    int policy = env->config->maxmemory_policy;
+    if (is_random(policy)) return 0;
+    if (policy == CONFIG_POLICY_VOLATILE_TTL) return (uint64_t)INT64_MAX - (uint64_t)item_deadline(item);
+    return usage_counts_accesses(env->config) ? usage_lfu_rank(item, env) : usage_lru_rank(item, env);
+}
+
+/* ---- the pool ---- */
+
+static uint64_t pool_keys(const struct evict_pool *pool)
+{
+    return pool->keys_up_to[PARTITION_COUNT - 1];
+}
+
+static void recount(struct evict_pool *pool, struct partition *const *partitions)
+{
+    uint64_t keys = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        keys += partition_count_hint(partitions[p], is_volatile_only(pool->policy));
+        pool->keys_up_to[p] = keys;
+    }
+    pool->recount_after = keys / 8 < RECOUNT_MAX ? keys / 8 : RECOUNT_MAX;
+}
+
+unsigned evict_pool_begin(struct evict_pool *pool, struct partition *const *partitions, struct store_env *env)
+{
+    int policy = env->config->maxmemory_policy;
+    if (policy == CONFIG_POLICY_NOEVICTION) return 0;
+    if (policy != pool->policy || env->uptime_ms - pool->began_ms > POOL_LIFE_MS) {
+        pool->count = 0;
+        pool->recount_after = 0;
+        pool->policy = policy;
+        pool->began_ms = env->uptime_ms;
+    }
+    if (pool->recount_after)
+        pool->recount_after--;
+    else
+        recount(pool, partitions);
+    if (!pool_keys(pool)) return 0;
+    if (is_random(policy)) return 1;
+    if (usage_counts_accesses(env->config)) usage_decay_by_eviction(env, pool_keys(pool));
+    /* Neighbours in a bucket are fetched from memory together, so twice Redis's samples cost no more. */
+    unsigned wanted = 2 * (unsigned)env->config->maxmemory_samples;
+    return pool->count ? wanted : 4 * wanted;
+}
+
+uint16_t evict_pool_pick(const struct evict_pool *pool, struct prng *prng)
+{
+    uint64_t key = prng_below(prng, pool_keys(pool));
+    unsigned p = 0;
+    for (unsigned step = PARTITION_COUNT / 2; step; step /= 2)
+        p += pool->keys_up_to[p + step - 1] <= key ? step : 0;
+    return (uint16_t)p;
+}
+
+static void pool_drop(struct evict_pool *pool, unsigned index)
+{
+    pool->count--;
+    memmove(&pool->candidates[index], &pool->candidates[index + 1],
+            (pool->count - index) * sizeof pool->candidates[0]);
+}
+
+static void pool_offer(struct evict_pool *pool, struct partition *partition, slab_handle handle)
+{
+    struct item *item = slab_ptr(&partition->slab, handle);
+    usage_refresh(item, partition->env); /* under heavy eviction the decay clock outruns the timed pass */
+    uint64_t rank = rank_of(item, partition->env);
+    if (pool->count == EVICT_POOL_SIZE && rank <= pool->candidates[0].rank) return;
+    for (unsigned i = 0; i < pool->count; i++)
+        if (pool->candidates[i].item == handle && pool->candidates[i].partition == partition->id)
+            pool_drop(pool, i);
+    if (pool->count == EVICT_POOL_SIZE) pool_drop(pool, 0);
+    unsigned at = pool->count++;
+    for (; at > 0 && pool->candidates[at - 1].rank >= rank; at--)
+        pool->candidates[at] = pool->candidates[at - 1];
+    pool->candidates[at] = (struct evict_candidate){.rank = rank,
+                                                    .hash = key_hash(partition->env, item_key(item)),
+                                                    .item = handle,
+                                                    .partition = partition->id};
+}
+
+bool evict_pool_pop(struct evict_pool *pool, struct evict_candidate *candidate)
+{
+    if (!pool->count) return false;
+    *candidate = pool->candidates[--pool->count];
+    return true;
+}
+
+/* ---- sampling ---- */
+
+static uint32_t evictable_keys(const struct keyspace *keyspace, int policy)
+{
+    return is_volatile_only(policy) ? keyspace->expires : keyspace->table.count;
+}
+
+/* NULL: the policy may evict nothing here. */
+static const struct keyspace *pick_keyspace(struct partition *partition, int policy)
+{
+    uint64_t keys = partition_count_hint(partition, is_volatile_only(policy));
+    if (!keys) return NULL;
+    uint64_t key = prng_below(partition->env->prng, keys);
+    for (unsigned k = 0;; k++) {
+        const struct keyspace *keyspace = partition_keyspace_at(partition, k);
+        if (key < evictable_keys(keyspace, policy)) return keyspace;
+        key -= evictable_keys(keyspace, policy);
+    }
+}
+
+/* Where few keys have a TTL, the timing wheel finds them without a look at the others. The table is preferred
+ * otherwise: neighbours in the wheel were written together, so they are a poorer sample. */
+static unsigned draw(struct partition *partition, const struct keyspace *keyspace, int policy,
+                     slab_handle *items, unsigned wanted)
+{
+    struct slab *slab = &partition->slab;
+    unsigned count = 0;
+    if (evictable_keys(keyspace, policy) >= keyspace->table.count / 2) {
+        unsigned drawn = table_sample(&keyspace->table, slab, partition->env->prng, items, wanted);
+        for (unsigned i = 0; i < drawn; i++)
+            if (may_evict(slab_ptr(slab, items[i]), policy)) items[count++] = items[i];
+    }
+    if (count) return count;
+    /* One round of the wheel finds a key with a TTL, even among hashes that are filed for a field's sake. */
+    for (uint32_t left = partition->wheel.count, looks = 0; left && (looks < wanted || !count);
+         left--, looks++) {
+        items[count] = wheel_sample(&partition->wheel, slab);
+        count += may_evict(slab_ptr(slab, items[count]), policy);
+    }
+    return count;
+}
+
+unsigned evict_pool_sample(struct evict_pool *pool, struct partition *partition, unsigned wanted)
+{
+    CHECK(partition->env && wanted > 0);
+    int policy = partition->env->config->maxmemory_policy;
+    const struct keyspace *keyspace = pick_keyspace(partition, policy);
+    if (!keyspace) return 0;
+    slab_handle items[SAMPLES_MAX];
+    unsigned count = draw(partition, keyspace, policy, items, wanted < SAMPLES_MAX ? wanted : SAMPLES_MAX);
+    for (unsigned i = 0; i < count; i++) pool_offer(pool, partition, items[i]);
+    if (policy == CONFIG_POLICY_VOLATILE_TTL) {
+        slab_handle first = wheel_first(&partition->wheel, &partition->slab);
+        if (first) pool_offer(pool, partition, first);
+    }
+    return count;
+}
+
+/* ---- evicting ---- */
+
+bool partition_evict_candidate(struct partition *partition, const struct evict_candidate *candidate)
+{
+    struct store_env *env = partition->env;
+    struct entry entry;
+    CHECK(env && candidate->partition == partition->id);
+    if (!entry_of_handle(&entry, partition, candidate->hash, candidate->item)) return false;
+    if (!may_evict(entry.item, env->config->maxmemory_policy) || rank_of(entry.item, env) < candidate->rank)
+        return false;
+    entry.key.hash = key_hash(env, entry.key.name); /* another key may have taken over the handle */
+    env->stats.evicted_keys++;
+    mutate_key_delete(&entry, RECORD_EVICTED);
+    wheel_release_if_empty(&partition->wheel, &partition->slab); /* or 256 empty ones would count for ever */
+    return true;
+}
+
+bool partition_evict(struct partition *partition)
+{
+    const struct config *config = partition->env->config;
+    if (config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return false;
+    if (UNLIKELY(partition->pending)) {
+        partition_free_some(partition, FREE_WORK);
+        return true;
+    }
+    struct evict_pool pool;
+    struct evict_candidate best;
+    pool.count = 0;
+    evict_pool_sample(&pool, partition, SAMPLES_MAX);
+    return evict_pool_pop(&pool, &best) && partition_evict_candidate(partition, &best);
+}

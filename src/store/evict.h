@@ -1,0 +1,49 @@
+/* Eviction: which key goes when memory is full.
+ *
+ * Keys are sampled from all partitions and databases in proportion to how many each holds, and ranked by the
+ * policy (store/usage.h). The best candidates wait in a pool, and the best of all is evicted. So a partition or
+ * database that holds only hot keys loses none.
+ *
+ *   evict_pool_begin    once for each key that has to go; says how many samples it wants
+ *   evict_pool_pick     names a partition, which the caller locks for ...
+ *   evict_pool_sample   ... until there are enough samples
+ *   evict_pool_pop      names a candidate, whose partition the caller locks for ...
+ *   partition_evict_candidate
+ *
+ * A candidate is only a hint: it is checked again before it is evicted. A pool belongs to one thread, starts as
+ * zeros and owns no memory. Tests: test/unit/store_evict_test.c, test/blackbox/eviction_test.py. */
+#ifndef WEFT_STORE_EVICT_H
+#define WEFT_STORE_EVICT_H
+
+#include "store/partition.h"
+
+#define EVICT_POOL_SIZE 16
+
+struct evict_candidate {
+    uint64_t rank; /* the highest goes first */
+    uint64_t hash;
+    slab_handle item;
+    uint16_t partition;
+};
+
+struct evict_pool {
+    struct evict_candidate candidates[EVICT_POOL_SIZE]; /* in ascending order of rank */
+    unsigned count;
+    int policy;             /* that the ranks and counts are for */
+    int64_t began_ms;       /* no rank is older */
+    uint64_t recount_after; /* evictions */
+    /* Keys that the policy may evict, in each partition and all before it. */
+    uint64_t keys_up_to[PARTITION_COUNT];
+};
+
+/* Locks no partition. 0: there seems to be no key that the policy may evict. */
+unsigned evict_pool_begin(struct evict_pool *pool, struct partition *const *partitions,
+                          struct store_env *env);
+uint16_t evict_pool_pick(const struct evict_pool *pool, struct prng *prng);
+/* Returns how many keys were sampled, at most `wanted`. */
+unsigned evict_pool_sample(struct evict_pool *pool, struct partition *partition, unsigned wanted);
+bool evict_pool_pop(struct evict_pool *pool, struct evict_candidate *candidate);
+/* False: the key has gone, has moved or has been accessed since it was sampled. */
+bool partition_evict_candidate(struct partition *partition, const struct evict_candidate *candidate);
+
+#endif

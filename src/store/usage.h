@@ -1,0 +1,91 @@
+/* Usage: when a key was last accessed, or how often it is. Eviction ranks keys by it, and OBJECT IDLETIME and
+ * OBJECT FREQ report it. It takes 19 bits of the item:
+ *
+ *   header bit  31     the key has been accessed since it was created
+ *   header bits 29-30  what item->usage holds:
+ *       3  the last access in ticks of 64 ms       wraps after 70 minutes
+ *       2  ... in ticks of 8 s                     6 days
+ *       1  ... in ticks of 17 minutes              2 years; idle time stops growing at about 600 days
+ *       0  under an LFU policy: a counter (9 bits) and the decay clock at its last update (7 bits)
+ *
+ * The counter is Redis's logarithmic one (lfu-log-factor) in half steps. It falls by one for each tick of the
+ * decay clock, which advances with time (lfu-decay-time) and when new keys push into a full cache.
+ *
+ * Invariant: usage_refresh sees every item about once in USAGE_REFRESH_MS. It moves an old time to a coarser
+ * scale and applies the decay, so no field wraps. Thread: the partition's holder.
+ * Tests: test/unit/store_usage_test.c. */
+#ifndef WEFT_STORE_USAGE_H
+#define WEFT_STORE_USAGE_H
+
+#include "store/partition.h"
+
+#define USAGE_TICK_SHIFT 6
+#define USAGE_REFRESH_MS (INT64_C(1) << 20) /* a quarter of the finest scale */
+
+#define USAGE_REUSED      (1u << 31)
+#define USAGE_SCALE_SHIFT 29
+#define USAGE_FINEST      (3u << USAGE_SCALE_SHIFT)
+_Static_assert((USAGE_REUSED | USAGE_FINEST) == ITEM_USAGE_BITS, "the item's header reserves these bits");
+
+static inline bool usage_counts_accesses(const struct config *config)
+{
+    return config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LFU ||
+           config->maxmemory_policy == CONFIG_POLICY_VOLATILE_LFU;
+}
+
+/* `uptime_ms` is monotonic, so a step of the wall clock changes no idle time. */
+static inline void usage_set_time(struct store_env *env, int64_t uptime_ms)
+{
+    env->uptime_ms = uptime_ms;
+    env->usage_tick = (uint16_t)(uptime_ms >> USAGE_TICK_SHIFT);
+}
+
+void usage_count_access(struct item *item, struct store_env *env);
+/* `frequency` is 0 to 255, as OBJECT FREQ reports it. */
+void usage_set_frequency(struct item *item, const struct store_env *env, unsigned frequency);
+void usage_set_idle_ms(struct item *item, const struct store_env *env, int64_t idle_ms);
+
+#define USAGE_NEW_FREQUENCY 5
+
+/* For an item that was just created. */
+static inline void usage_init(struct item *item, const struct store_env *env)
+{
+    item->header |= USAGE_FINEST;
+    item->usage = env->usage_tick;
+    if (UNLIKELY(usage_counts_accesses(env->config))) usage_set_frequency(item, env, USAGE_NEW_FREQUENCY);
+}
+
+static inline void usage_touch(struct item *item, struct store_env *env)
+{
+    if (UNLIKELY(usage_counts_accesses(env->config))) {
+        usage_count_access(item, env);
+        return;
+    }
+    item->header |= USAGE_REUSED | USAGE_FINEST;
+    item->usage = env->usage_tick;
+}
+
+static inline void usage_copy(struct item *to, const struct item *from)
+{
+    to->header = (to->header & ~ITEM_USAGE_BITS) | (from->header & ITEM_USAGE_BITS);
+    to->usage = from->usage;
+}
+
+/* Rounded up, by at most 64 ms or 1/128 of the result. */
+int64_t usage_idle_ms(const struct item *item, const struct store_env *env);
+unsigned usage_frequency(const struct item *item, const struct store_env *env);
+/* Of two keys, LRU and LFU evict the one with the higher rank. A rank falls only by an access. */
+uint64_t usage_lru_rank(const struct item *item, const struct store_env *env);
+uint64_t usage_lfu_rank(const struct item *item, const struct store_env *env);
+
+void usage_refresh(struct item *item, const struct store_env *env);
+/* Refreshes the keys whose turn has come, at most 1/512 of the partition. Call it every few seconds; true:
+ * more are due. */
+bool partition_refresh_usage(struct partition *partition);
+
+/* Advances the decay clock by the time that has passed. One thread of the node calls it regularly. */
+void usage_decay_by_time(const struct store_env *env);
+/* Advances the decay clock for one eviction from a cache of `keys` keys. */
+void usage_decay_by_eviction(struct store_env *env, uint64_t keys);
+
+#endif
