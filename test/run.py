@@ -73,6 +73,7 @@ SUITES = [
     ('network', 50, 'test/blackbox/network_test.py --server {server} --shards 2'),
     ('dump', 10, 'test/blackbox/dump_test.py --server {server} --shards 2'),
     ('load', 10, 'test/blackbox/load_test.py --server {server} --shards 3'),
+    ('import', 5, 'test/blackbox/import_test.py --server {server} --shards 3'),
     ('replica', 60, 'test/blackbox/replica_test.py --server {server} --shards 2'),
     ('followers-1', 10, 'test/blackbox/followers_test.py --server {server} --shards 1 redis_7_follows '
      'redis_8_and_valkey_9_follow'),

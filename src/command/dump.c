@@ -2,6 +2,7 @@
  * matter (store/rdb.h); here are arguments, order of checks and replies. Compared with a real Redis by
  * test/blackbox/dump_test.py. */
 #include "command/command.h"
+#include "command/newer.h"
 #include "store/usage.h"
 #include "store/rdb_entry.h"
 
@@ -98,6 +99,14 @@ static void restore_usage(struct command_context *ctx, struct item *item, const 
         usage_set_idle_ms(item, ctx->env, (options->usage < INT32_MAX ? options->usage : INT32_MAX) * 1000);
 }
 
+static void refuse_type(struct command_context *ctx, struct slice payload)
+{
+    struct rdb_dump_head head;
+    CHECK(rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_UNKNOWN_TYPE);
+    reply_errorf(ctx->reply, "ERR Bad data format: weft cannot read values of type %u%s", head.type,
+                 rdb_unknown_type_hint(head.type, head.is_valkey));
+}
+
 void cmd_restore(struct command_context *ctx)
 {
     struct options options = {0};
@@ -111,14 +120,18 @@ void cmd_restore(struct command_context *ctx)
     }
     if (!parse_ttl(ctx, options.absolute, &deadline_ms)) return;
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
-    switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
+    unsigned losses = 0;
+    switch (past ? restore_nothing(&entry, payload)
+                 : rdb_object_import(&entry, payload, deadline_ms, &losses)) {
     case RDB_OK:
+        if (losses) command_warn_of_losses(ctx, losses);
         if (!past && entry.item) restore_usage(ctx, entry.item, &options);
         if (!past) entry_notify(&entry, CONFIG_EVENT_GENERIC, "restore");
         reply_ok(ctx->reply);
         break;
     case RDB_BAD_FOOTER: reply_error(ctx->reply, "ERR DUMP payload version or checksum are wrong"); break;
     case RDB_UNSUPPORTED: reply_error(ctx->reply, "ERR values of modules cannot be restored"); break;
+    case RDB_UNKNOWN_TYPE: refuse_type(ctx, payload); break;
     case RDB_NO_MEMORY: command_out_of_memory(ctx); break;
     default: reply_error(ctx->reply, "ERR Bad data format");
     }
