@@ -58,7 +58,8 @@ void info_shards(const struct snapshot *s, struct reply *out)
                   "shard%d:keys=%" PRIu64 ",bytes=%" PRIu64 ",held_bytes=%" PRIu64 ",clients=%" PRIu64
                   ",client_bytes=%" PRIu64 ",commands=%" PRIu64 ",commands_per_sec=%" PRIu64
                   ",busy_partitions=%" PRIu64 ",partition_waits=%" PRIu64 ",turns=%" PRIu64
-                  ",busy_usec=%" PRIu64 ",command_usec=%" PRIu64 ",cpu_usec=%" PRIu64,
+                  ",busy_usec=%" PRIu64 ",command_usec=%" PRIu64 ",cpu_usec=%" PRIu64
+                  ",hops=0,batches=0,borrows=0",
                   i, n->keys, n->data_bytes, n->held_bytes, n->clients, n->client_bytes, n->commands,
                   n->rate[STATS_RATE_COMMANDS], n->busy_partitions, n->partition_waits, n->turns, n->busy_us,
                   n->command_us, n->cpu_user_us + n->cpu_system_us);

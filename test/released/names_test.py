@@ -121,6 +121,17 @@ def flags_of_the_tools(t):
     equal(sorted(set(released('weft-tune')) - set(offered)), [], 'missing in weft-tune')
 
 
+@suite.test
+def names_from_before_the_release(t):
+    """Commands no longer travel between shards, so these counters stay 0, and a pipeline always runs in order."""
+    s = t.start(['--pipeline-order', 'relaxed'], shards=2)
+    with s.conn() as c:
+        c('MSET', *range(100))
+    info = s.info('weft')
+    equal([info[name] for name in ('hops', 'batches', 'borrows', 'pipeline_order')], ['0', '0', '0', 'strict'])
+    true('hops=0,batches=0,borrows=0' in info['shard1'], info['shard1'])
+
+
 def shard_figures(server, name):
     info = server.info('weft')
     return [int(re.search(rf'\b{name}=(\d+)', info[f'shard{i}'])[1]) for i in range(int(info['shards']))]
