@@ -110,6 +110,8 @@ COMMA   := ,
 STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
 $(patsubst %,$(OUT)/test/unit/%_test,script load log_cases log_recover client_pause replica tunable): \
     LDLIBS += $(STARVED:%=-Wl,--wrap=%)
+$(OUT)/test/unit/script_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_listen_tcp io_file_load \
+    io_file_store_atomic)
 $(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir_list io_dir_make \
     $(addprefix io_file_,open write store sync close rename unlink load))
 $(OUT)/test/unit/replica_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_connect \

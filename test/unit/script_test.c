@@ -43,6 +43,15 @@
 #include "resp/parser.h"
 #include "store/partition.h"
 
+/* What CONFIG SET and REWRITE ask of the simulated kernel. */
+DOOR(int, io_listen_tcp,
+     (struct io * io, const char *address, uint16_t port, int backlog, void *user, struct io_listener **out),
+     (io, address, port, backlog, user, out))
+DOOR(char *, io_file_load, (struct io * io, const char *path, size_t limit, size_t *len, int *error),
+     (io, path, limit, len, error))
+DOOR(int, io_file_store_atomic, (struct io * io, const char *path, const void *data, size_t len),
+     (io, path, data, len))
+
 #define SECTIONS_MAX 1000
 #define WORDS_MAX    2000
 #define KEPT_MAX     8
