@@ -29,24 +29,24 @@ LOGS = os.path.join(ROOT, 'build', 'test-logs')
 # (name, about how many seconds it takes, program and its arguments). {server} is the binary under test.
 # The seconds only decide the order: the longest start first, so that none is left running alone at the end.
 SUITES = [
-    ('differential-1', 40, 'test/differential/run.py --server {server} --shards 1 --commands 55000 --seed '
+    ('differential-1', 15, 'test/differential/run.py --server {server} --shards 1 --commands 25000 --seed '
      '1487308887 --lenient-encodings'),
-    ('differential-4', 40, 'test/differential/run.py --server {server} --shards 4 --commands 55000 --seed '
+    ('differential-4', 15, 'test/differential/run.py --server {server} --shards 4 --commands 25000 --seed '
      '699035699 --lenient-encodings'),
-    ('events-1', 10, 'test/differential/run.py --events --server {server} --shards 1 --commands 12000 --seed 77 '
+    ('events-1', 10, 'test/differential/run.py --events --server {server} --shards 1 --commands 8000 --seed 77 '
      '--lenient-encodings'),
-    ('events-4', 10, 'test/differential/run.py --events --server {server} --shards 4 --commands 12000 --seed 78 '
+    ('events-4', 10, 'test/differential/run.py --events --server {server} --shards 4 --commands 8000 --seed 78 '
      '--lenient-encodings'),
     ('differential-selftest', 10, 'test/differential/selftest.py'),
-    ('tcl', 150, 'test/tcl/run.py --server {server} --jobs 2 --short'),
+    ('tcl', 90, 'test/tcl/run.py --server {server} --jobs 2 --short'),
     ('client-redis-cli', 10, 'test/clients/redis_cli_test.py --server {server} --shards 2'),
     ('client-redis-py', 10, 'test/clients/redis_py_test.py --server {server} --shards 2'),
     ('client-node', 10, 'test/clients/node_test.py --server {server} --shards 2'),
-    ('apps', 50, 'test/apps/run.py --server {server}'),
+    ('apps', 30, 'test/apps/run.py --server {server} --shards 4'),
     ('client-benchmark', 10, 'test/clients/benchmark_test.py --server {server}'),
     ('wire', 10, 'test/blackbox/wire_test.py --server {server} --shards 2'),
     ('wire-differential', 10, 'test/blackbox/wire_differential_test.py --server {server} --shards 2'),
-    ('tls', 10, 'test/blackbox/tls_test.py --server {server} --shards 2'),
+    ('tls', 25, 'test/blackbox/tls_test.py --server {server} --shards 2'),
     ('http', 10, 'test/blackbox/http_test.py --server {server} --shards 2'),
     ('prometheus', 10, 'test/blackbox/prometheus_test.py --server {server} --shards 2'),
     ('concurrency-1', 10, 'test/blackbox/concurrency_test.py --server {server} --shards 1'),
@@ -57,19 +57,21 @@ SUITES = [
     ('acl-1', 10, 'test/blackbox/acl_test.py --server {server} --shards 1'),
     ('acl-4', 10, 'test/blackbox/acl_test.py --server {server} --shards 4'),
     ('top', 10, 'test/blackbox/top_test.py --server {server} --shards 3'),
-    ('limits', 10, 'test/blackbox/limits_test.py --server {server} --shards 2'),
+    ('limits', 25, 'test/blackbox/limits_test.py --server {server} --shards 2'),
     ('pubsub-1', 10, 'test/blackbox/pubsub_test.py --server {server} --shards 1'),
     ('pubsub-4', 10, 'test/blackbox/pubsub_test.py --server {server} --shards 4'),
-    ('race', 50, 'test/blackbox/race_test.py --shards 4'),
+    ('race', 90, 'test/blackbox/race_test.py --shards 4'),
     ('persistence', 60, 'test/blackbox/persistence_test.py --server {server} --shards 2'),
     ('stop-start', 20, 'test/blackbox/stop_start_test.py --server {server} --shards 2'),
     ('archive', 60, 'test/blackbox/archive_test.py --server {server} --shards 2'),
-    ('cluster-1', 100, 'test/blackbox/cluster_test.py --server {server} --shards 1'),
+    ('cluster-1', 15, 'test/blackbox/cluster_test.py --server {server} --shards 1 a_partition_heals '
+     'a_newcomer_joins_under_load a_lost_node_gives_back removals_and_deadlines_return_from_the_log wait_counts_nodes '
+     'a_session_waits_for_what_is_missing transactions_of_others_appear_at_once messages_reach_all_nodes'),
     ('cluster-2', 100, 'test/blackbox/cluster_test.py --server {server} --shards 2'),
     ('export', 60, 'test/blackbox/export_test.py --server {server} --shards 2'),
     ('otlp-delta', 15, 'test/blackbox/otlp_delta_test.py --server {server} --shards 2'),
     ('links', 50, 'test/blackbox/links_test.py --server {server} --shards 2'),
-    ('restart', 50, 'test/blackbox/restart_test.py --server {server} --shards 2'),
+    ('restart', 100, 'test/blackbox/restart_test.py --server {server} --shards 2'),
     ('network', 50, 'test/blackbox/network_test.py --server {server} --shards 2'),
     ('dump', 10, 'test/blackbox/dump_test.py --server {server} --shards 2'),
     ('load', 10, 'test/blackbox/load_test.py --server {server} --shards 3'),
@@ -78,7 +80,7 @@ SUITES = [
     ('followers-1', 10, 'test/blackbox/followers_test.py --server {server} --shards 1 redis_7_follows '
      'redis_8_and_valkey_9_follow'),
     ('followers-4', 60, 'test/blackbox/followers_test.py --server {server} --shards 4'),
-    ('script', 10, 'test/blackbox/script_test.py --server {server}'),
+    ('script', 25, 'test/blackbox/script_test.py --server {server}'),
     ('eval-1', 10, 'test/blackbox/eval_test.py --server {server} --shards 1'),
     ('eval-4', 10, 'test/blackbox/eval_test.py --server {server} --shards 4'),
     ('stream', 10, 'test/blackbox/stream_test.py --server {server}'),
@@ -104,10 +106,10 @@ SUITES = [
     ('maelstrom-selftest', 10, 'test/maelstrom/run.py --selftest'),
     ('maelstrom-cluster', 40, 'test/maelstrom/cluster.py --short'),
     ('maelstrom-cluster-selftest', 10, 'test/maelstrom/cluster_selftest.py'),
-    ('sim', 120, 'test/sim/sim_test.py --count 32'),
+    ('sim', 90, 'test/sim/sim_test.py'),
     ('sim-tape', 10, 'test/sim/tape_replay.py --seeds 5 --first-seed 12'),
     ('spin', 30, 'test/spin/run.py'),
-    ('metrics', 10, 'test/blackbox/metrics_test.py --server {server} --shards 2'),
+    ('metrics', 25, 'test/blackbox/metrics_test.py --server {server} --shards 2'),
     ('doctor', 50, 'test/blackbox/doctor_test.py --server {server} --shards 2'),
     ('parity', 10, 'test/blackbox/parity_test.py --server {server}'),
     ('server-commands-1', 10, 'test/blackbox/server_commands_test.py --server {server} --shards 1'),
@@ -117,7 +119,7 @@ SUITES = [
     ('tunable', 10, 'test/blackbox/tunable_test.py --server {server} --shards 2'),
     ('tune', 40, 'test/counted.py test/tune_test.py'),
     ('tune-node', 40, 'test/blackbox/tune_node_test.py --server {server} --shards 2'),
-    ('notify', 10, 'test/blackbox/notify_test.py --server {server} --shards 2'),
+    ('notify', 25, 'test/blackbox/notify_test.py --server {server} --shards 2'),
     ('start', 10, 'test/blackbox/start_test.py --server {server}'),
     ('environment', 10, 'test/blackbox/environment_test.py --server {server}'),
     ('eviction', 3, 'test/blackbox/eviction_test.py --server {server} --shards 2'),

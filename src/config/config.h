@@ -1,8 +1,8 @@
 /* config: what the operator asked for.
  *
- * One table (directives.json) names every directive of Redis 7.0 to 8.8, Valkey 9.1, KeyDB and weft's own: kind,
- * bounds, default, who may change it, whether weft honours it. From it come the parser, CONFIG GET, SET and
- * REWRITE, --help, the documentation. A directive is in one of three states:
+ * One table (directives.json) names every directive of Redis 7.0 to 8.8, Valkey 9.1, KeyDB and weft's own:
+ * kind, bounds, default, who may change it, whether weft honours it. From it come the parser, CONFIG GET, SET
+ * and REWRITE, --help, the documentation. A directive is in one of three states:
  *
  *     effect   weft does what it says; its value is a typed field of struct config
  *     idle     accepted, checked and returned by CONFIG GET, but without effect here; a note says why
@@ -10,8 +10,9 @@
  *              default is accepted, anything else is refused
  *
  * Everything here is pure: no I/O, no clock; files come in through struct config_loader. A struct config
- * belongs to one actor; actors hand each other copies. Copies share their strings, so making
- * one needs no memory. Loading the configuration stops the process when malloc fails; CONFIG GET, SET and REWRITE report it.
+ * belongs to one actor; actors hand each other copies. Copies share their strings, so making one needs no
+ * memory. Loading the configuration stops the process when malloc fails; CONFIG GET, SET and REWRITE report
+ * it.
  * Tests: test/unit/config_*_test.c, test/fuzz/config_fuzz.c,
  * test/blackbox/config_test.py.
  */
