@@ -115,6 +115,7 @@ SUITES = [
     ('server-commands-1', 10, 'test/blackbox/server_commands_test.py --server {server} --shards 1'),
     ('server-commands-4', 10, 'test/blackbox/server_commands_test.py --server {server} --shards 4'),
     ('config', 10, 'test/blackbox/config_test.py --server {server} --shards 3'),
+    ('config-warnings', 2, 'test/blackbox/config_warnings_test.py --server {server}'),
     ('config-files', 10, 'test/blackbox/config_files_test.py --server {server}'),
     ('tunable', 10, 'test/blackbox/tunable_test.py --server {server} --shards 2'),
     ('tune', 40, 'test/counted.py test/tune_test.py'),

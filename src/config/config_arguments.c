@@ -29,7 +29,10 @@ static bool put_directive(struct config_text *options, const char *argument, con
     struct config_words words;
     if (options->len) config_text_append(options, SLICE("\n"));
     if (strcmp(argument, "--durable") == 0) {
-        config_text_append(options, SLICE("appendonly yes\nappendfsync everysec"));
+        /* With a value it becomes a line that the loader refuses with a hint. */
+        bool has_value = next && next[0] && !is_option(next) && strcmp(next, "-") != 0;
+        config_text_append(options,
+                           has_value ? SLICE("durable ") : SLICE("appendonly yes\nappendfsync everysec"));
         return false;
     }
     size_t name_len = strcspn(argument, " =");
@@ -92,7 +95,7 @@ void config_arguments_hide(int argc, char *const *argv)
     for (int i = 1; i < argc; i++) {
         char *secret = argv[i];
         bool is_name = !needs_value && is_option(secret);
-        if (is_name) {
+        if (is_name || (!hides && is_option(secret))) { /* also if the option before took it as its value */
             size_t len = strcspn(secret, " =");
             hides = is_secret((struct slice){secret + 2, len - 2});
             secret += len; /* "--requirepass x" may be one argument */

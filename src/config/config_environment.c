@@ -137,7 +137,7 @@ static bool is_of_another_image(const char *entry)
 {
     static const char *const starts[] = {
         "REDIS_ARGS=",    "REDIS_EXTRA_FLAGS=", "VALKEY_EXTRA_FLAGS=", "VALKEY_PASSWORD", "KEYDB_PASSWORD",
-        "REDIS_ACLFILE=", "VALKEY_ACLFILE=",    "REDIS_TLS_",          "VALKEY_TLS_"};
+        "REDIS_ACLFILE=", "VALKEY_ACLFILE=",    "REDIS_TLS_",          "VALKEY_TLS_",     "REDIS_TLS="};
     for (size_t i = 0; i < ARRAY_LEN(starts); i++)
         if (starts_with(entry, starts[i])) return true;
     return false;
@@ -151,6 +151,11 @@ void config_variable_doubt(char *const *environment, const char *entry, struct c
         return config_text_format(sentence, "%.*s is ignored: use REDIS_PASSWORD, " PREFIX "* or arguments",
                                   (int)strcspn(entry, "="), entry);
     if (!look_up(environment, entry, &v) || v.row || starts_with(entry, PREFIX "TEST_")) return;
+    if (slice_equal(v.name, SLICE(PREFIX "DURABLE")) && v.value[0])
+        return config_text_append(
+            sentence,
+            SLICE(PREFIX "DURABLE is ignored: --durable exists only on the command line. Use " PREFIX
+                         "APPENDONLY"));
     const char *meant = config_closest_name(spell(v.name, spelt)), *suffix = "";
     if (!meant && ends_with(v.name, SLICE(FILE_SUFFIX))) {
         meant = config_closest_name(spell((struct slice){entry, v.name.len - strlen(FILE_SUFFIX)}, spelt));

@@ -259,12 +259,38 @@ static void add_hint(struct load *load, struct slice line, const struct config_w
                        (i > 1 && (words->items[i].len == 1 || !config_name_equal(name, SLICE("user"))));
     if (invisible)
         snprintf(hint, room, "\nThe line contains %s.", invisible);
+    else if (config_name_equal(name, SLICE("durable")))
+        snprintf(hint, room,
+                 "\n--durable is a command-line option that takes no value. Use %sappendonly yes or no.",
+                 dashes);
     else if (!*dashes && (equals || (words->count > 1 && slice_equal(words->items[1], SLICE("=")))))
         snprintf(hint, room, "\nPut a space between the name and the value, not '='.");
     else if (meant)
         snprintf(hint, room, "\nDid you mean %s%s?", dashes, meant);
     else if (has_comment && !*dashes)
         snprintf(hint, room, "\nA comment must be on a line of its own.");
+}
+
+/* The NAME of a word "--NAME", "--NAME=..." or "--NAME ..."; empty if the word is not an option. */
+static struct slice option_name(struct slice word)
+{
+    if (word.len < 2 || memcmp(word.ptr, "--", 2) != 0) return SLICE("");
+    struct slice name = {word.ptr + 2, 0};
+    while (name.len + 2 < word.len && !strchr("= \"", name.ptr[name.len])) name.len++;
+    return name;
+}
+
+/* `--pidfile $EMPTY --requirepass=x` names a PID file and sets no password, as in Redis. */
+static void warn_of_option_as_value(const struct load *load, const struct config_row *row, struct slice value)
+{
+    struct slice name = option_name(value);
+    if (!config_row_find(name) && !slice_equal(name, SLICE("durable"))) return;
+    if ((row->flags & CONFIG_FLAG_SENSITIVE) && name.len + 2 == value.len)
+        name = SLICE("..."); /* the whole secret */
+    config_load_warn(load,
+                     "--%.*s was taken as the value of --%s, and has no effect as an option. Check whether "
+                     "the value of --%s is missing, for example because a shell variable is empty",
+                     (int)name.len, name.ptr, row->name, row->name);
 }
 
 static bool apply_line(struct load *load, struct slice line)
@@ -281,6 +307,8 @@ static bool apply_line(struct load *load, struct slice line)
     bool applied = true;
     const struct config_row *row = words.count ? config_row_find(words.items[0]) : NULL;
     if (row) {
+        if (load->source == CONFIG_SOURCE_COMMAND_LINE && words.count > 1)
+            warn_of_option_as_value(load, row, words.items[1]);
         applied = row->kind == CONFIG_KIND_FILE ? apply_file_row(load, row, &words)
                                                 : apply_value_row(load, row, &words);
     } else if (words.count) {
@@ -304,6 +332,11 @@ static void fail_at(struct load *load, int line_number, const char *place, struc
     for (size_t i = 0; i < line.len && i < 512; i++) {
         char c = line.ptr[i];
         config_text_append(&shown, c >= 0 && c < ' ' && c != '\t' ? SLICE("?") : (struct slice){&c, 1});
+        struct slice name = option_name((struct slice){line.ptr + i + 1, line.len - i - 1});
+        if (c != '"' || !config_row_find(name) || !config_is_sensitive(name)) continue;
+        /* An option that was taken as a value: its secret follows. */
+        config_text_format(&shown, "--%.*s ...", (int)name.len, name.ptr);
+        break;
     }
     snprintf(load->fatal, CONFIG_FATAL_MAX,
              "\n*** FATAL CONFIG FILE ERROR (weft) ***\n"
