@@ -211,7 +211,7 @@ int log_claim_folder(struct log *log);
 /* Any thread, with its own io: the same for `dir`, which the log is about to move to. */
 int log_claim_dir(struct log *log, struct io *io, const char *dir);
 /* Before its thread runs: data is being loaded, and a first image of it may take long. Only under "always"
- * answers wait for that. */
+ * answers wait for that. Not for `appendonly`: a crash before that image would lose acknowledged writes. */
 void log_relax(struct log *log);
 void log_destroy(struct log *log); /* it has ended */
 

@@ -222,6 +222,18 @@ static void warn_of_foreign_files(struct node *node, const struct config *config
     }
 }
 
+/* The first save, even of no keys, will take precedence over it at every later start. */
+static void warn_of_unread_aof(struct node *node, const char *path)
+{
+    char line[1024];
+    if (!node->host.log) return;
+    snprintf(line, sizeof line,
+             "%.300s is not loaded, because `appendonly` is off. To load it, restart once with "
+             "`--import %.300s`, which replaces any data that weft has saved by then",
+             path, path);
+    node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
+}
+
 static bool load(struct node *node, const struct config *config, char *error, size_t error_len)
 {
     if (node->found && node->found->count) {
@@ -233,8 +245,11 @@ static bool load(struct node *node, const struct config *config, char *error, si
     struct io *io = shard_io(node->shards[0]);
     const char *const logs[] = {config->appenddirname.ptr, config->appendfilename.ptr};
     if (config->import_file.len) return import_begin(node, config->import_file.ptr, error, error_len);
-    for (int i = 0; i < 2 && config->appendonly; i++)
-        if (import_exists(io, logs[i])) return import_begin(node, logs[i], error, error_len);
+    for (size_t i = 0; i < ARRAY_LEN(logs); i++) {
+        if (!import_exists(io, logs[i])) continue;
+        if (config->appendonly) return import_begin(node, logs[i], error, error_len);
+        warn_of_unread_aof(node, logs[i]);
+    }
     /* As in Redis an empty file is none. */
     if (io_file_size(io, snapshot.path) <= 0) return true;
     return load_begin(node, &load_rdb, &snapshot, 1, error, error_len);
@@ -252,7 +267,7 @@ static bool go_on(struct node *node, const struct config *config, char *error, s
         return false;
     }
     if (!load(node, config, error, error_len)) return false;
-    if (node->loading.plan) log_relax(node->log);
+    if (node->loading.plan && !config->appendonly) log_relax(node->log);
     if (!node->loading.plan && !load_begin(node, &load_log, NULL, 0, error, error_len)) return false;
     return node->host.log_start(node->host.context, node->log);
 }
@@ -261,7 +276,7 @@ bool start_loading(struct node *node, const struct config *config, char *error, 
 {
     if (node->archive) return load_hold(node, go_on, error, error_len);
     bool begun = load(node, config, error, error_len);
-    if (begun && node->log && load_is_under_way(node)) log_relax(node->log);
+    if (begun && node->log && load_is_under_way(node) && !config->appendonly) log_relax(node->log);
     return begun;
 }
 

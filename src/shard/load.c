@@ -39,6 +39,7 @@ struct loader {
     struct file_wait opened, closed;
     uint64_t taken, next_read; /* offsets in the file */
     uint64_t told;             /* bytes that the node does not know of yet */
+    uint64_t changes;          /* made by the commands of an append-only file */
     size_t index, window;      /* file; bytes that the format gets at once */
     int64_t next_progress_us;
     uint32_t flying; /* operations of its io */
@@ -191,6 +192,17 @@ static void fail(struct loader *l, const char *why)
     node_stop(node, 1);
 }
 
+/* No restart finds what `--import` has loaded until it is saved, so `save` rules have to see it as changes.
+ * An empty import is one, too: it replaces the old data. */
+static void count_import(const struct loader *l)
+{
+    struct shard *shard = l->shard;
+    if (!shard->config.import_file.len || !shard->node->log) return;
+    uint64_t changes = atomic_load(&shard->node->loading.keys) + l->changes;
+    shard->env.stats.dirty += changes ? changes : 1;
+    persist_count_changes(shard);
+}
+
 static void finish(struct loader *l)
 {
     struct node *node = l->shard->node;
@@ -203,6 +215,7 @@ static void finish(struct loader *l)
     uint16_t left = atomic_fetch_sub(&loading->shards_left, 1) - 1;
     if (left == 1 && loading->then) node_knock_at(node, 0);
     if (left > 0) return;
+    count_import(l);
     int64_t took_us = io_monotonic_us(l->shard->io) - loading->started_monotonic_us;
     snprintf(line, sizeof line, "Done loading %s, keys loaded: %" PRIu64 ", keys expired: %" PRIu64 ".",
              loading->plan->format->name, atomic_load(&loading->keys), atomic_load(&loading->expired_keys));
@@ -374,7 +387,7 @@ static void leave_share(struct shard *shard, unsigned first, unsigned end)
     if (waiters) node_knock(shard->node, waiters);
 }
 
-/* What is loaded counts neither as a change since the last save nor as an expiry, and is no event. */
+/* What is loaded counts neither as a change (but see count_import) nor as an expiry, and is no event. */
 static void take_slice(struct loader *l)
 {
     struct shard *shard = l->shard;
@@ -391,6 +404,7 @@ static void take_slice(struct loader *l)
     while (take_some(l) && io_monotonic_us(shard->io) < until_us) {
     }
     shard->env.event_classes = events;
+    if (l->plan == loading->then) l->changes += shard->env.stats.dirty - stats.dirty;
     shard->env.stats = stats;
     leave_share(shard, first, end);
     /* What one reads alone counts as if all had. */

@@ -86,7 +86,8 @@ CASES = [
     ('put dump.rdb; off; SHUTDOWN; off', 'x', 'x'),
     ('put dump.rdb; wal', 'x', ''),
     ('put appendonlydir; wal', 'x', 'x'),
-    ('put appendonlydir; rules', '', ''),
+    ('put appendonlydir; rules; named appendonlydir', '', ''),
+    ('put appendonlydir; put dump.rdb; rules; named appendonlydir', 'x', 'x'),
     ('rules; +a; SHUTDOWN; put dump.rdb; rules; named dump.rdb', 'a', 'x'),
     ('wal; +a; SHUTDOWN; put appendonlydir; wal; named appendonlydir', 'a', 'x'),
 ]
@@ -357,6 +358,73 @@ def a_move_whose_snapshot_fails_is_not_acknowledged(t):
     equal(reply, None)
     equal(node.server.info('persistence')['rdb_last_bgsave_status'], 'err')
     node.kill()
+
+
+# ---- imports ----
+
+MANY = 100000       # keys: their first snapshot takes longer than a write and a kill
+EVERYSEC = ['--appendfsync', 'everysec']
+
+
+def write_large_rdb(path):
+    write(path, b'REDIS0009\xfe\x00' + b''.join(b'\x00\x06%06d\x011' % i for i in range(MANY)) + b'\xff' + bytes(8))
+
+
+def check_that_a_write_waits_for_the_import(node, what):
+    node.play('+b; SIGKILL; wal')
+    equal((node.conn('DBSIZE'), node.conn('GET', 'b')), (MANY + 1, b'1'), what)
+    node.kill()
+
+
+@suite.test
+def no_write_is_acknowledged_before_an_import_is_on_the_disk(t):
+    for name, args in ('dump.rdb', []), ('appendonly.aof', ['--appendfsync', 'no']), ('old', ['--import', 'old']):
+        node = Node(t)
+        if '--import' in args:
+            node.play('wal; +a; SHUTDOWN')
+        write_large_rdb(os.path.join(node.dir, name))
+        node.start('wal', *EVERYSEC, *args)
+        check_that_a_write_waits_for_the_import(node, name)
+
+
+def copy_from_a_primary(node, primary):
+    node.conn('REPLICAOF', '127.0.0.1', primary.server.port)
+    wait_until(lambda: node.server.info('replication')['master_link_status'] == 'up', PATIENCE_S, 'the full sync ends',
+               pause_s=0.001)
+    node.conn('REPLICAOF', 'NO', 'ONE')
+
+
+@suite.test
+def no_write_is_acknowledged_before_a_full_sync_is_on_the_disk(t):
+    primary, node = Node(t).play('off --repl-diskless-sync-delay 0; DEBUG POPULATE %d' % MANY), Node(t)
+    node.start('wal', *EVERYSEC)
+    copy_from_a_primary(node.play('+a'), primary)
+    check_that_a_write_waits_for_the_import(node, 'after REPLICAOF NO ONE')
+
+
+def save_by_rule_and_restart(node):
+    node.conn('CONFIG', 'SET', 'save', '1 1')
+    wait_until(lambda: b'Saved: ' in node.server.log(), PATIENCE_S, 'the rule saves')
+    return node.play('SIGKILL; rules')
+
+
+@suite.test
+def save_rules_count_an_import_as_changes(t):
+    for content, keys in (RDB_WITH_X, 'x'), (AOF_WITH_X, 'x'), (b'REDIS0009\xff' + bytes(8), ''):
+        node = Node(t).play('rules; +a; SHUTDOWN')
+        write(os.path.join(node.dir, 'old'), content)
+        node.play('rules --import old')
+        wait_until(lambda: node.server.info('persistence')['rdb_changes_since_last_save'] == '1', PATIENCE_S,
+                   'INFO counts the import')
+        equal(save_by_rule_and_restart(node).keys(), keys)
+        node.kill()
+
+
+@suite.test
+def save_rules_count_a_full_sync_as_changes(t):
+    node = Node(t).play('rules; +a; SHUTDOWN; rules')
+    copy_from_a_primary(node, Node(t).play('off --repl-diskless-sync-delay 0; +x'))
+    equal(save_by_rule_and_restart(node).keys(), 'x')
 
 
 # ---- the start ----
