@@ -629,6 +629,14 @@ static void take_images(struct log *log)
     }
 }
 
+/* `follows` and `gates` are up to date with `rests`, which was read before they were set. */
+static void note_resumed(struct log *log, uint32_t rests)
+{
+    if (rests % 2 || rests == atomic_load(&log->rest_begun) || rests != atomic_load(&log->rest_asked)) return;
+    atomic_store(&log->rest_begun, rests);
+    log->host.changed(log->host.context);
+}
+
 bool log_get_up(struct log *log, int64_t until_us)
 {
     struct io_completion completions[16];
@@ -638,12 +646,14 @@ bool log_get_up(struct log *log, int64_t until_us)
     for (int i = 0; i < count; i++) log_file_done(log, completions[i].user, completions[i].result);
     log->looks_again = false;
     take_images(log);
+    uint32_t rests = atomic_load(&log->rest_asked);
     steer(log);
     log_image_step(log);
     flow(log, false);
     log_clean_some(log);
     log_spare_step(log);
     log_set_gates(log);
+    note_resumed(log, rests);
     const struct log_file *files[] = {&log->segment, &log->image, &log->trash.file, &log->spares.made};
     bool works = atomic_load(&log->image_state) == LOG_IMAGE_BACKED_UP;
     for (int i = 0; i < 4; i++) works |= files[i]->then || files[i]->file;

@@ -273,14 +273,32 @@ static void look_at_limits(struct shard *shard)
         shard_wake_list(shard, &shard->log_waiters);
 }
 
+/* A full sync has ended, and the WAL's thread has not noticed yet: writes must wait for it all the same. */
+static bool is_about_to_resume(struct log *log)
+{
+    uint32_t asked = atomic_load(&log->rest_asked);
+    return asked % 2 == 0 && atomic_load(&log->rest_begun) != asked && atomic_load(&log->wanted);
+}
+
+void persist_rest(struct shard *shard, bool rests)
+{
+    struct log *log = shard->node->log;
+    if (!log) return;
+    log_rest(log, rests);
+    if (rests || !atomic_load(&log->wanted)) return;
+    follow(shard, true); /* for the rest of this turn; other shards look before they serve again */
+    shard->gates = true;
+}
+
 void persist_look(struct shard *shard)
 {
     struct log *log = shard->node->log;
     if (!log) return;
-    bool follows = atomic_load_explicit(&log->follows, memory_order_relaxed) && !shard->loader;
+    bool resumes = is_about_to_resume(log);
+    bool follows = (resumes || atomic_load_explicit(&log->follows, memory_order_relaxed)) && !shard->loader;
     if (UNLIKELY(follows != shard->follows)) follow(shard, follows);
     look_at_limits(shard); /* first: when writes are accepted again, answers wait already */
-    shard->gates = atomic_load_explicit(&log->gates, memory_order_relaxed) && !shard->loader;
+    shard->gates = (resumes || atomic_load_explicit(&log->gates, memory_order_relaxed)) && !shard->loader;
     shard->shown = 0;
     /* Before it looks: what comes after that is told. */
     if (UNLIKELY(shard->awaits_log || shard->log_waiters || shard->held_back))

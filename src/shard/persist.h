@@ -46,6 +46,8 @@ void persist_choose_sink(struct shard *shard); /* somebody begins or ends to hea
 void persist_look(struct shard *shard);        /* at the beginning of each turn */
 void persist_step(struct shard *shard);        /* keeps house: images */
 void persist_wake(struct shard *shard);        /* at the end of each turn: the log, if it sleeps */
+/* log_rest(), for a full sync. When that ends, call this before clients may write again. */
+void persist_rest(struct shard *shard, bool rests);
 
 /* ---- persist_commands.c ---- */
 /* Any shard: the node shall stop, after a snapshot if `flags` (enum config_shutdown) or the settings call for

@@ -10,6 +10,7 @@
 
 #include "log/log.h"
 #include "shard/load.h"
+#include "shard/persist.h"
 #include "shard/take.h"
 
 #include <inttypes.h>
@@ -85,8 +86,9 @@ static void read_piece(struct replica_copy *c)
 static void set_loading(struct replica_copy *c, bool loads)
 {
     struct shard *shard = c->replica->shard;
-    replica_set_role(shard, REPLICA_LOADS, loads);
-    if (shard->node->log) log_rest(shard->node->log, loads);
+    if (loads) replica_set_role(shard, REPLICA_LOADS, true);
+    persist_rest(shard, loads);
+    if (!loads) replica_set_role(shard, REPLICA_LOADS, false);
 }
 
 static void prepare(struct replica_copy *c)
