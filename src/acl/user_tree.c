@@ -15,16 +15,10 @@ enum { LEFT, RIGHT };
 #define WEIGHT_RATIO_MAX      3
 #define DOUBLE_ROTATION_RATIO 2
 
-static int compare(struct slice a, struct slice b)
-{
-    int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
-    return order ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 struct acl_user *user_tree_find(const struct user_tree *tree, struct slice name)
 {
     while (tree) {
-        int order = compare(name, tree->user->name);
+        int order = slice_compare(name, tree->user->name);
         if (order == 0) return tree->user;
         tree = tree->children[order > 0];
     }
@@ -112,7 +106,7 @@ static struct user_tree *change(const struct user_tree *tree, struct slice name,
                                 bool *failed)
 {
     if (!tree) return user ? make(user, LEFT, NULL, NULL, failed) : NULL;
-    int order = compare(name, tree->user->name);
+    int order = slice_compare(name, tree->user->name);
     if (order != 0) {
         int side = order > 0;
         struct user_tree *changed = change(tree->children[side], name, user, failed);

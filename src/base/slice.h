@@ -19,6 +19,13 @@ static inline bool slice_equal(struct slice a, struct slice b)
     return a.len == b.len && memcmp(a.ptr, b.ptr, a.len) == 0;
 }
 
+/* Orders by bytes; a prefix comes first. */
+static inline int slice_compare(struct slice a, struct slice b)
+{
+    int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
+    return order ? order : (a.len > b.len) - (a.len < b.len);
+}
+
 /* memcmp without the call for names of usual length: the last eight bytes overlap the ones before. */
 static inline bool slice_same_name(const void *a, const void *b, size_t len)
 {

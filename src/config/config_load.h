@@ -42,8 +42,6 @@ bool config_users_declare(struct load *load, const struct slice *words, size_t c
 /* Fills config->users once every directive is known. False: load->fatal says why not. */
 bool config_users_resolve(struct load *load);
 void config_users_free(struct load *load);
-/* Orders names as config->included_users is ordered. */
-int config_users_compare(struct slice a, struct slice b);
 
 /* ---- config_redis_rust.c; false: load->fatal says why ---- */
 #define CONFIG_REDIS_RUST_OPT_IN "WEFT_REDIS_RUST_ENV"

@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "config/config_encoding.h"
+#include "config/config_environment.h"
 #include "config/config_load.h"
 #include "config/config_text.h"
 
@@ -33,6 +34,7 @@ struct rewrite {
     size_t searched;              /* so many lines have no place left for it */
     bool placed;                  /* a line of its has been */
     bool marked, force;
+    bool default_is_of_a_variable; /* it has a variable's password, and no rules of its own */
     bool no_memory;
 };
 
@@ -62,6 +64,14 @@ static bool is_user(const struct config_row *row)
     return strcmp(row->name, "user") == 0;
 }
 
+/* A variable defines this user: the files' lines for it stay as they are, and none is added. */
+static bool is_of_a_variable(const struct rewrite *rewrite, struct slice name)
+{
+    for (const char *at = rewrite->config->environment_users.ptr; *at; at = strchr(at, '\n') + 1)
+        if (slice_equal(name, (struct slice){at, strcspn(at, "\n")})) return true;
+    return rewrite->default_is_of_a_variable && slice_equal(name, SLICE("default"));
+}
+
 static void read_line(struct rewrite *rewrite, struct slice text)
 {
     if (text.len == 0 || text.ptr[0] == '#') {
@@ -74,6 +84,7 @@ static void read_line(struct rewrite *rewrite, struct slice text)
     const struct config_row *row = split && words.count ? config_row_find(words.items[0]) : NULL;
     bool is_place = row && (row->kind != CONFIG_KIND_FILE || is_user(row)) &&
                     !rewrite->config->from_environment[row - config_rows];
+    if (is_place && is_user(row) && words.count > 1) is_place = !is_of_a_variable(rewrite, words.items[1]);
     rewrite->no_memory |= words.no_memory;
     push(rewrite, row ? SLICE("") : SLICE("# ??? "), text, is_place ? row : NULL);
     if (split) config_words_free(&words);
@@ -126,19 +137,12 @@ static struct slice user_name(struct slice line)
     return (struct slice){name, strcspn(name, " \n")};
 }
 
-static bool is_of_a_variable(const struct config *config, struct slice name)
-{
-    for (const char *at = config->environment_users.ptr; *at; at = strchr(at, '\n') + 1)
-        if (strncmp(at, name.ptr, name.len) == 0 && at[name.len] == '\n') return true;
-    return false;
-}
-
 /* `user` is a line of an ACL file, in which quotes are ordinary characters. */
 static void put_user(struct rewrite *rewrite, struct slice user, const char *suffix)
 {
     struct config_words words;
     struct config_text line;
-    if (is_of_a_variable(rewrite->config, user_name(user))) return;
+    if (is_of_a_variable(rewrite, user_name(user))) return;
     config_text_init_fallible(&line);
     rewrite->no_memory |= !config_words_split_spaces(user, &words);
     for (size_t i = 0; i < words.count; i++) {
@@ -156,7 +160,7 @@ static void put_user(struct rewrite *rewrite, struct slice user, const char *suf
 
 static int by_user_name(const void *a, const void *b)
 {
-    return config_users_compare(user_name(*(const struct slice *)a), user_name(*(const struct slice *)b));
+    return slice_compare(user_name(*(const struct slice *)a), user_name(*(const struct slice *)b));
 }
 
 /* The lines of `users`, sorted by name; malloc'ed. */
@@ -171,6 +175,14 @@ static struct slice *sort_users(struct slice users, size_t *count)
     while (config_lines_next(&lines, &sorted[*count])) ++*count;
     qsort(sorted, *count, sizeof *sorted, by_user_name);
     return sorted;
+}
+
+static bool has_default(struct slice users)
+{
+    struct config_lines lines = config_lines_of(users);
+    for (struct slice line; config_lines_next(&lines, &line);)
+        if (slice_equal(user_name(line), SLICE("default"))) return true;
+    return false;
 }
 
 /* Merges the users of now with those of included files, which the next start will read again. */
@@ -199,6 +211,8 @@ char *config_rewrite(const struct config *config, struct slice users, struct sli
                      size_t *len)
 {
     struct rewrite rewrite = {.config = config, .force = force};
+    rewrite.default_is_of_a_variable =
+        config_is_from_variable(config, SLICE("requirepass")) && !has_default(users);
     struct config asked;
     rewrite.no_memory = !config_copy_asked(&asked, config);
     struct config_text decoded;

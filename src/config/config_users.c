@@ -59,17 +59,11 @@ bool config_users_declare(struct load *load, const struct slice *words, size_t c
     return true;
 }
 
-int config_users_compare(struct slice a, struct slice b)
-{
-    int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
-    return order ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 static int by_name_and_source(const void *first, const void *second)
 {
     const struct config_declaration *a = first;
     const struct config_declaration *b = second;
-    int order = config_users_compare(a->words.items[0], b->words.items[0]);
+    int order = slice_compare(a->words.items[0], b->words.items[0]);
     return order ? order : (int)a->source - (int)b->source;
 }
 

@@ -11,6 +11,7 @@
 #include "shard/replica.h"
 
 #include "base/mutant.h"
+#include "config/config_environment.h"
 #include "config/config_text.h"
 
 #include <errno.h>
@@ -249,8 +250,10 @@ int shard_rewrite_config(struct shard *shard, bool force)
     size_t fresh_len;
     struct reply users;
     reply_init(&users, 2);
-    /* An included file may declare `default`; then it must be compared with that, even as a fresh user. */
-    if (memmem(config->included_users.ptr, config->included_users.len, "user default ",
+    /* An included file may declare `default`; then it must be compared with that, even as a fresh user,
+     * unless its password is a variable's. */
+    if (!config_is_from_variable(config, SLICE("requirepass")) &&
+        memmem(config->included_users.ptr, config->included_users.len, "user default ",
                strlen("user default ")))
         users_write(shard->acl, &users);
     else if (!config->aclfile.len)

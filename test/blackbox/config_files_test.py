@@ -126,6 +126,19 @@ def a_rewrite_with_users_from_elsewhere(t):
 
 
 @suite.test
+def a_rewrite_keeps_the_password_that_a_variable_overrides(t):
+    user = 'user default on >file ~* &* +@all\n'
+    for files in ({'weft.conf': user}, {'weft.conf': 'include users\n', 'users': user}):
+        for env in ({'WEFT_USER': 'default on >variable ~* &* +@all'}, {'WEFT_REQUIREPASS': 'variable'}):
+            s = prepare(t, files, **env).start()
+            login(s, 'variable')('CONFIG', 'REWRITE')
+            s.env = {}
+            again(s)
+            equal([s.conn().call(*words)[0] for words in (['PING'], ['AUTH', 'variable'], ['AUTH', 'file'])],
+                  list('--+'), '%s, %s' % (files, env))
+
+
+@suite.test
 def secret_files_and_variables(t):
     for encoding in ('utf-8-sig', 'utf-16'):
         login(prepare(t, {'secret': 's3cret\r\n'.encode(encoding)}, WEFT_REQUIREPASS_FILE='secret\r').start(), 's3cret')
