@@ -1,8 +1,8 @@
 /* Eviction: which key goes when memory is full.
  *
  * Keys are sampled from all partitions and databases in proportion to how many each holds, and ranked by the
- * policy (store/usage.h). The best candidates wait in a pool, and the best of all is evicted. So a partition or
- * database that holds only hot keys loses none.
+ * policy (store/usage.h). The best candidates wait in a pool, and the best of all is evicted. So a partition
+ * or database that holds only hot keys loses none.
  *
  *   evict_pool_begin    once for each key that has to go; says how many samples it wants
  *   evict_pool_pick     names a partition, which the caller locks for ...
@@ -10,8 +10,8 @@
  *   evict_pool_pop      names a candidate, whose partition the caller locks for ...
  *   partition_evict_candidate
  *
- * A candidate is only a hint: it is checked again before it is evicted. A pool belongs to one thread, starts as
- * zeros and owns no memory. Tests: test/unit/store_evict_test.c, test/blackbox/eviction_test.py. */
+ * A candidate is only a hint: it is checked again before it is evicted. A pool belongs to one thread, starts
+ * as zeros and owns no memory. Tests: test/unit/store_evict_test.c, test/blackbox/eviction_test.py. */
 #ifndef WEFT_STORE_EVICT_H
 #define WEFT_STORE_EVICT_H
 

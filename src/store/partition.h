@@ -81,7 +81,7 @@ struct store_likeness {
 /* The node's decay clock for access counters (store/usage.h). */
 struct usage_decay {
     _Atomic uint32_t clock;
-    _Atomic int64_t counted_until_ms; /* uptime at which the policy was last seen to be LFU */
+    _Atomic int64_t counted_until_ms; /* uptime at which a counter was last written */
     int64_t period_began_ms;          /* of lfu-decay-time; 0: none has */
 };
 

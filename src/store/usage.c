@@ -92,6 +92,8 @@ static unsigned counter_of(const struct item *item, const struct store_env *env)
 static void put_counter(struct item *item, const struct store_env *env, unsigned counter)
 {
     put(item, SCALE_COUNTER, (uint16_t)(counter << CLOCK_BITS | (decay_clock(env) & CLOCK_MASK)));
+    if (env->decay && env->uptime_ms - atomic_load(&env->decay->counted_until_ms) >= 1 << USAGE_TICK_SHIFT)
+        atomic_store(&env->decay->counted_until_ms, env->uptime_ms);
 }
 
 void usage_set_frequency(struct item *item, const struct store_env *env, unsigned frequency)
@@ -128,9 +130,7 @@ void usage_decay_by_time(const struct store_env *env)
 {
     struct usage_decay *decay = env->decay;
     int64_t period_ms = env->config->lfu_decay_time * MINUTE_MS;
-    bool counts = usage_counts_accesses(env->config);
-    if (counts) atomic_store(&decay->counted_until_ms, env->uptime_ms);
-    if (counts && period_ms && decay->period_began_ms) {
+    if (usage_counts_accesses(env->config) && period_ms && decay->period_began_ms) {
         if (env->uptime_ms - decay->period_began_ms < period_ms) return;
         atomic_fetch_add(&decay->clock, 2);
     }

@@ -144,11 +144,10 @@ static void a_change_of_policy_invents_nothing(void **unused)
     assert_int_equal(node_say(node, 0, "OBJECT FREQ {t}old"), 2);
     assert_int_equal(node_say(node, 0, "OBJECT FREQ {t}new"), 5);
     node_say(node, 0, "GET {t}new");
-    pass(node, 1000, 1000);
-    node->config.maxmemory_policy = CONFIG_POLICY_ALLKEYS_LRU;
+    node->config.maxmemory_policy = CONFIG_POLICY_ALLKEYS_LRU; /* before any periodic work */
     pass(node, 10000, 1000);
     assert_int_equal(node_say(node, 0, "OBJECT IDLETIME {t}new"), 10);
-    assert_int_equal(node_say(node, 0, "OBJECT IDLETIME {t}old"), 191);
+    assert_int_equal(node_say(node, 0, "OBJECT IDLETIME {t}old"), 190);
     node_free(node);
 }
 
