@@ -134,7 +134,7 @@ struct waiter;
 struct session {
     struct shard *shard;
     struct io_conn *conn;
-    struct session *ready_next, *output_next, *all_next, *all_previous;
+    struct session *ready_next, *output_next, *all_next, *all_previous, *id_next;
     struct session *wait_next, **wait_link;       /* the list that it waits in, and who points to it there */
     struct session *monitor_next, **monitor_link; /* ... and for its shard's monitors */
     /* execution */

@@ -33,16 +33,21 @@ struct list_query {
     uint64_t argv_bytes;
     enum client_type type; /* CLIENT_TYPE_NONE: any */
     int id_count;          /* < 0: all */
-    int64_t ids[];
+    int64_t ids[];         /* sorted */
 };
+
+static int compare_ids(const void *a, const void *b)
+{
+    int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
+    return (x > y) - (x < y);
+}
 
 static bool is_listed(const struct list_query *query, const struct session *s)
 {
     if (s->id == 0 || s->flags & (SESSION_CLOSED | SESSION_CLOSING)) return false;
     if (query->type != CLIENT_TYPE_NONE && client_type(s) != query->type) return false;
-    for (int i = 0; i < query->id_count; i++)
-        if ((uint64_t)query->ids[i] == s->id) return true;
-    return query->id_count < 0;
+    int64_t id = (int64_t)s->id;
+    return query->id_count < 0 || bsearch(&id, query->ids, (size_t)query->id_count, sizeof id, compare_ids);
 }
 
 static void list_one(const struct list_query *query, const struct session *s, struct reply *out)
@@ -59,7 +64,13 @@ static void list_here(struct shard *shard, void *argument, struct scatter_part *
 {
     const struct session *master = shard->replica ? replica_session(shard) : NULL;
     client_eviction_settle(shard);
-    for (const struct session *s = shard->sessions; s; s = s->all_next) list_one(argument, s, &part->bytes);
+    const struct list_query *query = argument;
+    if (query->id_count < 0)
+        for (const struct session *s = shard->sessions; s; s = s->all_next) list_one(query, s, &part->bytes);
+    for (int i = 0; i < query->id_count; i++) {
+        const struct session *s = clients_find(shard, (uint64_t)query->ids[i]);
+        if (s && (i == 0 || query->ids[i] != query->ids[i - 1])) list_one(query, s, &part->bytes);
+    }
     if (master) list_one(argument, master, &part->bytes);
 }
 
@@ -77,6 +88,7 @@ static bool parse_list(struct command_context *ctx, struct list_query *query)
         query->id_count = ctx->argc - 3;
         for (int i = 0; i < query->id_count; i++)
             if (!command_arg_int_error(ctx, i + 3, &query->ids[i], "ERR Invalid client ID")) return false;
+        qsort(query->ids, (size_t)query->id_count, sizeof query->ids[0], compare_ids);
         return true;
     }
     if (ctx->argc == 2) return true;
@@ -280,8 +292,7 @@ struct unblock_query {
 static void unblock_here(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct unblock_query *query = argument;
-    struct session *s = shard->sessions;
-    while (s && s->id != (uint64_t)query->id) s = s->all_next;
+    struct session *s = clients_find(shard, (uint64_t)query->id);
     part->numbers[0] = s && wait_unblock(shard, s, query->with_error);
 }
 

@@ -119,6 +119,19 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
 
 /* ---- a session's life ---- */
 
+/* The link that points to the session, or the end of its chain. */
+static struct session **link_of_id(struct shard *shard, uint64_t id)
+{
+    struct session **link = &shard->sessions_by_id[id % SESSION_ID_CHAINS];
+    while (*link && (*link)->id != id) link = &(*link)->id_next;
+    return link;
+}
+
+struct session *clients_find(struct shard *shard, uint64_t id)
+{
+    return *link_of_id(shard, id);
+}
+
 static void link_session(struct shard *shard, struct session *s)
 {
     stop_not_yet(shard);
@@ -127,6 +140,8 @@ static void link_session(struct shard *shard, struct session *s)
     s->all_next = shard->sessions;
     if (shard->sessions) shard->sessions->all_previous = s;
     shard->sessions = s;
+    s->id_next = NULL;
+    if (s->id) *link_of_id(shard, s->id) = s;
     shard->session_count++;
 }
 
@@ -153,6 +168,7 @@ static void unlink_session(struct shard *shard, struct session *s)
     else
         return; /* a refused one was never linked */
     if (s->all_next) s->all_next->all_previous = s->all_previous;
+    if (s->id) *link_of_id(shard, s->id) = s->id_next;
     shard->session_count--;
     forget_weight(shard, s);
     monitor_remove(s);
@@ -559,6 +575,8 @@ void clients_flush_output(struct shard *shard)
     }
 }
 
+#define HEAVY_BYTES (32u << 10) /* of a client's buffers: more than an idle one has */
+
 void clients_sent(struct shard *shard, struct session *s, int64_t result)
 {
     if (result >= 0 && !MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us;
@@ -570,6 +588,9 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
     }
     buffer_put(shard, s->sending, s->sending_capacity);
     forget_sending(s);
+    /* A large buffer that has been sent must not cause evictions or -OOM until the next periodic count. */
+    if (UNLIKELY(s->weight > HEAVY_BYTES) && session_memory(s) < s->weight)
+        set_weight(shard, s, session_memory(s));
     if (UNLIKELY(s->way.open != NULL)) way_sent(shard, s);
     client_eviction_weigh(shard, s);
     if (result < 0) mute(shard, s);

@@ -77,6 +77,8 @@ struct file_wait {
     void (*done)(struct shard *shard, struct file_wait *wait, int64_t result);
 };
 
+#define SESSION_ID_CHAINS 2039 /* a prime, since a shard may get every n-th ID */
+
 struct shard {
     struct node *node;
     struct io *io;
@@ -107,7 +109,8 @@ struct shard {
     struct letter *letters;            /* out of the inbox, and put off: the oldest first */
     uint64_t losses_seen;              /* who listened here at these is closed */
     /* sessions */
-    struct session *sessions, *cron_at; /* where cron goes on; NULL: with the first */
+    struct session *sessions, *cron_at;                /* where cron goes on; NULL: with the first */
+    struct session *sessions_by_id[SESSION_ID_CHAINS]; /* chained by id_next */
     uint32_t session_count;
     struct session *ready, *ready_last;
     struct session *output;
@@ -437,6 +440,7 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
 struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix);
 void clients_received(struct shard *shard, struct session *session, const struct io_completion *completion);
 void clients_sent(struct shard *shard, struct session *session, int64_t result);
+struct session *clients_find(struct shard *shard, uint64_t id); /* NULL: it is not on this shard */
 void clients_closed(struct shard *shard, struct session *session);
 void clients_close(struct shard *shard, struct session *session); /* now */
 void clients_cut(struct shard *shard, struct session *session);   /* ... since its replies did not fit */
