@@ -40,14 +40,16 @@ static int move_files(struct io *io, const char *from, const char *to, const str
     struct io_dir_entry *entries = NULL;
     size_t count = 0;
     int error = io_dir_list(io, from, &entries, &count);
-    for (size_t i = 0; i < 2 * count && !error; i++) {
-        char old_path[LOG_PATH_MAX], new_path[LOG_PATH_MAX];
-        struct log_name name;
-        bool moves_snapshots = (i < count) == snapshots_first;
-        if (!is_old_data(&entries[i % count], last, &name) || name.is_image != moves_snapshots) continue;
-        log_name_write(&name, from, old_path);
-        log_name_write(&name, to, new_path);
-        error = io_file_rename_new(io, old_path, new_path);
+    for (int pass = 0; pass < 2; pass++) {
+        bool moves_snapshots = (pass == 0) == snapshots_first;
+        for (size_t i = 0; i < count && !error; i++) {
+            char old_path[LOG_PATH_MAX], new_path[LOG_PATH_MAX];
+            struct log_name name;
+            if (!is_old_data(&entries[i], last, &name) || name.is_image != moves_snapshots) continue;
+            log_name_write(&name, from, old_path);
+            log_name_write(&name, to, new_path);
+            error = io_file_rename_new(io, old_path, new_path);
+        }
     }
     io_dir_free(entries, count);
     return error;
