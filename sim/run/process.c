@@ -31,9 +31,9 @@
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
 
-/* Of heap, when there are no keys, and what clients take is left out: some 140 to 200 KB and 70 KB are seen. */
-#define HEAP_NODE  250000
-#define HEAP_SHARD 72300
+/* Of heap, when there are no keys, and what clients take is left out: the fixed structures, and room for the rest. */
+#define HEAP_NODE  (135312 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
+#define HEAP_SHARD (20156 + (int64_t)sizeof(struct shard))
 #define HEAP_ARCHIVE 700000 /* and its objects */
 #define HEAP_REQUESTS  (3 << 20) /* that wait for a receiver */
 #define HEAP_TELEMETRY 200000 /* and the recorder */
