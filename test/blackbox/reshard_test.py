@@ -6,6 +6,7 @@ WEFT_RESHARD_KEYS sets the number of keys. How long clients wait meanwhile is me
 """
 import os
 import random
+import re
 import sys
 import threading
 import time
@@ -153,12 +154,15 @@ def everything_stays(t):
                         [b'HSET', b'h%d' % i] + [w for j in range(i + 1) for w in (b'f%d' % j, b'v')],
                         [b'PEXPIREAT', b's%d' % i, b'4000000000%03d' % i],
                         [b'HPEXPIREAT', b'h%d' % i, b'4000000000%03d' % i, b'FIELDS', b'1', b'f0']])
-    sizes = c('INFO', 'keyspace')
+
+    def counts():
+        return re.sub(rb'avg_ttl=\d+', b'', c('INFO', 'keyspace'))  # it falls with time
+    sizes = counts()
     digest = c('DEBUG', 'DIGEST')
     for n in (1, 7, 2, 4):
         equal(c.call('CONFIG', 'SET', 'shards', n), ('+', b'OK'))
         equal(c('DEBUG', 'DIGEST'), digest, 'DEBUG DIGEST on %d shards' % n)
-        equal(c('INFO', 'keyspace'), sizes)
+        equal(counts(), sizes)
 
 
 @suite.test

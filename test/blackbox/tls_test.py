@@ -499,8 +499,9 @@ def links_between_nodes(t):
     wait_until(lambda: first.conn().call('SET', 'k', 1) == ('+', b'OK'), 10, 'it serves')
     second = node(2)
     wait_until(lambda: second.conn().call('GET', 'k') == ('$', b'1'), 10, 'it has joined')
-    equal(second.conn()('INCR', 'k'), 2)
-    equal(second.conn()('WAIT', 1, 60000), 1)
+    writer = second.conn()  # WAIT covers the writes of its own connection
+    equal(writer('INCR', 'k'), 2)
+    equal(writer('WAIT', 1, 60000), 1)
     equal(first.conn()('GET', 'k'), b'2')
     second.stop()
     with tempfile.TemporaryDirectory(prefix='weft-test-') as other:

@@ -59,8 +59,9 @@ def info_fields_and_metrics(t):
 
 @suite.test
 def table_of_metrics(t):
+    seen_live = {'table info ' + name.split()[-1] for name in released('info')}  # by info_fields_and_metrics
     with open(os.path.join(servers.ROOT, 'docs', 'metrics.md')) as file:
-        equal(sorted(lines('table') - names.documented_metrics(file.read())), [], 'missing')
+        equal(sorted(lines('table') - seen_live - names.documented_metrics(file.read())), [], 'missing')
 
 
 @suite.test

@@ -22,7 +22,7 @@ KINDS = [
     ('--telemetry --archive', 4, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
     ('--tuned', 3, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
-    ('--doctor incident', 48, 48), ('--doctor healthy', 20, 101),
+    ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]
 SEEDS_IN_TWO_PROCESSES = 2, 12
 

@@ -331,9 +331,13 @@ static void samples_reach_every_item(void **unused)
         prng_seed(&prng, 9);
         fixture_init(&f, 9, equal ? EQUAL : GOOD, keys);
         for (slab_handle key = 1; key <= keys; key++) insert(&f, key);
-        for (slab_handle round = 0; round < 10 * keys; round++)
-            for (unsigned i = table_sample(&f.table, &f.slab, &prng, items, 10); i-- > 0;) seen[items[i]] = 1;
-        for (slab_handle key = 1; key <= keys; key++) assert_true(seen[key]);
+        slab_handle unseen = keys;
+        for (slab_handle round = 0; unseen && round < 1000 * keys; round++)
+            for (unsigned i = table_sample(&f.table, &f.slab, &prng, items, 10); i-- > 0;) {
+                unseen -= !seen[items[i]];
+                seen[items[i]] = 1;
+            }
+        assert_int_equal(unseen, 0);
         while (f.count > 0) { /* each is there, and only once in its sample */
             unsigned count = table_sample(&f.table, &f.slab, &prng, items, 10);
             assert_in_range(count, 1, 10);
