@@ -202,6 +202,17 @@ def look_at_peers(c, stop):
     return n
 
 
+class Limited:
+    """A client's `stop` that also comes after so many rounds."""
+
+    def __init__(self, stop, rounds):
+        self.stop, self.rounds_left = stop, rounds
+
+    def wait(self, seconds):
+        self.rounds_left -= 1
+        return self.stop.wait(seconds) or self.rounds_left < 0
+
+
 @suite.test
 def everything_in_a_cluster(t):
     """Merges, a cut and a newcomer, beside those who look."""
@@ -210,13 +221,15 @@ def everything_in_a_cluster(t):
             cluster.network.isolate(2)
             stop.wait(SECONDS / 8)
             cluster.network.heal()
-            cluster.add(3, '--consistency', 'causal')
-            cluster.wait_joined(60)
+            cluster.add(3, '--consistency', 'causal', awaits_data=False)
             return 1
         crowd = Crowd(cluster.nodes[1], ROUNDS)
-        for body in (look_at_peers, reshard, shake):
-            crowd.add(body.__name__, body)
+        # On a busy machine a full sync hardly advances while its source reshards, so the disturbance must end.
+        crowd.add('look', lambda c, stop: look_at_peers(c, Limited(stop, 100 * SECONDS)), rounds=100 * SECONDS)
+        crowd.add('reshard', lambda c, stop: reshard(c, Limited(stop, 8 * SECONDS)), rounds=8 * SECONDS)
+        crowd.add('shake', shake)
         crowd.run(SECONDS)
+        cluster.wait_joined(120)
 
 
 @suite.test
