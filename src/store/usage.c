@@ -177,8 +177,9 @@ bool partition_refresh_usage(struct partition *partition)
 {
     const int64_t slice_ms = USAGE_REFRESH_MS / 512;
     int64_t due_ms = partition->env->uptime_ms / slice_ms * slice_ms;
-    if (partition->refreshed_ms < due_ms - USAGE_REFRESH_MS || !partition_memory(partition))
-        partition->refreshed_ms = partition_memory(partition) ? due_ms - USAGE_REFRESH_MS : due_ms;
+    if (!partition->refreshed_ms || !partition_memory(partition)) partition->refreshed_ms = due_ms;
+    if (partition->refreshed_ms < due_ms - USAGE_REFRESH_MS)
+        partition->refreshed_ms = due_ms - USAGE_REFRESH_MS;
     if (partition->refreshed_ms >= due_ms) return false;
     uint64_t first = hash_due_at(partition->refreshed_ms);
     partition->refreshed_ms += slice_ms;
