@@ -13,6 +13,7 @@
     marker     TODO, FIXME and XXX name an issue: "TODO(#12): ..."
     format     clang-format finds nothing to do
     fresh      generated files are what their tables say
+    docs       no dead link, no name of a missing page, prose within 120 columns (tools/check_docs.py)
 
 Exceptions with their reasons are in tools/tidy_allow.txt. With --no-build the checks that need objects are left out
 (and it says so).
@@ -265,6 +266,12 @@ def check_fresh(report):
             report.faults += [line + ' [fresh]' for line in out.stdout.strip().split('\n')]
 
 
+def check_docs(report):
+    out = run(sys.executable, 'tools/check_docs.py')
+    if out.returncode:
+        report.faults += out.stdout.strip().split('\n')
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--no-build', action='store_true', help='leave out what needs objects')
@@ -277,6 +284,7 @@ def main():
         check_objects(report)
     check_format(report)
     check_fresh(report)
+    check_docs(report)
     report.finish()
     for fault in report.faults:
         print(fault)
