@@ -1,4 +1,4 @@
-# weft's image: docs/container.md.
+# weft's image: docs/install.md.
 #
 #   docker build -t weft .      compiles in the first stage; needs nothing but Docker 23 or later
 #   make image                  compiles on this machine, and uses only the last stage; needs no registry
@@ -16,7 +16,7 @@ COPY --from=compiler /weft/build/root/ /
 ARG REVISION
 LABEL org.opencontainers.image.title="weft" \
       org.opencontainers.image.description="A Redis-compatible cache server in which every node can take writes" \
-      org.opencontainers.image.licenses="NOASSERTION" \
+      org.opencontainers.image.licenses="MIT" \
       org.opencontainers.image.version="0.1.0" \
       org.opencontainers.image.revision="$REVISION"
 ENV PATH=/usr/bin WEFT_CONTAINER=yes WEFT_HEALTH_SOCKET=/dev/shm/weft-health

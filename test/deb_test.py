@@ -51,6 +51,15 @@ def lintian_finds_nothing(work):
 
 
 @step
+def the_manual_is_whole_and_the_licence_named(work):
+    run('dpkg-deb', '--extract', work + '/new.deb', work + '/files')
+    manual = work + '/files/usr/share/doc/weft'
+    equal(run('tools/check_docs.py', manual), '')
+    with open(os.path.join(ROOT, 'LICENSE')) as licence, open(manual + '/copyright') as notices:
+        true(licence.read() in notices.read(), 'the copyright file has the licence')
+
+
+@step
 def debian_boots(work):
     root = os.path.join(work, 'root')
     unpack(root)
@@ -120,7 +129,7 @@ def tools_and_manuals(work):
 
 @step
 def the_way_to_the_dashboard(work):
-    with open(os.path.join(ROOT, 'docs', 'debian.md')) as f:
+    with open(os.path.join(ROOT, 'docs', 'install.md')) as f:
         commands = re.findall(r'^    sudo ((?:sed|systemctl restart) .*)', f.read(), re.M)
     sh('\n'.join(commands[:2]))
     true('<html' in sh('curl -fsS localhost:8379/'), 'the console')

@@ -122,6 +122,9 @@ def what_is_inside(t):
         packages = {os.path.basename(n) for n in files if n.startswith('var/lib/dpkg/status.d/')}
         true({'libc6', 'libssl3', 'liblua5.1-0-dev'} <= packages, packages)
         equal({n.split('/')[3] for n in files if n.endswith('/copyright')}, packages)
+        equal(config['Labels']['org.opencontainers.image.licenses'], 'MIT')
+        for path in 'LICENSE', 'README.md', 'docs/reference/configuration.md':
+            true('usr/share/doc/weft/' + path in files, path)
         trusted = ssl.create_default_context(
             cadata=archive.extractfile('etc/ssl/certs/ca-certificates.crt').read().decode()).get_ca_certs()
         true(any('Amazon Root CA 1' in str(ca['subject']) for ca in trusted), 'S3\'s authority')

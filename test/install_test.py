@@ -4,6 +4,7 @@
 Packages, compiler and root rights are played by small scripts in a PATH of their own, over a copy of the sources: the
 "compiler" fails until the "packages" are there, as a real one does.
 """
+import glob
 import json
 import os
 import re
@@ -87,9 +88,25 @@ class Install(unittest.TestCase):
         self.assertIn('User=weft\n', unit)
         self.assertNotRegex(unit, '@[A-Z]')
         self.assertNotIn(there, unit)
+        self.check_manual(os.path.join(there, 'opt/weft/share/doc/weft'))
         self.make('uninstall', *words)
         self.assertEqual(files(), {})
         self.assertEqual(self.apt(), '', 'no packages, no network')
+
+    def check_manual(self, installed):
+        def pages(root):
+            return {path for pattern in ('LICENSE', '*.md', 'docs/**/*.md')
+                    for path in glob.glob(pattern, root_dir=root, recursive=True)}
+        self.assertIn('LICENSE', pages(installed))
+        self.assertEqual(pages(installed), pages(ROOT))
+        checked = subprocess.run([sys.executable, os.path.join(ROOT, 'tools', 'check_docs.py'), installed],
+                                 capture_output=True, text=True)
+        self.assertEqual((checked.stdout + checked.stderr, checked.returncode), ('', 0))
+
+    def test_manual_alone_needs_no_build(self):
+        subprocess.run([os.path.join(self.tree, 'tools', 'install.sh'), '--manual'], check=True,
+                       env=dict(os.environ, PREFIX='/usr', DESTDIR=self.dir))
+        self.check_manual(os.path.join(self.dir, 'usr/share/doc/weft'))
 
     def test_first_configuration(self):
         conf = os.path.join(self.dir, 'etc', 'weft.conf')

@@ -70,6 +70,8 @@ make_root() {
     echo 'hosts: files dns' >"$root/etc/nsswitch.conf"
     cp /etc/os-release /etc/debian_version "$root/etc"
 
+    PREFIX=/usr DESTDIR=$root tools/install.sh --manual
+
     # What is inside the program.
     credit_library liblua5.1.a
     credit_library libxxhash.a

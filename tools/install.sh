@@ -7,6 +7,8 @@
 #   DESTDIR     put in front of every path, but not into the unit: for packages. The package then has to run
 #               share/weft/setup when it is installed, which makes the user and the configuration
 #
+# With --manual it installs only the manual and the licence, for the container image.
+#
 # Without root and DESTDIR there is no service. Test: test/install_test.py.
 set -eu
 case $PREFIX in /*) ;; *) echo "PREFIX must be an absolute path" >&2; exit 1 ;; esac
@@ -30,8 +32,13 @@ each_file() {
     for file in deploy/grafana/* deploy/datadog/* deploy/prometheus/*; do
         $1 644 "$file" "share/weft/${file#deploy/}"
     done
-    for file in docs/*.*; do
-        [ "$file" = docs/plan.md ] || $1 644 "$file" "share/doc/weft/${file#docs/}"
+    each_manual_file "$1"
+}
+# The same for the manual and the files that it links to. They keep the layout of the source tree, so that links work.
+each_manual_file() {
+    for file in LICENSE README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md docs/*.* docs/reference/* \
+        docs/containers/* bench/profiles/* $(find deploy -type f ! -path 'deploy/debian/*'); do
+        $1 644 "$file" "share/doc/weft/$file"
     done
 }
 check() { [ -e "$2" ] || { echo "$2 is not built yet: run make first (not as root)" >&2; exit 1; }; }
@@ -42,6 +49,10 @@ if [ "${1-}" = --remove ]; then
     each_file remove
     rm -f "$unit"
     find "$top/share/weft" "$top/share/doc/weft" -type d -empty -delete 2>/dev/null || :
+    exit 0
+fi
+if [ "${1-}" = --manual ]; then
+    each_manual_file put
     exit 0
 fi
 each_file check
