@@ -334,7 +334,7 @@ build/man/%: docs/man/%.in tools/gen_man.py tools/gen_config.py src/config/direc
 install: ; @$(INSTALL)
 #: uninstall           removes what install put there; configuration and data stay
 uninstall: ; @$(INSTALL) --remove
-#: deb                 the Debian package, build/weft_*.deb (docs/debian.md)
+#: deb                 the Debian package, build/weft_*.deb (docs/install.md)
 deb:
 	@tools/deps.sh deb
 	$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) build/weft-server $(MANUALS)

@@ -125,7 +125,7 @@ def migration(machine):
 
 
 def image(machine):
-    page = 'docs/container.md'
+    page = 'docs/install.md'
     machine.sh('building', 'make image')
     machine.sh('installing', 'apt-get install -y redis-tools')
     start = documented(page, 'export REDIS_PASSWORD')
@@ -139,7 +139,7 @@ def image(machine):
 
 
 def deb(machine):
-    page, name = 'docs/debian.md', 'weft-newcomer-%d' % os.getpid()
+    page, name = 'docs/install.md', 'weft-newcomer-%d' % os.getpid()
     build, install = documented(page, 'make deb').split('\n', 1)
     machine.sh('building', build)
     machine.sh('installing', 'apt-get install -y sudo; apt-get install -y --download-only ./build/weft_*.deb')

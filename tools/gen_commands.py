@@ -4,16 +4,16 @@
     tools/gen_commands.py           build/gen/command_table.c     rows, docs, key specs, look-up tables
                                     build/gen/command_handlers.h  a prototype for each handler
                                     build/gen/commands.dict       names and keywords for the fuzzers
-    tools/gen_commands.py --docs    docs/compatibility.md
-    tools/gen_commands.py --check   fails when docs/compatibility.md is not what the table says, or when a
-                                    handler is written but no supported row names it
+    tools/gen_commands.py --docs    docs/reference/compatibility.md
+    tools/gen_commands.py --check   fails when that page is not what the table says, or when a handler is
+                                    written but no supported row names it
     --out DIR                       instead of build/gen
 
 A file of the table is one group: {"title", "group", "commands": [row ...]}, with "own": true if Redis has no
 such commands. A row (also of "subcommands"):
 
     name        lower case; for a subcommand without its container
-    since       version of Redis that brought it
+    since       version of Redis that brought it; for weft's own commands what COMMAND DOCS answers
     arity       arguments with the name (and the container's); negative: at least that many
     group       if it is not the file's (as COMMAND DOCS tells it)
     status      yes | standalone | later | no. To support a command, write its handler and turn this one word.
@@ -25,7 +25,8 @@ such commands. A row (also of "subcommands"):
     route       where it runs: session, key, keys, channel, channels, all, scan, scatter, script
                 (see enum command_route)
     own         true: a subcommand that Redis's container does not have
-    note        shown in the compatibility page: why not, or what differs
+    stub        true: it answers, but its feature is missing. The page counts it as not supported yet
+    note        shown in the compatibility page: why not, or what differs. Names of pages become links
     summary, complexity       in our own words
     flags       as in COMMAND INFO, and may_replicate and protected, which clients do not see;
                 movablekeys is derived
@@ -50,9 +51,11 @@ import os
 import re
 import sys
 
+import pages
+
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 TABLE = os.path.join(ROOT, "src/command/table")
-PAGE = os.path.join(ROOT, "docs/compatibility.md")
+PAGE = os.path.join(ROOT, "docs/reference/compatibility.md")
 
 # In the bit order of the enums in src/command/table.h.
 FLAGS = ("write readonly denyoom admin pubsub noscript blocking loading stale skip_monitor skip_slowlog "
@@ -77,7 +80,7 @@ FILES = ("string bitmap generic hash list set sorted_set transactions connection
          "scripting hyperloglog geo cluster replication weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
-                 "args history deprecated_since replaced_by syscmd subcommands own".split())
+                 "args history deprecated_since replaced_by syscmd subcommands own stub".split())
 ARG_FIELDS = set("name type spec token display since deprecated_since args".split()) | set(ARG_FLAGS)
 
 HASH_BUCKETS, HASH_SLOTS = 128, 512
@@ -139,6 +142,7 @@ class Row:
         need(data.get("handler") != default, self, "handler is the default: leave it out")
         if self.callable and self.status == "standalone":
             self.handler, self.route = WITHOUT_CLUSTER, "session"
+        need("stub" not in data or (self.status == "yes" and "note" in data), self, "a stub needs a handler and a note")
         self.specs = data.get("keys", [])
         self.args = data.get("args", [])
         self.derive()
@@ -457,38 +461,68 @@ def write_dictionary(groups):
 
 # ---- the page ----
 
+DIFFERENCES = (
+    "weft writes its own WAL and snapshot formats. It reads Redis's RDB and append-only files and can export RDB "
+    "(docs/persistence.md, docs/migration.md).",
+    "Replicas receive the effects of commands, not the original commands. `redis.set_repl` does not filter them.",
+    "On an active-active cluster concurrent writes are merged, and a few commands are refused (docs/consistency.md).",
+    "While a long script runs, PING is answered instead of failing with `BUSY`.",
+    "CLIENT PAUSE WRITE delays every EVAL, including scripts flagged `no-writes`.",
+    "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
+    "A sorted set score of `-0` is sometimes returned as `0`.",
+    "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",
+    "ACL rules for modules are refused, and ACL CAT omits commands that weft does not have.",
+    "Some INFO fields are constant (docs/monitoring.md), and some directives have no effect "
+    "([configuration](configuration.md)).")
+
+
+def shown_status(row):
+    return "later" if row.data.get("stub") else row.status
+
+
 def write_page(groups):
-    flat = [row for _, rows in groups for top in rows for row in [top] + top.subs]
-    real = [row for row in flat if row.callable]
-    count = {status: sum(row.status == status for row in real) for status in STATUS}
-    mark = {"yes": "yes", "standalone": "as without cluster mode", "later": "not yet", "no": "no"}
+    real = [row for _, rows in groups for top in rows for row in [top] + top.subs if row.callable]
+    of_redis = [row for row in real if not row.is_own]
+    count = {status: sum(shown_status(row) == status for row in of_redis) for status in STATUS}
+    mark = {"yes": "yes", "standalone": "cluster mode only", "later": "not yet", "no": "no"}
     lines = ["# Compatibility", "",
              "<!-- Generated by tools/gen_commands.py --docs from src/command/table/. Do not edit. -->", "",
-             "weft speaks RESP2 and RESP3 and follows Redis 8.0: names, options, replies and error texts.",
-             "A supported command takes every option of Redis 8.0 unless its note says otherwise. A command",
-             "that is not supported yet is refused with an error that says so, and COMMAND does not list it.",
-             "*As without cluster mode*: weft takes no part in Redis Cluster; the command answers what a Redis with",
-             "`cluster-enabled no` answers, an error.",
-             "", f"Of {len(real)} commands and subcommands **{count['yes']} are supported**, "
-             f"{count['standalone']} answer",
-             f"as without cluster mode, {count['later']} are not supported yet, {count['no']} will not be. Commands",
-             "of Redis's modules (JSON, search, time series, vector sets, probabilistic types) and of Sentinel do",
-             "not exist here.", "",
-             "| group | supported | as without cluster mode | not yet | no |",
+             pages.paragraph(f"""
+                 weft speaks RESP2 and RESP3, and follows Redis 8.0 in command names, options, replies and error
+                 messages. Of the {len(of_redis)} Redis commands and subcommands listed here:"""), "",
+             pages.item(f"""
+                 **{count['yes']} are supported**, with every option of Redis 8.0 unless a note says otherwise."""),
+             pages.item(f"""
+                 {count['standalone']} are for Redis's cluster mode only. weft does not implement Redis Cluster, and
+                 returns the same error as Redis with `cluster-enabled no`."""),
+             pages.item(f"""
+                 {count['later']} are not supported yet: MIGRATE, functions and client-side caching. They return an
+                 error and COMMAND does not list them, except for those whose note describes a reply."""),
+             pages.item(f"{count['no']} will not be supported."), "",
+             pages.paragraph(f"""
+                 weft adds {len(real) - len(of_redis)} commands and subcommands that Redis 8.0 does not have. The
+                 *since* column says "weft" for these (COMMAND DOCS reports 8.0.0), and otherwise gives the Redis
+                 version that introduced the command. Sentinel and module commands (JSON, search, time series, vector
+                 sets, probabilistic types) do not exist."""), "",
+             f"| group | supported | {mark['standalone']} | not yet | no |",
              "| --- | ---: | ---: | ---: | ---: |"]
     for title, rows in groups:
         mine = [row for top in rows for row in [top] + top.subs if row.callable]
-        numbers = [str(sum(row.status == status for row in mine)) for status in STATUS]
+        numbers = [str(sum(shown_status(row) == status for row in mine)) for status in STATUS]
         anchor = re.sub(r"[^a-z0-9-]", "", title.lower().replace(" ", "-"))
         lines.append(f"| [{title}](#{anchor}) | {' | '.join(numbers)} |")
+    lines += ["", "## Known differences", "",
+              "Differences in single commands are noted in the tables below. See also [limits](../limits.md).", "",
+              *(pages.item(pages.link_pages(text)) for text in DIFFERENCES)]
     for title, rows in groups:
         lines += ["", f"## {title}", "", "| command | since | supported | what it does | note |",
                   "| --- | --- | --- | --- | --- |"]
         for top in sorted(rows, key=lambda row: row.name):
             for row in ([top] if top.callable else []) + sorted(top.subs, key=lambda sub: sub.name):
                 name = row.full_name.upper().replace("|", " ")
-                lines.append(f"| {name} | {row.data['since']} | {mark[row.status]} | {row.data['summary']} | "
-                             f"{row.data.get('note', '')} |")
+                since = "weft" if row.is_own else row.data["since"]
+                lines.append(f"| {name} | {since} | {mark[shown_status(row)]} | {row.data['summary']} | "
+                             f"{pages.link_pages(row.data.get('note', ''))} |")
     return "\n".join(lines) + "\n"
 
 
@@ -524,8 +558,8 @@ def replace_file(path, text):
 
 def main():
     parser = argparse.ArgumentParser(description="Generates what follows from the command table.")
-    parser.add_argument("--docs", action="store_true", help="write docs/compatibility.md")
-    parser.add_argument("--check", action="store_true", help="fail when docs/compatibility.md is stale")
+    parser.add_argument("--docs", action="store_true", help="write docs/reference/compatibility.md")
+    parser.add_argument("--check", action="store_true", help="fail when docs/reference/compatibility.md is stale")
     parser.add_argument("--out", default=os.path.join(ROOT, "build/gen"), help="where generated code goes")
     options = parser.parse_args()
     try:
@@ -535,7 +569,7 @@ def main():
         elif options.check:
             write_table(groups)
             if not same_text(PAGE, write_page(groups)):
-                raise Bad("docs/compatibility.md is stale: run tools/gen_commands.py --docs")
+                raise Bad("docs/reference/compatibility.md is stale: run tools/gen_commands.py --docs")
             check_handlers(groups)
         else:
             # The header keeps its date if it can: all of src/command/ is compiled again when it changes. The

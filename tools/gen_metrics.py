@@ -2,8 +2,8 @@
 """Generates everything that follows from the table of metrics, src/telemetry/metrics.json.
 
     tools/gen_metrics.py          build/gen/metric_ids.h, metric_table.c    ids, rows, values; the sections of INFO
-    tools/gen_metrics.py --docs   docs/metrics.md; with src/telemetry/views.json also docs/runbook.md, and the
-                                  dashboards and alert rules in deploy/
+    tools/gen_metrics.py --docs   docs/reference/metrics.md; with src/telemetry/views.json also docs/runbook.md, and
+                                  the dashboards and alert rules in deploy/
     tools/gen_metrics.py --check  fails when these are not what the tables say
 
 The table is a list of rows, one a line, in the order of INFO. A row with `section` begins one:
@@ -38,6 +38,8 @@ import json
 import os
 import re
 import sys
+
+import pages
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 MADE = 'Made by tools/gen_metrics.py of src/telemetry/metrics.json'
@@ -195,15 +197,19 @@ def code(text):
 
 def metrics_page(sections):
     out = ['<!-- %s. -->' % MADE, '# Metrics', '',
-           'Every figure that weft exports, and its name in each system. How to switch these on:',
-           '[monitoring.md](monitoring.md). Why some are constant: [info.md](info.md).', '',
-           '- **Prometheus** and OTLP have the names of redis_exporter, and `weft_*` for what only weft has. A name',
-           '  with `_seconds` has seconds, whatever the unit below is.',
-           '- **Datadog** has the names of its Redis integration, and `weft.*`. A counter is sent as its increase,',
-           '  unless "total" stands behind it.',
-           '- **Recorder** is the name for `METRICS HISTORY`.',
-           '- Counters begin anew at a start, and most of them with `CONFIG RESETSTAT`. What does not apply (there is',
-           '  no archive, no cluster, no master) is left out.']
+           pages.paragraph(pages.link_pages('''
+               This page lists every metric that weft exports, with its name in each system. To set up the export,
+               and for the INFO fields that are constant, see docs/monitoring.md.''')), '',
+           pages.item('''
+               **Prometheus** and OTLP use the names of redis_exporter, and `weft_*` for metrics that only weft has. A
+               name that contains `_seconds` is in seconds, whatever unit the table gives.'''),
+           pages.item('''
+               **Datadog** uses the names of its Redis integration, and `weft.*`. A counter is sent as its increase,
+               unless it is marked "total".'''),
+           '- **Recorder** is the name to pass to `METRICS HISTORY`.', '',
+           pages.paragraph('''
+               Counters restart from zero when the server starts, and `CONFIG RESETSTAT` resets most of them. Metrics
+               of a feature that is not in use (archive, cluster, replication from a primary) are omitted.''')]
     for section in sections:
         rows = [row for row in section['rows'] if 'type' in row]
         if rows:
@@ -225,12 +231,14 @@ def promql(alert, metrics):
 
 def runbook(alerts, metrics):
     out = ['<!-- %s and views.json. -->' % MADE, '# Runbook', '',
-           'What each alert of [deploy/prometheus/alerts.yml](../deploy/prometheus/alerts.yml) means, and what to do.',
-           'Whatever it is, ask the node first: `redis-cli --raw DOCTOR` ([doctor.md](doctor.md)).']
+           pages.paragraph('''
+               This page explains each alert in [deploy/prometheus/alerts.yml](../deploy/prometheus/alerts.yml) and
+               what to do about it. For any alert, first run `redis-cli --raw DOCTOR` on the node (see
+               [troubleshooting](troubleshooting.md)).''')]
     for alert in alerts:
         lasts = '' if alert['for'] == '0m' else ', after ' + alert['for'].replace('m', ' min')
         out += ['', '## ' + alert['name'], '', '**%s** (%s%s)' % (alert['summary'], alert['severity'], lasts), '',
-                '    ' + promql(alert, metrics), '', alert['steps']]
+                '    ' + promql(alert, metrics), '', pages.paragraph(alert['steps'])]
     return '\n'.join(out) + '\n'
 
 
@@ -330,7 +338,8 @@ def load_views():
 
 def documents(sections, metrics):
     views = load_views()
-    return {'docs/metrics.md': metrics_page(sections), 'docs/runbook.md': runbook(views['alerts'], metrics),
+    return {'docs/reference/metrics.md': metrics_page(sections),
+            'docs/runbook.md': runbook(views['alerts'], metrics),
             'deploy/prometheus/alerts.yml': rules(views['alerts'], metrics),
             'deploy/kubernetes/components/prometheus-operator/rules.yaml': rules(views['alerts'], metrics, RULE_OBJECT),
             'deploy/grafana/weft.json': json.dumps(grafana(views['panels'], metrics), indent=1) + '\n',

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""weft beside Redis in containers with the same limits; writes MODE.md and MODE.json.
+"""weft beside Redis in containers with the same limits; writes <mode>.md and <mode>.json.
 
 memory       beside Redis 8.0, nothing on disk: strings, MGET, inserts and deletes, hashes and sorted sets
 three-way    beside Redis 7.4 and 8.0, nothing on disk: strings

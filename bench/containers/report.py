@@ -7,9 +7,13 @@ Tests: test/containers_test.py.
 """
 import collections
 import json
+import os
 import re
 import statistics
 import sys
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'tools'))
+import pages  # noqa: E402
 
 BUSY_GENERATOR = 0.9  # of its core: then it may be what bounds the throughput
 CLEAR_ROUNDS, CLEAR_SHARE = 5, 0.05  # the least, for a side to be named as ahead
@@ -218,7 +222,8 @@ def to_markdown(facts):
     parts = ['# ' + TITLES[facts['mode']], setup(facts), '## What this run cannot show', caveats(facts)]
     for group in facts['groups']:
         parts += ['## ' + group['title'], ratio_table(group, facts['rounds']), figure_table(group), server_table(group)]
-    return '\n\n'.join(parts + ['## How to read it', LEGEND]) + '\n'
+    text = '\n\n'.join(parts + ['## How to read it', LEGEND]) + '\n'
+    return re.sub(r'^- (.*)', lambda match: pages.item(match[1]), text, flags=re.M)
 
 
 def to_json(facts):

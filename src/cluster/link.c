@@ -12,7 +12,7 @@
  * good for this connection and this direction only. Before it nobody gets memory for more than a greeting.
  *
  * Versions: a node speaks VERSION_OLDEST to VERSION, and says so first. Two that have one in common are
- * linked, and speak the newest of these. What makes a new one: docs/decisions/012-cluster.md.
+ * linked, and speak the newest of these. What makes a new one: docs/design.md.
  *
  * Compression is up to who sends, and only on out links: all that goes at once is cut into blocks. The next
  * one is made when the last has gone, so a large value takes neither a long turn nor its memory once more.

@@ -298,7 +298,7 @@ int main(int argc, char **argv)
         puts("usage: weft-maelstrom [--workload NAME] [configuration as for weft-server]\n"
              "A weft node that speaks the Maelstrom protocol on stdin and stdout: workloads lin-kv,\n"
              "txn-list-append and echo, and those that have to be named: broadcast, g-set, g-counter,\n"
-             "pn-counter, txn-rw-register. Several nodes form a cluster. See docs/maelstrom.md.");
+             "pn-counter, txn-rw-register. Several nodes form a cluster. See docs/testing.md.");
     else if (arguments.action == CONFIG_SHOW_VERSION)
         puts("weft v=" COMMAND_WEFT_VERSION " redis=" COMMAND_REDIS_VERSION);
     else

@@ -1,4 +1,4 @@
-/* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/doctor.md).
+/* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/troubleshooting.md).
  * Tests: test/blackbox/doctor_test.py. */
 #include <stdio.h>
 

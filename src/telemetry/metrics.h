@@ -1,8 +1,8 @@
 /* metrics: every figure that weft tells, as rows of one table (metrics.json).
  *
- * tools/gen_metrics.py makes of it the ids and rows below, the sections of INFO, docs/metrics.md, and the
- * dashboards and alerts in deploy/. An exporter walks `metrics`, and for each row that has a name in its
- * system the row's series in a snapshot:
+ * tools/gen_metrics.py makes of it the ids and rows below, the sections of INFO, docs/reference/metrics.md,
+ * and the dashboards and alerts in deploy/. An exporter walks `metrics`, and for each row that has a name in
+ * its system the row's series in a snapshot:
  *
  *     struct metric_series series = {0};
  *     while (metric_next(snapshot, id, &series)) …

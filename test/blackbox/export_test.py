@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""What weft sends by itself (docs/export.md), at real receivers (receivers.py): DogStatsD, OTLP, the log's formats."""
+"""What weft sends by itself (docs/monitoring.md), at real receivers (receivers.py): DogStatsD, OTLP, the log's
+formats."""
 import contextlib
 import json
 import os

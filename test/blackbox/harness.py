@@ -15,7 +15,7 @@ server which is stopped after the test. Every server must be alive at the end, e
 leave no sanitizer report. Command line: [--server PATH] [--shards N] [name ...]. The last line is the count.
 
 A test that has nothing to say about the server at hand (CONFIG SET shards on a Redis) raises Skip. The module
-`random` is seeded with the test's name. No test judges wall-clock time (test/README.md).
+`random` is seeded with the test's name. No test judges wall-clock time (docs/testing.md).
 """
 import argparse
 import os

@@ -68,8 +68,8 @@ def metrics(nodes):
 
 
 def documented_metrics(page):
-    """From docs/metrics.md, which is generated from the server's table of metrics. It also has the names that are sent
-    to Datadog, and those that appear only in rare states, such as while a snapshot is loaded."""
+    """From docs/reference/metrics.md, which is generated from the server's table of metrics. It also has the names
+    that are sent to Datadog, and those that appear only in rare states, such as while a snapshot is loaded."""
     found = set()
     for line in page.splitlines():
         for kind, cell in zip(('info', 'prometheus', 'datadog', 'recorder'), line.split('|')[-5:-1]):

@@ -60,7 +60,7 @@ def info_fields_and_metrics(t):
 @suite.test
 def table_of_metrics(t):
     seen_live = {'table info ' + name.split()[-1] for name in released('info')}  # by info_fields_and_metrics
-    with open(os.path.join(servers.ROOT, 'docs', 'metrics.md')) as file:
+    with open(os.path.join(servers.ROOT, 'docs', 'reference', 'metrics.md')) as file:
         equal(sorted(lines('table') - seen_live - names.documented_metrics(file.read())), [], 'missing')
 
 

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""Writes the fixtures of a release. This is run once, with that release's programs; see README.md.
+"""Writes the fixtures of a release. This is run once, with that release's programs; see docs/testing.md.
 
     test/released/record.py --server RELEASE/build/weft-server
 """
+import glob
 import json
 import os
 import re
@@ -132,7 +133,8 @@ def public_names(t):
         with open(os.path.join(source, path)) as file:
             return file.read()
 
-    found = names.documented_metrics(read('docs/metrics.md'))
+    page, = glob.glob('docs/**/metrics.md', root_dir=source, recursive=True)  # it has moved since 0.1.0
+    found = names.documented_metrics(read(page))
     with names.deployment(t) as servers:
         time.sleep(3)  # for the first samples
         found |= names.commands(servers[0]) | names.info_fields(servers) | names.metrics(servers)

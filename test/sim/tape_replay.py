@@ -163,7 +163,7 @@ def told(argv, reply):
 
 
 def plain_zeros(reply):
-    """A score of -0 is 0 to weft in some cases (docs/plan.md)."""
+    """A score of -0 is 0 to weft in some cases (docs/reference/compatibility.md)."""
     return reply.replace(b',-0\r\n', b',0\r\n').replace(b'$2\r\n-0\r\n', b'$1\r\n0\r\n')
 
 

@@ -1,6 +1,6 @@
 /* Faults of the simulated world: each one fires, is counted, and does what its row says; with all off nothing
  * changes. Here the table, the network, crashes and clocks; sim_disk_test.c has the disk, sim_store_test.c
- * the object store. `sim_fault_test page` prints docs/simulator-faults.md. */
+ * the object store. `sim_fault_test page` prints docs/reference/simulator-faults.md. */
 #include "io_suite.h"
 #include "io/sim_fault.h"
 #include "base/prng.h"
@@ -99,23 +99,33 @@ static void print_page(FILE *out)
 {
     fprintf(
         out,
-        "# Faults of the simulated world\n\n"
-        "The table of `src/io/sim_fault.h`. A rate is per million of its unit, 0 at first: then a fault "
-        "has no effect at\nall. Where a fault has a parameter (@ in its text), its default stands beside "
-        "it. Each fault draws from a random\nstream of its own, so that switching one on does not shift "
-        "what the others do.\n\n"
-        "This page is what `build/debug/test/unit/sim_fault_test page` prints; the test compares them.\n\n"
-        "Units: SEGMENT: of a send, as it goes onto the wire (up to 16 KiB). RECEIVE, ACCEPT, ATTACH, "
-        "LISTEN, CONNECT: of such a\ncall. TICK: each 100 ms of the world. NODE_TICK: each 100 ms of each "
-        "node. NODE: of each node, when the rate is set or\nthe node is made. READ, WRITE, SYNC, OPEN, "
-        "NAME (create, rename, unlink), OPERATION (any asynchronous one): of files.\nCRASH_FILE: of each "
-        "file with unsynced writes at a power loss. CRASH_NAME: of each change of a name since the last\n"
-        "sync of its directory. REQUEST, GET, LIST, CHANGE (PUT, DELETE, CompleteMultipartUpload), "
-        "CONDITIONAL (PUT with\nIf-Match or If-None-Match), COMPLETE (CompleteMultipartUpload): of the "
-        "object store.\n\n"
-        "Not there, because a program over TCP cannot see it: packets duplicated or reordered within a "
-        "connection, and loss\nother than as delay.\n\n"
-        "| fault | group | unit | @ | what it does |\n| --- | --- | --- | --- | --- |\n");
+        "# Simulator faults\n\n"
+        "These are the faults that the simulator can inject, as defined in `src/io/sim_fault.h`.\n"
+        "[Testing](../testing.md) explains how to run the simulator. This page is the output of\n"
+        "`build/debug/test/unit/sim_fault_test page`, and that test fails if the two differ.\n\n"
+        "Each fault has a rate, in occurrences per million of its unit. Rates start at 0, which disables\n"
+        "the fault. If a fault has a parameter (@ in its description), the @ column gives the default.\n"
+        "Each fault has its own random stream, so enabling one does not change what the others do.\n\n"
+        "| unit | the fault can occur once per |\n"
+        "| --- | --- |\n"
+        "| SEGMENT | segment of a send (up to 16 KiB) |\n"
+        "| RECEIVE, ACCEPT, ATTACH, LISTEN, CONNECT | network call of that kind |\n"
+        "| TICK | 100 ms of simulated time |\n"
+        "| NODE_TICK | 100 ms on each node |\n"
+        "| NODE | node, when the rate is set or the node is created |\n"
+        "| READ, WRITE, SYNC, OPEN | file operation of that kind |\n"
+        "| NAME | create, rename or unlink of a file |\n"
+        "| OPERATION | asynchronous file operation of any kind |\n"
+        "| CRASH_FILE | file with unsynced writes at a power loss |\n"
+        "| CRASH_NAME | name changed since its directory was last synced, at a power loss |\n"
+        "| REQUEST, GET, LIST | object store request (any, GET, LIST) |\n"
+        "| CHANGE | PUT, DELETE or CompleteMultipartUpload |\n"
+        "| CONDITIONAL | PUT with If-Match or If-None-Match |\n"
+        "| COMPLETE | CompleteMultipartUpload |\n\n"
+        "Faults that TCP hides from a program are not simulated: packets duplicated or reordered within\n"
+        "a connection, and packet loss other than as delay.\n\n"
+        "| fault | group | unit | @ | what it does |\n"
+        "| --- | --- | --- | --- | --- |\n");
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++) {
         const struct io_sim_fault_row *row = io_sim_fault_row(i);
         fprintf(out, "| `%s` | %s | %s | ", row->name, io_sim_group_name(row->group), row->unit);
@@ -128,7 +138,7 @@ static void the_page_is_the_table(void **state)
 {
     char *want = NULL, have[64 * 1024] = "";
     size_t len;
-    FILE *out = open_memstream(&want, &len), *in = fopen("docs/simulator-faults.md", "r");
+    FILE *out = open_memstream(&want, &len), *in = fopen("docs/reference/simulator-faults.md", "r");
     print_page(out);
     fclose(out);
     assert_non_null(in);
