@@ -6,7 +6,7 @@
  * calls trace_turn(trace, ...) if `trace` is not NULL; else it costs one branch and evaluates no argument.
  * The functions themselves want a trace. A trace observes: nothing that it does may change the run.
  *
- * The file. Lines of JSON, one event each, in the order of the calls; its schema is in docs/testing.md. A FILE
+ * The file. Lines of JSON, one event each, in the order of the calls; its schema is in sim/trace/README.md. A FILE
  * that ends in ".html" gets the page with the same lines inside: one self-contained file. Text from clients
  * is binary; it is written as redis-cli shows it (\xff, \n, \\) in valid UTF-8, cut at a stated length. No
  * line holds a "<", so a trace may stand in a page as it is.

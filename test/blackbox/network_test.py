@@ -4,8 +4,8 @@ redis-py, and links that are slow, lose packets, are cut one way or both, while 
 have the same, nothing that was answered is missing, and nothing has counted twice.
 
 By default it plays one fixed scenario: each kind of fault once, with a node killed in it, and the cluster whole again
-before the next. With WEFT_NETWORK_S faults follow each other at random for so long. That form can meet the known
-faults of docs/limits.md, such as a node that restarts while another one has just joined and is cut off.
+before the next. With WEFT_NETWORK_S faults follow each other at random for so long. That form can meet the "Known
+faults" of docs/replication.md, such as a node that restarts while another one has just joined and is cut off.
 
     WEFT_NETWORK_S=600 WEFT_NETWORK_SEED=7 test/blackbox/network_test.py        make network"""
 import collections

@@ -340,7 +340,7 @@ def two_meet_first(cluster):
 
 @suite.test
 def so_do_those_of_three_sides(t):
-    """But for deadlines when all have ended: a known fault (docs/limits.md)."""
+    """But for deadlines when all have ended: "Known faults" in docs/replication.md."""
     def then(step):
         return lambda cluster: (two_meet_first(cluster), step(cluster))
     ways = [then(lambda cluster: cluster.nodes[3].start()), then(all_end(1)), then(all_end(2))]

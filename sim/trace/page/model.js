@@ -1,4 +1,4 @@
-// The model: a trace's lines become sorted arrays and indexes. Pure; docs/testing.md has the schema.
+// The model: a trace's lines become sorted arrays and indexes. Pure; sim/trace/README.md is the schema.
 //
 // events: all of them by time (equal times in the order of the file), each with i, its place.
 // ops:    client operations by number: command, reply, where applied, keys, [start, end].
