@@ -169,8 +169,8 @@ static void find_keys(struct shard *shard, struct command_context *ctx)
         return;
     }
     if (command->route == COMMAND_ROUTE_SCAN) {
-        struct bitmap256 all = bitmap_all();
-        ctx->scan_partitions = dispatch_scannable(&all, ctx->argv);
+        eval->touched = bitmap_all(); /* it may walk further than dispatch_partitions estimates */
+        ctx->scan_partitions = dispatch_scannable(&eval->touched, ctx->argv);
     }
     dispatch_partitions(shard, ctx->session, command, ctx->argv, ctx->argc, &eval->touched);
     if (shard->excludes) take_use(shard, &eval->touched);

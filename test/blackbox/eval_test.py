@@ -220,6 +220,19 @@ def many_long_scripts_take_turns(t):
         true(15 <= int(c('GET', 'n')) <= 20, 'each runs once')
 
 
+@suite.test
+def scan_in_a_script_crosses_partitions(t):
+    """Each step is a script of its own, which is too short to yield and so has marked no partition as its own."""
+    c = t.server.conn()
+    keys = {b'k%d' % i for i in range(20000)}
+    c('MSET', *[word for key in keys for word in (key, 1)])
+    seen, cursor = set(), None
+    while cursor != b'0':
+        cursor, found = c('EVAL', "return redis.call('SCAN', ARGV[1], 'COUNT', 50)", 0, cursor or 0)
+        seen.update(found)
+    equal(seen, keys)
+
+
 def figures(c):
     return dict(line.split(':', 1) for line in c('INFO').decode().split('\r\n') if ':' in line)
 
