@@ -1,7 +1,7 @@
 # weft: one non-recursive Makefile. `make help` lists the targets: it prints the lines that begin with "#: ".
 #
 # A build mode (release, debug, asan, tsan, fuzz) has its own folder build/<mode>; the release binaries are
-# linked to build/weft-*. Every src/*/*.c but the mains goes into libweft.a of the mode.
+# linked to build/weft-*. Every C file of src/ but the mains goes into libweft.a of the mode.
 
 CC      ?= gcc
 MODE    ?= release
@@ -37,7 +37,7 @@ LDLIBS  := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -
 
 TABLES  := $(addprefix build/gen/,command_table.c config_table.c metric_table.c)
 MAINS   := src/server/main.c src/maelstrom/main.c
-SRC     := $(filter-out $(MAINS),$(wildcard src/*/*.c)) $(TABLES)
+SRC     := $(filter-out $(MAINS),$(wildcard src/*/*.c src/*/*/*.c)) $(TABLES)
 OBJ     := $(SRC:%.c=$(OUT)/%.o) $(OUT)/build/gen/console_files.o
 LIB     := $(OUT)/libweft.a
 UNIT    := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_test.c))
@@ -81,6 +81,7 @@ $(OUT)/weft-bench: $(patsubst %.c,$(OUT)/%.o,$(wildcard bench/*.c)) $(LIB)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 # The simulator: all of sim/ but the mains of its tools.
 SIMOBJ  := $(patsubst %.c,$(OUT)/%.o,$(filter-out %/main.c,$(wildcard sim/*.c sim/*/*.c)))
+SIMIO   := $(OUT)/libweft-sim-io.a
 SIMLIB  := $(OUT)/libweft-sim.a
 # In the release mode only tests use these objects.
 ifeq ($(MODE),release)
@@ -125,7 +126,9 @@ $(SIMLIB): $(SIMOBJ)
 	rm -f $@ && ar rcs $@ $^
 $(OUT)/test/unit/sim_%_test: $(OUT)/test/unit/sim_%_test.o $(SIMLIB) $(LIB)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ -lcmocka $(LDLIBS)
-$(OUT)/test/unit/%: $(OUT)/test/unit/%.o $(LIB)
+$(SIMIO): $(filter $(OUT)/sim/io/%,$(SIMOBJ))
+	rm -f $@ && ar rcs $@ $^
+$(OUT)/test/unit/%: $(OUT)/test/unit/%.o $(SIMIO) $(LIB)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ -lcmocka $(LDLIBS)
 # The packages come before anything is compiled, generated headers before anything that may include them.
 $(OUT)/%.o: %.c | deps $(TABLES)
@@ -286,7 +289,7 @@ fuzz-%: build/fuzz/%_fuzz
 	mkdir -p build/fuzz/corpus/$* test/fuzz/seeds/$*
 	$< -max_total_time=$(FUZZ_SECONDS) -print_final_stats=1 -verbosity=0 -artifact_prefix=build/fuzz/$*- \
 	    build/fuzz/corpus/$* test/fuzz/seeds/$*
-build/fuzz/%_fuzz: build/fuzz/test/fuzz/%_fuzz.o build/fuzz/libweft.a
+build/fuzz/%_fuzz: build/fuzz/test/fuzz/%_fuzz.o build/fuzz/libweft-sim-io.a build/fuzz/libweft.a
 	$(CC) $(CFLAGS) -fsanitize=fuzzer,address,undefined -o $@ $^ $(LDLIBS)
 
 #: bench               weft beside Redis and Valkey
@@ -313,7 +316,7 @@ mutants: deps
 mutants-mechanical: deps ; $(PY) tools/mutate.py --seed $(SEED) --count $(COUNT) --seeds $(or $(SEEDS),5) $(ARGS)
 
 #: format              lays out the C sources
-format: deps-dev ; clang-format -i $(wildcard src/*/*.[ch] bench/*.[ch] test/unit/*.[ch])
+format: deps-dev ; clang-format -i $(wildcard src/*/*.[ch] src/*/*/*.[ch] sim/io/*.[ch] bench/*.[ch] test/unit/*.[ch])
 #: tidy                checks the rules of the house
 tidy: deps-dev $(OBJ) $(MAINS:%.c=$(OUT)/%.o) ; tools/tidy.py
 #: lint                runs the linters and mypy on the files added since release 0.1.0; FILES='a.c b.py' for some

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "io/memory.h"
+#include "io/virtual/memory.h"
 #include "reply.h"
 #include "server/start.h"
 #include "shard/node.h"

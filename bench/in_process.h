@@ -1,4 +1,5 @@
-/* A node inside this process, with clients in memory (io/memory.h): `weft-bench --in-process --shards N`.
+/* A node inside this process, with clients in memory (io/virtual/memory.h): `weft-bench --in-process --shards
+ * N`.
  *
  * Two cores cannot serve a network load and make it, too. Here the requests are prepared before the clock
  * starts and the kernel has no part in it, so all cores run shards: requests/s at N shards over those at 1 is

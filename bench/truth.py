@@ -98,7 +98,7 @@ def compare(told, true):
 
 
 def spin(seconds, control):
-    """Counts slices of 50 us in which nothing is done, and those that src/shard/census.c would call too long."""
+    """Counts slices of 50 us in which nothing is done, and those that src/shard/meter/census.c would call too long."""
     now_ns, end_ns = 0, time.monotonic_ns() + seconds * 1e9
     while now_ns < end_ns:
         before_ns = time.thread_time_ns()

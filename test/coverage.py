@@ -2,9 +2,9 @@
 """Lines and branches of src/ that the simulator reaches, alone and with the unit tests.
 
     test/coverage.py [--seeds 40] [--first-seed 1] [--without-units] [--files]      `make coverage` builds what it needs
-    test/coverage.py --again --missing src/command/sort.c       the simulator's counters of the last run, units afresh
+    test/coverage.py --again --missing src/command/key/sort.c   the simulator's counters of the last run, units afresh
     test/coverage.py --again --blackbox wire,server-commands    a third figure: suites of test/run.py, too
-    test/coverage.py --units log,log_cases,log_recover,load --missing src/log      these tests alone
+    test/coverage.py --units log,log_cases,log_recover,load --missing src/persist/wal      these tests alone
 
 How it counts. A line counts as reached, and a branch as taken, when any run went there. A failed CHECK() or DCHECK()
 is a bug of the program, so a right program cannot fail one: the branches of those statements do not count, their
@@ -61,7 +61,7 @@ def whole_switches(path):
 def measure():
     """{file: ({line: times reached}, {(line, branch): times taken})} of src/, from the counters that runs have left."""
     sums = {}
-    for notes in glob.glob(os.path.join(OUT, 'src', '*', '*.gcno')):
+    for notes in glob.glob(os.path.join(OUT, 'src', '**', '*.gcno'), recursive=True):
         data = notes[:-4] + 'gcda'
         if not os.path.exists(data):
             data = notes
@@ -133,7 +133,7 @@ def run_simulator(first_seed, seeds):
 
 
 def copy_counters(source, target):
-    for data in glob.glob(os.path.join(source, 'src', '*', '*.gcda')):
+    for data in glob.glob(os.path.join(source, 'src', '**', '*.gcda'), recursive=True):
         copy = os.path.join(target, os.path.relpath(data, source))
         os.makedirs(os.path.dirname(copy), exist_ok=True)
         shutil.copy(data, copy)

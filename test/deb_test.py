@@ -108,7 +108,7 @@ def the_sandbox_leaves_what_the_server_needs(work):
     inside = 'nsenter -t %s -m -S $(id -u weft) ' % pid
     sh(inside + 'touch /var/tmp/x /var/log/weft/x; test ! -e /var/tmp/x')
     true('Read-only' in sh(inside + 'touch /var/lib/x', status=1), 'the sandbox is there')
-    sources = ''.join(open(path).read() for path in glob.glob(ROOT + '/src/*/*.c'))
+    sources = ''.join(open(path).read() for path in glob.glob(ROOT + '/src/**/*.c', recursive=True))
     for path in set(re.findall(r'"(/proc/[^"%]*)"', sources)):
         sh('test ! -e {0} || {1} test -e {0}'.format(path, inside))
     true(int(info('memory')['used_memory_rss']) > 0, 'it reads /proc')

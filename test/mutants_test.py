@@ -203,7 +203,7 @@ class ListTest(unittest.TestCase):
         self.assertEqual(len(listed), len(set(listed)))
         self.assertGreaterEqual(len(listed), 45)
         used = []
-        for path in glob.glob(os.path.join(ROOT, 'src', '*', '*.[ch]')):
+        for path in glob.glob(os.path.join(ROOT, 'src', '**', '*.[ch]'), recursive=True):
             if os.path.basename(path) not in ('mutant.h', 'mutant.c'):
                 with open(path, encoding='utf-8') as f:
                     used += re.findall(r'\bMUTANT\((\w+)\)', f.read())
@@ -223,7 +223,7 @@ class ListTest(unittest.TestCase):
 
     def test_marks_have_names_of_their_own(self):
         names = []
-        for path in glob.glob(os.path.join(ROOT, 'src', '*', '*.[ch]')):
+        for path in glob.glob(os.path.join(ROOT, 'src', '**', '*.[ch]'), recursive=True):
             if os.path.basename(path) != 'mark.h':
                 with open(path, encoding='utf-8') as f:
                     names += re.findall(r'\bMARK\("([^"]*)"\)', f.read())

@@ -340,7 +340,8 @@ def write_if_changed(path, text):
 def unread(rows):
     """Names of rows that claim an effect although nothing outside src/config reads their field."""
     text = ''
-    for path in glob.glob(os.path.join(ROOT, 'src/*/*.[ch]')) + [os.path.join(ROOT, 'src/telemetry/metrics.json')]:
+    sources = glob.glob(os.path.join(ROOT, 'src/**/*.[ch]'), recursive=True)
+    for path in sources + [os.path.join(ROOT, 'src/telemetry/metrics.json')]:
         if os.path.basename(os.path.dirname(path)) != 'config':
             with open(path, encoding='utf-8') as f:
                 text += f.read()

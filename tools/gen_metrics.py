@@ -10,7 +10,7 @@ The table is a list of rows, one a line, in the order of INFO. A row with `secti
 
     section, title
     shown         default | all (by INFO all) | name (only when it is named)
-    needs         parts of the shards' report (src/shard/report.h)
+    needs         parts of the shards' report (src/shard/meter/report.h)
 
 The others are a metric (they have a `type`), a field of INFO (they have `info`), or both:
 
@@ -28,7 +28,7 @@ The others are a metric (they have a `type`), a field of INFO (they have `info`)
     info          the field's name
     format        of `value` in INFO: FORMATS below, or printf's for a double; default: a whole number
     text, is      instead of `value`, for INFO alone: a C expression for a string; the text itself
-    lines         instead of all that: info_<lines>() of src/telemetry/info_lines.c writes lines with several figures
+    lines         instead of all that: info_<lines>() of src/admin/info_lines.c writes lines with several figures
 
 views.json has the dashboards' panels, and the alerts: `when` is PromQL with {id} for a metric, `example` has series in
 promtool's notation, a value a minute, with which it must fire.
@@ -170,7 +170,7 @@ def switch_c(head, rows, cast, none):
 
 
 def table_c(sections, metrics):
-    out = ['/* %s. */' % MADE, '#include <math.h>', '#include <stdlib.h>', '', '#include "telemetry/info.h"',
+    out = ['/* %s. */' % MADE, '#include <math.h>', '#include <stdlib.h>', '', '#include "admin/info.h"',
            '#include "telemetry/telemetry.h"', '', 'const struct metric metrics[METRIC_COUNT] = {']
     columns = 0
     for row in metrics.values():

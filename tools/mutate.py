@@ -256,7 +256,7 @@ def read_sources(directory, only):
     """path -> text, of what may be changed."""
     wanted = [word for word in only.split(',') if word]
     sources = {}
-    for full in sorted(glob.glob(os.path.join(directory, 'src', '*', '*.c'))):
+    for full in sorted(glob.glob(os.path.join(directory, 'src', '**', '*.c'), recursive=True)):
         path = os.path.relpath(full, directory)
         chosen = any(path.startswith(word) for word in wanted) if wanted else not path.startswith(LEFT_OUT)
         if chosen and '.mutant' not in path:

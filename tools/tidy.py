@@ -1,8 +1,9 @@
 #!/usr/bin/python3
 """The rules of the house, checked. `make tidy`; exit status 1 and one line per fault.
 
-    include    a directory includes only from itself and those before it (LAYERS); outside src/io only headers of pure
-               functions (PURE_HEADERS)
+    include    a directory includes only from its own layer and those below (tools/layers.py); outside src/io only
+               headers of pure functions (PURE_HEADERS)
+    directory  every directory has a layer, and at most 30 C files
     symbol     no object outside src/io needs a symbol that reaches the system (`nm -u` of build/release against
                PURE_SYMBOLS): the sim can run all of it only then
     state      no object has writable data: no globals, no function statics, no thread-locals
@@ -26,12 +27,12 @@ import re
 import subprocess
 import sys
 
+import layers
+
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 ALLOW = 'tools/tidy_allow.txt'
 OBJECTS = os.environ.get('WEFT_OBJECTS', 'build/release')
 
-LAYERS = ('base io resp config stamp types crdt store command acl script session http bucket log feed archive cluster '
-          'shard doctor console telemetry server maelstrom').split()
 GENERATED = ('command_handlers.h', 'metric_ids.h')
 PURE_HEADERS = set('''
     assert.h ctype.h errno.h float.h inttypes.h limits.h math.h stdalign.h stdarg.h stdatomic.h stdbool.h stddef.h
@@ -111,7 +112,7 @@ def run(*command):
 def files(*patterns):
     found = []
     for pattern in patterns:
-        found += glob.glob(os.path.join(ROOT, pattern))
+        found += glob.glob(os.path.join(ROOT, pattern), recursive=True)
     return sorted(os.path.relpath(f, ROOT) for f in found)
 
 
@@ -124,30 +125,26 @@ def lines_of(path):
         return f.read().split('\n')
 
 
-def directory_of(path):
-    return os.path.basename(os.path.dirname(path))
-
-
 # ---- what can be seen in the text ----
 
 def check_includes(report, path, lines, used):
-    own = directory_of(path)
+    own = layers.directory_of(path)
     for number, line in enumerate(lines, 1):
         m = re.match(r'\s*#\s*include\s+([<"])([^>"]+)', line)
         if not m:
             continue
         kind, name = m.groups()
         if kind == '<':
-            if own != 'io' and name not in PURE_HEADERS:
+            if not path.startswith('src/io/') and name not in PURE_HEADERS:
                 report.fault('include', path, number, '<%s> belongs in src/io' % name, name)
             continue
         if name in GENERATED:
             continue
         used.add(name)
-        layer = name.split('/')[0]
-        if layer not in LAYERS or '/' not in name:
+        layer = layers.directory_of(name)
+        if layer not in layers.RANK:
             report.fault('include', path, number, '"%s": write it from src/, as "layer/name.h"' % name, name)
-        elif LAYERS.index(layer) > LAYERS.index(own):
+        elif own in layers.RANK and not layers.may_use(own, layer):
             report.fault('include', path, number, '%s may not know %s' % (own, name), name)
 
 
@@ -193,10 +190,20 @@ def check_shape(report, path, lines):
             report.fault('file', path, 0, 'has no include guard %s' % guard)
 
 
+def check_directories(report, sources):
+    for directory in sorted({layers.directory_of(path) for path in sources}):
+        count = sum(path.endswith('.c') and layers.directory_of(path) == directory for path in sources)
+        if directory not in layers.RANK:
+            report.fault('directory', 'src/' + directory, 0, 'has no row in tools/layers.py')
+        if count > layers.C_FILES_MAX:
+            report.fault('directory', 'src/' + directory, 0, '%d C files: give it subdirectories' % count)
+
+
 def check_text(report):
     used = set()
-    sources = files('src/*/*.[ch]')
-    for path in sources + files('test/unit/*.[ch]', 'test/fuzz/*.[ch]', 'bench/*.[ch]'):
+    sources = files('src/**/*.[ch]')
+    check_directories(report, sources)
+    for path in sources + files('sim/io/*.[ch]', 'test/unit/*.[ch]', 'test/fuzz/*.[ch]', 'bench/*.[ch]'):
         lines = lines_of(path)
         check_lines(report, path, lines)
         check_functions(report, path, lines)
@@ -216,8 +223,8 @@ def check_text(report):
 # ---- what can be seen in the objects ----
 
 def check_objects(report):
-    objects = files(OBJECTS + '/src/*/*.o', OBJECTS + '/build/gen/*.o')
-    sources = files('src/*/*.c')
+    objects = files(OBJECTS + '/src/**/*.o', OBJECTS + '/build/gen/*.o')
+    sources = files('src/**/*.c')
     missing = [s for s in sources
                if os.path.join(OBJECTS, s[:-1] + 'o') not in objects or
                age(os.path.join(OBJECTS, s[:-1] + 'o')) < age(s)]
@@ -249,7 +256,7 @@ def check_objects(report):
 # ---- what other programs say ----
 
 def check_format(report):
-    sources = files('src/*/*.[ch]', 'bench/*.[ch]', 'test/unit/*.[ch]', 'test/fuzz/*.[ch]')
+    sources = files('src/**/*.[ch]', 'sim/io/*.[ch]', 'bench/*.[ch]', 'test/unit/*.[ch]', 'test/fuzz/*.[ch]')
     try:
         out = run('clang-format', '--dry-run', *sources).stdout
     except FileNotFoundError:

@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "archive/archive.h"
+#include "persist/archive/archive.h"
 #include "cluster/cluster.h"
 #include "server/start.h"
-#include "shard/load.h"
+#include "persist/shard/load.h"
 #include "sim/s3/server.h"
 #include "telemetry/telemetry.h"
 

@@ -11,8 +11,8 @@
 #define WEFT_SIM_DOCTOR_WARD_H
 
 #include "base/prng.h"
-#include "io/sim_fault.h"
-#include "io/world.h"
+#include "sim/io/sim_fault.h"
+#include "sim/io/world.h"
 #include "resp/reply.h"
 
 #define SECOND_US          INT64_C(1000000)

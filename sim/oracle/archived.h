@@ -12,7 +12,7 @@
 #ifndef WEFT_SIM_ORACLE_ARCHIVED_H
 #define WEFT_SIM_ORACLE_ARCHIVED_H
 
-#include "archive/manifest.h"
+#include "persist/archive/manifest.h"
 
 struct run;
 struct object_store;

@@ -1,4 +1,4 @@
-/* digests: the sums by which the nodes of a cluster compare what they hold (src/shard/peers_verify.c) are equal if and only if
+/* digests: the sums by which the nodes of a cluster compare what they hold (src/cluster/shard/peers_verify.c) are equal if and only if
  * their contents are.
  *
  *  - If: nodes that hold the same have the same sums.

@@ -12,7 +12,7 @@
 void figures_begin(struct process *process);   /* at each start */
 void figures_look_at(struct process *process); /* after each turn of the actor */
 void figures_check(struct process *process);   /* nothing has been asked of it for seconds */
-/* The same: each shard's census (shard/census.h) has counted the keys that stay; and none that has gone, if
+/* The same: each shard's census (shard/meter/census.h) has counted the keys that stay; and none that has gone, if
  * all were deleted. */
 void figures_check_census(struct process *process, bool is_empty);
 

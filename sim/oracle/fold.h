@@ -1,7 +1,7 @@
 /* fold: what each key of a cluster has to hold, as a function of all changes that were ever made. It knows no order
- * of arrival, no horizon and no forgetting, and shares nothing with src/crdt and src/store/merge.c but numbers as text.
+ * of arrival, no horizon and no forgetting, and shares nothing with src/crdt and src/crdt/merge.c but numbers as text.
  *
- * A change is a record as its node has stamped it: when, by whom, and what was seen of others (stamp/record.h). The rules:
+ * A change is a record as its node has stamped it: when, by whom, and what was seen of others (record/record.h). The rules:
  *
  *  - A key has one type, that of its newest write. What is older than a write of another type is gone.
  *  - Of a cell (a string, a field, a member) the newest write counts, unless a removal reaches it: that takes the
@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "stamp/record.h"
+#include "record/record.h"
 
 #define FOLD_REPLICAS   512 /* numbers of makers, in the last bits of stamps */
 #define FOLD_PARTITIONS 256

@@ -1,6 +1,6 @@
 /* kept: what of a node's data a restart has to find, and the oracle that it does.
  *
- * Every change of a partition has a number, and ends with an epoch of the node's log (src/log/lane.h). What has changed
+ * Every change of a partition has a number, and ends with an epoch of the node's log (src/record/lane.h). What has changed
  * the model is written to a tape, with the change that it made. A restart says up to which epoch it has found the data;
  * the model then goes on from what the tape says of that time: the state of the node at the end of that epoch.
  * Clients, and the audit, see whether the node has the same.

@@ -17,7 +17,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "log/log.h"
+#include "persist/wal/log.h"
 #include "session/session.h"
 #include "shard/internal.h"
 #include "shard/take.h"

@@ -2,7 +2,7 @@
  * comes back after it was cut. Everything it sees goes to its link. */
 #include "sim/run/run.h"
 
-#include "io/tls.h"
+#include "io/tls/tls.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -5,10 +5,10 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "archive/internal.h"
+#include "persist/archive/internal.h"
 #include "base/mark.h"
 #include "server/start.h"
-#include "shard/load.h"
+#include "persist/shard/load.h"
 #include "sim/oracle/archived.h"
 #include "sim/oracle/peers.h"
 #include "sim/s3/server.h"

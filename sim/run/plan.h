@@ -4,8 +4,8 @@
 #ifndef WEFT_SIM_RUN_PLAN_H
 #define WEFT_SIM_RUN_PLAN_H
 
-#include "io/sim_fault.h"
-#include "io/world.h"
+#include "sim/io/sim_fault.h"
+#include "sim/io/world.h"
 #include "sim/workload/workload.h"
 #include "types/limits.h"
 

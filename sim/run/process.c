@@ -11,17 +11,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "archive/archive.h"
+#include "persist/archive/archive.h"
 #include "base/span.h"
 #include "cluster/cluster.h"
-#include "log/recover.h"
+#include "persist/wal/recover.h"
 #include "server/start.h"
 #include "session/session.h"
 #include "shard/internal.h"
 #include "shard/take.h"
-#include "shard/load.h"
-#include "shard/peers.h"
-#include "shard/persist.h"
+#include "persist/shard/load.h"
+#include "cluster/shard/peers.h"
+#include "persist/shard/persist.h"
 #include "sim/oracle/figures.h"
 #include "sim/oracle/statistics.h"
 #include "sim/oracle/units.h"

@@ -4,9 +4,9 @@
 #include "sim/run/depot.h"
 #include "sim/run/run.h"
 
-#include "archive/archive.h"
+#include "persist/archive/archive.h"
 #include "cluster/cluster.h"
-#include "log/log.h"
+#include "persist/wal/log.h"
 #include "shard/internal.h"
 #include "sim/trace/world.h"
 #include "telemetry/telemetry.h"

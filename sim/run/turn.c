@@ -17,11 +17,11 @@
 #include <assert.h>
 #include <string.h>
 
-#include "archive/archive.h"
+#include "persist/archive/archive.h"
 #include "sim/oracle/figures.h"
 #include "telemetry/telemetry.h"
 #include "cluster/cluster.h"
-#include "log/log.h"
+#include "persist/wal/log.h"
 #include "shard/internal.h"
 #include "sim/oracle/units.h"
 #include "io/fiber.h"

@@ -3,7 +3,7 @@
  * AWS's S3 API reference and measurements on Ceph's radosgw. Tests: test/unit/sim_store_test.c. */
 #include "sim/s3/internal.h"
 #include "base/check.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -11,7 +11,7 @@
  */
 #include "sim/s3/internal.h"
 #include "base/check.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -11,12 +11,12 @@
  * wall clock. The signature itself is not checked, nor Content-MD5 and checksums; no chunked requests.
  *
  * Answers come after a service time of 0.5 to 3 ms; a request takes effect at the end of it. The faults of
- * group `store` (io/sim_fault.h) are drawn with the rates of the store's node. Owner: the harness; the store
+ * group `store` (sim/io/sim_fault.h) are drawn with the rates of the store's node. Owner: the harness; the store
  * owns its io. Its contents live as long as it does. */
 #ifndef WEFT_SIM_S3_SERVER_H
 #define WEFT_SIM_S3_SERVER_H
 
-#include "io/world.h"
+#include "sim/io/world.h"
 
 struct object_store;
 

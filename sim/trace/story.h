@@ -2,7 +2,7 @@
  *
  *   12.345678 node 1 as 17: op 6, flags 5, keyspace 0, a05f3c1e40000.8: 5 12
  *
- * Virtual seconds, the node and its replica, the record (stamp/record.h) with its stamp as time.replica, and its
+ * Virtual seconds, the node and its replica, the record (record/record.h) with its stamp as time.replica, and its
  * arguments: as numbers where they look so. */
 #ifndef WEFT_SIM_TRACE_STORY_H
 #define WEFT_SIM_TRACE_STORY_H

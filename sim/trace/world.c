@@ -1,6 +1,6 @@
 /* See world.h. */
 #include "sim/trace/world.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 
 _Static_assert(IO_SIM_FAULT_COUNT <= TRACE_FIRED_MAX, "the trace has a counter for each");
 

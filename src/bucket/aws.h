@@ -6,7 +6,7 @@
 
 #include "base/slice.h"
 #include "http/text.h"
-#include "io/tls.h"
+#include "io/tls/tls.h"
 
 #define AWS_REGION_MAX 64
 #define AWS_TOKEN_MAX  8192

@@ -1,11 +1,11 @@
 /* cluster: the actor that tells other nodes what this one has changed, and takes in what they tell.
  *
- *   shards ── lanes, cut into epochs (log/lane.h) ──▶ frames ── ring ── links ──▶ each other node
+ *   shards ── lanes, cut into epochs (record/lane.h) ──▶ frames ── ring ── links ──▶ each other node
  *   shards ◀────── places, one for each partition ◀──────────── links ◀────────── each other node
  *
  * Every node sends its own changes to every other one, in its order, and nobody hands on what he has heard.
  * Who is a member, and which life of it: member.h. What a frame is: frame.h. How changes merge:
- * store/merge.h.
+ * crdt/merge.h.
  *
  * **Horizon.** A change can be forgotten when everybody has it, and whatever still arrives anywhere was
  * made by somebody who had it. For that each frame carries two times:
@@ -22,7 +22,7 @@
  * A node whose wall clock is far from those of most others goes by theirs (clock.c).
  *
  * **Founding** (seek.c). Nodes that find no cluster choose who begins one: who has the newest data. It
- * remembers what was changed until those who were members then have returned (store/returns.h).
+ * remembers what was changed until those who were members then have returned (cluster/rejoin/returns.h).
  *
  * **Joining** (copy.c). All members count the newcomer and send it frames, which it drops. Then it copies
  * one partition after the other from a member that has all that was dropped of it, and puts in what has
@@ -54,11 +54,11 @@
 #include "cluster/frame.h"
 #include "cluster/member.h"
 #include "config/config.h"
-#include "io/tls.h"
-#include "store/apply.h"
-#include "store/image.h"
-#include "store/merge_copy.h"
-#include "store/returns.h"
+#include "io/tls/tls.h"
+#include "store/replay/apply.h"
+#include "store/replay/image.h"
+#include "crdt/merge_copy.h"
+#include "cluster/rejoin/returns.h"
 
 /* ---- places: what waits for a partition ---- */
 
@@ -97,10 +97,10 @@ struct cluster_frame {
     struct cluster_batch batches[];
 };
 
-/* A partition on its way to a newcomer: records (stamp/record.h), or of what is unsettled
- * (store/merge_copy.h).
+/* A partition on its way to a newcomer: records (record/record.h), or of what is unsettled
+ * (crdt/merge_copy.h).
  */
-enum cluster_check { CHECK_NONE, CHECK_SUMS, CHECK_KEYS, CHECK_ANSWER }; /* shard/peers_verify.c */
+enum cluster_check { CHECK_NONE, CHECK_SUMS, CHECK_KEYS, CHECK_ANSWER }; /* cluster/shard/peers_verify.c */
 struct cluster_piece {
     struct letter letter;
     struct cluster_piece *next;
@@ -126,7 +126,7 @@ struct cluster_copy {
     struct cluster_piece *piece; /* being filled */
 };
 
-/* Of what a partition holds, slot by slot, while its sequence is this (shard/peers_verify.c). */
+/* Of what a partition holds, slot by slot, while its sequence is this (cluster/shard/peers_verify.c). */
 struct cluster_sums {
     uint64_t sequence, cursor;
     int64_t since_us, until_ms;
@@ -198,7 +198,7 @@ struct cluster_turn {
     _Atomic uint64_t changed;         /* the epoch of its last unit that has changed something */
 };
 
-/* A shard's, for shard/peers_verify.c. */
+/* A shard's, for cluster/shard/peers_verify.c. */
 struct cluster_verifier {
     int64_t at_us; /* when it goes on; monotonic */
     unsigned next; /* partition */

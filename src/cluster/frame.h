@@ -2,8 +2,8 @@
  *
  *   frame = number | time | low | epoch | batches          batch = partition | bytes | changes
  *
- * `number` counts a node's frames from 1 on. `epoch` (log/lane.h): all that the node had changed up to it is
- * in this frame, or came before. `time`: all changes that follow in later frames have later
+ * `number` counts a node's frames from 1 on. `epoch` (record/lane.h): all that the node had changed up to it
+ * is in this frame, or came before. `time`: all changes that follow in later frames have later
  * stamps. `low`: whatever follows has seen all changes up to there, whoever made them (cluster.h, the
  * horizon). Both are times of stamps.
  *
@@ -17,7 +17,7 @@
 #define WEFT_CLUSTER_FRAME_H
 
 #include "crdt/stamp.h"
-#include "log/lane.h"
+#include "record/lane.h"
 #include "resp/reply.h"
 
 #define FRAME_SEEN_MAX STAMP_REPLICA_MAX /* replicas that a change has seen something of */

@@ -7,7 +7,7 @@
 #include "base/crc.h"
 #include "base/mark.h"
 #include "base/mutant.h"
-#include "store/mutate_hash.h"
+#include "store/mutate/mutate_hash.h"
 
 /* ---- keys ---- */
 

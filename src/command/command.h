@@ -1,6 +1,6 @@
 /* command: what a command handler sees of the world, and the helpers that every family uses.
  *
- * A handler reads ctx->argv, looks keys up, calls mutators (store/mutate*.h) and writes exactly one reply to
+ * A handler reads ctx->argv, looks keys up, calls mutators (store/mutate/) and writes exactly one reply to
  * ctx->reply. It never suspends, never does I/O, never looks at a session. When it runs, every partition of
  * its keys is held by the actor that runs it (shard/take.h). So a handler is plain single-threaded Redis
  * code.
@@ -27,7 +27,7 @@
 #include "config/config.h"
 #include "resp/reply.h"
 #include "store/event.h"
-#include "store/mutate.h"
+#include "store/mutate/mutate.h"
 #include "store/partition.h"
 
 /* The Redis that clients shall take us for, and what we are. */
@@ -47,10 +47,10 @@ struct command_wait {
     int64_t timeout_ms;   /* 0: none */
     const char *too_late; /* the answer then, as RESP; NULL: a null array */
     void *state;          /* malloc'ed, for the next time (what XREAD's "$" was); or NULL */
-    uint64_t epoch;       /* the log has to be durable up to there (shard/persist_commands.c); 0: no matter */
+    uint64_t epoch;       /* the log has to be durable up to there (persist_commands.c); 0: no matter */
     uint32_t image;       /* that has to be written; 0: none */
-    int64_t peers;        /* so many have to have what the session has changed (shard/peers_commands.c) */
-    uint64_t offset;      /* ... followers: all before this (shard/followers.h) */
+    int64_t peers;        /* so many have to have what the session has changed (peers_commands.c) */
+    uint64_t offset;      /* ... followers: all before this (replication/primary/followers.h) */
     uint32_t seen;        /* `state` has so many entries of a token (cluster/token.h): all has to be here */
 };
 
@@ -109,8 +109,8 @@ static inline bool command_ends_unit(const struct command_context *ctx)
     return !ctx->in_multi && !ctx->resumes;
 }
 
-/* What the command, one with COMMAND_COPIES that is about to run, would copy for long (store/carry.h), or
- * NULL. */
+/* What the command, one with COMMAND_COPIES that is about to run, would copy for long (store/mutate/carry.h),
+ * or NULL. */
 struct carry *command_carry(const struct command_context *ctx);
 
 /* ---- arguments: each replies the error itself and returns false ---- */
@@ -177,7 +177,7 @@ bool command_holds(const struct command_context *ctx, int index);
 bool command_arg_timeout(struct command_context *ctx, int index, int64_t *timeout_ms);
 bool command_arg_timeout_ms(struct command_context *ctx, int index, int64_t *timeout_ms); /* an integer */
 
-/* ---- rights (shard/users.c) ---- */
+/* ---- rights (shard/clients/users.c) ---- */
 /* May this command read keys that its arguments do not name? */
 bool command_reads_all_keys(const struct command_context *ctx);
 

@@ -1,5 +1,5 @@
 /* CONFIG GET, and rename-command. What CONFIG GET shows is the copy of the actor that runs it; CONFIG SET and
- * REWRITE, which concern the whole node, are in shard/config.c. The logic of both is config/. */
+ * REWRITE, which concern the whole node, are in admin/config.c. The logic of both is config/. */
 #include "command/command.h"
 #include "config/config_text.h"
 

@@ -5,7 +5,7 @@
 
 #include "base/glob.h"
 #include "base/mutant.h"
-#include "command/scan_cursor.h"
+#include "command/key/scan_cursor.h"
 
 bool element_scan_cursor(struct command_context *ctx, uint64_t *position)
 {

@@ -22,7 +22,7 @@ struct element_scan {
     bool no_values; /* HSCAN only */
 };
 
-/* The position in the table that argv[2] stands for (command/scan_cursor.h); replies the error itself. */
+/* The position in the table that argv[2] stands for (command/key/scan_cursor.h); replies the error itself. */
 bool element_scan_cursor(struct command_context *ctx, uint64_t *position);
 /* Reads the options from argv[3] on. False: all is replied already, an error or, for an absent key, the empty
  * answer. */

@@ -1,6 +1,6 @@
 /* Warnings about settings that ask for a password or for TLS, but will not have that effect, and about
  * a tiny maxmemory. None shows a secret. The users' passwords are judged when they are read, in
- * shard/users.c.
+ * shard/clients/users.c.
  * Tests: test/blackbox/config_files_test.py, config_warnings_test.py. */
 #include "base/check.h"
 #include "config/config_encoding.h"

@@ -67,7 +67,7 @@ struct crdt_branch {
 struct crdt_sequence {
     struct crdt_branch root;
     crdt_ref makers;  /* notes */
-    crdt_ref values;  /* notes: of what is held, while the key is of another type (store/merge_list.h) */
+    crdt_ref values;  /* notes: of what is held, while the key is of another type (crdt/merge_list.h) */
     uint64_t cleared; /* the oldest unsettled change that cleared the key */
     uint64_t viewer;  /* whom the last tag stands for */
     uint32_t tag;

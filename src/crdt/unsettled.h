@@ -78,7 +78,7 @@ enum crdt_kind {
     NOTE_DEADLINE, /* of a field: counts if it is not older than what was written */
     NOTE_MISSING,
     NOTE_FLUSH,
-    NOTE_DONE, /* of consumer groups (store/merge_group.h); counts as increments do */
+    NOTE_DONE, /* of consumer groups (crdt/merge_group.h); counts as increments do */
     NOTE_OWN,  /* a byte for what was done, and two names */
     NOTE_PAST  /* an edit that is in the written value already (merge_remember); counts as increments do */
 };

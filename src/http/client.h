@@ -13,7 +13,7 @@
 #define WEFT_HTTP_CLIENT_H
 
 #include "http/text.h"
-#include "io/tls.h"
+#include "io/tls/tls.h"
 
 #include <http_parser.h>
 

@@ -19,7 +19,7 @@
 #define WEFT_HTTP_SERVER_H
 
 #include "base/slice.h"
-#include "io/tls.h"
+#include "io/tls/tls.h"
 
 #define HTTP_SERVER_CONNS_MAX   128
 #define HTTP_SERVER_HEAD_MAX    16384

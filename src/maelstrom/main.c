@@ -18,12 +18,12 @@
 #include "cluster/cluster.h"
 #include "command/command.h"
 #include "config/config_text.h"
-#include "io/lines.h"
+#include "io/virtual/lines.h"
 #include "io/world.h"
 #include "maelstrom/bridge.h"
 #include "server/start.h"
 #include "shard/node.h"
-#include "shard/peers.h"
+#include "cluster/shard/peers.h"
 #include "shard/shard.h"
 
 #define PARTITION_LIMIT (1u << 30)

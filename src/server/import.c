@@ -12,9 +12,9 @@
 #include <string.h>
 
 #include "io/io.h"
-#include "log/log.h"
+#include "persist/wal/log.h"
 #include "resp/parser.h"
-#include "shard/load.h"
+#include "persist/shard/load.h"
 #include "shard/shard.h"
 
 #define MANIFEST_MAX (1u << 20) /* bytes */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "archive/archive.h"
+#include "persist/archive/archive.h"
 #include "base/environment.h"
 #include "command/command.h"
 #include "config/config_environment.h"
@@ -12,20 +12,20 @@
 #include "config/config_text.h"
 #include "io/world.h"
 #include "cluster/cluster.h"
-#include "log/log.h"
+#include "persist/wal/log.h"
 #include "server/health.h"
 #include "server/import.h"
 #include "server/notify.h"
 #include "server/server.h"
 #include "server/start.h"
 #include "server/verify.h"
-#include "shard/export.h"
-#include "shard/load.h"
+#include "persist/shard/export.h"
+#include "persist/shard/load.h"
 #include "shard/node.h"
-#include "shard/peers.h"
-#include "shard/persist.h"
+#include "cluster/shard/peers.h"
+#include "persist/shard/persist.h"
 #include "shard/shard.h"
-#include "telemetry/push.h"
+#include "telemetry/export/push.h"
 #include "telemetry/telemetry.h"
 
 #define PARTITION_LIMIT_MAX (32ULL << 30) /* what 32-bit handles of 8 bytes can name */

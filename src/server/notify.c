@@ -7,7 +7,7 @@
 #include "cluster/cluster.h"
 #include "config/config_supervised.h"
 #include "server/server.h"
-#include "shard/load.h"
+#include "persist/shard/load.h"
 
 #define EVERY_US  1000000  /* a message, while the node does not serve */
 #define RETRY_US  100000   /* ... after one that was not taken */

@@ -15,7 +15,7 @@
 #include "config/config_text.h"
 #include "http/server.h"
 #include "io/world.h"
-#include "shard/console.h"
+#include "shard/clients/console.h"
 #include "server/line.h"
 
 #define PATH_LEN_MAX 4096

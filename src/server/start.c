@@ -6,15 +6,15 @@
 #include <string.h>
 
 #include "acl/file.h"
-#include "archive/archive.h"
-#include "archive/ticket.h"
+#include "persist/archive/archive.h"
+#include "persist/archive/ticket.h"
 #include "command/command.h"
 #include "config/config_text.h"
 #include "io/world.h"
 #include "server/import.h"
-#include "shard/load.h"
-#include "shard/peers.h"
-#include "shard/persist.h"
+#include "persist/shard/load.h"
+#include "cluster/shard/peers.h"
+#include "persist/shard/persist.h"
 #include "shard/shard.h"
 #include "telemetry/telemetry.h"
 

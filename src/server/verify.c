@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "archive/archive.h"
-#include "log/recover.h"
+#include "persist/archive/archive.h"
+#include "persist/wal/recover.h"
 #include "server/server.h"
 #include "shard/shard.h"
 

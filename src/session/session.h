@@ -34,7 +34,7 @@ enum session_block {
     SESSION_WAITS_RESHARD,   /* its own CONFIG SET shards */
     SESSION_WAITS_KEYS,      /* `waiter` */
     SESSION_WAITS_SCRIPT,    /* its own script has run for long enough: others first */
-    SESSION_WAITS_TURN,      /* its command goes on in the next one (store/carry.h) */
+    SESSION_WAITS_TURN,      /* its command goes on in the next one (store/mutate/carry.h) */
     SESSION_WAITS_LOG,       /* which has too much to write already */
 };
 
@@ -62,9 +62,9 @@ enum session_flag {
     SESSION_RESTRICTED = 1 << 20,   /* its user may not everything */
     SESSION_GUEST = 1 << 21,        /* let in without login, as long as nobody needs a password */
     SESSION_BEHIND = 1 << 22,       /* its script or transaction goes on with the rights that it began with */
-    SESSION_MASTER = 1 << 23,       /* runs what this node's master sends (shard/replica.h) */
-    SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (shard/followers.h) */
-    SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/console.h) */
+    SESSION_MASTER = 1 << 23,       /* runs what this node's master sends (replication/replica/replica.h) */
+    SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (replication/primary/followers.h) */
+    SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/clients/console.h) */
     SESSION_TRACED = 1 << 26,       /* `trace_parent` is for its next command */
 };
 
@@ -76,7 +76,7 @@ struct session_queued {
 };
 
 struct log_chunk;
-/* What a unit has changed so far, while it stands still (shard/persist.h). */
+/* What a unit has changed so far, while it stands still (persist/shard/persist.h). */
 struct session_unit {
     struct log_chunk *first, *last;
     struct bitmap256 changed;        /* partitions */
@@ -117,7 +117,7 @@ struct session_watch {
     uint8_t db;
 };
 
-/* What it listens to (shard/topic.h). */
+/* What it listens to (shard/pubsub/topic.h). */
 enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD_CHANNEL, TOPIC_KINDS };
 
 struct session_subscribed {
@@ -166,9 +166,9 @@ struct session {
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
     uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
-    uint32_t awaited_snapshot;         /* its output waits for this one (shard/persist.h); 0: none */
+    uint32_t awaited_snapshot;         /* its output waits for this one (persist/shard/persist.h); 0: none */
     bool needs_snapshot;               /* ... and is never sent if that fails */
-    uint64_t told;                     /* the epoch of its last change, for other nodes (shard/peers.h) */
+    uint64_t told;                     /* the epoch of its last change, for other nodes (peers.h) */
     uint16_t told_as;                  /* ... and the replica that this node was then */
     bool out_has_report, sends_report; /* a long `out`, `sending` has a reply that the telemetry actor made */
     /* transaction */
@@ -196,7 +196,7 @@ struct session {
         uint64_t calls, in, out; /* commands, bytes_in and bytes_out as they were then */
         uint64_t calls_per_s, in_per_s, out_per_s;
     } traffic;
-    struct session_way {              /* where the time of its commands goes (shard/way.h); monotonic */
+    struct session_way {              /* where the time of its commands goes (shard/meter/way.h); monotonic */
         int64_t received_us;          /* the input that runs now; 0: it has no connection */
         int64_t stopped_us, woken_us; /* a command has waited for a partition */
         int64_t held_us;              /* since when its output waits for the log; 0: it does not */
@@ -255,7 +255,7 @@ static inline bool session_only_listens(const struct session *s)
 /* Back to what a new connection is; its subscriptions have ended. */
 void session_reset(struct command_context *ctx);
 
-/* ---- who it is (shard/users.c) ---- */
+/* ---- who it is (shard/clients/users.c) ---- */
 /* As a new connection: the user "default", and let in if he needs no password. */
 void session_greet(struct session *session);
 bool session_needs_no_password(
@@ -271,7 +271,7 @@ static inline void session_end(struct session *session)
     else
         session->flags |= SESSION_CLOSE_AFTER_REPLY;
 }
-bool session_is_on_replica(const struct session *session); /* shard/replica.c */
+bool session_is_on_replica(const struct session *session); /* replication/replica/replica.c */
 /* Does its client run on this machine? */
 bool session_is_local(const struct session *session);
 /* Replies the error when a client name has bytes that Redis refuses. */

@@ -8,18 +8,18 @@
  *
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
-#include "shard/console.h"
-#include "shard/peers.h"
-#include "shard/persist.h"
-#include "shard/replica.h"
+#include "shard/clients/console.h"
+#include "cluster/shard/peers.h"
+#include "persist/shard/persist.h"
+#include "replication/replica/replica.h"
 #include "shard/take.h"
-#include "shard/topic.h"
-#include "shard/trace.h"
+#include "shard/pubsub/topic.h"
+#include "shard/meter/trace.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"
 #include <stdio.h>
-#include "store/carry.h"
+#include "store/mutate/carry.h"
 
 enum verdict { DONE, WAIT };
 

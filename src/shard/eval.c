@@ -14,11 +14,11 @@
  * What other shards know of the one script that may stand still on a node is in node->script. Time stands
  * still for a script's commands, as in EXEC. Tests: test/scripts/eval*.script, test/blackbox/eval_test.py.
  * */
-#include "shard/persist.h"
-#include "shard/pubsub.h"
-#include "shard/replica.h"
+#include "persist/shard/persist.h"
+#include "shard/pubsub/pubsub.h"
+#include "replication/replica/replica.h"
 #include "shard/take.h"
-#include "shard/trace.h"
+#include "shard/meter/trace.h"
 
 #include <stdio.h>
 #include <stdlib.h>

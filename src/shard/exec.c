@@ -4,8 +4,8 @@
  * answered so far stands aside: nothing gets between the parts of one reply, and CLIENT REPLY SKIP can drop
  * it whole. The transaction's time stands still. A client that goes in between changes nothing: EXEC runs to
  * its end (exec_finish). */
-#include "shard/persist.h"
-#include "shard/pubsub.h"
+#include "persist/shard/persist.h"
+#include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
 
 #include "base/mark.h"

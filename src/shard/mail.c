@@ -10,7 +10,7 @@
  * Letters (base/inbox.h) are for news that cannot wait for the turn's end or for room in a ring: they are
  * posted within a unit, while it holds its partitions, and the readers are woken when it does not any more.
  */
-#include "shard/pubsub.h"
+#include "shard/pubsub/pubsub.h"
 
 #include "base/mutant.h"
 

@@ -14,7 +14,7 @@
  *
  * Expiry: each shard keeps house for its share of the partitions. node->expiry_ms has every partition's next
  * deadline, written by its holder; who files an earlier one tells the keeper by its door's next_expiry_ms. */
-#include "shard/peers.h"
+#include "cluster/shard/peers.h"
 #include "shard/take.h"
 
 #include "base/mark.h"

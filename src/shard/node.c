@@ -4,10 +4,10 @@
 #include <stdlib.h>
 
 #include "acl/acl.h"
-#include "log/log.h"
+#include "persist/wal/log.h"
 #include "script/script.h"
-#include "shard/followers.h"
-#include "shard/load.h"
+#include "replication/primary/followers.h"
+#include "persist/shard/load.h"
 #include "shard/shard.h"
 
 struct node *node_create(const struct node_host *host, const struct config *config,

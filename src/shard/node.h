@@ -18,7 +18,7 @@
 #include "config/config.h"
 #include "script/cache.h"
 #include "store/partition.h"
-#include "store/rdb.h"
+#include "store/rdb/rdb.h"
 
 #define SHARDS_MAX 64 /* one word has a bit for each */
 #define MAIL_SLOTS 16
@@ -57,13 +57,14 @@ struct node_host {
     void (*io_destroy)(void *context, struct io *io);
     bool (*actor_start)(void *context, struct shard *shard);
     void (*actor_join)(void *context, struct shard *shard); /* after it stopped */
-    /* The log's actor (log/log.h); log_start NULL: this node keeps nothing. */
+    /* The log's actor (persist/wal/log.h); log_start NULL: this node keeps nothing. */
     bool (*log_start)(void *context, struct log *log);
     void (*log_join)(void *context, struct log *log); /* after it was told to stop */
     /* The cluster's (cluster/cluster.h); the same. */
     bool (*cluster_start)(void *context, struct cluster *cluster);
     void (*cluster_join)(void *context, struct cluster *cluster);
-    /* The archive's (archive/archive.h); the same. With one, shard 0 starts the log, when that allows it. */
+    /* The archive's (persist/archive/archive.h); the same. With one, shard 0 starts the log, when that allows
+     * it. */
     bool (*archive_start)(void *context, struct archive *archive);
     void (*archive_join)(void *context, struct archive *archive);
     /* The one of telemetry (telemetry/telemetry.h); NULL: this node has none. */

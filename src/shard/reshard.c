@@ -12,9 +12,9 @@
  * Shard 0 leads. A phase is a message to every actor; who answers last knocks at shard 0
  * (docs/design.md).
  */
-#include "shard/followers.h"
-#include "shard/load.h"
-#include "shard/sample.h"
+#include "replication/primary/followers.h"
+#include "persist/shard/load.h"
+#include "shard/meter/sample.h"
 #include "shard/take.h"
 
 #include "base/mark.h"

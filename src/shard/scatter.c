@@ -4,8 +4,8 @@
  *
  * Where it is much work to make the reply of the parts, the asker hands them in to the telemetry actor, which
  * *concludes*. Whoever takes the pointer out of the door again does that: so nobody depends on the actor. */
-#include "shard/persist.h"
-#include "shard/sample.h"
+#include "persist/shard/persist.h"
+#include "shard/meter/sample.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"

@@ -1,11 +1,11 @@
 /* The shard actor's life and its turn. */
-#include "shard/console.h"
-#include "shard/followers.h"
-#include "shard/load.h"
-#include "shard/peers.h"
-#include "shard/persist.h"
-#include "shard/pubsub.h"
-#include "shard/replica.h"
+#include "shard/clients/console.h"
+#include "replication/primary/followers.h"
+#include "persist/shard/load.h"
+#include "cluster/shard/peers.h"
+#include "persist/shard/persist.h"
+#include "shard/pubsub/pubsub.h"
+#include "replication/replica/replica.h"
 #include "shard/take.h"
 
 #include "base/mark.h"

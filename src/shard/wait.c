@@ -15,10 +15,10 @@
  * BLMOVE changes a second key. Who might wake such a client has to hold that key's partition as well, and
  * knows it before his first change (take_with_targets).
  */
-#include "shard/followers.h"
-#include "shard/peers.h"
-#include "shard/pubsub.h"
-#include "shard/replica.h"
+#include "replication/primary/followers.h"
+#include "cluster/shard/peers.h"
+#include "shard/pubsub/pubsub.h"
+#include "replication/replica/replica.h"
 #include "shard/take.h"
 
 #include "base/mark.h"

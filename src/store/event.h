@@ -5,7 +5,7 @@
  * by the store: keys that expire, are evicted, or are new, and fields that expire.
  *
  * While a class is off, or nobody wants events at all, an event costs one test. Who listens is not the
- * store's matter: env->notify (shard/notify.c). Tests: test/differential/events.py,
+ * store's matter: env->notify (shard/pubsub/notify.c). Tests: test/differential/events.py,
  * test/scripts/events.script. */
 #ifndef WEFT_STORE_EVENT_H
 #define WEFT_STORE_EVENT_H

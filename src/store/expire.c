@@ -2,7 +2,7 @@
  * whose deadline was moved meanwhile is filed again. */
 #include "store/internal.h"
 
-#include "store/mutate_hash.h"
+#include "store/mutate/mutate_hash.h"
 
 #define OUTLIVES_MS 100 /* when to look again at one that has to stay hidden */
 

@@ -3,7 +3,7 @@
 #define WEFT_STORE_INTERNAL_H
 
 #include "base/mutant.h"
-#include "store/mutate.h"
+#include "store/mutate/mutate.h"
 #include "store/partition.h"
 
 extern const struct table_type store_item_table; /* context: the partition */
@@ -161,7 +161,7 @@ static inline void entry_count_timed_hash(struct entry *entry, bool before)
     partition_keyspace(entry->partition, entry->key.db)->timed_hashes += (uint32_t)now - (uint32_t)before;
 }
 
-/* Of a value that merges (store/merge.h). A string has the element "". */
+/* Of a value that merges (crdt/merge.h). A string has the element "". */
 bool entry_has_element(const struct entry *entry, struct slice element);
 
 #endif

@@ -3,8 +3,8 @@
  * (design: keys -> slots -> partitions -> shards). The unit of ownership: exactly one actor, the holder, may
  * touch it at any time.
  *
- * Reading goes through entry_find() and item.h; every change goes through the mutators of store/mutate.h,
- * which emit change records. Nothing else edits a value.
+ * Reading goes through entry_find() and item.h; every change goes through the mutators of
+ * store/mutate/mutate.h, which emit change records. Nothing else edits a value.
  *
  * Invariants
  *  P1  Only the holder touches a partition: every mutator and entry_find checks `partition->env == the
@@ -26,7 +26,7 @@
 #include "base/prefetch.h"
 #include "base/prng.h"
 #include "config/config.h"
-#include "stamp/record.h"
+#include "record/record.h"
 #include "store/follow.h"
 #include "store/item.h"
 #include "store/wheel.h"
@@ -48,7 +48,7 @@ struct store_stats {
 
 struct entry;
 
-/* What has to be known before it happens where other nodes take writes, too (store/merge.h). */
+/* What has to be known before it happens where other nodes take writes, too (crdt/merge.h). */
 struct reply;
 struct store_peers {
     /* An increment is about to change the value of the key, or of this element. */
@@ -134,7 +134,7 @@ struct store_env {
     bool unit_has_records;
     const struct record *applied; /* the one that is being applied (apply.h), or NULL */
     struct partition *reserved;   /* whose slab has promised memory: mutate_reserve */
-    struct carry *carry;          /* copied for the command that runs now, or NULL: store/carry.h */
+    struct carry *carry;          /* copied for the command that runs now, or NULL: store/mutate/carry.h */
 };
 
 struct keyspace {
@@ -171,7 +171,7 @@ struct partition {
     struct store_env *env;                /* the holder's; NULL while nobody holds it */
     uint64_t counted_bytes;               /* of partition_memory: what holders have told */
     uint64_t sequence;                    /* of the last change record */
-    uint64_t epoch;                       /* of the last change that was logged: log/lane.h */
+    uint64_t epoch;                       /* of the last change that was logged: record/lane.h */
     uint64_t creation;                    /* sequence of the change that makes the newest key; 0: none */
     struct partition *reserved_next;      /* of env->reserved */
     int64_t refreshed_ms;                 /* how far partition_refresh_usage has come */

@@ -4,13 +4,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "archive/archive.h"
+#include "persist/archive/archive.h"
 #include "base/moment.h"
 #include "cluster/cluster.h"
-#include "shard/census.h"
-#include "shard/hotkeys.h"
+#include "shard/meter/census.h"
+#include "shard/meter/hotkeys.h"
 #include "shard/internal.h"
-#include "shard/replica.h"
+#include "replication/replica/replica.h"
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
 

@@ -1,7 +1,7 @@
 /* Memory figures; see memory.h. */
 #include "telemetry/memory.h"
 
-#include "shard/followers.h"
+#include "replication/primary/followers.h"
 
 double memory_ratio(uint64_t a, uint64_t b)
 {

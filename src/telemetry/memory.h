@@ -2,7 +2,7 @@
 #ifndef WEFT_TELEMETRY_MEMORY_H
 #define WEFT_TELEMETRY_MEMORY_H
 
-#include "shard/report.h"
+#include "shard/meter/report.h"
 
 struct memory_figures {
     uint64_t used;     /* data, clients, startup, log */

@@ -4,7 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "shard/load.h"
+#include "persist/shard/load.h"
 #include "telemetry/telemetry.h"
 
 int64_t snapshot_since_us(const struct snapshot *s, int64_t then_us)

@@ -6,14 +6,14 @@
 #ifndef WEFT_TELEMETRY_SNAPSHOT_H
 #define WEFT_TELEMETRY_SNAPSHOT_H
 
-#include "archive/archive.h"
+#include "persist/archive/archive.h"
 #include "cluster/cluster.h"
-#include "shard/followers.h"
-#include "shard/persist.h"
-#include "shard/report.h"
+#include "replication/primary/followers.h"
+#include "persist/shard/persist.h"
+#include "shard/meter/report.h"
 #include "telemetry/memory.h"
 #include "telemetry/metrics.h"
-#include "telemetry/push.h"
+#include "telemetry/export/push.h"
 
 struct snapshot {
     const struct node *node;

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "shard/console.h"
-#include "shard/peers.h"
+#include "shard/clients/console.h"
+#include "cluster/shard/peers.h"
 #include "telemetry/recorder.h"
 #include "telemetry/snapshot.h"
 #include "telemetry/web.h"

@@ -1,7 +1,7 @@
 /* telemetry: the actor that knows how the node is, and tells whoever monitors it.
  *
  *   shards ──samples, 1 a second─▶ snapshot ──▶ recorder ──▶ replies to DOCTOR, METRICS HISTORY
- *            shard/sample.h        snapshot.h └▶ exporters, on the actor's own io
+ *            shard/meter/sample.h        snapshot.h └▶ exporters, on the actor's own io
  *
  * Invariants
  *  O1 No shard ever waits for the actor, and it waits for no shard: what is late is left as it was.
@@ -13,7 +13,7 @@
 #ifndef WEFT_TELEMETRY_TELEMETRY_H
 #define WEFT_TELEMETRY_TELEMETRY_H
 
-#include "shard/sample.h"
+#include "shard/meter/sample.h"
 
 struct telemetry {
     /* Fixed while shards run: any thread may read these. */

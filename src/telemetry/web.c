@@ -8,10 +8,10 @@
 
 #include "console/files.h"
 #include "http/server.h"
-#include "shard/console.h"
-#include "shard/listen.h"
-#include "shard/load.h"
-#include "telemetry/prometheus.h"
+#include "shard/clients/console.h"
+#include "shard/clients/listen.h"
+#include "persist/shard/load.h"
+#include "telemetry/export/prometheus.h"
 #include "telemetry/snapshot.h"
 #include "telemetry/telemetry.h"
 

@@ -3,7 +3,7 @@
  *     GET  /metrics                      the last snapshot (prometheus.h)
  *     GET  /health/live, /health/ready   200, or 503 with the reason
  *     GET  /, and its files              the console
- *     POST /api/run                      commands, and their replies (shard/console.h)
+ *     POST /api/run                      commands, and their replies (shard/clients/console.h)
  *
  * `health-socket` answers only the two probes, and never speaks TLS (server/health.h).
  *

@@ -1,6 +1,6 @@
 /* Stands before the C library (LD_PRELOAD) in a program that writes below WEFT_DISK/now: what it has not synced
  * there does not outlive a cut of the power. For weft-server with `--io epoll`: io_uring goes past any library.
- * These are all the calls by which io/posix_file.c and io/file_thread.c write. See disk.h. */
+ * These are all the calls by which io/os/posix_file.c and io/os/file_thread.c write. See disk.h. */
 #include "disk.h"
 
 #include <dlfcn.h>

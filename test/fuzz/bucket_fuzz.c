@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/slice.h"
 #include "bucket/bucket.h"
-#include "io/world.h"
+#include "sim/io/world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

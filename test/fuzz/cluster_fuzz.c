@@ -14,7 +14,7 @@
 
 #include "cluster/internal.h"
 #include "io/hmac.h"
-#include "io/world.h"
+#include "sim/io/world.h"
 #include "server/start.h"
 #include "shard/shard.h"
 

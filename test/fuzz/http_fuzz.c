@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "http/server.h"
-#include "io/world.h"
+#include "sim/io/world.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,7 +1,7 @@
 /* Snapshots: any bytes are read or refused, and it does not matter in which pieces they come. */
 #include "base/check.h"
 #include "base/hash.h"
-#include "store/rdb_file.h"
+#include "store/rdb/rdb_file.h"
 
 #include <stdlib.h>
 

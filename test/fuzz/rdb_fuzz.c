@@ -2,7 +2,7 @@
  * what is read, written by our writer (compressed or not) and read again, is the same. */
 #include "base/check.h"
 #include "base/hash.h"
-#include "store/rdb.h"
+#include "store/rdb/rdb.h"
 
 #include <math.h>
 #include <stdlib.h>

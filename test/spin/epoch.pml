@@ -1,5 +1,5 @@
-/* Epochs of the log: log_lane_end and log_lanes_take (src/log/lane.c), and how a writer falls asleep (log_lie_down in
- * src/log/log.c).
+/* Epochs of the log: log_lane_end and log_lanes_take (src/record/lane.c), and how a writer falls asleep (log_lie_down in
+ * src/persist/wal/log.c).
  *
  * Two shards end units; each unit takes the node's epoch while its bit `busy` is on. The writer ends an epoch, sees each lane
  * once without the bit, and takes the lists of that epoch. Claims: it never misses a unit of an epoch that it has taken; a unit

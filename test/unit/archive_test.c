@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "archive/manifest.h"
+#include "persist/archive/manifest.h"
 #include "base/check.h"
 #include "base/moment.h"
 

@@ -3,7 +3,7 @@
 #pragma GCC diagnostic ignored "-Wunused-function" /* the fixture offers more than this program uses */
 #include "store_node.h"
 
-#include "command/scan_cursor.h"
+#include "command/key/scan_cursor.h"
 #include "command/scan_element.h"
 
 #define KEYS_STAY 6000

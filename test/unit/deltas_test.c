@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "base/prng.h"
-#include "telemetry/deltas.h"
+#include "telemetry/export/deltas.h"
 
 #define SERIES 20
 

@@ -4,7 +4,7 @@
 
 #include "base/calendar.h"
 #include "http/client.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 
 static enum suite_backend backend;
 

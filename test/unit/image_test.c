@@ -1,13 +1,13 @@
-/* An image of every partition is written while random commands of all types change them (store/image.h): it
- * begins at any time, goes on in small steps, and at the end the copy that it makes equals the origin. Large
- * collections change while they are told; others are carried to another partition, or cut, in steps of their
- * own meanwhile. */
+/* An image of every partition is written while random commands of all types change them
+ * (store/replay/image.h): it begins at any time, goes on in small steps, and at the end the copy that it
+ * makes equals the origin. Large collections change while they are told; others are carried to another
+ * partition, or cut, in steps of their own meanwhile. */
 #include "store_node.h"
 
 #include "drawn_limits.h"
-#include "store/apply.h"
-#include "store/carry.h"
-#include "store/image.h"
+#include "store/replay/apply.h"
+#include "store/mutate/carry.h"
+#include "store/replay/image.h"
 
 struct run {
     struct store_node *origin, *copy;

@@ -1,7 +1,7 @@
 /* Datagrams over every backend: the receiver is a socket of this program's, or the simulated world's. */
 #include "io_suite.h"
-#include "io/posix.h"
-#include "io/sim_fault.h"
+#include "io/os/posix.h"
+#include "sim/io/sim_fault.h"
 
 #define SIM_PORT 8125
 

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "io/lines.h"
+#include "io/virtual/lines.h"
 
 #define WAIT_US 20000
 #define TURNS   500

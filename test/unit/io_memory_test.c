@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "io/memory.h"
+#include "io/virtual/memory.h"
 
 #define FAR_US 60000000
 

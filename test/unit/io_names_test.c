@@ -1,7 +1,7 @@
 /* Connects by host name over the real backends. The names are this program's own: it has a getaddrinfo() that
  * knows the table below, in place of the system's. */
 #include "io_suite.h"
-#include "io/posix.h"
+#include "io/os/posix.h"
 
 #include <arpa/inet.h>
 #include <netdb.h>

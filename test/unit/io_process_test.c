@@ -1,7 +1,7 @@
 /* The process functions of io/world.h, and the choice of a backend. */
 #include "child.h"
 #include "io_suite.h"
-#include "io/uring.h"
+#include "io/uring/uring.h"
 
 #include <fcntl.h>
 #include <stdatomic.h>

@@ -23,8 +23,8 @@
 #include "base/check.h"
 #include "io/backend.h"
 #include "io/io.h"
-#include "io/tls.h"
-#include "io/world.h"
+#include "io/tls/tls.h"
+#include "sim/io/world.h"
 
 /* The real ones first. SINGLE: io_uring as on kernels where multishot receives are not safe. */
 enum suite_backend { SUITE_EPOLL, SUITE_URING, SUITE_URING_SINGLE, SUITE_SIM };

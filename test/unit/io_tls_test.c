@@ -3,7 +3,7 @@
 #include "io_suite.h"
 #include "tls_files.h"
 
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 
 #include <sys/socket.h>
 

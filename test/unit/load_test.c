@@ -2,7 +2,7 @@
  * so; afterwards all is there. A file that is damaged, or ends too early, stops it with a sentence. */
 #include "script_node.h"
 
-#include "store/rdb_file.h"
+#include "store/rdb/rdb_file.h"
 
 #define KEYS 200000
 

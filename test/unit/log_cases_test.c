@@ -12,9 +12,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "io/sim_fault.h"
-#include "io/world.h"
-#include "log/recover.h"
+#include "sim/io/sim_fault.h"
+#include "sim/io/world.h"
+#include "persist/wal/recover.h"
 #include "starve.h"
 
 #define SECOND_US INT64_C(1000000)

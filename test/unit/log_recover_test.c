@@ -4,10 +4,10 @@
 
 #include <errno.h>
 
-#include "io/sim_fault.h"
-#include "io/world.h"
-#include "log/recover.h"
-#include "log/save.h"
+#include "sim/io/sim_fault.h"
+#include "sim/io/world.h"
+#include "persist/wal/recover.h"
+#include "persist/wal/save.h"
 #include "starve.h"
 
 #define RUN 7

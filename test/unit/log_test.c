@@ -9,9 +9,9 @@
 #include "store_node.h"
 
 #include "base/mutant.h"
-#include "io/sim_fault.h"
-#include "log/recover.h"
-#include "log/save.h"
+#include "sim/io/sim_fault.h"
+#include "persist/wal/recover.h"
+#include "persist/wal/save.h"
 
 #define LANES 3
 

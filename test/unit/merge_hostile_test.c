@@ -6,8 +6,8 @@
 #include <math.h>
 
 #include "store/internal.h"
-#include "store/merge.h"
-#include "store/apply.h"
+#include "crdt/merge.h"
+#include "store/replay/apply.h"
 
 #define TAG  "{t}"
 #define SELF 5

@@ -1,4 +1,4 @@
-/* Merging (store/merge.h): several nodes run real commands and hear of each other's changes late, in any
+/* Merging (crdt/merge.h): several nodes run real commands and hear of each other's changes late, in any
  * order that links allow.
  *
  *  - Stories: what users see at the end, the same in every order of delivery.
@@ -13,10 +13,10 @@
 
 #include "base/number.h"
 #include "store/internal.h"
-#include "store/apply.h"
-#include "store/image.h"
-#include "store/merge_copy.h"
-#include "store/mutate_group.h"
+#include "store/replay/apply.h"
+#include "store/replay/image.h"
+#include "crdt/merge_copy.h"
+#include "store/mutate/mutate_group.h"
 
 #define NODES_MAX 5
 #define LIVES_MAX 9     /* ... and those that have come later, or have gone */

@@ -6,7 +6,7 @@
 #include "store_node.h"
 
 #include "base/hash.h"
-#include "store/apply.h"
+#include "store/replay/apply.h"
 #include "types/stream.h"
 
 #define KEYS 3

@@ -9,8 +9,8 @@
 #include <cmocka.h>
 
 #include "value_fixture.h"
-#include "store/mutate_hash.h"
-#include "store/mutate_set.h"
+#include "store/mutate/mutate_hash.h"
+#include "store/mutate/mutate_set.h"
 
 #include <stdio.h>
 

@@ -9,9 +9,9 @@
 #include <cmocka.h>
 
 #include "ordered_util.h"
-#include "store/build.h"
-#include "store/mutate_list.h"
-#include "store/mutate_zset.h"
+#include "store/mutate/build.h"
+#include "store/mutate/mutate_list.h"
+#include "store/mutate/mutate_zset.h"
 
 #define KEYS     6
 #define TWIN_MAX 3000

@@ -3,8 +3,8 @@
 #pragma GCC diagnostic ignored "-Wunused-function" /* random command lines are not for streams yet */
 #include "store_node.h"
 
-#include "store/apply.h"
-#include "store/mutate_stream.h"
+#include "store/replay/apply.h"
+#include "store/mutate/mutate_stream.h"
 
 #define KEYS 5
 

@@ -3,8 +3,8 @@
 #include "io_suite.h"
 
 #include "base/prng.h"
-#include "io/sim_fault.h"
-#include "telemetry/push_internal.h"
+#include "sim/io/sim_fault.h"
+#include "telemetry/export/push_internal.h"
 #include "telemetry/snapshot.h"
 
 #define SECOND_US INT64_C(1000000)

@@ -10,11 +10,11 @@
 #include "base/crc.h"
 #include "base/hash.h"
 #include "ordered_util.h"
-#include "store/mutate_hash.h"
-#include "store/mutate_list.h"
-#include "store/mutate_set.h"
-#include "store/mutate_zset.h"
-#include "store/rdb_entry.h"
+#include "store/mutate/mutate_hash.h"
+#include "store/mutate/mutate_list.h"
+#include "store/mutate/mutate_set.h"
+#include "store/mutate/mutate_zset.h"
+#include "store/rdb/rdb_entry.h"
 
 #define NOW 1700000000000
 

@@ -11,7 +11,7 @@
 #include "base/lzf.h"
 #include "base/number.h"
 #include "base/prng.h"
-#include "store/rdb.h"
+#include "store/rdb/rdb.h"
 
 #include <math.h>
 #include <stdio.h>

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "stamp/record.h"
+#include "record/record.h"
 
 static char text[70000];
 

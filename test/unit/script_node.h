@@ -22,7 +22,7 @@
 #include <string.h>
 
 #include "base/slice.h"
-#include "io/world.h"
+#include "sim/io/world.h"
 #include "server/start.h"
 #include "shard/shard.h"
 #include "starve.h"

@@ -4,7 +4,7 @@
 
 #include "base/prng.h"
 #include "bucket/bucket.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 #include "sim/s3/server.h"
 
 #define SECOND_US INT64_C(1000000)

@@ -1,7 +1,7 @@
 /* The simulated disk: each fault fires, is counted and does what its row says; and what a power loss leaves
  * is compared with a tiny model of what it may leave. The table itself is tested in sim_fault_test.c. */
 #include "io_suite.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 #include "base/prng.h"
 
 #define MILLION 1000000

@@ -2,7 +2,7 @@
  * changes. Here the table, the network, crashes and clocks; sim_disk_test.c has the disk, sim_store_test.c
  * the object store. `sim_fault_test page` prints docs/reference/simulator-faults.md. */
 #include "io_suite.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 #include "base/prng.h"
 
 #define MILLION 1000000
@@ -100,7 +100,7 @@ static void print_page(FILE *out)
     fprintf(
         out,
         "# Simulator faults\n\n"
-        "These are the faults that the simulator can inject, as defined in `src/io/sim_fault.h`.\n"
+        "These are the faults that the simulator can inject, as defined in `sim/io/sim_fault.h`.\n"
         "[Testing](../testing.md) explains how to run the simulator. This page is the output of\n"
         "`build/debug/test/unit/sim_fault_test page`, and that test fails if the two differ.\n\n"
         "Each fault has a rate, in occurrences per million of its unit. Rates start at 0, which disables\n"

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "io/world.h"
+#include "sim/io/world.h"
 #include "shard/node.h"
 #include "shard/shard.h"
 

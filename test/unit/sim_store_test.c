@@ -2,7 +2,7 @@
  * faults: it fires, is counted, and does what its row says. The table itself is tested in sim_fault_test.c.
  */
 #include "io_suite.h"
-#include "io/sim_fault.h"
+#include "sim/io/sim_fault.h"
 #include "sim/s3/server.h"
 
 #define MILLION 1000000

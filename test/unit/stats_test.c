@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "shard/latency.h"
-#include "shard/stats.h"
+#include "shard/meter/latency.h"
+#include "shard/meter/stats.h"
 
 /* ---- spans ---- */
 

@@ -1,10 +1,11 @@
-/* The change records of a partition suffice to rebuild it (store/apply.h): random commands of every family
- * run on one node, their records are encoded, decoded and applied to another one with other settings, another
- * hash seed and a clock far ahead; then both hold the same. What is applied there reaches that node's own
- * sink, and makes a third one the same. Applying once more changes nothing; a gap and garbage are refused. */
+/* The change records of a partition suffice to rebuild it (store/replay/apply.h): random commands of every
+ * family run on one node, their records are encoded, decoded and applied to another one with other settings,
+ * another hash seed and a clock far ahead; then both hold the same. What is applied there reaches that node's
+ * own sink, and makes a third one the same. Applying once more changes nothing; a gap and garbage are
+ * refused. */
 #include "store_node.h"
 
-#include "store/apply.h"
+#include "store/replay/apply.h"
 
 static void random_settings(struct store_node *node, struct prng *prng)
 {

@@ -3,7 +3,7 @@
  * was. */
 #include "large_values.h"
 
-#include "store/carry.h"
+#include "store/mutate/carry.h"
 
 #define COUNT 3000
 

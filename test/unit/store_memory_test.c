@@ -8,7 +8,7 @@
 #include "store_node.h"
 
 #include "drawn_limits.h"
-#include "store/apply.h"
+#include "store/replay/apply.h"
 
 static void follow(struct applier *applier, struct store_node *from, struct store_node *to)
 {

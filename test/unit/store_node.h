@@ -16,11 +16,11 @@
 #include "base/crc.h"
 #include "command/command.h"
 #include "io/world.h"
-#include "store/mutate_group.h"
-#include "store/mutate_hash.h"
-#include "store/mutate_list.h"
-#include "store/mutate_set.h"
-#include "store/mutate_zset.h"
+#include "store/mutate/mutate_group.h"
+#include "store/mutate/mutate_hash.h"
+#include "store/mutate/mutate_list.h"
+#include "store/mutate/mutate_set.h"
+#include "store/mutate/mutate_zset.h"
 
 #define DATABASES     3
 #define SLAB_BYTES    (64u << 20)

@@ -3,7 +3,7 @@
  * while their items are still filed in the wheel. */
 #include "large_values.h"
 
-#include "store/mutate_stream.h"
+#include "store/mutate/mutate_stream.h"
 
 static uint64_t memory(const struct store_node *node)
 {

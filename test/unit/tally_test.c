@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/prng.h"
-#include "shard/census.h"
+#include "shard/meter/census.h"
 
 #define NAMES 100000
 #define HEAVY 10 /* names for each measure: with 1 % of the first, or 2 % of another */

@@ -5,7 +5,7 @@
 #define WEFT_TEST_TLS_FILES_H
 
 #include "io_suite.h"
-#include "io/tls_cipher.h"
+#include "io/tls/tls_cipher.h"
 
 static char tls_directory[64];
 

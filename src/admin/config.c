@@ -1,0 +1,291 @@
+/* CONFIG SET and CONFIG REWRITE.
+ *
+ * Every shard has its own copy of the configuration. CONFIG SET is judged on the session's shard, on a copy;
+ * then what can fail in the outside world is done or tried (directory, open files, ports, a reshard that
+ * nobody else is doing); only then every shard is told the new values. Changes carry a stamp of the node, so
+ * that two clients who change the same directive at once leave all copies equal (config_follow). Shard 0 does
+ * what there is to do once: listening, resharding, the log.
+ */
+#include "cluster/shard/peers.h"
+#include "persist/shard/persist.h"
+#include "replication/replica/replica.h"
+
+#include "base/mutant.h"
+#include "config/config_environment.h"
+#include "config/config_text.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/* What travels to the shards. Applying it needs no memory, except on shard 0, which goes first. */
+struct change {
+    struct config_update update;
+    bool reshards; /* it has set node->resharding */
+    bool sets_tls, sets_replicaof;
+    bool is_dropped; /* shard 0 had no memory for it, so no shard applies it */
+};
+
+enum {
+    PART_NO_MEMORY,
+    PART_TLS_FAILED,
+    PART_LISTEN_FAILED,
+    PART_RESHARD_FAILED,
+    PART_RESHARDS,
+    PART_SNAPSHOT /* that brings the data to a new `dir` */
+};                /* numbers of shard 0's part */
+
+/* ---- on every shard ---- */
+
+/* Gives the user `default` its new password, if there is one. False: no memory, and nothing has changed. */
+static bool follow_password(struct shard *shard, const struct config_update *update)
+{
+    struct slice password = config_text_slice(&update->values.requirepass);
+    return !config_update_sets(update, &shard->config, SLICE("requirepass")) ||
+           slice_equal(password, config_text_slice(&shard->config.requirepass)) ||
+           users_set_password(shard, password);
+}
+
+static void follow(struct shard *shard, void *argument, struct scatter_part *part)
+{
+    struct change *change = argument;
+    if (shard->index == 0 && !follow_password(shard, &change->update)) {
+        part->numbers[PART_NO_MEMORY] = change->is_dropped = true;
+        if (change->reshards) reshard_overruled(shard);
+    }
+    if (change->is_dropped) return;
+    struct config old;
+    config_copy(&old, &shard->config);
+    config_follow(&shard->config, &change->update);
+    const struct config *config = &shard->config;
+    if (shard->index == 0) {
+        char error[TLS_ERROR_MAX];
+        part->numbers[PART_TLS_FAILED] = change->sets_tls && !secure_configure(shard, error, sizeof error);
+        part->numbers[PART_LISTEN_FAILED] = listen_again(shard, &old) != 0;
+        part->numbers[PART_RESHARDS] = old.shards != config->shards;
+        if (old.shards != config->shards)
+            part->numbers[PART_RESHARD_FAILED] = !reshard_begin(shard, (uint16_t)config->shards);
+        else if (change->reshards && !MUTANT(reshard_overruled))
+            reshard_overruled(shard);
+        if (shard->node->host.configured) shard->node->host.configured(shard->node->host.context, config);
+    } else {
+        users_look(shard); /* requirepass */
+    }
+    bool moves =
+        shard->index == 0 && !slice_equal(config_text_slice(&old.dir), config_text_slice(&config->dir));
+    part->numbers[PART_SNAPSHOT] = persist_configure(shard->node, config, moves);
+    persist_look(shard);
+    if (change->sets_replicaof) replica_configure(shard);
+    if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
+    config_free(&old);
+    shard_configure(shard);
+}
+
+/* ---- CONFIG SET on the session's shard ---- */
+
+static void change_release(void *argument)
+{
+    config_free(&((struct change *)argument)->update.values);
+}
+
+/* Sends the directives that `words` name, with their values in `next`, to all shards. Takes `change`. False:
+ * no memory, which has been answered. */
+static bool change_send(struct command_context *ctx, struct change *change, const struct config *next,
+                        const struct slice *words, size_t count)
+{
+    if (!scatter_ask_leader_first(ctx, follow, change)) return false;
+    ctx->session->scatter->release = change_release;
+    config_update_init(&change->update, next, words, count,
+                       atomic_fetch_add(&ctx->shard->node->config_stamp, 1) + 1);
+    change->reshards = next->shards != ctx->config->shards;
+    change->sets_tls = secure_find_change(words, count) < count;
+    change->sets_replicaof = count && slice_equal(words[0], SLICE("replicaof"));
+    return true;
+}
+
+static void note(void *context, const char *sentence)
+{
+    struct node *node = context;
+    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_NOTICE, sentence);
+}
+
+/* What may fail outside. False, with the directive's name and the reason; undoes itself, as `dir` comes
+ * last. */
+static bool prepare(struct shard *shard, const struct config *old, struct config *next, const char **name,
+                    char reason[CONFIG_ERROR_MAX])
+{
+    struct node *node = shard->node;
+    const struct node_host *host = &node->host;
+    bool reshards = next->shards != old->shards;
+    *name = peers_find_fixed(node, old, next);
+    if (*name) {
+        snprintf(reason, CONFIG_ERROR_MAX, "the node is in a cluster, which knows it as it was started");
+        return false;
+    }
+    if (node->archive && strcmp(next->dir.ptr, old->dir.ptr) != 0) {
+        *name = "dir";
+        snprintf(reason, CONFIG_ERROR_MAX, "the archive reads the log where it was at the start");
+        return false;
+    }
+    if (reshards && next->shards < 1) { /* 0 chooses at start-up only */
+        *name = "shards";
+        snprintf(reason, CONFIG_ERROR_MAX, "argument must be between 1 and %d inclusive", SHARDS_MAX);
+        return false;
+    }
+    if (reshards && (atomic_load(&node->stop) || atomic_exchange(&node->resharding, true))) {
+        *name = "shards";
+        snprintf(reason, CONFIG_ERROR_MAX, "a change of shards is under way");
+        return false;
+    }
+    const char *why = listen_probe(shard, old, next, DOOR_TCP, name);
+    if (!why) why = listen_probe(shard, old, next, DOOR_TLS, name);
+    if (why) snprintf(reason, CONFIG_ERROR_MAX, "%s", why);
+    if (!why) *name = "dir";
+    bool prepared = !why && persist_prepare_move(shard, next, reason) &&
+                    (!host->prepare || host->prepare(host->context, old, next, name, reason));
+    if (!prepared && reshards) atomic_store(&node->resharding, false);
+    return prepared;
+}
+
+static void refuse_tls(char error[CONFIG_ERROR_MAX], struct slice directive)
+{
+    char name[64];
+    snprintf(name, sizeof name, "%.*s", (int)directive.len, directive.ptr);
+    config_set_error(error, name, "Unable to update TLS configuration. Check server logs.");
+}
+
+static void ask(struct command_context *ctx)
+{
+    struct shard *shard = ctx->shard;
+    const struct slice *words = ctx->argv + 2;
+    size_t count = (size_t)ctx->argc - 2;
+    if (count % 2) {
+        command_error_syntax(ctx);
+        return;
+    }
+    struct config_loader notes = {.context = shard->node, .note = note};
+    enum config_allow allow = ctx->config->enable_protected_configs;
+    bool may = allow == CONFIG_ALLOW_YES || (allow == CONFIG_ALLOW_LOCAL && session_is_local(ctx->session));
+    char error[CONFIG_ERROR_MAX] = "", reason[CONFIG_ERROR_MAX];
+    const char *name = NULL;
+    struct config next;
+    struct change *change = scatter_argument(ctx, sizeof *change);
+    if (!change) return;
+    config_copy(&next, ctx->config);
+    unsigned flags = (may ? CONFIG_MAY_SET_PROTECTED : 0) | (shard->loader ? CONFIG_WHILE_LOADING : 0);
+    bool set = config_set(&next, words, count, flags, &notes, error);
+    size_t tls = secure_find_change(words, count);
+    if (set && tls < count && !secure_judge(shard, &next))
+        refuse_tls(error, words[tls]);
+    else if (set && !prepare(shard, ctx->config, &next, &name, reason))
+        config_set_error(error, name, reason);
+    if (error[0]) {
+        reply_error(ctx->reply, error);
+        free(change);
+    } else if (!change_send(ctx, change, &next, words, count) && next.shards != ctx->config->shards) {
+        atomic_store(&shard->node->resharding, false);
+    }
+    config_free(&next);
+}
+
+void config_tell(struct command_context *ctx, const char *name, const char *value)
+{
+    struct slice words[] = {config_slice(name), config_slice(value)};
+    struct config next;
+    config_copy(&next, ctx->config);
+    struct change *change = config_force(&next, words[0], words[1]) ? calloc(1, sizeof *change) : NULL;
+    if (change)
+        change_send(ctx, change, &next, words, ARRAY_LEN(words));
+    else
+        command_out_of_memory(ctx);
+    config_free(&next);
+}
+
+void cmd_config_set(struct command_context *ctx)
+{
+    struct shard *shard = ctx->shard;
+    uint16_t count;
+    const struct scatter_part *parts = scatter_parts(ctx, &count);
+    char error[CONFIG_ERROR_MAX];
+    if (!parts) {
+        ask(ctx);
+        return;
+    }
+    if (parts[0].numbers[PART_NO_MEMORY]) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    if (parts[0].numbers[PART_SNAPSHOT])
+        persist_await_snapshot(ctx->session, (uint32_t)parts[0].numbers[PART_SNAPSHOT], true);
+    users_look(shard);            /* requirepass */
+    client_eviction_go_on(shard); /* all have weighed theirs by now */
+    if (parts[0].numbers[PART_TLS_FAILED])
+        refuse_tls(error, ctx->argv[2 + secure_find_change(ctx->argv + 2, (size_t)ctx->argc - 2)]);
+    else if (parts[0].numbers[PART_LISTEN_FAILED])
+        config_set_error(error, "port", "Unable to listen on this port. Check server logs.");
+    else if (parts[0].numbers[PART_RESHARD_FAILED])
+        config_set_error(error, "shards", "no memory or threads for that many");
+    else {
+        /* A transaction holds partitions, which a reshard waits for: there it begins after EXEC. */
+        if (parts[0].numbers[PART_RESHARDS] && !ctx->in_multi)
+            ctx->session->flags |= SESSION_RESHARDS; /* answered by dispatch.c when it is done */
+        else
+            reply_ok(ctx->reply);
+        return;
+    }
+    reply_error(ctx->reply, error);
+}
+
+/* ---- CONFIG REWRITE ---- */
+
+#define CONFIG_FILE_MAX (64u << 20)
+
+int shard_rewrite_config(struct shard *shard, bool force)
+{
+    const struct config *config = &shard->config;
+    size_t len = 0;
+    int error = 0;
+    char *old = io_file_load(shard->io, config->file.ptr, CONFIG_FILE_MAX, &len, &error);
+    if (!old && error != -ENOENT) return error;
+    size_t fresh_len;
+    struct reply users;
+    reply_init(&users, 2);
+    /* An included file may declare `default`; then it must be compared with that, even as a fresh user,
+     * unless its password is a variable's. */
+    if (!config_is_from_variable(config, SLICE("requirepass")) &&
+        memmem(config->included_users.ptr, config->included_users.len, "user default ",
+               strlen("user default ")))
+        users_write(shard->acl, &users);
+    else if (!config->aclfile.len)
+        users_write_config(shard->acl, config_text_slice(&config->requirepass), &users);
+    if (users.failed) {
+        reply_free(&users);
+        free(old);
+        return -ENOMEM;
+    }
+    char *fresh = config_rewrite(config, (struct slice){users.begin, reply_len(&users)},
+                                 (struct slice){old ? old : "", len}, force, &fresh_len);
+    reply_free(&users);
+    error = fresh ? io_file_store_atomic(shard->io, config->file.ptr, fresh, fresh_len) : -ENOMEM;
+    free(fresh);
+    free(old);
+    return error;
+}
+
+void cmd_config_rewrite(struct command_context *ctx)
+{
+    if (!ctx->config->file.len) {
+        reply_error(ctx->reply, "ERR The server is running without a config file");
+        return;
+    }
+    int error = shard_rewrite_config(ctx->shard, false);
+    char line[256];
+    if (error == 0) {
+        note(ctx->shard->node, "CONFIG REWRITE executed with success.");
+        reply_ok(ctx->reply);
+        return;
+    }
+    snprintf(line, sizeof line, "CONFIG REWRITE failed: %s", strerror(-error));
+    note(ctx->shard->node, line);
+    reply_errorf(ctx->reply, "ERR Rewriting config file: %s", strerror(-error));
+}

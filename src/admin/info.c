@@ -1,0 +1,97 @@
+/* INFO: sections and fields are Redis 8.0's, in its order, then weft's own; metrics.json has them. The values
+ * are summed over the shards (shard/meter/report.h). What weft has no counterpart of (forks, modules) is
+ * there with the value that says so: tools look the fields up by name. Tests:
+ * test/blackbox/server_commands_test.py. */
+#include "admin/info.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+/* ---- writing ---- */
+
+void info_line(struct reply *out, const char *format, ...)
+{
+    char line[1024];
+    va_list args;
+    va_start(args, format);
+    int len = vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    if (len >= (int)sizeof line) len = sizeof line - 1;
+    reply_raw(out, line, (size_t)len);
+    REPLY_RAW_LITERAL(out, "\r\n");
+}
+
+void info_text(struct reply *out, const char *field, const char *text)
+{
+    info_line(out, "%s:%s", field, text);
+}
+
+void info_signed(struct reply *out, const char *field, int64_t value)
+{
+    info_line(out, "%s:%" PRId64, field, value);
+}
+
+void info_unsigned(struct reply *out, const char *field, uint64_t value)
+{
+    info_line(out, "%s:%" PRIu64, field, value);
+}
+
+void info_seconds(struct reply *out, const char *field, uint64_t us)
+{
+    info_line(out, "%s:%" PRIu64 ".%06" PRIu64, field, us / 1000000, us % 1000000);
+}
+
+void info_human(struct reply *out, const char *field, uint64_t bytes)
+{
+    static const char units[] = "BKMGTP";
+    double value = (double)bytes;
+    int unit = 0;
+    while (value >= 1024 && units[unit + 1]) {
+        value /= 1024;
+        unit++;
+    }
+    info_line(out, "%s:%.*f%c", field, unit ? 2 : 0, value, units[unit]);
+}
+
+/* ---- choosing sections ---- */
+
+static bool is_wanted(const struct command_context *ctx, const struct info_section *section)
+{
+    bool wanted = ctx->argc == 1 && section->shown == INFO_BY_DEFAULT;
+    for (int i = 1; i < ctx->argc; i++) {
+        wanted |= command_arg_is(ctx, i, section->name);
+        wanted |= command_arg_is(ctx, i, "default") && section->shown == INFO_BY_DEFAULT;
+        bool all = command_arg_is(ctx, i, "all") || command_arg_is(ctx, i, "everything");
+        wanted |= all && section->shown != INFO_BY_NAME;
+    }
+    return wanted;
+}
+
+void cmd_info(struct command_context *ctx)
+{
+    uint32_t wanted = 0;
+    unsigned needed = 0;
+    for (int i = 0; info_sections[i].name; i++) {
+        if (!is_wanted(ctx, &info_sections[i])) continue;
+        wanted |= 1u << i;
+        needed |= info_sections[i].parts;
+    }
+    for (int i = 1; i < ctx->argc; i++)
+        if (command_arg_is(ctx, i, "keysizes")) needed |= REPORT_SIZES;
+    struct report *report = report_gather(ctx, needed);
+    if (!report) return;
+    struct snapshot snapshot;
+    struct shard *shard = ctx->shard;
+    snapshot_take(&snapshot, shard_node(shard), ctx->config, report, shard_io(shard), shard_now_us(shard));
+    struct reply text;
+    reply_init(&text, 2);
+    for (int i = 0; info_sections[i].name; i++) {
+        if (!(wanted >> i & 1)) continue;
+        if (reply_len(&text)) REPLY_RAW_LITERAL(&text, "\r\n");
+        info_line(&text, "# %s", info_sections[i].title);
+        info_sections[i].write(&snapshot, &text);
+    }
+    command_reply_text(ctx, &text);
+    report_free(report);
+}

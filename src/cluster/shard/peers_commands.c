@@ -1,0 +1,190 @@
+/* WAIT; SESSION TOKEN and WAIT; CLUSTER INFO, NODES, MYID, MEET, FORGET: nodes that all take writes, in the
+ * words that tools of Redis Cluster know. A node that is alone answers as a Redis without cluster mode.
+ * Tests: test/blackbox/cluster_test.py, links_test.py. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cluster/cluster.h"
+#include "replication/primary/followers.h"
+#include "cluster/shard/peers.h"
+
+#define ID_LEN     40
+#define BUS_OFFSET 10000 /* from the port of clients to that of links, as in Redis Cluster */
+
+/* WAIT numreplicas timeout: other nodes count, and followers. */
+void cmd_wait(struct command_context *ctx)
+{
+    struct command_wait wait = {0};
+    if (!command_arg_int(ctx, 1, &wait.peers) || !command_arg_timeout_ms(ctx, 2, &wait.timeout_ms)) return;
+    /* What its own transaction or script has written is told when that ends. */
+    const struct shard *shard = ctx->shard;
+    wait.offset = followers_offset(shard->node);
+    int64_t count =
+        shard->untold || shard->unfed ? 0 : wait_count_copies(shard->node, ctx->session, wait.offset);
+    if (count >= wait.peers || peers_lost_track(shard->node, ctx->session) || !command_wait(ctx, &wait))
+        reply_integer(ctx->reply, count);
+}
+
+/* What its client may have seen on this node. One that is alone has nothing to tell others. */
+void cmd_session_token(struct command_context *ctx)
+{
+    const struct cluster *cluster = ctx->shard->node->cluster;
+    struct token token = {0};
+    char text[TOKEN_TEXT_MAX];
+    if (cluster) peers_token(ctx->shard->node, ctx->session, &token);
+    reply_bulk(ctx->reply, text, token_write(&token, cluster ? atomic_load(&cluster->id) : 0, text));
+}
+
+/* SESSION WAIT token timeout: 1 when this node has all that it names, 0 when the time is over. */
+void cmd_session_wait(struct command_context *ctx)
+{
+    const struct cluster *cluster = ctx->shard->node->cluster;
+    struct command_wait wait = {.too_late = ":0\r\n"};
+    struct token token;
+    if (!command_arg_timeout_ms(ctx, 3, &wait.timeout_ms)) return;
+    if (!token_read(&token, cluster ? atomic_load(&cluster->id) : 0, ctx->argv[2])) {
+        reply_error(ctx->reply, "ERR This is no token of this cluster");
+        return;
+    }
+    enum peers_seen seen = token.count ? peers_see(ctx->shard->node, token.entries, token.count) : PEERS_SEEN;
+    if (seen == PEERS_GONE) {
+        reply_error(ctx->reply, PEERS_GONE_ERROR);
+        return;
+    }
+    size_t bytes = token.count * sizeof token.entries[0];
+    if (seen == PEERS_AWAITED && (wait.state = malloc(bytes))) {
+        memcpy(wait.state, token.entries, bytes);
+        wait.seen = token.count;
+        if (command_wait(ctx, &wait)) return;
+        free(wait.state);
+    }
+    reply_integer(ctx->reply, seen == PEERS_SEEN);
+}
+
+static struct cluster *cluster_of(struct command_context *ctx)
+{
+    struct cluster *cluster = ctx->shard->node->cluster;
+    if (!cluster) cmd_without_cluster_mode(ctx);
+    return cluster;
+}
+
+/* For ever the same for a node of this cluster, as other nodes see it, too. */
+static void write_id(const struct cluster *cluster, unsigned node, char id[ID_LEN + 1])
+{
+    snprintf(id, ID_LEN + 1, "%016" PRIx64 "%024x", atomic_load(&cluster->id), node);
+}
+
+void cmd_cluster_help(struct command_context *ctx)
+{
+    if (cluster_of(ctx)) cmd_container_help(ctx);
+}
+
+void cmd_cluster_myid(struct command_context *ctx)
+{
+    const struct cluster *cluster = cluster_of(ctx);
+    char id[ID_LEN + 1];
+    if (!cluster) return;
+    write_id(cluster, cluster->node, id);
+    reply_bulk_text(ctx->reply, id);
+}
+
+void cmd_cluster_info(struct command_context *ctx)
+{
+    const struct cluster *cluster = cluster_of(ctx);
+    unsigned nodes = 0;
+    char text[512];
+    if (!cluster) return;
+    bool serves = atomic_load(&cluster->serves);
+    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) nodes += cluster_report_lives(cluster, r);
+    int len = snprintf(text, sizeof text,
+                       "cluster_state:%s\r\ncluster_slots_assigned:16384\r\ncluster_slots_ok:%d\r\n"
+                       "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%u\r\n"
+                       "cluster_size:%u\r\ncluster_current_epoch:0\r\ncluster_my_epoch:0\r\n",
+                       serves ? "ok" : "fail", serves ? 16384 : 0, nodes, nodes);
+    reply_verbatim(ctx->reply, "txt", text, (size_t)len);
+}
+
+static void write_node(const struct cluster *cluster, uint16_t replica, struct reply *out)
+{
+    const struct cluster_report *report = &cluster->reports[replica];
+    bool is_self = replica == atomic_load(&cluster->replica);
+    bool is_up = is_self || atomic_load(&report->is_linked);
+    char id[ID_LEN + 1], host[MEMBER_HOST_MAX], line[256];
+    write_id(cluster, member_node(replica), id);
+    cluster_report_host(report, host);
+    int len =
+        snprintf(line, sizeof line, "%s %s:%u@%u %smaster%s - 0 0 0 %s 0-16383\n", id, host,
+                 atomic_load(&report->client_port), atomic_load(&report->port), is_self ? "myself," : "",
+                 atomic_load(&report->state) == MEMBER_JOINS ? ",handshake" : "",
+                 is_up ? "connected" : "disconnected");
+    reply_raw(out, line, (size_t)len);
+}
+
+void cmd_cluster_nodes(struct command_context *ctx)
+{
+    const struct cluster *cluster = cluster_of(ctx);
+    struct reply text;
+    if (!cluster) return;
+    reply_init(&text, 2);
+    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++)
+        if (cluster_report_lives(cluster, r)) write_node(cluster, r, &text);
+    command_reply_text(ctx, &text);
+}
+
+/* CLUSTER MEET host port [cluster-port] */
+void cmd_cluster_meet(struct command_context *ctx)
+{
+    struct cluster *cluster = cluster_of(ctx);
+    struct slice host = ctx->argv[2];
+    int64_t port, offset = ctx->argc == 4 ? BUS_OFFSET : 0;
+    if (!cluster || !command_arg_int(ctx, 3, &port) || (!offset && !command_arg_int(ctx, 4, &port))) return;
+    if (ctx->argc > 5 || !host.len || host.len >= CLUSTER_NAME_MAX || port < 1 ||
+        port > UINT16_MAX - offset) {
+        reply_error(ctx->reply, "ERR Invalid node address specified");
+        return;
+    }
+    struct cluster_meeting *meeting = calloc(1, sizeof *meeting);
+    if (!meeting) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    memcpy(meeting->host, host.ptr, host.len);
+    meeting->port = (uint16_t)(port + offset);
+    inbox_push(&cluster->meetings, &meeting->letter);
+    cluster_wake(cluster);
+    reply_ok(ctx->reply);
+}
+
+/* The node's number, or its ID. 0: it is none. */
+static unsigned find_node(const struct cluster *cluster, struct slice name)
+{
+    char id[ID_LEN + 1];
+    int64_t number;
+    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
+        if (!cluster_report_lives(cluster, r) && atomic_load(&cluster->reports[r].state) != MEMBER_LOST)
+            continue;
+        write_id(cluster, member_node(r), id);
+        if (slice_is_word(name, id) ||
+            (number_parse_i64(name.ptr, name.len, &number) && number == member_node(r)))
+            return member_node(r);
+    }
+    return 0;
+}
+
+void cmd_cluster_forget(struct command_context *ctx)
+{
+    struct cluster *cluster = cluster_of(ctx);
+    if (!cluster) return;
+    unsigned node = find_node(cluster, ctx->argv[2]);
+    if (!node) {
+        reply_errorf(ctx->reply, "ERR Unknown node %.*s",
+                     (int)(ctx->argv[2].len < 64 ? ctx->argv[2].len : 64), ctx->argv[2].ptr);
+    } else if (node == cluster->node) {
+        reply_error(ctx->reply, "ERR I tried hard but I can't forget myself...");
+    } else {
+        atomic_fetch_or(&cluster->forgets, UINT64_C(1) << node);
+        cluster_wake(cluster);
+        reply_ok(ctx->reply);
+    }
+}

@@ -1,0 +1,398 @@
+/* XREAD and XREADGROUP. All arguments, keys and groups are checked before the first entry is delivered.
+ * Compared with a real Redis by test/blackbox/stream_group_test.py. */
+#include "command/stream/stream.h"
+
+#include <stdlib.h>
+#include "base/mutant.h"
+#include "store/mutate/mutate_group.h"
+
+#define PEERS_MOST                                                                                           \
+    (1u << 20) /* entries that one command delivers beside peers: each is remembered for a while */
+
+struct read {
+    bool by_group, noack, block;
+    int group;          /* argv: its name; the consumer's is behind it. 0: not given */
+    int first, streams; /* argv: the first key; how many, each with an ID `streams` further on */
+    uint64_t count;
+    int64_t timeout_ms; /* with `block`; 0: for ever */
+};
+
+/* ---- arguments ---- */
+
+static bool parse_count(struct command_context *ctx, int index, struct read *read)
+{
+    int64_t count;
+    if (!command_arg_int(ctx, index, &count)) return false;
+    read->count = count > 0 ? (uint64_t)count : UINT64_MAX;
+    return true;
+}
+
+static bool parse_streams(struct command_context *ctx, int first, struct read *read)
+{
+    read->first = first;
+    read->streams = (ctx->argc - first) / 2;
+    if ((ctx->argc - first) % 2 == 0) return true;
+    reply_errorf(ctx->reply,
+                 "ERR Unbalanced '%s' list of streams: for each stream key an %s must be specified.",
+                 ctx->command->name, read->by_group ? "ID or '>'" : "ID, '+', or '$'");
+    return false;
+}
+
+static bool refuse_xread(struct command_context *ctx, const char *option)
+{
+    reply_errorf(ctx->reply, "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
+                 option);
+    return false;
+}
+
+/* Up to STREAMS, which ends the options. */
+static bool parse_options(struct command_context *ctx, struct read *read)
+{
+    for (int i = 1; i < ctx->argc; i++) {
+        int more = ctx->argc - i - 1;
+        if (more && command_arg_is(ctx, i, "BLOCK")) {
+            read->block = true;
+            if (!command_arg_timeout_ms(ctx, ++i, &read->timeout_ms)) return false;
+        } else if (more && command_arg_is(ctx, i, "COUNT")) {
+            if (!parse_count(ctx, ++i, read)) return false;
+        } else if (more && command_arg_is(ctx, i, "STREAMS")) {
+            return parse_streams(ctx, i + 1, read);
+        } else if (more >= 2 && command_arg_is(ctx, i, "GROUP")) {
+            if (!read->by_group) return refuse_xread(ctx, "GROUP");
+            read->group = i + 1;
+            i += 2;
+        } else if (command_arg_is(ctx, i, "NOACK")) {
+            if (!read->by_group) return refuse_xread(ctx, "NOACK");
+            read->noack = true;
+        } else {
+            break;
+        }
+    }
+    command_error_syntax(ctx);
+    return false;
+}
+
+static bool arg_is(const struct command_context *ctx, int index, char sign)
+{
+    return ctx->argv[index].len == 1 && *ctx->argv[index].ptr == sign;
+}
+
+static bool refuse_sign(struct command_context *ctx, char sign)
+{
+    reply_errorf(ctx->reply,
+                 "ERR The %c ID is meaningless in the context of XREADGROUP: you want to read the history of "
+                 "this consumer by specifying a proper ID, or use the > ID to get new messages. The %c ID "
+                 "would just return an empty result set.",
+                 sign, sign);
+    return false;
+}
+
+/* The ID behind which stream `i` is read. Of XREADGROUP's '>' it is the group's matter: *id stays. */
+static bool start_arg(struct command_context *ctx, const struct read *read, int i, const struct entry *entry,
+                      struct stream_id *id)
+{
+    int index = read->first + read->streams + i;
+    struct stream_entry last = {0};
+    if (arg_is(ctx, index, '$')) {
+        if (read->by_group) return refuse_sign(ctx, '$');
+        if (ctx->resumes)
+            *id = ((const struct stream_id *)ctx->resumes->state)[i];
+        else if (entry->item)
+            *id = stream_last_id(&entry->value);
+    } else if (arg_is(ctx, index, '+')) {
+        if (read->by_group) return refuse_sign(ctx, '+');
+        if (entry->item && stream_last(&entry->value, &last)) *id = last.id;
+        stream_id_previous(id);
+    } else if (!arg_is(ctx, index, '>')) {
+        return stream_id_arg(ctx, index, id, NULL);
+    } else if (!read->by_group) {
+        reply_error(ctx->reply, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP "
+                                "<group> <consumer> option.");
+        return false;
+    }
+    return true;
+}
+
+struct opened {
+    struct entry entry;
+    struct stream_group *group; /* of XREADGROUP */
+    struct stream_id after;
+};
+
+/* Opens stream `i`. */
+static bool open_stream(struct command_context *ctx, const struct read *read, int i, struct opened *opened)
+{
+    struct entry *entry = &opened->entry;
+    opened->group = NULL;
+    opened->after = (struct stream_id){0};
+    if (!command_open_read_typed(ctx, read->first + i, ITEM_STREAM, entry)) return false;
+    if (read->by_group) {
+        struct slice key = ctx->argv[read->first + i], name = ctx->argv[read->group];
+        if (entry->item) opened->group = stream_group_find(&entry->value, name);
+        if (!opened->group) {
+            reply_errorf(
+                ctx->reply,
+                "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP option",
+                (int)key.len, key.ptr, (int)name.len, name.ptr);
+            return false;
+        }
+    }
+    return start_arg(ctx, read, i, entry, &opened->after);
+}
+
+/* ---- delivering ---- */
+
+/* The reply has begun when the first stream is in it. */
+struct answer {
+    size_t mark;
+    uint64_t streams;
+};
+
+static void begin_stream(struct command_context *ctx, const struct read *read, int i, struct answer *answer)
+{
+    if (answer->streams++ == 0) answer->mark = reply_defer(ctx->reply, (uint64_t)read->streams);
+    if (ctx->reply->resp == 2) reply_array(ctx->reply, 2);
+    reply_bulk_slice(ctx->reply, ctx->argv[read->first + i]);
+}
+
+/* The next one that may be given. Beside peers others may still come before a new one. */
+static bool next_ripe(const struct entry *entry, struct stream_iter *iter, struct stream_entry *each)
+{
+    const struct store_peers *peers = entry->partition->env->peers;
+    if (!stream_iter_next(iter, each)) return false;
+    return LIKELY(!peers) || !peers->holds_back(peers->context, entry,
+                                                (struct slice){(const char *)&each->id, sizeof each->id});
+}
+
+static void read_plainly(struct command_context *ctx, const struct read *read, int i, struct opened *opened,
+                         struct answer *answer)
+{
+    const struct value *stream = &opened->entry.value;
+    struct stream_iter iter;
+    struct stream_entry each;
+    if (!opened->entry.item || stream_id_compare(stream_last_id(stream), opened->after) <= 0) return;
+    stream_iter_seek(stream, opened->after, true, &iter);
+    if (!next_ripe(&opened->entry, &iter, &each)) return;
+    begin_stream(ctx, read, i, answer);
+    size_t mark = reply_defer(ctx->reply, read->count);
+    uint64_t n = 0;
+    do stream_reply_entry(ctx->reply, &each);
+    while (++n < read->count && next_ripe(&opened->entry, &iter, &each));
+    reply_close_array(ctx->reply, mark, n);
+}
+
+/* Peers have to know which entries the group has got, if only for a moment: one by one. */
+static void pass_by(struct mutate_batch *batch, struct stream_id id)
+{
+    struct mutate_batch done;
+    mutate_batch_end(batch);
+    mutate_settling_begin(&done, batch->entry, batch->group);
+    mutate_settling_add(&done, stream_pending_find(&batch->entry->value, batch->group, id));
+    mutate_batch_end(&done);
+}
+
+/* `is_late`: it is pending for nobody so far. */
+static void deliver(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
+                    struct stream_entry *entry, bool is_late)
+{
+    struct stream_id id = entry->id;
+    if (!read->noack || is_late || ctx->env->peers) {
+        mutate_delivery_add(batch, id, ctx->now_ms, 1);
+        batch->consumer->active_ms = ctx->now_ms;
+        if (read->noack) pass_by(batch, id);
+    }
+    stream_reply_entry(ctx->reply, entry);
+}
+
+/* What other nodes have added behind the group's back. Entries that are gone (no peers are left, or a client
+ * has made this up) are only forgotten. */
+static uint64_t deliver_late(struct command_context *ctx, const struct read *read, struct mutate_batch *batch)
+{
+    const struct value *stream = &batch->entry->value;
+    const struct stream_consumer *nobody = stream_consumer_find(stream, batch->group, STREAM_NOBODY);
+    struct stream_entry each;
+    uint64_t n = 0;
+    if (LIKELY(!nobody) || nobody == batch->consumer) return 0;
+    while (n < read->count && nobody->pending.count > 0) {
+        struct stream_id id = stream_pending_id(stream_pending_at(stream, &nobody->pending, 0));
+        if (stream_find(stream, id, &each)) {
+            deliver(ctx, read, batch, &each, true);
+            n++;
+        } else {
+            pass_by(batch, id);
+        }
+    }
+    mutate_group_tidy(batch->entry, batch->group);
+    return n;
+}
+
+/* What is new to the group, from `iter` on, if `n` were delivered already. */
+static uint64_t deliver_new(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
+                            struct stream_iter *iter, uint64_t n)
+{
+    const struct value *stream = &batch->entry->value;
+    struct stream_entry each;
+    for (; n < read->count && stream_iter_next(iter, &each); n++) {
+        if (!read->noack || !MUTANT(noack_delivers_again))
+            stream_group_advance(stream, batch->group, each.id);
+        deliver(ctx, read, batch, &each, false);
+    }
+    return n;
+}
+
+/* What is pending for the consumer already, behind `after`. */
+static uint64_t deliver_again(struct command_context *ctx, const struct read *read,
+                              struct mutate_batch *batch, struct stream_id after)
+{
+    const struct value *stream = &batch->entry->value;
+    const struct zset_tree *tree = &batch->consumer->pending;
+    struct stream_entry each;
+    uint64_t n = 0;
+    if (!stream_id_next(&after)) return 0;
+    for (uint32_t at = stream_pending_lower(stream, tree, after); n < read->count && at < tree->count;
+         at++, n++) {
+        const struct stream_pending *pending = stream_pending_at(stream, tree, at);
+        struct stream_id id = stream_pending_id(pending);
+        if (stream_find(stream, id, &each)) {
+            mutate_delivery_add(batch, id, ctx->now_ms, pending->deliveries + 1);
+            stream_reply_entry(ctx->reply, &each);
+        } else if (MUTANT(history_hides_trimmed)) {
+            n--;
+        } else {
+            reply_array(ctx->reply, 2);
+            stream_reply_id(ctx->reply, id);
+            reply_null_array(ctx->reply);
+        }
+    }
+    return n;
+}
+
+static uint32_t count_late(const struct entry *entry, const struct stream_group *group)
+{
+    const struct stream_consumer *nobody = stream_consumer_find(&entry->value, group, STREAM_NOBODY);
+    return UNLIKELY(nobody != NULL) ? nobody->pending.count : 0;
+}
+
+static void read_group(struct command_context *ctx, const struct read *read, int i, struct opened *opened,
+                       struct answer *answer)
+{
+    struct stream_group *group = opened->group;
+    struct stream_iter iter;
+    struct stream_entry each;
+    struct mutate_batch batch;
+    bool created, only_new = arg_is(ctx, read->first + read->streams + i, '>');
+    uint64_t changes = ctx->env->stats.dirty;
+    CHECK(mutate_delivery_begin(&batch, &opened->entry, group, ctx->argv[read->group + 1], &created));
+    if (created) entry_notify(&opened->entry, CONFIG_EVENT_STREAM, "xgroup-createconsumer");
+    if (only_new) {
+        stream_iter_seek(&opened->entry.value, group->last_id, true, &iter);
+        struct stream_iter ahead = iter;
+        if (!stream_iter_next(&ahead, &each) && !count_late(&opened->entry, group)) {
+            mutate_batch_end(&batch);
+            ctx->env->stats.dirty = changes + created;
+            return;
+        }
+    }
+    begin_stream(ctx, read, i, answer);
+    size_t mark = reply_defer(ctx->reply, read->count);
+    uint64_t n = only_new ? deliver_late(ctx, read, &batch) : deliver_again(ctx, read, &batch, opened->after);
+    if (only_new) n = deliver_new(ctx, read, &batch, &iter, n);
+    reply_close_array(ctx->reply, mark, n);
+    mutate_batch_end(&batch);
+    ctx->env->stats.dirty =
+        changes + created + only_new; /* as Redis counts: what is read again is no change */
+}
+
+/* ---- both ---- */
+
+/* No stream has anything that was asked for. What "$" is now has to be known when the client is served. */
+static void nothing_yet(struct command_context *ctx, const struct read *read)
+{
+    struct command_wait wait = {.first = read->first,
+                                .count = read->streams,
+                                .type = ITEM_STREAM,
+                                .serves_absence = read->by_group,
+                                .timeout_ms = read->timeout_ms};
+    if (!read->block || ctx->in_multi) {
+        reply_null_array(ctx->reply);
+        return;
+    }
+    if (!read->by_group && !ctx->resumes) {
+        struct stream_id *starts = malloc((size_t)read->streams * sizeof *starts);
+        struct opened opened;
+        wait.state = starts;
+        if (!starts) {
+            command_out_of_memory(ctx);
+            return;
+        }
+        for (int i = 0; i < read->streams; i++) {
+            CHECK(open_stream(ctx, read, i, &opened));
+            starts[i] = opened.after;
+        }
+    }
+    CHECK(command_wait(ctx, &wait));
+}
+
+/* Memory for all that may be delivered and for a new consumer. Replies if there is none. */
+static bool reserve(struct command_context *ctx, const struct read *read, int i, struct opened *opened)
+{
+    struct entry *entry = &opened->entry;
+    uint64_t count = stream_count(&entry->value);
+    bool only_new = arg_is(ctx, read->first + read->streams + i, '>');
+    bool any_late = only_new && count_late(entry, opened->group);
+    bool any_new = only_new && stream_id_compare(stream_last_id(&entry->value), opened->group->last_id) > 0;
+    bool keeps_new = any_new && (!read->noack || ctx->env->peers);
+    if (count > read->count) count = read->count;
+    if (!any_late && !keeps_new) count = 0;
+    if (mutate_reserve_pending(entry, 1, ctx->argv[read->group + 1].len, count) == VALUE_OK) return true;
+    command_out_of_memory(ctx);
+    return false;
+}
+
+/* Leaves the last one open. */
+static bool check_streams(struct command_context *ctx, const struct read *read, struct opened *opened)
+{
+    for (int i = 0; i < read->streams; i++) {
+        if (!command_holds(ctx, read->first + i)) continue;
+        if (open_stream(ctx, read, i, opened) && (!opened->group || reserve(ctx, read, i, opened))) continue;
+        mutate_release(ctx->env);
+        return false;
+    }
+    return true;
+}
+
+static void read_streams(struct command_context *ctx, bool by_group)
+{
+    struct read read = {.by_group = by_group, .count = UINT64_MAX};
+    struct answer answer = {0};
+    struct opened opened;
+    if (!parse_options(ctx, &read)) return;
+    if (by_group && ctx->env->peers && read.count > PEERS_MOST) read.count = PEERS_MOST;
+    if (by_group && !read.group) {
+        reply_error(ctx->reply, "ERR Missing GROUP option for XREADGROUP");
+        return;
+    }
+    if ((by_group && !stream_consumer_arg(ctx, read.group + 1)) || !check_streams(ctx, &read, &opened))
+        return;
+    for (int i = 0; i < read.streams; i++) {
+        if (!command_holds(ctx, read.first + i)) continue;
+        if (read.streams > 1) CHECK(open_stream(ctx, &read, i, &opened));
+        (by_group ? read_group : read_plainly)(ctx, &read, i, &opened, &answer);
+    }
+    mutate_release(ctx->env);
+    if (answer.streams == 0)
+        nothing_yet(ctx, &read);
+    else if (ctx->reply->resp == 2)
+        reply_close_array(ctx->reply, answer.mark, answer.streams);
+    else
+        reply_close_map(ctx->reply, answer.mark, answer.streams);
+}
+
+void cmd_xread(struct command_context *ctx)
+{
+    read_streams(ctx, false);
+}
+void cmd_xreadgroup(struct command_context *ctx)
+{
+    read_streams(ctx, true);
+}

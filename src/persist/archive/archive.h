@@ -1,0 +1,119 @@
+/* archive: the actor that keeps the log and its images in a bucket, and gets them back: one thread, one io.
+ *
+ *   shards ──▶ log ──▶ files in weft-data ── ship.c ──▶ bucket ── restore.c ──▶ files in weft-data ──▶ load
+ *
+ * It reads what the log has written, from the disk, and shards know nothing of it: so no client waits for a
+ * bucket, and the queue is the log itself, whose segments stay until they are shipped. What the objects are:
+ * manifest.h. Why: docs/design.md.
+ *
+ * Invariants
+ *  A1 The archive is what its newest manifest says. That is created, never replaced, by who knows the one
+ *     before it. Who finds its number taken by somebody else ships no more.
+ *  A2 All that a manifest names was in the bucket before it. No name is used twice.
+ *  A3 Only what is durable on the disk is shipped: the folder of the last writer is never behind the bucket.
+ *  A4 A node without data serves only when the bucket has answered. A node with data writes only into an
+ *     archive that is empty, or was written last from its own folder (in a cluster: by a member).
+ *  A5 A restore names its image last, and without one a folder holds no data.
+ *  A6 An object goes when it has been of no use for archive-grace, by a writer of its term or a later one.
+ *
+ * Memory: three objects (archive-object-size) while it ships, ARCHIVE_WINDOW more while it reads.
+ * Threading: what is declared here says who may call it; the rest is the actor's.
+ * Tests: test/blackbox/archive_test.py, test/unit/archive_test.c, the simulator. */
+#ifndef WEFT_PERSIST_ARCHIVE_ARCHIVE_H
+#define WEFT_PERSIST_ARCHIVE_ARCHIVE_H
+
+#include "bucket/bucket.h"
+#include "config/config.h"
+#include "persist/wal/log.h"
+
+#define ARCHIVE_SENTENCE_MAX 768
+
+/* Of a node in a cluster. */
+struct archive_standing {
+    uint16_t life; /* the replica as which it serves; 0: it does not, and its data may be half a copy */
+    bool is_aside; /* it is cut off from most members */
+    uint32_t lineage;
+    int64_t founded_ms; /* it has begun the cluster, with a log whose last change is of then; 0: it has not */
+};
+
+struct archive_host {
+    void *context;
+    struct spans *spans;      /* NULL: nobody takes them (base/span.h) */
+    char *const *environment; /* bucket_settings */
+    void (*say)(void *context, enum config_log level, const char *sentence);
+    void (*decided)(void *context); /* archive_start() has changed */
+    /* NULL: the node is alone. */
+    struct archive_standing (*standing)(void *context);
+    /* --verify-archive: whole blocks of the newest image, then of its log. False: a sentence. */
+    bool (*play)(void *context, bool is_image, const uint8_t *blocks, size_t len,
+                 char why[ARCHIVE_SENTENCE_MAX]);
+};
+
+struct archive;
+
+/* Before any actor runs. `found`: where the log ends that the node will load; NULL: it has no data.
+ * `log` NULL: it only verifies the archive, and ends. NULL with a sentence: no memory, or a wrong setting. */
+struct archive *archive_create(const struct archive_host *host, struct io *io, const struct config *config,
+                               struct log *log, const struct log_place *found,
+                               char error[ARCHIVE_SENTENCE_MAX]);
+/* It does not run, or never will again; its io is destroyed. */
+void archive_destroy(struct archive *archive);
+struct io *archive_io(const struct archive *archive);
+
+/* The actor's turn, in two halves as a shard's (shard/shard.h). False: it has ended. */
+int64_t archive_lie_down(struct archive *archive);
+bool archive_get_up(struct archive *archive, int64_t until_us);
+void archive_run(void *archive);
+
+/* ---- any thread ---- */
+
+/* May the node load what is in its folder, and start its log? */
+enum archive_start {
+    ARCHIVE_START_WAITS,
+    ARCHIVE_START_GOES_ON,  /* with the folder as it was; --verify-archive: all is well */
+    ARCHIVE_START_JOINS,    /* the same, but another member has the data: this one must begin no cluster */
+    ARCHIVE_START_RESTORED, /* it has the archive's data now */
+    ARCHIVE_START_REFUSED   /* it has said why */
+};
+enum archive_start archive_start(const struct archive *archive);
+/* The log has changed something that it shows. */
+void archive_hear(struct archive *archive);
+/* It ships what is left when the log has ended, unless the bucket keeps it waiting, and ends.
+ * Not `is_loaded`: it ends at once. Before the log is told to stop. */
+void archive_stop(struct archive *archive, bool is_loaded);
+
+enum archive_state {
+    ARCHIVE_LOOKS, /* what the bucket has */
+    ARCHIVE_RESTORES,
+    ARCHIVE_SHIPS,
+    ARCHIVE_STANDS_BY, /* another member ships */
+    ARCHIVE_READ_ONLY,
+    ARCHIVE_FENCED, /* the archive is somebody else's */
+    ARCHIVE_FAILED
+};
+const char *archive_state_name(enum archive_state state);
+
+struct archive_report {
+    enum archive_state state;
+    uint64_t restore_bytes, restored_bytes;    /* in all, about; so far */
+    uint64_t download_bytes, downloaded_bytes; /* the same, compressed; with objects that are arriving */
+    int64_t restores_us;                       /* since then: monotonic; 0: it has not */
+    /* All changes up to then, by the wall clock, and up to this epoch of the log can be restored from the
+     * bucket alone; 0: nothing is known. */
+    int64_t covered_ms;
+    uint64_t covered_epoch;
+    int64_t covered_us;             /* the same moment, or the start: monotonic */
+    uint64_t lag_bytes, held_bytes; /* of the disk, not shipped; of these, kept only for that */
+    /* What the newest manifest says. */
+    uint64_t manifest, images, objects, bytes;
+    int64_t oldest_ms;          /* that can be restored; 0: nothing */
+    uint64_t shipped_bytes;     /* by this process, before they were compressed */
+    int64_t failing_since_us;   /* monotonic: every request has failed since; 0: the last one succeeded */
+    int refusal_status;         /* bucket_stats.refusal_status of the last of these */
+    struct bucket_stats bucket; /* `error`: also the archive's own */
+};
+void archive_report(const struct archive *archive, struct archive_report *out);
+/* How much of `restore_bytes` is done, going by what has been downloaded: unpacking follows in bursts. */
+uint64_t archive_restore_progress(const struct archive_report *report);
+
+#endif

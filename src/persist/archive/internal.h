@@ -1,0 +1,233 @@
+/* What the files of archive/ share and nobody else includes.
+ *
+ * The actor runs three *tasks*, each on a stack of its own (io/fiber.h), so that what they do reads from top
+ * to bottom: one looks, restores and ships the log, and alone writes manifests; one ships an image; one
+ * deletes. A task stands still in the functions of task.c only. When the actor `quits` these return false at
+ * once. What a task has taken belongs to struct archive, since a crash in the simulator drops its stack. */
+#ifndef WEFT_PERSIST_ARCHIVE_INTERNAL_H
+#define WEFT_PERSIST_ARCHIVE_INTERNAL_H
+
+#include "persist/archive/archive.h"
+#include "persist/archive/manifest.h"
+#include "persist/archive/ticket.h"
+#include "base/notice.h"
+
+#define ARCHIVE_WINDOW 6 /* objects that are fetched at once */
+
+struct call {
+    struct bucket_request request;
+    bool is_out;
+    int64_t out_us; /* since then */
+};
+
+struct buffer {
+    uint8_t *bytes;
+    size_t len, room;
+};
+
+struct task {
+    struct archive *archive;
+    void (*run)(struct archive *a);
+    struct fiber *fiber; /* NULL: it does not run */
+    int64_t until_us;    /* it wants to go on then at the latest */
+    struct call call;
+    struct io_file *file; /* NULL: none is open */
+    bool awaits_file, awaits_bucket;
+    int64_t file_result;
+    struct buffer plain; /* of one part */
+    struct ZSTD_CCtx_s *packer;
+};
+
+/* Objects that are read one after the other. */
+struct fetch {
+    enum { FETCH_MANIFESTS, FETCH_PACKS, FETCH_IMAGE } kind;
+    struct manifest_source source; /* of the image */
+    uint64_t next, asked, end;
+    uint64_t received_bytes; /* of whole objects */
+    struct call calls[ARCHIVE_WINDOW];
+};
+
+/* Gets the bytes of files, which have been checked up to walk->whole. False: a->why. */
+typedef bool archive_sink(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
+                          size_t len);
+
+/* An image on its way. */
+struct upload {
+    enum { UPLOAD_NONE, UPLOAD_AWAITS_IMAGE, UPLOAD_RUNS, UPLOAD_DONE, UPLOAD_FAILED } state;
+    bool is_given_up;
+    struct manifest_image image;
+    struct walk walk;
+    struct buffer object;
+};
+
+/* What was of use one grace ago. */
+struct sweep_mark {
+    struct manifest manifest;
+    struct manifest_source next;  /* images of this writer from here on may not have been named yet */
+    struct bucket_entry *entries; /* of the page that is swept */
+    struct call deletion;
+    unsigned refused;
+};
+
+struct archive {
+    _Atomic int start; /* enum archive_start */
+    _Atomic bool stop, abandons, listens;
+    _Atomic uint64_t notice[NOTICE_WORDS(struct archive_report)];
+
+    struct io *io;
+    struct archive_host host;
+    struct log *log;
+    struct bucket *bucket;
+    char folder[LOG_PATH_MAX / 2];
+    struct {
+        int64_t interval_us, keep_us, grace_us, lease_us;
+        int64_t restore_ms; /* 0: the newest state */
+        unsigned keep_images;
+        uint64_t image_after, backlog_bytes, object_bytes;
+        bool is_read_only, takes_over, repairs, imports;
+    } settings;
+    bool has_data;
+    uint64_t found_number; /* of the last block in the folder, at the start */
+
+    /* archive.c */
+    struct fibers *fibers;
+    struct task main, imager, sweeper;
+    int64_t now_us, began_us, watched_us, complained_us; /* monotonic */
+    int64_t answered_us, stopped_us;                     /* by the bucket, last; the log, 0: it runs */
+    uint64_t failures;                                   /* of the bucket, that were seen */
+    bool has_complained;                                 /* of the bucket, since it has answered last */
+    bool quits, looks_again;
+    struct archive_report report;
+    char why[ARCHIVE_SENTENCE_MAX]; /* the last function that returned false, unless it `quits` */
+
+    /* status.c */
+    int64_t progress_us;              /* monotonic: the last line about a restore */
+    uint64_t checked_outage_failures; /* the bucket's failures that report.failing_since_us accounts for */
+    bool has_warned_of_fence, has_warned_of_versions;
+
+    /* lead.c */
+    struct manifest stored;      /* the newest that is known */
+    struct manifest next;        /* of a writer: what it will say */
+    struct manifest_source self; /* term 0: it is not the writer */
+    uint64_t ticket;             /* this process's */
+    struct tickets tickets;      /* its folder's */
+    uint64_t witness;            /* a manifest of its own that it has not deleted: lead_is_witnessed() */
+    uint32_t lineage;            /* of its cluster; 0: none, or not known yet */
+    int64_t looked_us;           /* then there was no later one */
+    int64_t committed_us;        /* then this process began to write its last one */
+    struct buffer recent;        /* room for an envelope, and the parts that are in no pack, */
+    size_t told;                 /* of which so many bytes are in manifests */
+    bool is_recent_cut;          /* some of those cannot be read any more: the next chain merges at once */
+    bool has_compared;           /* its age with the archive's, as a founder */
+    struct buffer object;        /* a manifest on its way */
+
+    /* read.c, restore.c, verify.c */
+    struct fetch fetch;
+    struct ZSTD_DCtx_s *unpacker;
+    struct walk walk;       /* of what is read, or shipped */
+    struct log_name opened; /* main.file */
+    struct buffer blocks;   /* that have not been played: */
+    uint64_t played;        /* their file's bytes from here on */
+
+    /* ship.c */
+    uint16_t life;             /* archive_standing.life, of all that is shipped */
+    bool follows;              /* the walk is on the log, and its chain goes on */
+    bool is_overrun;           /* the log is not kept for it any more */
+    bool is_shipped;           /* all that was changed before the last round */
+    uint64_t least;            /* a chain cannot begin with an older image than this */
+    int64_t asked_us;          /* for an image */
+    int64_t merged_us;         /* since then `recent` grows */
+    int64_t checked_us;        /* then nobody had deleted what it has shipped */
+    uint64_t checked_failures; /* of requests, by then: one more is a reason to look again */
+    int log_error;             /* that it has told of */
+    int64_t aged_us;           /* then it has looked whether an image is too old */
+    struct upload upload;
+
+    struct sweep_mark mark; /* sweep.c */
+};
+
+/* ---- task.c ---- */
+/* False: no memory. */
+bool task_start(struct task *task, void (*run)(struct archive *a));
+void task_go_on(struct task *task);
+void task_free(struct task *task);
+/* Stands still until something may have happened, or until then. */
+void task_stand_still(struct task *task, int64_t until_us);
+/* The same, unless the actor quits. */
+bool task_wait(struct task *task, int64_t until_us);
+bool task_sleep(struct task *task, int64_t us);
+/* Makes room for so many more bytes; waits for memory. */
+bool task_reserve(struct task *task, struct buffer *buffer, size_t more);
+/* The result of the operation that was submitted with the task as its user. */
+int64_t task_await_file(struct task *task);
+/* 0 or -errno. */
+int64_t task_open(struct task *task, const struct log_name *name, int flags);
+int64_t task_close(struct task *task); /* if one is open */
+
+/* Frees what the call's last request has brought, and makes a new one. */
+struct bucket_request *call_prepare(struct call *call, enum bucket_verb verb, const char *name);
+void call_submit(struct archive *a, struct call *call);
+/* Until the outcome is clear, however long that takes; --verify-archive does not try for ever. */
+bool call_await(struct task *task, struct call *call);
+bool task_call(struct task *task); /* both, with its own */
+bool task_put(struct task *task, const char *name, struct buffer *object, bool if_absent); /* seals it */
+bool task_probe(struct task *task, const char *name, bool *exists);
+/* The next page of a listing, in task->call; `after` is moved to its end. */
+bool task_list(struct task *task, const char *folder, char after[BUCKET_NAME_MAX]);
+
+/* ---- archive.c ---- */
+void archive_say(struct archive *a, enum config_log level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* Sets a->why. Returns false. */
+bool archive_fail(struct archive *a, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* a->why is said, and shown by INFO. */
+void archive_warn(struct archive *a);
+void archive_decide(struct archive *a, enum archive_start start); /* unless that has been done */
+int64_t archive_time_ms(const struct archive *a);
+bool archive_is_last(const struct archive *a); /* it is to stop, and the log has ended */
+
+/* ---- status.c ---- */
+void status_begin_restore(struct archive *a, uint64_t download_bytes);
+void status_note_answer(struct archive *a, const struct call *call); /* a clear one, and not the sweeper's */
+void status_note_failures(struct archive *a);                        /* after each batch of answers */
+void status_watch(struct archive *a);                                /* several times a second */
+
+/* ---- lead.c ---- */
+bool lead_run(struct archive *a);  /* the main task. False: a->why */
+bool lead_look(struct archive *a); /* a->stored becomes the newest */
+/* Writes a->next, with the parts that have not been told. False: it is the writer no more. */
+bool lead_commit(struct archive *a);
+/* The same if the lease wants that; else it looks now and then whether it is still the writer. */
+bool lead_keep(struct archive *a);
+/* Before the folder's data depends on it; tries until that works. */
+bool lead_store_ticket(struct archive *a);
+/* Is the bucket still the one that it has written? Somebody may have emptied it, or put a copy back. */
+bool lead_is_witnessed(struct task *task, bool *is_witnessed);
+/* It is not. True: nobody else has begun there, and it stays the writer. */
+bool lead_outlive(struct archive *a);
+/* May a cluster of this lineage write it? */
+bool lead_is_of_cluster(const struct archive *a, uint32_t lineage);
+
+/* ---- read.c: the main task's; all of a->stored ---- */
+enum read_result { READ_SOUND, READ_DAMAGED, READ_FAILED }; /* the latter two: a->why */
+/* `body`: valid until the task's next call. */
+enum read_result read_manifest(struct archive *a, uint64_t number, struct slice *body);
+bool read_recent(struct archive *a);
+/* Both leave a->walk where they have ended. `sink` may be NULL. */
+enum read_result read_image(struct archive *a, const struct manifest_image *image, archive_sink *sink);
+/* The image's log: as far as it goes, but not behind `until_ms` (0: any), or much behind block `enough`. */
+enum read_result read_log(struct archive *a, const struct manifest_image *image, int64_t until_ms,
+                          uint64_t enough, archive_sink *sink);
+
+/* ---- restore.c, verify.c: false, NULL: a->why ---- */
+const struct manifest_image *restore_choose(struct archive *a);
+bool restore_run(struct archive *a);
+bool verify_run(struct archive *a);
+
+/* ---- ship.c ---- */
+/* As the writer, until all is shipped, or a member joins anew. False: a->why. */
+bool ship_run(struct archive *a);
+void ship_watch(struct archive *a); /* outside of tasks, now and then: what the log has to keep */
+void sweep_run(struct archive *a);
+
+#endif

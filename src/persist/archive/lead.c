@@ -1,0 +1,392 @@
+/* Who writes: finding the newest manifest, claiming the next one, and the lease among a cluster's members.
+ *
+ * A node that is alone takes the archive at once: who has written it before is dead, or is to be replaced.
+ * Members wait until no manifest has come for archive-lease, by their own clocks. The lease only saves work:
+ * what is safe does not depend on it (A1).
+ *
+ * Old manifests are deleted, so a writer that has slept could create one for the second time. That takes a
+ * grace at least: so twice in that time a writer looks whether there is a later one than its own. */
+#include "persist/archive/internal.h"
+
+#include <inttypes.h>
+
+#include "base/moment.h"
+#include "base/mutant.h"
+
+#define DAMAGED_MAX 8 /* newest manifests in a row that cannot be read */
+
+/* ---- looking ---- */
+
+/* The highest number between both that a listing has; `after`: none. */
+static bool list_highest(struct archive *a, uint64_t after, uint64_t below, uint64_t *highest)
+{
+    const struct bucket_request *page = &a->main.call.request;
+    char name[BUCKET_NAME_MAX];
+    manifest_name(after, name);
+    *highest = after;
+    do {
+        if (!task_list(&a->main, MANIFEST_FOLDER, name)) return false;
+        for (size_t i = 0; i < page->entry_count; i++) {
+            uint64_t number = manifest_read_name(page->entries[i].name);
+            if (number > *highest && number < below) *highest = number;
+        }
+    } while (page->more);
+    return true;
+}
+
+static bool probe_manifest(struct archive *a, uint64_t number, bool *exists)
+{
+    char name[BUCKET_NAME_MAX];
+    manifest_name(number, name);
+    return task_probe(&a->main, name, exists);
+}
+
+/* `known`, if there is no later one. A listing says where to begin, gets prove. */
+static bool find_newest(struct archive *a, uint64_t known, uint64_t *newest)
+{
+    bool exists = false;
+    for (*newest = UINT64_MAX; !exists && *newest != known;) {
+        if (!list_highest(a, known, *newest, newest)) return false;
+        if (*newest != known && !probe_manifest(a, *newest, &exists)) return false;
+    }
+    for (exists = !MUTANT(listing_is_believed); exists; *newest += exists)
+        if (!probe_manifest(a, *newest + 1, &exists)) return false;
+    return true;
+}
+
+/* There is no manifest: somebody may have deleted them. */
+static bool is_empty(struct archive *a)
+{
+    const struct bucket_request *page = &a->main.call.request;
+    struct manifest_source source;
+    char name[BUCKET_NAME_MAX] = "";
+    uint64_t index;
+    if (!task_list(&a->main, MANIFEST_DATA_FOLDER, name)) return false;
+    for (size_t i = 0; i < page->entry_count; i++)
+        if (manifest_read_data_name(page->entries[i].name, &source, &index))
+            return archive_fail(a, "it has data, but no manifest");
+    return true;
+}
+
+/* Of damaged ones the number counts, and read_recent() misses their parts. */
+static bool read_newest(struct archive *a, uint64_t newest, int tries)
+{
+    uint64_t later;
+    for (uint64_t number = newest; number > 0 && number + DAMAGED_MAX > newest; number--) {
+        struct slice body;
+        enum read_result result = read_manifest(a, number, &body);
+        if (result == READ_FAILED) return false;
+        if (result == READ_DAMAGED || !manifest_read(&body, &a->stored)) continue;
+        a->stored.number = newest;
+        return true;
+    }
+    if (!find_newest(a, newest, &later)) return false;
+    if (later != newest && tries > 1)
+        return read_newest(a, later, tries - 1); /* it has taken so long that they were deleted */
+    return archive_fail(a, "manifest %" PRIu64 " cannot be read, nor those before it", newest);
+}
+
+bool lead_look(struct archive *a)
+{
+    uint64_t newest;
+    for (int looks = 1;; looks++) {
+        a->looked_us = a->now_us;
+        if (!find_newest(a, a->stored.number, &newest)) return false;
+        if (newest) return newest == a->stored.number || read_newest(a, newest, 3);
+        if (is_empty(a)) return true;
+        if (looks == 3 || !task_sleep(&a->main, a->settings.interval_us)) return false; /* listings lag */
+    }
+}
+
+/* ---- writing ---- */
+
+static bool is_fenced(struct archive *a)
+{
+    a->self.term = 0;
+    a->report.state = ARCHIVE_FENCED;
+    return archive_fail(a, "another process has begun to write it");
+}
+
+static bool confirm(struct archive *a, uint64_t number)
+{
+    uint64_t newest;
+    a->looked_us = a->now_us;
+    return find_newest(a, number, &newest) && (newest == number || is_fenced(a));
+}
+
+static bool is_unsure(const struct archive *a)
+{
+    return a->now_us >= a->looked_us + a->settings.grace_us / 2 && !MUTANT(sleeper_does_not_look);
+}
+
+bool lead_commit(struct archive *a)
+{
+    struct manifest *next = &a->next;
+    struct buffer *object = &a->object;
+    char name[BUCKET_NAME_MAX];
+    size_t before = manifest_bytes(next), parts = a->recent.len - a->told;
+    int64_t began_us = a->now_us;
+    next->number = a->stored.number + 1;
+    next->head.time_ms = archive_time_ms(a);
+    object->len = 0;
+    if (!task_reserve(&a->main, object, before + parts)) return false;
+    manifest_write(next, object->bytes);
+    if (parts) memcpy(object->bytes + before, a->recent.bytes + a->told, parts);
+    object->len = before + parts;
+    manifest_name(next->number, name);
+    if (!task_put(&a->main, name, object, true)) return false;
+    if (a->main.call.request.outcome == BUCKET_EXISTS) return is_fenced(a);
+    if (is_unsure(a) && !confirm(a, next->number)) return false;
+    manifest_copy(&a->stored, next);
+    a->told = a->recent.len;
+    a->committed_us = began_us;
+    return true;
+}
+
+bool lead_keep(struct archive *a)
+{
+    if (a->host.standing && a->now_us >= a->committed_us + a->settings.lease_us / 3) return lead_commit(a);
+    return !is_unsure(a) || confirm(a, a->stored.number);
+}
+
+bool lead_is_witnessed(struct task *task, bool *is_witnessed)
+{
+    const struct archive *a = task->archive;
+    const struct bucket_request *request = &task->call.request;
+    char name[BUCKET_NAME_MAX];
+    struct manifest_head head;
+    struct slice body;
+    manifest_name(a->witness, name);
+    call_prepare(&task->call, BUCKET_GET, name);
+    if (!task_call(task)) return false;
+    *is_witnessed = request->outcome == BUCKET_DONE;
+    if (*is_witnessed && manifest_unseal(name, request->data, request->data_len, &body) == MANIFEST_SOUND &&
+        body.len >= sizeof head) {
+        memcpy(&head, body.ptr, sizeof head);
+        *is_witnessed = head.life == a->self.life;
+    }
+    return true;
+}
+
+bool lead_outlive(struct archive *a)
+{
+    uint64_t older = a->witness + 1;
+    for (bool exists = false; older && !exists;)
+        if (!list_highest(a, 0, older, &older) || (older && !probe_manifest(a, older, &exists))) return false;
+    if (older) return is_fenced(a);
+    return confirm(a, a->stored.number) && lead_commit(a);
+}
+
+bool lead_store_ticket(struct archive *a)
+{
+    int error;
+    for (bool is_news = true;
+         (error = tickets_add(a->io, a->folder, &a->tickets, a->ticket, a->stored.head.ticket)) != 0;
+         is_news = false) {
+        archive_fail(a, "The archive waits until %.500s/" LOG_TICKETS " can be written: %s", a->folder,
+                     strerror(-error));
+        if (is_news) archive_warn(a);
+        if (!task_sleep(&a->main, a->settings.interval_us)) return false;
+    }
+    return true;
+}
+
+/* Right after a look. Who `restores` leaves the ticket to the last writer's folder until he has loaded.
+ * False, and ARCHIVE_FENCED: somebody was quicker. */
+static bool claim(struct archive *a, bool restores)
+{
+    struct manifest_head *head = &a->next.head;
+    a->report.state = ARCHIVE_LOOKS;
+    if (a->has_data && !lead_store_ticket(a)) return false;
+    manifest_copy(&a->next, &a->stored);
+    if (!restores) head->ticket = a->ticket;
+    if (!restores && !MUTANT(claim_inherits_log)) head->reached = 0;
+    head->term = a->stored.number + 1;
+    head->life = a->self.life;
+    head->flags = 0;
+    if (a->lineage || !a->host.standing) head->lineage = a->lineage;
+    if (!a->stored.number) head->recent = 1;
+    a->told = a->recent.len;
+    if (!lead_commit(a)) return false;
+    a->self.term = a->witness = head->term;
+    return read_recent(a);
+}
+
+/* ---- a node that is alone ---- */
+
+/* A4 */
+static bool may_write(struct archive *a)
+{
+    const struct manifest_head *head = &a->stored.head;
+    char text[MOMENT_TEXT_MAX];
+    const struct ticket *own = tickets_find(&a->tickets, head->ticket);
+    if (!a->stored.number || a->settings.takes_over || (own && head->reached <= own->end)) return true;
+    a->report.state = ARCHIVE_FENCED;
+    if (a->settings.imports)
+        return archive_fail(
+            a, "it has data. To make what is imported its newest state, add `--archive-take-over yes`");
+    return archive_fail(a,
+                        "it was written last (at %s) %s. To restore from it, move %.300s away; to make this "
+                        "node's data its newest state, start with `--archive-take-over yes`",
+                        moment_write(head->time_ms, text),
+                        own ? "with later data than this node has"
+                            : "by another node, or a later life of this one",
+                        a->folder);
+}
+
+static bool take_with_data(struct archive *a)
+{
+    do {
+        if (!lead_look(a) || !may_write(a)) return false;
+        archive_decide(a, ARCHIVE_START_GOES_ON);
+        if (claim(a, false)) return true;
+    } while (a->report.state == ARCHIVE_FENCED);
+    return false;
+}
+
+/* ---- a node without data ---- */
+
+static bool has_nothing(const struct archive *a)
+{
+    return !a->stored.head.image_count && !a->settings.restore_ms;
+}
+
+static bool go_on_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why)
+{
+    if (!a->settings.is_read_only && !lead_store_ticket(a)) return false;
+    archive_say(a, level, "Nothing is restored: %s", why);
+    archive_decide(a, start);
+    return true;
+}
+
+/* A member: has nobody written since the last look, for so long that every other member would have? */
+static bool is_deserted(struct archive *a, bool *deserted)
+{
+    uint64_t number = a->stored.number;
+    archive_say(a, CONFIG_LOG_NOTICE, "Waiting %.0f s for a sign of life from the archive's cluster",
+                2 * (double)a->settings.lease_us / 1e6);
+    for (int i = 0; i < 8 && a->stored.number == number; i++)
+        if (!task_sleep(&a->main, a->settings.lease_us / 4) || !lead_look(a)) return false;
+    *deserted = a->stored.number == number;
+    return true;
+}
+
+static bool fill_folder(struct archive *a)
+{
+    bool is_member = a->host.standing != NULL, deserted = true;
+    for (;;) {
+        if (!lead_look(a)) return false;
+        if (has_nothing(a) && (is_member || a->settings.is_read_only)) break;
+        if (!has_nothing(a) && !restore_choose(a)) return false;
+        if (is_member && !is_deserted(a, &deserted)) return false;
+        if (!deserted)
+            return go_on_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
+                               "another member writes the archive, and has the data");
+        if (a->settings.is_read_only ? read_recent(a) : claim(a, !has_nothing(a))) break;
+        if (a->report.state != ARCHIVE_FENCED) return false;
+    }
+    if (has_nothing(a) && a->stored.head.chain)
+        return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_WARNING,
+                           "the archive's first image has not been finished");
+    if (has_nothing(a))
+        return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_NOTICE, "the archive is empty");
+    if (!restore_run(a)) return false;
+    a->found_number = a->walk.whole.number;
+    archive_decide(a, ARCHIVE_START_RESTORED);
+    return true;
+}
+
+/* ---- a member of a cluster ---- */
+
+static bool is_own(const struct archive *a)
+{
+    return tickets_find(&a->tickets, a->stored.head.ticket) != NULL;
+}
+
+bool lead_is_of_cluster(const struct archive *a, uint32_t lineage)
+{
+    const struct manifest_head *head = &a->stored.head;
+    return !head->image_count || head->lineage == lineage || (!head->lineage && is_own(a)) ||
+           a->settings.takes_over;
+}
+
+/* It has begun the cluster, from its own disk. */
+static void compare_age(struct archive *a, int64_t own_ms)
+{
+    char own[MOMENT_TEXT_MAX], archived[MOMENT_TEXT_MAX];
+    const struct manifest_head *head = &a->stored.head;
+    a->has_compared = true;
+    if (!head->image_count || head->changed_ms <= own_ms + a->settings.lease_us / 1000) return;
+    archive_fail(
+        a,
+        "THIS CLUSTER HAS BEGUN WITH OLDER DATA (%s) THAN ITS ARCHIVE HAS (%s). To get that back, stop all "
+        "members, empty them, and start them with `--restore-at` the second time",
+        moment_write(own_ms, own), moment_write(head->changed_ms, archived));
+    archive_warn(a);
+}
+
+/* Until it is the writer. One that is cut off from most members lets these go first. */
+static bool stand_by(struct archive *a)
+{
+    const struct manifest_head *head = &a->stored.head;
+    int64_t lease_us = a->settings.lease_us, renewed_us = a->now_us;
+    a->report.state = ARCHIVE_STANDS_BY;
+    for (int64_t pause_us = 0; task_sleep(&a->main, pause_us) && !atomic_load(&a->stop);) {
+        uint64_t number = a->stored.number;
+        struct archive_standing standing = a->host.standing(a->host.context);
+        pause_us = standing.life ? lease_us / 3 : a->settings.interval_us / 4;
+        if (!standing.life) continue;
+        if (!lead_look(a)) return false;
+        if (a->stored.number != number && (standing.is_aside || !(head->flags & MANIFEST_ASIDE)))
+            renewed_us = a->now_us;
+        if (standing.founded_ms && !a->has_compared) compare_age(a, standing.founded_ms);
+        a->report.covered_us = renewed_us;
+        bool is_free = !a->stored.number || is_own(a) || head->flags & MANIFEST_RELEASED ||
+                       a->now_us >= renewed_us + lease_us + (standing.is_aside ? lease_us / 2 : 0);
+        if (!is_free) continue;
+        if (!lead_is_of_cluster(a, standing.lineage)) {
+            a->report.state = ARCHIVE_FENCED;
+            return archive_fail(a,
+                                "it holds other data than this cluster's. To make this cluster's its newest "
+                                "state, start a member with `--archive-take-over yes`");
+        }
+        a->lineage = standing.lineage;
+        if (claim(a, false)) return true;
+        if (a->report.state != ARCHIVE_FENCED) return false;
+        a->report.state = ARCHIVE_STANDS_BY;
+    }
+    return false;
+}
+
+static bool be_member(struct archive *a)
+{
+    a->has_compared = a->self.term != 0; /* it has restored */
+    while (a->self.term || stand_by(a)) {
+        archive_say(a, CONFIG_LOG_NOTICE, "This member writes the archive");
+        bool has_ended = ship_run(a);
+        if (has_ended && archive_is_last(a)) return true;
+        if (!has_ended && a->report.state != ARCHIVE_FENCED) return false;
+        a->self.term = 0;
+        archive_say(a, CONFIG_LOG_NOTICE, "This member writes the archive no more: %s",
+                    has_ended ? "it has joined a cluster anew" : a->why);
+    }
+    return a->report.state == ARCHIVE_STANDS_BY && atomic_load(&a->stop);
+}
+
+bool lead_run(struct archive *a)
+{
+    io_entropy(a->io, &a->ticket, sizeof a->ticket);
+    int error = tickets_end(a->io, a->folder, a->found_number, &a->tickets);
+    if (error) archive_fail(a, "%.500s/" LOG_TICKETS ": %s", a->folder, strerror(-error));
+    if (error && !a->tickets.count) return false;
+    if (error) archive_warn(a); /* the disk is full, perhaps: the node serves all the same */
+    if (!a->has_data && !fill_folder(a)) return false;
+    if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);
+    if (a->settings.is_read_only) {
+        if (a->has_data)
+            archive_say(a, CONFIG_LOG_NOTICE, "Nothing is restored: this node has data of its own");
+        a->report.state = ARCHIVE_READ_ONLY;
+        return true;
+    }
+    return a->host.standing ? be_member(a) : (a->self.term || take_with_data(a)) && ship_run(a);
+}

@@ -1,0 +1,149 @@
+/* Restoring: an image and its log become the files that they were, in a folder that holds no data. */
+#include "persist/archive/internal.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/moment.h"
+
+static bool disk_fails(struct archive *a, int64_t error)
+{
+    return archive_fail(a, "%.500s: %s", a->folder, strerror((int)-error));
+}
+
+/* What a restore has left that did not come to its end. */
+static bool clear_folder(struct archive *a)
+{
+    struct io_dir_entry *entries;
+    struct log_name name;
+    char path[LOG_PATH_MAX];
+    size_t count;
+    int error = io_dir_list(a->io, a->folder, &entries, &count);
+    if (error) return disk_fails(a, error);
+    for (size_t i = 0; i < count && !error; i++) {
+        snprintf(path, sizeof path, "%s/%s", a->folder, entries[i].name);
+        if (log_name_read(entries[i].name, &name)) error = io_file_remove(a->io, path);
+    }
+    io_dir_free(entries, count);
+    return !error || disk_fails(a, error);
+}
+
+static bool end_file(struct archive *a)
+{
+    if (!a->main.file) return true;
+    io_file_sync(a->main.file, &a->main);
+    int64_t synced = task_await_file(&a->main), closed = task_close(&a->main);
+    return (!synced && !closed) || disk_fails(a, synced ? synced : closed);
+}
+
+static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
+                        size_t len)
+{
+    struct log_name name = walk->file;
+    name.is_new = name.is_image; /* A5 */
+    if (!a->main.file || !log_name_same(&name, &a->opened)) {
+        if (!end_file(a)) return false;
+        a->opened = name;
+        int64_t error = task_open(&a->main, &name, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE);
+        if (error) return disk_fails(a, error);
+    }
+    io_file_write(a->main.file, &(struct io_slice){bytes, len}, 1, at, &a->main);
+    int64_t result = task_await_file(&a->main);
+    return result >= 0 || disk_fails(a, result);
+}
+
+static bool name_image(struct archive *a, const struct manifest_image *image)
+{
+    char from[LOG_PATH_MAX], to[LOG_PATH_MAX];
+    struct log_name name = {.number = image->number, .run = image->run, .is_image = true};
+    log_name_write(&name, a->folder, to);
+    name.is_new = true;
+    log_name_write(&name, a->folder, from);
+    io_dir_sync(a->io, a->folder, &a->main); /* the segments' names first */
+    int64_t error = task_await_file(&a->main);
+    if (error) return disk_fails(a, error);
+    io_file_rename(a->io, from, to, &a->main);
+    error = task_await_file(&a->main);
+    return !error || disk_fails(a, error);
+}
+
+static bool add_advice(struct archive *a, const char *advice)
+{
+    size_t len = strlen(a->why);
+    snprintf(a->why + len, sizeof a->why - len, ". %s", advice);
+    return false;
+}
+
+static bool fetch_files(struct archive *a, const struct manifest_image *image)
+{
+    static const char earlier[] = "`--restore-at` with an earlier time may do without that";
+    enum read_result result = read_image(a, image, write_bytes);
+    if (result != READ_SOUND) return result == READ_DAMAGED && add_advice(a, earlier);
+    result = read_log(a, image, a->settings.restore_ms, UINT64_MAX, write_bytes);
+    if (result != READ_DAMAGED) return result == READ_SOUND;
+    if (a->walk.whole.number < image->needs) return add_advice(a, earlier);
+    if (!a->settings.repairs) return add_advice(a, "Start with `--repair yes` to go on without what follows");
+    archive_say(a, CONFIG_LOG_WARNING, "In the archive, %s: what follows is left out", a->why);
+    return true;
+}
+
+/* The folder has the last writer's ticket, too: manifests keep that until this node has loaded the data. */
+static bool store_tickets(struct archive *a)
+{
+    if (a->settings.is_read_only) return true;
+    a->tickets = (struct tickets){1, {{a->stored.head.ticket, a->stored.head.reached}}};
+    return lead_store_ticket(a);
+}
+
+/* Between the end of a chain and the next one's image. */
+static bool is_in_gap(struct archive *a, const struct manifest_image *image)
+{
+    char from[MOMENT_TEXT_MAX], to[MOMENT_TEXT_MAX];
+    if (!image->last || a->settings.restore_ms <= image->until_ms) return false;
+    bool is_last = image == manifest_last_image(&a->stored);
+    archive_fail(a,
+                 "it has nothing from after %s until %s: either nothing changed, or that was not archived. "
+                 "`--restore-at` the first of these times gives the last state that it has from before",
+                 moment_write(image->until_ms, from), is_last ? "now" : moment_write(image[1].from_ms, to));
+    return true;
+}
+
+const struct manifest_image *restore_choose(struct archive *a)
+{
+    char text[MOMENT_TEXT_MAX];
+    const struct manifest_image *image = manifest_last_image(&a->stored);
+    int64_t at_ms = a->settings.restore_ms;
+    while (image && at_ms && image->from_ms > at_ms) image = image > a->stored.images ? image - 1 : NULL;
+    if (!a->stored.head.image_count)
+        archive_fail(a, "it holds nothing");
+    else if (!image)
+        archive_fail(a, "it reaches back to %s only", moment_write(a->stored.images[0].from_ms, text));
+    return image && !is_in_gap(a, image) ? image : NULL;
+}
+
+bool restore_run(struct archive *a)
+{
+    char text[MOMENT_TEXT_MAX];
+    const struct manifest_image *chosen = restore_choose(a);
+    if (!chosen) return false;
+    const struct manifest_image image = *chosen;
+    bool is_last = chosen == manifest_last_image(&a->stored);
+    a->report.state = ARCHIVE_RESTORES;
+    a->report.restore_bytes =
+        image.bytes + (is_last ? a->stored.head.log_bytes : chosen[1].log_bytes) - image.log_bytes;
+    a->report.restores_us = a->now_us;
+    status_begin_restore(a, image.packed + (is_last ? a->stored.head.log_packed : chosen[1].log_packed) -
+                                image.log_packed);
+    archive_say(a, CONFIG_LOG_NOTICE,
+                "Restoring from the archive: %.1f MB (%.1f MB to download), with the snapshot of %s",
+                (double)a->report.restore_bytes / 1e6, (double)a->report.download_bytes / 1e6,
+                moment_write(image.from_ms, text));
+    bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
+    task_close(&a->main);
+    if (!is_here || !store_tickets(a) || !name_image(a, &image)) return false;
+    a->report.restore_bytes = a->report.restored_bytes;
+    a->report.downloaded_bytes = a->report.download_bytes;
+    archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
+                (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));
+    return true;
+}

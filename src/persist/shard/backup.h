@@ -1,0 +1,23 @@
+/* backup: the newest image once more, as a snapshot that Redis and Valkey load: `save-rdb yes`, for backup
+ * tools.
+ *
+ * It has what a restart would find, and is read back from the image and the log beside it, some partitions at
+ * a time, while the node goes on: so it shows one moment, too. That takes memory of its own, PASS_BYTES or
+ * what the largest partition needs, which does not count as the node's. The file takes its name when it is
+ * whole and synced, in place of the one before it.
+ *
+ * Threading: a thread with an io of its own, which gives way to all others. Only who waits for the save waits
+ * for it; and no other image begins meanwhile, since that would remove what is read here.
+ * Tests: test/blackbox/persistence_test.py. */
+#ifndef WEFT_PERSIST_SHARD_BACKUP_H
+#define WEFT_PERSIST_SHARD_BACKUP_H
+
+#include "shard/node.h"
+
+#define BACKUP_FILE "weft.rdb" /* in the log's folder */
+
+/* The log's actor: log->place is an image that is whole. log->backup_runs until it is done. False: it could
+ * not begin, and has said so. */
+bool backup_begin(struct node *node);
+
+#endif

@@ -1,0 +1,531 @@
+/* Loading files at the start (contract in load.h).
+ *
+ * A piece has room for LOAD_PIECE bytes in front of those that are read: what the format has left of the
+ * piece before is copied there, so that it sees one run of bytes. */
+#include "persist/shard/load.h"
+
+#include "persist/archive/archive.h"
+#include "base/mark.h"
+#include "persist/shard/persist.h"
+#include "shard/take.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define WINDOW      (32u << 10) /* bytes between two looks at the clock */
+#define PROGRESS_US 5000000     /* between two lines in the log */
+
+struct load_plan {
+    const struct load_format *format;
+    size_t count;
+    struct load_file files[]; /* their names stand behind them */
+};
+
+struct piece {
+    struct file_wait read;
+    struct loader *loader;
+    uint8_t *bytes; /* 2 * LOAD_PIECE */
+    size_t at, end; /* not taken yet */
+    bool is_full, is_last;
+    bool ends; /* nothing behind it counts */
+};
+
+struct loader {
+    struct shard *shard;
+    const struct load_plan *plan;
+    void *reader;
+    struct io_file *file;
+    struct file_wait opened, closed;
+    uint64_t taken, next_read; /* offsets in the file */
+    uint64_t told;             /* bytes that the node does not know of yet */
+    uint64_t changes;          /* made by the commands of an append-only file */
+    size_t index, window;      /* file; bytes that the format gets at once */
+    int64_t next_progress_us;
+    uint32_t flying; /* operations of its io */
+    uint8_t now;     /* piece */
+    bool begun, waits, at_end, finished, failed;
+    struct piece pieces[2];
+};
+
+/* ---- before the actors run ---- */
+
+static struct load_plan *plan_create(const struct load_format *format, const struct load_file *files,
+                                     size_t count)
+{
+    size_t bytes = sizeof(struct load_plan) + count * sizeof files[0];
+    for (size_t i = 0; i < count; i++) bytes += strlen(files[i].path) + 1;
+    struct load_plan *plan = malloc(bytes);
+    if (!plan) return NULL;
+    *plan = (struct load_plan){format, count};
+    char *at = (char *)&plan->files[count];
+    for (size_t i = 0; i < count; i++) {
+        size_t len = strlen(files[i].path) + 1;
+        memcpy(at, files[i].path, len);
+        plan->files[i] = files[i];
+        plan->files[i].path = at;
+        at += len;
+    }
+    return plan;
+}
+
+static struct loader *loader_create(struct shard *shard)
+{
+    struct loader *l = calloc(1, sizeof *l);
+    uint8_t *bytes = malloc(4 * (size_t)LOAD_PIECE);
+    if (!l || !bytes) {
+        free(l);
+        free(bytes);
+        return NULL;
+    }
+    l->shard = shard;
+    l->window = WINDOW;
+    for (int i = 0; i < 2; i++) {
+        l->pieces[i].loader = l;
+        l->pieces[i].bytes = bytes + (size_t)i * 2 * LOAD_PIECE;
+    }
+    return l;
+}
+
+/* Are the files there, and how much is it? */
+static bool measure(struct node *node, const struct load_file *files, size_t count, char *error,
+                    size_t error_len)
+{
+    for (size_t i = 0; i < count; i++) {
+        int64_t size = io_file_size(shard_io(node->shards[0]), files[i].path);
+        if (size < 0) {
+            snprintf(error, error_len, "Cannot load %s: %s", files[i].path, strerror((int)-size));
+            return false;
+        }
+        if (files[i].end) size = (int64_t)files[i].end;
+        if ((uint64_t)size > files[i].start) node->loading.total_bytes += (uint64_t)size - files[i].start;
+    }
+    return true;
+}
+
+bool load_then(struct node *node, const struct load_format *format, const struct load_file *files,
+               size_t count, char *error, size_t error_len)
+{
+    if (!measure(node, files, count, error, error_len)) return false;
+    node->loading.then = plan_create(format, files, count);
+    if (!node->loading.then) snprintf(error, error_len, "Cannot load %s: no memory", files[0].path);
+    atomic_fetch_add(&node->loading.shards_left, 1);
+    return node->loading.then;
+}
+
+static bool create_loaders(struct node *node)
+{
+    struct io *io = shard_io(node->shards[0]);
+    struct node_loading *loading = &node->loading;
+    loading->started_us = io_realtime_us(io);
+    loading->started_monotonic_us = io_monotonic_us(io);
+    loading->shards = atomic_load(&node->shard_count);
+    atomic_store(&loading->shards_left, loading->shards);
+    for (uint16_t i = 0; i < loading->shards; i++)
+        if (!(node->shards[i]->loader = loader_create(node->shards[i]))) return false;
+    return true;
+}
+
+bool load_begin(struct node *node, const struct load_format *format, const struct load_file *files,
+                size_t count, char *error, size_t error_len)
+{
+    struct node_loading *loading = &node->loading;
+    CHECK(!loading->plan);
+    if (!measure(node, files, count, error, error_len)) return false;
+    loading->rest_at = UINT64_MAX;
+    loading->plan = plan_create(format, files, count);
+    if (loading->plan && (atomic_load(&loading->is_held) || create_loaders(node))) return true;
+    snprintf(error, error_len, "Cannot load %s: no memory", count ? files[0].path : "anything");
+    return false;
+}
+
+bool load_hold(struct node *node, bool (*go_on)(struct node *, const struct config *, char *, size_t),
+               char *error, size_t error_len)
+{
+    node->loading.go_on = go_on;
+    atomic_store(&node->loading.is_held, true);
+    snprintf(error, error_len, "Cannot load anything: no memory");
+    return create_loaders(node);
+}
+
+void load_end(struct node *node)
+{
+    free(node->loading.plan);
+    free(node->loading.then);
+    rdb_writer_free(&node->loading.libraries);
+}
+
+/* ---- the end ---- */
+
+void load_free(struct shard *shard)
+{
+    struct loader *l = shard->loader;
+    if (!l) return;
+    if (l->reader) l->plan->format->end(l->reader);
+    free(l->pieces[0].bytes);
+    free(l);
+    shard->loader = NULL;
+    shard->env.expired_stay = false;
+}
+
+static void say(const struct shard *shard, enum config_log level, const char *sentence)
+{
+    const struct node_host *host = &shard->node->host;
+    if (host->log) host->log(host->context, level, sentence);
+}
+
+static const char *file_name(const struct loader *l)
+{
+    size_t count = l->plan->count;
+    return count ? l->plan->files[l->index < count ? l->index : count - 1].path : "anything";
+}
+
+/* The first that fails says why; all meet the same bytes. */
+static void fail(struct loader *l, const char *why)
+{
+    struct node *node = l->shard->node;
+    char line[LOAD_WHY_MAX + 512];
+    l->failed = true;
+    if (atomic_exchange(&node->loading.failed, true)) return;
+    snprintf(line, sizeof line, "Cannot load %.400s: at byte %" PRIu64 ": %s", file_name(l), l->taken, why);
+    say(l->shard, CONFIG_LOG_WARNING, line);
+    node_stop(node, 1);
+}
+
+/* No restart finds what `--import` has loaded until it is saved, so `save` rules have to see it as changes.
+ * An empty import is one, too: it replaces the old data. */
+static void count_import(const struct loader *l)
+{
+    struct shard *shard = l->shard;
+    if (!shard->config.import_file.len || !shard->node->log) return;
+    uint64_t changes = atomic_load(&shard->node->loading.keys) + l->changes;
+    shard->env.stats.dirty += changes ? changes : 1;
+    persist_count_changes(shard);
+}
+
+static void finish(struct loader *l)
+{
+    struct node *node = l->shard->node;
+    struct node_loading *loading = &node->loading;
+    char line[256];
+    l->plan->format->end(l->reader);
+    l->reader = NULL;
+    l->finished = true;
+    persist_loaded(l->shard);
+    uint16_t left = atomic_fetch_sub(&loading->shards_left, 1) - 1;
+    if (left == 1 && loading->then) node_knock_at(node, 0);
+    if (left > 0) return;
+    count_import(l);
+    int64_t took_us = io_monotonic_us(l->shard->io) - loading->started_monotonic_us;
+    snprintf(line, sizeof line, "Done loading %s, keys loaded: %" PRIu64 ", keys expired: %" PRIu64 ".",
+             loading->plan->format->name, atomic_load(&loading->keys), atomic_load(&loading->expired_keys));
+    say(l->shard, CONFIG_LOG_NOTICE, line);
+    snprintf(line, sizeof line, "DB loaded from disk: %.3f seconds", (double)took_us / 1e6);
+    say(l->shard, CONFIG_LOG_NOTICE, line);
+    for (uint16_t i = 0; i < loading->shards; i++) node_knock_at(node, i);
+}
+
+/* ---- reading ---- */
+
+static void read_on(struct loader *l, struct piece *piece)
+{
+    uint64_t end = l->plan->files[l->index].end, left = end ? end - l->next_read : LOAD_PIECE;
+    size_t len = left < LOAD_PIECE ? (size_t)left : LOAD_PIECE;
+    piece->is_full = false;
+    piece->ends = len < LOAD_PIECE;
+    l->flying++;
+    io_file_read(l->file, piece->bytes + LOAD_PIECE, len, l->next_read, &piece->read);
+    l->next_read += len;
+}
+
+static void on_read(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    struct piece *piece = (struct piece *)wait;
+    struct loader *l = piece->loader;
+    l->flying--;
+    if (result < 0) {
+        fail(l, strerror((int)-result));
+        return;
+    }
+    piece->at = LOAD_PIECE;
+    piece->end = LOAD_PIECE + (size_t)result;
+    piece->is_last = piece->ends || result < LOAD_PIECE;
+    piece->is_full = true;
+}
+
+static void on_opened(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    struct loader *l = shard->loader;
+    l->flying--;
+    if (result < 0) {
+        l->file = NULL;
+        fail(l, strerror((int)-result));
+        return;
+    }
+    uint64_t start = l->plan->files[l->index].start;
+    l->taken = l->next_read = start == LOAD_REST ? shard->node->loading.rest_at : start;
+    l->now = 0;
+    l->waits = l->at_end = false;
+    read_on(l, &l->pieces[0]);
+    read_on(l, &l->pieces[1]);
+}
+
+/* The snapshot there was all; shard 0 alone has written that, and asks. */
+static bool has_no_rest(const struct loader *l)
+{
+    return l->plan->files[l->index].start == LOAD_REST && l->shard->node->loading.rest_at == UINT64_MAX;
+}
+
+static void open_next(struct loader *l)
+{
+    if (l->index < l->plan->count && has_no_rest(l)) l->index++;
+    if (l->index == l->plan->count) {
+        finish(l);
+        return;
+    }
+    l->flying++;
+    l->opened.done = on_opened;
+    l->pieces[0].read.done = l->pieces[1].read.done = on_read;
+    l->pieces[0].is_full = l->pieces[1].is_full = false;
+    l->file = io_file_open(l->shard->io, l->plan->files[l->index].path, IO_FILE_READ, &l->opened);
+}
+
+static void on_closed(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    struct loader *l = shard->loader;
+    l->flying--;
+    l->file = NULL;
+    if (l->failed || atomic_load(&shard->node->stop)) return;
+    l->index++;
+    open_next(l);
+}
+
+static void close_file(struct loader *l)
+{
+    l->flying++;
+    l->closed.done = on_closed;
+    io_file_close(l->file, &l->closed);
+}
+
+/* ---- taking ---- */
+
+/* What is left of this piece goes in front of the next. False: that is not there yet. */
+static bool go_on_in_next(struct loader *l)
+{
+    struct piece *piece = &l->pieces[l->now], *next = &l->pieces[!l->now];
+    size_t left = piece->end - piece->at;
+    if (left > LOAD_PIECE) {
+        fail(l, "something there is longer than it can be");
+        return false;
+    }
+    l->waits = !next->is_full;
+    if (l->waits) return false;
+    next->at -= left;
+    memcpy(next->bytes + next->at, piece->bytes + piece->at, left);
+    l->now = !l->now;
+    if (!next->is_last) read_on(l, piece);
+    return true;
+}
+
+/* Gives the format some bytes. False: it is the file's end, or more has to be read first. */
+static bool take_some(struct loader *l)
+{
+    struct piece *piece = &l->pieces[l->now];
+    size_t left = piece->end - piece->at, len = left < l->window ? left : l->window;
+    if (left == 0 && !piece->is_last) return go_on_in_next(l);
+    struct load_input input = {.bytes = piece->bytes + piece->at,
+                               .len = len,
+                               .file = l->index,
+                               .is_last = piece->is_last && len == left,
+                               .is_last_file = l->index + 1 == l->plan->count};
+    char why[LOAD_WHY_MAX];
+    size_t taken = 0;
+    bool is_right = l->plan->format->take(l->reader, &input, &taken, why);
+    bool is_enough = taken == LOAD_ENOUGH;
+    if (is_enough) taken = left;
+    piece->at += taken;
+    l->taken += taken;
+    l->told += taken;
+    if (!is_right) {
+        fail(l, why);
+        return false;
+    }
+    if (input.is_last || is_enough) {
+        if (taken < len) fail(l, "it ends too early");
+        piece->is_full = false;
+        l->at_end = true;
+        return false;
+    }
+    l->window = taken ? WINDOW : 2 * l->window;
+    return taken || len < left || go_on_in_next(l);
+}
+
+/* All partitions of the shard's share, or none: a transaction that only watches keys may have some. */
+static bool take_share(struct shard *shard, unsigned first, unsigned end)
+{
+    uint64_t waiters = 0;
+    for (unsigned p = first; p < end; p++) {
+        if (take_try(shard, shard->node->partitions[p])) continue;
+        MARK("load.partition_busy");
+        while (p-- > first && !shard->alone) waiters |= take_release(shard, shard->node->partitions[p]);
+        if (waiters) node_knock(shard->node, waiters);
+        return false;
+    }
+    return true;
+}
+
+static void leave_share(struct shard *shard, unsigned first, unsigned end)
+{
+    uint64_t waiters = 0;
+    for (unsigned p = first; p < end; p++) {
+        struct partition *partition = shard->node->partitions[p];
+        if (shard->alone)
+            take_account(shard, partition);
+        else
+            waiters |= take_release(shard, partition);
+    }
+    if (waiters) node_knock(shard->node, waiters);
+}
+
+/* What is loaded counts neither as a change (but see count_import) nor as an expiry, and is no event. */
+static void take_slice(struct loader *l)
+{
+    struct shard *shard = l->shard;
+    struct node_loading *loading = &shard->node->loading;
+    unsigned first, end;
+    shard_share(shard, &first, &end);
+    if (l->plan == loading->then) end = PARTITION_COUNT; /* the others have finished */
+    if (!take_share(shard, first, end)) return;
+    const struct store_stats stats = shard->env.stats;
+    uint32_t events = shard->env.event_classes;
+    int64_t until_us = io_monotonic_us(shard->io) + LOAD_SLICE_US;
+    shard->env.event_classes = 0;
+    shard->env.expired_stay = false;
+    while (take_some(l) && io_monotonic_us(shard->io) < until_us) {
+    }
+    shard->env.event_classes = events;
+    if (l->plan == loading->then) l->changes += shard->env.stats.dirty - stats.dirty;
+    shard->env.stats = stats;
+    leave_share(shard, first, end);
+    /* What one reads alone counts as if all had. */
+    uint64_t told = l->plan == loading->then ? l->told * loading->shards : l->told;
+    atomic_fetch_add_explicit(&loading->read_bytes, told, memory_order_relaxed);
+    l->told = 0;
+}
+
+/* ---- once per turn ---- */
+
+static void tell_progress(struct loader *l)
+{
+    struct load_progress progress;
+    char line[512];
+    int64_t now_us = l->shard->now_monotonic_us;
+    if (l->shard->index != 0 || now_us < l->next_progress_us) return;
+    bool is_first = l->next_progress_us == 0;
+    l->next_progress_us = now_us + PROGRESS_US;
+    if (is_first) return;
+    load_progress(l->shard->node, now_us, &progress);
+    snprintf(line, sizeof line, "Loading %.300s: %.0f %% of %" PRIu64 " MB, about %" PRId64 " s left",
+             file_name(l), progress.percent, progress.total_bytes >> 20, progress.left_s);
+    say(l->shard, CONFIG_LOG_NOTICE, line);
+}
+
+void load_progress(const struct node *node, int64_t now_monotonic_us, struct load_progress *out)
+{
+    const struct node_loading *loading = &node->loading;
+    struct archive_report fetched = {0};
+    bool is_held = atomic_load(&loading->is_held);
+    if (node->archive) archive_report(node->archive, &fetched);
+    uint64_t total = (is_held ? fetched.restore_bytes : loading->total_bytes) + fetched.restore_bytes;
+    uint64_t read = atomic_load(&loading->read_bytes) / loading->shards + archive_restore_progress(&fetched);
+    if (read > total) read = total; /* a snapshot with commands behind it was read on a little too far */
+    int64_t began_us = fetched.restores_us ? fetched.restores_us : loading->started_monotonic_us;
+    double took_s = (double)(now_monotonic_us - began_us) / 1e6;
+    *out = (struct load_progress){.total_bytes = total, .loaded_bytes = read, .left_s = -1};
+    out->percent = total ? 100 * (double)read / (double)total : is_held ? 0 : 100;
+    if (read) out->left_s = (int64_t)(took_s * (double)(total - read) / (double)read);
+}
+
+static bool can_take(const struct loader *l)
+{
+    return l->pieces[l->now].is_full && (!l->waits || l->pieces[!l->now].is_full);
+}
+
+/* Shard 0, when it is the last. */
+static bool goes_on_alone(const struct loader *l)
+{
+    const struct node_loading *loading = &l->shard->node->loading;
+    return l->shard->index == 0 && loading->then && l->plan != loading->then &&
+           atomic_load(&loading->shards_left) == 1;
+}
+
+static void begin_alone(struct loader *l)
+{
+    l->plan = l->shard->node->loading.then;
+    l->index = 0;
+    l->begun = l->finished = l->at_end = false;
+}
+
+/* Shard 0, while it is held. */
+static bool is_decided(const struct loader *l)
+{
+    return l->shard->index == 0 && archive_start(l->shard->node->archive) != ARCHIVE_START_WAITS;
+}
+
+static void end_hold(struct loader *l)
+{
+    struct node *node = l->shard->node;
+    char error[1024] = "";
+    if (node->loading.go_on(node, &l->shard->config, error, sizeof error)) {
+        atomic_store(&node->loading.is_held, false);
+        for (uint16_t i = 0; i < node->loading.shards; i++) node_knock_at(node, i);
+        return;
+    }
+    if (error[0]) say(l->shard, CONFIG_LOG_WARNING, error);
+    l->failed = true;
+    atomic_store(&node->loading.failed, true);
+    node_stop(node, 1);
+}
+
+bool load_has_work(const struct shard *shard)
+{
+    const struct loader *l = shard->loader;
+    if (l->failed || atomic_load(&shard->node->stop)) return l->file && !l->flying;
+    if (atomic_load(&shard->node->loading.is_held)) return is_decided(l);
+    if (l->finished) return !load_is_under_way(shard->node) || goes_on_alone(l);
+    return !l->begun || can_take(l) || (l->at_end && l->file && !l->flying);
+}
+
+bool load_is_idle(const struct shard *shard)
+{
+    const struct loader *l = shard->loader;
+    return !l || (!l->flying && !l->file);
+}
+
+void load_step(struct shard *shard)
+{
+    struct loader *l = shard->loader;
+    if (l->failed || atomic_load(&shard->node->stop)) {
+        if (l->file && !l->flying) close_file(l); /* clients hear -LOADING to the end */
+    } else if (atomic_load(&shard->node->loading.is_held)) {
+        if (is_decided(l)) end_hold(l);
+    } else if (l->finished) {
+        if (goes_on_alone(l))
+            begin_alone(l);
+        else if (!load_is_under_way(shard->node))
+            load_free(shard);
+    } else if (!l->begun) {
+        l->begun = true;
+        if (!l->plan) l->plan = shard->node->loading.plan;
+        l->reader = l->plan->format->begin(shard);
+        if (l->reader)
+            open_next(l);
+        else
+            fail(l, "no memory");
+    } else if (can_take(l)) {
+        take_slice(l);
+        tell_progress(l);
+    } else if (l->at_end && l->file && !l->flying) {
+        close_file(l);
+    }
+}

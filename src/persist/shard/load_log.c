@@ -1,0 +1,101 @@
+/* weft's own image and log as a format of load.h (persist/wal/recover.h). */
+#include "persist/shard/load.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "persist/wal/recover.h"
+#include "shard/internal.h"
+
+struct reader {
+    struct shard *shard;
+    struct log_replay replay;
+    size_t file; /* that the last block was of */
+    /* A block that is larger than a piece is gathered here. */
+    uint8_t *large;
+    size_t large_len, large_bytes; /* so far; in all */
+};
+
+static void *begin(struct shard *shard)
+{
+    struct reader *r = calloc(1, sizeof *r);
+    if (!r) return NULL;
+    r->shard = shard;
+    r->replay.partitions = shard->node->partitions;
+    shard_share(shard, &r->replay.first, &r->replay.end);
+    return r;
+}
+
+/* Returns how much of it was taken: the block, or nothing, as more is needed. -1: `why`. */
+static int64_t play(struct reader *r, const uint8_t *bytes, size_t len, char why[LOAD_WHY_MAX])
+{
+    char reason[LOG_REASON_MAX];
+    int64_t n = log_replay(&r->replay, bytes, len, reason);
+    if (n < 0) snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
+    return n;
+}
+
+static int64_t gather(struct reader *r, const uint8_t *bytes, size_t len, char why[LOAD_WHY_MAX])
+{
+    size_t left = r->large_bytes - r->large_len, n = len < left ? len : left;
+    memcpy(r->large + r->large_len, bytes, n);
+    r->large_len += n;
+    if (r->large_len < r->large_bytes) return (int64_t)n;
+    bool good = play(r, r->large, r->large_len, why) > 0;
+    free(r->large);
+    r->large = NULL;
+    return good ? (int64_t)n : -1;
+}
+
+/* Does a block begin here that no piece has room for? False, with `why`: there is no memory for it. */
+static bool look_ahead(struct reader *r, const uint8_t *bytes, size_t len, char why[LOAD_WHY_MAX])
+{
+    struct log_block block;
+    if (len < sizeof block) return true;
+    memcpy(&block, bytes, sizeof block);
+    if (block.bytes <= LOAD_PIECE - sizeof block) return true;
+    r->large = malloc(sizeof block + block.bytes);
+    r->large_len = 0;
+    r->large_bytes = sizeof block + block.bytes;
+    if (!r->large) snprintf(why, LOAD_WHY_MAX, "no memory for %llu bytes", (unsigned long long)block.bytes);
+    return r->large != NULL;
+}
+
+static bool take(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX])
+{
+    struct reader *r = reader;
+    if (input->file != r->file && input->file < 2)
+        r->replay.number = 0; /* an image's blocks have numbers of their own */
+    r->file = input->file;
+    for (size_t left; (left = input->len - *taken) > 0;) {
+        const uint8_t *bytes = input->bytes + *taken;
+        int64_t n = r->large ? gather(r, bytes, left, why) : play(r, bytes, left, why);
+        if (n < 0 || (n == 0 && !look_ahead(r, bytes, left, why))) return false;
+        if (n == 0 && !r->large) return true; /* more is needed */
+        *taken += (size_t)n;
+    }
+    if (!input->is_last || (!r->large && (input->file > 0 || r->replay.has_image))) return true;
+    snprintf(why, LOAD_WHY_MAX, "it ends in the middle");
+    return false;
+}
+
+static void end(void *reader)
+{
+    struct reader *r = reader;
+    struct node *node = r->shard->node;
+    uint64_t keys = 0;
+    log_replay_end(&r->replay);
+    for (unsigned p = r->replay.first; p < r->replay.end; p++) {
+        node->partitions[p]->epoch = node->found->place.epoch;
+        for (int db = 0; db < node->partitions[p]->databases; db++)
+            keys += partition_keys(node->partitions[p], (uint8_t)db);
+    }
+    atomic_fetch_add(&node->loading.keys, keys);
+    atomic_store(&node->loading.newest_ms, r->replay.newest_ms); /* all have read the same blocks */
+    if (r->shard->index == 0) node->found->looks_like_wal = log_replay_looks_like_wal(&r->replay);
+    log_replay_free(&r->replay);
+    free(r->large);
+    free(r);
+}
+
+const struct load_format load_log = {"what was saved and logged", begin, take, end};

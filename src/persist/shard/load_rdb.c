@@ -1,0 +1,308 @@
+/* Snapshots of Redis and Valkey as a format of load.h: keys whose time has come are left out, libraries of
+ * functions are kept for the next snapshot. Of a master's, and of one that an append-only file begins with,
+ * all keys count, as later commands may prolong them. A master's libraries are only counted. */
+#include "persist/shard/load.h"
+
+#include "shard/internal.h"
+#include "persist/shard/losses.h"
+#include "store/rdb/rdb_entry.h"
+#include "store/rdb/rdb_file.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define BATCH     16 /* keys that are looked up together, so that memory answers meanwhile */
+#define SIZES_MIN 64 /* keys of a partition that are worth to make room for */
+
+struct pending {
+    struct partition *partition;
+    struct key key;
+    struct slice value;
+    int64_t deadline_ms;
+    uint8_t type;
+    bool has_metadata;
+};
+
+struct load_snapshot {
+    struct rdb_file file;
+    struct rdb_file_visitor visitor;
+    struct shard *shard;
+    unsigned first, end;         /* the shard's share of the partitions */
+    struct partition *partition; /* of the last key */
+    uint64_t keys, expired_keys, empty_keys, libraries;
+    uint64_t taken, bytes; /* ... of at least so many */
+    int64_t stream_db;
+    struct losses losses;
+    bool only_checks;
+    bool is_aof_base;  /* commands follow */
+    char text[160];    /* for `wrong` */
+    const char *wrong; /* with a key */
+    uint32_t count;    /* of the batch: all lie in the piece that is being taken */
+    struct pending batch[BATCH];
+};
+
+static bool wants(void *context, struct slice name)
+{
+    struct load_snapshot *r = context;
+    uint16_t partition = PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
+    r->partition = r->shard->node->partitions[partition];
+    return partition >= r->first && partition < r->end;
+}
+
+static const char *name_damaged(struct load_snapshot *r, const struct key *key)
+{
+    struct slice name =
+        r->shard->config.telemetry_keys ? key->name : SLICE("(named with telemetry-keys yes)");
+    snprintf(r->text, sizeof r->text, "a value is damaged: that of '%.*s' in database %u",
+             name.len < 64 ? (int)name.len : 64, name.ptr, key->db);
+    for (char *c = r->text; *c; c++)
+        if (*c < ' ' || *c > '~') *c = '?';
+    return r->text;
+}
+
+static int put(struct load_snapshot *r, const struct pending *p)
+{
+    struct entry entry;
+    int result = RDB_CORRUPT;
+    unsigned losses = 0;
+    if (r->only_checks)
+        result = rdb_object_check_value(p->partition, p->type, p->value);
+    else if (entry_find(&entry, p->partition, &p->key))
+        r->wrong = "a key stands there twice";
+    else
+        result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms, &losses);
+    if (r->only_checks && (result == RDB_OK || result == RDB_EMPTY)) {
+        result = RDB_OK;
+    } else if (result == RDB_OK) {
+        *(entry.item ? &r->keys : &r->expired_keys) += 1; /* a hash may have lost all its fields */
+        if (p->has_metadata) losses |= RDB_LOSS_KEY_METADATA;
+        if (losses) losses_add(&r->losses, losses, &p->key);
+    } else if (result == RDB_EMPTY) {
+        r->empty_keys++;
+        result = RDB_OK;
+    } else if (!r->wrong) {
+        r->wrong = result == RDB_NO_MEMORY ? "memory is full" : name_damaged(r, &p->key);
+    }
+    return result;
+}
+
+static int put_batch(struct load_snapshot *r)
+{
+    int result = RDB_OK;
+    for (uint32_t i = 0; i < r->count; i++)
+        partition_prefetch_bucket(r->batch[i].partition, &r->batch[i].key);
+    for (uint32_t i = 0; i < r->count && result == RDB_OK; i++) result = put(r, &r->batch[i]);
+    r->count = 0;
+    return result;
+}
+
+static int take_key(void *context, const struct rdb_file_key *from)
+{
+    struct load_snapshot *r = context;
+    const struct store_env *env = &r->shard->env;
+    if (from->db >= r->partition->databases) {
+        r->wrong = "it has keys in a database that there is not here: see `databases`";
+        return RDB_UNSUPPORTED;
+    }
+    if (from->deadline_ms != RDB_NO_DEADLINE && from->deadline_ms <= (env->expiry_paused ? 0 : env->now_ms)) {
+        r->expired_keys++;
+        return RDB_OK;
+    }
+    struct pending *p = &r->batch[r->count++];
+    *p = (struct pending){
+        .partition = r->partition,
+        .key = {.name = from->name, .hash = key_hash(env, from->name), .db = (uint8_t)from->db},
+        .value = from->value,
+        .deadline_ms = from->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : from->deadline_ms,
+        .type = from->type,
+        .has_metadata = from->has_metadata};
+    partition_prefetch_directory(p->partition, &p->key);
+    return r->count == BATCH || !from->in_place ? put_batch(r) : RDB_OK;
+}
+
+/* The file's word is worth no more than its length: a key takes five bytes or more. */
+static void take_sizes(void *context, uint64_t db, uint64_t keys)
+{
+    struct load_snapshot *r = context;
+    struct node *node = r->shard->node;
+    uint64_t most = r->bytes / 5, each = (keys < most ? keys : most) / PARTITION_COUNT;
+    if (each < SIZES_MIN || db >= node->partitions[0]->databases) return;
+    for (unsigned p = r->first; p < r->end; p++)
+        partition_reserve_keys(node->partitions[p], (uint8_t)db, (uint32_t)each);
+}
+
+static void take_note(void *context, struct slice name, struct slice value)
+{
+    struct load_snapshot *r = context;
+    const struct node_host *host = &r->shard->node->host;
+    char line[128];
+    int64_t number;
+    if (slice_equal(name, SLICE("used-mem")) && number_parse_i64(value.ptr, value.len, &number))
+        atomic_store(&r->shard->node->loading.used_bytes, number);
+    bool says_aof = slice_equal(name, SLICE("aof-base")) || slice_equal(name, SLICE("aof-preamble"));
+    if (says_aof && slice_equal(value, SLICE("1")) && r->shard->node->loading.then)
+        r->is_aof_base = r->shard->env.expiry_paused = true; /* until take() returns */
+    bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));
+    if (!is_version || r->shard->index != 0 || !host->log) return;
+    snprintf(line, sizeof line, "Loading RDB produced by version %.*s", value.len > 32 ? 32 : (int)value.len,
+             value.ptr);
+    host->log(host->context, CONFIG_LOG_NOTICE, line);
+}
+
+static int take_library(void *context, struct slice code)
+{
+    struct load_snapshot *r = context;
+    struct rdb_writer *libraries = &r->shard->node->loading.libraries;
+    if (r->shard->index != 0) return RDB_OK;
+    rdb_write_byte(libraries, RDB_FILE_LIBRARY);
+    rdb_write_string(libraries, code.ptr, code.len);
+    return libraries->failed ? RDB_NO_MEMORY : RDB_OK;
+}
+
+static struct load_snapshot *create(struct shard *shard, uint64_t bytes)
+{
+    struct load_snapshot *r = calloc(1, sizeof *r);
+    if (!r) return NULL;
+    r->shard = shard;
+    r->bytes = bytes;
+    r->visitor = (struct rdb_file_visitor){r, wants, take_key, take_note, take_library, take_sizes};
+    rdb_file_init(&r->file, &r->visitor, shard->index == 0);
+    return r;
+}
+
+static void *begin(struct shard *shard)
+{
+    struct load_snapshot *r = create(shard, shard->node->loading.total_bytes);
+    if (r) shard_share(shard, &r->first, &r->end);
+    return r;
+}
+
+/* Tables for which no keys have come give their room back. */
+static void end_tables(struct load_snapshot *r)
+{
+    for (unsigned p = r->first; p < r->end; p++) {
+        struct partition *partition = r->shard->node->partitions[p];
+        for (unsigned db = 0; db < partition->databases; db++)
+            partition_reserve_keys(partition, (uint8_t)db, 0);
+    }
+}
+
+/* Shard 0 goes on there, if commands are expected behind a snapshot, or in place of one. */
+static void note_rest(struct load_snapshot *r, uint64_t at)
+{
+    if (r->shard->index == 0) r->shard->node->loading.rest_at = at;
+}
+
+static bool has_no_snapshot(const struct load_snapshot *r, const struct load_input *input)
+{
+    if (r->taken > 0 || !r->shard->node->loading.then) return false;
+    return input->len == 0 || input->bytes[0] == '*' || input->bytes[0] == '#';
+}
+
+bool load_snapshot_take(struct load_snapshot *r, const void *bytes, size_t len, bool is_last, size_t *taken,
+                        char why[LOAD_WHY_MAX])
+{
+    *taken = rdb_file_take(&r->file, bytes, len);
+    r->taken += *taken;
+    bool is_right = r->file.result == RDB_OK && put_batch(r) == RDB_OK;
+    if (is_right && r->file.ended && !r->only_checks) end_tables(r);
+    if (is_right && (r->file.ended || !is_last)) return true;
+    snprintf(why, LOAD_WHY_MAX, "%s", r->wrong ? r->wrong : is_right ? "it ends too early" : r->file.why);
+    return false;
+}
+
+static bool take(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX])
+{
+    struct load_snapshot *r = reader;
+    if (has_no_snapshot(r, input)) {
+        note_rest(r, 0);
+        *taken = LOAD_ENOUGH;
+        return true;
+    }
+    struct store_env *env = &r->shard->env;
+    bool was_paused = env->expiry_paused;
+    env->expiry_paused |= r->is_aof_base;
+    bool is_right = load_snapshot_take(r, input->bytes, input->len, input->is_last, taken, why);
+    env->expiry_paused = was_paused;
+    if (!is_right) return false;
+    if (!r->file.ended) return true;
+    if (*taken < input->len || !input->is_last) note_rest(r, r->taken);
+    *taken = LOAD_ENOUGH;
+    return true;
+}
+
+static void tell_empty(const struct load_snapshot *r)
+{
+    const struct node_host *host = &r->shard->node->host;
+    char line[128];
+    snprintf(line, sizeof line, "%" PRIu64 " keys were left out: their collections are empty", r->empty_keys);
+    if (r->empty_keys && host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
+}
+
+/* Every shard reads these items, and a master's snapshot may be read twice: one of them warns. */
+static void warn_of_modules(const struct load_snapshot *r)
+{
+    const struct node_host *host = &r->shard->node->host;
+    char line[320];
+    if (!r->file.skipped_modules || r->shard->index != 0 || r->only_checks || !host->log) return;
+    snprintf(line, sizeof line,
+             "Skipped data that modules keep outside of keys (such as search indexes), as weft has no "
+             "modules: %s",
+             r->file.skipped_names);
+    host->log(host->context, CONFIG_LOG_WARNING, line);
+}
+
+void load_snapshot_end(struct load_snapshot *r)
+{
+    if (!r) return;
+    tell_empty(r);
+    warn_of_modules(r);
+    losses_log(&r->losses, r->shard);
+    rdb_file_free(&r->file);
+    free(r);
+}
+
+static void end(void *reader)
+{
+    struct load_snapshot *r = reader;
+    struct node_loading *loading = &r->shard->node->loading;
+    atomic_fetch_add(&loading->keys, r->keys);
+    atomic_fetch_add(&loading->expired_keys, r->expired_keys);
+    load_snapshot_end(r);
+}
+
+const struct load_format load_rdb = {"RDB", begin, take, end};
+
+/* ---- a master's ---- */
+
+/* A master that is a replica itself hands on commands that name no database first. */
+static void take_masters_note(void *context, struct slice name, struct slice value)
+{
+    struct load_snapshot *r = context;
+    int64_t db;
+    if (slice_equal(name, SLICE("repl-stream-db")) && number_parse_i64(value.ptr, value.len, &db) && db > 0)
+        r->stream_db = db;
+}
+
+static int count_library(void *context, struct slice code)
+{
+    ((struct load_snapshot *)context)->libraries++;
+    return RDB_OK;
+}
+
+struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes)
+{
+    struct load_snapshot *r = create(shard, bytes);
+    if (!r) return NULL;
+    r->end = PARTITION_COUNT;
+    r->only_checks = !puts;
+    r->visitor.note = take_masters_note;
+    r->visitor.library = count_library;
+    return r;
+}
+
+struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *r)
+{
+    return (struct load_snapshot_facts){r->keys, r->libraries, r->stream_db, r->file.ended};
+}

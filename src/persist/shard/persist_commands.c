@@ -1,0 +1,232 @@
+/* SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, WAITAOF; `save` rules and what makes a log be written anew; saving
+ * before a stop. An image serves them all: persist/wal/log.h. Tests: test/blackbox/persistence_test.py. */
+#include "persist/shard/load.h"
+#include "persist/shard/persist.h"
+#include "replication/replica/replica.h"
+
+#include <stdio.h>
+
+#define RETRY_S 5 /* between two tries of a rule */
+
+static struct log *log_of(struct command_context *ctx)
+{
+    struct log *log = ctx->shard->node->log;
+    if (!log) reply_error(ctx->reply, "ERR this node keeps nothing: it has no disk");
+    return log;
+}
+
+static bool owes_image(struct log *log)
+{
+    return atomic_load(&log->image_asked) != atomic_load(&log->image_done);
+}
+
+/* Also the image that a log begins with, which nobody has asked for. */
+static bool is_saving(struct log *log)
+{
+    return owes_image(log) || atomic_load(&log->image_state) != LOG_IMAGE_NONE;
+}
+
+void cmd_save(struct command_context *ctx)
+{
+    struct log *log = log_of(ctx);
+    if (!log) return;
+    if (owes_image(log)) {
+        reply_error(ctx->reply, "ERR Background save already in progress");
+        return;
+    }
+    persist_count_changes(ctx->shard);
+    struct command_wait wait = {.image = log_ask_image(log)};
+    if (!command_wait(ctx, &wait)) reply_error(ctx->reply, "ERR SAVE has to wait, and cannot here");
+}
+
+void cmd_bgsave(struct command_context *ctx)
+{
+    struct log *log = log_of(ctx);
+    bool schedules = ctx->argc == 2 && command_arg_is(ctx, 1, "SCHEDULE");
+    if (!log) return;
+    if (ctx->argc > 1 && !schedules) {
+        command_error_syntax(ctx);
+        return;
+    }
+    bool saves = is_saving(log);
+    if (saves && !schedules) {
+        reply_error(ctx->reply, "ERR Background save already in progress");
+        return;
+    }
+    persist_count_changes(ctx->shard);
+    log_ask_image(log);
+    reply_status(ctx->reply, saves ? "Background saving scheduled" : "Background saving started");
+}
+
+void cmd_bgrewriteaof(struct command_context *ctx)
+{
+    struct log *log = log_of(ctx);
+    if (!log) return;
+    if (is_saving(log)) {
+        reply_error(ctx->reply, "ERR Background append only file rewriting already in progress");
+        return;
+    }
+    log_ask_image(log);
+    reply_status(ctx->reply, "Background append only file rewriting started");
+}
+
+void persist_save_before_reply(struct command_context *ctx)
+{
+    struct shard *shard = ctx->shard;
+    if (!shard || !shard->node->log || shard->loader || !ctx->config->save_count || ctx->config->appendonly)
+        return;
+    persist_count_changes(shard);
+    uint32_t snapshot = log_ask_image(shard->node->log);
+    if (ctx->session && !ctx->obeys) persist_await_snapshot(ctx->session, snapshot, false);
+}
+
+bool persist_has_files(const struct node *node)
+{
+    struct log *log = node->log;
+    return log && (node->loading.plan || is_saving(log) || atomic_load(&log->report.image_bytes));
+}
+
+/* Before the first one: when the node started, as in Redis. */
+void cmd_lastsave(struct command_context *ctx)
+{
+    reply_integer(ctx->reply, persist_saved_s(ctx->shard->node));
+}
+
+/* WAITAOF numlocal numreplicas timeout. Replicas are not counted: who asks for some waits until the time is
+ * over. */
+void cmd_waitaof(struct command_context *ctx)
+{
+    static const char none[] = "*2\r\n:0\r\n:0\r\n";
+    int64_t local, replicas, timeout_ms;
+    if (!command_arg_range(ctx, 1, 0, 1, &local, NULL) ||
+        !command_arg_range(ctx, 2, 0, INT64_MAX, &replicas, NULL) ||
+        !command_arg_timeout_ms(ctx, 3, &timeout_ms))
+        return;
+    if (local && !ctx->config->appendonly) {
+        reply_error(ctx->reply,
+                    "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
+        return;
+    }
+    struct command_wait wait = {.timeout_ms = timeout_ms, .too_late = none};
+    if (local && !replicas) wait.epoch = persist_await(ctx->shard);
+    if (!(local || replicas) || !command_wait(ctx, &wait)) reply_raw(ctx->reply, none, sizeof none - 1);
+}
+
+/* ---- rules ---- */
+
+static bool is_due(const struct config *config, uint64_t changes, int64_t since_s)
+{
+    for (int i = 0; i < config->save_count; i++)
+        if (changes >= (uint64_t)config->save[i].changes && since_s > config->save[i].seconds) return true;
+    return false;
+}
+
+/* The log has grown by so much over its image. */
+static bool is_bloated(const struct config *config, struct log *log)
+{
+    uint64_t image = atomic_load(&log->report.image_bytes), bytes = atomic_load(&log->report.log_bytes);
+    return persist_logs(config) && config->auto_aof_rewrite_percentage &&
+           bytes >= (uint64_t)config->auto_aof_rewrite_min_size &&
+           bytes >= image / 100 * (uint64_t)config->auto_aof_rewrite_percentage;
+}
+
+void persist_cron(struct shard *shard)
+{
+    struct log *log = shard->node->log;
+    if (!log) return;
+    persist_count_changes(shard);
+    if (shard->index != 0) return;
+    meter_spike(shard, LATENCY_AOF_FSYNC, atomic_exchange(&log->report.slowest_sync_us, 0));
+    if (is_saving(log)) return;
+    int64_t now_s = io_realtime_us(shard->io) / 1000000, began_s = atomic_load(&log->report.image_began_s);
+    if (atomic_load(&log->report.image_failed) && now_s - began_s < RETRY_S) return;
+    uint64_t changes = atomic_load(&log->report.changes) - atomic_load(&log->report.saved_changes);
+    if (is_due(&shard->config, changes, now_s - persist_saved_s(shard->node)) ||
+        is_bloated(&shard->config, log))
+        log_ask_image(log);
+}
+
+void persist_report(const struct node *node, struct persist_report *out)
+{
+    *out = (struct persist_report){.took_s = -1, .runs_s = -1};
+    struct log *log = node->log;
+    if (!log) return;
+    struct log_report *report = &log->report;
+    out->has_log = true;
+    out->saved_changes = atomic_load(&report->saved_changes);
+    out->images = atomic_load(&report->images);
+    out->image_bytes = atomic_load(&report->image_bytes);
+    out->log_bytes = atomic_load(&report->log_bytes);
+    out->buffered_bytes = (uint64_t)atomic_load(&log->epochs.bytes);
+    out->late = atomic_load(&report->late);
+    out->took_s = atomic_load(&report->image_took_s);
+    out->failed = atomic_load(&report->image_failed);
+    out->error = atomic_load(&log->error) != 0;
+    out->backup_failed = atomic_load(&report->backup_failed);
+    out->runs = atomic_load(&log->image_state) != LOG_IMAGE_NONE;
+    out->waits = !out->runs && is_saving(log);
+    if (out->runs)
+        out->runs_s = io_realtime_us(node->shards[0]->io) / 1000000 - atomic_load(&report->image_began_s);
+}
+
+/* ---- before a stop ---- */
+
+/* A restart would find everything without an image. */
+static bool is_kept(const struct log *log, const struct config *config)
+{
+    return persist_logs(config) && atomic_load(&log->has_base) && !atomic_load(&log->error);
+}
+
+void persist_ask_stop(struct shard *shard, int flags)
+{
+    struct node *node = shard->node;
+    struct log *log = node->log;
+    const struct config *config = &shard->config;
+    bool saves = flags & CONFIG_SHUTDOWN_SAVE || (!(flags & CONFIG_SHUTDOWN_NOSAVE) && persist_is_on(config));
+    atomic_store(&node->stops_anyway, (flags & CONFIG_SHUTDOWN_FORCE) != 0);
+    atomic_store(&node->stops_now, (flags & CONFIG_SHUTDOWN_NOW) != 0);
+    bool loads = load_is_under_way(node) || atomic_load(&node->role) & REPLICA_LOADS;
+    if (!log || !saves || is_kept(log, config) || loads) {
+        node_stop(node, 0);
+        return;
+    }
+    if (atomic_load(&node->last_image)) return; /* it is about to */
+    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_NOTICE, "Saving before exiting.");
+    atomic_store(&log->lasts,
+                 true); /* what is changed meanwhile, and until the last client is gone, is kept, too */
+    atomic_store(&node->last_image, log_ask_image(log));
+    node_knock_at(node, 0);
+}
+
+void persist_await_stop(struct command_context *ctx)
+{
+    const struct node *node = ctx->shard->node;
+    struct command_wait wait = {.image = atomic_load(&node->last_image),
+                                .too_late = "-" PERSIST_NO_STOP "\r\n"};
+    if (atomic_load(&node->stop)) return;
+    if (!wait.image || !command_wait(ctx, &wait)) reply_error(ctx->reply, PERSIST_NO_STOP);
+}
+
+bool persist_take_back_stop(struct node *node)
+{
+    if (!atomic_exchange(&node->last_image, 0)) return false;
+    atomic_store(&node->log->lasts, false);
+    node_knock(node, atomic_exchange(&node->log_waiters, 0)); /* the client of a SHUTDOWN may wait there */
+    return true;
+}
+
+void persist_look_at_stop(struct shard *shard)
+{
+    struct node *node = shard->node;
+    uint32_t last = atomic_load(&node->last_image);
+    atomic_fetch_or(&node->log_waiters, 1); /* before it looks: what comes after that is told */
+    if (!last || (int32_t)(atomic_load(&node->log->image_done) - last) < 0) return;
+    if (!atomic_load(&node->log->report.image_failed) || atomic_load(&node->stops_anyway)) {
+        node_stop(node, 0);
+    } else {
+        persist_take_back_stop(node);
+        if (node->host.log)
+            node->host.log(node->host.context, CONFIG_LOG_WARNING,
+                           "Error trying to save the DB, can't exit.");
+    }
+}

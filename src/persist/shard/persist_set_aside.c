@@ -1,0 +1,94 @@
+/* An old WAL at a start with all persistence off.
+ *
+ * Nothing would ever update it, so every start would bring back keys that have long been deleted. It is
+ * loaded once; then, before the node serves, its files move to weft-data/set-aside-TIME-RUN/weft-data, where
+ * a server can be started on them. Nothing is deleted. A snapshot that was saved without a WAL stays, as
+ * Redis's dump.rdb does. Tests: test/blackbox/stop_start_test.py. */
+#include "persist/shard/persist.h"
+
+#include <stdio.h>
+
+#include "persist/wal/mode.h"
+
+#define LINE_MAX_BYTES 1900
+
+static bool is_wal(struct io *io, const struct node *node)
+{
+    enum log_mode mode = log_mode_read(io, node->log->folder, node->found->place.segment.run);
+    return mode == LOG_MODE_UNKNOWN ? node->found->looks_like_wal : mode == LOG_MODE_WAL;
+}
+
+static bool belongs_to_another_server(const struct node *node)
+{
+    char path[LOG_PATH_MAX];
+    snprintf(path, sizeof path, "%s/pid", node->log->folder);
+    int64_t owner = node->host.process_of(node->host.context, path);
+    return owner && owner != node->process_id;
+}
+
+/* What was loaded, and what is left of older runs: the next start would load those instead. */
+static bool is_old_data(const struct io_dir_entry *entry, const struct log_name *last, struct log_name *name)
+{
+    return log_name_read(entry->name, name) && !name->is_new &&
+           (name->run == last->run || name->number <= last->number);
+}
+
+/* 0 or -errno. A start looks for snapshots, so these go first, and come back last. */
+static int move_files(struct io *io, const char *from, const char *to, const struct log_name *last,
+                      bool snapshots_first)
+{
+    struct io_dir_entry *entries = NULL;
+    size_t count = 0;
+    int error = io_dir_list(io, from, &entries, &count);
+    for (int pass = 0; pass < 2; pass++) {
+        bool moves_snapshots = (pass == 0) == snapshots_first;
+        for (size_t i = 0; i < count && !error; i++) {
+            char old_path[LOG_PATH_MAX], new_path[LOG_PATH_MAX];
+            struct log_name name;
+            if (!is_old_data(&entries[i], last, &name) || name.is_image != moves_snapshots) continue;
+            log_name_write(&name, from, old_path);
+            log_name_write(&name, to, new_path);
+            error = io_file_rename_new(io, old_path, new_path);
+        }
+    }
+    io_dir_free(entries, count);
+    return error;
+}
+
+static void set_aside(struct io *io, const struct node *node)
+{
+    const struct log_name *last = &node->found->place.segment;
+    const char *folder = node->log->folder;
+    char dir[LOG_PATH_MAX / 2 + 64], aside[sizeof dir + sizeof LOG_FOLDER], line[LINE_MAX_BYTES];
+    snprintf(dir, sizeof dir, "%s/set-aside-%lld-%08x", folder, (long long)(io_realtime_us(io) / 1000000),
+             last->run);
+    snprintf(aside, sizeof aside, "%s/" LOG_FOLDER, dir);
+    int error = io_dir_make(io, dir);
+    if (!error) error = io_dir_make(io, aside);
+    if (!error) error = move_files(io, folder, aside, last, true);
+    if (error) {
+        move_files(io, aside, folder, last, false);
+        snprintf(
+            line, sizeof line,
+            "Persistence is off, but %.800s has a WAL from an earlier run. It was loaded, and could not be "
+            "set aside: %s. Every start will load this old data again until you move it away",
+            folder, strerror(-error));
+    } else {
+        snprintf(
+            line, sizeof line,
+            "Persistence is off, but there was a WAL from an earlier run. It was loaded this once and set "
+            "aside in %.1200s; the next start will not load it. To keep the data, run SAVE or CONFIG SET "
+            "appendonly yes, or start with that directory as `dir` and `appendonly yes`",
+            dir);
+    }
+    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
+}
+
+void persist_loaded(struct shard *shard)
+{
+    struct node *node = shard->node;
+    if (!node->log || !node->found->count || !node->host.process_of) return;
+    if (atomic_fetch_add(&node->found->shards_loaded, 1) + 1 < node->loading.shards) return;
+    if (persist_is_on(&shard->config) || belongs_to_another_server(node)) return;
+    if (is_wal(shard->io, node)) set_aside(shard->io, node);
+}

@@ -1,0 +1,36 @@
+/* See mode.h. */
+#include "persist/wal/mode.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define TEXT_MAX 32
+
+static size_t format(uint32_t run, enum log_mode mode, char text[TEXT_MAX])
+{
+    return (size_t)snprintf(text, TEXT_MAX, "%s %08x\n", mode == LOG_MODE_WAL ? "wal" : "snapshot", run);
+}
+
+void log_mode_write(struct io *io, const char *folder, uint32_t run, enum log_mode mode)
+{
+    char path[LOG_PATH_MAX], text[TEXT_MAX];
+    snprintf(path, sizeof path, "%s/" LOG_MODE, folder);
+    if (io_file_store_atomic(io, path, text, format(run, mode, text)) != 0) io_file_remove(io, path);
+}
+
+enum log_mode log_mode_read(struct io *io, const char *folder, uint32_t run)
+{
+    char path[LOG_PATH_MAX], wal[TEXT_MAX], snapshot[TEXT_MAX];
+    size_t len = 0;
+    int error = 0;
+    snprintf(path, sizeof path, "%s/" LOG_MODE, folder);
+    format(run, LOG_MODE_WAL, wal);
+    format(run, LOG_MODE_SNAPSHOT, snapshot);
+    char *text = io_file_load(io, path, TEXT_MAX, &len, &error);
+    enum log_mode mode = LOG_MODE_UNKNOWN;
+    if (text && strcmp(text, wal) == 0) mode = LOG_MODE_WAL;
+    if (text && strcmp(text, snapshot) == 0) mode = LOG_MODE_SNAPSHOT;
+    free(text);
+    return mode;
+}

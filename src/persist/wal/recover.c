@@ -1,0 +1,399 @@
+/* See recover.h. */
+#include "persist/wal/recover.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mutant.h"
+
+/* ---- finding ---- */
+
+/* A segment may have been written before, as another one (spare.c), and hold blocks of that behind its own.
+ * Its own were written when its first one was durable; older ones were not, whatever their run and number. */
+static bool is_own(const struct log_block *block, const struct log_name *segment)
+{
+    return block->run == segment->run && block->durable >= segment->number;
+}
+
+/* Behind what can be read: how far do the segment's blocks go, whole or not? And was one written when the one
+ * at `number` was durable? */
+static size_t find_end(const uint8_t *data, size_t len, size_t at, const struct log_name *name,
+                       uint64_t number, bool *was_durable)
+{
+    static const uint32_t magic = LOG_BLOCK_MAGIC;
+    size_t end = at;
+    const uint8_t *next;
+    for (*was_durable = false; (next = memmem(data + at, len - at, &magic, sizeof magic)) != NULL; at++) {
+        struct log_block block;
+        at = (size_t)(next - data);
+        int64_t n = log_block_read(next, len - at, &block);
+        if (len - at < sizeof block || !is_own(&block, name)) continue;
+        end = block.bytes < len - at - sizeof block ? at + sizeof block + block.bytes : len;
+        *was_durable |= n > 0 && block.durable >= number;
+    }
+    return end;
+}
+
+/* place->tail stays NULL when there is no memory. */
+static void keep_tail(const uint8_t *data, uint64_t durable, struct log_place *place)
+{
+    struct log_block block;
+    uint64_t at = 0;
+    for (; at < place->bytes; at += sizeof block + block.bytes) {
+        memcpy(&block, data + at, sizeof block);
+        if (block.number > durable) break;
+    }
+    place->tail_bytes = place->bytes - at;
+    place->tail = malloc(place->tail_bytes + 1);
+    if (place->tail) memcpy(place->tail, data + at, place->tail_bytes);
+}
+
+/* How far the last segment goes: to the end of its last whole epoch. False: what follows was durable once. */
+static bool measure(const uint8_t *data, size_t len, const struct log_name *name, struct log_place *place,
+                    uint64_t *cut_bytes)
+{
+    struct log_block block;
+    uint64_t number = name->number,
+             durable = name->number; /* a segment has its name when its first block is */
+    size_t at = 0;
+    *place = (struct log_place){.segment = *name};
+    for (int64_t n; (n = log_block_read(data + at, len - at, &block)) > 0; number++) {
+        bool follows = block.run == name->run && block.number == number && (!at || is_own(&block, name));
+        if (!follows && !MUTANT(old_blocks_found)) break;
+        at += (size_t)n;
+        if (block.durable > durable) durable = block.durable;
+        bool is_whole = block.kind == LOG_BLOCK_BEGIN || block.flags & LOG_BLOCK_EPOCH_ENDS;
+        if (!is_whole && !MUTANT(half_epoch_found)) continue;
+        place->bytes = at;
+        place->number = number;
+        place->epoch = block.epoch;
+    }
+    bool was_durable;
+    *cut_bytes = find_end(data, len, at, name, number, &was_durable) - place->bytes;
+    if (!was_durable) keep_tail(data, durable, place);
+    return !was_durable;
+}
+
+static bool add(struct log_found *found, const char *folder, const struct log_name *name)
+{
+    char path[LOG_PATH_MAX];
+    struct log_found_file *files = realloc(found->files, (found->count + 1) * sizeof *files);
+    if (!files) return false;
+    found->files = files;
+    log_name_write(name, folder, path);
+    files[found->count].path = strdup(path);
+    files[found->count].bytes = 0;
+    return files[found->count++].path != NULL;
+}
+
+/* The image is there: the segments of its run from its own on, in their order. */
+static bool add_segments(const struct log_name *names, size_t count, const struct log_name *image,
+                         const char *folder, struct log_found *found, const struct log_name **last)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct log_name *name = &names[i];
+        if (name->is_image || name->is_new || name->run != image->run || name->number < image->number)
+            continue;
+        if (*last && !MUTANT(torn_tail_stays)) found->files[found->count - 1].bytes = name->before;
+        if (!*last && name->number != image->number) return true; /* the first one is missing */
+        if (!add(found, folder, name)) return false;
+        *last = name;
+    }
+    return true;
+}
+
+/* Measures a segment; `cut_bytes`: of it, behind its last whole epoch; `whole`: nothing that was durable is
+ * missing in it. False: it cannot be read. */
+static bool look_at(struct io *io, struct log_found_file *file, const struct log_name *name,
+                    struct log_place *place, uint64_t *cut_bytes, bool *whole, char reason[LOG_REASON_MAX])
+{
+    int error = 0;
+    size_t bytes = 0;
+    char *data = io_file_load(io, file->path, SIZE_MAX / 2, &bytes, &error);
+    if (!data) {
+        snprintf(reason, LOG_REASON_MAX, "%.900s: %s", file->path, strerror(-error));
+        return false;
+    }
+    *whole = measure((const uint8_t *)data, bytes, name, place, cut_bytes);
+    free(data);
+    if (!*whole || place->tail) return true;
+    snprintf(reason, LOG_REASON_MAX, "no memory");
+    return false;
+}
+
+/* The last segment says where the log ends. */
+static bool end_at(struct io *io, struct log_found *found, const struct log_name *last,
+                   char reason[LOG_REASON_MAX])
+{
+    struct log_found_file *file = &found->files[found->count - 1];
+    uint64_t image = found->place.image;
+    bool whole;
+    if (!look_at(io, file, last, &found->place, &found->cut_bytes, &whole, reason)) return false;
+    found->place.image = image;
+    file->bytes = found->place.bytes;
+    for (size_t i = 1; i + 1 < found->count; i++) found->place.earlier_bytes += found->files[i].bytes;
+    if (whole && file->bytes) return true;
+    snprintf(reason, LOG_REASON_MAX,
+             "%.800s is damaged at byte %llu, where it was whole once. Start with `--repair yes` to go on "
+             "without what "
+             "follows",
+             file->path, (unsigned long long)file->bytes);
+    return false;
+}
+
+/* Takes what there is up to the first damage; the log begins anew then. */
+static bool salvage(struct io *io, struct log_found *found, char reason[LOG_REASON_MAX])
+{
+    for (size_t i = 1; i < found->count; i++) {
+        struct log_found_file *file = &found->files[i];
+        struct log_name name;
+        uint64_t cut_bytes, wanted = file->bytes;
+        bool whole;
+        CHECK(log_name_read(strrchr(file->path, '/') + 1, &name));
+        free(found->place.tail);
+        found->place.tail = NULL;
+        if (!look_at(io, file, &name, &found->place, &cut_bytes, &whole, reason)) return false;
+        file->bytes = found->place.bytes;
+        if (file->bytes >= wanted && (wanted || whole)) continue;
+        found->cut_bytes = cut_bytes;
+        found->dropped = found->count - i - 1;
+        for (size_t k = i + 1; k < found->count; k++) free(found->files[k].path);
+        found->count = file->bytes ? i + 1 : i;
+        if (!file->bytes) free(file->path);
+    }
+    found->place.bytes = 0;
+    return true;
+}
+
+static bool choose(struct io *io, const char *folder, const struct log_name *names, size_t count,
+                   const struct log_name *image, bool repairs, struct log_found *found,
+                   char reason[LOG_REASON_MAX])
+{
+    const struct log_name *last = NULL;
+    snprintf(reason, LOG_REASON_MAX, "no memory");
+    if (!add(found, folder, image) || !add_segments(names, count, image, folder, found, &last)) return false;
+    if (!last) {
+        snprintf(reason, LOG_REASON_MAX, "%.900s: the log that belongs to this image is missing",
+                 found->files[0].path);
+        return false;
+    }
+    found->place.image = image->number;
+    return repairs ? salvage(io, found, reason) : end_at(io, found, last, reason);
+}
+
+/* Names of the log's files, by number: malloc'ed. NULL: `reason`. Notes the newest image's bytes
+ * and has_tickets in `seen`. */
+static struct log_name *list(struct io *io, const char *folder, size_t *count, struct log_found *seen,
+                             char reason[LOG_REASON_MAX])
+{
+    struct io_dir_entry *entries = NULL;
+    size_t total = 0;
+    *count = 0;
+    int error = io_dir_list(io, folder, &entries, &total);
+    if (error == -ENOENT) error = 0; /* nothing is there */
+    struct log_name *names = error ? NULL : calloc(total + 1, sizeof *names);
+    if (!names)
+        snprintf(reason, LOG_REASON_MAX, "%.900s: %s", folder, error ? strerror(-error) : "no memory");
+    for (size_t i = 0; names && i < total; i++) { /* sorted by name, which is by number */
+        struct log_name *name = &names[*count];
+        seen->has_tickets |= strcmp(entries[i].name, LOG_TICKETS) == 0;
+        if (!log_name_read(entries[i].name, name)) continue;
+        if (name->is_image && !name->is_new) seen->place.image_bytes = entries[i].bytes;
+        ++*count;
+    }
+    io_dir_free(entries, total);
+    return names;
+}
+
+bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *found,
+              char reason[LOG_REASON_MAX])
+{
+    char folder[LOG_PATH_MAX / 2];
+    size_t count;
+    struct log_found seen = *found = (struct log_found){0};
+    snprintf(folder, sizeof folder, "%s%s" LOG_FOLDER, dir, dir[0] ? "/" : "");
+    struct log_name *names = list(io, folder, &count, &seen, reason), *image = NULL;
+    if (!names) return false;
+    for (size_t i = 0; i < count; i++)
+        if (names[i].is_image && !names[i].is_new) image = &names[i];
+    bool good = !image || choose(io, folder, names, count, image, repairs, found, reason);
+    if (!good) log_found_free(found);
+    found->place.image_bytes = seen.place.image_bytes;
+    found->has_tickets = seen.has_tickets;
+    free(names);
+    return good;
+}
+
+bool log_find_place(struct io *io, const char *folder, const struct log_place *place, struct log_found *found,
+                    char reason[LOG_REASON_MAX])
+{
+    const struct log_name *last = NULL;
+    struct log_name image = {.number = place->image, .run = place->segment.run, .is_image = true};
+    size_t count;
+    struct log_found seen = {0};
+    *found = (struct log_found){.place = *place};
+    struct log_name *names = list(io, folder, &count, &seen, reason);
+    if (!names) return false;
+    while (count && names[count - 1].number > place->segment.number) count--;
+    bool good = add(found, folder, &image) && add_segments(names, count, &image, folder, found, &last) &&
+                last && last->number == place->segment.number;
+    if (good)
+        found->files[found->count - 1].bytes = place->bytes;
+    else
+        snprintf(reason, LOG_REASON_MAX, "%.900s: a file is missing, or no memory", folder);
+    free(names);
+    return good;
+}
+
+void log_found_free(struct log_found *found)
+{
+    for (size_t i = 0; i < found->count; i++) free(found->files[i].path);
+    free(found->files);
+    found->files = NULL;
+    found->count = 0;
+}
+
+/* ---- playing ---- */
+
+#define SAVE_TAIL_MAX_MS 60000
+
+static const char gap[] = "changes are missing before it";
+
+static const char *apply(struct log_replay *replay, struct applier *applier, const struct record *record)
+{
+    switch (record_apply(applier, replay->partitions[record->partition], record)) {
+    case APPLY_DONE: replay->changes++; return NULL;
+    case APPLY_COVERED: return NULL;
+    case APPLY_GAP: return gap;
+    case APPLY_NO_MEMORY: return "out of memory";
+    case APPLY_CORRUPT: break;
+    }
+    return "a change that cannot be made (or `databases` was larger)";
+}
+
+static bool grow(void **array, size_t *capacity, size_t wanted, size_t size)
+{
+    if (wanted <= *capacity) return true;
+    size_t next = wanted * 2;
+    void *grown = realloc(*array, next * size);
+    if (!grown) return false;
+    *array = grown;
+    *capacity = next;
+    return true;
+}
+
+static const char *keep(struct log_replay *replay, const struct record *record, const uint8_t *bytes,
+                        size_t len)
+{
+    if (!grow((void **)&replay->early, &replay->early_capacity, replay->early_count + 1,
+              sizeof *replay->early) ||
+        !grow((void **)&replay->text, &replay->text_capacity, replay->text_len + len, 1))
+        return "out of memory";
+    replay->early[replay->early_count++] =
+        (struct log_early){record->sequence, replay->text_len, record->partition};
+    memcpy(replay->text + replay->text_len, bytes, len);
+    replay->text_len += len;
+    return NULL;
+}
+
+static int by_place(const void *a, const void *b)
+{
+    const struct log_early *x = a, *y = b;
+    if (x->partition != y->partition) return x->partition < y->partition ? -1 : 1;
+    return x->sequence < y->sequence ? -1 : x->sequence > y->sequence;
+}
+
+static const char *apply_early(struct log_replay *replay)
+{
+    const char *why = NULL;
+    if (replay->early_count) qsort(replay->early, replay->early_count, sizeof *replay->early, by_place);
+    for (size_t i = 0; i < replay->early_count && !why; i++) {
+        struct record record;
+        size_t at = replay->early[i].at;
+        CHECK(record_decode(replay->text + at, replay->text_len - at, &record) > 0);
+        why = apply(replay, &replay->units, &record);
+    }
+    replay->early_count = replay->text_len = 0;
+    return why;
+}
+
+static const char *play(struct log_replay *replay, const struct log_block *block, const uint8_t *records)
+{
+    bool is_image = block->kind != LOG_BLOCK_UNITS;
+    if (is_image && (block->partition < replay->first || block->partition >= replay->end)) return NULL;
+    uint64_t len = block->bytes;
+    if (block->kind == LOG_BLOCK_IMAGED) {
+        if (len < 8) return "it is too short";
+        len -= 8;
+    }
+    for (uint64_t at = 0; at < len;) {
+        struct record record;
+        int64_t n = record_decode(records + at, len - at, &record);
+        if (n <= 0 || record.partition >= PARTITION_COUNT) return "a change that cannot be read";
+        const uint8_t *bytes = records + at;
+        at += (uint64_t)n;
+        if (record.partition < replay->first || record.partition >= replay->end) continue;
+        const char *why = apply(replay, is_image ? &replay->images : &replay->units, &record);
+        if (why == gap && !is_image && !MUTANT(early_is_damage))
+            why = keep(replay, &record, bytes, (size_t)n);
+        if (why) return why;
+    }
+    if (block->kind == LOG_BLOCK_IMAGED) {
+        uint64_t sequence;
+        memcpy(&sequence, records + len, sizeof sequence);
+        applier_start(&replay->units, block->partition, sequence);
+    }
+    return block->flags & LOG_BLOCK_EPOCH_ENDS ? apply_early(replay) : NULL;
+}
+
+int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len, char reason[LOG_REASON_MAX])
+{
+    struct log_block block;
+    int64_t n = log_block_read(data, len, &block);
+    if (n == 0) return 0;
+    const char *why = NULL;
+    if (n < 0)
+        why = "its checksum is wrong";
+    else if (replay->number ? block.number != replay->number || block.run != replay->run
+                            : block.kind != LOG_BLOCK_BEGIN)
+        why = "it is not the one that follows";
+    if (!why &&
+        (block.kind == LOG_BLOCK_UNITS || block.kind == LOG_BLOCK_IMAGE || block.kind == LOG_BLOCK_IMAGED))
+        why = play(replay, &block, data + sizeof block);
+    if (why) {
+        snprintf(reason, LOG_REASON_MAX, "a block is damaged: %s", why);
+        return -1;
+    }
+    replay->number = block.number + 1;
+    replay->run = block.run;
+    replay->has_image |= block.kind == LOG_BLOCK_END;
+    if (block.kind == LOG_BLOCK_END) replay->image_ended_ms = block.time_ms;
+    replay->image_has_records |=
+        block.kind == LOG_BLOCK_IMAGE || (block.kind == LOG_BLOCK_IMAGED && block.bytes > sizeof(uint64_t));
+    replay->has_units |= block.kind == LOG_BLOCK_UNITS;
+    replay->bytes += (uint64_t)n;
+    if (block.kind == LOG_BLOCK_UNITS || !replay->newest_ms) replay->newest_ms = block.time_ms;
+    return n;
+}
+
+void log_replay_end(struct log_replay *replay)
+{
+    for (unsigned p = replay->first; p < replay->end; p++)
+        applier_adopt(&replay->units, replay->partitions[p]);
+}
+
+/* A save also logs what changes while it runs, and at a stop until the last client has gone. */
+bool log_replay_looks_like_wal(const struct log_replay *replay)
+{
+    return replay->has_units &&
+           (!replay->image_has_records || replay->newest_ms - replay->image_ended_ms > SAVE_TAIL_MAX_MS);
+}
+
+void log_replay_free(struct log_replay *replay)
+{
+    free(replay->early);
+    free(replay->text);
+}

@@ -1,0 +1,76 @@
+/* recover: what a start finds in the log's folder, and how it becomes data again.
+ *
+ * log_find() chooses the newest image and the segments of its run, and cuts the torn tail that a crash has
+ * left: what is behind the last whole epoch. Bytes that were durable once and are damaged are no such tail:
+ * they stop the start. Then each block of these files, in their order, is given to log_replay(), by each
+ * shard for the partitions it keeps house for: it applies records of these and skips the others.
+ *
+ * Tests: test/unit/log_test.c. */
+#ifndef WEFT_PERSIST_WAL_RECOVER_H
+#define WEFT_PERSIST_WAL_RECOVER_H
+
+#include "persist/wal/log.h"
+#include "store/replay/apply.h"
+
+struct log_found {
+    struct log_found_file {
+        char *path;
+        uint64_t bytes; /* that are good; 0: as many as there are */
+    } * files;          /* the image, then the segments; malloc'ed */
+    size_t count;
+    struct log_place place;
+    bool has_tickets;   /* the folder has LOG_TICKETS */
+    uint64_t cut_bytes; /* of a torn tail, or behind a damage that is repaired, */
+    size_t dropped;     /* and so many segments behind that */
+    /* Set while the files are loaded. */
+    _Atomic uint16_t shards_loaded;
+    bool looks_like_wal; /* log_replay_looks_like_wal() */
+};
+
+#define LOG_REASON_MAX 1024
+/* Control plane, before the actors run; nothing is changed there. False: `reason` says which file is
+ * damaged, and where. Nothing there is no error: `count` is 0. `repairs`: what stands behind a damage is
+ * left out. */
+bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *found,
+              char reason[LOG_REASON_MAX]);
+void log_found_free(struct log_found *found);
+/* The image place->image and the segments behind it, up to place->segment with so many bytes, while the log
+ * goes on. False: `reason`. */
+bool log_find_place(struct io *io, const char *folder, const struct log_place *place, struct log_found *found,
+                    char reason[LOG_REASON_MAX]);
+
+/* Units of one epoch come from several shards, one shard's after the other's; those of a partition are put
+ * in order again by their sequence. So what comes too early is kept until the epoch has been read. */
+struct log_early {
+    uint64_t sequence;
+    size_t at; /* in the text */
+    uint16_t partition;
+};
+
+struct log_replay {
+    struct partition *const *partitions;
+    unsigned first, end; /* those that are wanted */
+    struct applier images, units;
+    uint64_t number; /* of the next block, through all segments; 0: the image begins, or the first segment */
+    uint32_t run;
+    bool has_image; /* its end has been read */
+    uint64_t changes, bytes;
+    int64_t newest_ms; /* when the last change was written, or the image, if none follows it */
+    int64_t image_ended_ms;
+    bool image_has_records, has_units; /* in any partition */
+    struct log_early *early;
+    size_t early_count, early_capacity, text_len, text_capacity;
+    uint8_t *text; /* of these records */
+};
+
+/* Applies the next block. Returns its bytes; 0: more are needed; -1: damaged, `reason` says why. The
+ * partitions are held by their environments, and nobody follows their changes. */
+int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len, char reason[LOG_REASON_MAX]);
+/* All files have been played: the wanted partitions go on with their numbers. */
+void log_replay_end(struct log_replay *replay);
+/* For files without a note of their mode (mode.h): do they hold changes that a save alone would not have
+ * left? In doubt false. */
+bool log_replay_looks_like_wal(const struct log_replay *replay);
+void log_replay_free(struct log_replay *replay); /* what it owns */
+
+#endif

@@ -1,0 +1,121 @@
+/* See save.h. */
+#include "persist/wal/save.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mutant.h"
+#include "types/limits.h"
+
+struct log_save {
+    struct image image;
+    struct log *log;
+    struct log_chunks chunks;
+    uint32_t round;
+    bool failed; /* no memory */
+};
+
+static void take(void *context, const struct record *record)
+{
+    struct log_save *save = context;
+    if (!log_chunks_write(&save->log->epochs, &save->chunks, record)) save->failed = true;
+}
+
+static void end(struct log *log, struct log_saves *saves, unsigned partition)
+{
+    struct log_save *save = saves->under_way[partition];
+    if (!save) return;
+    image_end(&save->image);
+    log_chunks_free(&log->epochs, &save->chunks);
+    free(save);
+    saves->under_way[partition] = NULL;
+}
+
+static struct log_save *begin(struct log *log, struct log_saves *saves, struct partition *partition,
+                              uint32_t round)
+{
+    struct log_save *save = saves->under_way[partition->id];
+    if (save && save->round == round) return save;
+    end(log, saves, partition->id); /* of an image that was given up */
+    save = calloc(1, sizeof *save);
+    if (!save) return NULL;
+    save->log = log;
+    save->round = round;
+    image_begin(&save->image, partition, take, save);
+    saves->under_way[partition->id] = save;
+    return save;
+}
+
+/* All but the last chunk, which goes on growing unless it is a large one; with `is_last` that one, too.
+ * False: there was nothing to send. */
+static bool send(struct log_save *save, bool is_last)
+{
+    struct log_chunk *first = save->chunks.first, *next;
+    for (struct log_chunk *chunk = first; chunk; chunk = next) {
+        next = chunk->next;
+        if (!next && !is_last && chunk->capacity <= LOG_CHUNK_BYTES) break;
+        chunk->block = (struct log_block){.kind = next || !is_last ? LOG_BLOCK_IMAGE : LOG_BLOCK_IMAGED,
+                                          .partition = save->image.partition->id,
+                                          .epoch = save->round};
+        log_send_image(save->log, chunk);
+        save->chunks.first = next;
+    }
+    if (!save->chunks.first) save->chunks.last = NULL;
+    return save->chunks.first != first;
+}
+
+/* The partition's sequence stands behind the last record. */
+static bool finish(struct log_save *save)
+{
+    save->failed |= !image_tell_heard(&save->image);
+    if (save->failed) return false;
+    const uint64_t *sequence = &save->image.partition->sequence;
+    struct log_chunk *last = save->chunks.last;
+    size_t room = last ? last->capacity - last->len : 0;
+    if (room < sizeof *sequence) {
+        last = log_chunk_create(&save->log->epochs, sizeof *sequence);
+        if (!last) return false;
+        log_chunks_add(&save->chunks, last);
+    }
+    memcpy(last->records + last->len, sequence, sizeof *sequence);
+    last->len += sizeof *sequence;
+    send(save, true);
+    return true;
+}
+
+bool log_save_some(struct log *log, struct log_saves *saves, struct partition *partition, uint32_t round)
+{
+    struct log_save *save = begin(log, saves, partition, round);
+    bool more = save && image_some(&save->image, LIMIT(image_bytes));
+    if (!save || save->failed || (!more && !finish(save))) {
+        atomic_store(&log->image_broken, true);
+    } else if (more) {
+        send(save, false);
+        return false;
+    }
+    saves->done[partition->id] = round;
+    end(log, saves, partition->id);
+    return true;
+}
+
+static bool is_over(struct log *log, const struct log_save *save)
+{
+    return atomic_load(&log->image_state) != LOG_IMAGE_GATHERS ||
+           atomic_load(&log->image_round) != save->round;
+}
+
+bool log_save_tell(struct log *log, struct log_saves *saves, const struct record *record)
+{
+    struct log_save *save = saves->under_way[record->partition];
+    if (is_over(log, save)) {
+        end(log, saves, record->partition);
+        return false;
+    }
+    if (!MUTANT(image_misses_changes)) image_follow(&save->image, record);
+    return send(save, false);
+}
+
+void log_saves_free(struct log *log, struct log_saves *saves)
+{
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) end(log, saves, p);
+}

@@ -1,0 +1,26 @@
+/* save: a partition becomes a part of the log's image, some at a time, by whoever holds it. What is changed
+ * in it meanwhile is told to the image, too. See store/replay/image.h and log.h. Tests:
+ * test/unit/log_test.c. */
+#ifndef WEFT_PERSIST_WAL_SAVE_H
+#define WEFT_PERSIST_WAL_SAVE_H
+
+#include "persist/wal/log.h"
+#include "store/replay/image.h"
+
+/* Of each partition: its holder's. */
+struct log_saves {
+    struct log_save *under_way[PARTITION_COUNT]; /* NULL: none */
+    _Atomic uint32_t done[PARTITION_COUNT];      /* the last round that it is in; anybody may look */
+};
+
+/* Goes on with it, between units. True: it is done, or there was no memory, and the image fails. */
+bool log_save_some(struct log *log, struct log_saves *saves, struct partition *partition, uint32_t round);
+/* It has changed. True: the log is to be woken when the partition is not held any more. */
+bool log_save_tell(struct log *log, struct log_saves *saves, const struct record *record);
+static inline bool log_save_follow(struct log *log, struct log_saves *saves, const struct record *record)
+{
+    return UNLIKELY(saves->under_way[record->partition] != NULL) && log_save_tell(log, saves, record);
+}
+void log_saves_free(struct log *log, struct log_saves *saves);
+
+#endif

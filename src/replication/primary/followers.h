@@ -1,0 +1,77 @@
+/* followers: Redis, Valkey or weft servers that are this node's replicas (PSYNC), and who asks for a snapshot
+ * (SYNC).
+ *
+ *   records ─▶ commands ─▶ one stream ─▶ backlog: memory, then a file ─▶ followers' sessions
+ *              unit.h       order.h       backlog.h                        ▲
+ *   partitions ────────────────────────▶ snapshot.h ───────────────────────┘
+ *
+ * Every shard makes commands of what it changes. All else is shard 0's, which never leaves: a follower's
+ * session moves there, and is given a piece whenever it has sent the one before.
+ *
+ * A *history* is a stream without a hole, and has an ID. It begins at the cut of a snapshot, for which all
+ * partitions are held a moment, and ends when nobody is left who might go on with it, or a unit is lost.
+ *
+ * Invariants
+ *  F1 Before a partition's image begins every shard tells what it changes (`round`, `heard`).
+ *  F2 A snapshot has exactly the units before its offset.
+ *  F3 Who does not know deadlines of fields is never sent one: it is refused, or closed before that unit.
+ *
+ * Nothing here exists before the first follower. Tests: test/blackbox/followers_test.py. */
+#ifndef WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
+#define WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
+
+#include "shard/shard.h"
+
+#define FOLLOWERS_MAX     32
+#define FOLLOWER_HOST_MAX 256
+
+struct session_unit;
+
+/* ---- every shard ---- */
+void followers_look(struct shard *shard); /* at the beginning of each turn */
+void followers_rest(struct shard *shard); /* at its end */
+/* shard->feeds: the record sink has got this. */
+void followers_tell(struct shard *shard, const struct record *record);
+/* Before a command empties or swaps databases in all partitions, of which records say nothing to followers;
+ * followers_repeat() comes after it. `shard` may be NULL. */
+void followers_begin_all(struct shard *shard);
+/* Followers get the command that has run, in these words. */
+void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc);
+/* shard->unfed; unit->unfed: see persist_suspend(). */
+void followers_suspend(struct shard *shard, struct session_unit *unit);
+void followers_resume(struct shard *shard, struct session_unit *unit);
+/* Of the stream: all that has been changed is before it. */
+uint64_t followers_offset(const struct node *node);
+/* How many have said that they have all before this offset. */
+int64_t followers_with(const struct node *node, uint64_t offset);
+/* How many say how far they are, and were heard within min-replicas-max-lag. */
+int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us);
+
+/* ---- shard 0 ---- */
+void followers_lead(struct shard *shard);       /* shard->leads: before output is sent */
+void followers_forget(struct session *session); /* one with SESSION_FOLLOWER is destroyed next; any shard */
+/* The node stops. True: this session is not closed with the others: it gets their last changes first. */
+bool followers_keep(const struct session *session);
+void followers_free(struct node *node); /* no actor runs any more */
+
+/* ---- for INFO and ROLE: any shard; each field by itself is true ---- */
+struct follower_report {
+    char host[FOLLOWER_HOST_MAX];
+    const char *state; /* Redis's word */
+    bool is_online;
+    uint16_t port;
+    uint64_t offset;
+    int64_t heard_us; /* monotonic */
+};
+struct followers_report {
+    uint64_t first; /* of the backlog */
+    uint64_t memory_bytes, disk_bytes;
+    bool has_history;
+    unsigned count;
+    struct follower_report of[FOLLOWERS_MAX];
+};
+void followers_report(const struct node *node, struct followers_report *out);
+void followers_reply_role(struct command_context *ctx); /* a master's */
+uint64_t followers_memory(const struct node *node);     /* bytes of the backlog there */
+
+#endif

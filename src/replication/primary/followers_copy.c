@@ -1,0 +1,224 @@
+/* Shard 0 has a snapshot made for the followers that wait (replication/primary/snapshot.h), one at a time:
+ *
+ *   OPENS the file ─▶ ASKS all shards to tell their changes ─▶ IMAGES, a slice in each turn ─▶ the cut
+ *   ─▶ the thread WRITES ─▶ IS_OVER: followers read it, and the last one closes it
+ *
+ * One that fails, or that nobody wants any more, goes the same way in a hurry. See followers.h. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "io/world.h"
+#include "persist/wal/log.h"
+#include "persist/shard/export.h"
+#include "replication/primary/followers_internal.h"
+#include "shard/take.h"
+#include "types/limits.h"
+
+#define TURN_US     250  /* of images */
+#define LOOK_US     1000 /* at what others do meanwhile */
+#define SPARE_BYTES (UINT64_C(64) << 20)
+
+static unsigned count_followers(const struct followers *all, enum follower_state state)
+{
+    unsigned count = 0;
+    for (int i = 0; i < FOLLOWERS_MAX; i++) count += follower_is(&all->of[i], state);
+    return count;
+}
+
+/* ---- beginning and end ---- */
+
+static void closed(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    followers_of(shard->node)->copies--;
+    free(wait);
+}
+
+void followers_copy_leave(struct shard *shard, struct follower_copy *copy)
+{
+    if (--copy->users > 0) return;
+    copy->wait.done = closed;
+    if (copy->file)
+        io_file_close(copy->file, &copy->wait);
+    else
+        closed(shard, &copy->wait, 0);
+}
+
+/* Those who waited for it are told, and nobody begins the next one at once. */
+static void fail(struct shard *shard, struct followers *all, int error, enum follower_state who)
+{
+    const char *why = error == -ENOBUFS ? "data changes faster than the disk takes it" : strerror(-error);
+    snprintf(all->refusal, sizeof all->refusal, "no snapshot can be written in `dir`: %s", why);
+    all->refuses_until_us = shard->now_monotonic_us + shard->config.repl_timeout_s * 1000000;
+    for (int i = 0; i < FOLLOWERS_MAX; i++)
+        if (follower_is(&all->of[i], who)) followers_refuse(shard, all->of[i].session, all->refusal);
+}
+
+static void end(struct shard *shard, struct followers *all, enum follower_state who)
+{
+    struct follower_copy *copy = all->copy;
+    struct snapshot *snapshot = &copy->snapshot;
+    int error = atomic_load(&snapshot->error);
+    if (copy->thread) io_thread_join(copy->thread);
+    if (snapshot->io) shard->node->host.io_destroy(shard->node->host.context, snapshot->io);
+    snapshot_free(snapshot);
+    if (!error)
+        followers_say(shard, CONFIG_LOG_NOTICE, "A snapshot for replicas is made: %.1f MB in %.2f s",
+                      (double)snapshot->bytes / 1e6,
+                      (double)(shard->now_monotonic_us - copy->began_us) / 1e6);
+    else if (error != -ECANCELED)
+        fail(shard, all, error, who);
+    copy->state = COPY_IS_OVER;
+    all->copy = NULL;
+    followers_copy_leave(shard, copy);
+}
+
+static void opened(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    struct follower_copy *copy = (struct follower_copy *)wait;
+    const struct node_host *host = &shard->node->host;
+    int error = (int)result;
+    if (error) copy->file = NULL;
+    if (copy->file) copy->snapshot.io = host->io_create(host->context, &error);
+    if (copy->snapshot.io) copy->thread = io_thread_start("snapshot", snapshot_run, &copy->snapshot, &error);
+    copy->state = COPY_ASKS;
+    if (copy->thread) return;
+    if (copy->file) io_file_remove(shard->io, copy->snapshot.path);
+    snapshot_fail(&copy->snapshot, error);
+    end(shard, followers_of(shard->node), FOLLOWER_WAITS);
+}
+
+/* No client shall hear MISCONF because of a follower: there is room for the next image, and the log's next
+ * segments. */
+static uint64_t spare_bytes(const struct shard *shard)
+{
+    const struct log *log = shard->node->log;
+    if (!log || !(shard->config.appendonly || shard->config.save_count)) return SPARE_BYTES;
+    uint64_t image_bytes = atomic_load(&log->report.image_bytes);
+    return 4 * SPARE_BYTES + (image_bytes ? image_bytes : (uint64_t)node_memory(shard->node));
+}
+
+static void begin(struct shard *shard, struct followers *all)
+{
+    const struct node *node = shard->node;
+    struct follower_copy *copy = aligned_alloc(_Alignof(struct follower_copy), sizeof *copy);
+    if (!copy) {
+        fail(shard, all, -ENOMEM, FOLLOWER_WAITS);
+        return;
+    }
+    *copy = (struct follower_copy){.wait = {opened},
+                                   .snapshot = {.memory = node->memory,
+                                                .limit_bytes = node->partitions[0]->limit_bytes,
+                                                .spare_bytes = spare_bytes(shard),
+                                                .hash_seed = node->hash_seed,
+                                                .databases = node->partitions[0]->databases},
+                                   .users = 1,
+                                   .began_us = shard->now_monotonic_us};
+    struct snapshot *snapshot = &copy->snapshot;
+    snprintf(snapshot->folder, sizeof snapshot->folder, "%s", followers_folder(&shard->config));
+    snprintf(snapshot->path, sizeof snapshot->path, "%s/temp-%.16s.rdb", snapshot->folder, node->run_id);
+    copy->file = io_file_open(shard->io, snapshot->path,
+                              IO_FILE_READ | IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_EXCLUSIVE, &copy->wait);
+    all->copy = copy;
+    all->copies++;
+}
+
+/* ---- images ---- */
+
+/* F1. A shard that comes later looks before it does anything. */
+static bool all_tell(const struct shard *shard, const struct followers *all)
+{
+    uint32_t round = atomic_load(&all->round);
+    if (round % 2 == 0 || atomic_load(&shard->node->resharding)) return false;
+    for (unsigned i = 0; i < shard->actors; i++)
+        if (atomic_load(&all->lanes[i].heard) != round) return false;
+    return true;
+}
+
+/* False: it has to wait, for the partition or the thread. */
+static bool image_a_slice(struct shard *shard, struct followers *all, struct follower_copy *copy)
+{
+    struct partition *partition = shard->node->partitions[copy->partition];
+    if (snapshot_is_behind(&copy->snapshot) || !take_try(shard, partition)) return false;
+    struct snapshot_image **image = &all->images[partition->id];
+    if (!*image) *image = snapshot_image_begin(&copy->snapshot, partition);
+    if (!*image || !image_some(&(*image)->image, LIMIT(image_bytes))) copy->partition++;
+    take_leave(shard, partition);
+    return true;
+}
+
+/* True: all are through. */
+static bool image_a_while(struct shard *shard, struct followers *all, struct follower_copy *copy)
+{
+    int64_t until_us = io_monotonic_us(shard->io) + TURN_US;
+    while (copy->partition < PARTITION_COUNT && image_a_slice(shard, all, copy)) {
+        if (io_monotonic_us(shard->io) < until_us) continue;
+        shard->leads_at_us = shard->now_monotonic_us;
+        break;
+    }
+    return copy->partition == PARTITION_COUNT;
+}
+
+/* ---- the cut ---- */
+
+/* Gives it to all who wait and can read the same version. Returns that; 0: nobody wants it. */
+static uint16_t give(struct shard *shard, struct followers *all, struct follower_copy *copy)
+{
+    bool is_timed = export_version(shard->node) != RDB_FILE_VERSION;
+    uint16_t version = 0;
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
+        if (!follower_is(f, FOLLOWER_WAITS)) continue;
+        const struct follower_wish *wish = f->session->wish;
+        uint16_t wanted = is_timed ? followers_timed_version(shard, wish) : RDB_FILE_VERSION;
+        if (!wanted) followers_refuse(shard, f->session, FOLLOWER_NO_DEADLINES);
+        if (!wanted || (version && wanted != version)) continue;
+        version = wanted;
+        if (!wish->only_snapshot) f->sent = followers_begin_history(all);
+        atomic_store(&f->acked, f->sent);
+        atomic_store(&f->state, FOLLOWER_IS_CUT);
+        f->copy = copy;
+        copy->users++;
+    }
+    return version;
+}
+
+/* F2. False: somebody keeps a partition. */
+static bool cut(struct shard *shard, struct followers *all, struct follower_copy *copy)
+{
+    struct snapshot *snapshot = &copy->snapshot;
+    if (!(shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts) : take_all(shard))) return false;
+    for (int p = 0; p < PARTITION_COUNT; p++) {
+        if (all->images[p]) snapshot_image_end(all->images[p]);
+        all->images[p] = NULL;
+    }
+    int error = atomic_load(&snapshot->error);
+    uint16_t version = error ? 0 : give(shard, all, copy);
+    if (shard->excludes) take_end_exclusive(shard, &(struct bitmap256){0});
+    if (error && error != -ECANCELED) fail(shard, all, error, FOLLOWER_WAITS);
+    if (version) export_write_head(&snapshot->writer, shard->node, shard->now_us, version);
+    for (unsigned db = 0; db < snapshot->databases; db++) {
+        struct partition_tally sum = export_count(shard->node, (uint8_t)db);
+        snapshot->sizes[db] = (struct snapshot_size){sum.keys, sum.expires};
+    }
+    if (!version) snapshot_fail(snapshot, -ECANCELED);
+    snapshot->now_ms = shard->env.now_ms;
+    atomic_store(&snapshot->is_cut, true);
+    return true;
+}
+
+void followers_copy_step(struct shard *shard, struct followers *all)
+{
+    struct follower_copy *copy = all->copy;
+    bool is_awaited = count_followers(all, FOLLOWER_WAITS) > 0;
+    if (!copy && is_awaited) begin(shard, all);
+    if (!copy || copy->state == COPY_OPENS) return;
+    shard->leads_at_us = shard->now_monotonic_us + LOOK_US;
+    if (copy->state == COPY_WRITES ? copy->users == 1 : !is_awaited)
+        snapshot_fail(&copy->snapshot, -ECANCELED);
+    bool has_failed = atomic_load(&copy->snapshot.error) != 0;
+    if (copy->state == COPY_ASKS && (has_failed || all_tell(shard, all))) copy->state = COPY_IMAGES;
+    if (copy->state == COPY_IMAGES && (has_failed || image_a_while(shard, all, copy)) &&
+        cut(shard, all, copy))
+        copy->state = COPY_WRITES;
+    if (copy->state == COPY_WRITES && atomic_load(&copy->snapshot.is_over)) end(shard, all, FOLLOWER_IS_CUT);
+}

@@ -1,0 +1,128 @@
+/* What the files of followers.h share. Nobody else includes it. */
+#ifndef WEFT_REPLICATION_PRIMARY_FOLLOWERS_INTERNAL_H
+#define WEFT_REPLICATION_PRIMARY_FOLLOWERS_INTERNAL_H
+
+#include "replication/primary/backlog.h"
+#include "replication/primary/order.h"
+#include "replication/primary/snapshot.h"
+#include "replication/primary/followers.h"
+#include "shard/internal.h"
+
+/* What a client has said of itself, and asks for. */
+struct follower_wish {
+    char host[FOLLOWER_HOST_MAX]; /* "": where it comes from */
+    uint16_t port;
+    enum { FOLLOWER_SILENT, FOLLOWER_REDIS_8, FOLLOWER_VALKEY_8, FOLLOWER_VALKEY_9 } kind;
+    bool only_snapshot;
+    bool counts;               /* PSYNC: it knows offsets, and says how far it is */
+    bool has_acked;            /* ... and has done so */
+    char id[NODE_ID_LEN + 1];  /* of the history that it would go on with; "": none */
+    int64_t offset;            /* ... of which it has all before this */
+    struct follower *follower; /* NULL: it has no place */
+};
+
+enum follower_state {
+    FOLLOWER_NONE,
+    FOLLOWER_WAITS,  /* for the next cut */
+    FOLLOWER_IS_CUT, /* its snapshot is being written, */
+    FOLLOWER_COPIES, /* and sent */
+    FOLLOWER_ONLINE,
+    FOLLOWER_AWAY, /* the backlog is kept for it */
+};
+
+struct follower {
+    struct file_wait read;      /* first member */
+    struct session *session;    /* NULL: none, or away */
+    struct follower_copy *copy; /* that it gets, or has a read under way of; one of its users */
+    uint64_t copied;            /* bytes of that */
+    uint64_t sent;              /* offset */
+    uint64_t traffic;           /* of its session, when it was heard last */
+    char *buffer;               /* BACKLOG_BLOCK_BYTES, while it reads */
+    size_t reading;             /* bytes; 0: no read is under way. Until then its place is not free */
+    /* Written by shard 0, read by all. */
+    _Atomic int state;         /* enum follower_state */
+    _Atomic uint64_t acked;    /* offset */
+    _Atomic int64_t confirmed; /* ... or more, where nothing has changed since; -1: it has not said any */
+    _Atomic int64_t heard_us;
+    _Atomic uint64_t host[FOLLOWER_HOST_MAX / 8];
+    _Atomic uint16_t port;
+    _Atomic bool counts; /* as its wish says */
+};
+
+/* A snapshot, from its beginning until nobody reads it any more. */
+struct follower_copy {
+    struct file_wait wait; /* first member */
+    struct snapshot snapshot;
+    enum { COPY_OPENS, COPY_ASKS, COPY_IMAGES, COPY_WRITES, COPY_IS_OVER } state;
+    struct io_file *file;
+    struct io_thread *thread;
+    unsigned partition; /* whose image is under way */
+    unsigned users;
+    int64_t began_us; /* monotonic */
+};
+
+struct followers {
+    struct feed_order order;
+    struct followers_lane {
+        _Alignas(64) struct feed_lane lane;
+        _Atomic uint32_t heard; /* round */
+        uint32_t answered;      /* `news` when it looked at those who WAIT */
+    } lanes[SHARDS_MAX];
+    struct snapshot_image *images[PARTITION_COUNT]; /* each its holder's; NULL: none */
+    _Atomic uint32_t round;                         /* odd: shards tell what they change */
+    _Atomic bool streams;                           /* there is a history; begins while all is held */
+    _Alignas(64) _Atomic uint64_t waiters;          /* shards with clients in WAIT, a bit each */
+    _Atomic uint32_t news;                          /* grows when a follower has confirmed more */
+    _Atomic bool asks;                              /* followers shall say how far they are */
+    _Atomic uint64_t first, in_memory, end;         /* the backlog's, for reports */
+    struct follower of[FOLLOWERS_MAX];
+    /* Shard 0's own. */
+    struct file_wait backlog_wait;
+    struct backlog backlog;
+    bool has_told_error;
+    char name[64];              /* of the backlog's file */
+    struct follower_copy *copy; /* that is being made; NULL: none */
+    unsigned copies;            /* that exist */
+    uint64_t changed, timed;    /* offsets behind the last unit with a change; with deadlines of fields */
+    int64_t timed_us;           /* monotonic: when that came; 0: never */
+    int64_t tick_us, pinged_us; /* monotonic: the next look at all; the last PING */
+    int64_t warned_us;          /* ... of a refusal */
+    char refusal[200];          /* why nobody is given a snapshot, */
+    int64_t refuses_until_us;
+    int64_t stopped_us; /* monotonic: since when the node stops; 0: it does not */
+    uint64_t last;      /* offset behind the last change of its clients, */
+    bool has_last;      /* when they have all gone */
+};
+
+static inline struct followers *followers_of(const struct node *node)
+{
+    return atomic_load_explicit(&node->followers, memory_order_acquire);
+}
+static inline bool follower_is(const struct follower *follower, enum follower_state state)
+{
+    return atomic_load_explicit(&follower->state, memory_order_relaxed) == (int)state;
+}
+/* `dir` is empty if somebody had removed the folder before the start. */
+static inline const char *followers_folder(const struct config *config)
+{
+    return config->dir.len ? config->dir.ptr : ".";
+}
+
+/* ---- followers_lead.c ---- */
+#define FOLLOWER_NO_DEADLINES                                                                                \
+    "hashes here have fields with deadlines, which need Redis 7.4 or Valkey 9 (for 7.4 set "                 \
+    "repl-field-deadlines yes)"
+void followers_say(struct shard *shard, enum config_log level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+/* It has not been answered yet: it is told why not, and closed. */
+void followers_refuse(struct shard *shard, struct session *session, const char *why);
+/* The snapshot that a follower can read if there are deadlines of fields; 0: there is none. */
+uint16_t followers_timed_version(const struct shard *shard, const struct follower_wish *wish);
+/* All partitions are held: there is a history from here on, unless there is one. Returns the offset. */
+uint64_t followers_begin_history(struct followers *all);
+
+/* ---- followers_copy.c ---- */
+void followers_copy_step(struct shard *shard, struct followers *all);
+void followers_copy_leave(struct shard *shard, struct follower_copy *copy); /* one user less */
+
+#endif

@@ -1,0 +1,547 @@
+/* Shard 0 leads the followers: gives each its place, keeps the history, and sends. See followers.h. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "persist/shard/export.h"
+#include "replication/primary/followers_internal.h"
+#include "replication/replica/replica.h"
+
+#define SECOND_US       1000000
+#define STOP_LOOK_US    5000
+#define WARNED_EVERY_US 60000000
+#define FLIGHT_BYTES    (12u << 20) /* of what was sent so much may be in sockets, and lost with them */
+#define MEMORY_LEAST    (16u << 20) /* of the backlog: who keeps up needs no disk */
+
+void followers_say(struct shard *shard, enum config_log level, const char *format, ...)
+{
+    const struct node_host *host = &shard->node->host;
+    char line[1024];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    if (host->log) host->log(host->context, level, line);
+}
+
+static void say_of(struct shard *shard, enum config_log level, const struct session *session,
+                   const char *what, const char *why)
+{
+    const struct follower_wish *wish = session->wish;
+    followers_say(shard, level, "Replica %s:%u %s%s", wish->host, wish->port, what, why);
+}
+
+/* ---- a follower goes ---- */
+
+static void leave_copy(struct shard *shard, struct follower *f)
+{
+    if (f->copy) followers_copy_leave(shard, f->copy);
+    f->copy = NULL;
+}
+
+/* `may_return`: what it lacks is kept. */
+static void release(struct follower *f, bool may_return)
+{
+    struct session *session = f->session;
+    may_return &= follower_is(f, FOLLOWER_ONLINE) && session->wish->counts;
+    atomic_store(&f->confirmed, -1);
+    atomic_store(&f->state, may_return ? FOLLOWER_AWAY : FOLLOWER_NONE);
+    atomic_store(&f->heard_us, session->shard->now_monotonic_us);
+    if (!f->reading) leave_copy(session->shard, f);
+    session->wish->follower = NULL;
+    f->session = NULL;
+}
+
+void followers_forget(struct session *session)
+{
+    if (!session->wish->follower) return;
+    say_of(session->shard, CONFIG_LOG_NOTICE, session, "has lost its connection", "");
+    release(session->wish->follower, true);
+}
+
+static void end_session(struct shard *shard, struct session *session)
+{
+    if (session->wish->follower) release(session->wish->follower, false);
+    session->flags |= SESSION_CLOSE_AFTER_REPLY;
+    shard_want_output(shard, session);
+}
+
+/* A replica asks again every second. */
+void followers_refuse(struct shard *shard, struct session *session, const char *why)
+{
+    struct followers *all = followers_of(shard->node);
+    if (all && (!all->warned_us || shard->now_monotonic_us - all->warned_us > WARNED_EVERY_US)) {
+        all->warned_us = shard->now_monotonic_us;
+        say_of(shard, CONFIG_LOG_WARNING, session, "is refused: ", why);
+    }
+    reply_errorf(&session->out, "ERR weft cannot be followed now: %s", why);
+    end_session(shard, session);
+}
+
+static void drop(struct shard *shard, struct follower *f, const char *why, bool may_return)
+{
+    struct session *session = f->session;
+    say_of(shard, CONFIG_LOG_WARNING, session, "is disconnected: ", why);
+    release(f, may_return);
+    clients_close(shard, session);
+}
+
+/* ---- the history ---- */
+
+/* Does it depend on the history that there is? */
+static bool follows_history(const struct follower *f)
+{
+    if (follower_is(f, FOLLOWER_NONE) || follower_is(f, FOLLOWER_WAITS)) return false;
+    return !f->session || !f->session->wish->only_snapshot;
+}
+
+uint64_t followers_begin_history(struct followers *all)
+{
+    uint64_t offset = feed_order_cut(&all->order);
+    if (atomic_load(&all->streams)) return offset;
+    backlog_begin(&all->backlog, offset);
+    atomic_store(&all->order.loss, FEED_WHOLE);
+    atomic_store(&all->streams, true);
+    return offset;
+}
+
+static void end_history(struct shard *shard, struct followers *all, const char *why)
+{
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
+        if (!follows_history(f)) continue;
+        if (f->session) drop(shard, f, why, false);
+        atomic_store(&f->state, FOLLOWER_NONE);
+    }
+    atomic_store(&all->streams, false);
+    atomic_store(&shard->node->replication_seed, prng_next(&shard->prng));
+    backlog_begin(&all->backlog, all->backlog.end);
+}
+
+static void lose_history(struct shard *shard, struct followers *all, enum feed_loss loss)
+{
+    static const char *const reasons[] = {
+        [FEED_NO_MEMORY] = "a change is above 1 GB, or changes come faster than memory and disk take them",
+        [FEED_REPLACED] = "data was emptied or replaced by another node",
+        [FEED_TOO_LATE] = "another node's entry has come too far from its stream's end for Redis to take it"};
+    end_history(shard, all, reasons[loss]);
+    if (loss == FEED_REPLACED) return;
+    snprintf(all->refusal, sizeof all->refusal, "%s", reasons[loss]); /* it may well happen again */
+    all->refuses_until_us = shard->now_monotonic_us + shard->config.repl_timeout_s * SECOND_US;
+}
+
+static struct backlog_limits limits_of(const struct config *config)
+{
+    uint64_t memory_bytes = (uint64_t)config->repl_backlog_size;
+    return (struct backlog_limits){memory_bytes > MEMORY_LEAST ? memory_bytes : MEMORY_LEAST,
+                                   (uint64_t)config->repl_backlog_disk_size, followers_folder(config)};
+}
+
+static void gather(struct shard *shard, struct followers *all)
+{
+    const struct backlog_limits limits = limits_of(&shard->config);
+    struct feed_piece piece;
+    enum feed_loss loss = feed_order_gather(&all->order);
+    if (shard->role & REPLICA_LOADS) loss = FEED_REPLACED;
+    while (!loss && feed_order_next(&all->order, all->backlog.end, &piece)) {
+        if (!backlog_append(&all->backlog, &limits, piece.parts, FEED_PARTS)) loss = FEED_NO_MEMORY;
+        if (!piece.is_quiet) all->changed = all->backlog.end;
+        if (!piece.has_deadlines) continue;
+        all->timed = all->backlog.end;
+        all->timed_us = shard->now_monotonic_us;
+    }
+    if (loss) lose_history(shard, all, loss);
+}
+
+/* A command of its own for all followers, which changes nothing. */
+static void speak(struct followers *all, const struct slice *argv, int argc)
+{
+    struct feed_lane *lane = &all->lanes[0].lane;
+    feed_unit_say(feed_lane_unit(lane), FEED_ANY_DB, argv, argc);
+    feed_lane_end(&all->order, lane, 0, true);
+}
+
+/* During CLIENT PAUSE the offset stands still, so that it can be seen that a follower has all. */
+static void speak_if_due(struct shard *shard, struct followers *all)
+{
+    if (atomic_load_explicit(&all->asks, memory_order_relaxed) && atomic_exchange(&all->asks, false))
+        speak(all, (const struct slice[]){SLICE("REPLCONF"), SLICE("GETACK"), SLICE("*")}, 3);
+    if (shard->now_monotonic_us - all->pinged_us < shard->config.repl_ping_period_s * SECOND_US) return;
+    if (all->pinged_us && !shard->pause_until_us) speak(all, &SLICE("PING"), 1);
+    all->pinged_us = shard->now_monotonic_us;
+}
+
+/* Keeps what followers need, and ends the history when there are none. */
+static void keep(struct shard *shard, struct followers *all)
+{
+    const struct backlog_limits limits = limits_of(&shard->config);
+    uint64_t needed = UINT64_MAX;
+    for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
+        uint64_t offset = atomic_load(&f->acked);
+        if (f->sent > offset + FLIGHT_BYTES) offset = f->sent - FLIGHT_BYTES;
+        if (follows_history(f) && offset < needed) needed = offset;
+    }
+    if (needed == UINT64_MAX) end_history(shard, all, "");
+    backlog_step(&all->backlog, &limits, needed);
+    if (all->backlog.error && !all->has_told_error)
+        followers_say(shard, CONFIG_LOG_WARNING, "Changes for replicas cannot be kept in %s: %s",
+                      limits.folder, strerror(-all->backlog.error));
+    all->has_told_error = all->backlog.error != 0;
+}
+
+static void backlog_has_done(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    backlog_done(&followers_of(shard->node)->backlog, result);
+}
+
+/* ---- a follower comes ---- */
+
+uint16_t followers_timed_version(const struct shard *shard, const struct follower_wish *wish)
+{
+    if (wish->kind == FOLLOWER_VALKEY_9) return RDB_FILE_VERSION_VALKEY;
+    bool knows = wish->kind == FOLLOWER_REDIS_8 || wish->only_snapshot ||
+                 (wish->kind == FOLLOWER_SILENT && shard->config.repl_field_deadlines);
+    return knows ? RDB_FILE_VERSION_DEADLINES : 0;
+}
+
+/* Without a name of its own: its address, less the port. */
+static void name_host(const struct session *session)
+{
+    struct follower_wish *wish = session->wish;
+    const char *host = session->address + (session->address[0] == '[');
+    int len = (int)(strrchr(host, ':') - host) - (host != session->address);
+    if (!wish->host[0]) snprintf(wish->host, sizeof wish->host, "%.*s", len, host);
+}
+
+static bool is_same(const struct follower *f, const uint64_t *host, uint16_t port)
+{
+    for (size_t i = 0; i < FOLLOWER_HOST_MAX / 8; i++)
+        if (atomic_load(&f->host[i]) != host[i]) return false;
+    return atomic_load(&f->port) == port;
+}
+
+/* If it was away, nothing is kept for that any more. Others that are away give way. NULL: all are taken. */
+static struct follower *find_place(struct followers *all, const struct follower_wish *wish)
+{
+    uint64_t host[FOLLOWER_HOST_MAX / 8] = {0};
+    struct follower *place = NULL;
+    memcpy(host, wish->host, strlen(wish->host));
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
+        if (follower_is(f, FOLLOWER_AWAY) && is_same(f, host, wish->port))
+            atomic_store(&f->state, FOLLOWER_NONE);
+        if (!f->session && !f->reading && (!place || follower_is(place, FOLLOWER_AWAY))) place = f;
+    }
+    if (!place) return NULL;
+    for (size_t i = 0; i < FOLLOWER_HOST_MAX / 8; i++) atomic_store(&place->host[i], host[i]);
+    atomic_store(&place->port, wish->port);
+    atomic_store(&place->counts, wish->counts);
+    return place;
+}
+
+static bool can_go_on(const struct shard *shard, const struct followers *all,
+                      const struct follower_wish *wish, const char *id)
+{
+    uint64_t offset = (uint64_t)wish->offset;
+    return atomic_load(&all->streams) && !wish->only_snapshot && strcmp(wish->id, id) == 0 &&
+           offset >= all->backlog.first && offset <= all->backlog.end &&
+           (offset >= all->timed || followers_timed_version(shard, wish));
+}
+
+/* NULL: it may wait for a snapshot. */
+static const char *reason_to_refuse(const struct shard *shard, const struct followers *all,
+                                    const struct follower_wish *wish)
+{
+    int64_t now_us = shard->now_monotonic_us;
+    bool was_timed = all->timed_us && now_us - all->timed_us < shard->config.repl_timeout_s * SECOND_US;
+    if (now_us < all->refuses_until_us) return all->refusal;
+    if (!followers_timed_version(shard, wish) &&
+        (was_timed || export_version(shard->node) != RDB_FILE_VERSION))
+        return FOLLOWER_NO_DEADLINES;
+    return NULL;
+}
+
+static void read_done(struct shard *shard, struct file_wait *wait, int64_t result);
+
+static void welcome(struct shard *shard, struct followers *all, struct session *session)
+{
+    struct follower_wish *wish = session->wish;
+    char id[NODE_ID_LEN + 1];
+    name_host(session);
+    node_write_id(atomic_load(&shard->node->replication_seed), id);
+    bool goes_on = can_go_on(shard, all, wish, id);
+    const char *reason = goes_on ? NULL : reason_to_refuse(shard, all, wish);
+    struct follower *f = reason ? NULL : find_place(all, wish);
+    if (!f) {
+        followers_refuse(shard, session, reason ? reason : "it has too many replicas");
+        return;
+    }
+    f->read.done = read_done;
+    f->session = session;
+    f->copied = 0;
+    f->sent = goes_on ? (uint64_t)wish->offset : 0;
+    wish->follower = f;
+    atomic_store(&f->acked, f->sent);
+    atomic_store(&f->heard_us, shard->now_monotonic_us);
+    atomic_store(&f->state, goes_on ? FOLLOWER_ONLINE : FOLLOWER_WAITS);
+    shard->stats.partial_syncs += goes_on;
+    shard->stats.full_syncs += !goes_on;
+    shard->stats.refused_partial_syncs += !goes_on && wish->id[0];
+    say_of(shard, CONFIG_LOG_NOTICE, session, goes_on ? "goes on where it was" : "asks for all data", "");
+    if (!goes_on) return;
+    char line[16 + NODE_ID_LEN];
+    reply_raw(&session->out, line, (size_t)snprintf(line, sizeof line, "+CONTINUE %s\r\n", id));
+    shard_want_output(shard, session);
+}
+
+static struct followers *create(struct shard *shard)
+{
+    struct followers *all = aligned_alloc(_Alignof(struct followers), sizeof *all);
+    if (!all) return NULL;
+    memset(all, 0, sizeof *all);
+    snprintf(all->name, sizeof all->name, "temp-%.16s.backlog", shard->node->run_id);
+    all->backlog_wait.done = backlog_has_done;
+    all->backlog = (struct backlog){.io = shard->io, .user = &all->backlog_wait, .name = all->name};
+    for (int i = 0; i < FOLLOWERS_MAX; i++) atomic_init(&all->of[i].confirmed, -1);
+    atomic_store_explicit(&shard->node->followers, all, memory_order_release);
+    return all;
+}
+
+#define ENDED (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE | SESSION_PEER_END)
+
+/* NULL: there was no memory. */
+static struct followers *welcome_all(struct shard *shard)
+{
+    struct followers *all = followers_of(shard->node);
+    if (!all) all = create(shard);
+    shard->follower_comes = false;
+    for (struct session *s = shard->sessions; s; s = s->all_next) {
+        if ((s->flags & (SESSION_FOLLOWER | SESSION_MOVING | ENDED)) != SESSION_FOLLOWER || s->wish->follower)
+            continue;
+        if (all)
+            welcome(shard, all, s);
+        else
+            followers_refuse(shard, s, "there is no memory");
+    }
+    return all;
+}
+
+/* ---- sending ---- */
+
+static void put(struct shard *shard, struct follower *f, const void *bytes, size_t len)
+{
+    f->session->out.limit = 0; /* it is given no more than it has sent */
+    reply_raw(&f->session->out, bytes, len);
+    shard->stats.followed_bytes += len;
+    shard_want_output(shard, f->session);
+}
+
+static void read_done(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    struct follower *f = (struct follower *)wait;
+    struct backlog *backlog = &followers_of(shard->node)->backlog;
+    bool is_whole = result == (int64_t)f->reading;
+    f->reading = 0;
+    backlog->reads -= !f->copy;
+    if (!f->session) {
+        leave_copy(shard, f);
+    } else if (!is_whole) {
+        drop(shard, f, "what is kept for it cannot be read", false);
+    } else if (f->copy || f->sent >= backlog->first) {
+        put(shard, f, f->buffer, (size_t)result);
+        *(f->copy ? &f->copied : &f->sent) += (uint64_t)result;
+    }
+    free(f->buffer);
+    f->buffer = NULL;
+}
+
+/* False: it has something to send still, or there is no memory for now. */
+static bool may_read(struct follower *f)
+{
+    if (!f->reading && reply_len(&f->session->out) < BACKLOG_BLOCK_BYTES)
+        f->buffer = malloc(BACKLOG_BLOCK_BYTES);
+    return !f->reading && f->buffer;
+}
+
+static void announce_copy(struct shard *shard, struct follower *f)
+{
+    char id[NODE_ID_LEN + 1], line[128];
+    node_write_id(atomic_load(&shard->node->replication_seed), id);
+    if (f->session->wish->counts)
+        put(shard, f, line,
+            (size_t)snprintf(line, sizeof line, "+FULLRESYNC %s %" PRIu64 "\r\n", id, f->sent));
+    put(shard, f, line, (size_t)snprintf(line, sizeof line, "$%" PRIu64 "\r\n", f->copy->snapshot.bytes));
+    atomic_store(&f->state, FOLLOWER_COPIES);
+}
+
+static void send_copy(struct shard *shard, struct follower *f)
+{
+    uint64_t left = f->copy->snapshot.bytes - f->copied;
+    if (left == 0) {
+        say_of(shard, CONFIG_LOG_NOTICE, f->session, "has been sent all data", "");
+        leave_copy(shard, f);
+        atomic_store(&f->heard_us, shard->now_monotonic_us);
+        atomic_store(&f->state, FOLLOWER_ONLINE);
+        if (f->session->wish->only_snapshot) end_session(shard, f->session);
+    } else if (may_read(f)) {
+        f->reading = left < BACKLOG_BLOCK_BYTES ? left : BACKLOG_BLOCK_BYTES;
+        io_file_read(f->copy->file, f->buffer, f->reading, f->copied, &f->read);
+    }
+}
+
+static void send_stream(struct shard *shard, struct backlog *backlog, struct follower *f)
+{
+    if (f->sent < backlog->in_memory) {
+        if (may_read(f)) f->reading = backlog_read(backlog, f->sent, f->buffer, &f->read);
+        return;
+    }
+    while (f->sent < backlog->end && reply_len(&f->session->out) < BACKLOG_BLOCK_BYTES &&
+           !f->session->out.failed) {
+        struct slice bytes = backlog_look(backlog, f->sent);
+        put(shard, f, bytes.ptr, bytes.len);
+        f->sent += bytes.len;
+    }
+}
+
+/* What has changed nothing needs no confirmation. */
+static void confirm(struct shard *shard, struct followers *all, struct follower *f)
+{
+    uint64_t acked = atomic_load(&f->acked);
+    int64_t confirmed =
+        (int64_t)(acked >= all->changed && acked < all->backlog.end ? all->backlog.end : acked);
+    if (!f->session->wish->has_acked || confirmed <= atomic_load(&f->confirmed)) return;
+    atomic_store(&f->confirmed, confirmed);
+    atomic_fetch_add(&all->news, 1);
+    node_knock(shard->node, atomic_exchange(&all->waiters, 0));
+}
+
+/* Why the stream has nothing for it any more; NULL: it has. */
+static const char *reason_to_drop(const struct shard *shard, const struct followers *all,
+                                  const struct follower *f)
+{
+    if (!follows_history(f)) return NULL;
+    if (f->sent < all->backlog.first)
+        return "it is further behind than the disk keeps (repl-backlog-disk-size)";
+    if (f->sent < all->timed && !followers_timed_version(shard, f->session->wish))
+        return FOLLOWER_NO_DEADLINES;
+    return NULL;
+}
+
+static void serve(struct shard *shard, struct followers *all, struct follower *f)
+{
+    struct session *session = f->session;
+    const char *reason = reason_to_drop(shard, all, f);
+    if (shard->role & REPLICA_LOADS) reason = "all data is being replaced by that of this node's master";
+    if (session->flags & ENDED) {
+        followers_forget(session);
+        clients_close(shard, session);
+    } else if (reason) {
+        drop(shard, f, reason, false);
+    }
+    if (follower_is(f, FOLLOWER_IS_CUT) && f->copy->state == COPY_IS_OVER) announce_copy(shard, f);
+    if (follower_is(f, FOLLOWER_COPIES)) send_copy(shard, f);
+    if (!follower_is(f, FOLLOWER_ONLINE)) return;
+    send_stream(shard, &all->backlog, f);
+    confirm(shard, all, f);
+}
+
+/* ---- once a second ---- */
+
+/* Who counts says something every second; of others it is only seen that they read. */
+static void look_after(struct shard *shard, struct follower *f)
+{
+    struct session *session = f->session;
+    bool speaks = follower_is(f, FOLLOWER_ONLINE) && session->wish->counts;
+    uint64_t traffic = speaks ? session->bytes_in : session->bytes_out;
+    if (traffic != f->traffic || (!speaks && !session_output_bytes(session)) || shard->stalled)
+        atomic_store(&f->heard_us, shard->now_monotonic_us);
+    f->traffic = traffic;
+    if (shard->now_monotonic_us - atomic_load(&f->heard_us) > shard->config.repl_timeout_s * SECOND_US)
+        drop(shard, f, "nothing was heard of it for repl-timeout", true);
+    else if (follower_is(f, FOLLOWER_WAITS) || follower_is(f, FOLLOWER_IS_CUT))
+        put(shard, f, "\n", 1);
+}
+
+static bool is_given_up(const struct shard *shard, const struct followers *all, const struct follower *f)
+{
+    int64_t ttl_s = shard->config.repl_backlog_ttl_s;
+    return f->sent < all->backlog.first || atomic_load(&shard->node->stop) ||
+           (ttl_s && (shard->now_monotonic_us - atomic_load(&f->heard_us)) / SECOND_US >= ttl_s);
+}
+
+/* ---- the node stops ---- */
+
+bool followers_keep(const struct session *session)
+{
+    const struct follower *f = session->wish ? session->wish->follower : NULL;
+    return f && follower_is(f, FOLLOWER_ONLINE) && session->wish->counts;
+}
+
+/* When all other clients have gone, each follower is let go as soon as it has what they have changed. */
+static void see_off(struct shard *shard, struct followers *all)
+{
+    unsigned count = 0;
+    if (!all->stopped_us) all->stopped_us = shard->now_monotonic_us;
+    bool is_late = atomic_load(&shard->node->stops_now) ||
+                   shard->now_monotonic_us - all->stopped_us >= shard->config.shutdown_timeout_s * SECOND_US;
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
+        struct session *session = f->session;
+        if (!session) continue;
+        if (all->has_last && atomic_load(&f->confirmed) >= (int64_t)all->last) {
+            say_of(shard, CONFIG_LOG_NOTICE, session, "has all changes", "");
+            release(f, false);
+            clients_close(shard, session);
+        } else if (is_late) {
+            drop(shard, f, "the node stops, and it may lack the last changes", false);
+        }
+        count += f->session != NULL;
+    }
+    shard->leads_at_us = shard->now_monotonic_us + STOP_LOOK_US;
+    if (all->has_last || atomic_load(&shard->node->client_count) > count) return;
+    all->has_last = true;
+    all->last = feed_order_offset(&all->order);
+    atomic_store(&all->asks, true);
+}
+
+/* ---- the turn ---- */
+
+/* F1: shards tell what they change while there is a history, or images. */
+static void set_round(struct shard *shard, struct followers *all)
+{
+    bool wanted = atomic_load(&all->streams) || (all->copy && all->copy->state < COPY_WRITES);
+    if (wanted == atomic_load(&all->round) % 2) return;
+    atomic_fetch_add(&all->round, 1);
+    node_knock(shard->node, UINT64_MAX >> (64 - shard->actors));
+}
+
+void followers_lead(struct shard *shard)
+{
+    struct followers *all = followers_of(shard->node);
+    if (all && atomic_load(&all->streams)) {
+        speak_if_due(shard, all);
+        feed_lane_send(&all->order, &all->lanes[0].lane, 0);
+        gather(shard, all);
+    }
+    if (all) all->lanes[0].lane.has_sent = false;
+    if (shard->follower_comes) all = welcome_all(shard);
+    shard->leads = all != NULL;
+    if (!all) return;
+    if (!atomic_load(&all->streams)) feed_order_clear(&all->order);
+    bool ticks = shard->now_monotonic_us >= all->tick_us, is_idle = true;
+    if (ticks) all->tick_us = shard->now_monotonic_us + SECOND_US;
+    shard->leads_at_us = all->tick_us;
+    if (atomic_load_explicit(&shard->node->stop, memory_order_relaxed)) see_off(shard, all);
+    followers_copy_step(shard, all);
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
+        if (f->session) serve(shard, all, f);
+        if (f->session && ticks) look_after(shard, f);
+        if (follower_is(f, FOLLOWER_AWAY) && is_given_up(shard, all, f))
+            atomic_store(&f->state, FOLLOWER_NONE);
+        is_idle &= follower_is(f, FOLLOWER_NONE) && !f->reading;
+    }
+    if (atomic_load(&all->streams)) keep(shard, all);
+    set_round(shard, all);
+    atomic_store(&all->first, all->backlog.first);
+    atomic_store(&all->in_memory, all->backlog.in_memory);
+    atomic_store(&all->end, all->backlog.end);
+    bool has_no_file = (ticks || is_idle) && backlog_tidy(&all->backlog);
+    shard->leads = !is_idle || !has_no_file || all->copies > 0;
+}

@@ -1,0 +1,71 @@
+/* snapshot: all data as it is at one moment, the *cut*, in a file as Redis writes it; made while the node
+ * serves.
+ *
+ *   partitions ── images, and what changes ──▶ a scratch file ── one partition at a time ──▶ the snapshot
+ *                 behind their cursors                           is loaded again, and written
+ *
+ * An RDB has each value in one piece, with its length in front; a large collection changes while it is read.
+ * So the partitions are written as images first (store/replay/image.h), which go on telling what changes
+ * until the last one is through. At the cut they all end.
+ *
+ * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES, more while the disk is slow,
+ * and it fails at SNAPSHOT_LATE_BYTES above the longest string; then one partition, with its largest value
+ * once more.
+ * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
+ * Tests: test/blackbox/followers_test.py. */
+#ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
+#define WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
+
+#include "persist/wal/folder.h"
+#include "record/lane.h"
+#include "store/replay/image.h"
+#include "store/rdb/rdb_file.h"
+
+#define SNAPSHOT_QUEUE_BYTES (32 << 20)
+#define SNAPSHOT_LATE_BYTES  (256 << 20)
+
+struct snapshot {
+    /* Set before its thread begins. */
+    struct io *io;
+    char folder[LOG_PATH_MAX / 2];
+    char path[LOG_PATH_MAX]; /* of an empty file that its reader has opened; the thread removes the name */
+    const struct slab_memory *memory;
+    size_t limit_bytes;   /* of a partition */
+    uint64_t spare_bytes; /* of the disk, that it leaves to others */
+    uint64_t hash_seed;
+    uint16_t databases;
+    /* Set before `is_cut`. */
+    struct rdb_file_writer writer; /* has the file's beginning */
+    struct snapshot_size {
+        uint64_t keys, expires;
+    } sizes[PARTITION_DATABASES_MAX];
+    int64_t now_ms;
+    /* Shared. */
+    struct log_epochs chunks;
+    struct inbox inbox;
+    _Atomic int64_t longest; /* record, about */
+    _Atomic int error;       /* -errno of what has failed first; -ECANCELED: nobody wants it any more */
+    _Atomic bool is_cut, is_over;
+    uint64_t bytes; /* of the file, when it is over */
+};
+
+void snapshot_fail(struct snapshot *snapshot, int error);
+void snapshot_run(void *snapshot);
+void snapshot_free(struct snapshot *snapshot); /* what it owns, but the io; the thread has ended */
+/* Has the thread got so much to write that images should wait? */
+static inline bool snapshot_is_behind(const struct snapshot *snapshot)
+{
+    return atomic_load_explicit(&snapshot->chunks.bytes, memory_order_relaxed) > SNAPSHOT_QUEUE_BYTES;
+}
+
+/* A partition's part: image_some() and image_follow() go on with `image`. */
+struct snapshot_image {
+    struct image image;
+    struct snapshot *snapshot;
+    struct log_chunks chunks;
+};
+/* NULL: no memory, and the snapshot has failed. */
+struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct partition *partition);
+void snapshot_image_end(struct snapshot_image *image); /* at the cut; frees it */
+
+#endif

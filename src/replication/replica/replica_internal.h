@@ -1,0 +1,91 @@
+/* What the files of a replica share (replica.h). Shard 0 only. */
+#ifndef WEFT_REPLICATION_REPLICA_REPLICA_INTERNAL_H
+#define WEFT_REPLICATION_REPLICA_REPLICA_INTERNAL_H
+
+#include "shard/internal.h"
+#include "persist/shard/player.h"
+#include "replication/replica/replica.h"
+
+#define REPLICA_SLICE_US 1000 /* of a turn */
+
+enum replica_state {
+    REPLICA_RESTS,    /* until dial_us; for good, if there is no master */
+    REPLICA_CONNECTS, /* from here on there is a link, or what it has left in `in` */
+    REPLICA_GREETS,
+    REPLICA_AWAITS_COPY,
+    REPLICA_COPIES, /* the snapshot arrives */
+    REPLICA_PLAYS,  /* commands do; they wait as long as there is a `copy` */
+    REPLICA_HALTED,
+};
+
+/* What a step has come to. */
+enum replica_pace {
+    REPLICA_GOES_ON, /* in the next turn, at once */
+    REPLICA_HUNGERS, /* for more from the master */
+    REPLICA_POLLS,   /* for other actors */
+    REPLICA_WAITS,   /* for something that wakes the shard */
+};
+
+/* A place in a master's history. */
+struct replica_place {
+    char id[NODE_ID_LEN + 1]; /* "": none */
+    int64_t offset;           /* bytes of its stream */
+};
+
+struct replica {
+    struct shard *shard;
+    struct session *session; /* runs the master's commands, and waits for partitions; in no list of clients */
+    enum replica_state state;
+    struct replica_place place;   /* of the data (R1) */
+    struct replica_place offered; /* of the snapshot that is under way */
+    struct replica_copy *copy;    /* NULL: none is */
+    /* the link */
+    struct io_conn *conn; /* until IO_CLOSED */
+    bool closes, is_paused, owes_word;
+    int lost; /* nothing more comes: errno */
+    uint8_t greeting;
+    struct {
+        char *bytes;
+        size_t at, end, capacity;
+    } in;
+    struct reply out; /* is being sent, unless empty */
+    /* the stream */
+    struct player player;
+    /* monotonic */
+    int64_t due_us, dial_us, heard_us, hungry_us, spoken_us, down_us;
+    int64_t stream_awaited_us; /* since then the master may be waiting for an ACK; 0: it is not */
+    char why[REPLICA_WHY_MAX];
+    uint64_t bytes_in, copies, resumes, left_out;
+};
+
+static inline struct slice replica_input(const struct replica *r)
+{
+    return (struct slice){r->in.bytes ? r->in.bytes + r->in.at : "", r->in.end - r->in.at};
+}
+
+/* ---- replica.c ---- */
+void replica_set_role(struct shard *shard, unsigned bits, bool on);
+bool replica_is_heard(const struct shard *shard); /* all shards act by the role as it is now */
+void replica_say(const struct replica *r, enum config_log level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/* ---- replica_link.c ---- */
+void replica_begin(struct shard *shard); /* there is another master, or none */
+void replica_set_state(struct replica *r, enum replica_state state);
+void replica_is_up(struct replica *r); /* the data is at r->place, and commands follow */
+/* Ends the link, and all that has come by it and has not been played, until the next REPLICAOF (R2). */
+void replica_halt(struct replica *r, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void replica_leave_out(struct replica *r, uint64_t count); /* things about functions */
+
+/* ---- replica_copy.c ---- */
+/* A snapshot comes: `length` bytes, or, if there is a `mark` of NODE_ID_LEN bytes, up to that. */
+void replica_copy_begin(struct replica *r, uint64_t length, const char *mark);
+enum replica_pace replica_copy_step(struct replica *r); /* r->copy is NULL when it is over */
+void replica_copy_cut(struct replica *r);               /* no more of it comes */
+void replica_copy_report(const struct replica_copy *copy, struct replica_report *out);
+
+/* ---- replica_stream.c ---- */
+enum replica_pace replica_stream_step(struct replica *r);
+void replica_stream_cut(struct replica *r); /* forgets what has not run */
+
+#endif

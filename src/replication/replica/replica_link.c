@@ -1,0 +1,570 @@
+/* The link to the master: dialling, the greeting, and who gets the bytes that come. See replica.h.
+ *
+ *   PING · AUTH · REPLCONF ... · PSYNC id offset ──▶ +CONTINUE [id]                           ──▶ commands
+ *                                                 └─▶ +FULLRESYNC id offset · $length, $EOF:mark ──▶ snapshot
+ *
+ * Bytes are gathered in r->in and used in replica_step. A link that has ended is given up only when all that
+ * it has brought is used: what a master has sent before it died is not lost. Memory: INPUT_MAX and a turn's
+ * bytes, or one command of client-query-buffer-limit; a master that sends faster waits. */
+#include "replication/replica/replica_internal.h"
+
+#include "config/config_text.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define INPUT_MAX   (1u << 20)
+#define ANSWER_MAX  1024    /* bytes */
+#define REDIAL_US   1000000 /* from one try to the next */
+#define WORD_US     1000000 /* the master hears of us so often */
+#define NUDGE_US    2000    /* ... and at most so often while it has not begun its stream */
+#define POLL_US     1000
+#define LOST_AT_END (-1) /* in place of an errno: the master has closed it */
+
+/* ---- the connection ---- */
+
+static bool is_linked(const struct replica *r)
+{
+    return r->state != REPLICA_RESTS && r->state != REPLICA_HALTED;
+}
+
+void replica_set_state(struct replica *r, enum replica_state state)
+{
+    r->state = state;
+    atomic_store(&r->shard->node->master_state, (uint8_t)state);
+}
+
+static void close_conn(struct replica *r)
+{
+    if (r->conn && !r->closes) io_close(r->conn);
+    r->closes = r->conn != NULL;
+}
+
+static void resize_input(struct replica *r, char *bytes, size_t capacity)
+{
+    memory_change(r->shard, (int64_t)(capacity - r->in.capacity));
+    r->in.bytes = bytes;
+    r->in.capacity = capacity;
+}
+
+static void drop_input(struct replica *r)
+{
+    free(r->in.bytes);
+    resize_input(r, NULL, 0);
+    r->in.at = r->in.end = 0;
+}
+
+/* False: no memory. */
+static bool add_input(struct replica *r, const void *bytes, size_t len)
+{
+    size_t kept = r->in.end - r->in.at;
+    if (r->in.at && (r->in.at >= kept || r->in.capacity - r->in.end < len)) {
+        memmove(r->in.bytes, r->in.bytes + r->in.at, kept);
+        r->in.at = 0;
+        r->in.end = kept;
+    }
+    if (r->in.capacity - r->in.end < len) {
+        size_t capacity = (kept + len) * 3 / 2;
+        char *grown = realloc(r->in.bytes, capacity);
+        if (!grown) return false;
+        resize_input(r, grown, capacity);
+    }
+    memcpy(r->in.bytes + r->in.end, bytes, len);
+    r->in.end += len;
+    return true;
+}
+
+static bool can_send(const struct replica *r)
+{
+    return r->conn && !r->closes && reply_len(&r->out) == 0;
+}
+
+static void lose(struct replica *r, int error)
+{
+    if (!r->lost) r->lost = error;
+    close_conn(r);
+}
+
+static void send_out(struct replica *r)
+{
+    struct io_slice slice = {r->out.begin, reply_len(&r->out)};
+    r->spoken_us = r->shard->now_monotonic_us;
+    if (r->out.failed)
+        lose(r, ENOMEM);
+    else
+        io_send(r->conn, &slice, 1);
+}
+
+/* Words with one blank between them. */
+static __attribute__((format(printf, 2, 3))) void send_words(struct replica *r, const char *format, ...)
+{
+    char text[CONFIG_HOST_MAX + 64];
+    uint64_t count = 0;
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    size_t mark = reply_defer(&r->out, 1);
+    for (const char *at = text; *at; count++) {
+        size_t len = strcspn(at, " ");
+        reply_bulk(&r->out, at, len);
+        at += len + (at[len] == ' ');
+    }
+    reply_close_array(&r->out, mark, count);
+    send_out(r);
+}
+
+/* ---- its end ---- */
+
+static void end_link(struct replica *r, enum replica_state next)
+{
+    struct shard *shard = r->shard;
+    if (shard->role & REPLICA_FOLLOWS && !(shard->role & REPLICA_DOWN)) {
+        r->down_us = shard->now_monotonic_us;
+        replica_set_role(shard, REPLICA_DOWN, true);
+    }
+    close_conn(r);
+    drop_input(r);
+    replica_stream_cut(r);
+    if (r->copy) replica_copy_cut(r);
+    replica_set_state(r, next);
+}
+
+/* Part of it may be the master's, and it comes into lines of INFO. False: it is what it was. */
+static __attribute__((format(printf, 2, 0))) bool set_why(struct replica *r, const char *format, va_list args)
+{
+    char why[REPLICA_WHY_MAX];
+    vsnprintf(why, sizeof why, format, args);
+    for (char *c = why; *c; c++)
+        if (*c < ' ' || *c > '~') *c = '?';
+    bool is_news = strcmp(why, r->why) != 0;
+    strcpy(r->why, why);
+    return is_news;
+}
+
+/* Another try may do. */
+static __attribute__((format(printf, 2, 3))) void fail(struct replica *r, const char *format, ...)
+{
+    const struct config *config = &r->shard->config;
+    va_list args;
+    va_start(args, format);
+    if (set_why(r, format, args))
+        replica_say(r, CONFIG_LOG_WARNING, "No link to the master %s:%d: %s; trying on", config->master_host,
+                    (int)config->master_port, r->why);
+    va_end(args);
+    end_link(r, REPLICA_RESTS);
+}
+
+void replica_halt(struct replica *r, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    set_why(r, format, args);
+    va_end(args);
+    replica_say(r, CONFIG_LOG_WARNING,
+                "This node follows its master no further, at offset %" PRId64 ": %s. REPLICAOF begins anew",
+                r->place.offset, r->why);
+    r->place.id[0] = 0; /* the same would come again */
+    end_link(r, REPLICA_HALTED);
+}
+
+void replica_hang_up(struct shard *shard)
+{
+    fail(shard->replica, "it was closed by CLIENT KILL");
+}
+
+void replica_leave_out(struct replica *r, uint64_t count)
+{
+    if (count && !r->left_out)
+        replica_say(r, CONFIG_LOG_WARNING,
+                    "The master has functions or scripts, which are left out (what they change is not): see "
+                    "master_functions_left_out in INFO");
+    r->left_out += count;
+}
+
+/* ---- its beginning ---- */
+
+void replica_begin(struct shard *shard)
+{
+    const struct config *config = &shard->config;
+    bool follows = config->master_host[0];
+    struct replica *r = shard->replica;
+    if (!r && !follows) return;
+    if (!r) {
+        r = shard->replica = config_alloc(sizeof *r);
+        *r = (struct replica){.shard = shard, .player = {.shard = shard, .source = PLAYER_MASTER}};
+        reply_init(&r->out, 2);
+    }
+    if (r->state == REPLICA_PLAYS && replica_input(r).len)
+        replica_say(r, CONFIG_LOG_WARNING,
+                    "%zu bytes of the master's commands had arrived, and are not played",
+                    replica_input(r).len);
+    end_link(r, REPLICA_RESTS);
+    r->dial_us = r->due_us = 0;
+    r->why[0] = 0;
+    replica_set_role(shard, REPLICA_FOLLOWS | REPLICA_DOWN, follows);
+    if (follows) {
+        replica_say(r, CONFIG_LOG_NOTICE, "This node follows the master %s:%d", config->master_host,
+                    (int)config->master_port);
+    } else {
+        replica_say(r, CONFIG_LOG_NOTICE, "MASTER MODE enabled, at offset %" PRId64 " of the former master",
+                    r->place.offset);
+        r->place.id[0] = r->offered.id[0] = 0; /* its data goes its own way */
+    }
+}
+
+static void dial(struct replica *r)
+{
+    struct shard *shard = r->shard;
+    const struct config *config = &shard->config;
+    char why[TLS_ERROR_MAX] = "no memory";
+    int error = 0;
+    r->dial_us = shard->now_monotonic_us + REDIAL_US;
+    if (!r->session) r->session = r->player.session = session_create(shard, 0, shard->now_monotonic_us);
+    struct tls_context *tls = config->tls_replication ? secure_to_master(shard, config, why) : NULL;
+    if (!r->session || (config->tls_replication && !tls)) {
+        tls_context_release(tls);
+        fail(r, "%s", why);
+        return;
+    }
+    uint16_t port = (uint16_t)config->master_port;
+    r->conn = tls ? io_tls_connect(shard->io, tls, config->master_host, port, r, &error)
+                  : io_connect(shard->io, config->master_host, port, r, &error);
+    tls_context_release(tls);
+    r->is_paused = false;
+    r->lost = -error;
+    r->greeting = 0;
+    r->hungry_us = shard->now_monotonic_us;
+    reply_clear(&r->out);
+    replica_set_state(r, REPLICA_CONNECTS);
+}
+
+/* ---- the greeting ---- */
+
+enum greeting { ASK_PING, ASK_AUTH, ASK_PORT, ASK_ADDRESS, ASK_CAPA, ASK_VERSION, ASK_PSYNC };
+
+static void send_password(struct replica *r)
+{
+    const struct config *config = &r->shard->config;
+    reply_array(&r->out, config->masteruser.len ? 3 : 2);
+    reply_bulk_text(&r->out, "AUTH");
+    if (config->masteruser.len) reply_bulk_slice(&r->out, config_text_slice(&config->masteruser));
+    reply_bulk_slice(&r->out, config_text_slice(&config->masterauth));
+    send_out(r);
+}
+
+static int64_t own_port(const struct shard *shard)
+{
+    const struct config *config = &shard->config;
+    uint16_t tls_port = config->tls_replication ? atomic_load(&shard->node->tls_port) : 0;
+    if (config->replica_announce_port) return config->replica_announce_port;
+    return tls_port ? tls_port : atomic_load(&shard->node->port);
+}
+
+static void ask(struct replica *r)
+{
+    const struct config *config = &r->shard->config;
+    if (r->greeting == ASK_AUTH && !config->masterauth.len) r->greeting++;
+    if (r->greeting == ASK_ADDRESS && !config->replica_announce_ip.len) r->greeting++;
+    switch ((enum greeting)r->greeting) {
+    case ASK_PING: send_words(r, "PING"); break;
+    case ASK_AUTH: send_password(r); break;
+    case ASK_PORT: send_words(r, "REPLCONF listening-port %" PRId64, own_port(r->shard)); break;
+    case ASK_ADDRESS: send_words(r, "REPLCONF ip-address %.255s", config->replica_announce_ip.ptr); break;
+    case ASK_CAPA: send_words(r, "REPLCONF capa eof capa psync2"); break;
+    /* Valkey writes deadlines of fields only for those who can read its own snapshots. */
+    case ASK_VERSION: send_words(r, "REPLCONF version 9.0.0"); break;
+    case ASK_PSYNC:
+        if (r->place.id[0])
+            send_words(r, "PSYNC %s %" PRId64, r->place.id, r->place.offset + 1);
+        else
+            send_words(r, "PSYNC ? -1");
+        break;
+    }
+}
+
+/* What stands behind this beginning of the line; NULL: it has another. */
+static const char *behind(const char *line, const char *beginning)
+{
+    size_t len = strlen(beginning);
+    return strncmp(line, beginning, len) == 0 ? line + len : NULL;
+}
+
+/* What stands behind the id; NULL: there is none. */
+static const char *read_id(const char *text, char id[NODE_ID_LEN + 1])
+{
+    if (strspn(text, "0123456789abcdef") != NODE_ID_LEN) return NULL;
+    memcpy(id, text, NODE_ID_LEN);
+    id[NODE_ID_LEN] = 0;
+    return text + NODE_ID_LEN;
+}
+
+static bool read_bytes(const char *text, int64_t *bytes)
+{
+    return number_parse_i64(text, strlen(text), bytes) && *bytes >= 0 && *bytes < INT64_MAX / 2;
+}
+
+void replica_is_up(struct replica *r)
+{
+    r->why[0] = 0;
+    r->owes_word = true;
+    atomic_store(&r->shard->node->master_offset, r->place.offset);
+    replica_set_role(r->shard, REPLICA_DOWN, false);
+}
+
+static void hear_psync(struct replica *r, const char *line)
+{
+    const char *full = behind(line, "+FULLRESYNC "), *rest = behind(line, "+CONTINUE");
+    if (full) full = read_id(full, r->offered.id);
+    if (full && full[0] == ' ' && read_bytes(full + 1, &r->offered.offset)) {
+        replica_say(r, CONFIG_LOG_NOTICE, "Full resync from master: %s:%" PRId64, r->offered.id,
+                    r->offered.offset);
+        replica_set_state(r, REPLICA_AWAITS_COPY);
+    } else if (rest && r->place.id[0] && (!rest[0] || read_id(rest + 1, r->place.id))) {
+        replica_say(r, CONFIG_LOG_NOTICE, "Successful partial resynchronization with master.");
+        r->resumes++;
+        replica_set_state(r, REPLICA_PLAYS);
+        replica_is_up(r);
+    } else {
+        fail(r, "it answers PSYNC with %s", line);
+    }
+}
+
+/* A master that does not know a REPLCONF does without it. */
+static void hear_greeting(struct replica *r, const char *line)
+{
+    bool is_known = line[0] == '+' || behind(line, "-NOAUTH") || behind(line, "-NOPERM");
+    if (r->greeting == ASK_PSYNC) {
+        hear_psync(r, line);
+    } else if (r->greeting == ASK_PING && !is_known) {
+        fail(r, "it answers PING with %s", line);
+    } else if (r->greeting == ASK_AUTH && line[0] != '+') { /* the rest of the line may repeat the password */
+        fail(r, "it refuses masteruser and masterauth%s", behind(line, "-WRONGPASS") ? ": WRONGPASS" : "");
+    } else {
+        r->greeting++;
+        if (can_send(r)) ask(r);
+    }
+}
+
+static void hear_of_copy(struct replica *r, const char *line)
+{
+    const char *mark = behind(line, "$EOF:");
+    int64_t length = 0;
+    if (mark ? strlen(mark) == NODE_ID_LEN : line[0] == '$' && read_bytes(line + 1, &length))
+        replica_copy_begin(r, (uint64_t)length, mark);
+    else
+        fail(r, "in place of a snapshot it sends %s", line);
+}
+
+/* A line that is empty only says that the master lives. */
+static enum replica_pace take_line(struct replica *r)
+{
+    struct slice in = replica_input(r);
+    char line[ANSWER_MAX];
+    const char *end = memchr(in.ptr, '\n', in.len < sizeof line ? in.len : sizeof line);
+    if (!end && in.len < sizeof line) return REPLICA_HUNGERS;
+    if (!end) {
+        fail(r, "it does not speak as a Redis does");
+        return REPLICA_WAITS;
+    }
+    if (!r->closes && r->conn && !can_send(r)) return REPLICA_HUNGERS; /* for IO_SENT of the question */
+    size_t len = (size_t)(end - in.ptr);
+    r->in.at += len + 1;
+    len -= len && end[-1] == '\r';
+    memcpy(line, in.ptr, len);
+    line[len] = 0;
+    if (len) (r->state == REPLICA_GREETS ? hear_greeting : hear_of_copy)(r, line);
+    return REPLICA_GOES_ON;
+}
+
+/* ---- completions ---- */
+
+static void connected(struct replica *r)
+{
+    struct shard *shard = r->shard;
+    struct session *s = r->session;
+    s->flags |= SESSION_AUTHENTICATED | SESSION_MASTER;
+    s->id = ++shard->next_client_id;
+    s->created_us = shard->now_monotonic_us;
+    s->fd = io_conn_fd(r->conn);
+    io_peer_address(r->conn, s->address);
+    io_local_address(r->conn, s->local_address);
+    replica_set_state(r, REPLICA_GREETS);
+    ask(r);
+}
+
+static void received(struct replica *r, const void *bytes, size_t len)
+{
+    r->bytes_in += len;
+    r->heard_us = r->hungry_us = r->session->last_active_us = r->shard->now_monotonic_us;
+    if (!add_input(r, bytes, len)) lose(r, ENOMEM);
+}
+
+bool replica_take_completion(struct shard *shard, const struct io_completion *completion)
+{
+    struct replica *r = shard->replica;
+    if (completion->user != r) return false;
+    if (completion->op == IO_CLOSED) {
+        r->conn = NULL;
+        r->closes = false;
+    } else if (completion->op == IO_SENT) {
+        reply_clear(&r->out); /* if it has failed, what the master has sent is still to be had */
+    } else if (r->closes) {
+        return true;
+    } else if (completion->result < 0) {
+        lose(r, (int)-completion->result);
+    } else if (completion->op == IO_CONNECT) {
+        connected(r);
+    } else if (completion->result == 0) {
+        lose(r, LOST_AT_END);
+    } else {
+        received(r, completion->data, (size_t)completion->result);
+    }
+    return true;
+}
+
+/* ---- once per turn ---- */
+
+static enum replica_pace work(struct replica *r)
+{
+    if (r->copy) return replica_copy_step(r);
+    switch (r->state) {
+    case REPLICA_RESTS:
+        if (!r->shard->config.master_host[0] || atomic_load(&r->shard->node->stop)) return REPLICA_WAITS;
+        if (r->conn || r->shard->loader || r->shard->now_monotonic_us < r->dial_us) return REPLICA_WAITS;
+        dial(r);
+        return REPLICA_GOES_ON;
+    case REPLICA_CONNECTS: return REPLICA_HUNGERS;
+    case REPLICA_GREETS:
+    case REPLICA_AWAITS_COPY: return take_line(r);
+    case REPLICA_PLAYS: return replica_stream_step(r);
+    default: return REPLICA_WAITS;
+    }
+}
+
+/* Nothing is left to do with what has come. */
+static void judge_silence(struct replica *r)
+{
+    const struct shard *shard = r->shard;
+    int64_t timeout_s = shard->config.repl_timeout_s;
+    if (r->lost == LOST_AT_END)
+        fail(r, "it has closed the connection");
+    else if (r->lost)
+        fail(r, "%s", r->lost == EPROTO ? "the TLS handshake or a record has failed" : strerror(r->lost));
+    else if (!shard->stalled && shard->now_monotonic_us - r->hungry_us > timeout_s * 1000000)
+        fail(r, "it has been silent for %" PRId64 " s (repl-timeout)", timeout_s);
+}
+
+/* After a diskless snapshot a master holds its commands back until an ACK comes, and ignores one that comes
+ * before its child process has exited. So ACKs are repeated quickly, and then ever less often, until the
+ * first command arrives. */
+static int64_t next_ack_us(const struct replica *r)
+{
+    int64_t interval_us =
+        r->stream_awaited_us ? NUDGE_US + (r->spoken_us - r->stream_awaited_us) / 4 : WORD_US;
+    return r->spoken_us + (interval_us < WORD_US ? interval_us : WORD_US);
+}
+
+/* How far it has come; while a snapshot is loaded only that it lives. */
+static void give_word(struct replica *r)
+{
+    if (r->state < REPLICA_COPIES || !can_send(r)) return;
+    if (!r->owes_word && r->shard->now_monotonic_us < next_ack_us(r)) return;
+    r->owes_word = false;
+    if (r->copy && r->shard->role & REPLICA_DOWN) {
+        REPLY_RAW_LITERAL(&r->out, "\n");
+        send_out(r);
+    } else {
+        send_words(r, "REPLCONF ACK %" PRId64, r->place.offset);
+    }
+}
+
+static void control_flow(struct replica *r, bool hungers)
+{
+    size_t kept = replica_input(r).len;
+    bool pauses = kept > INPUT_MAX && !(hungers && r->state >= REPLICA_COPIES);
+    if (!kept && r->in.capacity > 4 * INPUT_MAX) drop_input(r);
+    if (!r->conn || r->closes || pauses == r->is_paused) return;
+    r->is_paused = pauses;
+    (pauses ? io_recv_pause : io_recv_resume)(r->conn);
+}
+
+static bool has_ended(const struct replica *r)
+{
+    bool is_wanted = r->shard->config.master_host[0] && !atomic_load(&r->shard->node->stop);
+    return !is_wanted && !r->conn && !r->copy && !(r->session && r->session->flags & SESSION_READY);
+}
+
+void replica_step(struct shard *shard)
+{
+    struct replica *r = shard->replica;
+    int64_t now_us = shard->now_monotonic_us;
+    if (atomic_load(&shard->node->stop) && (is_linked(r) || r->copy)) end_link(r, REPLICA_RESTS);
+    enum replica_pace pace = work(r);
+    if (pace != REPLICA_HUNGERS)
+        r->hungry_us = now_us;
+    else if (is_linked(r))
+        judge_silence(r);
+    give_word(r);
+    control_flow(r, pace == REPLICA_HUNGERS);
+    if (pace == REPLICA_GOES_ON || (pace == REPLICA_HUNGERS && !is_linked(r)))
+        r->due_us = now_us;
+    else if (pace == REPLICA_POLLS)
+        r->due_us = now_us + POLL_US;
+    else if (r->state == REPLICA_RESTS && r->dial_us > now_us)
+        r->due_us = r->dial_us;
+    else
+        r->due_us = now_us + WORD_US / 10;
+    if (r->stream_awaited_us && can_send(r) && next_ack_us(r) < r->due_us) r->due_us = next_ack_us(r);
+    if (has_ended(r)) replica_free(shard);
+}
+
+int64_t replica_due_us(const struct shard *shard)
+{
+    return shard->replica->due_us;
+}
+
+struct session *replica_session(struct shard *shard)
+{
+    return shard->role & REPLICA_DOWN || shard->replica->state != REPLICA_PLAYS ? NULL
+                                                                                : shard->replica->session;
+}
+
+void replica_report(const struct shard *shard, struct replica_report *out)
+{
+    const struct replica *r = shard->replica;
+    *out = (struct replica_report){.offset = r->place.offset,
+                                   .read_offset = r->place.offset,
+                                   .heard_us = r->heard_us,
+                                   .down_us = r->down_us,
+                                   .bytes_in = r->bytes_in,
+                                   .copies = r->copies,
+                                   .resumes = r->resumes,
+                                   .left_out = r->left_out,
+                                   .role = shard->role,
+                                   .is_copying = r->state == REPLICA_AWAITS_COPY ||
+                                                 (r->copy && shard->role & REPLICA_DOWN),
+                                   .has_halted = r->state == REPLICA_HALTED};
+    strcpy(out->id, r->place.id);
+    strcpy(out->why, r->why);
+    if (r->copy)
+        replica_copy_report(r->copy, out);
+    else if (r->state == REPLICA_PLAYS)
+        out->read_offset += (int64_t)(r->player.offset - r->player.played_offset + replica_input(r).len);
+}
+
+void replica_free(struct shard *shard)
+{
+    struct replica *r = shard->replica;
+    if (!r) return;
+    CHECK(!r->conn && !r->copy);
+    drop_input(r);
+    reply_free(&r->out);
+    player_free(&r->player);
+    if (r->session) session_destroy(r->session);
+    free(r);
+    shard->replica = NULL;
+}

@@ -1,0 +1,792 @@
+/* Clients: sessions as connections: accepted on shard 0, served where there are fewest, closed, limited,
+ * moved. */
+#include "shard/clients/console.h"
+#include "replication/primary/followers.h"
+#include "persist/shard/persist.h"
+#include "shard/pubsub/pubsub.h"
+#include "shard/meter/report.h"
+#include "shard/take.h"
+#include "shard/pubsub/topic.h"
+#include "shard/meter/trace.h"
+
+#include "base/mark.h"
+#include "base/mutant.h"
+#include "types/limits.h"
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "store/mutate/carry.h"
+
+#define DEAF_US 60000000 /* for so long a client that sends no more may leave its replies unread */
+
+/* ---- accepting (shard 0) ---- */
+
+static uint16_t emptiest(const struct shard *shard)
+{
+    uint16_t best = 0, count = reshard_serving(shard);
+    uint32_t least = UINT32_MAX;
+    for (uint16_t i = 0; i < count; i++) {
+        uint32_t clients = atomic_load_explicit(&shard->node->doors[i].clients, memory_order_relaxed);
+        if (clients < least) {
+            least = clients;
+            best = i;
+        }
+    }
+    return best;
+}
+
+/* Sessions that a shard serves or will get. */
+static void count(struct shard *shard, uint16_t on, int change)
+{
+    atomic_fetch_add_explicit(&shard->node->doors[on].clients, (uint32_t)change, memory_order_relaxed);
+}
+
+/* One has ended. */
+static void uncount(struct shard *shard)
+{
+    count(shard, shard->index, -1);
+    atomic_fetch_sub_explicit(&shard->node->client_count, 1, memory_order_relaxed);
+}
+
+/* With TLS the sentence would cost a handshake: as in Redis, the client is only cut off. */
+static void refuse_socket(struct shard *shard, io_socket socket, enum shard_door_kind door, const char *text)
+{
+    MARK("clients.refused");
+    shard->stats.rejected_connections++;
+    struct session *s = door != DOOR_TLS ? session_create(shard, 0, shard->now_monotonic_us) : NULL;
+    struct io_conn *conn = s ? io_attach(shard->io, socket, s) : NULL;
+    if (!conn) {
+        if (s) session_destroy(s);
+        io_discard(shard->io, socket);
+        return;
+    }
+    s->conn = conn;
+    s->flags = SESSION_CLOSE_AFTER_REPLY;
+    reply_error(&s->out, text);
+    shard_want_output(shard, s);
+}
+
+#define WARNED_EVERY_US 60000000
+
+/* New clients wait until some are free again. */
+static void warn_of_descriptors(struct shard *shard, int64_t error)
+{
+    const struct node_host *host = &shard->node->host;
+    bool is_due = !shard->accept_warned_us || shard->now_us - shard->accept_warned_us > WARNED_EVERY_US;
+    if ((error != -EMFILE && error != -ENFILE) || !is_due || !host->log) return;
+    shard->accept_warned_us = shard->now_us;
+    char line[160];
+    snprintf(line, sizeof line, "Error accepting a client connection: %s", strerror((int)-error));
+    host->log(host->context, CONFIG_LOG_WARNING, line);
+}
+
+void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kind door, int64_t error)
+{
+    bool is_unix = door == DOOR_UNIX;
+    if (error < 0 || socket == IO_SOCKET_NONE) {
+        warn_of_descriptors(shard, error);
+        return;
+    }
+    struct node *node = shard->node;
+    if (atomic_load(&node->client_count) >= (uint64_t)shard->config.maxclients +
+                                                atomic_load(&node->console.count) +
+                                                MUTANT(maxclients_off_by_one)) {
+        refuse_socket(shard, socket, door, "ERR max number of clients reached");
+        return;
+    }
+    io_socket plain = socket;
+    if (door == DOOR_TLS) socket = shard->tls ? io_tls_accept(shard->tls, plain) : IO_SOCKET_NONE;
+    if (socket == IO_SOCKET_NONE) {
+        io_discard(shard->io, plain);
+        return;
+    }
+    uint16_t target = emptiest(shard);
+    uint64_t id = ++shard->next_client_id;
+    atomic_fetch_add(&node->client_count, 1);
+    struct message *message = target != shard->index ? mail_reserve(shard, target) : NULL;
+    count(shard, message ? target : shard->index, 1);
+    if (!message) {
+        struct session *s = clients_adopt(shard, socket, id, is_unix);
+        if (s && target != shard->index) clients_move(shard, s, target); /* when there is room again */
+        return;
+    }
+    message->kind = MESSAGE_SOCKET;
+    message->words[0] = (uint64_t)socket;
+    message->words[1] = id;
+    message->words[2] = is_unix;
+}
+
+/* ---- a session's life ---- */
+
+/* The link that points to the session, or the end of its chain. */
+static struct session **link_of_id(struct shard *shard, uint64_t id)
+{
+    struct session **link = &shard->sessions_by_id[id % SESSION_ID_CHAINS];
+    while (*link && (*link)->id != id) link = &(*link)->id_next;
+    return link;
+}
+
+struct session *clients_find(struct shard *shard, uint64_t id)
+{
+    return *link_of_id(shard, id);
+}
+
+static void link_session(struct shard *shard, struct session *s)
+{
+    stop_not_yet(shard);
+    s->shard = shard;
+    s->all_previous = NULL;
+    s->all_next = shard->sessions;
+    if (shard->sessions) shard->sessions->all_previous = s;
+    shard->sessions = s;
+    s->id_next = NULL;
+    if (s->id) *link_of_id(shard, s->id) = s;
+    shard->session_count++;
+}
+
+static void set_weight(struct shard *shard, struct session *s, uint64_t weight)
+{
+    memory_count_clients(shard, shard->client_bytes + weight - s->weight);
+    s->weight = weight;
+}
+
+static void forget_weight(struct shard *shard, struct session *s)
+{
+    set_weight(shard, s, 0);
+    client_eviction_forget(shard, s);
+}
+
+static void unlink_session(struct shard *shard, struct session *s)
+{
+    if (shard->cron_at == s) shard->cron_at = s->all_next;
+    scatter_forget(shard, s);
+    if (s->all_previous)
+        s->all_previous->all_next = s->all_next;
+    else if (shard->sessions == s)
+        shard->sessions = s->all_next;
+    else
+        return; /* a refused one was never linked */
+    if (s->all_next) s->all_next->all_previous = s->all_previous;
+    if (s->id) *link_of_id(shard, s->id) = s->id_next;
+    shard->session_count--;
+    forget_weight(shard, s);
+    monitor_remove(s);
+    way_left(shard, s);
+}
+
+static struct session *adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
+{
+    struct session *s = session_create(shard, id, shard->now_monotonic_us);
+    struct io_conn *conn = s ? io_attach(shard->io, socket, s) : NULL;
+    if (!conn) {
+        if (s) session_destroy(s);
+        io_discard(shard->io, socket);
+        uncount(shard);
+        return NULL;
+    }
+    s->conn = conn;
+    s->fd = io_conn_fd(conn);
+    if (is_unix) s->flags |= SESSION_UNIX;
+    users_look(shard);
+    session_greet(s);
+    io_peer_address(conn, s->address);
+    io_local_address(conn, s->local_address);
+    if (shard->config.tcp_keepalive_s && !is_unix) io_set_keepalive(conn, (int)shard->config.tcp_keepalive_s);
+    link_session(shard, s);
+    return s;
+}
+
+struct session *clients_adopt_console(struct shard *shard, io_socket socket)
+{
+    atomic_fetch_add(&shard->node->client_count, 1);
+    count(shard, shard->index, 1);
+    struct session *s = adopt(shard, socket, ++shard->next_client_id, false);
+    if (s) s->flags |= SESSION_CONSOLE;
+    return s;
+}
+
+struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
+{
+    struct session *s = adopt(shard, socket, id, is_unix);
+    if (!s) return NULL;
+    if (shard->config.protected_mode && session_needs_no_password(s) && !session_is_local(s)) {
+        reply_error(&s->out,
+                    "DENIED weft runs in protected mode: no password is set and this client does not come "
+                    "from the loopback interface. Set a password (requirepass), or switch protected-mode "
+                    "off, or connect from the same machine.");
+        s->flags |= SESSION_CLOSE_AFTER_REPLY;
+        shard_want_output(shard, s);
+        shard->stats.rejected_connections++;
+    } else {
+        shard->stats.connections++;
+    }
+    return s;
+}
+
+/* A closing session waits for nothing any more. */
+static void stop_waiting(struct shard *shard, struct session *s)
+{
+    wait_interrupt(shard, s);
+    if (s->block == SESSION_WAITS_PARTITION || take_gathers(shard, s)) /* it may need lower ones now (T1) */
+        take_give_up(shard, s);
+    shard_wait_end(s);
+    s->block = SESSION_RUNNING;
+}
+
+void clients_close(struct shard *shard, struct session *s)
+{
+    if (s->flags & SESSION_CLOSING) return;
+    s->flags |= SESSION_CLOSING;
+    forget_weight(shard, s); /* as good as free: writes need not wait for cron */
+    if (s->block != SESSION_WAITS_SCATTER && s->block != SESSION_WAITS_SCRIPT) stop_waiting(shard, s);
+    if (s->conn && !s->detaching && !(s->flags & SESSION_MUTE))
+        io_close(s->conn); /* a detached one is discarded when its socket is in hand */
+}
+
+/* What was copied for it goes while those partitions are held. Keys that it watches or waits for, and its
+ * subscriptions, are given up with theirs held. False: it waits for one. */
+static bool give_up_all(struct shard *shard, struct session *s)
+{
+    struct bitmap256 wanted = {0};
+    carry_end(&s->carry);
+    if (!wait_forget(shard, s)) return false;
+    if (s->watch_count || s->subscribed.all.count) {
+        MARK("clients.closed_with_watches");
+        session_watch_partitions(s, &wanted);
+        topic_add_session(s, &wanted);
+        if (!take_several(shard, s, &wanted)) return false;
+        session_unwatch(s, shard->node->partitions);
+        pubsub_leave_all(shard, s);
+    }
+    if (!MUTANT(goes_with_partitions)) take_end(shard, s);
+    return true;
+}
+
+/* Output buffers are in use by a session or in the pool, and counted in both cases, so that the memory in use
+ * does not depend on who is being answered when somebody looks. */
+static char *buffer_get(struct shard *shard)
+{
+    return shard->reply_pool_count ? shard->reply_pool[--shard->reply_pool_count]
+                                   : malloc(shard->reply_buffer_bytes);
+}
+
+static void buffer_put(struct shard *shard, char *buffer, size_t capacity)
+{
+    if (capacity == shard->reply_buffer_bytes && shard->reply_pool_count < REPLY_POOL_MAX &&
+        clients_pool_bytes(shard) < REPLY_POOL_BYTES_MAX)
+        shard->reply_pool[shard->reply_pool_count++] = buffer;
+    else
+        free(buffer);
+}
+
+/* Buffers of the old size that are in use are freed when they come back. */
+void clients_configure(struct shard *shard)
+{
+    if (shard->reply_buffer_bytes == shard->config.reply_buffer_bytes) return;
+    while (shard->reply_pool_count) free(shard->reply_pool[--shard->reply_pool_count]);
+    shard->reply_buffer_bytes = (uint32_t)shard->config.reply_buffer_bytes;
+}
+
+void clients_provide_buffer(struct shard *shard, struct session *s)
+{
+    if (LIKELY(s->out.begin)) return;
+    char *buffer = buffer_get(shard);
+    if (buffer) reply_attach(&s->out, buffer, shard->reply_buffer_bytes);
+}
+
+/* A transaction or a script that has begun goes to its end. False: it waits again. */
+static bool finish_unit(struct shard *shard, struct session *s)
+{
+    bool runs_script = eval_is_under_way(shard, s);
+    if (s->multi.running && (s->scatter || runs_script) && !MUTANT(exec_ends_with_client))
+        return exec_finish(shard, s);
+    return !runs_script || eval_finish(shard, s);
+}
+
+void clients_release_if_done(struct shard *shard, struct session *s)
+{
+    /* A tail that is left then is half a command: the rest will not come. */
+    bool idle = !s->block && !s->input && !(s->flags & SESSION_READY) && !s->detaching;
+    if (s->flags & SESSION_PEER_END && idle && !(s->flags & SESSION_CLOSING) && session_output_bytes(s) == 0)
+        clients_close(shard, s);
+    if (!(s->flags & SESSION_CLOSED) || !idle || s->flags & SESSION_OUTPUT || s == shard->executing) return;
+    if (s->scatter && !scatter_is_answered(s->scatter)) return;
+    if (!finish_unit(shard, s)) return;
+    scatter_free(s); /* it was closed before it could look */
+    if (!give_up_all(shard, s)) return;
+    if (UNLIKELY(s->flags & SESSION_FOLLOWER)) followers_forget(s);
+    if (UNLIKELY(s->flags & SESSION_CONSOLE)) atomic_fetch_sub(&shard->node->console.count, 1);
+    unlink_session(shard, s);
+    bool counted = s->id != 0;
+    if (s->out.begin) {
+        size_t len, capacity;
+        char *buffer = reply_detach(&s->out, &len, &capacity);
+        buffer_put(shard, buffer, capacity);
+    }
+    if (UNLIKELY(shard->node->host.ended != NULL)) shard->node->host.ended(shard->node->host.context, s);
+    session_destroy(s);
+    if (counted) uncount(shard);
+}
+
+static void forget_sending(struct session *s)
+{
+    s->sending = NULL;
+    s->sending_len = s->sending_at = s->sending_capacity = 0;
+}
+
+void clients_closed(struct shard *shard, struct session *s)
+{
+    s->conn = NULL;
+    s->flags |= SESSION_CLOSED;
+    if (s->sending) buffer_put(shard, s->sending, s->sending_capacity);
+    forget_sending(s);
+    if (s->flags & SESSION_MUTE && !(s->flags & SESSION_CLOSING)) {
+        shard_want_output(shard, s);
+        return;
+    }
+    clients_release_if_done(shard, s);
+}
+
+/* ---- input ---- */
+
+/* The peer takes nothing any more, and perhaps has not read what it was sent: a reset says nothing about
+ * what it *sent*. That still runs, and nobody is answered. */
+static void mute(struct shard *shard, struct session *s)
+{
+    if (s->flags & (SESSION_CLOSING | SESSION_MUTE)) return;
+    if (wait_ends_with_client(s)) {
+        clients_close(shard, s);
+        return;
+    }
+    MARK("clients.muted");
+    s->flags |= SESSION_MUTE | SESSION_PEER_END;
+    if (s->block == SESSION_WAITS_OUTPUT || s->block == SESSION_WAITS_RESHARD) {
+        shard_wait_end(s);
+        shard_wake(shard, s);
+    }
+    if (s->conn && !s->detaching) io_close(s->conn);
+    shard_want_output(shard, s); /* drops what was not sent */
+}
+
+/* Is it above maxmemory-clients? That is seen before a command that is too long has run, and takes nothing
+ * any more. */
+static bool sends_too_much(struct shard *shard, struct session *s)
+{
+    if (LIKELY(!shard->config.maxmemory_clients)) return false;
+    client_eviction_weigh(shard, s);
+    client_eviction_step(shard);
+    if (!(s->flags & SESSION_CLOSING)) return false;
+    s->input = NULL;
+    s->input_len = 0;
+    return true;
+}
+
+void clients_received(struct shard *shard, struct session *s, const struct io_completion *completion)
+{
+    if (s->flags & (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE)) return;
+    if (completion->result < 0) {
+        mute(shard, s);
+        return;
+    }
+    if (completion->result == 0) {
+        s->flags |= SESSION_PEER_END;
+        if (wait_ends_with_client(s)) clients_close(shard, s);
+        clients_release_if_done(shard, s);
+        return;
+    }
+    size_t len = (size_t)completion->result;
+    s->bytes_in += len;
+    shard->stats.bytes_in += len;
+    shard->stats.reads++;
+    shard->stats.threaded_reads += shard->index > 0;
+    s->last_active_us = shard->now_monotonic_us;
+    if (LIKELY(!s->block)) s->way.received_us = shard->now_monotonic_us;
+    if (LIKELY(!s->tail_len && !s->block && !s->input && !s->detaching)) {
+        s->input = (const char *)completion->data;
+        s->input_len = len;
+        s->input_at = 0;
+        if (UNLIKELY(sends_too_much(shard, s))) return;
+        shard_set_ready(shard, s);
+        return;
+    }
+    if (s->input && !session_keep_input(s)) {
+        clients_close(shard, s);
+        return;
+    }
+    if (!session_append_tail(s, completion->data, len)) {
+        clients_close(shard, s);
+        return;
+    }
+    if (s->tail_len > (size_t)shard->config.client_query_buffer_limit_bytes) {
+        MARK("clients.query_limit");
+        shard->stats.query_limit_closed++;
+        clients_close(shard, s);
+        return;
+    }
+    if (UNLIKELY(sends_too_much(shard, s))) return;
+    if (!s->block && !s->detaching && s->tail_len >= s->parser.need) shard_set_ready(shard, s);
+}
+
+/* ---- output ---- */
+
+/* Who has not shown a password gets little for nothing: a client that does not read errors is closed. */
+#define UNAUTHENTICATED_OUTPUT_MAX 1024
+
+static void enforce_output_limit(struct shard *shard, struct session *s)
+{
+    static const struct config_output_limit stranger = {.hard_bytes = UNAUTHENTICATED_OUTPUT_MAX};
+    bool listens = s->flags & SESSION_LISTENS;
+    const struct config_output_limit *limit =
+        &shard->config.output_limit[listens ? CONFIG_CLIENT_PUBSUB : CONFIG_CLIENT_NORMAL];
+    if (UNLIKELY(!(s->flags & SESSION_AUTHENTICATED))) limit = &stranger;
+    if (LIKELY(!limit->hard_bytes && !limit->soft_bytes) || s->flags & SESSION_FOLLOWER) return;
+    uint64_t bytes = session_output_bytes(s);
+    bytes = bytes > REPLY_FREE_BYTES ? bytes - REPLY_FREE_BYTES : 0;
+    bool over_soft = limit->soft_bytes && bytes > limit->soft_bytes;
+    if (!over_soft)
+        s->over_soft_limit_since_us = 0;
+    else if (!s->over_soft_limit_since_us)
+        s->over_soft_limit_since_us = shard->now_monotonic_us;
+    bool soft_long =
+        over_soft && shard->now_monotonic_us - s->over_soft_limit_since_us >= limit->soft_s * 1000000;
+    if ((limit->hard_bytes && bytes > limit->hard_bytes) || soft_long) {
+        MARK("clients.output_limit");
+        shard->stats.output_limit_closed++;
+        clients_close(shard, s);
+    }
+}
+
+void clients_cut(struct shard *shard, struct session *s)
+{
+    if (s->flags & (SESSION_CLOSING | SESSION_MUTE)) return;
+    MARK("clients.output_cut");
+    shard->stats.output_limit_closed += s->out.limit != 0;
+    clients_close(shard, s);
+}
+
+/* May it be sent? Else its client is closed, gone or on its way to another shard. */
+static bool judge_output(struct shard *shard, struct session *s)
+{
+    if (s->flags & (SESSION_CLOSING | SESSION_MUTE) || s->detaching)
+        return false; /* a monitor's lines may come then */
+    if (s->out.failed)
+        clients_cut(shard, s);
+    else
+        enforce_output_limit(shard, s);
+    return !(s->flags & SESSION_CLOSING); /* what is too much is not sent */
+}
+
+/* Who is above a limit of its own goes first, and perhaps nobody else has to. */
+static void evict_clients(struct shard *shard)
+{
+    if (LIKELY(!shard->config.maxmemory_clients)) return;
+    for (struct session *s = shard->output; s; s = s->output_next)
+        if (judge_output(shard, s)) client_eviction_weigh(shard, s);
+    client_eviction_step(shard);
+}
+
+/* The system copies a piece on the shard's time, and one goes in a turn. Data is to go fast; a report is to
+ * keep nobody waiting. */
+#define SMALL_PIECE_BYTES (LIMIT(piece_bytes) < METER_MUCH_BYTES ? LIMIT(piece_bytes) : METER_MUCH_BYTES)
+
+static inline size_t piece_len(const struct session *s)
+{
+    size_t left = s->sending_len - s->sending_at;
+    if (LIKELY(left <= SMALL_PIECE_BYTES)) return left;
+    if (s->sends_report) return SMALL_PIECE_BYTES;
+    return left < LIMIT(piece_bytes) ? left : LIMIT(piece_bytes);
+}
+
+static inline void send_piece(struct session *s)
+{
+    struct io_slice slice = {s->sending + s->sending_at, piece_len(s)};
+    io_send(s->conn, &slice, 1);
+}
+
+static void send_output(struct shard *shard, struct session *s)
+{
+    if (s->flags & SESSION_MUTE) reply_clear(&s->out);
+    if (!judge_output(shard, s)) return;
+    if (UNLIKELY(s->way.open || s->way.held_us)) way_released(shard, s);
+    if (!s->sending && reply_len(&s->out)) {
+        s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
+        s->sending_since_us = shard->now_monotonic_us;
+        s->bytes_out += s->sending_len;
+        shard->stats.bytes_out += s->sending_len;
+        shard->stats.writes++;
+        shard->stats.threaded_writes += shard->index > 0;
+        if (!MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us; /* as in Redis */
+        if (UNLIKELY(s->sending_len > SMALL_PIECE_BYTES)) {
+            s->sends_report = s->out_has_report;
+            s->out_has_report = false;
+        }
+        send_piece(s);
+    } else if (!s->sending && s->flags & SESSION_CLOSE_AFTER_REPLY && !s->multi.running) {
+        clients_close(shard, s);
+    }
+}
+
+/* What the log has not made durable yet: the session stays marked as being in the list for output. */
+static void hold_back(struct shard *shard, struct session *s)
+{
+    MARK("clients.output_held_back");
+    if (!s->way.held_us) s->way.held_us = shard->span.start_us;
+    s->output_next = shard->held_back;
+    shard->held_back = s;
+}
+
+void clients_try_output(struct shard *shard)
+{
+    bool is_lost = atomic_load(&shard->node->log->error) != 0;
+    while (shard->held_back) {
+        struct session *s = shard->held_back;
+        shard->held_back = s->output_next;
+        s->output_next = shard->output;
+        shard->output = s;
+        /* Nobody knows what a restart would find of it: as if the connection had broken before the answer. */
+        if (is_lost && !s->awaited_snapshot && !(s->flags & SESSION_CLOSING)) clients_close(shard, s);
+    }
+}
+
+static bool waits_for_disk(struct shard *shard, struct session *s)
+{
+    if (s->sending || !reply_len(&s->out) || s->flags & SESSION_CLOSING) return false;
+    enum persist_output output = s->awaited_snapshot ? persist_check_snapshot(shard, s) : PERSIST_OUTPUT_GOES;
+    if (output == PERSIST_OUTPUT_IS_LOST) clients_close(shard, s);
+    if (output != PERSIST_OUTPUT_GOES) return output == PERSIST_OUTPUT_WAITS;
+    return shard->gates && persist_holds_back(shard, s);
+}
+
+void clients_flush_output(struct shard *shard)
+{
+    evict_clients(shard);
+    while (shard->output) {
+        struct session *s = shard->output;
+        shard->output = s->output_next;
+        if (UNLIKELY(shard->gates || s->awaited_snapshot) && waits_for_disk(shard, s)) {
+            hold_back(shard, s);
+            continue;
+        }
+        s->output_next = NULL;
+        s->flags &= ~(uint32_t)SESSION_OUTPUT;
+        send_output(shard, s);
+        clients_release_if_done(shard, s);
+    }
+}
+
+#define HEAVY_BYTES (32u << 10) /* of a client's buffers: more than an idle one has */
+
+void clients_sent(struct shard *shard, struct session *s, int64_t result)
+{
+    if (result >= 0 && !MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us;
+    if (UNLIKELY(s->sending_len - s->sending_at > piece_len(s)) && result >= 0 &&
+        !(s->flags & (SESSION_CLOSING | SESSION_MUTE))) {
+        s->sending_at += piece_len(s);
+        send_piece(s);
+        return;
+    }
+    buffer_put(shard, s->sending, s->sending_capacity);
+    forget_sending(s);
+    /* A large buffer that has been sent must not cause evictions or -OOM until the next periodic count. */
+    if (UNLIKELY(s->weight > HEAVY_BYTES) && session_memory(s) < s->weight)
+        set_weight(shard, s, session_memory(s));
+    if (UNLIKELY(s->way.open != NULL)) way_sent(shard, s);
+    client_eviction_weigh(shard, s);
+    if (result < 0) mute(shard, s);
+    if (s->block == SESSION_WAITS_OUTPUT && !session_has_to_read(s, shard->unread_max) &&
+        !MUTANT(reader_not_served))
+        shard_wake(shard, s);
+    if (reply_len(&s->out) || s->flags & (SESSION_CLOSE_AFTER_REPLY | SESSION_PEER_END))
+        shard_want_output(shard, s);
+    if (s->flags & SESSION_MOVING) clients_detach_if_quiet(shard, s);
+}
+
+/* ---- moving to another shard ---- */
+
+void clients_detach_if_quiet(struct shard *shard, struct session *s)
+{
+    if (s->flags &
+        (SESSION_CLOSING | SESSION_READY | SESSION_OUTPUT | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE))
+        return;
+    if (s->detaching || s->scatter || s->sending || s->input || reply_len(&s->out) ||
+        (s->block && s->block != SESSION_WAITS_RESHARD && s->block != SESSION_WAITS_KEYS))
+        return;
+    if (!io_tls_is_quiet(s->conn)) return; /* cron tries again */
+    stop_waiting(shard, s);                /* goes on waiting where it arrives */
+    s->detaching = true;
+    io_detach(s->conn);
+}
+
+/* It was closed on its way out, or its peer has gone: what that had sent still runs here. */
+static void discard(struct shard *shard, struct session *s)
+{
+    MARK("clients.closed_in_move");
+    io_discard(shard->io, s->moving_socket);
+    s->moving_socket = IO_SOCKET_NONE;
+    s->detaching = false;
+    s->flags |= SESSION_CLOSED;
+    if (s->tail_len && !(s->flags & SESSION_CLOSING)) shard_set_ready(shard, s);
+    clients_release_if_done(shard, s);
+}
+
+/* IO_DETACHED: the session goes with its socket. */
+void clients_detached(struct shard *shard, struct session *s, io_socket socket)
+{
+    s->conn = NULL;
+    s->moving_socket = socket;
+    clients_go_on_moving(shard, s);
+}
+
+/* False: it waits for a partition, or for memory. */
+static bool subscriptions_depart(struct shard *shard, struct session *s)
+{
+    struct bitmap256 wanted = {0};
+    if (!s->subscribed.all.count) return true;
+    topic_add_session(s, &wanted);
+    if (!take_several(shard, s, &wanted)) return false;
+    if (pubsub_depart(shard, s, s->moving_to)) return true;
+    take_end(shard, s);
+    return false;
+}
+
+static void ship(struct shard *shard, struct session *s)
+{
+    if (s->block || s->flags & SESSION_READY) return; /* for room or a partition: dispatch goes on with it */
+    /* It may have been picked in an earlier reshard, for a shard that is gone by now. */
+    uint16_t reachable = reshard_reachable(shard);
+    if (s->moving_to >= reachable && !MUTANT(ships_to_the_gone)) s->moving_to %= reachable;
+    s->subscribed.losses = atomic_load(&shard->node->doors[s->moving_to].losses);
+    if (s->moving_to == shard->index) {
+        take_end(shard, s); /* of its subscriptions it has some already, perhaps */
+        s->gathers_since_us = 0;
+        unlink_session(shard, s);
+        clients_take_session(shard, s, s->moving_socket);
+        return;
+    }
+    uint16_t to = s->moving_to;
+    if (!mail_has_room(shard, to)) {
+        MARK("clients.move_waits");
+        shard_wait_in(&shard->turn_waiters, s, SESSION_WAITS_TURN);
+        return;
+    }
+    if (!subscriptions_depart(shard, s)) return;
+    MARK("clients.moved");
+    unlink_session(shard, s);
+    count(shard, shard->index, -1);
+    count(shard, to, 1);
+    struct message *message = mail_reserve(shard, to);
+    message->kind = MESSAGE_SESSION;
+    message->payload = s;
+    message->words[0] = (uint64_t)s->moving_socket;
+    if (s->subscribed.all.count) {
+        struct bitmap256 held = s->held;
+        s->held = (struct bitmap256){0};
+        pubsub_follow(shard, s, to); /* from here on the other shard may touch it */
+        take_end_all(shard, &held);
+    }
+}
+
+void clients_go_on_moving(struct shard *shard, struct session *s)
+{
+    if (s->flags & (SESSION_CLOSING | SESSION_MUTE))
+        discard(shard, s);
+    else
+        ship(shard, s);
+}
+
+void clients_take_session(struct shard *shard, struct session *s, io_socket socket)
+{
+    s->flags &= ~(uint32_t)SESSION_MOVING;
+    s->detaching = false;
+    s->moving_socket = IO_SOCKET_NONE;
+    link_session(shard, s);
+    if (s->flags & SESSION_MONITOR) monitor_add(shard, s);
+    s->conn = io_attach(shard->io, socket, s);
+    if (!s->conn) {
+        io_discard(shard->io, socket);
+        s->flags |= SESSION_CLOSED | SESSION_CLOSING;
+        clients_release_if_done(shard, s);
+        return;
+    }
+    users_meet(shard, s);
+    pubsub_meet(shard, s);
+    if (s->flags & SESSION_FOLLOWER) shard->leads = shard->follower_comes = true;
+    if (s->tail_len && !MUTANT(moved_session_sleeps)) shard_set_ready(shard, s);
+    if (reply_len(&s->out)) shard_want_output(shard, s);
+}
+
+void clients_move(struct shard *shard, struct session *s, uint16_t target)
+{
+    s->flags |= SESSION_MOVING;
+    s->moving_to = target;
+    clients_detach_if_quiet(shard, s);
+}
+
+/* ---- periodic ---- */
+
+/* Has nothing under way: also not what has waited and is about to run (after CLIENT PAUSE), nor an answer
+ * that waits for the log. */
+static bool is_idle(const struct session *s)
+{
+    bool is_due = s->flags & (SESSION_READY | SESSION_OUTPUT);
+    bool waits = s->block && s->block != SESSION_WAITS_OUTPUT;
+    return !waits && !(s->flags & (SESSION_MONITOR | SESSION_LISTENS | SESSION_FOLLOWER)) &&
+           (!is_due || MUTANT(idle_though_answered));
+}
+
+/* Silent for longer than `timeout`; or it has ended its side, and reads nothing any more. */
+static bool is_overdue(const struct shard *shard, const struct session *s)
+{
+    int64_t timeout_us = shard->config.timeout_s * 1000000;
+    int64_t idle_us = shard->now_monotonic_us - s->last_active_us;
+    if (shard->stalled) return false;
+    if (s->flags & SESSION_PEER_END && s->sending && idle_us > DEAF_US) return true;
+    return timeout_us && is_idle(s) && idle_us > timeout_us;
+}
+
+static void note_traffic(struct session *s, int64_t now_us)
+{
+    struct session_traffic *was = &s->traffic;
+    int64_t passed_ms = (now_us - (was->at_us ? was->at_us : s->created_us)) / 1000;
+    if (passed_ms < 1000) return;
+    *was = (struct session_traffic){.at_us = now_us,
+                                    .calls = s->commands,
+                                    .in = s->bytes_in,
+                                    .out = s->bytes_out,
+                                    .calls_per_s = (s->commands - was->calls) * 1000 / (uint64_t)passed_ms,
+                                    .in_per_s = (s->bytes_in - was->in) * 1000 / (uint64_t)passed_ms,
+                                    .out_per_s = (s->bytes_out - was->out) * 1000 / (uint64_t)passed_ms};
+}
+
+void clients_cron(struct shard *shard)
+{
+    uint32_t tenth = shard->session_count / 10;
+    uint32_t count = tenth > LIMIT(cron_clients) ? tenth : LIMIT(cron_clients);
+    if (!shard->cron_at) {
+        shard->cron_at = shard->sessions;
+        shard->counting = (struct stats_census){0};
+    }
+    for (; shard->cron_at && count; count--) {
+        struct session *s = shard->cron_at;
+        shard->cron_at = s->all_next;
+        if (s->moving_socket != IO_SOCKET_NONE) {
+            clients_go_on_moving(shard, s);
+            continue;
+        }
+        if (s->id) report_count_session(&shard->counting, s);
+        note_traffic(s, shard->now_monotonic_us);
+        if (s->flags & SESSION_MOVING) clients_detach_if_quiet(shard, s);
+        if (s->way.open) trace_give_up(shard, s);
+        if (is_overdue(shard, s))
+            clients_close(shard, s);
+        else if (!(s->flags & (SESSION_CLOSING | SESSION_MUTE)) && !MUTANT(soft_limit_idle))
+            enforce_output_limit(shard, s);
+        set_weight(shard, s, s->flags & SESSION_CLOSING ? 0 : session_memory(s));
+        client_eviction_weigh(shard, s);
+        clients_release_if_done(shard, s);
+    }
+    if (!shard->cron_at) shard->census = shard->counting;
+    memory_count_clients(shard, shard->client_bytes); /* and the pool */
+    shard->spares_clients = false;
+}

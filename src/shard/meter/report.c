@@ -1,0 +1,422 @@
+/* Reports; see report.h. A shard's part is one run of bytes:
+ *
+ *   numbers | most | shard 0: replica | databases | { command id, its stats, its histogram if it has one }* ,
+ *   id COMMAND_COUNT_MAX | errors | latency | sizes of each database
+ *
+ * (the last four only if asked for). Each shard counts the partitions that it keeps house for; those that
+ * the asking session holds (INFO inside MULTI) are counted by its own shard. Counters are read whoever
+ * holds a partition; what has to look inside leaves out one that stays busy. */
+#include "shard/meter/report.h"
+
+#include <stdlib.h>
+#include "shard/take.h"
+#include "store/follow.h"
+
+struct question {
+    unsigned parts;
+    uint16_t asker;
+    struct bitmap256 held; /* by the asker's session */
+};
+
+/* ---- a shard's part ---- */
+
+void report_count_session(struct stats_census *census, const struct session *s)
+{
+    uint64_t input = s->input ? s->input_len : s->tail_len, output = session_output_bytes(s);
+    census->blocked += s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS;
+    census->watching += s->watch_count > s->watch_void;
+    census->listening += s->subscribed.all.count > 0;
+    if (input > census->input_bytes) census->input_bytes = input;
+    if (output > census->output_bytes) census->output_bytes = output;
+}
+
+static void count_sessions(struct shard *shard, struct report_numbers *out, struct report_most *most)
+{
+    struct stats_census census = {0};
+    uint64_t clients = 0, bytes = 0;
+    /* Who is about to go must not count against maxmemory: keys would be evicted for him. */
+    for (struct session *s = shard->output; s; s = s->output_next) client_eviction_weigh(shard, s);
+    client_eviction_settle(shard);
+    for (struct session *s = shard->sessions; s; s = s->all_next) {
+        s->weight = s->id && !(s->flags & SESSION_CLOSING) ? session_memory(s) : 0;
+        if (s->id == 0) continue;
+        clients++;
+        bytes += s->weight;
+        report_count_session(&census, s);
+    }
+    report_copy_counters(shard, &census, out, most);
+    out->clients = clients;
+    out->client_bytes = bytes + clients_pool_bytes(shard);
+}
+
+/* ---- partitions ---- */
+
+/* The next one from `p` on that this shard counts; PARTITION_COUNT: none. */
+static unsigned next_counted(const struct shard *shard, const struct question *question, unsigned p)
+{
+    unsigned first, end;
+    shard_share(shard, &first, &end);
+    for (; p < PARTITION_COUNT; p++) {
+        bool is_asked = bitmap_has(&question->held, p);
+        if (is_asked ? shard->index == question->asker : p >= first && p < end) break;
+    }
+    return p;
+}
+
+/* May it be looked into? Then leave() follows. */
+static bool enter(struct shard *shard, const struct question *question, unsigned p)
+{
+    struct partition *partition = shard->node->partitions[p];
+    return bitmap_has(&question->held, p) || take_try(shard, partition) || take_insist(shard, partition);
+}
+
+static void leave(struct shard *shard, const struct question *question, unsigned p)
+{
+    if (!bitmap_has(&question->held, p)) take_leave(shard, shard->node->partitions[p]);
+}
+
+void report_count_partition(const struct partition *partition, uint16_t database_count,
+                            struct report_numbers *out, struct report_database *databases)
+{
+    struct partition_tally tally = {0};
+    for (int db = 0; db < database_count; db++) {
+        partition_read_tally(partition, (uint8_t)db, &tally);
+        databases[db].keys += tally.keys;
+        databases[db].expires += tally.expires;
+        databases[db].deadline_sum_high += tally.deadline_sum_ms >> 32;
+        databases[db].deadline_sum_low += (uint32_t)tally.deadline_sum_ms;
+        databases[db].timed_hashes += tally.timed_hashes;
+        databases[db].table_bytes += tally.table_bytes;
+        out->keys += tally.keys;
+    }
+    out->data_bytes += tally.used_bytes;
+    out->held_bytes += tally.held_bytes;
+    out->pending_objects += tally.pending_objects;
+}
+
+uint64_t report_average_ttl_ms(const struct report_database *database, int64_t now_ms)
+{
+    if (!database->expires) return 0;
+    unsigned __int128 sum_ms =
+        ((unsigned __int128)database->deadline_sum_high << 32) + database->deadline_sum_low;
+    int64_t deadline_ms = (int64_t)(sum_ms / database->expires);
+    return deadline_ms > now_ms ? (uint64_t)(deadline_ms - now_ms) : 0;
+}
+
+static void count_partitions(struct shard *shard, const struct question *question, struct report_numbers *out,
+                             struct report_database *databases)
+{
+    for (unsigned p = next_counted(shard, question, 0); p < PARTITION_COUNT;
+         p = next_counted(shard, question, p + 1)) {
+        const struct partition *partition = shard->node->partitions[p];
+        report_count_partition(partition, (uint16_t)shard->config.databases, out, databases);
+        if (!enter(shard, question, p)) continue;
+        out->watched_keys += follow_watched(partition->follows);
+        follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
+        leave(shard, question, p);
+    }
+}
+
+static void copy_counters(const struct shard *shard, struct report_numbers *out)
+{
+    const struct shard_stats *s = &shard->stats;
+    const struct store_stats *e = &shard->env.stats;
+    *out = (struct report_numbers){
+        .commands = s->commands,
+        .connections = s->connections,
+        .rejected_connections = s->rejected_connections,
+        .bytes_in = s->bytes_in,
+        .bytes_out = s->bytes_out,
+        .reads = s->reads,
+        .writes = s->writes,
+        .threaded_reads = s->threaded_reads,
+        .threaded_writes = s->threaded_writes,
+        .errors = s->errors,
+        .busy_partitions = s->busy_partitions,
+        .partition_waits = s->partition_waits,
+        .turns = s->turns,
+        .busy_us = s->busy_us,
+        .command_us = s->command_us,
+        .cron_us = s->cron_us,
+        .evict_cycles = s->evict_cycles,
+        .expire_cycles = s->expire_cycles,
+        .expire_us = s->expire_us,
+        .expire_cut = s->expire_cut,
+        .output_limit_closed = s->output_limit_closed,
+        .query_limit_closed = s->query_limit_closed,
+        .evicted_clients = s->evicted_clients,
+        .flushed_keys = s->flushed_keys,
+        .full_syncs = s->full_syncs,
+        .partial_syncs = s->partial_syncs,
+        .refused_partial_syncs = s->refused_partial_syncs,
+        .followed_bytes = s->followed_bytes,
+        .denied_logins = s->denied[ACL_DENIED_LOGIN],
+        .denied_commands = s->denied[ACL_DENIED_COMMAND],
+        .denied_keys = s->denied[ACL_DENIED_KEY],
+        .denied_channels = s->denied[ACL_DENIED_CHANNEL],
+        .keyspace_hits = e->keyspace_hits,
+        .keyspace_misses = e->keyspace_misses,
+        .expired_keys = e->expired_keys,
+        .expired_fields = e->expired_fields,
+        .evicted_keys = e->evicted_keys,
+        .dirty = e->dirty,
+        .lazyfreed = e->lazyfreed,
+        .slow_commands = shard->logs[SLOWLOG_SLOW].count,
+        .script_bytes = eval_bytes(shard),
+    };
+    for (int i = 0; i < STATS_RATE_COUNT; i++)
+        out->rate[i] = stats_rates_mean(&shard->rates, (enum stats_rate)i);
+}
+
+void report_copy_counters(const struct shard *shard, const struct stats_census *census,
+                          struct report_numbers *numbers, struct report_most *most)
+{
+    struct io_usage usage;
+    io_usage(shard->io, &usage);
+    copy_counters(shard, numbers);
+    numbers->cpu_user_us = (uint64_t)usage.thread_user_us;
+    numbers->cpu_system_us = (uint64_t)usage.thread_system_us;
+    numbers->cpu_wait_us = (uint64_t)usage.thread_waited_us;
+    numbers->clients_blocked = census->blocked;
+    numbers->clients_watching = census->watching;
+    numbers->clients_listening = census->listening;
+    *most = (struct report_most){.input_buffer = census->input_bytes,
+                                 .output_buffer = census->output_bytes,
+                                 .turn_commands = shard->turn_most_commands,
+                                 .turn_us = shard->turn_most_us};
+    if (shard->over_limit_since_us)
+        most->over_limit_now_us = (uint64_t)(shard->now_monotonic_us - shard->over_limit_since_us);
+    most->over_limit_us = shard->stats.over_limit_us + most->over_limit_now_us;
+    const struct slowlog_entry *slow = shard->logs[SLOWLOG_SLOW].newest;
+    if (slow)
+        most->last_slow = slow->id << 32 | (slow->amount < UINT32_MAX ? (uint64_t)slow->amount : UINT32_MAX);
+}
+
+static void write_commands(const struct shard *shard, struct reply *out)
+{
+    uint16_t id = 0;
+    for (; id < COMMAND_COUNT_MAX; id++) {
+        const struct command_stats *stats = &shard->command_stats[id];
+        if (!stats->calls && !stats->rejected && !stats->failed) continue;
+        reply_raw(out, &id, sizeof id);
+        reply_raw(out, stats, sizeof *stats);
+        if (stats->latency) reply_raw(out, stats->latency, sizeof *stats->latency);
+    }
+    reply_raw(out, &id, sizeof id);
+}
+
+/* ---- sizes ---- */
+
+static void take_size(void *context, struct entry *entry)
+{
+    struct report_sizes *sizes = context;
+    enum item_type type = item_type(entry->item);
+    uint64_t length = type == ITEM_STRING ? entry_string_len(entry) : entry_count(entry);
+    int bin = length ? 64 - __builtin_clzll(length) : 0;
+    sizes->bins[type][bin < REPORT_SIZE_BINS ? bin : REPORT_SIZE_BINS - 1]++;
+}
+
+/* False when there are too many keys to look at, or no memory. */
+static bool write_sizes(struct shard *shard, const struct question *question, uint64_t keys,
+                        struct reply *out)
+{
+    if (!(question->parts & REPORT_SIZES) && keys > REPORT_SIZES_FEW) return false;
+    size_t databases = (size_t)shard->config.databases;
+    struct report_sizes *sizes = calloc(databases, sizeof *sizes);
+    if (!sizes) {
+        out->failed = true;
+        return false;
+    }
+    for (unsigned p = next_counted(shard, question, 0); p < PARTITION_COUNT;
+         p = next_counted(shard, question, p + 1)) {
+        if (!enter(shard, question, p)) continue;
+        for (size_t db = 0; db < databases; db++) {
+            uint64_t cursor = 0;
+            do
+                cursor =
+                    partition_scan(shard->node->partitions[p], (uint8_t)db, cursor, take_size, &sizes[db]);
+            while (cursor);
+        }
+        leave(shard, question, p);
+    }
+    reply_raw(out, sizes, databases * sizeof *sizes);
+    free(sizes);
+    return true;
+}
+
+static void write_part(struct shard *shard, void *argument, struct scatter_part *part)
+{
+    const struct question *question = argument;
+    size_t databases_size = (size_t)shard->config.databases * sizeof(struct report_database);
+    struct report_database *databases = calloc(1, databases_size);
+    if (!databases) {
+        part->bytes.failed = true;
+        return;
+    }
+    struct report_numbers numbers;
+    struct report_most most;
+    meter_round_end(shard);
+    count_sessions(shard, &numbers, &most);
+    numbers.clients_of_node = shard->index == 0 ? atomic_load(&shard->node->client_count) : 0;
+    count_partitions(shard, question, &numbers, databases);
+    memory_count_clients(shard, numbers.client_bytes - clients_pool_bytes(shard));
+    memory_count(shard); /* the node's budget is up to date when all have answered */
+    reply_raw(&part->bytes, &numbers, sizeof numbers);
+    reply_raw(&part->bytes, &most, sizeof most);
+    struct replica_report replica = {0};
+    if (shard->replica) replica_report(shard, &replica);
+    if (shard->index == 0) reply_raw(&part->bytes, &replica, sizeof replica);
+    reply_raw(&part->bytes, databases, databases_size);
+    if (question->parts & REPORT_COMMANDS) write_commands(shard, &part->bytes);
+    if (question->parts & REPORT_ERRORS) reply_raw(&part->bytes, &shard->errors, sizeof shard->errors);
+    if (question->parts & REPORT_LATENCY) reply_raw(&part->bytes, shard->latency, sizeof shard->latency);
+    unsigned written = question->parts & ~(REPORT_SIZES | REPORT_SIZES_IF_FEW);
+    bool sizes = question->parts & (REPORT_SIZES | REPORT_SIZES_IF_FEW);
+    if (sizes && write_sizes(shard, question, numbers.keys, &part->bytes)) written |= REPORT_SIZES;
+    part->numbers[0] = written;
+    part->numbers[1] = sizes && !(written & REPORT_SIZES);
+    free(databases);
+}
+
+static void ask(struct command_context *ctx, unsigned parts)
+{
+    const struct question question = {.parts = parts, .asker = ctx->shard->index, .held = ctx->session->held};
+    scatter_ask_copy(ctx, write_part, &question, sizeof question);
+}
+
+/* ---- adding up ---- */
+
+static const char *take(const char *at, void *into, size_t size)
+{
+    memcpy(into, at, size);
+    return at + size;
+}
+
+/* Sums, or the most, of two arrays of words. */
+static void merge_words(void *into, const void *from, size_t size, bool most)
+{
+    uint64_t *a = into;
+    const uint64_t *b = from;
+    for (size_t i = 0; i < size / sizeof *a; i++) {
+        uint64_t sum = a[i] + b[i];
+        a[i] = !most ? sum : a[i] > b[i] ? a[i] : b[i];
+    }
+}
+
+void report_add_numbers(struct report_numbers *into, const struct report_numbers *from)
+{
+    merge_words(into, from, sizeof *into, false);
+}
+
+void report_add_most(struct report_most *into, const struct report_most *from)
+{
+    merge_words(into, from, sizeof *into, true);
+}
+
+static const char *add_commands(struct report *report, const char *at)
+{
+    uint16_t id;
+    for (at = take(at, &id, sizeof id); id < COMMAND_COUNT_MAX; at = take(at, &id, sizeof id)) {
+        struct command_stats stats;
+        struct histogram latency;
+        at = take(at, &stats, sizeof stats);
+        if (stats.latency) { /* the address was the other shard's: here it only says that there is one */
+            at = take(at, &latency, sizeof latency);
+            stats.latency = &latency;
+        }
+        command_stats_merge(&report->commands[id], &stats);
+    }
+    return at;
+}
+
+static const char *add_errors(struct report *report, const char *at)
+{
+    struct error_stats part;
+    at = take(at, &part, sizeof part);
+    for (uint32_t i = 0; i < part.kinds; i++)
+        error_stats_add(&report->errors, (struct slice){part.items[i].code, strlen(part.items[i].code)},
+                        part.items[i].count);
+    return at;
+}
+
+static const char *add_latency(struct report *report, const char *at)
+{
+    struct latency_series series;
+    for (int event = 0; event < LATENCY_EVENTS; event++) {
+        at = take(at, &series, sizeof series);
+        latency_merge(&report->latency[event], &series);
+    }
+    return at;
+}
+
+static void add_sizes(struct report *report, const char *at)
+{
+    struct report_sizes part;
+    for (int db = 0; db < report->database_count; db++) {
+        at = take(at, &part, sizeof part);
+        merge_words(&report->sizes[db], &part, sizeof part, false);
+    }
+}
+
+struct report *report_create(uint16_t count, uint16_t databases)
+{
+    struct report *report = calloc(1, sizeof *report);
+    if (!report) return NULL;
+    report->shard_count = count;
+    report->database_count = databases;
+    report->shards = calloc(count, sizeof *report->shards);
+    report->databases = calloc(report->database_count, sizeof *report->databases);
+    report->commands = command_stats_create();
+    report->sizes = calloc(report->database_count, sizeof *report->sizes);
+    if (report->shards && report->databases && report->commands && report->sizes) return report;
+    report_free(report);
+    return NULL;
+}
+
+static struct report *collect(struct command_context *ctx, const struct scatter_part *parts, uint16_t count)
+{
+    bool failed = false;
+    for (uint16_t i = 0; i < count; i++) failed |= parts[i].bytes.failed;
+    struct report *report = failed ? NULL : report_create(count, (uint16_t)ctx->config->databases);
+    if (!report) {
+        command_out_of_memory(ctx);
+        return NULL;
+    }
+    for (uint16_t i = 0; i < count; i++) {
+        const char *at = take(parts[i].bytes.begin, &report->shards[i], sizeof report->shards[i]);
+        struct report_most most;
+        at = take(at, &most, sizeof most);
+        if (i == 0) at = take(at, &report->replica, sizeof report->replica);
+        report_add_numbers(&report->total, &report->shards[i]);
+        report_add_most(&report->most, &most);
+        for (int db = 0; db < report->database_count; db++) {
+            struct report_database database;
+            at = take(at, &database, sizeof database);
+            merge_words(&report->databases[db], &database, sizeof database, false);
+        }
+        if (parts[i].numbers[0] & REPORT_COMMANDS) at = add_commands(report, at);
+        if (parts[i].numbers[0] & REPORT_ERRORS) at = add_errors(report, at);
+        if (parts[i].numbers[0] & REPORT_LATENCY) at = add_latency(report, at);
+        if (parts[i].numbers[0] & REPORT_SIZES) add_sizes(report, at);
+        report->sizes_left_out |= parts[i].numbers[1] != 0;
+    }
+    return report;
+}
+
+struct report *report_gather(struct command_context *ctx, unsigned what)
+{
+    uint16_t count;
+    const struct scatter_part *parts = scatter_parts(ctx, &count);
+    if (parts) return collect(ctx, parts, count);
+    ask(ctx, what);
+    return NULL;
+}
+
+void report_free(struct report *report)
+{
+    command_stats_destroy(report->commands);
+    free(report->databases);
+    free(report->sizes);
+    free(report->shards);
+    free(report);
+}

@@ -1,0 +1,234 @@
+/* SUBSCRIBE, PUBLISH, PUBSUB and their like. A handler holds the partitions of the channels that it names;
+ * those of patterns hold all. Every topic that is entered or left is confirmed by a message of its own, so
+ * one command may have several replies: EXEC counts them (session_multi.more). Tests:
+ * test/scripts/pubsub.script, test/blackbox/pubsub_test.py. */
+#include "base/glob.h"
+#include "replication/primary/followers.h"
+#include "cluster/shard/peers.h"
+#include "shard/pubsub/pubsub.h"
+#include "shard/pubsub/topic.h"
+
+/* ---- publishing ---- */
+
+static void publish(struct command_context *ctx, enum topic_kind kind)
+{
+    int64_t receivers = pubsub_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
+    if (UNLIKELY(ctx->shard->tells) && receivers >= 0)
+        peers_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
+    if (UNLIKELY(ctx->shard->feeds) && receivers >= 0) {
+        struct slice name = kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH");
+        followers_repeat(ctx, (const struct slice[]){name, ctx->argv[1], ctx->argv[2]}, 3);
+    }
+    if (receivers < 0)
+        command_out_of_memory(ctx);
+    else
+        reply_integer(ctx->reply, receivers);
+}
+
+void cmd_publish(struct command_context *ctx)
+{
+    publish(ctx, TOPIC_CHANNEL);
+}
+void cmd_spublish(struct command_context *ctx)
+{
+    publish(ctx, TOPIC_SHARD_CHANNEL);
+}
+
+/* ---- subscribing ---- */
+
+/* Shard channels are counted for themselves. */
+static int64_t count(const struct session *session, enum topic_kind kind)
+{
+    const uint32_t *counts = session->subscribed.counts;
+    return kind == TOPIC_SHARD_CHANNEL ? counts[kind]
+                                       : (int64_t)counts[TOPIC_CHANNEL] + counts[TOPIC_PATTERN];
+}
+
+static void confirm(struct command_context *ctx, const char *what, const struct slice *name, int64_t topics)
+{
+    reply_push(ctx->reply, 3);
+    reply_bulk_text(ctx->reply, what);
+    if (name)
+        reply_bulk_slice(ctx->reply, *name);
+    else
+        reply_null(ctx->reply);
+    reply_integer(ctx->reply, topics);
+}
+
+/* All or none: those that were added are left again when memory runs out. */
+static bool join_all(struct command_context *ctx, enum topic_kind kind)
+{
+    for (int i = 1; i < ctx->argc; i++) {
+        if (topic_subscription(ctx->session, kind, ctx->argv[i])) continue;
+        struct subscription *added = topic_join(ctx->shard, ctx->session, kind, ctx->argv[i]);
+        if (added) {
+            added->is_new = true;
+            continue;
+        }
+        while (--i > 0) {
+            added = topic_subscription(ctx->session, kind, ctx->argv[i]);
+            if (added && added->is_new) topic_leave(ctx->shard, added);
+        }
+        return false;
+    }
+    return true;
+}
+
+static void subscribe(struct command_context *ctx, enum topic_kind kind, const char *what)
+{
+    int64_t topics = count(ctx->session, kind);
+    char text[USERS_REASON_MAX];
+    const char *why = NULL;
+    if (!MUTANT(subscriber_hears_the_past)) pubsub_take_in(ctx->shard);
+    /* Among what has come may be that it has lost the right. */
+    if (UNLIKELY(ctx->session->flags & SESSION_RESTRICTED))
+        why = users_refuse(ctx->shard, ctx->session, ctx->command, ctx->argv, ctx->argc,
+                           ctx->in_multi ? USERS_IN_EXEC : USERS_AT_TOP, text);
+    if (why) {
+        reply_error(ctx->reply, why);
+        return;
+    }
+    if (!join_all(ctx, kind)) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    for (int i = 1; i < ctx->argc; i++) {
+        struct subscription *subscription = topic_subscription(ctx->session, kind, ctx->argv[i]);
+        topics += subscription->is_new;
+        subscription->is_new = false;
+        confirm(ctx, what, &ctx->argv[i], topics);
+    }
+    ctx->session->multi.more += (uint32_t)ctx->argc - 2;
+}
+
+void cmd_subscribe(struct command_context *ctx)
+{
+    subscribe(ctx, TOPIC_CHANNEL, "subscribe");
+}
+void cmd_psubscribe(struct command_context *ctx)
+{
+    subscribe(ctx, TOPIC_PATTERN, "psubscribe");
+}
+void cmd_ssubscribe(struct command_context *ctx)
+{
+    if (ctx->in_multi)
+        reply_error(ctx->reply, "ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
+    else
+        subscribe(ctx, TOPIC_SHARD_CHANNEL, "ssubscribe");
+}
+
+/* ---- unsubscribing ---- */
+
+/* Returns how many there were. */
+static uint32_t leave_all(struct command_context *ctx, enum topic_kind kind, const char *what)
+{
+    const struct chain *all = &ctx->session->subscribed.all;
+    uint32_t left = ctx->session->subscribed.counts[kind];
+    for (struct chain_node *node = chain_walk(all, NULL), *next; node; node = next) {
+        struct subscription *subscription = OWNER_OF(node, struct subscription, node);
+        const struct topic *topic = subscription->audience->topic;
+        next = chain_walk(all, node);
+        if (topic->kind != kind) continue;
+        confirm(ctx, what, &topic->name, count(ctx->session, kind) - 1);
+        topic_leave(ctx->shard, subscription);
+    }
+    return left;
+}
+
+static void unsubscribe(struct command_context *ctx, enum topic_kind kind, const char *what)
+{
+    uint32_t confirmed = (uint32_t)ctx->argc - 1;
+    pubsub_take_in(ctx->shard);
+    for (int i = 1; i < ctx->argc; i++) {
+        struct subscription *subscription = topic_subscription(ctx->session, kind, ctx->argv[i]);
+        if (subscription) topic_leave(ctx->shard, subscription);
+        confirm(ctx, what, &ctx->argv[i], count(ctx->session, kind));
+    }
+    if (ctx->argc == 1) confirmed = leave_all(ctx, kind, what);
+    if (!confirmed) {
+        confirm(ctx, what, NULL, count(ctx->session, kind));
+        confirmed = 1;
+    }
+    ctx->session->multi.more += confirmed - 1;
+}
+
+void cmd_unsubscribe(struct command_context *ctx)
+{
+    unsubscribe(ctx, TOPIC_CHANNEL, "unsubscribe");
+}
+void cmd_punsubscribe(struct command_context *ctx)
+{
+    unsubscribe(ctx, TOPIC_PATTERN, "punsubscribe");
+}
+void cmd_sunsubscribe(struct command_context *ctx)
+{
+    unsubscribe(ctx, TOPIC_SHARD_CHANNEL, "sunsubscribe");
+}
+
+void cmd_reset(struct command_context *ctx)
+{
+    pubsub_leave_all(ctx->shard, ctx->session);
+    session_reset(ctx);
+    reply_status(ctx->reply, "RESET");
+}
+
+/* ---- PUBSUB ---- */
+
+static uint64_t list_chain(struct command_context *ctx, const struct chain *chain, enum topic_kind kind)
+{
+    uint64_t listed = 0;
+    for (struct chain_node *node = chain_walk(chain, NULL); node; node = chain_walk(chain, node)) {
+        const struct topic *topic = OWNER_OF(node, struct topic, node);
+        if (topic->kind != kind) continue;
+        if (ctx->argc == 3 && !glob_match(ctx->argv[2], topic->name, false)) continue;
+        reply_bulk_slice(ctx->reply, topic->name);
+        listed++;
+    }
+    return listed;
+}
+
+static void list_channels(struct command_context *ctx, enum topic_kind kind)
+{
+    if (ctx->argc > 3) {
+        command_error_subcommand(ctx);
+        return;
+    }
+    const struct node *node = shard_node(ctx->shard);
+    size_t mark = reply_defer(ctx->reply, 0);
+    uint64_t listed = 0;
+    for (int place = 0; place <= TOPIC_EVERYWHERE; place++)
+        listed += list_chain(ctx, &node->topics[place], kind);
+    reply_close_array(ctx->reply, mark, listed);
+}
+
+void cmd_pubsub_channels(struct command_context *ctx)
+{
+    list_channels(ctx, TOPIC_CHANNEL);
+}
+void cmd_pubsub_shardchannels(struct command_context *ctx)
+{
+    list_channels(ctx, TOPIC_SHARD_CHANNEL);
+}
+
+static void count_subscribers(struct command_context *ctx, enum topic_kind kind)
+{
+    reply_array(ctx->reply, 2 * (uint64_t)(ctx->argc - 2));
+    for (int i = 2; i < ctx->argc; i++) {
+        reply_bulk_slice(ctx->reply, ctx->argv[i]);
+        reply_integer(ctx->reply, (int64_t)topic_subscribers(topic_find(ctx->shard, kind, ctx->argv[i])));
+    }
+}
+
+void cmd_pubsub_numsub(struct command_context *ctx)
+{
+    count_subscribers(ctx, TOPIC_CHANNEL);
+}
+void cmd_pubsub_shardnumsub(struct command_context *ctx)
+{
+    count_subscribers(ctx, TOPIC_SHARD_CHANNEL);
+}
+
+void cmd_pubsub_numpat(struct command_context *ctx)
+{
+    reply_integer(ctx->reply, (int64_t)atomic_load(&shard_node(ctx->shard)->topic_counts[TOPIC_PATTERN]));
+}

@@ -1,0 +1,88 @@
+/* Copies of collections, in one piece or in steps. See carry.h. */
+#include "store/mutate/carry.h"
+
+#include <stdlib.h>
+#include "base/mark.h"
+#include "store/mutate/build.h"
+#include "store/internal.h"
+#include "types/hash.h"
+#include "types/list.h"
+#include "types/set.h"
+#include "types/stream.h"
+#include "types/zset.h"
+
+struct carry {
+    struct build build;
+    struct partition *to;
+    struct value from;
+    const struct item *item; /* whose value it is; NULL: the copy is somebody else's by now */
+    uint32_t cursor;
+    int result;
+};
+
+static const struct copied_type {
+    int (*copy_some)(const struct value *from, struct value *copy, uint32_t *cursor, uint32_t *work);
+    void (*free)(struct value *value);
+    uint32_t area_len;
+} types[] = {[ITEM_LIST] = {list_copy_some, list_free, 1},
+             [ITEM_SET] = {set_copy_some, set_free, 1},
+             [ITEM_ZSET] = {zset_copy_some, zset_free, 1},
+             [ITEM_HASH] = {hash_copy_some, hash_free, 1},
+             [ITEM_STREAM] = {stream_copy_some, stream_free, STREAM_EMPTY_AREA}};
+
+static void begin(struct carry *carry, const struct entry *from, struct partition *to)
+{
+    enum item_type type = item_type(from->item);
+    build_begin(&carry->build, to, type, types[type].area_len, types[type].free);
+    carry->to = to;
+    carry->from = from->value;
+    carry->item = from->item;
+    carry->cursor = 0;
+    carry->result = VALUE_MORE;
+}
+
+struct carry *carry_begin(const struct entry *from, struct partition *to)
+{
+    if (item_representation(from->item) != ITEM_COLLECTION || !pending_is_worth(from)) return NULL;
+    struct carry *carry = malloc(sizeof *carry);
+    if (carry) begin(carry, from, to);
+    return carry;
+}
+
+bool carry_some(struct carry *carry, uint32_t work)
+{
+    if (carry->result == VALUE_MORE)
+        carry->result =
+            types[carry->build.type].copy_some(&carry->from, &carry->build.value, &carry->cursor, &work);
+    return carry->result != VALUE_MORE;
+}
+
+void carry_end(struct carry **ended)
+{
+    struct carry *carry = *ended;
+    if (LIKELY(!carry)) return;
+    *ended = NULL;
+    if (carry->item && carry->build.area[0] == 0) {
+        build_drop(&carry->build); /* also one that is still small */
+    } else if (carry->item) {
+        MARK("carry.in_vain");
+        pending_take_part(carry->to, carry->build.type, carry->build.area, carry->build.value.len);
+    }
+    free(carry);
+}
+
+int collection_store_copy(const struct entry *from, struct entry *to)
+{
+    struct carry here, *carry = to->partition->env->carry;
+    if (!carry || carry->item != from->item) {
+        carry = &here;
+        begin(carry, from, to->partition);
+    }
+    while (!carry_some(carry, UINT32_MAX)) {
+    }
+    int result = carry->result;
+    if (result == VALUE_OK) result = build_store_until(&carry->build, to, item_deadline(from->item));
+    if (result != VALUE_OK) build_drop(&carry->build);
+    carry->item = NULL;
+    return result;
+}

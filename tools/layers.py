@@ -1,0 +1,38 @@
+"""The layers of src/: which directory may use which. tools/tidy.py checks includes and linker symbols against them."""
+import os
+
+# A directory may use the directories of its own row and of the rows above it. Every directory with C files is listed.
+ROWS = (
+    'base',
+    'io io/tls io/os io/epoll io/uring',
+    'io/virtual',
+    'resp',
+    'config',
+    'record',
+    'types',
+    'store store/mutate store/replay store/rdb',
+    'crdt',
+    'command command/key command/string command/hash command/list command/set command/zset command/stream',
+    'acl',
+    'script',
+    'session',
+    'http',
+    'bucket',
+    'persist/wal',
+    'persist/archive',
+    'shard shard/clients shard/pubsub shard/meter persist/shard replication/primary replication/replica cluster '
+    'cluster/rejoin cluster/shard admin doctor console telemetry telemetry/export',
+    'server',
+    'maelstrom',
+)
+RANK = {directory: rank for rank, row in enumerate(ROWS) for directory in row.split()}
+C_FILES_MAX = 30  # in one directory
+
+
+def directory_of(path: str) -> str:
+    """'shard/meter' for 'src/shard/meter/stats.c', and for 'shard/meter/stats.h' as it is included."""
+    return os.path.dirname(path.removeprefix('src/'))
+
+
+def may_use(user: str, used: str) -> bool:
+    return RANK[used] <= RANK[user]
