@@ -13,7 +13,8 @@ import tempfile
 import time
 import traceback
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), 'blackbox'))
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), name) for name in ('blackbox', 'docs')]
+import manual  # noqa: E402
 from fresh_debian import ENGINE, ROOT, boot, run, unpack  # noqa: E402
 from harness import equal, true, wait_until  # noqa: E402
 
@@ -22,6 +23,9 @@ INSTALL = 'apt-get install -y '
 CLI = 'redis-cli -p 6380 '
 KEYS = 1000000
 STEPS = []
+# newcomer.py runs the whole of this block. Here the package is already installed.
+_, _, *ENABLE_CONSOLE = manual.block('docs/install.md', 'make deb').commands
+TAKE_OVER = manual.block('docs/install.md', 'sudo systemctl disable').text
 
 
 def sh(script, **how):
@@ -53,9 +57,9 @@ def lintian_finds_nothing(work):
 @step
 def the_manual_is_whole_and_the_licence_named(work):
     run('dpkg-deb', '--extract', work + '/new.deb', work + '/files')
-    manual = work + '/files/usr/share/doc/weft'
-    equal(run('tools/check_docs.py', manual), '')
-    with open(os.path.join(ROOT, 'LICENSE')) as licence, open(manual + '/copyright') as notices:
+    installed = work + '/files/usr/share/doc/weft'
+    equal(run('tools/check_docs.py', installed), '')
+    with open(os.path.join(ROOT, 'LICENSE')) as licence, open(installed + '/copyright') as notices:
         true(licence.read() in notices.read(), 'the copyright file has the licence')
 
 
@@ -66,7 +70,7 @@ def debian_boots(work):
     for name in 'old.deb', 'new.deb':
         shutil.copy(os.path.join(work, name), root)
     run(ENGINE, 'run', '--rm', '--network', 'host', '--rootfs', root, 'sh', '-ec',
-        'apt-get update; apt-get install -y --download-only /new.deb redis-server curl man-db')
+        'apt-get update; apt-get install -y --download-only /new.deb redis-server curl man-db sudo')
     boot(root, NAME)
 
 
@@ -88,7 +92,7 @@ def installs_and_serves(work):
 def installs_beside_redis(work):
     sh('mkdir /run/systemd/system/redis-server.service.d; cd $_\n'  # a container may not have user namespaces
        'printf "[Service]\\nPrivateUsers=no\\n" >users.conf')
-    sh(INSTALL + 'redis-server curl man-db; redis-cli SET whose redis')
+    sh(INSTALL + 'redis-server curl man-db sudo; redis-cli SET whose redis')
     true('for port 6380' in sh(INSTALL + '/old.deb'), 'the port is named')
     true('weft_version' in info('server'), 'weft is at the next port')
     equal(sh('redis-cli GET whose'), 'redis')
@@ -129,13 +133,19 @@ def tools_and_manuals(work):
 
 @step
 def the_way_to_the_dashboard(work):
-    with open(os.path.join(ROOT, 'docs', 'install.md')) as f:
-        commands = re.findall(r'^    sudo ((?:sed|systemctl restart) .*)', f.read(), re.M)
-    sh('\n'.join(commands[:2]))
+    sh('\n'.join(ENABLE_CONSOLE))
     true('<html' in sh('curl -fsS localhost:8379/'), 'the console')
     true('class Plot' in sh('curl -fsS localhost:8379/plot.js'), 'its charts')
     wait_until(lambda: 'redis_up 1' in sh('curl -sS localhost:8379/metrics'), 10, 'metrics', 0.5)
     equal(sh(CLI + 'DBSIZE'), str(KEYS), 'the restart has saved and loaded')
+
+
+@step
+def takes_over_the_port_of_redis(work):
+    sh(TAKE_OVER)
+    sh('systemctl restart weft')
+    equal(sh('redis-cli DBSIZE'), str(KEYS), 'weft is at 6379, also after a restart')
+    sh('redis-cli CONFIG SET port 6380;' + CLI + 'CONFIG REWRITE; systemctl enable --now redis-server')
 
 
 @step

@@ -1,11 +1,14 @@
 #!/usr/bin/python3
 """Follows the docs from an empty Debian to a running weft, and says how long that takes. `make newcomer`.
 
-    test/newcomer.py [run|migration|image|deb ...]
+    test/newcomer.py [run|migration|tuning|source|image|deb|kind ...]
 
 Each path gets a fresh root with a clone of the last commit, and of this machine only what reaches Debian's
-packages. The exception is `migration`, which goes on where `run` has ended. Installing is the time in apt-get, building
-the rest of `make`. Starting has a network of its own, so the ports of the docs are free. Needs root.
+packages. `migration` and `tuning` go on where `run` has ended. Installing is the time in apt-get, building the rest of
+`make`. Starting has a network of its own, so the ports of the docs are free. Needs root.
+
+`kind` runs only when it is named. It uses this machine, which must have Docker, kind, kubectl, redis-tools, access to
+Docker Hub, and ports 6379 and 8379 free.
 """
 import os
 import re
@@ -15,7 +18,27 @@ import sys
 import tempfile
 import time
 
-from fresh_debian import ENGINE, ROOT, boot, run, true, unpack
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), 'docs'))
+import manual  # noqa: E402
+from fresh_debian import ENGINE, ROOT, boot, run, true, unpack  # noqa: E402
+
+# The commands are taken from the manual on import, so `make test` notices when a page no longer has them.
+GET_MAKE = manual.replace(manual.inline('README.md', 'apt-get update'), 'install', 'install -y')
+SESSION = manual.block('README.md', '$ redis-cli\n').text
+START_REPLICA = manual.block('docs/migration.md', 'weft-server').text.strip()
+RECORD, TUNE = manual.block('docs/tuning.md', 'weft-tune --record').commands
+BUILD_SOURCE, START_SERVICE = manual.block('docs/install.md', 'make &&').commands
+BUILD_DEB, *INSTALL_DEB = manual.block('docs/install.md', 'make deb').commands
+LOAD_DEB = manual.replace(manual.block('docs/install.md', 'port=').text, '--duration 60', '--duration 1')
+BUILD_IMAGE = manual.inline('docs/install.md', 'make image')
+START_IMAGE = manual.block('docs/install.md', 'export REDIS_PASSWORD').text
+# redis-benchmark's -l has no end.
+LOAD_IMAGE = manual.replace(manual.block('docs/install.md', 'redis-benchmark').text, ' -l\n', ' -n 1000 -t set,get')
+CREATE_KIND = manual.block('docs/kubernetes.md', 'docker build').text
+DEPLOY_KIND = manual.block('docs/kubernetes.md', 'PASSWORD=').text
+FORWARD_KIND, LOAD_KIND = manual.block('docs/kubernetes.md', 'kubectl port-forward').commands
+LOAD_KIND = manual.replace(LOAD_KIND, ' -l', ' -n 1000')
+DELETE_KIND = manual.inline('docs/kubernetes.md', 'kind delete')
 
 # Mounts and processes end with the command. It is pivot_root, since Podman does not work after a chroot.
 ENTER = '''mount --bind "$0" "$0"; cd "$0"
@@ -42,14 +65,6 @@ def clocks():
     return time.monotonic(), used.ru_utime + used.ru_stime
 
 
-def documented(page, first):
-    """The block of commands in a page that begins with these words."""
-    with open(os.path.join(ROOT, page)) as f:
-        found = re.search(r'^ {4,}%s.*\n(?: {4,}.*\n)*' % re.escape(first), f.read(), re.M)
-    true(found, '%s has no command `%s`' % (page, first))
-    return found[0]
-
-
 class Machine:
     """A fresh root, and the seconds of wall time and CPU time that each phase has taken in it."""
 
@@ -67,7 +82,7 @@ class Machine:
         settings = re.findall(r'^Acquire::(?:https?::|Check-).*\n', run('apt-config', 'dump') + '\n', re.M)
         self.write('/etc/apt/apt.conf.d/99host', ''.join(settings))
         self.write('/usr/local/bin/apt-get', TIMED_APT, 0o755)
-        self.sh('installing', 'apt-get update; apt-get install -y make')
+        self.sh('installing', GET_MAKE)
 
     def write(self, path, text, mode=0o644):
         with open(self.root + path, 'w') as f:
@@ -96,7 +111,7 @@ class Machine:
 def first_session(machine):
     machine.sh('building', 'make run ARGS=--version')
     # What README.md types, and the first line of each answer.
-    session = re.findall(r'6379(?:\(TX\))?> (.*)\n *(.*)', documented('README.md', '$ redis-cli'))
+    session = re.findall(r'6379(?:\(TX\))?> (.*)\n *(.*)', SESSION)
     machine.write('/session', ''.join(command + '\n' for command, _ in session))
     said = machine.sh('starting', '''make run ARGS='--http-port 8379' >/server.log &
         soon 'redis-cli PING'; redis-cli --no-raw </session; redis-cli --raw DOCTOR; console
@@ -121,55 +136,89 @@ def migration(machine):
         new REPLICAOF NO ONE; new WAITAOF 1 0 0
         counter=$(old GET counter); old SHUTDOWN NOSAVE
         test "$(new INCR counter) $(new DBSIZE)" = "$((counter + 1)) 100001"
-        new SHUTDOWN; wait $weft; wait''' % documented('docs/migration.md', 'weft-server').strip())
+        new SHUTDOWN; wait $weft; wait''' % START_REPLICA)
 
 
-def image(machine):
-    page = 'docs/install.md'
-    machine.sh('building', 'make image')
-    machine.sh('installing', 'apt-get install -y redis-tools')
-    start = documented(page, 'export REDIS_PASSWORD')
-    load = documented(page, 'redis-benchmark').rstrip().removesuffix('-l')  # which has no end
-    # Podman by way of engine.sh, which mends its defaults on unusual hosts.
-    machine.sh('starting', '''docker() { tools/engine.sh "$@"; }; trap 'docker rm --force --volumes weft' EXIT
+def tuning(machine):
+    machine.sh('building', 'make -j$(nproc)')
+    said = machine.sh('starting', '''PATH=$PWD/build:$PATH; cd /tmp; echo 127.0.0.1 cache-1 >>/etc/hosts
+        weft-server --save '' >cache.log &
+        soon 'redis-cli PING'; weft-bench --preload --keys 10000 --mix get:80,set:20 --duration 15 >/dev/null &
         %s
-        soon 'docker exec weft weft-server --health'
-        %s -n 1000 -t set,get
-        console; docker stop weft''' % (start, load))
+        wait $!; redis-cli SHUTDOWN; wait
+        %s
+        weft-server tuned.conf >tuned.log &
+        soon 'redis-cli PING'; redis-cli SHUTDOWN NOSAVE; wait $!; head -1 tuned.conf''' % (RECORD, TUNE))
+    true(said.split('\n')[-1].startswith('# '), 'the first line is the verdict:\n' + said)
 
 
-def deb(machine):
-    page, name = 'docs/install.md', 'weft-newcomer-%d' % os.getpid()
-    build, install = documented(page, 'make deb').split('\n', 1)
-    machine.sh('building', build)
-    machine.sh('installing', 'apt-get install -y sudo; apt-get install -y --download-only ./build/weft_*.deb')
-    load = re.sub(r'--duration \d+', '--duration 1', documented(page, 'port='))
+def under_systemd(machine, script):
+    name = 'weft-newcomer-%d' % os.getpid()
     try:
         boot(machine.root, name)
         cpu = lambda: int(run(ENGINE, 'stats', '--no-stream', '--format', '{{.CPUNano}}', name)) / 1e9  # noqa: E731
         used, began = cpu(), time.monotonic()
-        run(ENGINE, 'exec', '--workdir', '/root/weft', name, 'bash', '-ec',
-            HELPERS + install.replace('apt install', 'apt install -y') + load + 'console')
+        run(ENGINE, 'exec', '--workdir', '/root/weft', name, 'bash', '-ec', HELPERS + script)
         machine.count('starting', time.monotonic() - began, cpu() - used)
     finally:
         run(ENGINE, 'rm', '--force', '--time', '0', name, status=None)
 
 
-PATHS = {'run': first_session, 'migration': migration, 'image': image, 'deb': deb}
+def source(machine):
+    machine.sh('installing', 'apt-get install -y sudo redis-tools')
+    machine.sh('building', BUILD_SOURCE)
+    under_systemd(machine, START_SERVICE + '\nredis-cli INFO server | grep weft_version')
+
+
+def image(machine):
+    machine.sh('building', BUILD_IMAGE)
+    machine.sh('installing', 'apt-get install -y redis-tools')
+    # Podman by way of engine.sh, which mends its defaults on unusual hosts.
+    machine.sh('starting', '''docker() { tools/engine.sh "$@"; }; trap 'docker rm --force --volumes weft' EXIT
+        %s
+        soon 'docker exec weft weft-server --health'
+        %s
+        console; docker stop weft''' % (START_IMAGE, LOAD_IMAGE))
+
+
+def deb(machine):
+    machine.sh('building', BUILD_DEB)
+    machine.sh('installing', 'apt-get install -y sudo; apt-get install -y --download-only ./build/weft_*.deb')
+    install = '\n'.join(INSTALL_DEB).replace('apt install', 'apt install -y')
+    under_systemd(machine, install + '\n' + LOAD_DEB + 'console')
+
+
+def kind(machine):
+    missing = [name for name in ('docker', 'kind', 'kubectl', 'redis-benchmark') if not shutil.which(name)]
+    true(not missing, 'This needs ' + ', '.join(missing))
+    # A cluster and a kubeconfig of its own, which leave this machine's untouched.
+    env = dict(os.environ, KIND_CLUSTER_NAME='weft-newcomer-%d' % os.getpid(), KUBECONFIG=machine.root + '.kubeconfig')
+    began = clocks()
+    try:
+        run('bash', '-ec', '\n'.join([HELPERS, CREATE_KIND, DEPLOY_KIND, FORWARD_KIND, "trap 'kill $!' EXIT",
+                                      'soon console', LOAD_KIND]), env=env, timeout=3600)
+    finally:
+        run('bash', '-ec', DELETE_KIND, env=env)
+    machine.count('starting', *(now - then for now, then in zip(clocks(), began)))
+
+
+PATHS = {'run': first_session, 'migration': migration, 'tuning': tuning, 'source': source, 'image': image, 'deb': deb,
+         'kind': kind}
+AFTER_RUN = {'migration', 'tuning'}
 
 
 def main():
-    names = set(sys.argv[1:] or PATHS)
+    names = set(sys.argv[1:]) or set(PATHS) - {'kind'}
     if not names <= set(PATHS) or os.geteuid() != 0:
         sys.exit(__doc__)
-    if 'migration' in names:
+    if names & AFTER_RUN:
         names.add('run')
     os.environ['WEFT_ENGINE'] = 'podman'
     print('seconds, wall / CPU' + ''.join('%14s' % title for title in PHASES) + '  load')
     with tempfile.TemporaryDirectory(prefix='weft-newcomer-') as work:
         for name in filter(names.__contains__, PATHS):
-            machine = Machine(os.path.join(work, 'run' if name == 'migration' else name))
-            if name != 'migration':
+            machine = Machine(os.path.join(work, 'run' if name in AFTER_RUN else name))
+            if name not in AFTER_RUN and name != 'kind':
                 machine.create()
             PATHS[name](machine)
             print('%-19s' % name + ''.join('%14s' % ('%.0f / %.0f' % machine.times.get(phase, (0, 0)))

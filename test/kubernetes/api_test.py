@@ -8,17 +8,21 @@ The programs are looked for in PATH, then in build/kubernetes-test/control-plane
 installed there from conda-forge. Without them all tests are skipped.
 """
 import atexit
+import base64
 import functools
 import json
 import os
 import secrets
+import shlex
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'blackbox'))
+TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+sys.path[:0] = [os.path.join(TESTS, name) for name in ('blackbox', 'docs')]
+import manual  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 from manifests import DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
@@ -26,6 +30,7 @@ from manifests import DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
 PROGRAMS = 'etcd', 'kube-apiserver', 'kube-controller-manager'
 PREFIX = os.path.join(ROOT, 'build', 'kubernetes-test', 'control-plane')
 CONTROLLERS = 'statefulset,serviceaccount,endpointslice,disruption'
+QUICK_START = manual.block('docs/kubernetes.md', 'PASSWORD=').text
 suite = Suite('a real control plane')
 
 
@@ -121,6 +126,22 @@ def three_nodes(name):
     space('apply', '-k', DEPLOY + '/overlays/three-nodes')
     space.wait_for_pods(3)
     return space
+
+
+@suite.test
+def the_quick_start_deploys_three_nodes(t):
+    space = Namespace('quickstart')
+    ask = shlex.join([*control_plane(), '--namespace', space.name])
+    shell = subprocess.Popen(['bash', '-ec', 'kubectl() { command %s "$@"; }\n%s' % (ask, QUICK_START)], cwd=ROOT,
+                             stdout=subprocess.PIPE, text=True)
+    space.wait_for_pods(3)
+    equal(shell.poll(), None, 'the last command waits for the pods')
+    for name in space.all('pods'):
+        space.report(name, True)
+    password = shell.communicate(timeout=servers.PATIENCE_S)[0].split()[0]
+    equal(shell.returncode, 0)
+    secret = space.all('secrets')['weft']['data']
+    equal((sorted(secret), base64.b64decode(secret['password']).decode()), (['cluster-secret', 'password'], password))
 
 
 @suite.test
