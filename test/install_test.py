@@ -148,8 +148,10 @@ class Install(unittest.TestCase):
             self.assertEqual([option for option in options if option not in made], [])
 
     def test_help_names_every_target(self):
-        with open(os.path.join(ROOT, 'Makefile')) as f:
-            text = f.read().replace('\\\n', ' ')
+        text = ''
+        for path in ['Makefile'] + glob.glob('mk/*.mk', root_dir=ROOT):
+            with open(os.path.join(ROOT, path)) as f:
+                text += f.read().replace('\\\n', ' ')
         phony = set(' '.join(re.findall(r'^\.PHONY:(.*)$', text, re.M)).split())
         told = {word for line in self.make('-s', 'help').split('\n') if line.startswith('    make ')
                 for word in line[9:29].split()}

@@ -352,9 +352,10 @@ class MechanicalTest(unittest.TestCase):
     def setUp(self):
         self.root = tempfile.mkdtemp(prefix='weft-mutate-test-')
         self.addCleanup(shutil.rmtree, self.root)
-        for name, text in {'Makefile': MAKEFILE, 'src/base/sum.c': LIBRARY, 'sim/main.c': PROGRAM, 'tools/none': '',
+        for name, text in {'Makefile': 'include mk/rules.mk\n', 'src/base/sum.c': LIBRARY, 'sim/main.c': PROGRAM,
+                           'tools/none': '',
                            'src/base/sum.h': 'int sum_below(int n);\nint unseen(int n);\n',
-                           'src/base/check.c': 'int unused;\n'}.items():
+                           'src/base/check.c': 'int unused;\n', 'mk/rules.mk': MAKEFILE}.items():
             path = os.path.join(self.root, name)
             os.makedirs(os.path.dirname(path), exist_ok=True)
             with open(path, 'w', encoding='utf-8') as f:

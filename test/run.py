@@ -85,6 +85,7 @@ SUITES = [
     ('eval-4', 10, 'test/blackbox/eval_test.py --server {server} --shards 4'),
     ('stream', 10, 'test/blackbox/stream_test.py --server {server}'),
     ('stream-group', 10, 'test/blackbox/stream_group_test.py --server {server} --shards 2'),
+    ('make', 5, 'test/counted.py test/make_test.py'),
     ('install', 30, 'test/counted.py test/install_test.py'),
     ('kubernetes-manifests', 10, 'test/kubernetes/manifests_test.py --server {server}'),
     ('kubernetes-spreading', 1, 'test/kubernetes/spreading_test.py --server {server}'),

@@ -184,7 +184,7 @@ class Tree:
         if not again:
             shutil.rmtree(directory, ignore_errors=True)
             os.makedirs(directory)
-            for name in ('src', 'sim', 'tools', 'Makefile'):
+            for name in ('src', 'sim', 'tools', 'mk', 'Makefile'):
                 source = os.path.join(ROOT, name)
                 copy = shutil.copytree if os.path.isdir(source) else shutil.copy
                 copy(source, os.path.join(directory, name))

@@ -1,6 +1,6 @@
 /* heap: what a node has taken by malloc() and not given back: its control plane. Keys live in slabs.
  *
- * With the linker's --wrap (HEAP in the Makefile) each block has a head that names the heap in use when it was
+ * With the linker's --wrap (HEAP in mk/build.mk) each block has a head that names the heap in use when it was
  * made; whoever frees it, it is that heap's. Nobody's are the simulator's own blocks, those of aligned_alloc(),
  * and what libc makes itself (strdup). Sizes are what was asked for, so a seed always comes to the same sum.
  */

@@ -1,4 +1,4 @@
-/* Memory that runs out: with the linker's --wrap (STARVED in the Makefile), the n-th malloc(), calloc(),
+/* Memory that runs out: with the linker's --wrap (STARVED in mk/test.mk), the n-th malloc(), calloc(),
  * realloc() or aligned_alloc() of a shard's turn returns NULL once. What io allocates meanwhile is the
  * simulated kernel's and does not count. And memory that is not given back: `taken`. Included once per
  * program. */

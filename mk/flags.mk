@@ -1,0 +1,43 @@
+# Compiler and linker flags for each build mode. EXTRA_CFLAGS adds to them.
+
+CC ?= gcc
+
+WARN     := -Wall -Wextra -Werror -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wno-unused-parameter
+CPPFLAGS := -Isrc -I. -Ibuild/gen -D_GNU_SOURCE -MMD -MP
+HARDEN   := -fstack-protector-strong -fstack-clash-protection -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
+
+# Clear structs of a few hundred bytes with vector stores. By default gcc uses "rep stos", which takes 20 ns.
+CLEARS := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
+# Not every compiler has this option. Ask once, at the first use: on a fresh machine there is no compiler yet when make
+# reads this file. For the same reason, the variables that contain the answer are defined with "=" and not exported.
+PROBE_CLEARS = $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$(CLEARS)")
+USED_CLEARS  = $(eval USED_CLEARS := $(PROBE_CLEARS))$(USED_CLEARS)
+unexport CFLAGS LDFLAGS
+
+CFLAGS.release    = -O2 -g -fno-plt -fno-semantic-interposition $(HARDEN) $(USED_CLEARS)
+CFLAGS.debug     := -O0 -g3 -DWEFT_DEBUG=1
+CFLAGS.asan      := -O1 -g -Wno-format-truncation -DWEFT_DEBUG=1 -fsanitize=address,undefined \
+    -fno-sanitize-recover=all -fno-omit-frame-pointer
+CFLAGS.tsan      := -O1 -g -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
+# For test/blackbox/race_test.py. Without optimization, it builds in less than half the time of tsan.
+CFLAGS.race      := -O0 -g1 -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
+CFLAGS.fuzz      := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsanitize=fuzzer-no-link,address,undefined \
+    -fno-sanitize-recover=all
+# -g1 records only line numbers, which saves a quarter of the build time. Use sim-O0 with a debugger.
+CFLAGS.sim       := -O2 -g1 -DWEFT_DEBUG=1 -DWEFT_SIM=1
+CFLAGS.sim-O0    := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
+CFLAGS.sim-clang := $(CFLAGS.sim)
+CFLAGS.coverage  := -O0 -g --coverage -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
+CFLAGS.mutants   := -O2 -g -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
+
+# Added for test code, which takes longer to compile than to run. `make debug` builds the tests for a debugger.
+QUICK := -O1 -g0 -Wno-format-truncation -Wno-maybe-uninitialized
+
+# Other processors must compute the same results as x86: char is signed, and there is no fused multiply-add.
+MACHINE := $(shell uname -m)
+ARCH    ?= $(if $(filter x86_64,$(MACHINE)),-march=x86-64-v2,-fsigned-char -ffp-contract=off)
+
+CFLAGS  = -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
+LDFLAGS = -Wl,-z,now $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
+# Lua is linked statically, so the installed server needs no Lua package. src/script/intern.h explains the --wrap.
+LDLIBS := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -Wl,--wrap=luaS_newlstr -lm -lpthread

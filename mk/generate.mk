@@ -1,0 +1,30 @@
+# Generated sources, in build/gen. All build modes share them.
+
+TABLES := $(addprefix build/gen/,command_table.c config_table.c metric_table.c)
+
+build/gen/command_table.c: tools/gen_commands.py $(wildcard src/command/table/*.json) | deps
+	$(call SHOW,GEN)
+	@mkdir -p $(@D)
+	$(Q)$(PY) tools/gen_commands.py
+
+build/gen/config_table.c: tools/gen_config.py src/config/directives.json | deps
+	$(call SHOW,GEN)
+	@mkdir -p $(@D)
+	$(Q)$(PY) tools/gen_config.py
+
+build/gen/metric_table.c: tools/gen_metrics.py src/telemetry/metrics.json | deps
+	$(call SHOW,GEN)
+	$(Q)$(PY) tools/gen_metrics.py
+build/gen/metric_ids.h: build/gen/metric_table.c ;
+
+# The web console, which is compiled into the server.
+build/gen/console_files.c: tools/gen_console.py src/config/directives.json $(wildcard src/console/pages/*) | deps
+	$(call SHOW,GEN)
+	@mkdir -p $(@D)
+	$(Q)$(PY) tools/gen_console.py > $@.new && mv $@.new $@
+
+# The trace viewer, which is compiled into the simulator.
+build/gen/trace_page.html: tools/trace_page.py $(wildcard sim/trace/page/*) | deps
+	$(call SHOW,GEN)
+	@mkdir -p $(@D)
+	$(Q)$(PY) tools/trace_page.py --template > $@.new && mv $@.new $@

@@ -1,0 +1,44 @@
+# Man pages, installation, the Debian package and the container image. See docs/install.md.
+
+PREFIX     ?= /usr/local
+SYSCONFDIR ?= /etc
+INSTALL    := PREFIX='$(PREFIX)' SYSCONFDIR='$(SYSCONFDIR)' DESTDIR='$(DESTDIR)' tools/install.sh
+MANUALS    := $(patsubst docs/man/%.in,build/man/%,$(wildcard docs/man/*.in))
+
+all: $(MANUALS)
+# These two pages include their program's --help.
+build/man/weft-bench.1: build/weft-bench
+build/man/weft-tune.1: build/weft-tune
+build/man/%: docs/man/%.in tools/gen_man.py tools/gen_config.py src/config/directives.json src/command/command.h | deps
+	$(call SHOW,GEN)
+	@mkdir -p $(@D)
+	$(Q)$(PY) tools/gen_man.py $< build/$(basename $*) > $@.new && mv $@.new $@
+
+#= Install and package
+.PHONY: install uninstall deb deb-test image image-test newcomer
+#: install             install what `make` built under PREFIX=/usr/local, with a systemd unit; takes DESTDIR
+install: ; @$(INSTALL)
+#: uninstall           remove the installed files, but keep configuration and data
+uninstall: ; @$(INSTALL) --remove
+
+#: deb                 build the Debian package, build/weft_*.deb
+deb:
+	@tools/deps.sh deb
+	$(Q)$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) build/weft-server $(MANUALS)
+	@tools/deb.sh
+#: deb-test            check the package with lintian, then install and purge it on a fresh Debian; needs root
+deb-test: deb
+	@tools/deps.sh deb-test && tools/deps.sh podman
+	$(PY) test/deb_test.py
+
+#: image               build the container image IMAGE=weft with Podman or Docker; takes IMAGE_ARCH='amd64 arm64'
+image: deps ; +@tools/image.sh $(IMAGE_ARCH)
+#: image-test          build the image for both architectures, and test it under resource limits
+image-test: deps-test build/weft-server
+	+tools/image.sh amd64 arm64
+	$(PY) test/image_test.py
+
+#: newcomer            time the quick starts on an empty Debian; takes ARGS='run migration image deb'; needs root
+newcomer: deps
+	@tools/deps.sh newcomer && tools/deps.sh podman
+	$(PY) test/newcomer.py $(ARGS)

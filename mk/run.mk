@@ -1,0 +1,23 @@
+# Running weft from the source tree, and the default number of jobs.
+
+#= Run
+.PHONY: run cluster
+#: run                 build the server and run it; pass options as in ARGS='--port 7000'
+run: deps-run build/weft-server
+	build/weft-server $(ARGS)
+#: cluster             run three active-active nodes on a network that you can break (docs/replication.md)
+cluster: deps-run build/weft-server ; @$(PY) tools/cluster.py $(ARGS)
+
+# `make`, `make all`, `make run` and `make cluster` use one job per CPU, unless you choose a number with -j.
+#
+# This applies only to a single goal. `make clean all` must run in order, and make gives its standard input to only one
+# job at a time, so the server must be the only job left when it starts.
+#
+# make 4.3 does not show -j in $(MAKEFLAGS) at this point. It lets a -j on the command line override the one set here,
+# but not a -j from the environment or from a parent make, so look for that one.
+GOALS := $(or $(MAKECMDGOALS),all)
+ifeq ($(GOALS),$(filter all run cluster,$(firstword $(GOALS))))
+ifeq ($(filter -j% --jobs%,$(MAKEFLAGS) $(shell printenv MAKEFLAGS GNUMAKEFLAGS)),)
+MAKEFLAGS += -j$(shell nproc 2>/dev/null || echo 1)
+endif
+endif

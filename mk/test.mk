@@ -1,0 +1,125 @@
+# Unit tests, helper programs for tests, and the targets that run tests. See docs/testing.md.
+
+UNIT := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_test.c))
+# The unit tests that also run with random size limits (src/types/limits.h), which only the sim mode supports.
+LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -sl drawn_limits.h test/unit/*_test.c))
+
+.PHONY: unit
+unit: $(UNIT)
+$(UNIT:%=%.o): | deps-test
+ifneq ($(filter release sim,$(MODE)),)
+$(UNIT:%=%.o): CFLAGS += $(QUICK)
+$(UNIT): LDFLAGS += -Wl,--strip-debug
+endif
+
+$(OUT)/test/unit/sim_%_test: $(OUT)/test/unit/sim_%_test.o $(SIMLIB) $(LIB)
+	$(call LINK,-lcmocka)
+$(OUT)/test/unit/%: $(OUT)/test/unit/%.o $(SIMIO) $(LIB)
+	$(call LINK,-lcmocka)
+$(OUT)/test/unit/maelstrom_%: LDLIBS += -ljansson
+
+# Some tests replace functions with the linker's --wrap. STARVED lists those that test/unit/starve.h replaces.
+COMMA   := ,
+STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
+$(patsubst %,$(OUT)/test/unit/%_test,script load log_cases log_recover client_pause replica tunable): \
+    LDLIBS += $(STARVED:%=-Wl,--wrap=%)
+$(OUT)/test/unit/script_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_listen_tcp io_file_load \
+    io_file_store_atomic)
+$(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir_list io_dir_make \
+    $(addprefix io_file_,open write store sync close rename unlink load))
+$(OUT)/test/unit/replica_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_connect \
+    $(addprefix io_file_,open write read unlink close))
+$(OUT)/test/unit/push_test: LDLIBS += -Wl,--wrap=metric_next
+$(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list,--wrap=io_file_load
+
+# A disk that can simulate a power cut (test/disk/disk.h).
+build/disk/fuse: test/disk/fuse.c test/disk/disk.c test/disk/disk.h | deps-test
+	$(call SHOW,CC)
+	@mkdir -p $(@D)
+	$(Q)$(CC) -D_GNU_SOURCE -I/usr/include/fuse3 -std=gnu17 $(WARN) -O2 -o $@ $(filter %.c,$^) -lfuse3 -lpthread
+build/disk/preload.so: test/disk/preload.c test/disk/disk.c test/disk/disk.h | deps-test
+	$(call SHOW,CC)
+	@mkdir -p $(@D)
+	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $(filter %.c,$^) -ldl -lpthread
+# Gives an ordinary process the address and DNS of a pod (test/kubernetes/play.py).
+build/kubernetes-test/pod_network.so: test/kubernetes/pod_network.c | deps
+	$(call SHOW,CC)
+	@mkdir -p $(@D)
+	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl
+# `make test` builds these first, because suites that run at the same time share them.
+TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build/kubernetes-test/pod_network.so
+
+#= Test
+.PHONY: test test-long tcl network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
+#: test                build with JOBS=2 jobs and run all regular suites; the last line has the totals
+test: deps-test
+	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
+	$(Q)$(MAKE) -j$(JOBS) MODE=sim $(LIMITED)
+	$(PY) test/run.py
+
+#: test-long           run the suites that `make test` shortens at full size, with random input from SEED
+test-long: deps-test build/weft-server build/weft-maelstrom
+	WEFT_CONCURRENCY_S=3 WEFT_BLOCKING_S=4 WEFT_PUBSUB_S=2 WEFT_RACE_S=4 WEFT_EXPIRY_KEYS=1000000 \
+	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
+	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \
+	    $(PY) test/run.py concurrency blocking pubsub race expiry reshard lazyfree memory client-benchmark eval acl
+	$(PY) test/blackbox/wire_differential_test.py --shards 2 --seed $(SEED) --streams 20000
+	$(PY) test/blackbox/script_test.py --timed
+	for shards in 1 4; do for words in '--commands 55000' '--events --commands 12000'; do \
+	    $(PY) test/differential/run.py --shards $$shards --seed $(SEED) --lenient-encodings $$words || exit 1; done; done
+	$(PY) test/blackbox/cluster_test.py --shards 1
+	$(PY) test/apps/run.py
+	$(PY) test/maelstrom/cluster.py --seed $(SEED)
+
+#: tcl                 run Redis's own test suite, including the slow and timed tests that `make test` skips
+tcl: deps-test build/weft-server ; $(PY) test/tcl/run.py --seed $(SEED)
+
+#: network             kill nodes of a cluster and break its network at random for MINUTES=10, from SEED
+network: deps-test build/weft-server
+	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/network_test.py --shards 2
+
+#: upgrade             test a cluster that mixes this version with an earlier one, which it builds once
+upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2
+
+#: migration           migrate live from and to Redis 7.0, 8.0 and Valkey 9, with COMMANDS=500000 each, from SEED
+migration: COMMANDS ?= 500000
+migration: deps-test build/weft-server
+	WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) $(PY) test/blackbox/replica_test.py --shards 4
+	for shards in 1 4; do WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) \
+	    $(PY) test/blackbox/followers_test.py --shards $$shards || exit 1; done
+
+#: archive             run the archive tests at full size: restore after 100 machines are lost under load
+archive: deps-test build/weft-server ; WEFT_KILLS=100 $(PY) test/blackbox/archive_test.py --shards 2
+
+#: s3                  test the archive against Ceph's S3 gateway, killing and pausing its daemons ROUNDS=5 times
+ROUNDS ?= 5
+s3: deps-test build/weft-server build/weft-bench
+	WEFT_S3_ROUNDS=$(ROUNDS) $(PY) test/blackbox/s3_test.py --shards 1
+
+#: console             test the web console in Chromium, with three nodes, 10 million keys and 10,000 clients
+console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.py
+
+#: kubernetes          test deploy/kubernetes: schemas, a real API server if available, and pod life cycles
+kubernetes: deps-test build/weft-server
+	for part in manifests api life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
+
+#: tls-scan            scan the server's TLS port with testssl.sh, which takes a few minutes
+tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py
+
+#: spin                verify the Spin models of what threads share, and check that they find known bugs
+spin: deps-test ; $(PY) test/spin/run.py
+
+# Each test/fuzz/<name>_fuzz.c is a libFuzzer program. Its first inputs are in test/fuzz/seeds/<name>/, and the inputs
+# that a run discovers are kept in build/fuzz/corpus/<name>/.
+FUZZ_SECONDS ?= 60
+FUZZERS := $(patsubst test/fuzz/%_fuzz.c,%,$(wildcard test/fuzz/*_fuzz.c))
+#: fuzz                run each fuzzer for FUZZ_SECONDS=60
+fuzz: deps-dev ; $(Q)$(MAKE) MODE=fuzz CC=clang $(FUZZERS:%=fuzz-%)
+fuzz-%: build/fuzz/%_fuzz
+	mkdir -p build/fuzz/corpus/$* test/fuzz/seeds/$*
+	$< -max_total_time=$(FUZZ_SECONDS) -print_final_stats=1 -verbosity=0 -artifact_prefix=build/fuzz/$*- \
+	    build/fuzz/corpus/$* test/fuzz/seeds/$*
+$(FUZZERS:%=build/fuzz/%_fuzz): build/fuzz/%_fuzz: build/fuzz/test/fuzz/%_fuzz.o build/fuzz/libweft-sim-io.a \
+    build/fuzz/libweft.a
+	$(call SHOW,LD)
+	$(Q)$(CC) $(CFLAGS) -fsanitize=fuzzer,address,undefined -o $@ $^ $(LDLIBS)
