@@ -408,11 +408,10 @@ def write_expected(units, baseline, missing):
             message = unit.messages.get(test, '')
             reason = reason_for(test, message, missing)
             expected[unit.name, test] = reason
+    with open(path, encoding='utf-8') as f:
+        header = [line for line in f if line.startswith('#')]
     with open(path, 'w', encoding='utf-8') as f:
-        f.write('# Tests of Redis\'s suite which need something of a later issue: unit <tab> test <tab> reason.\n'
-                '# Made by `run.py --restricted`: Redis 8.0 itself fails them when the commands outside issue 2 are\n'
-                '# renamed away. A line is removed when its command arrives. A test listed here that passes is '
-                'reported.\n')
+        f.writelines(header)
         for (unit, test), reason in sorted(expected.items()):
             f.write('%s\t%s\t%s\n' % (unit, test, reason))
     print('expected failures: %d' % len(expected))
