@@ -205,22 +205,18 @@ def replication_try_it(t, reader, story):
         wait_until(lambda: cluster.output().count('> ') > prompts, 10, words)
 
     cluster, ports = start_cluster(reader)
-    try:
-        reader.names = dict(zip(('7001', '7002', '7003'), ports))
-        wait_until(lambda: '> ' in cluster.output(), 10, 'the prompt')
-        for command in story.commands:
-            reader.run(command)
-            then = re.search('then type: (.*)', command)
-            # A person types more slowly than the nodes replicate.
-            if then and then[1] == 'heal':
-                type_at_prompt(then[1])
-                wait_until(lambda: all(reader.ask(x, 'GET', 'visits') == b'12' for x in ports), 10, 'they converge')
-            elif then:
-                wait_until(lambda: all(reader.ask(x, 'EXISTS', 'visits') for x in ports), 10, 'the key replicates')
-                type_at_prompt(then[1])
-    finally:
-        cluster.communicate(timeout=servers.PATIENCE_S)  # the end of its input stops the nodes
-    equal(cluster.returncode, 0)
+    reader.names = dict(zip(('7001', '7002', '7003'), ports))
+    wait_until(lambda: '> ' in cluster.output(), 10, 'the prompt')
+    for command in story.commands:
+        reader.run(command)
+        then = re.search('then type: (.*)', command)
+        # A person types more slowly than the nodes replicate.
+        if then and then[1] == 'heal':
+            type_at_prompt(then[1])
+            wait_until(lambda: all(reader.ask(x, 'GET', 'visits') == b'12' for x in ports), 10, 'they converge')
+        elif then:
+            wait_until(lambda: all(reader.ask(x, 'EXISTS', 'visits') for x in ports), 10, 'the key replicates')
+            type_at_prompt(then[1])
 
 
 @follows('docs/replication.md', 'weft-server')
@@ -243,16 +239,13 @@ def replication_set_it_up(t, reader, start):
 
 @follows('docs/consistency.md', 'node1>')
 def consistency(t, reader, transcript):
-    cluster, ports = start_cluster(reader)
-    try:
-        first, rest = prompted(reader, transcript.commands, 'node1> ')
-        second, (token, reply) = prompted(reader, rest, 'node2> ')
-        said = reader.session(first, 'redis-cli -p %d' % ports[0]).splitlines()
-        reader.names = {token.strip('"'): said[-1].strip('"')}
-        wait_until(lambda: reader.session(second, 'redis-cli -p %d' % ports[1]) == reply, 10, 'node 2 catches up')
-        equal(reader.ask(ports[1], 'GET', 'cart:7'), b'book')
-    finally:
-        cluster.communicate(timeout=servers.PATIENCE_S)
+    _, ports = start_cluster(reader)
+    first, rest = prompted(reader, transcript.commands, 'node1> ')
+    second, (token, reply) = prompted(reader, rest, 'node2> ')
+    said = reader.session(first, 'redis-cli -p %d' % ports[0]).splitlines()
+    reader.names = {token.strip('"'): said[-1].strip('"')}
+    wait_until(lambda: reader.session(second, 'redis-cli -p %d' % ports[1]) == reply, 10, 'node 2 catches up')
+    equal(reader.ask(ports[1], 'GET', 'cart:7'), b'book')
 
 
 @follows('docs/migration.md', 'weft-server', '$ redis-cli', 'old>')

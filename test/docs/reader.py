@@ -4,6 +4,7 @@ The commands are run as written, except that the manual's ports, paths and host 
 directory and the loopback address. `weft-server` is the server under test, and `redis-cli` formats replies as in a
 terminal and fails on an error reply.
 """
+import contextlib
 import os
 import re
 import select
@@ -45,11 +46,13 @@ class Reader:
         self.write('bin/redis-cli', '#!/bin/sh\nexec %s -e --no-raw -p %d "$@"\n' % (cli, self.ports[6379]), 0o755)
 
     def close(self):
+        """Ends every terminal with Ctrl-C, so that `make cluster` stops its nodes, then kills what is left."""
         for process in self.processes:
-            try:
+            with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
+                os.killpg(process.pid, signal.SIGINT)
+                process.wait(servers.PATIENCE_S)
+            with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
-            except ProcessLookupError:
-                pass
             process.wait()
         shutil.rmtree(self.dir, ignore_errors=True)
 
@@ -81,8 +84,8 @@ class Reader:
         return text
 
     def spawn(self, words, **how):
-        process = subprocess.Popen(words, cwd=self.dir, env=self.env, stdin=subprocess.PIPE, text=True,
-                                   start_new_session=True, **how)
+        process = subprocess.Popen(['env', '--default-signal=INT', *words], cwd=self.dir, env=self.env, text=True,
+                                   stdin=subprocess.PIPE, start_new_session=True, **how)
         self.processes.append(process)
         return process
 
