@@ -51,7 +51,7 @@ EACH = {'node': ('', ''), 'instance': ('role, redis_version, …', ''), 'master'
         'timed': ('cmd', 'command'), 'percentile': ('cmd, quantile', 'command'), 'error': ('err', 'error'),
         'peer': ('peer', 'peer'), 'follower': ('slave_ip, slave_port, slave_state', 'slave_ip')}
 SHORT = {'node': 's->node->', 'config': 's->config->', 'total': 's->report->total.', 'most': 's->report->most.',
-         'replica': 's->report->replica.', 'memory': 's->memory.', 'saves': 's->saves.', 'archive': 's->archive.',
+         'replica': 's->replica.', 'memory': 's->memory.', 'saves': 's->saves.', 'archive': 's->archive.',
          'cluster': 's->node->cluster->', 'peers': 's->peers.', 'counts': 's->node->telemetry->counts.',
          'shard': 's->report->shards[i].', 'database': 's->report->databases[i].',
          'command': 's->report->commands[i].', 'peer': 's->node->cluster->reports[i].',

@@ -18,14 +18,24 @@ ROWS = (
     'session',
     'http',
     'bucket',
+    'shard shard/clients shard/pubsub shard/meter',
     'persist/wal',
     'persist/archive',
-    'shard shard/clients shard/pubsub shard/meter persist/shard replication/primary replication/replica cluster '
-    'cluster/rejoin cluster/shard admin doctor console telemetry telemetry/export',
+    'persist/shard',
+    'replication/replica',
+    'replication/primary',
+    'cluster cluster/rejoin',
+    'cluster/shard',
+    'doctor',
+    'console',
+    'telemetry telemetry/export',
+    'admin',
     'server',
     'maelstrom',
 )
 RANK = {directory: rank for rank, row in enumerate(ROWS) for directory in row.split()}
+# Headers that only their own top-level directory includes. The simulator and the tests use shard/inspect.h.
+PRIVATE = ('shard/internal.h', 'shard/hooks.h', 'shard/take_inline.h', 'shard/meter/trace.h', 'shard/pubsub/pubsub.h')
 C_FILES_MAX = 30  # in one directory
 
 
@@ -36,3 +46,8 @@ def directory_of(path: str) -> str:
 
 def may_use(user: str, used: str) -> bool:
     return RANK[used] <= RANK[user]
+
+
+def may_include(path: str, header: str) -> bool:
+    """False if the header is private to another directory than that of the file."""
+    return header not in PRIVATE or path.startswith('src/' + header.split('/')[0] + '/')

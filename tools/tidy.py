@@ -2,7 +2,8 @@
 """The rules of the house, checked. `make tidy`; exit status 1 and one line per fault.
 
     include    a directory includes only from its own layer and those below (tools/layers.py); outside src/io only
-               headers of pure functions (PURE_HEADERS)
+               headers of pure functions (PURE_HEADERS); nobody outside shard/ includes its private headers
+    call       the same for the symbols that an object needs
     directory  every directory has a layer, and at most 30 C files
     symbol     no object outside src/io needs a symbol that reaches the system (`nm -u` of build/release against
                PURE_SYMBOLS): the sim can run all of it only then
@@ -100,7 +101,7 @@ class Report:
 
     def finish(self):
         for (rule, place, number), (_, used) in self.excuses.items():
-            if not used and (rule not in ('symbol', 'state') or self.had_objects):
+            if not used and (rule not in ('call', 'symbol', 'state') or self.had_objects):
                 self.faults.append('%s:%d: excuses nothing (%s, %s)' % (ALLOW, number, rule, place))
 
 
@@ -199,7 +200,17 @@ def check_directories(report, sources):
             report.fault('directory', 'src/' + directory, 0, '%d C files: give it subdirectories' % count)
 
 
+def check_private_headers(report):
+    for path in files(*(top + '/**/*.[ch]' for top in ('src', 'sim', 'test', 'bench'))):
+        for name in re.findall(r'^\s*#\s*include\s+"([^"]+)"', '\n'.join(lines_of(path)), re.M):
+            if not layers.may_include(path, name):
+                report.fault('include', path, 0, '%s is private to its directory' % name, name)
+            elif name in layers.PRIVATE and path.endswith('.h') and path[len('src/'):] not in layers.PRIVATE:
+                report.fault('include', path, 0, 'a public header includes the private %s' % name, name)
+
+
 def check_text(report):
+    check_private_headers(report)
     used = set()
     sources = files('src/**/*.[ch]')
     check_directories(report, sources)
@@ -222,6 +233,15 @@ def check_text(report):
 
 # ---- what can be seen in the objects ----
 
+def check_calls(report, source, definers):
+    """A prototype in a lower header would let a file call upwards without including anything from there."""
+    own = layers.directory_of(source)
+    for symbol, definer in sorted(definers.items()):
+        used = layers.directory_of(definer)
+        if own in layers.RANK and used in layers.RANK and not layers.may_use(own, used):
+            report.fault('call', source, 0, '%s may not use %s of %s' % (own, symbol, used), symbol)
+
+
 def check_objects(report):
     objects = files(OBJECTS + '/src/**/*.o', OBJECTS + '/build/gen/*.o')
     sources = files('src/**/*.c')
@@ -234,13 +254,16 @@ def check_objects(report):
         return
     report.had_objects = True
     objects = [o for o in objects if '/build/gen/' in o or o[len(OBJECTS) + 1:-1] + 'c' in sources]
-    ours = set()
+    ours = {}  # symbol -> the source file that defines it
     for o in objects:
-        ours |= {l.split()[-1] for l in run('nm', '--defined-only', '-g', o).stdout.split('\n') if l.strip()}
+        for line in run('nm', '--defined-only', '-g', o).stdout.splitlines():
+            ours[line.split()[-1]] = o[len(OBJECTS) + 1:-1] + 'c'
     for o in objects:
         source = o[len(OBJECTS) + 1:-1] + 'c'
+        needed = run('nm', '-u', o).stdout.split()
+        check_calls(report, source, {symbol: ours[symbol] for symbol in needed if symbol in ours})
         if not source.startswith('src/io/'):
-            for symbol in run('nm', '-u', o).stdout.split():
+            for symbol in needed:
                 symbol = re.sub(r'^__(\w+)_chk$', r'\1', symbol)    # of _FORTIFY_SOURCE
                 if symbol in ('U', 'w', 'v') or symbol in ours or symbol in PURE_SYMBOLS or \
                         symbol.startswith(PURE_PREFIXES):

@@ -4,8 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/crc.h"
 #include "cluster/cluster.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 #include "sim/oracle/peers.h"
 
 #define TAG "{rot}"

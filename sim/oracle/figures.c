@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/mark.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 #include "sim/oracle/statistics.h"
 #include "telemetry/recorder.h"
 #include "telemetry/snapshot.h"
@@ -72,17 +72,17 @@ void figures_check_census(struct process *process, bool is_empty)
 {
     for (int i = 0; process->up && i < process_shards(process); i++) {
         const struct shard *shard = process->node->shards[i];
-        if (!shard->key_census) continue;
+        if (!shard_key_census(shard)) continue;
         struct census_prefixes told;
         struct partition_tally tally;
         uint64_t keys = 0, lasting = 0, ever = 0;
         size_t big;
         for (uint16_t p = 0; p < PARTITION_COUNT; p++)
-            for (int db = 0; db < shard->config.databases; db++) {
+            for (int db = 0; db < shard_config(shard)->databases; db++) {
                 partition_read_tally(process->node->partitions[p], (uint8_t)db, &tally);
                 uint64_t mortal = tally.expires + tally.timed_hashes;
                 ever += tally.keys;
-                if (node_keeper(p, shard->shard_count) != i) continue;
+                if (node_keeper(p, shard_count_serving(shard)) != i) continue;
                 keys += tally.keys;
                 lasting += tally.keys > mortal ? tally.keys - mortal : 0;
             }
@@ -108,7 +108,7 @@ void figures_check(struct process *process)
     }
     if (s->report->shard_count != process_shards(process))
         FAIL(process, "%d shards, but there are %d", s->report->shard_count, process_shards(process));
-    if (t->config.maxmemory_bytes != process->node->shards[0]->config.maxmemory_bytes)
+    if (t->config.maxmemory_bytes != shard_config(process->node->shards[0])->maxmemory_bytes)
         FAIL(process, "%s", "it has not heard of the last CONFIG SET");
     if (!process->statistics->reset) check_commands(process, s);
     figures_check_census(process, false);

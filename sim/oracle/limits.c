@@ -8,7 +8,7 @@
 #include "sim/run/run.h"
 
 #include "session/session.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 
 #define LOOK_US   50000
 #define SECOND_US INT64_C(1000000)
@@ -72,7 +72,7 @@ static void look_at_configs(struct process *process, int64_t now)
         bool all = true;
         for (int s = 0; s < SHARDS_MAX; s++) {
             if (!process->running[s] || !process->node->shards[s]) continue;
-            int64_t value = limit_of(&process->node->shards[s]->config, limit);
+            int64_t value = limit_of(shard_config(process->node->shards[s]), limit);
             if (value) limits->seen_us[limit] = now;
             if (value && value < limits->least[limit]) limits->least[limit] = value;
             all &= value != 0;
@@ -83,9 +83,9 @@ static void look_at_configs(struct process *process, int64_t now)
             limits->since_us[limit] = now;
     }
     const struct shard *first = process->node->shards[0];
-    if ((int64_t)first->config.maxclients != limits->maxclients) {
-        limits->maxclients = (int64_t)first->config.maxclients;
-        limits->maxclients_id = first->next_client_id;
+    if ((int64_t)shard_config(first)->maxclients != limits->maxclients) {
+        limits->maxclients = (int64_t)shard_config(first)->maxclients;
+        limits->maxclients_id = shard_inspect(first).last_client_id;
     }
 }
 
@@ -95,8 +95,8 @@ static void count_closed(struct process *process, int64_t now)
     uint64_t closed = 0, evicted = 0;
     for (int s = 0; s < SHARDS_MAX && process->up; s++) {
         if (!process->running[s] || !process->node->shards[s]) continue;
-        closed += process->node->shards[s]->stats.output_limit_closed;
-        evicted += process->node->shards[s]->stats.evicted_clients;
+        closed += shard_inspect(process->node->shards[s]).stats->output_limit_closed;
+        evicted += shard_inspect(process->node->shards[s]).stats->evicted_clients;
     }
     if (closed != limits->closed) limits->closed_us = now;
     if (evicted != limits->evicted) limits->evicted_us = now;
@@ -115,12 +115,12 @@ bool limits_may_lose(const struct link *link)
 
 static void complain(struct process *process, const struct session *s, const char *what, int64_t limit)
 {
-    struct trace_place place = {.client = -1, .node = process->index, .shard = s->shard->index};
+    struct trace_place place = {.client = -1, .node = process->index, .shard = shard_index(s->shard)};
     run_fail(process->run, ORACLE_LIMITS, &place,
              "node %d: client %" PRIu64 " (%s) %s %" PRId64 "; it has %" PRIu64
              " bytes of output and was last heard %.1f s ago",
              process->index, s->id, s->address, what, limit, session_output_bytes(s),
-             (double)(s->shard->now_monotonic_us - s->last_active_us) / 1e6);
+             (double)(shard_monotonic_us(s->shard) - s->last_active_us) / 1e6);
 }
 
 /* Is it beyond for so many runs of cron? */
@@ -137,13 +137,13 @@ static bool persists(bool is_beyond, uint32_t *first, uint32_t crons)
 static void look_at_session(struct process *process, const struct session *s)
 {
     const struct shard *shard = s->shard;
-    const struct config *config = &shard->config;
+    const struct config *config = shard_config(shard);
     const struct config_output_limit *output =
         &config->output_limit[s->flags & SESSION_LISTENS ? CONFIG_CLIENT_PUBSUB : CONFIG_CLIENT_NORMAL];
     struct limit_session *known = &process->limits.sessions[s->id % LIMIT_SESSIONS];
-    if (known->id != s->id || known->shard != shard->index)
-        *known = (struct limit_session){.id = s->id, .shard = shard->index};
-    uint32_t crons = shard->crons;
+    if (known->id != s->id || known->shard != shard_index(shard))
+        *known = (struct limit_session){.id = s->id, .shard = shard_index(shard)};
+    uint32_t crons = shard_inspect(shard).crons;
     uint64_t bytes = session_output_bytes(s);
     bytes = bytes > REPLY_FREE_BYTES ? bytes - REPLY_FREE_BYTES : 0;
     bool is_true = plan_clock_is_true(&process->run->plan);
@@ -151,13 +151,13 @@ static void look_at_session(struct process *process, const struct session *s)
         complain(process, s, "is kept beyond the hard output limit of", (int64_t)output->hard_bytes);
     bool is_soft = output->soft_bytes && bytes > output->soft_bytes;
     bool soft_long = s->over_soft_limit_since_us == 0 ||
-                     (is_true && shard->now_monotonic_us - s->over_soft_limit_since_us >
+                     (is_true && shard_monotonic_us(shard) - s->over_soft_limit_since_us >
                                      output->soft_s * SECOND_US + LATE_US);
     if (persists(is_soft && soft_long, &known->soft_cron, crons))
         complain(process, s, "is kept beyond the soft output limit of", (int64_t)output->soft_bytes);
     bool is_idle = config->timeout_s && !s->block && !(s->flags & (SESSION_READY | SESSION_OUTPUT)) &&
                    !(s->flags & (SESSION_MONITOR | SESSION_LISTENS)) && is_true &&
-                   shard->now_monotonic_us - s->last_active_us > config->timeout_s * SECOND_US + LATE_US;
+                   shard_monotonic_us(shard) - s->last_active_us > config->timeout_s * SECOND_US + LATE_US;
     if (persists(is_idle, &known->idle_cron, crons))
         complain(process, s, "is kept though it is idle for longer than", config->timeout_s);
 }
@@ -179,9 +179,9 @@ static void look_at_memory(struct process *process)
     for (int i = 0; i < SHARDS_MAX; i++) {
         const struct shard *shard = process->node->shards[i];
         if (!process->running[i] || !shard) continue;
-        int64_t own = shard->config.maxmemory_clients ? shard->config.maxmemory_clients : INT64_MAX;
+        int64_t own = shard_config(shard)->maxmemory_clients ? shard_config(shard)->maxmemory_clients : INT64_MAX;
         if (own > limit) limit = own;
-        for (const struct session *s = shard->sessions; s; s = s->all_next) {
+        for (const struct session *s = shard_sessions(shard); s; s = s->all_next) {
             loads += (int64_t)s->load;
             if (may_be_evicted(s) && (!heavy || s->load > heavy->load)) heavy = s;
         }
@@ -191,7 +191,7 @@ static void look_at_memory(struct process *process)
     for (int i = 0; i < SHARDS_MAX; i++)
         if (process->running[i] && process->node->shards[i])
             persisted &= persists(heavy && sum > limit && !somebody_went, &limits->memory_crons[i],
-                                  process->node->shards[i]->crons);
+                                  shard_inspect(process->node->shards[i]).crons);
     struct trace_place place = {.client = -1, .node = process->index, .shard = -1};
     if (loads != sum)
         run_fail(process->run, ORACLE_LIMITS, &place,
@@ -214,7 +214,7 @@ void limits_look(struct process *process)
     for (int i = 0; i < SHARDS_MAX; i++) {
         const struct shard *shard = process->node->shards[i];
         if (!process->running[i] || !shard) continue;
-        for (const struct session *s = shard->sessions; s; s = s->all_next) {
+        for (const struct session *s = shard_sessions(shard); s; s = s->all_next) {
             all++;
             if (s->flags & (SESSION_CLOSING | SESSION_CLOSED)) continue;
             live++;
@@ -382,7 +382,7 @@ static bool is_limited(const struct process *process)
 {
     for (int s = 0; s < SHARDS_MAX; s++)
         for (enum limit limit = 0; limit < LIMITS && process->running[s] && process->node->shards[s]; limit++)
-            if (limit_of(&process->node->shards[s]->config, limit)) return true;
+            if (limit_of(shard_config(process->node->shards[s]), limit)) return true;
     return false;
 }
 

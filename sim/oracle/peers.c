@@ -7,10 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/crc.h"
 #include "base/mark.h"
 #include "base/number.h"
 #include "cluster/cluster.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 #include "shard/take.h"
 #include "sim/oracle/fold.h"
 #include "types/hash.h"
@@ -320,7 +321,7 @@ static struct holding read_some(const struct process *process, int first, int en
     for (int p = first; p < end; p++) {
         struct partition *partition = process->node->partitions[p];
         struct store_env *env = partition->env;
-        partition_hold(partition, &process->node->shards[0]->env); /* it knows how keys are hashed */
+        partition_hold(partition, shard_env(process->node->shards[0])); /* it knows how keys are hashed */
         for (unsigned db = 0; db < partition->databases; db++) {
             h.db = (uint8_t)db;
             for (uint64_t cursor = 0;
@@ -919,7 +920,7 @@ static void add_up(const struct op *op, int64_t sums[COUNT_TYPES][COUNT_SUMS])
 static int64_t read_number(struct process *process, int type, const char *name, int number)
 {
     char element[8], scratch[NUMBER_LONG_DOUBLE_MAX];
-    struct store_env *env = &process->node->shards[0]->env;
+    struct store_env *env = shard_env(process->node->shards[0]);
     struct key key = {.name = {name, strlen(name)}};
     struct slice which = {element, (size_t)snprintf(element, sizeof element, "%d", number)};
     struct partition *partition = process->node->partitions[PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len))];

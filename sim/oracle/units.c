@@ -5,6 +5,8 @@
 
 #include "session/waiter.h"
 #include "session/session.h"
+#include "shard/execute.h"
+#include "shard/inspect.h"
 #include "shard/take.h"
 #include "types/limits.h"
 
@@ -38,7 +40,7 @@ static void judge_isolation(struct process *process, const struct session *sessi
     if (!has_keys(ctx->command) || session->waiter) return; /* who has waited touches the key that changed, or none */
     for (int i = 0; i < process->shards_end; i++) {
         const struct shard *shard = process->running[i] ? process->node->shards[i] : NULL;
-        for (const struct session *s = shard ? shard->sessions : NULL; s; s = s->all_next) {
+        for (const struct session *s = shard ? shard_sessions(shard) : NULL; s; s = s->all_next) {
             bool runs_script = eval_is_under_way(shard, s);
             if (s == session || (!s->multi.running && !runs_script)) continue;
             if (bitmap_is_empty(&touched))
@@ -60,7 +62,7 @@ void units_executed(struct process *process, const struct shard *shard, const st
     size_t unread = reply_start + session->sending_len - session->sending_at;
     if (ctx->in_multi || ctx->command->handler == cmd_exec || session->flags & SESSION_MUTE ||
         ctx->command->route == COMMAND_ROUTE_SCRIPT || /* it may have got messages since it began */
-        unread <= shard->unread_max)
+        unread <= shard_inspect(shard).unread_max)
         return;
     run_fail(process->run, ORACLE_LIMITS, NULL,
              "node %d: %s ran, although its client has left %zu bytes unread", process->index,
@@ -72,10 +74,9 @@ void units_executed(struct process *process, const struct shard *shard, const st
 /* Of what its sessions wait for. */
 static const char *what_has_come(const struct shard *shard)
 {
-    for (const struct scatter *s = shard->scatters; s; s = s->next)
-        if (s->asked == s->count && scatter_is_answered(s)) return "all answers to a question";
-    for (const struct session *s = shard->partition_waiters; s; s = s->wait_next)
-        if (take_word(shard->node, shard->node->partitions[s->waits_for]) == 0) return "a partition";
+    if (shard_inspect_has_answers(shard)) return "all answers to a question";
+    for (const struct session *s = shard_inspect(shard).partition_waiters; s; s = s->wait_next)
+        if (take_word(shard_node(shard), shard_node(shard)->partitions[s->waits_for]) == 0) return "a partition";
     return NULL;
 }
 
@@ -85,11 +86,11 @@ static void check_keeper(struct process *process)
     struct node *node = process->node;
     int64_t now_ms = 0;
     for (int i = 0; i < process->shards_end; i++)
-        if (process->running[i] && node->shards[i]->env.now_ms > now_ms) now_ms = node->shards[i]->env.now_ms;
+        if (process->running[i] && shard_env(node->shards[i])->now_ms > now_ms) now_ms = shard_env(node->shards[i])->now_ms;
     int shards = atomic_load(&node->shard_count);
     if (atomic_load(&node->resharding) || atomic_load(&node->stop) || process->run->plan.workload.far_deadlines) return;
     for (int i = 0; i < process->shards_end; i++) /* perhaps it has not told yet */
-        if (turn_is_open(process, i) && node->shards[i]->env.next_expiry_ms != INT64_MAX) return;
+        if (turn_is_open(process, i) && shard_env(node->shards[i])->next_expiry_ms != INT64_MAX) return;
     for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
         uint16_t keeper = node_keeper(p, (uint16_t)shards);
         int64_t looks_ms = atomic_load(&node->doors[keeper].next_expiry_ms);
@@ -104,7 +105,7 @@ static void check_keeper(struct process *process)
 /* Who holds partitions waits only for a higher one: nobody waits in a circle. */
 static void check_order(struct process *process, const struct shard *shard)
 {
-    for (const struct session *s = shard->partition_waiters; s; s = s->wait_next)
+    for (const struct session *s = shard_inspect(shard).partition_waiters; s; s = s->wait_next)
         if (bitmap_next(&s->held, s->waits_for) >= 0)
             run_fail(process->run, ORACLE_LIVENESS, NULL,
                      "node %d: session %" PRIu64 " waits for partition %d and holds partition %d",
@@ -113,17 +114,17 @@ static void check_order(struct process *process, const struct shard *shard)
 
 void units_check_advance(struct process *process, const struct shard *shard)
 {
-    for (const struct session *s = shard->partition_waiters; s; s = s->wait_next) {
+    for (const struct session *s = shard_inspect(shard).partition_waiters; s; s = s->wait_next) {
         struct gathering *was = &process->gathering[s->id % ARRAY_LEN(process->gathering)];
         if (!s->gathers_since_us || !bitmap_is_empty(&s->also)) continue; /* needs more than before */
         bool same = was->session_id == s->id && was->since_us == s->gathers_since_us;
         bool has_it = bitmap_has(&s->held, was->waits_for);
         if (same && s->waits_for > was->waits_for && !has_it &&
-            shard->turn_start_us - s->gathers_since_us >= LIMIT(keep_us))
+            shard_iteration_start_us(shard) - s->gathers_since_us >= LIMIT(keep_us))
             run_fail(process->run, ORACLE_LIVENESS, NULL,
                      "node %d: session %" PRIu64 " has gathered partitions for %" PRId64
                      " us, and does not keep them: it waited for %d, and waits for %d",
-                     process->index, s->id, shard->now_monotonic_us - s->gathers_since_us, was->waits_for,
+                     process->index, s->id, shard_monotonic_us(shard) - s->gathers_since_us, was->waits_for,
                      s->waits_for);
         *was = (struct gathering){
             .session_id = s->id, .since_us = s->gathers_since_us, .waits_for = s->waits_for};
@@ -135,7 +136,7 @@ void units_check_advance(struct process *process, const struct shard *shard)
 static bool is_in_exec(const struct process *process)
 {
     for (int i = 0; i < process->shards_end; i++)
-        for (const struct session *s = process->running[i] ? process->node->shards[i]->sessions : NULL; s;
+        for (const struct session *s = process->running[i] ? shard_sessions(process->node->shards[i]) : NULL; s;
              s = s->all_next)
             if (s->multi.running || eval_is_under_way(process->node->shards[i], s)) return true;
     return false;
@@ -159,12 +160,12 @@ void units_check_script(struct process *process)
 static void check_waiters(struct process *process, const struct shard *shard)
 {
     static const char *const types[] = {[ITEM_LIST] = "list", [ITEM_ZSET] = "zset", [ITEM_STREAM] = "stream"};
-    for (const struct session *s = shard->sessions; s; s = s->all_next) {
+    for (const struct session *s = shard_sessions(shard); s; s = s->all_next) {
         const struct waiter *w = s->waiter;
         if (s->block != SESSION_WAITS_KEYS || atomic_load(&w->state) != WAITER_WAITS) continue;
         for (int i = 0; i < w->wants.count; i++) {
             struct slice key = w->argv[w->wants.first + i];
-            const char *type = link_type_at(process, w->db, key, shard->env.now_ms);
+            const char *type = link_type_at(process, w->db, key, shard_env(shard)->now_ms);
             if (!type || strcmp(type, types[w->wants.type]) != 0 || w->wants.type == ITEM_STREAM) continue;
             run_fail(process->run, ORACLE_LIVENESS, NULL,
                      "node %d: session %" PRIu64 " waits in %s, although there is a %s at %.*s",
@@ -185,7 +186,7 @@ void units_check_sleep(struct process *process)
     for (int i = 0; i < process->shards_end; i++) {
         const struct shard *shard = process->node->shards[i];
         if (!process->running[i] || !shard || !process->lying[i]) continue;
-        if (io_sim_ready(shard->io)) continue;
+        if (io_sim_ready(shard_io(shard))) continue;
         const char *what = what_has_come(shard);
         if (what)
             run_fail(process->run, ORACLE_LIVENESS, NULL,
@@ -196,20 +197,20 @@ void units_check_sleep(struct process *process)
 
 void units_check_taken(struct process *process, const struct shard *shard)
 {
-    if (shard->is_new)
+    if (shard_inspect(shard).is_new)
         run_fail(process->run, ORACLE_CONFIG, NULL,
                  "node %d: shard %d has taken a partition before it heard of the configuration",
-                 process->index, shard->index);
+                 process->index, shard_index(shard));
 }
 
 void units_check_paused(struct process *process, const struct shard *shard, int64_t pause)
 {
     if (!(pause & 1)) return;
-    for (const struct session *s = shard->pause_waiters; s; s = s->wait_next)
+    for (const struct session *s = shard_inspect(shard).pause_waiters; s; s = s->wait_next)
         if (link_only_reads(process, s->id))
             run_fail(process->run, ORACLE_LIVENESS, NULL,
                      "node %d: shard %d holds up a session that only reads, while writes are paused",
-                     process->index, shard->index);
+                     process->index, shard_index(shard));
 }
 
 /* Published or not. */
@@ -222,10 +223,10 @@ void units_check_ended(struct process *process, const struct shard *shard)
 {
     const struct node *node = process->node;
     for (int from = 0; from < process->shards_end && !atomic_load(&node->stop); from++)
-        if (is_on_its_way(node->rings[from][shard->index]))
+        if (is_on_its_way(node->rings[from][shard_index(shard)]))
             run_fail(process->run, ORACLE_LIVENESS, NULL,
                      "node %d: shard %d has ended, and mail from shard %d is on its way to it",
-                     process->index, shard->index, from);
+                     process->index, shard_index(shard), from);
 }
 
 /* ---- rest ---- */
@@ -234,7 +235,7 @@ void units_check_ended(struct process *process, const struct shard *shard)
 static bool somebody_frees(const struct process *process)
 {
     for (int i = 0; i < process->shards_end; i++)
-        if (process->running[i] && process->node->shards[i]->env.pending) return true;
+        if (process->running[i] && shard_env(process->node->shards[i])->pending) return true;
     return false;
 }
 
@@ -242,7 +243,7 @@ void units_check_pending(struct process *process, const struct shard *shard)
 {
     unsigned first, end;
     bool waits = false;
-    uint8_t *crons = &process->unfreed_crons[shard->index];
+    uint8_t *crons = &process->unfreed_crons[shard_index(shard)];
     shard_share(shard, &first, &end);
     for (unsigned p = first; p < end; p++) waits |= partition_has_pending(process->node->partitions[p]);
     *crons = waits && !somebody_frees(process) ? *crons + 1 : 0;
@@ -270,7 +271,7 @@ void units_check_rest(struct process *process)
                      "node %d: %" PRIu64 " bytes of messages are counted on their way to shard %d, and there are none",
                      process->index, (uint64_t)atomic_load(&node->doors[i].published_bytes), i);
     for (int i = 0; i < process->shards_end; i++)
-        for (const struct session *s = process->running[i] ? node->shards[i]->sessions : NULL; s;
+        for (const struct session *s = process->running[i] ? shard_sessions(node->shards[i]) : NULL; s;
              s = s->all_next)
             if (s->flags & (SESSION_MUTE | SESSION_CLOSING))
                 run_fail(process->run, ORACLE_LIMITS, NULL,

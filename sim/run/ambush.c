@@ -19,7 +19,7 @@
 
 #include "persist/wal/log.h"
 #include "session/session.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 #include "shard/take.h"
 
 #define AMBUSH_US 500000 /* so long it is laid */
@@ -59,14 +59,14 @@ static bool is_delicate(const struct process *process, const struct session *s, 
 static uint16_t holder(const struct process *process, const struct session *s)
 {
     uint32_t word = take_word(process->node, process->node->partitions[s->waits_for]) & TAKE_HOLDER;
-    return word ? (uint16_t)(word - 1) : s->shard->index;
+    return word ? (uint16_t)(word - 1) : shard_index(s->shard);
 }
 
 static const struct session *find(const struct process *process, enum ambush ambush)
 {
     for (int i = 0; i < SHARDS_MAX; i++) {
         const struct shard *shard = process->running[i] ? process->node->shards[i] : NULL;
-        for (const struct session *s = shard ? shard->sessions : NULL; s; s = s->all_next)
+        for (const struct session *s = shard ? shard_sessions(shard) : NULL; s; s = s->all_next)
             if (is_delicate(process, s, ambush)) return s;
     }
     return NULL;
@@ -246,26 +246,26 @@ static bool strike(struct run *run, enum ambush ambush, struct process *process,
         process->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
         process->restart_at_us = run_now_us(run) + 1 + (int64_t)prng_below(&run->faults, 3000000);
         process_stop(process);
-        hold(run, process, session->shard->index);
+        hold(run, process, shard_index(session->shard));
     } else if (ambush == AMBUSH_GATHER) {
         int64_t length_us = HOLD_US << prng_below(&run->faults, 4);
         hold_for(run, process, holder(process, session), length_us);
         rush_begin(run, process, client, length_us < 100000 ? length_us : 100000);
     } else if (ambush == AMBUSH_LARGE) {
         for (uint16_t s = 0; s < shards; s++)
-            if (s != session->shard->index) hold(run, process, s);
+            if (s != shard_index(session->shard)) hold(run, process, s);
         if (!cut_large(run, session, client)) return false;
     } else if (ambush == AMBUSH_DEAF) {
         client_cut(client);
     } else if (ambush == AMBUSH_HOLD) {
         hold(run, process,
-             (uint16_t)((session->shard->index + 1 + (int)prng_below(&run->faults, 8)) % shards));
+             (uint16_t)((shard_index(session->shard) + 1 + (int)prng_below(&run->faults, 8)) % shards));
         if (may_die(run) && !process->dies_at_us && prng_below(&run->points, 6) == 0)
             process->dies_at_us = run_now_us(run) + 1 + (int64_t)prng_below(&run->points, HOLD_US);
     } else {
         if (!prng_below(&run->faults, 2) || !kill(run, process, client)) client_cut(client);
         for (uint16_t s = 0; s < shards; s++)
-            if (s != session->shard->index) hold(run, process, s);
+            if (s != shard_index(session->shard)) hold(run, process, s);
     }
     return true;
 }

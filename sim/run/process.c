@@ -1,4 +1,5 @@
 /* Processes: the production node on the simulated world, and what can happen to a process. */
+#include "base/crc.h"
 #include "sim/oracle/evals.h"
 #include "sim/oracle/listen.h"
 #include "sim/oracle/clocks.h"
@@ -17,7 +18,7 @@
 #include "persist/wal/recover.h"
 #include "server/start.h"
 #include "session/session.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 #include "shard/take.h"
 #include "persist/shard/load.h"
 #include "cluster/shard/peers.h"
@@ -33,7 +34,7 @@
 
 /* Of heap, when there are no keys, and what clients take is left out: the fixed structures, and room for the rest. */
 #define HEAP_NODE  (135312 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
-#define HEAP_SHARD (20156 + (int64_t)sizeof(struct shard))
+#define HEAP_SHARD 20156 /* and shard_inspect_size() */
 #define HEAP_ARCHIVE 700000 /* and its objects */
 #define HEAP_REQUESTS  (3 << 20) /* that wait for a receiver */
 #define HEAP_TELEMETRY 200000 /* and the recorder */
@@ -148,7 +149,7 @@ static void host_point(void *context, const struct shard *shard, enum node_point
     struct process *process = context;
     struct heap *heap = heap_use(NULL);
     if (process->memory_faults) note_room(process); /* another shard may end the backlog before this one runs on */
-    turn_point(context, shard->index, point);
+    turn_point(context, shard_index(shard), point);
     heap_use(heap);
 }
 static void has_loaded(struct process *process)
@@ -179,14 +180,14 @@ static void check_config_set(struct process *process, const struct session *sess
     int shards = atomic_load(&node->shard_count);
     if (atomic_load(&node->resharding)) return; /* new shards get theirs when nobody asks without them */
     for (int i = 0; i < SHARDS_MAX; i++)        /* also those that leave */
-        for (const struct session *s = process->running[i] ? node->shards[i]->sessions : NULL; s;
+        for (const struct session *s = process->running[i] ? shard_sessions(node->shards[i]) : NULL; s;
              s = s->all_next)
             if (s->scatter && s != session) return;
     for (int word = 2; word + 1 < ctx->argc; word += 2) {
         struct config_text first = {0}, other = {0};
-        if (!config_get_one(&node->shards[0]->config, ctx->argv[word], &first)) continue;
+        if (!config_get_one(shard_config(node->shards[0]), ctx->argv[word], &first)) continue;
         for (int i = 1; i < shards; i++) {
-            config_get_one(&node->shards[i]->config, ctx->argv[word], &other);
+            config_get_one(shard_config(node->shards[i]), ctx->argv[word], &other);
             if (strcmp(first.ptr, other.ptr) != 0)
                 run_fail(process->run, ORACLE_CONFIG, NULL,
                          "node %d: after CONFIG SET shard 0 has %.*s at '%s', shard %d at '%s'",
@@ -229,17 +230,17 @@ static void host_executed(void *context, const struct shard *shard, const struct
                                                .argc = ctx->argc,
                                                .db = ctx->db,
                                                .resp = ctx->reply->resp,
-                                               .shard = shard->index,
+                                               .shard = shard_index(shard),
                                                .in_multi = ctx->in_script ? session->multi.running : ctx->in_multi,
                                                .in_script = ctx->in_script,
                                                .is_cut = ctx->reply->failed,
                                                .takes_memory = ctx->command->flags & COMMAND_DENYOOM,
                                                .used_bytes = atomic_load(&process->node->budget.used_bytes),
                                                .now_ms = ctx->now_ms,
-                                               .made = process->made[shard->index],
+                                               .made = process->made[shard_index(shard)],
                                                .shown = shown_by(process, ctx),
                                                .reply = reply});
-    process->made[shard->index] = (struct kept_change){0};
+    process->made[shard_index(shard)] = (struct kept_change){0};
     if (process->memory_faults) note_room(process); /* what clients hold may come and go within a turn */
     if (ctx->command->handler == cmd_config_set && session->scatter) check_config_set(process, session, ctx);
     heap_use(heap);
@@ -285,7 +286,7 @@ static int64_t least_limit(const struct process *process)
     int64_t limit = INT64_MAX;
     for (int i = 0; i < process->shards_end; i++) {
         if (!process->running[i]) continue;
-        int64_t bytes = (int64_t)process->node->shards[i]->config.maxmemory_bytes;
+        int64_t bytes = (int64_t)shard_config(process->node->shards[i])->maxmemory_bytes;
         if (bytes && bytes < limit) limit = bytes;
     }
     return limit;
@@ -320,7 +321,7 @@ int64_t process_memory_limit(const struct process *process)
     int64_t limit = 0;
     for (int i = 0; i < process->shards_end; i++) {
         if (!process->running[i]) continue;
-        int64_t bytes = (int64_t)process->node->shards[i]->config.maxmemory_bytes;
+        int64_t bytes = (int64_t)shard_config(process->node->shards[i])->maxmemory_bytes;
         if (!bytes) return INT64_MAX;
         if (bytes > limit) limit = bytes;
     }
@@ -344,8 +345,8 @@ static struct bitmap256 open_changes(const struct process *process)
     for (int i = 0; i < process->shards_end; i++) {
         const struct shard *shard = process->running[i] ? process->node->shards[i] : NULL;
         if (!shard) continue;
-        if (shard->unlogged) all = bitmap_or(all, shard->changed);
-        for (const struct session *s = shard->sessions; s; s = s->all_next)
+        all = bitmap_or(all, persist_uncommitted(shard));
+        for (const struct session *s = shard_sessions(shard); s; s = s->all_next)
             all = bitmap_or(all, s->multi.unit.changed);
     }
     return all;
@@ -1102,7 +1103,7 @@ static void hold_stopped(struct process *process)
 {
     struct run *run = process->run;
     for (int i = 0; i < process->shards_end; i++) {
-        if (!process->running[i] || !process->node->shards[i]->stopped || process->stop_held >> i & 1)
+        if (!process->running[i] || !shard_inspect(process->node->shards[i]).has_stopped || process->stop_held >> i & 1)
             continue;
         process->stop_held |= UINT64_C(1) << i;
         if (prng_below(&run->faults, 2)) process->starved_until_us[i] = run_now_us(run) + draw_us(run, 40000);
@@ -1217,7 +1218,7 @@ bool process_has_mail(const struct process *process, int shard)
 {
     if (shard >= RUN_SHARDS_MAX) return false;
     const struct shard *s = process->node->shards[shard];
-    for (int from = 0; from < s->actors; from++)
+    for (int from = 0; from < shard_count_running(s); from++)
         if (from != shard && mail_waits(process->node, from, shard)) return true;
     return false;
 }
@@ -1225,9 +1226,9 @@ bool process_has_mail(const struct process *process, int shard)
 static void check_pair(struct process *process, int from, int to)
 {
     const struct shard *shard = process->node->shards[to];
-    if (!process->running[to] || !process->lying[to] || from >= shard->actors ||
-        turn_is_open(process, from) || (shard->is_new && from != 0) || !mail_waits(process->node, from, to) ||
-        io_sim_ready(shard->io))
+    if (!process->running[to] || !process->lying[to] || from >= shard_count_running(shard) ||
+        turn_is_open(process, from) || (shard_inspect(shard).is_new && from != 0) || !mail_waits(process->node, from, to) ||
+        io_sim_ready(shard_io(shard)))
         return;
     run_fail(process->run, ORACLE_LIVENESS, NULL,
              "node %d: shard %d sleeps and nobody wakes it, while mail from shard %d waits", process->index,
@@ -1252,7 +1253,7 @@ static int64_t uncounted_bytes(const struct process *process)
 {
     int64_t sum = 0;
     for (int i = 0; i < process->shards_end; i++)
-        if (process->node->shards[i]) sum += process->node->shards[i]->uncounted_bytes;
+        if (process->node->shards[i]) sum += shard_inspect(process->node->shards[i]).uncounted_bytes;
     return sum;
 }
 
@@ -1261,7 +1262,7 @@ static int64_t uncounted_bytes(const struct process *process)
 bool process_is_paused(const struct process *process)
 {
     int64_t until_us = atomic_load(&process->node->pause) >> 1;
-    return until_us && process->node->shards[0]->now_monotonic_us <= until_us + CATCHES_UP_US;
+    return until_us && shard_monotonic_us(process->node->shards[0]) <= until_us + CATCHES_UP_US;
 }
 
 /* Is there more above the limit than could be evicted yet? */
@@ -1294,7 +1295,7 @@ void process_check_memory(struct process *process)
                      (size_t)partition_memory(partition), (size_t)partition->counted_bytes);
     }
     for (int i = 0; i < process->shards_end; i++)
-        if (node->shards[i]) sum += (int64_t)(node->shards[i]->client_bytes + node->shards[i]->pool_bytes);
+        if (node->shards[i]) sum += (int64_t)(shard_inspect(node->shards[i]).client_bytes + shard_inspect(node->shards[i]).pool_bytes);
     if (used != sum)
         run_fail(process->run, ORACLE_MEMORY, NULL,
                  "node %d: partitions, clients and the node take %" PRId64 " bytes, but %" PRId64
@@ -1310,10 +1311,10 @@ void process_check_partition(struct process *process, int number)
     if (take_word(process->node, partition)) return; /* perhaps in the middle of a change */
     const struct cluster *cluster = process->node->cluster;
     if (cluster && place_mode(&cluster->places[number]) != PLACE_SERVES) return; /* filed by a clock that may be wrong */
-    struct store_env latest = process->node->shards[0]->env; /* it knows how keys are hashed */
+    struct store_env latest = *shard_env(process->node->shards[0]); /* it knows how keys are hashed */
     for (int i = 0; i < process->shards_end; i++)
-        if (process->running[i] && process->node->shards[i]->env.now_ms > latest.now_ms)
-            latest.now_ms = process->node->shards[i]->env.now_ms;
+        if (process->running[i] && shard_env(process->node->shards[i])->now_ms > latest.now_ms)
+            latest.now_ms = shard_env(process->node->shards[i])->now_ms;
     partition_hold(partition, &latest);
     if (!partition_verify(partition, complaint, sizeof complaint))
         run_fail(process->run, ORACLE_MEMORY, NULL, "node %d, %s", process->index, complaint);
@@ -1347,10 +1348,10 @@ void process_check_config(struct process *process)
 {
     static const struct slice all = SLICE("*");
     struct config_matches first, other;
-    config_get(&process->node->shards[0]->config, &all, 1, &first);
+    config_get(shard_config(process->node->shards[0]), &all, 1, &first);
     for (int s = 1; s < SHARDS_MAX; s++) {
         if (!process->running[s] || !process->node->shards[s]) continue;
-        config_get(&process->node->shards[s]->config, &all, 1, &other);
+        config_get(shard_config(process->node->shards[s]), &all, 1, &other);
         for (size_t i = 0; i < first.count && first.count == other.count; i++)
             if (strcmp(first.items[i].value.ptr, other.items[i].value.ptr) != 0)
                 run_fail(process->run, ORACLE_CONFIG, NULL,
@@ -1380,16 +1381,16 @@ void process_check_heap(struct process *process)
         const struct shard *shard = process->running[i] ? process->node->shards[i] : NULL;
         if (!shard) continue;
         shards++;
-        clients += (int64_t)(shard->client_bytes + shard->pool_bytes + io_tls_memory(shard->io));
+        clients += (int64_t)(shard_inspect(shard).client_bytes + shard_inspect(shard).pool_bytes + io_tls_memory(shard_io(shard)));
         clients += (int64_t)(hotkeys_bytes(shard) + census_bytes(shard));
-        clients += (int64_t)(shard->args.capacity * sizeof *shard->args.items);
+        clients += (int64_t)shard_inspect(shard).argument_bytes;
     }
     int64_t taken = process->heap.bytes - process->heap_before.bytes - clients - script_bytes(process);
     if (process->node->log) taken -= atomic_load(&process->node->log->epochs.bytes);
     if (process->node->archive) taken -= HEAP_ARCHIVE + 8 * (int64_t)process->run->plan.archive.object_bytes;
     if (process->node->spans) taken -= (int64_t)process->node->spans->bytes + HEAP_REQUESTS;
     if (process->node->telemetry) taken -= recorder_bytes() + HEAP_TELEMETRY + shards * HEAP_SAMPLES;
-    if (taken > HEAP_NODE + shards * HEAP_SHARD)
+    if (taken > HEAP_NODE + shards * (HEAP_SHARD + (int64_t)shard_inspect_size(process->node)))
         run_fail(process->run, ORACLE_MEMORY, NULL,
                  "node %d: %" PRId64
                  " bytes of heap are in use on %d shards when nothing is left that needs them",

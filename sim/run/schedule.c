@@ -7,7 +7,7 @@
 #include "persist/archive/archive.h"
 #include "cluster/cluster.h"
 #include "persist/wal/log.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 #include "sim/trace/world.h"
 #include "telemetry/telemetry.h"
 

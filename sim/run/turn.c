@@ -22,7 +22,7 @@
 #include "telemetry/telemetry.h"
 #include "cluster/cluster.h"
 #include "persist/wal/log.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 #include "sim/oracle/units.h"
 #include "io/fiber.h"
 #include "sim/trace/mail.h"
@@ -40,7 +40,7 @@ static void lie_down(struct process *process, int s)
     struct shard *shard = process->node->shards[s];
     int64_t until_us = shard_lie_down(shard, 1000000);
     /* Its clock is ahead by what looking at it has cost. */
-    io_sim_sleep(shard_io(shard), until_us <= shard->now_monotonic_us ? run_now_us(process->run) : until_us);
+    io_sim_sleep(shard_io(shard), until_us <= shard_monotonic_us(shard) ? run_now_us(process->run) : until_us);
     process->lying[s] = true;
 }
 
@@ -55,7 +55,7 @@ static void whole_turn(void *argument)
     struct turn *turn = argument;
     struct process *process = turn->process;
     struct shard *shard = process->node->shards[turn->shard];
-    uint32_t crons = shard->crons;
+    uint32_t crons = shard_inspect(shard).crons;
     int64_t pause = atomic_load(&process->node->pause);
     process->lying[turn->shard] = false;
     if (!shard_get_up(shard, INT64_MAX)) {
@@ -65,9 +65,9 @@ static void whole_turn(void *argument)
     }
     if (pause == atomic_load(&process->node->pause)) units_check_paused(process, shard, pause);
     units_check_advance(process, shard);
-    if (shard->crons != crons) process_check_memory(process);
-    if (shard->crons != crons) units_check_pending(process, shard);
-    if (shard->crons != crons) process_check_partition(process, (int)(shard->crons % PARTITION_COUNT));
+    if (shard_inspect(shard).crons != crons) process_check_memory(process);
+    if (shard_inspect(shard).crons != crons) units_check_pending(process, shard);
+    if (shard_inspect(shard).crons != crons) process_check_partition(process, (int)(shard_inspect(shard).crons % PARTITION_COUNT));
     lie_down(process, turn->shard);
 }
 

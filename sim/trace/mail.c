@@ -2,20 +2,7 @@
  * trace's own counts, which begin with the node, tell what is new. Slots that were published in this turn
  * still hold their message: nobody else has run. */
 #include "sim/trace/mail.h"
-#include "shard/internal.h"
-
-static const char *kind_name(uint8_t kind)
-{
-    switch ((enum message_kind)kind) {
-    case MESSAGE_SCATTER: return "scatter";
-    case MESSAGE_SESSION: return "session";
-    case MESSAGE_SOCKET: return "socket";
-    case MESSAGE_RESHARD: return "reshard";
-    case MESSAGE_FEED: return "feed";
-    case MESSAGE_MONITOR: return "monitor";
-    }
-    return "of another kind";
-}
+#include "shard/inspect.h"
 
 void trace_mail(struct trace *trace, int64_t now_us, int index, const struct node *node, int shard)
 {
@@ -31,7 +18,7 @@ void trace_mail(struct trace *trace, int64_t now_us, int index, const struct nod
             uint32_t tail = atomic_load_explicit(&out->tail, memory_order_relaxed);
             trace_mail_counts(trace, index, shard, other, &sent, &taken);
             for (; sent != tail; sent++)
-                trace_sent(trace, now_us, index, shard, other, kind_name(out->slots[sent & (out->capacity - 1)].kind));
+                trace_sent(trace, now_us, index, shard, other, shard_inspect_message_name(out->slots[sent & (out->capacity - 1)].kind));
         }
     }
 }

@@ -7,8 +7,8 @@
 
 #include "acl/file.h"
 #include "config/config_text.h"
-#include "shard/internal.h"
-#include "admin/rows.h"
+#include "shard/control.h"
+#include "shard/rows.h"
 
 /* ---- questions ---- */
 
@@ -19,14 +19,14 @@ void cmd_acl_whoami(struct command_context *ctx)
 
 void cmd_acl_users(struct command_context *ctx)
 {
-    const struct acl *acl = ctx->shard->acl;
+    const struct acl *acl = shard_acl(ctx->shard);
     reply_array(ctx->reply, acl->count);
     for (uint32_t i = 0; i < acl->count; i++) reply_bulk_slice(ctx->reply, acl_at(acl, i)->name);
 }
 
 void cmd_acl_list(struct command_context *ctx)
 {
-    const struct acl *acl = ctx->shard->acl;
+    const struct acl *acl = shard_acl(ctx->shard);
     struct reply line;
     reply_init(&line, 2);
     reply_array(ctx->reply, acl->count);
@@ -63,7 +63,7 @@ static void put_selector(struct reply *out, const struct acl_user *user, uint32_
 void cmd_acl_getuser(struct command_context *ctx)
 {
     struct reply *r = ctx->reply;
-    const struct acl_user *user = acl_find(ctx->shard->acl, ctx->argv[2]);
+    const struct acl_user *user = acl_find(shard_acl(ctx->shard), ctx->argv[2]);
     if (!user) {
         reply_null(r);
         return;
@@ -138,7 +138,7 @@ void cmd_acl_genpass(struct command_context *ctx)
         return;
     }
     size_t digits = ((size_t)bits + 3) / 4;
-    io_entropy(ctx->shard->io, random, (digits + 1) / 2);
+    io_entropy(shard_io(ctx->shard), random, (digits + 1) / 2);
     for (size_t i = 0; i < digits; i++) text[i] = "0123456789abcdef"[random[i / 2] >> (i % 2 * 4) & 15];
     reply_bulk(ctx->reply, text, digits);
 }
@@ -148,7 +148,7 @@ void cmd_acl_dryrun(struct command_context *ctx)
 {
     const struct slice *argv = ctx->argv + 3, name = ctx->argv[2];
     size_t argc = (size_t)ctx->argc - 3, at;
-    const struct acl_user *user = acl_find(ctx->shard->acl, name);
+    const struct acl_user *user = acl_find(shard_acl(ctx->shard), name);
     const struct command *container, *command = command_resolve_renamed(ctx->config, argv, argc, &container);
     if (!user) {
         reply_errorf(ctx->reply, "ERR User '%.*s' not found", (int)name.len, name.ptr);
@@ -184,13 +184,13 @@ struct order {
     struct slice argv[];
 };
 
-void users_change(struct shard *shard, void *argument, struct scatter_part *part)
+static void users_change(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct order *order = argument;
-    if (shard->index == 0)
+    if (shard_index(shard) == 0)
         part->numbers[PART_DONE] = order->run(shard, order, part);
     else
-        users_look(shard);
+        users_refresh(shard);
 }
 
 static void ask(struct command_context *ctx,
@@ -209,7 +209,7 @@ static void ask(struct command_context *ctx,
         order->argv[i] = (struct slice){at, ctx->argv[i].len};
         at += ctx->argv[i].len;
     }
-    scatter_ask_leader_first(ctx, users_change, order);
+    if (scatter_ask_leader_first(ctx, users_change, order)) scatter_set_changes_users(ctx);
 }
 
 /* Replies what is wrong, or returns true. */
@@ -245,14 +245,14 @@ static bool publish(struct shard *shard, struct acl *acl)
 static bool set_user(struct shard *shard, const struct order *order, struct scatter_part *part)
 {
     struct slice name = order->argv[2];
-    bool all_channels = shard->config.acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS;
-    const struct acl_user *known = acl_find(shard->node->acl, name);
+    bool all_channels = shard_config(shard)->acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS;
+    const struct acl_user *known = acl_find(shard_node(shard)->acl, name);
     struct acl_user *user = known ? acl_user_copy(known) : acl_user_create(name, all_channels);
     struct reply why;
     reply_init(&why, 2);
     bool fits = user && acl_user_set_all(user, order->argv + 3, (size_t)order->argc - 3, all_channels, &why);
     tell(part, &why);
-    bool is_set = fits && publish(shard, acl_with(shard->node->acl, user));
+    bool is_set = fits && publish(shard, acl_with(shard_node(shard)->acl, user));
     if (!is_set) acl_user_release(user);
     return is_set;
 }
@@ -272,7 +272,7 @@ void cmd_acl_setuser(struct command_context *ctx)
 
 static bool delete_users(struct shard *shard, const struct order *order, struct scatter_part *part)
 {
-    struct acl *acl = acl_retain(shard->node->acl);
+    struct acl *acl = acl_retain(shard_node(shard)->acl);
     for (int i = 2; i < order->argc && acl; i++) {
         if (!acl_find(acl, order->argv[i])) continue;
         struct acl *next = acl_without(acl, order->argv[i]);
@@ -337,15 +337,16 @@ static bool save(struct shard *shard, const struct order *order, struct scatter_
 {
     struct reply text;
     reply_init(&text, 2);
-    users_write(shard->node->acl, &text);
+    users_write(shard_node(shard)->acl, &text);
     int error = text.failed ? -ENOMEM
-                            : io_file_store_atomic(shard->io, shard->config.aclfile.ptr, text.begin,
-                                                   reply_len(&text));
+                            : io_file_store_atomic(shard_io(shard), shard_config(shard)->aclfile.ptr,
+                                                   text.begin, reply_len(&text));
     reply_free(&text);
     if (error == 0) return true;
     char line[256];
     snprintf(line, sizeof line, "Cannot save the users into the ACL file: %s", strerror(-error));
-    if (shard->node->host.log) shard->node->host.log(shard->node->host.context, CONFIG_LOG_WARNING, line);
+    if (shard_node(shard)->host.log)
+        shard_node(shard)->host.log(shard_node(shard)->host.context, CONFIG_LOG_WARNING, line);
     REPLY_RAW_LITERAL(&part->bytes, "ERR There was an error trying to save the ACLs. Please check the server "
                                     "logs for more information");
     return false;
@@ -364,8 +365,8 @@ void cmd_acl_save(struct command_context *ctx)
 static void read_log(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const bool *resets = argument;
-    if (*resets) acl_log_trim(&shard->acl_log, 0);
-    for (const struct acl_log_entry *entry = shard->acl_log.newest; entry; entry = entry->older) {
+    if (*resets) acl_log_trim(shard_acl_log(shard), 0);
+    for (const struct acl_log_entry *entry = shard_acl_log(shard)->newest; entry; entry = entry->older) {
         size_t mark = row_begin(&part->bytes, entry->order);
         reply_raw(&part->bytes, entry, sizeof *entry);
         reply_raw(&part->bytes, entry->object.ptr, entry->object.len);

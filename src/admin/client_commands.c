@@ -2,9 +2,9 @@
  * answers for the sessions it serves; a session that is on its way between two shards is answered for by
  * neither. Tests: test/blackbox/server_commands_test.py. */
 #include "session/client.h"
-#include "shard/internal.h"
+#include "shard/control.h"
 #include "replication/replica/replica.h"
-#include "admin/rows.h"
+#include "shard/rows.h"
 
 #include <stdlib.h>
 
@@ -21,8 +21,8 @@ void cmd_client_info(struct command_context *ctx)
 {
     struct reply line;
     reply_init(&line, 2);
-    client_describe(&line, ctx->session, ctx->command, bytes_of_arguments(ctx), ctx->shard->now_monotonic_us,
-                    ctx->shard->index);
+    client_describe(&line, ctx->session, ctx->command, bytes_of_arguments(ctx),
+                    shard_monotonic_us(ctx->shard), shard_index(ctx->shard));
     command_reply_text(ctx, &line);
 }
 
@@ -56,17 +56,18 @@ static void list_one(const struct list_query *query, const struct session *s, st
     size_t mark = row_begin(out, s->id);
     bool self = s == query->self;
     client_describe_in_list(out, s, self ? query->command : NULL, self ? query->argv_bytes : 0,
-                            s->shard->now_monotonic_us, s->shard->index);
+                            shard_monotonic_us(s->shard), shard_index(s->shard));
     row_end(out, mark);
 }
 
 static void list_here(struct shard *shard, void *argument, struct scatter_part *part)
 {
-    const struct session *master = shard->replica ? replica_session(shard) : NULL;
+    const struct session *master = replica_session(shard);
     client_eviction_settle(shard);
     const struct list_query *query = argument;
     if (query->id_count < 0)
-        for (const struct session *s = shard->sessions; s; s = s->all_next) list_one(query, s, &part->bytes);
+        for (const struct session *s = shard_sessions(shard); s; s = s->all_next)
+            list_one(query, s, &part->bytes);
     for (int i = 0; i < query->id_count; i++) {
         const struct session *s = clients_find(shard, (uint64_t)query->ids[i]);
         if (s && (i == 0 || query->ids[i] != query->ids[i - 1])) list_one(query, s, &part->bytes);
@@ -159,16 +160,16 @@ enum { KILL_PART_COUNT, KILL_PART_SELF };
 static void kill_here(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct kill_query *query = argument;
-    for (struct session *s = shard->sessions; s; s = s->all_next) {
-        if (!is_condemned(query, s, shard->now_monotonic_us)) continue;
+    for (struct session *s = shard_sessions(shard); s; s = s->all_next) {
+        if (!is_condemned(query, s, shard_monotonic_us(shard))) continue;
         part->numbers[KILL_PART_COUNT]++;
         if (s == query->self)
             part->numbers[KILL_PART_SELF] = 1; /* it is answered first */
         else
             clients_close(shard, s);
     }
-    const struct session *master = shard->replica ? replica_session(shard) : NULL;
-    if (!master || !is_condemned(query, master, shard->now_monotonic_us)) return;
+    const struct session *master = replica_session(shard);
+    if (!master || !is_condemned(query, master, shard_monotonic_us(shard))) return;
     part->numbers[KILL_PART_COUNT]++;
     replica_hang_up(shard);
 }
@@ -199,7 +200,7 @@ static bool parse_kill_filter(struct command_context *ctx, int i, struct kill_qu
     }
     if (command_arg_is(ctx, i, "USER")) {
         query->user = value;
-        if (acl_find(ctx->shard->acl, value)) return true;
+        if (acl_find(shard_acl(ctx->shard), value)) return true;
         reply_errorf(ctx->reply, "ERR No such user '%.*s'", (int)value.len, value.ptr);
         return false;
     }
@@ -341,12 +342,12 @@ static void hear_here(struct shard *shard, void *argument, struct scatter_part *
 /* A pause is not shortened by a later one, and one of everything is not weakened by one of writes. */
 static void pause_node(struct shard *shard, const struct pause *pause)
 {
-    int64_t was = atomic_load(&shard->node->pause), next;
+    int64_t was = atomic_load(&shard_node(shard)->pause), next;
     do {
-        bool was_paused = was >> 1 > shard->now_monotonic_us;
+        bool was_paused = was >> 1 > shard_monotonic_us(shard);
         next = NODE_PAUSE(was >> 1 > pause->until_us ? was >> 1 : pause->until_us,
                           pause->writes_only && (!was_paused || was & 1));
-    } while (!atomic_compare_exchange_weak(&shard->node->pause, &was, next));
+    } while (!atomic_compare_exchange_weak(&shard_node(shard)->pause, &was, next));
 }
 
 static bool parse_pause(struct command_context *ctx, struct pause *pause)
@@ -366,11 +367,11 @@ static bool parse_pause(struct command_context *ctx, struct pause *pause)
         reply_error(ctx->reply, "ERR timeout is negative");
         return false;
     }
-    if (ms > INT64_MAX / 1000 - ctx->shard->now_monotonic_us / 1000) {
+    if (ms > INT64_MAX / 1000 - shard_monotonic_us(ctx->shard) / 1000) {
         reply_error(ctx->reply, "ERR timeout is out of range");
         return false;
     }
-    pause->until_us = ctx->shard->now_monotonic_us + ms * 1000;
+    pause->until_us = shard_monotonic_us(ctx->shard) + ms * 1000;
     if (pause->until_us > INT64_MAX >> 1) pause->until_us = INT64_MAX >> 1; /* node->pause has no more bits */
     return true;
 }
@@ -392,5 +393,5 @@ void cmd_client_unpause(struct command_context *ctx)
     if (scatter_parts(ctx, &count))
         reply_ok(ctx->reply);
     else if (scatter_ask(ctx, hear_here, NULL))
-        atomic_store(&ctx->shard->node->pause, 0);
+        atomic_store(&shard_node(ctx->shard)->pause, 0);
 }

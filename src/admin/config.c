@@ -6,6 +6,8 @@
  * that two clients who change the same directive at once leave all copies equal (config_follow). Shard 0 does
  * what there is to do once: listening, resharding, the log.
  */
+#include "admin/config.h"
+
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"
 #include "replication/replica/replica.h"
@@ -41,24 +43,24 @@ enum {
 static bool follow_password(struct shard *shard, const struct config_update *update)
 {
     struct slice password = config_text_slice(&update->values.requirepass);
-    return !config_update_sets(update, &shard->config, SLICE("requirepass")) ||
-           slice_equal(password, config_text_slice(&shard->config.requirepass)) ||
+    return !config_update_sets(update, shard_config(shard), SLICE("requirepass")) ||
+           slice_equal(password, config_text_slice(&shard_config(shard)->requirepass)) ||
            users_set_password(shard, password);
 }
 
 static void follow(struct shard *shard, void *argument, struct scatter_part *part)
 {
     struct change *change = argument;
-    if (shard->index == 0 && !follow_password(shard, &change->update)) {
+    if (shard_index(shard) == 0 && !follow_password(shard, &change->update)) {
         part->numbers[PART_NO_MEMORY] = change->is_dropped = true;
         if (change->reshards) reshard_overruled(shard);
     }
     if (change->is_dropped) return;
     struct config old;
-    config_copy(&old, &shard->config);
-    config_follow(&shard->config, &change->update);
-    const struct config *config = &shard->config;
-    if (shard->index == 0) {
+    config_copy(&old, shard_config(shard));
+    shard_update_config(shard, &change->update);
+    const struct config *config = shard_config(shard);
+    if (shard_index(shard) == 0) {
         char error[TLS_ERROR_MAX];
         part->numbers[PART_TLS_FAILED] = change->sets_tls && !secure_configure(shard, error, sizeof error);
         part->numbers[PART_LISTEN_FAILED] = listen_again(shard, &old) != 0;
@@ -67,13 +69,14 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             part->numbers[PART_RESHARD_FAILED] = !reshard_begin(shard, (uint16_t)config->shards);
         else if (change->reshards && !MUTANT(reshard_overruled))
             reshard_overruled(shard);
-        if (shard->node->host.configured) shard->node->host.configured(shard->node->host.context, config);
+        if (shard_node(shard)->host.configured)
+            shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
     } else {
-        users_look(shard); /* requirepass */
+        users_refresh(shard); /* requirepass */
     }
     bool moves =
-        shard->index == 0 && !slice_equal(config_text_slice(&old.dir), config_text_slice(&config->dir));
-    part->numbers[PART_SNAPSHOT] = persist_configure(shard->node, config, moves);
+        shard_index(shard) == 0 && !slice_equal(config_text_slice(&old.dir), config_text_slice(&config->dir));
+    part->numbers[PART_SNAPSHOT] = persist_configure(shard_node(shard), config, moves);
     persist_look(shard);
     if (change->sets_replicaof) replica_configure(shard);
     if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
@@ -94,9 +97,9 @@ static bool change_send(struct command_context *ctx, struct change *change, cons
                         const struct slice *words, size_t count)
 {
     if (!scatter_ask_leader_first(ctx, follow, change)) return false;
-    ctx->session->scatter->release = change_release;
+    scatter_set_release(ctx, change_release);
     config_update_init(&change->update, next, words, count,
-                       atomic_fetch_add(&ctx->shard->node->config_stamp, 1) + 1);
+                       atomic_fetch_add(&shard_node(ctx->shard)->config_stamp, 1) + 1);
     change->reshards = next->shards != ctx->config->shards;
     change->sets_tls = secure_find_change(words, count) < count;
     change->sets_replicaof = count && slice_equal(words[0], SLICE("replicaof"));
@@ -114,7 +117,7 @@ static void note(void *context, const char *sentence)
 static bool prepare(struct shard *shard, const struct config *old, struct config *next, const char **name,
                     char reason[CONFIG_ERROR_MAX])
 {
-    struct node *node = shard->node;
+    struct node *node = shard_node(shard);
     const struct node_host *host = &node->host;
     bool reshards = next->shards != old->shards;
     *name = peers_find_fixed(node, old, next);
@@ -163,7 +166,7 @@ static void ask(struct command_context *ctx)
         command_error_syntax(ctx);
         return;
     }
-    struct config_loader notes = {.context = shard->node, .note = note};
+    struct config_loader notes = {.context = shard_node(shard), .note = note};
     enum config_allow allow = ctx->config->enable_protected_configs;
     bool may = allow == CONFIG_ALLOW_YES || (allow == CONFIG_ALLOW_LOCAL && session_is_local(ctx->session));
     char error[CONFIG_ERROR_MAX] = "", reason[CONFIG_ERROR_MAX];
@@ -172,7 +175,8 @@ static void ask(struct command_context *ctx)
     struct change *change = scatter_argument(ctx, sizeof *change);
     if (!change) return;
     config_copy(&next, ctx->config);
-    unsigned flags = (may ? CONFIG_MAY_SET_PROTECTED : 0) | (shard->loader ? CONFIG_WHILE_LOADING : 0);
+    unsigned flags = (may ? CONFIG_MAY_SET_PROTECTED : 0) |
+                     (shard_has_mode(shard, SHARD_LOADING) ? CONFIG_WHILE_LOADING : 0);
     bool set = config_set(&next, words, count, flags, &notes, error);
     size_t tls = secure_find_change(words, count);
     if (set && tls < count && !secure_judge(shard, &next))
@@ -183,7 +187,7 @@ static void ask(struct command_context *ctx)
         reply_error(ctx->reply, error);
         free(change);
     } else if (!change_send(ctx, change, &next, words, count) && next.shards != ctx->config->shards) {
-        atomic_store(&shard->node->resharding, false);
+        atomic_store(&shard_node(shard)->resharding, false);
     }
     config_free(&next);
 }
@@ -217,7 +221,7 @@ void cmd_config_set(struct command_context *ctx)
     }
     if (parts[0].numbers[PART_SNAPSHOT])
         persist_await_snapshot(ctx->session, (uint32_t)parts[0].numbers[PART_SNAPSHOT], true);
-    users_look(shard);            /* requirepass */
+    users_refresh(shard);         /* requirepass */
     client_eviction_go_on(shard); /* all have weighed theirs by now */
     if (parts[0].numbers[PART_TLS_FAILED])
         refuse_tls(error, ctx->argv[2 + secure_find_change(ctx->argv + 2, (size_t)ctx->argc - 2)]);
@@ -242,10 +246,10 @@ void cmd_config_set(struct command_context *ctx)
 
 int shard_rewrite_config(struct shard *shard, bool force)
 {
-    const struct config *config = &shard->config;
+    const struct config *config = shard_config(shard);
     size_t len = 0;
     int error = 0;
-    char *old = io_file_load(shard->io, config->file.ptr, CONFIG_FILE_MAX, &len, &error);
+    char *old = io_file_load(shard_io(shard), config->file.ptr, CONFIG_FILE_MAX, &len, &error);
     if (!old && error != -ENOENT) return error;
     size_t fresh_len;
     struct reply users;
@@ -255,9 +259,9 @@ int shard_rewrite_config(struct shard *shard, bool force)
     if (!config_is_from_variable(config, SLICE("requirepass")) &&
         memmem(config->included_users.ptr, config->included_users.len, "user default ",
                strlen("user default ")))
-        users_write(shard->acl, &users);
+        users_write(shard_acl(shard), &users);
     else if (!config->aclfile.len)
-        users_write_config(shard->acl, config_text_slice(&config->requirepass), &users);
+        users_write_config(shard_acl(shard), config_text_slice(&config->requirepass), &users);
     if (users.failed) {
         reply_free(&users);
         free(old);
@@ -266,7 +270,7 @@ int shard_rewrite_config(struct shard *shard, bool force)
     char *fresh = config_rewrite(config, (struct slice){users.begin, reply_len(&users)},
                                  (struct slice){old ? old : "", len}, force, &fresh_len);
     reply_free(&users);
-    error = fresh ? io_file_store_atomic(shard->io, config->file.ptr, fresh, fresh_len) : -ENOMEM;
+    error = fresh ? io_file_store_atomic(shard_io(shard), config->file.ptr, fresh, fresh_len) : -ENOMEM;
     free(fresh);
     free(old);
     return error;
@@ -281,11 +285,11 @@ void cmd_config_rewrite(struct command_context *ctx)
     int error = shard_rewrite_config(ctx->shard, false);
     char line[256];
     if (error == 0) {
-        note(ctx->shard->node, "CONFIG REWRITE executed with success.");
+        note(shard_node(ctx->shard), "CONFIG REWRITE executed with success.");
         reply_ok(ctx->reply);
         return;
     }
     snprintf(line, sizeof line, "CONFIG REWRITE failed: %s", strerror(-error));
-    note(ctx->shard->node, line);
+    note(shard_node(ctx->shard), line);
     reply_errorf(ctx->reply, "ERR Rewriting config file: %s", strerror(-error));
 }

@@ -1,12 +1,14 @@
 /* DEBUG: for tests and for looking inside. Holds every partition (route "all"), so it sees a data set that
  * stands still. Switches that concern every shard are flags of the node. `enable-debug-command` decides who
  * may (dispatch.c). Tests: test/blackbox/server_commands_test.py, Redis's own suite. */
-#include "shard/internal.h"
+#include "shard/control.h"
 
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include "base/glob.h"
+#include "admin/config.h"
+#include "replication/replica/replica.h"
 #include "cluster/cluster.h"
 #include "command/key/digest.h"
 #include "store/rdb/rdb_entry.h"
@@ -24,7 +26,7 @@ static bool open_key(struct command_context *ctx, struct entry *entry)
 
 static struct merge *merge_of(struct command_context *ctx, struct key *key)
 {
-    struct cluster *cluster = ctx->shard->node->cluster;
+    struct cluster *cluster = shard_node(ctx->shard)->cluster;
     if (!cluster) {
         reply_error(ctx->reply, "ERR This node is in no cluster");
         return NULL;
@@ -69,7 +71,7 @@ static void debug_sleep(struct command_context *ctx)
     memcpy(text, ctx->argv[2].ptr, len);
     text[len] = 0;
     double seconds = strtod(text, NULL);
-    if (seconds > 0 && seconds < 1e9) io_stall(ctx->shard->io, (int64_t)(seconds * 1e6));
+    if (seconds > 0 && seconds < 1e9) io_stall(shard_io(ctx->shard), (int64_t)(seconds * 1e6));
     reply_ok(ctx->reply);
 }
 
@@ -81,31 +83,31 @@ static bool is_on(const struct command_context *ctx)
 
 static void debug_set_active_expire(struct command_context *ctx)
 {
-    atomic_store(&ctx->shard->node->active_expire_off, !is_on(ctx));
+    atomic_store(&shard_node(ctx->shard)->active_expire_off, !is_on(ctx));
     reply_ok(ctx->reply);
 }
 
 static void debug_disable_deny_scripts(struct command_context *ctx)
 {
-    atomic_store(&ctx->shard->node->scripts_may_debug, is_on(ctx));
+    atomic_store(&shard_node(ctx->shard)->scripts_may_debug, is_on(ctx));
     reply_ok(ctx->reply);
 }
 
 static void debug_pause_cron(struct command_context *ctx)
 {
-    atomic_store(&ctx->shard->node->cron_paused, is_on(ctx));
+    atomic_store(&shard_node(ctx->shard)->cron_paused, is_on(ctx));
     reply_ok(ctx->reply);
 }
 
 static void debug_change_repl_id(struct command_context *ctx)
 {
-    atomic_store(&ctx->shard->node->replication_seed, prng_next(&ctx->shard->prng));
+    atomic_store(&shard_node(ctx->shard)->replication_seed, prng_next(shard_prng(ctx->shard)));
     reply_ok(ctx->reply);
 }
 
 static void debug_log(struct command_context *ctx)
 {
-    struct node *node = ctx->shard->node;
+    struct node *node = shard_node(ctx->shard);
     char line[512];
     snprintf(line, sizeof line, "DEBUG LOG: %.*s", (int)(ctx->argv[2].len < 400 ? ctx->argv[2].len : 400),
              ctx->argv[2].ptr);
@@ -254,7 +256,7 @@ static void debug_reload(struct command_context *ctx)
         }
     }
     int result = RDB_OK;
-    ctx->env->expiry_paused = ctx->shard->role != 0; /* only a master lets go of what is dead */
+    ctx->env->expiry_paused = replica_role(ctx->shard) != 0; /* only a master lets go of what is dead */
     for (int p = 0; p < PARTITION_COUNT && result == RDB_OK; p++)
         result = rdb_partition_reload(ctx->partitions[p]);
     ctx->env->expiry_paused = false;
@@ -389,7 +391,7 @@ static void debug_stringmatch_test(struct command_context *ctx)
 {
     static const char alphabet[] = "ab*?[]^-\\\0\xff";
     char text[2][32];
-    struct prng *prng = &ctx->shard->prng;
+    struct prng *prng = shard_prng(ctx->shard);
     for (int i = 0; i < 100000; i++) {
         size_t len[2];
         for (int t = 0; t < 2; t++) {

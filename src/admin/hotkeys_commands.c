@@ -2,7 +2,7 @@
  * test/blackbox/top_test.py. */
 #include <stdlib.h>
 
-#include "admin/rows.h"
+#include "shard/rows.h"
 #include "admin/top.h"
 
 #define DEFAULT_COUNT  10
@@ -34,7 +34,7 @@ static int64_t shown_sum(const uint64_t sums[TALLY_MEASURES], int measure)
 
 static int64_t unix_ms(const struct shard *shard, int64_t monotonic_us)
 {
-    return (shard->now_us - (shard->now_monotonic_us - monotonic_us)) / 1000;
+    return (shard_now_us(shard) - (shard_monotonic_us(shard) - monotonic_us)) / 1000;
 }
 
 /* ---- TOP HOTKEYS ---- */
@@ -97,11 +97,11 @@ struct hearing {
 static bool decide(struct shard *shard, struct hearing *said)
 {
     struct hotkeys_order wanted = said->order, *order = &said->order;
-    int64_t now_us = shard->now_monotonic_us;
+    int64_t now_us = shard_monotonic_us(shard);
     struct io_usage usage;
-    bool is_active = hotkeys_order_is_active(&shard->hot.order, now_us);
+    bool is_active = hotkeys_order_is_active(&shard_hotkeys(shard)->order, now_us);
     if (!is_active || said->verb == VERB_STOP) hotkeys_stop(shard);
-    *order = shard->hot.order;
+    *order = shard_hotkeys(shard)->order;
     if (said->verb == VERB_GET) return true;
     if (said->verb == VERB_STOP) return is_active;
     if (is_active) return false;
@@ -109,11 +109,11 @@ static bool decide(struct shard *shard, struct hearing *said)
     if (said->verb == VERB_RESET) {
         order->started = 0;
     } else {
-        io_usage(shard->io, &usage);
+        io_usage(shard_io(shard), &usage);
         wanted.started = wanted.version = order->version;
         wanted.since_us = now_us;
         wanted.until_us = said->duration_s ? now_us + said->duration_s * 1000000 : INT64_MAX;
-        wanted.since_unix_ms = shard->now_us / 1000;
+        wanted.since_unix_ms = shard_now_us(shard) / 1000;
         wanted.user_us = usage.user_us;
         wanted.system_us = usage.system_us;
         *order = wanted;
@@ -125,7 +125,7 @@ static void hear(struct shard *shard, void *argument, struct scatter_part *part)
 {
     struct hearing *said = argument;
     struct hotkeys_list list;
-    if (shard->index == 0) part->numbers[PART_REFUSED] = !decide(shard, said);
+    if (shard_index(shard) == 0) part->numbers[PART_REFUSED] = !decide(shard, said);
     part->numbers[PART_NO_MEMORY] = !hotkeys_obey(shard, &said->order);
     if (said->verb != VERB_GET) return;
     if (said->order.started)
@@ -143,11 +143,11 @@ static const struct scatter_part *tell(struct command_context *ctx, struct heari
         struct hearing *sent = scatter_argument(ctx, sizeof *sent);
         if (!sent) return NULL;
         *sent = *said;
-        sent->now_us = ctx->shard->now_monotonic_us;
+        sent->now_us = shard_monotonic_us(ctx->shard);
         scatter_ask_leader_first(ctx, hear, sent);
         return NULL;
     }
-    *said = *(const struct hearing *)ctx->session->scatter->argument;
+    *said = *(const struct hearing *)scatter_question(ctx);
     bool needs_all = said->verb == VERB_GET || said->verb == VERB_START;
     for (const struct scatter_part *part = parts; part < parts + *count && needs_all; part++) {
         if (!part->bytes.failed && !part->numbers[PART_NO_MEMORY]) continue;
@@ -292,7 +292,7 @@ void cmd_hotkeys_get(struct command_context *ctx)
     if (order->by_cpu && !is_past) {
         struct io_usage usage = {.user_us = order->user_us, .system_us = order->system_us};
         if (!order->is_stopped) {
-            io_usage(ctx->shard->io, &usage);
+            io_usage(shard_io(ctx->shard), &usage);
             usage.user_us -= order->user_us;
             usage.system_us -= order->system_us;
         }

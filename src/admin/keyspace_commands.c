@@ -2,7 +2,7 @@
  * "all"), so they are exact and atomic on any number of shards, and right inside MULTI. Tests:
  * test/blackbox/server_commands_test.py. */
 #include "replication/primary/followers.h"
-#include "shard/internal.h"
+#include "shard/control.h"
 #include "persist/shard/persist.h"
 
 static uint64_t keys_of(const struct command_context *ctx, uint8_t db)
@@ -32,7 +32,7 @@ static bool flush_arguments_are_good(struct command_context *ctx)
 static void count_flushed(struct command_context *ctx, uint8_t db)
 {
     bool is_lazy = !ctx->in_multi || (ctx->argc == 2 && command_arg_is(ctx, 1, "ASYNC"));
-    if (is_lazy && ctx->shard) ctx->shard->stats.flushed_keys += keys_of(ctx, db);
+    if (is_lazy && ctx->shard) shard_stats(ctx->shard)->flushed_keys += keys_of(ctx, db);
 }
 
 /* Without ASYNC Redis 8 blocks its master's client, and copies everything anew if the link breaks then. */
@@ -51,7 +51,7 @@ void cmd_flushall(struct command_context *ctx)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
     repeat_flush(ctx, SLICE("FLUSHALL"));
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
-    if (ctx->shard && persist_has_files(ctx->shard->node)) persist_save_before_reply(ctx);
+    if (ctx->shard && persist_has_files(shard_node(ctx->shard))) persist_save_before_reply(ctx);
     reply_ok(ctx->reply);
 }
 

@@ -13,12 +13,12 @@
 /* Never the same twice, as if one thread had asked: people make names of it that have to be unique. */
 static int64_t new_time_us(struct shard *shard)
 {
-    int64_t now_us = peers_time_us(shard->node, shard->io), last_us = atomic_load(&shard->node->time_told_us),
-            told_us;
+    int64_t now_us = node_time_us(shard_node(shard), shard_io(shard)),
+            last_us = atomic_load(&shard_node(shard)->time_told_us), told_us;
     do {
         bool is_new = now_us > last_us || last_us - now_us > CLOCK_SET_BACK_US;
         told_us = is_new ? now_us : last_us + 1;
-    } while (!atomic_compare_exchange_weak(&shard->node->time_told_us, &last_us, told_us));
+    } while (!atomic_compare_exchange_weak(&shard_node(shard)->time_told_us, &last_us, told_us));
     return told_us;
 }
 
@@ -26,7 +26,7 @@ static int64_t new_time_us(struct shard *shard)
 static int64_t *unit_time_us(struct command_context *ctx)
 {
     if (ctx->session->multi.running) return &ctx->session->multi.told_us;
-    return ctx->in_script ? &ctx->shard->script_told_us : NULL;
+    return ctx->in_script ? eval_frozen_time_us(ctx->shard) : NULL;
 }
 
 void cmd_time(struct command_context *ctx)
@@ -79,7 +79,7 @@ void cmd_lolwut(struct command_context *ctx)
     char text[CLOTH_MAX * (CLOTH_MAX + 1) + 128];
     size_t n = 0;
     uint64_t draft[8];
-    for (int i = 0; i < 8; i++) draft[i] = prng_next(&ctx->shard->prng);
+    for (int i = 0; i < 8; i++) draft[i] = prng_next(shard_prng(ctx->shard));
     for (int64_t row = 0; row < size[1]; row++) {
         int64_t fold = row % 16 < 8 ? row % 16 : 15 - row % 16;
         for (int64_t column = 0; column < size[0]; column++) {
@@ -114,7 +114,7 @@ void cmd_shutdown(struct command_context *ctx)
         command_error_syntax(ctx);
         return;
     }
-    struct node *node = ctx->shard->node;
+    struct node *node = shard_node(ctx->shard);
     if (abort) {
         if (persist_take_back_stop(node))
             reply_ok(ctx->reply);
@@ -155,7 +155,7 @@ static void purge_here(struct shard *shard, void *argument, struct scatter_part 
     unsigned first, end;
     shard_share(shard, &first, &end);
     for (unsigned p = first; p < end; p++) {
-        struct partition *partition = shard->node->partitions[p];
+        struct partition *partition = shard_node(shard)->partitions[p];
         if (!take_try(shard, partition) && !take_insist(shard, partition)) continue;
         slab_trim(&partition->slab);
         take_leave(shard, partition);

@@ -2,8 +2,8 @@
  * (shard/meter/slowlog.h); here the newest of all. With several shards their lists may hold more in all than
  * a log may have; the oldest beyond it are not shown. Tests: test/blackbox/server_commands_test.py,
  * top_test.py. */
-#include "shard/internal.h"
-#include "admin/rows.h"
+#include "shard/control.h"
+#include "shard/rows.h"
 
 #define DEFAULT_COUNT 10
 
@@ -15,7 +15,7 @@ struct question {
 
 static uint64_t at_most(const struct command_context *ctx, enum slowlog_kind kind, uint64_t count)
 {
-    uint64_t max = ctx->shard->logs[kind].max;
+    uint64_t max = shard_slowlog(ctx->shard, kind)->max;
     return count < max ? count : max;
 }
 
@@ -52,7 +52,7 @@ static bool parse_with_times(struct command_context *ctx, int index, struct ques
 static void write_newest(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct question *question = argument;
-    slowlog_write(&shard->logs[question->kind], question->count, question->with_times, &part->bytes);
+    slowlog_write(shard_slowlog(shard, question->kind), question->count, question->with_times, &part->bytes);
 }
 
 static void get(struct command_context *ctx, const struct question *question)
@@ -80,7 +80,7 @@ void cmd_commandlog_get(struct command_context *ctx)
 static void count_here(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct question *question = argument;
-    part->numbers[0] = (int64_t)shard->logs[question->kind].count;
+    part->numbers[0] = (int64_t)shard_slowlog(shard, question->kind)->count;
 }
 
 void cmd_slowlog_len(struct command_context *ctx)
@@ -98,7 +98,7 @@ void cmd_slowlog_len(struct command_context *ctx)
 static void clear_here(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct question *question = argument;
-    slowlog_clear(&shard->logs[question->kind]);
+    slowlog_clear(shard_slowlog(shard, question->kind));
 }
 
 void cmd_slowlog_reset(struct command_context *ctx)

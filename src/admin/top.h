@@ -3,7 +3,7 @@
 #ifndef WEFT_ADMIN_TOP_H
 #define WEFT_ADMIN_TOP_H
 
-#include "shard/internal.h"
+#include "shard/control.h"
 
 /* What the words behind TOP's subcommand say. */
 struct top_question {

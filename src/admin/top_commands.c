@@ -3,8 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/heap.h"
 #include "session/client.h"
-#include "admin/rows.h"
+#include "shard/rows.h"
 #include "admin/top.h"
 
 /* ---- top.h ---- */
@@ -31,8 +32,8 @@ static bool parse_number(struct command_context *ctx, int index, const char *nam
 static bool parse(struct command_context *ctx, const struct top_grammar *grammar,
                   struct top_question *question)
 {
-    *question =
-        (struct top_question){.count = grammar->count, .last_s = 60, .now_us = ctx->shard->now_monotonic_us};
+    *question = (struct top_question){
+        .count = grammar->count, .last_s = 60, .now_us = shard_monotonic_us(ctx->shard)};
     bool is_fine = true;
     for (int i = 2; i < ctx->argc && is_fine; i += 2) {
         bool has_value = i + 1 < ctx->argc;
@@ -105,8 +106,8 @@ void top_put_key(struct reply *out, const struct tally_item *item)
 static void put_state(struct command_context *ctx, const struct scatter_part *parts, uint16_t count)
 {
     struct census_state all = {.passes = UINT64_MAX, .began_us = INT64_MAX, .percent = 100}, one;
-    int64_t now_us = ctx->shard->now_monotonic_us;
-    for (uint16_t i = 0; i < count && i < ctx->shard->shard_count; i++) {
+    int64_t now_us = shard_monotonic_us(ctx->shard);
+    for (uint16_t i = 0; i < count && i < shard_count_serving(ctx->shard); i++) {
         memcpy(&one, parts[i].bytes.begin, sizeof one);
         if (one.passes < all.passes) all.passes = one.passes;
         if (one.began_us < all.began_us) all.began_us = one.began_us;
@@ -128,7 +129,7 @@ static void put_state(struct command_context *ctx, const struct scatter_part *pa
 
 static bool write_state(const struct shard *shard, struct scatter_part *part)
 {
-    if (!shard->key_census) return false;
+    if (!shard_key_census(shard)) return false;
     struct census_state state = census_state(shard);
     reply_raw(&part->bytes, &state, sizeof state);
     return true;
@@ -334,7 +335,7 @@ static void write_clients(struct shard *shard, void *argument, struct scatter_pa
         rank_client(part, part->at, question);
     if (!part->at && part->kept_count && part->kept[--part->kept_count]) {
         size_t mark = row_begin(&part->bytes, (uint64_t)ranking_of(part)->nodes[part->kept_count].key);
-        put_client(&part->bytes, part->kept[part->kept_count], shard->now_monotonic_us);
+        put_client(&part->bytes, part->kept[part->kept_count], shard_monotonic_us(shard));
         row_end(&part->bytes, mark);
     }
     part->goes_on = part->at || part->kept_count;
@@ -358,7 +359,8 @@ void cmd_top_clients(struct command_context *ctx)
     const struct scatter_part *parts = scatter_parts(ctx, &shards);
     if (parts) {
         rows_reply_last(ctx, parts, shards, (uint64_t)question.count);
-    } else if (question.count * ctx->shard->actors <= FEW_ROWS || !ctx->shard->node->telemetry) {
+    } else if (question.count * shard_count_running(ctx->shard) <= FEW_ROWS ||
+               !shard_node(ctx->shard)->telemetry) {
         scatter_ask_copy(ctx, write_clients, &question, sizeof question);
     } else {
         void *sent = scatter_argument(ctx, sizeof question);

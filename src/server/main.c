@@ -299,7 +299,7 @@ static bool begin(struct node *node, const struct config *config, struct export 
 
 static void stop(struct node *node, struct export *export, enum io_signal signal)
 {
-    const struct config *config = &node->shards[0]->config;
+    const struct config *config = shard_config(node->shards[0]);
     int flags = signal == IO_SIGNAL_INTERRUPT ? config->shutdown_on_sigint : config->shutdown_on_sigterm;
     server_log(CONFIG_LOG_WARNING, "Received a signal, scheduling shutdown...");
     if (atomic_load(&node->last_image)) /* a second signal does not wait */

@@ -11,6 +11,7 @@
 #include "command/command.h"
 #include "config/config_text.h"
 #include "io/world.h"
+#include "server/features.h"
 #include "server/import.h"
 #include "persist/shard/load.h"
 #include "cluster/shard/peers.h"
@@ -142,13 +143,13 @@ struct node *start_node(const struct node_host *host, const struct config *confi
     static const char lack[] = "No memory, descriptors or address space for a start with so many shards";
     uint64_t seed;
     io_entropy(first, &seed, sizeof seed);
-    struct node *node = node_create(host, config, &memory, partition_limit, seed);
+    struct node *node = node_create(host, server_features, config, &memory, partition_limit, seed);
     if (!node) return fail(host, lack);
     node->started_us = io_realtime_us(first);
     node->started_monotonic_us = io_monotonic_us(first);
     char reason[LOG_REASON_MAX] = "";
     if (!telemetry_open(node, config, reason, sizeof reason) ||
-        (host->log_start && !persist_open(node, config, first, reason))) {
+        (host->log_start && !persist_open(node, config, first, peers_standing, reason))) {
         persist_close(node);
         telemetry_close(node);
         node_destroy(node);

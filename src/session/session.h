@@ -271,7 +271,7 @@ static inline void session_end(struct session *session)
     else
         session->flags |= SESSION_CLOSE_AFTER_REPLY;
 }
-bool session_is_on_replica(const struct session *session); /* replication/replica/replica.c */
+bool session_is_on_replica(const struct session *session); /* shard/access.c */
 /* Does its client run on this machine? */
 bool session_is_local(const struct session *session);
 /* Replies the error when a client name has bytes that Redis refuses. */

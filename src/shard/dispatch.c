@@ -9,10 +9,7 @@
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
 #include "shard/clients/console.h"
-#include "cluster/shard/peers.h"
-#include "persist/shard/persist.h"
-#include "replication/replica/replica.h"
-#include "shard/take.h"
+#include "shard/take_inline.h"
 #include "shard/pubsub/topic.h"
 #include "shard/meter/trace.h"
 
@@ -128,8 +125,8 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     struct stats_span *span = &shard->span;
     uint32_t errors = ctx->reply->errors;
     size_t reply_start = reply_len(ctx->reply);
-    if (UNLIKELY(shard->env.replica != 0) && command->flags & COMMAND_WRITE &&
-        !peers_reserve(shard, session, ctx)) {
+    if (UNLIKELY(shard->hooked.reserve) && command->flags & COMMAND_WRITE &&
+        !hooks_reserve(shard, session, ctx)) {
         command_out_of_memory(ctx);
         stats->rejected++;
         meter_error(shard, ctx->reply);
@@ -141,10 +138,8 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     stats->calls++;
     shard->env.no_touch = stats->no_touch || shard->no_touch;
     /* On a replica and during CLIENT PAUSE reads change nothing; a write that has been let in does. */
-    if (UNLIKELY(shard->pause_until_us | shard->role))
-        shard->env.expired_stay = !(command->flags & COMMAND_WRITE);
-    if (UNLIKELY(shard->loader != NULL))
-        shard->env.expired_stay = true; /* WATCH: the log does not follow yet */
+    if (UNLIKELY(shard->pause_until_us | (shard->modes & (SHARD_MIRRORS | SHARD_LOADING))))
+        shard->env.expired_stay = !(command->flags & COMMAND_WRITE) || shard->modes & SHARD_LOADING;
     if (LIKELY(stats->is_fast)) {
         uint64_t memory_before = ctx->partition ? partition_memory(ctx->partition) : 0;
         command->handler(ctx);
@@ -164,6 +159,22 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     }
     if (UNLIKELY(shard->node->host.executed != NULL) && !ctx->waits)
         shard->node->host.executed(shard->node->host.context, shard, session, ctx, reply_start);
+}
+
+void dispatch_replay(struct shard *shard, const struct session *session)
+{
+    shard->no_touch = false;
+    dispatch_call(shard, session, &shard->ctx);
+    if (UNLIKELY(shard->monitor_shards)) monitor_command(shard, session, &shard->ctx);
+}
+
+bool dispatch_delay_write(struct shard *shard, struct session *session)
+{
+    if (shard->pause_until_us)
+        shard_wait_in(&shard->pause_waiters, session, SESSION_WAITS_PAUSE);
+    else if (shard->modes & SHARD_STALLS_WRITES && !shard->misconf)
+        shard_wait_in(&shard->stalled_writers, session, SESSION_WAITS_LOG);
+    return session->block != SESSION_RUNNING;
 }
 
 static bool is_quiet_reply(const struct session *session)
@@ -297,11 +308,6 @@ static bool may_debug(const struct shard *shard, const struct session *session)
     return allow == CONFIG_ALLOW_YES || (allow == CONFIG_ALLOW_LOCAL && session_is_local(session));
 }
 
-static bool needs_data(const struct session *session, const struct command *command)
-{
-    return (is_exec(command) ? session->multi.lacked_flags : ~command->flags) & COMMAND_LOADING;
-}
-
 /* Whoever asks. */
 static inline const char *reason_by_command(const struct shard *shard, const struct session *session,
                                             const struct command *command)
@@ -312,12 +318,9 @@ static inline const char *reason_by_command(const struct shard *shard, const str
                "configuration file, and then restart the server.";
     if (session->in_multi && command->flags & COMMAND_NO_MULTI)
         return "ERR Command not allowed inside a transaction";
-    if (UNLIKELY(shard->loader != NULL) && needs_data(session, command))
-        return "LOADING Redis is loading the dataset in memory";
-    if (UNLIKELY(shard->joins) && needs_data(session, command))
-        return "LOADING This node is joining its cluster, and has not got all data yet";
-    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && shard->env.peers) return command_unmerged;
-    return UNLIKELY(shard->role) ? replica_refuse(shard, session, command) : NULL;
+    const char *reason = UNLIKELY(shard->gates) ? hooks_refuse(shard, session, command) : NULL;
+    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && shard->env.peers && !reason) return command_unmerged;
+    return reason;
 }
 
 /* The session has not logged in, its user has not all rights, it listens, or it is a follower. */
@@ -327,13 +330,9 @@ static const char *reason_by_session(struct shard *shard, struct session *sessio
     const struct command *command = request->command;
     if (!(session->flags & SESSION_AUTHENTICATED) && !(command->flags & COMMAND_NO_AUTH))
         return "NOAUTH Authentication required.";
-    /* It stays the user who was allowed to follow, and nothing gets into its stream. */
-    if (session->flags & SESSION_FOLLOWER && command->handler != cmd_replconf &&
-        command->handler != cmd_ping) {
-        session_end(session);
-        return "ERR A replica may only say REPLCONF and PING";
-    }
-    const char *reason = reason_by_command(shard, session, command);
+    const char *reason =
+        session->flags & SESSION_FOLLOWER ? hooks_refuse_own_session(session, command) : NULL;
+    if (!reason) reason = reason_by_command(shard, session, command);
     if (!reason && session->flags & SESSION_RESTRICTED)
         reason = users_refuse(shard, session, command, shard->args.items + request->args_at,
                               (int)request->argc, USERS_AT_TOP, buf);
@@ -381,7 +380,7 @@ static enum verdict make_room(struct shard *shard, struct session *session, cons
                               bool *refuse)
 {
     unsigned flags = command->flags;
-    if (LIKELY(!shard->config.maxmemory_bytes) || shard->loader) return DONE;
+    if (LIKELY(!shard->config.maxmemory_bytes) || shard->modes & SHARD_LOADING) return DONE;
     if (is_exec(command) && !MUTANT(exec_ignores_oom)) flags |= session->multi.any_flags;
     if (is_exec(command) && MUTANT(exec_read_only_oom)) flags |= COMMAND_DENYOOM;
     for (;;) {
@@ -443,7 +442,7 @@ static enum verdict run_on_partition(struct shard *shard, struct session *sessio
     }
     call_here(shard, session);
     if (UNLIKELY(shard->env.has_effects)) return follow_up(shard, taken);
-    take_leave(shard, taken);
+    take_leave_inline(shard, taken);
     return DONE;
 }
 
@@ -459,9 +458,7 @@ static enum verdict carry(struct shard *shard, struct session *session)
     meter_stop(shard, &shard->command_stats[ctx->command->id]);
     if (done) return DONE;
     MARK("dispatch.carries");
-    if (UNLIKELY(shard->untold)) peers_unit_ends(shard);
-    if (UNLIKELY(shard->unfed)) followers_unit_ends(shard);
-    if (UNLIKELY(shard->unlogged)) persist_unit_ends(shard);
+    if (UNLIKELY(shard->dirty_sinks)) sinks_commit(shard);
     if (UNLIKELY(shard->env.has_effects))
         wait_unit_ends(shard, &session->held); /* a target that had expired */
     return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
@@ -599,9 +596,7 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
              p++) /* who waited has changed some */
             take_account(shard, shard->node->partitions[p]);
     }
-    if (UNLIKELY(shard->untold)) peers_unit_ends(shard);
-    if (UNLIKELY(shard->unfed)) followers_unit_ends(shard);
-    if (UNLIKELY(shard->unlogged)) persist_unit_ends(shard); /* a shard that is alone gives nothing back */
+    if (UNLIKELY(shard->dirty_sinks)) sinks_commit(shard); /* a shard that is alone gives nothing back */
     if (shard->excludes) take_end_exclusive(shard, &used);
     take_end(shard, session);
     return DONE;
@@ -643,8 +638,9 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
         bool is_full = false;
         if (UNLIKELY(make_room(shard, session, command, &is_full) == WAIT)) return WAIT;
         if (UNLIKELY(is_full)) reason = out_of_memory;
-        if (UNLIKELY(shard->misconf != NULL || shard->log_is_full) && writes(session, command)) {
-            if (!shard->misconf) return wait_for(session, &shard->log_waiters, SESSION_WAITS_LOG);
+        if (UNLIKELY(shard->misconf != NULL || shard->modes & SHARD_STALLS_WRITES) &&
+            writes(session, command)) {
+            if (!shard->misconf) return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
             reason = shard->misconf;
         }
     }
@@ -712,7 +708,7 @@ static void note_shown(struct shard *shard, struct session *session, const struc
                        bool waited)
 {
     if (waited || (command && command->route == COMMAND_ROUTE_SCRIPT))
-        persist_show_all(shard, session);
+        hooks_show_all(shard, session);
     else if (shard->shown > session->shown)
         session->shown = shard->shown;
     shard->shown = 0;
@@ -747,8 +743,8 @@ static void execute(struct shard *shard, struct request *request)
     } else {
         enum verdict verdict = WAIT;
         bool waited = session->flags & SESSION_WAITED;
-        if (UNLIKELY(shard->joins | shard->role) && take_gathers(shard, session) &&
-            (shard->joins || replica_refuse(shard, session, request->command)))
+        if (UNLIKELY(shard->gates) && take_gathers(shard, session) &&
+            (shard->modes & SHARD_INCOMPLETE || hooks_refuse(shard, session, request->command)))
             take_give_up(shard, session);
         if (UNLIKELY(session->flags & SESSION_MUTE)) reply_clear(&session->out); /* nobody hears it */
         shard->executing = session;
@@ -759,9 +755,9 @@ static void execute(struct shard *shard, struct request *request)
         else
             verdict = run(shard, session, request, argv);
         shard->executing = NULL;
-        if (UNLIKELY(shard->gates || shard->traces)) {
+        if (UNLIKELY((shard->modes & SHARD_HOLDS_REPLIES) | shard->traces)) {
             if (shard->traces) trace_after(shard, request, verdict == DONE);
-            if (shard->gates) note_shown(shard, session, request->command, waited);
+            if (shard->modes & SHARD_HOLDS_REPLIES) note_shown(shard, session, request->command, waited);
         }
         if (LIKELY(verdict == DONE)) session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
@@ -904,7 +900,7 @@ void dispatch_ready(struct shard *shard)
         prefetch(shard, partition_prefetch_directory);
         prefetch(shard, partition_prefetch_bucket);
         prefetch(shard, partition_prefetch_item);
-        if (UNLIKELY(shard->tells)) peers_prefetch(shard);
+        HOOKS_CALL(shard, prefetch, shard, shard->requests, shard->request_count);
         for (uint32_t i = 0; i < HOLDERS_AHEAD; i++) prefetch_holder(shard, i);
         for (uint32_t i = 0; i < shard->request_count; i++) {
             prefetch_holder(shard, i + HOLDERS_AHEAD);

@@ -14,10 +14,8 @@
  * What other shards know of the one script that may stand still on a node is in node->script. Time stands
  * still for a script's commands, as in EXEC. Tests: test/scripts/eval*.script, test/blackbox/eval_test.py.
  * */
-#include "persist/shard/persist.h"
 #include "shard/pubsub/pubsub.h"
-#include "replication/replica/replica.h"
-#include "shard/take.h"
+#include "shard/take_inline.h"
 #include "shard/meter/trace.h"
 
 #include <stdio.h>
@@ -122,8 +120,8 @@ static const char *reason_to_refuse(struct shard *shard, const struct command *c
         return out_of_memory;
     if (UNLIKELY(shard->misconf != NULL) && !eval->wrote && command->flags & COMMAND_WRITE)
         return shard->misconf;
-    if (UNLIKELY(shard->role) && !eval->wrote) {
-        const char *reason = replica_refuse_flags(shard, command->flags);
+    if (UNLIKELY(shard->gates) && !eval->wrote) {
+        const char *reason = hooks_refuse_flags(shard, command->flags);
         return reason && reason[0] == 'M' ? "ERR Can not execute the command on a stale replica" : reason;
     }
     return NULL;
@@ -324,7 +322,7 @@ static bool is_allowed(struct command_context *ctx, struct eval *eval, uint32_t 
     bool reads_only = ctx->command->flags & COMMAND_READONLY;
     bool writes = !reads_only && (flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS;
     uint32_t like = (writes ? COMMAND_WRITE : 0) | (flags & SCRIPT_ALLOW_STALE ? COMMAND_STALE : 0);
-    const char *reason = UNLIKELY(ctx->shard->role) ? replica_refuse_flags(ctx->shard, like) : NULL;
+    const char *reason = UNLIKELY(ctx->shard->gates) ? hooks_refuse_flags(ctx->shard, like) : NULL;
     if (!reason && writes) reason = ctx->shard->misconf;
     if (reason) {
         reply_error(ctx->reply, reason);
@@ -478,7 +476,7 @@ static void drop(struct shard *shard)
     scatter_free(eval->session);
     script_reply_killed(eval->engine, eval->script, eval->ctx.reply);
     script_engine_reset(eval->engine);
-    if (atomic_load(&shard->node->stop)) persist_drop_unit(shard); /* it has written, and is not done */
+    if (atomic_load(&shard->node->stop)) sinks_abandon(shard); /* it has written, and is not done */
 }
 
 /* Others learn that there is nothing to wait for. */
@@ -504,7 +502,7 @@ static void suspend(struct shard *shard, struct session *session)
 {
     struct eval *eval = shard->eval;
     if (!MUTANT(script_wakes_nobody)) eval->ready = shard->env.ready;
-    persist_suspend(shard, &eval->unit);
+    sinks_suspend(shard, &eval->unit);
     shard->env.ready = (struct follow_ready){0};
     shard->env.has_effects = false;
     if (UNLIKELY(shard->unsent != NULL)) pubsub_send(shard);
@@ -517,7 +515,7 @@ static void resume(struct shard *shard)
 {
     shard->env.ready = shard->eval->ready;
     shard->env.has_effects = shard->env.ready.first != NULL;
-    persist_resume(shard, &shard->eval->unit);
+    sinks_resume(shard, &shard->eval->unit);
 }
 
 bool eval_run(struct shard *shard, struct session *session, const struct command *command,

@@ -4,7 +4,7 @@
  * answered so far stands aside: nothing gets between the parts of one reply, and CLIENT REPLY SKIP can drop
  * it whole. The transaction's time stands still. A client that goes in between changes nothing: EXEC runs to
  * its end (exec_finish). */
-#include "persist/shard/persist.h"
+#include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
 
@@ -102,7 +102,7 @@ static void suspend(struct shard *shard, struct session *session, struct reply *
     MARK("exec.suspended");
     if (!MUTANT(exec_answers_in_parts)) set_aside(session, reply);
     if (shard->env.record_unit_end) mutate_unit_end(&shard->env); /* record.h */
-    persist_suspend(shard, &session->multi.unit);
+    sinks_suspend(shard, &session->multi.unit);
     session->multi.ready = shard->env.ready;
     shard->env.ready = (struct follow_ready){0};
     shard->env.has_effects = false;
@@ -160,7 +160,7 @@ bool exec_run(struct shard *shard, struct session *session, const struct slice *
     reply->resp = session->resp;
     if (multi->running) {
         take_back(session, reply);
-        persist_resume(shard, &multi->unit);
+        sinks_resume(shard, &multi->unit);
         shard->env.ready = multi->ready;
         shard->env.has_effects = multi->ready.first != NULL;
     } else {

@@ -1,26 +1,18 @@
-/* What the files of shard/ share. Nobody else includes it. */
+/* What the files of shard/ share. Nobody else includes it: `make tidy` checks that. */
 #ifndef WEFT_SHARD_INTERNAL_H
 #define WEFT_SHARD_INTERNAL_H
 
 #include "base/crc.h"
 #include "base/heap.h"
 #include "base/mutant.h"
-#include "io/tls/tls.h"
-#include "session/session.h"
-#include "shard/clients/acl_log.h"
-#include "shard/meter/census.h"
-#include "shard/meter/hotkeys.h"
-#include "shard/meter/latency.h"
-#include "shard/shard.h"
-#include "shard/meter/slowlog.h"
-#include "shard/meter/stats.h"
+#include "shard/control.h"
+#include "shard/execute.h"
+#include "shard/inspect.h"
+#include "shard/service.h"
 #include "store/evict.h"
 
-#define BATCH_MAX            256 /* batch-commands at most */
-#define COMPLETIONS_MAX      256
-#define REPLY_FREE_BYTES     (16 * 1024) /* of a client's output: they count for no limit, as in Redis */
-#define REPLY_POOL_MAX       128         /* buffers */
-#define REPLY_POOL_BYTES_MAX (2u << 20)
+#define COMPLETIONS_MAX 256
+#define REPLY_POOL_MAX  128 /* buffers */
 
 enum message_kind {
     MESSAGE_SCATTER = 1, /* payload: struct scatter */
@@ -38,21 +30,9 @@ enum letter_kind {
 };
 
 /* Where clients come in. */
-enum shard_door_kind { DOOR_TCP, DOOR_TLS, DOOR_UNIX, DOOR_KINDS };
 struct shard_door {
     struct io_listener *listeners[CONFIG_BIND_MAX];
     int count;
-};
-
-struct request {
-    struct session *session;
-    const struct command *command, *container;
-    struct key key;
-    uint32_t args_at, argc;
-    uint32_t start; /* in the session's input; inputs of a turn are below 4 GiB */
-    uint16_t partition;
-    bool staged;  /* a single-key command whose key is here: hash and slot are computed */
-    bool sampled; /* its way is traced */
 };
 
 struct scatter {
@@ -64,6 +44,7 @@ struct scatter {
     uint16_t asker, count;
     uint16_t asked;             /* next shard to ask */
     bool is_led;                /* shard 0 is asked first, the others when it has answered */
+    bool changes_users;         /* its session is answered before it follows the new ones */
     _Atomic uint16_t left;      /* answers still to come, and the conclusion; 0: all is the asker's again */
     scatter_conclude *conclude; /* or NULL */
     struct reply conclusion;
@@ -72,9 +53,19 @@ struct scatter {
     struct scatter_part parts[];
 };
 
-/* What an operation on a file has as its user: it goes on here. */
-struct file_wait {
-    void (*done)(struct shard *shard, struct file_wait *wait, int64_t result);
+/* The hooks of struct service that are called only while it is active. */
+/* clang-format off */
+#define SHARD_ACTIVE_HOOKS(X)                                                                                \
+    X(due_us) X(begin) X(complete) X(before_commands) X(after_commands) X(before_replies) X(background)      \
+    X(tick) X(end) X(adjust_clock_us) X(prefetch) X(reserve) X(may_evict) X(published) X(check_reply)        \
+    X(newest_epoch)
+/* clang-format on */
+
+/* For each of them, the set of active services that have it (hooks.h). */
+struct shard_hooked {
+#define SHARD_HOOK_SET(hook) uint8_t hook;
+    SHARD_ACTIVE_HOOKS(SHARD_HOOK_SET)
+#undef SHARD_HOOK_SET
 };
 
 #define SESSION_ID_CHAINS 2039 /* a prime, since a shard may get every n-th ID */
@@ -89,7 +80,6 @@ struct shard {
     uint32_t holders;     /* of its sessions: that hold partitions which are marked */
     bool excludes;        /* a script of its has them all, and marks none: node->exclusive */
     bool stopping, stopped;
-    struct loader *loader; /* NULL, or data is being loaded: load.h */
     struct config config;
     struct acl *acl; /* the users as this shard knows them; a reference */
     struct acl_log acl_log;
@@ -99,7 +89,6 @@ struct shard {
     int64_t now_us, now_monotonic_us;
     int64_t turn_start_us;             /* monotonic */
     int64_t spins_until_us;            /* monotonic: it does not sleep before */
-    int intake;                        /* completions that the next turn takes at most */
     struct session *partition_waiters; /* linked by wait_next */
     struct heap_node *wait_deadlines;  /* of waiters: session/waiter.h */
     struct scatter *scatters;          /* of this shard's sessions, not answered yet */
@@ -112,6 +101,7 @@ struct shard {
     struct session *sessions, *cron_at;                /* where cron goes on; NULL: with the first */
     struct session *sessions_by_id[SESSION_ID_CHAINS]; /* chained by id_next */
     uint32_t session_count;
+    int intake; /* completions that the next turn takes at most */
     struct session *ready, *ready_last;
     struct session *output;
     struct session *pause_waiters, *reshard_waiters, *turn_waiters;
@@ -125,9 +115,11 @@ struct shard {
     struct resp_args args;
     struct request requests[BATCH_MAX];
     uint32_t request_count;
+    bool script_waits; /* for the next turn */
+    bool no_touch;     /* the command that runs now is of a client in CLIENT NO-TOUCH mode; set before
+                      dispatch_call */
     struct session *executing;
     struct eval *eval;                   /* eval.c; NULL: no script has run here */
-    bool script_waits;                   /* for the next turn */
     int64_t script_told_us;              /* what TIME says in the script; 0: nothing yet */
     int64_t attack_us, accept_warned_us; /* when somebody's HTTP, a lack of descriptors was logged last */
     char *reply_pool[REPLY_POOL_MAX];
@@ -142,8 +134,6 @@ struct shard {
     uint64_t fed_by;         /* have been told to feed this shard */
     struct reply feed[SHARDS_MAX];
     struct session *monitors; /* of this shard */
-    bool no_touch;            /* the command that runs now is of a client in CLIENT NO-TOUCH mode; set before
-                      dispatch_call */
     /* published messages (pubsub.h) */
     struct publication *unsent, **unsent_last; /* of the unit that runs now */
     /* CLIENT PAUSE, as read from the node */
@@ -154,22 +144,18 @@ struct shard {
     uint64_t evict_cursor;
     struct evict_pool evict_pool;
     uint32_t free_cursor, decay_cursor;
-    uint64_t spent_at;                    /* what memory.c found nothing to evict at */
-    struct session_untold *suspended;     /* units of which other nodes have yet to hear */
-    int64_t untold_since_ms;              /* stamps of the one that runs are not older */
-    unsigned settle_cursor, merge_cursor; /* partitions at which it goes on; 0: it has come to the end */
-    bool is_apart;                        /* its node goes on alone */
-    uint64_t arrivals;                    /* times that it has put in something of other nodes */
-    bool memory_is_full;                  /* as of the last command, while there is a limit */
-    bool evicts_more;                     /* did not finish the backlog in this turn */
-    struct bitmap256 cuts;                /* partitions that it holds until what was cut there has gone */
+    uint64_t spent_at;           /* what memory.c found nothing to evict at */
+    uint64_t arrivals;           /* times that a service has changed data without a command */
+    bool memory_is_full;         /* as of the last command, while there is a limit */
+    bool evicts_more;            /* did not finish the backlog in this turn */
+    struct bitmap256 cuts;       /* partitions that it holds until what was cut there has gone */
     int64_t over_limit_since_us; /* monotonic: memory is above maxmemory in each turn since; 0: it is not */
     /* periodic work */
     int64_t next_cron_us;
     bool stalled;                /* it comes late: what clients have sent meanwhile may be unread yet */
     uint32_t crons, quiet_crons; /* that ran; ... since something happened */
-    uint64_t turns_at_cron;
     uint32_t expire_cursor;
+    uint64_t turns_at_cron;
     bool more_to_expire;
     bool active_expire_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */
     /* reshard */
@@ -177,43 +163,17 @@ struct shard {
     bool settles; /* it has heard of another number of actors, and answers when no old question is open */
     bool moving_asked, leaving, dismissed;
     uint32_t move_left, move_cursor;
-    /* the log (persist.h) */
-    bool follows;  /* it tells the log what it changes */
-    bool unlogged; /* the unit that runs has changed something */
-    bool gates;    /* answers wait until what they show is durable */
-    bool traces;   /* the request that runs is traced (trace.h); beside `gates`, to be tested with it */
-    bool saves, saves_soon;               /* it writes images, and goes on at once, or in a moment */
-    bool wakes_log;                       /* at the end of the turn */
-    struct bitmap256 changed;             /* partitions, by the unit that runs */
-    uint64_t shown;                       /* the newest epoch of what has been given back, while it gates */
-    uint64_t durable;                     /* as it was when it looked last */
-    uint32_t snapshots_done;              /* the same */
-    struct session *held_back;            /* sessions whose output waits for that, by output_next */
-    bool awaits_log, awaits_log_anew;     /* so do commands of sessions: WAITAOF, SAVE */
-    bool awaits_peers, awaits_peers_anew; /* ... for other nodes: WAIT */
-    bool awaits_news;                     /* ... for what these have changed: SESSION WAIT */
-    uint64_t answered_durable;            /* as of the last look at these */
-    uint32_t answered_images;
-    bool log_is_full; /* writes wait */
-    struct session *log_waiters;
-    const char *misconf; /* why writes are refused; NULL: they are not */
-    uint64_t dirty_told; /* of env.stats.dirty */
-    /* a cluster (peers.h) */
-    bool tells, untold; /* what it changes goes to other nodes; the unit that runs has changed something */
-    bool joins;         /* the node has not got its data yet */
-    bool merges_soon;   /* something waits for partitions of its share */
-    bool unsettled;     /* ... or has to be forgotten there */
-    bool has_copied;    /* for a newcomer, in this turn: it goes on in the next one, at once */
-    int64_t settles_at_us, copies_at_us;
-    /* following a master (replica.h) */
-    uint8_t role;            /* enum replica_role */
-    struct replica *replica; /* shard 0, while it has to do with one */
-    /* followers (followers.h) */
-    bool feeds, unfed; /* what it changes goes to them; the unit that runs has changed something */
-    bool changes_all;  /* ... by a command that they get as it is */
-    bool awaits_followers, awaits_followers_anew; /* WAIT */
-    bool leads, follower_comes;                   /* shard 0: there is something to do for them, */
-    int64_t leads_at_us;                          /* at the latest then; monotonic */
+    /* services: sets of them (hooks.h), and what they have asked for */
+    uint8_t active_services, open_sinks, dirty_sinks;
+    uint8_t gates; /* that are closed */
+    uint8_t modes; /* enum shard_mode */
+    bool traces;   /* the request that runs is traced (trace.h) */
+    struct shard_hooked hooked;
+    uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
+    const char *misconf;                  /* the first write_error; NULL: writes are accepted */
+    struct session *stalled_writers;      /* SHARD_STALLS_WRITES */
+    uint64_t shown;            /* SHARD_HOLDS_REPLIES: the newest epoch of the partitions unlocked so far */
+    struct session *held_back; /* sessions whose replies wait for check_reply, linked by output_next */
     /* telemetry (meter.c) */
     struct command_stats *command_stats; /* by command id */
     struct error_stats errors;
@@ -222,7 +182,9 @@ struct shard {
     struct stats_census census, counting; /* by cron's last walk over the sessions; by the one under way */
     int64_t next_sample_us;               /* monotonic (sample.h) */
     uint16_t sample_cursor;
-    bool config_is_new; /* since the last sample */
+    bool config_is_new;  /* since the last sample */
+    bool time_alone;     /* every command */
+    bool spares_clients; /* none of them can be evicted, as of the last cron */
     struct slowlog logs[SLOWLOG_KINDS];
     struct hotkeys hot;
     struct census *key_census; /* NULL: there is none */
@@ -231,44 +193,23 @@ struct shard {
     struct trace *trace; /* while it `traces` */
     int64_t trace_in;    /* commands until the next one is sampled; 0: none is */
     int64_t notable_us;  /* a command that takes this long is slow; INT64_MAX: none is */
-    bool time_alone;     /* every command */
     uint64_t turn_commands, turn_most_commands,
         turn_most_us;                  /* stats.commands at its begin; of one turn: the most */
     uint64_t client_bytes, pool_bytes; /* counted for its sessions (their `weight`) and their buffer pool */
-    bool spares_clients;               /* none of them can be evicted, as of the last cron */
-    struct shard_stats {               /* counters only: they are added up as an array of words */
-        uint64_t commands, connections, rejected_connections, bytes_in, bytes_out, reads, writes, errors;
-        uint64_t threaded_reads, threaded_writes;  /* by other shards than the first */
-        uint64_t busy_partitions, partition_waits; /* met by commands; that made a session wait */
-        uint64_t turns, busy_us, command_us, cron_us;
-        uint64_t evict_cycles, over_limit_us, expire_cycles, expire_us, expire_cut;
-        uint64_t output_limit_closed, query_limit_closed, evicted_clients, flushed_keys;
-        uint64_t full_syncs, partial_syncs, refused_partial_syncs, followed_bytes;
-        uint64_t denied[ACL_VERDICTS]; /* logins, commands, keys, channels */
-    } stats;
+    struct shard_stats stats;
 };
 
 /* ---- shard.c ---- */
-void shard_configure(struct shard *shard);                /* its config has changed */
-void shard_set_time(struct shard *shard, int64_t now_us); /* what commands see */
 void shard_set_ready(struct shard *shard, struct session *session);
-void shard_want_output(struct shard *shard, struct session *session);
 void shard_wake_list(struct shard *shard, struct session **list); /* puts a whole list into ready */
 void shard_wake(struct shard *shard, struct session *session);    /* one that is in no list any more */
-void shard_read_pause(struct shard *shard); /* in every turn, and before who sets it is answered */
 /* Waiting sessions are linked, the newest first; each knows who points to it, so that leaving costs
  * nothing. */
 void shard_wait_in(struct session **list, struct session *session, enum session_block why);
-void shard_wait_end(struct session *session);           /* leaves its list, if it is in one */
 struct session *shard_take_list(struct session **list); /* empties it: the oldest first, by wait_next */
-/* The partitions that it keeps house for: from *first up to *end, exclusive. */
-void shard_share(const struct shard *shard, unsigned *first, unsigned *end);
 
 /* ---- dispatch.c ---- */
 void dispatch_ready(struct shard *shard);
-/* Fills ctx for a command of a session that runs here. */
-void dispatch_context(struct shard *shard, struct session *session, const struct command *command,
-                      const struct slice *argv, int argc);
 /* Runs ctx's handler for `session` with statistics; reply, key and partition are set. */
 void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx);
 /* Is its use of keys kept from eviction's eyes? TOUCH itself is not. */
@@ -278,28 +219,10 @@ static inline bool dispatch_no_touch(const struct session *session, const struct
 }
 /* A scatter command's first call: true when it has asked the shards, false when it has answered at once. */
 bool dispatch_ask(struct shard *shard, struct session *session);
-/* Adds the partitions a command's keys (or scan cursor) need. */
-void dispatch_partitions(const struct shard *shard, const struct session *session,
-                         const struct command *command, const struct slice *argv, int argc,
-                         struct bitmap256 *out);
-
-/* ---- persist.c ---- */
-void persist_unit_ends(struct shard *shard); /* shard->unlogged, and all that was changed is still held */
-
-/* ---- peers.c ---- */
-void peers_unit_ends(struct shard *shard); /* shard->untold, and all that was changed is still held */
-
-/* ---- followers.c ---- */
-void followers_unit_ends(struct shard *shard); /* shard->unfed, and all that was changed is still held */
 
 /* ---- wait.c: clients that wait for keys ---- */
-/* A unit that has effects (env.has_effects) ends; all `held` are its own, and still held. Serves who waits
- * for what it has changed. True: its last command has nothing to answer yet, and its client waits. */
-bool wait_unit_ends(struct shard *shard, const struct bitmap256 *held);
-/* The same, if this partition is all that it held. */
+/* wait_unit_ends(), if this partition is all that it held. */
 bool wait_one_ends(struct shard *shard, const struct partition *partition);
-/* take_several() for what may change keys: adds what serving may take, also to *wanted. */
-bool wait_take(struct shard *shard, struct session *session, struct bitmap256 *wanted);
 /* The command that has waited is at the head of the input again. False: the session waits on, or for a
  * partition. */
 bool wait_answer(struct shard *shard, struct session *session);
@@ -311,12 +234,6 @@ void wait_interrupt(struct shard *shard, struct session *session);
 bool wait_forget(struct shard *shard, struct session *session);
 /* It waits, and not in SAVE: for a client that is a slow command, and what was sent behind it runs. */
 bool wait_ends_with_client(const struct session *session);
-/* Answers a command that waits for no key, with a text in RESP. */
-void wait_answer_now(struct shard *shard, struct waiter *waiter, const char *text);
-/* WAIT: other nodes that have what the session has changed, and followers that have come to `offset`. */
-int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset);
-/* CLIENT UNBLOCK. False: it does not wait, or is being served. */
-bool wait_unblock(struct shard *shard, struct session *session, bool with_error);
 
 /* How many of these partitions a SCAN may walk from its cursor on. */
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv);
@@ -334,14 +251,11 @@ bool eval_run(struct shard *shard, struct session *session, const struct command
 const struct command *eval_command(const struct shard *shard); /* EVAL or its sister, while it runs */
 /* Partitions that the last script has used, if it has not stood still. */
 struct bitmap256 eval_touched(const struct shard *shard);
-bool eval_is_under_way(const struct shard *shard, const struct session *session);
-int64_t eval_began_us(const struct shard *shard); /* monotonic: the script that is under way; 0: none is */
 /* Goes on with the script of a client that has gone, outside of EXEC; see exec_finish. */
 bool eval_finish(struct shard *shard, struct session *session);
 void eval_step(struct shard *shard);   /* once per turn, after the first script */
 void eval_forget(struct shard *shard); /* what SCRIPT FLUSH has emptied */
 void eval_free(struct shard *shard);
-size_t eval_bytes(const struct shard *shard); /* of the Lua state, as it is counted */
 /* Does a script keep everybody for longer than busy-reply-threshold? */
 static inline bool eval_is_busy(const struct shard *shard)
 {
@@ -359,18 +273,7 @@ bool exec_finish(struct shard *shard, struct session *session);
 /* ---- users.c: who is logged in, and may what ---- */
 void users_begin(struct shard *shard);
 void users_end(struct shard *shard);
-/* Shard 0: these are all users from now on (its own reference). Who is answered after this call finds that
- * every shard follows. */
-void users_publish(struct shard *shard, struct acl *acl);
-/* Shard 0: CONFIG SET requirepass. Without memory for it nobody gets in as "default" by password. */
-bool users_set_password(struct shard *shard, struct slice password); /* false: no memory */
-void users_write(const struct acl *acl, struct reply *out);          /* as lines of a file */
-/* ... without "default", if requirepass says all about him. */
-void users_write_config(const struct acl *acl, struct slice requirepass, struct reply *out);
-/* Shard 0: reads the users of `aclfile`. False: `why` says what is wrong (failed: no memory). */
-bool users_load(struct shard *shard, struct reply *why);
-void users_change(struct shard *shard, void *argument, struct scatter_part *part); /* acl_commands.c */
-void users_hear(struct shard *shard);                                              /* of new ones */
+void users_hear(struct shard *shard); /* of new ones */
 /* In every turn, and before who has changed users is answered. */
 static inline void users_look(struct shard *shard)
 {
@@ -383,8 +286,6 @@ void users_unit_ends(struct shard *shard, struct session *session);
 /* Logs in who has proved otherwise who he is (a certificate). False: there is no such user, or he is off; the
  * session is who it was. */
 bool users_let_in(struct session *session, struct slice name);
-/* Its user was removed, or has lost a channel that it listens to: it is closed once it is answered. */
-void users_settle(struct shard *shard, struct session *session);
 enum users_place { USERS_AT_TOP, USERS_IN_EXEC, USERS_IN_SCRIPT };
 #define USERS_REASON_MAX 512
 /* May the session, whose user is restricted, run this now? NULL: yes. Else the error, in `text`; it is
@@ -440,17 +341,12 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
 struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix);
 void clients_received(struct shard *shard, struct session *session, const struct io_completion *completion);
 void clients_sent(struct shard *shard, struct session *session, int64_t result);
-struct session *clients_find(struct shard *shard, uint64_t id); /* NULL: it is not on this shard */
 void clients_closed(struct shard *shard, struct session *session);
-void clients_close(struct shard *shard, struct session *session); /* now */
-void clients_cut(struct shard *shard, struct session *session);   /* ... since its replies did not fit */
+void clients_cut(struct shard *shard, struct session *session); /* closes it: its replies did not fit */
 void clients_flush_output(struct shard *shard);
-void clients_try_output(struct shard *shard); /* what was held back: the log has got further, or has failed */
 void clients_release_if_done(struct shard *shard, struct session *session);
 void clients_cron(struct shard *shard);
 void clients_take_session(struct shard *shard, struct session *session, io_socket socket);
-/* Begins to send `count` sessions to `target`. */
-void clients_move(struct shard *shard, struct session *session, uint16_t target);
 void clients_detach_if_quiet(struct shard *shard, struct session *session);
 void clients_detached(struct shard *shard, struct session *session, io_socket socket);
 /* It is detached, and waits for room, or for the partitions of what it listens to. */
@@ -466,10 +362,7 @@ static inline uint64_t clients_pool_bytes(const struct shard *shard)
 /* A session takes more or less than was counted. */
 void client_eviction_weigh(struct shard *shard, struct session *session);
 void client_eviction_forget(struct shard *shard, struct session *session); /* it goes */
-void client_eviction_begin(struct shard *shard);                           /* the limit has changed */
-void client_eviction_go_on(struct shard *shard);                           /* all shards have begun */
 void client_eviction_step(struct shard *shard);                            /* closes whom it has to */
-void client_eviction_settle(struct shard *shard); /* ... also if that was asked for just now */
 
 /* ---- meter.c ---- */
 void meter_configure(struct shard *shard); /* the config has changed */
@@ -508,7 +401,6 @@ static inline void meter_check_time(struct shard *shard)
 {
     if (UNLIKELY(shard->span.start_us - shard->now_monotonic_us >= METER_STALE_US)) meter_renew_time(shard);
 }
-void meter_round_end(struct shard *shard); /* after a round of commands or a batch */
 /* Times what comes until meter_stop, which returns it; one after the other, not nested. */
 int64_t meter_start(struct shard *shard);
 int64_t meter_stop(struct shard *shard, struct command_stats *stats);
@@ -519,13 +411,11 @@ void meter_call_alone(struct shard *shard, struct command_context *ctx);
 void meter_notable(struct shard *shard, const struct command_context *ctx, size_t reply_start,
                    int64_t took_us);
 void meter_held_back(struct shard *shard, struct session *session); /* its output has waited for the log */
-void meter_spike(struct shard *shard, enum latency_event event, int64_t took_us);
 /* A script has ended that began at `began_us` (monotonic); its commands were counted. */
 void meter_script(struct shard *shard, const struct command_context *ctx, size_t reply_start,
                   int64_t began_us, bool took_long);
 void meter_error(struct shard *shard, const struct reply *reply); /* its last error */
 void meter_free(struct shard *shard);
-void meter_reset(struct shard *shard);
 void meter_absorb(struct shard *shard, struct shard *ended); /* takes over what it counted */
 
 /* ---- monitor.c ---- */
@@ -547,8 +437,7 @@ void monitor_free(struct shard *shard);
 void notify_configure(struct shard *shard); /* the config has changed */
 
 /* ---- memory.c ---- */
-#define MEMORY_UNCOUNTED_MAX INT64_C(65536) /* bytes */
-void memory_count(struct shard *shard);     /* tells the node's budget what has changed */
+void memory_count(struct shard *shard); /* tells the node's budget what has changed */
 /* The shard's partitions or clients take so much more, or less. */
 static inline void memory_change(struct shard *shard, int64_t bytes)
 {
@@ -576,34 +465,11 @@ void memory_expire(struct shard *shard, int64_t slice_us); /* what is due; some 
 void memory_free(struct shard *shard, int64_t slice_us);   /* once per turn: large values without keys */
 void memory_tell_deadlines(struct shard *shard);           /* to those who keep house */
 
-/* ---- config.c ---- */
-/* In a scatter handler: gives a directive a valid value on all shards, also one that CONFIG SET may not. */
-void config_tell(struct command_context *ctx, const char *name, const char *value);
-
 /* ---- listen.c ---- */
 enum shard_door_kind listen_door_kind(const struct shard *shard, const void *accept_user);
-/* Shard 0: the config's ports or addresses may have changed. On failure the old ones are listened on again;
- * -1.
- */
-int listen_again(struct shard *shard, const struct config *old);
-/* Any shard: could shard 0 listen on what `next` has beyond `old`? NULL, or why not and whose fault it is. */
-const char *listen_probe(struct shard *shard, const struct config *old, const struct config *next,
-                         enum shard_door_kind kind, const char **name);
 void listen_end(struct shard *shard);
 
 /* ---- secure.c: TLS ---- */
-/* Shard 0: takes what its config says. False with a sentence, and all is as it was. */
-bool secure_configure(struct shard *shard, char *error, size_t error_len);
-/* For links between nodes, if they are to be encrypted; else both stay NULL. False: `error`. */
-bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
-                  struct tls_context **out, char *error, size_t error_len);
-/* For a link to the master. NULL: `error`. */
-struct tls_context *secure_to_master(struct shard *shard, const struct config *config,
-                                     char error[TLS_ERROR_MAX]);
-/* Any shard: would this do? Else the log says why not. */
-bool secure_judge(struct shard *shard, const struct config *next);
-/* The first of these name-value pairs that is about TLS; `count`: none. */
-size_t secure_find_change(const struct slice *words, size_t count);
 /* Its handshake is done: logs in whom its certificate names, if tls-auth-clients-user says so. */
 void secure_let_in(struct session *session);
 void secure_warn(struct shard *shard); /* daily: logs it if the certificate ends soon */
@@ -611,14 +477,10 @@ void secure_warn(struct shard *shard); /* daily: logs it if the certificate ends
 /* ---- reshard.c ---- */
 void reshard_follow(struct shard *shard, uint16_t phase, const uint64_t *words); /* what shard 0 tells */
 void reshard_step(struct shard *shard);
-bool reshard_begin(struct shard *shard, uint16_t count);
 /* Shards that a session can be sent to: a new one is not among them before it has shard 0's configuration. */
 uint16_t reshard_reachable(const struct shard *shard);
 uint16_t
 reshard_serving(const struct shard *shard); /* shards that new clients may be given to; shard 0 only */
-/* A change that was let in does not take place: a later one has set the number that there is. Shard 0 only.
- */
-void reshard_overruled(struct shard *shard);
 /* ---- stopping ---- */
 /* Once per turn: goes on with stopping; true when the actor has ended. */
 void stop_not_yet(struct shard *shard); /* a session has come */

@@ -14,8 +14,7 @@
  *
  * Expiry: each shard keeps house for its share of the partitions. node->expiry_ms has every partition's next
  * deadline, written by its holder; who files an earlier one tells the keeper by its door's next_expiry_ms. */
-#include "cluster/shard/peers.h"
-#include "shard/take.h"
+#include "shard/take_inline.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"
@@ -47,6 +46,17 @@ void memory_count(struct shard *shard)
     }
 }
 
+void memory_add_buffers(struct shard *shard, int64_t bytes)
+{
+    memory_change(shard, bytes);
+}
+
+void memory_note_arrival(struct shard *shard)
+{
+    shard->arrivals++;
+    if (shard->config.maxmemory_bytes && !MUTANT(merged_not_evicted)) memory_tell_changes(shard);
+}
+
 void memory_count_clients(struct shard *shard, uint64_t bytes)
 {
     int64_t change = (int64_t)(bytes - shard->client_bytes);
@@ -76,14 +86,14 @@ static uint64_t changes(const struct shard *shard)
 }
 
 /* Evicts the candidate, or without one the best key of this partition. What waits to be freed goes first. */
-static bool reclaim_from(const struct node *node, struct partition *partition,
+static bool reclaim_from(const struct shard *shard, struct partition *partition,
                          const struct evict_candidate *candidate)
 {
     if (partition->pending) {
         partition_free_some(partition, FREE_WORK);
         return true;
     }
-    if (!peers_let_evict(node, partition)) return false;
+    if (!hooks_may_evict(shard, partition)) return false;
     return candidate ? partition_evict_candidate(partition, candidate) : partition_evict(partition);
 }
 
@@ -102,7 +112,7 @@ static bool reclaim_and_leave(struct shard *shard, struct partition *partition,
                               const struct evict_candidate *candidate)
 {
     /* Others may have made room meanwhile. */
-    bool freed = excess(shard) <= 0 || reclaim_from(shard->node, partition, candidate);
+    bool freed = excess(shard) <= 0 || reclaim_from(shard, partition, candidate);
     if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partition);
     take_account(shard, partition);
     if (freed) memory_count(shard); /* while it is held: who takes it next sees what has gone */
@@ -237,7 +247,7 @@ static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *bus
 /* A replica keeps what its master keeps. */
 static bool may_evict(const struct shard *shard)
 {
-    return LIKELY(!shard->role) || !shard->config.replica_ignore_maxmemory;
+    return LIKELY(!(shard->modes & SHARD_MIRRORS)) || !shard->config.replica_ignore_maxmemory;
 }
 
 enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)

@@ -4,19 +4,18 @@
 #include <stdlib.h>
 
 #include "acl/acl.h"
-#include "persist/wal/log.h"
 #include "script/script.h"
-#include "replication/primary/followers.h"
-#include "persist/shard/load.h"
-#include "shard/shard.h"
+#include "shard/hooks.h"
 
-struct node *node_create(const struct node_host *host, const struct config *config,
-                         const struct slab_memory *memory, size_t partition_limit_bytes, uint64_t seed)
+struct node *node_create(const struct node_host *host, const struct service *const *services,
+                         const struct config *config, const struct slab_memory *memory,
+                         size_t partition_limit_bytes, uint64_t seed)
 {
     struct node *node = aligned_alloc(64, (sizeof(struct node) + 63) & ~(size_t)63);
     if (!node) return NULL;
     memset(node, 0, sizeof *node);
     node->host = *host;
+    node->services = services;
     node->memory = memory;
     struct prng prng;
     prng_seed(&prng, seed);
@@ -67,22 +66,26 @@ void node_count_memory(struct node *node, int64_t bytes)
     atomic_fetch_add(&node->budget.used_bytes, bytes);
 }
 
-int64_t node_log_memory(const struct node *node)
-{
-    return node->log ? atomic_load_explicit(&node->log->epochs.bytes, memory_order_relaxed) : 0;
-}
-
 int64_t node_memory(const struct node *node)
 {
-    return atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed) + node_log_memory(node) +
-           (int64_t)followers_memory(node);
+    int64_t bytes = atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed);
+    for (const struct service *const *at = node->services; *at; at++)
+        if ((*at)->buffered_bytes) bytes += (*at)->buffered_bytes(node);
+    return bytes;
+}
+
+int64_t node_time_us(const struct node *node, struct io *io)
+{
+    int64_t now_us = io_realtime_us(io);
+    for (const struct service *const *at = node->services; *at; at++)
+        if ((*at)->adjust_clock_us) now_us = (*at)->adjust_clock_us(node, io, now_us);
+    return now_us;
 }
 
 void node_destroy(struct node *node)
 {
     if (!node) return;
-    load_end(node);
-    followers_free(node);
+    HOOKS_CALL_ALL(node, free_node, node);
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (node->partitions[p]) partition_destroy(node->partitions[p]);
     free(node->partition_array);

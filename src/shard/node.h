@@ -30,6 +30,7 @@ struct followers;
 struct log;
 struct log_saves;
 struct node;
+struct service;
 struct shard;
 struct session;
 struct command_context;
@@ -173,6 +174,9 @@ struct node_loading {
 
 struct node {
     struct node_host host;
+    const struct service *const *services; /* service.h; ends with NULL */
+    _Atomic uint8_t active_services;       /* service_activate_everywhere() */
+    _Atomic bool replaces_data; /* a snapshot from another server is being loaded: nothing may be saved */
     /* The script that has all partitions without marking one, and who waits for that: like a partition's
      * holder (shard/take.h). */
     _Alignas(64) _Atomic uint64_t exclusive;
@@ -216,7 +220,7 @@ struct node {
     _Atomic bool stops_anyway;    /* ... also if that fails: SHUTDOWN FORCE */
     _Atomic bool stops_now;       /* it does not wait for followers: SHUTDOWN NOW */
     _Atomic bool units_are_void;  /* the node stops in the middle of a script: nothing is logged any more */
-    _Atomic bool log_knocks;      /* at shards that wait for it */
+    _Atomic bool outsider_knocks; /* a thread that is no shard is in node_knock() */
     struct log_saves *saves;      /* images under way */
     struct archive *archive;      /* NULL: it has none */
     struct cluster *cluster;      /* NULL: this node is alone */
@@ -250,8 +254,9 @@ struct node {
 };
 
 /* Allocates partitions; NULL without memory. `shards` rings are made by node_add_shard. */
-struct node *node_create(const struct node_host *host, const struct config *config,
-                         const struct slab_memory *memory, size_t partition_limit_bytes, uint64_t seed);
+struct node *node_create(const struct node_host *host, const struct service *const *services,
+                         const struct config *config, const struct slab_memory *memory,
+                         size_t partition_limit_bytes, uint64_t seed);
 void node_destroy(struct node *node);
 /* Makes the rings between `index` and all shards below it. False: no memory. */
 bool node_add_rings(struct node *node, uint16_t index);
@@ -268,10 +273,10 @@ static inline void node_knock_at(struct node *node, uint16_t shard)
 
 /* Memory that the node takes for itself (negative: gives back): counted in the budget's use. */
 void node_count_memory(struct node *node, int64_t bytes);
-/* All that is in use: the budget's, and what waits for the log or is kept for followers, which is no reason
- * to evict. */
+/* All that is in use: the budget's, and the buffers of services, which are no reason to evict. */
 int64_t node_memory(const struct node *node);
-int64_t node_log_memory(const struct node *node); /* what waits for the log */
+/* The wall clock, as services correct it: a cluster has a time of its own. Any thread, with its own `io`. */
+int64_t node_time_us(const struct node *node, struct io *io);
 
 /* 40 hexadecimal digits. */
 #define NODE_ID_LEN 40

@@ -12,8 +12,7 @@
  * Shard 0 leads. A phase is a message to every actor; who answers last knocks at shard 0
  * (docs/design.md).
  */
-#include "replication/primary/followers.h"
-#include "persist/shard/load.h"
+#include "shard/hooks.h"
 #include "shard/meter/sample.h"
 #include "shard/take.h"
 
@@ -199,7 +198,7 @@ static void tell_phase(struct shard *shard)
 static void destroy_actor(struct node *node, uint16_t index)
 {
     struct io *io = shard_io(node->shards[index]);
-    while (atomic_load(&node->log_knocks)) cpu_relax(); /* it may be about to wake this one */
+    while (atomic_load(&node->outsider_knocks)) cpu_relax(); /* it may be about to wake this one */
     while (node->samples && atomic_load(&node->samples->wakes)) cpu_relax();
     shard_destroy(node->shards[index]);
     node->host.io_destroy(node->host.context, io);
@@ -397,11 +396,11 @@ bool stop_step(struct shard *shard)
     if (shard->index == 0) wake_others(shard); /* it alone knows at any time who is there */
     for (struct session *s = shard->sessions, *next; s; s = next) {
         next = s->all_next;
-        if (!followers_keep(s)) clients_close(shard, s);
+        if (!hooks_keep_own_session(s)) clients_close(shard, s);
     }
     if (reshards) return false;
     shard->stopping = true;
-    if (!shard->stopped && !shard->sessions && !shard->replica && !shard->leads && load_is_idle(shard) &&
+    if (!shard->stopped && !shard->sessions && !hooks_delay_stop(shard) &&
         (mail_has_arrived(shard) || MUTANT(stop_leaves_sessions_behind))) {
         shard->stopped = true;
         if (node->samples) sample_post(shard, COMMAND_COUNT_MAX); /* for what exporters send last */

@@ -4,7 +4,7 @@
  *
  * Where it is much work to make the reply of the parts, the asker hands them in to the telemetry actor, which
  * *concludes*. Whoever takes the pointer out of the door again does that: so nobody depends on the actor. */
-#include "persist/shard/persist.h"
+#include "shard/hooks.h"
 #include "shard/meter/sample.h"
 
 #include "base/mark.h"
@@ -83,7 +83,7 @@ static void answer_on(struct shard *shard, struct scatter *scatter)
     struct session_unit asker_unit = {0}; /* it may be an EXEC on this shard that asks */
     int64_t until_us = 0;
     bool is_one_step = scatter->conclude && !part->step; /* the handler has had its share of this turn */
-    persist_suspend(shard, &asker_unit);
+    sinks_suspend(shard, &asker_unit);
     do {
         part->goes_on = false;
         scatter->run(shard, scatter->argument, part);
@@ -91,7 +91,7 @@ static void answer_on(struct shard *shard, struct scatter *scatter)
         if (is_one_step) break;
         if (part->goes_on && !until_us) until_us = io_monotonic_us(shard->io) + SLICE_US;
     } while (part->goes_on && part->step % SLICE_STEPS && io_monotonic_us(shard->io) < until_us);
-    persist_resume(shard, &asker_unit);
+    sinks_resume(shard, &asker_unit);
     if (part->goes_on) {
         part->next = shard->answering;
         shard->answering = scatter;
@@ -180,6 +180,21 @@ static void have_concluded(struct shard *shard, struct scatter *scatter)
         atomic_store(place, scatter);
         io_wake(door->io);
     }
+}
+
+const void *scatter_question(const struct command_context *ctx)
+{
+    return ctx->session->scatter->argument;
+}
+
+void scatter_set_release(struct command_context *ctx, void (*release)(void *argument))
+{
+    ctx->session->scatter->release = release;
+}
+
+void scatter_set_changes_users(struct command_context *ctx)
+{
+    ctx->session->scatter->changes_users = true;
 }
 
 bool scatter_reply(struct command_context *ctx)

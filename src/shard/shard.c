@@ -1,11 +1,7 @@
 /* The shard actor's life and its turn. */
 #include "shard/clients/console.h"
-#include "replication/primary/followers.h"
-#include "persist/shard/load.h"
-#include "cluster/shard/peers.h"
-#include "persist/shard/persist.h"
+#include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
-#include "replication/replica/replica.h"
 #include "shard/take.h"
 
 #include "base/mark.h"
@@ -30,10 +26,11 @@
 static int64_t fixed_bytes(const struct shard *shard)
 {
     size_t untouched = (BATCH_MAX - BATCH_USUAL) * sizeof *shard->requests;
-    return (int64_t)(sizeof *shard - untouched + COMMAND_COUNT_MAX * sizeof *shard->command_stats);
+    return (int64_t)(sizeof *shard - untouched + hooks_state_bytes(shard->node) +
+                     COMMAND_COUNT_MAX * sizeof *shard->command_stats);
 }
 
-void shard_configure(struct shard *shard)
+static void configure_core(struct shard *shard)
 {
     CHECK(shard->config.batch_commands <= BATCH_MAX);
     io_set_receive_bytes(shard->io, (size_t)shard->config.receive_buffer_bytes);
@@ -42,9 +39,20 @@ void shard_configure(struct shard *shard)
     meter_configure(shard);
 }
 
+void shard_update_config(struct shard *shard, const struct config_update *update)
+{
+    config_follow(&shard->config, update);
+}
+
+void shard_configure(struct shard *shard)
+{
+    configure_core(shard);
+    HOOKS_CALL_ALL(shard->node, configure, shard);
+}
+
 struct shard *shard_create(struct node *node, uint16_t index, struct io *io, const struct config *config)
 {
-    struct shard *shard = calloc(1, sizeof *shard);
+    struct shard *shard = calloc(1, sizeof *shard + hooks_state_bytes(node));
     if (!shard) return NULL;
     shard->command_stats = command_stats_create();
     if (!shard->command_stats) {
@@ -69,13 +77,12 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
     for (int i = 0; i < SHARDS_MAX; i++) reply_init(&shard->feed[i], 2);
     shard->ctx = (struct command_context){
         .env = &shard->env, .config = &shard->config, .partitions = node->partitions, .shard = shard};
-    shard_configure(shard);
+    configure_core(shard);
     users_begin(shard);
-    peers_begin(shard);
-    persist_begin(shard);
+    hooks_start(shard);
     node_count_memory(node, fixed_bytes(shard));
     take_set_alone(shard, index == 0 && shard->actors == 1);
-    replica_configure(shard);
+    HOOKS_CALL_ALL(node, start, shard);
     return shard;
 }
 
@@ -83,15 +90,14 @@ void shard_destroy(struct shard *shard)
 {
     if (!shard) return;
     CHECK(!shard->sessions && !shard->scatters && !shard->answering && !shard->letters);
-    load_free(shard);
-    replica_free(shard);
+    DCHECK(!shard->dirty_sinks);
+    HOOKS_CALL_ALL(shard->node, stop, shard);
     eval_free(shard);
     while (shard->reply_pool_count) free(shard->reply_pool[--shard->reply_pool_count]);
     memory_count_clients(shard, 0);
     if (!MUTANT(leaver_bytes_untold)) memory_count(shard);
     node_count_memory(shard->node, -fixed_bytes(shard));
     resp_args_free(&shard->args);
-    persist_end(shard);
     meter_free(shard);
     users_end(shard);
     monitor_free(shard);
@@ -99,28 +105,6 @@ void shard_destroy(struct shard *shard)
     config_free(&shard->config);
     command_stats_destroy(shard->command_stats);
     free(shard);
-}
-
-struct io *shard_io(const struct shard *shard)
-{
-    return shard->io;
-}
-uint16_t shard_index(const struct shard *shard)
-{
-    return shard->index;
-}
-struct node *shard_node(const struct shard *shard)
-{
-    return shard->node;
-}
-
-int64_t shard_now_us(const struct shard *shard)
-{
-    return shard->now_us;
-}
-struct latency_series *shard_latency(struct shard *shard)
-{
-    return shard->latency;
 }
 
 void shard_share(const struct shard *shard, unsigned *first, unsigned *end)
@@ -206,7 +190,8 @@ void shard_wake_list(struct shard *shard, struct session **list)
 static void take_completion(struct shard *shard, const struct io_completion *completion)
 {
     struct session *session = completion->user;
-    if (UNLIKELY(shard->replica != NULL) && replica_take_completion(shard, completion)) return;
+    for (unsigned left = shard->hooked.complete; UNLIKELY(left); left &= left - 1)
+        if (hooks_first(shard, left)->complete(shard, completion)) return;
     switch ((enum io_op)completion->op) {
     case IO_ACCEPT:
         clients_accepted(shard, completion->socket, listen_door_kind(shard, completion->user),
@@ -256,7 +241,7 @@ static void cron(struct shard *shard)
     memory_decay(shard);
     meter_cron(shard);
     eval_forget(shard);
-    persist_cron(shard);
+    HOOKS_CALL(shard, tick, shard);
     if (shard->tls && shard->now_monotonic_us >= shard->tls_warn_at_us) secure_warn(shard);
     shard->span.start_us = io_monotonic_us(shard->io); /* what is read last counts as the turn's end */
     shard->stats.cron_us += (uint64_t)(shard->span.start_us - start_us);
@@ -272,7 +257,7 @@ void shard_read_pause(struct shard *shard)
     /* One of all has ended, and one of writes begun, before this shard looked: who reads goes on. */
     bool lets_reads_go = held_all && shard->pause_writes_only;
     if (shard->pause_until_us && !lets_reads_go) return;
-    shard->env.expired_stay = shard->role != 0;
+    shard->env.expired_stay = shard->modes & SHARD_MIRRORS;
     shard_wake_list(shard, &shard->pause_waiters);
 }
 
@@ -296,16 +281,14 @@ void shard_set_time(struct shard *shard, int64_t now_us)
 
 static void read_time(struct shard *shard)
 {
-    shard_set_time(shard, peers_time_us(shard->node, shard->io));
+    hooks_notice_activations(shard);
+    shard_set_time(shard, hooks_wall_clock_us(shard));
     shard->now_monotonic_us = shard->turn_start_us = io_monotonic_us(shard->io);
     usage_set_time(&shard->env, shard->now_monotonic_us / 1000);
     shard->active_expire_off = atomic_load_explicit(&shard->node->active_expire_off, memory_order_relaxed);
     shard_read_pause(shard);
-    replica_look(shard);
     users_look(shard);
-    persist_look(shard);
-    peers_look(shard);
-    followers_look(shard);
+    HOOKS_CALL(shard, begin, shard);
     read_limits(shard);
     meter_turn_begin(shard);
 }
@@ -333,17 +316,13 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
 {
     int64_t now = shard->now_monotonic_us;
     if (shard->ready || shard->output || shard->turn_waiters || shard->more_to_expire || shard->env.pending ||
-        shard->evicts_more || shard->script_waits || shard->saves || shard->awaits_log_anew ||
-        shard->awaits_peers_anew || shard->merge_cursor || shard->has_copied || now < shard->spins_until_us ||
-        shard->answering || (UNLIKELY(shard->loader != NULL) && load_has_work(shard)))
+        shard->evicts_more || shard->script_waits || now < shard->spins_until_us || shard->answering)
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
-    if (UNLIKELY(shard->unsettled)) at = sooner(at, shard->settles_at_us);
-    if (UNLIKELY(shard->node->cluster != NULL)) at = sooner(at, peers_verify_at_us(shard));
-    if (UNLIKELY(shard->saves_soon || shard->merges_soon)) at = sooner(at, now + EXPIRE_LOOK_US);
-    if (UNLIKELY(shard->replica != NULL)) at = sooner(at, replica_due_us(shard));
-    if (UNLIKELY(shard->leads)) at = sooner(at, shard->leads_at_us);
+    for (unsigned left = shard->hooked.due_us; left; left &= left - 1)
+        at = sooner(at, hooks_first(shard, left)->due_us(shard));
+    if (at == SERVICE_AT_ONCE) return now;
     if (shard->wait_deadlines) at = sooner(at, shard->wait_deadlines->key);
     return sooner(at, now + max_wait_us);
 }
@@ -353,7 +332,7 @@ int64_t shard_lie_down(struct shard *shard, int64_t max_wait_us)
     int64_t until = deadline(shard, max_wait_us);
     if (until <= shard->now_monotonic_us) return until;
     struct node_door *door = &shard->node->doors[shard->index];
-    if (!shard->alone || shard->node->log || shard->node->cluster) {
+    if (!shard->alone || shard->modes & SHARD_IS_WOKEN) {
         /* Release: who wakes it finds its io, also if it has not heard of this shard (take.h: shared bits).
          * */
         atomic_store_explicit(&door->sleeping, true, memory_order_release);
@@ -382,12 +361,12 @@ static void look_around(struct shard *shard)
 /* Not before shard 0 knows that it is not alone any more. Nothing goes while data is loaded. */
 static void keep_house(struct shard *shard)
 {
-    bool loads = UNLIKELY(shard->loader != NULL);
+    bool loads = UNLIKELY(shard->modes & SHARD_LOADING);
     if (!loads) memory_expire(shard, shard->config.background_slice_us);
     memory_free(shard, shard->config.background_slice_us);
     if (UNLIKELY(shard->now_monotonic_us >= shard->census_at_us)) census_step(shard);
-    peers_step(shard);
-    persist_step(shard);
+    for (unsigned left = shard->hooked.background; left; left ^= 1u << hooks_last_place(left))
+        shard->node->services[hooks_last_place(left)]->background(shard);
     memory_tell_deadlines(shard);
     if (!loads) memory_turn(shard); /* last: it tells what has changed */
 }
@@ -395,7 +374,7 @@ static void keep_house(struct shard *shard)
 static void set_intake(struct shard *shard, int taken)
 {
     int64_t busy_us = shard->span.start_us - shard->turn_start_us;
-    int64_t enough_us = shard->config.turn_target_us / (shard->saves ? 2 : 1); /* an image takes the rest */
+    int64_t enough_us = shard->config.turn_target_us / (shard->modes & SHARD_SHARES_TIME ? 2 : 1);
     int intake = shard->intake;
     if (busy_us > enough_us)
         intake = (int)(taken * enough_us / busy_us);
@@ -418,10 +397,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     look_around(shard);
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);
     if (!shard->alone) mail_receive(shard);
-    if (UNLIKELY(shard->loader != NULL)) {
-        load_step(shard);
-        persist_look(shard); /* what clients change from now on is logged */
-    }
+    HOOKS_CALL(shard, before_commands, shard);
     if (shard->scatters || shard->answering) scatter_step(shard);
     if (UNLIKELY(shard->reshard_waiters != NULL) && !atomic_load(&shard->node->resharding))
         shard_wake_list(shard, &shard->reshard_waiters);
@@ -429,12 +405,12 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->eval != NULL)) eval_step(shard);
     if (UNLIKELY(shard->turn_waiters != NULL)) shard_wake_list(shard, &shard->turn_waiters);
     if (shard->ready) dispatch_ready(shard);
-    if (UNLIKELY(shard->replica != NULL)) replica_step(shard);
+    HOOKS_CALL(shard, after_commands, shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard);
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);
     if (UNLIKELY(shard->monitor_shards | shard->fed_by) || UNLIKELY(shard->monitors != NULL))
         monitor_step(shard);
-    if (UNLIKELY(shard->leads)) followers_lead(shard);
+    HOOKS_CALL(shard, before_replies, shard);
     clients_flush_output(shard);
     if (!shard->is_new || MUTANT(newcomer_keeps_house)) keep_house(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
@@ -445,9 +421,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
         shard->spins_until_us = shard->span.start_us + shard->config.spin_us;
     if (UNLIKELY(shard->reshard || shard->settles || shard->moving_asked)) reshard_step(shard);
     if (!shard->alone) mail_publish(shard);
-    followers_rest(shard);
-    persist_wake(shard);
-    peers_rest(shard);
+    HOOKS_CALL(shard, end, shard);
     return !stop_step(shard);
 }
 

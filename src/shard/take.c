@@ -1,5 +1,5 @@
 /* Taking partitions: what is not inline. See take.h. */
-#include "shard/take.h"
+#include "shard/take_inline.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"
@@ -259,6 +259,7 @@ bool take_all(struct shard *shard)
 
 void take_use(struct shard *shard, const struct bitmap256 *used)
 {
+    if (!shard->excludes) return;
     for (int p = bitmap_next(used, 0); p >= 0; p = bitmap_next(used, (unsigned)p + 1))
         shard->node->partitions[p]->env = &shard->env;
 }
@@ -290,6 +291,58 @@ void take_end_exclusive(struct shard *shard, const struct bitmap256 *used)
         partition->env = NULL;
     }
     leave_exclusive(shard);
+}
+
+bool take_everything(struct shard *shard)
+{
+    return shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts) : take_all(shard);
+}
+
+void take_leave_everything(struct shard *shard, const struct bitmap256 *used)
+{
+    if (shard->excludes) {
+        take_end_exclusive(shard, used);
+        return;
+    }
+    for (int p = bitmap_next(used, 0); p >= 0; p = bitmap_next(used, (unsigned)p + 1))
+        take_leave(shard, shard->node->partitions[p]);
+}
+
+/* ---- one, or a range ---- */
+
+bool take_try(struct shard *shard, struct partition *partition)
+{
+    return take_try_inline(shard, partition);
+}
+
+void take_leave(struct shard *shard, struct partition *partition)
+{
+    take_leave_inline(shard, partition);
+}
+
+bool take_try_range(struct shard *shard, unsigned first, unsigned end)
+{
+    uint64_t waiters = 0;
+    for (unsigned p = first; p < end; p++) {
+        if (take_try_inline(shard, shard->node->partitions[p])) continue;
+        while (p-- > first && !shard->alone) waiters |= take_release(shard, shard->node->partitions[p]);
+        if (waiters) node_knock(shard->node, waiters);
+        return false;
+    }
+    return true;
+}
+
+void take_leave_range(struct shard *shard, unsigned first, unsigned end)
+{
+    uint64_t waiters = 0;
+    for (unsigned p = first; p < end; p++) {
+        struct partition *partition = shard->node->partitions[p];
+        if (shard->alone)
+            take_account(shard, partition);
+        else
+            waiters |= take_release(shard, partition);
+    }
+    if (waiters) node_knock(shard->node, waiters);
 }
 
 /* ---- alone or not ---- */

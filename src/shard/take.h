@@ -33,7 +33,8 @@
 #ifndef WEFT_SHARD_TAKE_H
 #define WEFT_SHARD_TAKE_H
 
-#include "shard/internal.h"
+#include "session/session.h"
+#include "shard/shard.h"
 
 #define TAKE_HOLDER 0xffu
 
@@ -71,76 +72,23 @@ void take_mark_all(struct shard *shard, struct session *session);
 /* It is over, and has used these. */
 void take_end_exclusive(struct shard *shard, const struct bitmap256 *used);
 
-/* ---- one ---- */
+/* The same for any shard, also one that is alone. take_use() names the partitions that are used. */
+bool take_everything(struct shard *shard);
+void take_leave_everything(struct shard *shard, const struct bitmap256 *used);
 
-/* A script has all: gives back what was just marked. */
-void take_back_out(struct shard *shard, struct partition *partition);
+/* ---- a range, within this turn: from `first` up to `end`, exclusive ---- */
+bool take_try_range(struct shard *shard, unsigned first, unsigned end); /* false: none is held */
+void take_leave_range(struct shard *shard, unsigned first, unsigned end);
+
+/* ---- one, within this turn ---- */
+bool take_try(struct shard *shard, struct partition *partition);
+void take_leave(struct shard *shard, struct partition *partition);
+
 /* The word that says who has the partition. */
 static inline uint64_t take_word(const struct node *node, const struct partition *partition)
 {
     uint64_t all = atomic_load(&node->exclusive);
     return all ? all : atomic_load(&partition->holder);
-}
-
-static inline bool take_is_free(struct partition *partition)
-{
-    return atomic_load_explicit(&partition->holder, memory_order_relaxed) == 0;
-}
-
-static inline bool take_try(struct shard *shard, struct partition *partition)
-{
-    if (LIKELY(shard->alone)) return take_is_free(partition);
-    uint64_t nobody = 0;
-    if (UNLIKELY(!atomic_compare_exchange_strong(&partition->holder, &nobody, shard->index + 1u)))
-        return false;
-    NODE_POINT(shard, NODE_MARKS);
-    if (UNLIKELY(atomic_load(&shard->node->exclusive) != 0) && !MUTANT(script_unseen)) {
-        take_back_out(shard, partition);
-        return false;
-    }
-    partition->env = &shard->env;
-    NODE_POINT(shard, NODE_TAKEN);
-    return true;
-}
-
-/* For one unit of the session. False: the session waits for it. */
-static inline bool take_one(struct shard *shard, struct session *session, struct partition *partition)
-{
-    return LIKELY(take_try(shard, partition)) || take_or_wait(shard, session, partition);
-}
-
-/* What the partition takes has changed while it was held. */
-static inline void take_account(struct shard *shard, struct partition *partition)
-{
-    DCHECK(!shard->unsent); /* who may hear of it was looked up while this was held: pubsub.h */
-    int64_t change = (int64_t)(partition_memory(partition) - partition->counted_bytes);
-    if (!MUTANT(change_counts_again)) partition->counted_bytes += (uint64_t)change;
-    memory_change(shard, change);
-}
-
-/* It is about to be given back. */
-static inline void take_settle(struct shard *shard, const struct partition *partition)
-{
-    bool changed = shard->unlogged;
-    if (UNLIKELY(changed)) persist_unit_ends(shard);
-    if (UNLIKELY(shard->untold)) peers_unit_ends(shard);
-    if (UNLIKELY(shard->unfed)) followers_unit_ends(shard);
-    bool shows = shard->gates && !(MUTANT(reads_answer_at_once) && !changed);
-    if (UNLIKELY(shows) && partition->epoch > shard->shown) shard->shown = partition->epoch;
-}
-
-/* Gives back one that is marked; returns the shards that wait for it. */
-uint64_t take_release(struct shard *shard, struct partition *partition);
-
-static inline void take_leave(struct shard *shard, struct partition *partition)
-{
-    if (LIKELY(shard->alone)) {
-        take_settle(shard, partition);
-        take_account(shard, partition);
-        return;
-    }
-    uint64_t waiters = take_release(shard, partition);
-    if (UNLIKELY(waiters)) node_knock(shard->node, waiters);
 }
 
 /* Gives it back later: when what was cut there has gone (memory_free). */

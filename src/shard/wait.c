@@ -15,10 +15,8 @@
  * BLMOVE changes a second key. Who might wake such a client has to hold that key's partition as well, and
  * knows it before his first change (take_with_targets).
  */
-#include "replication/primary/followers.h"
-#include "cluster/shard/peers.h"
+#include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
-#include "replication/replica/replica.h"
 #include "shard/take.h"
 
 #include "base/mark.h"
@@ -131,11 +129,7 @@ static void wait_here(struct shard *shard, struct session *session)
 {
     struct waiter *w = session->waiter;
     session->block = SESSION_WAITS_KEYS;
-    if (UNLIKELY(w->wants.epoch || w->wants.image)) shard->awaits_log = shard->awaits_log_anew = true;
-    if (UNLIKELY(w->wants.peers && shard->node->cluster))
-        shard->awaits_peers = shard->awaits_peers_anew = true;
-    if (UNLIKELY(w->wants.peers)) shard->awaits_followers = shard->awaits_followers_anew = true;
-    if (UNLIKELY(w->wants.seen)) shard->awaits_news = shard->awaits_peers_anew = true;
+    if (UNLIKELY(!w->wants.count)) HOOKS_CALL_ALL(shard->node, client_waits, shard, &w->wants);
     atomic_store_explicit(&w->shard, shard->index, memory_order_relaxed);
     if (w->deadline.key != INT64_MAX) heap_push(&shard->wait_deadlines, &w->deadline, w->deadline.key);
 }
@@ -237,7 +231,7 @@ static bool is_allowed(struct shard *shard, struct waiter *w)
     char text[USERS_REASON_MAX];
     if (UNLIKELY(w->is_guest) && !acl_user_is_open(acl_default(shard->acl)))
         return refuse(shard, w, "NOAUTH Authentication required.");
-    const char *reason = shard->role ? replica_refuse_flags(shard, w->command->flags | COMMAND_STALE) : NULL;
+    const char *reason = shard->gates ? hooks_refuse_flags(shard, w->command->flags | COMMAND_STALE) : NULL;
     if (UNLIKELY(reason != NULL)) return refuse(shard, w, reason);
     const struct acl_user *user = acl_now(shard->acl, w->user);
     if (MUTANT(woken_unchecked) || (user && LIKELY(user->may_everything))) return true;
@@ -263,8 +257,7 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     ctx.in_multi = ctx.waits = false;
     ctx.resumes = &w->wants;
     ctx.held = held;
-    if (UNLIKELY(shard->env.replica != 0) && w->command->flags & COMMAND_WRITE &&
-        !peers_reserve(shard, NULL, &ctx)) {
+    if (w->command->flags & COMMAND_WRITE && !hooks_reserve(shard, NULL, &ctx)) {
         command_out_of_memory(&ctx);
         return true;
     }
@@ -284,8 +277,8 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
     key.name = follow_name(followed, &key.hash, &key.db);
     struct partition *partition =
         shard->node->partitions[PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len))];
-    /* While the node joins nobody is served: peers.c wakes them when it has all. */
-    struct follow_place *place = shard->joins ? NULL : follow_places(followed);
+    /* While data is missing nobody is served: the service wakes them when it has all. */
+    struct follow_place *place = shard->modes & SHARD_INCOMPLETE ? NULL : follow_places(followed);
     for (struct follow_place *next; place; place = next) {
         struct waiter *w = place->owner;
         struct entry entry;
@@ -391,7 +384,7 @@ static bool leave(struct shard *shard, struct session *session)
     struct waiter *w = session->waiter;
     /* Nobody else touches it, and it is in no table. But while answers wait for the log, the unit that has
      * served it has to end first: who gets its partitions knows that. */
-    if (is_over(w) && !w->entered && !shard->gates) return true;
+    if (is_over(w) && !w->entered && !(shard->modes & SHARD_HOLDS_REPLIES)) return true;
     if (!take_several(shard, session, &w->partitions)) return false;
     if (is_over(w) || session->flags & SESSION_CLOSING) leave_places(shard, w);
     return true;
@@ -453,7 +446,10 @@ bool wait_answer(struct shard *shard, struct session *session)
 
 int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset)
 {
-    return peers_with(node, session) + followers_with(node, offset);
+    int64_t count = 0;
+    for (const struct service *const *at = node->services; *at; at++)
+        if ((*at)->count_copies) count += (*at)->count_copies(node, session, offset);
+    return count;
 }
 
 bool wait_forget(struct shard *shard, struct session *session)

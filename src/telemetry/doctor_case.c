@@ -4,12 +4,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/mutant.h"
 #include "persist/archive/archive.h"
 #include "base/moment.h"
 #include "cluster/cluster.h"
 #include "shard/meter/census.h"
 #include "shard/meter/hotkeys.h"
-#include "shard/internal.h"
+#include "shard/control.h"
 #include "replication/replica/replica.h"
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
@@ -61,7 +62,7 @@ static int64_t period_begin_us(int64_t now_us, size_t period)
 static void copy_period(const struct shard *shard, int64_t now_us, size_t period, struct hotkeys_list *out)
 {
     int64_t to_us = period ? period_begin_us(now_us, period - 1) : INT64_MAX;
-    if (to_us > shard->node->started_monotonic_us)
+    if (to_us > shard_node(shard)->started_monotonic_us)
         hotkeys_between(shard, period_begin_us(now_us, period), to_us, out);
     else
         *out = (struct hotkeys_list){0};
@@ -80,10 +81,10 @@ static void copy_big(const struct shard *shard, struct part *part)
     }
 }
 
-static void copy_slow(const struct shard *shard, struct part *part)
+static void copy_slow(struct shard *shard, struct part *part)
 {
     size_t count = 0;
-    for (const struct slowlog_entry *e = shard->logs[SLOWLOG_SLOW].oldest; e; e = e->newer) {
+    for (const struct slowlog_entry *e = shard_slowlog(shard, SLOWLOG_SLOW)->oldest; e; e = e->newer) {
         if (e->amount < DOCTOR_SLOW_US) continue;
         part->slow[count++ % SLOW_MAX] =
             (struct doctor_slow_command){.command = e->command->full_name,
@@ -110,7 +111,7 @@ static void find_readers(const struct shard *shard, const struct session **at, s
         const struct session *s = *at;
         if (!s->sending || s->flags & (SESSION_FOLLOWER | SESSION_CLOSING | SESSION_MUTE)) continue;
         uint64_t bytes = session_output_bytes(s);
-        bool is_late = shard->now_monotonic_us - s->sending_since_us >= DOCTOR_UNREAD_US;
+        bool is_late = shard_monotonic_us(shard) - s->sending_since_us >= DOCTOR_UNREAD_US;
         if (bytes < DOCTOR_UNREAD_BYTES || (!is_late && !MUTANT(any_output_is_unread))) continue;
         struct slice address = {s->address, strlen(s->address)};
         add_readers(readers,
@@ -125,10 +126,11 @@ static void begin_part(struct shard *shard, struct part *part)
     copy_slow(shard, part);
     part->readers = (struct doctor_readers){0};
     part->script_since_us = eval_began_us(shard);
-    part->replica = (struct replica_report){0};
-    if (shard->replica) replica_report(shard, &part->replica);
+    struct service_reports reports;
+    service_reports_take(shard, &reports);
+    service_reports_read(shard_node(shard), &reports, &replica_service, &part->replica);
     for (uint16_t id = 0; id < command_count(); id++) {
-        const struct command_stats *stats = &shard->command_stats[id];
+        const struct command_stats *stats = &shard_command_stats(shard)[id];
         part->commands[id] = (struct command_sums){stats->calls, stats->failed + stats->rejected, stats->ns};
     }
 }
@@ -423,20 +425,20 @@ void examination_ask(struct command_context *ctx, bool shows_names, struct slice
                      examination_reply *reply)
 {
     const struct shard *shard = ctx->shard;
-    if (!shard->node->telemetry || !shard->node->telemetry->recorder) {
+    if (!shard_node(shard)->telemetry || !shard_node(shard)->telemetry->recorder) {
         reply_error(ctx->reply,
                     "ERR DOCTOR needs the flight recorder: start the node with flight-recorder yes");
         return;
     }
     struct question *q = scatter_argument(ctx, sizeof *q + note.len);
     if (!q) return;
-    *q = (struct question){.c.now_us = shard->now_monotonic_us,
-                           .zero_us = shard->now_us - shard->now_monotonic_us,
+    *q = (struct question){.c.now_us = shard_monotonic_us(shard),
+                           .zero_us = shard_now_us(shard) - shard_monotonic_us(shard),
                            .shows_names = shows_names,
                            .hides_keys = !shows_names || !command_reads_all_keys(ctx),
                            .reply = reply,
                            .note_len = note.len};
     if (note.len) memcpy(q->note, note.ptr, note.len);
-    look_at_config(&q->c, ctx->config, shard->node->archive != NULL);
+    look_at_config(&q->c, ctx->config, shard_node(shard)->archive != NULL);
     scatter_ask_and_conclude(ctx, write_part, examine, q);
 }

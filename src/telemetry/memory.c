@@ -1,6 +1,7 @@
 /* Memory figures; see memory.h. */
 #include "telemetry/memory.h"
 
+#include "persist/shard/persist.h"
 #include "replication/primary/followers.h"
 
 double memory_ratio(uint64_t a, uint64_t b)
@@ -19,7 +20,7 @@ void memory_figures_take(struct memory_figures *m, const struct node *node, cons
     const struct report_numbers *total = &report->total;
     m->used = (uint64_t)node_memory(node);
     m->startup = (uint64_t)atomic_load(&node->startup_bytes);
-    m->log = (uint64_t)node_log_memory(node);
+    m->log = (uint64_t)persist_buffered_bytes(node);
     m->backlog = followers_memory(node);
     m->clients = total->client_bytes;
     m->scripts = atomic_load(&node->script_bytes);

@@ -50,7 +50,7 @@ static void take_own_load(struct snapshot *s)
 
 static void take_masters_load(struct snapshot *s)
 {
-    const struct replica_report *r = &s->report->replica;
+    const struct replica_report *r = &s->replica;
     int64_t took_us = s->monotonic_us - r->loads_us;
     double done = 100 * memory_ratio(r->loaded_bytes, r->copy_bytes);
     s->load =
@@ -63,7 +63,7 @@ static void take_masters_load(struct snapshot *s)
 
 static void take_disk(struct snapshot *s)
 {
-    bool loads_own = load_is_under_way(s->node), copies = s->report->replica.role & REPLICA_LOADS;
+    bool loads_own = load_is_under_way(s->node), copies = s->replica.role & REPLICA_LOADS;
     persist_report(s->node, &s->saves);
     s->logs = s->saves.has_log && s->config->appendonly;
     s->is_loading = loads_own || copies;
@@ -79,7 +79,7 @@ static void take_disk(struct snapshot *s)
 
 static void take_replication(struct snapshot *s)
 {
-    const struct replica_report *replica = &s->report->replica;
+    const struct replica_report *replica = &s->replica;
     s->follows = replica->role & REPLICA_FOLLOWS;
     s->is_linked = s->follows && !(replica->role & REPLICA_DOWN);
     s->role = s->follows ? "slave" : "master";
@@ -132,6 +132,7 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
     s->disk_free_bytes = -1;
     io_usage(io, &s->usage);
     memory_figures_take(&s->memory, node, report, &s->usage);
+    service_reports_read(node, &report->services, &replica_service, &s->replica);
     take_disk(s);
     take_replication(s);
     if (node->cluster) take_peers(s, node->cluster);

@@ -9,6 +9,7 @@
 #include "persist/archive/archive.h"
 #include "cluster/cluster.h"
 #include "replication/primary/followers.h"
+#include "replication/replica/replica.h"
 #include "persist/shard/persist.h"
 #include "shard/meter/report.h"
 #include "telemetry/memory.h"
@@ -36,6 +37,7 @@ struct snapshot {
         double percent;
     } load;
     /* replication with Redis */
+    struct replica_report replica; /* all zeros: it has nothing to do with a master */
     const char *role;
     bool follows, is_linked;
     char history[NODE_ID_LEN + 1];

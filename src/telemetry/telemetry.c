@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "shard/clients/console.h"
-#include "cluster/shard/peers.h"
 #include "telemetry/recorder.h"
 #include "telemetry/snapshot.h"
 #include "telemetry/web.h"
@@ -41,7 +40,7 @@ static bool take_snapshot(struct telemetry *t)
     if (!sample_sum_total(t->samples, &total)) return false;
     struct snapshot *s = t->snapshot = t->room;
     int64_t free_bytes = disk_free_bytes(t);
-    snapshot_take(s, t->node, &t->config, total.report, t->io, peers_time_us(t->node, t->io));
+    snapshot_take(s, t->node, &t->config, total.report, t->io, node_time_us(t->node, t->io));
     s->age_us = snapshot_since_us(s, total.oldest_us);
     s->disk_free_bytes = free_bytes;
     s->latency = total.latency;

@@ -105,8 +105,7 @@ static const char *why_unready(const struct telemetry *t)
     if (atomic_load(&node->script) & NODE_SCRIPT_BUSY) return "A script keeps everybody waiting.";
     if (silence_us(t) > UNREADY_US) return "A shard has not answered for 5 seconds.";
     if (!(role & REPLICA_DOWN)) return NULL;
-    if (!t->snapshot || !t->snapshot->report->replica.id[0])
-        return "The node has not got its master's data yet.";
+    if (!t->snapshot || !t->snapshot->replica.id[0]) return "The node has not got its master's data yet.";
     return t->config.replica_serve_stale_data ? NULL : "The link to the master is down.";
 }
 

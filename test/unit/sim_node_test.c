@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "sim/io/world.h"
+#include "server/features.h"
 #include "shard/node.h"
 #include "shard/shard.h"
 
@@ -154,7 +155,7 @@ static uint64_t run(uint64_t seed)
     config.shards = 3;
     config.port = PORT;
     config.protected_mode = false; /* simulated clients come from 10.0.0.1 */
-    sim.node = node_create(&host, &config, &memory, 64u << 20, seed);
+    sim.node = node_create(&host, server_features, &config, &memory, 64u << 20, seed);
     assert_non_null(sim.node);
     for (uint16_t i = 0; i < 3; i++) {
         struct io *io = io_create(sim.world, &error);

@@ -4,7 +4,7 @@
 #include "script_node.h"
 
 #include "io/backend.h"
-#include "shard/internal.h"
+#include "shard/inspect.h"
 
 #define LOOK_US 10
 #define KEYS    20000
@@ -17,7 +17,7 @@ static int begin(void **state)
     script_node_create(&node);
     script_node_start(&node, (char *[]){"--track-big-keys", "no"}, 2, NULL); /* that has turns of its own */
     shard = node.node->shards[0];
-    io_sim_look_cost(shard->io, LOOK_US);
+    io_sim_look_cost(shard_io(shard), LOOK_US);
     return 0;
 }
 
@@ -72,7 +72,7 @@ static uint32_t largest_round;
 static void note_round(void *context, const struct shard *on, const struct session *session,
                        const struct command_context *ctx, size_t reply_start)
 {
-    if (on->request_count > largest_round) largest_round = on->request_count;
+    if (shard_inspect(on).batch_commands > largest_round) largest_round = shard_inspect(on).batch_commands;
 }
 
 static void batch_commands(void **state)
@@ -98,7 +98,7 @@ static int intake_with(int target_us)
     ask("CONFIG RESETSTAT");
     for (int i = 1; i < SCRIPT_CLIENTS; i++) say_many(i, "KEYS %d\r\n", 5);
     for (int i = 5; i < 5 * SCRIPT_CLIENTS; i++) hear(i / 5);
-    return (int)shard->turn_most_commands / 5;
+    return (int)shard_inspect(shard).most_commands / 5;
 }
 
 static void turn_target(void **state)
@@ -111,9 +111,9 @@ static void turn_target(void **state)
 static void receive_buffer(void **state)
 {
     ask("CONFIG SET receive-buffer-size 64kb");
-    assert_int_equal(shard->io->receive_bytes, IO_RECEIVE_BYTES_MIN);
+    assert_int_equal(shard_io(shard)->receive_bytes, IO_RECEIVE_BYTES_MIN);
     ask("CONFIG SET receive-buffer-size 8mb");
-    assert_int_equal(shard->io->receive_bytes, IO_RECEIVE_BYTES_MAX);
+    assert_int_equal(shard_io(shard)->receive_bytes, IO_RECEIVE_BYTES_MAX);
 }
 
 static uint64_t pooled_after_a_long_reply(const char *size)
@@ -121,7 +121,7 @@ static uint64_t pooled_after_a_long_reply(const char *size)
     ask("CONFIG SET reply-buffer-size %s", size);
     ask("GET long");
     script_node_wait(&node, SCRIPT_QUIET_US);
-    return clients_pool_bytes(shard);
+    return shard_inspect_pooled_bytes(shard);
 }
 
 static void reply_buffer(void **state)
@@ -136,7 +136,7 @@ static void reply_buffer(void **state)
     }
     ask("PUBLISH c x");
     script_node_wait(&node, SCRIPT_QUIET_US);
-    assert_int_equal(clients_pool_bytes(shard), REPLY_POOL_BYTES_MAX);
+    assert_int_equal(shard_inspect_pooled_bytes(shard), REPLY_POOL_BYTES_MAX);
 }
 
 static void reply_buffer_closes_nobody(void **state)
@@ -163,7 +163,7 @@ static uint64_t slices_of_expiry(int slice_us)
     ask("DEBUG SET-ACTIVE-EXPIRE 1");
     script_node_wait(&node, 1000000);
     assert_int_equal(ask("DBSIZE"), 0);
-    return shard->stats.expire_cycles;
+    return shard_inspect(shard).stats->expire_cycles;
 }
 
 static uint64_t turns_of_freeing(int slice_us)
@@ -174,8 +174,8 @@ static uint64_t turns_of_freeing(int slice_us)
     ask("CONFIG RESETSTAT");
     ask("DEL large");
     script_node_wait(&node, SCRIPT_QUIET_US);
-    assert_false(shard->env.pending);
-    return shard->stats.turns;
+    assert_false(shard_env(shard)->pending);
+    return shard_inspect(shard).stats->turns;
 }
 
 static void background_slice(void **state)
@@ -190,8 +190,9 @@ static uint64_t slices_of_eviction(int tenacity)
     ask_many("SET k%d 1\r\n", KEYS);
     ask("CONFIG RESETSTAT");
     ask("CONFIG SET maxmemory 1");
-    while (shard->env.stats.evicted_keys < KEYS) assert_true(script_node_turn(&node, 100 * SCRIPT_HEAR_US));
-    return shard->stats.evict_cycles;
+    while (shard_env(shard)->stats.evicted_keys < KEYS)
+        assert_true(script_node_turn(&node, 100 * SCRIPT_HEAR_US));
+    return shard_inspect(shard).stats->evict_cycles;
 }
 
 /* The clock is looked at once in 16 keys. */
@@ -210,10 +211,10 @@ static uint64_t turns_after_a_ping(int spin_us)
 {
     ask("CONFIG SET spin-us %d", spin_us);
     script_node_wait(&node, SCRIPT_QUIET_US);
-    uint64_t before = shard->stats.turns;
+    uint64_t before = shard_inspect(shard).stats->turns;
     ask("PING");
     script_node_wait(&node, SCRIPT_QUIET_US);
-    return shard->stats.turns - before;
+    return shard_inspect(shard).stats->turns - before;
 }
 
 /* A turn without work looks at the clock once. */

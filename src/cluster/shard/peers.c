@@ -4,13 +4,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/crc.h"
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "config/config_text.h"
 #include "session/waiter.h"
 #include "persist/shard/load.h"
+#include "persist/shard/persist.h"
 #include "cluster/shard/peers_warm.h"
-#include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
 #include "store/replay/apply.h"
 #include "store/follow.h"
@@ -19,6 +20,7 @@
 #define STEP_US       500          /* of a turn, for what others have changed */
 #define CHANGES_AHEAD 16           /* are read before the first of them is put in */
 #define SETTLE_US     10000        /* between two sweeps over partitions that have something unsettled */
+#define RETRY_US      1000         /* until a partition that was busy is tried again */
 #define SETTLE_BYTES  (256u << 10) /* of the index: then a sweep goes on in the next turn */
 #define COPY_LEAST    4096         /* bytes of a copy in a turn, some 25 us; */
 #define COPY_PER_US   48           /* ... more, for each that the turn has taken so far */
@@ -38,17 +40,18 @@ static bool is_eviction(const struct record *record)
 /* A transaction may still run when the others have given this node up: what it changes returns later. */
 static struct merge *merge_of(const struct shard *shard, uint16_t partition)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct merge *merge = &cluster->places[partition].merge;
-    bool ends = !merge->clock.replica && !merge->puts && atomic_load(&cluster->has_served) && !shard->loader;
-    if (shard->tells || ends) merge_set_replica(merge, shard->env.replica);
+    bool ends = !merge->clock.replica && !merge->puts && atomic_load(&cluster->has_served) &&
+                !shard_has_mode(shard, SHARD_LOADING);
+    if (peers_state(shard)->tells || ends) merge_set_replica(merge, shard_env(shard)->replica);
     return merge;
 }
 
 /* The log would take it for what another node has done. */
 static void note_effect(const struct shard *shard, struct cluster_place *place, struct record *record)
 {
-    const struct record *cause = shard->env.applied;
+    const struct record *cause = shard_env(shard)->applied;
     if (!cause || cause->op == record->op || cause->op == RECORD_STRING_SET ||
         place_mode(place) != PLACE_SERVES)
         return;
@@ -56,49 +59,55 @@ static void note_effect(const struct shard *shard, struct cluster_place *place, 
     place->has_effects = true;
 }
 
-void peers_tell(struct shard *shard, struct record *record)
+/* A change of a partition that is held. Stamps it, and tells the others if it was made here. */
+static bool peers_tell(struct shard *shard, void *state, struct record *record)
 {
-    struct cluster *cluster = shard->node->cluster;
+    const struct peers_shard *own = state;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct cluster_place *place = &cluster->places[record->partition];
     if (UNLIKELY(record->op == RECORD_HEARD)) {
         if (!record->args_count) peers_add_heard(&place->merge, record);
-        return;
+        return false;
     }
     for (struct cluster_copy *copy = place->copies; copy; copy = copy->next)
         if (copy->has_begun && !MUTANT(copy_misses_changes)) image_follow(&copy->image, record);
     uint8_t db;
-    if (UNLIKELY(shard->loader != NULL)) peers_recall(shard, place);
+    if (UNLIKELY(shard_has_mode(shard, SHARD_LOADING))) peers_recall(shard, place);
     place->lacks_keys |= is_eviction(record);
     struct merge *merge = merge_of(shard, record->partition);
-    merge_set_apart(merge, shard->is_apart && !place->copies && !place->was_copied);
-    if (merge->puts && shard->follows) note_effect(shard, place, record);
-    if (!merge_note(merge, record) || !shard->tells) return;
+    merge_set_apart(merge, own->is_apart && !place->copies && !place->was_copied);
+    if (merge->puts && persist_follows(shard)) note_effect(shard, place, record);
+    if (!merge_note(merge, record) || !own->tells) return false;
     uint8_t keyspace = record->keyspace, flags = record->flags;
-    CHECK(partition_database_of(shard->node->partitions[record->partition], record->keyspace, &db));
+    CHECK(partition_database_of(shard_node(shard)->partitions[record->partition], record->keyspace, &db));
     record->keyspace = db; /* keyspaces are numbered as each node likes */
     if (UNLIKELY(place->was_copied) && !MUTANT(sums_over_copies)) record->flags |= RECORD_APART;
     place->was_copied = false;
     record->is_no_return = !place->returns.known.ptr;
-    frame_tell(&cluster->epochs, &cluster->lanes[shard->index], record);
+    frame_tell(&cluster->epochs, &cluster->lanes[shard_index(shard)], record);
     record->keyspace = keyspace;
     record->flags = flags;
-    shard->untold = true;
+    return true;
 }
 
-void peers_publish(struct shard *shard, enum topic_kind kind, struct slice channel, struct slice message)
+/* So is a message: the channel's partition is held. */
+static void peers_publish(struct command_context *ctx, enum topic_kind kind)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct shard *shard = ctx->shard;
+    struct slice channel = ctx->argv[1], message = ctx->argv[2];
+    if (!peers_state(shard)->tells) return;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct record record = {.op = RECORD_MESSAGE,
                             .partition = PARTITION_OF_SLOT(key_slot(channel.ptr, channel.len)),
                             .key = channel,
                             .args = {message},
                             .args_count = kind == TOPIC_SHARD_CHANNEL ? 2 : 1};
     struct merge *merge = &cluster->places[record.partition].merge;
-    merge_set_replica(merge, shard->env.replica);
+    merge_set_replica(merge, shard_env(shard)->replica);
     merge_stamp(merge, &record);
     record.is_no_return = true;
-    frame_tell(&cluster->epochs, &cluster->lanes[shard->index], &record);
-    shard->untold = true;
+    frame_tell(&cluster->epochs, &cluster->lanes[shard_index(shard)], &record);
+    sink_set_dirty(shard, &peers_service);
 }
 
 static void note_claim(struct cluster *cluster, const struct command_context *ctx)
@@ -109,11 +118,13 @@ static void note_claim(struct cluster *cluster, const struct command_context *ct
     if (claims) atomic_store(&cluster->claim, ctx->command->full_name);
 }
 
-bool peers_reserve(const struct shard *shard, const struct session *session,
-                   const struct command_context *ctx)
+/* Is there room to remember what this command, a write, will change? */
+static bool peers_reserve(const struct shard *shard, const struct session *session,
+                          const struct command_context *ctx)
 {
-    struct cluster_place *places = shard->node->cluster->places;
-    if (ctx->command->flags & COMMAND_CLAIMS) note_claim(shard->node->cluster, ctx);
+    struct cluster_place *places = shard_node(shard)->cluster->places;
+    if (!ctx->env->replica) return true;
+    if (ctx->command->flags & COMMAND_CLAIMS) note_claim(shard_node(shard)->cluster, ctx);
     if (ctx->partition) return merge_reserve(&places[ctx->partition->id].merge);
     struct bitmap256 partitions = {0};
     bool has_room = true;
@@ -124,58 +135,64 @@ bool peers_reserve(const struct shard *shard, const struct session *session,
     return has_room;
 }
 
-void peers_unit_ends(struct shard *shard)
+static void peers_unit_ends(struct shard *shard, void *state)
 {
-    struct cluster *cluster = shard->node->cluster;
-    uint64_t epoch = log_lane_end(&cluster->epochs, &cluster->lanes[shard->index]);
-    atomic_store_explicit(&cluster->turns[shard->index].changed, epoch, memory_order_relaxed);
-    if (shard->executing) {
-        shard->executing->told = epoch;
-        shard->executing->told_as = shard->env.replica;
+    struct peers_shard *own = state;
+    struct session *executing = dispatch_current_session(shard);
+    struct cluster *cluster = shard_node(shard)->cluster;
+    uint64_t epoch = log_lane_end(&cluster->epochs, &cluster->lanes[shard_index(shard)]);
+    atomic_store_explicit(&cluster->turns[shard_index(shard)].changed, epoch, memory_order_relaxed);
+    if (executing) {
+        executing->told = epoch;
+        executing->told_as = shard_env(shard)->replica;
     }
-    shard->untold = false;
-    shard->untold_since_ms = shard->env.floor_ms;
+    own->untold_since_ms = shard_env(shard)->floor_ms;
 }
 
-void peers_suspend(struct shard *shard, struct session_untold *unit)
+/* It stands still while others have their turns, and goes on: other nodes get it as a whole. */
+static void peers_suspend(struct shard *shard, void *state, struct session_unit *whole)
 {
-    struct cluster *cluster = shard->node->cluster;
-    struct log_lane *lane = &cluster->lanes[shard->index];
+    struct session_untold *unit = &whole->untold;
+    struct cluster *cluster = shard_node(shard)->cluster;
+    struct log_lane *lane = &cluster->lanes[shard_index(shard)];
     if (!lane->open.first || MUTANT(unit_told_in_parts)) {
-        peers_unit_ends(shard);
+        peers_unit_ends(shard, state);
         return;
     }
-    *unit = (struct session_untold){shard->suspended, lane->open.first, lane->open.last,
-                                    shard->untold_since_ms, shard->env.replica};
-    shard->suspended = unit;
+    *unit = (struct session_untold){peers_state(shard)->suspended, lane->open.first, lane->open.last,
+                                    peers_state(shard)->untold_since_ms, shard_env(shard)->replica};
+    peers_state(shard)->suspended = unit;
     lane->open = (struct log_chunks){0};
-    lane->is_open = shard->untold = false;
-    shard->untold_since_ms = shard->env.floor_ms;
+    lane->is_open = false;
+    peers_state(shard)->untold_since_ms = shard_env(shard)->floor_ms;
 }
 
-void peers_resume(struct shard *shard, struct session_untold *unit)
+static bool peers_resume(struct shard *shard, void *state, struct session_unit *whole)
 {
-    struct cluster *cluster = shard->node->cluster;
-    struct log_lane *lane = &cluster->lanes[shard->index];
-    struct session_untold **at = &shard->suspended;
+    struct session_untold *unit = &whole->untold;
+    if (!unit->first) return false;
+    struct cluster *cluster = shard_node(shard)->cluster;
+    struct log_lane *lane = &cluster->lanes[shard_index(shard)];
+    struct session_untold **at = &peers_state(shard)->suspended;
     while (*at != unit) at = &(*at)->next;
     *at = unit->next;
-    CHECK(!shard->untold);
+    CHECK(!sink_is_dirty(shard, &peers_service));
     log_chunks_free(&cluster->epochs, &lane->open); /* empty: kept for the next unit */
     lane->open = (struct log_chunks){unit->first, unit->last};
-    lane->is_open = shard->untold = unit->replica == shard->env.replica;
-    if (shard->untold)
-        shard->untold_since_ms = unit->since_ms;
+    lane->is_open = unit->replica == shard_env(shard)->replica;
+    if (lane->is_open)
+        peers_state(shard)->untold_since_ms = unit->since_ms;
     else
         log_chunks_free(&cluster->epochs, &lane->open); /* of a life that has ended: it returns */
     *unit = (struct session_untold){0};
+    return lane->is_open;
 }
 
 /* Stamps of units that stand still are not older. */
 static int64_t suspended_since_ms(const struct shard *shard)
 {
     int64_t since_ms = INT64_MAX;
-    for (const struct session_untold *unit = shard->suspended; unit; unit = unit->next)
+    for (const struct session_untold *unit = peers_state(shard)->suspended; unit; unit = unit->next)
         if (unit->since_ms < since_ms) since_ms = unit->since_ms;
     return since_ms;
 }
@@ -183,7 +200,7 @@ static int64_t suspended_since_ms(const struct shard *shard)
 static void adds(void *context, const struct entry *entry, struct slice element)
 {
     (void)context;
-    const struct shard *shard = OWNER_OF(entry->partition->env, struct shard, env);
+    const struct shard *shard = shard_of_env(entry->partition->env);
     merge_keep(merge_of(shard, entry->partition->id), entry, element);
 }
 
@@ -194,6 +211,12 @@ static bool outlives(void *context, const struct entry *entry)
     uint64_t horizon = atomic_load_explicit(&node->cluster->horizon, memory_order_relaxed);
     return (place_mode(place) == PLACE_HOLDS && !MUTANT(copy_expires)) ||
            merge_outlives(&place->merge, entry, horizon);
+}
+
+/* Not while a copy of the partition is on its way here: it would be one of nothing whole. */
+static bool peers_let_evict(const struct node *node, const struct partition *partition)
+{
+    return place_mode(&node->cluster->places[partition->id]) != PLACE_HOLDS;
 }
 
 static bool crowds(void *context, const struct partition *partition)
@@ -225,7 +248,7 @@ static bool holds_back(void *context, const struct entry *entry, struct slice id
     if (!env->config->stream_holdback_ms || !merge_is_new(&place->merge, &entry->key, id, since_ms))
         return false;
     atomic_store(&place->holds_back, true);
-    OWNER_OF(env, struct shard, env)->unsettled = true;
+    peers_state(shard_of_env(env))->unsettled = true;
     return true;
 }
 
@@ -245,19 +268,13 @@ static bool wake_follower(void *context, struct slice key, uint64_t hash)
 /* Who waits here looks whether what was held back may be given now. */
 static void look_again(struct shard *shard, struct cluster_place *place, struct partition *partition)
 {
-    struct followers all = {partition, &shard->env, 0};
+    struct followers all = {partition, shard_env(shard), 0};
     atomic_store(&place->holds_back, false);
     for (unsigned db = 0; db < partition->databases; db++) {
         all.db = (uint8_t)db;
-        follow_each(partition->follows, &shard->env.ready, all.db, wake_follower, &all);
+        follow_each(partition->follows, &shard_env(shard)->ready, all.db, wake_follower, &all);
     }
-    shard->env.has_effects |= shard->env.ready.first != NULL;
-}
-
-bool peers_let_evict(const struct node *node, const struct partition *partition)
-{
-    const struct cluster *cluster = node->cluster;
-    return LIKELY(!cluster) || place_mode(&cluster->places[partition->id]) != PLACE_HOLDS;
+    shard_env(shard)->has_effects |= shard_env(shard)->ready.first != NULL;
 }
 
 /* ---- what others have changed ---- */
@@ -324,7 +341,7 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
     record->keyspace = partition->keyspace_of_db[db];
     enum merge_result result = merge_put(&place->merge, record);
     bool is_orphan =
-        UNLIKELY(result == MERGE_WAITS) && expect_less(shard->node->cluster, place, record, seen);
+        UNLIKELY(result == MERGE_WAITS) && expect_less(shard_node(shard)->cluster, place, record, seen);
     if (is_orphan) {
         place->merge.puts_orphan = !place->lacks_keys;
         result = merge_put(&place->merge, record);
@@ -339,9 +356,10 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
     }
     if (result != MERGE_DONE) return result;
     /* Of one that has changed nothing the log would not know: after a start it would come again, as news. */
-    bool is_unlogged = shard->follows && partition->sequence == sequence && record->op != RECORD_MESSAGE;
+    bool is_unlogged =
+        persist_follows(shard) && partition->sequence == sequence && record->op != RECORD_MESSAGE;
     if (place->has_effects || is_unlogged) peers_log_cause(shard, place, db, record);
-    if (UNLIKELY(record->op == RECORD_MESSAGE || shard->env.event_classes))
+    if (UNLIKELY(record->op == RECORD_MESSAGE || shard_env(shard)->event_classes))
         peers_show(shard, place->merge.partition, db, record);
     return MERGE_DONE;
 }
@@ -350,7 +368,7 @@ static enum merge_result put_change(struct shard *shard, struct cluster_place *p
  * no memory for it. */
 static bool put_in(struct shard *shard, struct cluster_place *place, struct cluster_batch *batch)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct frame_reader reader;
     struct record records[CHANGES_AHEAD];
     uint64_t done = 0, refused = 0;
@@ -369,7 +387,7 @@ static bool put_in(struct shard *shard, struct cluster_place *place, struct clus
     count(&cluster->merged_changes, done);
     count(&cluster->refused_changes, refused + reader.is_bad);
     if (stands) return false; /* what was in before it is covered the next time */
-    cluster_batch_done(cluster, shard->index, batch);
+    cluster_batch_done(cluster, shard_index(shard), batch);
     return true;
 }
 
@@ -400,7 +418,7 @@ static void begin_anew(struct merge *merge, uint64_t hash_seed)
 static void take_piece(struct shard *shard, struct cluster_place *place, struct partition *partition,
                        struct cluster_piece *piece)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct merge *merge = &place->merge;
     bool is_last = false;
     uint32_t holds = PLACE_STATE(PLACE_HOLDS, piece->ticket);
@@ -533,7 +551,7 @@ struct late {
 static bool take_letter(struct shard *shard, struct cluster_place *place, struct partition *partition,
                         struct letter *letter, struct late *late)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct cluster_batch *batch;
     struct cluster_piece *piece;
     struct cluster_copy *copy;
@@ -560,7 +578,7 @@ static bool take_letter(struct shard *shard, struct cluster_place *place, struct
             MUTANT(lives_wait_together) ? 1 : (uint8_t)(1u << batch->frame->replica % MEMBER_LIVES);
         enum place_mode mode = place_mode(place);
         if (mode == PLACE_DROPS || (MUTANT(held_is_dropped) && mode == PLACE_HOLDS)) {
-            cluster_batch_done(cluster, shard->index, batch);
+            cluster_batch_done(cluster, shard_index(shard), batch);
         } else if (mode == PLACE_HOLDS || late->lives[node] & life || !put_in(shard, place, batch)) {
             if (!MUTANT(later_overtakes)) late->lives[node] |= life;
             batch->is_warm = false;
@@ -584,19 +602,22 @@ static void settle_place(const struct cluster *cluster, struct cluster_place *pl
  * clients wait for anyway. */
 static bool copy_in_time(struct shard *shard, struct cluster_place *place, struct partition *partition)
 {
-    struct cluster *cluster = shard->node->cluster;
-    if (shard->has_copied || partition_is_cut(partition) ||
+    struct cluster *cluster = shard_node(shard)->cluster;
+    if (peers_state(shard)->has_copied || partition_is_cut(partition) ||
         atomic_load_explicit(&cluster->piece_bytes, memory_order_relaxed) > PIECES_MAX)
         return true;
-    int64_t began_us = io_monotonic_us(shard->io);
-    if (began_us < shard->copies_at_us) return true;
-    uint64_t bytes = COPY_LEAST + COPY_PER_US * (uint64_t)(began_us - shard->turn_start_us);
+    int64_t began_us = io_monotonic_us(shard_io(shard));
+    if (began_us < peers_state(shard)->copies_at_us) return true;
+    uint64_t bytes = COPY_LEAST + COPY_PER_US * (uint64_t)(began_us - shard_iteration_start_us(shard));
     if (bytes > 4 * LIMIT(image_bytes)) bytes = 4 * LIMIT(image_bytes);
     bool more = copy_some(cluster, place, partition, bytes);
-    if (shard->copies_at_us < began_us - COPY_SAVED_US) shard->copies_at_us = began_us - COPY_SAVED_US;
-    shard->copies_at_us += COPY_SHARE * (peers_worked_us(io_monotonic_us(shard->io) - began_us) + TURN_US);
-    shard->has_copied = true;
-    cluster->lanes[shard->index].wakes |= !inbox_is_empty(&cluster->inbox); /* it has something to send */
+    if (peers_state(shard)->copies_at_us < began_us - COPY_SAVED_US)
+        peers_state(shard)->copies_at_us = began_us - COPY_SAVED_US;
+    peers_state(shard)->copies_at_us +=
+        COPY_SHARE * (peers_worked_us(io_monotonic_us(shard_io(shard)) - began_us) + TURN_US);
+    peers_state(shard)->has_copied = true;
+    cluster->lanes[shard_index(shard)].wakes |=
+        !inbox_is_empty(&cluster->inbox); /* it has something to send */
     return more;
 }
 
@@ -604,7 +625,8 @@ static bool copy_in_time(struct shard *shard, struct cluster_place *place, struc
  * returns. True: there is more to do. */
 static bool begin_to_serve(struct shard *shard, struct cluster_place *place)
 {
-    if (!shard->tells) return atomic_load(&shard->node->cluster->serves); /* since this turn began */
+    if (!peers_state(shard)->tells)
+        return atomic_load(&shard_node(shard)->cluster->serves); /* since this turn began */
     if (place->is_new) {
         place->is_new = false;
         mutate_touch_all(place->merge.partition);
@@ -615,7 +637,7 @@ static bool begin_to_serve(struct shard *shard, struct cluster_place *place)
 
 static void log_standing(struct shard *shard, struct cluster_place *place)
 {
-    const struct cluster *cluster = shard->node->cluster;
+    const struct cluster *cluster = shard_node(shard)->cluster;
     struct cluster_standing now = {atomic_load(&cluster->aside_ms), atomic_load(&cluster->nodes),
                                    atomic_load(&cluster->lineage), 0};
     if (!memcmp(&now, &place->standing, offsetof(struct cluster_standing, since_ms))) return;
@@ -633,7 +655,7 @@ static bool is_warm(const struct letter *letter)
 static bool look_into(struct shard *shard, struct cluster_place *place, struct partition *partition,
                       int64_t until_us)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct late late = {0};
     place_take_letters(place);
     if (UNLIKELY(reply_len(&place->returns.recalled)) && !place->returns.is_remembered &&
@@ -652,9 +674,10 @@ static bool look_into(struct shard *shard, struct cluster_place *place, struct p
         if (held && place_mode(place) != PLACE_HOLDS) { /* the copy is here: what was held goes in */
             at = &place->held;
             late = (struct late){0};
-            cluster->lanes[shard->index].wakes = true; /* it asks for the next one, or for this one again */
+            cluster->lanes[shard_index(shard)].wakes =
+                true; /* it asks for the next one, or for this one again */
         }
-        if (!is_short && io_monotonic_us(shard->io) >= until_us) return true;
+        if (!is_short && io_monotonic_us(shard_io(shard)) >= until_us) return true;
     }
     if (partition->id == 0) log_standing(shard, place);
     bool more = place->copies && copy_in_time(shard, place, partition);
@@ -662,16 +685,10 @@ static bool look_into(struct shard *shard, struct cluster_place *place, struct p
     return more || place->held;
 }
 
-static void note_arrival(struct shard *shard)
-{
-    shard->arrivals++;
-    if (shard->config.maxmemory_bytes && !MUTANT(merged_not_evicted)) memory_tell_changes(shard);
-}
-
 static void leave(struct shard *shard, const struct bitmap256 *held)
 {
     for (int p = bitmap_next(held, 0); p >= 0; p = bitmap_next(held, (unsigned)p + 1))
-        take_leave(shard, shard->node->partitions[p]);
+        take_leave(shard, shard_node(shard)->partitions[p]);
 }
 
 /* With those to which clients that wait there may move what arrives (BLMOVE), and so on. False: one is busy,
@@ -683,7 +700,7 @@ static bool take_with_targets(struct shard *shard, unsigned partition, struct bi
     bitmap_add(&wanted, partition);
     for (struct bitmap256 left = wanted; !bitmap_is_empty(&left); left = bitmap_without(wanted, *held)) {
         unsigned p = (unsigned)bitmap_next(&left, 0);
-        struct partition *next = shard->node->partitions[p];
+        struct partition *next = shard_node(shard)->partitions[p];
         if (!take_try(shard, next)) {
             leave(shard, held);
             return false;
@@ -698,15 +715,15 @@ static bool take_with_targets(struct shard *shard, unsigned partition, struct bi
 /* False: somebody else has it, or there is more to do. */
 static bool take_in_one(struct shard *shard, unsigned p, int64_t until_us)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     uint64_t bit = UINT64_C(1) << (p & 63);
     struct bitmap256 held;
     if (!take_with_targets(shard, p, &held)) return false;
     atomic_fetch_and(&cluster->arrived[p / 64], ~bit); /* what comes now is news */
-    bool more = look_into(shard, &cluster->places[p], shard->node->partitions[p], until_us);
+    bool more = look_into(shard, &cluster->places[p], shard_node(shard)->partitions[p], until_us);
     if (more) atomic_fetch_or(&cluster->arrived[p / 64], bit);
-    if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
-    note_arrival(shard);
+    if (UNLIKELY(shard_env(shard)->has_effects)) wait_unit_ends(shard, &held);
+    memory_note_arrival(shard);
     leave(shard, &held);
     return !more;
 }
@@ -718,7 +735,8 @@ static int list_arrived(const struct shard *shard, uint16_t ids[PARTITION_COUNT]
     int count = 0;
     shard_share(shard, &first, &end);
     for (unsigned word = first / 64; word * 64 < end; word++) {
-        uint64_t bits = atomic_load_explicit(&shard->node->cluster->arrived[word], memory_order_relaxed);
+        uint64_t bits =
+            atomic_load_explicit(&shard_node(shard)->cluster->arrived[word], memory_order_relaxed);
         for (; bits; bits &= bits - 1) {
             unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
             if (p >= first && p < end) ids[count++] = (uint16_t)p;
@@ -732,20 +750,20 @@ static void take_in(struct shard *shard)
 {
     uint16_t ids[2 * PARTITION_COUNT];
     int at = 0, count = list_arrived(shard, ids);
-    for (; at < count && ids[at] < shard->merge_cursor; at++) ids[count + at] = ids[at];
-    shard->merge_cursor = 0;
+    for (; at < count && ids[at] < peers_state(shard)->merge_cursor; at++) ids[count + at] = ids[at];
+    peers_state(shard)->merge_cursor = 0;
     if (!count) return;
-    int64_t until_us = io_monotonic_us(shard->io) + STEP_US;
+    int64_t until_us = io_monotonic_us(shard_io(shard)) + STEP_US;
     unsigned light = 0;
     for (int end = count + at, warm = 0; at < end; at++, light >>= 1) {
         if (!warm)
             warm = peers_warm_places(shard, ids + at,
                                      end - at < PEERS_WARM_PLACES ? end - at : PEERS_WARM_PLACES, &light);
         bool is_done = take_in_one(shard, ids[at], until_us);
-        shard->merges_soon |= !is_done;
+        peers_state(shard)->merges_soon |= !is_done;
         if (--warm && is_done && light & 1) continue;
-        if (at + 1 < end && io_monotonic_us(shard->io) >= until_us) {
-            shard->merge_cursor = ids[at] + 1u;
+        if (at + 1 < end && io_monotonic_us(shard_io(shard)) >= until_us) {
+            peers_state(shard)->merge_cursor = ids[at] + 1u;
             return;
         }
     }
@@ -756,7 +774,7 @@ static void take_in(struct shard *shard)
 /* False: it goes on later. */
 static bool put_frame(struct shard *shard, struct cluster_frame *frame)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     uint32_t count = frame->count; /* with its last batch the frame is the actor's again */
     for (uint32_t i = frame->done; i < count; i++) {
         struct cluster_batch *batch = &frame->batches[i];
@@ -764,8 +782,8 @@ static bool put_frame(struct shard *shard, struct cluster_frame *frame)
         struct cluster_place *place = &cluster->places[p];
         frame->done = i;
         if (place_mode(place) != PLACE_SERVES) /* the node joins anew: the copy will have it */
-            cluster_batch_done(cluster, shard->index, batch);
-        else if ((MUTANT(whole_in_parts) && i > 0 && io_monotonic_us(shard->io) % 65536 > 4096) ||
+            cluster_batch_done(cluster, shard_index(shard), batch);
+        else if ((MUTANT(whole_in_parts) && i > 0 && io_monotonic_us(shard_io(shard)) % 65536 > 4096) ||
                  !put_in(shard, place, batch))
             return false;
     }
@@ -775,63 +793,60 @@ static bool put_frame(struct shard *shard, struct cluster_frame *frame)
 static void use_frame(struct shard *shard, const struct cluster_frame *frame, struct bitmap256 *used)
 {
     for (uint32_t i = 0; i < frame->count; i++) bitmap_add(used, frame->batches[i].changes.partition);
-    if (shard->excludes) take_use(shard, used);
+    take_use(shard, used);
 }
 
 /* Holds all partitions meanwhile, as a script does: others see all of a frame, or nothing. */
 static void take_whole(struct shard *shard)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 used = {0};
     if (!cluster->coming) cluster->coming = inbox_take(&cluster->whole);
     if (LIKELY(!cluster->coming)) return;
-    shard->merges_soon = true;
-    bool is_busy = shard->alone ? shard->holders || !bitmap_is_empty(&shard->cuts) : !take_all(shard);
+    peers_state(shard)->merges_soon = true;
+    bool is_busy = !take_everything(shard);
     atomic_store_explicit(&cluster->awaits_all, is_busy, memory_order_relaxed);
     if (is_busy) return;
-    int64_t until_us = io_monotonic_us(shard->io) + STEP_US;
+    int64_t until_us = io_monotonic_us(shard_io(shard)) + STEP_US;
     do {
         struct letter *next = cluster->coming->next;
         struct cluster_frame *frame = OWNER_OF(cluster->coming, struct cluster_frame, letter);
         use_frame(shard, frame, &used);
         if (!put_frame(shard, frame)) break;
         cluster->coming = next;
-    } while (cluster->coming && io_monotonic_us(shard->io) < until_us);
-    if (UNLIKELY(shard->env.has_effects)) {
+    } while (cluster->coming && io_monotonic_us(shard_io(shard)) < until_us);
+    if (UNLIKELY(shard_env(shard)->has_effects)) {
         used = bitmap_all();
-        if (shard->excludes) take_use(shard, &used);
+        take_use(shard, &used);
         wait_unit_ends(shard, &used);
     }
-    note_arrival(shard);
-    if (shard->excludes)
-        take_end_exclusive(shard, &used);
-    else
-        leave(shard, &used);
+    memory_note_arrival(shard);
+    take_leave_everything(shard, &used);
 }
 
 static void settle(struct shard *shard)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     unsigned first, end;
-    shard->settles_at_us = shard->now_monotonic_us + SETTLE_US;
+    peers_state(shard)->settles_at_us = shard_monotonic_us(shard) + SETTLE_US;
     if (UNLIKELY(atomic_load_explicit(&cluster->awaits_all, memory_order_relaxed))) return;
     shard_share(shard, &first, &end);
-    bool goes_on = shard->settle_cursor > first && shard->settle_cursor < end;
+    bool goes_on = peers_state(shard)->settle_cursor > first && peers_state(shard)->settle_cursor < end;
     uint64_t dropped = 0;
-    shard->unsettled = goes_on;
-    if (goes_on) first = shard->settle_cursor;
-    shard->settle_cursor = 0;
+    peers_state(shard)->unsettled = goes_on;
+    if (goes_on) first = peers_state(shard)->settle_cursor;
+    peers_state(shard)->settle_cursor = 0;
     for (unsigned p = first; p < end; p++) {
         if (dropped > SETTLE_BYTES) {
-            shard->settle_cursor = p;
-            shard->settles_at_us = shard->now_monotonic_us;
-            shard->unsettled = true;
+            peers_state(shard)->settle_cursor = p;
+            peers_state(shard)->settles_at_us = shard_monotonic_us(shard);
+            peers_state(shard)->unsettled = true;
             return;
         }
         struct merge *merge = &cluster->places[p].merge;
         if (UNLIKELY(atomic_load_explicit(&cluster->places[p].holds_back, memory_order_relaxed))) {
             atomic_fetch_or(&cluster->arrived[p / 64], UINT64_C(1) << (p & 63)); /* for the next turn */
-            shard->merges_soon = shard->unsettled = true;
+            peers_state(shard)->merges_soon = peers_state(shard)->unsettled = true;
         }
         if (!merge_bytes(merge)) continue; /* an index that is empty keeps its tables for a second */
         struct bitmap256 held;
@@ -839,31 +854,33 @@ static void settle(struct shard *shard)
             dropped += merge_bytes(merge);
             settle_place(cluster, &cluster->places[p]);
             dropped -= merge_bytes(merge);
-            if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &held);
+            if (UNLIKELY(shard_env(shard)->has_effects)) wait_unit_ends(shard, &held);
             leave(shard, &held);
         }
-        shard->unsettled |= !merge_seems_settled(merge);
+        peers_state(shard)->unsettled |= !merge_seems_settled(merge);
     }
 }
 
-void peers_step(struct shard *shard)
+static void peers_step(struct shard *shard)
 {
-    if (LIKELY(!shard->node->cluster)) return;
-    shard->merges_soon = shard->has_copied = false;
+    peers_state(shard)->merges_soon = peers_state(shard)->has_copied = false;
     take_in(shard);
-    if (shard->index == 0) take_whole(shard);
-    if (shard->now_monotonic_us >= shard->settles_at_us) settle(shard);
+    if (shard_index(shard) == 0) take_whole(shard);
+    if (shard_monotonic_us(shard) >= peers_state(shard)->settles_at_us) settle(shard);
     peers_verify(shard);
 }
 
 /* ---- turns ---- */
 
-void peers_begin(struct shard *shard)
+static void peers_begin(struct shard *shard)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     if (!cluster) return;
-    atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard->index);
-    shard->env.peers = &shard->node->peers;
+    atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard_index(shard));
+    shard_env(shard)->peers = &shard_node(shard)->peers;
+    service_set_active(shard, &peers_service, true);
+    sink_set_open(shard, &peers_service, true);
+    shard_set_mode(shard, SHARD_IS_WOKEN, true);
 }
 
 bool peers_lost_track(const struct node *node, const struct session *session)
@@ -926,67 +943,143 @@ static const char *answer_of(const struct shard *shard, const struct session *se
 {
     const struct command_wait *wants = &session->waiter->wants;
     if (wants->seen) {
-        enum peers_seen seen = peers_see(shard->node, wants->state, wants->seen);
+        enum peers_seen seen = peers_see(shard_node(shard), wants->state, wants->seen);
         return seen == PEERS_AWAITED ? NULL : seen == PEERS_SEEN ? ":1\r\n" : "-" PEERS_GONE_ERROR "\r\n";
     }
-    int64_t count = wait_count_copies(shard->node, session, wants->offset);
+    int64_t count = wait_count_copies(shard_node(shard), session, wants->offset);
     snprintf(text, 24, ":%lld\r\n", (long long)count);
-    return count >= wants->peers || peers_lost_track(shard->node, session) ? text : NULL;
+    return count >= wants->peers || peers_lost_track(shard_node(shard), session) ? text : NULL;
 }
 
 /* Who waits with WAIT or SESSION WAIT. */
 static void answer_waiters(struct shard *shard)
 {
-    struct cluster *cluster = shard->node->cluster;
-    uint64_t own = UINT64_C(1) << shard->index;
+    struct cluster *cluster = shard_node(shard)->cluster;
+    uint64_t own = UINT64_C(1) << shard_index(shard);
     char text[24];
-    if (shard->awaits_peers) atomic_fetch_or(&cluster->waiters, own); /* before it looks */
-    if (shard->awaits_news) atomic_fetch_or(&cluster->seekers, own);
-    cluster->lanes[shard->index].wakes |= shard->awaits_peers_anew;
-    shard->awaits_peers = shard->awaits_peers_anew = shard->awaits_news = false;
-    for (struct session *s = shard->sessions; s; s = s->all_next) {
+    if (peers_state(shard)->awaits_peers) atomic_fetch_or(&cluster->waiters, own); /* before it looks */
+    if (peers_state(shard)->awaits_news) atomic_fetch_or(&cluster->seekers, own);
+    cluster->lanes[shard_index(shard)].wakes |= peers_state(shard)->awaits_peers_anew;
+    peers_state(shard)->awaits_peers = peers_state(shard)->awaits_peers_anew =
+        peers_state(shard)->awaits_news = false;
+    for (struct session *s = shard_sessions(shard); s; s = s->all_next) {
         if (s->block != SESSION_WAITS_KEYS || !(s->waiter->wants.peers || s->waiter->wants.seen)) continue;
         const char *answer = answer_of(shard, s, text);
         if (answer)
             wait_answer_now(shard, s->waiter, answer);
         else
-            *(s->waiter->wants.seen ? &shard->awaits_news : &shard->awaits_peers) = true;
+            *(s->waiter->wants.seen ? &peers_state(shard)->awaits_news : &peers_state(shard)->awaits_peers) =
+                true;
     }
 }
 
-void peers_look(struct shard *shard)
+static void peers_look(struct shard *shard)
 {
-    struct cluster *cluster = shard->node->cluster;
-    if (LIKELY(!cluster)) return;
-    if (UNLIKELY(shard->awaits_peers || shard->awaits_news)) answer_waiters(shard);
-    shard->untold_since_ms = shard->env.floor_ms =
-        cluster_turn_begins(cluster, shard->index, suspended_since_ms(shard));
-    shard->env.replica =
+    struct cluster *cluster = shard_node(shard)->cluster;
+    if (UNLIKELY(peers_state(shard)->awaits_peers || peers_state(shard)->awaits_news)) answer_waiters(shard);
+    peers_state(shard)->untold_since_ms = shard_env(shard)->floor_ms =
+        cluster_turn_begins(cluster, shard_index(shard), suspended_since_ms(shard));
+    shard_env(shard)->replica =
         atomic_load(&cluster->replica); /* first: a new life begins when the old one serves no more */
-    shard->tells = atomic_load(&cluster->serves) && !shard->loader;
-    shard->joins = !shard->tells;
-    shard->is_apart = shard->tells && atomic_load(&cluster->apart) == shard->env.replica;
+    peers_state(shard)->tells = atomic_load(&cluster->serves) && !shard_has_mode(shard, SHARD_LOADING);
+    service_set_gate(shard, &peers_service, !peers_state(shard)->tells);
+    shard_set_mode(shard, SHARD_INCOMPLETE, !peers_state(shard)->tells);
+    peers_state(shard)->is_apart =
+        peers_state(shard)->tells && atomic_load(&cluster->apart) == shard_env(shard)->replica;
     /* Last: who sees that the node serves sees the time that it has taken from its cluster. */
-    shard_set_time(shard, cluster_time_us(cluster, shard->now_us, shard->now_monotonic_us));
-    if (UNLIKELY(!shard->env.replica))
-        shard->env.now_ms = STAMP_EPOCH_MS; /* its clock may be wrong: nothing dies */
-    if (UNLIKELY(!atomic_load_explicit(&cluster->loaded, memory_order_relaxed)) && shard->index == 0 &&
-        !load_is_under_way(shard->node))
+    shard_set_time(shard, cluster_time_us(cluster, shard_now_us(shard), shard_monotonic_us(shard)));
+    if (UNLIKELY(!shard_env(shard)->replica))
+        shard_env(shard)->now_ms = STAMP_EPOCH_MS; /* its clock may be wrong: nothing dies */
+    if (UNLIKELY(!atomic_load_explicit(&cluster->loaded, memory_order_relaxed)) && shard_index(shard) == 0 &&
+        !load_is_under_way(shard_node(shard)))
         peers_loaded(shard);
 }
 
-void peers_rest(struct shard *shard)
+static void peers_rest(struct shard *shard)
 {
-    struct cluster *cluster = shard->node->cluster;
-    if (LIKELY(!cluster)) return;
-    struct log_lane *lane = &cluster->lanes[shard->index];
-    cluster_turn_ends(cluster, shard->index, suspended_since_ms(shard));
+    struct cluster *cluster = shard_node(shard)->cluster;
+    struct log_lane *lane = &cluster->lanes[shard_index(shard)];
+    cluster_turn_ends(cluster, shard_index(shard), suspended_since_ms(shard));
     if (LIKELY(!lane->wakes)) return;
     lane->wakes = false;
     cluster_wake(cluster);
 }
 
+/* ---- the service ---- */
+
+static int64_t due_us(const struct shard *shard)
+{
+    const struct peers_shard *own = peers_state(shard);
+    if (own->awaits_peers_anew || own->merge_cursor || own->has_copied) return SERVICE_AT_ONCE;
+    int64_t at_us = peers_verify_at_us(shard), soon_us = shard_monotonic_us(shard) + RETRY_US;
+    if (own->unsettled && own->settles_at_us < at_us) at_us = own->settles_at_us;
+    return own->merges_soon && soon_us < at_us ? soon_us : at_us;
+}
+
+/* The wall clock, or the cluster's time if that is wrong. */
+static int64_t adjust_clock_us(const struct node *node, struct io *io, int64_t wall_us)
+{
+    return node->cluster ? cluster_time_us(node->cluster, wall_us, io_monotonic_us(io)) : wall_us;
+}
+
+static void client_waits(struct shard *shard, const struct command_wait *wants)
+{
+    struct peers_shard *own = peers_state(shard);
+    if (wants->peers && shard_node(shard)->cluster) own->awaits_peers = own->awaits_peers_anew = true;
+    if (wants->seen) own->awaits_news = own->awaits_peers_anew = true;
+}
+
+static int64_t count_copies(const struct node *node, const struct session *session, uint64_t offset)
+{
+    return peers_with(node, session);
+}
+
+static bool may_evict(const struct shard *shard, const struct partition *partition)
+{
+    return peers_let_evict(shard_node(shard), partition);
+}
+
+static const char *refuse(const struct shard *shard, const struct session *session,
+                          const struct command *command)
+{
+    if (!service_needs_data(session, command)) return NULL;
+    return "LOADING This node is joining its cluster, and has not got all data yet";
+}
+
+static const struct change_sink sink = {
+    .annotate = peers_tell, .commit = peers_unit_ends, .suspend = peers_suspend, .resume = peers_resume};
+
+const struct service peers_service = {
+    .state_bytes = sizeof(struct peers_shard),
+    .sink = &sink,
+    .start = peers_begin,
+    .client_waits = client_waits,
+    .count_copies = count_copies,
+    .due_us = due_us,
+    .begin = peers_look,
+    .background = peers_step,
+    .end = peers_rest,
+    .adjust_clock_us = adjust_clock_us,
+    .prefetch = peers_prefetch,
+    .reserve = peers_reserve,
+    .may_evict = may_evict,
+    .published = peers_publish,
+    .refuse = refuse,
+};
+
 /* ---- the node ---- */
+
+struct archive_standing peers_standing(void *context)
+{
+    const struct node *node = context;
+    const struct cluster *cluster = node->cluster;
+    bool serves = atomic_load(&cluster->serves); /* first: a new life has its replica before it serves */
+    bool has_founded = serves && !atomic_load(&cluster->copies_taken);
+    return (struct archive_standing){.life = serves ? atomic_load(&cluster->replica) : 0,
+                                     .is_aside = atomic_load(&cluster->aside_ms) != 0,
+                                     .lineage = cluster_lineage(atomic_load(&cluster->id)),
+                                     .founded_ms = has_founded ? atomic_load(&node->loading.newest_ms) : 0};
+}
 
 static void arrived(void *context, const struct bitmap256 *partitions)
 {

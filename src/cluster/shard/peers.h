@@ -13,7 +13,32 @@
 
 #include "cluster/cluster.h"
 #include "cluster/token.h"
-#include "shard/internal.h"
+#include "persist/archive/archive.h"
+#include "shard/control.h"
+#include "shard/execute.h"
+#include "shard/sink.h"
+
+extern const struct service peers_service;
+
+/* The service's state on one shard. */
+struct peers_shard {
+    struct session_untold *suspended; /* units of which other nodes have yet to hear */
+    int64_t untold_since_ms;          /* stamps of the one that runs are not older */
+    int64_t settles_at_us, copies_at_us;
+    uint16_t settle_cursor, merge_cursor; /* partitions at which it goes on; 0: it has come to the end */
+    bool tells;                           /* what it changes goes to other nodes; else the node is joining */
+    bool is_apart;                        /* its node goes on alone */
+    bool merges_soon;                     /* something waits for partitions of its share */
+    bool unsettled;                       /* ... or has to be forgotten there */
+    bool has_copied; /* for a newcomer, in this turn: it goes on in the next one, at once */
+    bool awaits_peers, awaits_peers_anew; /* clients wait for other nodes: WAIT */
+    bool awaits_news;                     /* ... for what these have changed: SESSION WAIT */
+};
+
+static inline struct peers_shard *peers_state(const struct shard *shard)
+{
+    return service_state(shard, &peers_service);
+}
 
 /* Start-up, before there are shards. False: `error`. Nothing happens without cluster-node-id. */
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len);
@@ -21,36 +46,13 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
 const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next);
 void peers_stop(struct node *node);  /* the shards have ended: the others get what they have changed */
 void peers_close(struct node *node); /* no actor runs any more */
+struct archive_standing peers_standing(void *node); /* for persist_open() */
 
-/* The wall clock, or the cluster's time if that is wrong. Any thread, with its own `io`. */
-static inline int64_t peers_time_us(const struct node *node, struct io *io)
-{
-    int64_t wall_us = io_realtime_us(io);
-    return LIKELY(!node->cluster) ? wall_us : cluster_time_us(node->cluster, wall_us, io_monotonic_us(io));
-}
-
-void peers_begin(struct shard *shard); /* before its first turn */
-void peers_look(struct shard *shard);  /* at the beginning of each turn */
-void peers_step(struct shard *shard);  /* keeps house */
-void peers_rest(struct shard *shard);  /* at the end of each turn */
-
-/* Not while a copy of the partition is on its way here: it would be one of nothing whole. */
-bool peers_let_evict(const struct node *node, const struct partition *partition);
 /* Above so much of maxmemory, dead keys that are kept for a silent peer are evicted, by any policy. */
 #define PEERS_CROWDED(limit) ((limit) - (limit) / 4)
-/* A change of a partition that is held. Stamps it, and tells the others if it was made here. */
-void peers_tell(struct shard *shard, struct record *record);
-/* So is a message: the channel's partition is held. */
-void peers_publish(struct shard *shard, enum topic_kind kind, struct slice channel, struct slice message);
 
-/* Is there room to remember what this command, a write, will change? False: it must not run. */
-bool peers_reserve(const struct shard *shard, const struct session *session,
-                   const struct command_context *ctx);
-/* It stands still while others have their turns, and goes on: other nodes get it as a whole. */
-void peers_suspend(struct shard *shard, struct session_untold *unit);
-void peers_resume(struct shard *shard, struct session_untold *unit);
 /* Commands that may change these keys come next. */
-void peers_prefetch(const struct shard *shard);
+void peers_prefetch(const struct shard *shard, const struct request *batch, uint32_t count);
 
 /* ---- peers_events.c ---- */
 /* Another node's message has arrived, or its change is in. */

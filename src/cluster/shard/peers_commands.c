@@ -19,27 +19,27 @@ void cmd_wait(struct command_context *ctx)
     if (!command_arg_int(ctx, 1, &wait.peers) || !command_arg_timeout_ms(ctx, 2, &wait.timeout_ms)) return;
     /* What its own transaction or script has written is told when that ends. */
     const struct shard *shard = ctx->shard;
-    wait.offset = followers_offset(shard->node);
-    int64_t count =
-        shard->untold || shard->unfed ? 0 : wait_count_copies(shard->node, ctx->session, wait.offset);
-    if (count >= wait.peers || peers_lost_track(shard->node, ctx->session) || !command_wait(ctx, &wait))
+    wait.offset = followers_offset(shard_node(shard));
+    bool is_unsent = sink_is_dirty(shard, &peers_service) || sink_is_dirty(shard, &followers_service);
+    int64_t count = is_unsent ? 0 : wait_count_copies(shard_node(shard), ctx->session, wait.offset);
+    if (count >= wait.peers || peers_lost_track(shard_node(shard), ctx->session) || !command_wait(ctx, &wait))
         reply_integer(ctx->reply, count);
 }
 
 /* What its client may have seen on this node. One that is alone has nothing to tell others. */
 void cmd_session_token(struct command_context *ctx)
 {
-    const struct cluster *cluster = ctx->shard->node->cluster;
+    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
     struct token token = {0};
     char text[TOKEN_TEXT_MAX];
-    if (cluster) peers_token(ctx->shard->node, ctx->session, &token);
+    if (cluster) peers_token(shard_node(ctx->shard), ctx->session, &token);
     reply_bulk(ctx->reply, text, token_write(&token, cluster ? atomic_load(&cluster->id) : 0, text));
 }
 
 /* SESSION WAIT token timeout: 1 when this node has all that it names, 0 when the time is over. */
 void cmd_session_wait(struct command_context *ctx)
 {
-    const struct cluster *cluster = ctx->shard->node->cluster;
+    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
     struct command_wait wait = {.too_late = ":0\r\n"};
     struct token token;
     if (!command_arg_timeout_ms(ctx, 3, &wait.timeout_ms)) return;
@@ -47,7 +47,8 @@ void cmd_session_wait(struct command_context *ctx)
         reply_error(ctx->reply, "ERR This is no token of this cluster");
         return;
     }
-    enum peers_seen seen = token.count ? peers_see(ctx->shard->node, token.entries, token.count) : PEERS_SEEN;
+    enum peers_seen seen =
+        token.count ? peers_see(shard_node(ctx->shard), token.entries, token.count) : PEERS_SEEN;
     if (seen == PEERS_GONE) {
         reply_error(ctx->reply, PEERS_GONE_ERROR);
         return;
@@ -64,7 +65,7 @@ void cmd_session_wait(struct command_context *ctx)
 
 static struct cluster *cluster_of(struct command_context *ctx)
 {
-    struct cluster *cluster = ctx->shard->node->cluster;
+    struct cluster *cluster = shard_node(ctx->shard)->cluster;
     if (!cluster) cmd_without_cluster_mode(ctx);
     return cluster;
 }

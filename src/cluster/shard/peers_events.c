@@ -2,7 +2,6 @@
  * peers.h. */
 #include "cluster/shard/peers.h"
 
-#include "shard/pubsub/pubsub.h"
 #include "store/internal.h"
 
 static void show_message(struct shard *shard, const struct record *record)
@@ -86,6 +85,6 @@ static void show_event(struct store_env *env, uint8_t db, const struct record *r
 void peers_show(struct shard *shard, struct partition *partition, uint8_t db, const struct record *record)
 {
     if (record->op == RECORD_MESSAGE) show_message(shard, record);
-    show_event(&shard->env, db, record);
-    if (shard->env.event_classes & CONFIG_EVENT_GENERIC) show_consequence(partition, db, record);
+    show_event(shard_env(shard), db, record);
+    if (shard_env(shard)->event_classes & CONFIG_EVENT_GENERIC) show_consequence(partition, db, record);
 }

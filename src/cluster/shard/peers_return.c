@@ -13,6 +13,7 @@
 #include <stdio.h>
 
 #include "base/mutant.h"
+#include "persist/shard/persist.h"
 #include "shard/take.h"
 #include "store/internal.h"
 #include "crdt/merge_list.h"
@@ -56,7 +57,7 @@ static struct slice describe(struct reply *room, struct cluster_place *place)
 void peers_log_own(const struct shard *shard, struct cluster_place *place)
 {
     struct reply room = {0};
-    if (!shard->follows) return;
+    if (!persist_follows(shard)) return;
     mutate_tell_heard(place->merge.partition, 0, describe(&room, place), NULL, 0);
     reply_free(&room);
 }
@@ -69,9 +70,9 @@ void peers_log_cause(struct shard *shard, struct cluster_place *place, uint8_t d
     int count = recall_args_count(change);
     for (int i = 0; i < count; i++) args[1 + i] = change->args[i];
     place->has_effects = false;
-    shard->env.applied = change; /* for its stamp, and what it had seen */
+    shard_env(shard)->applied = change; /* for its stamp, and what it had seen */
     mutate_tell_heard(place->merge.partition, db, change->key, args, 1 + count);
-    shard->env.applied = NULL;
+    shard_env(shard)->applied = NULL;
 }
 
 void peers_add_heard(const struct merge *merge, struct record *record)
@@ -180,7 +181,7 @@ void peers_hear(void *context, const struct partition *partition, const struct r
 
 void peers_recall(struct shard *shard, struct cluster_place *place)
 {
-    const struct record *change = shard->env.applied;
+    const struct record *change = shard_env(shard)->applied;
     if (!change) return;
     if (change->flags & RECORD_STAMPED) {
         if (change->stamp <= merge_heard(&place->merge, stamp_replica(change->stamp)))
@@ -192,7 +193,7 @@ void peers_recall(struct shard *shard, struct cluster_place *place)
                (record_arg_int(change, 0) != RECORD_EXPIRED && record_arg_int(change, 0) != RECORD_EVICTED)) {
         return; /* else what was done to the key before has died with it */
     }
-    recall(shard->node->cluster, place, change);
+    recall(shard_node(shard)->cluster, place, change);
 }
 
 void peers_remember_past(const struct cluster *cluster, struct cluster_place *place)
@@ -235,8 +236,8 @@ static void find_newest(const struct cluster *cluster, const struct merge *merge
  * that may be wrong. */
 void peers_loaded(struct shard *shard)
 {
-    struct cluster *cluster = shard->node->cluster;
-    const struct node_loading *loading = &shard->node->loading;
+    struct cluster *cluster = shard_node(shard)->cluster;
+    const struct node_loading *loading = &shard_node(shard)->loading;
     uint64_t any = STAMP_NEVER, own = STAMP_NEVER;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         find_newest(cluster, &cluster->places[p].merge, &any, &own);
@@ -366,7 +367,7 @@ bool peers_make(struct shard *shard, const struct record *record)
     struct reply reply;
     spell(&words, record);
     reply_init(&reply, 2);
-    struct command_context ctx = shard->ctx;
+    struct command_context ctx = *shard_context(shard);
     ctx.argv = words.argv;
     ctx.argc = words.argc;
     ctx.command = command_lookup(words.argv[0].ptr, words.argv[0].len);
@@ -431,7 +432,7 @@ static bool make(void *context, const struct record *record)
 static bool is_closed(void *context, uint16_t replica)
 {
     const struct maker *m = context;
-    return atomic_load(&m->shard->node->cluster->reports[replica].is_closed);
+    return atomic_load(&shard_node(m->shard)->cluster->reports[replica].is_closed);
 }
 
 /* Until all members have the same of this node's earlier lives, some may get more of them. */
@@ -447,7 +448,7 @@ static bool lives_are_closed(const struct cluster *cluster, const struct cluster
 
 bool peers_return(struct shard *shard, struct cluster_place *place)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct returns_maker maker = {&(struct maker){shard, &place->merge}, make, is_closed, 0, 0};
     if (!lives_are_closed(cluster, place) && !MUTANT(returns_too_early)) {
         if (!place->awaits_closing && returns_are_news(&place->returns, &place->merge)) {
@@ -458,7 +459,7 @@ bool peers_return(struct shard *shard, struct cluster_place *place)
     }
     if (!merge_reserve(&place->merge)) return true;
     place->awaits_closing = false;
-    merge_set_replica(&place->merge, shard->env.replica);
+    merge_set_replica(&place->merge, shard_env(shard)->replica);
     returns_make(&place->returns, &place->merge, &maker);
     peers_log_own(shard, place);
     atomic_fetch_add_explicit(&cluster->returned_changes, maker.made, memory_order_relaxed);

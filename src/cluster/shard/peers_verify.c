@@ -19,6 +19,7 @@
  * A partition is summed up when it has been quiet for a while, in slices, and its sums are good until it
  * changes. Cost: a hundredth of the time until all are done, then nothing; 300 bytes for a partition.
  * Tests: test/blackbox/cluster_test.py. */
+#include "base/crc.h"
 #include "cluster/shard/peers.h"
 
 #include <stdarg.h>
@@ -149,9 +150,9 @@ static uint64_t sum_heard(const struct merge *merge)
 static bool is_settled(const struct shard *shard, const struct cluster_place *place,
                        const struct partition *partition)
 {
-    return shard->tells && place_mode(place) == PLACE_SERVES && merge_seems_settled(&place->merge) &&
-           !place->lacks_keys && !place->copies && !returns_any(&place->returns) &&
-           !partition_is_cut(partition);
+    return peers_state(shard)->tells && place_mode(place) == PLACE_SERVES &&
+           merge_seems_settled(&place->merge) && !place->lacks_keys && !place->copies &&
+           !returns_any(&place->returns) && !partition_is_cut(partition);
 }
 
 /* ---- telling ---- */
@@ -159,7 +160,7 @@ static bool is_settled(const struct shard *shard, const struct cluster_place *pl
 static void tell(struct shard *shard, uint16_t partition, uint16_t replica, enum cluster_check check,
                  const struct reply *bytes)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     size_t len = reply_len(bytes);
     struct cluster_piece *piece = bytes->failed ? NULL : malloc(sizeof *piece + len);
     if (!piece) return; /* another time */
@@ -167,7 +168,7 @@ static void tell(struct shard *shard, uint16_t partition, uint16_t replica, enum
         .partition = partition, .replica = replica, .check = check, .len = len, .capacity = len};
     memcpy(piece->bytes, bytes->begin, len);
     cluster_send_piece(cluster, piece);
-    cluster->lanes[shard->index].wakes = true;
+    cluster->lanes[shard_index(shard)].wakes = true;
 }
 
 static void put_head(struct reply *out, const struct cluster_place *place, unsigned slot)
@@ -178,7 +179,7 @@ static void put_head(struct reply *out, const struct cluster_place *place, unsig
 
 static void tell_sums(struct shard *shard, const struct cluster_place *place, uint16_t partition)
 {
-    const struct cluster *cluster = shard->node->cluster;
+    const struct cluster *cluster = shard_node(shard)->cluster;
     struct reply out;
     reply_init(&out, 2);
     put_head(&out, place, 0);
@@ -196,14 +197,15 @@ static bool sum_some(struct shard *shard, struct cluster_place *place, struct pa
                      int64_t ends_us)
 {
     struct cluster_sums *sums = &place->sums;
-    int64_t until_ms = (shard->env.now_ms / PERIOD_MS + 2) * PERIOD_MS, now_us = shard->now_monotonic_us;
+    int64_t until_ms = (shard_env(shard)->now_ms / PERIOD_MS + 2) * PERIOD_MS,
+            now_us = shard_monotonic_us(shard);
     if (!is_settled(shard, place, partition)) return false;
     if (sums->sequence != partition->sequence || sums->until_ms != until_ms)
         *sums =
             (struct cluster_sums){.sequence = partition->sequence, .until_ms = until_ms, .since_us = now_us};
     if (sums->is_done) return false;
     if (now_us < sums->since_us + QUIET_US) return true;
-    while (sums->db < partition->databases && io_monotonic_us(shard->io) < ends_us) {
+    while (sums->db < partition->databases && io_monotonic_us(shard_io(shard)) < ends_us) {
         sums->cursor = partition_scan(partition, sums->db, sums->cursor, add_key, sums);
         sums->db += sums->cursor == 0;
     }
@@ -214,20 +216,20 @@ static bool sum_some(struct shard *shard, struct cluster_place *place, struct pa
 
 void peers_verify(struct shard *shard)
 {
-    struct cluster_verifier *own = &shard->node->cluster->verifiers[shard->index];
+    struct cluster_verifier *own = &shard_node(shard)->cluster->verifiers[shard_index(shard)];
     unsigned first, end;
-    if (!shard->tells || shard->now_monotonic_us < own->at_us) return;
-    int64_t began_us = io_monotonic_us(shard->io), now_us = began_us;
+    if (!peers_state(shard)->tells || shard_monotonic_us(shard) < own->at_us) return;
+    int64_t began_us = io_monotonic_us(shard_io(shard)), now_us = began_us;
     own->has_more = false;
     shard_share(shard, &first, &end);
     for (unsigned looked = first; looked < end && now_us < began_us + SLICE_US; looked++) {
         if (own->next < first || own->next >= end) own->next = first;
-        struct partition *partition = shard->node->partitions[own->next++];
-        struct cluster_place *place = &shard->node->cluster->places[partition->id];
+        struct partition *partition = shard_node(shard)->partitions[own->next++];
+        struct cluster_place *place = &shard_node(shard)->cluster->places[partition->id];
         if (!take_try(shard, partition)) continue;
         own->has_more |= sum_some(shard, place, partition, began_us + SLICE_US);
         take_leave(shard, partition);
-        now_us = io_monotonic_us(shard->io);
+        now_us = io_monotonic_us(shard_io(shard));
     }
     bool is_cut = now_us >= began_us + SLICE_US;
     own->has_more |= is_cut;
@@ -236,8 +238,9 @@ void peers_verify(struct shard *shard)
 
 int64_t peers_verify_at_us(const struct shard *shard)
 {
-    const struct cluster_verifier *own = &shard->node->cluster->verifiers[shard->index];
-    return own->has_more && shard->tells ? own->at_us : INT64_MAX; /* who joins need not wake up for it */
+    const struct cluster_verifier *own = &shard_node(shard)->cluster->verifiers[shard_index(shard)];
+    return own->has_more && peers_state(shard)->tells ? own->at_us
+                                                      : INT64_MAX; /* who joins need not wake up for it */
 }
 
 /* ---- judging ---- */
@@ -298,7 +301,7 @@ static bool find_key(struct slice keys, uint8_t db, struct slice wanted, struct 
 static bool tell_again(struct shard *shard, struct cluster_place *place, struct partition *partition,
                        uint8_t db, struct slice name)
 {
-    const struct key key = {name, key_hash(&shard->env, name), db};
+    const struct key key = {name, key_hash(shard_env(shard), name), db};
     struct entry entry;
     size_t len;
     if (!merge_reserve(&place->merge) || !entry_find(&entry, partition, &key)) return false;
@@ -316,7 +319,7 @@ static bool tell_again(struct shard *shard, struct cluster_place *place, struct 
 
 __attribute__((format(printf, 2, 3))) static void say(const struct shard *shard, const char *format, ...)
 {
-    const struct cluster *cluster = shard->node->cluster;
+    const struct cluster *cluster = shard_node(shard)->cluster;
     char line[300];
     va_list args;
     va_start(args, format);
@@ -328,7 +331,7 @@ __attribute__((format(printf, 2, 3))) static void say(const struct shard *shard,
 static void name_key(const struct shard *shard, const struct cluster_piece *piece, uint8_t db,
                      struct slice name, const char *what)
 {
-    if (!shard->config.telemetry_keys) name = SLICE("(named with telemetry-keys yes)");
+    if (!shard_config(shard)->telemetry_keys) name = SLICE("(named with telemetry-keys yes)");
     say(shard, "Node %u and this one differ in database %u, key %.*s: %s. This is a bug of weft",
         member_node(piece->replica), db, (int)(name.len < 100 ? name.len : 100), name.ptr, what);
 }
@@ -336,7 +339,7 @@ static void name_key(const struct shard *shard, const struct cluster_piece *piec
 static void judge(struct shard *shard, struct cluster_place *place, struct partition *partition,
                   const struct cluster_piece *piece, struct slice ours)
 {
-    struct cluster *cluster = shard->node->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     const struct slice theirs = {(const char *)piece->bytes + sizeof(struct check_head),
                                  piece->len - sizeof(struct check_head)};
     struct slice rest = ours, name;
@@ -377,7 +380,7 @@ void peers_check(struct shard *shard, struct cluster_place *place, struct partit
         while (slot < PARTITION_SLOTS &&
                !memcmp(theirs + slot * sizeof(uint32_t), &sums->slots[slot], sizeof(uint32_t)))
             slot++;
-        atomic_fetch_add_explicit(&shard->node->cluster->compared_partitions, 1, memory_order_relaxed);
+        atomic_fetch_add_explicit(&shard_node(shard)->cluster->compared_partitions, 1, memory_order_relaxed);
         if (slot == PARTITION_SLOTS) return;
     } else {
         slot = head.slot % PARTITION_SLOTS;

@@ -13,12 +13,13 @@ static void prefetch_place(const struct cluster_place *place)
         prefetch_to_write((const char *)place + at);
 }
 
-void peers_prefetch(const struct shard *shard)
+void peers_prefetch(const struct shard *shard, const struct request *batch, uint32_t count)
 {
-    const struct cluster_place *places = shard->node->cluster->places;
-    for (int step = 0; step < 2 + shard->alone; step++) {
-        for (uint32_t i = 0; i < shard->request_count; i++) {
-            const struct request *request = &shard->requests[i];
+    if (!peers_state(shard)->tells) return;
+    const struct cluster_place *places = shard_node(shard)->cluster->places;
+    for (int step = 0; step < 2 + shard_is_alone(shard); step++) {
+        for (uint32_t i = 0; i < count; i++) {
+            const struct request *request = &batch[i];
             if (!request->staged || !(request->command->flags & COMMAND_WRITE)) continue;
             if (step == 0) prefetch_place(&places[request->partition]);
             merge_prefetch(&places[request->partition].merge, request->key.hash, step);
@@ -89,18 +90,18 @@ static bool warm_batch(struct warming *all, const struct merge *merge, const str
 
 int peers_warm_places(struct shard *shard, const uint16_t *ids, int count, unsigned *light)
 {
-    struct cluster_place *places = shard->node->cluster->places;
+    struct cluster_place *places = shard_node(shard)->cluster->places;
     struct warming all;
     int done = all.count = 0;
     for (int i = 0; i < count; i++) {
         prefetch_place(&places[ids[i]]);
         __builtin_prefetch(&places[ids[i]].returns);
-        partition_prefetch(shard->node->partitions[ids[i]]);
-        prefetch_to_write(&shard->node->partitions[ids[i]]->holder);
+        partition_prefetch(shard_node(shard)->partitions[ids[i]]);
+        prefetch_to_write(&shard_node(shard)->partitions[ids[i]]->holder);
     }
     for (*light = 0; done < count && all.count < WARM_CHANGES * 3 / 4; done++) {
         struct cluster_place *place = &places[ids[done]];
-        struct partition *partition = shard->node->partitions[ids[done]];
+        struct partition *partition = shard_node(shard)->partitions[ids[done]];
         if (!take_try(shard, partition)) continue;
         bool was_empty = !place->held;
         struct letter *letter = *place_take_letters(place);
@@ -112,6 +113,6 @@ int peers_warm_places(struct shard *shard, const uint16_t *ids, int count, unsig
         *light |= (unsigned)(was_empty && place->held && !letter && !place->copies) << done;
         take_leave(shard, partition);
     }
-    warm_all(&all, shard->alone);
+    warm_all(&all, shard_is_alone(shard));
     return done;
 }

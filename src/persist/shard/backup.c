@@ -8,7 +8,6 @@
 #include "io/world.h"
 #include "persist/wal/recover.h"
 #include "persist/shard/export.h"
-#include "cluster/shard/peers.h"
 #include "store/rdb/rdb_entry.h"
 
 #define PASS_BYTES  (64u << 20)  /* of the image, whose partitions are in memory at once */
@@ -242,7 +241,7 @@ static bool write_all(struct backup *b)
     struct partition *memory = aligned_alloc(64, step * sizeof *memory);
     if (!memory) return fail(b, "loading", -ENOMEM);
     b->written = b->synced = 0;
-    export_write_head(&b->writer, b->node, peers_time_us(b->node, b->io),
+    export_write_head(&b->writer, b->node, node_time_us(b->node, b->io),
                       b->has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : export_version(b->node));
     bool good = true;
     for (unsigned p = 0; p < PARTITION_COUNT && good; p += step)
@@ -321,7 +320,7 @@ static void run(void *argument)
     struct backup *b = argument;
     struct log *log = b->node->log;
     io_thread_give_way();
-    b->env.now_ms = peers_time_us(b->node, b->io) / 1000;
+    b->env.now_ms = node_time_us(b->node, b->io) / 1000;
     make(b);
     end(b);
     log_wake(log);

@@ -74,7 +74,7 @@ static void write_key(void *context, struct entry *entry)
 
 static void begin_database(struct export *e)
 {
-    struct partition_tally tally = export_count(e->shard->node, (uint8_t)e->db);
+    struct partition_tally tally = export_count(shard_node(e->shard), (uint8_t)e->db);
     if (tally.keys)
         rdb_file_write_sizes(&e->writer, e->db, tally.keys, tally.expires);
     else
@@ -84,7 +84,7 @@ static void begin_database(struct export *e)
 /* Fills the buffer. False: all is in it. */
 static bool write_some(struct export *e)
 {
-    struct node *node = e->shard->node;
+    struct node *node = shard_node(e->shard);
     while (rdb_writer_len(&e->writer.out) < BUFFER && !e->writer.out.failed) {
         if (e->partition == PARTITION_COUNT) {
             e->partition = 0;
@@ -114,8 +114,8 @@ static void done(struct shard *shard, struct file_wait *wait, int64_t result)
 static void write_out(struct export *e)
 {
     rdb_writer_clear(&e->writer.out);
-    const struct node *node = e->shard->node;
-    if (e->next == BEGIN) export_write_head(&e->writer, node, e->shard->now_us, export_version(node));
+    const struct node *node = shard_node(e->shard);
+    if (e->next == BEGIN) export_write_head(&e->writer, node, shard_now_us(e->shard), export_version(node));
     e->next = write_some(e) ? WRITE : SYNC;
     if (e->next == SYNC) rdb_file_write_end(&e->writer);
     if (e->writer.out.failed) e->error = -ENOMEM;
@@ -127,7 +127,7 @@ static void write_out(struct export *e)
 
 static void tell(struct export *e)
 {
-    struct node *node = e->shard->node;
+    struct node *node = shard_node(e->shard);
     char line[1024];
     if (e->error)
         snprintf(line, sizeof line, "Cannot export to %.800s: %s", e->path, strerror(-e->error));
@@ -140,8 +140,8 @@ static void tell(struct export *e)
 
 void export_step(struct export *e)
 {
-    struct io *io = e->shard->io;
-    if (e->is_busy || e->next == END || (load_is_under_way(e->shard->node) && !e->error)) return;
+    struct io *io = shard_io(e->shard);
+    if (e->is_busy || e->next == END || (load_is_under_way(shard_node(e->shard)) && !e->error)) return;
     if (e->error && e->next < CLOSE) e->next = e->next == OPEN ? TELL : CLOSE;
     e->is_busy = true;
     switch (e->next) {
@@ -182,7 +182,7 @@ void export_step(struct export *e)
 
 struct export *export_begin(struct shard *shard, const char *path, char *error, size_t error_len)
 {
-    if (io_file_size(shard->io, path) != -ENOENT) {
+    if (io_file_size(shard_io(shard), path) != -ENOENT) {
         snprintf(error, error_len, "Cannot export to %s: it is there already", path);
         return NULL;
     }

@@ -48,6 +48,20 @@ struct loader {
     struct piece pieces[2];
 };
 
+/* The service's state on a shard: NULL, or it is loading. */
+static struct loader **loader_of(const struct shard *shard)
+{
+    return service_state(shard, &load_service);
+}
+
+static void set_loader(struct shard *shard, struct loader *loader)
+{
+    *loader_of(shard) = loader;
+    service_set_active(shard, &load_service, loader != NULL);
+    service_set_gate(shard, &load_service, loader != NULL);
+    shard_set_mode(shard, SHARD_LOADING, loader != NULL);
+}
+
 /* ---- before the actors run ---- */
 
 static struct load_plan *plan_create(const struct load_format *format, const struct load_file *files,
@@ -121,8 +135,11 @@ static bool create_loaders(struct node *node)
     loading->started_monotonic_us = io_monotonic_us(io);
     loading->shards = atomic_load(&node->shard_count);
     atomic_store(&loading->shards_left, loading->shards);
-    for (uint16_t i = 0; i < loading->shards; i++)
-        if (!(node->shards[i]->loader = loader_create(node->shards[i]))) return false;
+    for (uint16_t i = 0; i < loading->shards; i++) {
+        struct loader *loader = loader_create(node->shards[i]);
+        if (!loader) return false;
+        set_loader(node->shards[i], loader);
+    }
     return true;
 }
 
@@ -148,7 +165,7 @@ bool load_hold(struct node *node, bool (*go_on)(struct node *, const struct conf
     return create_loaders(node);
 }
 
-void load_end(struct node *node)
+static void load_end(struct node *node)
 {
     free(node->loading.plan);
     free(node->loading.then);
@@ -157,20 +174,20 @@ void load_end(struct node *node)
 
 /* ---- the end ---- */
 
-void load_free(struct shard *shard)
+static void load_free(struct shard *shard)
 {
-    struct loader *l = shard->loader;
+    struct loader *l = *loader_of(shard);
     if (!l) return;
     if (l->reader) l->plan->format->end(l->reader);
     free(l->pieces[0].bytes);
     free(l);
-    shard->loader = NULL;
-    shard->env.expired_stay = false;
+    set_loader(shard, NULL);
+    shard_env(shard)->expired_stay = false;
 }
 
 static void say(const struct shard *shard, enum config_log level, const char *sentence)
 {
-    const struct node_host *host = &shard->node->host;
+    const struct node_host *host = &shard_node(shard)->host;
     if (host->log) host->log(host->context, level, sentence);
 }
 
@@ -183,7 +200,7 @@ static const char *file_name(const struct loader *l)
 /* The first that fails says why; all meet the same bytes. */
 static void fail(struct loader *l, const char *why)
 {
-    struct node *node = l->shard->node;
+    struct node *node = shard_node(l->shard);
     char line[LOAD_WHY_MAX + 512];
     l->failed = true;
     if (atomic_exchange(&node->loading.failed, true)) return;
@@ -197,15 +214,15 @@ static void fail(struct loader *l, const char *why)
 static void count_import(const struct loader *l)
 {
     struct shard *shard = l->shard;
-    if (!shard->config.import_file.len || !shard->node->log) return;
-    uint64_t changes = atomic_load(&shard->node->loading.keys) + l->changes;
-    shard->env.stats.dirty += changes ? changes : 1;
+    if (!shard_config(shard)->import_file.len || !shard_node(shard)->log) return;
+    uint64_t changes = atomic_load(&shard_node(shard)->loading.keys) + l->changes;
+    shard_env(shard)->stats.dirty += changes ? changes : 1;
     persist_count_changes(shard);
 }
 
 static void finish(struct loader *l)
 {
-    struct node *node = l->shard->node;
+    struct node *node = shard_node(l->shard);
     struct node_loading *loading = &node->loading;
     char line[256];
     l->plan->format->end(l->reader);
@@ -216,7 +233,7 @@ static void finish(struct loader *l)
     if (left == 1 && loading->then) node_knock_at(node, 0);
     if (left > 0) return;
     count_import(l);
-    int64_t took_us = io_monotonic_us(l->shard->io) - loading->started_monotonic_us;
+    int64_t took_us = io_monotonic_us(shard_io(l->shard)) - loading->started_monotonic_us;
     snprintf(line, sizeof line, "Done loading %s, keys loaded: %" PRIu64 ", keys expired: %" PRIu64 ".",
              loading->plan->format->name, atomic_load(&loading->keys), atomic_load(&loading->expired_keys));
     say(l->shard, CONFIG_LOG_NOTICE, line);
@@ -255,7 +272,7 @@ static void on_read(struct shard *shard, struct file_wait *wait, int64_t result)
 
 static void on_opened(struct shard *shard, struct file_wait *wait, int64_t result)
 {
-    struct loader *l = shard->loader;
+    struct loader *l = *loader_of(shard);
     l->flying--;
     if (result < 0) {
         l->file = NULL;
@@ -263,7 +280,7 @@ static void on_opened(struct shard *shard, struct file_wait *wait, int64_t resul
         return;
     }
     uint64_t start = l->plan->files[l->index].start;
-    l->taken = l->next_read = start == LOAD_REST ? shard->node->loading.rest_at : start;
+    l->taken = l->next_read = start == LOAD_REST ? shard_node(shard)->loading.rest_at : start;
     l->now = 0;
     l->waits = l->at_end = false;
     read_on(l, &l->pieces[0]);
@@ -273,7 +290,7 @@ static void on_opened(struct shard *shard, struct file_wait *wait, int64_t resul
 /* The snapshot there was all; shard 0 alone has written that, and asks. */
 static bool has_no_rest(const struct loader *l)
 {
-    return l->plan->files[l->index].start == LOAD_REST && l->shard->node->loading.rest_at == UINT64_MAX;
+    return l->plan->files[l->index].start == LOAD_REST && shard_node(l->shard)->loading.rest_at == UINT64_MAX;
 }
 
 static void open_next(struct loader *l)
@@ -287,15 +304,15 @@ static void open_next(struct loader *l)
     l->opened.done = on_opened;
     l->pieces[0].read.done = l->pieces[1].read.done = on_read;
     l->pieces[0].is_full = l->pieces[1].is_full = false;
-    l->file = io_file_open(l->shard->io, l->plan->files[l->index].path, IO_FILE_READ, &l->opened);
+    l->file = io_file_open(shard_io(l->shard), l->plan->files[l->index].path, IO_FILE_READ, &l->opened);
 }
 
 static void on_closed(struct shard *shard, struct file_wait *wait, int64_t result)
 {
-    struct loader *l = shard->loader;
+    struct loader *l = *loader_of(shard);
     l->flying--;
     l->file = NULL;
-    if (l->failed || atomic_load(&shard->node->stop)) return;
+    if (l->failed || atomic_load(&shard_node(shard)->stop)) return;
     l->index++;
     open_next(l);
 }
@@ -363,50 +380,31 @@ static bool take_some(struct loader *l)
 /* All partitions of the shard's share, or none: a transaction that only watches keys may have some. */
 static bool take_share(struct shard *shard, unsigned first, unsigned end)
 {
-    uint64_t waiters = 0;
-    for (unsigned p = first; p < end; p++) {
-        if (take_try(shard, shard->node->partitions[p])) continue;
-        MARK("load.partition_busy");
-        while (p-- > first && !shard->alone) waiters |= take_release(shard, shard->node->partitions[p]);
-        if (waiters) node_knock(shard->node, waiters);
-        return false;
-    }
-    return true;
-}
-
-static void leave_share(struct shard *shard, unsigned first, unsigned end)
-{
-    uint64_t waiters = 0;
-    for (unsigned p = first; p < end; p++) {
-        struct partition *partition = shard->node->partitions[p];
-        if (shard->alone)
-            take_account(shard, partition);
-        else
-            waiters |= take_release(shard, partition);
-    }
-    if (waiters) node_knock(shard->node, waiters);
+    if (take_try_range(shard, first, end)) return true;
+    MARK("load.partition_busy");
+    return false;
 }
 
 /* What is loaded counts neither as a change (but see count_import) nor as an expiry, and is no event. */
 static void take_slice(struct loader *l)
 {
     struct shard *shard = l->shard;
-    struct node_loading *loading = &shard->node->loading;
+    struct node_loading *loading = &shard_node(shard)->loading;
     unsigned first, end;
     shard_share(shard, &first, &end);
     if (l->plan == loading->then) end = PARTITION_COUNT; /* the others have finished */
     if (!take_share(shard, first, end)) return;
-    const struct store_stats stats = shard->env.stats;
-    uint32_t events = shard->env.event_classes;
-    int64_t until_us = io_monotonic_us(shard->io) + LOAD_SLICE_US;
-    shard->env.event_classes = 0;
-    shard->env.expired_stay = false;
-    while (take_some(l) && io_monotonic_us(shard->io) < until_us) {
+    const struct store_stats stats = shard_env(shard)->stats;
+    uint32_t events = shard_env(shard)->event_classes;
+    int64_t until_us = io_monotonic_us(shard_io(shard)) + LOAD_SLICE_US;
+    shard_env(shard)->event_classes = 0;
+    shard_env(shard)->expired_stay = false;
+    while (take_some(l) && io_monotonic_us(shard_io(shard)) < until_us) {
     }
-    shard->env.event_classes = events;
-    if (l->plan == loading->then) l->changes += shard->env.stats.dirty - stats.dirty;
-    shard->env.stats = stats;
-    leave_share(shard, first, end);
+    shard_env(shard)->event_classes = events;
+    if (l->plan == loading->then) l->changes += shard_env(shard)->stats.dirty - stats.dirty;
+    shard_env(shard)->stats = stats;
+    take_leave_range(shard, first, end);
     /* What one reads alone counts as if all had. */
     uint64_t told = l->plan == loading->then ? l->told * loading->shards : l->told;
     atomic_fetch_add_explicit(&loading->read_bytes, told, memory_order_relaxed);
@@ -419,12 +417,12 @@ static void tell_progress(struct loader *l)
 {
     struct load_progress progress;
     char line[512];
-    int64_t now_us = l->shard->now_monotonic_us;
-    if (l->shard->index != 0 || now_us < l->next_progress_us) return;
+    int64_t now_us = shard_monotonic_us(l->shard);
+    if (shard_index(l->shard) != 0 || now_us < l->next_progress_us) return;
     bool is_first = l->next_progress_us == 0;
     l->next_progress_us = now_us + PROGRESS_US;
     if (is_first) return;
-    load_progress(l->shard->node, now_us, &progress);
+    load_progress(shard_node(l->shard), now_us, &progress);
     snprintf(line, sizeof line, "Loading %.300s: %.0f %% of %" PRIu64 " MB, about %" PRId64 " s left",
              file_name(l), progress.percent, progress.total_bytes >> 20, progress.left_s);
     say(l->shard, CONFIG_LOG_NOTICE, line);
@@ -454,14 +452,14 @@ static bool can_take(const struct loader *l)
 /* Shard 0, when it is the last. */
 static bool goes_on_alone(const struct loader *l)
 {
-    const struct node_loading *loading = &l->shard->node->loading;
-    return l->shard->index == 0 && loading->then && l->plan != loading->then &&
+    const struct node_loading *loading = &shard_node(l->shard)->loading;
+    return shard_index(l->shard) == 0 && loading->then && l->plan != loading->then &&
            atomic_load(&loading->shards_left) == 1;
 }
 
 static void begin_alone(struct loader *l)
 {
-    l->plan = l->shard->node->loading.then;
+    l->plan = shard_node(l->shard)->loading.then;
     l->index = 0;
     l->begun = l->finished = l->at_end = false;
 }
@@ -469,14 +467,14 @@ static void begin_alone(struct loader *l)
 /* Shard 0, while it is held. */
 static bool is_decided(const struct loader *l)
 {
-    return l->shard->index == 0 && archive_start(l->shard->node->archive) != ARCHIVE_START_WAITS;
+    return shard_index(l->shard) == 0 && archive_start(shard_node(l->shard)->archive) != ARCHIVE_START_WAITS;
 }
 
 static void end_hold(struct loader *l)
 {
-    struct node *node = l->shard->node;
+    struct node *node = shard_node(l->shard);
     char error[1024] = "";
-    if (node->loading.go_on(node, &l->shard->config, error, sizeof error)) {
+    if (node->loading.go_on(node, shard_config(l->shard), error, sizeof error)) {
         atomic_store(&node->loading.is_held, false);
         for (uint16_t i = 0; i < node->loading.shards; i++) node_knock_at(node, i);
         return;
@@ -487,36 +485,36 @@ static void end_hold(struct loader *l)
     node_stop(node, 1);
 }
 
-bool load_has_work(const struct shard *shard)
+static bool load_has_work(const struct shard *shard)
 {
-    const struct loader *l = shard->loader;
-    if (l->failed || atomic_load(&shard->node->stop)) return l->file && !l->flying;
-    if (atomic_load(&shard->node->loading.is_held)) return is_decided(l);
-    if (l->finished) return !load_is_under_way(shard->node) || goes_on_alone(l);
+    const struct loader *l = *loader_of(shard);
+    if (l->failed || atomic_load(&shard_node(shard)->stop)) return l->file && !l->flying;
+    if (atomic_load(&shard_node(shard)->loading.is_held)) return is_decided(l);
+    if (l->finished) return !load_is_under_way(shard_node(shard)) || goes_on_alone(l);
     return !l->begun || can_take(l) || (l->at_end && l->file && !l->flying);
 }
 
-bool load_is_idle(const struct shard *shard)
+static bool delays_stop(const struct shard *shard)
 {
-    const struct loader *l = shard->loader;
-    return !l || (!l->flying && !l->file);
+    const struct loader *l = *loader_of(shard);
+    return l && (l->flying || l->file);
 }
 
-void load_step(struct shard *shard)
+static void load_step(struct shard *shard)
 {
-    struct loader *l = shard->loader;
-    if (l->failed || atomic_load(&shard->node->stop)) {
+    struct loader *l = *loader_of(shard);
+    if (l->failed || atomic_load(&shard_node(shard)->stop)) {
         if (l->file && !l->flying) close_file(l); /* clients hear -LOADING to the end */
-    } else if (atomic_load(&shard->node->loading.is_held)) {
+    } else if (atomic_load(&shard_node(shard)->loading.is_held)) {
         if (is_decided(l)) end_hold(l);
     } else if (l->finished) {
         if (goes_on_alone(l))
             begin_alone(l);
-        else if (!load_is_under_way(shard->node))
+        else if (!load_is_under_way(shard_node(shard)))
             load_free(shard);
     } else if (!l->begun) {
         l->begun = true;
-        if (!l->plan) l->plan = shard->node->loading.plan;
+        if (!l->plan) l->plan = shard_node(shard)->loading.plan;
         l->reader = l->plan->format->begin(shard);
         if (l->reader)
             open_next(l);
@@ -529,3 +527,32 @@ void load_step(struct shard *shard)
         close_file(l);
     }
 }
+
+/* ---- the service ---- */
+
+static void before_commands(struct shard *shard)
+{
+    load_step(shard);
+    persist_look(shard); /* if loading has ended, what clients change from now on is logged */
+}
+
+static int64_t due_us(const struct shard *shard)
+{
+    return load_has_work(shard) ? SERVICE_AT_ONCE : INT64_MAX;
+}
+
+static const char *refuse(const struct shard *shard, const struct session *session,
+                          const struct command *command)
+{
+    return service_needs_data(session, command) ? "LOADING Redis is loading the dataset in memory" : NULL;
+}
+
+const struct service load_service = {
+    .state_bytes = sizeof(struct loader *),
+    .stop = load_free,
+    .delays_stop = delays_stop,
+    .free_node = load_end,
+    .due_us = due_us,
+    .before_commands = before_commands,
+    .refuse = refuse,
+};

@@ -19,7 +19,9 @@
 #ifndef WEFT_PERSIST_SHARD_LOAD_H
 #define WEFT_PERSIST_SHARD_LOAD_H
 
-#include "shard/node.h"
+#include "shard/service.h"
+
+extern const struct service load_service;
 
 #define LOAD_PIECE    (256u << 10) /* bytes; a format may ask for so many at once */
 #define LOAD_SLICE_US 1500
@@ -71,18 +73,11 @@ struct load_progress {
     int64_t left_s; /* -1: not known yet */
 };
 void load_progress(const struct node *node, int64_t now_monotonic_us, struct load_progress *out);
-void load_end(struct node *node); /* frees what load_begin made; no actor runs */
 /* Are there shards that have not finished? Any thread. */
 static inline bool load_is_under_way(const struct node *node)
 {
     return atomic_load_explicit(&node->loading.shards_left, memory_order_acquire) > 0;
 }
-
-/* ---- for the shard, while shard->loader ---- */
-void load_step(struct shard *shard);           /* once per turn */
-bool load_has_work(const struct shard *shard); /* without waiting for its io */
-bool load_is_idle(const struct shard *shard);  /* nothing of its io is in use: it may end */
-void load_free(struct shard *shard);           /* it is destroyed */
 
 /* ---- a snapshot that comes while the node serves (replica.h); one shard takes all of it ---- */
 struct load_snapshot;

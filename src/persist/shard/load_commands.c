@@ -4,7 +4,7 @@
  * command or transaction, that part is left out with a warning, unless aof-load-truncated says no. */
 #include "persist/shard/load.h"
 
-#include "shard/internal.h"
+#include "shard/control.h"
 #include "persist/shard/player.h"
 
 #include <inttypes.h>
@@ -22,7 +22,7 @@ struct aof_reader {
 
 static void warn(const struct aof_reader *r, const char *line)
 {
-    const struct node_host *host = &r->player.shard->node->host;
+    const struct node_host *host = &shard_node(r->player.shard)->host;
     if (host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
 }
 
@@ -75,7 +75,7 @@ static bool play_input(struct aof_reader *r, struct slice input)
 /* Only the first file can begin with a snapshot. */
 static void begin_file(struct aof_reader *r, size_t index)
 {
-    uint64_t snapshot_len = r->player.shard->node->loading.rest_at;
+    uint64_t snapshot_len = shard_node(r->player.shard)->loading.rest_at;
     r->player.offset = r->player.played_offset = index == 0 && snapshot_len != UINT64_MAX ? snapshot_len : 0;
     r->is_in_file = true;
 }
@@ -87,7 +87,7 @@ static bool end_file(struct aof_reader *r, bool is_last)
     char line[200];
     r->is_in_file = false;
     if (r->kept_len == 0 && !player->in_multi) return true;
-    if (!player->shard->config.aof_load_truncated || !is_last) {
+    if (!shard_config(player->shard)->aof_load_truncated || !is_last) {
         snprintf(player->error, sizeof player->error, "it ends in the middle of a command or transaction");
         player->error_offset = player->played_offset;
         return false;
@@ -107,7 +107,7 @@ static bool end_file(struct aof_reader *r, bool is_last)
 static void *begin(struct shard *shard)
 {
     struct aof_reader *r = calloc(1, sizeof *r);
-    struct session *session = r ? session_create(shard, 0, shard->now_us) : NULL;
+    struct session *session = r ? session_create(shard, 0, shard_now_us(shard)) : NULL;
     if (!session) {
         free(r);
         return NULL;

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "persist/wal/recover.h"
-#include "shard/internal.h"
+#include "shard/control.h"
 
 struct reader {
     struct shard *shard;
@@ -21,7 +21,7 @@ static void *begin(struct shard *shard)
     struct reader *r = calloc(1, sizeof *r);
     if (!r) return NULL;
     r->shard = shard;
-    r->replay.partitions = shard->node->partitions;
+    r->replay.partitions = shard_node(shard)->partitions;
     shard_share(shard, &r->replay.first, &r->replay.end);
     return r;
 }
@@ -82,7 +82,7 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
 static void end(void *reader)
 {
     struct reader *r = reader;
-    struct node *node = r->shard->node;
+    struct node *node = shard_node(r->shard);
     uint64_t keys = 0;
     log_replay_end(&r->replay);
     for (unsigned p = r->replay.first; p < r->replay.end; p++) {
@@ -92,7 +92,7 @@ static void end(void *reader)
     }
     atomic_fetch_add(&node->loading.keys, keys);
     atomic_store(&node->loading.newest_ms, r->replay.newest_ms); /* all have read the same blocks */
-    if (r->shard->index == 0) node->found->looks_like_wal = log_replay_looks_like_wal(&r->replay);
+    if (shard_index(r->shard) == 0) node->found->looks_like_wal = log_replay_looks_like_wal(&r->replay);
     log_replay_free(&r->replay);
     free(r->large);
     free(r);

@@ -1,9 +1,10 @@
 /* Snapshots of Redis and Valkey as a format of load.h: keys whose time has come are left out, libraries of
  * functions are kept for the next snapshot. Of a master's, and of one that an append-only file begins with,
  * all keys count, as later commands may prolong them. A master's libraries are only counted. */
+#include "base/crc.h"
 #include "persist/shard/load.h"
 
-#include "shard/internal.h"
+#include "shard/control.h"
 #include "persist/shard/losses.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/rdb/rdb_file.h"
@@ -46,14 +47,14 @@ static bool wants(void *context, struct slice name)
 {
     struct load_snapshot *r = context;
     uint16_t partition = PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
-    r->partition = r->shard->node->partitions[partition];
+    r->partition = shard_node(r->shard)->partitions[partition];
     return partition >= r->first && partition < r->end;
 }
 
 static const char *name_damaged(struct load_snapshot *r, const struct key *key)
 {
     struct slice name =
-        r->shard->config.telemetry_keys ? key->name : SLICE("(named with telemetry-keys yes)");
+        shard_config(r->shard)->telemetry_keys ? key->name : SLICE("(named with telemetry-keys yes)");
     snprintf(r->text, sizeof r->text, "a value is damaged: that of '%.*s' in database %u",
              name.len < 64 ? (int)name.len : 64, name.ptr, key->db);
     for (char *c = r->text; *c; c++)
@@ -100,7 +101,7 @@ static int put_batch(struct load_snapshot *r)
 static int take_key(void *context, const struct rdb_file_key *from)
 {
     struct load_snapshot *r = context;
-    const struct store_env *env = &r->shard->env;
+    const struct store_env *env = shard_env(r->shard);
     if (from->db >= r->partition->databases) {
         r->wrong = "it has keys in a database that there is not here: see `databases`";
         return RDB_UNSUPPORTED;
@@ -125,7 +126,7 @@ static int take_key(void *context, const struct rdb_file_key *from)
 static void take_sizes(void *context, uint64_t db, uint64_t keys)
 {
     struct load_snapshot *r = context;
-    struct node *node = r->shard->node;
+    struct node *node = shard_node(r->shard);
     uint64_t most = r->bytes / 5, each = (keys < most ? keys : most) / PARTITION_COUNT;
     if (each < SIZES_MIN || db >= node->partitions[0]->databases) return;
     for (unsigned p = r->first; p < r->end; p++)
@@ -135,16 +136,16 @@ static void take_sizes(void *context, uint64_t db, uint64_t keys)
 static void take_note(void *context, struct slice name, struct slice value)
 {
     struct load_snapshot *r = context;
-    const struct node_host *host = &r->shard->node->host;
+    const struct node_host *host = &shard_node(r->shard)->host;
     char line[128];
     int64_t number;
     if (slice_equal(name, SLICE("used-mem")) && number_parse_i64(value.ptr, value.len, &number))
-        atomic_store(&r->shard->node->loading.used_bytes, number);
+        atomic_store(&shard_node(r->shard)->loading.used_bytes, number);
     bool says_aof = slice_equal(name, SLICE("aof-base")) || slice_equal(name, SLICE("aof-preamble"));
-    if (says_aof && slice_equal(value, SLICE("1")) && r->shard->node->loading.then)
-        r->is_aof_base = r->shard->env.expiry_paused = true; /* until take() returns */
+    if (says_aof && slice_equal(value, SLICE("1")) && shard_node(r->shard)->loading.then)
+        r->is_aof_base = shard_env(r->shard)->expiry_paused = true; /* until take() returns */
     bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));
-    if (!is_version || r->shard->index != 0 || !host->log) return;
+    if (!is_version || shard_index(r->shard) != 0 || !host->log) return;
     snprintf(line, sizeof line, "Loading RDB produced by version %.*s", value.len > 32 ? 32 : (int)value.len,
              value.ptr);
     host->log(host->context, CONFIG_LOG_NOTICE, line);
@@ -153,8 +154,8 @@ static void take_note(void *context, struct slice name, struct slice value)
 static int take_library(void *context, struct slice code)
 {
     struct load_snapshot *r = context;
-    struct rdb_writer *libraries = &r->shard->node->loading.libraries;
-    if (r->shard->index != 0) return RDB_OK;
+    struct rdb_writer *libraries = &shard_node(r->shard)->loading.libraries;
+    if (shard_index(r->shard) != 0) return RDB_OK;
     rdb_write_byte(libraries, RDB_FILE_LIBRARY);
     rdb_write_string(libraries, code.ptr, code.len);
     return libraries->failed ? RDB_NO_MEMORY : RDB_OK;
@@ -167,13 +168,13 @@ static struct load_snapshot *create(struct shard *shard, uint64_t bytes)
     r->shard = shard;
     r->bytes = bytes;
     r->visitor = (struct rdb_file_visitor){r, wants, take_key, take_note, take_library, take_sizes};
-    rdb_file_init(&r->file, &r->visitor, shard->index == 0);
+    rdb_file_init(&r->file, &r->visitor, shard_index(shard) == 0);
     return r;
 }
 
 static void *begin(struct shard *shard)
 {
-    struct load_snapshot *r = create(shard, shard->node->loading.total_bytes);
+    struct load_snapshot *r = create(shard, shard_node(shard)->loading.total_bytes);
     if (r) shard_share(shard, &r->first, &r->end);
     return r;
 }
@@ -182,7 +183,7 @@ static void *begin(struct shard *shard)
 static void end_tables(struct load_snapshot *r)
 {
     for (unsigned p = r->first; p < r->end; p++) {
-        struct partition *partition = r->shard->node->partitions[p];
+        struct partition *partition = shard_node(r->shard)->partitions[p];
         for (unsigned db = 0; db < partition->databases; db++)
             partition_reserve_keys(partition, (uint8_t)db, 0);
     }
@@ -191,12 +192,12 @@ static void end_tables(struct load_snapshot *r)
 /* Shard 0 goes on there, if commands are expected behind a snapshot, or in place of one. */
 static void note_rest(struct load_snapshot *r, uint64_t at)
 {
-    if (r->shard->index == 0) r->shard->node->loading.rest_at = at;
+    if (shard_index(r->shard) == 0) shard_node(r->shard)->loading.rest_at = at;
 }
 
 static bool has_no_snapshot(const struct load_snapshot *r, const struct load_input *input)
 {
-    if (r->taken > 0 || !r->shard->node->loading.then) return false;
+    if (r->taken > 0 || !shard_node(r->shard)->loading.then) return false;
     return input->len == 0 || input->bytes[0] == '*' || input->bytes[0] == '#';
 }
 
@@ -220,7 +221,7 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
         *taken = LOAD_ENOUGH;
         return true;
     }
-    struct store_env *env = &r->shard->env;
+    struct store_env *env = shard_env(r->shard);
     bool was_paused = env->expiry_paused;
     env->expiry_paused |= r->is_aof_base;
     bool is_right = load_snapshot_take(r, input->bytes, input->len, input->is_last, taken, why);
@@ -234,7 +235,7 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
 
 static void tell_empty(const struct load_snapshot *r)
 {
-    const struct node_host *host = &r->shard->node->host;
+    const struct node_host *host = &shard_node(r->shard)->host;
     char line[128];
     snprintf(line, sizeof line, "%" PRIu64 " keys were left out: their collections are empty", r->empty_keys);
     if (r->empty_keys && host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
@@ -243,9 +244,9 @@ static void tell_empty(const struct load_snapshot *r)
 /* Every shard reads these items, and a master's snapshot may be read twice: one of them warns. */
 static void warn_of_modules(const struct load_snapshot *r)
 {
-    const struct node_host *host = &r->shard->node->host;
+    const struct node_host *host = &shard_node(r->shard)->host;
     char line[320];
-    if (!r->file.skipped_modules || r->shard->index != 0 || r->only_checks || !host->log) return;
+    if (!r->file.skipped_modules || shard_index(r->shard) != 0 || r->only_checks || !host->log) return;
     snprintf(line, sizeof line,
              "Skipped data that modules keep outside of keys (such as search indexes), as weft has no "
              "modules: %s",
@@ -266,7 +267,7 @@ void load_snapshot_end(struct load_snapshot *r)
 static void end(void *reader)
 {
     struct load_snapshot *r = reader;
-    struct node_loading *loading = &r->shard->node->loading;
+    struct node_loading *loading = &shard_node(r->shard)->loading;
     atomic_fetch_add(&loading->keys, r->keys);
     atomic_fetch_add(&loading->expired_keys, r->expired_keys);
     load_snapshot_end(r);

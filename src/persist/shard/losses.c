@@ -2,7 +2,7 @@
 #include "persist/shard/losses.h"
 
 #include "command/newer.h"
-#include "shard/internal.h"
+#include "shard/control.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -37,7 +37,7 @@ void losses_add(struct losses *losses, unsigned kinds, const struct key *key)
 
 void losses_log(const struct losses *losses, const struct shard *shard)
 {
-    const struct node_host *host = &shard->node->host;
+    const struct node_host *host = &shard_node(shard)->host;
     for (unsigned i = 0; i < RDB_LOSS_KINDS && host->log; i++) {
         const struct loss *loss = &losses->kinds[i];
         char line[384];
@@ -45,7 +45,8 @@ void losses_log(const struct losses *losses, const struct shard *shard)
         if (loss->keys == 0) continue;
         if (loss->keys > 1) (void)snprintf(more, sizeof more, ", and %" PRIu64 " more", loss->keys - 1);
         (void)snprintf(line, sizeof line, "%s: key '%s' in database %u%s", warnings[i],
-                       shard->config.telemetry_keys ? loss->first_key : "(named with telemetry-keys yes)",
+                       shard_config(shard)->telemetry_keys ? loss->first_key
+                                                           : "(named with telemetry-keys yes)",
                        loss->first_db, more);
         host->log(host->context, CONFIG_LOG_WARNING, line);
     }

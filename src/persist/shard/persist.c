@@ -13,46 +13,57 @@
 #include "session/waiter.h"
 #include "persist/shard/backup.h"
 #include "persist/shard/load.h"
-#include "replication/primary/followers.h"
-#include "cluster/shard/peers.h"
+#include "shard/execute.h"
+#include "shard/sink.h"
 #include "shard/take.h"
 
 #define QUEUE_BYTES  (16u << 20)  /* on their way to the log: images wait above that */
 #define TURN_SLICES  16           /* of an image */
 #define TURN_US      250          /* ... for so long */
+#define RETRY_US     1000         /* ... or after this time, if it had to wait */
 #define BEHIND_BYTES (256u << 20) /* ... and writes above that */
+
+/* The service's state on one shard. */
+struct persist_shard {
+    struct node *node;
+    struct log_lane *lane;     /* NULL: the node keeps nothing */
+    struct bitmap256 changed;  /* partitions, by the unit that runs */
+    uint64_t durable;          /* as it was when it looked last */
+    uint64_t answered_durable; /* ... and at the last look at the clients that wait */
+    uint64_t dirty_told;       /* of env.stats.dirty */
+    const char *misconf;       /* why it refuses writes; NULL: it does not */
+    uint32_t snapshots_done, answered_images;
+    bool follows;                     /* its sink is open */
+    bool gates;                       /* SHARD_HOLDS_REPLIES */
+    bool holds_replies;               /* some are held back now */
+    bool is_full;                     /* SHARD_STALLS_WRITES */
+    bool saves, saves_soon;           /* it writes a snapshot, and goes on at once, or in a moment */
+    bool wakes_log;                   /* at the end of the iteration */
+    bool awaits_log, awaits_log_anew; /* clients wait: WAITAOF, SAVE, SHUTDOWN */
+};
+
+static struct persist_shard *own_state(const struct shard *shard)
+{
+    return service_state(shard, &persist_service);
+}
 
 /* ---- records ---- */
 
-static void take_record(void *context, const struct record *record)
+static bool take_record(struct shard *shard, void *state, const struct record *record)
 {
-    struct shard *shard = context;
-    struct node *node = shard->node;
-    struct record stamped;
-    if (UNLIKELY(shard->feeds)) followers_tell(shard, record);
-    if (UNLIKELY(node->cluster != NULL)) {
-        stamped = *record;
-        record = &stamped;
-        peers_tell(shard, &stamped);
-    }
-    if (node->host.record) node->host.record(node->host.context, record);
-    if (!shard->follows) return;
-    log_lane_add(&node->log->epochs, &node->log->lanes[shard->index], record);
-    bitmap_add(&shard->changed, record->partition);
-    shard->unlogged = true;
-    shard->wakes_log |= log_save_follow(node->log, node->saves, record);
+    struct persist_shard *own = state;
+    struct node *node = own->node;
+    log_lane_add(&node->log->epochs, own->lane, record);
+    bitmap_add(&own->changed, record->partition);
+    own->wakes_log |= log_save_follow(node->log, node->saves, record);
+    return true;
 }
 
-static void end_record_unit(void *context)
+static void commit(struct shard *shard, void *state)
 {
-    const struct node_host *host = &((struct shard *)context)->node->host;
-    host->record_unit_end(host->context);
-}
-
-void persist_unit_ends(struct shard *shard)
-{
-    struct node *node = shard->node;
-    struct log_lane *lane = &node->log->lanes[shard->index];
+    struct persist_shard *own = state;
+    struct node *node = own->node;
+    struct log_lane *lane = own->lane;
     uint64_t epoch = UINT64_MAX;
     if (UNLIKELY(atomic_load_explicit(&node->units_are_void, memory_order_relaxed))) {
         log_chunks_free(&node->log->epochs, &lane->open);
@@ -61,65 +72,68 @@ void persist_unit_ends(struct shard *shard)
         epoch = log_lane_end(&node->log->epochs, lane);
     }
     for (unsigned word = 0; word < 4; word++) {
-        for (uint64_t bits = shard->changed.words[word]; bits; bits &= bits - 1) {
+        for (uint64_t bits = own->changed.words[word]; bits; bits &= bits - 1) {
             unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
             node->partitions[p]->epoch = epoch;
             if (UNLIKELY(node->host.logged != NULL))
                 node->host.logged(node->host.context, (uint16_t)p, epoch);
         }
-        shard->changed.words[word] = 0;
+        own->changed.words[word] = 0;
     }
-    shard->unlogged = false;
 }
 
-void persist_suspend(struct shard *shard, struct session_unit *unit)
+static void suspend(struct shard *shard, void *state, struct session_unit *unit)
 {
-    if (shard->untold) peers_suspend(shard, &unit->untold);
-    if (shard->unfed) followers_suspend(shard, unit);
-    if (!shard->unlogged) return;
-    if (MUTANT(exec_logged_in_parts)) persist_unit_ends(shard);
-    struct log_lane *lane = &shard->node->log->lanes[shard->index];
-    *unit =
-        (struct session_unit){lane->open.first, lane->open.last, shard->changed, unit->untold, unit->unfed};
-    lane->open = (struct log_chunks){0};
-    lane->is_open = shard->unlogged = false;
-    shard->changed = (struct bitmap256){0};
+    struct persist_shard *own = state;
+    if (MUTANT(exec_logged_in_parts)) commit(shard, own);
+    unit->first = own->lane->open.first;
+    unit->last = own->lane->open.last;
+    unit->changed = own->changed;
+    own->lane->open = (struct log_chunks){0};
+    own->lane->is_open = false;
+    own->changed = (struct bitmap256){0};
 }
 
-void persist_resume(struct shard *shard, struct session_unit *unit)
+static bool resume(struct shard *shard, void *state, struct session_unit *unit)
 {
-    if (unit->untold.first) peers_resume(shard, &unit->untold);
-    if (unit->unfed) followers_resume(shard, unit);
-    if (!unit->first) return;
-    struct log_lane *lane = &shard->node->log->lanes[shard->index];
-    CHECK(!shard->unlogged);
-    log_chunks_free(&shard->node->log->epochs, &lane->open); /* empty: kept for the next unit */
-    lane->open = (struct log_chunks){unit->first, unit->last};
-    lane->is_open = shard->unlogged = true;
-    shard->changed = unit->changed;
-    *unit = (struct session_unit){0};
+    struct persist_shard *own = state;
+    if (!unit->first) return false;
+    log_chunks_free(&own->node->log->epochs, &own->lane->open); /* empty: kept for the next unit */
+    own->lane->open = (struct log_chunks){unit->first, unit->last};
+    own->lane->is_open = true;
+    own->changed = unit->changed;
+    unit->first = unit->last = NULL;
+    unit->changed = (struct bitmap256){0};
+    return true;
 }
 
-void persist_drop_unit(struct shard *shard)
+/* Nothing of the unit is to be found after a restart. */
+static void abandon(struct shard *shard)
 {
-    if (shard->unlogged || shard->unfed) atomic_store(&shard->node->units_are_void, true);
+    atomic_store(&shard_node(shard)->units_are_void, true);
+}
+
+struct bitmap256 persist_uncommitted(const struct shard *shard)
+{
+    return own_state(shard)->changed;
 }
 
 /* ---- answers ---- */
 
-void persist_show_all(struct shard *shard, struct session *session)
+static uint64_t newest_epoch(const struct shard *shard)
 {
-    if (UNLIKELY(shard->gates)) session->shown = atomic_load(&shard->node->log->epochs.now);
+    return atomic_load(&shard_node(shard)->log->epochs.now);
 }
 
-bool persist_holds_back(struct shard *shard, const struct session *session)
+/* Does the session's output show what is not durable yet? The shard is woken when it is. */
+static bool shows_undurable(struct shard *shard, const struct session *session)
 {
-    struct log *log = shard->node->log;
+    struct log *log = shard_node(shard)->log;
     if (session->shown <= atomic_load_explicit(&log->durable, memory_order_acquire) ||
         MUTANT(answers_at_once))
         return false;
-    atomic_fetch_or(&shard->node->log_waiters, UINT64_C(1) << shard->index);
-    shard->wakes_log = true;
+    atomic_fetch_or(&shard_node(shard)->log_waiters, UINT64_C(1) << shard_index(shard));
+    own_state(shard)->wakes_log = true;
     return session->shown > atomic_load(&log->durable); /* it has not heard of us before that, perhaps */
 }
 
@@ -129,29 +143,50 @@ void persist_await_snapshot(struct session *session, uint32_t snapshot, bool is_
     session->needs_snapshot |= is_needed;
 }
 
-enum persist_output persist_check_snapshot(struct shard *shard, struct session *session)
+static enum service_reply check_snapshot(struct shard *shard, struct session *session)
 {
-    struct log *log = shard->node->log;
-    atomic_fetch_or(&shard->node->log_waiters, UINT64_C(1)
-                                                   << shard->index); /* first, or news could be missed */
-    if ((int32_t)(atomic_load(&log->image_done) - session->awaited_snapshot) < 0) return PERSIST_OUTPUT_WAITS;
+    struct log *log = shard_node(shard)->log;
+    atomic_fetch_or(&shard_node(shard)->log_waiters,
+                    UINT64_C(1) << shard_index(shard)); /* first, or news could be missed */
+    if ((int32_t)(atomic_load(&log->image_done) - session->awaited_snapshot) < 0) return SERVICE_REPLY_WAITS;
     bool is_lost = session->needs_snapshot && atomic_load(&log->report.image_failed);
     session->awaited_snapshot = 0;
     session->needs_snapshot = false;
-    return is_lost ? PERSIST_OUTPUT_IS_LOST : PERSIST_OUTPUT_GOES;
+    return is_lost ? SERVICE_REPLY_IS_LOST : SERVICE_REPLY_GOES;
+}
+
+static enum service_reply check_reply(struct shard *shard, struct session *session)
+{
+    struct persist_shard *own = own_state(shard);
+    enum service_reply verdict =
+        session->awaited_snapshot ? check_snapshot(shard, session) : SERVICE_REPLY_GOES;
+    if (verdict == SERVICE_REPLY_GOES && own->gates && shows_undurable(shard, session))
+        verdict = SERVICE_REPLY_WAITS;
+    own->holds_replies |= verdict == SERVICE_REPLY_WAITS;
+    return verdict;
 }
 
 uint64_t persist_await(struct shard *shard)
 {
-    shard->wakes_log = true;
-    return log_await(shard->node->log);
+    own_state(shard)->wakes_log = true;
+    return log_await(shard_node(shard)->log);
 }
 
 void persist_count_changes(struct shard *shard)
 {
-    uint64_t dirty = shard->env.stats.dirty;
-    atomic_fetch_add(&shard->node->log->report.changes, dirty - shard->dirty_told);
-    shard->dirty_told = dirty;
+    uint64_t dirty = shard_env(shard)->stats.dirty;
+    atomic_fetch_add(&shard_node(shard)->log->report.changes, dirty - own_state(shard)->dirty_told);
+    own_state(shard)->dirty_told = dirty;
+}
+
+static void absorb(struct shard *shard, const struct shard *ended)
+{
+    own_state(shard)->dirty_told += own_state(ended)->dirty_told;
+}
+
+int64_t persist_buffered_bytes(const struct node *node)
+{
+    return node->log ? atomic_load_explicit(&node->log->epochs.bytes, memory_order_relaxed) : 0;
 }
 
 int64_t persist_saved_s(const struct node *node)
@@ -164,75 +199,87 @@ int64_t persist_saved_s(const struct node *node)
 
 static uint64_t bit(const struct shard *shard)
 {
-    return UINT64_C(1) << shard->index;
-}
-
-void persist_choose_sink(struct shard *shard)
-{
-    bool is_heard = shard->follows || shard->feeds || shard->node->host.record || shard->node->cluster;
-    shard->env.record_sink = is_heard ? take_record : NULL;
+    return UINT64_C(1) << shard_index(shard);
 }
 
 static void follow(struct shard *shard, bool follows)
 {
-    struct log *log = shard->node->log;
-    shard->follows = follows;
-    persist_choose_sink(shard);
+    struct log *log = shard_node(shard)->log;
+    own_state(shard)->follows = follows;
+    sink_set_open(shard, &persist_service, follows);
     if (follows)
         atomic_fetch_or(&log->followers, bit(shard));
     else
         atomic_fetch_and(&log->followers, ~bit(shard));
-    shard->wakes_log = true;
+    own_state(shard)->wakes_log = true;
 }
 
-void persist_begin(struct shard *shard)
+bool persist_follows(const struct shard *shard)
 {
-    struct log *log = shard->node->log;
-    const struct node_host *host = &shard->node->host;
-    persist_choose_sink(shard);
-    shard->env.record_sink_context = shard;
-    shard->env.record_unit_end = host->record_unit_end ? end_record_unit : NULL;
+    return own_state(shard)->follows;
+}
+
+static void hold_replies(struct shard *shard, bool holds)
+{
+    own_state(shard)->gates = holds;
+    shard_set_mode(shard, SHARD_HOLDS_REPLIES, holds);
+}
+
+static void start(struct shard *shard)
+{
+    struct log *log = shard_node(shard)->log;
+    struct persist_shard *own = own_state(shard);
+    own->node = shard_node(shard);
     if (!log) return;
+    own->lane = &log->lanes[shard_index(shard)];
+    service_set_active(shard, &persist_service, true);
+    shard_set_mode(shard, SHARD_IS_WOKEN, true);
     atomic_fetch_or(&log->lanes_used, bit(shard));
     atomic_fetch_or(&log->alive, bit(shard));
 }
 
-void persist_end(struct shard *shard)
+static void stop(struct shard *shard)
 {
-    struct log *log = shard->node->log;
+    struct log *log = shard_node(shard)->log;
     if (!log) return;
-    DCHECK(!shard->unlogged);
     atomic_fetch_and(&log->followers, ~bit(shard));
     atomic_fetch_and(&log->alive, ~bit(shard));
+}
+
+static void client_waits(struct shard *shard, const struct command_wait *wants)
+{
+    struct persist_shard *own = own_state(shard);
+    if (wants->epoch || wants->image) own->awaits_log = own->awaits_log_anew = true;
 }
 
 /* The client of a SHUTDOWN is closed with all others, unless the stop has failed or was aborted. */
 static void answer_shutdown(struct shard *shard, struct waiter *waiter)
 {
-    if (atomic_load(&shard->node->last_image) == waiter->wants.image || atomic_load(&shard->node->stop))
-        shard->awaits_log = shard->awaits_log_anew = true;
+    if (atomic_load(&shard_node(shard)->last_image) == waiter->wants.image ||
+        atomic_load(&shard_node(shard)->stop))
+        client_waits(shard, &waiter->wants);
     else
         wait_answer_now(shard, waiter, "-" PERSIST_NO_STOP "\r\n");
 }
 
 /* Commands that wait for it: WAITAOF, SAVE, SHUTDOWN. */
-static void answer_waiters(struct shard *shard)
+static void answer_waiters(struct shard *shard, struct persist_shard *own)
 {
-    struct log *log = shard->node->log;
+    struct log *log = shard_node(shard)->log;
     uint64_t durable = atomic_load(&log->durable);
     uint32_t done = atomic_load(&log->image_done);
-    bool is_news = shard->awaits_log_anew || durable != shard->answered_durable ||
-                   done != shard->answered_images || !shard->config.appendonly;
+    bool is_news = own->awaits_log_anew || durable != own->answered_durable || done != own->answered_images ||
+                   !shard_config(shard)->appendonly;
     if (!is_news) return;
-    shard->answered_durable = durable;
-    shard->answered_images = done;
-    shard->awaits_log = shard->awaits_log_anew = false;
-    for (struct session *s = shard->sessions; s; s = s->all_next) {
+    own->answered_durable = durable;
+    own->answered_images = done;
+    own->awaits_log = own->awaits_log_anew = false;
+    for (struct session *s = shard_sessions(shard); s; s = s->all_next) {
         if (s->block != SESSION_WAITS_KEYS) continue;
         const struct command_wait *wants = &s->waiter->wants;
         if (s->waiter->command->handler == cmd_shutdown)
             answer_shutdown(shard, s->waiter);
-        else if (wants->epoch && !shard->config.appendonly)
+        else if (wants->epoch && !shard_config(shard)->appendonly)
             wait_answer_now(shard, s->waiter, "-" PERSIST_NO_LOG "\r\n");
         else if (wants->epoch && wants->epoch <= durable)
             wait_answer_now(shard, s->waiter, "*2\r\n:1\r\n:0\r\n");
@@ -240,7 +287,7 @@ static void answer_waiters(struct shard *shard)
             wait_answer_now(shard, s->waiter,
                             atomic_load(&log->report.image_failed) ? "-ERR\r\n" : "+OK\r\n");
         else
-            shard->awaits_log |= wants->epoch || wants->image;
+            own->awaits_log |= wants->epoch || wants->image;
     }
 }
 
@@ -254,23 +301,27 @@ static const char image_has_failed[] =
     "writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for "
     "details about the RDB error.";
 
-static void look_at_limits(struct shard *shard)
+static const char *write_error(const struct shard *shard)
 {
-    struct log *log = shard->node->log;
-    const struct config *config = &shard->config;
-    shard->misconf = NULL;
-    if (UNLIKELY(atomic_load_explicit(&log->error, memory_order_acquire) != 0) && config->appendonly)
-        shard->misconf = log_has_failed;
+    return own_state(shard)->misconf;
+}
+
+static void look_at_limits(struct shard *shard, struct persist_shard *own, struct log *log)
+{
+    const char *misconf = NULL;
+    if (UNLIKELY(atomic_load_explicit(&log->error, memory_order_acquire) != 0) &&
+        shard_config(shard)->appendonly)
+        misconf = log_has_failed;
     else if (UNLIKELY(atomic_load_explicit(&log->report.image_failed, memory_order_relaxed)) &&
-             config->save_count && config->stop_writes_on_bgsave_error)
-        shard->misconf = image_has_failed;
-    else if (UNLIKELY(config->min_replicas_to_write != 0) && config->min_replicas_max_lag_s && !shard->role &&
-             followers_count_good(shard->node, config, shard->now_monotonic_us) <
-                 config->min_replicas_to_write)
-        shard->misconf = "NOREPLICAS Not enough good replicas to write.";
-    shard->log_is_full = atomic_load_explicit(&log->epochs.bytes, memory_order_relaxed) > BEHIND_BYTES;
-    if (UNLIKELY(shard->log_waiters != NULL) && !shard->log_is_full)
-        shard_wake_list(shard, &shard->log_waiters);
+             shard_config(shard)->save_count && shard_config(shard)->stop_writes_on_bgsave_error)
+        misconf = image_has_failed;
+    if (UNLIKELY(misconf != own->misconf)) {
+        own->misconf = misconf;
+        service_review_writes(shard);
+    }
+    bool is_full = atomic_load_explicit(&log->epochs.bytes, memory_order_relaxed) > BEHIND_BYTES;
+    if (UNLIKELY(is_full != own->is_full)) shard_set_mode(shard, SHARD_STALLS_WRITES, is_full);
+    own->is_full = is_full;
 }
 
 /* A full sync has ended, and the WAL's thread has not noticed yet: writes must wait for it all the same. */
@@ -282,49 +333,52 @@ static bool is_about_to_resume(struct log *log)
 
 void persist_rest(struct shard *shard, bool rests)
 {
-    struct log *log = shard->node->log;
+    struct log *log = shard_node(shard)->log;
     if (!log) return;
     log_rest(log, rests);
     if (rests || !atomic_load(&log->wanted)) return;
     follow(shard, true); /* for the rest of this turn; other shards look before they serve again */
-    shard->gates = true;
+    hold_replies(shard, true);
 }
 
 void persist_look(struct shard *shard)
 {
-    struct log *log = shard->node->log;
+    struct persist_shard *own = own_state(shard);
+    struct node *node = own->node;
+    struct log *log = node->log;
     if (!log) return;
     bool resumes = is_about_to_resume(log);
-    bool follows = (resumes || atomic_load_explicit(&log->follows, memory_order_relaxed)) && !shard->loader;
-    if (UNLIKELY(follows != shard->follows)) follow(shard, follows);
-    look_at_limits(shard); /* first: when writes are accepted again, answers wait already */
-    shard->gates = (resumes || atomic_load_explicit(&log->gates, memory_order_relaxed)) && !shard->loader;
-    shard->shown = 0;
+    bool follows = (resumes || atomic_load_explicit(&log->follows, memory_order_relaxed)) &&
+                   !shard_has_mode(shard, SHARD_LOADING);
+    if (UNLIKELY(follows != own->follows)) follow(shard, follows);
+    look_at_limits(shard, own, log); /* first: when writes are accepted again, answers wait already */
+    bool gates = (resumes || atomic_load_explicit(&log->gates, memory_order_relaxed)) &&
+                 !shard_has_mode(shard, SHARD_LOADING);
+    if (UNLIKELY(gates || own->gates)) hold_replies(shard, gates);
     /* Before it looks: what comes after that is told. */
-    if (UNLIKELY(shard->awaits_log || shard->log_waiters || shard->held_back))
-        atomic_fetch_or(&shard->node->log_waiters, bit(shard));
-    if (UNLIKELY(shard->awaits_log)) answer_waiters(shard);
-    if (UNLIKELY(atomic_load_explicit(&shard->node->last_image, memory_order_relaxed) != 0) &&
-        shard->index == 0)
+    if (UNLIKELY(own->awaits_log || own->holds_replies || (own->is_full && shard_has_stalled_writes(shard))))
+        atomic_fetch_or(&node->log_waiters, bit(shard));
+    if (UNLIKELY(own->awaits_log)) answer_waiters(shard, own);
+    if (UNLIKELY(atomic_load_explicit(&node->last_image, memory_order_relaxed) != 0) &&
+        shard_index(shard) == 0)
         persist_look_at_stop(shard);
-    if (LIKELY(!shard->held_back)) return;
+    if (LIKELY(!own->holds_replies)) return;
     uint64_t durable = atomic_load(&log->durable);
     uint32_t snapshots_done = atomic_load(&log->image_done);
-    bool is_news = durable != shard->durable || snapshots_done != shard->snapshots_done;
-    if (!is_news && shard->gates && !atomic_load(&shard->node->stop)) return;
-    shard->durable = durable;
-    shard->snapshots_done = snapshots_done;
-    clients_try_output(shard);
+    bool is_news = durable != own->durable || snapshots_done != own->snapshots_done;
+    if (!is_news && own->gates && !atomic_load(&node->stop)) return;
+    own->durable = durable;
+    own->snapshots_done = snapshots_done;
+    own->holds_replies = false;
+    service_retry_replies(shard, atomic_load(&log->error) != 0);
 }
 
-void persist_wake(struct shard *shard)
+static void wake_log(struct shard *shard)
 {
-    struct log *log = shard->node->log;
-    if (!log) return;
-    struct log_lane *lane = &log->lanes[shard->index];
-    if (LIKELY(!lane->wakes && !shard->wakes_log)) return;
-    lane->wakes = shard->wakes_log = false;
-    log_wake(log);
+    struct persist_shard *own = own_state(shard);
+    if (LIKELY(!own->lane->wakes && !own->wakes_log)) return;
+    own->lane->wakes = own->wakes_log = false;
+    log_wake(own->node->log);
 }
 
 /* ---- images ---- */
@@ -333,49 +387,85 @@ void persist_wake(struct shard *shard)
 static bool save(struct shard *shard, struct partition *partition, uint32_t round, int64_t until_us,
                  int *slices)
 {
-    struct log *log = shard->node->log;
-    struct log_saves *saves = shard->node->saves;
+    struct log *log = shard_node(shard)->log;
+    struct log_saves *saves = shard_node(shard)->saves;
     if (atomic_load(&log->epochs.bytes) > QUEUE_BYTES || !take_try(shard, partition)) return false;
     /* While the number of shards changes, another one may have done it by now. */
     while (atomic_load(&saves->done[partition->id]) != round && *slices > 0 && !partition_is_cut(partition)) {
         bool done = log_save_some(log, saves, partition, round);
-        *slices = io_monotonic_us(shard->io) < until_us ? *slices - 1 : 0;
+        *slices = io_monotonic_us(shard_io(shard)) < until_us ? *slices - 1 : 0;
         if (done) break;
     }
     take_leave(shard, partition);
-    shard->wakes_log = true;
+    own_state(shard)->wakes_log = true;
     return true;
 }
 
-void persist_step(struct shard *shard)
+static void save_some(struct shard *shard, struct persist_shard *own)
 {
-    struct log *log = shard->node->log;
-    shard->saves = shard->saves_soon = false;
-    if (LIKELY(!log || atomic_load_explicit(&log->image_state, memory_order_relaxed) != LOG_IMAGE_GATHERS))
-        return;
+    struct log *log = own->node->log;
     uint32_t round = atomic_load(&log->image_round);
     unsigned first, end;
     int slices = TURN_SLICES;
-    int64_t until_us = io_monotonic_us(shard->io) + TURN_US;
+    int64_t until_us = io_monotonic_us(shard_io(shard)) + TURN_US;
     shard_share(shard, &first, &end);
     for (unsigned p = first; p < end && slices > 0; p++) {
-        if (atomic_load(&shard->node->saves->done[p]) == round) continue;
-        if (save(shard, shard->node->partitions[p], round, until_us, &slices))
-            shard->saves = true;
+        if (atomic_load(&shard_node(shard)->saves->done[p]) == round) continue;
+        if (save(shard, shard_node(shard)->partitions[p], round, until_us, &slices))
+            own->saves = true;
         else
-            shard->saves_soon = true;
+            own->saves_soon = true;
     }
 }
+
+static void background(struct shard *shard)
+{
+    struct persist_shard *own = own_state(shard);
+    bool saved = own->saves;
+    own->saves = own->saves_soon = false;
+    if (UNLIKELY(atomic_load_explicit(&own->node->log->image_state, memory_order_relaxed) ==
+                 LOG_IMAGE_GATHERS))
+        save_some(shard, own);
+    if (UNLIKELY(saved != own->saves)) shard_set_mode(shard, SHARD_SHARES_TIME, own->saves);
+}
+
+static int64_t due_us(const struct shard *shard)
+{
+    const struct persist_shard *own = own_state(shard);
+    if (own->saves || own->awaits_log_anew) return SERVICE_AT_ONCE;
+    return own->saves_soon ? shard_monotonic_us(shard) + RETRY_US : INT64_MAX;
+}
+
+static const struct change_sink wal_sink = {
+    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume, .abandon = abandon};
+
+const struct service persist_service = {
+    .state_bytes = sizeof(struct persist_shard),
+    .sink = &wal_sink,
+    .start = start,
+    .stop = stop,
+    .absorb = absorb,
+    .client_waits = client_waits,
+    .buffered_bytes = persist_buffered_bytes,
+    .due_us = due_us,
+    .begin = persist_look,
+    .background = background,
+    .tick = persist_cron,
+    .end = wake_log,
+    .check_reply = check_reply,
+    .newest_epoch = newest_epoch,
+    .write_error = write_error,
+};
 
 /* ---- the node ---- */
 
 static void changed(void *context)
 {
     struct node *node = context;
-    atomic_store(&node->log_knocks, true); /* no shard is destroyed meanwhile: reshard.c */
+    atomic_store(&node->outsider_knocks, true); /* no shard is destroyed meanwhile: reshard.c */
     uint64_t waiting = atomic_exchange(&node->log_waiters, 0);
     if (waiting) node_knock(node, waiting);
-    atomic_store(&node->log_knocks, false);
+    atomic_store(&node->outsider_knocks, false);
     if (node->archive) archive_hear(node->archive);
 }
 
@@ -400,9 +490,9 @@ static bool back_up(void *context)
 
 bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX])
 {
-    struct log *log = shard->node->log;
-    bool moves = next->dir.len && strcmp(next->dir.ptr, shard->config.dir.ptr) != 0;
-    int error = log && moves && persist_is_on(next) ? log_claim_dir(log, shard->io, next->dir.ptr) : 0;
+    struct log *log = shard_node(shard)->log;
+    bool moves = next->dir.len && strcmp(next->dir.ptr, shard_config(shard)->dir.ptr) != 0;
+    int error = log && moves && persist_is_on(next) ? log_claim_dir(log, shard_io(shard), next->dir.ptr) : 0;
     if (error == -EBUSY)
         snprintf(reason, CONFIG_ERROR_MAX, "another running server keeps its data there");
     else if (error)
@@ -445,19 +535,8 @@ static void decided(void *context)
     node_knock_at(context, 0);
 }
 
-static struct archive_standing standing(void *context)
-{
-    const struct node *node = context;
-    const struct cluster *cluster = node->cluster;
-    bool serves = atomic_load(&cluster->serves); /* first: a new life has its replica before it serves */
-    bool has_founded = serves && !atomic_load(&cluster->copies_taken);
-    return (struct archive_standing){.life = serves ? atomic_load(&cluster->replica) : 0,
-                                     .is_aside = atomic_load(&cluster->aside_ms) != 0,
-                                     .lineage = cluster_lineage(atomic_load(&cluster->id)),
-                                     .founded_ms = has_founded ? atomic_load(&node->loading.newest_ms) : 0};
-}
-
-static bool open_archive(struct node *node, const struct config *config, char reason[LOG_REASON_MAX])
+static bool open_archive(struct node *node, const struct config *config, persist_standing *standing,
+                         char reason[LOG_REASON_MAX])
 {
     const struct archive_host host = {.context = node,
                                       .spans = node->spans,
@@ -484,7 +563,8 @@ bool persist_find_restored(struct node *node, const struct config *config, char 
     return node->found->count > 0;
 }
 
-bool persist_open(struct node *node, const struct config *config, struct io *io, char reason[LOG_REASON_MAX])
+bool persist_open(struct node *node, const struct config *config, struct io *io, persist_standing *standing,
+                  char reason[LOG_REASON_MAX])
 {
     struct log_found *found = node->found = calloc(1, sizeof *found);
     const struct log_host host = {.context = node,
@@ -525,7 +605,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         return false;
     }
     persist_configure(node, config, false);
-    return !config->archive_url.len || open_archive(node, config, reason);
+    return !config->archive_url.len || open_archive(node, config, standing, reason);
 }
 
 void persist_stop(struct node *node)

@@ -3,7 +3,7 @@
  * A *unit* is all that is changed while partitions are held, whoever asked for it: a command, what clients
  * that waited get from it, an EXEC, a script with all its pauses. Its records go to the shard's lane as
  * they are made, and end with an epoch just before the first of its partitions is given back
- * (persist_unit_ends, called by take.h). An EXEC that lets others run while it asks them keeps its part for
+ * (shard/sink.h). An EXEC that lets others run while it asks them keeps its part for
  * itself meanwhile.
  *
  * Replies: while log->gates is on, what shows a partition's data waits until that partition's last epoch is
@@ -15,10 +15,17 @@
 #define WEFT_PERSIST_SHARD_PERSIST_H
 
 #include "persist/wal/recover.h"
-#include "shard/internal.h"
+#include "shard/service.h"
+
+extern const struct service persist_service;
+
+struct archive_standing;
+/* Tells the archive the state of the node's cluster. */
+typedef struct archive_standing persist_standing(void *node);
 
 /* Start-up, before there are shards: looks what the folder has, and makes node->log. False: `reason`. */
-bool persist_open(struct node *node, const struct config *config, struct io *io, char reason[LOG_REASON_MAX]);
+bool persist_open(struct node *node, const struct config *config, struct io *io, persist_standing *standing,
+                  char reason[LOG_REASON_MAX]);
 /* The archive has restored the folder: looks again. The log does not run yet. False: `reason`. */
 bool persist_find_restored(struct node *node, const struct config *config, char reason[LOG_REASON_MAX]);
 void persist_stop(struct node *node);  /* the shards have ended: what they have changed becomes durable */
@@ -40,12 +47,8 @@ bool persist_prepare_move(struct shard *shard, const struct config *next, char r
 /* Each shard, when it has loaded its share and before the node serves: persist_set_aside.c. */
 void persist_loaded(struct shard *shard);
 
-void persist_begin(struct shard *shard); /* before its first turn */
-void persist_end(struct shard *shard);
-void persist_choose_sink(struct shard *shard); /* somebody begins or ends to hear of its changes */
-void persist_look(struct shard *shard);        /* at the beginning of each turn */
-void persist_step(struct shard *shard);        /* keeps house: images */
-void persist_wake(struct shard *shard);        /* at the end of each turn: the log, if it sleeps */
+void persist_look(struct shard *shard); /* at the start of each iteration, and when settings have changed */
+bool persist_follows(const struct shard *shard); /* do its changes go to the WAL? */
 /* log_rest(), for a full sync. When that ends, call this before clients may write again. */
 void persist_rest(struct shard *shard, bool rests);
 
@@ -70,28 +73,18 @@ struct persist_report {
     bool has_log, runs, waits, failed, error, backup_failed;
 };
 void persist_report(const struct node *node, struct persist_report *out);
-int64_t persist_saved_s(const struct node *node); /* wall clock: the last image, or the start */
+int64_t persist_buffered_bytes(const struct node *node); /* that wait for the WAL */
+int64_t persist_saved_s(const struct node *node);        /* wall clock: the last image, or the start */
 uint64_t persist_await(struct shard *shard); /* all that is done now becomes durable soon: up to this epoch */
 
-/* The unit that runs stands still, and others have their turns: EXEC, a script. It goes on. */
-void persist_suspend(struct shard *shard, struct session_unit *unit);
-void persist_resume(struct shard *shard, struct session_unit *unit);
-/* It never ends, as the node stops in the middle of it: nothing of it is to be found again. */
-void persist_drop_unit(struct shard *shard);
+/* For the simulator: the partitions that the running operation has changed and not committed yet. */
+struct bitmap256 persist_uncommitted(const struct shard *shard);
 
 #define PERSIST_NO_STOP "ERR Errors trying to SHUTDOWN. Check logs."
 #define PERSIST_NO_LOG  "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
 
-/* What a session is answered now shows data that others have changed: whatever they have, it is not newer. */
-void persist_show_all(struct shard *shard, struct session *session);
-/* While shard->gates: the session's output shows what is not durable yet, and has to wait for that. The
- * shard is told when it is. */
-bool persist_holds_back(struct shard *shard, const struct session *session);
 /* The session's output is held back until this snapshot has ended; its commands go on, so this works inside
  * EXEC and scripts too. `is_needed`: if the snapshot fails, the client is closed without its replies. */
 void persist_await_snapshot(struct session *session, uint32_t snapshot, bool is_needed);
-enum persist_output { PERSIST_OUTPUT_GOES, PERSIST_OUTPUT_WAITS, PERSIST_OUTPUT_IS_LOST };
-/* While session->awaited_snapshot; if it waits, the shard is told when that changes. */
-enum persist_output persist_check_snapshot(struct shard *shard, struct session *session);
 
 #endif

@@ -2,7 +2,7 @@
  * before a stop. An image serves them all: persist/wal/log.h. Tests: test/blackbox/persistence_test.py. */
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
-#include "replication/replica/replica.h"
+#include "shard/control.h"
 
 #include <stdio.h>
 
@@ -10,7 +10,7 @@
 
 static struct log *log_of(struct command_context *ctx)
 {
-    struct log *log = ctx->shard->node->log;
+    struct log *log = shard_node(ctx->shard)->log;
     if (!log) reply_error(ctx->reply, "ERR this node keeps nothing: it has no disk");
     return log;
 }
@@ -73,10 +73,11 @@ void cmd_bgrewriteaof(struct command_context *ctx)
 void persist_save_before_reply(struct command_context *ctx)
 {
     struct shard *shard = ctx->shard;
-    if (!shard || !shard->node->log || shard->loader || !ctx->config->save_count || ctx->config->appendonly)
+    if (!shard || !shard_node(shard)->log || shard_has_mode(shard, SHARD_LOADING) ||
+        !ctx->config->save_count || ctx->config->appendonly)
         return;
     persist_count_changes(shard);
-    uint32_t snapshot = log_ask_image(shard->node->log);
+    uint32_t snapshot = log_ask_image(shard_node(shard)->log);
     if (ctx->session && !ctx->obeys) persist_await_snapshot(ctx->session, snapshot, false);
 }
 
@@ -89,7 +90,7 @@ bool persist_has_files(const struct node *node)
 /* Before the first one: when the node started, as in Redis. */
 void cmd_lastsave(struct command_context *ctx)
 {
-    reply_integer(ctx->reply, persist_saved_s(ctx->shard->node));
+    reply_integer(ctx->reply, persist_saved_s(shard_node(ctx->shard)));
 }
 
 /* WAITAOF numlocal numreplicas timeout. Replicas are not counted: who asks for some waits until the time is
@@ -132,17 +133,18 @@ static bool is_bloated(const struct config *config, struct log *log)
 
 void persist_cron(struct shard *shard)
 {
-    struct log *log = shard->node->log;
+    struct log *log = shard_node(shard)->log;
     if (!log) return;
     persist_count_changes(shard);
-    if (shard->index != 0) return;
+    if (shard_index(shard) != 0) return;
     meter_spike(shard, LATENCY_AOF_FSYNC, atomic_exchange(&log->report.slowest_sync_us, 0));
     if (is_saving(log)) return;
-    int64_t now_s = io_realtime_us(shard->io) / 1000000, began_s = atomic_load(&log->report.image_began_s);
+    int64_t now_s = io_realtime_us(shard_io(shard)) / 1000000,
+            began_s = atomic_load(&log->report.image_began_s);
     if (atomic_load(&log->report.image_failed) && now_s - began_s < RETRY_S) return;
     uint64_t changes = atomic_load(&log->report.changes) - atomic_load(&log->report.saved_changes);
-    if (is_due(&shard->config, changes, now_s - persist_saved_s(shard->node)) ||
-        is_bloated(&shard->config, log))
+    if (is_due(shard_config(shard), changes, now_s - persist_saved_s(shard_node(shard))) ||
+        is_bloated(shard_config(shard), log))
         log_ask_image(log);
 }
 
@@ -166,7 +168,8 @@ void persist_report(const struct node *node, struct persist_report *out)
     out->runs = atomic_load(&log->image_state) != LOG_IMAGE_NONE;
     out->waits = !out->runs && is_saving(log);
     if (out->runs)
-        out->runs_s = io_realtime_us(node->shards[0]->io) / 1000000 - atomic_load(&report->image_began_s);
+        out->runs_s =
+            io_realtime_us(shard_io(node->shards[0])) / 1000000 - atomic_load(&report->image_began_s);
 }
 
 /* ---- before a stop ---- */
@@ -179,13 +182,13 @@ static bool is_kept(const struct log *log, const struct config *config)
 
 void persist_ask_stop(struct shard *shard, int flags)
 {
-    struct node *node = shard->node;
+    struct node *node = shard_node(shard);
     struct log *log = node->log;
-    const struct config *config = &shard->config;
+    const struct config *config = shard_config(shard);
     bool saves = flags & CONFIG_SHUTDOWN_SAVE || (!(flags & CONFIG_SHUTDOWN_NOSAVE) && persist_is_on(config));
     atomic_store(&node->stops_anyway, (flags & CONFIG_SHUTDOWN_FORCE) != 0);
     atomic_store(&node->stops_now, (flags & CONFIG_SHUTDOWN_NOW) != 0);
-    bool loads = load_is_under_way(node) || atomic_load(&node->role) & REPLICA_LOADS;
+    bool loads = load_is_under_way(node) || atomic_load(&node->replaces_data);
     if (!log || !saves || is_kept(log, config) || loads) {
         node_stop(node, 0);
         return;
@@ -200,7 +203,7 @@ void persist_ask_stop(struct shard *shard, int flags)
 
 void persist_await_stop(struct command_context *ctx)
 {
-    const struct node *node = ctx->shard->node;
+    const struct node *node = shard_node(ctx->shard);
     struct command_wait wait = {.image = atomic_load(&node->last_image),
                                 .too_late = "-" PERSIST_NO_STOP "\r\n"};
     if (atomic_load(&node->stop)) return;
@@ -217,7 +220,7 @@ bool persist_take_back_stop(struct node *node)
 
 void persist_look_at_stop(struct shard *shard)
 {
-    struct node *node = shard->node;
+    struct node *node = shard_node(shard);
     uint32_t last = atomic_load(&node->last_image);
     atomic_fetch_or(&node->log_waiters, 1); /* before it looks: what comes after that is told */
     if (!last || (int32_t)(atomic_load(&node->log->image_done) - last) < 0) return;

@@ -86,9 +86,9 @@ static void set_aside(struct io *io, const struct node *node)
 
 void persist_loaded(struct shard *shard)
 {
-    struct node *node = shard->node;
+    struct node *node = shard_node(shard);
     if (!node->log || !node->found->count || !node->host.process_of) return;
     if (atomic_fetch_add(&node->found->shards_loaded, 1) + 1 < node->loading.shards) return;
-    if (persist_is_on(&shard->config) || belongs_to_another_server(node)) return;
-    if (is_wal(shard->io, node)) set_aside(shard->io, node);
+    if (persist_is_on(shard_config(shard)) || belongs_to_another_server(node)) return;
+    if (is_wal(shard_io(shard), node)) set_aside(shard_io(shard), node);
 }

@@ -2,8 +2,9 @@
  * errors. */
 #include "persist/shard/player.h"
 
-#include "shard/internal.h"
+#include "shard/control.h"
 #include "persist/shard/player_newer.h"
+#include "shard/execute.h"
 #include "shard/take.h"
 
 #include <stdarg.h>
@@ -83,28 +84,26 @@ static void clear_queue(struct player *p)
  * Peers hear of no change while the node loads. */
 static void call_for_file(struct shard *shard)
 {
-    const struct store_peers *peers = shard->env.peers;
-    bool is_logged = shard->env.record_unit_end != NULL;
-    shard->env.peers = NULL;
-    if (is_logged) mutate_unit_begin(&shard->env);
-    shard->ctx.command->handler(&shard->ctx);
-    if (is_logged) mutate_unit_end(&shard->env);
-    shard->env.peers = peers;
+    const struct store_peers *peers = shard_env(shard)->peers;
+    bool is_logged = shard_env(shard)->record_unit_end != NULL;
+    shard_env(shard)->peers = NULL;
+    if (is_logged) mutate_unit_begin(shard_env(shard));
+    shard_context(shard)->command->handler(shard_context(shard));
+    if (is_logged) mutate_unit_end(shard_env(shard));
+    shard_env(shard)->peers = peers;
 }
 
 static void call_for_master(struct shard *shard, struct session *session)
 {
-    shard->no_touch = false;
-    dispatch_call(shard, session, &shard->ctx);
-    shard->env.expired_stay = true;
-    if (UNLIKELY(shard->monitor_shards)) monitor_command(shard, session, &shard->ctx);
+    dispatch_replay(shard, session);
+    shard_env(shard)->expired_stay = true;
 }
 
 /* Its partitions are locked. False: it has failed. */
 static bool run(struct player *p, const struct player_command *c)
 {
     struct shard *shard = p->shard;
-    struct command_context *ctx = &shard->ctx;
+    struct command_context *ctx = shard_context(shard);
     struct command stand_in;
     reply_clear(&p->session->out);
     dispatch_context(shard, p->session, c->command, c->argv, c->argc);
@@ -121,14 +120,14 @@ static bool run(struct player *p, const struct player_command *c)
     }
     /* As inside EXEC, such a command neither blocks nor leaves work for after its reply. */
     ctx->in_multi = p->source == PLAYER_FILE || p->queue_count > 0 || c->command->flags & COMMAND_BLOCKING;
-    bool was_paused = shard->env.expiry_paused;
-    ctx->obeys = shard->env.expiry_paused = true;
+    bool was_paused = shard_env(shard)->expiry_paused;
+    ctx->obeys = shard_env(shard)->expiry_paused = true;
     if (p->source == PLAYER_FILE)
         call_for_file(shard);
     else
         call_for_master(shard, p->session);
     ctx->obeys = false;
-    shard->env.expiry_paused = was_paused;
+    shard_env(shard)->expiry_paused = was_paused;
     ctx->command = p->session->last_command = c->command;
     return ctx->reply->errors == errors;
 }
@@ -139,13 +138,13 @@ static bool lock_partitions(struct player *p, const struct player_command *comma
     for (const struct player_command *c = commands; count > 0; c++, count--)
         dispatch_partitions(p->shard, p->session, c->command, c->argv, c->argc, &wanted);
     if (!wait_take(p->shard, p->session, &wanted)) return false;
-    meter_check_time(p->shard);
+    meter_refresh_time(p->shard);
     return true;
 }
 
 static void unlock_partitions(struct player *p)
 {
-    if (UNLIKELY(p->shard->env.has_effects)) wait_unit_ends(p->shard, &p->session->held);
+    if (UNLIKELY(shard_env(p->shard)->has_effects)) wait_unit_ends(p->shard, &p->session->held);
     take_end(p->shard, p->session);
 }
 
@@ -213,7 +212,7 @@ static enum player_result play_rewritten(struct player *p)
 
 static enum player_result play(struct player *p, struct slice *argv, int argc)
 {
-    const struct command *command = find(&p->shard->config, argv, argc);
+    const struct command *command = find(shard_config(p->shard), argv, argc);
     switch (player_rewrite(p, command, argv, &argc)) {
     case REWRITE_IN_PLACE: break;
     case REWRITE_QUEUED: return play_rewritten(p);
@@ -252,7 +251,7 @@ static enum player_result parse_and_play(struct player *p, struct slice input, s
     if (UNLIKELY(status < 0))
         return fail(p, p->offset, status == RESP_ERROR ? "there is no command" : "no memory for a command");
     uint64_t bytes = p->queue_bytes + (status == RESP_MORE ? p->parser.need : len);
-    if (UNLIKELY(is_master && bytes > (uint64_t)p->shard->config.client_query_buffer_limit_bytes))
+    if (UNLIKELY(is_master && bytes > (uint64_t)shard_config(p->shard)->client_query_buffer_limit_bytes))
         return fail(p, p->offset, "a command or transaction is longer than client-query-buffer-limit");
     enum player_result result =
         status == RESP_MORE ? PLAYER_NEEDS_INPUT : play(p, p->args.items, (int)p->args.count);

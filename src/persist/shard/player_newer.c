@@ -6,7 +6,7 @@
 #include "persist/shard/player_newer.h"
 
 #include "command/newer.h"
-#include "shard/internal.h"
+#include "shard/control.h"
 #include "persist/shard/losses.h"
 
 /* ---- helpers ---- */

@@ -4,12 +4,11 @@
 
 #include "session/waiter.h"
 #include "replication/primary/followers_internal.h"
-#include "cluster/shard/peers.h"
-#include "persist/shard/persist.h"
+#include "shard/sink.h"
 
 static struct feed_lane *lane_of(const struct shard *shard)
 {
-    return &followers_of(shard->node)->lanes[shard->index].lane;
+    return &followers_of(shard_node(shard))->lanes[shard_index(shard)].lane;
 }
 
 /* ---- changes ---- */
@@ -18,26 +17,27 @@ static struct feed_lane *lane_of(const struct shard *shard)
 static struct feed_unit *open_unit(struct shard *shard, struct followers *all)
 {
     if (!atomic_load_explicit(&all->streams, memory_order_relaxed)) return NULL;
-    shard->unfed = true;
     return feed_lane_unit(lane_of(shard));
 }
 
-void followers_tell(struct shard *shard, const struct record *record)
+static bool take_record(struct shard *shard, void *state, const struct record *record)
 {
-    struct followers *all = followers_of(shard->node);
+    const struct followers_shard *own = state;
+    struct followers *all = followers_of(shard_node(shard));
     struct snapshot_image *image = all->images[record->partition];
     if (UNLIKELY(image != NULL)) image_follow(&image->image, record);
-    if (UNLIKELY(shard->changes_all) && (record->op == RECORD_FLUSH || record->op == RECORD_SWAP)) return;
+    if (UNLIKELY(own->changes_all) && (record->op == RECORD_FLUSH || record->op == RECORD_SWAP)) return false;
     struct feed_unit *unit = open_unit(shard, all);
-    enum feed_loss loss = unit ? feed_unit_add(unit, &shard->env, record) : FEED_WHOLE;
-    if (LIKELY(loss == FEED_WHOLE)) return;
+    enum feed_loss loss = unit ? feed_unit_add(unit, shard_env(shard), record) : FEED_WHOLE;
+    if (LIKELY(loss == FEED_WHOLE)) return unit != NULL;
     atomic_store(&all->order.loss, loss);
     lane_of(shard)->has_sent = true;
+    return true;
 }
 
 void followers_begin_all(struct shard *shard)
 {
-    if (shard) shard->changes_all = true;
+    if (shard) followers_state(shard)->changes_all = true;
 }
 
 /* FLUSH and SWAPDB: behind the keys that were found dead on the way, which had not been moved yet. */
@@ -45,43 +45,56 @@ void followers_repeat(const struct command_context *ctx, const struct slice *arg
 {
     struct shard *shard = ctx->shard;
     if (!shard) return;
-    shard->changes_all = false;
-    struct feed_unit *unit = shard->feeds ? open_unit(shard, followers_of(shard->node)) : NULL;
-    if (unit) feed_unit_say(unit, ctx->db, argv, argc);
+    followers_state(shard)->changes_all = false;
+    struct feed_unit *unit =
+        followers_state(shard)->feeds ? open_unit(shard, followers_of(shard_node(shard))) : NULL;
+    if (!unit) return;
+    feed_unit_say(unit, ctx->db, argv, argc);
+    sink_set_dirty(shard, &followers_service);
 }
 
-void followers_unit_ends(struct shard *shard)
+static void published(struct command_context *ctx, enum topic_kind kind)
+{
+    struct slice name = kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH");
+    followers_repeat(ctx, (const struct slice[]){name, ctx->argv[1], ctx->argv[2]}, 3);
+}
+
+static void commit(struct shard *shard, void *state)
 {
     struct feed_lane *lane = lane_of(shard);
-    if (UNLIKELY(atomic_load_explicit(&shard->node->units_are_void, memory_order_relaxed)))
+    if (UNLIKELY(atomic_load_explicit(&shard_node(shard)->units_are_void, memory_order_relaxed)))
         lane->unit.out.failed = true;
-    feed_lane_end(&followers_of(shard->node)->order, lane, shard->index, false);
-    shard->unfed = false;
+    feed_lane_end(&followers_of(shard_node(shard))->order, lane, shard_index(shard), false);
 }
 
-void followers_suspend(struct shard *shard, struct session_unit *unit)
+static void suspend(struct shard *shard, void *state, struct session_unit *unit)
 {
     struct feed_lane *lane = lane_of(shard);
     unit->unfed = malloc(sizeof *unit->unfed);
     if (unit->unfed) {
         *unit->unfed = lane->unit;
         lane->unit = (struct feed_unit){0};
-        shard->unfed = false;
     } else {
         lane->unit.out.failed = true;
-        followers_unit_ends(shard);
+        commit(shard, state);
     }
 }
 
-void followers_resume(struct shard *shard, struct session_unit *unit)
+static bool resume(struct shard *shard, void *state, struct session_unit *unit)
 {
+    if (!unit->unfed) return false;
     struct feed_lane *lane = lane_of(shard);
-    CHECK(!shard->unfed);
     reply_free(&lane->unit.out);
     lane->unit = *unit->unfed;
     free(unit->unfed);
     unit->unfed = NULL;
-    shard->unfed = true;
+    return true;
+}
+
+/* No follower is to get a part of the unit. */
+static void abandon(struct shard *shard)
+{
+    atomic_store(&shard_node(shard)->units_are_void, true);
 }
 
 /* ---- WAIT ---- */
@@ -113,58 +126,93 @@ int64_t followers_count_good(const struct node *node, const struct config *confi
     return count;
 }
 
+static int64_t count_copies(const struct node *node, const struct session *session, uint64_t offset)
+{
+    return followers_with(node, offset);
+}
+
+static void client_waits(struct shard *shard, const struct command_wait *wants)
+{
+    if (wants->peers)
+        followers_state(shard)->awaits_followers = followers_state(shard)->awaits_followers_anew = true;
+}
+
 static void answer_waiters(struct shard *shard, struct followers *all)
 {
-    struct followers_lane *own = &all->lanes[shard->index];
+    struct followers_lane *own = &all->lanes[shard_index(shard)];
     char text[24];
-    atomic_fetch_or(&all->waiters, UINT64_C(1) << shard->index); /* before it looks */
+    atomic_fetch_or(&all->waiters, UINT64_C(1) << shard_index(shard)); /* before it looks */
     uint32_t news = atomic_load(&all->news);
-    if (!shard->awaits_followers_anew && news == own->answered) return;
-    if (shard->awaits_followers_anew) {
+    if (!followers_state(shard)->awaits_followers_anew && news == own->answered) return;
+    if (followers_state(shard)->awaits_followers_anew) {
         atomic_store(&all->asks, true);
         own->lane.has_sent = true;
     }
     own->answered = news;
-    shard->awaits_followers = shard->awaits_followers_anew = false;
-    for (struct session *s = shard->sessions; s; s = s->all_next) {
+    followers_state(shard)->awaits_followers = followers_state(shard)->awaits_followers_anew = false;
+    for (struct session *s = shard_sessions(shard); s; s = s->all_next) {
         if (s->block != SESSION_WAITS_KEYS || !s->waiter->wants.peers) continue;
-        int64_t count = wait_count_copies(shard->node, s, s->waiter->wants.offset);
+        int64_t count = wait_count_copies(shard_node(shard), s, s->waiter->wants.offset);
         snprintf(text, sizeof text, ":%lld\r\n", (long long)count);
         if (count >= s->waiter->wants.peers)
             wait_answer_now(shard, s->waiter, text);
         else
-            shard->awaits_followers = true;
+            followers_state(shard)->awaits_followers = true;
     }
 }
 
 /* ---- the turn ---- */
 
-void followers_look(struct shard *shard)
+static const char *write_error(const struct shard *shard)
 {
-    struct followers *all = followers_of(shard->node);
+    return followers_state(shard)->lacks_followers ? "NOREPLICAS Not enough good replicas to write." : NULL;
+}
+
+static void enforce_minimum(struct shard *shard)
+{
+    const struct config *config = shard_config(shard);
+    bool lacks = config->min_replicas_to_write && config->min_replicas_max_lag_s && !replica_role(shard) &&
+                 followers_count_good(shard_node(shard), config, shard_monotonic_us(shard)) <
+                     config->min_replicas_to_write;
+    if (LIKELY(lacks == followers_state(shard)->lacks_followers)) return;
+    followers_state(shard)->lacks_followers = lacks;
+    service_review_writes(shard);
+}
+
+static void configure(struct shard *shard)
+{
+    if (shard_config(shard)->min_replicas_to_write) service_set_active(shard, &followers_service, true);
+    enforce_minimum(shard);
+}
+
+static void followers_look(struct shard *shard)
+{
+    struct followers *all = followers_of(shard_node(shard));
+    enforce_minimum(shard);
     if (LIKELY(!all)) return;
-    struct followers_lane *own = &all->lanes[shard->index];
+    struct followers_lane *own = &all->lanes[shard_index(shard)];
     uint32_t round = atomic_load(&all->round);
-    if (shard->index == 0 && !inbox_is_empty(&all->order.inbox)) shard->leads = true;
-    if (LIKELY(round == atomic_load_explicit(&own->heard, memory_order_relaxed) && shard->feeds == round % 2))
+    if (shard_index(shard) == 0 && !inbox_is_empty(&all->order.inbox)) followers_state(shard)->leads = true;
+    if (LIKELY(round == atomic_load_explicit(&own->heard, memory_order_relaxed) &&
+               followers_state(shard)->feeds == round % 2))
         return;
-    shard->feeds = round % 2;
-    persist_choose_sink(shard);
-    if (!shard->feeds) feed_lane_free(&own->lane);
+    followers_state(shard)->feeds = round % 2;
+    sink_set_open(shard, &followers_service, followers_state(shard)->feeds);
+    if (!followers_state(shard)->feeds) feed_lane_free(&own->lane);
     atomic_store(&own->heard, round);
 }
 
-void followers_rest(struct shard *shard)
+static void followers_rest(struct shard *shard)
 {
-    struct followers *all = followers_of(shard->node);
+    struct followers *all = followers_of(shard_node(shard));
     if (LIKELY(!all)) return;
     struct feed_lane *lane = lane_of(shard);
-    DCHECK(!shard->unfed);
-    if (UNLIKELY(shard->awaits_followers)) answer_waiters(shard, all);
-    feed_lane_send(&all->order, lane, shard->index);
+    DCHECK(!sink_is_dirty(shard, &followers_service));
+    if (UNLIKELY(followers_state(shard)->awaits_followers)) answer_waiters(shard, all);
+    feed_lane_send(&all->order, lane, shard_index(shard));
     if (!lane->has_sent) return;
     lane->has_sent = false;
-    node_knock_at(shard->node, 0);
+    node_knock_at(shard_node(shard), 0);
 }
 
 /* ---- reports ---- */
@@ -209,7 +257,7 @@ void followers_report(const struct node *node, struct followers_report *out)
     }
 }
 
-void followers_free(struct node *node)
+static void followers_free(struct node *node)
 {
     struct followers *all = followers_of(node);
     if (!all) return;
@@ -217,3 +265,64 @@ void followers_free(struct node *node)
     for (int i = 0; i < SHARDS_MAX; i++) feed_lane_free(&all->lanes[i].lane);
     free(all);
 }
+
+/* ---- the service ---- */
+
+void followers_expect(struct shard *shard)
+{
+    followers_state(shard)->leads = followers_state(shard)->follower_comes = true;
+    service_set_active(shard, &followers_service, true);
+}
+
+/* It stays the user who was allowed to follow, and nothing gets into its stream. */
+static const char *session_refuse(struct session *session, const struct command *command)
+{
+    if (command->handler == cmd_replconf || command->handler == cmd_ping) return NULL;
+    session_end(session);
+    return "ERR A replica may only say REPLCONF and PING";
+}
+
+static bool leads(const struct shard *shard)
+{
+    return followers_state(shard)->leads;
+}
+
+static void before_replies(struct shard *shard)
+{
+    if (leads(shard)) followers_lead(shard);
+}
+
+static int64_t due_us(const struct shard *shard)
+{
+    return leads(shard) ? followers_state(shard)->leads_at_us : INT64_MAX;
+}
+
+static int64_t buffered_bytes(const struct node *node)
+{
+    return (int64_t)followers_memory(node);
+}
+
+static const struct change_sink sink = {
+    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume, .abandon = abandon};
+
+const struct service followers_service = {
+    .state_bytes = sizeof(struct followers_shard),
+    .sink = &sink,
+    .start = configure,
+    .configure = configure,
+    .delays_stop = leads,
+    .client_waits = client_waits,
+    .count_copies = count_copies,
+    .buffered_bytes = buffered_bytes,
+    .free_node = followers_free,
+    .session_refuse = session_refuse,
+    .session_arrived = followers_expect,
+    .session_ends = followers_forget,
+    .session_outlives_stop = followers_keep,
+    .due_us = due_us,
+    .begin = followers_look,
+    .before_replies = before_replies,
+    .end = followers_rest,
+    .published = published,
+    .write_error = write_error,
+};

@@ -20,39 +20,25 @@
 #ifndef WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 #define WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 
-#include "shard/shard.h"
+#include "shard/service.h"
+
+extern const struct service followers_service;
 
 #define FOLLOWERS_MAX     32
 #define FOLLOWER_HOST_MAX 256
 
-struct session_unit;
-
 /* ---- every shard ---- */
-void followers_look(struct shard *shard); /* at the beginning of each turn */
-void followers_rest(struct shard *shard); /* at its end */
-/* shard->feeds: the record sink has got this. */
-void followers_tell(struct shard *shard, const struct record *record);
 /* Before a command empties or swaps databases in all partitions, of which records say nothing to followers;
  * followers_repeat() comes after it. `shard` may be NULL. */
 void followers_begin_all(struct shard *shard);
 /* Followers get the command that has run, in these words. */
 void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc);
-/* shard->unfed; unit->unfed: see persist_suspend(). */
-void followers_suspend(struct shard *shard, struct session_unit *unit);
-void followers_resume(struct shard *shard, struct session_unit *unit);
 /* Of the stream: all that has been changed is before it. */
 uint64_t followers_offset(const struct node *node);
 /* How many have said that they have all before this offset. */
 int64_t followers_with(const struct node *node, uint64_t offset);
 /* How many say how far they are, and were heard within min-replicas-max-lag. */
 int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us);
-
-/* ---- shard 0 ---- */
-void followers_lead(struct shard *shard);       /* shard->leads: before output is sent */
-void followers_forget(struct session *session); /* one with SESSION_FOLLOWER is destroyed next; any shard */
-/* The node stops. True: this session is not closed with the others: it gets their last changes first. */
-bool followers_keep(const struct session *session);
-void followers_free(struct node *node); /* no actor runs any more */
 
 /* ---- for INFO and ROLE: any shard; each field by itself is true ---- */
 struct follower_report {

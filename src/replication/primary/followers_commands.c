@@ -23,7 +23,7 @@ static void take_ack(struct command_context *ctx, struct slice text)
     if (!follower || !follower_is(follower, FOLLOWER_ONLINE)) return;
     if (!number_parse_u64(text.ptr, text.len, &offset) || offset > follower->sent) return;
     if (offset > atomic_load(&follower->acked)) atomic_store(&follower->acked, offset);
-    atomic_store(&follower->heard_us, ctx->shard->now_monotonic_us);
+    atomic_store(&follower->heard_us, shard_monotonic_us(ctx->shard));
     ctx->session->wish->has_acked = true;
 }
 
@@ -105,20 +105,20 @@ static struct follower_wish *follow(struct command_context *ctx)
 {
     struct session *session = ctx->session;
     struct shard *shard = ctx->shard;
-    if (!shard->node->host.thread_start) {
+    if (!shard_node(shard)->host.thread_start) {
         reply_error(ctx->reply, "ERR this node cannot make a snapshot: it has no threads");
         return NULL;
     }
-    if (shard->role & REPLICA_DOWN) {
+    if (replica_role(shard) & REPLICA_DOWN) {
         reply_error(ctx->reply, "NOMASTERLINK Can't SYNC while not connected with my master");
         return NULL;
     }
     if (!wish_of(ctx)) return NULL;
     session->flags |= SESSION_FOLLOWER | SESSION_REPLY_OFF;
-    if (shard->index != 0 || session->flags & SESSION_MOVING)
+    if (shard_index(shard) != 0 || session->flags & SESSION_MOVING)
         clients_move(shard, session, 0);
     else
-        shard->leads = shard->follower_comes = true;
+        followers_expect(shard);
     return session->wish;
 }
 
@@ -148,11 +148,11 @@ void followers_reply_role(struct command_context *ctx)
 {
     struct followers_report report;
     unsigned online = 0;
-    followers_report(ctx->shard->node, &report);
+    followers_report(shard_node(ctx->shard), &report);
     for (unsigned i = 0; i < report.count; i++) online += report.of[i].is_online;
     reply_array(ctx->reply, 3);
     reply_bulk_text(ctx->reply, "master");
-    reply_integer(ctx->reply, (int64_t)followers_offset(ctx->shard->node));
+    reply_integer(ctx->reply, (int64_t)followers_offset(shard_node(ctx->shard)));
     reply_array(ctx->reply, online);
     for (unsigned i = 0; i < report.count; i++) {
         if (!report.of[i].is_online) continue;

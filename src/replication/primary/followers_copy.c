@@ -30,7 +30,7 @@ static unsigned count_followers(const struct followers *all, enum follower_state
 
 static void closed(struct shard *shard, struct file_wait *wait, int64_t result)
 {
-    followers_of(shard->node)->copies--;
+    followers_of(shard_node(shard))->copies--;
     free(wait);
 }
 
@@ -49,7 +49,7 @@ static void fail(struct shard *shard, struct followers *all, int error, enum fol
 {
     const char *why = error == -ENOBUFS ? "data changes faster than the disk takes it" : strerror(-error);
     snprintf(all->refusal, sizeof all->refusal, "no snapshot can be written in `dir`: %s", why);
-    all->refuses_until_us = shard->now_monotonic_us + shard->config.repl_timeout_s * 1000000;
+    all->refuses_until_us = shard_monotonic_us(shard) + shard_config(shard)->repl_timeout_s * 1000000;
     for (int i = 0; i < FOLLOWERS_MAX; i++)
         if (follower_is(&all->of[i], who)) followers_refuse(shard, all->of[i].session, all->refusal);
 }
@@ -60,12 +60,12 @@ static void end(struct shard *shard, struct followers *all, enum follower_state 
     struct snapshot *snapshot = &copy->snapshot;
     int error = atomic_load(&snapshot->error);
     if (copy->thread) io_thread_join(copy->thread);
-    if (snapshot->io) shard->node->host.io_destroy(shard->node->host.context, snapshot->io);
+    if (snapshot->io) shard_node(shard)->host.io_destroy(shard_node(shard)->host.context, snapshot->io);
     snapshot_free(snapshot);
     if (!error)
         followers_say(shard, CONFIG_LOG_NOTICE, "A snapshot for replicas is made: %.1f MB in %.2f s",
                       (double)snapshot->bytes / 1e6,
-                      (double)(shard->now_monotonic_us - copy->began_us) / 1e6);
+                      (double)(shard_monotonic_us(shard) - copy->began_us) / 1e6);
     else if (error != -ECANCELED)
         fail(shard, all, error, who);
     copy->state = COPY_IS_OVER;
@@ -76,31 +76,31 @@ static void end(struct shard *shard, struct followers *all, enum follower_state 
 static void opened(struct shard *shard, struct file_wait *wait, int64_t result)
 {
     struct follower_copy *copy = (struct follower_copy *)wait;
-    const struct node_host *host = &shard->node->host;
+    const struct node_host *host = &shard_node(shard)->host;
     int error = (int)result;
     if (error) copy->file = NULL;
     if (copy->file) copy->snapshot.io = host->io_create(host->context, &error);
     if (copy->snapshot.io) copy->thread = io_thread_start("snapshot", snapshot_run, &copy->snapshot, &error);
     copy->state = COPY_ASKS;
     if (copy->thread) return;
-    if (copy->file) io_file_remove(shard->io, copy->snapshot.path);
+    if (copy->file) io_file_remove(shard_io(shard), copy->snapshot.path);
     snapshot_fail(&copy->snapshot, error);
-    end(shard, followers_of(shard->node), FOLLOWER_WAITS);
+    end(shard, followers_of(shard_node(shard)), FOLLOWER_WAITS);
 }
 
 /* No client shall hear MISCONF because of a follower: there is room for the next image, and the log's next
  * segments. */
 static uint64_t spare_bytes(const struct shard *shard)
 {
-    const struct log *log = shard->node->log;
-    if (!log || !(shard->config.appendonly || shard->config.save_count)) return SPARE_BYTES;
+    const struct log *log = shard_node(shard)->log;
+    if (!log || !(shard_config(shard)->appendonly || shard_config(shard)->save_count)) return SPARE_BYTES;
     uint64_t image_bytes = atomic_load(&log->report.image_bytes);
-    return 4 * SPARE_BYTES + (image_bytes ? image_bytes : (uint64_t)node_memory(shard->node));
+    return 4 * SPARE_BYTES + (image_bytes ? image_bytes : (uint64_t)node_memory(shard_node(shard)));
 }
 
 static void begin(struct shard *shard, struct followers *all)
 {
-    const struct node *node = shard->node;
+    const struct node *node = shard_node(shard);
     struct follower_copy *copy = aligned_alloc(_Alignof(struct follower_copy), sizeof *copy);
     if (!copy) {
         fail(shard, all, -ENOMEM, FOLLOWER_WAITS);
@@ -113,11 +113,11 @@ static void begin(struct shard *shard, struct followers *all)
                                                 .hash_seed = node->hash_seed,
                                                 .databases = node->partitions[0]->databases},
                                    .users = 1,
-                                   .began_us = shard->now_monotonic_us};
+                                   .began_us = shard_monotonic_us(shard)};
     struct snapshot *snapshot = &copy->snapshot;
-    snprintf(snapshot->folder, sizeof snapshot->folder, "%s", followers_folder(&shard->config));
+    snprintf(snapshot->folder, sizeof snapshot->folder, "%s", followers_folder(shard_config(shard)));
     snprintf(snapshot->path, sizeof snapshot->path, "%s/temp-%.16s.rdb", snapshot->folder, node->run_id);
-    copy->file = io_file_open(shard->io, snapshot->path,
+    copy->file = io_file_open(shard_io(shard), snapshot->path,
                               IO_FILE_READ | IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_EXCLUSIVE, &copy->wait);
     all->copy = copy;
     all->copies++;
@@ -129,8 +129,8 @@ static void begin(struct shard *shard, struct followers *all)
 static bool all_tell(const struct shard *shard, const struct followers *all)
 {
     uint32_t round = atomic_load(&all->round);
-    if (round % 2 == 0 || atomic_load(&shard->node->resharding)) return false;
-    for (unsigned i = 0; i < shard->actors; i++)
+    if (round % 2 == 0 || atomic_load(&shard_node(shard)->resharding)) return false;
+    for (unsigned i = 0; i < shard_count_running(shard); i++)
         if (atomic_load(&all->lanes[i].heard) != round) return false;
     return true;
 }
@@ -138,7 +138,7 @@ static bool all_tell(const struct shard *shard, const struct followers *all)
 /* False: it has to wait, for the partition or the thread. */
 static bool image_a_slice(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
-    struct partition *partition = shard->node->partitions[copy->partition];
+    struct partition *partition = shard_node(shard)->partitions[copy->partition];
     if (snapshot_is_behind(&copy->snapshot) || !take_try(shard, partition)) return false;
     struct snapshot_image **image = &all->images[partition->id];
     if (!*image) *image = snapshot_image_begin(&copy->snapshot, partition);
@@ -150,10 +150,10 @@ static bool image_a_slice(struct shard *shard, struct followers *all, struct fol
 /* True: all are through. */
 static bool image_a_while(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
-    int64_t until_us = io_monotonic_us(shard->io) + TURN_US;
+    int64_t until_us = io_monotonic_us(shard_io(shard)) + TURN_US;
     while (copy->partition < PARTITION_COUNT && image_a_slice(shard, all, copy)) {
-        if (io_monotonic_us(shard->io) < until_us) continue;
-        shard->leads_at_us = shard->now_monotonic_us;
+        if (io_monotonic_us(shard_io(shard)) < until_us) continue;
+        followers_state(shard)->leads_at_us = shard_monotonic_us(shard);
         break;
     }
     return copy->partition == PARTITION_COUNT;
@@ -164,7 +164,7 @@ static bool image_a_while(struct shard *shard, struct followers *all, struct fol
 /* Gives it to all who wait and can read the same version. Returns that; 0: nobody wants it. */
 static uint16_t give(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
-    bool is_timed = export_version(shard->node) != RDB_FILE_VERSION;
+    bool is_timed = export_version(shard_node(shard)) != RDB_FILE_VERSION;
     uint16_t version = 0;
     for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         if (!follower_is(f, FOLLOWER_WAITS)) continue;
@@ -186,22 +186,22 @@ static uint16_t give(struct shard *shard, struct followers *all, struct follower
 static bool cut(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
     struct snapshot *snapshot = &copy->snapshot;
-    if (!(shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts) : take_all(shard))) return false;
+    if (!take_everything(shard)) return false;
     for (int p = 0; p < PARTITION_COUNT; p++) {
         if (all->images[p]) snapshot_image_end(all->images[p]);
         all->images[p] = NULL;
     }
     int error = atomic_load(&snapshot->error);
     uint16_t version = error ? 0 : give(shard, all, copy);
-    if (shard->excludes) take_end_exclusive(shard, &(struct bitmap256){0});
+    take_leave_everything(shard, &(struct bitmap256){0});
     if (error && error != -ECANCELED) fail(shard, all, error, FOLLOWER_WAITS);
-    if (version) export_write_head(&snapshot->writer, shard->node, shard->now_us, version);
+    if (version) export_write_head(&snapshot->writer, shard_node(shard), shard_now_us(shard), version);
     for (unsigned db = 0; db < snapshot->databases; db++) {
-        struct partition_tally sum = export_count(shard->node, (uint8_t)db);
+        struct partition_tally sum = export_count(shard_node(shard), (uint8_t)db);
         snapshot->sizes[db] = (struct snapshot_size){sum.keys, sum.expires};
     }
     if (!version) snapshot_fail(snapshot, -ECANCELED);
-    snapshot->now_ms = shard->env.now_ms;
+    snapshot->now_ms = shard_env(shard)->now_ms;
     atomic_store(&snapshot->is_cut, true);
     return true;
 }
@@ -212,7 +212,7 @@ void followers_copy_step(struct shard *shard, struct followers *all)
     bool is_awaited = count_followers(all, FOLLOWER_WAITS) > 0;
     if (!copy && is_awaited) begin(shard, all);
     if (!copy || copy->state == COPY_OPENS) return;
-    shard->leads_at_us = shard->now_monotonic_us + LOOK_US;
+    followers_state(shard)->leads_at_us = shard_monotonic_us(shard) + LOOK_US;
     if (copy->state == COPY_WRITES ? copy->users == 1 : !is_awaited)
         snapshot_fail(&copy->snapshot, -ECANCELED);
     bool has_failed = atomic_load(&copy->snapshot.error) != 0;

@@ -6,7 +6,9 @@
 #include "replication/primary/order.h"
 #include "replication/primary/snapshot.h"
 #include "replication/primary/followers.h"
-#include "shard/internal.h"
+#include "replication/replica/replica.h"
+#include "shard/control.h"
+#include "shard/execute.h"
 
 /* What a client has said of itself, and asks for. */
 struct follower_wish {
@@ -124,5 +126,27 @@ uint64_t followers_begin_history(struct followers *all);
 /* ---- followers_copy.c ---- */
 void followers_copy_step(struct shard *shard, struct followers *all);
 void followers_copy_leave(struct shard *shard, struct follower_copy *copy); /* one user less */
+
+/* ---- the service ---- */
+struct followers_shard {
+    int64_t leads_at_us;                          /* monotonic: while it `leads`, at the latest then */
+    bool leads, follower_comes;                   /* shard 0: there is something to do for them */
+    bool feeds;                                   /* its sink is open */
+    bool changes_all;                             /* by a command that they get as it is */
+    bool awaits_followers, awaits_followers_anew; /* WAIT */
+    bool lacks_followers;                         /* min-replicas-to-write refuses writes */
+};
+
+static inline struct followers_shard *followers_state(const struct shard *shard)
+{
+    return service_state(shard, &followers_service);
+}
+
+void followers_expect(struct shard *shard); /* shard 0: one of its sessions has become a follower */
+
+void followers_lead(struct shard *shard);       /* shard 0, while it `leads`: before output is sent */
+void followers_forget(struct session *session); /* one with SESSION_FOLLOWER is destroyed next; any shard */
+/* The node stops. True: this session is not closed with the others: it gets their last changes first. */
+bool followers_keep(const struct session *session);
 
 #endif

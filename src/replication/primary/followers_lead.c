@@ -15,7 +15,7 @@
 
 void followers_say(struct shard *shard, enum config_log level, const char *format, ...)
 {
-    const struct node_host *host = &shard->node->host;
+    const struct node_host *host = &shard_node(shard)->host;
     char line[1024];
     va_list args;
     va_start(args, format);
@@ -46,7 +46,7 @@ static void release(struct follower *f, bool may_return)
     may_return &= follower_is(f, FOLLOWER_ONLINE) && session->wish->counts;
     atomic_store(&f->confirmed, -1);
     atomic_store(&f->state, may_return ? FOLLOWER_AWAY : FOLLOWER_NONE);
-    atomic_store(&f->heard_us, session->shard->now_monotonic_us);
+    atomic_store(&f->heard_us, shard_monotonic_us(session->shard));
     if (!f->reading) leave_copy(session->shard, f);
     session->wish->follower = NULL;
     f->session = NULL;
@@ -69,9 +69,9 @@ static void end_session(struct shard *shard, struct session *session)
 /* A replica asks again every second. */
 void followers_refuse(struct shard *shard, struct session *session, const char *why)
 {
-    struct followers *all = followers_of(shard->node);
-    if (all && (!all->warned_us || shard->now_monotonic_us - all->warned_us > WARNED_EVERY_US)) {
-        all->warned_us = shard->now_monotonic_us;
+    struct followers *all = followers_of(shard_node(shard));
+    if (all && (!all->warned_us || shard_monotonic_us(shard) - all->warned_us > WARNED_EVERY_US)) {
+        all->warned_us = shard_monotonic_us(shard);
         say_of(shard, CONFIG_LOG_WARNING, session, "is refused: ", why);
     }
     reply_errorf(&session->out, "ERR weft cannot be followed now: %s", why);
@@ -113,7 +113,7 @@ static void end_history(struct shard *shard, struct followers *all, const char *
         atomic_store(&f->state, FOLLOWER_NONE);
     }
     atomic_store(&all->streams, false);
-    atomic_store(&shard->node->replication_seed, prng_next(&shard->prng));
+    atomic_store(&shard_node(shard)->replication_seed, prng_next(shard_prng(shard)));
     backlog_begin(&all->backlog, all->backlog.end);
 }
 
@@ -126,7 +126,7 @@ static void lose_history(struct shard *shard, struct followers *all, enum feed_l
     end_history(shard, all, reasons[loss]);
     if (loss == FEED_REPLACED) return;
     snprintf(all->refusal, sizeof all->refusal, "%s", reasons[loss]); /* it may well happen again */
-    all->refuses_until_us = shard->now_monotonic_us + shard->config.repl_timeout_s * SECOND_US;
+    all->refuses_until_us = shard_monotonic_us(shard) + shard_config(shard)->repl_timeout_s * SECOND_US;
 }
 
 static struct backlog_limits limits_of(const struct config *config)
@@ -138,16 +138,16 @@ static struct backlog_limits limits_of(const struct config *config)
 
 static void gather(struct shard *shard, struct followers *all)
 {
-    const struct backlog_limits limits = limits_of(&shard->config);
+    const struct backlog_limits limits = limits_of(shard_config(shard));
     struct feed_piece piece;
     enum feed_loss loss = feed_order_gather(&all->order);
-    if (shard->role & REPLICA_LOADS) loss = FEED_REPLACED;
+    if (replica_role(shard) & REPLICA_LOADS) loss = FEED_REPLACED;
     while (!loss && feed_order_next(&all->order, all->backlog.end, &piece)) {
         if (!backlog_append(&all->backlog, &limits, piece.parts, FEED_PARTS)) loss = FEED_NO_MEMORY;
         if (!piece.is_quiet) all->changed = all->backlog.end;
         if (!piece.has_deadlines) continue;
         all->timed = all->backlog.end;
-        all->timed_us = shard->now_monotonic_us;
+        all->timed_us = shard_monotonic_us(shard);
     }
     if (loss) lose_history(shard, all, loss);
 }
@@ -165,15 +165,16 @@ static void speak_if_due(struct shard *shard, struct followers *all)
 {
     if (atomic_load_explicit(&all->asks, memory_order_relaxed) && atomic_exchange(&all->asks, false))
         speak(all, (const struct slice[]){SLICE("REPLCONF"), SLICE("GETACK"), SLICE("*")}, 3);
-    if (shard->now_monotonic_us - all->pinged_us < shard->config.repl_ping_period_s * SECOND_US) return;
-    if (all->pinged_us && !shard->pause_until_us) speak(all, &SLICE("PING"), 1);
-    all->pinged_us = shard->now_monotonic_us;
+    if (shard_monotonic_us(shard) - all->pinged_us < shard_config(shard)->repl_ping_period_s * SECOND_US)
+        return;
+    if (all->pinged_us && !shard_is_paused(shard)) speak(all, &SLICE("PING"), 1);
+    all->pinged_us = shard_monotonic_us(shard);
 }
 
 /* Keeps what followers need, and ends the history when there are none. */
 static void keep(struct shard *shard, struct followers *all)
 {
-    const struct backlog_limits limits = limits_of(&shard->config);
+    const struct backlog_limits limits = limits_of(shard_config(shard));
     uint64_t needed = UINT64_MAX;
     for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         uint64_t offset = atomic_load(&f->acked);
@@ -190,7 +191,7 @@ static void keep(struct shard *shard, struct followers *all)
 
 static void backlog_has_done(struct shard *shard, struct file_wait *wait, int64_t result)
 {
-    backlog_done(&followers_of(shard->node)->backlog, result);
+    backlog_done(&followers_of(shard_node(shard))->backlog, result);
 }
 
 /* ---- a follower comes ---- */
@@ -199,7 +200,7 @@ uint16_t followers_timed_version(const struct shard *shard, const struct followe
 {
     if (wish->kind == FOLLOWER_VALKEY_9) return RDB_FILE_VERSION_VALKEY;
     bool knows = wish->kind == FOLLOWER_REDIS_8 || wish->only_snapshot ||
-                 (wish->kind == FOLLOWER_SILENT && shard->config.repl_field_deadlines);
+                 (wish->kind == FOLLOWER_SILENT && shard_config(shard)->repl_field_deadlines);
     return knows ? RDB_FILE_VERSION_DEADLINES : 0;
 }
 
@@ -250,11 +251,12 @@ static bool can_go_on(const struct shard *shard, const struct followers *all,
 static const char *reason_to_refuse(const struct shard *shard, const struct followers *all,
                                     const struct follower_wish *wish)
 {
-    int64_t now_us = shard->now_monotonic_us;
-    bool was_timed = all->timed_us && now_us - all->timed_us < shard->config.repl_timeout_s * SECOND_US;
+    int64_t now_us = shard_monotonic_us(shard);
+    bool was_timed =
+        all->timed_us && now_us - all->timed_us < shard_config(shard)->repl_timeout_s * SECOND_US;
     if (now_us < all->refuses_until_us) return all->refusal;
     if (!followers_timed_version(shard, wish) &&
-        (was_timed || export_version(shard->node) != RDB_FILE_VERSION))
+        (was_timed || export_version(shard_node(shard)) != RDB_FILE_VERSION))
         return FOLLOWER_NO_DEADLINES;
     return NULL;
 }
@@ -266,7 +268,7 @@ static void welcome(struct shard *shard, struct followers *all, struct session *
     struct follower_wish *wish = session->wish;
     char id[NODE_ID_LEN + 1];
     name_host(session);
-    node_write_id(atomic_load(&shard->node->replication_seed), id);
+    node_write_id(atomic_load(&shard_node(shard)->replication_seed), id);
     bool goes_on = can_go_on(shard, all, wish, id);
     const char *reason = goes_on ? NULL : reason_to_refuse(shard, all, wish);
     struct follower *f = reason ? NULL : find_place(all, wish);
@@ -280,11 +282,11 @@ static void welcome(struct shard *shard, struct followers *all, struct session *
     f->sent = goes_on ? (uint64_t)wish->offset : 0;
     wish->follower = f;
     atomic_store(&f->acked, f->sent);
-    atomic_store(&f->heard_us, shard->now_monotonic_us);
+    atomic_store(&f->heard_us, shard_monotonic_us(shard));
     atomic_store(&f->state, goes_on ? FOLLOWER_ONLINE : FOLLOWER_WAITS);
-    shard->stats.partial_syncs += goes_on;
-    shard->stats.full_syncs += !goes_on;
-    shard->stats.refused_partial_syncs += !goes_on && wish->id[0];
+    shard_stats(shard)->partial_syncs += goes_on;
+    shard_stats(shard)->full_syncs += !goes_on;
+    shard_stats(shard)->refused_partial_syncs += !goes_on && wish->id[0];
     say_of(shard, CONFIG_LOG_NOTICE, session, goes_on ? "goes on where it was" : "asks for all data", "");
     if (!goes_on) return;
     char line[16 + NODE_ID_LEN];
@@ -297,11 +299,12 @@ static struct followers *create(struct shard *shard)
     struct followers *all = aligned_alloc(_Alignof(struct followers), sizeof *all);
     if (!all) return NULL;
     memset(all, 0, sizeof *all);
-    snprintf(all->name, sizeof all->name, "temp-%.16s.backlog", shard->node->run_id);
+    snprintf(all->name, sizeof all->name, "temp-%.16s.backlog", shard_node(shard)->run_id);
     all->backlog_wait.done = backlog_has_done;
-    all->backlog = (struct backlog){.io = shard->io, .user = &all->backlog_wait, .name = all->name};
+    all->backlog = (struct backlog){.io = shard_io(shard), .user = &all->backlog_wait, .name = all->name};
     for (int i = 0; i < FOLLOWERS_MAX; i++) atomic_init(&all->of[i].confirmed, -1);
-    atomic_store_explicit(&shard->node->followers, all, memory_order_release);
+    atomic_store_explicit(&shard_node(shard)->followers, all, memory_order_release);
+    service_activate_everywhere(shard_node(shard), &followers_service);
     return all;
 }
 
@@ -310,10 +313,10 @@ static struct followers *create(struct shard *shard)
 /* NULL: there was no memory. */
 static struct followers *welcome_all(struct shard *shard)
 {
-    struct followers *all = followers_of(shard->node);
+    struct followers *all = followers_of(shard_node(shard));
     if (!all) all = create(shard);
-    shard->follower_comes = false;
-    for (struct session *s = shard->sessions; s; s = s->all_next) {
+    followers_state(shard)->follower_comes = false;
+    for (struct session *s = shard_sessions(shard); s; s = s->all_next) {
         if ((s->flags & (SESSION_FOLLOWER | SESSION_MOVING | ENDED)) != SESSION_FOLLOWER || s->wish->follower)
             continue;
         if (all)
@@ -330,14 +333,14 @@ static void put(struct shard *shard, struct follower *f, const void *bytes, size
 {
     f->session->out.limit = 0; /* it is given no more than it has sent */
     reply_raw(&f->session->out, bytes, len);
-    shard->stats.followed_bytes += len;
+    shard_stats(shard)->followed_bytes += len;
     shard_want_output(shard, f->session);
 }
 
 static void read_done(struct shard *shard, struct file_wait *wait, int64_t result)
 {
     struct follower *f = (struct follower *)wait;
-    struct backlog *backlog = &followers_of(shard->node)->backlog;
+    struct backlog *backlog = &followers_of(shard_node(shard))->backlog;
     bool is_whole = result == (int64_t)f->reading;
     f->reading = 0;
     backlog->reads -= !f->copy;
@@ -364,7 +367,7 @@ static bool may_read(struct follower *f)
 static void announce_copy(struct shard *shard, struct follower *f)
 {
     char id[NODE_ID_LEN + 1], line[128];
-    node_write_id(atomic_load(&shard->node->replication_seed), id);
+    node_write_id(atomic_load(&shard_node(shard)->replication_seed), id);
     if (f->session->wish->counts)
         put(shard, f, line,
             (size_t)snprintf(line, sizeof line, "+FULLRESYNC %s %" PRIu64 "\r\n", id, f->sent));
@@ -378,7 +381,7 @@ static void send_copy(struct shard *shard, struct follower *f)
     if (left == 0) {
         say_of(shard, CONFIG_LOG_NOTICE, f->session, "has been sent all data", "");
         leave_copy(shard, f);
-        atomic_store(&f->heard_us, shard->now_monotonic_us);
+        atomic_store(&f->heard_us, shard_monotonic_us(shard));
         atomic_store(&f->state, FOLLOWER_ONLINE);
         if (f->session->wish->only_snapshot) end_session(shard, f->session);
     } else if (may_read(f)) {
@@ -410,7 +413,7 @@ static void confirm(struct shard *shard, struct followers *all, struct follower 
     if (!f->session->wish->has_acked || confirmed <= atomic_load(&f->confirmed)) return;
     atomic_store(&f->confirmed, confirmed);
     atomic_fetch_add(&all->news, 1);
-    node_knock(shard->node, atomic_exchange(&all->waiters, 0));
+    node_knock(shard_node(shard), atomic_exchange(&all->waiters, 0));
 }
 
 /* Why the stream has nothing for it any more; NULL: it has. */
@@ -429,7 +432,8 @@ static void serve(struct shard *shard, struct followers *all, struct follower *f
 {
     struct session *session = f->session;
     const char *reason = reason_to_drop(shard, all, f);
-    if (shard->role & REPLICA_LOADS) reason = "all data is being replaced by that of this node's master";
+    if (replica_role(shard) & REPLICA_LOADS)
+        reason = "all data is being replaced by that of this node's master";
     if (session->flags & ENDED) {
         followers_forget(session);
         clients_close(shard, session);
@@ -451,10 +455,11 @@ static void look_after(struct shard *shard, struct follower *f)
     struct session *session = f->session;
     bool speaks = follower_is(f, FOLLOWER_ONLINE) && session->wish->counts;
     uint64_t traffic = speaks ? session->bytes_in : session->bytes_out;
-    if (traffic != f->traffic || (!speaks && !session_output_bytes(session)) || shard->stalled)
-        atomic_store(&f->heard_us, shard->now_monotonic_us);
+    if (traffic != f->traffic || (!speaks && !session_output_bytes(session)) || shard_has_stalled(shard))
+        atomic_store(&f->heard_us, shard_monotonic_us(shard));
     f->traffic = traffic;
-    if (shard->now_monotonic_us - atomic_load(&f->heard_us) > shard->config.repl_timeout_s * SECOND_US)
+    if (shard_monotonic_us(shard) - atomic_load(&f->heard_us) >
+        shard_config(shard)->repl_timeout_s * SECOND_US)
         drop(shard, f, "nothing was heard of it for repl-timeout", true);
     else if (follower_is(f, FOLLOWER_WAITS) || follower_is(f, FOLLOWER_IS_CUT))
         put(shard, f, "\n", 1);
@@ -462,9 +467,9 @@ static void look_after(struct shard *shard, struct follower *f)
 
 static bool is_given_up(const struct shard *shard, const struct followers *all, const struct follower *f)
 {
-    int64_t ttl_s = shard->config.repl_backlog_ttl_s;
-    return f->sent < all->backlog.first || atomic_load(&shard->node->stop) ||
-           (ttl_s && (shard->now_monotonic_us - atomic_load(&f->heard_us)) / SECOND_US >= ttl_s);
+    int64_t ttl_s = shard_config(shard)->repl_backlog_ttl_s;
+    return f->sent < all->backlog.first || atomic_load(&shard_node(shard)->stop) ||
+           (ttl_s && (shard_monotonic_us(shard) - atomic_load(&f->heard_us)) / SECOND_US >= ttl_s);
 }
 
 /* ---- the node stops ---- */
@@ -479,9 +484,10 @@ bool followers_keep(const struct session *session)
 static void see_off(struct shard *shard, struct followers *all)
 {
     unsigned count = 0;
-    if (!all->stopped_us) all->stopped_us = shard->now_monotonic_us;
-    bool is_late = atomic_load(&shard->node->stops_now) ||
-                   shard->now_monotonic_us - all->stopped_us >= shard->config.shutdown_timeout_s * SECOND_US;
+    if (!all->stopped_us) all->stopped_us = shard_monotonic_us(shard);
+    bool is_late =
+        atomic_load(&shard_node(shard)->stops_now) ||
+        shard_monotonic_us(shard) - all->stopped_us >= shard_config(shard)->shutdown_timeout_s * SECOND_US;
     for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         struct session *session = f->session;
         if (!session) continue;
@@ -494,8 +500,8 @@ static void see_off(struct shard *shard, struct followers *all)
         }
         count += f->session != NULL;
     }
-    shard->leads_at_us = shard->now_monotonic_us + STOP_LOOK_US;
-    if (all->has_last || atomic_load(&shard->node->client_count) > count) return;
+    followers_state(shard)->leads_at_us = shard_monotonic_us(shard) + STOP_LOOK_US;
+    if (all->has_last || atomic_load(&shard_node(shard)->client_count) > count) return;
     all->has_last = true;
     all->last = feed_order_offset(&all->order);
     atomic_store(&all->asks, true);
@@ -509,26 +515,26 @@ static void set_round(struct shard *shard, struct followers *all)
     bool wanted = atomic_load(&all->streams) || (all->copy && all->copy->state < COPY_WRITES);
     if (wanted == atomic_load(&all->round) % 2) return;
     atomic_fetch_add(&all->round, 1);
-    node_knock(shard->node, UINT64_MAX >> (64 - shard->actors));
+    node_knock(shard_node(shard), UINT64_MAX >> (64 - shard_count_running(shard)));
 }
 
 void followers_lead(struct shard *shard)
 {
-    struct followers *all = followers_of(shard->node);
+    struct followers *all = followers_of(shard_node(shard));
     if (all && atomic_load(&all->streams)) {
         speak_if_due(shard, all);
         feed_lane_send(&all->order, &all->lanes[0].lane, 0);
         gather(shard, all);
     }
     if (all) all->lanes[0].lane.has_sent = false;
-    if (shard->follower_comes) all = welcome_all(shard);
-    shard->leads = all != NULL;
+    if (followers_state(shard)->follower_comes) all = welcome_all(shard);
+    followers_state(shard)->leads = all != NULL;
     if (!all) return;
     if (!atomic_load(&all->streams)) feed_order_clear(&all->order);
-    bool ticks = shard->now_monotonic_us >= all->tick_us, is_idle = true;
-    if (ticks) all->tick_us = shard->now_monotonic_us + SECOND_US;
-    shard->leads_at_us = all->tick_us;
-    if (atomic_load_explicit(&shard->node->stop, memory_order_relaxed)) see_off(shard, all);
+    bool ticks = shard_monotonic_us(shard) >= all->tick_us, is_idle = true;
+    if (ticks) all->tick_us = shard_monotonic_us(shard) + SECOND_US;
+    followers_state(shard)->leads_at_us = all->tick_us;
+    if (atomic_load_explicit(&shard_node(shard)->stop, memory_order_relaxed)) see_off(shard, all);
     followers_copy_step(shard, all);
     for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         if (f->session) serve(shard, all, f);
@@ -543,5 +549,5 @@ void followers_lead(struct shard *shard)
     atomic_store(&all->in_memory, all->backlog.in_memory);
     atomic_store(&all->end, all->backlog.end);
     bool has_no_file = (ticks || is_idle) && backlog_tidy(&all->backlog);
-    shard->leads = !is_idle || !has_no_file || all->copies > 0;
+    followers_state(shard)->leads = !is_idle || !has_no_file || all->copies > 0;
 }

@@ -24,9 +24,11 @@
 #ifndef WEFT_REPLICATION_REPLICA_REPLICA_H
 #define WEFT_REPLICATION_REPLICA_REPLICA_H
 
-#include "shard/shard.h"
+#include "shard/service.h"
 
-/* shard->role; 0: the node follows nobody. */
+extern const struct service replica_service;
+
+/* replica_role(); 0: the node follows nobody. */
 enum replica_role {
     REPLICA_FOLLOWS = 1 << 0,
     REPLICA_DOWN = 1 << 1,  /* ... but is not linked, or has not got the data yet */
@@ -49,23 +51,13 @@ struct replica_report {
 
 /* ---- every shard ---- */
 void replica_configure(struct shard *shard); /* `replicaof` has been set, perhaps to what it was */
-void replica_look(struct shard *shard);      /* at the beginning of each turn */
-/* While shard->role: why a client may not run this now; NULL: it may. */
-const char *replica_refuse(const struct shard *shard, const struct session *session,
-                           const struct command *command);
-/* The same for whatever has these flags, but for -LOADING: for scripts, and clients that waited. */
-const char *replica_refuse_flags(const struct shard *shard, uint32_t flags);
+unsigned replica_role(const struct shard *shard) __attribute__((pure)); /* as this shard acts by it */
 /* ROLE. False: the node follows nobody, and nothing is replied. */
 bool replica_reply_role(struct command_context *ctx);
+bool replica_has_halted(const struct node *node); /* any thread */
 
-/* ---- shard 0, while shard->replica ---- */
-/* False: the completion is not the link's. */
-bool replica_take_completion(struct shard *shard, const struct io_completion *completion);
-void replica_step(struct shard *shard);               /* once per turn; it frees itself when it has ended */
-int64_t replica_due_us(const struct shard *shard);    /* monotonic: of its next step, if nothing happens */
-struct session *replica_session(struct shard *shard); /* the master as a client; NULL: it is not linked */
-void replica_hang_up(struct shard *shard);            /* CLIENT KILL */
-void replica_report(const struct shard *shard, struct replica_report *out);
-void replica_free(struct shard *shard); /* it is destroyed */
+/* The master as a client; NULL: it is not linked, or this is not shard 0. */
+struct session *replica_session(struct shard *shard);
+void replica_hang_up(struct shard *shard); /* CLIENT KILL of that session */
 
 #endif

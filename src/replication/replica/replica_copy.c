@@ -60,7 +60,7 @@ static void on_file(struct shard *shard, struct file_wait *wait, int64_t result)
         c->file = NULL;
     } else if (did == OPENS) {
         c->does = UNLINKS;
-        io_file_unlink(shard->io, c->path, wait);
+        io_file_unlink(shard_io(shard), c->path, wait);
     } else {
         c->at = 0;
         c->end = did == READS && result > 0 ? (size_t)result : 0;
@@ -94,7 +94,7 @@ static void set_loading(struct replica_copy *c, bool loads)
 static void prepare(struct replica_copy *c)
 {
     c->phase = PREPARES;
-    c->loads_us = c->replica->shard->now_monotonic_us;
+    c->loads_us = shard_monotonic_us(c->replica->shard);
     set_loading(c, true);
 }
 
@@ -107,9 +107,9 @@ static void give_up(struct replica_copy *c)
 void replica_copy_cut(struct replica *r)
 {
     struct replica_copy *c = r->copy;
-    if (atomic_load(&r->shard->node->stop))
+    if (atomic_load(&shard_node(r->shard)->stop))
         c->phase = ENDS; /* the log rests for good */
-    else if (!c->has_arrived || (c->phase == KEEPS && !r->shard->config.master_host[0]))
+    else if (!c->has_arrived || (c->phase == KEEPS && !shard_config(r->shard)->master_host[0]))
         give_up(c); /* after REPLICAOF NO ONE clients write, unless they hear -LOADING already */
 }
 
@@ -139,7 +139,7 @@ void replica_copy_begin(struct replica *r, uint64_t length, const char *mark)
     *c = (struct replica_copy){.wait = {on_file}, .replica = r, .length = length, .has_mark = mark != NULL};
     if (mark) memcpy(c->mark, mark, sizeof c->mark);
     replica_set_state(r, REPLICA_COPIES);
-    if (!has_keys(shard->node)) {
+    if (!has_keys(shard_node(shard))) {
         prepare(c);
         return;
     }
@@ -149,9 +149,9 @@ void replica_copy_begin(struct replica *r, uint64_t length, const char *mark)
         refuse(c, "no memory");
         return;
     }
-    snprintf(c->path, sizeof c->path, "temp-%s.rdb", shard->node->run_id);
+    snprintf(c->path, sizeof c->path, "temp-%s.rdb", shard_node(shard)->run_id);
     c->does = OPENS;
-    c->file = io_file_open(shard->io, c->path,
+    c->file = io_file_open(shard_io(shard), c->path,
                            IO_FILE_READ | IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_EXCLUSIVE, &c->wait);
 }
 
@@ -196,7 +196,7 @@ static enum replica_pace take_from_link(struct replica_copy *c)
 /* All partitions are held: each value is built there, and dropped. */
 static enum replica_pace keep(struct replica_copy *c)
 {
-    struct io *io = c->replica->shard->io;
+    struct io *io = shard_io(c->replica->shard);
     for (int64_t until_us = io_monotonic_us(io) + REPLICA_SLICE_US / 4;
          !c->has_arrived && c->end <= PIECE - WINDOW;) {
         enum replica_pace pace = take_from_link(c);
@@ -236,16 +236,16 @@ static void finish(struct replica_copy *c)
     replica_say(r, CONFIG_LOG_NOTICE,
                 "MASTER <-> REPLICA sync: Finished with success: %" PRIu64 " keys, %.1f MB, loaded in %.1f s",
                 facts.keys, (double)c->arrived / 1e6,
-                (double)(r->shard->now_monotonic_us - c->loads_us) / 1e6);
+                (double)(shard_monotonic_us(r->shard) - c->loads_us) / 1e6);
     replica_leave_out(r, facts.libraries);
     r->place = r->offered;
-    r->player.lacks_db = facts.db >= r->shard->config.databases;
+    r->player.lacks_db = facts.db >= shard_config(r->shard)->databases;
     r->session->db = r->player.lacks_db ? 0 : (uint8_t)facts.db;
     r->copies++;
     c->phase = ENDS;
     set_loading(c, false);
     if (r->state != REPLICA_PLAYS) return;
-    if (c->has_mark) r->stream_awaited_us = r->shard->now_monotonic_us;
+    if (c->has_mark) r->stream_awaited_us = shard_monotonic_us(r->shard);
     replica_is_up(r);
 }
 
@@ -254,20 +254,20 @@ static enum replica_pace load(struct replica_copy *c)
 {
     struct shard *shard = c->replica->shard;
     enum replica_pace pace = REPLICA_GOES_ON;
-    uint32_t events = shard->env.event_classes;
-    int64_t until_us = io_monotonic_us(shard->io) + REPLICA_SLICE_US;
-    shard->env.event_classes = 0;
+    uint32_t events = shard_env(shard)->event_classes;
+    int64_t until_us = io_monotonic_us(shard_io(shard)) + REPLICA_SLICE_US;
+    shard_env(shard)->event_classes = 0;
     do pace = c->piece ? take_from_file(c) : take_from_link(c);
     while (pace == REPLICA_GOES_ON && c->phase == LOADS && !is_loaded(c) &&
-           io_monotonic_us(shard->io) < until_us);
-    shard->env.event_classes = events;
+           io_monotonic_us(shard_io(shard)) < until_us);
+    shard_env(shard)->event_classes = events;
     return pace;
 }
 
 /* All partitions are held. */
 static void clear(struct replica_copy *c)
 {
-    struct node *node = c->replica->shard->node;
+    struct node *node = shard_node(c->replica->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < node->partitions[p]->databases; db++)
             mutate_flush(node->partitions[p], (uint8_t)db);
@@ -278,7 +278,7 @@ static bool may_begin(const struct replica *r)
 {
     const struct shard *shard = r->shard;
     if (r->session->gathers_since_us) return true; /* it could before, and may hold some partitions */
-    return replica_is_heard(shard) && (!shard->node->log || log_rests(shard->node->log));
+    return replica_is_heard(shard) && (!shard_node(shard)->log || log_rests(shard_node(shard)->log));
 }
 
 static enum replica_pace with_partitions(struct replica_copy *c)
@@ -289,16 +289,16 @@ static enum replica_pace with_partitions(struct replica_copy *c)
     enum phase phase = c->phase;
     enum replica_pace pace = REPLICA_GOES_ON;
     if (session->block || !take_several(shard, session, &all)) return REPLICA_WAITS;
-    shard->env.expiry_paused = true; /* R3 */
+    shard_env(shard)->expiry_paused = true; /* R3 */
     if (phase == KEEPS)
         pace = keep(c);
     else if (phase == LOADS)
         pace = load(c);
     else
         clear(c);
-    shard->env.expiry_paused = false;
+    shard_env(shard)->expiry_paused = false;
     if (pace == REPLICA_HUNGERS) c->hungered_at = c->replica->bytes_in;
-    if (shard->env.has_effects) wait_unit_ends(shard, &all);
+    if (shard_env(shard)->has_effects) wait_unit_ends(shard, &all);
     take_end(shard, session);
     if (phase == PREPARES) {
         load_snapshot_end(c->reader);
@@ -342,7 +342,7 @@ enum replica_pace replica_copy_step(struct replica *r)
         return r->bytes_in == c->hungered_at ? REPLICA_HUNGERS : with_partitions(c);
     case PREPARES: return may_begin(r) ? with_partitions(c) : REPLICA_POLLS;
     case LOADS: /* the old data makes room first */
-        return c->loaded == 0 && r->shard->env.pending ? REPLICA_GOES_ON : with_partitions(c);
+        return c->loaded == 0 && shard_env(r->shard)->pending ? REPLICA_GOES_ON : with_partitions(c);
     case UNDOES: return with_partitions(c);
     case ENDS: break;
     }

@@ -2,7 +2,8 @@
 #ifndef WEFT_REPLICATION_REPLICA_REPLICA_INTERNAL_H
 #define WEFT_REPLICATION_REPLICA_REPLICA_INTERNAL_H
 
-#include "shard/internal.h"
+#include "shard/control.h"
+#include "shard/execute.h"
 #include "persist/shard/player.h"
 #include "replication/replica/replica.h"
 
@@ -87,5 +88,23 @@ void replica_copy_report(const struct replica_copy *copy, struct replica_report 
 /* ---- replica_stream.c ---- */
 enum replica_pace replica_stream_step(struct replica *r);
 void replica_stream_cut(struct replica *r); /* forgets what has not run */
+
+/* ---- the service ---- */
+struct replica_shard {
+    struct replica *link; /* shard 0, while it has to do with a master */
+    uint8_t role;         /* enum replica_role */
+};
+
+static inline struct replica_shard *replica_state(const struct shard *shard)
+{
+    return service_state(shard, &replica_service);
+}
+
+/* Its hooks in replica_link.c. They do nothing on a shard without a link. */
+bool replica_take_completion(struct shard *shard, const struct io_completion *completion);
+void replica_step(struct shard *shard); /* frees the link when it has ended */
+int64_t replica_due_us(const struct shard *shard);
+void replica_report(const struct shard *shard, void *report);
+void replica_free(struct shard *shard);
 
 #endif

@@ -34,7 +34,7 @@ static bool is_linked(const struct replica *r)
 void replica_set_state(struct replica *r, enum replica_state state)
 {
     r->state = state;
-    atomic_store(&r->shard->node->master_state, (uint8_t)state);
+    atomic_store(&shard_node(r->shard)->master_state, (uint8_t)state);
 }
 
 static void close_conn(struct replica *r)
@@ -45,7 +45,7 @@ static void close_conn(struct replica *r)
 
 static void resize_input(struct replica *r, char *bytes, size_t capacity)
 {
-    memory_change(r->shard, (int64_t)(capacity - r->in.capacity));
+    memory_add_buffers(r->shard, (int64_t)(capacity - r->in.capacity));
     r->in.bytes = bytes;
     r->in.capacity = capacity;
 }
@@ -91,7 +91,7 @@ static void lose(struct replica *r, int error)
 static void send_out(struct replica *r)
 {
     struct io_slice slice = {r->out.begin, reply_len(&r->out)};
-    r->spoken_us = r->shard->now_monotonic_us;
+    r->spoken_us = shard_monotonic_us(r->shard);
     if (r->out.failed)
         lose(r, ENOMEM);
     else
@@ -122,8 +122,8 @@ static __attribute__((format(printf, 2, 3))) void send_words(struct replica *r, 
 static void end_link(struct replica *r, enum replica_state next)
 {
     struct shard *shard = r->shard;
-    if (shard->role & REPLICA_FOLLOWS && !(shard->role & REPLICA_DOWN)) {
-        r->down_us = shard->now_monotonic_us;
+    if (replica_role(shard) & REPLICA_FOLLOWS && !(replica_role(shard) & REPLICA_DOWN)) {
+        r->down_us = shard_monotonic_us(shard);
         replica_set_role(shard, REPLICA_DOWN, true);
     }
     close_conn(r);
@@ -148,7 +148,7 @@ static __attribute__((format(printf, 2, 0))) bool set_why(struct replica *r, con
 /* Another try may do. */
 static __attribute__((format(printf, 2, 3))) void fail(struct replica *r, const char *format, ...)
 {
-    const struct config *config = &r->shard->config;
+    const struct config *config = shard_config(r->shard);
     va_list args;
     va_start(args, format);
     if (set_why(r, format, args))
@@ -173,7 +173,7 @@ void replica_halt(struct replica *r, const char *format, ...)
 
 void replica_hang_up(struct shard *shard)
 {
-    fail(shard->replica, "it was closed by CLIENT KILL");
+    fail(replica_state(shard)->link, "it was closed by CLIENT KILL");
 }
 
 void replica_leave_out(struct replica *r, uint64_t count)
@@ -189,14 +189,16 @@ void replica_leave_out(struct replica *r, uint64_t count)
 
 void replica_begin(struct shard *shard)
 {
-    const struct config *config = &shard->config;
+    const struct config *config = shard_config(shard);
     bool follows = config->master_host[0];
-    struct replica *r = shard->replica;
+    struct replica *r = replica_state(shard)->link;
     if (!r && !follows) return;
     if (!r) {
-        r = shard->replica = config_alloc(sizeof *r);
+        r = replica_state(shard)->link = config_alloc(sizeof *r);
         *r = (struct replica){.shard = shard, .player = {.shard = shard, .source = PLAYER_MASTER}};
         reply_init(&r->out, 2);
+        service_activate_everywhere(shard_node(shard), &replica_service);
+        service_set_active(shard, &replica_service, true);
     }
     if (r->state == REPLICA_PLAYS && replica_input(r).len)
         replica_say(r, CONFIG_LOG_WARNING,
@@ -219,11 +221,11 @@ void replica_begin(struct shard *shard)
 static void dial(struct replica *r)
 {
     struct shard *shard = r->shard;
-    const struct config *config = &shard->config;
+    const struct config *config = shard_config(shard);
     char why[TLS_ERROR_MAX] = "no memory";
     int error = 0;
-    r->dial_us = shard->now_monotonic_us + REDIAL_US;
-    if (!r->session) r->session = r->player.session = session_create(shard, 0, shard->now_monotonic_us);
+    r->dial_us = shard_monotonic_us(shard) + REDIAL_US;
+    if (!r->session) r->session = r->player.session = session_create(shard, 0, shard_monotonic_us(shard));
     struct tls_context *tls = config->tls_replication ? secure_to_master(shard, config, why) : NULL;
     if (!r->session || (config->tls_replication && !tls)) {
         tls_context_release(tls);
@@ -231,13 +233,13 @@ static void dial(struct replica *r)
         return;
     }
     uint16_t port = (uint16_t)config->master_port;
-    r->conn = tls ? io_tls_connect(shard->io, tls, config->master_host, port, r, &error)
-                  : io_connect(shard->io, config->master_host, port, r, &error);
+    r->conn = tls ? io_tls_connect(shard_io(shard), tls, config->master_host, port, r, &error)
+                  : io_connect(shard_io(shard), config->master_host, port, r, &error);
     tls_context_release(tls);
     r->is_paused = false;
     r->lost = -error;
     r->greeting = 0;
-    r->hungry_us = shard->now_monotonic_us;
+    r->hungry_us = shard_monotonic_us(shard);
     reply_clear(&r->out);
     replica_set_state(r, REPLICA_CONNECTS);
 }
@@ -248,7 +250,7 @@ enum greeting { ASK_PING, ASK_AUTH, ASK_PORT, ASK_ADDRESS, ASK_CAPA, ASK_VERSION
 
 static void send_password(struct replica *r)
 {
-    const struct config *config = &r->shard->config;
+    const struct config *config = shard_config(r->shard);
     reply_array(&r->out, config->masteruser.len ? 3 : 2);
     reply_bulk_text(&r->out, "AUTH");
     if (config->masteruser.len) reply_bulk_slice(&r->out, config_text_slice(&config->masteruser));
@@ -258,15 +260,15 @@ static void send_password(struct replica *r)
 
 static int64_t own_port(const struct shard *shard)
 {
-    const struct config *config = &shard->config;
-    uint16_t tls_port = config->tls_replication ? atomic_load(&shard->node->tls_port) : 0;
+    const struct config *config = shard_config(shard);
+    uint16_t tls_port = config->tls_replication ? atomic_load(&shard_node(shard)->tls_port) : 0;
     if (config->replica_announce_port) return config->replica_announce_port;
-    return tls_port ? tls_port : atomic_load(&shard->node->port);
+    return tls_port ? tls_port : atomic_load(&shard_node(shard)->port);
 }
 
 static void ask(struct replica *r)
 {
-    const struct config *config = &r->shard->config;
+    const struct config *config = shard_config(r->shard);
     if (r->greeting == ASK_AUTH && !config->masterauth.len) r->greeting++;
     if (r->greeting == ASK_ADDRESS && !config->replica_announce_ip.len) r->greeting++;
     switch ((enum greeting)r->greeting) {
@@ -311,7 +313,7 @@ void replica_is_up(struct replica *r)
 {
     r->why[0] = 0;
     r->owes_word = true;
-    atomic_store(&r->shard->node->master_offset, r->place.offset);
+    atomic_store(&shard_node(r->shard)->master_offset, r->place.offset);
     replica_set_role(r->shard, REPLICA_DOWN, false);
 }
 
@@ -387,8 +389,8 @@ static void connected(struct replica *r)
     struct shard *shard = r->shard;
     struct session *s = r->session;
     s->flags |= SESSION_AUTHENTICATED | SESSION_MASTER;
-    s->id = ++shard->next_client_id;
-    s->created_us = shard->now_monotonic_us;
+    s->id = clients_next_id(shard);
+    s->created_us = shard_monotonic_us(shard);
     s->fd = io_conn_fd(r->conn);
     io_peer_address(r->conn, s->address);
     io_local_address(r->conn, s->local_address);
@@ -399,14 +401,14 @@ static void connected(struct replica *r)
 static void received(struct replica *r, const void *bytes, size_t len)
 {
     r->bytes_in += len;
-    r->heard_us = r->hungry_us = r->session->last_active_us = r->shard->now_monotonic_us;
+    r->heard_us = r->hungry_us = r->session->last_active_us = shard_monotonic_us(r->shard);
     if (!add_input(r, bytes, len)) lose(r, ENOMEM);
 }
 
 bool replica_take_completion(struct shard *shard, const struct io_completion *completion)
 {
-    struct replica *r = shard->replica;
-    if (completion->user != r) return false;
+    struct replica *r = replica_state(shard)->link;
+    if (!r || completion->user != r) return false;
     if (completion->op == IO_CLOSED) {
         r->conn = NULL;
         r->closes = false;
@@ -433,8 +435,10 @@ static enum replica_pace work(struct replica *r)
     if (r->copy) return replica_copy_step(r);
     switch (r->state) {
     case REPLICA_RESTS:
-        if (!r->shard->config.master_host[0] || atomic_load(&r->shard->node->stop)) return REPLICA_WAITS;
-        if (r->conn || r->shard->loader || r->shard->now_monotonic_us < r->dial_us) return REPLICA_WAITS;
+        if (!shard_config(r->shard)->master_host[0] || atomic_load(&shard_node(r->shard)->stop))
+            return REPLICA_WAITS;
+        if (r->conn || shard_has_mode(r->shard, SHARD_LOADING) || shard_monotonic_us(r->shard) < r->dial_us)
+            return REPLICA_WAITS;
         dial(r);
         return REPLICA_GOES_ON;
     case REPLICA_CONNECTS: return REPLICA_HUNGERS;
@@ -449,12 +453,12 @@ static enum replica_pace work(struct replica *r)
 static void judge_silence(struct replica *r)
 {
     const struct shard *shard = r->shard;
-    int64_t timeout_s = shard->config.repl_timeout_s;
+    int64_t timeout_s = shard_config(shard)->repl_timeout_s;
     if (r->lost == LOST_AT_END)
         fail(r, "it has closed the connection");
     else if (r->lost)
         fail(r, "%s", r->lost == EPROTO ? "the TLS handshake or a record has failed" : strerror(r->lost));
-    else if (!shard->stalled && shard->now_monotonic_us - r->hungry_us > timeout_s * 1000000)
+    else if (!shard_has_stalled(shard) && shard_monotonic_us(shard) - r->hungry_us > timeout_s * 1000000)
         fail(r, "it has been silent for %" PRId64 " s (repl-timeout)", timeout_s);
 }
 
@@ -472,9 +476,9 @@ static int64_t next_ack_us(const struct replica *r)
 static void give_word(struct replica *r)
 {
     if (r->state < REPLICA_COPIES || !can_send(r)) return;
-    if (!r->owes_word && r->shard->now_monotonic_us < next_ack_us(r)) return;
+    if (!r->owes_word && shard_monotonic_us(r->shard) < next_ack_us(r)) return;
     r->owes_word = false;
-    if (r->copy && r->shard->role & REPLICA_DOWN) {
+    if (r->copy && replica_role(r->shard) & REPLICA_DOWN) {
         REPLY_RAW_LITERAL(&r->out, "\n");
         send_out(r);
     } else {
@@ -494,15 +498,16 @@ static void control_flow(struct replica *r, bool hungers)
 
 static bool has_ended(const struct replica *r)
 {
-    bool is_wanted = r->shard->config.master_host[0] && !atomic_load(&r->shard->node->stop);
+    bool is_wanted = shard_config(r->shard)->master_host[0] && !atomic_load(&shard_node(r->shard)->stop);
     return !is_wanted && !r->conn && !r->copy && !(r->session && r->session->flags & SESSION_READY);
 }
 
 void replica_step(struct shard *shard)
 {
-    struct replica *r = shard->replica;
-    int64_t now_us = shard->now_monotonic_us;
-    if (atomic_load(&shard->node->stop) && (is_linked(r) || r->copy)) end_link(r, REPLICA_RESTS);
+    struct replica *r = replica_state(shard)->link;
+    if (!r) return;
+    int64_t now_us = shard_monotonic_us(shard);
+    if (atomic_load(&shard_node(shard)->stop) && (is_linked(r) || r->copy)) end_link(r, REPLICA_RESTS);
     enum replica_pace pace = work(r);
     if (pace != REPLICA_HUNGERS)
         r->hungry_us = now_us;
@@ -524,18 +529,21 @@ void replica_step(struct shard *shard)
 
 int64_t replica_due_us(const struct shard *shard)
 {
-    return shard->replica->due_us;
+    const struct replica *r = replica_state(shard)->link;
+    return r ? r->due_us : INT64_MAX;
 }
 
 struct session *replica_session(struct shard *shard)
 {
-    return shard->role & REPLICA_DOWN || shard->replica->state != REPLICA_PLAYS ? NULL
-                                                                                : shard->replica->session;
+    const struct replica *r = replica_state(shard)->link;
+    return r && !(replica_role(shard) & REPLICA_DOWN) && r->state == REPLICA_PLAYS ? r->session : NULL;
 }
 
-void replica_report(const struct shard *shard, struct replica_report *out)
+void replica_report(const struct shard *shard, void *report)
 {
-    const struct replica *r = shard->replica;
+    const struct replica *r = replica_state(shard)->link;
+    struct replica_report whole, *out = &whole;
+    if (!r) return;
     *out = (struct replica_report){.offset = r->place.offset,
                                    .read_offset = r->place.offset,
                                    .heard_us = r->heard_us,
@@ -544,9 +552,9 @@ void replica_report(const struct shard *shard, struct replica_report *out)
                                    .copies = r->copies,
                                    .resumes = r->resumes,
                                    .left_out = r->left_out,
-                                   .role = shard->role,
+                                   .role = replica_role(shard),
                                    .is_copying = r->state == REPLICA_AWAITS_COPY ||
-                                                 (r->copy && shard->role & REPLICA_DOWN),
+                                                 (r->copy && replica_role(shard) & REPLICA_DOWN),
                                    .has_halted = r->state == REPLICA_HALTED};
     strcpy(out->id, r->place.id);
     strcpy(out->why, r->why);
@@ -554,11 +562,12 @@ void replica_report(const struct shard *shard, struct replica_report *out)
         replica_copy_report(r->copy, out);
     else if (r->state == REPLICA_PLAYS)
         out->read_offset += (int64_t)(r->player.offset - r->player.played_offset + replica_input(r).len);
+    memcpy(report, &whole, sizeof whole);
 }
 
 void replica_free(struct shard *shard)
 {
-    struct replica *r = shard->replica;
+    struct replica *r = replica_state(shard)->link;
     if (!r) return;
     CHECK(!r->conn && !r->copy);
     drop_input(r);
@@ -566,5 +575,5 @@ void replica_free(struct shard *shard)
     player_free(&r->player);
     if (r->session) session_destroy(r->session);
     free(r);
-    shard->replica = NULL;
+    replica_state(shard)->link = NULL;
 }

@@ -31,11 +31,7 @@ static bool has_to_wait(struct shard *shard, struct session *session)
 {
     if (session->block) return true;
     if (session->gathers_since_us) return false; /* it may hold some partitions already */
-    if (shard->pause_until_us)
-        shard_wait_in(&shard->pause_waiters, session, SESSION_WAITS_PAUSE);
-    else if (shard->log_is_full && !shard->misconf)
-        shard_wait_in(&shard->log_waiters, session, SESSION_WAITS_LOG);
-    return session->block != SESSION_RUNNING;
+    return dispatch_delay_write(shard, session);
 }
 
 enum replica_pace replica_stream_step(struct replica *r)
@@ -45,11 +41,12 @@ enum replica_pace replica_stream_step(struct replica *r)
     if (replica_input(r).len == 0) return REPLICA_HUNGERS;
     r->stream_awaited_us = 0;
     if (has_to_wait(shard, r->session)) return REPLICA_WAITS;
-    int64_t until_us = io_monotonic_us(shard->io) + REPLICA_SLICE_US;
-    for (int i = 1; pace == REPLICA_GOES_ON && (i % LOOK_EVERY || io_monotonic_us(shard->io) < until_us); i++)
+    int64_t until_us = io_monotonic_us(shard_io(shard)) + REPLICA_SLICE_US;
+    for (int i = 1;
+         pace == REPLICA_GOES_ON && (i % LOOK_EVERY || io_monotonic_us(shard_io(shard)) < until_us); i++)
         pace = play_next(r);
     meter_round_end(shard);
-    atomic_store_explicit(&shard->node->master_offset, r->place.offset, memory_order_relaxed);
+    atomic_store_explicit(&shard_node(shard)->master_offset, r->place.offset, memory_order_relaxed);
     return pace;
 }
 

@@ -1,8 +1,7 @@
 /* Clients: sessions as connections: accepted on shard 0, served where there are fewest, closed, limited,
  * moved. */
 #include "shard/clients/console.h"
-#include "replication/primary/followers.h"
-#include "persist/shard/persist.h"
+#include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/meter/report.h"
 #include "shard/take.h"
@@ -125,6 +124,11 @@ static struct session **link_of_id(struct shard *shard, uint64_t id)
     struct session **link = &shard->sessions_by_id[id % SESSION_ID_CHAINS];
     while (*link && (*link)->id != id) link = &(*link)->id_next;
     return link;
+}
+
+uint64_t clients_next_id(struct shard *shard)
+{
+    return ++shard->next_client_id;
 }
 
 struct session *clients_find(struct shard *shard, uint64_t id)
@@ -315,7 +319,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     if (!finish_unit(shard, s)) return;
     scatter_free(s); /* it was closed before it could look */
     if (!give_up_all(shard, s)) return;
-    if (UNLIKELY(s->flags & SESSION_FOLLOWER)) followers_forget(s);
+    if (UNLIKELY(s->flags & SESSION_FOLLOWER)) HOOKS_CALL_ALL(shard->node, session_ends, s);
     if (UNLIKELY(s->flags & SESSION_CONSOLE)) atomic_fetch_sub(&shard->node->console.count, 1);
     unlink_session(shard, s);
     bool counted = s->id != 0;
@@ -536,26 +540,24 @@ static void hold_back(struct shard *shard, struct session *s)
     shard->held_back = s;
 }
 
-void clients_try_output(struct shard *shard)
+void service_retry_replies(struct shard *shard, bool are_lost)
 {
-    bool is_lost = atomic_load(&shard->node->log->error) != 0;
     while (shard->held_back) {
         struct session *s = shard->held_back;
         shard->held_back = s->output_next;
         s->output_next = shard->output;
         shard->output = s;
         /* Nobody knows what a restart would find of it: as if the connection had broken before the answer. */
-        if (is_lost && !s->awaited_snapshot && !(s->flags & SESSION_CLOSING)) clients_close(shard, s);
+        if (are_lost && !s->awaited_snapshot && !(s->flags & SESSION_CLOSING)) clients_close(shard, s);
     }
 }
 
 static bool waits_for_disk(struct shard *shard, struct session *s)
 {
     if (s->sending || !reply_len(&s->out) || s->flags & SESSION_CLOSING) return false;
-    enum persist_output output = s->awaited_snapshot ? persist_check_snapshot(shard, s) : PERSIST_OUTPUT_GOES;
-    if (output == PERSIST_OUTPUT_IS_LOST) clients_close(shard, s);
-    if (output != PERSIST_OUTPUT_GOES) return output == PERSIST_OUTPUT_WAITS;
-    return shard->gates && persist_holds_back(shard, s);
+    enum service_reply verdict = hooks_check_reply(shard, s);
+    if (verdict == SERVICE_REPLY_IS_LOST) clients_close(shard, s);
+    return verdict == SERVICE_REPLY_WAITS;
 }
 
 void clients_flush_output(struct shard *shard)
@@ -564,7 +566,7 @@ void clients_flush_output(struct shard *shard)
     while (shard->output) {
         struct session *s = shard->output;
         shard->output = s->output_next;
-        if (UNLIKELY(shard->gates || s->awaited_snapshot) && waits_for_disk(shard, s)) {
+        if (UNLIKELY(shard->modes & SHARD_HOLDS_REPLIES || s->awaited_snapshot) && waits_for_disk(shard, s)) {
             hold_back(shard, s);
             continue;
         }
@@ -711,7 +713,7 @@ void clients_take_session(struct shard *shard, struct session *s, io_socket sock
     }
     users_meet(shard, s);
     pubsub_meet(shard, s);
-    if (s->flags & SESSION_FOLLOWER) shard->leads = shard->follower_comes = true;
+    if (s->flags & SESSION_FOLLOWER) HOOKS_CALL_ALL(shard->node, session_arrived, shard);
     if (s->tail_len && !MUTANT(moved_session_sleeps)) shard_set_ready(shard, s);
     if (reply_len(&s->out)) shard_want_output(shard, s);
 }

@@ -23,6 +23,7 @@
 #include "session/client.h"
 #include "session/waiter.h"
 #include "shard/pubsub/pubsub.h"
+#include "shard/internal.h"
 #include "shard/take.h"
 #include "shard/pubsub/topic.h"
 
@@ -243,7 +244,7 @@ void users_hear(struct shard *shard)
         next = s->all_next;
         follow_default(s, is_open);
         if (s->user != user) now = acl_now(acl, user = s->user);
-        bool changes_users = s->scatter && s->scatter->run == users_change; /* it is answered first */
+        bool changes_users = s->scatter && s->scatter->changes_users; /* it is answered first */
         if (s->flags & SESSION_CLOSING || changes_users) continue;
         if (s->multi.running || eval_is_under_way(shard, s)) {
             s->flags |= SESSION_BEHIND;
@@ -449,4 +450,9 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
                  reply_len(&why) ? why.begin : "");
     reply_free(&why);
     return is_read ? 0 : -1;
+}
+
+void users_refresh(struct shard *shard)
+{
+    users_look(shard);
 }

@@ -1,4 +1,5 @@
 /* Big keys and prefixes of a shard's share; see census.h. */
+#include "shard/internal.h"
 #include "shard/take.h"
 
 #include <stdlib.h>
@@ -266,7 +267,7 @@ void census_step(struct shard *shard)
 {
     struct census *census = shard->key_census;
     shard->census_at_us = INT64_MAX;
-    if (!census || shard->loader) return; /* cron begins anew */
+    if (!census || shard->modes & SHARD_LOADING) return; /* cron begins anew */
     int64_t cpu_before_us = io_thread_cpu_us(shard->io);
     int64_t start_us = io_monotonic_us(shard->io), now_us = start_us;
     bool goes_on = true;
@@ -337,8 +338,9 @@ void census_cron(struct shard *shard)
     int64_t now_us = shard->now_monotonic_us;
     unsigned first, end;
     shard_share(shard, &first, &end);
-    if (shard->loader || first != census->first || end != census->end) begin_anew(census, first, end);
-    if (shard->loader || first == end) return;
+    if (shard->modes & SHARD_LOADING || first != census->first || end != census->end)
+        begin_anew(census, first, end);
+    if (shard->modes & SHARD_LOADING || first == end) return;
     census->credit_us += (now_us - census->credited_us) / CREDIT_SHARE;
     if (census->credit_us > CREDIT_MAX_US) census->credit_us = CREDIT_MAX_US;
     census->credited_us = now_us;

@@ -1,7 +1,7 @@
 /* Meter: what is counted and timed around the commands of a shard (how: stats.h), and what follows when one
  * took long or is sampled: the command logs, the latency series, hot keys. */
 #include "shard/internal.h"
-#include "cluster/shard/peers.h"
+#include "shard/hooks.h"
 #include "shard/meter/trace.h"
 #include "shard/meter/sample.h"
 
@@ -163,7 +163,7 @@ void meter_renew_time(struct shard *shard)
     shard->now_monotonic_us = shard->span.start_us;
     if (shard->logs[SLOWLOG_DELAYED].least != INT64_MAX)
         meter_watch(shard); /* the round's others have waited */
-    shard_set_time(shard, peers_time_us(shard->node, shard->io));
+    shard_set_time(shard, hooks_wall_clock_us(shard));
 }
 
 static int64_t end_span(struct shard *shard, bool last_is_big, int64_t *own_us)
@@ -173,6 +173,11 @@ static int64_t end_span(struct shard *shard, bool last_is_big, int64_t *own_us)
                                      shard->config.latency_tracking, last_is_big, own_us);
     shard->stats.command_us += (uint64_t)took_us;
     return took_us;
+}
+
+void meter_refresh_time(struct shard *shard)
+{
+    meter_check_time(shard);
 }
 
 void meter_round_end(struct shard *shard)
@@ -299,7 +304,7 @@ void meter_absorb(struct shard *shard, struct shard *ended)
 {
     add_words(&shard->stats, &ended->stats, sizeof shard->stats);
     add_words(&shard->env.stats, &ended->env.stats, sizeof shard->env.stats);
-    shard->dirty_told += ended->dirty_told;
+    HOOKS_CALL_ALL(shard->node, absorb, shard, ended);
     for (uint32_t i = 0; i < ended->errors.kinds; i++) {
         const struct error_count *item = &ended->errors.items[i];
         error_stats_add(&shard->errors, (struct slice){item->code, strlen(item->code)}, item->count);

@@ -1,6 +1,6 @@
 /* Reports; see report.h. A shard's part is one run of bytes:
  *
- *   numbers | most | shard 0: replica | databases | { command id, its stats, its histogram if it has one }* ,
+ *   numbers | most | shard 0: services | databases | { command id, its stats, its histogram if any }* ,
  *   id COMMAND_COUNT_MAX | errors | latency | sizes of each database
  *
  * (the last four only if asked for). Each shard counts the partitions that it keeps house for; those that
@@ -9,6 +9,7 @@
 #include "shard/meter/report.h"
 
 #include <stdlib.h>
+#include "shard/internal.h"
 #include "shard/take.h"
 #include "store/follow.h"
 
@@ -263,9 +264,11 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
     memory_count(shard); /* the node's budget is up to date when all have answered */
     reply_raw(&part->bytes, &numbers, sizeof numbers);
     reply_raw(&part->bytes, &most, sizeof most);
-    struct replica_report replica = {0};
-    if (shard->replica) replica_report(shard, &replica);
-    if (shard->index == 0) reply_raw(&part->bytes, &replica, sizeof replica);
+    if (shard->index == 0) {
+        struct service_reports services;
+        service_reports_take(shard, &services);
+        reply_raw(&part->bytes, &services, sizeof services);
+    }
     reply_raw(&part->bytes, databases, databases_size);
     if (question->parts & REPORT_COMMANDS) write_commands(shard, &part->bytes);
     if (question->parts & REPORT_ERRORS) reply_raw(&part->bytes, &shard->errors, sizeof shard->errors);
@@ -386,7 +389,7 @@ static struct report *collect(struct command_context *ctx, const struct scatter_
         const char *at = take(parts[i].bytes.begin, &report->shards[i], sizeof report->shards[i]);
         struct report_most most;
         at = take(at, &most, sizeof most);
-        if (i == 0) at = take(at, &report->replica, sizeof report->replica);
+        if (i == 0) at = take(at, &report->services, sizeof report->services);
         report_add_numbers(&report->total, &report->shards[i]);
         report_add_most(&report->most, &most);
         for (int db = 0; db < report->database_count; db++) {

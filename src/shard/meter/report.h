@@ -5,7 +5,7 @@
 #define WEFT_SHARD_METER_REPORT_H
 
 #include "shard/meter/latency.h"
-#include "replication/replica/replica.h"
+#include "shard/service.h"
 #include "shard/shard.h"
 #include "shard/meter/stats.h"
 
@@ -75,7 +75,7 @@ struct report {
     uint16_t shard_count;
     uint16_t database_count;
     struct report_database *databases;
-    struct replica_report replica; /* all zeros: it has nothing to do with a master */
+    struct service_reports services; /* as shard 0 sees them */
     /* Empty unless asked for. */
     struct command_stats *commands; /* by id, COMMAND_COUNT_MAX */
     struct error_stats errors;

@@ -22,7 +22,7 @@ struct sample {
     int64_t made_us;
     struct report_numbers numbers;
     struct report_most most;
-    struct replica_report replica;
+    struct service_reports services;
     uint32_t times_count, command_count, error_count;
     struct sample_command *commands;
     struct error_count *errors;
@@ -87,7 +87,7 @@ static void copy_node(struct shard *shard, struct sample *sample)
     struct node *node = shard->node;
     while (sample->shard_count < SHARDS_MAX && node->shards[sample->shard_count]) sample->shard_count++;
     sample->numbers.clients_of_node = atomic_load(&node->client_count);
-    if (shard->replica) replica_report(shard, &sample->replica);
+    service_reports_take(shard, &sample->services);
     if (!shard->config_is_new) return;
     sample->config = malloc(sizeof *sample->config);
     if (sample->config) config_copy(sample->config, &shard->config);
@@ -275,7 +275,7 @@ bool sample_sum_total(struct sample_sum *sum, struct sample_total *total)
     *total = (struct sample_total){report, &sum->latency, first->made_us};
     clear(report);
     report->shard_count = first->shard_count;
-    report->replica = first->replica;
+    report->services = first->services;
     for (uint16_t i = 0; i < SHARDS_MAX; i++) {
         if (!sum->shards[i]) continue;
         const struct sample *sample = sum->shards[i]->last;

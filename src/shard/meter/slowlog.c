@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include "command/redact.h"
-#include "admin/rows.h"
+#include "shard/rows.h"
 
 #define ARGS_MAX    32
 #define ARG_LEN_MAX 128

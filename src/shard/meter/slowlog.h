@@ -43,7 +43,7 @@ struct slowlog_entry *slowlog_add(struct slowlog *log, const struct command_cont
 void slowlog_clear(struct slowlog *log);
 /* Moves all of `from` into `into`, by id. */
 void slowlog_absorb(struct slowlog *into, struct slowlog *from);
-/* Writes the newest `max` entries as rows (admin/rows.h), each a reply as SLOWLOG GET shows it; `with_times`:
+/* Writes the newest `max` entries as rows (shard/rows.h), each a reply as SLOWLOG GET shows it; `with_times`:
  * and a seventh element. */
 void slowlog_write(const struct slowlog *log, uint64_t max, bool with_times, struct reply *out);
 

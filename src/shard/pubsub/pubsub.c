@@ -1,5 +1,5 @@
 /* Messages on their way; see pubsub.h. */
-#include "persist/shard/persist.h"
+#include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 
 #include <stdlib.h>
@@ -173,7 +173,7 @@ static void push(struct shard *shard, struct session *session, const struct topi
     reply_bulk_text(out, kinds[topic->kind]);
     if (topic->kind == TOPIC_PATTERN) reply_bulk_slice(out, topic->name);
     reply_raw(out, publication->text, publication->text_len);
-    persist_show_all(shard, session);
+    hooks_show_all(shard, session);
     if (!session->detaching) shard_want_output(shard, session);
 }
 

@@ -42,10 +42,6 @@ struct publication {
     struct delivery deliveries[];
 };
 
-/* The channel's partition is held, or any for one of keyspace events. How many get it; -1: no memory. */
-int64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct slice channel, struct slice message);
-/* There was no memory to publish something: whoever may have missed it is closed. */
-void pubsub_lose(struct shard *shard);
 /* What the unit has published leaves; its partitions are still held. */
 void pubsub_send(struct shard *shard);
 /* The same as it ends. What its client hears of itself comes next, as in Redis. */

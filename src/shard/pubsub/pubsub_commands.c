@@ -3,8 +3,7 @@
  * one command may have several replies: EXEC counts them (session_multi.more). Tests:
  * test/scripts/pubsub.script, test/blackbox/pubsub_test.py. */
 #include "base/glob.h"
-#include "replication/primary/followers.h"
-#include "cluster/shard/peers.h"
+#include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/pubsub/topic.h"
 
@@ -13,12 +12,7 @@
 static void publish(struct command_context *ctx, enum topic_kind kind)
 {
     int64_t receivers = pubsub_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
-    if (UNLIKELY(ctx->shard->tells) && receivers >= 0)
-        peers_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
-    if (UNLIKELY(ctx->shard->feeds) && receivers >= 0) {
-        struct slice name = kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH");
-        followers_repeat(ctx, (const struct slice[]){name, ctx->argv[1], ctx->argv[2]}, 3);
-    }
+    if (receivers >= 0) HOOKS_CALL(ctx->shard, published, ctx, kind);
     if (receivers < 0)
         command_out_of_memory(ctx);
     else

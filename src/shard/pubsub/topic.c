@@ -1,4 +1,5 @@
 /* Who listens to what; see topic.h. */
+#include "shard/internal.h"
 #include "shard/pubsub/topic.h"
 
 #include <stdlib.h>

@@ -18,7 +18,8 @@
 #ifndef WEFT_SHARD_PUBSUB_TOPIC_H
 #define WEFT_SHARD_PUBSUB_TOPIC_H
 
-#include "shard/internal.h"
+#include "session/session.h"
+#include "shard/shard.h"
 
 #define TOPIC_EVERYWHERE PARTITION_COUNT /* the place of those that belong to all partitions */
 

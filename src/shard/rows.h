@@ -1,8 +1,8 @@
 /* rows: how the shards' parts of a scatter become one sorted list. Each shard writes rows into its part, each
  * with an order key; the asker sorts them. Used by CLIENT LIST, SLOWLOG GET and TOP CLIENTS. Control
  * plane. */
-#ifndef WEFT_ADMIN_ROWS_H
-#define WEFT_ADMIN_ROWS_H
+#ifndef WEFT_SHARD_ROWS_H
+#define WEFT_SHARD_ROWS_H
 
 #include "shard/shard.h"
 

@@ -1,5 +1,5 @@
 /* Rows of scatters; see rows.h. */
-#include "admin/rows.h"
+#include "shard/rows.h"
 
 #include <stdlib.h>
 

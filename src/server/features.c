@@ -1,0 +1,15 @@
+/* See features.h. To add a feature, give it a `struct service` and list it here. */
+#include "server/features.h"
+
+#include "cluster/shard/peers.h"
+#include "persist/shard/load.h"
+#include "persist/shard/persist.h"
+#include "replication/primary/followers.h"
+#include "replication/replica/replica.h"
+
+/* The order matters:
+ * - -LOADING at start-up comes before any other refusal, and a failed disk before a lack of replicas.
+ * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
+const struct service *const server_features[] = {
+    &load_service, &replica_service, &persist_service, &peers_service, &followers_service, NULL,
+};

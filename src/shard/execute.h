@@ -1,0 +1,69 @@
+/* For services that run commands or change data outside a client's request: the replay of a primary's stream
+ * or of an append-only file, and changes from other nodes. All on the shard's thread. Locks: take.h. */
+#ifndef WEFT_SHARD_EXECUTE_H
+#define WEFT_SHARD_EXECUTE_H
+
+#include "session/session.h"
+#include "shard/shard.h"
+
+/* A parsed command of the current batch. */
+struct request {
+    struct session *session;
+    const struct command *command, *container;
+    struct key key;
+    uint32_t args_at, argc;
+    uint32_t start; /* in the session's input, which is below 4 GiB in one iteration */
+    uint16_t partition;
+    bool staged;  /* `key` and `partition` are computed */
+    bool sampled; /* it is traced */
+};
+
+/* ---- commands ---- */
+
+struct command_context *shard_context(struct shard *shard) __attribute__((pure));
+/* Fills shard_context() for a command of this session. */
+void dispatch_context(struct shard *shard, struct session *session, const struct command *command,
+                      const struct slice *argv, int argc);
+/* Adds the partitions that a command needs to `out`. */
+void dispatch_partitions(const struct shard *shard, const struct session *session,
+                         const struct command *command, const struct slice *argv, int argc,
+                         struct bitmap256 *out);
+/* Runs shard_context() with statistics and MONITOR, like a client's command. Its partitions are locked. */
+void dispatch_replay(struct shard *shard, const struct session *session);
+/* True: writes have to wait now (CLIENT PAUSE, SHARD_STALLS_WRITES), and the session is put to wait. */
+bool dispatch_delay_write(struct shard *shard, struct session *session);
+struct session *dispatch_current_session(const struct shard *shard); /* NULL between commands */
+/* Takes a session out of the list that it waits in, if any. */
+void shard_wait_end(struct session *session);
+void shard_want_output(struct shard *shard, struct session *session); /* send it in this iteration */
+
+void meter_refresh_time(struct shard *shard); /* before a command: rereads the clock if it is stale */
+void meter_round_end(struct shard *shard);    /* after a batch of commands */
+
+/* ---- blocked clients ---- */
+
+/* take_several() for a write. Adds the partitions that serving blocked clients may need to *wanted. */
+bool wait_take(struct shard *shard, struct session *session, struct bitmap256 *wanted);
+/* Ends an operation that has set env.has_effects, while `held` are still locked: serves the clients that wait
+ * for its keys. True: its own last command blocks. */
+bool wait_unit_ends(struct shard *shard, const struct bitmap256 *held);
+/* Answers a client that waits for something other than keys. `text` is RESP. */
+void wait_answer_now(struct shard *shard, struct waiter *waiter, const char *text);
+/* For WAIT: the sum of all services' count_copies. */
+int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset);
+
+/* ---- pub/sub ---- */
+
+/* Queues a message for this node's subscribers. The channel's partition is locked, or any partition for a
+ * keyspace event. Returns their number, or -1 without memory. */
+int64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct slice channel, struct slice message);
+/* A message could not be published: closes the subscribers that may have missed it. */
+void pubsub_lose(struct shard *shard);
+
+/* ---- memory ---- */
+
+void memory_add_buffers(struct shard *shard, int64_t bytes); /* counts them, or fewer, against maxmemory */
+/* Data has changed without a command, so there may be something to evict. Before unlocking. */
+void memory_note_arrival(struct shard *shard);
+
+#endif

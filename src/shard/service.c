@@ -1,0 +1,208 @@
+/* The registry of services, and the calls of their hooks that combine results. See service.h. */
+#include "shard/hooks.h"
+
+#define WORD_BYTES sizeof(uint64_t)
+
+static size_t whole_words(size_t bytes)
+{
+    return (bytes + WORD_BYTES - 1) / WORD_BYTES * WORD_BYTES;
+}
+
+static unsigned place_of(const struct node *node, const struct service *service)
+{
+    unsigned place = 0;
+    for (; node->services[place] != service; place++) DCHECK(node->services[place]);
+    return place;
+}
+
+unsigned hooks_bit(const struct node *node, const struct service *service)
+{
+    return 1U << place_of(node, service);
+}
+
+static uint8_t with_bits(uint8_t set, unsigned bits, bool are_set)
+{
+    return (uint8_t)(are_set ? set | bits : set & ~bits);
+}
+
+/* ---- state ---- */
+
+size_t hooks_state_bytes(const struct node *node)
+{
+    size_t bytes = 0;
+    for (const struct service *const *at = node->services; *at; at++)
+        bytes += whole_words((*at)->state_bytes);
+    return bytes;
+}
+
+void hooks_start(struct shard *shard)
+{
+    size_t state_at = 0;
+    size_t report_bytes = 0;
+    for (unsigned place = 0; shard->node->services[place]; place++) {
+        const struct service *service = shard->node->services[place];
+        CHECK(place < SERVICES_MAX && state_at <= UINT16_MAX);
+        shard->state_offsets[place] = (uint16_t)state_at;
+        state_at += whole_words(service->state_bytes);
+        report_bytes += service->report_bytes;
+    }
+    CHECK(report_bytes <= sizeof(struct service_reports));
+    sinks_start(shard);
+    hooks_update(shard);
+}
+
+void *hooks_state(const struct shard *shard, unsigned place)
+{
+    return (char *)(shard + 1) + shard->state_offsets[place];
+}
+
+void *service_state(const struct shard *shard, const struct service *service)
+{
+    return hooks_state(shard, place_of(shard->node, service));
+}
+
+/* ---- switches ---- */
+
+void hooks_update(struct shard *shard)
+{
+    shard->active_services |= atomic_load_explicit(&shard->node->active_services, memory_order_acquire);
+    shard->hooked = (struct shard_hooked){0};
+    for (unsigned left = shard->active_services; left; left &= left - 1) {
+        const struct service *service = hooks_first(shard, left);
+        unsigned bit = left & -left;
+#define NOTE(hook) shard->hooked.hook = with_bits(shard->hooked.hook, bit, service->hook != NULL);
+        SHARD_ACTIVE_HOOKS(NOTE)
+#undef NOTE
+    }
+}
+
+void service_set_active(struct shard *shard, const struct service *service, bool is_active)
+{
+    shard->active_services = with_bits(shard->active_services, hooks_bit(shard->node, service), is_active);
+    hooks_update(shard);
+}
+
+void service_activate_everywhere(struct node *node, const struct service *service)
+{
+    atomic_fetch_or(&node->active_services, (uint8_t)hooks_bit(node, service));
+}
+
+void service_set_gate(struct shard *shard, const struct service *service, bool is_closed)
+{
+    shard->gates = with_bits(shard->gates, hooks_bit(shard->node, service), is_closed);
+}
+
+void service_review_writes(struct shard *shard)
+{
+    shard->misconf = NULL;
+    for (const struct service *const *at = shard->node->services; *at && !shard->misconf; at++)
+        if ((*at)->write_error) shard->misconf = (*at)->write_error(shard);
+}
+
+void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on)
+{
+    shard->modes = with_bits(shard->modes, mode, is_on);
+    if (mode == SHARD_HOLDS_REPLIES) shard->shown = 0;
+    if (mode == SHARD_STALLS_WRITES && !is_on) shard_wake_list(shard, &shard->stalled_writers);
+}
+
+bool shard_has_mode(const struct shard *shard, enum shard_mode mode)
+{
+    return shard->modes & mode;
+}
+
+bool shard_has_stalled_writes(const struct shard *shard)
+{
+    return shard->stalled_writers != NULL;
+}
+
+void shard_skip_expiry(struct shard *shard)
+{
+    shard->active_expire_off = true;
+}
+
+/* ---- hooks with results ---- */
+
+bool hooks_delay_stop(const struct shard *shard)
+{
+    for (const struct service *const *at = shard->node->services; *at; at++)
+        if ((*at)->delays_stop && (*at)->delays_stop(shard)) return true;
+    return false;
+}
+
+const char *hooks_refuse(const struct shard *shard, const struct session *session,
+                         const struct command *command)
+{
+    const char *error = NULL;
+    for (unsigned left = shard->gates; left && !error; left &= left - 1)
+        error = hooks_first(shard, left)->refuse(shard, session, command);
+    return error;
+}
+
+const char *hooks_refuse_flags(const struct shard *shard, uint32_t flags)
+{
+    const char *error = NULL;
+    for (unsigned left = shard->gates; left && !error; left &= left - 1) {
+        const struct service *service = hooks_first(shard, left);
+        if (service->refuse_flags) error = service->refuse_flags(shard, flags);
+    }
+    return error;
+}
+
+const char *hooks_refuse_own_session(struct session *session, const struct command *command)
+{
+    const char *error = NULL;
+    for (const struct service *const *at = session->shard->node->services; *at && !error; at++)
+        if ((*at)->session_refuse) error = (*at)->session_refuse(session, command);
+    return error;
+}
+
+bool hooks_keep_own_session(const struct session *session)
+{
+    for (const struct service *const *at = session->shard->node->services; *at; at++)
+        if ((*at)->session_outlives_stop && (*at)->session_outlives_stop(session)) return true;
+    return false;
+}
+
+bool hooks_may_evict(const struct shard *shard, const struct partition *partition)
+{
+    for (unsigned left = shard->hooked.may_evict; left; left &= left - 1)
+        if (!hooks_first(shard, left)->may_evict(shard, partition)) return false;
+    return true;
+}
+
+enum service_reply hooks_check_reply(struct shard *shard, struct session *session)
+{
+    enum service_reply verdict = SERVICE_REPLY_GOES;
+    for (unsigned left = shard->hooked.check_reply; left && verdict == SERVICE_REPLY_GOES; left &= left - 1)
+        verdict = hooks_first(shard, left)->check_reply(shard, session);
+    return verdict;
+}
+
+void hooks_show_all(struct shard *shard, struct session *session)
+{
+    if (LIKELY(!(shard->modes & SHARD_HOLDS_REPLIES))) return;
+    CHECK(shard->hooked.newest_epoch);
+    session->shown = hooks_first(shard, shard->hooked.newest_epoch)->newest_epoch(shard);
+}
+
+/* ---- reports ---- */
+
+void service_reports_take(const struct shard *shard, struct service_reports *reports)
+{
+    size_t offset = 0;
+    *reports = (struct service_reports){0};
+    for (const struct service *const *at = shard->node->services; *at; at++) {
+        if ((*at)->report) (*at)->report(shard, (char *)reports + offset);
+        offset += (*at)->report_bytes;
+    }
+}
+
+void service_reports_read(const struct node *node, const struct service_reports *reports,
+                          const struct service *service, void *out)
+{
+    size_t offset = 0;
+    for (unsigned place = place_of(node, service); place > 0; place--)
+        offset += node->services[place - 1]->report_bytes;
+    memcpy(out, (const char *)reports + offset, service->report_bytes);
+}

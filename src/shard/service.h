@@ -1,0 +1,141 @@
+/* Services: how a feature joins the shards without the shard's core knowing it. server/features.c lists them.
+ *
+ * A service has a block of state on every shard and a table of hooks, any of which may be NULL. The hooks run
+ * on the shard's thread, in the order of registration unless noted. One iteration of the event loop calls:
+ *
+ *   due_us ─▶ sleep ─▶ begin ─▶ complete ─▶ before_commands ─▶ (commands) ─▶ after_commands
+ *                                                                                   │
+ *                 end ◀─ tick ◀─ background ◀─ (replies are sent) ◀─ before_replies ◀┘
+ *
+ * A service starts out inactive, and then costs the loop and the commands nothing. */
+#ifndef WEFT_SHARD_SERVICE_H
+#define WEFT_SHARD_SERVICE_H
+
+#include "session/session.h"
+#include "shard/shard.h"
+
+#define SERVICES_MAX         8
+#define SERVICE_AT_ONCE      INT64_MIN /* from due_us: do not sleep */
+#define SERVICE_REPORT_WORDS 51
+
+struct change_sink;
+struct request;
+
+enum service_reply { SERVICE_REPLY_GOES, SERVICE_REPLY_WAITS, SERVICE_REPLY_IS_LOST };
+
+struct service {
+    size_t state_bytes;             /* zeroed for each shard; see service_state() */
+    size_t report_bytes;            /* see `report` */
+    const struct change_sink *sink; /* sink.h */
+
+    /* ---- called whether the service is active or not ---- */
+    void (*start)(struct shard *shard); /* before the shard's first iteration */
+    void (*stop)(struct shard *shard);  /* the shard is being destroyed */
+    void (*configure)(struct shard *shard);
+    bool (*delays_stop)(const struct shard *shard);                 /* it has I/O in flight */
+    void (*absorb)(struct shard *shard, const struct shard *ended); /* take over its counters */
+    void (*report)(const struct shard *shard, void *out);           /* fill in its part of a report */
+    /* A client starts to wait, perhaps for this service: WAIT, WAITAOF, SAVE, SESSION WAIT. */
+    void (*client_waits)(struct shard *shard, const struct command_wait *wants);
+    /* For WAIT: the other servers that have the session's changes, or everything before `offset`. */
+    int64_t (*count_copies)(const struct node *node, const struct session *session, uint64_t offset);
+    int64_t (*buffered_bytes)(const struct node *node); /* memory that causes no eviction; any thread */
+    int64_t (*adjust_clock_us)(const struct node *node, struct io *io, int64_t wall_us); /* any thread */
+    void (*free_node)(struct node *node); /* after all shards are destroyed */
+    /* A session with SESSION_FOLLOWER belongs to a service, which decides what it may run. */
+    const char *(*session_refuse)(struct session *session, const struct command *command);
+    void (*session_arrived)(struct shard *shard); /* one has moved to this shard */
+    void (*session_ends)(struct session *session);
+    bool (*session_outlives_stop)(const struct session *session); /* do not close it with the clients */
+
+    /* ---- the event loop, while the service is active ---- */
+    int64_t (*due_us)(const struct shard *shard); /* monotonic; INT64_MAX: nothing is due */
+    void (*begin)(struct shard *shard);
+    bool (*complete)(struct shard *shard, const struct io_completion *completion); /* true: it was its own */
+    void (*before_commands)(struct shard *shard);
+    void (*after_commands)(struct shard *shard);
+    void (*before_replies)(struct shard *shard);
+    void (*background)(struct shard *shard); /* a bounded slice of work; in reverse order, like sinks */
+    void (*tick)(struct shard *shard);       /* every 100 ms, or every second on an idle shard */
+    void (*end)(struct shard *shard);
+
+    /* ---- commands, while the service is active ---- */
+    void (*prefetch)(const struct shard *shard, const struct request *batch, uint32_t count);
+    /* Before a write. False: the service has no memory for it. `session` is NULL for a blocked client. */
+    bool (*reserve)(const struct shard *shard, const struct session *session,
+                    const struct command_context *ctx);
+    bool (*may_evict)(const struct shard *shard, const struct partition *partition);
+    void (*published)(struct command_context *ctx, enum topic_kind kind); /* ctx is PUBLISH or SPUBLISH */
+    /* In SHARD_HOLDS_REPLIES, or if the session awaits a snapshot. See service_retry_replies(). */
+    enum service_reply (*check_reply)(struct shard *shard, struct session *session);
+    uint64_t (*newest_epoch)(const struct shard *shard); /* in SHARD_HOLDS_REPLIES: no change is newer */
+
+    /* The error for all writes, a static string, or NULL. Asked after service_review_writes(). */
+    const char *(*write_error)(const struct shard *shard);
+
+    /* ---- while its gate is closed: the error for a command, or NULL to let it run ---- */
+    const char *(*refuse)(const struct shard *shard, const struct session *session,
+                          const struct command *command);
+    /* For scripts and for blocked clients that are about to be served; `flags` are a command's. */
+    const char *(*refuse_flags)(const struct shard *shard, uint32_t flags);
+};
+
+/* ---- a service's switches; on the shard's thread, or before it runs ---- */
+
+void *service_state(const struct shard *shard, const struct service *service) __attribute__((pure));
+void service_set_active(struct shard *shard, const struct service *service, bool is_active);
+/* Activates it on every shard, from its next iteration on and for good. Any thread. */
+void service_activate_everywhere(struct node *node, const struct service *service);
+void service_set_gate(struct shard *shard, const struct service *service, bool is_closed);
+/* Its write_error has changed. If several services have one, the first registered wins. */
+void service_review_writes(struct shard *shard);
+
+/* ---- modes in which a service can put the core ---- */
+
+enum shard_mode {
+    SHARD_LOADING = 1 << 0,       /* the start-up load: no key expires or is evicted */
+    SHARD_MIRRORS = 1 << 1,       /* another server decides which keys expire or are evicted */
+    SHARD_IS_REPLICA = 1 << 2,    /* the role that HELLO reports */
+    SHARD_INCOMPLETE = 1 << 3,    /* data is missing: blocked clients are not served */
+    SHARD_HOLDS_REPLIES = 1 << 4, /* session->shown is tracked, and replies pass check_reply */
+    SHARD_STALLS_WRITES = 1 << 5, /* writes wait until this mode ends */
+    SHARD_SHARES_TIME = 1 << 6,   /* background work takes half of an iteration */
+    SHARD_IS_WOKEN = 1 << 7,      /* a thread that is no shard calls node_knock() */
+};
+
+void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on);
+bool shard_has_mode(const struct shard *shard, enum shard_mode mode) __attribute__((pure));
+bool shard_has_stalled_writes(const struct shard *shard);
+void shard_skip_expiry(struct shard *shard);              /* no active expiry in this iteration */
+void shard_set_time(struct shard *shard, int64_t now_us); /* the wall clock that commands see */
+/* Passes the replies that were held back through check_reply again. `are_lost`: close their clients instead,
+ * except those that await a snapshot. */
+void service_retry_replies(struct shard *shard, bool are_lost);
+
+/* ---- helpers for hooks ---- */
+
+/* Does the command, or one that this EXEC would run, have to wait for the data to be loaded? */
+static inline bool service_needs_data(const struct session *session, const struct command *command)
+{
+    bool is_exec = command->flags & COMMAND_RUNS_QUEUE;
+    return (is_exec ? session->multi.lacked_flags : ~command->flags) & COMMAND_LOADING;
+}
+
+/* The `user` of an asynchronous file operation on the shard's io. */
+struct file_wait {
+    void (*done)(struct shard *shard, struct file_wait *wait, int64_t result);
+};
+
+/* ---- reports ---- */
+
+/* The parts of all services, as one shard sees them. Plain bytes: it may be copied to any thread. */
+struct service_reports {
+    uint64_t words[SERVICE_REPORT_WORDS];
+};
+
+void service_reports_take(const struct shard *shard, struct service_reports *reports);
+/* Copies service->report_bytes to `out`. Any thread. */
+void service_reports_read(const struct node *node, const struct service_reports *reports,
+                          const struct service *service, void *out);
+
+#endif

@@ -1,0 +1,104 @@
+/* Passes change records and the ends of atomic operations to the services' sinks. See sink.h. */
+#include "shard/hooks.h"
+
+static unsigned first_place(unsigned set)
+{
+    return (unsigned)__builtin_ctz(set);
+}
+
+static const struct change_sink *sink_at(const struct shard *shard, unsigned place)
+{
+    return shard->node->services[place]->sink;
+}
+
+static void pass_record(void *context, const struct record *record)
+{
+    struct shard *shard = context;
+    struct record annotated;
+    for (unsigned left = shard->open_sinks; left;) {
+        unsigned place = hooks_last_place(left);
+        const struct change_sink *sink = sink_at(shard, place);
+        bool is_dirty;
+        left ^= 1U << place;
+        if (LIKELY(sink->record != NULL)) {
+            is_dirty = sink->record(shard, hooks_state(shard, place), record);
+        } else {
+            if (record != &annotated) annotated = *record;
+            record = &annotated;
+            is_dirty = sink->annotate(shard, hooks_state(shard, place), &annotated);
+        }
+        if (is_dirty) shard->dirty_sinks |= (uint8_t)(1U << place);
+    }
+    const struct node_host *host = &shard->node->host;
+    if (UNLIKELY(host->record != NULL)) host->record(host->context, record);
+}
+
+static void end_record_unit(void *context)
+{
+    const struct node_host *host = &((struct shard *)context)->node->host;
+    host->record_unit_end(host->context);
+}
+
+static void connect_mutators(struct shard *shard)
+{
+    shard->env.record_sink = shard->open_sinks || shard->node->host.record ? pass_record : NULL;
+}
+
+void sinks_start(struct shard *shard)
+{
+    shard->env.record_sink_context = shard;
+    shard->env.record_unit_end = shard->node->host.record_unit_end ? end_record_unit : NULL;
+    connect_mutators(shard);
+}
+
+void sink_set_open(struct shard *shard, const struct service *service, bool is_open)
+{
+    unsigned bit = hooks_bit(shard->node, service);
+    CHECK(service->sink);
+    shard->open_sinks = (uint8_t)(is_open ? shard->open_sinks | bit : shard->open_sinks & ~bit);
+    connect_mutators(shard);
+}
+
+void sink_set_dirty(struct shard *shard, const struct service *service)
+{
+    shard->dirty_sinks |= (uint8_t)hooks_bit(shard->node, service);
+}
+
+bool sink_is_dirty(const struct shard *shard, const struct service *service)
+{
+    return shard->dirty_sinks & hooks_bit(shard->node, service);
+}
+
+void sinks_commit(struct shard *shard)
+{
+    unsigned left = shard->dirty_sinks;
+    shard->dirty_sinks = 0;
+    for (; left; left &= left - 1)
+        sink_at(shard, first_place(left))->commit(shard, hooks_state(shard, first_place(left)));
+}
+
+void sinks_suspend(struct shard *shard, struct session_unit *unit)
+{
+    unsigned left = shard->dirty_sinks;
+    shard->dirty_sinks = 0;
+    for (; left; left &= left - 1)
+        sink_at(shard, first_place(left))->suspend(shard, hooks_state(shard, first_place(left)), unit);
+}
+
+void sinks_resume(struct shard *shard, struct session_unit *unit)
+{
+    for (unsigned place = 0; shard->node->services[place]; place++) {
+        const struct change_sink *sink = sink_at(shard, place);
+        if (!sink || !sink->resume(shard, hooks_state(shard, place), unit)) continue;
+        CHECK(!(shard->dirty_sinks & 1U << place));
+        shard->dirty_sinks |= (uint8_t)(1U << place);
+    }
+}
+
+void sinks_abandon(struct shard *shard)
+{
+    for (unsigned left = shard->dirty_sinks; left; left &= left - 1) {
+        const struct change_sink *sink = sink_at(shard, first_place(left));
+        if (sink->abandon) sink->abandon(shard);
+    }
+}
