@@ -148,7 +148,7 @@ def info_statement(row):
 def info_c(sections):
     out = []
     for section in sections:
-        out += ['static void write_%s(const struct snapshot *s, struct reply *out)' % section['section'], '{']
+        out += ['static void write_%s(const struct snapshot *s, struct buffer *out)' % section['section'], '{']
         out += ['    %s%s' % ('if (%s) ' % c_of(row['when']) if 'when' in row else '', info_statement(row))
                 for row in section['rows'] if 'info' in row or 'lines' in row]
         out += ['}', '']

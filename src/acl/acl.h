@@ -16,7 +16,7 @@
 #include <stdatomic.h>
 
 #include "command/table.h"
-#include "resp/reply.h"
+#include "base/buffer.h"
 
 #define ACL_USERS_MAX (1u << 20)
 #define ACL_RULES_MAX (1u << 20) /* of one user: patterns, passwords, rules about commands */
@@ -115,18 +115,18 @@ const char *acl_rule_text(enum acl_rule_result result);
 enum acl_rule_result acl_user_set(struct acl_user *user, struct slice rule, bool all_channels);
 /* The first rule of these words: a selector in parentheses may stand in several, `*taken` of them, which are
  * joined in `joined` (to be freed). *taken == 0: its parenthesis is never closed. */
-struct slice acl_join_rule(const struct slice *words, size_t count, size_t *taken, struct reply *joined);
+struct slice acl_join_rule(const struct slice *words, size_t count, size_t *taken, struct buffer *joined);
 /* Applies the words of ACL SETUSER. False: some may have been applied, and *why says in Redis's words what is
  * wrong (it has `failed`: no memory). */
 bool acl_user_set_all(struct acl_user *user, const struct slice *words, size_t count, bool all_channels,
-                      struct reply *why);
+                      struct buffer *why);
 
 /* "on sanitize-payload ~* &* +@all": the rules that make this user from a new one. */
-void acl_user_describe(const struct acl_user *user, struct reply *out);
+void acl_user_describe(const struct acl_user *user, struct buffer *out);
 /* Parts of it for ACL GETUSER. */
-void acl_selector_describe_commands(const struct acl_user *user, uint32_t selector, struct reply *out);
-void acl_selector_describe_keys(const struct acl_user *user, uint32_t selector, struct reply *out);
-void acl_selector_describe_channels(const struct acl_user *user, uint32_t selector, struct reply *out);
+void acl_selector_describe_commands(const struct acl_user *user, uint32_t selector, struct buffer *out);
+void acl_selector_describe_keys(const struct acl_user *user, uint32_t selector, struct buffer *out);
+void acl_selector_describe_channels(const struct acl_user *user, uint32_t selector, struct buffer *out);
 
 /* ---- may he? ---- */
 enum acl_verdict {

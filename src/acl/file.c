@@ -1,6 +1,7 @@
 /* Users as lines of text; see file.h. */
 #include "acl/file.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -15,25 +16,25 @@ bool acl_file_has_blanks(struct slice text)
     return false;
 }
 
-void acl_file_write_user(const struct acl_user *user, struct reply *out)
+void acl_file_write_user(const struct acl_user *user, struct buffer *out)
 {
-    REPLY_RAW_LITERAL(out, "user ");
-    reply_raw(out, user->name.ptr, user->name.len);
-    REPLY_RAW_LITERAL(out, " ");
+    BUFFER_APPEND_LITERAL(out, "user ");
+    buffer_append(out, user->name.ptr, user->name.len);
+    BUFFER_APPEND_LITERAL(out, " ");
     acl_user_describe(user, out);
 }
 
 /* Inside parentheses a quote begins a quoted word, and a word that ends in ')' closes the selector. */
-static void store_selector(const struct acl_selector *selector, struct reply *out)
+static void store_selector(const struct acl_selector *selector, struct buffer *out)
 {
-    struct reply rules;
+    struct buffer rules;
     struct config_words words = {0};
     struct config_text text;
-    reply_init(&rules, 2);
+    buffer_init(&rules);
     config_text_init_fallible(&text);
     acl_selector_describe(selector, &rules);
     bool is_split =
-        !rules.failed && config_words_split_spaces((struct slice){rules.begin, reply_len(&rules)}, &words);
+        !rules.failed && config_words_split_spaces((struct slice){rules.begin, buffer_len(&rules)}, &words);
     for (size_t i = 0; i < words.count; i++) {
         struct slice word = words.items[i];
         config_text_append(&text, i ? SLICE(" ") : SLICE(" ("));
@@ -43,14 +44,14 @@ static void store_selector(const struct acl_selector *selector, struct reply *ou
             config_text_append(&text, word);
     }
     config_text_append(&text, SLICE(")"));
-    reply_raw(out, text.ptr, text.len);
+    buffer_append(out, text.ptr, text.len);
     out->failed |= !is_split || config_text_failed(&text);
     config_text_free(&text);
     config_words_free(&words);
-    reply_free(&rules);
+    buffer_free(&rules);
 }
 
-void acl_file_store_user(const struct acl_user *user, struct reply *out)
+void acl_file_store_user(const struct acl_user *user, struct buffer *out)
 {
     struct acl_user root = {.is_on = user->is_on,
                             .needs_no_password = user->needs_no_password,
@@ -70,7 +71,7 @@ struct reading {
     const char *name;
     int line;
     bool all_channels;
-    struct reply *why;
+    struct buffer *why;
 };
 
 static void complain(struct reading *reading, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -84,7 +85,7 @@ static void complain(struct reading *reading, const char *format, ...)
     if (len < 0)
         reading->why->failed = true;
     else
-        reply_raw(reading->why, text, (size_t)len);
+        buffer_append(reading->why, text, (size_t)len);
     if (len >= 0) free(text);
 }
 
@@ -94,7 +95,7 @@ static void apply(struct reading *reading, struct acl_user *user, const struct s
     bool told = false;
     size_t taken;
     for (size_t i = 0; i < count; i += taken) {
-        struct reply joined;
+        struct buffer joined;
         struct slice rule = acl_join_rule(rules + i, count - i, &taken, &joined);
         if (!taken) {
             complain(reading, "%s:%d: Unmatched parenthesis in selector definition.", reading->name,
@@ -114,7 +115,7 @@ static void apply(struct reading *reading, struct acl_user *user, const struct s
         else if (result != ACL_RULE_OK && !told)
             complain(reading, "%s:%d: %s. ", reading->name, reading->line, acl_rule_text(result));
         told |= result != ACL_RULE_OK && result != ACL_RULE_UNKNOWN;
-        reply_free(&joined);
+        buffer_free(&joined);
     }
 }
 
@@ -141,7 +142,7 @@ static bool split(struct slice line, struct config_words *words)
 static void read_line(struct reading *reading, struct slice line)
 {
     struct config_words words;
-    size_t before = reply_len(reading->why);
+    size_t before = buffer_len(reading->why);
     if (!split(line, &words)) {
         reading->why->failed = true;
     } else if (words.count < 2 || !slice_equal(words.items[0], SLICE("user"))) {
@@ -159,7 +160,7 @@ static void read_line(struct reading *reading, struct slice line)
         if (user) apply(reading, user, words.items + 2, words.count - 2);
         if (!user || !acl_add(reading->acl, user)) reading->why->failed = true;
     }
-    const char *invisible = reply_len(reading->why) > before ? config_invisible_character(line) : NULL;
+    const char *invisible = buffer_len(reading->why) > before ? config_invisible_character(line) : NULL;
     if (invisible) complain(reading, "Line %d contains %s. ", reading->line, invisible);
     config_words_free(&words);
 }
@@ -175,7 +176,7 @@ static bool add_default(struct acl *acl, struct acl_user *otherwise)
 }
 
 struct acl *acl_file_read(struct slice text, const char *name, bool all_channels, struct acl_user *otherwise,
-                          struct reply *why)
+                          struct buffer *why)
 {
     struct reading reading = {.name = name, .all_channels = all_channels, .why = why};
     struct config_text decoded;
@@ -190,11 +191,11 @@ struct acl *acl_file_read(struct slice text, const char *name, bool all_channels
     }
     config_text_free(&decoded);
     if (!reading.acl) return NULL;
-    if (!reply_len(why) && !why->failed && add_default(reading.acl, otherwise)) return reading.acl;
-    if (reply_len(why))
-        REPLY_RAW_LITERAL(why,
-                          "WARNING: ACL errors detected, no change to the previously active ACL rules was "
-                          "performed");
+    if (!buffer_len(why) && !why->failed && add_default(reading.acl, otherwise)) return reading.acl;
+    if (buffer_len(why))
+        BUFFER_APPEND_LITERAL(
+            why, "WARNING: ACL errors detected, no change to the previously active ACL rules was "
+                 "performed");
     acl_release(reading.acl);
     return NULL;
 }

@@ -50,7 +50,7 @@ bool acl_is_foreign(struct slice name); /* "delex", "client|capa", "@array" */
 enum acl_rule_result acl_selector_set(struct acl_selector *selector, struct slice rule);
 bool acl_selector_copy(struct acl_selector *to, const struct acl_selector *from);
 void acl_selector_free(struct acl_selector *selector);
-void acl_selector_describe(const struct acl_selector *selector, struct reply *out);
+void acl_selector_describe(const struct acl_selector *selector, struct buffer *out);
 uint64_t acl_selector_bytes(const struct acl_selector *selector);
 static inline bool acl_selector_has(const struct acl_selector *selector, uint16_t command)
 {

@@ -288,19 +288,19 @@ uint64_t acl_selector_bytes(const struct acl_selector *s)
 
 /* ---- describing ---- */
 
-static void put(struct reply *out, const char *before, struct slice text)
+static void put(struct buffer *out, const char *before, struct slice text)
 {
-    reply_raw(out, before, strlen(before));
-    reply_raw(out, text.ptr, text.len);
+    buffer_append(out, before, strlen(before));
+    buffer_append(out, text.ptr, text.len);
 }
 
-static void describe_commands(const struct acl_selector *s, struct reply *out)
+static void describe_commands(const struct acl_selector *s, struct buffer *out)
 {
     put(out, s->future_commands ? "+@all" : "-@all", SLICE(""));
     for (uint32_t i = 0; i < s->rules.count; i++) put(out, " ", s->rules.items[i]);
 }
 
-static void describe_keys(const struct acl_selector *s, struct reply *out)
+static void describe_keys(const struct acl_selector *s, struct buffer *out)
 {
     static const char *const marks[] = {
         [ACL_READ] = "%R~", [ACL_WRITE] = "%W~", [ACL_READ | ACL_WRITE] = "~"};
@@ -311,13 +311,13 @@ static void describe_keys(const struct acl_selector *s, struct reply *out)
     }
 }
 
-static void describe_channels(const struct acl_selector *s, struct reply *out)
+static void describe_channels(const struct acl_selector *s, struct buffer *out)
 {
     if (s->all_channels) put(out, "&*", SLICE(""));
     for (uint32_t i = 0; i < s->channels.count; i++) put(out, i ? " &" : "&", s->channels.items[i]);
 }
 
-void acl_selector_describe(const struct acl_selector *s, struct reply *out)
+void acl_selector_describe(const struct acl_selector *s, struct buffer *out)
 {
     describe_keys(s, out);
     if (s->all_keys || s->key_count) put(out, " ", SLICE(""));
@@ -327,15 +327,15 @@ void acl_selector_describe(const struct acl_selector *s, struct reply *out)
     describe_commands(s, out);
 }
 
-void acl_selector_describe_commands(const struct acl_user *user, uint32_t selector, struct reply *out)
+void acl_selector_describe_commands(const struct acl_user *user, uint32_t selector, struct buffer *out)
 {
     describe_commands(&user->selectors[selector], out);
 }
-void acl_selector_describe_keys(const struct acl_user *user, uint32_t selector, struct reply *out)
+void acl_selector_describe_keys(const struct acl_user *user, uint32_t selector, struct buffer *out)
 {
     describe_keys(&user->selectors[selector], out);
 }
-void acl_selector_describe_channels(const struct acl_user *user, uint32_t selector, struct reply *out)
+void acl_selector_describe_channels(const struct acl_user *user, uint32_t selector, struct buffer *out)
 {
     describe_channels(&user->selectors[selector], out);
 }

@@ -204,62 +204,62 @@ const char *acl_rule_text(enum acl_rule_result result)
 
 /* ---- words ---- */
 
-struct slice acl_join_rule(const struct slice *words, size_t count, size_t *taken, struct reply *joined)
+struct slice acl_join_rule(const struct slice *words, size_t count, size_t *taken, struct buffer *joined)
 {
     struct slice first = words[0];
-    reply_init(joined, 2);
+    buffer_init(joined);
     *taken = 1;
     if (!first.len || first.ptr[0] != '(' || first.ptr[first.len - 1] == ')') return first;
-    reply_raw(joined, first.ptr, first.len);
+    buffer_append(joined, first.ptr, first.len);
     while (*taken < count) {
         struct slice word = words[(*taken)++];
-        reply_raw(joined, " ", 1);
-        reply_raw(joined, word.ptr, word.len);
+        buffer_append(joined, " ", 1);
+        buffer_append(joined, word.ptr, word.len);
         if (word.len && word.ptr[word.len - 1] == ')')
-            return (struct slice){joined->begin, reply_len(joined)};
+            return (struct slice){joined->begin, buffer_len(joined)};
     }
-    reply_free(joined);
+    buffer_free(joined);
     *taken = 0;
     return first;
 }
 
 /* What is not closed is refused before all else. */
-static bool is_closed(const struct slice *words, size_t count, struct reply *why)
+static bool is_closed(const struct slice *words, size_t count, struct buffer *why)
 {
     size_t taken;
     for (size_t i = 0; i < count; i += taken) {
-        struct reply joined;
+        struct buffer joined;
         acl_join_rule(words + i, count - i, &taken, &joined);
-        reply_free(&joined);
+        buffer_free(&joined);
         if (taken) continue;
-        REPLY_RAW_LITERAL(why, "Unmatched parenthesis in acl selector starting at '");
-        reply_raw(why, words[i].ptr, words[i].len);
-        REPLY_RAW_LITERAL(why, "'.");
+        BUFFER_APPEND_LITERAL(why, "Unmatched parenthesis in acl selector starting at '");
+        buffer_append(why, words[i].ptr, words[i].len);
+        BUFFER_APPEND_LITERAL(why, "'.");
         return false;
     }
     return true;
 }
 
 bool acl_user_set_all(struct acl_user *user, const struct slice *words, size_t count, bool all_channels,
-                      struct reply *why)
+                      struct buffer *why)
 {
     size_t taken;
     if (!is_closed(words, count, why)) return false;
     for (size_t i = 0; i < count; i += taken) {
-        struct reply joined;
+        struct buffer joined;
         struct slice rule = acl_join_rule(words + i, count - i, &taken, &joined);
         enum acl_rule_result result =
             joined.failed ? ACL_RULE_NO_MEMORY : acl_user_set(user, rule, all_channels);
         if (result == ACL_RULE_OK) {
-            reply_free(&joined);
+            buffer_free(&joined);
             continue;
         }
-        REPLY_RAW_LITERAL(why, "Error in ACL SETUSER modifier '");
-        reply_raw(why, rule.ptr, rule.len);
-        REPLY_RAW_LITERAL(why, "': ");
-        reply_raw(why, acl_rule_text(result), strlen(acl_rule_text(result)));
+        BUFFER_APPEND_LITERAL(why, "Error in ACL SETUSER modifier '");
+        buffer_append(why, rule.ptr, rule.len);
+        BUFFER_APPEND_LITERAL(why, "': ");
+        buffer_append(why, acl_rule_text(result), strlen(acl_rule_text(result)));
         why->failed |= result == ACL_RULE_NO_MEMORY;
-        reply_free(&joined);
+        buffer_free(&joined);
         return false;
     }
     return true;
@@ -267,21 +267,21 @@ bool acl_user_set_all(struct acl_user *user, const struct slice *words, size_t c
 
 /* ---- describing ---- */
 
-void acl_user_describe(const struct acl_user *user, struct reply *out)
+void acl_user_describe(const struct acl_user *user, struct buffer *out)
 {
-    reply_raw(out, user->is_on ? "on " : "off ", user->is_on ? 3 : 4);
-    if (user->needs_no_password) REPLY_RAW_LITERAL(out, "nopass ");
-    if (user->skips_sanitizing) REPLY_RAW_LITERAL(out, "skip-");
-    REPLY_RAW_LITERAL(out, "sanitize-payload ");
+    buffer_append(out, user->is_on ? "on " : "off ", user->is_on ? 3 : 4);
+    if (user->needs_no_password) BUFFER_APPEND_LITERAL(out, "nopass ");
+    if (user->skips_sanitizing) BUFFER_APPEND_LITERAL(out, "skip-");
+    BUFFER_APPEND_LITERAL(out, "sanitize-payload ");
     for (uint32_t i = 0; i < user->passwords.count; i++) {
-        REPLY_RAW_LITERAL(out, "#");
-        reply_raw(out, user->passwords.items[i].ptr, user->passwords.items[i].len);
-        REPLY_RAW_LITERAL(out, " ");
+        BUFFER_APPEND_LITERAL(out, "#");
+        buffer_append(out, user->passwords.items[i].ptr, user->passwords.items[i].len);
+        BUFFER_APPEND_LITERAL(out, " ");
     }
     acl_selector_describe(&user->selectors[0], out);
     for (uint32_t i = 1; i < user->selector_count; i++) {
-        REPLY_RAW_LITERAL(out, " (");
+        BUFFER_APPEND_LITERAL(out, " (");
         acl_selector_describe(&user->selectors[i], out);
-        REPLY_RAW_LITERAL(out, ")");
+        BUFFER_APPEND_LITERAL(out, ")");
     }
 }

@@ -27,16 +27,16 @@ void cmd_acl_users(struct command_context *ctx)
 void cmd_acl_list(struct command_context *ctx)
 {
     const struct acl *acl = shard_acl(ctx->shard);
-    struct reply line;
-    reply_init(&line, 2);
+    struct buffer line;
+    buffer_init(&line);
     reply_array(ctx->reply, acl->count);
     for (uint32_t i = 0; i < acl->count; i++) {
-        reply_clear(&line);
+        buffer_clear(&line);
         acl_file_write_user(acl_at(acl, i), &line);
-        reply_bulk(ctx->reply, line.begin, reply_len(&line));
+        reply_bulk(ctx->reply, line.begin, buffer_len(&line));
         ctx->reply->failed |= line.failed;
     }
-    reply_free(&line);
+    buffer_free(&line);
 }
 
 /* The commands, keys and channels of a selector, three pairs. */
@@ -44,20 +44,20 @@ static void put_selector(struct reply *out, const struct acl_user *user, uint32_
 {
     static const struct {
         const char *name;
-        void (*describe)(const struct acl_user *user, uint32_t selector, struct reply *out);
+        void (*describe)(const struct acl_user *user, uint32_t selector, struct buffer *out);
     } parts[] = {{"commands", acl_selector_describe_commands},
                  {"keys", acl_selector_describe_keys},
                  {"channels", acl_selector_describe_channels}};
-    struct reply text;
-    reply_init(&text, 2);
+    struct buffer text;
+    buffer_init(&text);
     for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
-        reply_clear(&text);
+        buffer_clear(&text);
         parts[i].describe(user, selector, &text);
         reply_bulk_text(out, parts[i].name);
-        reply_bulk(out, text.begin, reply_len(&text));
+        reply_bulk(out, text.begin, buffer_len(&text));
         out->failed |= text.failed;
     }
-    reply_free(&text);
+    buffer_free(&text);
 }
 
 void cmd_acl_getuser(struct command_context *ctx)
@@ -226,13 +226,13 @@ static bool is_done(struct command_context *ctx, const struct scatter_part *part
 }
 
 /* Writes why not, if that is known, and forgets it. */
-static void tell(struct scatter_part *part, struct reply *why)
+static void tell(struct scatter_part *part, struct buffer *why)
 {
-    if (reply_len(why) && !why->failed) {
+    if (buffer_len(why) && !why->failed) {
         REPLY_RAW_LITERAL(&part->bytes, "ERR ");
-        reply_raw(&part->bytes, why->begin, reply_len(why));
+        reply_raw(&part->bytes, why->begin, buffer_len(why));
     }
-    reply_free(why);
+    buffer_free(why);
 }
 
 /* The new users, if there was memory for them. */
@@ -248,8 +248,8 @@ static bool set_user(struct shard *shard, const struct order *order, struct scat
     bool all_channels = shard_config(shard)->acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS;
     const struct acl_user *known = acl_find(shard_node(shard)->acl, name);
     struct acl_user *user = known ? acl_user_copy(known) : acl_user_create(name, all_channels);
-    struct reply why;
-    reply_init(&why, 2);
+    struct buffer why;
+    buffer_init(&why);
     bool fits = user && acl_user_set_all(user, order->argv + 3, (size_t)order->argc - 3, all_channels, &why);
     tell(part, &why);
     bool is_set = fits && publish(shard, acl_with(shard_node(shard)->acl, user));
@@ -321,8 +321,8 @@ static void use_file(struct command_context *ctx,
 
 static bool load(struct shard *shard, const struct order *order, struct scatter_part *part)
 {
-    struct reply why;
-    reply_init(&why, 2);
+    struct buffer why;
+    buffer_init(&why);
     bool is_loaded = users_load(shard, &why);
     tell(part, &why);
     return is_loaded;
@@ -335,13 +335,13 @@ void cmd_acl_load(struct command_context *ctx)
 
 static bool save(struct shard *shard, const struct order *order, struct scatter_part *part)
 {
-    struct reply text;
-    reply_init(&text, 2);
+    struct buffer text;
+    buffer_init(&text);
     users_write(shard_node(shard)->acl, &text);
     int error = text.failed ? -ENOMEM
                             : io_file_store_atomic(shard_io(shard), shard_config(shard)->aclfile.ptr,
-                                                   text.begin, reply_len(&text));
-    reply_free(&text);
+                                                   text.begin, buffer_len(&text));
+    buffer_free(&text);
     if (error == 0) return true;
     char line[256];
     snprintf(line, sizeof line, "Cannot save the users into the ACL file: %s", strerror(-error));

@@ -252,8 +252,8 @@ int shard_rewrite_config(struct shard *shard, bool force)
     char *old = io_file_load(shard_io(shard), config->file.ptr, CONFIG_FILE_MAX, &len, &error);
     if (!old && error != -ENOENT) return error;
     size_t fresh_len;
-    struct reply users;
-    reply_init(&users, 2);
+    struct buffer users;
+    buffer_init(&users);
     /* An included file may declare `default`; then it must be compared with that, even as a fresh user,
      * unless its password is a variable's. */
     if (!config_is_from_variable(config, SLICE("requirepass")) &&
@@ -263,13 +263,13 @@ int shard_rewrite_config(struct shard *shard, bool force)
     else if (!config->aclfile.len)
         users_write_config(shard_acl(shard), config_text_slice(&config->requirepass), &users);
     if (users.failed) {
-        reply_free(&users);
+        buffer_free(&users);
         free(old);
         return -ENOMEM;
     }
-    char *fresh = config_rewrite(config, (struct slice){users.begin, reply_len(&users)},
+    char *fresh = config_rewrite(config, (struct slice){users.begin, buffer_len(&users)},
                                  (struct slice){old ? old : "", len}, force, &fresh_len);
-    reply_free(&users);
+    buffer_free(&users);
     error = fresh ? io_file_store_atomic(shard_io(shard), config->file.ptr, fresh, fresh_len) : -ENOMEM;
     free(fresh);
     free(old);

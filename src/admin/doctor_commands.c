@@ -6,17 +6,17 @@
 #include "shard/shard.h"
 #include "telemetry/doctor_case.h"
 
-void examination_print(struct reply *out, const char *format, ...)
+void examination_print(struct buffer *out, const char *format, ...)
 {
     char text[DOCTOR_SUMMARY_MAX + 512];
     va_list args;
     va_start(args, format);
     int len = vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    reply_raw(out, text, len < (int)sizeof text ? (size_t)len : sizeof text - 1);
+    buffer_append(out, text, len < (int)sizeof text ? (size_t)len : sizeof text - 1);
 }
 
-static void write_moment(const struct examination *e, int64_t at_us, struct reply *out)
+static void write_moment(const struct examination *e, int64_t at_us, struct buffer *out)
 {
     struct calendar at = calendar_of((e->zero_us + at_us) / 1000000);
     int64_t ago_s = (e->c.now_us - at_us) / 1000000;
@@ -24,7 +24,7 @@ static void write_moment(const struct examination *e, int64_t at_us, struct repl
     if (ago_s > 0) examination_print(out, " (%s ago)", doctor_time(ago_s * 1000000).text);
 }
 
-static void write_finding(const struct examination *e, const struct doctor_finding *f, struct reply *out)
+static void write_finding(const struct examination *e, const struct doctor_finding *f, struct buffer *out)
 {
     examination_print(out, "\n%d. %s, %s%s ", (int)(f - e->findings) + 1, doctor_cause_name(f->cause),
                       doctor_severity_name(f->severity), f->until_us ? ", over: from" : ": since");
@@ -42,7 +42,7 @@ static void write_finding(const struct examination *e, const struct doctor_findi
     examination_print(out, "   Next: %s\n", f->advice);
 }
 
-void examination_write(const struct examination *e, struct reply *out)
+void examination_write(const struct examination *e, struct buffer *out)
 {
     const struct doctor_case *c = &e->c;
     int64_t seen_us = c->second_count ? c->now_us - c->seconds[0][FIGURE_END_US] : 0;
@@ -62,17 +62,17 @@ void examination_write(const struct examination *e, struct reply *out)
     examination_print(out, ". If nobody meant that, its log or the kernel's may say why.\n");
 }
 
-void examination_reply_text(struct reply *out, struct reply *text)
+void examination_reply_text(struct reply *out, struct buffer *text)
 {
     out->failed = text->failed;
-    if (!text->failed) reply_verbatim(out, "txt", text->begin, reply_len(text));
-    reply_free(text);
+    if (!text->failed) reply_verbatim(out, "txt", text->begin, buffer_len(text));
+    buffer_free(text);
 }
 
 static void reply_for_people(const struct examination *e, struct reply *out)
 {
-    struct reply text;
-    reply_init(&text, 2);
+    struct buffer text;
+    buffer_init(&text);
     examination_write(e, &text);
     examination_reply_text(out, &text);
 }

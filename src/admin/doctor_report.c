@@ -12,7 +12,7 @@
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
 
-static void write_head(const struct examination *e, const struct node *node, struct reply *out)
+static void write_head(const struct examination *e, const struct node *node, struct buffer *out)
 {
     char moment[MOMENT_TEXT_MAX];
     examination_print(
@@ -29,7 +29,7 @@ static void write_directive(void *out, const char *name, const char *value)
     examination_print(out, "%s %s\n", name, value ? value : "(left out)");
 }
 
-static void write_commands(const struct examination *e, struct reply *out)
+static void write_commands(const struct examination *e, struct buffer *out)
 {
     const struct doctor_case *c = &e->c;
     examination_print(out, "\n# Commands: calls, errors, microseconds\n");
@@ -51,7 +51,7 @@ static void write_commands(const struct examination *e, struct reply *out)
 
 /* ---- the recorder ---- */
 
-static void write_name(uint16_t id, struct reply *out)
+static void write_name(uint16_t id, struct buffer *out)
 {
     if (id == RECORDER_LENGTH_US)
         examination_print(out, "length_us:");
@@ -65,14 +65,14 @@ static void write_name(uint16_t id, struct reply *out)
         examination_print(out, "%s:", metrics[id].id);
 }
 
-static void write_number(struct reply *out, char before, int64_t number)
+static void write_number(struct buffer *out, char before, int64_t number)
 {
     char text[1 + NUMBER_I64_MAX + 1] = {before, '-'};
-    reply_raw(out, text, 1 + (number == RECORDER_UNKNOWN ? 1 : number_format_i64(text + 1, number)));
+    buffer_append(out, text, 1 + (number == RECORDER_UNKNOWN ? 1 : number_format_i64(text + 1, number)));
 }
 
 /* Nothing, if it was 0 or not known all the time. */
-static void write_column(uint16_t id, const int64_t *figures, size_t step, size_t rows, struct reply *out)
+static void write_column(uint16_t id, const int64_t *figures, size_t step, size_t rows, struct buffer *out)
 {
     size_t row = 0;
     while (row < rows && (figures[row * step] == 0 || figures[row * step] == RECORDER_UNKNOWN)) row++;
@@ -83,10 +83,10 @@ static void write_column(uint16_t id, const int64_t *figures, size_t step, size_
         write_number(out, ' ', figures[first * step]);
         if (row - first > 1) write_number(out, '*', (int64_t)(row - first));
     }
-    REPLY_RAW_LITERAL(out, "\n");
+    BUFFER_APPEND_LITERAL(out, "\n");
 }
 
-static void write_recorder(const struct node *node, enum recorder_scale scale, struct reply *out)
+static void write_recorder(const struct node *node, enum recorder_scale scale, struct buffer *out)
 {
     uint16_t ids[RECORDER_IDS] = {RECORDER_TIME_US, RECORDER_LENGTH_US};
     size_t count = 2, rows = scale == RECORDER_SECONDS ? RECORDER_SECONDS_MAX : RECORDER_MINUTES_MAX;
@@ -110,13 +110,13 @@ static void write_recorder(const struct node *node, enum recorder_scale scale, s
 static void reply_report(const struct examination *e, struct reply *out)
 {
     const struct node *node = e->node;
-    struct reply text;
-    reply_init(&text, 2);
+    struct buffer text;
+    buffer_init(&text);
     write_head(e, node, &text);
     examination_print(&text, "\n# Findings\n");
     examination_write(e, &text);
     examination_print(&text, "\n# Directives that are not as by default\n");
-    reply_raw(&text, e->note.ptr, e->note.len);
+    buffer_append(&text, e->note.ptr, e->note.len);
     write_commands(e, &text);
     write_recorder(node, RECORDER_SECONDS, &text);
     write_recorder(node, RECORDER_MINUTES, &text);
@@ -127,12 +127,12 @@ static void reply_report(const struct examination *e, struct reply *out)
 void cmd_doctor_report(struct command_context *ctx)
 {
     if (scatter_reply(ctx)) return;
-    struct reply directives;
-    reply_init(&directives, 2);
+    struct buffer directives;
+    buffer_init(&directives);
     config_tell_public(ctx->config, write_directive, &directives);
     if (!directives.failed)
-        examination_ask(ctx, false, (struct slice){directives.begin, reply_len(&directives)}, reply_report);
+        examination_ask(ctx, false, (struct slice){directives.begin, buffer_len(&directives)}, reply_report);
     else
         command_out_of_memory(ctx);
-    reply_free(&directives);
+    buffer_free(&directives);
 }

@@ -10,7 +10,7 @@
 
 /* ---- writing ---- */
 
-void info_line(struct reply *out, const char *format, ...)
+void info_line(struct buffer *out, const char *format, ...)
 {
     char line[1024];
     va_list args;
@@ -18,31 +18,31 @@ void info_line(struct reply *out, const char *format, ...)
     int len = vsnprintf(line, sizeof line, format, args);
     va_end(args);
     if (len >= (int)sizeof line) len = sizeof line - 1;
-    reply_raw(out, line, (size_t)len);
-    REPLY_RAW_LITERAL(out, "\r\n");
+    buffer_append(out, line, (size_t)len);
+    BUFFER_APPEND_LITERAL(out, "\r\n");
 }
 
-void info_text(struct reply *out, const char *field, const char *text)
+void info_text(struct buffer *out, const char *field, const char *text)
 {
     info_line(out, "%s:%s", field, text);
 }
 
-void info_signed(struct reply *out, const char *field, int64_t value)
+void info_signed(struct buffer *out, const char *field, int64_t value)
 {
     info_line(out, "%s:%" PRId64, field, value);
 }
 
-void info_unsigned(struct reply *out, const char *field, uint64_t value)
+void info_unsigned(struct buffer *out, const char *field, uint64_t value)
 {
     info_line(out, "%s:%" PRIu64, field, value);
 }
 
-void info_seconds(struct reply *out, const char *field, uint64_t us)
+void info_seconds(struct buffer *out, const char *field, uint64_t us)
 {
     info_line(out, "%s:%" PRIu64 ".%06" PRIu64, field, us / 1000000, us % 1000000);
 }
 
-void info_human(struct reply *out, const char *field, uint64_t bytes)
+void info_human(struct buffer *out, const char *field, uint64_t bytes)
 {
     static const char units[] = "BKMGTP";
     double value = (double)bytes;
@@ -84,14 +84,18 @@ void cmd_info(struct command_context *ctx)
     struct snapshot snapshot;
     struct shard *shard = ctx->shard;
     snapshot_take(&snapshot, shard_node(shard), ctx->config, report, shard_io(shard), shard_now_us(shard));
-    struct reply text;
-    reply_init(&text, 2);
+    struct buffer text;
+    buffer_init(&text);
     for (int i = 0; info_sections[i].name; i++) {
         if (!(wanted >> i & 1)) continue;
-        if (reply_len(&text)) REPLY_RAW_LITERAL(&text, "\r\n");
+        if (buffer_len(&text)) BUFFER_APPEND_LITERAL(&text, "\r\n");
         info_line(&text, "# %s", info_sections[i].title);
         info_sections[i].write(&snapshot, &text);
     }
-    command_reply_text(ctx, &text);
+    if (text.failed)
+        command_out_of_memory(ctx);
+    else
+        reply_verbatim(ctx->reply, "txt", text.begin, buffer_len(&text));
+    buffer_free(&text);
     report_free(report);
 }

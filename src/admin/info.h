@@ -6,7 +6,7 @@
 #include "shard/pubsub/topic.h"
 #include "telemetry/snapshot.h"
 
-typedef void info_writer(const struct snapshot *s, struct reply *out);
+typedef void info_writer(const struct snapshot *s, struct buffer *out);
 
 struct info_section {
     const char *name, *title;
@@ -17,14 +17,14 @@ struct info_section {
 extern const struct info_section info_sections[]; /* up to one without a name */
 
 /* ---- info.c: a line each ---- */
-void info_line(struct reply *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void info_text(struct reply *out, const char *field, const char *text);
-void info_signed(struct reply *out, const char *field, int64_t value);
-void info_unsigned(struct reply *out, const char *field, uint64_t value);
+void info_line(struct buffer *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void info_text(struct buffer *out, const char *field, const char *text);
+void info_signed(struct buffer *out, const char *field, int64_t value);
+void info_unsigned(struct buffer *out, const char *field, uint64_t value);
 #define INFO_NUMBER(out, field, value)                                                                       \
     _Generic((value) + 0, uint64_t : info_unsigned, default : info_signed)(out, field, value)
-void info_seconds(struct reply *out, const char *field, uint64_t us);
-void info_human(struct reply *out, const char *field, uint64_t bytes); /* "1.50K", as Redis writes sizes */
+void info_seconds(struct buffer *out, const char *field, uint64_t us);
+void info_human(struct buffer *out, const char *field, uint64_t bytes); /* "1.50K", as Redis writes sizes */
 
 /* ---- info_lines.c: lines with several figures ---- */
 info_writer info_compiler, info_supervisor, info_listeners, info_threads, info_followers, info_commands,

@@ -9,13 +9,13 @@
 
 /* ---- the server and its shards ---- */
 
-void info_compiler(const struct snapshot *s, struct reply *out)
+void info_compiler(const struct snapshot *s, struct buffer *out)
 {
     const int *version = s->node->compiler;
     info_line(out, "gcc_version:%d.%d.%d", version[0], version[1], version[2]);
 }
 
-static void listener(struct reply *out, const struct config *config, int index, const char *name, int port)
+static void listener(struct buffer *out, const struct config *config, int index, const char *name, int port)
 {
     char addresses[768];
     size_t n = 0;
@@ -24,13 +24,13 @@ static void listener(struct reply *out, const struct config *config, int index, 
     info_line(out, "listener%d:name=%s%s,port=%d", index, name, addresses, port);
 }
 
-void info_supervisor(const struct snapshot *s, struct reply *out)
+void info_supervisor(const struct snapshot *s, struct buffer *out)
 {
     info_text(out, "process_supervised",
               config_notify_socket(s->config, s->node->host.environment) ? "systemd" : "no");
 }
 
-void info_listeners(const struct snapshot *s, struct reply *out)
+void info_listeners(const struct snapshot *s, struct buffer *out)
 {
     const struct config *config = s->config;
     int count = 0;
@@ -41,7 +41,7 @@ void info_listeners(const struct snapshot *s, struct reply *out)
 }
 
 /* Each shard is the thread that reads and writes for its clients. */
-void info_threads(const struct snapshot *s, struct reply *out)
+void info_threads(const struct snapshot *s, struct buffer *out)
 {
     for (int i = 0; i < s->report->shard_count; i++) {
         const struct report_numbers *shard = &s->report->shards[i];
@@ -50,7 +50,7 @@ void info_threads(const struct snapshot *s, struct reply *out)
     }
 }
 
-void info_shards(const struct snapshot *s, struct reply *out)
+void info_shards(const struct snapshot *s, struct buffer *out)
 {
     for (int i = 0; i < s->report->shard_count; i++) {
         const struct report_numbers *n = &s->report->shards[i];
@@ -68,7 +68,7 @@ void info_shards(const struct snapshot *s, struct reply *out)
 
 /* ---- other nodes ---- */
 
-void info_followers(const struct snapshot *s, struct reply *out)
+void info_followers(const struct snapshot *s, struct buffer *out)
 {
     for (unsigned i = 0; i < s->followers.count; i++) {
         const struct follower_report *f = &s->followers.of[i];
@@ -77,7 +77,7 @@ void info_followers(const struct snapshot *s, struct reply *out)
     }
 }
 
-static void peer(struct reply *out, const struct cluster *cluster, uint16_t replica)
+static void peer(struct buffer *out, const struct cluster *cluster, uint16_t replica)
 {
     const struct cluster_report *report = &cluster->reports[replica];
     char host[MEMBER_HOST_MAX];
@@ -93,7 +93,7 @@ static void peer(struct reply *out, const struct cluster *cluster, uint16_t repl
               atomic_load(&report->is_compressed) ? "yes" : "no");
 }
 
-void info_peers(const struct snapshot *s, struct reply *out)
+void info_peers(const struct snapshot *s, struct buffer *out)
 {
     char trouble[TROUBLE_TEXT];
     for (uint16_t r = 1; r < MEMBER_REPLICAS; r++)
@@ -104,7 +104,7 @@ void info_peers(const struct snapshot *s, struct reply *out)
 
 /* ---- commands ---- */
 
-void info_commands(const struct snapshot *s, struct reply *out)
+void info_commands(const struct snapshot *s, struct buffer *out)
 {
     for (uint16_t id = 0; id < command_count(); id++) {
         const struct command_stats *stats = &s->report->commands[id];
@@ -127,7 +127,7 @@ static const char *safe(const char *code, char out[STATS_ERROR_LEN_MAX])
     return out;
 }
 
-void info_errors(const struct snapshot *s, struct reply *out)
+void info_errors(const struct snapshot *s, struct buffer *out)
 {
     char code[STATS_ERROR_LEN_MAX];
     for (uint32_t i = 0; i < s->report->errors.kinds; i++) {
@@ -136,29 +136,29 @@ void info_errors(const struct snapshot *s, struct reply *out)
     }
 }
 
-void info_percentiles(const struct snapshot *s, struct reply *out)
+void info_percentiles(const struct snapshot *s, struct buffer *out)
 {
     const struct config *config = s->config;
     if (!config->latency_tracking) return;
     for (uint16_t id = 0; id < command_count(); id++) {
         const struct histogram *latency = s->report->commands[id].latency;
         if (!latency || !latency->count) continue;
-        REPLY_RAW_LITERAL(out, "latency_percentiles_usec_");
-        reply_raw(out, command_at(id)->full_name, command_at(id)->full_name_len);
+        BUFFER_APPEND_LITERAL(out, "latency_percentiles_usec_");
+        buffer_append(out, command_at(id)->full_name, command_at(id)->full_name_len);
         for (int i = 0; i < config->latency_percentile_count; i++) {
             char text[64];
             double percent = config->latency_percentiles[i];
             int len = snprintf(text, sizeof text, "%cp%.12g=%.3f", i ? ',' : ':', percent,
                                (double)histogram_percentile(latency, percent) / 1000);
-            reply_raw(out, text, (size_t)len);
+            buffer_append(out, text, (size_t)len);
         }
-        REPLY_RAW_LITERAL(out, "\r\n");
+        BUFFER_APPEND_LITERAL(out, "\r\n");
     }
 }
 
 /* ---- keys ---- */
 
-void info_databases(const struct snapshot *s, struct reply *out)
+void info_databases(const struct snapshot *s, struct buffer *out)
 {
     for (int db = 0; db < s->report->database_count; db++) {
         const struct report_database *database = &s->report->databases[db];
@@ -180,7 +180,7 @@ static void bin_label(int bin, char text[16])
         snprintf(text, 16, "%d%.1s", 1 << (power - 10 * unit), &units[unit]);
 }
 
-void info_sizes(const struct snapshot *s, struct reply *out)
+void info_sizes(const struct snapshot *s, struct buffer *out)
 {
     static const struct {
         enum item_type type;

@@ -69,18 +69,18 @@ static const char *judge_user(void *context, const struct slice *words, size_t c
     struct acl_user *user = acl_user_create(words[0], all_channels);
     CHECK(user != NULL);
     for (size_t i = 1; !why && i < count; i += taken) {
-        struct reply joined;
+        struct buffer joined;
         struct slice rule = acl_join_rule(words + i, count - i, &taken, &joined);
         enum acl_rule_result result = taken ? acl_user_set(user, rule, all_channels) : ACL_RULE_SYNTAX;
         if (result != ACL_RULE_OK) why = taken ? acl_rule_text(result) : "Unmatched parenthesis in selector";
-        reply_free(&joined);
+        buffer_free(&joined);
     }
-    struct reply line;
-    reply_init(&line, 2);
+    struct buffer line;
+    buffer_init(&line);
     if (!why) acl_file_store_user(user, &line);
-    REPLY_RAW_LITERAL(&line, "\n");
-    config_text_append(users, (struct slice){line.begin, why ? 0 : reply_len(&line)});
-    reply_free(&line);
+    BUFFER_APPEND_LITERAL(&line, "\n");
+    config_text_append(users, (struct slice){line.begin, why ? 0 : buffer_len(&line)});
+    buffer_free(&line);
     acl_user_release(user);
     return why;
 }

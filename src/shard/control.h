@@ -50,10 +50,10 @@ void users_refresh(struct shard *shard); /* picks up what was published */
 /* Shard 0: CONFIG SET requirepass. False: no memory. */
 bool users_set_password(struct shard *shard, struct slice password);
 /* Shard 0: reads `aclfile`. False: `why` has the cause, or has failed for lack of memory. */
-bool users_load(struct shard *shard, struct reply *why);
-void users_write(const struct acl *acl, struct reply *out); /* as the lines of an ACL file */
+bool users_load(struct shard *shard, struct buffer *why);
+void users_write(const struct acl *acl, struct buffer *out); /* as the lines of an ACL file */
 /* The same without the user `default`, if `requirepass` says everything about it. */
-void users_write_config(const struct acl *acl, struct slice requirepass, struct reply *out);
+void users_write_config(const struct acl *acl, struct slice requirepass, struct buffer *out);
 /* Closes the session after its reply if its user was removed or has lost a channel that it subscribes to. */
 void users_settle(struct shard *shard, struct session *session);
 

@@ -3,6 +3,7 @@
 #ifndef WEFT_TELEMETRY_DOCTOR_CASE_H
 #define WEFT_TELEMETRY_DOCTOR_CASE_H
 
+#include "base/buffer.h"
 #include "command/command.h"
 #include "doctor/doctor.h"
 
@@ -28,8 +29,8 @@ void examination_ask(struct command_context *ctx, bool shows_names, struct slice
                      examination_reply *reply);
 
 /* doctor_commands.c: as plain text, for people. */
-void examination_write(const struct examination *examination, struct reply *out);
-void examination_reply_text(struct reply *out, struct reply *text); /* frees `text` */
-void examination_print(struct reply *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void examination_write(const struct examination *examination, struct buffer *out);
+void examination_reply_text(struct reply *out, struct buffer *text); /* frees `text` */
+void examination_print(struct buffer *out, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 #endif

@@ -30,7 +30,7 @@ struct web {
     struct http_server *server, *probes; /* of http-port, of health-socket; each may be NULL */
     int64_t due_us;
     struct {
-        struct reply text;
+        struct buffer text;
         uint64_t snapshot; /* which one it shows: however often it is asked for, it is written once */
     } metrics[PROMETHEUS_FORMATS];
 };
@@ -156,14 +156,14 @@ static void serve_metrics(struct telemetry *t, struct http_call *call)
     if (!t->snapshot) return http_say(call, 503, PRIVATE, "The node has just been started.");
     enum prometheus_format format =
         field_has(call, "accept", "application/openmetrics-text") ? PROMETHEUS_OPENMETRICS : PROMETHEUS_TEXT;
-    struct reply *text = &t->web->metrics[format].text;
+    struct buffer *text = &t->web->metrics[format].text;
     if (t->web->metrics[format].snapshot != t->counts.snapshots || text->failed) {
         t->web->metrics[format].snapshot = t->counts.snapshots;
-        reply_clear(text);
+        buffer_clear(text);
         prometheus_write(t->snapshot, format, text);
     }
     if (text->failed) return http_say(call, 503, PRIVATE, "There is no memory for the answer.");
-    http_respond(call, 200, fields[format], (struct slice){text->begin, reply_len(text)});
+    http_respond(call, 200, fields[format], (struct slice){text->begin, buffer_len(text)});
 }
 
 /* ---- the console ---- */
@@ -285,7 +285,7 @@ bool web_start(struct telemetry *t, char *error, size_t error_len)
         return false;
     }
     web->due_us = INT64_MAX;
-    for (int i = 0; i < PROMETHEUS_FORMATS; i++) reply_init(&web->metrics[i].text, 2);
+    for (int i = 0; i < PROMETHEUS_FORMATS; i++) buffer_init(&web->metrics[i].text);
     if (t->config.health_socket.len) open_probes(t);
     return !t->config.http_port || open_port(t, error, error_len);
 }
@@ -323,7 +323,7 @@ void web_close(struct telemetry *t)
     if (!t->web) return;
     http_server_destroy(t->web->server);
     http_server_destroy(t->web->probes);
-    for (int i = 0; i < PROMETHEUS_FORMATS; i++) reply_free(&t->web->metrics[i].text);
+    for (int i = 0; i < PROMETHEUS_FORMATS; i++) buffer_free(&t->web->metrics[i].text);
     free(t->web);
     t->web = NULL;
 }

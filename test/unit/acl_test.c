@@ -94,8 +94,8 @@ static void decides(void **state)
             words[count++] = (struct slice){at, strcspn(at, " ")};
             at += words[count - 1].len;
         }
-        struct reply why;
-        reply_init(&why, 2);
+        struct buffer why;
+        buffer_init(&why);
         assert_true(acl_user_set_all(user, words, count, false, &why));
         if (ask(user, rows[i].line) != rows[i].verdict)
             fail_msg("%s: %s is not decided as %d", rows[i].rules, rows[i].line, rows[i].verdict);
@@ -140,25 +140,26 @@ static void descriptions(void **state)
                      is_category ? category : command->full_name);
             assert_int_equal(set(user, prng_next(&prng) % 16 ? rule : "+@all"), ACL_RULE_OK);
         }
-        struct reply line, again, why;
-        reply_init(&line, 2);
-        reply_init(&again, 2);
-        reply_init(&why, 2);
+        struct buffer line, again, why;
+        buffer_init(&line);
+        buffer_init(&again);
+        buffer_init(&why);
         acl_file_write_user(user, &line);
-        struct acl *acl = acl_file_read((struct slice){line.begin, reply_len(&line)}, "f", false, NULL, &why);
+        struct acl *acl =
+            acl_file_read((struct slice){line.begin, buffer_len(&line)}, "f", false, NULL, &why);
         assert_non_null(acl);
         struct acl_user *copy = acl_find(acl, SLICE("u"));
         acl_file_write_user(copy, &again);
-        assert_int_equal(reply_len(&line), reply_len(&again));
-        assert_memory_equal(line.begin, again.begin, reply_len(&line));
+        assert_int_equal(buffer_len(&line), buffer_len(&again));
+        assert_memory_equal(line.begin, again.begin, buffer_len(&line));
         for (uint16_t id = 0; id < command_count(); id++) {
             struct slice argv[] = {SLICE("x"), SLICE("x"), SLICE("x")};
             size_t at;
             bool before = acl_check(user, command_at(id), argv, 3, &at) == ACL_DENIED_COMMAND;
             assert_int_equal(before, acl_check(copy, command_at(id), argv, 3, &at) == ACL_DENIED_COMMAND);
         }
-        reply_free(&line);
-        reply_free(&again);
+        buffer_free(&line);
+        buffer_free(&again);
         acl_release(acl);
         acl_user_release(user);
     }

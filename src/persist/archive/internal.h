@@ -20,7 +20,7 @@ struct call {
     int64_t out_us; /* since then */
 };
 
-struct buffer {
+struct task_buffer {
     uint8_t *bytes;
     size_t len, room;
 };
@@ -34,7 +34,7 @@ struct task {
     struct io_file *file; /* NULL: none is open */
     bool awaits_file, awaits_bucket;
     int64_t file_result;
-    struct buffer plain; /* of one part */
+    struct task_buffer plain; /* of one part */
     struct ZSTD_CCtx_s *packer;
 };
 
@@ -57,7 +57,7 @@ struct upload {
     bool is_given_up;
     struct manifest_image image;
     struct walk walk;
-    struct buffer object;
+    struct task_buffer object;
 };
 
 /* What was of use one grace ago. */
@@ -115,19 +115,19 @@ struct archive {
     uint32_t lineage;            /* of its cluster; 0: none, or not known yet */
     int64_t looked_us;           /* then there was no later one */
     int64_t committed_us;        /* then this process began to write its last one */
-    struct buffer recent;        /* room for an envelope, and the parts that are in no pack, */
+    struct task_buffer recent;   /* room for an envelope, and the parts that are in no pack, */
     size_t told;                 /* of which so many bytes are in manifests */
     bool is_recent_cut;          /* some of those cannot be read any more: the next chain merges at once */
     bool has_compared;           /* its age with the archive's, as a founder */
-    struct buffer object;        /* a manifest on its way */
+    struct task_buffer object;   /* a manifest on its way */
 
     /* read.c, restore.c, verify.c */
     struct fetch fetch;
     struct ZSTD_DCtx_s *unpacker;
-    struct walk walk;       /* of what is read, or shipped */
-    struct log_name opened; /* main.file */
-    struct buffer blocks;   /* that have not been played: */
-    uint64_t played;        /* their file's bytes from here on */
+    struct walk walk;          /* of what is read, or shipped */
+    struct log_name opened;    /* main.file */
+    struct task_buffer blocks; /* that have not been played: */
+    uint64_t played;           /* their file's bytes from here on */
 
     /* ship.c */
     uint16_t life;             /* archive_standing.life, of all that is shipped */
@@ -157,7 +157,7 @@ void task_stand_still(struct task *task, int64_t until_us);
 bool task_wait(struct task *task, int64_t until_us);
 bool task_sleep(struct task *task, int64_t us);
 /* Makes room for so many more bytes; waits for memory. */
-bool task_reserve(struct task *task, struct buffer *buffer, size_t more);
+bool task_reserve(struct task *task, struct task_buffer *buffer, size_t more);
 /* The result of the operation that was submitted with the task as its user. */
 int64_t task_await_file(struct task *task);
 /* 0 or -errno. */
@@ -170,7 +170,7 @@ void call_submit(struct archive *a, struct call *call);
 /* Until the outcome is clear, however long that takes; --verify-archive does not try for ever. */
 bool call_await(struct task *task, struct call *call);
 bool task_call(struct task *task); /* both, with its own */
-bool task_put(struct task *task, const char *name, struct buffer *object, bool if_absent); /* seals it */
+bool task_put(struct task *task, const char *name, struct task_buffer *object, bool if_absent); /* seals it */
 bool task_probe(struct task *task, const char *name, bool *exists);
 /* The next page of a listing, in task->call; `after` is moved to its end. */
 bool task_list(struct task *task, const char *folder, char after[BUCKET_NAME_MAX]);

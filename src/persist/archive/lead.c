@@ -122,7 +122,7 @@ static bool is_unsure(const struct archive *a)
 bool lead_commit(struct archive *a)
 {
     struct manifest *next = &a->next;
-    struct buffer *object = &a->object;
+    struct task_buffer *object = &a->object;
     char name[BUCKET_NAME_MAX];
     size_t before = manifest_bytes(next), parts = a->recent.len - a->told;
     int64_t began_us = a->now_us;

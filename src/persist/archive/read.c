@@ -129,7 +129,7 @@ static enum read_result take_part(struct archive *a, struct reading *r, const st
                                   struct slice packed)
 {
     struct walk *walk = &a->walk;
-    struct buffer *plain = &a->main.plain;
+    struct task_buffer *plain = &a->main.plain;
     const struct log_name file = {part->number, part->before, part->run, .is_image = part->is_image};
     bool is_first = part->number == r->image->number && part->run == r->image->run;
     if (file.is_image != r->is_image || !(walk->file.number || is_first) ||

@@ -35,7 +35,7 @@ enum added { ADDED, ADDED_NOTHING /* the file is not what it was */, ADDED_QUITS
 
 /* The next bytes of the task's file, but none behind `end`, become a part at the end of `object`. */
 static enum added add_part(struct task *task, struct walk *walk, uint64_t end, uint64_t chain,
-                           struct buffer *object)
+                           struct task_buffer *object)
 {
     struct archive *a = task->archive;
     const struct log_name *file = &walk->file;
@@ -71,7 +71,7 @@ static bool put_image(struct archive *a)
 {
     struct upload *upload = &a->upload;
     struct manifest_image *image = &upload->image;
-    struct buffer *object = &upload->object;
+    struct task_buffer *object = &upload->object;
     char name[BUCKET_NAME_MAX];
     object->len = 0;
     if (!task_reserve(&a->imager, object, ENVELOPE)) return false;
@@ -97,7 +97,7 @@ static void upload_image(struct archive *a)
     bool is_done = task_open(&a->imager, &name, IO_FILE_READ) == 0 && put_image(a);
     task_close(&a->imager);
     free(upload->object.bytes);
-    upload->object = (struct buffer){0};
+    upload->object = (struct task_buffer){0};
     upload->state = is_done ? UPLOAD_DONE : UPLOAD_FAILED;
 }
 

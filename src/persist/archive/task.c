@@ -61,13 +61,13 @@ bool task_sleep(struct task *task, int64_t us)
     return !task->archive->quits;
 }
 
-bool task_reserve(struct task *task, struct buffer *buffer, size_t more)
+bool task_reserve(struct task *task, struct task_buffer *buffer, size_t more)
 {
     while (buffer->room - buffer->len < more) {
         size_t room = buffer->len + buffer->len / 4 + more;
         uint8_t *larger = realloc(buffer->bytes, room);
         if (larger)
-            *buffer = (struct buffer){larger, buffer->len, room};
+            *buffer = (struct task_buffer){larger, buffer->len, room};
         else if (!task_sleep(task, task->archive->settings.interval_us))
             return false;
     }
@@ -158,7 +158,7 @@ bool task_call(struct task *task)
     return call_await(task, &task->call);
 }
 
-bool task_put(struct task *task, const char *name, struct buffer *object, bool if_absent)
+bool task_put(struct task *task, const char *name, struct task_buffer *object, bool if_absent)
 {
     struct bucket_request *request = call_prepare(&task->call, BUCKET_PUT, name);
     manifest_seal(name, object->bytes, object->len);

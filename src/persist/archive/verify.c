@@ -9,7 +9,7 @@
 /* What is not whole yet may come again, or never end. */
 static bool play(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes, size_t len)
 {
-    struct buffer *blocks = &a->blocks;
+    struct task_buffer *blocks = &a->blocks;
     if (at == 0) a->played = 0;
     blocks->len = (size_t)(at - a->played);
     if (!task_reserve(&a->main, blocks, len)) return false;

@@ -316,29 +316,29 @@ bool users_set_password(struct shard *shard, struct slice password)
 
 #define FILE_MAX (64u << 20)
 
-void users_write(const struct acl *acl, struct reply *out)
+void users_write(const struct acl *acl, struct buffer *out)
 {
     for (uint32_t i = 0; i < acl->count; i++) {
         acl_file_store_user(acl_at(acl, i), out);
-        REPLY_RAW_LITERAL(out, "\n");
+        BUFFER_APPEND_LITERAL(out, "\n");
     }
 }
 
-void users_write_config(const struct acl *acl, struct slice requirepass, struct reply *out)
+void users_write_config(const struct acl *acl, struct slice requirepass, struct buffer *out)
 {
     struct acl *fresh = acl_create(requirepass);
-    struct reply line;
-    reply_init(&line, 2);
+    struct buffer line;
+    buffer_init(&line);
     if (fresh) users_write(fresh, &line);
     out->failed |= !fresh || line.failed;
     for (uint32_t i = 0; i < acl->count && !out->failed; i++) {
-        size_t before = reply_len(out);
+        size_t before = buffer_len(out);
         acl_file_store_user(acl_at(acl, i), out);
-        REPLY_RAW_LITERAL(out, "\n");
-        struct slice written = {out->begin + before, reply_len(out) - before};
-        if (slice_equal(written, (struct slice){line.begin, reply_len(&line)})) reply_truncate(out, before);
+        BUFFER_APPEND_LITERAL(out, "\n");
+        struct slice written = {out->begin + before, buffer_len(out) - before};
+        if (slice_equal(written, (struct slice){line.begin, buffer_len(&line)})) buffer_truncate(out, before);
     }
-    reply_free(&line);
+    buffer_free(&line);
     acl_release(fresh);
 }
 
@@ -389,7 +389,7 @@ static void audit_default(const struct shard *shard, const struct acl *acl, bool
 }
 
 /* If the text does not declare the user `default`, that is as requirepass makes it. */
-static bool read_text(struct shard *shard, struct slice text, const char *name, struct reply *why)
+static bool read_text(struct shard *shard, struct slice text, const char *name, struct buffer *why)
 {
     struct slice password = config_text_slice(&shard->config.requirepass);
     struct acl *fresh = acl_create(password);
@@ -408,7 +408,7 @@ static bool read_text(struct shard *shard, struct slice text, const char *name, 
     return true;
 }
 
-bool users_load(struct shard *shard, struct reply *why)
+bool users_load(struct shard *shard, struct buffer *why)
 {
     const char *name = shard->config.aclfile.ptr;
     size_t len;
@@ -416,10 +416,10 @@ bool users_load(struct shard *shard, struct reply *why)
     char *text = io_file_load(shard->io, name, FILE_MAX, &len, &error);
     if (!text) {
         const char *reason = strerror(-error);
-        REPLY_RAW_LITERAL(why, "Error loading ACLs, opening file '");
-        reply_raw(why, name, strlen(name));
-        REPLY_RAW_LITERAL(why, "': ");
-        reply_raw(why, reason, strlen(reason));
+        BUFFER_APPEND_LITERAL(why, "Error loading ACLs, opening file '");
+        buffer_append(why, name, strlen(name));
+        BUFFER_APPEND_LITERAL(why, "': ");
+        buffer_append(why, reason, strlen(reason));
         return false;
     }
     bool is_read = read_text(shard, (struct slice){text, len}, name, why);
@@ -431,7 +431,7 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
 {
     const struct config *config = &shard->config;
     struct slice lines = {config->users.ptr, config->users.len};
-    struct reply why;
+    struct buffer why;
     bool is_read = true;
     if (config->aclfile.len && lines.len) {
         snprintf(
@@ -440,15 +440,15 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
             "errors and security holes. Please use only one of them");
         return -1;
     }
-    reply_init(&why, 2);
+    buffer_init(&why);
     if (config->aclfile.len)
         is_read = users_load(shard, &why);
     else if (lines.len)
         is_read = read_text(shard, lines, "the configuration", &why);
     if (!is_read)
-        snprintf(error, error_len, "Aborting the start because of ACL errors: %.*s", (int)reply_len(&why),
-                 reply_len(&why) ? why.begin : "");
-    reply_free(&why);
+        snprintf(error, error_len, "Aborting the start because of ACL errors: %.*s", (int)buffer_len(&why),
+                 buffer_len(&why) ? why.begin : "");
+    buffer_free(&why);
     return is_read ? 0 : -1;
 }
 

@@ -35,7 +35,7 @@
 #define NOTABLE_US     1000000 /* between two lines about slow commands */
 
 struct batch {
-    struct reply bytes;
+    struct buffer bytes;
     size_t head;
     uint32_t count;
     int64_t due_us;
@@ -152,8 +152,8 @@ void otlp_close(struct push *push)
         struct channel *c = &o->channels[way];
         free_spans(c->waiting);
         http_free(&c->client);
-        reply_free(&c->gathered.bytes);
-        reply_free(&c->body.bytes);
+        buffer_free(&c->gathered.bytes);
+        buffer_free(&c->body.bytes);
     }
     deltas_destroy(o->deltas);
     if (o->tls) tls_context_release(o->tls);
@@ -164,7 +164,7 @@ void otlp_close(struct push *push)
 
 static void empty(struct batch *batch)
 {
-    reply_clear(&batch->bytes);
+    buffer_clear(&batch->bytes);
     batch->count = 0;
 }
 
@@ -192,7 +192,7 @@ static void give_up_body(struct push *push, enum push_way way)
 
 static void begin_batch(struct push *push, struct batch *batch, int64_t wait_us)
 {
-    reply_clear(&batch->bytes);
+    buffer_clear(&batch->bytes);
     batch->head = otlp_write_head(&batch->bytes, &push->identity, push->instance);
     batch->due_us = push->now_us + wait_us;
 }
@@ -268,7 +268,7 @@ static void gather(struct push *push, struct channel *c)
     if (!c->waiting) return;
     int64_t clock_us = io_realtime_us(push->io) - io_monotonic_us(push->io);
     if (!batch->count) begin_batch(push, batch, GATHER_US);
-    for (; c->waiting && reply_len(&batch->bytes) < REQUEST_BYTES; batch->count++) {
+    for (; c->waiting && buffer_len(&batch->bytes) < REQUEST_BYTES; batch->count++) {
         struct span *span = (struct span *)c->waiting;
         c->waiting = c->waiting->next;
         (span->letter.kind == SPAN_LINE ? otlp_write_line : otlp_write_span)(&batch->bytes, span, clock_us);
@@ -291,7 +291,7 @@ static void send_body(struct push *push, enum push_way way)
                COMMAND_WEFT_VERSION, o->headers);
     c->is_out = true;
     http_begin(&c->client, &(struct http_request){&o->url, o->tls, head, c->body.bytes.begin,
-                                                  reply_len(&c->body.bytes), ANSWER_BYTES, SILENCE_US});
+                                                  buffer_len(&c->body.bytes), ANSWER_BYTES, SILENCE_US});
 }
 
 static void pause_channel(struct push *push, struct channel *c, const char *told)

@@ -149,26 +149,26 @@ static uint8_t *put_texts(uint8_t *at, unsigned field, const char *name, const c
 }
 
 /* NULL: there is no memory. */
-static uint8_t *room(struct reply *out, size_t bytes)
+static uint8_t *room(struct buffer *out, size_t bytes)
 {
-    return reply_room(out, bytes) && !out->failed ? (uint8_t *)out->at : NULL;
+    return buffer_room(out, bytes) && !out->failed ? (uint8_t *)out->at : NULL;
 }
 
 /* Where `at` is, also when the buffer has moved. */
-static size_t written(struct reply *out, uint8_t *at)
+static size_t written(struct buffer *out, uint8_t *at)
 {
     out->at = (char *)at;
-    return reply_len(out);
+    return buffer_len(out);
 }
 
-static void end_at(struct reply *out, size_t body)
+static void end_at(struct buffer *out, size_t body)
 {
     if (!out->failed) end((uint8_t *)out->begin + body, (uint8_t *)out->at);
 }
 
 /* ---- requests ---- */
 
-size_t otlp_write_head(struct reply *out, const struct identity *identity, const char *instance)
+size_t otlp_write_head(struct buffer *out, const struct identity *identity, const char *instance)
 {
     struct identity all = *identity;
     identity_add(&all, "service.instance.id", instance);
@@ -185,7 +185,7 @@ size_t otlp_write_head(struct reply *out, const struct identity *identity, const
     return head;
 }
 
-void otlp_write_end(struct reply *out, size_t head)
+void otlp_write_end(struct buffer *out, size_t head)
 {
     end_at(out, head);
     end_at(out, 5);
@@ -203,7 +203,7 @@ static uint8_t *put_bins(uint8_t *at, const struct metric *metric, const struct 
     return put_bytes(at, BINS_BOUNDS, bounds, sizeof bounds);
 }
 
-static void write_point(struct reply *out, const struct metric *metric, const struct metric_series *series,
+static void write_point(struct buffer *out, const struct metric *metric, const struct metric_series *series,
                         int64_t since_us, int64_t now_us)
 {
     bool has_bins = metric->type == METRIC_TYPE_HISTOGRAM;
@@ -228,7 +228,7 @@ static bool next_point(const struct snapshot *snapshot, const struct deltas *del
 }
 
 /* Names say their units, as for Prometheus; one that was told besides, receivers would append to some. */
-static uint32_t write_row(struct reply *out, const struct snapshot *snapshot, enum metric_id id,
+static uint32_t write_row(struct buffer *out, const struct snapshot *snapshot, enum metric_id id,
                           struct otlp_row *state, const struct deltas *deltas)
 {
     static const unsigned kinds[] = {[METRIC_TYPE_GAUGE] = ROW_GAUGE,
@@ -257,7 +257,7 @@ static uint32_t write_row(struct reply *out, const struct snapshot *snapshot, en
     return points;
 }
 
-uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows,
+uint32_t otlp_write_metrics(struct buffer *out, const struct snapshot *snapshot, struct otlp_row *rows,
                             const struct deltas *deltas)
 {
     uint32_t points = 0;
@@ -286,7 +286,7 @@ static inline uint8_t *put_part(uint8_t *at, const struct span *span, uint64_t i
     return end_short(body, put_word(at, SPAN_NAME, part->name.ptr, part->name.len));
 }
 
-void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_us)
+void otlp_write_span(struct buffer *out, const struct span *span, int64_t clock_us)
 {
     /* What is not in its own text is a short constant; what is may be used twice. */
     uint8_t *at = room(out, 2u * span->text_len + (2 + SPAN_PARTS_MAX + SPAN_ATTRIBUTES_MAX) * ITEM_BYTES);
@@ -312,7 +312,7 @@ void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_u
     written(out, at);
 }
 
-void otlp_write_line(struct reply *out, const struct span *line, int64_t clock_us)
+void otlp_write_line(struct buffer *out, const struct span *line, int64_t clock_us)
 {
     static const struct {
         uint8_t number;

@@ -4,15 +4,15 @@
 #include "base/number.h"
 #include "telemetry/metrics.h"
 
-static void put(struct reply *out, const char *text)
+static void put(struct buffer *out, const char *text)
 {
-    reply_raw(out, text, strlen(text));
+    buffer_append(out, text, strlen(text));
 }
 
-static void put_number(struct reply *out, double value)
+static void put_number(struct buffer *out, double value)
 {
     char text[NUMBER_DOUBLE_MAX];
-    reply_raw(out, text, number_format_double(text, value));
+    buffer_append(out, text, number_format_double(text, value));
 }
 
 /* Dividing by a million gives the digits that INFO has; multiplying by a millionth does not. */
@@ -22,7 +22,7 @@ static double scaled(const struct metric *metric, double value)
     return scale < 1 ? value / (double)(int64_t)(1 / scale + 0.5) : value * scale;
 }
 
-static void put_head(struct reply *out, const struct metric *metric, enum prometheus_format format)
+static void put_head(struct buffer *out, const struct metric *metric, enum prometheus_format format)
 {
     static const char *const types[] = {[METRIC_TYPE_GAUGE] = " gauge\n",
                                         [METRIC_TYPE_COUNTER] = " counter\n",
@@ -36,22 +36,22 @@ static void put_head(struct reply *out, const struct metric *metric, enum promet
             type = " unknown\n";
     }
     put(out, "# HELP ");
-    reply_raw(out, name, len);
+    buffer_append(out, name, len);
     put(out, " ");
     const char *special = format == PROMETHEUS_OPENMETRICS ? "\\\"" : "\\";
     for (const char *at = metric->help; *at;) {
         if (strchr(special, *at)) put(out, "\\");
         size_t plain = 1 + strcspn(at + 1, special);
-        reply_raw(out, at, plain);
+        buffer_append(out, at, plain);
         at += plain;
     }
     put(out, "\n# TYPE ");
-    reply_raw(out, name, len);
+    buffer_append(out, name, len);
     put(out, type);
 }
 
 /* `bin`: of a histogram, or -1. Values of labels need no escapes (metrics.h). */
-static void put_sample(struct reply *out, const struct metric *metric, const char *suffix,
+static void put_sample(struct buffer *out, const struct metric *metric, const char *suffix,
                        const struct metric_series *series, int bin, double value)
 {
     put(out, metric->prometheus);
@@ -76,7 +76,7 @@ static void put_sample(struct reply *out, const struct metric *metric, const cha
     put(out, "\n");
 }
 
-static void put_histogram(struct reply *out, const struct metric *metric, const struct metric_series *series)
+static void put_histogram(struct buffer *out, const struct metric *metric, const struct metric_series *series)
 {
     uint64_t below = 0;
     for (int bin = 0; bin < METRIC_BINS; bin++) {
@@ -87,7 +87,7 @@ static void put_histogram(struct reply *out, const struct metric *metric, const 
     put_sample(out, metric, "_count", series, -1, (double)below);
 }
 
-void prometheus_write(const struct snapshot *snapshot, enum prometheus_format format, struct reply *out)
+void prometheus_write(const struct snapshot *snapshot, enum prometheus_format format, struct buffer *out)
 {
     for (enum metric_id id = 0; id < METRIC_COUNT; id++) {
         const struct metric *metric = &metrics[id];

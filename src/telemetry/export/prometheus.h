@@ -6,13 +6,13 @@
 #ifndef WEFT_TELEMETRY_EXPORT_PROMETHEUS_H
 #define WEFT_TELEMETRY_EXPORT_PROMETHEUS_H
 
-#include "resp/reply.h"
+#include "base/buffer.h"
 
 struct snapshot;
 
 enum prometheus_format { PROMETHEUS_TEXT, PROMETHEUS_OPENMETRICS, PROMETHEUS_FORMATS };
 
 /* Appends plain text; out->failed: no memory. */
-void prometheus_write(const struct snapshot *snapshot, enum prometheus_format format, struct reply *out);
+void prometheus_write(const struct snapshot *snapshot, enum prometheus_format format, struct buffer *out);
 
 #endif

@@ -1,6 +1,7 @@
 /* See push.h: when metrics are due, and how each way fares. */
 #include "telemetry/export/push_internal.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 

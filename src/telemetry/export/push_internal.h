@@ -3,7 +3,7 @@
 #define WEFT_TELEMETRY_EXPORT_PUSH_INTERNAL_H
 
 #include "base/span.h"
-#include "resp/reply.h"
+#include "base/buffer.h"
 #include "telemetry/export/deltas.h"
 #include "telemetry/identity.h"
 #include "telemetry/export/push.h"
@@ -50,19 +50,19 @@ int64_t otlp_step(struct push *push); /* INT64_MAX after push_stop(): it has end
 
 /* ---- otlp_write.c: protobuf. Pure; without memory `out` fails ---- */
 /* A request is its head, items of one kind, and its end, which takes what the head has returned. */
-size_t otlp_write_head(struct reply *out, const struct identity *identity, const char *instance);
-void otlp_write_end(struct reply *out, size_t head);
+size_t otlp_write_head(struct buffer *out, const struct identity *identity, const char *instance);
+void otlp_write_end(struct buffer *out, size_t head);
 struct otlp_row {
     int64_t since_us; /* wall clock: it has counted from 0 since */
     double sum;       /* of its series, as they were written last */
 };
 /* `rows`: one for each metric. `deltas`: what counters and histograms report; NULL: their totals.
  * Returns the number of points. */
-uint32_t otlp_write_metrics(struct reply *out, const struct snapshot *snapshot, struct otlp_row *rows,
+uint32_t otlp_write_metrics(struct buffer *out, const struct snapshot *snapshot, struct otlp_row *rows,
                             const struct deltas *deltas);
 /* `clock_us`: by how much the wall clock is ahead. With its parts, or as a line. */
-void otlp_write_span(struct reply *out, const struct span *span, int64_t clock_us);
-void otlp_write_line(struct reply *out, const struct span *line, int64_t clock_us);
+void otlp_write_span(struct buffer *out, const struct span *span, int64_t clock_us);
+void otlp_write_line(struct buffer *out, const struct span *line, int64_t clock_us);
 /* Of a good answer's body: how many items were refused nevertheless, and perhaps why. */
 uint64_t otlp_read_rejected(struct slice body, struct slice *why);
 

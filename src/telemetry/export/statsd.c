@@ -46,9 +46,9 @@ struct statsd {
     uint16_t port; /* 0: `host` is a path */
     int64_t seeks_us;
     size_t datagram_bytes;
-    char tags[TAGS_BYTES];    /* of all lines */
-    struct reply text, lines; /* of this round; an array of struct line */
-    size_t next;              /* line */
+    char tags[TAGS_BYTES];     /* of all lines */
+    struct buffer text, lines; /* of this round; an array of struct line */
+    size_t next;               /* line */
     int64_t next_us;
     int refusals, error;
     struct total totals[TOTALS];
@@ -147,8 +147,8 @@ bool statsd_open(struct push *push, const struct config *config, char *error, si
 void statsd_close(struct statsd *s)
 {
     if (s->datagrams) io_datagrams_close(s->datagrams);
-    reply_free(&s->text);
-    reply_free(&s->lines);
+    buffer_free(&s->text);
+    buffer_free(&s->lines);
     free(s);
 }
 
@@ -156,15 +156,15 @@ void statsd_close(struct statsd *s)
 
 static size_t line_count(const struct statsd *s)
 {
-    return reply_len(&s->lines) / sizeof(struct line);
+    return buffer_len(&s->lines) / sizeof(struct line);
 }
 
 static void add_line(struct statsd *s, const char *head, const char *labels, struct line line)
 {
     const char *const pieces[] = {head, "|#", labels, labels[0] ? "," : "", s->tags, "\n"};
-    for (size_t i = 0; i < ARRAY_LEN(pieces); i++) reply_raw(&s->text, pieces[i], strlen(pieces[i]));
-    line.end = (uint32_t)reply_len(&s->text);
-    if (!s->text.failed) reply_raw(&s->lines, &line, sizeof line);
+    for (size_t i = 0; i < ARRAY_LEN(pieces); i++) buffer_append(&s->text, pieces[i], strlen(pieces[i]));
+    line.end = (uint32_t)buffer_len(&s->text);
+    if (!s->text.failed) buffer_append(&s->lines, &line, sizeof line);
 }
 
 static void add_value(struct statsd *s, const char *name, double value, const char *type, const char *labels,
@@ -234,8 +234,8 @@ static void give_up(struct push *push)
                         : s->error == -EINPROGRESS  ? "its name is still being looked up"
                                                     : strerror(-s->error));
     }
-    reply_clear(&s->text);
-    reply_clear(&s->lines);
+    buffer_clear(&s->text);
+    buffer_clear(&s->lines);
     s->next = 0;
     s->next_us = s->refusals = 0;
 }
