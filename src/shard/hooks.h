@@ -17,6 +17,11 @@ static inline unsigned hooks_last_place(unsigned set)
     return 31 - (unsigned)__builtin_clz(set);
 }
 
+static inline void *hooks_state(const struct shard *shard, unsigned place)
+{
+    return (char *)(shard + 1) + shard->state_offsets[place];
+}
+
 /* Calls a hook that returns nothing on the active services that have it. */
 #define HOOKS_CALL(shard, hook, ...)                                                                         \
     do {                                                                                                     \
@@ -34,7 +39,6 @@ static inline unsigned hooks_last_place(unsigned set)
 /* ---- service.c ---- */
 size_t hooks_state_bytes(const struct node *node); /* of all services; they follow struct shard */
 void hooks_start(struct shard *shard);
-void *hooks_state(const struct shard *shard, unsigned place);
 unsigned hooks_bit(const struct node *node, const struct service *service) __attribute__((pure));
 void hooks_update(struct shard *shard); /* the set of active services has changed */
 bool hooks_delay_stop(const struct shard *shard);
@@ -71,7 +75,7 @@ static inline int64_t hooks_wall_clock_us(const struct shard *shard)
 
 /* ---- sink.c ---- */
 void sinks_start(struct shard *shard);
-void sinks_commit(struct shard *shard); /* while everything that has changed is still locked */
+void sinks_commit(struct shard *shard); /* some are dirty; all that has changed is still locked */
 /* The operation pauses and lets others run: an EXEC that asks all shards, or a long script. */
 void sinks_suspend(struct shard *shard, struct session_unit *unit);
 void sinks_resume(struct shard *shard, struct session_unit *unit);

@@ -51,11 +51,6 @@ void hooks_start(struct shard *shard)
     hooks_update(shard);
 }
 
-void *hooks_state(const struct shard *shard, unsigned place)
-{
-    return (char *)(shard + 1) + shard->state_offsets[place];
-}
-
 void *service_state(const struct shard *shard, const struct service *service)
 {
     return hooks_state(shard, place_of(shard->node, service));

@@ -6,6 +6,11 @@ static unsigned first_place(unsigned set)
     return (unsigned)__builtin_ctz(set);
 }
 
+static bool is_one(unsigned set)
+{
+    return set && !(set & (set - 1));
+}
+
 static const struct change_sink *sink_at(const struct shard *shard, unsigned place)
 {
     return shard->node->services[place]->sink;
@@ -33,6 +38,15 @@ static void pass_record(void *context, const struct record *record)
     if (UNLIKELY(host->record != NULL)) host->record(host->context, record);
 }
 
+/* The usual case: one sink is open, and it does not annotate. */
+static void pass_record_to_one(void *context, const struct record *record)
+{
+    struct shard *shard = context;
+    unsigned place = first_place(shard->open_sinks);
+    if (sink_at(shard, place)->record(shard, hooks_state(shard, place), record))
+        shard->dirty_sinks |= shard->open_sinks;
+}
+
 static void end_record_unit(void *context)
 {
     const struct node_host *host = &((struct shard *)context)->node->host;
@@ -41,7 +55,12 @@ static void end_record_unit(void *context)
 
 static void connect_mutators(struct shard *shard)
 {
-    shard->env.record_sink = shard->open_sinks || shard->node->host.record ? pass_record : NULL;
+    unsigned open = shard->open_sinks;
+    bool is_observed = shard->node->host.record != NULL;
+    if (!is_observed && is_one(open) && sink_at(shard, first_place(open))->record)
+        shard->env.record_sink = pass_record_to_one;
+    else
+        shard->env.record_sink = open || is_observed ? pass_record : NULL;
 }
 
 void sinks_start(struct shard *shard)
@@ -69,12 +88,25 @@ bool sink_is_dirty(const struct shard *shard, const struct service *service)
     return shard->dirty_sinks & hooks_bit(shard->node, service);
 }
 
+static void commit_first(struct shard *shard, unsigned set)
+{
+    sink_at(shard, first_place(set))->commit(shard, hooks_state(shard, first_place(set)));
+}
+
+static __attribute__((noinline)) void commit_each(struct shard *shard, unsigned set)
+{
+    for (; set; set &= set - 1) commit_first(shard, set);
+}
+
 void sinks_commit(struct shard *shard)
 {
-    unsigned left = shard->dirty_sinks;
+    unsigned dirty = shard->dirty_sinks;
+    DCHECK(dirty);
     shard->dirty_sinks = 0;
-    for (; left; left &= left - 1)
-        sink_at(shard, first_place(left))->commit(shard, hooks_state(shard, first_place(left)));
+    if (LIKELY(!(dirty & (dirty - 1))))
+        commit_first(shard, dirty);
+    else
+        commit_each(shard, dirty);
 }
 
 void sinks_suspend(struct shard *shard, struct session_unit *unit)
