@@ -477,7 +477,7 @@ def a_folder_belongs_to_one(t):
     second = start(t, '--dir', s.dir, '--save', '')
     c = second.conn()
     equal(c.call('SAVE')[0], '-')
-    true(b'belongs to process' in second.log(), 'the log says why')
+    true(b'is in use by process' in second.log(), 'the log says why')
     equal(second.conn()('SET', 'b', 1), b'OK')
     c = s.conn()
     c('SET', 'c', 1)

@@ -486,7 +486,7 @@ def a_bad_snapshot_costs_no_data(t):
                               (good, len(good) + 1, 'ends before'), (b'', None, 'ends too early'),
                               (good[:9] + b'\x02\x03set\x02\x01a\x01a' + good[9:], None, "yes)' in database 0"),
                               (b'REDIS0099\x63' + good[10:], None, "'a' in database 0 has a value of type 99"),
-                              (b'x' * 100, None, 'no snapshot'),
+                              (b'x' * 100, None, 'not a Redis or Valkey RDB file'),
                               (masters.snapshot({b'a': b'1'}, b'\xfe\x10'), None, '`databases`'),
                               (good[:9] + b'\x07\x01k\x81' + bytes(9) + good[9:], None, 'module')):
         puppet.offer(data, length)

@@ -164,8 +164,7 @@ static void damaged(void **state)
     char *bytes = make_snapshot(1, &len);
     stops(bytes, len - 500, "it ends too early");
     stops(bytes, 4, "it ends too early");
-    stops("not a snapshot at all", 21,
-          "Cannot load dump.rdb: at byte 0: it is no snapshot of Redis or Valkey");
+    stops("not a snapshot at all", 21, "Cannot load dump.rdb: at byte 0: not a Redis or Valkey RDB file");
     bytes[len - 100000]++;
     stops(bytes, len, "Cannot load dump.rdb: at byte ");
     free(bytes);

@@ -406,16 +406,16 @@ static void test_blocks_that_do_not_follow(void **state)
     struct log_replay *replay = replay_new();
     struct file file = {.len = 0}, other = {.len = 0};
     put(&file, LOG_BLOCK_UNITS, 1, 0, NULL, 0);
-    assert_non_null(strstr(play(replay, &file), "not the one that follows")); /* a file has a beginning */
+    assert_non_null(strstr(play(replay, &file), "out of sequence")); /* a file has a beginning */
     file.len = 0;
     put(&file, LOG_BLOCK_BEGIN, 1, 0, NULL, 0);
     put(&file, LOG_BLOCK_UNITS, 2, 0, "12345678", 0);
     assert_string_equal(play(replay, &file), "");
     put(&other, LOG_BLOCK_UNITS, 4, 0, NULL, 0);
-    assert_non_null(strstr(play(replay, &other), "not the one that follows"));
+    assert_non_null(strstr(play(replay, &other), "out of sequence"));
     replay->number = 4;
     replay->run = RUN + 1;
-    assert_non_null(strstr(play(replay, &other), "not the one that follows"));
+    assert_non_null(strstr(play(replay, &other), "out of sequence"));
     other.bytes[offsetof(struct log_block, epoch)] ^= 1;
     assert_non_null(strstr(play(replay, &other), "checksum"));
     log_replay_free(replay);
@@ -426,22 +426,22 @@ static void test_records_that_make_no_sense(void **state)
 {
     struct record record = {.op = RECORD_FLUSH, .sequence = 2, .partition = 3};
     assert_non_null(strstr(play_one(LOG_BLOCK_IMAGED, "1234", 4), "too short"));
-    assert_non_null(strstr(play_one(LOG_BLOCK_UNITS, "\x02\xff\xff", 3), "cannot be read"));
-    assert_non_null(strstr(play_record(LOG_BLOCK_UNITS, &record), "missing before it"));
-    assert_non_null(strstr(play_record(LOG_BLOCK_IMAGE, &record), "missing before it"));
+    assert_non_null(strstr(play_one(LOG_BLOCK_UNITS, "\x02\xff\xff", 3), "cannot be decoded"));
+    assert_non_null(strstr(play_record(LOG_BLOCK_UNITS, &record), "records are missing"));
+    assert_non_null(strstr(play_record(LOG_BLOCK_IMAGE, &record), "records are missing"));
     uint8_t bytes[1000];
     size_t len = record_encode(&record, bytes);
     record.sequence++;
     len += record_encode(&record, bytes + len);
     assert_non_null(
-        strstr(play_one(LOG_BLOCK_UNITS, bytes, len), "missing before it")); /* nor the next one */
+        strstr(play_one(LOG_BLOCK_UNITS, bytes, len), "records are missing")); /* nor the next one */
     record.sequence = 1;
     assert_string_equal(play_record(LOG_BLOCK_UNITS, &record), "");
     record.op = RECORD_STRING_SET; /* without a value */
-    assert_non_null(strstr(play_record(LOG_BLOCK_UNITS, &record), "cannot be made"));
+    assert_non_null(strstr(play_record(LOG_BLOCK_UNITS, &record), "cannot be applied"));
     record.op = RECORD_FLUSH;
     record.partition = PARTITION_COUNT;
-    assert_non_null(strstr(play_record(LOG_BLOCK_UNITS, &record), "cannot be read"));
+    assert_non_null(strstr(play_record(LOG_BLOCK_UNITS, &record), "cannot be decoded"));
 }
 
 /* Each shard reads everything, and takes what is of its own partitions. */

@@ -73,7 +73,7 @@ void log_image_postpone(struct log *log)
 static void fail(struct log *log, const char *what, int64_t error)
 {
     log_image_fail(log, what, error);
-    if (!log->has_base && atomic_load(&log->wanted)) log_fail(log, "it has no image to begin with", error);
+    if (!log->has_base && atomic_load(&log->wanted)) log_fail(log, "cannot save the initial snapshot", error);
 }
 
 /* ---- the steps ---- */
@@ -99,7 +99,7 @@ static void closed(struct log *log, int64_t result)
     log_set_synced(log, log->synced);
     log_set_gates(log);
     if (atomic_exchange(&log->error, 0))
-        log_say(log, CONFIG_LOG_NOTICE, "The log goes on; writes are accepted again");
+        log_say(log, CONFIG_LOG_NOTICE, "The WAL has recovered; writes are accepted again");
     log_clean(log);
     char mention[SPAN_MENTION_LEN + 1];
     log_say(log, CONFIG_LOG_NOTICE, "Saved: %.1f MB in %.1f s%s", (double)log->image.bytes / 1e6,
@@ -114,7 +114,7 @@ static void named(struct log *log, int64_t result)
 {
     if (is_over(log)) return;
     if (result < 0)
-        fail(log, "cannot name the image", result);
+        fail(log, "cannot rename the snapshot file", result);
     else
         log_file_close(log, &log->image, closed);
 }
@@ -123,7 +123,7 @@ static void synced(struct log *log, int64_t result)
 {
     if (is_over(log)) return;
     if (result < 0)
-        fail(log, "cannot sync the image", result);
+        fail(log, "cannot sync the snapshot", result);
     else
         log_file_rename(log, &log->image, named);
 }
@@ -132,7 +132,7 @@ static void wrote_end(struct log *log, int64_t result)
 {
     if (is_over(log)) return;
     if (result < 0)
-        fail(log, "cannot write the image", result);
+        fail(log, "cannot write the snapshot", result);
     else if (MUTANT(image_named_unsynced))
         synced(log, 0);
     else
@@ -141,7 +141,7 @@ static void wrote_end(struct log *log, int64_t result)
 
 static void synced_some(struct log *log, int64_t result)
 {
-    if (result < 0 && !is_over(log)) fail(log, "cannot sync the image", result);
+    if (result < 0 && !is_over(log)) fail(log, "cannot sync the snapshot", result);
 }
 
 static void wrote(struct log *log, int64_t result)
@@ -149,7 +149,7 @@ static void wrote(struct log *log, int64_t result)
     log->host.changed(log->host.context); /* who waits for room */
     if (is_over(log)) return;
     if (result < 0) {
-        fail(log, "cannot write the image", result);
+        fail(log, "cannot write the snapshot", result);
     } else if (log->image.bytes - log->image_synced >= SYNC_BYTES) {
         log->image_synced = log->image.bytes;
         log_file_sync(log, &log->image, synced_some);
@@ -160,7 +160,7 @@ static void began(struct log *log, int64_t result)
 {
     if (is_over(log)) return;
     if (result < 0) {
-        fail(log, "cannot begin the image", result);
+        fail(log, "cannot create the snapshot file", result);
         return;
     }
     atomic_store(&log->image_broken, false);
@@ -173,7 +173,7 @@ static void rotated(struct log *log, int64_t result)
 {
     if (is_over(log)) return;
     if (result < 0) {
-        log_fail(log, "cannot begin its next file", result);
+        log_fail(log, "cannot create the next segment", result);
         return;
     }
     log->image.name = log->segment.name;
@@ -212,7 +212,7 @@ static void finish(struct log *log)
     if (log->synced < log->image_epoch && !MUTANT(image_before_log)) return;
     struct log_chunk *last = log_chunk_create(&log->epochs, 0);
     if (!last) {
-        fail(log, "cannot end the image", -ENOMEM);
+        fail(log, "cannot finish the snapshot", -ENOMEM);
         return;
     }
     last->block.kind = LOG_BLOCK_END;
@@ -242,7 +242,7 @@ void log_image_step(struct log *log)
     case LOG_IMAGE_GATHERS:
     case LOG_IMAGE_CLOSES:
         if (atomic_exchange(&log->image_broken, false))
-            fail(log, "cannot gather the image", -ENOMEM);
+            fail(log, "cannot serialize the data for the snapshot", -ENOMEM);
         else if (log->image.chunks.first)
             log_file_write(log, &log->image, wrote);
         else if (log->image_epoch)

@@ -63,7 +63,8 @@ void log_fail(struct log *log, const char *what, int64_t error)
 {
     if (!atomic_load(&log->error))
         log_say(log, CONFIG_LOG_WARNING,
-                "The log in %s: %s: %s. With `appendonly`, writes are refused until it can begin anew",
+                "The WAL in %s failed: %s: %s. With `appendonly yes`, weft refuses writes and retries until "
+                "the cause is fixed",
                 log->folder, what, strerror((int)-error));
     atomic_store(&log->error, (int)error);
     log->state = LOG_FAILED;
@@ -72,7 +73,7 @@ void log_fail(struct log *log, const char *what, int64_t error)
     log->retry_us = log->now_us + RETRY_US;
     bool moves = atomic_load(&log->moves_to) != NULL; /* what is asked for can still be done there */
     if (moves) log_image_postpone(log);
-    log_image_fail(log, "the log has failed", error);
+    log_image_fail(log, "the WAL failed", error);
     if (!moves && log_image_is_asked(log) && atomic_load(&log->image_state) == LOG_IMAGE_NONE) {
         atomic_store(&log->report.image_failed, true);
         log->image_ticket = atomic_load(&log->image_asked);
@@ -170,7 +171,7 @@ void log_rotate(struct log *log, log_then *then)
 
 static void went_on(struct log *log, int64_t result)
 {
-    if (result < 0) log_fail(log, "cannot begin its next file", result);
+    if (result < 0) log_fail(log, "cannot create the next segment", result);
 }
 
 /* ---- units ---- */
@@ -200,7 +201,7 @@ static bool take(struct log *log)
     log->is_active = units.first != NULL;
     if (has_lost(log) && log->state == LOG_ON) {
         log_chunks_free(&log->epochs, &units);
-        log_fail(log, "cannot keep a change", -ENOMEM);
+        log_fail(log, "cannot buffer a change", -ENOMEM);
         return false;
     }
     if (!units.first) {
@@ -228,7 +229,7 @@ static void wrote(struct log *log, int64_t result)
     log_tell_size(log);
     log->host.changed(log->host.context); /* who waits for room */
     if (result < 0)
-        log_fail(log, "cannot write", result);
+        log_fail(log, "cannot write the segment", result);
     else if (MUTANT(durable_when_written))
         log_set_synced(log, log->written);
 }
@@ -256,7 +257,7 @@ static void synced(struct log *log, int64_t result)
     log->synced_us = log->now_us;
     log->sync_us = log->now_us - log->sync_began_us;
     if (result < 0 && !MUTANT(failed_sync_counts)) {
-        log_fail(log, "cannot sync", result);
+        log_fail(log, "cannot sync the segment", result);
         return;
     }
     note_place(log);
@@ -375,7 +376,7 @@ static void flow(struct log *log, bool looks)
 static void run_begins(struct log *log, int64_t result)
 {
     if (result < 0) {
-        log_fail(log, "cannot begin", result);
+        log_fail(log, "cannot create the first segment", result);
         return;
     }
     log->state = LOG_ON;
@@ -404,7 +405,7 @@ static void found_is_open(struct log *log, int64_t result)
 static void rest(struct log *log)
 {
     atomic_store(&log->follows, false);
-    log_image_fail(log, "the log ends", -ECANCELED); /* nobody gathers it any more */
+    log_image_fail(log, "the WAL is being closed", -ECANCELED); /* nobody gathers it any more */
     log->state = LOG_OFF;
     log->ends = log->goes_on = false;
     atomic_store(&log->has_base, false);
@@ -461,7 +462,10 @@ static int claim(struct log *log, struct io *io, const char *folder)
     snprintf(path, sizeof path, "%s/pid", folder);
     int64_t owner = log->host.owner(log->host.context, path, &self);
     if (owner == self) return 0;
-    if (owner) log_say(log, CONFIG_LOG_WARNING, "%s belongs to process %lld", folder, (long long)owner);
+    if (owner)
+        log_say(log, CONFIG_LOG_WARNING,
+                "The data directory %s is in use by process %lld. Stop that process, or set another `dir`",
+                folder, (long long)owner);
     int len = snprintf(text, sizeof text, "%lld\n", (long long)self);
     return owner ? -EBUSY : io_file_store_atomic(io, path, text, (size_t)len);
 }
@@ -491,7 +495,7 @@ static void begin_run(struct log *log)
 {
     int error = log_claim_folder(log);
     if (error) {
-        log_fail(log, "cannot have the folder", error);
+        log_fail(log, "cannot use the data directory", error);
         return;
     }
     log->state = LOG_OPENS;
@@ -537,7 +541,7 @@ static void steer(struct log *log)
     uint32_t rests = atomic_load(&log->rest_asked);
     bool is_asked = rests % 2 == 0 && (is_on(&log->wanted) || is_on(&log->lasts) || log_image_is_asked(log));
     bool needed = !stops && !moves && (is_asked || (image != LOG_IMAGE_NONE && image != LOG_IMAGE_BACKED_UP));
-    if (stops) log_image_fail(log, "the log ends", -ECANCELED);
+    if (stops) log_image_fail(log, "the WAL is being closed", -ECANCELED);
     if (moves) log_image_postpone(log);
     log->is_moving = is_on(&log->wanted) && (log->is_moving || (moves && !atomic_load(&log->error)));
     if (log->state == LOG_ON && log->has_base && is_on(&log->wanted)) log_note_mode(log, LOG_MODE_WAL);

@@ -120,7 +120,7 @@ static bool look_at(struct io *io, struct log_found_file *file, const struct log
     *whole = measure((const uint8_t *)data, bytes, name, place, cut_bytes);
     free(data);
     if (!*whole || place->tail) return true;
-    snprintf(reason, LOG_REASON_MAX, "no memory");
+    snprintf(reason, LOG_REASON_MAX, "out of memory");
     return false;
 }
 
@@ -137,9 +137,8 @@ static bool end_at(struct io *io, struct log_found *found, const struct log_name
     for (size_t i = 1; i + 1 < found->count; i++) found->place.earlier_bytes += found->files[i].bytes;
     if (whole && file->bytes) return true;
     snprintf(reason, LOG_REASON_MAX,
-             "%.800s is damaged at byte %llu, where it was whole once. Start with `--repair yes` to go on "
-             "without what "
-             "follows",
+             "%.800s is damaged at byte %llu, in data that was already synced to disk. Restore a backup, or "
+             "start with `--repair yes` to discard the WAL from there on",
              file->path, (unsigned long long)file->bytes);
     return false;
 }
@@ -173,10 +172,11 @@ static bool choose(struct io *io, const char *folder, const struct log_name *nam
                    char reason[LOG_REASON_MAX])
 {
     const struct log_name *last = NULL;
-    snprintf(reason, LOG_REASON_MAX, "no memory");
+    snprintf(reason, LOG_REASON_MAX, "out of memory");
     if (!add(found, folder, image) || !add_segments(names, count, image, folder, found, &last)) return false;
     if (!last) {
-        snprintf(reason, LOG_REASON_MAX, "%.900s: the log that belongs to this image is missing",
+        snprintf(reason, LOG_REASON_MAX,
+                 "%.900s: the WAL segment that belongs to this snapshot is missing. Restore it from a backup",
                  found->files[0].path);
         return false;
     }
@@ -196,7 +196,7 @@ static struct log_name *list(struct io *io, const char *folder, size_t *count, s
     if (error == -ENOENT) error = 0; /* nothing is there */
     struct log_name *names = error ? NULL : calloc(total + 1, sizeof *names);
     if (!names)
-        snprintf(reason, LOG_REASON_MAX, "%.900s: %s", folder, error ? strerror(-error) : "no memory");
+        snprintf(reason, LOG_REASON_MAX, "%.900s: %s", folder, error ? strerror(-error) : "out of memory");
     for (size_t i = 0; names && i < total; i++) { /* sorted by name, which is by number */
         struct log_name *name = &names[*count];
         seen->has_tickets |= strcmp(entries[i].name, LOG_TICKETS) == 0;
@@ -243,7 +243,8 @@ bool log_find_place(struct io *io, const char *folder, const struct log_place *p
     if (good)
         found->files[found->count - 1].bytes = place->bytes;
     else
-        snprintf(reason, LOG_REASON_MAX, "%.900s: a file is missing, or no memory", folder);
+        snprintf(reason, LOG_REASON_MAX, "%.900s: a WAL segment is missing, or weft ran out of memory",
+                 folder);
     free(names);
     return good;
 }
@@ -260,7 +261,7 @@ void log_found_free(struct log_found *found)
 
 #define SAVE_TAIL_MAX_MS 60000
 
-static const char gap[] = "changes are missing before it";
+static const char gap[] = "earlier change records are missing";
 
 static const char *apply(struct log_replay *replay, struct applier *applier, const struct record *record)
 {
@@ -271,7 +272,7 @@ static const char *apply(struct log_replay *replay, struct applier *applier, con
     case APPLY_NO_MEMORY: return "out of memory";
     case APPLY_CORRUPT: break;
     }
-    return "a change that cannot be made (or `databases` was larger)";
+    return "a change record cannot be applied (if you lowered `databases`, raise it again)";
 }
 
 static bool grow(void **array, size_t *capacity, size_t wanted, size_t size)
@@ -332,7 +333,7 @@ static const char *play(struct log_replay *replay, const struct log_block *block
     for (uint64_t at = 0; at < len;) {
         struct record record;
         int64_t n = record_decode(records + at, len - at, &record);
-        if (n <= 0 || record.partition >= PARTITION_COUNT) return "a change that cannot be read";
+        if (n <= 0 || record.partition >= PARTITION_COUNT) return "a change record cannot be decoded";
         const uint8_t *bytes = records + at;
         at += (uint64_t)n;
         if (record.partition < replay->first || record.partition >= replay->end) continue;
@@ -359,7 +360,7 @@ int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len,
         why = "its checksum is wrong";
     else if (replay->number ? block.number != replay->number || block.run != replay->run
                             : block.kind != LOG_BLOCK_BEGIN)
-        why = "it is not the one that follows";
+        why = "it is out of sequence";
     if (!why &&
         (block.kind == LOG_BLOCK_UNITS || block.kind == LOG_BLOCK_IMAGE || block.kind == LOG_BLOCK_IMAGED))
         why = play(replay, &block, data + sizeof block);

@@ -159,7 +159,7 @@ static int append(struct rdb_file *file, struct rdb_scratch *to, size_t at, cons
     if (to->capacity - at < len) {
         size_t capacity = at + len > 2 * to->capacity ? at + len : 2 * to->capacity;
         uint8_t *grown = realloc(to->bytes, capacity);
-        if (!grown) return fail(file, RDB_NO_MEMORY, "no memory for a value of more than %zu bytes", at);
+        if (!grown) return fail(file, RDB_NO_MEMORY, "out of memory for a value of more than %zu bytes", at);
         to->bytes = grown;
         to->capacity = capacity;
     }
@@ -214,7 +214,7 @@ static int refuse_module(struct rdb_file *file, uint64_t id)
     name_module(id, module);
     show_key(file, key);
     return fail(file, RDB_UNSUPPORTED,
-                "the key '%s' has a value of the module type '%s', which weft does not know", key, module);
+                "the key '%s' has a value of the module type '%s', which weft does not support", key, module);
 }
 
 static int refuse_type(struct rdb_file *file)
@@ -278,7 +278,7 @@ static int end_value(struct rdb_file *file, struct rdb_reader *r)
         file->key.in_place &= !file->kept;
         int result = file->visitor->key(file->visitor->context, &file->key);
         if (result != RDB_OK && file->result == RDB_OK)
-            return fail(file, result, "a value of type %u could not be taken", file->key.type);
+            return fail(file, result, "a value of type %u could not be loaded", file->key.type);
     }
     file->key.deadline_ms = RDB_NO_DEADLINE;
     file->key.has_metadata = false;
@@ -290,7 +290,7 @@ static int end_note(struct rdb_file *file, struct rdb_reader *r)
     struct slice name, value;
     if (rdb_read_string(r, &file->name, &name) != RDB_OK ||
         rdb_read_string(r, &file->second, &value) != RDB_OK)
-        return fail(file, RDB_CORRUPT, "a note about the file is damaged");
+        return fail(file, RDB_CORRUPT, "an auxiliary (AUX) field is damaged");
     file->visitor->note(file->visitor->context, name, value);
     return RDB_OK;
 }
@@ -299,9 +299,9 @@ static int end_library(struct rdb_file *file, struct rdb_reader *r)
 {
     struct slice code;
     if (rdb_read_string(r, &file->name, &code) != RDB_OK)
-        return fail(file, RDB_CORRUPT, "a library of functions is damaged");
+        return fail(file, RDB_CORRUPT, "a function library is damaged");
     if (file->visitor->library(file->visitor->context, code) == RDB_OK) return RDB_OK;
-    return fail(file, RDB_NO_MEMORY, "no memory for a library of functions");
+    return fail(file, RDB_NO_MEMORY, "out of memory for a function library");
 }
 
 static int end_file(struct rdb_file *file, struct rdb_reader *r)
@@ -311,8 +311,9 @@ static int end_file(struct rdb_file *file, struct rdb_reader *r)
     file->ended = true;
     if (sum == 0 || !file->checks || sum == file->sum) return RDB_OK;
     return fail(file, RDB_BAD_FOOTER,
-                "its checksum is %016" PRIx64 ", and its bytes have %016" PRIx64 ": it is damaged", sum,
-                file->sum);
+                "the file is damaged: its stored checksum is %016" PRIx64
+                ", but the computed one is %016" PRIx64,
+                sum, file->sum);
 }
 
 /* All of an item is in `r`. */
@@ -356,12 +357,13 @@ static int begin_item(struct rdb_file *file, uint8_t item)
     }
     if (file->is_valkey && item == RDB_FILE_SLOT_IMPORT)
         return fail(file, RDB_UNSUPPORTED,
-                    "it was saved while slots came from another node, so their keys are not all there");
+                    "the file was saved during a slot migration, so the imported slots are incomplete. Save "
+                    "it again after the migration");
     /* Before Redis 8.6 only forks used the number of RDB_FILE_KEY_METADATA, each in its own way. */
     bool is_known = forms[item] && (item != RDB_FILE_KEY_METADATA || file->version > RDB_VERSION);
     if (item >= RDB_FILE_ITEMS && !is_known)
         return fail(file, RDB_UNKNOWN_TYPE,
-                    "it has the opcode %u%s, which weft cannot read (%s RDB version %u)", item,
+                    "the file contains opcode %u%s, which weft cannot read (%s RDB version %u)", item,
                     item == RDB_FILE_HASH_TEMPLATE && !file->is_valkey ? " (a hash template)" : "",
                     file->is_valkey ? "Valkey" : "Redis", file->version);
     file->form = (struct rdb_form){.at = item < RDB_FILE_ITEMS ? "s" : forms[item]};
@@ -375,7 +377,7 @@ static bool take_item(struct rdb_file *file, struct rdb_reader *r)
     int measured = measure(&file->form, r);
     size_t len = (size_t)(r->at - from);
     if (measured < 0) {
-        fail(file, measured, "an item of type %u is damaged", file->item);
+        fail(file, measured, "an entry of type %u is damaged", file->item);
         return false;
     }
     if (measured != WHOLE) {
@@ -391,7 +393,7 @@ static bool take_item(struct rdb_file *file, struct rdb_reader *r)
     int result = end_item(file, &item);
     file->kept = 0;
     if (result != RDB_OK && file->result == RDB_OK)
-        fail(file, result, "an item of type %u is damaged", file->item);
+        fail(file, result, "an entry of type %u is damaged", file->item);
     return result == RDB_OK;
 }
 
@@ -407,7 +409,7 @@ static bool read_header(struct rdb_file *file, struct rdb_reader *r)
         is_ours &= r->at[i] >= '0' && r->at[i] <= '9';
         version = version * 10 + (uint32_t)(r->at[i] - '0');
     }
-    if (!is_ours || version == 0) fail(file, RDB_CORRUPT, "it is no snapshot of Redis or Valkey");
+    if (!is_ours || version == 0) fail(file, RDB_CORRUPT, "not a Redis or Valkey RDB file");
     file->version = (uint16_t)version;
     r->at += 9;
     return file->result == RDB_OK;
