@@ -144,13 +144,13 @@ struct bucket *bucket_open(struct io *io, const struct bucket_settings *settings
     const char *url = settings->url;
     struct bucket *bucket = NULL;
     uint64_t seed;
-    snprintf(error, BUCKET_ERROR_MAX, "no memory");
+    snprintf(error, BUCKET_ERROR_MAX, "out of memory");
     if (strncmp(url, "file://", 7) == 0)
         bucket = folder_open(url + 7, error);
     else if (strncmp(url, "s3://", 5) == 0)
         bucket = s3_open(io, url + 5, settings->environment, error);
     else
-        snprintf(error, BUCKET_ERROR_MAX, "the address must be file:///path or s3://bucket/prefix");
+        snprintf(error, BUCKET_ERROR_MAX, "the URL must be file:///path or s3://bucket/prefix");
     if (!bucket) return NULL;
     bucket->io = io;
     bucket->patience_us = settings->patience_us ? settings->patience_us : PATIENCE_US;

@@ -16,10 +16,10 @@
 #define ANSWER_MAX   65536
 
 static const char *const sources[] = {[CREDENTIALS_STS] = "STS",
-                                      [CREDENTIALS_CONTAINER] = "the container's agent",
-                                      [CREDENTIALS_SESSION] = "the instance's metadata service",
-                                      [CREDENTIALS_ROLE] = "the instance's metadata service",
-                                      [CREDENTIALS_INSTANCE] = "the instance's metadata service"};
+                                      [CREDENTIALS_CONTAINER] = "the container credentials endpoint",
+                                      [CREDENTIALS_SESSION] = "the instance metadata service",
+                                      [CREDENTIALS_ROLE] = "the instance metadata service",
+                                      [CREDENTIALS_INSTANCE] = "the instance metadata service"};
 
 __attribute__((format(printf, 3, 4))) static void fail(struct credentials *c, bool stays, const char *format,
                                                        ...)
@@ -40,7 +40,7 @@ static void adopt(struct credentials *c, const struct aws_keys *keys, int64_t li
 {
     if (!http_is_word(keys->id) || !http_is_word(keys->secret) ||
         (keys->token[0] && !http_is_word(keys->token)))
-        return fail(c, c->step == CREDENTIALS_IDLE, "the keys of %s are incomplete or malformed", source);
+        return fail(c, c->step == CREDENTIALS_IDLE, "the keys from %s are incomplete or malformed", source);
     int64_t now_us = io_monotonic_us(c->aws->io);
     c->keys = *keys;
     c->issue++;
@@ -64,7 +64,7 @@ static void ask(struct credentials *c, enum credentials_step step, const char *m
     http_print(&head, "\r\nconnection: close\r\n");
     if (value) http_print(&head, "%s: %s\r\n", field, value);
     if (head.is_cut || (value && strpbrk(value, "\r\n")))
-        return fail(c, true, "the token for %s is too long, or has several lines", sources[step]);
+        return fail(c, true, "the token for %s is too long or has more than one line", sources[step]);
     const char *body = step == CREDENTIALS_STS ? c->form : step == CREDENTIALS_SESSION ? "" : NULL;
     c->step = step;
     http_begin(&c->http, &(struct http_request){.url = &c->url,
@@ -95,7 +95,9 @@ static void ask_sts(struct credentials *c, const char *role, const char *token_p
     snprintf(usual, sizeof usual, "https://sts.%s.%s", c->aws->region, aws_domain(c->aws));
     if (!endpoint) endpoint = aws_variable(c->aws, "AWS_ENDPOINT_URL");
     if (!http_url_parse(endpoint ? endpoint : usual, &c->url))
-        return fail(c, true, "the endpoint of STS is no address like https://host:port");
+        return fail(c, true,
+                    "the STS endpoint (AWS_ENDPOINT_URL_STS or AWS_ENDPOINT_URL) must be a URL such as "
+                    "https://host:port");
     char *token = load_token(c, token_path);
     if (!token) return;
     struct http_text form = HTTP_TEXT(c->form);
@@ -106,7 +108,9 @@ static void ask_sts(struct credentials *c, const char *role, const char *token_p
     http_print(&form, "&WebIdentityToken=");
     http_escape(&form, token, "");
     free(token);
-    if (form.is_cut) return fail(c, true, "%s is too long", token_path);
+    if (form.is_cut)
+        return fail(c, true, "the role ARN, the session name or the web identity token in %s is too long",
+                    token_path);
     ask(c, CREDENTIALS_STS, "POST", c->url.path, "content-type", "application/x-www-form-urlencoded");
 }
 
@@ -128,7 +132,8 @@ static void ask_container(struct credentials *c, const char *relative, const cha
     if (!http_url_parse(relative ? address : full, &c->url) ||
         (!c->url.tls && !is_on_this_machine(c->url.host)))
         return fail(c, true,
-                    "the address of the container's agent must be https://, or http:// on this machine");
+                    "the container credentials endpoint must be an https:// URL, or http:// with a loopback, "
+                    "ECS or EKS agent address");
     char *token = path ? load_token(c, path) : NULL;
     if (path && !token) return;
     ask(c, CREDENTIALS_CONTAINER, "GET", c->url.path, "authorization",
@@ -141,9 +146,9 @@ static void ask_instance(struct credentials *c)
     const char *off = aws_variable(c->aws, "AWS_EC2_METADATA_DISABLED");
     const char *endpoint = aws_variable(c->aws, "AWS_EC2_METADATA_SERVICE_ENDPOINT");
     if (off && strcasecmp(off, "true") == 0)
-        return fail(c, true, "there are none: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+        return fail(c, true, "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
     if (!http_url_parse(endpoint ? endpoint : "http://169.254.169.254", &c->url))
-        return fail(c, true, "AWS_EC2_METADATA_SERVICE_ENDPOINT is no address like http://host:port");
+        return fail(c, true, "AWS_EC2_METADATA_SERVICE_ENDPOINT must be a URL such as http://host:port");
     ask(c, CREDENTIALS_SESSION, "PUT", "/latest/api/token", "x-aws-ec2-metadata-token-ttl-seconds", "60");
 }
 
@@ -175,11 +180,14 @@ static bool use_profile(struct credentials *c)
     int found = role[0] ? 0 : aws_setting(aws, "aws_access_key_id", keys.id, sizeof keys.id), error = found;
     if (found > 0) error = aws_setting(aws, "aws_secret_access_key", keys.secret, sizeof keys.secret);
     if (found > 0 && error >= 0) error = aws_setting(aws, "aws_session_token", keys.token, sizeof keys.token);
-    if (error < 0) fail(c, error == -EACCES, "the shared files cannot be read: %s", strerror(-error));
-    if (found > 0 && error >= 0) adopt(c, &keys, 0, "the profile");
+    if (error < 0)
+        fail(c, error == -EACCES, "cannot read the AWS credentials or config file: %s", strerror(-error));
+    if (found > 0 && error >= 0) adopt(c, &keys, 0, "the AWS profile");
     for (size_t i = 0; !found && i < ARRAY_LEN(others); i++)
         if ((found = aws_setting(aws, others[i], role, sizeof role)) != 0)
-            fail(c, true, "the profile has %s; weft takes only keys or a web identity from it", others[i]);
+            fail(c, true,
+                 "the AWS profile uses %s, but weft supports only access keys or a web identity in a profile",
+                 others[i]);
     return found != 0;
 }
 
@@ -224,7 +232,7 @@ static void go_on_with_instance(struct credentials *c, char *body)
     http_print(&path, "/latest/meta-data/iam/security-credentials/");
     if (c->step == CREDENTIALS_ROLE) http_escape(&path, body, "+=,@");
     if (!http_is_word(body) || strlen(body) >= sizeof c->session || path.is_cut)
-        return fail(c, false, "the answer of %s makes no sense", sources[c->step]);
+        return fail(c, false, "malformed response from %s", sources[c->step]);
     if (c->step == CREDENTIALS_SESSION) strcpy(c->session, body);
     ask(c, c->step + 1, "GET", bytes, "x-aws-ec2-metadata-token", c->session);
 }
@@ -235,15 +243,15 @@ bool credentials_go_on(struct credentials *c)
     char code[64];
     if (!answer) return false;
     if (answer->error && c->step == CREDENTIALS_SESSION && !c->issue) {
-        fail(c, false, "AWS_ACCESS_KEY_ID is not set, no profile has keys, and %s says: %s", sources[c->step],
-             answer->why);
+        fail(c, false, "AWS_ACCESS_KEY_ID is not set, no profile has keys, and the request to %s failed: %s",
+             sources[c->step], answer->why);
     } else if (answer->error) {
         fail(c, answer->error == -EKEYREJECTED, "%s: %s", sources[c->step], answer->why);
     } else if (answer->status != 200) {
         aws_xml((struct slice){answer->body, answer->body_len}, "Code", code, sizeof code);
-        fail(c, answer->status == 403 || answer->status == 404, "%s answers %d %s", sources[c->step],
+        fail(c, answer->status == 403 || answer->status == 404, "%s returned HTTP %d %s", sources[c->step],
              answer->status,
-             c->step == CREDENTIALS_ROLE && answer->status == 404 ? "(it has no role)" : code);
+             c->step == CREDENTIALS_ROLE && answer->status == 404 ? "(the instance has no IAM role)" : code);
     } else if (c->step == CREDENTIALS_SESSION || c->step == CREDENTIALS_ROLE) {
         go_on_with_instance(c, answer->body);
     } else {

@@ -337,10 +337,10 @@ struct bucket *folder_open(const char *address, char error[BUCKET_ERROR_MAX])
     size_t len = strlen(address);
     while (len > 0 && address[len - 1] == '/') len--;
     if (address[0] != '/' || len == 0 || len >= ROOT_MAX) {
-        snprintf(
-            error, BUCKET_ERROR_MAX,
-            "file:// must be followed by a folder's whole path, of less than %d bytes: file:///mnt/disk/weft",
-            ROOT_MAX);
+        snprintf(error, BUCKET_ERROR_MAX,
+                 "file:// must be followed by a directory's absolute path, shorter than %d bytes, such as "
+                 "file:///mnt/disk/weft",
+                 ROOT_MAX);
         return NULL;
     }
     struct folder *f = calloc(1, sizeof *f);

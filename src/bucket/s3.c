@@ -180,7 +180,7 @@ static void send_signed(struct s3 *s, int slot, const struct aws_keys *keys)
     aws_sign(&head, &aws, keys, s->aws.region, aws_now_s(&s->aws));
     http_print(&head, "user-agent: weft\r\n");
     if (head.is_cut || path.is_cut || query.is_cut)
-        return bucket_fail(&s->bucket, slot, BUCKET_STAYS, 0, "the request would be too long");
+        return bucket_fail(&s->bucket, slot, BUCKET_STAYS, 0, "the request headers are too long");
     t->issue = s->credentials.issue;
     t->dialect = aws.dialect;
     http_begin(&t->http, &http);
@@ -270,7 +270,7 @@ static void on_refusal(struct s3 *s, int slot, const struct http_answer *answer,
     bool tells_more = message[0] && strcmp(message, code) != 0;
     enum bucket_failure failure = judge(s, slot, answer, code);
     bucket_fail(&s->bucket, slot, failure, (int64_t)(after_s < 3600 ? after_s : 3600) * 1000000,
-                "the store answers %d %s%s%s", answer->status, code, tells_more ? ": " : "",
+                "the store returned HTTP %d %s%s%s", answer->status, code, tells_more ? ": " : "",
                 tells_more ? message : "");
     if (failure == BUCKET_STAYS) s->bucket.stats.refusal_status = answer->status;
 }
@@ -315,7 +315,7 @@ static bool on_look(struct s3 *s, int slot, const struct http_answer *answer, co
         begin_step(s, slot, ASK);
     } else {
         bucket_fail(&s->bucket, slot, BUCKET_PASSES, 0,
-                    "the store has seen another writer, who has left nothing");
+                    "the store reported a conflicting write, but the object does not exist");
     }
     return true;
 }
@@ -407,19 +407,21 @@ static const char *read_page(struct s3 *s, int slot, struct slice body, bool *go
     aws_xml(body, "IsTruncated", word, sizeof word);
     *goes_on = strcmp(word, "true") == 0;
     if ((!*goes_on && strcmp(word, "false") != 0) || !strstr(body.ptr, "</ListBucketResult>"))
-        return "the answer is no listing";
+        return "the response is not a valid object listing";
     if (*goes_on &&
         (!aws_xml(body, "NextContinuationToken", t->page_token, PAGE_TOKEN_MAX) || !t->page_token[0]))
-        return "the listing does not say how it goes on";
+        return "the listing is truncated but has no continuation token";
     while (aws_xml_next(&rest, "Contents", &entry)) {
         uint64_t bytes;
         if (!aws_xml(entry, "Size", word, sizeof word) || !number_parse_u64(word, strlen(word), &bytes))
             return "the listing has an object without a size";
         if (!aws_xml(entry, "Key", key, sizeof key) || strncmp(key, s->address.prefix, prefix_len) != 0)
             continue;
-        if (!bucket_list_add(request_of(s, slot), key + prefix_len, bytes)) return "no memory";
+        if (!bucket_list_add(request_of(s, slot), key + prefix_len, bytes)) return "out of memory";
     }
-    return ++t->pages > request_of(s, slot)->entry_count + PAGES_SPARE ? "the listing does not end" : NULL;
+    return ++t->pages > request_of(s, slot)->entry_count + PAGES_SPARE
+               ? "the listing does not end: the store returns too many pages without objects"
+               : NULL;
 }
 
 static bool on_page(struct s3 *s, int slot, const struct http_answer *answer)

@@ -20,9 +20,10 @@ static const char *parse_parameters(const char *query, parameter_value values[PA
         size_t i = 0;
         while (i < PARAMETERS && strncmp(query, names[i], strlen(names[i])) != 0) i++;
         if (i == PARAMETERS)
-            return "the parameters of s3:// are endpoint, region, style, encryption, kms-key and ca-file";
+            return "unknown URL parameter; s3:// accepts endpoint, region, style, encryption, kms-key and "
+                   "ca-file";
         if (!http_unescape(query + strlen(names[i]), len - strlen(names[i]), values[i], sizeof values[i]))
-            return "a parameter of s3:// is too long, or has a % without two digits";
+            return "a URL parameter is too long, or has a % that is not followed by two hex digits";
     }
     return NULL;
 }
@@ -30,11 +31,12 @@ static const char *parse_parameters(const char *query, parameter_value values[PA
 static const char *parse_place(struct s3_address *address, const char *text, size_t len)
 {
     size_t bucket_len = strspn(text, LOWER "ABCDEFGHIJKLMNOPQRSTUVWXYZ._");
-    if (memchr(text, '@', len)) return "credentials do not belong in the address: set AWS_ACCESS_KEY_ID";
+    if (memchr(text, '@', len))
+        return "the URL must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY "
+               "instead";
     if (!bucket_len || bucket_len >= sizeof address->bucket || text[0] == '.' ||
         (bucket_len < len && text[bucket_len] != '/'))
-        return "s3:// must be followed by the name of a bucket; a host is given as "
-               "?endpoint=https://host:port";
+        return "s3:// must be followed by a bucket name; to set the host, add ?endpoint=https://host:port";
     memcpy(address->bucket, text, bucket_len);
     while (len > bucket_len && text[len - 1] == '/') len--;
     if (len == bucket_len) return NULL;
@@ -43,7 +45,8 @@ static const char *parse_place(struct s3_address *address, const char *text, siz
     snprintf(path, sizeof path, "%.*s/", (int)(len - bucket_len), text + bucket_len);
     if (!http_is_word(path) || strchr(path, '%') || strstr(path, "//") || strstr(path, "/./") ||
         strstr(path, "/../"))
-        return "the prefix may have neither blanks nor % nor parts that are empty, . or ..";
+        return "the prefix must be printable ASCII without spaces or %, and no path segment may be empty, "
+               "'.' or '..'";
     strcpy(address->prefix, path + 1);
     return NULL;
 }
@@ -69,11 +72,11 @@ static const char *use_parameters(struct s3_address *address, struct aws *aws,
     fill_in(aws, values[REGION], "AWS_REGION", "AWS_DEFAULT_REGION", "region");
     if (values[ENDPOINT][0] && (!http_url_parse(values[ENDPOINT], endpoint) || strlen(endpoint->path) > 256 ||
                                 strlen(endpoint->host) > 180 || strchr(endpoint->path, '?')))
-        return "the endpoint must be like https://host or http://host:port";
+        return "the endpoint must be a URL such as https://host or http://host:port";
     size_t len = strlen(endpoint->path);
     if (len > 0 && endpoint->path[len - 1] == '/') endpoint->path[len - 1] = 0;
     if (!aws_set_region(aws, values[REGION][0] ? values[REGION] : "us-east-1"))
-        return "the region must be a name like eu-west-1";
+        return "the region must be a name such as eu-west-1";
     if (*style && strcmp(style, "path") != 0 && strcmp(style, "virtual") != 0)
         return "style must be path or virtual";
     bool fits_certificate = !address->bucket[strspn(address->bucket, LOWER)];
@@ -83,7 +86,7 @@ static const char *use_parameters(struct s3_address *address, struct aws *aws,
     if (*encryption && !is_kms && strcmp(encryption, "AES256") != 0)
         return "encryption must be AES256, aws:kms or aws:kms:dsse";
     if (values[KMS_KEY][0] && (!is_kms || !http_is_word(values[KMS_KEY])))
-        return "kms-key must be a key's ID, ARN or alias, and goes with encryption=aws:kms";
+        return "kms-key must be a key's ID, ARN or alias, and requires encryption=aws:kms or aws:kms:dsse";
     memcpy(address->encryption, encryption, strlen(encryption));
     strcpy(address->kms_key, values[KMS_KEY]);
     strcpy(aws->ca_file, values[CA_FILE]);

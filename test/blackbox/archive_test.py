@@ -248,7 +248,7 @@ def the_second_writer_fences_the_first(t):
     second = bucket.node()
     equal(digest(second), want)
     write(first)
-    wait_until(lambda: b'NOTHING OF THIS NODE REACHES' in first.log(), 10, 'the first one says so')
+    wait_until(lambda: b'THIS NODE HAS STOPPED ARCHIVING' in first.log(), 10, 'the first one says so')
     equal(field(first, 'state'), 'fenced')
     write(first)
     write(second)
@@ -283,20 +283,20 @@ def other_data_and_stale_data_do_not_start(t):
     other.args += bucket.args
     twin = bucket.node('--dir', s.dir, start=False)
     before = bucket.contents()
-    refuses(stale, 'with later data than this node has')
+    refuses(stale, 'with newer data than this node has')
     clone.start()       # without the archive, and its log gets longer than that
     for _ in range(20):
         write(clone, 5)
         moment(clone)
     clone.kill()
     clone.args = s.args
-    refuses(clone, 'with later data than this node has')
+    refuses(clone, 'with newer data than this node has')
     refuses(other, 'by another node')
     refuses(twin, 'Cannot have the folder')
     equal(bucket.contents(), before)
     s.kill()
     shutil.rmtree(os.path.join(bucket.path, 'manifest'))
-    refuses(bucket.node(start=False), 'it has data, but no manifest')
+    refuses(bucket.node(start=False), 'the archive has data objects but no manifest')
 
 
 # ---- a bucket that is away
@@ -354,12 +354,12 @@ def a_backlog_has_a_bound(t):
     at = moment(s)
     save(s)
     wait_until(lambda: len(segments(s)) == 1, 10, 'the log lets go')
-    true(b'more than archive-backlog-size' in s.log(), s.log_tail())
+    true(b'exceeds archive-backlog-size' in s.log(), s.log_tail())
     write(s)
     bucket.come_back()
     equal(shipped(s), bucket.digest())
     equal(bucket.verify()[0], 0)
-    refuses(bucket.node('--restore-at', at, start=False), 'it has nothing from after')
+    refuses(bucket.node('--restore-at', at, start=False), 'the archive has a gap from')
 
 
 # ---- time
@@ -386,14 +386,14 @@ def any_moment_is_restored(t):
     for at, want in history[:2] + history[-1:]:
         equal(bucket.digest('--restore-at', at), want, at)
     before = bucket.contents()
-    refuses(bucket.node('--restore-at', '2001-01-01T00:00:00Z', start=False), 'it reaches back to')
-    refuses(bucket.node('--restore-at', 'yesterday', start=False), 'restore-at is to be like')
+    refuses(bucket.node('--restore-at', '2001-01-01T00:00:00Z', start=False), 'the earliest restorable time is')
+    refuses(bucket.node('--restore-at', 'yesterday', start=False), 'restore-at must be a time such as')
     equal(bucket.contents(), before)
     # The node goes on from there, and what it has left behind stays.
     s = bucket.node('--restore-at', history[1][0])
     equal(digest(s), history[1][1])
     s.kill()
-    refuses(s, 'restore-at is for a node without data')
+    refuses(s, 'restore-at requires a node without data')
     s.args = bucket.args
     write(s.start())
     equal(shipped(s), bucket.digest())
@@ -500,7 +500,7 @@ def the_writer_goes_on_after_a_restore_that_has_failed(t):
     s.restart()
     equal((shipped(s), bucket.digest()), (want, want))
     status, said = bucket.verify()
-    true(status == 1 and 'the log ends too early' in said, said)
+    true(status == 1 and 'the WAL is truncated' in said, said)
 
 
 @suite.test
@@ -516,7 +516,7 @@ def a_damaged_disk_does_not_reach_the_bucket(t):
     flip(max(segments(s)))
     bucket.come_back()
     equal(shipped(s), bucket.digest())
-    true(b'log cannot be read' in s.log(), s.log_tail())
+    true(b'WAL segment cannot be read' in s.log(), s.log_tail())
     equal(bucket.verify()[0], 0)
 
 
@@ -530,7 +530,7 @@ def a_log_that_begins_anew_is_followed(t):
     resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (100000, -1))
     wait_until(lambda: write(s) or s.info()['aof_last_write_status'] == 'err', 10, 'the log fails')
     equal(s.conn()('SET', 'unlogged', 1), b'OK')
-    wait_until(lambda: b'stands still while the log' in s.log(), 10, 'the archive says why it lags')
+    wait_until(lambda: b'is paused because the WAL' in s.log(), 10, 'the archive says why it lags')
     resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (-1, -1))
     equal(shipped(s), bucket.digest())
     equal(field(s, 'images'), '2')
@@ -562,7 +562,7 @@ def a_bucket_that_was_emptied_fills_again(t):
     write(s)
     wait_until(lambda: field(s, 'last_error'), 10, 'a request fails')
     os.mkdir(bucket.path)
-    wait_until(lambda: b'Somebody has deleted' in s.log(), 10, 'it notices')
+    wait_until(lambda: b'deleted from the bucket' in s.log(), 10, 'it notices')
     equal(shipped(s), bucket.digest())
     s.args += ['--archive-grace', '100ms']
     s.restart()
@@ -753,7 +753,7 @@ def a_cluster_leaves_other_data_alone(t):
     wait_until(lambda: member.conn().call('SET', 'a', 1)[0] == '+', 10, 'it serves')
     member.args += bucket.args
     member.restart()
-    wait_until(lambda: b'other data than this cluster' in member.log(), 10, 'it says so')
+    wait_until(lambda: b'data that is not from this cluster' in member.log(), 10, 'it says so')
     equal((field(member, 'state'), bucket.contents()), ('fenced', before))
 
 

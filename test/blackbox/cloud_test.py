@@ -80,7 +80,7 @@ def a_store_without_conditions_is_reported(t):
         write_and_ship(s)
         wait_until(lambda: '\nweft_archive_unfenced 1\n' in metrics(port), PATIENCE_S, 'the metric', 0.2)
         equal(findings(s)['archive-unfenced']['severity'], b'warning')
-        equal(s.log().count(b'knows no conditional writes'), 1)
+        equal(s.log().count(b'does not support conditional writes'), 1)
         t.stop_all()
 
 

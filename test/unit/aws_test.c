@@ -67,12 +67,12 @@ static void addresses(void **state)
         {"b?endpoint=http://h:1/", "AWS_ENDPOINT_URL=http://x", "h:1/b "},
         {"b?style=virtual", "AWS_ENDPOINT_URL_S3=https://h/s3", "b.h:443/s3 "},
         {"b?endpoint=http%3A%2F%2Fh", "", "h:80/b "},
-        {"", "", "name of a bucket"},
-        {"host:9000/b", "", "name of a bucket"},
-        {"key:hush@b/x", "", "credentials do not belong"},
+        {"", "", "followed by a bucket name"},
+        {"host:9000/b", "", "followed by a bucket name"},
+        {"key:hush@b/x", "", "must not contain credentials"},
         {"b/x/../y", "", "the prefix"},
         {"b/x y", "", "the prefix"},
-        {"b?secret=hush", "", "the parameters"},
+        {"b?secret=hush", "", "unknown URL parameter"},
         {"b?endpoint=http://u:hush@h", "", "the endpoint"},
         {"b?region=a%0d%0ab", "", "the region"},
         {"b?style=", "AWS_REGION=a/b", "the region"},
@@ -140,7 +140,7 @@ static void keys_of_a_profile(void **state)
     user_destroy(u);
     u = USER("", "AWS_CONFIG_FILE=config");
     store_file(u, "config", "[default]\nrole_arn=r\naws_access_key_id=ID\naws_secret_access_key=hush\n");
-    assert_refused(u, "the profile has role_arn");
+    assert_refused(u, "the AWS profile uses role_arn");
 }
 
 static void keys_of_a_web_identity(void **state)
@@ -161,7 +161,7 @@ static void keys_of_a_web_identity(void **state)
     struct talk *again = web_answer(u->web, 403, "", "<Code>AccessDenied</Code><Message>hush2</Message>");
     assert_int_equal(user_ask(u, get), BUCKET_REFUSED);
     assert_has(again->request, "WebIdentityToken=hush2");
-    assert_has(bucket_stats(u->bucket)->error, "STS answers 403 AccessDenied");
+    assert_has(bucket_stats(u->bucket)->error, "STS returned HTTP 403 AccessDenied");
     user_destroy(u);
 }
 
@@ -189,8 +189,8 @@ static void keys_of_a_container_are_renewed_in_time(void **state)
     assert_int_equal(bucket_stats(u->bucket)->failures, 0);
     user_destroy(u);
     assert_refused(USER("", "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1.example.com/"),
-                   "on this machine");
-    assert_refused(USER("", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=.example.com/"), "on this machine");
+                   "with a loopback");
+    assert_refused(USER("", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=.example.com/"), "with a loopback");
 }
 
 static void a_missing_right_costs_no_keys(void **state)
@@ -225,7 +225,7 @@ static void keys_of_the_instance(void **state)
     user_wait(u, 95);
     web_answer(u->web, 200, "", "hush=");
     web_answer(u->web, 404, "", "");
-    assert_refused(u, "it has no role");
+    assert_refused(u, "the instance has no IAM role");
 }
 
 /* ---- answers ---- */
@@ -260,7 +260,7 @@ static void only_no_such_key_is_absent(void **state)
     web_answer(u->web, 404, "", "<html>a proxy's page</html>");
     assert_int_equal(user_ask(u, get), BUCKET_REFUSED);
     web_answer(u->web, 404, "", "<Code>NoSuchBucket</Code><Message>a\r\nb</Message>");
-    assert_refused(u, "cannot read 'n': the store answers 404 NoSuchBucket: a??b");
+    assert_refused(u, "cannot read 'n': the store returned HTTP 404 NoSuchBucket: a??b");
 }
 
 static void a_refusal_does_not_undo_an_earlier_try(void **state)

@@ -74,11 +74,11 @@ static void complain(struct archive *a)
                       (a->main.awaits_bucket || a->imager.awaits_bucket);
     if (a->complained_us && a->now_us < a->complained_us + COMPLAIN_US) return;
     if (has_given_up(a) && archive_start(a) != ARCHIVE_START_REFUSED)
-        archive_say(a, CONFIG_LOG_WARNING, "NOTHING OF THIS NODE REACHES THE ARCHIVE ANY MORE: %s", a->why);
+        archive_say(a, CONFIG_LOG_WARNING, "THIS NODE HAS STOPPED ARCHIVING: %s", a->why);
     else if (is_failing)
-        archive_say(a, CONFIG_LOG_WARNING, "The archive's bucket fails, and %s: %s",
-                    archive_start(a) == ARCHIVE_START_WAITS ? "it is tried again"
-                                                            : "the log waits on the disk",
+        archive_say(a, CONFIG_LOG_WARNING, "Requests to the archive's bucket are failing (%s): %s",
+                    archive_start(a) == ARCHIVE_START_WAITS ? "retrying"
+                                                            : "retrying; the WAL is kept on disk meanwhile",
                     stats->error);
     else
         return;
@@ -154,7 +154,7 @@ static void run_main(struct archive *a)
     if (archive_start(a) != ARCHIVE_START_WAITS) return;
     archive_say(a, CONFIG_LOG_WARNING, "Cannot %s the archive: %s",
                 !a->log       ? "verify"
-                : a->has_data ? "go on with"
+                : a->has_data ? "resume"
                               : "restore from",
                 a->why);
     archive_decide(a, ARCHIVE_START_REFUSED);
@@ -185,9 +185,10 @@ static void quit(struct archive *a)
     a->quits = a->looks_again = true;
     bucket_stop(a->bucket);
     if (a->is_shipped && !a->main.fiber)
-        archive_say(a, CONFIG_LOG_NOTICE, "The archive has everything");
+        archive_say(a, CONFIG_LOG_NOTICE, "All changes have been archived");
     else if (view.number && state != ARCHIVE_STANDS_BY && state != ARCHIVE_READ_ONLY)
-        archive_say(a, CONFIG_LOG_WARNING, "The archive lacks the last changes: they are in %s only",
+        archive_say(a, CONFIG_LOG_WARNING,
+                    "The latest changes were not archived: they exist only in %s. Keep that directory",
                     a->folder);
 }
 
@@ -235,8 +236,8 @@ static void trace_upload(struct archive *a, const struct call *call)
               span_keep(span, (struct slice){request->name, strlen(request->name)}, false));
     span_number(span, SLICE("weft.bytes"), (int64_t)request->body_len);
     if (request->outcome != BUCKET_DONE)
-        span_fail(span,
-                  request->outcome == BUCKET_EXISTS ? "its name is taken" : bucket_stats(a->bucket)->error);
+        span_fail(span, request->outcome == BUCKET_EXISTS ? "the object already exists"
+                                                          : bucket_stats(a->bucket)->error);
     span_end(span, a->now_us);
 }
 
@@ -247,7 +248,8 @@ static void take_answers(struct archive *a)
         ((struct call *)request->user)->is_out = false;
         if (request->verb == BUCKET_PUT && spans_are_on(a->host.spans)) trace_upload(a, request->user);
         if (is_clear && request->user != &a->mark.deletion && request->user != &a->sweeper.call) {
-            if (a->has_complained) archive_say(a, CONFIG_LOG_NOTICE, "The archive's bucket answers again");
+            if (a->has_complained)
+                archive_say(a, CONFIG_LOG_NOTICE, "Requests to the archive's bucket succeed again");
             a->has_complained = false;
             status_note_answer(a, request->user);
             a->answered_us = a->now_us;
@@ -295,8 +297,9 @@ static bool read_duration(const char *name, const struct config_text *text, int6
                           char error[ARCHIVE_SENTENCE_MAX])
 {
     if (moment_read_duration(text->ptr, us) && *us >= least_us) return true;
-    snprintf(error, ARCHIVE_SENTENCE_MAX, "%s is to be like 500ms, 10s, 5m, 12h or 7d, and at least %lldms",
-             name, (long long)least_us / 1000);
+    snprintf(error, ARCHIVE_SENTENCE_MAX,
+             "%s must be a duration such as 500ms, 10s, 5m, 12h or 7d, and at least %lldms", name,
+             (long long)least_us / 1000);
     return false;
 }
 
@@ -314,13 +317,13 @@ static bool read_settings(struct archive *a, const struct config *config, char e
     if (config->restore_at.len &&
         !(moment_read(config->restore_at.ptr, &s->restore_ms) && s->restore_ms > 0)) {
         snprintf(error, ARCHIVE_SENTENCE_MAX,
-                 "restore-at is to be like 2026-11-23T04:05:06Z or 2026-11-23T05:05:06+01:00, or seconds "
-                 "since 1970");
+                 "restore-at must be a time such as 2026-11-23T04:05:06Z or 2026-11-23T05:05:06+01:00, or a "
+                 "Unix time in seconds");
         return false;
     }
     if (s->restore_ms && a->has_data) {
         snprintf(error, ARCHIVE_SENTENCE_MAX,
-                 "restore-at is for a node without data. Move %.500s away, or start without restore-at",
+                 "restore-at requires a node without data. Move %.500s away, or start without restore-at",
                  a->folder);
         return false;
     }
@@ -357,7 +360,7 @@ struct archive *archive_create(const struct archive_host *host, struct io *io, c
                                char error[ARCHIVE_SENTENCE_MAX])
 {
     struct archive *a = calloc(1, sizeof *a);
-    snprintf(error, ARCHIVE_SENTENCE_MAX, "No memory for the archive");
+    snprintf(error, ARCHIVE_SENTENCE_MAX, "Cannot start the archive: out of memory");
     if (!a) return NULL;
     a->host = *host;
     a->io = io;

@@ -64,7 +64,7 @@ static bool is_empty(struct archive *a)
     if (!task_list(&a->main, MANIFEST_DATA_FOLDER, name)) return false;
     for (size_t i = 0; i < page->entry_count; i++)
         if (manifest_read_data_name(page->entries[i].name, &source, &index))
-            return archive_fail(a, "it has data, but no manifest");
+            return archive_fail(a, "the archive has data objects but no manifest");
     return true;
 }
 
@@ -83,7 +83,7 @@ static bool read_newest(struct archive *a, uint64_t newest, int tries)
     if (!find_newest(a, newest, &later)) return false;
     if (later != newest && tries > 1)
         return read_newest(a, later, tries - 1); /* it has taken so long that they were deleted */
-    return archive_fail(a, "manifest %" PRIu64 " cannot be read, nor those before it", newest);
+    return archive_fail(a, "manifest %" PRIu64 " and the manifests before it are missing or damaged", newest);
 }
 
 bool lead_look(struct archive *a)
@@ -104,7 +104,7 @@ static bool is_fenced(struct archive *a)
 {
     a->self.term = 0;
     a->report.state = ARCHIVE_FENCED;
-    return archive_fail(a, "another process has begun to write it");
+    return archive_fail(a, "another process has taken over the archive");
 }
 
 static bool confirm(struct archive *a, uint64_t number)
@@ -183,7 +183,7 @@ bool lead_store_ticket(struct archive *a)
     for (bool is_news = true;
          (error = tickets_add(a->io, a->folder, &a->tickets, a->ticket, a->stored.head.ticket)) != 0;
          is_news = false) {
-        archive_fail(a, "The archive waits until %.500s/" LOG_TICKETS " can be written: %s", a->folder,
+        archive_fail(a, "Archiving is paused until %.500s/" LOG_TICKETS " can be written: %s", a->folder,
                      strerror(-error));
         if (is_news) archive_warn(a);
         if (!task_sleep(&a->main, a->settings.interval_us)) return false;
@@ -223,14 +223,14 @@ static bool may_write(struct archive *a)
     if (!a->stored.number || a->settings.takes_over || (own && head->reached <= own->end)) return true;
     a->report.state = ARCHIVE_FENCED;
     if (a->settings.imports)
-        return archive_fail(
-            a, "it has data. To make what is imported its newest state, add `--archive-take-over yes`");
+        return archive_fail(a, "the archive already has data. To make the imported data its newest state, "
+                               "add `--archive-take-over yes`");
     return archive_fail(a,
-                        "it was written last (at %s) %s. To restore from it, move %.300s away; to make this "
-                        "node's data its newest state, start with `--archive-take-over yes`",
+                        "the archive was last written (at %s) %s. To restore from it, move %.300s away; to "
+                        "make this node's data its newest state, start with `--archive-take-over yes`",
                         moment_write(head->time_ms, text),
-                        own ? "with later data than this node has"
-                            : "by another node, or a later life of this one",
+                        own ? "with newer data than this node has"
+                            : "by another node, or by a later run of this one",
                         a->folder);
 }
 
@@ -254,7 +254,7 @@ static bool has_nothing(const struct archive *a)
 static bool go_on_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why)
 {
     if (!a->settings.is_read_only && !lead_store_ticket(a)) return false;
-    archive_say(a, level, "Nothing is restored: %s", why);
+    archive_say(a, level, "Not restoring from the archive: %s", why);
     archive_decide(a, start);
     return true;
 }
@@ -263,7 +263,8 @@ static bool go_on_empty(struct archive *a, enum archive_start start, enum config
 static bool is_deserted(struct archive *a, bool *deserted)
 {
     uint64_t number = a->stored.number;
-    archive_say(a, CONFIG_LOG_NOTICE, "Waiting %.0f s for a sign of life from the archive's cluster",
+    archive_say(a, CONFIG_LOG_NOTICE,
+                "Waiting up to %.0f s to see whether another cluster member is writing the archive",
                 2 * (double)a->settings.lease_us / 1e6);
     for (int i = 0; i < 8 && a->stored.number == number; i++)
         if (!task_sleep(&a->main, a->settings.lease_us / 4) || !lead_look(a)) return false;
@@ -281,13 +282,13 @@ static bool fill_folder(struct archive *a)
         if (is_member && !is_deserted(a, &deserted)) return false;
         if (!deserted)
             return go_on_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
-                               "another member writes the archive, and has the data");
+                               "another member is writing it, so this node will sync from the cluster");
         if (a->settings.is_read_only ? read_recent(a) : claim(a, !has_nothing(a))) break;
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
     if (has_nothing(a) && a->stored.head.chain)
         return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_WARNING,
-                           "the archive's first image has not been finished");
+                           "its first snapshot was never completely uploaded");
     if (has_nothing(a))
         return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_NOTICE, "the archive is empty");
     if (!restore_run(a)) return false;
@@ -317,11 +318,11 @@ static void compare_age(struct archive *a, int64_t own_ms)
     const struct manifest_head *head = &a->stored.head;
     a->has_compared = true;
     if (!head->image_count || head->changed_ms <= own_ms + a->settings.lease_us / 1000) return;
-    archive_fail(
-        a,
-        "THIS CLUSTER HAS BEGUN WITH OLDER DATA (%s) THAN ITS ARCHIVE HAS (%s). To get that back, stop all "
-        "members, empty them, and start them with `--restore-at` the second time",
-        moment_write(own_ms, own), moment_write(head->changed_ms, archived));
+    archive_fail(a,
+                 "THIS CLUSTER STARTED WITH OLDER DATA (%s) THAN ITS ARCHIVE HAS (%s). To restore the newer "
+                 "data, stop all members, empty their data directories, and start them with `--restore-at` "
+                 "set to the second of these times",
+                 moment_write(own_ms, own), moment_write(head->changed_ms, archived));
     archive_warn(a);
 }
 
@@ -346,9 +347,9 @@ static bool stand_by(struct archive *a)
         if (!is_free) continue;
         if (!lead_is_of_cluster(a, standing.lineage)) {
             a->report.state = ARCHIVE_FENCED;
-            return archive_fail(a,
-                                "it holds other data than this cluster's. To make this cluster's its newest "
-                                "state, start a member with `--archive-take-over yes`");
+            return archive_fail(
+                a, "the archive holds data that is not from this cluster. To make this cluster's data its "
+                   "newest state, start a member with `--archive-take-over yes`");
         }
         a->lineage = standing.lineage;
         if (claim(a, false)) return true;
@@ -362,13 +363,13 @@ static bool be_member(struct archive *a)
 {
     a->has_compared = a->self.term != 0; /* it has restored */
     while (a->self.term || stand_by(a)) {
-        archive_say(a, CONFIG_LOG_NOTICE, "This member writes the archive");
+        archive_say(a, CONFIG_LOG_NOTICE, "This member is now the archive's writer");
         bool has_ended = ship_run(a);
         if (has_ended && archive_is_last(a)) return true;
         if (!has_ended && a->report.state != ARCHIVE_FENCED) return false;
         a->self.term = 0;
-        archive_say(a, CONFIG_LOG_NOTICE, "This member writes the archive no more: %s",
-                    has_ended ? "it has joined a cluster anew" : a->why);
+        archive_say(a, CONFIG_LOG_NOTICE, "This member is no longer the archive's writer: %s",
+                    has_ended ? "it is rejoining a cluster with a full sync" : a->why);
     }
     return a->report.state == ARCHIVE_STANDS_BY && atomic_load(&a->stop);
 }
@@ -384,7 +385,7 @@ bool lead_run(struct archive *a)
     if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->settings.is_read_only) {
         if (a->has_data)
-            archive_say(a, CONFIG_LOG_NOTICE, "Nothing is restored: this node has data of its own");
+            archive_say(a, CONFIG_LOG_NOTICE, "Not restoring from the archive: this node already has data");
         a->report.state = ARCHIVE_READ_ONLY;
         return true;
     }

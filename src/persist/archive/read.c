@@ -23,7 +23,7 @@ static enum read_result await_object(struct archive *a, struct call *call, struc
         switch (manifest_unseal(request->name, request->data, request->data_len, body)) {
         case MANIFEST_SOUND: return READ_SOUND;
         case MANIFEST_TOO_NEW:
-            archive_fail(a, "%s was written by a later version of weft", request->name);
+            archive_fail(a, "%s was written by a newer version of weft", request->name);
             return READ_FAILED;
         case MANIFEST_DAMAGED: break;
         }
@@ -87,7 +87,7 @@ static enum read_result damaged(struct archive *a, const char *what)
 static enum read_result add_recent(struct archive *a, struct slice body)
 {
     if (!manifest_read(&body, NULL) || a->recent.len + body.len > MANIFEST_OBJECT_MAX)
-        return damaged(a, "a manifest makes no sense");
+        return damaged(a, "a manifest is malformed");
     if (!task_reserve(&a->main, &a->recent, body.len)) return READ_FAILED;
     memcpy(a->recent.bytes + a->recent.len, body.ptr, body.len);
     a->recent.len += body.len;
@@ -111,7 +111,7 @@ bool read_recent(struct archive *a)
     if (a->self.term && !lead_keep(a))
         return false; /* it has taken long, and a later writer has deleted them */
     a->is_recent_cut = true;
-    archive_say(a, CONFIG_LOG_WARNING, "In the archive, %s", a->why);
+    archive_say(a, CONFIG_LOG_WARNING, "Cannot read the end of the archived WAL: %s", a->why);
     return true;
 }
 
@@ -134,11 +134,11 @@ static enum read_result take_part(struct archive *a, struct reading *r, const st
     bool is_first = part->number == r->image->number && part->run == r->image->run;
     if (file.is_image != r->is_image || !(walk->file.number || is_first) ||
         !walk_go_to(walk, &file, part->at))
-        return damaged(a, "a part of the data is missing");
+        return damaged(a, "part of a snapshot or WAL segment is missing");
     if (!task_reserve(&a->main, plain, part->bytes)) return READ_FAILED;
     size_t len = ZSTD_decompressDCtx(a->unpacker, plain->bytes, part->bytes, packed.ptr, packed.len);
     int64_t taken = len == part->bytes ? walk_take(walk, plain->bytes, len) : -1;
-    if (taken < 0) return damaged(a, "a part of the data is not what was written");
+    if (taken < 0) return damaged(a, "part of a snapshot or WAL segment is damaged");
     if (taken && r->sink && !r->sink(a, walk, part->at, plain->bytes, (size_t)taken)) return READ_FAILED;
     a->report.restored_bytes += len;
     r->is_over = walk->is_cut || walk->whole.number >= r->enough;
@@ -151,7 +151,7 @@ static enum read_result take_parts(struct archive *a, struct reading *r, struct 
     while (parts.len && result == READ_SOUND && !r->is_over) {
         struct manifest_part part;
         struct slice packed;
-        if (!manifest_next_part(&parts, &part, &packed)) return damaged(a, "an object makes no sense");
+        if (!manifest_next_part(&parts, &part, &packed)) return damaged(a, "an object is malformed");
         if (part.chain > r->image->chain)
             r->is_over = true;
         else if (part.chain == r->image->chain && part.number >= r->image->number)
@@ -179,7 +179,7 @@ enum read_result read_image(struct archive *a, const struct manifest_image *imag
     a->fetch.source = image->source;
     fetch_begin(a, FETCH_IMAGE, 0, image->objects);
     enum read_result result = take_objects(a, &r);
-    return result == READ_SOUND && !a->walk.has_ended ? damaged(a, "an image ends too early") : result;
+    return result == READ_SOUND && !a->walk.has_ended ? damaged(a, "a snapshot is truncated") : result;
 }
 
 enum read_result read_log(struct archive *a, const struct manifest_image *image, int64_t until_ms,
@@ -198,6 +198,6 @@ enum read_result read_log(struct archive *a, const struct manifest_image *image,
     uint64_t last = image->last ? image->last : head->end.number, number = a->walk.whole.number;
     bool is_short = number < last || (a->is_recent_cut && !image->last);
     bool is_enough = a->walk.is_cut || number >= enough;
-    return (is_short && !is_enough) || number < image->needs ? damaged(a, "the log ends too early")
+    return (is_short && !is_enough) || number < image->needs ? damaged(a, "the WAL is truncated")
                                                              : READ_SOUND;
 }

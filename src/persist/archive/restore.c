@@ -76,14 +76,17 @@ static bool add_advice(struct archive *a, const char *advice)
 
 static bool fetch_files(struct archive *a, const struct manifest_image *image)
 {
-    static const char earlier[] = "`--restore-at` with an earlier time may do without that";
+    static const char earlier[] =
+        "Try `--restore-at` with an earlier time, which may not need the damaged data";
     enum read_result result = read_image(a, image, write_bytes);
     if (result != READ_SOUND) return result == READ_DAMAGED && add_advice(a, earlier);
     result = read_log(a, image, a->settings.restore_ms, UINT64_MAX, write_bytes);
     if (result != READ_DAMAGED) return result == READ_SOUND;
     if (a->walk.whole.number < image->needs) return add_advice(a, earlier);
-    if (!a->settings.repairs) return add_advice(a, "Start with `--repair yes` to go on without what follows");
-    archive_say(a, CONFIG_LOG_WARNING, "In the archive, %s: what follows is left out", a->why);
+    if (!a->settings.repairs)
+        return add_advice(a, "Start with `--repair yes` to discard the WAL from there on");
+    archive_say(a, CONFIG_LOG_WARNING, "The archive is damaged: %s. Restoring without the rest of the WAL",
+                a->why);
     return true;
 }
 
@@ -101,10 +104,11 @@ static bool is_in_gap(struct archive *a, const struct manifest_image *image)
     char from[MOMENT_TEXT_MAX], to[MOMENT_TEXT_MAX];
     if (!image->last || a->settings.restore_ms <= image->until_ms) return false;
     bool is_last = image == manifest_last_image(&a->stored);
-    archive_fail(a,
-                 "it has nothing from after %s until %s: either nothing changed, or that was not archived. "
-                 "`--restore-at` the first of these times gives the last state that it has from before",
-                 moment_write(image->until_ms, from), is_last ? "now" : moment_write(image[1].from_ms, to));
+    archive_fail(
+        a,
+        "the archive has a gap from %s until %s: either nothing changed, or the changes were not archived. "
+        "To restore the last state before the gap, pass the first of these times to `--restore-at`",
+        moment_write(image->until_ms, from), is_last ? "now" : moment_write(image[1].from_ms, to));
     return true;
 }
 
@@ -115,9 +119,10 @@ const struct manifest_image *restore_choose(struct archive *a)
     int64_t at_ms = a->settings.restore_ms;
     while (image && at_ms && image->from_ms > at_ms) image = image > a->stored.images ? image - 1 : NULL;
     if (!a->stored.head.image_count)
-        archive_fail(a, "it holds nothing");
+        archive_fail(a, "the archive contains no snapshot");
     else if (!image)
-        archive_fail(a, "it reaches back to %s only", moment_write(a->stored.images[0].from_ms, text));
+        archive_fail(a, "the earliest restorable time is %s",
+                     moment_write(a->stored.images[0].from_ms, text));
     return image && !is_in_gap(a, image) ? image : NULL;
 }
 
@@ -143,7 +148,7 @@ bool restore_run(struct archive *a)
     if (!is_here || !store_tickets(a) || !name_image(a, &image)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
     a->report.downloaded_bytes = a->report.download_bytes;
-    archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the log ends at %s",
+    archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the WAL ends at %s",
                 (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));
     return true;
 }

@@ -177,7 +177,7 @@ static void keep_from(struct archive *a, uint64_t segment)
 static void end_chain(struct archive *a, uint64_t number, const char *why)
 {
     if (why) {
-        archive_fail(a, "%s: the archive goes on with a new image", why);
+        archive_fail(a, "%s. Archiving continues with a new snapshot", why);
         archive_warn(a);
     }
     task_close(&a->main);
@@ -223,7 +223,7 @@ static void resume_chain(struct archive *a, const struct log_view *view)
     }
     io_file_read(a->main.file, &block, sizeof block, end->block_at, &a->main);
     if (task_await_file(&a->main) != sizeof block || block.crc != end->crc || block.number != end->number) {
-        end_chain(a, 0, "This node's log is not the one that was shipped");
+        end_chain(a, 0, "The local WAL does not match the archived WAL");
         return;
     }
     a->walk = (struct walk){0};
@@ -242,7 +242,8 @@ static bool merge(struct archive *a)
     if (a->recent.len > ENVELOPE) {
         manifest_data_name(&source, head->packs, name);
         if (!manifest_add_pack(&a->next, &source))
-            return archive_fail(a, "too many writers in a row have finished no image");
+            return archive_fail(a,
+                                "too many consecutive writers stopped before they had uploaded a snapshot");
         if (MUTANT(manifest_before_pack) && !lead_commit(a)) return false;
         if (!task_put(&a->main, name, &a->recent, false)) return false;
     }
@@ -334,7 +335,7 @@ static bool take_log(struct archive *a, const struct log_view *view)
     if (a->is_overrun)
         end_chain(a, 0, NULL);
     else
-        end_chain(a, walk->file.number + 1, "A segment of this node's log cannot be read");
+        end_chain(a, walk->file.number + 1, "A local WAL segment cannot be read");
     return true;
 }
 
@@ -361,7 +362,7 @@ static bool follow(struct archive *a, const struct log_view *view)
     if (a->follows && view->segment.run != a->walk.file.run) end_chain(a, 0, NULL);
     if (upload->state == UPLOAD_FAILED && !manifest_is_based(&a->next))
         end_chain(a, upload->image.number + 1,
-                  view->image > upload->image.number ? NULL : "An image cannot be read");
+                  view->image > upload->image.number ? NULL : "A local snapshot cannot be read");
     if (upload->state == UPLOAD_FAILED) upload->state = UPLOAD_NONE;
     if (!a->follows) begin_chain(a, view);
     if (!a->follows) return true;
@@ -388,12 +389,17 @@ static bool check_bucket(struct archive *a)
         manifest_data_name(&next->images[0].source, 0, name);
         if (!task_probe(&a->main, name, &has_image)) return false;
         if (has_image || next->head.image_count == 1) break;
-        archive_fail(a, "Somebody has deleted %s: the archive does not reach back as far any more", name);
+        archive_fail(a,
+                     "%s was deleted from the bucket, so the oldest snapshot can no longer be restored. "
+                     "Check the bucket's lifecycle rules",
+                     name);
         archive_warn(a);
         manifest_retain(next, next->head.image_count - 1u);
     }
     if (is_witnessed && (has_image || !manifest_is_based(next))) return true;
-    end_chain(a, 0, "Somebody has deleted what the archive's newest state needs");
+    end_chain(a, 0,
+              "Objects that the archive's newest state needs were deleted from the bucket (check its "
+              "lifecycle rules)");
     a->is_recent_cut = true; /* for readers, perhaps */
     return true;
 }
@@ -409,7 +415,7 @@ static enum round ship_round(struct archive *a, bool *is_first)
     uint64_t epoch = await_sync(a);
     int error = atomic_load(&a->log->error);
     if (error && error != a->log_error) {
-        archive_fail(a, "The archive stands still while the log in %.500s fails: %s", a->folder,
+        archive_fail(a, "Archiving is paused because the WAL in %.500s failed: %s", a->folder,
                      strerror(-error));
         archive_warn(a);
     }
@@ -524,10 +530,10 @@ void ship_watch(struct archive *a)
     int64_t room = (int64_t)(2 * view.image_bytes + ROOM_SEGMENTS * view.segment_bytes);
     if (!is_much && io_disk_free(a->io, a->folder) >= room) return;
     archive_say(a, CONFIG_LOG_WARNING,
-                "%.1f MB of the log wait for the archive, and %s: they are dropped. It will go on with a new "
-                "image, and lack the moments in between",
+                "Dropping %.1f MB of WAL that is not yet archived, because %s. Archiving continues with a "
+                "new snapshot, and the archive will have a gap",
                 (double)report->held_bytes / 1e6,
-                is_much ? "that is more than archive-backlog-size" : "the disk is nearly full");
+                is_much ? "the backlog exceeds archive-backlog-size" : "the disk is nearly full");
     a->is_overrun = true;
     keep_from(a, LOG_KEEPS_NOTHING);
 }

@@ -74,9 +74,10 @@ static void warn_of_store(struct archive *a)
     const struct bucket_stats *stats = bucket_stats(a->bucket);
     if (stats->fence == BUCKET_FENCE_MISSING && !a->has_warned_of_fence) {
         a->has_warned_of_fence = true;
-        archive_say(a, CONFIG_LOG_WARNING,
-                    "The archive's store knows no conditional writes: two writers may both go on, and damage "
-                    "it. Make sure that only one node or cluster uses this archive-url");
+        archive_say(
+            a, CONFIG_LOG_WARNING,
+            "The archive's object store does not support conditional writes, so two simultaneous writers "
+            "could damage the archive. Make sure that only one node or cluster uses this archive-url");
     }
     if (stats->delete_markers && !a->has_warned_of_versions) {
         a->has_warned_of_versions = true;

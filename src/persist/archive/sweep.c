@@ -60,9 +60,10 @@ static void sweep_folder(struct archive *a, const char *folder)
         mark->entries = NULL;
     }
     if (mark->refused)
-        archive_say(a, CONFIG_LOG_WARNING,
-                    "%u objects in the archive's %s cannot be deleted, and cost money: %s", mark->refused,
-                    folder, bucket_stats(a->bucket)->error);
+        archive_say(
+            a, CONFIG_LOG_WARNING,
+            "Cannot delete %u obsolete objects under %s in the archive, so they still use storage: %s",
+            mark->refused, folder, bucket_stats(a->bucket)->error);
 }
 
 void sweep_run(struct archive *a)

@@ -32,7 +32,7 @@ static bool verify_image(struct archive *a, const struct manifest_image *image, 
     if (plays && read_log(a, image, a->settings.restore_ms, UINT64_MAX, play) != READ_SOUND) return false;
     if ((!plays || a->walk.is_cut) && read_log(a, image, 0, enough, NULL) != READ_SOUND) return false;
     int64_t to_ms = goes_on ? image[1].from_ms : a->walk.whole.time_ms;
-    archive_say(a, CONFIG_LOG_NOTICE, "Sound: an image of %.1f MB and its log, from %s to %s",
+    archive_say(a, CONFIG_LOG_NOTICE, "Verified: a snapshot of %.1f MB and its WAL, from %s to %s",
                 (double)image->bytes / 1e6, moment_write(image->from_ms, from),
                 moment_write(to_ms > image->from_ms ? to_ms : image->from_ms, to));
     return true;
@@ -47,10 +47,10 @@ bool verify_run(struct archive *a)
     for (const struct manifest_image *image = a->stored.images; image <= manifest_last_image(&a->stored);
          image++) {
         if (verify_image(a, image, image == chosen)) continue;
-        archive_say(a, CONFIG_LOG_WARNING, "Not sound: the image of %s or its log: %s",
+        archive_say(a, CONFIG_LOG_WARNING, "Verification failed for the snapshot of %s or its WAL: %s",
                     moment_write(image->from_ms, text), a->why);
         failed++;
     }
-    return !failed || archive_fail(a, "%u of its %u images cannot be restored with all their log", failed,
+    return !failed || archive_fail(a, "%u of %u snapshots cannot be restored with their complete WAL", failed,
                                    a->stored.head.image_count);
 }
