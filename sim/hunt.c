@@ -114,10 +114,10 @@ static struct trace *open_trace(const struct hunt_options *hunt)
 
 static void print_counts(const struct run_result *result)
 {
-    printf("ran       %.1f virtual s and %.1f of nights, %" PRIu64 " steps, %" PRIu64 " turns, %" PRIu64
-           " commands answered, %" PRIu64 " with an error\n",
-           (double)result->virtual_us / 1e6, (double)result->night_us / 1e6, result->steps, result->turns, result->commands + result->errors,
-           result->errors);
+    printf("ran       %.1f virtual s (and %.1f s idle), %" PRIu64 " steps, %" PRIu64
+           " loop iterations, %" PRIu64 " commands answered, %" PRIu64 " with an error\n",
+           (double)result->virtual_us / 1e6, (double)result->night_us / 1e6, result->steps, result->turns,
+           result->commands + result->errors, result->errors);
     printf("fired    ");
     for (int i = 0; i < PROCESS_FAULTS; i++)
         if (result->process_fired[i])
@@ -166,7 +166,7 @@ int hunt_one(const struct hunt_options *hunt)
                     failed ? result.finding.complaint : "every oracle held");
     if (!hunt->quiet) {
         print_counts(&result);
-        printf("took      %.3f s of CPU time for %.0f times as much virtual time\n", seconds,
+        printf("took      %.3f s of CPU time; virtual time ran %.0f times as fast\n", seconds,
                (double)result.virtual_us / 1e6 / seconds);
     }
     if (failed) print_finding(hunt, &result);
@@ -281,25 +281,26 @@ static void report(struct totals *totals)
     if (!totals->seeds) return;
     qsort(totals->ratios, totals->seeds, sizeof *totals->ratios, compare_doubles);
     printf("%" PRIu64 " seeds, %" PRIu64
-           " failed; %.0f seeds per core-hour; virtual to CPU time: median %.0f, in sum %.0f\n",
+           " failed; %.0f seeds per core-hour; virtual to CPU time: median %.0f, overall %.0f\n",
            totals->seeds, totals->failed, (double)totals->seeds / totals->real_s * 3600,
            totals->ratios[totals->seeds / 2], totals->virtual_s / totals->real_s);
-    printf("%" PRIu64 " commands, %" PRIu64 " with an error; %" PRIu64 " steps, %" PRIu64 " turns; %" PRIu64
-           " histories undecided\n",
+    printf("%" PRIu64 " commands, %" PRIu64 " with an error; %" PRIu64 " steps, %" PRIu64
+           " loop iterations; %" PRIu64 " histories undecided\n",
            totals->commands + totals->errors, totals->errors, totals->steps, totals->turns,
            totals->undecided);
     printf("faults fired:\n");
     for (int i = 0; i < PROCESS_FAULTS; i++)
         printf("  %-24s %" PRIu64 "\n", process_fault_kinds[i].name, totals->process_fired[i]);
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++) {
-        if (io_sim_fault_row((enum io_sim_fault)i)->group == IO_SIM_STORE && !totals->world_fired[i]) continue; /* --archive */
+        if (io_sim_fault_row((enum io_sim_fault)i)->group == IO_SIM_STORE && !totals->world_fired[i])
+            continue; /* --archive */
         printf("  %-24s %" PRIu64 "\n", io_sim_fault_name((enum io_sim_fault)i), totals->world_fired[i]);
     }
-    printf("litmus tests played:\n");
+    printf("litmus tests run:\n");
     for (int i = 0; i < litmus_test_count; i++)
         printf("  %-48s %" PRIu64 "\n", litmus_tests[i].name, totals->litmus_played[i]);
 #ifdef WEFT_SIM
-    printf("marks reached:\n");
+    printf("coverage points reached:\n");
     int i = 0;
     for (struct mark *const *at = mark_next(NULL); at && i < MARKS_MAX; at = mark_next(at), i++)
         if (totals->marks[i])
@@ -334,7 +335,8 @@ static void take_job(const struct hunt_options *hunt, struct job *job, struct to
         add(totals, told);
         if (told->differs) {
             totals->failed++;
-            printf("seed %" PRIu64 " FAILED: oracle: determinism\n  two runs, two hashes\n  replay: %s\n",
+            printf("seed %" PRIu64
+                   " FAILED: oracle: determinism\n  two runs gave different hashes\n  replay: %s\n",
                    job->seed, replay);
         }
         if (told->result.finding.found) {

@@ -22,38 +22,64 @@
 #include "sim/hunt.h"
 
 static const char usage[] =
-    "usage: weft-sim --seed S [options]\n"
-    "  --minutes M       virtual minutes of work (default 2.5)\n"
-    "  --commands N      commands to be answered at least (default 10000)\n"
-    "  --nodes N  --shards N  --clients N (per node)\n"
-    "  --only FAULT      only this fault or group of faults (network, clock, process, memory, client); may "
-    "be repeated\n"
-    "  --no-faults FAULT without this fault or group; \"all\": none\n"
-    "  --workload FAMILIES   of: string bit key hash list set zset stream expire server flush register "
-    "append node connection litmus pubsub script bank jobs count cause merge\n"
-    "  --skew S          uniform, zipf, sequential or hot-set\n"
-    "  --theme T         none, reshard, crowd, memory, litmus or calm\n"
-    "  --cluster         the nodes are one cluster, and all take writes to the same data\n"
-    "  --archive         the node, or the cluster, archives to an object store, and is restored from it\n"
-    "  --telemetry       with the actor that takes snapshots, and the flight recorder\n"
-    "  --spans           the same, and it sends metrics and spans to receivers that are not there\n"
-    "  --tuned           tunable directives are drawn for each start of a node, and changed while it serves\n"
-    "  --plot NAME       of a cluster: this one only (sim/run/plot.c)\n"
-    "  --log L           nodes that keep their data: none, saves, everysec, always or no (appendfsync)\n"
-    "  --no-oracle NAME  model, linear, transactions, order, memory, wire, ttl, liveness, audit, limits, config, "
-    "litmus, listen, eval, bank, durability, peers, archive\n"
-    "  --trace FILE      what happened, as lines of JSON, or as a page if FILE ends in .html\n"
-    "  --tape FILE       what node 0 executed and answered, for build/model-check or a real server\n"
-    "  --twice           runs the seed twice and compares the hashes\n"
-    "  --hunt MINUTES    seeds from S on, for so long (real time)\n"
-    "  --count N         ... or so many seeds\n"
-    "  --jobs N          processes of a hunt (default 1)\n"
-    "  --shrink          reduces a failing run\n"
-    "  --mutant NAME     with this defect (builds with mutants only)\n"
-    "  --follow KEY      prints each change of this key on each node, between the nodes' logs\n"
-    "  --canary          judges one reply wrongly: a finding that has to be reported\n"
-    "  --doctor WHAT     judges DOCTOR: healthy, incident, or a cause such as hot-key; also with --count\n"
-    "  --quiet           only verdict and hash\n";
+    "Usage: weft-sim [--seed S] [options]\n"
+    "Runs weft nodes and clients in virtual time, injects faults and checks the results.\n"
+    "The same seed and options always give the same run. The seed decides whatever the options leave open.\n"
+    "\n"
+    "What to run:\n"
+    "  --seed S             the seed, or the first seed of several (default 0)\n"
+    "  --count N            run N consecutive seeds\n"
+    "  --hunt MINUTES       run consecutive seeds for this many minutes of real time\n"
+    "  --jobs N             parallel processes for --count and --hunt (default 1)\n"
+    "  --twice              run each seed twice and fail if the hashes differ\n"
+    "  --doctor WHAT        test DOCTOR on a workload: healthy, incident, or one cause such as hot-key;\n"
+    "                       --count also applies\n"
+    "\n"
+    "Setup:\n"
+    "  --nodes N            number of nodes (at most 9)\n"
+    "  --shards N           shards per node (at most 64)\n"
+    "  --clients N          clients per node (at most 100)\n"
+    "  --cluster            make the nodes one active-active cluster\n"
+    "  --log MODE           persistence: none, saves (snapshots only), or a WAL with appendfsync\n"
+    "                       everysec, always or no\n"
+    "  --archive            archive to a simulated object store, and restore from it\n"
+    "  --telemetry          run the telemetry thread and the flight recorder\n"
+    "  --spans              like --telemetry, and export metrics and traces to unreachable receivers\n"
+    "  --tuned              randomize the tunable directives at each start and while a node runs\n"
+    "\n"
+    "Workload:\n"
+    "  --minutes M          virtual minutes of workload (default 2.5)\n"
+    "  --commands N         minimum number of commands to complete (default 10000)\n"
+    "  --workload LIST      comma-separated command families: string, bit, key, hash, list, set, zset,\n"
+    "                       stream, expire, server, flush, register, append, node, connection, litmus,\n"
+    "                       pubsub, script, bank, jobs, count, cause, merge\n"
+    "  --skew NAME          key distribution: uniform, zipf, sequential or hot-set\n"
+    "  --theme NAME         workload profile: none, reshard, crowd, memory, litmus or calm\n"
+    "\n"
+    "Faults (see docs/reference/simulator-faults.md):\n"
+    "  --only FAULT         inject only this fault or group; repeatable. The groups are network, disk,\n"
+    "                       store, clock, process, memory, client, cluster and archive\n"
+    "  --no-faults FAULT    disable this fault or group, or \"all\"; repeatable\n"
+    "  --plot NAME          with --cluster, use only this scripted fault sequence (see sim/run/plot.c)\n"
+    "\n"
+    "Checkers (oracles):\n"
+    "  --no-oracle NAME     disable a checker: model, linear, transactions, order, memory, wire, ttl,\n"
+    "                       liveness, audit, limits, config, litmus, listen, eval, bank, durability,\n"
+    "                       peers or archive\n"
+    "  --mutant NAME        enable a deliberate bug from src/base/mutants.def (needs MODE=mutants)\n"
+    "  --canary             fail one reply's check on purpose, to test that failures are reported\n"
+    "\n"
+    "Debugging:\n"
+    "  --shrink             reduce a failing run, and print the command that replays it\n"
+    "  --end US             send no new commands after this virtual time; printed by --shrink\n"
+    "  --drop LIST          skip these operations, such as 3,7-9; printed by --shrink\n"
+    "  --follow KEY         print every change to this key on each node, along with the server logs\n"
+    "  --trace FILE         write a trace as JSON lines, or as an interactive page if FILE ends in .html\n"
+    "  --tape FILE          record node 0's commands and replies, for build/model-check or a real server\n"
+    "  --quiet              print only the verdict and the hash\n"
+    "  --help               print this help and exit\n"
+    "\n"
+    "Exit status: 0 if every check passed, 1 if a check failed, 2 for a usage error.\n";
 
 /* ---- options ---- */
 
@@ -91,6 +117,7 @@ enum option_key {
     OPTION_TUNED,
     OPTION_PLOT,
     OPTION_DOCTOR,
+    OPTION_HELP,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"minutes", 1, 0, OPTION_MINUTES},
@@ -125,11 +152,12 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"tuned", 0, 0, OPTION_TUNED},
                                              {"plot", 1, 0, OPTION_PLOT},
                                              {"doctor", 1, 0, OPTION_DOCTOR},
+                                             {"help", 0, 0, OPTION_HELP},
                                              {0}};
 
 _Noreturn static void refuse(const char *what, const char *value)
 {
-    fprintf(stderr, "weft-sim: %s %s\n%s", what, value, usage);
+    fprintf(stderr, "weft-sim: %s %s\nRun weft-sim --help for the options.\n", what, value);
     exit(2);
 }
 
@@ -141,7 +169,7 @@ static uint32_t families_of(const char *text)
     for (char *word = strtok(copy, ", "); word; word = strtok(NULL, ", ")) {
         int i = 0;
         while (workload_family_names[i] && strcmp(workload_family_names[i], word) != 0) i++;
-        if (!workload_family_names[i]) refuse("no such family of commands:", word);
+        if (!workload_family_names[i]) refuse("unknown command family:", word);
         set |= 1u << i;
     }
     return set;
@@ -151,7 +179,7 @@ static const char *known_plot(const char *name)
 {
     for (int i = 0; plot_name(i); i++)
         if (strcmp(plot_name(i), name) == 0) return name;
-    refuse("no such plot:", name);
+    refuse("unknown plot:", name);
 }
 
 static int index_of(const char *word, const char *const *names, int count, const char *what)
@@ -174,7 +202,7 @@ static bool is_fault(const char *name)
 
 static const char *fault_name(const char *name)
 {
-    if (!is_fault(name)) refuse("no such fault:", name);
+    if (!is_fault(name)) refuse("unknown fault:", name);
     return name;
 }
 
@@ -197,6 +225,7 @@ static void take_option(struct hunt_options *hunt, int key)
     struct run_options *run = &hunt->run;
     struct plan_options *plan = &run->plan;
     switch ((enum option_key)key) {
+    case OPTION_HELP: fputs(usage, stdout); exit(0);
     case OPTION_SEED: plan->seed = strtoull(optarg, NULL, 0); break;
     case OPTION_MINUTES: plan->duration_us = (int64_t)(atof(optarg) * 60e6); break;
     case OPTION_COMMANDS: plan->commands = atoll(optarg); break;
@@ -204,19 +233,21 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_SHARDS: plan->shards = atoi(optarg); break;
     case OPTION_CLIENTS: plan->clients = atoi(optarg); break;
     case OPTION_ONLY:
-        if (plan->only_count == (int)ARRAY_LEN(plan->only)) refuse("too many of", "--only");
+        if (plan->only_count == (int)ARRAY_LEN(plan->only)) refuse("too many uses of", "--only");
         plan->only[plan->only_count++] = fault_name(optarg);
         break;
     case OPTION_NO_FAULTS:
-        if (plan->without_count == (int)ARRAY_LEN(plan->without)) refuse("too many of", "--no-faults");
+        if (plan->without_count == (int)ARRAY_LEN(plan->without)) refuse("too many uses of", "--no-faults");
         plan->without[plan->without_count++] = fault_name(optarg);
         break;
     case OPTION_WORKLOAD: plan->families = families_of(optarg); break;
-    case OPTION_SKEW: plan->skew = 1 + index_of(optarg, skews, SKEW_COUNT, "no such skew:"); break;
-    case OPTION_THEME: plan->theme = 1 + index_of(optarg, theme_names, THEMES, "no such theme:"); break;
-    case OPTION_LOG: plan->log = 1 + index_of(optarg, plan_log_names, PLAN_LOGS, "no such log:"); break;
+    case OPTION_SKEW: plan->skew = 1 + index_of(optarg, skews, SKEW_COUNT, "unknown skew:"); break;
+    case OPTION_THEME: plan->theme = 1 + index_of(optarg, theme_names, THEMES, "unknown theme:"); break;
+    case OPTION_LOG:
+        plan->log = 1 + index_of(optarg, plan_log_names, PLAN_LOGS, "unknown --log mode:");
+        break;
     case OPTION_NO_ORACLE:
-        run->oracle_off[index_of(optarg, oracle_names, ORACLES, "no such oracle:")] = true;
+        run->oracle_off[index_of(optarg, oracle_names, ORACLES, "unknown oracle:")] = true;
         break;
     case OPTION_TRACE: hunt->trace_path = optarg; break;
     case OPTION_TAPE:
@@ -242,9 +273,9 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_DROP: run->dropped_units = dropped_units(optarg); break;
     case OPTION_MUTANT:
 #ifdef WEFT_MUTANTS
-        if (!mutant_choose(optarg)) refuse("no such mutant:", optarg);
+        if (!mutant_choose(optarg)) refuse("unknown mutant:", optarg);
 #else
-        refuse("this build has no mutants:", optarg);
+        refuse("--mutant needs a build with MODE=mutants, so cannot enable", optarg);
 #endif
         break;
     }
@@ -252,9 +283,9 @@ static void take_option(struct hunt_options *hunt, int key)
 
 static void check_limits(const struct plan_options *plan)
 {
-    if (plan->nodes < 0 || plan->nodes > PLAN_NODES_MAX) refuse("--nodes is at most", "9");
-    if (plan->shards < 0 || plan->shards > RUN_SHARDS_MAX) refuse("--shards is at most", "64");
-    if (plan->clients < 0 || plan->clients > 100) refuse("--clients is at most", "100");
+    if (plan->nodes < 0 || plan->nodes > PLAN_NODES_MAX) refuse("--nodes must be between 1 and", "9");
+    if (plan->shards < 0 || plan->shards > RUN_SHARDS_MAX) refuse("--shards must be between 1 and", "64");
+    if (plan->clients < 0 || plan->clients > 100) refuse("--clients must be between 1 and", "100");
 }
 
 int main(int argc, char **argv)
@@ -263,16 +294,16 @@ int main(int argc, char **argv)
     int key;
     while ((key = getopt_long(argc, argv, "", long_options, NULL)) != -1) {
         if (key == '?') {
-            fputs(usage, stderr);
+            fputs("Run weft-sim --help for the options.\n", stderr);
             return 2;
         }
         take_option(&hunt, key);
     }
-    if (optind < argc) refuse("what is", argv[optind]);
+    if (optind < argc) refuse("unexpected argument:", argv[optind]);
     check_limits(&hunt.run.plan);
     if (hunt.doctor) {
         int status = judge_doctor(hunt.doctor, hunt.run.plan.seed, hunt.count, hunt.quiet);
-        if (status == 2) refuse("no such incident:", hunt.doctor);
+        if (status == 2) refuse("unknown --doctor workload:", hunt.doctor);
         return status;
     }
     if (hunt.minutes > 0 || hunt.count > 0) return hunt_many(&hunt);

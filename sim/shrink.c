@@ -147,7 +147,7 @@ int hunt_shrink(const struct hunt_options *hunt)
         for (uint32_t bit = 0; bit < RUN_CLIENTS_MAX * RUN_UNITS_MAX; bit++) s.units[s.count++] = bit;
     }
     shrink_units(&s);
-    printf("shrunk to %zu units of commands in %d runs\n", s.count, s.tries);
+    printf("shrunk to %zu operations in %d runs\n", s.count, s.tries);
     printf("oracle: %s\n", s.class == ORACLES ? "crash" : oracle_names[s.class]);
     if (s.class != ORACLES) printf("%s\n", s.result.finding.complaint);
     print_replay(hunt, &s);

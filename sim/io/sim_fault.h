@@ -23,156 +23,163 @@
  * Seeds draw faults in this order, so a new row comes last: else all old seeds would mean other runs. */
 #define IO_SIM_FAULTS(X) \
     X(NET_LOSS, NETWORK, "net.loss", SEGMENT, 200000, \
-      "a segment is lost and sent again after @ us, doubled for each further loss") \
+      "a segment is lost and retransmitted after @ us; the delay doubles with each further loss") \
     X(NET_DELAY_TAIL, NETWORK, "net.delay_tail", SEGMENT, 2000000, \
-      "a segment takes long: up to @ us, short ones likelier") \
+      "a segment is delayed by up to @ us; short delays are more likely") \
     X(NET_REORDER, NETWORK, "net.reorder", SEGMENT, 20000, \
-      "a segment waits up to @ us, so that other connections overtake it") \
+      "a segment is held for up to @ us, so that other connections overtake it") \
     X(NET_SHORT_WRITE, NETWORK, "net.short_write", SEGMENT, 16, \
-      "the kernel takes 1 to @ bytes of a send, and the rest later") \
+      "the kernel accepts only 1 to @ bytes of a send, and the rest later") \
     X(NET_ONE_BYTE, NETWORK, "net.one_byte", RECEIVE, 0, \
-      "a receive gets a single byte") \
+      "a receive returns a single byte") \
     X(NET_SPLIT, NETWORK, "net.split", RECEIVE, 0, \
-      "a receive gets a random part of what has arrived") \
+      "a receive returns a random part of the available data") \
     X(NET_RESET, NETWORK, "net.reset", SEGMENT, 0, \
-      "a segment is cut at any byte, then both ends get a reset") \
+      "a segment is truncated at a random byte, then both ends get a reset") \
     X(NET_FIN_CUT, NETWORK, "net.fin_cut", SEGMENT, 0, \
-      "a segment is cut at any byte, then its reader sees the end of the stream and its sender a reset") \
+      "a segment is truncated at a random byte; the receiver then sees EOF and the sender a reset") \
     X(NET_HALF_OPEN, NETWORK, "net.half_open", SEGMENT, 0, \
-      "both ends vanish for each other: no byte, end or reset arrives any more; sends succeed until the " \
-      "window is full") \
+      "the connection goes silent: no data, EOF or reset arrives at either end, and sends succeed until " \
+      "the window is full") \
     X(NET_SLOW_READER, NETWORK, "net.slow_reader", CONNECT, 2048, \
-      "the window of both directions shrinks to 1 to @ bytes") \
+      "the TCP window shrinks to between 1 and @ bytes in both directions") \
     X(NET_CORRUPT, NETWORK, "net.corrupt", SEGMENT, 0, \
-      "one bit of a segment flips, on peer links only (io_sim_net_peer_port)") \
+      "one bit of a segment is flipped, on peer links only (io_sim_net_peer_port)") \
     X(NET_REFUSED, NETWORK, "net.refused", CONNECT, 0, \
-      "a connect is refused") \
+      "a connection attempt is refused") \
     X(NET_CONNECT_TIMEOUT, NETWORK, "net.connect_timeout", CONNECT, 5000000, \
-      "a connect fails with ETIMEDOUT after up to @ us") \
+      "a connection attempt fails with ETIMEDOUT after up to @ us") \
     X(NET_ACCEPT_ERROR, NETWORK, "net.accept_error", ACCEPT, 10000, \
-      "an accept fails with EMFILE; the connection waits and is tried again after @ us") \
+      "an accept fails with EMFILE; the connection stays queued and is retried after @ us") \
     X(NET_ACCEPT_STORM, NETWORK, "net.accept_storm", NODE_TICK, 64, \
-      "up to @ strangers connect to a listener at once, say little or nothing, and leave") \
+      "up to @ extra clients connect to a listener at once, send little or nothing, and disconnect") \
     X(NET_ATTACH_ERROR, NETWORK, "net.attach_error", ATTACH, 0, \
-      "io_attach() has no memory") \
+      "io_attach() fails as if it were out of memory") \
     X(NET_LISTEN_ERROR, NETWORK, "net.listen_error", LISTEN, 0, \
       "a listen fails with EADDRINUSE") \
     X(NET_CLOG_SEND, NETWORK, "net.clog_send", NODE_TICK, 3000000, \
-      "nothing that a node sends arrives, for up to @ us; then all of it does") \
+      "a node's outgoing traffic is held for up to @ us, then delivered all at once") \
     X(NET_CLOG_RECEIVE, NETWORK, "net.clog_receive", NODE_TICK, 3000000, \
-      "nothing that is sent to a node arrives, for up to @ us; then all of it does") \
+      "a node's incoming traffic is held for up to @ us, then delivered all at once") \
     X(NET_CLOG_PAIR, NETWORK, "net.clog_pair", NODE_TICK, 3000000, \
-      "nothing arrives between a node and another, for up to @ us; then all of it does") \
+      "traffic between two nodes is held for up to @ us, then delivered all at once") \
     X(NET_SWIZZLE, NETWORK, "net.swizzle", TICK, 3000000, \
-      "some nodes are clogged one by one and released in another order, within @ us") \
+      "the traffic of several nodes is held one node at a time, then released in a different order, " \
+      "within @ us") \
     X(NET_PARTITION, NETWORK, "net.partition", TICK, 10000000, \
-      "the nodes fall into two groups that do not hear each other, for up to @ us") \
+      "the network is partitioned into two groups of nodes for up to @ us") \
     X(NET_PARTITION_PAIR, NETWORK, "net.partition_pair", NODE_TICK, 10000000, \
-      "a node and another do not hear each other, for up to @ us") \
+      "two nodes cannot reach each other for up to @ us") \
     X(NET_PARTITION_ONE_WAY, NETWORK, "net.partition_one_way", NODE_TICK, 10000000, \
-      "a node is not heard by another, for up to @ us") \
+      "traffic from one node to another is blocked, in that direction only, for up to @ us") \
     X(NET_PARTITION_RING, NETWORK, "net.partition_ring", TICK, 10000000, \
-      "each node hears only its two neighbours, for up to @ us") \
+      "each node can reach only its two neighbours in a ring, for up to @ us") \
     X(NET_ISOLATE, NETWORK, "net.isolate", NODE_TICK, 10000000, \
-      "a node and all others do not hear each other, for up to @ us") \
+      "a node is cut off from all others for up to @ us") \
     X(NET_FLAP, NETWORK, "net.flap", NODE_TICK, 5000000, \
-      "the way between a node and another goes and comes several times within @ us") \
+      "the link between two nodes goes down and up several times within @ us") \
     X(DISK_READ_ERROR, DISK, "disk.read_error", READ, 0, \
       "a read fails with EIO") \
     X(DISK_WRITE_ERROR, DISK, "disk.write_error", WRITE, 0, \
-      "a write fails with EIO and has written nothing") \
+      "a write fails with EIO without writing anything") \
     X(DISK_SHORT_WRITE, DISK, "disk.short_write", WRITE, 0, \
-      "a write fails with EIO and has written its beginning") \
+      "a write fails with EIO after writing the first part of its data") \
     X(DISK_NO_SPACE, DISK, "disk.no_space", WRITE, 0, \
-      "a write fails with ENOSPC and has written its beginning") \
+      "a write fails with ENOSPC after writing the first part of its data") \
     X(DISK_OPEN_ERROR, DISK, "disk.open_error", OPEN, 0, \
       "an open fails with EMFILE") \
     X(DISK_NAME_ERROR, DISK, "disk.name_error", NAME, 0, \
-      "a create, rename or unlink fails with EIO and has done nothing") \
+      "a create, rename or unlink fails with EIO and has no effect") \
     X(DISK_READ_ONLY, DISK, "disk.read_only", WRITE, 0, \
-      "the disk is remounted read-only: all changes fail with EROFS until the node crashes or faults " \
-      "are frozen") \
+      "the disk is remounted read-only: all changes fail with EROFS until the node crashes or fault " \
+      "injection ends") \
     X(DISK_SYNC_ERROR, DISK, "disk.sync_error", SYNC, 0, \
-      "a sync fails with EIO once; what it was to keep is never written, and some of it no longer read") \
+      "a sync fails once with EIO; the unsynced writes never reach the disk, and some of them also " \
+      "disappear from later reads") \
     X(DISK_LATENCY, DISK, "disk.latency", OPERATION, 50000, \
-      "an operation takes up to @ us more") \
+      "an operation is delayed by up to @ us") \
     X(DISK_STALL, DISK, "disk.stall", OPERATION, 5000000, \
-      "the node's disk does nothing for up to @ us") \
+      "the node's disk stalls for up to @ us") \
     X(DISK_BIT_FLIP, DISK, "disk.bit_flip", READ, 0, \
-      "one bit within a read range flips on the disk, for good") \
+      "one bit in the range being read is flipped permanently on the disk") \
     X(DISK_STALE_READ, DISK, "disk.stale_read", READ, 0, \
-      "a read gets what was there before the last write to the range") \
+      "a read returns the data from before the last write to that range") \
     X(DISK_MISDIRECTED_READ, DISK, "disk.misdirected_read", READ, 0, \
-      "a read gets another place of the same file, whole sectors away") \
+      "a read returns data from the wrong offset of the file, a whole number of sectors away") \
     X(DISK_MISDIRECTED_WRITE, DISK, "disk.misdirected_write", WRITE, 0, \
-      "a write goes to another place of the same file, whole sectors away") \
+      "a write goes to the wrong offset of the file, a whole number of sectors away") \
     X(DISK_CRASH_LOST, DISK, "disk.crash_lost", CRASH_FILE, 0, \
       "power loss: all unsynced writes of a file are lost") \
     X(DISK_CRASH_REORDERED, DISK, "disk.crash_reordered", CRASH_FILE, 0, \
-      "power loss: of the unsynced writes of a file any survive, later ones without earlier ones") \
+      "power loss: a random subset of a file's unsynced writes survives, regardless of their order") \
     X(DISK_CRASH_TORN_4096, DISK, "disk.crash_torn_4096", CRASH_FILE, 0, \
-      "power loss: the first unsynced writes of a file survive, the last of them up to a multiple of " \
-      "4,096") \
+      "power loss: only a file's first unsynced writes survive, and the last of these is torn at a " \
+      "4,096-byte boundary") \
     X(DISK_CRASH_TORN_512, DISK, "disk.crash_torn_512", CRASH_FILE, 0, \
-      "power loss: of each unsynced write of a file any 512-byte sectors survive") \
+      "power loss: a random subset of the 512-byte sectors of each unsynced write to a file survives") \
     X(DISK_CRASH_TRUNCATED, DISK, "disk.crash_truncated", CRASH_FILE, 0, \
-      "power loss: a file that has grown unsynced ends anywhere in what was added") \
+      "power loss: a file is truncated at a random point in its unsynced appended data") \
     X(DISK_CRASH_ZERO_TAIL, DISK, "disk.crash_zero_tail", CRASH_FILE, 0, \
-      "power loss: a file keeps its unsynced length, but what was added is zeros from some place on") \
+      "power loss: a file keeps its unsynced length, but the appended data is zeros from a random point " \
+      "on") \
     X(DISK_CRASH_GARBAGE_TAIL, DISK, "disk.crash_garbage_tail", CRASH_FILE, 0, \
-      "power loss: a file keeps its unsynced length, but what was added is garbage from some place on") \
+      "power loss: a file keeps its unsynced length, but the appended data is garbage from a random point " \
+      "on") \
     X(DISK_CREATE_LOST, DISK, "disk.create_lost", CRASH_NAME, 0, \
-      "power loss: a create without a sync of its directory is undone, with all later changes there") \
+      "power loss: a create is undone because its directory was not synced, as are all later changes to " \
+      "that directory") \
     X(DISK_RENAME_LOST, DISK, "disk.rename_lost", CRASH_NAME, 0, \
-      "power loss: a rename without a sync of its directory is undone, with all later changes there") \
+      "power loss: a rename is undone because its directory was not synced, as are all later changes to " \
+      "that directory") \
     X(DISK_UNLINK_LOST, DISK, "disk.unlink_lost", CRASH_NAME, 0, \
-      "power loss: an unlink without a sync of its directory is undone, with all later changes there") \
+      "power loss: an unlink is undone because its directory was not synced, as are all later changes to " \
+      "that directory") \
     X(STORE_ERROR_500, STORE, "store.error_500", REQUEST, 0, \
-      "500 InternalError; nothing was done") \
+      "a request gets 500 InternalError and has no effect") \
     X(STORE_ERROR_503, STORE, "store.error_503", REQUEST, 0, \
-      "503 SlowDown; nothing was done") \
+      "a request gets 503 SlowDown and has no effect") \
     X(STORE_ERROR_429, STORE, "store.error_429", REQUEST, 5, \
-      "429 with Retry-After of 1 to @ s; so are further requests until then") \
+      "a request gets 429 with a Retry-After of 1 to @ s, and so do further requests until then") \
     X(STORE_APPLIED_ERROR, STORE, "store.applied_error", CHANGE, 0, \
-      "a change is done, but answered with 500") \
+      "a change is applied, but the response is 500") \
     X(STORE_APPLIED_LATER, STORE, "store.applied_later", CHANGE, 20000000, \
-      "a change is answered with 500, and done up to @ us later") \
+      "a change gets a 500 response, but is applied up to @ us later") \
     X(STORE_TIMEOUT, STORE, "store.timeout", REQUEST, 0, \
-      "a request is never answered; whether it was done is left to chance") \
+      "a request gets no response, and may or may not take effect") \
     X(STORE_TRUNCATED_BODY, STORE, "store.truncated_body", GET, 0, \
-      "the connection ends within the body of the answer") \
+      "the connection closes in the middle of the response body") \
     X(STORE_FLIPPED_BODY, STORE, "store.flipped_body", GET, 0, \
-      "one bit of the body of the answer is flipped") \
+      "one bit of the response body is flipped") \
     X(STORE_STALE_LIST, STORE, "store.stale_list", LIST, 10000000, \
-      "a listing is that of up to @ us ago") \
+      "a listing is out of date by up to @ us") \
     X(STORE_LIST_GAP, STORE, "store.list_gap", LIST, 0, \
-      "a page of a listing leaves out one key that exists") \
+      "a page of a listing omits one existing key") \
     X(STORE_PRECONDITION, STORE, "store.precondition", CONDITIONAL, 0, \
-      "a conditional PUT loses a race that it had not lost: 412 or 409, nothing was done") \
+      "a conditional PUT gets a spurious 412 or 409 and has no effect") \
     X(STORE_RACE_500, STORE, "store.race_500", CONDITIONAL, 0, \
-      "a conditional PUT that meets an existing key gets 500 UnknownError in place of 412") \
+      "a conditional PUT of an existing key gets 500 UnknownError instead of 412") \
     X(STORE_ORPHANED_MULTIPART, STORE, "store.orphaned_multipart", COMPLETE, 0, \
-      "CompleteMultipartUpload answers 200 with an error in its body; the parts stay") \
+      "CompleteMultipartUpload returns 200 with an error in its body; the uploaded parts remain") \
     X(STORE_EXPIRED_CREDENTIALS, STORE, "store.expired_credentials", REQUEST, 5000000, \
-      "the credentials have expired: 403 for up to @ us") \
+      "requests get 403 (expired credentials) for up to @ us") \
     X(STORE_SLOW_DRIP, STORE, "store.slow_drip", REQUEST, 20000, \
-      "the answer comes in pieces of 1 to 64 bytes, @ us apart") \
+      "the response arrives in pieces of 1 to 64 bytes, @ us apart") \
     X(STORE_BUCKET_GONE, STORE, "store.bucket_gone", REQUEST, 5000000, \
-      "404 NoSuchBucket for up to @ us") \
+      "requests get 404 NoSuchBucket for up to @ us") \
     X(CLOCK_OFFSET, CLOCK, "clock.offset", NODE, 5000000, \
-      "a node's wall clock is wrong by up to @ us from the beginning") \
+      "a node's wall clock starts with an offset of up to @ us") \
     X(CLOCK_DRIFT, CLOCK, "clock.drift", NODE, 500, \
-      "a node's wall clock is too fast or slow by up to @ us per s") \
+      "a node's wall clock runs fast or slow by up to @ us per second") \
     X(CLOCK_STEP_FORWARD, CLOCK, "clock.step_forward", NODE_TICK, 10000000, \
       "a node's wall clock jumps forward by up to @ us") \
     X(CLOCK_STEP_BACK, CLOCK, "clock.step_back", NODE_TICK, 10000000, \
       "a node's wall clock jumps back by up to @ us") \
     X(CLOCK_PAUSE, CLOCK, "clock.pause", NODE_TICK, 3000000, \
-      "a node's wall clock stands still for up to @ us, then jumps to where it would be") \
+      "a node's wall clock stops for up to @ us, then catches up in one jump") \
     X(NET_UNKNOWN_HOST, NETWORK, "net.unknown_host", CONNECT, 5000000, \
-      "a connect to a name fails with EHOSTUNREACH after up to @ us: no name server knows or answers") \
+      "DNS resolution fails: connecting to a host name returns EHOSTUNREACH after up to @ us") \
     X(NET_DETACH_LATE, NETWORK, "net.detach_late", ATTACH, 0, \
-      "a connection that leaves its io needs another turn for it, as with io_uring")
+      "detaching a connection from its event loop takes one more iteration, as with io_uring")
 /* clang-format on */
 
 enum io_sim_fault {

@@ -9,6 +9,7 @@ Each seed is a whole run: nodes, clients and faults on virtual time (docs/testin
 import argparse
 import concurrent.futures
 import os
+import re
 import subprocess
 import sys
 
@@ -56,6 +57,14 @@ def finding_is_reported(options, *words):
     return status == 1 and 'oracle: model' in text and 'replay: ' in text, text
 
 
+def help_lists_every_option(options):
+    with open(os.path.join(ROOT, 'sim', 'main.c')) as source:
+        accepted = re.findall(r'\{"([\w-]+)", [01], 0,', source.read())
+    got = subprocess.run([options.sim, '--help'], capture_output=True, text=True)
+    listed = re.findall(r'^  --([\w-]+)', got.stdout, re.M)
+    return got.returncode == 0 and 'seed' in listed and sorted(listed) == sorted(accepted), got.stdout + got.stderr
+
+
 def checks(options):
     first = options.first_seed
     for words, *counts in KINDS:
@@ -66,6 +75,7 @@ def checks(options):
     for seed in range(first, first + SEEDS_IN_TWO_PROCESSES[options.full]):
         yield two_processes_agree, '--seed', seed
     yield finding_is_reported, '--seed', 1, '--canary'   # an impossible demand on the replies
+    yield (help_lists_every_option,)
 
 
 def main():
