@@ -128,6 +128,24 @@ def scripts_show_no_secret_and_an_endless_one_is_seen(t):
     server.conn()('SCRIPT', 'KILL')
 
 
+@suite.test
+def the_reference_lists_every_info_field(t):
+    """Including those that are not exported as metrics, and those that only a replica has."""
+    primary = t.start(['--appendonly', 'yes'])
+    primary.conn()('SET', 'k', 'v')
+    replica = t.start(['--replicaof', '127.0.0.1', primary.port])
+    wait_until(lambda: replica.info()['master_link_status'] == 'up', 30, 'the replica has synced')
+    fields = set()
+    for server in primary, replica:
+        fields.update(re.findall(r'^([^#\s:]+):', server.conn()('INFO', 'everything', 'debug').decode(), re.M))
+    true({'master_partial_syncs', 'slave0', 'db0', 'eventloop_duration_max'} <= fields, fields)
+    page = pathlib.Path(servers.ROOT, 'docs/reference/metrics.md').read_text()
+    cells = [line.split('|')[3] for line in page.splitlines() if line.startswith('|')]
+    listed = '|'.join(re.sub(r'<\w+>', '.+', name.replace('<N>', r'\d+'))
+                      for name in re.findall('`(.+?)`', ' '.join(cells)))
+    equal(sorted(name for name in fields if not re.fullmatch(listed, name)), [], 'missing')
+
+
 def promtool(folder, *words):
     if not shutil.which('promtool'):
         raise Skip('there is no promtool')
