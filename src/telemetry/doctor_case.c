@@ -427,7 +427,7 @@ void examination_ask(struct command_context *ctx, bool shows_names, struct slice
     const struct shard *shard = ctx->shard;
     if (!shard_node(shard)->telemetry || !shard_node(shard)->telemetry->recorder) {
         reply_error(ctx->reply,
-                    "ERR DOCTOR needs the flight recorder: start the node with flight-recorder yes");
+                    "ERR DOCTOR needs the flight recorder. Restart the node with flight-recorder yes");
         return;
     }
     struct question *q = scatter_argument(ctx, sizeof *q + note.len);

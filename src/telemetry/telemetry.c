@@ -120,7 +120,7 @@ bool telemetry_open(struct node *node, const struct config *config, char *error,
     int failure = 0;
     struct io *io = node->host.io_create(node->host.context, &failure);
     struct telemetry *t = io ? calloc(1, sizeof *t) : NULL;
-    snprintf(error, error_len, "No memory or descriptors for telemetry");
+    snprintf(error, error_len, "Cannot start telemetry: out of memory or file descriptors");
     if (!t) {
         if (io) node->host.io_destroy(node->host.context, io);
         return false;
@@ -150,7 +150,7 @@ bool telemetry_start(struct node *node, char *error, size_t error_len)
     if (!t) return true;
     if (!web_start(t, error, error_len)) return false;
     t->runs = node->host.telemetry_start(node->host.context, t);
-    if (!t->runs) snprintf(error, error_len, "Cannot start the thread of telemetry (see `ulimit -u`)");
+    if (!t->runs) snprintf(error, error_len, "Cannot start the telemetry thread (check `ulimit -u`)");
     return t->runs;
 }
 

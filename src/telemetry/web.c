@@ -66,8 +66,7 @@ static bool is_own_host(const struct telemetry *t, const char *host)
 static bool lets_in(const struct telemetry *t, struct http_call *call)
 {
     if (is_own_host(t, http_call_field(call, "host"))) return true;
-    http_say(call, 403, PRIVATE,
-             "weft does not know itself by this name. If it is right, add it to http-hosts.");
+    http_say(call, 403, PRIVATE, "Unknown host name in the Host header. To allow it, add it to http-hosts.");
     return false;
 }
 
@@ -102,11 +101,13 @@ static const char *why_unready(const struct telemetry *t)
     if (atomic_load(&node->stop) || atomic_load(&node->last_image)) return "The node is shutting down.";
     if (load_is_under_way(node) || role & REPLICA_LOADS) return "The node is loading its data.";
     if (node->cluster && !atomic_load(&node->cluster->serves)) return "The node is joining its cluster.";
-    if (atomic_load(&node->script) & NODE_SCRIPT_BUSY) return "A script keeps everybody waiting.";
-    if (silence_us(t) > UNREADY_US) return "A shard has not answered for 5 seconds.";
+    if (atomic_load(&node->script) & NODE_SCRIPT_BUSY)
+        return "A script has been running for longer than busy-reply-threshold.";
+    if (silence_us(t) > UNREADY_US) return "A shard has not responded for 5 seconds.";
     if (!(role & REPLICA_DOWN)) return NULL;
-    if (!t->snapshot || !t->snapshot->replica.id[0]) return "The node has not got its master's data yet.";
-    return t->config.replica_serve_stale_data ? NULL : "The link to the master is down.";
+    if (!t->snapshot || !t->snapshot->replica.id[0])
+        return "The replica has not finished its first sync with the primary.";
+    return t->config.replica_serve_stale_data ? NULL : "The link to the primary is down.";
 }
 
 static void tell_health(struct http_call *call, const char *trouble)
@@ -121,14 +122,14 @@ static void serve_ready(struct telemetry *t, struct http_call *call)
 
 static void serve_live(struct telemetry *t, struct http_call *call)
 {
-    tell_health(call, silence_us(t) > DEAD_US ? "A shard has not answered for a minute." : NULL);
+    tell_health(call, silence_us(t) > DEAD_US ? "A shard has not responded for a minute." : NULL);
 }
 
 static void serve_probe(void *context, struct http_call *call)
 {
     if (strcmp(http_call_path(call), "/health/ready") == 0) return serve_ready(context, call);
     if (strcmp(http_call_path(call), "/health/live") == 0) return serve_live(context, call);
-    http_say(call, 404, PRIVATE, "There is only /health/live and /health/ready.");
+    http_say(call, 404, PRIVATE, "Not found. This socket serves only /health/live and /health/ready.");
 }
 
 /* The image asks for it, and not its user: so the server goes on without, and its health check fails. */
@@ -153,7 +154,9 @@ static void serve_metrics(struct telemetry *t, struct http_call *call)
     char local[IO_ADDRESS_MAX];
     http_call_local_address(call, local);
     if ((strncmp(local, "127.", 4) == 0 || strncmp(local, "[::1]", 5) == 0) && !lets_in(t, call)) return;
-    if (!t->snapshot) return http_say(call, 503, PRIVATE, "The node has just been started.");
+    if (!t->snapshot)
+        return http_say(call, 503, PRIVATE,
+                        "The node is starting and has no metrics yet. Try again in a second.");
     enum prometheus_format format =
         field_has(call, "accept", "application/openmetrics-text") ? PROMETHEUS_OPENMETRICS : PROMETHEUS_TEXT;
     struct buffer *text = &t->web->metrics[format].text;
@@ -162,7 +165,7 @@ static void serve_metrics(struct telemetry *t, struct http_call *call)
         buffer_clear(text);
         prometheus_write(t->snapshot, format, text);
     }
-    if (text->failed) return http_say(call, 503, PRIVATE, "There is no memory for the answer.");
+    if (text->failed) return http_say(call, 503, PRIVATE, "Out of memory while building the response.");
     http_respond(call, 200, fields[format], (struct slice){text->begin, buffer_len(text)});
 }
 
@@ -173,11 +176,12 @@ static void serve_commands(struct telemetry *t, struct http_call *call)
     const char *type = http_call_field(call, "content-type");
     if (!is_own_origin(call))
         http_say(call, 403, PRIVATE,
-                 "This request comes from another site. A proxy has to pass Host on as it is.");
+                 "Cross-origin request refused: Origin does not match Host. A proxy must preserve the Host "
+                 "header.");
     else if (!type || strcasecmp(type, "application/x-resp") != 0)
         http_say(call, 415, PRIVATE, "Commands need Content-Type: application/x-resp.");
     else if (!console_has_room(t->node))
-        http_say(call, 503, PRIVATE, "Too many requests of the console are running.");
+        http_say(call, 503, PRIVATE, "Too many console requests are in progress. Try again later.");
     else
         http_hand_over(call, PRIVATE "Content-Type: application/octet-stream\r\nCache-Control: no-store\r\n");
 }
@@ -193,8 +197,7 @@ static void serve_file(struct telemetry *t, struct http_call *call)
     const char *path = http_call_path(call);
     const struct console_file *file = console_file_find((struct slice){path, strlen(path)});
     if (!file)
-        return http_say(call, 404, PRIVATE,
-                        "There is no such page. Try /, /metrics, /health/live, /health/ready.");
+        return http_say(call, 404, PRIVATE, "Not found. Try /, /metrics, /health/live or /health/ready.");
     bool is_zipped = field_has(call, "accept-encoding", "gzip");
     char fields[1024];
     snprintf(fields, sizeof fields,
@@ -223,11 +226,13 @@ static void serve(void *context, struct http_call *call)
     const struct route *route = routes;
     while (route->path && strcmp(route->path, http_call_path(call)) != 0) route++;
     if (route->is_console && !t->config.http_console)
-        http_say(call, 404, PRIVATE,
-                 "There is only /metrics, /health/live and /health/ready: http-console is off.");
+        http_say(
+            call, 404, PRIVATE,
+            "Not found. http-console is off, so only /metrics, /health/live and /health/ready are served.");
     else if (http_call_verb(call) != route->verb)
         http_say(call, 405, route->verb == HTTP_VERB_GET ? "Allow: GET, HEAD\r\n" : "Allow: POST\r\n",
-                 route->verb == HTTP_VERB_GET ? "This needs GET." : "This needs POST.");
+                 route->verb == HTTP_VERB_GET ? "Method not allowed. Use GET."
+                                              : "Method not allowed. Use POST.");
     else if (!route->is_console || lets_in(t, call))
         route->serve(t, call);
 }
@@ -258,7 +263,7 @@ static bool open_port(struct telemetry *t, char *error, size_t error_len)
     struct web *web = t->web;
     web->server = http_server_create(t->io, &(struct http_handler){t, serve, take_over});
     if (!web->server) {
-        snprintf(error, error_len, "No memory for http-port");
+        snprintf(error, error_len, "Cannot listen on http-port: out of memory");
         return false;
     }
     struct tls_context *tls = console_take_tls(t->node);
@@ -272,7 +277,8 @@ static bool open_port(struct telemetry *t, char *error, size_t error_len)
         count += result;
     }
     if (!count)
-        snprintf(error, error_len, "Could not listen for HTTP: http-bind has no address of this machine");
+        snprintf(error, error_len,
+                 "Could not listen for HTTP: no address in http-bind is available on this machine");
     return count > 0;
 }
 
@@ -281,7 +287,7 @@ bool web_start(struct telemetry *t, char *error, size_t error_len)
     if (!t->config.http_port && !t->config.health_socket.len) return true;
     struct web *web = t->web = calloc(1, sizeof *web);
     if (!web) {
-        snprintf(error, error_len, "No memory for http-port or health-socket");
+        snprintf(error, error_len, "Cannot set up http-port or health-socket: out of memory");
         return false;
     }
     web->due_us = INT64_MAX;

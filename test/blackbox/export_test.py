@@ -132,7 +132,7 @@ def a_unix_socket_that_comes_late_misses_no_count(t):
         c = s.conn()
         work(c)
         wait_until(lambda: counts(c, 'statsd')[1], 10, 'lines are dropped', pause_s=0.1)
-        equal(s.log().count(b'Sending metrics to statsd-address fails: Connection refused'), 1)
+        equal(s.log().count(b'Cannot send metrics to statsd-address: Connection refused'), 1)
         agent.bind(folder + '/dsd')
         agent.settimeout(60)
         hits = 0
@@ -147,10 +147,10 @@ def a_unix_socket_that_comes_late_misses_no_count(t):
 
 @suite.test
 def wrong_settings_end_the_start(t):
-    for args, env, words in [(['--statsd-address', 'host:0'], {}, 'statsd-address is to be like'),
-                             (['--otlp-endpoint', 'localhost:4317'], {}, 'otlp-endpoint is to be like'),
+    for args, env, words in [(['--statsd-address', 'host:0'], {}, 'statsd-address must be an address such as'),
+                             (['--otlp-endpoint', 'localhost:4317'], {}, 'otlp-endpoint must be a URL such as'),
                              (['--otlp-endpoint', 'http://127.0.0.1:1'], {'OTEL_EXPORTER_OTLP_HEADERS': 'a=b%0d%0ac'},
-                              'OTEL_EXPORTER_OTLP_HEADERS is to be like'),
+                              'OTEL_EXPORTER_OTLP_HEADERS must be a list such as'),
                              (['--trace-sample', '2'], {}, 'between 0 and 1')]:
         try:
             t.start(args, env=env)
@@ -160,7 +160,7 @@ def wrong_settings_end_the_start(t):
             raise AssertionError('it starts with %s %s' % (args, env))
     true(b'no effect without otlp-endpoint' in t.start(['--trace-sample', 1]).log(), 'it is said')
     log = t.start(env={'DD_DOGSTATSD_URL': 'tcp://x:1', 'OTEL_EXPORTER_OTLP_ENDPOINT': 'http://x'}).log()
-    true(b'No DogStatsD is sent' in log and b'ENDPOINT is not followed' in log, 'variables end no start')
+    true(b'DogStatsD export is disabled' in log and b'ENDPOINT is not followed' in log, 'variables end no start')
     true('statsd_sent' not in t.start(['--statsd-address', 'no'], env={'DD_AGENT_HOST': '127.0.0.1'}).info(), 'off')
 
 
@@ -404,7 +404,7 @@ def receivers_that_fail_stop_no_client(t):
         statsd.start(), otlp.start()
         phase('back', *all_sent)
         for what in b'spans to otlp-endpoint', b'metrics to statsd-address':
-            count = s.log().count(b'Sending %s fails' % what)
+            count = s.log().count(b'Cannot send %s:' % what)
             true(1 <= count <= 1 + (time.monotonic() - began) // 60, 'logged once a minute, not %d times' % count)
         otlp.hang()
         s.stop()
@@ -427,11 +427,12 @@ def only_what_the_protocol_names_is_tried_again(t):
 @suite.test
 def hostile_answers_are_counted(t):
     with Otlp() as otlp:
-        for mode, words in ('partial', b'it has refused a part (too old?)'), ('garbage', b'the answer is not HTTP'), (
+        for mode, words in ('partial', b'the receiver rejected part of the data (too old?)'), (
+                'garbage', b'the answer is not HTTP'), (
                 'endless', b'the answer is larger than it may be'):
             otlp.set_mode(mode)
             s = t.start(EACH_SECOND + ['--otlp-endpoint', otlp.address])
-            awaited(lambda: b'Sending metrics to otlp-endpoint fails: ' + words in s.log(), mode)
+            awaited(lambda: b'Cannot send metrics to otlp-endpoint: ' + words in s.log(), mode)
             t.stop_all()
 
 

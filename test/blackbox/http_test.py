@@ -81,7 +81,7 @@ def a_start_that_cannot_listen_says_why(t):
     s = web.start(t)
     for args, why in ((['--http-port', s.http_port], 'Could not listen for HTTP on 127.0.0.1'),
                       (['--http-bind', 'example.org'], 'Not an IP address'),
-                      (['--http-bind', '-203.0.113.9'], 'no address of this machine'),
+                      (['--http-bind', '-203.0.113.9'], 'no address in http-bind is available'),
                       (['--http-tls', 'yes'], 'Failed to configure TLS')):
         other = servers.Server(t.options.server, port=servers.free_port(), start=False,
                                args=['--http-port', servers.free_port(), *args])
@@ -103,7 +103,7 @@ def ready_when_it_has_its_masters_data(t):
     s, puppet = web.start(t), masters.Puppet()
     data = masters.snapshot({b'key:%d' % i: b'x' * 100 for i in range(3000)})
     s.conn()('REPLICAOF', '127.0.0.1', puppet.port)
-    wait_until(lambda: is_unready(s, b"master's data"), 10, 'it has nothing')
+    wait_until(lambda: is_unready(s, b'first sync with the primary'), 10, 'it has nothing')
     puppet.offer(data[:len(data) // 2], len(data))
     wait_until(lambda: is_unready(s, b'loading'), 10, 'it loads')
     puppet.send(data[len(data) // 2:])
@@ -112,7 +112,7 @@ def ready_when_it_has_its_masters_data(t):
     wait_until(lambda: s.info()['master_link_status'] == 'down', 10, 'the link is down')
     true(is_ready(s), 'stale data is served')
     s.conn()('CONFIG', 'SET', 'replica-serve-stale-data', 'no')
-    wait_until(lambda: is_unready(s, b'link to the master'), 10, 'it is not served')
+    wait_until(lambda: is_unready(s, b'link to the primary'), 10, 'it is not served')
 
 
 @suite.test
@@ -140,7 +140,7 @@ def not_ready_while_it_hangs(t):
             if select.select([c.sock], [], [], 0)[0]:       # the test has missed it
                 c.read()
                 c.send([['DEBUG', 'SLEEP', 7]])
-            return is_unready(s, b'has not answered')
+            return is_unready(s, b'has not responded')
         wait_until(is_seen_stuck, 7, 'a shard is stuck', pause_s=0.1)
         equal(ask(s, '/metrics').status, 200)
         c.read()

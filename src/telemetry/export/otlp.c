@@ -108,11 +108,13 @@ bool otlp_open(struct push *push, const struct config *config, char *error, size
     struct otlp *o = push->otlp = calloc(1, sizeof *o);
     if (!o) return false;
     if (!http_url_parse(config->otlp_endpoint.ptr, &o->url) || strchr(o->url.path, '?')) {
-        snprintf(error, error_len, "otlp-endpoint is to be like http://127.0.0.1:4318 or https://host/path");
+        snprintf(error, error_len,
+                 "otlp-endpoint must be a URL such as http://127.0.0.1:4318 or https://host/path");
         return false;
     }
     if (!read_headers(o, environment_get(environment, "OTEL_EXPORTER_OTLP_HEADERS"))) {
-        snprintf(error, error_len, "OTEL_EXPORTER_OTLP_HEADERS is to be like api-key=secret,other=a%%20b");
+        snprintf(error, error_len,
+                 "OTEL_EXPORTER_OTLP_HEADERS must be a list such as api-key=secret,other=a%%20b");
         return false;
     }
     const char *authority = environment_get(environment, "OTEL_EXPORTER_OTLP_CERTIFICATE");
@@ -131,7 +133,7 @@ bool otlp_open(struct push *push, const struct config *config, char *error, size
         push->ways[way].is_on = !exporter || strcmp(exporter, "none") != 0;
         o->channels[way].client.io = push->io;
     }
-    push_say(push, CONFIG_LOG_NOTICE, "Telemetry goes to %s as OTLP", config->otlp_endpoint.ptr);
+    push_say(push, CONFIG_LOG_NOTICE, "Sending telemetry to %s over OTLP", config->otlp_endpoint.ptr);
     return true;
 }
 
@@ -313,8 +315,8 @@ static void take_success(struct push *push, enum push_way way, const struct http
     uint64_t rejected = otlp_read_rejected((struct slice){answer->body, answer->body_len}, &said);
     if (rejected > c->body.count) rejected = c->body.count;
     if (rejected) {
-        snprintf(why, sizeof why, "it has refused a part (%.*s)", (int)(said.len < 200 ? said.len : 200),
-                 said.ptr);
+        snprintf(why, sizeof why, "the receiver rejected part of the data (%.*s)",
+                 (int)(said.len < 200 ? said.len : 200), said.ptr);
         push_failed(push, way, why);
         push_dropped(push, way, rejected);
         push->ways[way].counts[PUSH_SENT] += c->body.count - rejected;
@@ -334,10 +336,10 @@ static void take_answer(struct push *push, enum push_way way, const struct http_
     if (!answer->error && status / 100 == 2) return take_success(push, way, answer);
     bool is_later = status == 429 || (status >= 502 && status <= 504);
     struct http_text text = HTTP_TEXT(why);
-    http_print(&text, "it answers %d at %.200s/v1/%s", status, push->otlp->url.path, signals[way].path);
+    http_print(&text, "HTTP %d from %.200s/v1/%s", status, push->otlp->url.path, signals[way].path);
     if (status == 400 || status == 404 || status == 405)
-        http_print(&text, " (if that is the right path, and it takes no %s, set %s=none)", signals[way].path,
-                   signals[way].variable);
+        http_print(&text, " (check the path; if the receiver does not accept %s, set %s=none)",
+                   signals[way].path, signals[way].variable);
     push_failed(push, way, answer->error ? answer->why : why);
     pause_channel(push, c, answer->error ? NULL : http_field(answer, "retry-after"));
     c->may_have_arrived |= answer->error ? answer->was_sent : status == 502 || status == 504;

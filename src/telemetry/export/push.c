@@ -42,8 +42,7 @@ void push_failed(struct push *push, enum push_way way, const char *why)
     if (push->ways[way].fails || push->now_us < push->ways[way].complains_at_us) return;
     push->ways[way].fails = true;
     push->ways[way].complains_at_us = push->now_us + COMPLAINT_US;
-    push_say(push, CONFIG_LOG_WARNING, "Sending %s fails: %s. Clients are served as before", sendings[way],
-             why);
+    push_say(push, CONFIG_LOG_WARNING, "Cannot send %s: %s. Clients are not affected", sendings[way], why);
 }
 
 bool push_is_on(const struct push *push, enum push_way way)
@@ -85,7 +84,7 @@ static bool open_statsd(struct push *push, const struct config *config, char *er
     if (config->statsd_address.len) return false;
     if (push->statsd) statsd_close(push->statsd);
     push->statsd = NULL;
-    push_say(push, CONFIG_LOG_WARNING, "%s. No DogStatsD is sent", error);
+    push_say(push, CONFIG_LOG_WARNING, "%s. DogStatsD export is disabled", error);
     return true;
 }
 
@@ -94,7 +93,7 @@ struct push *push_create(const struct push_host *host, struct io *io, const stru
 {
     struct push *push = calloc(1, sizeof *push);
     uint64_t seeds[2];
-    snprintf(error, error_len, "No memory for sending metrics");
+    snprintf(error, error_len, "Cannot start the telemetry exporters: out of memory");
     if (!push) return NULL;
     push->host = *host;
     push->io = io;

@@ -125,7 +125,8 @@ bool statsd_open(struct push *push, const struct config *config, char *error, si
             address,
             config->statsd_address.len ? NULL : environment_get(push->host.environment, "DD_DOGSTATSD_PORT"),
             host, &port)) {
-        snprintf(error, error_len, "%s is to be like 127.0.0.1:8125 or unix:///var/run/datadog/dsd.socket",
+        snprintf(error, error_len,
+                 "%s must be an address such as 127.0.0.1:8125 or unix:///var/run/datadog/dsd.socket",
                  said_by);
         return false;
     }
@@ -140,7 +141,7 @@ bool statsd_open(struct push *push, const struct config *config, char *error, si
     s->datagram_bytes = port ? UDP_BYTES : UNIX_BYTES;
     write_tags(push, s->tags);
     push->ways[PUSH_STATSD].is_on = true;
-    push_say(push, CONFIG_LOG_NOTICE, "Metrics go to %s as DogStatsD (%s)", address, said_by);
+    push_say(push, CONFIG_LOG_NOTICE, "Sending DogStatsD metrics to %s (set by %s)", address, said_by);
     return true;
 }
 
@@ -229,9 +230,9 @@ static void give_up(struct push *push)
         push_dropped(push, PUSH_STATSD, line_count(s) - s->next);
         if (s->error)
             push_failed(push, PUSH_STATSD,
-                        s->error == -EAGAIN         ? "the receiver does not read"
-                        : s->error == -EHOSTUNREACH ? "no such host, or no way to it"
-                        : s->error == -EINPROGRESS  ? "its name is still being looked up"
+                        s->error == -EAGAIN         ? "the receiver is not reading"
+                        : s->error == -EHOSTUNREACH ? "the host is unknown or unreachable"
+                        : s->error == -EINPROGRESS  ? "the host name is still being resolved"
                                                     : strerror(-s->error));
     }
     buffer_clear(&s->text);
