@@ -9,22 +9,22 @@ static const char *advice_on(int status)
     case 401:
     case 403:
         return "Check the credentials (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, or the role) and their "
-               "permissions: docs/archive.md has the policy. Waiting does not help.";
+               "permissions; docs/archive.md has the required policy. Retrying will not fix this.";
     case 404:
-        return "Create the bucket, or correct its name and the endpoint in archive-url. Waiting does not "
-               "help.";
+        return "Create the bucket, or correct its name and the endpoint in archive-url. Retrying will not "
+               "fix this.";
     case 0:
-        return "Check archive-url, the credentials, and the network or volume that leads to the store. The "
+        return "Check archive-url, the credentials, and the network path or volume of the object store. The "
                "node keeps retrying.";
-    default: return "Check the region, endpoint and other parameters of archive-url. Waiting does not help.";
+    default:
+        return "Check the region, endpoint and other parameters of archive-url. Retrying will not fix this.";
     }
 }
 
 void doctor_say_bucket_error(const struct doctor_case *c, struct doctor_finding *f)
 {
     size_t len = strlen(c->bucket.error);
-    if (len)
-        doctor_say(f, " The last error: %s%s", c->bucket.error, c->bucket.error[len - 1] == '.' ? "" : ".");
+    if (len) doctor_say(f, " Last error: %s%s", c->bucket.error, c->bucket.error[len - 1] == '.' ? "" : ".");
 }
 
 void doctor_archive_access(const struct doctor_case *c, struct doctor_finding *f)
@@ -36,9 +36,9 @@ void doctor_archive_access(const struct doctor_case *c, struct doctor_finding *f
     f->since_us = b->failing_since_us;
     f->explains = CAUSE(LOADING) | CAUSE(ARCHIVE_LAG);
     if (b->refusal_status)
-        doctor_say(f, "The archive's store refuses requests with HTTP %d", b->refusal_status);
+        doctor_say(f, "The archive's object store refuses requests with HTTP %d", b->refusal_status);
     else
-        doctor_say(f, "Requests to the archive's store fail");
+        doctor_say(f, "Requests to the archive's object store are failing");
     doctor_say(f, ", so %s.", b->delays_start ? "the node answers LOADING" : "new writes are not archived");
     doctor_say_bucket_error(c, f);
     f->advice = advice_on(b->refusal_status);
@@ -49,9 +49,10 @@ void doctor_archive_unfenced(const struct doctor_case *c, struct doctor_finding 
     if (!c->bucket.is_unfenced) return;
     f->severity = DOCTOR_WARNING;
     f->since_us = c->started_us;
-    doctor_say(f,
-               "The archive's store ignores conditional writes, so two nodes that write at the same moment "
-               "can damage the archive.");
+    doctor_say(
+        f,
+        "The archive's object store ignores conditional writes, so two nodes that write at the same moment "
+        "can damage the archive.");
     f->advice = "Stop the old node before another one starts with this archive-url, and run --verify-archive "
-                "after a takeover. Better, use a store that honours If-None-Match.";
+                "after a takeover. Preferably, use an object store that honours If-None-Match.";
 }

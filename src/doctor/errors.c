@@ -22,15 +22,17 @@ void doctor_loading(const struct doctor_case *c, struct doctor_finding *f)
         return;
     bool loads = c->seconds[e.last][FIGURE_LOADS];
     f->explains = CAUSE(PEER_LAG) | CAUSE(MASTER_LINK) | CAUSE(OVERLOAD);
-    doctor_say(f, "The node %s with LOADING for %s, as it %s %s.", f->until_us ? "answered" : "has answered",
-               TIME(e.sum[FIGURE_LENGTH_US]), f->until_us ? "had not" : "has not",
-               loads ? "loaded its data yet" : "joined its cluster yet");
+    doctor_say(f, "The node %s with LOADING for %s because it %s %s.",
+               f->until_us ? "answered" : "has answered", TIME(e.sum[FIGURE_LENGTH_US]),
+               f->until_us ? "had not" : "has not", loads ? "loaded its data yet" : "joined its cluster yet");
     f->advice = loads
-                    ? "INFO persistence shows how far it is. A restart would begin anew."
-                    : "INFO cluster says whether it copies, or still seeks the others. If it seeks, its log "
-                      "says why: more than half of cluster-seeds must answer, with the same cluster-secret.";
+                    ? "INFO persistence shows the progress. A restart would start loading from the beginning."
+                    : "INFO cluster shows whether the node is in full sync (joining) or still discovering "
+                      "the cluster (seeking). If it is seeking, the server log says why: more than half of "
+                      "cluster-seeds must respond and have the same cluster-secret.";
     if (!f->until_us && c->bucket.delays_start && c->bucket.failing_since_us)
-        f->advice = "It needs the archive's store, where requests fail: INFO archive has the last error.";
+        f->advice = "Startup is waiting for the archive's object store, and requests to it are failing. INFO "
+                    "archive shows the last error.";
 }
 
 /* ---- refusals ---- */
@@ -40,22 +42,22 @@ static const struct refusal {
     bool is_of_writes; /* no application provokes that on purpose, so none is usual */
     const char *what, *advice;
 } refusals[] = {
-    {FIGURE_READONLY_ERRORS, true, "writes with READONLY, as a replica",
-     "Send writes to the master, which ROLE names: clients may have missed a failover. If this node is meant "
-     "to be the master, REPLICAOF NO ONE."},
+    {FIGURE_READONLY_ERRORS, true, "writes with READONLY because it is a replica",
+     "Send writes to the primary (ROLE shows its address); clients may have missed a failover. If this node "
+     "should be the primary, run REPLICAOF NO ONE."},
     {FIGURE_NOREPLICAS_ERRORS, true, "writes with NOREPLICAS",
-     "Fewer replicas are in step than min-replicas-to-write demands. INFO replication shows them: bring one "
-     "back, or lower that."},
+     "Fewer replicas are in sync than min-replicas-to-write requires. Check them with INFO replication, then "
+     "bring a replica back or lower the setting."},
     {FIGURE_DENIED_LOGINS, false, "logins with WRONGPASS",
-     "ACL LOG has the user and the address. Somebody has an old password, or guesses; a user may have two "
-     "while it is changed."},
+     "A client has an outdated password or is guessing passwords. ACL LOG shows the user and address. To "
+     "rotate a password, give the user both the old and the new one until all clients have switched."},
     {FIGURE_NOAUTH_ERRORS, false, "commands with NOAUTH",
-     "Some client does not log in: give it the password. CLIENT LIST shows the addresses."},
+     "A client is not authenticating; configure it with the password. CLIENT LIST shows client addresses."},
     {FIGURE_NOPERM_ERRORS, false, "commands with NOPERM",
-     "ACL LOG has the user, and the command, key or channel that it lacks."},
+     "ACL LOG shows the user and the command, key or channel that was denied."},
     {FIGURE_NOSCRIPT_ERRORS, false, "calls with NOSCRIPT",
-     "A restart, a failover or SCRIPT FLUSH has taken the scripts, and some client does not load them again. "
-     "Restart it, and let it fall back on EVAL."},
+     "A restart, a failover or SCRIPT FLUSH emptied the script cache, and a client is not reloading its "
+     "scripts. Restart that client, and make it fall back to EVAL on NOSCRIPT."},
 };
 
 /* Many more than usual, or about as many as there are commands that run. */
@@ -85,7 +87,7 @@ void doctor_refused_commands(const struct doctor_case *c, struct doctor_finding 
         struct episode e;
         struct doctor_finding its = {.cause = f->cause, .advice = r->advice};
         if (!doctor_find(c, &sign, &e, &its)) continue;
-        doctor_say(&its, "The node has refused %s %s: %s a second.", COUNT(e.sum[r->figure]), r->what,
+        doctor_say(&its, "The node has refused %s %s (%s per second).", COUNT(e.sum[r->figure]), r->what,
                    COUNT(doctor_rate(e.sum, r->figure)));
         if (!f->severity || (f->until_us && (!its.until_us || its.until_us > f->until_us)))
             *f = its; /* the newest */
@@ -120,9 +122,11 @@ void doctor_error_wave(const struct doctor_case *c, struct doctor_finding *f)
                      &(struct sign){grade_errors, usual, .seconds = ERROR_SECONDS, .lasts_s = 5, .gap_s = 1},
                      &e, f))
         return;
-    doctor_say(f, "%s replies a second %s errors, at %s commands a second; %s are usual.",
-               COUNT(other_errors(e.sum)), f->until_us ? "were" : "are",
-               COUNT(doctor_rate(e.sum, FIGURE_COMMANDS)), COUNT(usual));
-    f->advice = "INFO errorstats has their codes, INFO commandstats the commands (failed_calls, "
-                "rejected_calls). See whether an application has been changed.";
+    doctor_say(
+        f,
+        "%s replies per second %s errors, at %s commands per second. The usual error rate is %s per second.",
+        COUNT(other_errors(e.sum)), f->until_us ? "were" : "are", COUNT(doctor_rate(e.sum, FIGURE_COMMANDS)),
+        COUNT(usual));
+    f->advice = "INFO errorstats shows the error types, and INFO commandstats the affected commands "
+                "(failed_calls, rejected_calls). Check whether an application was changed recently.";
 }

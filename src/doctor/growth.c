@@ -64,10 +64,10 @@ void doctor_memory_growth(const struct doctor_case *c, struct doctor_finding *f)
 
     f->severity = full_in_us <= FULL_WARNING_US ? DOCTOR_WARNING : DOCTOR_NOTICE;
     f->since_us = c->seconds[start][FIGURE_END_US];
-    doctor_say(f, "Keys without a TTL are filling memory: %s more a second, and %s; there are %s now.",
+    doctor_say(f, "Keys without a TTL are filling memory at %s keys (%s) per second; there are now %s.",
                COUNT(growth_rate(c, first, added)), SIZE(rate), COUNT(permanent_keys(now)));
-    doctor_say(f, " At this rate %s (%s) is reached in %s.",
-               has_limit ? "maxmemory" : "the memory of the machine or container", SIZE(limit),
+    doctor_say(f, " At this rate, %s (%s) will be reached in %s.",
+               has_limit ? "maxmemory" : "the memory limit of the machine or container", SIZE(limit),
                TIME(full_in_us));
     f->advice =
         "TOP PREFIXES shows which keys these are. Unless this is an import that will end, give them a "
@@ -89,9 +89,9 @@ void doctor_unacked_entries(const struct doctor_case *c, struct doctor_finding *
     doctor_set_subject(f, ABOUT_KEY, &worst->name);
     doctor_say(f, "The stream ");
     doctor_say_key(f, &worst->name);
-    doctor_say(f, " has %s entries that were delivered to consumers and not acknowledged; it takes %s.",
+    doctor_say(f, " has %s entries that were delivered to consumers and not acknowledged. It uses %s.",
                COUNT(worst->pending), SIZE(worst->bytes));
     f->advice =
         "XINFO GROUPS and XPENDING show the group and its consumers. A consumer must XACK each entry, or "
-        "read with NOACK; XAUTOCLAIM hands those of a dead consumer to another one.";
+        "read with NOACK; XAUTOCLAIM transfers a dead consumer's entries to another consumer.";
 }

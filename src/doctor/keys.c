@@ -44,7 +44,7 @@ static enum doctor_measure hottest(const struct doctor_period *p, const struct d
 
 void doctor_hot_key(const struct doctor_case *c, struct doctor_finding *f)
 {
-    static const char *const shares[DOCTOR_MEASURES] = {"calls", "time", "traffic"};
+    static const char *const shares[DOCTOR_MEASURES] = {"calls", "CPU time", "traffic"};
     const struct doctor_period *p = c->periods, *end = p + c->period_count;
     while (p < end && hottest(p, NULL) == DOCTOR_MEASURES) p++;
     if (p == end) return;
@@ -60,14 +60,14 @@ void doctor_hot_key(const struct doctor_case *c, struct doctor_finding *f)
     doctor_set_subject(f, ABOUT_KEY, &key->name);
     doctor_say(f, "The key ");
     doctor_say_key(f, &key->name);
-    doctor_say(f, " %s %d %% of the %s of all keys: %s calls a second, %d %% of a CPU, %s a second.",
-               f->until_us ? "had" : "has", doctor_percent((double)key->sums[m], (double)p->totals[m]),
-               shares[m], COUNT((double)key->sums[DOCTOR_CALLS] / seconds),
+    doctor_say(f, " %s for %d%% of the %s of all keys: %s calls per second, %d%% of a CPU, %s per second.",
+               f->until_us ? "accounted" : "accounts",
+               doctor_percent((double)key->sums[m], (double)p->totals[m]), shares[m],
+               COUNT((double)key->sums[DOCTOR_CALLS] / seconds),
                doctor_percent((double)key->sums[DOCTOR_CPU_NS], seconds * 1e9),
                SIZE((double)key->sums[DOCTOR_BYTES] / seconds));
-    f->advice =
-        "Let the application keep its value for a moment, or spread it over several keys: more shards do "
-        "not help one key. TOP CLIENTS shows who asks most.";
+    f->advice = "Cache the value briefly in the application, or split it over several keys; more shards do "
+                "not speed up a single key. TOP CLIENTS shows the busiest clients.";
 }
 
 /* ---- slow ---- */
@@ -140,19 +140,20 @@ void doctor_slow_command(const struct doctor_case *c, struct doctor_finding *f)
     if (c->script_since_us && c->now_us - c->script_since_us >= SECOND_US) {
         f->severity = DOCTOR_CRITICAL;
         f->since_us = c->script_since_us;
-        doctor_say(f, "A script has been running for %s, and holds up all who need a key.",
+        doctor_say(f, "A script has been running for %s and is blocking all commands that access keys.",
                    TIME(c->now_us - f->since_us));
-        f->advice = "SCRIPT KILL ends it if it has not written; otherwise wait, or SHUTDOWN NOSAVE.";
+        f->advice = "SCRIPT KILL stops the script unless it has already written. In that case, wait for it "
+                    "or use SHUTDOWN NOSAVE.";
         return;
     }
     if (!find_slow(c, &e, f)) return;
     struct culprit culprit = find_culprit(c, &e);
     const struct doctor_slow_command *worst = culprit.worst;
     if (!worst) {
-        doctor_say(f, "Slow commands have taken at least %s; the slow log does not say which.",
+        doctor_say(f, "Slow commands took at least %s in total, but they are not in the slow log.",
                    TIME(e.sum[FIGURE_SLOW_US]));
-        f->advice =
-            "Set slowlog-log-slower-than to 10000 and slowlog-max-len to 128; INFO commandstats has sums.";
+        f->advice = "Set slowlog-log-slower-than to 10000 and slowlog-max-len to 128 to record them. INFO "
+                    "commandstats shows the total time of each command.";
         return;
     }
     if (culprit.count < SLOW_LOGGED) f->since_us = culprit.since_us;
@@ -167,16 +168,15 @@ void doctor_slow_command(const struct doctor_case *c, struct doctor_finding *f)
                                                     : letter);
     }
     if (culprit.count == 1)
-        doctor_say(f, " has held up other clients for %s", TIME(worst->took_us));
+        doctor_say(f, " blocked other clients for %s", TIME(worst->took_us));
     else
-        doctor_say(f, " has held up other clients %s times, for %s in all; the longest took %s",
+        doctor_say(f, " blocked other clients %s times, for %s in total; the longest took %s",
                    COUNT(culprit.count), TIME(culprit.sum_us), TIME(worst->took_us));
     doctor_say(f, " (client %" PRIu64 "%s", worst->client_id, worst->has_key ? ", key " : "");
     if (worst->has_key) doctor_say_key(f, &worst->key);
     doctor_say(f, ").");
-    f->advice =
-        "SLOWLOG GET 10 WITHTIMES has its arguments and its client. Ask for less at a time: SCAN for KEYS, "
-        "HSCAN for HGETALL, ranges with a limit, shorter scripts.";
+    f->advice = "SLOWLOG GET 10 WITHTIMES shows the arguments and the client. Do less per command: use SCAN "
+                "instead of KEYS and HSCAN instead of HGETALL, limit ranges, and shorten scripts.";
 }
 
 /* ---- big ---- */
@@ -213,21 +213,22 @@ void doctor_big_key(const struct doctor_case *c, struct doctor_finding *f)
     doctor_set_subject(f, ABOUT_KEY, &found->name);
     doctor_say(f, "The %s ", found->type);
     doctor_say_key(f, &found->name);
-    doctor_say(f, " takes %s", SIZE(found->bytes));
+    doctor_say(f, " uses %s", SIZE(found->bytes));
     if (found->elements > 1) doctor_say(f, " for %s elements", COUNT(found->elements));
     if (f->explains & CAUSE(SLOW_COMMAND))
-        doctor_say(f, ", and a command on it has taken %s.", TIME(culprit.worst->took_us));
+        doctor_say(f, ", and a command on it took %s.", TIME(culprit.worst->took_us));
     else if (f->explains)
-        doctor_say(f, ", and is most of the traffic.");
+        doctor_say(f, ", and causes more traffic than any other key.");
     else
-        doctor_say(f, "; who reads all of it at once will hold up others.");
+        doctor_say(f, ". Reading all of it in one command will block other clients.");
     bool may_be_queue = !f->explains && (!strcmp(found->type, "list") || !strcmp(found->type, "stream"));
     f->advice =
         may_be_queue
-            ? "If it is a queue, see whether its consumers run and keep up; if it is a log, trim it (LTRIM, "
-              "XTRIM). TOP BIGKEYS shows the others."
+            ? "If it is a queue, check that its consumers are running and keeping up; if it is a log, trim "
+              "it (LTRIM, "
+              "XTRIM). TOP BIGKEYS lists the biggest keys."
             : "Read it in parts (HSCAN, SSCAN, LRANGE, GETRANGE), trim it, or split it into several keys. "
-              "TOP BIGKEYS shows the others.";
+              "TOP BIGKEYS lists the biggest keys.";
     int64_t used = c->second_count ? c->seconds[c->second_count - 1][FIGURE_USED_BYTES] : 0;
     if ((int64_t)found->bytes > used / 2) f->explains |= CAUSE(MEMORY_LIMIT);
 }

@@ -30,12 +30,11 @@ void doctor_unread_output(const struct doctor_case *c, struct doctor_finding *f)
         if (!doctor_find(c, &(struct sign){.grade = grade_closed, .lasts_s = 60}, &e, f)) return;
         int64_t closed = e.sum[FIGURE_OUTPUT_CLOSED] + e.sum[FIGURE_CLIENTS_EVICTED];
         f->explains = CAUSE(EVICTION_WAVE);
-        doctor_say(f, "The node has closed %s client%s whose buffers had grown beyond %s.", COUNT(closed),
+        doctor_say(f, "The node disconnected %s client%s whose buffers exceeded %s.", COUNT(closed),
                    doctor_plural(closed),
                    e.sum[FIGURE_OUTPUT_CLOSED] ? "client-output-buffer-limit" : "maxmemory-clients");
-        f->advice =
-            "A subscriber may be slower than its publishers, or a reply too large. TOP CLIENTS BY BUFFER "
-            "shows who is next.";
+        f->advice = "A subscriber may be slower than its publishers, or a reply may be too large. TOP "
+                    "CLIENTS BY BUFFER shows the clients with the largest buffers.";
         return;
     }
     int64_t used = c->second_count ? c->seconds[c->second_count - 1][FIGURE_USED_BYTES] : 0;
@@ -45,12 +44,13 @@ void doctor_unread_output(const struct doctor_case *c, struct doctor_finding *f)
     doctor_set_subject(f, ABOUT_CLIENT, &r->worst);
     doctor_say(f, "Client %" PRIu64 " at ", r->worst.number);
     doctor_say_name(f, &r->worst);
-    doctor_say(f, " does not read: %s of %s wait for it, some for %s", SIZE(r->worst_bytes),
-               r->worst_listens ? "messages" : "replies", TIME(c->now_us - r->since_us));
-    if (r->count > 1) doctor_say(f, "; %s such clients take %s", COUNT(r->count), SIZE(r->bytes));
+    doctor_say(f, " is not reading: %s of %s are queued for it, and output has been waiting for %s",
+               SIZE(r->worst_bytes), r->worst_listens ? "messages" : "replies",
+               TIME(c->now_us - r->since_us));
+    if (r->count > 1) doctor_say(f, ". In total, %s such clients use %s", COUNT(r->count), SIZE(r->bytes));
     doctor_say(f, ".");
-    f->advice = "See whether that program hangs, or its network is slow. CLIENT KILL ID frees the memory; "
-                "client-output-buffer-limit does so by itself.";
+    f->advice = "Check whether the client is hung or its network is slow. CLIENT KILL ID frees the memory; "
+                "client-output-buffer-limit disconnects such clients automatically.";
 }
 
 static enum doctor_severity grade_storm(const struct doctor_case *c, size_t i, const struct sign *sign)
@@ -74,20 +74,20 @@ void doctor_connection_storm(const struct doctor_case *c, struct doctor_finding 
     if (!doctor_find(c, &sign, &e, f)) return;
     f->explains = CAUSE(CLIENT_LIMIT) | CAUSE(OVERLOAD);
     doctor_say(f,
-               "%s clients have connected in %s, where %s a second are usual; up to %s were there at once.",
+               "%s connections arrived in %s; the usual rate is %s per second. Up to %s were open at once.",
                COUNT(e.sum[FIGURE_CONNECTIONS] + e.sum[FIGURE_REJECTED]), TIME(e.sum[FIGURE_LENGTH_US]),
                COUNT(usual), COUNT(e.most[FIGURE_CLIENTS]));
     int64_t stayed =
         c->seconds[e.last][FIGURE_CLIENTS] - (e.first ? c->seconds[e.first - 1][FIGURE_CLIENTS] : 0);
     if (!e.sum[FIGURE_REJECTED] && stayed > e.sum[FIGURE_CONNECTIONS] / 2) {
         f->severity = DOCTOR_NOTICE;
-        f->advice = "Most have stayed, as when an application starts and fills its pools. If their number "
-                    "goes on growing, it leaks connections: CLIENT LIST shows their addresses.";
+        f->advice =
+            "Most are still open, which is normal when an application starts and fills its connection pools. "
+            "If the number keeps growing, it is leaking connections. CLIENT LIST shows their addresses.";
         return;
     }
-    f->advice =
-        "Some application connects for each request, or tries again without a pause: give it a pool and "
-        "a back-off. CLIENT LIST shows their addresses.";
+    f->advice = "An application is connecting for every request, or reconnecting without a delay. Use a "
+                "connection pool, and retry with back-off. CLIENT LIST shows client addresses.";
 }
 
 static enum doctor_severity grade_clients(const struct doctor_case *c, size_t i, const struct sign *sign)
@@ -107,12 +107,11 @@ void doctor_client_limit(const struct doctor_case *c, struct doctor_finding *f)
         doctor_say(f, "The node has refused %s connection%s. ", COUNT(rejected), doctor_plural(rejected));
     doctor_say(f, "Up to %s clients were connected, and maxclients is %s.", COUNT(e.most[FIGURE_CLIENTS]),
                COUNT(e.most[FIGURE_MAXCLIENTS]));
-    f->advice =
-        e.most[FIGURE_CLIENTS] < e.most[FIGURE_MAXCLIENTS] / 2
-            ? "Either many came at once, or protected-mode has refused clients of other machines, as no "
-              "password is set."
-            : "TOP CLIENTS BY IDLE shows connections that somebody has forgotten, and `timeout` closes "
-              "such. Otherwise raise maxclients; the limit of open files (ulimit -n) may hold it down.";
+    f->advice = e.most[FIGURE_CLIENTS] < e.most[FIGURE_MAXCLIENTS] / 2
+                    ? "Either there was a brief burst of connections, or protected-mode refused remote "
+                      "clients because no password is set."
+                    : "TOP CLIENTS BY IDLE shows idle connections, and the `timeout` directive closes them. "
+                      "Otherwise raise maxclients, which the open file limit (ulimit -n) may cap.";
 }
 
 void doctor_paused(const struct doctor_case *c, struct doctor_finding *f)
@@ -120,8 +119,8 @@ void doctor_paused(const struct doctor_case *c, struct doctor_finding *f)
     if (c->paused_until_us <= c->now_us) return;
     f->severity = DOCTOR_CRITICAL;
     f->since_us = c->now_us; /* nobody has noted when it began */
-    doctor_say(f, "CLIENT PAUSE holds clients back for another %s.", TIME(c->paused_until_us - c->now_us));
-    f->advice = "CLIENT UNPAUSE ends it, unless somebody is in the middle of a failover.";
+    doctor_say(f, "CLIENT PAUSE is in effect for another %s.", TIME(c->paused_until_us - c->now_us));
+    f->advice = "Run CLIENT UNPAUSE to end it, unless the pause is part of a failover in progress.";
 }
 
 /* ---- memory ---- */
@@ -151,19 +150,20 @@ void doctor_memory_limit(const struct doctor_case *c, struct doctor_finding *f)
     f->explains = CAUSE(EVICTION_WAVE);
     if (refused)
         doctor_say(f, "The node has refused %s write%s with OOM. ", COUNT(refused), doctor_plural(refused));
-    doctor_say(f, "Memory in use has reached %s, and %s %s.", SIZE(e.most[FIGURE_USED_BYTES]),
+    doctor_say(f, "Memory use has reached %s, and %s %s.", SIZE(e.most[FIGURE_USED_BYTES]),
                is_machine ? "the machine or container has" : "maxmemory is",
                SIZE(is_machine ? c->machine_bytes : limit));
     if (is_machine)
-        f->advice =
-            "Set maxmemory below that, before the system ends the process. TOP PREFIXES shows what takes it.";
+        f->advice = "Set maxmemory below that limit, before the kernel kills the process. TOP PREFIXES shows "
+                    "which keys use the memory.";
     else if (c->evicts && !f->until_us)
         f->advice =
-            "The maxmemory-policy finds nothing to evict: volatile-* takes only keys with a time to live. "
-            "Give them one, choose allkeys-lru, or raise maxmemory. TOP PREFIXES shows what takes it.";
+            "The maxmemory-policy finds nothing to evict: volatile-* policies evict only keys with a TTL. "
+            "Set TTLs, choose allkeys-lru, or raise maxmemory. TOP PREFIXES shows which keys use the memory.";
     else
-        f->advice = "Raise maxmemory, or delete keys: TOP PREFIXES shows what takes it. A cache needs a "
-                    "maxmemory-policy that finds keys to evict, such as allkeys-lru.";
+        f->advice =
+            "Raise maxmemory or delete keys. TOP PREFIXES shows which keys use the memory. A cache needs a "
+            "maxmemory-policy that can evict its keys, such as allkeys-lru.";
 }
 
 /* Keys are counted a moment after shards have told how many have expired or were evicted: their number
@@ -203,16 +203,16 @@ static void weigh_misses(const struct doctor_case *c, const struct episode *e, s
     struct reads before = e->first ? count_reads(c, 0, e->first) : since; /* it has never been otherwise */
     double more = since.missed - (before.all > 0 ? since.all * before.missed / before.all : 0);
     f->severity = more >= WAVE_MISSES && more >= since.all / 10 ? DOCTOR_WARNING : DOCTOR_NOTICE;
-    if (since.all > 0) doctor_say(f, "; %d %% of the reads missed", doctor_percent(since.missed, since.all));
+    if (since.all > 0) doctor_say(f, "; %d%% of reads missed", doctor_percent(since.missed, since.all));
     if (since.all > 0 && before.all > 0 && e->first)
-        doctor_say(f, ", %d %% before", doctor_percent(before.missed, before.all));
+        doctor_say(f, ", compared with %d%% before", doctor_percent(before.missed, before.all));
 }
 
 static void say_wave(const struct doctor_case *c, const struct episode *e, enum doctor_figure gone,
                      struct doctor_finding *f)
 {
-    doctor_say(f, "%s keys %s in %s; there were %s before, and %s after", COUNT(e->sum[gone]),
-               gone == FIGURE_EVICTED ? "were evicted" : "have expired", TIME(e->sum[FIGURE_LENGTH_US]),
+    doctor_say(f, "%s keys %s in %s, and the key count went from %s to %s", COUNT(e->sum[gone]),
+               gone == FIGURE_EVICTED ? "were evicted" : "expired", TIME(e->sum[FIGURE_LENGTH_US]),
                COUNT(keys_before(c, e->first)), COUNT(c->seconds[e->last][FIGURE_KEYS]));
     weigh_misses(c, e, f);
     doctor_say(f, ".");
@@ -237,8 +237,8 @@ void doctor_eviction_wave(const struct doctor_case *c, struct doctor_finding *f)
     struct episode e;
     if (!doctor_find(c, &sign, &e, f)) return;
     say_wave(c, &e, FIGURE_EVICTED, f);
-    f->advice = "Unless maxmemory was lowered, more is written than it holds: TOP PREFIXES shows what has "
-                "grown, TOP CLIENTS who writes.";
+    f->advice = "Either maxmemory was lowered, or clients are writing more data than fits. TOP PREFIXES "
+                "shows which keys use the memory, and TOP CLIENTS the busiest clients.";
 }
 
 /* Keys that live briefly expire as fast as they come; in a wave there are fewer afterwards. */
@@ -264,8 +264,8 @@ void doctor_expiry_wave(const struct doctor_case *c, struct doctor_finding *f)
     struct episode e;
     if (!doctor_find(c, &sign, &e, f)) return;
     say_wave(c, &e, FIGURE_EXPIRED, f);
-    f->advice = "If these keys are a cache, what fills it gets their misses all at once: add a random part "
-                "to the time that they live.";
+    f->advice = "If these keys are a cache, all their misses reach the backend at once. Add random jitter to "
+                "their TTLs.";
 }
 
 static enum doctor_severity grade_losses(const struct doctor_case *c, size_t i, const struct sign *sign)
@@ -283,12 +283,12 @@ void doctor_lost_keys(const struct doctor_case *c, struct doctor_finding *f)
     struct episode e;
     if (!doctor_find(c, &(struct sign){.grade = grade_losses, .lasts_s = 60, .gap_s = 1}, &e, f)) return;
     f->explains = CAUSE(OVERLOAD) | CAUSE(ERROR_WAVE);
-    doctor_say(f, "The number of keys has fallen from %s to %s in %s, and not by expiry or eviction.",
+    doctor_say(f, "The key count fell from %s to %s in %s, and expiry and eviction do not explain it.",
                COUNT(keys_before(c, e.first)), COUNT(c->seconds[e.last][FIGURE_KEYS]),
                TIME(e.sum[FIGURE_LENGTH_US]));
-    f->advice = "INFO commandstats shows FLUSHALL, FLUSHDB and DEL, here or on the node that this one has "
-                "them from. If that was a mistake, copy `dir` now, before the next image; an archive has the "
-                "moment before (restore-at).";
+    f->advice = "Look for FLUSHALL, FLUSHDB and DEL in INFO commandstats, here and on the primary or peers. "
+                "If it was a mistake, copy `dir` now, before the next snapshot. With an archive, restore-at "
+                "recovers an earlier point in time.";
 }
 
 /* ---- work ---- */
@@ -306,11 +306,13 @@ void doctor_overload(const struct doctor_case *c, struct doctor_finding *f)
     int64_t shards = e.most[FIGURE_SHARDS];
     double length_us = (double)e.sum[FIGURE_LENGTH_US];
     int mean = doctor_percent((double)e.sum[FIGURE_BUSY_US], length_us * (double)shards);
-    doctor_say(f, "A shard has been busy all the time, at %s commands a second on the node",
+    doctor_say(f, "A shard has been at least 90%% busy, with the node processing %s commands per second",
                COUNT(doctor_rate(e.sum, FIGURE_COMMANDS)));
-    if (shards > 1) doctor_say(f, "; the mean of all %s is %d %%", COUNT(shards), mean < 100 ? mean : 100);
+    if (shards > 1)
+        doctor_say(f, "; on average, the %s shards were %d%% busy", COUNT(shards), mean < 100 ? mean : 100);
     doctor_say(f, ".");
-    f->advice =
-        mean < 70 ? "One connection is served by one shard: TOP CLIENTS shows the heavy one; give it several."
-                  : "If CPUs are free, CONFIG SET shards to more. Pipelines make each command cheaper.";
+    f->advice = mean < 70 ? "Each connection is served by one shard. Find the busiest client with TOP "
+                            "CLIENTS, and spread its load over several connections."
+                          : "If the machine has idle CPUs, add shards with CONFIG SET shards. Pipelining "
+                            "lowers the cost of each command.";
 }

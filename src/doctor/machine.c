@@ -39,10 +39,10 @@ static enum doctor_severity grade_full(const struct doctor_case *c, size_t i, co
 static void say_failure(const struct doctor_case *c, const struct episode *e, struct doctor_finding *f)
 {
     int error = (int)e->most[FIGURE_LOG_ERROR];
-    doctor_say(f, c->logs && error ? "The write-ahead log cannot be written" : "Data cannot be saved");
+    doctor_say(f, c->logs && error ? "The WAL cannot be written" : "Data cannot be saved");
     if (error) doctor_say(f, " (%s)", strerror(error));
     doctor_say(f, c->logs && error ? ", so writes are refused."
-                                   : "; with `save` rules writes may be refused (MISCONF).");
+                                   : "; if `save` rules are set, writes may be refused (MISCONF).");
 }
 
 void doctor_disk_full(const struct doctor_case *c, struct doctor_finding *f)
@@ -53,11 +53,10 @@ void doctor_disk_full(const struct doctor_case *c, struct doctor_finding *f)
     f->explains = CAUSE(ARCHIVE_LAG);
     if (fails(e.most)) say_failure(c, &e, f);
     if (last[FIGURE_DISK_FREE_BYTES] >= 0)
-        doctor_say(f, "%sThe disk has %s free, and the next image may need %s.", fails(e.most) ? " " : "",
+        doctor_say(f, "%sThe disk has %s free, and the next snapshot may need %s.", fails(e.most) ? " " : "",
                    SIZE(last[FIGURE_DISK_FREE_BYTES]), SIZE(bytes_needed(last)));
-    f->advice =
-        "Make room on the disk of `dir`, or raise its quota; the node goes on by itself. Delete nothing in "
-        "weft-data.";
+    f->advice = "Free some space on the file system of `dir`, or raise its quota; the node recovers "
+                "automatically. Do not delete anything in weft-data.";
 }
 
 static enum doctor_severity grade_failing(const struct doctor_case *c, size_t i, const struct sign *sign)
@@ -72,7 +71,7 @@ void doctor_disk_failing(const struct doctor_case *c, struct doctor_finding *f)
     f->explains = CAUSE(ARCHIVE_LAG);
     say_failure(c, &e, f);
     f->advice =
-        "The node's log names the file. Look at the rights and the mount of `dir`, and at the kernel's log. "
+        "The server log names the file. Check the permissions and the mount of `dir`, and the kernel log. "
         "Do not restart before a BGSAVE has succeeded.";
 }
 
@@ -94,14 +93,15 @@ void doctor_slow_disk(const struct doctor_case *c, struct doctor_finding *f)
     int64_t sync_us = e.sum[FIGURE_SYNCS] ? e.sum[FIGURE_SYNC_US] / e.sum[FIGURE_SYNCS] : 0;
     f->explains = CAUSE(MEMORY_LIMIT) | CAUSE(EVICTION_WAVE) | CAUSE(ARCHIVE_LAG); /* replies pile up */
     if (e.most[FIGURE_DISK_WAIT_US] > 2 * sync_us)
-        doctor_say(f, "The disk has not answered for up to %s", TIME(e.most[FIGURE_DISK_WAIT_US]));
+        doctor_say(f, "The disk has stalled for up to %s", TIME(e.most[FIGURE_DISK_WAIT_US]));
     else
-        doctor_say(f, "A sync of the log takes %s", TIME(sync_us));
+        doctor_say(f, "A WAL fsync takes %s on average", TIME(sync_us));
     doctor_say(f, "%s.", c->syncs_always || e.sum[FIGURE_LOG_LATE] ? ", and replies wait for it" : "");
     f->advice = c->syncs_always
-                    ? "See who else uses the disk of `dir` (iostat -x 1). With appendfsync everysec "
-                      "replies do not wait, and a crash may lose a second."
-                    : "See who else uses the disk of `dir` (iostat -x 1), and whether it is throttled.";
+                    ? "Check what else is using the disk of `dir` (iostat -x 1). With appendfsync everysec, "
+                      "replies normally do not wait for fsync, but a crash may lose about a second of writes."
+                    : "Check what else is using the disk of `dir` (iostat -x 1), and whether the volume is "
+                      "throttled.";
 }
 
 /* ---- CPUs ---- */
@@ -130,19 +130,17 @@ void doctor_starved_cpu(const struct doctor_case *c, struct doctor_finding *f)
     if (!doctor_find(c, &sign, &e, f)) return;
     f->explains = CAUSE(SLOW_DISK) | CAUSE(PEER_LAG) | CAUSE(OVERLOAD);
     if (still_us(e.most) >= STALL_US) {
-        doctor_say(f, "The whole process has stood still for about %s.", TIME(still_us(e.most)));
-        f->advice =
-            "It was stopped, swapped out, or its virtual machine did not run: look at the machine's swap "
-            "and steal time (vmstat 1).";
+        doctor_say(f, "The whole process was frozen for about %s.", TIME(still_us(e.most)));
+        f->advice = "The process was stopped or swapped out, or its virtual machine was paused. Check swap "
+                    "activity and steal time (vmstat 1).";
         return;
     }
     double wait_us = (double)e.sum[FIGURE_CPU_WAIT_US]; /* a long one is counted when it ends */
     double shards_us = (double)e.sum[FIGURE_LENGTH_US] * (double)e.most[FIGURE_SHARDS];
-    doctor_say(f, "Shards have had work but no CPU for %d %% of the time.",
+    doctor_say(f, "Shards spent %d%% of their time waiting for a CPU.",
                doctor_percent(wait_us < shards_us ? wait_us : shards_us, shards_us));
-    f->advice =
-        "Other processes take the CPUs (top), a container's quota is used up (cpu.stat), or there are more "
-        "`shards` than CPUs.";
+    f->advice = "Check whether other processes are using the CPUs (top), the container's CPU quota is "
+                "exhausted (cpu.stat), or `shards` exceeds the number of CPUs.";
 }
 
 /* ---- the clock ---- */
@@ -160,12 +158,9 @@ void doctor_clock_jump(const struct doctor_case *c, struct doctor_finding *f)
     if (!doctor_find(c, &(struct sign){.grade = grade_clock, .lasts_s = 60}, &e, f)) return;
     int64_t step_us = c->seconds[e.last][FIGURE_CLOCK_STEP_US];
     f->explains = CAUSE(CLOCK_SKEW) | CAUSE(EXPIRY_WAVE);
-    doctor_say(f, "The machine's clock has jumped %s by %s", step_us > 0 ? "forward" : "back",
-               TIME(llabs(step_us)));
+    doctor_say(f, "The system clock jumped %s by %s", step_us > 0 ? "forward" : "back", TIME(llabs(step_us)));
     if (e.count > 1) doctor_say(f, ", the last of %s jumps", COUNT(e.count));
-    doctor_say(f, "; where deadlines follow it, keys expire that much %s.",
-               step_us > 0 ? "earlier" : "later");
-    f->advice =
-        "Let NTP slew the clock instead of setting it (chronyc tracking). A virtual machine may have been "
-        "suspended or moved.";
+    doctor_say(f, ". Keys with a TTL may expire that much %s.", step_us > 0 ? "earlier" : "later");
+    f->advice = "Let NTP slew the clock instead of stepping it (chronyc tracking). On a virtual machine, a "
+                "suspend or migration can also cause this.";
 }

@@ -22,10 +22,11 @@ void doctor_archive_lag(const struct doctor_case *c, struct doctor_finding *f)
         int64_t lag_us = c->second_count ? c->seconds[c->second_count - 1][FIGURE_ARCHIVE_LAG_US] : 0;
         f->severity = DOCTOR_CRITICAL;
         f->since_us = c->now_us - lag_us;
-        doctor_say(f, "Nothing is archived any more: %s.",
+        doctor_say(f, "Archiving has stopped: %s.",
                    c->archive == DOCTOR_ARCHIVE_FENCED ? "another node writes to this archive"
                                                        : "the archive has failed");
-        f->advice = "INFO archive and the node's log say why; docs/archive.md says how to go on.";
+        f->advice =
+            "INFO archive and the server log give the reason. See docs/archive.md for how to recover.";
         return;
     }
     if (c->archive == DOCTOR_NO_ARCHIVE ||
@@ -33,13 +34,13 @@ void doctor_archive_lag(const struct doctor_case *c, struct doctor_finding *f)
         return;
     int64_t failures = e.sum[FIGURE_ARCHIVE_FAILURES];
     f->since_us = c->seconds[e.first][FIGURE_END_US] - c->seconds[e.first][FIGURE_ARCHIVE_LAG_US];
-    doctor_say(f, "The archive has fallen %s behind, with %s not shipped",
+    doctor_say(f, "The archive has fallen %s behind, with %s not uploaded",
                TIME(e.most[FIGURE_ARCHIVE_LAG_US]), SIZE(e.most[FIGURE_ARCHIVE_LAG_BYTES]));
     if (failures) doctor_say(f, " and %s failed request%s", COUNT(failures), doctor_plural(failures));
-    doctor_say(f, ": that much would be lost with this machine.");
+    doctor_say(f, ". Those writes would be lost with this machine.");
     if (!f->until_us) doctor_say_bucket_error(c, f);
-    f->advice =
-        "INFO archive has the last error. Look at the way to the bucket, its credentials, and the bandwidth.";
+    f->advice = "INFO archive shows the last error. Check the connection to the object store, the "
+                "credentials and the bandwidth.";
 }
 
 static void set_peer(struct doctor_finding *f, unsigned node)
@@ -65,16 +66,15 @@ void doctor_peer_lag(const struct doctor_case *c, struct doctor_finding *f)
         doctor_say(f, "Node %u", c->late_node);
     else
         doctor_say(f, "Another node");
-    if (last[FIGURE_LINKS_DOWN]) doctor_say(f, " %s out of reach", f->until_us ? "was" : "is");
+    if (last[FIGURE_LINKS_DOWN]) doctor_say(f, " %s unreachable", f->until_us ? "was" : "is");
     if (e.most[FIGURE_PEER_LAG_MS])
         doctor_say(f, "%s has fallen %s behind this one", last[FIGURE_LINKS_DOWN] ? ", and" : "",
                    TIME(e.most[FIGURE_PEER_LAG_MS] * 1000));
     if (last[FIGURE_LINKS_DOWN] > 1)
-        doctor_say(f, "; %s links in all are down", COUNT(last[FIGURE_LINKS_DOWN]));
+        doctor_say(f, "; %s links are down in total", COUNT(last[FIGURE_LINKS_DOWN]));
     doctor_say(f, ".");
-    f->advice =
-        "Its clients read old data. INFO cluster shows each link; ask DOCTOR there, and look at the network. "
-        "CLUSTER FORGET gives up a node that will not return.";
+    f->advice = "Clients of that node read stale data. INFO cluster shows each link. Run DOCTOR on that node "
+                "and check the network. If the node is permanently gone, remove it with CLUSTER FORGET.";
 }
 
 static enum doctor_severity grade_sums(const struct doctor_case *c, size_t i, const struct sign *sign)
@@ -90,16 +90,15 @@ void doctor_divergence(const struct doctor_case *c, struct doctor_finding *f)
     if (!doctor_find(c, &(struct sign){.grade = grade_sums, .lasts_s = 60}, &e, f)) return;
     int64_t refused = e.sum[FIGURE_REFUSED_CHANGES], differing = e.sum[FIGURE_DIFFERING];
     if (refused) {
-        doctor_say(f, "This node has refused %s change%s of others, so its data may differ from theirs.",
+        doctor_say(f, "This node has refused %s change%s from peers, so its data may differ from theirs.",
                    COUNT(refused), doctor_plural(refused));
-        f->advice = "See that all nodes run the same version, with the same `databases`.";
+        f->advice = "Make sure that all nodes run the same version and have the same `databases` setting.";
         return;
     }
-    doctor_say(f, "Nodes that had the same changes have found %s difference%s between their keys.",
+    doctor_say(f, "Anti-entropy found %s differing key%s on nodes that had applied the same changes.",
                COUNT(differing), doctor_plural(differing));
-    f->advice =
-        "They mend that themselves, and their logs name the keys. It is a bug of weft: please report it, "
-        "with DOCTOR REPORT of each node.";
+    f->advice = "The nodes repair such keys automatically, and their server logs name them if telemetry-keys "
+                "is on. This indicates a bug in weft: please report it, with DOCTOR REPORT from each node.";
 }
 
 static enum doctor_severity grade_skew(const struct doctor_case *c, size_t i, const struct sign *sign)
@@ -116,9 +115,9 @@ void doctor_clock_skew(const struct doctor_case *c, struct doctor_finding *f)
         doctor_say(f, "The clock of node %u is", c->skewed_node);
     else
         doctor_say(f, "The clock of a node was");
-    doctor_say(f, " up to %s from the cluster's time; cluster-max-skew-ms allows %s.",
+    doctor_say(f, " up to %s off the cluster's time; cluster-max-skew-ms allows %s.",
                TIME(e.most[FIGURE_SKEW_MS] * 1000), TIME(c->skew_max_ms * 1000));
-    f->advice = "That node goes by the others' time as long as most of them agree. Run NTP on all nodes.";
+    f->advice = "That node uses the other nodes' time as long as a majority agrees. Run NTP on all nodes.";
 }
 
 void doctor_master_link(const struct doctor_case *c, struct doctor_finding *f)
@@ -126,7 +125,7 @@ void doctor_master_link(const struct doctor_case *c, struct doctor_finding *f)
     if (!c->master_is_away || c->now_us - c->master_away_since_us < MASTER_AWAY_US) return;
     f->severity = DOCTOR_WARNING;
     f->since_us = c->master_away_since_us;
-    doctor_say(f, "This replica has been without its master's changes for %s.",
+    doctor_say(f, "This replica has not been in sync with its primary for %s.",
                TIME(c->now_us - f->since_us));
-    f->advice = "INFO replication says whether it is copying, or why the link is down.";
+    f->advice = "INFO replication shows whether a full sync is in progress, or why the link is down.";
 }

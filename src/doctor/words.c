@@ -43,7 +43,7 @@ void doctor_say_name(struct doctor_finding *f, const struct doctor_name *name)
 void doctor_say_key(struct doctor_finding *f, const struct doctor_name *name)
 {
     doctor_say_name(f, name);
-    if (name->number) doctor_say(f, " of database %" PRIu64, name->number);
+    if (name->number) doctor_say(f, " in database %" PRIu64, name->number);
 }
 
 void doctor_set_subject(struct doctor_finding *f, enum doctor_about about, const struct doctor_name *name)

@@ -115,7 +115,7 @@ def hot_key(t):
     c('SET', key, 'x')
     found = first(s, 'hot-key', lambda: blast(c, ('GET', key), 40000, 7), about='key', subject=key.decode('latin-1'),
                   number=3)
-    true(r'"cart:\x1b[2J\"\xff" of database 3' in found['summary'], found)
+    true(r'"cart:\x1b[2J\"\xff" in database 3' in found['summary'], found)
 
 
 @incident
@@ -285,7 +285,7 @@ def starved_cpu(t):
     finally:
         rival.kill()
         rival.wait()
-    true(re.search(r'no CPU for \d+ %|stood still', found['summary']), found)
+    true(re.search(r'\d+% of their time waiting for a CPU|was frozen', found['summary']), found)
 
 
 @incident
@@ -295,7 +295,7 @@ def process_that_stood_still(t):
     time.sleep(3)
     os.kill(s.pid, signal.SIGCONT)
     with s.conn() as c:
-        wait_until(lambda: b'has stood still for about' in c('DOCTOR'), 10, 'it says so', pause_s=0.2)
+        wait_until(lambda: b'was frozen for about' in c('DOCTOR'), 10, 'it says so', pause_s=0.2)
 
 
 @incident
@@ -369,7 +369,7 @@ def report_and_rights_keep_secrets(t):
     for secret in 'hush', '127.0.0.1', s.dir, os.path.basename(s.dir), servers.ROOT:
         true(secret.lower() not in report.lower(), '%s is in the report:\n%s' % (secret, report))
     for line in ('hz 20', 'requirepass (left out)', 'dbfilename (left out)', 'setrange 1 0 ', 'string 12', 'keys: 0',
-                 '   The string (hidden) takes 1', *('. %s, ' % cause for cause in wanted)):
+                 '   The string (hidden) uses 1', *('. %s, ' % cause for cause in wanted)):
         true(line in report, 'no %r in the report:\n%s' % (line, report))
     took_us, ago_s = map(int, re.search(r'# Slow commands.*\n(?:\S.*\n)*?eval (\d+) (\d+)\n', report).groups())
     since_s = time.monotonic() - began

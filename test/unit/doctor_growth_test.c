@@ -48,8 +48,8 @@ static void keys_without_a_ttl_are_named(void **state)
     assert_int_equal(chart->f->since_us, 80 * SECOND_US);
     assert_string_equal(
         chart->f->summary,
-        "Keys without a TTL are filling memory: 1,000 more a second, and 5 MB; there are 25,000 "
-        "now. At this rate the memory of the machine or container (8 GB) is reached in 26 min.");
+        "Keys without a TTL are filling memory at 1,000 keys (5 MB) per second; there are now 25,000. At "
+        "this rate, the memory limit of the machine or container (8 GB) will be reached in 26 min.");
 }
 
 static void a_limit_counts_unless_such_keys_are_evicted(void **state)
@@ -59,7 +59,7 @@ static void a_limit_counts_unless_such_keys_are_evicted(void **state)
     chart->c.evicts = true; /* volatile-lru */
     assert_int_equal(examine(chart), 1);
     assert_int_equal(chart->f->severity, DOCTOR_WARNING);
-    assert_non_null(strstr(chart->f->summary, "maxmemory (500 MB) is reached in 60 s."));
+    assert_non_null(strstr(chart->f->summary, "maxmemory (500 MB) will be reached in 60 s."));
     chart->c.evicts_any_key = true;
     assert_int_equal(examine(chart), 0);
 }
@@ -90,8 +90,8 @@ static void the_stream_with_most_unacknowledged_entries_is_named(void **state)
     chart->c.big_key_count = ARRAY_LEN(keys);
     assert_int_equal(examine(chart), 1);
     assert_int_equal(chart->f->since_us, 60 * SECOND_US);
-    assert_string_equal(chart->f->summary, "The stream \"jobs\" of database 3 has 50,000 entries that were "
-                                           "delivered to consumers and not acknowledged; it takes 4 MB.");
+    assert_string_equal(chart->f->summary, "The stream \"jobs\" in database 3 has 50,000 entries that were "
+                                           "delivered to consumers and not acknowledged. It uses 4 MB.");
     chart->c.big_keys = keys + 2; /* a large batch that has just been read */
     chart->c.big_key_count = 1;
     assert_int_equal(examine(chart), 0);

@@ -61,7 +61,7 @@ static void a_blip_does_not_hide_an_earlier_episode(void **state)
     assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
     assert_int_equal(chart->f->since_us, 100 * SECOND_US);
     assert_int_equal(chart->f->until_us, 120 * SECOND_US);
-    assert_string_equal(chart->f->summary, "Shards have had work but no CPU for 50 % of the time.");
+    assert_string_equal(chart->f->summary, "Shards spent 50% of their time waiting for a CPU.");
 }
 
 static void what_goes_on_comes_first_and_a_cause_before_its_effect(void **state)
@@ -101,8 +101,8 @@ static void a_hot_key_has_a_past(void **state)
     assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
     assert_int_equal(chart->f->since_us, 860 * SECOND_US);
     assert_int_equal(chart->f->until_us, 890 * SECOND_US);
-    assert_non_null(
-        strstr(chart->f->summary, "\"k\" had 90 % of the calls of all keys: 90,000 calls a second"));
+    assert_non_null(strstr(chart->f->summary,
+                           "\"k\" accounted for 90% of the calls of all keys: 90,000 calls per second"));
 }
 
 static void expect_one(struct chart *chart, enum doctor_cause cause, enum doctor_severity severity,
@@ -126,7 +126,8 @@ static void refusals_count_when_they_are_new_or_of_writes(void **state)
     set(chart, FIGURE_NOPERM_ERRORS, 890, 899, 500); /* what goes on is told rather */
     set(chart, FIGURE_ERRORS, 890, 899, 501);
     expect_one(chart, DOCTOR_REFUSED_COMMANDS, DOCTOR_CRITICAL, "ACL LOG");
-    assert_string_equal(chart->f->summary, "The node has refused 5,000 commands with NOPERM: 500 a second.");
+    assert_string_equal(chart->f->summary,
+                        "The node has refused 5,000 commands with NOPERM (500 per second).");
 }
 
 static void errors_of_all_commands_never_become_usual(void **state)
@@ -146,12 +147,12 @@ static void a_wave_is_a_warning_only_if_more_reads_miss(void **state)
     set(chart, FIGURE_MISSES, 0, 899, 100);
     set(chart, FIGURE_EXPIRED, 890, 890, 9000);
     set(chart, FIGURE_KEYS, 890, 899, 1000);
-    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_NOTICE, "random part");
+    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_NOTICE, "random jitter");
     set(chart, FIGURE_HITS, 891, 899, 0);
-    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_WARNING, "random part");
+    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_WARNING, "random jitter");
     set(chart, FIGURE_EXPIRED, 890, 890, 0);
     set(chart, FIGURE_EXPIRED, 891, 891, 9000); /* shards had told their counts just before */
-    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_WARNING, "random part");
+    expect_one(chart, DOCTOR_EXPIRY_WAVE, DOCTOR_WARNING, "random jitter");
     set(chart, FIGURE_EXPIRED, 891, 891, 0);
     expect_one(chart, DOCTOR_LOST_KEYS, DOCTOR_WARNING, "FLUSHALL");
 }
