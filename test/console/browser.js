@@ -11,7 +11,7 @@ const axe = require('axe-core').source;
 const given = JSON.parse(process.argv[2]);
 const VIEWS = { // and something that each shows
     overview: /Findings[^]*Hit rate/, latency: /HGETALL|HSET|INFO/, slow: /slowlog-log-slower-than/, keys: /queue:mail[^]*app:session:/, browse: /app:session:\d/,
-    clients: /Unread output|Nobody is connected/, shards: /Keys in its care/, nodes: /No replica follows/, storage: /Write-ahead log/,
+    clients: /Output buffer|No clients are connected/, shards: /Keys maintained/, nodes: /No replicas are connected/, storage: /Write-ahead log/,
     config: /maxmemory-policy/, cli: /Tab completes/ };
 // As they are typed and shown.
 const HOSTILE = ['<img src=x onerror=window.broken=1>', '</script><script>window.broken=1</script>', 'javascript:window.broken=1', '"\'`${1}&amp;',
@@ -142,7 +142,7 @@ const PARTS = {
             left: [null, null, null, null, 0], red: [0x22, 0xec], resized: [600, true] });
         await visit('latency');
         await page.locator('.plot canvas').first().hover();
-        await shows(/ran for .* to /, '.legend');
+        await shows(/took .* to /, '.legend');
     },
 
     async phone() {
@@ -165,7 +165,7 @@ const PARTS = {
     async hostile() {
         cli(`SELECT 3\n${HOSTILE.map((name) => `HSET ${quote(name)} ${quote(name)} ${quote(name)}`).join('\n')}\nSET "" nameless`);
         await go('browse?db=3');
-        await shows(/15 keys: that is all/);
+        await shows(/15 keys in total/);
         assert.deepEqual((await page.locator('.names .bytes').allTextContents()).sort(), [...HOSTILE].sort());
         for (const name of given.full ? HOSTILE : HOSTILE.slice(5, 9)) {
             await page.locator('.names button').nth((await page.locator('.names button > :first-child').allTextContents()).indexOf(name)).click();
@@ -245,25 +245,25 @@ const PARTS = {
             await answer('Remove');
             await until(`${name} is ${left}`, () => cli(read.replace('@', name), given.other, '-n', 2).replace(/^\d+-\d+/, '') === left);
         }
-        await shows(/5 keys: that is all/);
+        await shows(/5 keys in total/);
         await audit('stream');
         const db2 = (lines) => cli(lines, given.port, '-n', 2);
-        await create('hash', 'string', { Value: 'x' }, /There is a key/);
+        await create('hash', 'string', { Value: 'x' }, /key with this name already exists/);
         await create('text', 'string', { Value: 'grüße\n\\n' });
         assert.equal(db2('GET text'), 'grüße\n\\n');
         await press('Expire');
         await answer('Set', { 'Seconds from now': '500' });
-        await press('Edit the value');
-        await page.getByLabel(/^Escapes/).check();
+        await press('Edit value');
+        await page.getByLabel(/^Escape sequences/).check();
         await answer('Save', { Value: '\\xff\\x00' });
         assert.match(db2('BITCOUNT text\nSTRLEN text\nTTL text'), /^8\n2\n(4\d\d|500)$/);
         db2('SET text other KEEPTTL');
-        await press('Edit the value');
-        await answer('Save', { Value: 'late' }, /meanwhile/);
+        await press('Edit value');
+        await answer('Save', { Value: 'late' }, /changed since it was loaded/);
         await press('Expire');
         await answer('Set', { 'Seconds from now': '' });
         await press('Rename');
-        await answer('Rename', { Name: 'hash' }, /There is a key/);
+        await answer('Rename', { Name: 'hash' }, /key with this name already exists/);
         await press('Rename');
         await answer('Rename', { Name: 'words' });
         assert.equal(db2('GET words\nTTL words'), 'other\n-1');
@@ -275,7 +275,7 @@ const PARTS = {
         await openKey('list', 2); // a queue that has moved on
         db2('LPUSH list first');
         await press('Remove', row('uno'));
-        await answer('Remove', {}, /meanwhile/);
+        await answer('Remove', {}, /changed since it was loaded/);
         await press('Reload');
         await shows(/first/, '.detail');
         db2('HEXPIRE hash 500 FIELDS 1 a');
@@ -295,12 +295,12 @@ const PARTS = {
         await openKey('app:session:7');
         await shows(/\n {2}"seen": 9007199254740993\n/, '.detail');
         await openKey('blob:logo');
-        await shows(/too long to be edited/);
+        await shows(/too large to edit/);
     },
 
     async actions() {
         await visit('overview');
-        const [file] = await Promise.all([page.waitForEvent('download'), press('Download a report')]);
+        const [file] = await Promise.all([page.waitForEvent('download'), press('Download report')]);
         assert.match(fs.readFileSync(await file.path(), 'utf8'), /^# weft .*DOCTOR REPORT[^]*# Findings/);
         await press('Switch between the light and dark theme');
         await audit('dark-overview');
@@ -347,13 +347,13 @@ const PARTS = {
         await until('the client is gone', () => victim.destroyed);
 
         await visit('shards');
-        await press('Change the number');
+        await press('Change shard count');
         await answer('Change', { Shards: '3' });
         await shows(/shard 2/);
         await visit('storage');
         await shows(/shipping/);
         const images = () => cli('INFO persistence').match(/rdb_saves:(\d+)/)[1], before = images();
-        await press('Write an image');
+        await press('Take snapshot');
         await until('an image', () => images() !== before);
 
         await go('config?find=maxmemory');
@@ -361,9 +361,9 @@ const PARTS = {
         await answer('Set', { Value: 'much' }, /argument must be a memory value/);
         await press('Change maxmemory-policy');
         await answer('Set', { Value: 'allkeys-lfu' });
-        await press('Not the default');
+        await press('Non-default');
         await shows(/allkeys-lfu/);
-        await press('Write to the file');
+        await press('Write config file');
         await answer('Write');
         assert.match(fs.readFileSync(given.config, 'utf8'), /maxmemory-policy allkeys-lfu/);
         cli('CONFIG SET masterauth hush');
@@ -389,7 +389,7 @@ const PARTS = {
             assert.equal(await text('.log pre:last-child'), cli(line, given.port, '-3', '--no-raw'), line);
         }
         for (const [line, reply] of [['SELECT 7', /OK/], ['MULTI', /OK/], ['INCR n', /QUEUED/], ['INCR n', /QUEUED/], ['EXEC', /2\) \(integer\) 2/],
-            ['help set', /SET key value \[NX\|XX\]/], ['help @list', /LPUSH/], ['GET "open', /quote/], ['AUTH hush', /Not here/]]) await type(line, reply);
+            ['help set', /SET key value \[NX\|XX\]/], ['help @list', /LPUSH/], ['GET "open', /quote/], ['AUTH hush', /Not available in the console/]]) await type(line, reply);
         assert.equal(cli('SELECT 7\nGET n'), 'OK\n2');
         assert.doesNotMatch(await text(), /hush/);
         await type('FLUSHDB');
@@ -425,7 +425,7 @@ const PARTS = {
         await tabTo(/^Browse keys$/);
         await shows(VIEWS.browse);
         await page.keyboard.type('/typed:\n');
-        await shows(/1 key: that is all/);
+        await shows(/1 key in total/);
         await tabTo(/^typed:1/);
         await page.locator('.about').waitFor();
         await tabTo(/^Delete$/);
@@ -441,7 +441,7 @@ const PARTS = {
     async silence() {
         await visit('overview');
         await page.context().setOffline(true);
-        await shows(/does not answer/, '.banner');
+        await shows(/is not responding/, '.banner');
         await shows(/Hit rate/);
         await page.context().setOffline(false);
         await shows(/^$/, '.banner');
@@ -453,23 +453,23 @@ const PARTS = {
         db4('HSET h a one b two\nHEXPIRE h 500 FIELDS 1 a\nRPUSH q one two');
         await openKey('h', 4);
         await press('Edit', row('one')).then(() => answer('Save', { Value: 'uno' }));
-        await press('Edit', row('uno')).then(() => answer('Save', { Field: 'b' }, /such a field/));
-        await add().then(() => answer('Add', { Field: 'b', Value: 'other' }, /such a field/));
+        await press('Edit', row('uno')).then(() => answer('Save', { Field: 'b' }, /field already exists/));
+        await add().then(() => answer('Add', { Field: 'b', Value: 'other' }, /field already exists/));
         await press('Edit', row('uno')).then(() => answer('Save', { Field: 'c' }));
         assert.match(db4('HMGET h b c\nHTTL h FIELDS 2 a c'), /^two\nuno\n-2\n(4\d\d|500)$/, 'a field keeps its deadline');
         db4('DEL h');
-        await add().then(() => answer('Add', { Field: 'd', Value: 'late' }, /meanwhile/));
-        await press('Expire').then(() => answer('Set', { 'Seconds from now': '5' }, /is gone/));
+        await add().then(() => answer('Add', { Field: 'd', Value: 'late' }, /changed since it was loaded/));
+        await press('Expire').then(() => answer('Set', { 'Seconds from now': '5' }, /no longer exists/));
         assert.equal(db4('EXISTS h'), '0');
 
         await openKey('q', 4); // the queue moves at the last moment
         await page.route('**/api/run', (route) => route.continue(void (route.request().postData().includes('LSET') && db4('LPUSH q new'))));
-        await press('Remove', row('two')).then(() => answer('Remove', {}, /meanwhile/));
+        await press('Remove', row('two')).then(() => answer('Remove', {}, /changed since it was loaded/));
         await page.unroute('**/api/run');
         assert.equal(db4('LRANGE q 0 -1'), 'new\none\ntwo');
 
         db4('ACL SETUSER default -eval'); // look and write are two requests then
-        await press('Remove', row('two')).then(() => answer('Remove', {}, /meanwhile/));
+        await press('Remove', row('two')).then(() => answer('Remove', {}, /changed since it was loaded/));
         await press('Reload').then(() => shows(/new/, '.detail'));
         await press('Remove', row('two')).then(() => answer('Remove'));
         db4('ACL SETUSER default +eval -lrem'); // half of a removal would leave its mark in the list
@@ -482,7 +482,7 @@ const PARTS = {
         await page.keyboard.press('Control+V');
         await shows(/several lines/, '.log');
         assert.equal(await page.getByLabel('Command', { exact: true }).inputValue(), '');
-        for (const line of ['"AUTH" hush', 'acl setuser "no one" >hush', 'CONFIG "SET" masterauth hush nothing']) await type(line, /Not here|error/);
+        for (const line of ['"AUTH" hush', 'acl setuser "no one" >hush', 'CONFIG "SET" masterauth hush nothing']) await type(line, /Not available in the console|error/);
         await page.keyboard.press('ArrowUp');
         assert.doesNotMatch(await text() + await page.getByLabel('Command', { exact: true }).inputValue(), /hush/);
     },
@@ -490,7 +490,7 @@ const PARTS = {
     async extremes() {
         db4(`ZADD z 1e100 one 2 two\nXADD "x[1]" * text ${'x'.repeat(300)}END`);
         await openKey('z', 4);
-        await press('Edit', row('one')).then(() => answer('Save', { Member: 'two' }, /such a member/));
+        await press('Edit', row('one')).then(() => answer('Save', { Member: 'two' }, /member already exists/));
         await press('Edit', row('one')).then(() => answer('Save', { Member: 'uno' }));
         assert.equal(db4('ZRANGE z 0 -1 WITHSCORES'), 'two\n2\nuno\n1e+100');
 
@@ -502,7 +502,7 @@ const PARTS = {
         execFileSync('redis-cli', ['-p', given.port, '-n', 4, '-x', 'HSET', 'h', 'large'], { input: Buffer.alloc(5 << 20, 0xff) });
         await openKey('h', 4);
         await press('View');
-        await shows(/The first 256 KiB of 5 MiB/, 'dialog .note:last-child');
+        await shows(/Showing the first 256 KiB of 5 MiB/, 'dialog .note:last-child');
         await press('Close');
         await press('Remove').then(() => answer('Remove'));
         assert.equal(db4('EXISTS h\nFLUSHDB'), '0\nOK');
@@ -511,12 +511,12 @@ const PARTS = {
     async away() { // what is opened while the server is away comes by itself when it is back
         await openKey('cart:42');
         await page.route('**/api/run', (route) => (route.request().postData().includes('UNLINK') ? route.fulfill({ status: 504, body: '<html>' }) : route.continue()));
-        await press('Delete').then(() => answer('Delete', {}, /may have been done/));
+        await press('Delete').then(() => answer('Delete', {}, /may still have been applied/));
         await page.unroute('**/api/run');
         for (const view of given.full ? ['config', 'nodes', 'browse'] : ['config', 'browse']) {
             await page.context().setOffline(true);
             await page.evaluate((hash) => { location.hash = hash; }, `#/${view}`);
-            await shows(/does not answer/);
+            await shows(/is not responding/);
             await page.context().setOffline(false);
             await shows(VIEWS[view]);
         }
@@ -527,17 +527,17 @@ const PARTS = {
         }), [['\r\n\r\n', [], [null, 7]], 'x', '']);
         if (!given.full) return;
         process.kill(given.pid, 'SIGSTOP');
-        await until('a server that hangs is told of', async () => /does not answer/.test(await text('.banner')), 15).finally(() => process.kill(given.pid, 'SIGCONT'));
+        await until('a server that hangs is told of', async () => /is not responding/.test(await text('.banner')), 15).finally(() => process.kill(given.pid, 'SIGCONT'));
         await shows(/^$/, '.banner');
     },
 
     async cluster() {
         await visit('nodes');
         await shows(/2 of 2[^]*no difference found/);
-        await press('Bring in a node');
-        await answer('Meet', { Host: '127.0.0.1', 'Its cluster-port': String(given.link) });
+        await press('Add a node');
+        await answer('Meet', { Host: '127.0.0.1', 'Cluster port': String(given.link) });
         process.kill(given.third, 'SIGKILL');
-        await shows(/1 of 2[^]*out of reach/);
+        await shows(/1 of 2[^]*unreachable/);
         await audit('cluster-broken');
         await press('Forget node 3');
         await answer('Forget');
@@ -565,7 +565,7 @@ const PARTS = {
     },
 
     async large() {
-        for (const [view, shown] of Object.entries({ ...VIEWS, keys: /many:/, browse: /many:\d/, clients: /The first 100 of/ })) {
+        for (const [view, shown] of Object.entries({ ...VIEWS, keys: /many:/, browse: /many:\d/, clients: /Showing the first 100 of/ })) {
             const began = Date.now();
             await go(view);
             await shows(shown);
@@ -576,7 +576,7 @@ const PARTS = {
         await go(`browse?match=many:${given.keys - 1}`);
         await shows(new RegExp(`^many:${given.keys - 1}\\b`), '.names');
         await go('browse?match=*nowhere*');
-        await shows(/Nothing found so far|No key matches/);
+        await shows(/No matches so far|No matching keys/);
         await go('clients?find=name=checkout');
         await page.getByRole('group', { name: 'Clients found' }).getByText('checkout').waitFor();
     },

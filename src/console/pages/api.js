@@ -14,7 +14,7 @@ export class Silence extends Error {}
 
 function silence() {
     tell('silence');
-    return new Silence('The server does not answer.');
+    return new Silence('The server is not responding.');
 }
 
 // Yields what the server sends, some replies at a time, until it closes.
@@ -89,7 +89,7 @@ export async function mayTransact() {
 
 // A request that writes, and whose answer may get lost.
 const commit = (db, commands) => exchange(db, commands).catch((error) => {
-    throw error instanceof Silence ? new Silence(`${error.message} It may have been done all the same: look before you try again.`) : error;
+    throw error instanceof Silence ? new Silence(`${error.message} The change may still have been applied. Check before you try again.`) : error;
 });
 
 // All of the commands or none. Returns their replies.

@@ -18,7 +18,7 @@ export class Recording {
 
     constructor(page, names) {
         this.names = names;
-        page.tools.prepend(choice('Time span', SPANS, span, (chosen) => { span = chosen; this.#asked = null; page.refresh(); }));
+        page.tools.prepend(choice('Time range', SPANS, span, (chosen) => { span = chosen; this.#asked = null; page.refresh(); }));
     }
 
     // Oldest first: {time, length, and each of the names}.
@@ -61,7 +61,7 @@ function plotCard(page, recording, title, { narrow, height }, describe, legend) 
     const current = () => legend(rows[plot.index] ?? rows.at(-1), plot);
     page.fill(caption, async () => {
         rows = await recording.rows();
-        if (!rows.length || page.signal.aborted) return empty('Nothing is recorded yet for this span.');
+        if (!rows.length || page.signal.aborted) return empty('No data for this time range yet.');
         const times = rows.map((row) => row.time), content = { times, ...describe(rows, times) };
         plot ??= new Plot(place, height, page.signal, () => rows.length && show(caption, current()));
         plot.update(content);
@@ -116,6 +116,6 @@ export function heatMap(page, recording, title, height) {
     }), (row, plot) => {
         const bin = Math.floor(plot.value ?? -1);
         return [h('span', 'few', h('i.heat'), 'many'), h('span.when', clock(row.time)), bin >= 0
-            && h('b', `${count(row.latency?.[bin] ?? 0)} ran for ${bin ? micros(binMicros(bin - 1)) : 0} to ${micros(binMicros(bin))}`)];
+            && h('b', `${count(row.latency?.[bin] ?? 0)} took ${bin ? micros(binMicros(bin - 1)) : 0} to ${micros(binMicros(bin))}`)];
     });
 }

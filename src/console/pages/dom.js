@@ -119,7 +119,7 @@ function field({ label, value = '', hint, kind = 'line', choices }) {
         };
         write(value);
         box.onchange = () => write(read(!box.checked));
-        return { element: [labelled(area), h('label.check', box, 'Escapes: \\xff, \\n, \\\\')], read };
+        return { element: [labelled(area), h('label.check', box, 'Escape sequences: \\xff, \\n, \\\\')], read };
     }
     const control = choices?.length ? select({}, choices, value)
         : input({ value: escaped(value), type: kind === 'secret' ? 'password' : 'text', inputmode: kind === 'number' && 'numeric' });

@@ -18,7 +18,7 @@ const VIEWS = {
     clients: ['Clients', 'M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4'],
     shards: ['Shards', 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z'],
     nodes: ['Nodes', 'M9 3h6v5H9zM2 16h6v5H2zM16 16h6v5h-6zM11 8l-5 8M13 8l5 8M8 19h8'],
-    storage: ['Log and archive', 'M3 4h18v5H3zM5 9v11h14V9M10 13h4'],
+    storage: ['Persistence', 'M3 4h18v5H3zM5 9v11h14V9M10 13h4'],
     config: ['Configuration', 'M4 7h16M4 17h16M9 4v6M15 14v6'],
     cli: ['Command line', 'M4 6l6 6-6 6M13 18h7'],
 };
@@ -71,14 +71,14 @@ function showLogin(why) {
             await signIn(credentials);
             if (stays.checked) sessionStorage.credentials = JSON.stringify(credentials);
         } catch (error) {
-            problem.textContent = error.code === 'WRONGPASS' ? 'Wrong user or password, or the user is switched off.' : explain(error);
+            problem.textContent = error.code === 'WRONGPASS' ? 'Wrong user or password, or the user is disabled.' : explain(error);
         }
     });
     document.title = 'Sign in · weft';
     root.replaceChildren(h('main.login', h('form.card', { onsubmit }, brand(), h('h1', 'Sign in'),
-        h('p.note', `As a user of the server at ${location.host}. You will have that user's rights.`),
+        h('p.note', `Sign in as an ACL user of the server at ${location.host}. The console will have that user's permissions.`),
         h('label.field', h('span', 'User'), name), h('label.field', h('span', 'Password'), password),
-        h('label.check', stays, 'Keep the password in this tab, for reloads'), problem, h('button.primary', 'Sign in'))));
+        h('label.check', stays, 'Keep the password in this tab across reloads'), problem, h('button.primary', 'Sign in'))));
     password.focus();
 }
 
@@ -101,7 +101,7 @@ function enter() {
             `weft ${i.weft_version}`];
     });
     frame = { status, nav, main, banner };
-    root.replaceChildren(h('.shell', button('Skip to the content', () => main.focus(), '.skip'),
+    root.replaceChildren(h('.shell', button('Skip to content', () => main.focus(), '.skip'),
         h('header.side', h('.top', brand(), health, menu), h('.drawer', nav, h('.foot', identity, h('span', 'Signed in as ', h('b', h('bdi', user.name))),
             h('.tools', button(user.hasPassword ? 'Sign out' : 'Switch user', () => showLogin(), '.small'), button('Theme', switchTheme, '.small', 'Switch between the light and dark theme'))))),
         h('.content', banner, main)));
@@ -130,7 +130,7 @@ async function open() {
         if (page !== opened) return;
         if (!view) { // the browser does not ask a second time for a module that it has missed
             events.addEventListener('answer', () => location.reload(), { signal: opened.signal });
-            throw new Error('The server does not answer.');
+            throw new Error('The server is not responding.');
         }
         if (!view.standsStill) opened.tools.append(pauseButton());
         content = await view.default(opened);
@@ -144,7 +144,7 @@ async function open() {
     (frame.main.querySelector('[data-first]') ?? (isFirst ? null : frame.main))?.focus({ preventScroll: true });
 }
 
-const tellOfSilence = () => frame && show(frame.banner, h('p', `The server does not answer. What you see is from ${clock(answeredAt)}; trying on.`));
+const tellOfSilence = () => frame && show(frame.banner, h('p', `The server is not responding. Showing data from ${clock(answeredAt)}. Retrying…`));
 
 // The next beat is set when this one has been answered: a server in trouble is not asked more and more.
 async function beat() {

@@ -12,7 +12,7 @@ const STEP_MAX = 2000, SEARCH_MS = 1500; // keys that one SCAN looks at; how lon
 
 export default function (page) {
     const db = Math.max(0, parseInt(page.params.get('db')) || 0);
-    const match = input({ type: 'search', 'aria-label': 'Name, its beginning, or a pattern', placeholder: 'user: or *:cart:*', 'data-search': true, value: page.params.get('match') });
+    const match = input({ type: 'search', 'aria-label': 'Key name, prefix or pattern', placeholder: 'user: or *:cart:*', 'data-search': true, value: page.params.get('match') });
     const type = select({ 'aria-label': 'Type', onchange: () => search() }, [['', 'any type'], ...Object.keys(TYPES)], page.params.get('type'));
     const databases = select({ 'aria-label': 'Database', onchange() { location.hash = `#/browse?db=${databases.value}`; } }, [[db, `db ${db}`]], db);
     const list = h('.body'), detail = h('section.card.detail');
@@ -33,7 +33,7 @@ export default function (page) {
         chosen = key;
         page.remember('key', key === null ? null : escaped(key));
         const place = h('div', { tabindex: -1 });
-        detail.replaceChildren(key === null ? empty('Choose a key to read and edit it.') : place);
+        detail.replaceChildren(key === null ? empty('Select a key to view or edit it.') : place);
         if (key !== null) {
             showKey(page, place, db, key, (name) => {
                 if (name !== null) listAs(name, scan.found.get(key));
@@ -51,8 +51,8 @@ export default function (page) {
     function render() {
         const rows = [...scan.found].map(([key, name]) => h('li', h('button', { type: 'button', 'aria-current': key === chosen && 'true', onclick: () => choose(key, true) },
             bytes(key), name && badge(name))));
-        return [rows.length ? h('ul.names', rows) : empty(scan.cursor === '0' ? 'No key matches.' : 'Nothing found so far.'),
-            h('.tools.pager', note(scan.cursor === '0' ? `${counted(scan.total, 'key')}: that is all.` : `${counted(scan.total, 'key')} so far${scan.seen > 2 * scan.total ? `, of about ${count(scan.seen)} looked at` : ''}.`),
+        return [rows.length ? h('ul.names', rows) : empty(scan.cursor === '0' ? 'No matching keys.' : 'No matches so far.'),
+            h('.tools.pager', note(scan.cursor === '0' ? `${counted(scan.total, 'key')} in total.` : `${counted(scan.total, 'key')} so far${scan.seen > 2 * scan.total ? `, of about ${count(scan.seen)} scanned` : ''}.`),
                 scan.cursor !== '0' && button('More', () => more(), '.small'))];
     }
 
@@ -89,13 +89,13 @@ export default function (page) {
         more();
     }
 
-    const create = () => ask({ title: 'A new key', verb: 'Next', fields: [{ label: 'Name' }, { label: 'Type', value: 'string', choices: Object.keys(TYPES) }],
-        submit: (key, name) => void setTimeout(ask, 0, { title: `A new ${name}`, text: bytes(key), verb: 'Create', fields: formOf(TYPES[name]), async submit(...row) {
-            await changeIf(db, key, [[['TYPE', key], 'none', 'There is a key of this name.']], TYPES[name].add(key, row));
+    const create = () => ask({ title: 'New key', verb: 'Next', fields: [{ label: 'Name' }, { label: 'Type', value: 'string', choices: Object.keys(TYPES) }],
+        submit: (key, name) => void setTimeout(ask, 0, { title: `New ${name}`, text: bytes(key), verb: 'Create', fields: formOf(TYPES[name]), async submit(...row) {
+            await changeIf(db, key, [[['TYPE', key], 'none', 'A key with this name already exists.']], TYPES[name].add(key, row));
             listAs(key, name);
             choose(key, true);
             countKeys();
-            return 'The key is made.';
+            return 'Key created.';
         } }) });
 
     begin();

@@ -8,8 +8,8 @@ import { quoted, readable, readableLines, unescaped, utf8 } from './text.js';
 export const standsStill = true;
 const ENTRIES_MAX = 300, REPLY_MAX = 100000; // on the screen; characters of one
 const ENDLESS = /^(MONITOR|[PS]?SUBSCRIBE)$/;
-const HARMFUL = { FLUSHALL: 'deletes all keys', FLUSHDB: 'deletes all keys of this database', SHUTDOWN: 'stops the server',
-    KEYS: 'goes through all keys, while others wait', REPLICAOF: 'may replace all data', SLAVEOF: 'may replace all data' };
+const HARMFUL = { FLUSHALL: 'deletes all keys', FLUSHDB: 'deletes all keys in this database', SHUTDOWN: 'stops the server',
+    KEYS: 'scans all keys and blocks other clients while it runs', REPLICAOF: 'may replace all data', SLAVEOF: 'may replace all data' };
 const NEEDS_SESSION = /^(AUTH|HELLO|RESET|QUIT|WATCH|P?SYNC|CLIENT REPLY)( |$)/;
 const SECRET = /^\W*(auth|hello|migrate|acl\W+setuser|config\W+set\W.*(pass|secret|auth))/i; // also in quotes
 
@@ -56,7 +56,7 @@ export default function (page) {
     let docs = new Map(), db = 0, queue = null, running = null, recalled = 0;
 
     function print(look, text) {
-        log.append(h(`pre.${look}`, text.length > REPLY_MAX ? `${text.slice(0, REPLY_MAX)}\n… the rest is not shown` : text));
+        log.append(h(`pre.${look}`, text.length > REPLY_MAX ? `${text.slice(0, REPLY_MAX)}\n… output truncated` : text));
         while (log.childElementCount > ENTRIES_MAX) log.firstChild.remove();
         if (!print.scrolls) print.scrolls = requestAnimationFrame(() => { print.scrolls = 0; log.scrollTop = log.scrollHeight; });
     }
@@ -71,14 +71,14 @@ export default function (page) {
         stop.hidden = !running;
         show(hint, name && h('div', h('span.code', usage(name)), h('p.note', docs.get(name).summary)),
             others.length > 0 && h('p.note.code', others.slice(0, 14).join('  '), others.length > 14 && ' …'),
-            !typed() && h('p.note', 'Tab completes, ↑ and ↓ recall, Esc stops what waits. "help", "help set" and "help @list" explain; "clear" clears.'));
+            !typed() && h('p.note', 'Tab completes, ↑ and ↓ browse the history, and Esc stops a waiting command. For help, type "help", "help set" or "help @list". "clear" clears the screen.'));
     }
 
     function help(topic) {
-        if (docs.has(topic)) return `${usage(topic)}\n${docs.get(topic).summary}\nCost: ${docs.get(topic).complexity || 'that of the subcommand'}`;
+        if (docs.has(topic)) return `${usage(topic)}\n${docs.get(topic).summary}\nComplexity: ${docs.get(topic).complexity || 'depends on the subcommand'}`;
         const names = [...docs].filter(([, doc]) => `@${doc.group.toUpperCase()}` === topic);
         return names.map(([name, doc]) => `${name.padEnd(22)} ${doc.summary}`).join('\n')
-            || `help COMMAND, or one of: ${[...new Set([...docs.values()].map((doc) => `@${doc.group}`))].sort().join(' ')}`;
+            || `Type help followed by a command name or one of: ${[...new Set([...docs.values()].map((doc) => `@${doc.group}`))].sort().join(' ')}`;
     }
 
     async function send(commands, name) {
@@ -110,7 +110,7 @@ export default function (page) {
         const name = words[0].toUpperCase(), queued = queue;
         if (name === 'HELP') return print('said', help(words.slice(1).join(' ').toUpperCase()));
         if (name === 'CLEAR') return log.replaceChildren();
-        if (NEEDS_SESSION.test(words.slice(0, 2).join(' ').toUpperCase())) return print('error', 'Not here: each line is a connection of its own. Use redis-cli for this.');
+        if (NEEDS_SESSION.test(words.slice(0, 2).join(' ').toUpperCase())) return print('error', 'Not available in the console, where each line uses a new connection. Use redis-cli for this command.');
         if (queue && (name === 'EXEC' || name === 'DISCARD')) {
             queue = null;
             return name === 'EXEC' ? send([['MULTI'], ...queued, words], name) : print('reply', 'OK');
@@ -127,8 +127,8 @@ export default function (page) {
         recalled = past.length;
         line.value = '';
         print('asked', `${prompt.textContent} ${SECRET.test(text) ? `${text.trim().split(/\s/)[0]} … (not shown)` : text}`);
-        if (!words) print('error', 'A quote is not closed.');
-        else if (harm) ask({ title: `Run ${words[0].toUpperCase()}?`, text: `It ${harm}.`, verb: 'Run', danger: true, submit() { run(words); } });
+        if (!words) print('error', 'Unbalanced quotes.');
+        else if (harm) ask({ title: `Run ${words[0].toUpperCase()}?`, text: `This command ${harm}.`, verb: 'Run', danger: true, submit() { run(words); } });
         else run(words);
         update();
     }
@@ -137,7 +137,7 @@ export default function (page) {
     line.onpaste = (event) => { // the field would join the lines: DEL a, GET b would delete three keys
         if (!/[\r\n]/.test(event.clipboardData.getData('text').trim())) return;
         event.preventDefault();
-        print('error', 'That is several lines: paste one at a time.');
+        print('error', 'Cannot paste several lines. Paste one command at a time.');
     };
     line.onkeydown = (event) => {
         const [first, ...rest] = candidates();
@@ -152,7 +152,7 @@ export default function (page) {
         update();
     };
     page.signal.addEventListener('abort', () => running?.abort());
-    call('COMMAND', 'DOCS').then((all) => { docs = manual(all); update(); }, (error) => print('said', `There is no help. ${explain(error)}`));
+    call('COMMAND', 'DOCS').then((all) => { docs = manual(all); update(); }, (error) => print('said', `Command help is not available. ${explain(error)}`));
     update();
     return h('section.card.terminal', log, h('form', { onsubmit: submits(enter) }, prompt, line, stop), hint);
 }

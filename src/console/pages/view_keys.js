@@ -6,23 +6,23 @@ import { beginsWith, count, escaped, millis, perSecond, percent, size, whole } f
 const MEASURES = { CALLS: 'Calls', CPU: 'CPU', NET: 'Bytes' }, SPANS = { '10s': '10 s', '60s': '1 min', '900s': '15 min' };
 const name = (row) => keyLink(row.key, row.db, row['key-length']);
 
-const freshness = (top) => note(top.passes ? `Counted in the background; the last full pass began ${millis(top['age-ms'])} ago.`
-    : `The first pass is at ${top['progress-percent']} %${top.estimated ? ': these are estimates' : ''}.`);
+const freshness = (top) => note(top.passes ? `Measured by a background scan. The last complete scan started ${millis(top['age-ms'])} ago.`
+    : `The first background scan is ${top['progress-percent']} % complete${top.estimated ? ', so these are estimates' : ''}.`);
 
 async function hot(page) {
     const by = page.option('by', MEASURES), field = { CALLS: 'calls', CPU: 'cpu-us', NET: 'net-bytes' }[by];
     const top = await call('TOP', 'HOTKEYS', 'BY', by, 'LAST', parseInt(page.option('last', SPANS)), 'COUNT', 10), s = top['duration-ms'] / 1000;
     return table('Hot keys', [
         ['Key', name, 'name'], ['Share', (k) => bar(k[field] / top[field], percent(k[field] / top[field])), 'wide'],
-        ['Calls', (k) => perSecond(count)(k.calls / s), 'number'], ['Of a CPU', (k) => percent(k['cpu-us'] / 1e6 / s), 'number'],
-        ['Bytes', (k) => perSecond(size)(k['net-bytes'] / s), 'number']], top.keys, 'No key was used in this time.');
+        ['Calls', (k) => perSecond(count)(k.calls / s), 'number'], ['CPU', (k) => percent(k['cpu-us'] / 1e6 / s), 'number'],
+        ['Bytes', (k) => perSecond(size)(k['net-bytes'] / s), 'number']], top.keys, 'No keys were accessed in this time range.');
 }
 
 async function big() {
     const top = await call('TOP', 'BIGKEYS', 'COUNT', 10);
     return [table('Big keys', [
         ['Key', name, 'name'], ['Memory', (k) => bar(k.bytes / top.keys[0].bytes, size(k.bytes)), 'wide'], ['Type', (k) => badge(k.type)],
-        ['Elements', (k) => (k.type === 'string' ? '' : whole(k.elements)), 'number']], top.keys, 'No big key has been found.'), freshness(top)];
+        ['Elements', (k) => (k.type === 'string' ? '' : whole(k.elements)), 'number']], top.keys, 'No big keys found.'), freshness(top)];
 }
 
 // Each prefix, followed by those within it.
@@ -37,14 +37,14 @@ function nested(rows) {
 async function prefixes() {
     const top = await call('TOP', 'PREFIXES', 'COUNT', 40);
     const link = (p) => h(`.level${p.level}`, p.prefix ? h('a', { href: route('browse', { db: p.db, match: escaped(beginsWith(p.prefix)) }) }, bytes(p.prefix))
-        : h('em', 'without a prefix'), p.db > 0 && [' ', badge(`db ${p.db}`)]);
+        : h('em', 'no prefix'), p.db > 0 && [' ', badge(`db ${p.db}`)]);
     return [table('Memory by prefix', [
         ['Prefix', link, 'name'], ['Memory', (p) => bar(p.bytes / top.bytes, size(p.bytes)), 'wide'], ['Share', (p) => percent(p.bytes / top.bytes), 'number'],
-        ['Keys', (p) => count(p.keys), 'number'], ['Each', (p) => size(p.bytes / p.keys), 'number']], nested(top.prefixes), 'No keys have been counted.'), freshness(top)];
+        ['Keys', (p) => count(p.keys), 'number'], ['Per key', (p) => size(p.bytes / p.keys), 'number']], nested(top.prefixes), 'No keys scanned yet.'), freshness(top)];
 }
 
 export default function (page) {
     const option = (label, param, options) => choice(label, options, page.option(param, options), (value) => { page.remember(param, value); card.reload(); });
-    const card = page.card('Hot keys', () => hot(page), { tools: [option('Order', 'by', MEASURES), option('Of the last', 'last', SPANS)] });
+    const card = page.card('Hot keys', () => hot(page), { tools: [option('Sort by', 'by', MEASURES), option('Time range', 'last', SPANS)] });
     return [card, page.card('Big keys', big), page.card('Memory by prefix', prefixes)];
 }

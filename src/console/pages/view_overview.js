@@ -7,12 +7,12 @@ import { clock, count, counted, escaped, micros, perSecond, percent, readable, s
 
 const NAME_KEPT = 120; // bytes: a longer name may have been cut
 const PLACES = [ // where to look on, by a finding's cause
-    [/key|memory|evict/, 'keys', 'See the keys'], [/slow-command/, 'slow', 'See slow commands'], [/output|connection/, 'clients', 'See the clients'],
-    [/disk|archive/, 'storage', 'See log and archive'], [/peer|diverg|replica/, 'nodes', 'See the nodes'], [/cpu|overload/, 'shards', 'See the shards']];
+    [/key|memory|evict/, 'keys', 'View keys'], [/slow-command/, 'slow', 'View slow commands'], [/output|connection/, 'clients', 'View clients'],
+    [/disk|archive/, 'storage', 'View persistence'], [/peer|diverg|replica/, 'nodes', 'View nodes'], [/cpu|overload/, 'shards', 'View shards']];
 
 function link({ cause, about, subject, number }) {
-    if (about === 'key' && subject && subject.length < NAME_KEPT) return h('a', { href: route('browse', { db: number, key: escaped(subject) }) }, 'Open the key');
-    if (about === 'client') return h('a', { href: route('clients', { find: `id=${number}` }) }, 'Show the client');
+    if (about === 'key' && subject && subject.length < NAME_KEPT) return h('a', { href: route('browse', { db: number, key: escaped(subject) }) }, 'Open key');
+    if (about === 'client') return h('a', { href: route('clients', { find: `id=${number}` }) }, 'View client');
     const [, view, text] = PLACES.find(([causes]) => causes.test(cause)) ?? [];
     return view && h('a', { href: route(view) }, text);
 }
@@ -20,15 +20,15 @@ function link({ cause, about, subject, number }) {
 function finding(f) {
     const name = f.cause.replaceAll('-', ' ').replace('cpu', 'CPU');
     return h(`li.${f.until ? 'over' : f.severity}`,
-        h('.head', h('h3', name[0].toUpperCase() + name.slice(1)), f.until ? badge('over') : badge(f.severity, f.severity),
+        h('.head', h('h3', name[0].toUpperCase() + name.slice(1)), f.until ? badge('resolved') : badge(f.severity, f.severity),
             h('span.note', f.until ? `${clock(f.since)} to ${clock(f.until)}` : `since ${clock(f.since)}`)),
         h('p', readable(f.summary)), h('p.advice', readable(f.advice), ' ', link(f)));
 }
 
 async function findings() {
     const all = await call('DOCTOR', 'FINDINGS');
-    return [all.every((f) => f.until) && h('.well', icon('M5 13l5 5 9-11'), h('div', h('b', 'Nothing is wrong.'),
-        h('p.note', all.length ? 'What was in the last minutes is over:' : 'Keys, commands, clients, memory, disk, peers and clocks were looked at.'))),
+    return [all.every((f) => f.until) && h('.well', icon('M5 13l5 5 9-11'), h('div', h('b', 'No problems found.'),
+        h('p.note', all.length ? 'These recent findings are resolved:' : 'Checked keys, commands, clients, memory, disk, peers and clocks.'))),
     all.length > 0 && h('ol.findings', all.map(finding))];
 }
 
@@ -38,10 +38,10 @@ async function figures() {
     return tiles([
         ['Commands', perSecond(count)(i.instantaneous_ops_per_sec), `on ${counted(i.shards, 'shard')}`],
         ['Memory', size(i.used_memory), limit ? `${percent(i.used_memory / limit)} of ${size(limit)}` : 'no limit is set'],
-        ['Keys', count(total('keys')), `${count(total('expires'))} will expire`],
-        ['Hit rate', percent(i.keyspace_hits / (Number(i.keyspace_hits) + Number(i.keyspace_misses))), 'since the start'],
+        ['Keys', count(total('keys')), `${count(total('expires'))} with a TTL`],
+        ['Hit rate', percent(i.keyspace_hits / (Number(i.keyspace_hits) + Number(i.keyspace_misses))), 'since startup'],
         ['Clients', whole(i.connected_clients), `${whole(i.blocked_clients)} blocked`],
-        ['Up for', seconds(i.uptime_in_seconds), i.loading === '1' ? `loading: ${i.loading_loaded_perc ?? 0} %` : `on ${i.io_backend}`]]);
+        ['Uptime', seconds(i.uptime_in_seconds), i.loading === '1' ? `loading: ${i.loading_loaded_perc ?? 0} %` : `on ${i.io_backend}`]]);
 }
 
 export default function (page) {
@@ -50,12 +50,12 @@ export default function (page) {
     const chart = (...what) => lines(page, recording, ...what);
     const report = attempt(async () => download('weft-report.txt', toArray(await call('DOCTOR', 'REPORT'))));
     return [
-        page.card('Findings', findings, { tools: button('Download a report', report, '.small') }),
+        page.card('Findings', findings, { tools: button('Download report', report, '.small') }),
         page.part(figures),
-        chart('Commands a second', count, { all: rate('commands'), errors: rate('errors') }),
-        chart('Running time', micros, { p99: (row) => percentile(row.latency, 0.99), median: (row) => percentile(row.latency, 0.5) }),
+        chart('Commands per second', count, { all: rate('commands'), errors: rate('errors') }),
+        chart('Execution time', micros, { p99: (row) => percentile(row.latency, 0.99), median: (row) => percentile(row.latency, 0.5) }),
         chart('Memory', size, { used: (row) => row.used_memory, resident: (row) => row.used_memory_rss }),
-        chart('Network, a second', size, { out: rate('bytes_out'), in: rate('bytes_in') }),
+        chart('Network traffic per second', size, { out: rate('bytes_out'), in: rate('bytes_in') }),
         chart('Clients', count, { connected: (row) => row.connected_clients, blocked: (row) => row.blocked_clients }),
-        chart('Keys a second', count, { missed: rate('keyspace_misses'), expired: rate('expired_keys'), evicted: rate('evicted_keys') })];
+        chart('Keys per second', count, { missed: rate('keyspace_misses'), expired: rate('expired_keys'), evicted: rate('evicted_keys') })];
 }

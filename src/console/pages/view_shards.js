@@ -11,18 +11,18 @@ const each = (name, scale) => (newest) => Object.fromEntries((newest[name] ?? []
 export default function (page) {
     const recording = new Recording(page, ['shard_busy_us', 'shard_commands']);
     const reshard = attempt(async () => ask({
-        title: 'Change the number of shards', text: 'Clients go on meanwhile, and no data is moved.', verb: 'Change',
-        fields: [{ label: 'Shards', kind: 'number', value: (await info()).shards, hint: '0: one for each CPU' }],
-        submit: (n) => change(0, ['CONFIG', 'SET', 'shards', n]).then(() => page.refresh()).then(() => 'The number of shards is changed.') }));
+        title: 'Change the number of shards', text: 'Clients stay connected, and no data is moved.', verb: 'Change',
+        fields: [{ label: 'Shards', kind: 'number', value: (await info()).shards, hint: '0 means one per CPU.' }],
+        submit: (n) => change(0, ['CONFIG', 'SET', 'shards', n]).then(() => page.refresh()).then(() => 'Shard count changed.') }));
     return [
         lines(page, recording, 'Busy', percent, each('shard_busy_us', 1e-3), { height: 200, most: 1 }),
-        lines(page, recording, 'Commands a second', count, each('shard_commands', 1e3), { height: 200 }),
-        page.card('Now', async () => {
+        lines(page, recording, 'Commands per second', count, each('shard_commands', 1e3), { height: 200 }),
+        page.card('Current load', async () => {
             const [i, rows] = await Promise.all([info(), recording.rows().catch(() => [])]), last = rows.at(-1);
             const busy = (s) => last?.shard_busy_us?.[s.id] / 1e3 / last?.length;
             return table('Shards', [
                 ['Shard', (s) => s.id], ['Busy', (s) => bar(busy(s), percent(busy(s))), 'wide'], ['Commands', (s) => perSecond(count)(s.commands_per_sec), 'number'],
-                ['Clients', (s) => whole(s.clients), 'number'], ['Keys in its care', (s) => count(s.keys), 'number'], ['Their memory', (s) => size(s.bytes), 'number'],
-                ['Waits for a partition', (s) => count(s.partition_waits), 'number']], infoRows(i, 'shard'));
-        }, { tools: button('Change the number', reshard, '.small') })];
+                ['Clients', (s) => whole(s.clients), 'number'], ['Keys maintained', (s) => count(s.keys), 'number'], ['Key memory', (s) => size(s.bytes), 'number'],
+                ['Lock waits', (s) => count(s.partition_waits), 'number']], infoRows(i, 'shard'));
+        }, { tools: button('Change shard count', reshard, '.small') })];
 }
