@@ -143,7 +143,7 @@ static void help_row(const struct config_row *row, struct config_text *out)
     if (row->alias) config_text_format(out, " Also: %s.", row->alias);
     if (row->valkey) config_text_format(out, " In Valkey: %s.", row->valkey);
     if (row->state == CONFIG_IDLE) config_text_append(out, SLICE(" No effect here."));
-    if (row->state == CONFIG_PENDING) config_text_append(out, SLICE(" Not supported yet."));
+    if (row->state == CONFIG_PENDING) config_text_append(out, SLICE(" Not supported."));
     config_text_append(out, SLICE("\n"));
 }
 
@@ -169,20 +169,21 @@ char *config_help_text(void)
 {
     struct config_text out;
     config_text_init(&out);
-    config_text_append(&out, SLICE("weft-server: a sharded cache server that speaks Redis's protocol\n\n"
+    config_text_append(&out, SLICE("weft-server: a multi-threaded, Redis-compatible cache server\n\n"
                                    "Usage: weft-server [FILE] [-] [--DIRECTIVE VALUE...]...\n"
                                    "       weft-server --help | --version | --health [ready|live]\n\n"));
     help_common(&out);
     config_text_append(
         &out, SLICE("\nAn option may also be written --port=7000.\n"
-                    "FILE is a configuration file in redis.conf's format; '-' reads more of it from\n"
-                    "standard input. Then come variables (WEFT_MAXMEMORY_POLICY is --maxmemory-policy);\n"
-                    "what the command line says counts last. --health asks the server that listens at\n"
-                    "$WEFT_HEALTH_SOCKET.\n\n"
+                    "FILE is a configuration file in redis.conf's format; '-' reads more directives from\n"
+                    "standard input. Environment variables override both (WEFT_MAXMEMORY_POLICY sets\n"
+                    "maxmemory-policy), and command-line options override everything. --health checks\n"
+                    "the server that listens on $WEFT_HEALTH_SOCKET.\n"
+                    "\n"
                     "Examples:\n"
                     "  weft-server                              serves on port 6379\n"
                     "  weft-server --port 7000 --shards 4\n"
-                    "  weft-server --durable                    logs every change, synced each second\n"
+                    "  weft-server --durable                    logs every write to the WAL\n"
                     "  weft-server /etc/weft/weft.conf --maxmemory 2gb\n"
                     "  echo 'maxmemory 1gb' | weft-server -\n"));
     const char *group = "";

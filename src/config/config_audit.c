@@ -86,8 +86,8 @@ static void audit_tls(const struct load *load)
     if (config->tls_auth_clients_user != CONFIG_TLS_USER_OFF &&
         config->tls_auth_clients == CONFIG_TLS_AUTH_NO &&
         !config->from_environment[config_row_find(SLICE("tls-auth-clients-user")) - config_rows])
-        config_load_warn(load, "tls-auth-clients-user has no effect, because tls-auth-clients no asks "
-                               "clients for no certificate");
+        config_load_warn(load, "tls-auth-clients-user has no effect, because tls-auth-clients is no: clients "
+                               "send no certificate");
 }
 
 static bool is_named(const char *entry, const char *name)
@@ -111,7 +111,7 @@ static void audit_variables(const struct load *load)
                 config_load_warn(
                     load,
                     "The server has no password: %s is %s. Give requirepass or WEFT_REQUIREPASS a value",
-                    names[i], (*at)[strlen(names[i]) + 1] ? "not used here, or overridden" : "empty");
+                    names[i], (*at)[strlen(names[i]) + 1] ? "ignored or overridden" : "empty");
 }
 
 static bool asks_for_tls(const char *entry)
@@ -143,13 +143,13 @@ static void audit_foreign_variables(const struct load *load)
         bool wants_tls = has_options ? strstr(*at, "--tls-") != NULL : asks_for_tls(*at);
         int name_len = (int)strcspn(*at, "=");
         if (wants_password && !has_password(load->config))
-            config_load_warn(
-                load, "The server has no password: %.*s is not used here. Pass its options as arguments",
-                name_len, *at);
+            config_load_warn(load,
+                             "The server has no password: %.*s is ignored. Pass its options as arguments",
+                             name_len, *at);
         if (wants_tls && !load->config->tls_port)
             config_load_warn(load,
-                             "Clients connect in plain text: %.*s is not used here. Set tls-port, "
-                             "tls-cert-file and tls-key-file",
+                             "Clients connect in plain text: %.*s is ignored. Set tls-port, tls-cert-file "
+                             "and tls-key-file",
                              name_len, *at);
     }
 }

@@ -72,8 +72,9 @@ static bool load_file(struct load *load, const char *path)
     const char *why = "unknown error";
     if (++load->files > CONFIG_FILES_MAX || load->depth == CONFIG_DEPTH_MAX) {
         snprintf(load->fatal, CONFIG_FATAL_MAX,
-                 "Fatal error, can't open config file '%.512s': more than %d files, or %d deep", path,
-                 CONFIG_FILES_MAX, CONFIG_DEPTH_MAX);
+                 "Fatal error, can't open config file '%.512s': more than %d included files, or includes "
+                 "nested more than %d deep",
+                 path, CONFIG_FILES_MAX, CONFIG_DEPTH_MAX);
         return false;
     }
     char *bytes = load->loader->load ? load->loader->load(load->loader->context, path, &len, &why) : NULL;
@@ -313,7 +314,7 @@ static bool apply_line(struct load *load, struct slice line)
                                                 : apply_value_row(load, row, &words);
     } else if (words.count) {
         bool of_module = memchr(words.items[0].ptr, '.', words.items[0].len) != NULL;
-        REASON("%s", of_module ? "Module configuration, but weft loads no modules"
+        REASON("%s", of_module ? "This is a module directive, and weft loads no modules"
                                : "Bad directive or wrong number of arguments");
         applied = false;
     }
@@ -422,7 +423,7 @@ static bool apply_secret_file(struct load *load, const struct config_row *row, s
     struct slice secret = config_trim_line_ends(config_text_slice(&text));
     if (!why && !secret.len) why = "it is empty";
     /* The path is not told: it may be the secret itself, by mistake. */
-    if (why) REASON("Cannot read the file that it names: %s", why);
+    if (why) REASON("Cannot read the file named by this variable: %s", why);
     bool applied = !why && apply_value(load, row, secret);
     free(bytes);
     config_text_free(&text);
@@ -453,7 +454,7 @@ static bool is_alone(struct load *load, char *const *environment, const struct c
     for (char *const *at = environment; *at; at++) {
         if (*at == variable->name.ptr || !config_variable_read(environment, *at, &other)) continue;
         if (other.row != variable->row) continue;
-        REASON("%.*s sets %s, too: leave one of them out", (int)other.name.len, other.name.ptr,
+        REASON("%.*s also sets %s. Remove one of the two variables", (int)other.name.len, other.name.ptr,
                other.row->name);
         return false;
     }
@@ -498,9 +499,9 @@ static void limit_databases(struct load *load)
     struct config *config = load->config;
     char text[16];
     if (config->databases <= CONFIG_DATABASES_MAX) return;
-    config_load_warn(
-        load, "databases is %lld, but weft supports at most %d: only the databases 0 to %d can be used",
-        (long long)config->databases, CONFIG_DATABASES_MAX, CONFIG_DATABASES_MAX - 1);
+    config_load_warn(load,
+                     "databases is %lld, but weft supports at most %d: only databases 0 to %d can be used",
+                     (long long)config->databases, CONFIG_DATABASES_MAX, CONFIG_DATABASES_MAX - 1);
     snprintf(text, sizeof text, "%d", CONFIG_DATABASES_MAX);
     config_derive(config, "databases", config_slice(text));
     config->databases_reduced = true;

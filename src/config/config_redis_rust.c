@@ -53,7 +53,7 @@ static bool check_switch(struct load *load, const char *name)
 {
     struct slice value = value_of(load, name);
     return !value.len || is_on(load, name) || is_one_of(value, "no", "false", "0") ||
-           fail(load, name, "It must be yes, true or 1, or else no, false or 0");
+           fail(load, name, "The value must be yes, true, 1, no, false or 0");
 }
 
 static bool set(struct load *load, const char *name, const char *directive, struct slice value)
@@ -107,11 +107,13 @@ static bool finish_tls(struct load *load)
         !is_on(load, REQUIRE_CERT))
         return true;
     if (!config->tls_cert_file.len)
-        return fail(load, "TLS_CERT_PATH", "It is not set, but other TLS_* variables ask for TLS");
+        return fail(load, "TLS_CERT_PATH",
+                    "This variable is not set, but other TLS_* variables enable TLS, which requires it");
     if (!config->tls_key_file.len)
-        return fail(load, "TLS_KEY_PATH", "It is not set, but other TLS_* variables ask for TLS");
+        return fail(load, "TLS_KEY_PATH",
+                    "This variable is not set, but other TLS_* variables enable TLS, which requires it");
     if (is_on(load, REQUIRE_CERT) && !has_ca)
-        return fail(load, "TLS_CA_PATH", "It is not set, but " REQUIRE_CERT " needs it");
+        return fail(load, "TLS_CA_PATH", "This variable is not set, but " REQUIRE_CERT " requires it");
     if (has_ca_variable || !has_ca) set_unless_given(load, "tls-auth-clients", has_ca ? "optional" : "no");
     set_unless_given(load, "tls-auth-clients-user", "CN");
     if (config->tls_port && config->tls_port != config->port) {

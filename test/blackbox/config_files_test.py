@@ -167,12 +167,12 @@ def what_has_no_effect_is_named(t):
             (['--tls-cert-file', 'x'], {}, 'all connections are plain text'),
             (['--tls-allowlist', 'x'], {}, 'cannot enforce it'),
             ([], {'WEFT_REQUIREPASS': ''}, 'no password: WEFT_REQUIREPASS is empty'),
-            ([], {'REDIS_PASSWORD': 'hidden'}, 'no password: REDIS_PASSWORD is not used'),
+            ([], {'REDIS_PASSWORD': 'hidden'}, 'no password: REDIS_PASSWORD is ignored'),
             (['--requirepass', 'x'], {'REDIS_REQUIRE_PASS': 'hidden'}, 'REDIS_REQUIRE_PASS is ignored'),
             ([], {'ACL_FILE': 'x', 'TLS_KEY_PATH': 'x'},
              'Ignoring ACL_FILE, TLS_KEY_PATH. Set WEFT_REDIS_RUST_ENV=yes'),
-            ([], {'TLS_CERT_PATH': 'x', **RUST}, 'TLS_KEY_PATH\nIt is not set'),
-            ([], {'TLS_REQUIRE_CLIENT_CERT': 'always', **RUST}, 'It must be yes'),
+            ([], {'TLS_CERT_PATH': 'x', **RUST}, 'TLS_KEY_PATH\nThis variable is not set'),
+            ([], {'TLS_REQUIRE_CLIENT_CERT': 'always', **RUST}, 'The value must be yes'),
             ([], {'TLS_CERT_PATH': 'x', 'TLS_KEY_PATH': 'x', 'TLS_REQUIRE_CLIENT_CERT': '1', **RUST}, 'TLS_CA_PATH\n')):
         text = output(t, {}, *args, **env)
         true(message in text and 'hidden' not in text, text)

@@ -31,7 +31,7 @@ SKIPPED = set('''dir port bind unixsocket requirepass masterauth maxclients dbfi
                  watchdog-period proc-title-template maxmemory timeout latency-monitor-threshold
                  enable-debug-command'''.split())
 # weft refuses values that promise what it cannot keep yet (state "pending" in src/config/directives.json).
-WEFT_REFUSES = ('not implemented yet',)
+WEFT_REFUSES = ('Redis Cluster is not supported',)
 # Redis applies a floor of its own to the size of a backlog that weft does not have. Both refuse TLS between nodes, each
 # with a reason of its own.
 EXCUSED = {'repl-backlog-size', 'tls-cluster'}

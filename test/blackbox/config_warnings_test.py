@@ -53,10 +53,10 @@ def tls_directives_without_a_tls_port(t):
 
 @suite.test
 def variables_of_other_servers(t):
-    warns(t, 'no password: REDIS_ARGS is not used', REDIS_ARGS='--requirepass ' + SECRET)
-    warns(t, 'no password: REDIS_REQUIREPASS is not used', REDIS_REQUIREPASS=SECRET)
-    warns(t, 'plain text: REDIS_ARGS is not used', REDIS_ARGS='--tls-port 1')
-    warns(t, 'plain text: REDIS_TLS_ENABLED is not used', REDIS_TLS_ENABLED='yes')
+    warns(t, 'no password: REDIS_ARGS is ignored', REDIS_ARGS='--requirepass ' + SECRET)
+    warns(t, 'no password: REDIS_REQUIREPASS is ignored', REDIS_REQUIREPASS=SECRET)
+    warns(t, 'plain text: REDIS_ARGS is ignored', REDIS_ARGS='--tls-port 1')
+    warns(t, 'plain text: REDIS_TLS_ENABLED is ignored', REDIS_TLS_ENABLED='yes')
 
 
 @suite.test
@@ -73,7 +73,7 @@ def sound_settings_get_no_warning(t):
     text = output(t, '--requirepass', '--' + SECRET, '--maxmemory', '1mb', '--tls-auth-clients', 'no', '--durable', '',
                   REDIS_ARGS='--requirepass --' + SECRET, REDIS_TLS_ENABLED='no')
     true(ACCEPTED in text, text)
-    for warning in ('was taken', 'is empty', 'no effect', 'not used', 'is only'):
+    for warning in ('was taken', 'is empty', 'no effect', 'ignored', 'is only'):
         true(warning not in text, text)
 
 

@@ -301,7 +301,7 @@ static void command_lines(void **state)
         {{"--durable", "--port", "7"}, "appendonly", "yes"},
         {{"--appendfsync", "no", "--durable"}, "appendfsync", "everysec"},
         {{"--activedefrag", "yes"}, "activedefrag", "yes"},
-        {{"--import-mode", "yes"}, NULL, ">>> 'import-mode \"yes\"'\nimport mode is not implemented"},
+        {{"--import-mode", "yes"}, NULL, ">>> 'import-mode \"yes\"'\nimport mode is not supported"},
         {{"--databases", "1000"}, "databases", "256"},
         {{"--http-bind", "127.0.0.1", "-::1"}, "http-bind", "127.0.0.1 -::1"},
         {{"--repl-diskless-load", "flushdb"}, "repl-diskless-load", "disabled"},
@@ -362,7 +362,7 @@ static void failures(void **state)
         {"rename-command nosuch x", ">>> 'rename-command nosuch x'\nNo such command in rename-command"},
         {"include missing", "Fatal error, can't open config file 'missing': No such file or directory"},
         {"include sub", "Reading the configuration file, at line 2 of 'sub'\n>>> 'hz x'\nargument couldn't"},
-        {"include f", "more than 256 files, or 16 deep"},
+        {"include f", "more than 256 included files, or includes nested more than 16 deep"},
         {"requirepass \"abc", "Unbalanced quotes in configuration line"},
         {"port 6379 x", "wrong number of arguments"},
         {"port\t", "wrong number of arguments"},
@@ -373,7 +373,8 @@ static void failures(void **state)
         {"user alice bogus", ">>> 'user alice bogus'\nError in user declaration 'alice': not like this"},
         {"user", "Bad directive or wrong number of arguments"},
         {"sentinel monitor a", "sentinel directive while not in sentinel mode"},
-        {"cluster-enabled yes", "cluster mode is not implemented yet"},
+        {"cluster-enabled yes",
+         "Redis Cluster is not supported; weft has its own active-active replication: see cluster-seeds"},
         {"unixsocketperm 999", "argument couldn't be parsed as an octal number"},
         {"unixsocketperm 1000", "argument must be between 0 and 777 inclusive"},
         {"foo \x1b[31m\n", ">>> 'foo ?[31m'"},
@@ -414,10 +415,9 @@ static void tells_what_has_no_effect(void **state)
     struct config config;
     assert_null(load(&config, &files, "", words));
     assert_string_equal(files.notes,
-                        "io-threads has no effect here because each shard does its own; see shards\n"
-                        "io-threads-do-reads has no effect here because each shard does its own; see "
-                        "shards\n"
-                        "2 directives given with their default values have no effect here\n");
+                        "io-threads has no effect here because each shard does its own I/O; see "
+                        "shards\nio-threads-do-reads has no effect here because each shard does its own I/O; "
+                        "see shards\n2 directives given with their default values have no effect here\n");
     config_free(&config);
 }
 

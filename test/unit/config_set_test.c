@@ -199,16 +199,16 @@ static void refuses_what_it_cannot_keep(void **state)
 {
     struct config config;
     config_init(&config);
-    assert_non_null(strstr(set(&config, "import-mode", "yes"), "not implemented"));
+    assert_non_null(strstr(set(&config, "import-mode", "yes"), "import mode is not supported"));
     expect(&config, "import-mode", "no");
     assert_string_equal(set(&config, "maxmemory-clients", "10%"), "OK");
     expect_refused(&config, "maxmemory-clients", "200%", "percentage argument must be less or equal to 100");
     expect(&config, "maxmemory-clients", "10%");
     expect_refused(&config, "appendonly", "maybe", "argument must be 'yes' or 'no'");
     assert_string_equal(set(&config, "repl-diskless-sync-delay", "2"), "OK");
-    assert_string_equal(notes,
-                        "repl-diskless-sync-delay has no effect here because a snapshot begins at once, "
-                        "and who comes before its cut gets it, too\n");
+    assert_string_equal(
+        notes,
+        "repl-diskless-sync-delay has no effect here because a full sync always starts without delay\n");
     expect(&config, "repl-diskless-sync-delay", "2");
     config_free(&config);
 }
