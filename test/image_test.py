@@ -183,7 +183,7 @@ def a_folder_that_it_cannot_write_stops_the_start(t):
         os.chmod(folder, 0o555)
         with Container('--volume', folder + ':/data') as s:
             equal(engine('wait', s.name).stdout, b'1\n')
-            true('may not write to /data' in s.log(), s.log())
+            true('no write permission for /data' in s.log(), s.log())
         with Container('--volume', folder + ':/data', WEFT_SAVE='') as s:
             s.wait()
             s.stop()

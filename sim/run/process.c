@@ -637,7 +637,7 @@ bool process_start(struct process *process, int shards)
     heap_use(heap);
     if (!serves) {
         if (process->node && ((run->plan.world_rate[IO_SIM_NET_LISTEN_ERROR] && strstr(sentence, "listen")) ||
-                              (run->plan.log_fails && strstr(sentence, "Cannot have the folder")))) {
+                              (run->plan.log_fails && strstr(sentence, "Cannot use the data directory")))) {
             process_crash(process);
             process->restart_at_us = run_now_us(run) + draw_us(run, 2000000);
             if (!process->next_shards) process->next_shards = shards;

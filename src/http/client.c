@@ -60,7 +60,7 @@ static int add_to_fields(struct http_client *c, bool ends, const char *at, size_
 {
     struct http_answer *a = &c->answer;
     if (len + 3 > HTTP_FIELDS_MAX - a->fields_len || memchr(at, 0, len))
-        return stop_parser(c, -EBADMSG, "the head of the answer is too large");
+        return stop_parser(c, -EBADMSG, "the response headers are too large");
     a->fields_len += ends;
     memcpy(a->fields + a->fields_len, at, len);
     a->fields[a->fields_len += len] = 0;
@@ -96,7 +96,7 @@ static int on_value(http_parser *parser, const char *at, size_t len)
 static int make_room(struct http_client *c, uint64_t len, uint64_t wish)
 {
     size_t limit = c->answer.status < 300 ? c->request.limit : HTTP_COMPLAINT_MAX;
-    if (len > limit) return stop_parser(c, -EFBIG, "the answer is larger than it may be");
+    if (len > limit) return stop_parser(c, -EFBIG, "the response body exceeds the size limit");
     if (c->answer.body && len <= c->body_room) return 0;
     size_t room = wish < limit ? (size_t)wish : limit;
     char *body = realloc(c->answer.body, room + 1);
@@ -194,9 +194,9 @@ static void on_received(struct http_client *c, const struct io_completion *done)
         c->answer.body[c->answer.body_len] = 0;
         if (!is_clean || !c->may_stay || c->is_sending) close_link(c);
     } else if (len == 0) {
-        fail(c, -ECONNRESET, "the connection was closed before the answer was complete");
+        fail(c, -ECONNRESET, "the connection was closed before the response was complete");
     } else if (!is_clean) {
-        fail(c, -EBADMSG, "the answer is not HTTP");
+        fail(c, -EBADMSG, "the response is not valid HTTP");
     }
 }
 
@@ -204,8 +204,8 @@ static void on_connected(struct http_client *c, int error)
 {
     const char *distrust = error == -EPROTO && c->url.tls ? io_tls_distrust(c->conn) : NULL;
     if (distrust) return fail(c, -EKEYREJECTED, distrust);
-    if (error == -EPROTO) return fail(c, error, "the TLS handshake has failed");
-    if (error) return fail(c, error, error == -EHOSTUNREACH ? "no such host, or no way to it" : NULL);
+    if (error == -EPROTO) return fail(c, error, "the TLS handshake failed");
+    if (error) return fail(c, error, error == -EHOSTUNREACH ? "the host is unknown or unreachable" : NULL);
     c->link = HTTP_OPEN;
     note_moved(c, 0);
     go_on(c);
@@ -276,7 +276,8 @@ struct http_answer *http_answer(struct http_client *c)
 {
     if (c->step == HTTP_IDLE) return NULL;
     if (c->step != HTTP_ENDED && io_monotonic_us(c->io) >= http_deadline_us(c))
-        fail(c, -ETIMEDOUT, c->step == HTTP_WAITING ? "no connection in time" : "no answer in time");
+        fail(c, -ETIMEDOUT,
+             c->step == HTTP_WAITING ? "timed out while connecting" : "timed out waiting for the response");
     if (c->step != HTTP_ENDED || c->is_sending) return NULL;
     c->step = HTTP_IDLE;
     return &c->answer;

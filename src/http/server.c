@@ -225,11 +225,11 @@ void http_hand_over(struct http_call *c, const char *fields)
 static const char *refusal_text(int status)
 {
     switch (status) {
-    case 411: return "A body needs Content-Length.";
-    case 413: return "The body is larger than 4 MiB.";
-    case 431: return "The head is larger than 16 KiB.";
-    case 503: return "There is no memory for this request.";
-    default: return "This is not HTTP/1.1.";
+    case 411: return "A request with a body requires Content-Length.";
+    case 413: return "The request body is larger than 4 MiB.";
+    case 431: return "The request headers are larger than 16 KiB.";
+    case 503: return "The server has no memory left for this request.";
+    default: return "The request is not valid HTTP/1.1.";
     }
 }
 

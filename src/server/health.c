@@ -27,7 +27,7 @@ static bool ask(struct io *io, const char *path, const char *probe, struct http_
         if (io_wait(io, http_deadline_us(&client), &done, 1)) http_take(&client, &done);
     bool is_healthy = !answer->error && answer->status == 200;
     if (answer->error)
-        http_print(line, "No answer at %s: %s\n", path, answer->why);
+        http_print(line, "No response from the health socket %s: %s\n", path, answer->why);
     else
         http_print(line, "%s", answer->body);
     http_hang_up(&client);

@@ -105,12 +105,12 @@ static bool import_folder(struct node *node, const char *folder, const struct io
     char *text = path ? io_file_load(shard_io(node->shards[0]), path, MANIFEST_MAX, &len, &reason) : NULL;
     bool begun = false;
     if (!path)
-        snprintf(error, error_len, "Cannot load %s: it has no manifest of an append-only file, or several",
+        snprintf(error, error_len, "Cannot load %s: the directory must contain exactly one AOF manifest",
                  folder);
     else if (!text)
         snprintf(error, error_len, "Cannot load %s: %s", path, strerror(-reason));
     else if (!read_manifest(&parts, text))
-        snprintf(error, error_len, "Cannot load %s: it is no manifest of an append-only file", path);
+        snprintf(error, error_len, "Cannot load %s: it is not a valid AOF manifest", path);
     else
         begun = load_parts(node, &parts, error, error_len);
     parts_free(&parts);

@@ -75,7 +75,7 @@ static bool host_log_start(void *context, struct log *log)
     struct server *server = context;
     int error;
     server->log = io_thread_start("log", log_run, log, &error);
-    if (!server->log) server_log(CONFIG_LOG_WARNING, "Cannot start the log's thread: %s", strerror(-error));
+    if (!server->log) server_log(CONFIG_LOG_WARNING, "Cannot start the WAL thread: %s", strerror(-error));
     return server->log != NULL;
 }
 
@@ -93,7 +93,7 @@ static bool host_cluster_start(void *context, struct cluster *cluster)
     int error;
     server->cluster = io_thread_start("cluster", cluster_run, cluster, &error);
     if (!server->cluster)
-        server_log(CONFIG_LOG_WARNING, "Cannot start the cluster's thread: %s", strerror(-error));
+        server_log(CONFIG_LOG_WARNING, "Cannot start the cluster thread: %s", strerror(-error));
     return server->cluster != NULL;
 }
 
@@ -110,7 +110,7 @@ static bool host_archive_start(void *context, struct archive *archive)
     int error;
     server->archive = io_thread_start("archive", archive_run, archive, &error);
     if (!server->archive)
-        server_log(CONFIG_LOG_WARNING, "Cannot start the archive's thread: %s", strerror(-error));
+        server_log(CONFIG_LOG_WARNING, "Cannot start the archive thread: %s", strerror(-error));
     return server->archive != NULL;
 }
 
@@ -195,22 +195,23 @@ static bool load_config(struct config *config, struct io *io, const struct confi
 static bool check_container(const struct config *config)
 {
     if (config->save_count && !io_may_write(".")) {
-        server_log(
-            CONFIG_LOG_WARNING,
-            "Nothing could be saved: the container's user may not write to %s. Give the folder to that "
-            "user (chown 999:999, unless --user names another), or set WEFT_SAVE= to save nothing",
-            config->dir.ptr);
+        server_log(CONFIG_LOG_WARNING,
+                   "Cannot save data: the container's user has no write permission for %s. Make that user "
+                   "the directory's owner (chown 999:999, unless --user names another), or set WEFT_SAVE= to "
+                   "disable saving",
+                   config->dir.ptr);
         return false;
     }
     if (!config->requirepass.len && !config->aclfile.len && !config->users.len)
         server_log(CONFIG_LOG_WARNING, "There is no password, so %s",
-                   config->protected_mode ? "clients from outside the container are refused. Set "
-                                            "REDIS_PASSWORD, or WEFT_PROTECTED_MODE=no"
-                                          : "whoever reaches the port may do everything");
+                   config->protected_mode
+                       ? "clients from outside the container are refused. Set "
+                         "REDIS_PASSWORD, or WEFT_PROTECTED_MODE=no"
+                       : "anyone who can reach the port has full access. Set REDIS_PASSWORD");
     if (!config->maxmemory_bytes || config->maxmemory_bytes >= (uint64_t)io_memory_total())
         server_log(CONFIG_LOG_WARNING,
-                   "The container has %lld MB, and the kernel ends it when they are used up. Set "
-                   "WEFT_MAXMEMORY to less",
+                   "The container has %lld MB of memory, and the kernel kills the server if it uses more. "
+                   "Set WEFT_MAXMEMORY to a lower value",
                    (long long)(io_memory_total() >> 20));
     return true;
 }
@@ -242,12 +243,11 @@ static bool has_address_space(size_t limit)
         limit + limit / 64 + (1u << 30); /* with its page headers and what is kept in reserve */
     int64_t got = io_address_space(), wanted = (int64_t)(PARTITION_COUNT * partition) + io_memory_total();
     if (got >= wanted) return true;
-    server_log(
-        CONFIG_LOG_WARNING,
-        "The address space of this process is limited to %lld kB, and weft needs %lld kB: it reserves "
-        "room for each partition to grow, which takes no memory. Lift the limit: `ulimit -v unlimited` "
-        "in the shell, LimitAS=infinity in a systemd unit",
-        (long long)(got >> 10), (long long)(wanted >> 10));
+    server_log(CONFIG_LOG_WARNING,
+               "The address space of this process is limited to %lld kB, and weft needs %lld kB: it reserves "
+               "address space for each partition, which uses no memory. Remove the limit with `ulimit -v "
+               "unlimited` in the shell, or LimitAS=infinity in a systemd unit",
+               (long long)(got >> 10), (long long)(wanted >> 10));
     return false;
 }
 
@@ -272,7 +272,9 @@ static void end_loading(struct server *server, struct node *node, const struct c
 {
     bool is_foreign = node->loading.plan && !node->found->count;
     int error = is_foreign ? import_keep_functions(node) : 0;
-    if (error) server_log(CONFIG_LOG_WARNING, "Functions could not be kept: %s", strerror(-error));
+    if (error)
+        server_log(CONFIG_LOG_WARNING, "Cannot save a copy of the imported function libraries: %s",
+                   strerror(-error));
     server_ready(&server->process, config, io);
     if (is_joining(node))
         server_log(CONFIG_LOG_NOTICE, "Joining the cluster; clients get -LOADING until that is done");
@@ -384,12 +386,13 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     if (!is_job && config_in_container(environment) && !check_container(&config)) return 1;
     if (!config.otlp_endpoint.len && environment_get(environment, "OTEL_EXPORTER_OTLP_ENDPOINT"))
         server_log(CONFIG_LOG_NOTICE,
-                   "OTEL_EXPORTER_OTLP_ENDPOINT is not followed: set otlp-endpoint to send OTLP");
+                   "OTEL_EXPORTER_OTLP_ENDPOINT is ignored: set otlp-endpoint to send OTLP");
     static const enum io_backend backends[] = {IO_BACKEND_AUTO, IO_BACKEND_URING, IO_BACKEND_EPOLL};
     server.world = io_world_create(backends[config.io], &error);
     struct io *first = server.world ? io_create(server.world, &error) : NULL;
     if (!first) {
-        server_log(CONFIG_LOG_WARNING, "Cannot use the io backend that `io` names: %s", strerror(-error));
+        server_log(CONFIG_LOG_WARNING, "Cannot start the I/O backend selected by the `io` directive: %s",
+                   strerror(-error));
         return 1;
     }
     server_log_start(first);
@@ -414,7 +417,10 @@ static int run(const struct config_arguments *arguments, char *const *environmen
                              .configured = host_configured};
     error = io_memory_helper_start();
     if (error)
-        server_log(CONFIG_LOG_WARNING, "No thread gives memory back; the shards do: %s", strerror(-error));
+        server_log(CONFIG_LOG_WARNING,
+                   "Cannot start the thread that returns free memory to the kernel: %s. The shards will do "
+                   "that instead",
+                   strerror(-error));
     size_t limit = partition_limit();
     if (config.verify_archive) host.log_start = NULL, host.cluster_start = NULL;
     if (is_job) host.telemetry_start = NULL;

@@ -83,7 +83,7 @@ static int append(const char *line, size_t len)
 static bool tell_lost(int64_t lost)
 {
     char sentence[160], line[1 + LINE_BYTES_MAX] = "\n";
-    snprintf(sentence, sizeof sentence, "%lld %s could not be written here: %s", (long long)lost,
+    snprintf(sentence, sizeof sentence, "%lld %s could not be written to this log: %s", (long long)lost,
              lost == 1 ? "log line" : "log lines", strerror(-atomic_load(&the_log.reason)));
     return append(line, 1 + write_line(CONFIG_LOG_WARNING, sentence, line + 1)) == 0;
 }
@@ -234,7 +234,7 @@ static bool enter_daemon(struct server_process *process)
     snprintf(failed, sizeof failed, "weft did not start%s%s", the_log.path[0] ? "; the reason is in " : "",
              the_log.path);
     int error = io_daemonize(failed, &process->starter);
-    if (error != 0) server_log(CONFIG_LOG_WARNING, "Can't become a daemon: %s", strerror(-error));
+    if (error != 0) server_log(CONFIG_LOG_WARNING, "Can't daemonize: %s", strerror(-error));
     process->is_daemon = error == 0;
     return process->is_daemon;
 }
@@ -283,7 +283,7 @@ static void write_pid_file(struct io *io, const char *path)
     int64_t other = io_process_of(path);
     if (other && other != the_log.process_id) {
         server_log(CONFIG_LOG_WARNING,
-                   "The PID file %s is that of process %lld, which is running: left as it is", path,
+                   "The PID file %s belongs to the running process %lld, and was not overwritten", path,
                    (long long)other);
         return;
     }

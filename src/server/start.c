@@ -140,7 +140,8 @@ static struct node *fail(const struct node_host *host, const char *reason)
 struct node *start_node(const struct node_host *host, const struct config *config, struct io *first,
                         size_t partition_limit)
 {
-    static const char lack[] = "No memory, descriptors or address space for a start with so many shards";
+    static const char lack[] = "Not enough memory, file descriptors or address space to start this many "
+                               "shards. Raise the limits, or lower `shards`";
     uint64_t seed;
     io_entropy(first, &seed, sizeof seed);
     struct node *node = node_create(host, server_features, config, &memory, partition_limit, seed);
@@ -173,8 +174,8 @@ static void end_tickets(struct node *node)
     struct log *log = node->log;
     if (!log || node->archive || !node->found->has_tickets || log_claim_folder(log) != 0) return;
     if (tickets_end(log->io, log->folder, node->found->place.number, &tickets) != 0)
-        fail(&node->host,
-             "Cannot note in " LOG_FOLDER "/" LOG_TICKETS " that this node goes on without its archive");
+        fail(&node->host, "Cannot record in " LOG_FOLDER "/" LOG_TICKETS
+                          " that this node no longer writes to its archive");
 }
 
 int start_serving(struct node *node, char *error, size_t error_len)
@@ -185,7 +186,7 @@ int start_serving(struct node *node, char *error, size_t error_len)
     end_tickets(node);
     int refused = node->archive ? log_claim_folder(node->log) : 0; /* before another process is fenced */
     if (refused) {
-        snprintf(error, error_len, "Cannot have the folder %.500s: %s", node->log->folder,
+        snprintf(error, error_len, "Cannot use the data directory %.500s: %s", node->log->folder,
                  strerror(-refused));
         return -1;
     }
@@ -216,8 +217,7 @@ static void warn_of_foreign_files(struct node *node, const struct config *config
         if (!import_exists(shard_io(node->shards[0]), paths[i])) continue;
         snprintf(line, sizeof line,
                  "%.300s is not loaded, because weft's own data in " LOG_FOLDER
-                 " comes first. To replace that "
-                 "data with it, start once with `--import %.300s`",
+                 " takes precedence. To load it in place of that data, start once with `--import %.300s`",
                  paths[i], paths[i]);
         node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
     }

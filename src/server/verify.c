@@ -23,7 +23,7 @@ static bool play(void *context, bool is_image, const uint8_t *blocks, size_t len
                  char why[ARCHIVE_SENTENCE_MAX])
 {
     struct player *player = context;
-    char reason[LOG_REASON_MAX] = "a block is not whole";
+    char reason[LOG_REASON_MAX] = "a block is incomplete";
     if (!is_image && !player->is_in_log)
         player->replay.number = 0; /* an image's blocks have numbers of their own */
     player->is_in_log = !is_image;
@@ -50,7 +50,7 @@ int verify_archive(struct node *node, const struct config *config)
     struct player player = {.replay = {.partitions = node->partitions, .end = PARTITION_COUNT}};
     const struct archive_host host = {
         .context = &player, .environment = node->host.environment, .say = say, .play = play};
-    char error[ARCHIVE_SENTENCE_MAX] = "verify-archive needs archive-url";
+    char error[ARCHIVE_SENTENCE_MAX] = "verify-archive requires archive-url";
     struct archive *archive =
         config->archive_url.len ? archive_create(&host, io, config, NULL, NULL, error) : NULL;
     if (!archive) {

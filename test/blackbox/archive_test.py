@@ -292,7 +292,7 @@ def other_data_and_stale_data_do_not_start(t):
     clone.args = s.args
     refuses(clone, 'with newer data than this node has')
     refuses(other, 'by another node')
-    refuses(twin, 'Cannot have the folder')
+    refuses(twin, 'Cannot use the data directory')
     equal(bucket.contents(), before)
     s.kill()
     shutil.rmtree(os.path.join(bucket.path, 'manifest'))

@@ -100,13 +100,13 @@ def a_rewrite_leaves_variables_out(t):
 @suite.test
 def what_is_wrong_stops_the_start(t):
     for env, why in (({'WEFT_PORT': 'hidden'}, 'WEFT_PORT\nargument couldn\'t be parsed'),
-                     ({'WEFT_CLUSTER_ENABLED': 'yes'}, 'not implemented'),
+                     ({'WEFT_CLUSTER_ENABLED': 'yes'}, 'Redis Cluster is not supported'),
                      ({'WEFT_USER': 'ada >hidden bogus'}, "declaration 'ada'"),
                      ({'WEFT_INCLUDE': '/no/such'}, '/no/such'),
                      ({'WEFT_REQUIREPASS_FILE': 'hidden'}, 'No such file'),
                      ({'WEFT_REQUIREPASS_FILE': write(prepare(t), 'empty', '\n')}, 'it is empty'),
-                     ({'WEFT_REQUIREPASS': 'hidden', 'REDIS_PASSWORD': 'hidden', **IMAGE}, 'sets requirepass, too'),
-                     ({'WEFT_REPLICAOF': 'a 1', 'WEFT_SLAVEOF': 'b 2'}, 'sets replicaof, too')):
+                     ({'WEFT_REQUIREPASS': 'hidden', 'REDIS_PASSWORD': 'hidden', **IMAGE}, 'also sets requirepass'),
+                     ({'WEFT_REPLICAOF': 'a 1', 'WEFT_SLAVEOF': 'b 2'}, 'also sets replicaof')):
         status, text = run(t, **env)
         true(status == 1 and why in text and 'hidden' not in text, '%s: %s' % (env, text))
 
@@ -155,7 +155,7 @@ def only_the_image_follows_redis_password(t):
     equal(get(prepare(t, REDIS_PASSWORD='x').start().conn(), 'requirepass', 'http-bind'), ['', '127.0.0.1 -::1'])
     s = prepare(t, REDIS_PASSWORD=SECRET, REDIS_PASSWORD_FILE='', WEFT_MAXMEMORY='10mb', **IMAGE).start()
     equal(get(login(s, SECRET), 'http-bind'), ['* -::*'])
-    true(b'There is no password' not in s.log() and b'the kernel ends' not in s.log(), s.log())
+    true(b'There is no password' not in s.log() and b'the kernel kills' not in s.log(), s.log())
     s = prepare(t, config='http-bind 127.0.0.1\n', **IMAGE)
     s.env['REDIS_PASSWORD_FILE'] = write(s, 'secret', SECRET + '\n')
     equal(get(login(s.start(), SECRET), 'http-bind'), ['127.0.0.1'])
@@ -166,9 +166,9 @@ def the_image_takes_a_command_for_redis(t):
     s = prepare(t, '--daemonize', 'yes', REDIS_PASSWORD='', **IMAGE)
     s.args.insert(0, 'redis-server')
     equal(s.start().info()['process_id'], str(s.pid))
-    true(b'There is no password' in s.log() and b'the kernel ends' in s.log(), s.log())
+    true(b'There is no password' in s.log() and b'the kernel kills' in s.log(), s.log())
     s = prepare(t, '--requirepass', '', '--protected-mode', 'no', '--bind', '127.0.0.1', REDIS_PASSWORD='x', **IMAGE)
-    true(b'may do everything' in s.start().log(), s.log())
+    true(b'has full access' in s.start().log(), s.log())
 
 
 def health(t, s, *words):
@@ -178,7 +178,7 @@ def health(t, s, *words):
 @suite.test
 def health_needs_no_password_and_tells_of_loading(t):
     s = prepare(t, WEFT_REQUIREPASS='x', WEFT_HEALTH_SOCKET='health')
-    true(health(t, s)[0] == 1 and 'No answer' in health(t, s)[1], 'nobody is there')
+    true(health(t, s)[0] == 1 and 'No response' in health(t, s)[1], 'nobody is there')
     s.start()
     equal(health(t, s), (0, 'OK\n'))
     puppet, data = masters.Puppet(), masters.snapshot({b'key:%d' % i: b'x' * 100 for i in range(3000)})
@@ -193,7 +193,7 @@ def health_needs_no_password_and_tells_of_loading(t):
     s.process.send_signal(signal.SIGSTOP)
     hangs = health(t, s, 'live')
     s.kill()
-    true(hangs[0] == 1 and 'No answer' in hangs[1], hangs)
+    true(hangs[0] == 1 and 'No response' in hangs[1], hangs)
     os.truncate(s.log_path, 0)
     equal(health(t, s.start()), (0, 'OK\n'), 'the socket that a dead one has left')
     true(b'Could not create the health-socket' in prepare(t, WEFT_HEALTH_SOCKET='/no/such').start().log(), 'it goes on')

@@ -160,7 +160,7 @@ def wrong_settings_end_the_start(t):
             raise AssertionError('it starts with %s %s' % (args, env))
     true(b'no effect without otlp-endpoint' in t.start(['--trace-sample', 1]).log(), 'it is said')
     log = t.start(env={'DD_DOGSTATSD_URL': 'tcp://x:1', 'OTEL_EXPORTER_OTLP_ENDPOINT': 'http://x'}).log()
-    true(b'DogStatsD export is disabled' in log and b'ENDPOINT is not followed' in log, 'variables end no start')
+    true(b'DogStatsD export is disabled' in log and b'ENDPOINT is ignored' in log, 'variables end no start')
     true('statsd_sent' not in t.start(['--statsd-address', 'no'], env={'DD_AGENT_HOST': '127.0.0.1'}).info(), 'off')
 
 
@@ -427,9 +427,9 @@ def only_what_the_protocol_names_is_tried_again(t):
 @suite.test
 def hostile_answers_are_counted(t):
     with Otlp() as otlp:
-        for mode, words in ('partial', b'the receiver rejected part of the data (too old?)'), (
-                'garbage', b'the answer is not HTTP'), (
-                'endless', b'the answer is larger than it may be'):
+        for mode, words in (('partial', b'the receiver rejected part of the data (too old?)'),
+                            ('garbage', b'the response is not valid HTTP'),
+                            ('endless', b'the response body exceeds the size limit')):
             otlp.set_mode(mode)
             s = t.start(EACH_SECOND + ['--otlp-endpoint', otlp.address])
             awaited(lambda: b'Cannot send metrics to otlp-endpoint: ' + words in s.log(), mode)

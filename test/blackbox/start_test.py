@@ -129,7 +129,7 @@ def a_second_start_touches_nothing(t):
         os.unlink(os.path.join(s.dir, 'log'))
         equal(mine(), before)
         other = t.start(['--pidfile', names[3]])
-        true('is that of process %d, which is running' % s.pid in other.log().decode(), 'the log says so')
+        true('belongs to the running process %d, and' % s.pid in other.log().decode(), 'the log says so')
         other.stop()
         equal(mine(), before)
     with socket.socket(socket.AF_UNIX) as c:

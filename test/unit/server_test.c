@@ -193,7 +193,7 @@ static bool cannot_be_a_daemon(void)
     rig.config.daemonize = true;
     child_refuse(SYS_clone, EAGAIN);
     WANT(!server_enter(&rig.process, &rig.config, rig.io, &rig.arguments));
-    return file_says(&rig, "out", "# Can't become a daemon: Resource temporarily unavailable\n");
+    return file_says(&rig, "out", "# Can't daemonize: Resource temporarily unavailable\n");
 }
 
 /* The parent leaves with 1: the child has ended without having been ready. */
@@ -228,7 +228,7 @@ static bool leaves_others_pid_files(void)
     int len = snprintf(parent, sizeof parent, "%lld\n", (long long)getppid());
     WANT(io_file_store_atomic(rig.io, "pid", parent, (size_t)len) == 0);
     server_ready(&rig.process, &rig.config, rig.io);
-    WANT(file_says(&rig, "out", "which is running: left as it is"));
+    WANT(file_says(&rig, "out", "and was not overwritten"));
     WANT(file_says(&rig, "pid", parent));
     server_leave(&rig.process, rig.io);
     WANT(file_says(&rig, "pid", parent));
@@ -254,7 +254,8 @@ static bool misses_lines(void)
     for (int i = 0; i < 7; i++) server_log(CONFIG_LOG_WARNING, "lost %d", i);
     mkdir("logs", 0700);
     server_log(CONFIG_LOG_WARNING, "again");
-    WANT(file_says(&rig, "logs/log", "7 log lines could not be written here: No such file or directory\n"));
+    WANT(file_says(&rig, "logs/log",
+                   "7 log lines could not be written to this log: No such file or directory\n"));
     WANT(file_says(&rig, "logs/log", "again\n"));
     server_log(CONFIG_LOG_WARNING, "and on");
     size_t len;
@@ -279,7 +280,7 @@ static bool does_not_wait_for_readers(void)
     server_log(CONFIG_LOG_WARNING, "again");
     ssize_t n = read(ends[0], room, sizeof room - 1);
     room[n > 0 ? n : 0] = 0;
-    WANT(strstr(room, "log lines could not be written here: Resource temporarily unavailable\n"));
+    WANT(strstr(room, "log lines could not be written to this log: Resource temporarily unavailable\n"));
     return strstr(room, "again\n") != NULL;
 }
 

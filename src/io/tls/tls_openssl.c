@@ -422,7 +422,7 @@ static bool choose_protocols(struct builder *b)
             return refuse(b, "Invalid tls-protocols: use a combination of 'TLSv1', 'TLSv1.1', 'TLSv1.2' and "
                              "'TLSv1.3'");
     }
-    if (off == all) return refuse(b, "tls-protocols names none");
+    if (off == all) return refuse(b, "tls-protocols lists no TLS version");
     SSL_CTX_set_options(b->ssl, off);
     return true;
 }
@@ -492,7 +492,7 @@ static struct tls_context *context_create(struct io *io, const struct tls_settin
     if (strcmp(io_world_backend_name(io->world), "simulated") == 0) return tls_standin_create();
     struct builder b = {.io = io, .settings = settings, .error = error, .expires_s = INT64_MAX};
     struct openssl_context *of = calloc(1, sizeof(*of));
-    snprintf(error, TLS_ERROR_MAX, "no memory");
+    snprintf(error, TLS_ERROR_MAX, "out of memory");
     if (of == NULL) return NULL;
     of->base = (struct tls_context){.cipher = &openssl_cipher, .users = 1};
     b.ssl = of->ssl = SSL_CTX_new(TLS_method());
