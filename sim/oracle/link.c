@@ -732,7 +732,7 @@ static bool is_refusal(const struct run *run, const struct link *link, const str
                                         "NOAUTH",
                                         "LOADING",
                                         "MISCONF",
-                                        "ERR This does not merge yet"};
+                                        "ERR This operation is not supported with active-active"};
     if (!value_is_error(value)) return false;
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         if (value->text.len >= strlen(texts[i]) && memcmp(value->text.ptr, texts[i], strlen(texts[i])) == 0)

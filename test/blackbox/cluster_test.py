@@ -149,11 +149,12 @@ def consumer_groups_merge(t):
         old = [one('XADD', 'x', '*', 'n', i) for i in range(10)]
         cluster.wait_equal()
         true(two.call('XGROUP', 'CREATE', 'x', 'g', 0)[1].startswith(b'BUSYGROUP'), 'it is there')
-        true(two.call('XCLAIM', 'x', 'g', 'b', 0, '1-1', 'LASTID', '9-9')[1].startswith(b'ERR This does not'), 'LASTID')
+        true(two.call('XCLAIM', 'x', 'g', 'b', 0, '1-1', 'LASTID', '9-9')[1].startswith(
+            b'ERR This operation is not supported with active-active'), 'LASTID')
         equal(read(one, 'a', 'COUNT', 4), old[:4])
         cluster.wait_equal()
         equal([dict(zip(x[::2], x[1::2]))[b'lag'] for x in plain(two.call('XINFO', 'GROUPS', 'x'))], [6])
-        true(b'stands for' in two.call('XREADGROUP', 'GROUP', 'g', 'weft:nobody', 'STREAMS', 'x', '>')[1], 'reserved')
+        true(b'is reserved' in two.call('XREADGROUP', 'GROUP', 'g', 'weft:nobody', 'STREAMS', 'x', '>')[1], 'reserved')
         equal(read(two, 'b', 'COUNT', 3), old[4:7])
         cluster.wait_equal()
         cluster.network.isolate(2)

@@ -130,7 +130,7 @@ void cmd_restore(struct command_context *ctx)
         reply_ok(ctx->reply);
         break;
     case RDB_BAD_FOOTER: reply_error(ctx->reply, "ERR DUMP payload version or checksum are wrong"); break;
-    case RDB_UNSUPPORTED: reply_error(ctx->reply, "ERR values of modules cannot be restored"); break;
+    case RDB_UNSUPPORTED: reply_error(ctx->reply, "ERR module values cannot be restored"); break;
     case RDB_UNKNOWN_TYPE: refuse_type(ctx, payload); break;
     case RDB_NO_MEMORY: command_out_of_memory(ctx); break;
     default: reply_error(ctx->reply, "ERR Bad data format");

@@ -18,7 +18,10 @@ bool stream_open_group(struct command_context *ctx, struct entry *entry, struct 
 bool stream_consumer_arg(struct command_context *ctx, int index)
 {
     bool is_none = ctx->env->peers && slice_equal(ctx->argv[index], STREAM_NOBODY);
-    if (is_none) reply_error(ctx->reply, "ERR This name stands for entries that no consumer has got yet");
+    if (is_none)
+        reply_error(
+            ctx->reply,
+            "ERR This consumer name is reserved for entries that have not been delivered to a consumer yet");
     return !is_none;
 }
 
