@@ -69,7 +69,7 @@ static _Noreturn void fail(const char *what, const char *why)
 static void *allocate(size_t size)
 {
     void *ptr = calloc(1, size ? size : 1);
-    if (ptr == NULL) fail("memory", "there is not enough");
+    if (ptr == NULL) fail("memory", "allocation failed");
     return ptr;
 }
 
@@ -234,7 +234,7 @@ static bool issue_due(struct client *c, uint64_t now)
 static void account(struct client *c, struct connection *conn, uint64_t done, uint64_t now)
 {
     struct latency *latency = &c->result->latency;
-    if (done > conn->in_flight) fail("protocol", "the server sent more replies than it got requests");
+    if (done > conn->in_flight) fail("protocol", "the server sent more replies than there were requests");
     if (c->plan->open_rate > 0) {
         for (uint64_t i = 0; i < done; i++) {
             uint64_t due = conn->due_ns[conn->due_at];
@@ -261,13 +261,13 @@ static void receive(struct client *c, struct connection *conn)
     ssize_t n = discard ? recv(conn->line.fd, c->receive, size, MSG_TRUNC)
                         : line_receive(&conn->line, c->receive, size);
     if (n < 0 && (errno == EAGAIN || errno == EINTR)) return;
-    if (n <= 0) fail("connection", n < 0 ? strerror(errno) : "the server closed it");
+    if (n <= 0) fail("connection", n < 0 ? strerror(errno) : "closed by the server");
     c->result->bytes_received += (uint64_t)n;
     if (c->o->digest) c->result->reply_digest = crc64(c->result->reply_digest, c->receive, (size_t)n);
     if (discard) {
         reply_scan_skip(&conn->scan, (size_t)n);
     } else if (!reply_scan_feed(&conn->scan, c->receive, (size_t)n)) {
-        fail("protocol", "what the server sends is no RESP");
+        fail("protocol", "the server's reply is not valid RESP");
     }
     uint64_t done = conn->scan.replies - conn->seen;
     conn->seen = conn->scan.replies;
@@ -335,17 +335,16 @@ static void loop(struct client *c)
         bool more = open && c->issued < c->issue_limit && due_time_ns(c, c->due_issued) < c->stop_ns;
         if (c->in_flight == 0 && !more) {
             if (!c->warming) return;
-            fail("--warmup", "the load ended before it did");
+            fail("--warmup", "the load ended before the warm-up was over");
         }
-        if (c->in_flight > 0 && now > c->last_reply_ns + SILENCE_MAX_NS)
-            fail("server", "gave no reply for 60 s");
+        if (c->in_flight > 0 && now > c->last_reply_ns + SILENCE_MAX_NS) fail("server", "no reply for 60 s");
         /* the slow clock of a closed loop: only for noticing silence and the end of the warm-up */
         wake_ns = more && room ? due_time_ns(c, c->due_issued) : now + NANOS;
         if (c->warming && wake_ns > warm_ns) wake_ns = warm_ns;
         uint64_t before = c->result->latency.count;
         wait_and_handle(c, now, wake_ns);
         if (!open && c->result->latency.count == before && now_ns() > c->last_reply_ns + SILENCE_MAX_NS)
-            fail("server", "gave no reply for 60 s");
+            fail("server", "no reply for 60 s");
     }
 }
 

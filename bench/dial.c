@@ -90,7 +90,7 @@ static void ask(struct line *line, char *reply, size_t reply_size, int count, ..
         if (used == reply_size - 1) fail(name, "the reply is too long");
         ssize_t n = line_receive(line, reply + used, reply_size - 1 - used);
         if (n <= 0) fail(name, n < 0 ? strerror(errno) : "the server closed the connection");
-        if (!reply_scan_feed(&scan, reply + used, (size_t)n)) fail(name, "the answer is no RESP");
+        if (!reply_scan_feed(&scan, reply + used, (size_t)n)) fail(name, "the reply is not valid RESP");
         used += (size_t)n;
     }
     reply[used] = '\0';

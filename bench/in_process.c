@@ -60,7 +60,7 @@ static _Noreturn void fail(const char *what)
 static void *allocate(size_t size)
 {
     void *ptr = aligned_alloc(64, (size + 63) & ~(size_t)63);
-    if (ptr == NULL) fail("there is not enough memory");
+    if (ptr == NULL) fail("out of memory");
     return memset(ptr, 0, size);
 }
 
@@ -87,7 +87,8 @@ static bool client_take(struct memory_peer *peer, const struct io_slice *slices,
 {
     struct client_in_memory *c = (struct client_in_memory *)peer;
     for (int i = 0; i < count; i++)
-        if (!reply_scan_feed(&c->scan, slices[i].ptr, slices[i].len)) fail("what the node sends is no RESP");
+        if (!reply_scan_feed(&c->scan, slices[i].ptr, slices[i].len))
+            fail("the node's reply is not valid RESP");
     atomic_store_explicit(&c->replies, c->scan.replies, memory_order_relaxed);
     atomic_store_explicit(&c->errors, c->scan.errors, memory_order_relaxed);
     return c->scan.replies == c->awaited;
@@ -235,7 +236,7 @@ static struct sample sample_take(struct client_in_memory **clients, uint32_t cou
         s.replies += atomic_load_explicit(&clients[i]->replies, memory_order_relaxed);
         s.errors += atomic_load_explicit(&clients[i]->errors, memory_order_relaxed);
     }
-    if (!cpu_sample_take(getpid(), &s.cpu)) fail("no CPU clock");
+    if (!cpu_sample_take(getpid(), &s.cpu)) fail("cannot read the CPU clock");
     return s;
 }
 

@@ -21,7 +21,7 @@ bool line_encrypt(struct line *line, const char **why)
     bool good = SSL_set_fd(tls, line->fd) == 1 && SSL_connect(tls) == 1;
     if (!good) {
         *why = ERR_reason_error_string(ERR_peek_last_error());
-        if (*why == NULL) *why = "no TLS there";
+        if (*why == NULL) *why = "the TLS handshake failed";
         SSL_free(tls);
         return false;
     }

@@ -9,57 +9,67 @@
 
 static const char help[] =
     "usage: weft-bench [options]\n"
-    "A load generator for servers that speak RESP. One thread, one epoll loop.\n"
+    "A single-threaded load generator for weft, Redis and Valkey. Defaults are in brackets.\n"
     "\n"
-    "Where\n"
-    "  --host H --port P        [127.0.0.1 6379]      --socket PATH   a unix socket instead\n"
-    "  --user U --auth PASSWORD                       --db N          [0]\n"
-    "  --resp 2|3               protocol [2]          --tls           whatever certificate the server shows\n"
-    "How much\n"
-    "  --connections N          [50]                  --pipeline N    requests in flight each [1]\n"
-    "  --requests N             exactly so many; 0 with --preload fills only\n"
-    "  --duration S             [5 s if --requests is absent]\n"
-    "  --warmup S               not measured, before the duration [0]\n"
-    "  --open-rate R            open loop: R requests/s whatever the server does; latency counts from the\n"
-    "                           moment a request was due (no coordinated omission)\n"
-    "What\n"
-    "  --mix NAME:W,NAME:W      [get]  names: get set mget mset del exists expire append getrange incr "
-    "incrby\n"
-    "                           lpush rpush lpop rpop lrange sadd srem sismember spop hset hget hdel "
-    "hgetall\n"
-    "                           hincrby zadd zrem zscore zrank zrange zincrby ping\n"
-    "  --command \"SET key:__key__ __data__\"   raw command, may be repeated; --weight W after it.\n"
-    "                           __key__ __element__ digits, __data__ value, __score__ __ttl__ numbers,\n"
-    "                           {__tag__} hash tag\n"
-    "  --keys N [100000]        --dist uniform|zipf:S|sequential|hotset:F:P    [uniform]\n"
-    "  --collections N          keys of each of list, set, hash and zset in --mix and --preload [--keys]\n"
-    "  --elements N [1000]      per collection        --element-dist D         [uniform]\n"
-    "  --prefix S --key-size N  prefix [per type, 4 bytes], whole key [16 bytes; what is left is digits]\n"
-    "  --element-size N [16]    bytes of a member or field name\n"
-    "  --value-size N|A-B [64]  --ttl S|A-B           SET with EX\n"
-    "  --multi N [10]           keys per MGET, MSET   --range N [10]  elements per LRANGE, ZRANGE\n"
-    "  --preload[=KIND,..]      first write every key (element) once; kinds: string counter list set hash "
-    "zset\n"
-    "                           [those which the mix uses]\n"
-    "  --seed N [1]\n"
-    "weft\n"
-    "  --tags                   a hash tag before the prefix that spreads keys evenly over the partitions\n"
-    "  --locality local|remote --shards N    implies --tags: each connection uses only the keys that its "
-    "own\n"
-    "                           shard expires and compacts, or only the others. N is the server's shards\n"
-    "  --in-process --shards N  the node runs inside weft-bench, its clients are in memory: shows how it\n"
-    "                           scales, as nothing else needs the cores. No latency; not with --open-rate,\n"
-    "                           --requests, --auth, --db, --resp, --tls\n"
-    "  --config FILE            ... and what it is configured with\n"
+    "Connection\n"
+    "  --host H                 server address [127.0.0.1]\n"
+    "  --port P                 server port [6379]\n"
+    "  --socket PATH            connect to this Unix socket instead\n"
+    "  --user U                 ACL user; needs --auth\n"
+    "  --auth PASSWORD          password\n"
+    "  --db N                   database [0]\n"
+    "  --resp 2|3               protocol version [2]\n"
+    "  --tls                    use TLS, without verifying the server's certificate\n"
+    "Load\n"
+    "  --connections N          number of connections [50]\n"
+    "  --pipeline N             requests in flight per connection [1]\n"
+    "  --requests N             send exactly N requests; 0 with --preload only fills the server\n"
+    "  --duration S             seconds to run [5, unless --requests is given]\n"
+    "  --warmup S               seconds to run before measuring [0]\n"
+    "  --open-rate R            open loop: send R requests/s however fast the server replies; latency\n"
+    "                           counts from the time a request was due (no coordinated omission)\n"
+    "Workload\n"
+    "  --mix NAME:W,NAME:W      commands and their weights [get]; the names are: get set mget mset\n"
+    "                           del exists expire append getrange incr incrby lpush rpush lpop rpop\n"
+    "                           lrange sadd srem sismember spop hset hget hdel hgetall hincrby zadd\n"
+    "                           zrem zscore zrank zrange zincrby ping\n"
+    "  --command TEXT           a custom command, such as \"SET key:__key__ __data__\"; may be repeated.\n"
+    "                           Placeholders: __key__ and __element__ (digits), __data__ (a value),\n"
+    "                           __score__ and __ttl__ (numbers), {__tag__} (a hash tag)\n"
+    "  --weight W               weight of the preceding --command\n"
+    "  --keys N                 number of keys [100000]\n"
+    "  --dist D                 key distribution: uniform, zipf:S, sequential or hotset:F:P [uniform]\n"
+    "  --collections N          keys per type (list, set, hash, zset) in --mix and --preload [--keys]\n"
+    "  --elements N             elements per collection [1000]\n"
+    "  --element-dist D         element distribution, as for --dist [uniform]\n"
+    "  --prefix S               key prefix [4 bytes, depending on the type]\n"
+    "  --key-size N             bytes per key: the prefix, then digits [16]\n"
+    "  --element-size N         bytes per member or field name [16]\n"
+    "  --value-size N|A-B       bytes per value, or a range [64]\n"
+    "  --ttl S|A-B              TTL in seconds for SET, or a range\n"
+    "  --multi N                keys per MGET and MSET [10]\n"
+    "  --range N                elements per LRANGE and ZRANGE [10]\n"
+    "  --preload[=KIND,..]      first write every key and element once; the kinds are string, counter,\n"
+    "                           list, set, hash and zset [the kinds that the mix uses]\n"
+    "  --seed N                 random seed [1]\n"
+    "Options for weft only\n"
+    "  --tags                   start each key with a hash tag that spreads keys evenly over partitions\n"
+    "  --locality local|remote  each connection uses only keys that its own shard maintains (local), or\n"
+    "                           only other keys (remote); implies --tags, needs --shards\n"
+    "  --shards N               the server's number of shards, for --locality and --in-process\n"
+    "  --in-process             run the node inside weft-bench with in-memory clients, to measure how\n"
+    "                           it scales; needs --shards. Reports no latency, and cannot be combined\n"
+    "                           with --open-rate, --requests, --auth, --db, --resp or --tls\n"
+    "  --config FILE            configuration file for the --in-process node\n"
     "Report\n"
-    "  --server-pid P           also the server's CPU time per request\n"
-    "  --allow-errors           error replies are counted, and no reason to fail\n"
-    "  --digest                 a checksum of the replies, in the JSON: the same from all servers that "
-    "answer\n"
-    "                           alike, given --connections 1, --requests and no warm-up\n"
-    "  --json                   one JSON object on stdout        --quiet   no progress on stderr\n"
+    "  --server-pid P           also report the CPU time per request of this server process\n"
+    "  --allow-errors           count error replies, but do not fail because of them\n"
+    "  --digest                 add a checksum of the replies to the JSON, to compare servers; needs\n"
+    "                           one connection, --requests and no warm-up\n"
+    "  --json                   print one JSON object on stdout\n"
+    "  --quiet                  print no progress on stderr\n"
     "\n"
-    "Exit status: 0, 1 if the server gave error replies, 2 wrong usage, 3 connection or protocol failure.\n";
+    "Exit status: 0 success, 1 error replies, 2 usage error, 3 connection or protocol failure.\n";
 
 static _Noreturn void refuse(const char *option, const char *value, const char *wanted)
 {
@@ -76,7 +86,7 @@ static uint64_t read_count(const char *option, const char *text, uint64_t min, u
     if (*end == 'M' && end[1] == '\0') n *= 1000000, end++;
     if (errno != 0 || end == text || *end != '\0' || *text == '-' || n < min || n > max) {
         char wanted[80];
-        snprintf(wanted, sizeof wanted, "a number from %llu to %llu is wanted", (unsigned long long)min,
+        snprintf(wanted, sizeof wanted, "must be a number from %llu to %llu", (unsigned long long)min,
                  (unsigned long long)max);
         refuse(option, text, wanted);
     }
@@ -88,7 +98,7 @@ static double read_positive(const char *option, const char *text)
     char *end;
     double n = strtod(text, &end);
     if (end == text || *end != '\0' || !(n >= 0) || n > 1e12)
-        refuse(option, text, "a positive number is wanted");
+        refuse(option, text, "must be a positive number");
     return n;
 }
 
@@ -257,7 +267,7 @@ static bool read_workload_option(struct options *o, int option, const char *name
     case OPT_TAGS: o->tags = true; return true;
     case OPT_LOCALITY:
         if (strcmp(arg, "local") != 0 && strcmp(arg, "remote") != 0)
-            refuse(name, arg, "local or remote is wanted");
+            refuse(name, arg, "must be local or remote");
         o->locality = *arg == 'l' ? LOCALITY_LOCAL : LOCALITY_REMOTE;
         o->tags = true;
         return true;
@@ -302,17 +312,19 @@ void options_parse(struct options *o, int argc, char **argv)
     int index = 0, option;
     while ((option = getopt_long(argc, argv, "", long_options, &index)) != -1)
         read_option(o, option, option == '?' ? "" : long_options[index].name, optarg);
-    if (optind < argc) refuse("", argv[optind], "is no option (see --help)");
+    if (optind < argc) refuse("", argv[optind], "is not an option (see --help)");
     if (o->locality != LOCALITY_ANY && o->shards == 0) refuse("locality", "", "needs --shards");
-    if (o->locality != LOCALITY_ANY && o->in_process) refuse("locality", "", "does not go with --in-process");
+    if (o->locality != LOCALITY_ANY && o->in_process)
+        refuse("locality", "", "cannot be combined with --in-process");
     if (o->locality == LOCALITY_REMOTE && o->shards == 1)
         refuse("locality", "remote", "needs 2 shards or more");
     if (o->locality == LOCALITY_ANY && o->in_process != (o->shards > 0))
-        refuse("shards", "", "and --in-process go together, unless --locality is given");
+        refuse("shards", "", "and --in-process must be used together, unless --locality is given");
     if (o->config != NULL && !o->in_process) refuse("config", o->config, "needs --in-process");
     if (o->in_process &&
         (o->open_rate > 0 || o->requests != UINT64_MAX || o->password || o->db || o->resp != 2 || o->tls))
-        refuse("in-process", "", "does not go with one of the other options (see --help)");
+        refuse("in-process", "",
+               "cannot be combined with --open-rate, --requests, --auth, --db, --resp or --tls");
     if (o->digest && (o->connections != 1 || o->requests == UINT64_MAX || o->warmup_s > 0))
         refuse("digest", "", "needs --connections 1, --requests and no --warmup");
     if (o->user != NULL && o->password == NULL) refuse("user", o->user, "needs --auth");

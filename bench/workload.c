@@ -423,10 +423,10 @@ static void for_each_in_mix(const struct options *o,
             char *end;
             weight = strtoul(p + 1, &end, 10);
             if (end == p + 1 || weight == 0 || weight > 1000000)
-                refuse("--mix", "a weight is wanted behind ':'");
+                refuse("--mix", "expected a weight from 1 to 1000000 after ':'");
             p = end;
         }
-        if (*p != ',' && *p != '\0') refuse("--mix", "NAME:WEIGHT,NAME:WEIGHT is wanted");
+        if (*p != ',' && *p != '\0') refuse("--mix", "must have the form NAME:WEIGHT,NAME:WEIGHT");
         use(context, command, weight);
         p += *p == ',';
     }
@@ -445,9 +445,9 @@ static struct workload *new_empty(const struct options *o)
     if (o->tags && o->keys < PARTITIONS) refuse("--keys", "hash tags need 256 keys or more");
     if (o->tags && o->collections < PARTITIONS) refuse("--collections", "hash tags need 256 keys or more");
     if (!sampler_init(&w->keys, o->dist, o->keys) || !sampler_init(&w->collections, o->dist, o->collections))
-        refuse("--dist", "is no distribution (see --help)");
+        refuse("--dist", "is not a valid distribution (see --help)");
     if (!sampler_init(&w->elements, o->element_dist, o->elements))
-        refuse("--element-dist", "is no distribution (see --help)");
+        refuse("--element-dist", "is not a valid distribution (see --help)");
     if (o->element_size - 1 < digit_count(o->elements - 1))
         refuse("--element-size", "is too small for --elements");
     make_tags(w);

@@ -203,9 +203,9 @@ class Replies(unittest.TestCase):
 
     def test_failures(self):
         with FakeServer(lambda count: [b'HTTP/1.1 400\r\n']) as fake:
-            self.assertIn('no RESP', run('--requests', 10, port=fake.port, status=3))
+            self.assertIn('not valid RESP', run('--requests', 10, port=fake.port, status=3))
         with FakeServer(lambda count: [b'*1\r\n$x\r\n']) as fake:
-            self.assertIn('no RESP', run('--requests', 10, port=fake.port, status=3))
+            self.assertIn('not valid RESP', run('--requests', 10, port=fake.port, status=3))
         with FakeServer(lambda count: [b'+OK\r\n' * (count + 1)]) as fake:
             self.assertIn('more replies', run('--requests', 10, '--connections', 1, port=fake.port, status=3))
         with socket.socket() as unused:

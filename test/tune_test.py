@@ -145,8 +145,8 @@ class Results(unittest.TestCase):
     def test_guards_are_told(self):
         gain = (-0.2, -0.1, -0.05)
         self.assertIn('costs too much in p99', self.text(gain, (0.2, 0.3, 0.4)))
-        self.assertIn('more is not excluded', self.text(gain, (-0.1, 0.1, 0.4), True))
-        self.assertNotIn('more is not excluded', self.text(gain, (-0.1, 0, 0.1), True))
+        self.assertIn('the interval may exceed', self.text(gain, (-0.1, 0.1, 0.4), True))
+        self.assertNotIn('the interval may exceed', self.text(gain, (-0.1, 0, 0.1), True))
 
 
 class Profiles(unittest.TestCase):
@@ -261,7 +261,7 @@ class RealServers(unittest.TestCase):
                 self.assertLess(math.exp(-costs['throughput']), 1.9 * load.rate, 'each generator has its share')
 
     def test_a_load_that_is_refused_is_no_result(self):
-        for line, why in ('server maxmemory 1', 'the server refuses a part of this load: .*OOM'), ('rate 1', 'a rate '):
+        for line, why in ('server maxmemory 1', 'the server rejected some commands .*: .*OOM'), ('rate 1', 'a rate '):
             tune = self.start(line, '--minutes', '0')
             text, progress = tune.communicate()
             self.assertEqual((tune.returncode, text), (1, ''))

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
-"""Three nodes on this machine that all take writes, and a network between them to break: `make cluster`.
+"""Runs a local active-active cluster whose network you can partition and delay: `make cluster`.
 
-    tools/cluster.py [--nodes 3] [--port 7001] [ARGUMENT OF weft-server ...]
+    tools/cluster.py [--nodes 3] [--port 7001] [weft-server ARGUMENT ...]
 
-Node N serves clients at 127.0.0.1:PORT+N-1. What it reads from its input is in HELP; at its end the nodes stop. Their
-data and logs are in a folder of their own, which goes with them. docs/replication.md has a story to follow.
+Node N serves clients at 127.0.0.1:PORT+N-1. Commands are read from standard input; type `help` to list them. At the
+end of input the nodes stop, and their temporary data and logs are deleted. See docs/replication.md for a walkthrough.
 """
 import argparse
 import os
@@ -20,13 +20,14 @@ sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
 from relay import Network  # noqa: E402
 from resp import Conn, ReplyError  # noqa: E402
 
-HELP = """  cut 3          node 3 reaches no other, and none reaches it
-  cut 1 2        these two do not reach each other
-  heal           all reach all
-  delay 50       what goes from node to node takes 50 ms each way; 0 again: nothing
-  kill 2         node 2 is killed (kill -9) · start 2 brings it back
-  status         what each node says of the others
-  quit           stops all"""
+HELP = """  cut 3          isolate node 3 from all other nodes
+  cut 1 2        cut the link between nodes 1 and 2
+  heal           restore all links
+  delay 50       delay traffic between nodes by 50 ms each way; 0 removes the delay
+  kill 2         kill node 2 (kill -9)
+  start 2        start node 2 again
+  status         show each node's state and its view of its peers
+  quit           stop all nodes"""
 
 
 class Nodes:
@@ -64,13 +65,13 @@ class Nodes:
                 text = c('INFO', 'cluster').decode()
                 keys = c.call('DBSIZE')
         except (OSError, ReplyError):
-            return 'does not answer'
+            return 'not responding'
         fields = dict(x.split(':', 1) for x in text.splitlines() if ':' in x)
         peers = [(name[4:], dict(x.split('=', 1) for x in value.split(','))) for name, value in fields.items()
                  if name.startswith('peer')]
         return '%s, %s keys; %s' % (fields['cluster_state'], keys[1] if keys[0] == ':' else '?', ', '.join(
-            'node %s %s' % (n, '%s ms behind' % p['lag_ms'] if p['link'] == 'up' else 'out of reach')
-            for n, p in peers) or 'knows no other')
+            'node %s %s' % (n, '%s ms behind' % p['lag_ms'] if p['link'] == 'up' else 'unreachable')
+            for n, p in peers) or 'no peers')
 
     def status(self):
         for node in self.links:

@@ -29,7 +29,7 @@ podman) want="podman runc uidmap slirp4netns fuse-overlayfs iptables" ;;
 cross-amd64) want="gcc-x86-64-linux-gnu libc6-dev-amd64-cross" ;;
 cross-arm64) want="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
 tuning) want="$build python3-optuna" ;;
-*) echo "usage: deps.sh build|run|test|s3|dev|lint|scan|tuning|podman|cross-ARCH" >&2; exit 2 ;;
+*) echo "usage: deps.sh build|run|test|s3|dev|lint|deb|deb-test|newcomer|scan|tuning|podman|cross-ARCH" >&2; exit 2 ;;
 esac
 command -v dpkg-query >/dev/null || exit 0
 
@@ -59,11 +59,11 @@ sudo=""
 if [ "$(id -u)" != 0 ]; then
     sudo=sudo
     command -v sudo >/dev/null || {
-        echo "Packages are missing. As root: apt-get install$missing" >&2
+        echo "Required packages are missing, and sudo is not available. Run as root: apt-get install$missing" >&2
         exit 1
     }
 fi
-echo "installing, which can take some minutes without output:$missing"
+echo "Installing missing packages (this can take several minutes, without output):$missing"
 # redis-server's package starts a service on 6379; the tests want only its binary.
 policy=/usr/sbin/policy-rc.d
 made_policy=""

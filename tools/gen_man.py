@@ -39,7 +39,7 @@ def directives():
         if row['kind'] != 'file':
             yield r'Default: \fB%s\fR.' % roff(row['default'] or '""')
         if row.get('change') in ('immutable', 'fixed'):
-            yield 'Set at the start only.'
+            yield 'Can be set only at start-up.'
 
 
 def options(program):

@@ -59,7 +59,7 @@ each_file check
 each_file put
 echo "weft-server, weft-bench and weft-tune are in $top/bin."
 if [ -z "$DESTDIR" ] && [ "$(id -u)" != 0 ]; then
-    echo "not root: no service is installed"
+    echo "Not running as root, so the systemd service was not installed."
     exit 0
 fi
 
@@ -67,6 +67,6 @@ sed "s,@PREFIX@,$PREFIX,g; s,@SYSCONFDIR@,$SYSCONFDIR,g" tools/weft.service.in |
 [ -z "$DESTDIR" ] || exit 0
 "$top/share/weft/setup" "$SYSCONFDIR/weft/weft.conf"
 case $PREFIX in
-/usr | /usr/local) echo "start it: systemctl daemon-reload && systemctl enable --now weft" ;;
-*) echo "start it: systemctl enable --now $unit" ;;
+/usr | /usr/local) echo "To start the service: systemctl daemon-reload && systemctl enable --now weft" ;;
+*) echo "To start the service: systemctl enable --now $unit" ;;
 esac

@@ -235,7 +235,7 @@ static void source_received(struct source *s, const void *data, size_t len)
     for (size_t used; s->in.len > 0;) {
         json_t *reply = s->busy ? wire_reply(s->in.ptr, s->in.len, &used) : NULL;
         if (!s->busy || (!reply && used)) {
-            source_fail(s, s->busy ? "sent what is no reply" : "sent a reply that nobody asked for");
+            source_fail(s, s->busy ? "received invalid RESP" : "received an unexpected reply");
             return;
         }
         if (!reply) break;
@@ -267,14 +267,15 @@ static void take_request(struct bridge *b, const char *name, json_t *body)
 {
     struct source *s = source_of(b, name);
     if (!s) {
-        reply_to(b, name, body, request_error(ERROR_UNAVAILABLE, "%d sources are busy", BRIDGE_SOURCES_MAX));
+        reply_to(b, name, body,
+                 request_error(ERROR_UNAVAILABLE, "all %d client connections are busy", BRIDGE_SOURCES_MAX));
         return;
     }
     s->used = ++b->clock;
     if (seen_before(s, json_object_get(body, "msg_id"))) return;
     if (s->waiting_count == BRIDGE_WAITING_MAX) {
         reply_to(b, name, body,
-                 request_error(ERROR_UNAVAILABLE, "%d requests wait already", BRIDGE_WAITING_MAX));
+                 request_error(ERROR_UNAVAILABLE, "%d requests are already waiting", BRIDGE_WAITING_MAX));
         return;
     }
     struct waiting *w = malloc(sizeof *w);
@@ -343,7 +344,7 @@ static void take_line(struct bridge *b, const char *line, size_t len)
     const char *source = json_string_value(json_object_get(message, "src"));
     json_t *body = json_object_get(message, "body");
     if (!source || !json_is_object(body)) {
-        note(b, "a line that is no message: %s: %.*s", message ? "src or body is missing" : error.text,
+        note(b, "ignoring an invalid message: %s: %.*s", message ? "src or body is missing" : error.text,
              len < 200 ? (int)len : 200, line);
     } else {
         const char *type = json_string_value(json_object_get(body, "type"));

@@ -289,16 +289,17 @@ int main(int argc, char **argv)
     enum workload workload = WORKLOAD_USUAL;
     int own = argc > 2 && strcmp(argv[1], "--workload") == 0 ? 2 : 0; /* words that are no configuration */
     if (own && !workload_find(argv[2], &workload)) {
-        fprintf(stderr, "weft: there is no workload %s: see --help\n", argv[2]);
+        fprintf(stderr, "weft: unknown workload %s (see --help)\n", argv[2]);
         return 1;
     }
     config_arguments_parse(&arguments, argc - own, argv + own);
     int status = 0;
     if (arguments.action == CONFIG_SHOW_HELP)
         puts("usage: weft-maelstrom [--workload NAME] [configuration as for weft-server]\n"
-             "A weft node that speaks the Maelstrom protocol on stdin and stdout: workloads lin-kv,\n"
-             "txn-list-append and echo, and those that have to be named: broadcast, g-set, g-counter,\n"
-             "pn-counter, txn-rw-register. Several nodes form a cluster. See docs/testing.md.");
+             "Runs a weft node that speaks the Maelstrom protocol on stdin and stdout.\n"
+             "The workloads lin-kv, txn-list-append and echo need no option. Select broadcast, g-set,\n"
+             "g-counter, pn-counter or txn-rw-register with --workload.\n"
+             "Several nodes form a cluster. See docs/testing.md.");
     else if (arguments.action == CONFIG_SHOW_VERSION)
         puts("weft v=" COMMAND_WEFT_VERSION " redis=" COMMAND_REDIS_VERSION);
     else

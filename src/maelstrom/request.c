@@ -181,7 +181,7 @@ json_t *request_begin(struct request *r, enum workload workload, json_t *body, s
     const char *type = json_string_value(json_object_get(body, "type"));
     const struct request_form *form = NULL;
     char **texts[3] = {&r->key, &r->from, &r->to};
-    if (!type) return request_error(ERROR_MALFORMED, "a message without a type");
+    if (!type) return request_error(ERROR_MALFORMED, "the message has no type");
     for (size_t i = 0; i < ARRAY_LEN(forms); i++)
         if (forms[i].workload == workload && strcmp(forms[i].type, type) == 0) form = &forms[i];
     if (!form)
@@ -240,7 +240,7 @@ static json_t *go_on_cas(struct request *r, const json_t *replies, struct bytes 
             return request_error(ERROR_CRASH, "%s", first_error(json_array_get(replies, 2)));
         if (json_is_array(json_array_get(replies, 2))) return answer_ok("cas_ok");
         if (++r->tries == REQUEST_CAS_TRIES_MAX)
-            return request_error(ERROR_UNAVAILABLE, "others were faster %d times", r->tries);
+            return request_error(ERROR_UNAVAILABLE, "lost the race to another writer %d times", r->tries);
         r->stage = 0;
         return begin_stage(r, out);
     case 2: return request_error(ERROR_NO_KEY, "key %.100s does not exist", r->key);

@@ -52,7 +52,7 @@ void wire_command(struct bytes *out, int count, ...)
 static json_t *error_reply(const char *text, size_t len)
 {
     json_t *string = json_stringn(text, len);
-    return json_pack("{s:o}", "error", string ? string : json_string("a reply that is not UTF-8"));
+    return json_pack("{s:o}", "error", string ? string : json_string("the reply is not valid UTF-8"));
 }
 
 static json_t *read_reply(const char *ptr, size_t len, size_t *used, int depth);

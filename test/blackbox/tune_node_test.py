@@ -157,13 +157,13 @@ def passwords_tls_and_few_rights(t):
         words += ['--cacert', folder + '/ca.crt']
         true('REDISCLI_AUTH' in tune(*words, status=1), 'no hint')
         true('WRONGPASS' in tune(*words, password='barley', status=1), 'no reason')
-        true('asked nothing' in tune(*words, password='sesame', status=1), 'a profile of nothing')
+        true('ran no command' in tune(*words, password='sesame', status=1), 'a profile of nothing')
         with under_load(server, '--auth sesame --keys 1000 --connections 2 --open-rate 2000'):
             words += ['--seconds', 2]
             true('refused' not in tune(*words, '--sample', 1000, password='sesame'), 'all is allowed')
             text = tune(*words, '--user', 'ada', password='lovelace')
         equal(re.findall(r'refused (.*)\.', text), ['CLIENT LIST', 'RANDOMKEY', 'CONFIG GET', 'MONITOR'])
-        true('dist' in text.partition('Not seen')[2].partition('\n')[0], text)
+        true('dist' in text.partition('Not observed')[2].partition('\n')[0], text)
         equal(profile.parse(text).keys, 1000)
 
 
@@ -304,7 +304,7 @@ def an_interrupted_run_leaves_nothing(t):
                 wait_until(lambda: value() != b'50', 10, 'a value is tried')
                 os.killpg(tuner.pid, signal.SIGSTOP)  # so that the trial lasts
                 tried = value()
-                true('another' in tune('--live', server.address, status=1), 'two runs at once')
+                true('another weft-tune' in tune('--live', server.address, status=1), 'two runs at once')
                 if how == signal.SIGKILL:
                     c('CONFIG', 'REWRITE')
                 os.killpg(tuner.pid, how)
@@ -312,7 +312,8 @@ def an_interrupted_run_leaves_nothing(t):
                     os.killpg(tuner.pid, signal.SIGCONT)
                 said = tuner.stderr.read()  # ends with the keeper
             true(tried in (b'32', b'64', b'50') and b'CONFIG SET batch-commands 50' in said, said)
-            equal((value(), b'any more' in said, b'Run it again' in said), (b'50', True, how == signal.SIGKILL), said)
+            equal((value(), b'have been reverted' in said, b'Run CONFIG REWRITE again' in said),
+                  (b'50', True, how == signal.SIGKILL), said)
 
 
 @suite.test

@@ -291,9 +291,9 @@ static void lines_that_are_none(void **state)
     line(rig, "");
     assert_null(rig->log);
     line(rig, "frob");
-    logged(rig, "a line that is no message: '[' or '{' expected near 'frob': frob");
+    logged(rig, "ignoring an invalid message: '[' or '{' expected near 'frob': frob");
     line(rig, "{\"body\":{}}");
-    logged(rig, "a line that is no message: src or body is missing: {\"body\":{}}");
+    logged(rig, "ignoring an invalid message: src or body is missing: {\"body\":{}}");
     line(rig, "{\"src\":\"c1\",\"body\":1}");
     logged(rig, "src or body is missing");
     line(rig, "{\"src\":\"c1\",\"src\":\"c2\",\"body\":{}}");
@@ -310,9 +310,8 @@ static void lines_that_are_none(void **state)
     /* What follows is understood, in pieces, too; and a request without a type is answered. */
     put(rig, "{\"src\":\"c1\",\"bo", 15);
     line(rig, "dy\":{\"msg_id\":1}}");
-    answered(rig, "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"error\",\"code\":12,\"text\":\"a "
-                  "message without "
-                  "a type\",\"in_reply_to\":1,\"msg_id\":1}}\n");
+    answered(rig, "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"error\",\"code\":12,\"text\":\"the "
+                  "message has no type\",\"in_reply_to\":1,\"msg_id\":1}}\n");
 }
 
 static void connections_that_fail(void **state)
@@ -348,10 +347,10 @@ static void connections_that_fail(void **state)
     /* A new one is made then; what is no reply ends it, and so does a reply that nobody waits for. */
     request(rig, "c1", "{\"type\":\"read\",\"key\":1}");
     node_says(rig, 1, "frob\r\n");
-    logged(rig, "connection of c1: sent what is no reply");
+    logged(rig, "connection of c1: received invalid RESP");
     request(rig, "c1", "{\"type\":\"read\",\"key\":1}");
     node_says(rig, 2, "$1\r\n5\r\n$1\r\n6\r\n");
-    logged(rig, "connection of c1: sent a reply that nobody asked for");
+    logged(rig, "connection of c1: received an unexpected reply");
     assert_non_null(strstr(rig->written, "\"read_ok\""));
 }
 
@@ -365,8 +364,7 @@ static void bounds(void **state)
     answered(rig, "");
     request(rig, "c1", "{\"type\":\"read\",\"key\":1}");
     answered(rig, "{\"src\":\"n1\",\"dest\":\"c1\",\"body\":{\"type\":\"error\",\"code\":11,\"text\":\"1024 "
-                  "requests wait "
-                  "already\",\"msg_id\":1}}\n");
+                  "requests are already waiting\",\"msg_id\":1}}\n");
     /* Of sources, of which none can give way. */
     rig->refuse = EAGAIN;
     for (int i = 1; i < BRIDGE_SOURCES_MAX; i++) {
@@ -375,10 +373,8 @@ static void bounds(void **state)
     }
     answered(rig, "");
     request(rig, "e", "{\"type\":\"read\",\"key\":1}");
-    answered(
-        rig,
-        "{\"src\":\"n1\",\"dest\":\"e\",\"body\":{\"type\":\"error\",\"code\":11,\"text\":\"1024 sources are "
-        "busy\",\"msg_id\":2}}\n");
+    answered(rig, "{\"src\":\"n1\",\"dest\":\"e\",\"body\":{\"type\":\"error\",\"code\":11,\"text\":\"all "
+                  "1024 client connections are busy\",\"msg_id\":2}}\n");
     bridge_stop(rig->bridge);
     assert_false(bridge_turn(rig->bridge, 10000000)); /* at once */
 }

@@ -42,7 +42,7 @@ static void replies(void **state)
         {"*-1\r\n", "null"},
         {"$0\r\n\r\n", "\"\""},
         {"$4\r\na\r\nb\r\n", "\"a\\r\\nb\""},
-        {"$1\r\n\xff\r\n", "{\"error\":\"a reply that is not UTF-8\"}"},
+        {"$1\r\n\xff\r\n", "{\"error\":\"the reply is not valid UTF-8\"}"},
         {"-ERR no\r\n", "{\"error\":\"ERR no\"}"},
         {"*0\r\n", "[]"},
         {"*3\r\n:1\r\n*2\r\n$1\r\nx\r\n$-1\r\n+OK\r\n", "[1,[\"x\",null],\"OK\"]"},

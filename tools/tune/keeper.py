@@ -2,7 +2,7 @@
 
 It learns of that from the end of a pipe, so however weft-tune ends, also by SIGKILL, the same code runs. As it makes
 the changes itself, one after the other, none can arrive behind its taking back. It never overwrites a value that
-somebody else has set. Tests: test/blackbox/tune_node_test.py.
+another client has set. Tests: test/blackbox/tune_node_test.py.
 """
 import contextlib
 import json
@@ -36,8 +36,8 @@ class _Changes:
     def warn_of_rewrite(self):
         with contextlib.suppress(Failure, OSError):
             if self.server and self.rewrites is not None and self._count_rewrites() not in ('', self.rewrites):
-                say('weft-tune: somebody has run CONFIG REWRITE meanwhile, so the configuration file may hold a value '
-                    'that was only tried. Run it again.')
+                say('weft-tune: CONFIG REWRITE was run during tuning, so the configuration file may hold a trial '
+                    'value. Run CONFIG REWRITE again.')
 
     def set(self, values):
         now = self._now()
@@ -45,7 +45,7 @@ class _Changes:
             self.rewrites = self._count_rewrites()
         for name in self.found:
             if now[name] not in self.ours[name]:
-                raise Failure('somebody else has set %s to %s' % (name, now[name]))
+                raise Failure('another client has set %s to %s' % (name, now[name]))
         changes = {name: value for name, value in values.items() if value != now[name]}
         for name, value in changes.items():
             self.ours[name].add(value)
@@ -63,7 +63,7 @@ class _Changes:
             except (Failure, OSError) as failure:
                 self.server = None
                 if time.monotonic() > end:
-                    say('weft-tune: cannot take its changes back (%s). Run the CONFIG SET from above.' % failure)
+                    say('weft-tune: cannot revert its changes (%s). Run the CONFIG SET printed above.' % failure)
                     return False
                 time.sleep(0.5)
         return True
@@ -84,7 +84,7 @@ def _keep(pipe, changes):
     is_well = changes.take_back()
     if is_well:
         with contextlib.suppress(OSError):  # the terminal may be gone
-            say('Nothing that was tried is in effect any more.')
+            say('All trial values have been reverted.')
     return is_well
 
 
@@ -114,7 +114,7 @@ class Keeper:
 
     def set(self, values):
         self.pipe.write(json.dumps(values).encode() + b'\n')
-        fault = json.loads(self.pipe.readline() or '"the process that keeps the changes has ended"')
+        fault = json.loads(self.pipe.readline() or '"the process that applies and reverts the changes has exited"')
         if fault:
             raise Failure(fault)
 
@@ -129,4 +129,4 @@ class Keeper:
         self.pipe.close()
         self.socket.close()
         if os.waitpid(self.pid, 0)[1]:
-            raise Failure('the node may still have values that were only tried')
+            raise Failure('trial values may still be in effect on the node')

@@ -33,7 +33,7 @@ STRIKES = 2  # windows with twice the p99 of the other side's worst, which end a
 NAME = 'weft-tune-live-'  # of a run's connections, before a number of its own
 OVER_LIMIT = 1.02  # of maxmemory
 
-# costs: by measure, as goal.py has them; None when the node had too little to do.
+# costs: by measure, as goal.py has them; None when the node had too little traffic.
 Window = collections.namedtuple('Window', 'costs is_over_limit')
 
 
@@ -81,7 +81,7 @@ class Trials:
     def _window(self, setting):
         window = self.measure(setting)
         if not window.costs:
-            raise Dropped('the node had too little to do')
+            raise Dropped('the node had too little traffic')
         return window
 
     def _pairs(self, old, new, count):
@@ -112,7 +112,7 @@ class Trials:
                 differences[name] += values
             intervals = {name: stats.interval(values) for name, values in differences.items()}
             if stats.interval(differences[objective], LEVEL).high >= 0 or intervals[objective].centre > GAIN_LEAST:
-                raise Dropped('no gain is shown, ' + describe(objective, intervals[objective]))
+                raise Dropped('no significant gain, ' + describe(objective, intervals[objective]))
             if intervals['p99'].low > 0 or intervals['p99'].centre > limit:
                 raise Dropped(describe('p99', intervals['p99']))
             if stats.interval(differences['p99'], 1 - 0.05 / VERDICT_ROUNDS).high <= limit:  # each look is a chance
@@ -125,7 +125,7 @@ class Trials:
 
     def step(self, old, new):
         if stats.centre(self._pairs(old, new, GLANCE_PAIRS)[self.goal.objective]) > GAIN_LEAST:
-            raise Dropped('no gain at a glance')
+            raise Dropped('no gain in the first measurements')
         return self.verdict(old, new)
 
 
@@ -141,7 +141,7 @@ def climb(trials, knobs, found, has_time):
                 try:
                     intervals = trials.step(setting, tried)
                 except Dropped as why:
-                    say('%s: taken back: %s' % (words, why))
+                    say('%s: reverted: %s' % (words, why))
                     break
                 say('%s: %s' % (words, describe(trials.goal.objective, intervals[trials.goal.objective])))
                 reasons[knob.name], setting = (setting[knob.name], intervals), tried
@@ -154,13 +154,13 @@ def tune(trials, knobs, found, has_time):
     """(the setting that is to stay, the text of the result)."""
     setting, reasons = climb(trials, knobs, found, has_time)
     if not reasons:
-        return found, '# No step was shown to be better. The node is as it was.\n'
+        return found, '# No change gave a significant gain. The node is unchanged.\n'
     try:
         whole = trials.verdict(found, setting)
     except Dropped as why:
-        return found, '# What had won did not hold when it was tried again: %s. The node is as it was.\n' % why
-    lines = ['# These directives are in effect now. To outlast a restart they need CONFIG REWRITE, or the file.',
-             '# Against what the node had, with 95 % intervals from new pairs:']
+        return found, '# The best setting did not hold up when measured again: %s. The node is unchanged.\n' % why
+    lines = ['# These directives are in effect now. To keep them, run CONFIG REWRITE or add them to the file.',
+             '# Compared with the previous settings, with 95 % confidence intervals from new measurements:']
     lines += ['#     ' + describe(name, interval) for name, interval in whole.items()]
     for knob in (knob for knob in knobs if knob.name in reasons):
         before, intervals = reasons[knob.name]
@@ -176,7 +176,7 @@ def _choose_knobs(server, only):
         raise Failure('--live does not try %s' % ', '.join(knob.name for knob in KNOBS if knob.restart))
     knobs = [knob for knob in knobs if matters(knob, server.config(knob.name, knob.needs or knob.name))]
     if not knobs:
-        raise Failure('none of these directives matters to this node')
+        raise Failure('none of these directives affects this node')
     return knobs
 
 
@@ -195,7 +195,7 @@ def run(options):
         if not node.is_weft(server.info('everything')):
             raise Failure('--live tunes weft only')
         if set(re.findall(r' name=(%s\S*)' % NAME, server.call('CLIENT', 'LIST'))) != {name}:
-            raise Failure('another weft-tune --live is at work on this node')
+            raise Failure('another weft-tune --live is running on this node')
         knobs = _choose_knobs(server, options.only)
         found = server.config(*(knob.name for knob in knobs))
         keeper = stack.enter_context(Keeper(connect, found))
@@ -205,9 +205,9 @@ def run(options):
         for probe in probes:
             probe.socket.settimeout(PING_TIMEOUT_S)
         if not watch(probes).costs:
-            raise Failure('the node has fewer than %d commands a second: nothing could be measured' % RATE_LEAST)
-        say('A CONFIG REWRITE from now on would save values that are only tried.')
-        say('If this machine is lost meanwhile, put the node back with: CONFIG SET '
+            raise Failure('the node serves fewer than %d commands a second, too few to measure' % RATE_LEAST)
+        say('Do not run CONFIG REWRITE during tuning: it would save trial values.')
+        say('If this machine fails during tuning, restore the settings with: CONFIG SET '
             + ' '.join('%s %s' % pair for pair in found.items()))
 
         def measure(setting):

@@ -14,7 +14,7 @@ from .rig import SLICE_S, TRIAL_SLICES, Rig
 def _number(kind, least, most):
     def number(text):
         if not least <= kind(text) <= most:
-            raise argparse.ArgumentTypeError('a number from %g to %g is wanted' % (least, most))
+            raise argparse.ArgumentTypeError('must be a number from %g to %g' % (least, most))
         return kind(text)
     return number
 
@@ -22,64 +22,64 @@ def _number(kind, least, most):
 def _knob_names(text):
     known = [knob.name for knob in KNOBS]
     if not set(text.split(',')) <= set(known):
-        raise argparse.ArgumentTypeError('names of these are wanted: ' + ' '.join(known))
+        raise argparse.ArgumentTypeError('must be a comma-separated list of: ' + ' '.join(known))
     return text.split(',')
 
 
 def _allowance(text):
     measure, _, percent = text.partition('=')
     if measure not in MEASURES or not percent.isdigit():
-        raise argparse.ArgumentTypeError('MEASURE=PERCENT is wanted, with one of: ' + ' '.join(MEASURES))
+        raise argparse.ArgumentTypeError('must be MEASURE=PERCENT, with one of: ' + ' '.join(MEASURES))
     return measure, int(percent)
 
 
 def _cpus(text):
     ranges = [part.split('-') for part in text.split(',')]
     if not all(len(ends) <= 2 and all(end.isdigit() and len(end) < 6 for end in ends) for ends in ranges):
-        raise argparse.ArgumentTypeError('a list such as 0-3,8 is wanted')
+        raise argparse.ArgumentTypeError('must be a CPU list such as 0-3,8')
     return sorted({cpu for ends in ranges for cpu in range(int(ends[0]), int(ends[-1]) + 1)})
 
 
 def _parser():
     parser = argparse.ArgumentParser(
         prog='weft-tune', allow_abbrev=False,
-        description='Finds the configuration that serves a load best, or says that the defaults are as good.',
-        epilog='Exit status: 0 with or without a gain, 1 failure, 2 wrong usage.')
+        description='Finds the best configuration for a workload, or reports that the defaults are as good.',
+        epilog='Exit status: 0 whether or not a gain was found, 1 on failure, 2 on a usage error.')
     mode = parser.add_mutually_exclusive_group(required=True)
-    mode.add_argument('--profile', metavar='FILE', help='tune for this load, with scratch servers on this machine')
+    mode.add_argument('--profile', metavar='FILE', help='tune for this workload, using temporary local servers')
     mode.add_argument('--record', type=node.address, metavar='HOST:PORT',
-                      help='write the profile of a running weft, Redis or Valkey')
-    mode.add_argument('--live', type=node.address, metavar='HOST:PORT', help='tune a weft while it serves')
+                      help='record a workload profile from a running weft, Redis or Valkey')
+    mode.add_argument('--live', type=node.address, metavar='HOST:PORT', help='tune a running weft server')
     add = parser.add_argument
-    add('--output', metavar='FILE', help='write the result there [stdout]')
+    add('--output', metavar='FILE', help='write the result to this file [stdout]')
     add('--minutes', type=_number(float, 0, 10_000), default=3, metavar='M',
-        help='how long to search; the judgement takes some more [3]')
+        help='minutes to search; verifying the result takes extra time [3]')
     add('--objective', choices=OBJECTIVES, default='cpu', help='what to improve [cpu: CPU time per request]')
     add('--only', type=_knob_names, metavar='NAME,NAME', help='change only these directives')
-    add('--seed', type=int, metavar='N', help='of all random choices [drawn]')
+    add('--seed', type=int, metavar='N', help='seed for all random choices [random]')
     add('--allow', type=_allowance, action='append', default=[], metavar='MEASURE=PERCENT',
         help='how much worse another measure may get; may be repeated [%s]'
         % ' '.join('%s=%d' % (name, percent) for name, (_, percent) in MEASURES.items()))
     add = parser.add_argument_group('with --profile').add_argument
     add('--pairs', type=_number(int, 6, 1000), default=judge.PAIRS, metavar='N',
-        help='pairs of measurements behind each interval [%(default)s]')
+        help='pairs of measurements per confidence interval [%(default)s]')
     add('--slice', type=_number(float, 0.01, 60), default=SLICE_S, metavar='S',
-        help='seconds of one measurement; those of the verdict take %d times as long [%%(default)s]' % TRIAL_SLICES)
-    add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs of the server, such as 0-3 [half of the cores]')
-    add('--load-cpus', type=_cpus, metavar='LIST', help='CPUs of the load [the others]')
+        help='seconds per measurement; verification runs take %d times as long [%%(default)s]' % TRIAL_SLICES)
+    add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs for the server, such as 0-3 [half of the cores]')
+    add('--load-cpus', type=_cpus, metavar='LIST', help='CPUs for the load generator [the others]')
     add('--port', type=_number(int, 1, 65535), default=21100, metavar='P',
-        help='scratch servers take free ports from here on [%(default)s]')
+        help='first port to try for the temporary servers [%(default)s]')
     add = parser.add_argument_group('with --record').add_argument
     add('--seconds', type=_number(float, 0.1, 86_400), default=10, metavar='S', help='how long to count commands [10]')
     add('--sample', type=_number(int, 0, 1_000_000), default=50_000, metavar='N',
-        help='commands to look at by MONITOR, which slows the server down; 0: none [%(default)s]')
-    add = parser.add_argument_group('with --record and --live', 'A password is taken from the variable %s.'
+        help='commands to sample with MONITOR, which slows the server down; 0 disables it [%(default)s]')
+    add = parser.add_argument_group('with --record and --live', 'The password is read from the variable %s.'
                                     % node.PASSWORD).add_argument
     add('--user', metavar='NAME', help='log in as this user')
-    add('--tls', action='store_true', help="speak TLS, and check the server's certificate")
-    add('--cacert', metavar='FILE', help="the authority to trust [the system's]")
-    add('--cert', metavar='FILE', help='a client certificate')
-    add('--key', metavar='FILE', help='its private key')
+    add('--tls', action='store_true', help="use TLS, and verify the server's certificate")
+    add('--cacert', metavar='FILE', help="CA certificate to trust [the system's]")
+    add('--cert', metavar='FILE', help='client certificate')
+    add('--key', metavar='FILE', help='private key of the client certificate')
     return parser
 
 
@@ -95,8 +95,8 @@ def tune(options):
              options.slice) as rig:
         say('Searching for %g minutes: %s' % (options.minutes, ' '.join(rig.knobs)))
         winner = search.evolve(rig, goal, 60 * options.minutes, rng, lambda generation, leader: say(
-            '%4.0f s, generation %d is led by: %s' % (rig.spent_s, generation, result.lines_of(leader))))
-        say('Judging each line, then the whole: ' + result.lines_of(winner))
+            '%4.0f s, best of generation %d: %s' % (rig.spent_s, generation, result.lines_of(leader))))
+        say('Verifying each directive, then the combination: ' + result.lines_of(winner))
         return result.text(rig, goal, judge.judge(rig, goal, winner, options.pairs, rng))
 
 

@@ -16,7 +16,7 @@ def address(text):
     if '/' in text:
         return text
     if not host or not port.isdecimal() or not 0 < int(port) < 65536:
-        raise argparse.ArgumentTypeError('HOST:PORT or the path of a unix socket is wanted')
+        raise argparse.ArgumentTypeError('must be HOST:PORT or the path of a Unix socket')
     return host.strip('[]'), int(port)
 
 
@@ -38,7 +38,7 @@ def connect(where, options):
     except Refused as refusal:
         connection.close()
         if str(refusal).startswith('NOAUTH'):
-            raise Failure('the server wants a password: put it into the variable %s' % PASSWORD) from None
+            raise Failure('the server requires a password: set the variable %s' % PASSWORD) from None
         # A server that does not know AUTH repeats its arguments.
         raise Failure(str(refusal).partition(', with args')[0]) from None
     return connection

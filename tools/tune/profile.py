@@ -135,17 +135,17 @@ def _read_line(words, fields):
     name = words[0].replace('-', '_')
     if name == 'server':
         if len(words) != 3 or words[1] not in SERVER_DIRECTIVES:
-            return '`server DIRECTIVE VALUE` is wanted, with one of: ' + ' '.join(SERVER_DIRECTIVES)
+            return 'expected `server DIRECTIVE VALUE`, with one of: ' + ' '.join(SERVER_DIRECTIVES)
         if not re.fullmatch(r'\d+' if words[1] == 'maxmemory' else r'\w[\w-]*', words[2], re.ASCII):
-            return '%s wants %s' % (words[1], 'a number of bytes' if words[1] == 'maxmemory' else 'a number or a word')
+            return '%s needs %s' % (words[1], 'a number of bytes' if words[1] == 'maxmemory' else 'a number or a word')
         fields['server'][words[1]] = words[2]
         return None
     kinds = {field.name: field.type for field in dataclasses.fields(Profile)}
     if name not in kinds:
-        return '%s is none of: %s' % (words[0], ' '.join(kinds).replace('_', '-'))
+        return '%s is not one of: %s' % (words[0], ' '.join(kinds).replace('_', '-'))
     pattern, wanted = _FORMS.get(name, (r'[1-9]\d{0,11}', 'a whole number above 0'))
     if len(words) != 2 or not re.fullmatch(pattern, words[1], re.ASCII):
-        return '%s wants %s' % (words[0], wanted)
+        return '%s needs %s' % (words[0], wanted)
     fields[name] = kinds[name](words[1])
     return None
 

@@ -235,9 +235,9 @@ def _mix(calls, notes):
         elif 200 * count >= calls.total():
             left_out[name] = count
     if not set(known) - {'ping'}:
-        raise Failure('in that time the server was asked nothing that weft-bench can play')
+        raise Failure('during the recording the server ran no command that weft-bench can generate')
     if left_out:
-        notes.append('Left out, as weft-bench has nothing like them: %s.' % ', '.join(
+        notes.append('Left out, because weft-bench has no equivalent: %s.' % ', '.join(
             '%s %.0f %%' % (name, 100 * count / calls.total()) for name, count in left_out.most_common()))
     weights = [(name, round(1000 * count / known.total())) for name, count in known.most_common()]
     return ','.join('%s:%d' % pair for pair in weights if pair[1])
@@ -248,7 +248,7 @@ def _from_counters(before, after, seconds, notes):
         return int(after.get(name, 0)) - int(before.get(name, 0))
 
     if after.get('run_id') != before.get('run_id') or _calls(before) - _calls(after):
-        raise Failure('the server was restarted meanwhile, or its statistics were reset')
+        raise Failure('the server was restarted during the recording, or its statistics were reset')
     calls = _calls(after) - _calls(before) - collections.Counter(info=1)
     fields = {'mix': _mix(calls, notes)}
     if grown('total_reads_processed') > 0:
@@ -298,10 +298,10 @@ def run(options):
     profile = Profile(**fields)
     guessed = [name.replace('_', '-') for name in vars(profile) if name not in {*fields, 'ttl', 'rate'}]
     if guessed:
-        notes.append('Not seen, and so left at their defaults: %s.' % ', '.join(guessed))
+        notes.append('Not observed, so left at their defaults: %s.' % ', '.join(guessed))
     kind = 'weft' if node.is_weft(info) else 'valkey' if 'valkey_version' in info else 'redis'
     head = 'Recorded by weft-tune on %s from %s %s: %g s, samples of %d keys and %d commands.' % (
         time.strftime('%Y-%m-%d'), kind, info.get(kind + '_version', ''), options.seconds, len(keys), len(commands))
     text = ''.join('# %s\n' % printable(line) for line in [head, *notes]) + profile.text()
-    parse(text, 'what was recorded')
+    parse(text, 'the recorded profile')
     return text

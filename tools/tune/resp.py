@@ -46,21 +46,21 @@ class Connection:
     def _read(self, depth=0):
         line = self.input.readline(LINE_MAX)
         if not line.endswith(b'\r\n'):
-            raise ConnectionError('what the server sends is no RESP' if line else 'the server closed the connection')
+            raise ConnectionError('the server sent invalid RESP' if line else 'the server closed the connection')
         kind, text = line[:1], printable(line[1:-2].decode(errors='replace'))
         if kind == b'-':
             raise Refused(text)
         if kind == b'+':
             return text
         if kind not in (b':', b'$', b'*') or not re.fullmatch(r'-?[0-9]{1,19}', text):
-            raise ConnectionError('what the server sends is no RESP')
+            raise ConnectionError('the server sent invalid RESP')
         number = int(text)
         if kind == b':':
             return number
         if number < 0:
             return None
         if number > BULK_MAX or depth > DEPTH_MAX:
-            raise ConnectionError('a reply of the server is too large')
+            raise ConnectionError('a reply from the server is too large')
         if kind == b'$':
             return self.input.read(number + 2)[:-2].decode(errors='surrogateescape')
         return [self._read(depth + 1) for _ in range(number)]

@@ -24,31 +24,31 @@ def _headline(goal, verdict):
             percent(-gain.low) if goal.objective == 'throughput' else -percent(gain.low))
     broken = ' and '.join(MEASURES[guard][0] for guard in goal.broken(verdict.intervals))
     if broken:
-        return 'Keep the defaults: the best that was found costs too much in %s (see --allow).' % broken
-    return 'Keep the defaults: the best that was found gains, but no line is shown to give 1 % (see --pairs).'
+        return 'Keep the defaults: the best candidate costs too much in %s (see --allow).' % broken
+    return 'Keep the defaults: the best candidate gains, but no single directive is shown to gain 1 % (see --pairs).'
 
 
 def _cautions(rig):
     server, load = (statistics.median(shares) for shares in zip(*rig.busy_shares))
     if set(rig.server_cpus) & set(rig.load_cpus):
-        yield 'Server and load shared CPUs: throughput and latency say little about a server that has its own.'
+        yield 'Server and load generator shared CPUs: throughput and latency would differ on dedicated CPUs.'
     if rig.profile.rate or server >= BUSY:
         return
     if load >= BUSY:
-        yield 'The load generator was the bottleneck: a change of the most that the server can do would not show.'
+        yield 'The load generator was the bottleneck: a change in peak server throughput would not show.'
     else:
-        yield 'Neither server nor load kept their CPUs busy: few connections, or other work on the machine.'
+        yield 'Neither server nor load generator kept its CPUs busy: too few connections, or a busy machine.'
 
 
 def text(rig, goal, verdict):
     comments = [_headline(goal, verdict), '']
     if not verdict.is_gain:
-        comments.append('The best that was found: %s.' % lines_of(verdict.candidate))
+        comments.append('Best candidate: %s.' % lines_of(verdict.candidate))
     comments += ['Against the defaults, with 95 %% intervals from %d pairs on loads that the search never saw:'
                  % verdict.pairs, '    ' + describe(goal.objective, verdict.intervals[goal.objective])]
     for guard, allowed in goal.allowed.items():
         interval = verdict.intervals[guard]
-        doubt = ', and more is not excluded' if interval.centre <= goal.limits[guard] < interval.high else ''
+        doubt = ', which the interval may exceed' if interval.centre <= goal.limits[guard] < interval.high else ''
         comments.append('    %s; %g %% worse is allowed%s' % (describe(guard, interval), allowed, doubt))
     comments += _cautions(rig)
     comments += ['', 'By weft-tune on %s, for weft %s (CPUs: %d for the server, %d for the load) and this profile:'
@@ -58,7 +58,7 @@ def text(rig, goal, verdict):
     for (name, value), intervals in verdict.reasons.items() if verdict.is_gain else ():
         moved = [m for m, i in intervals.items() if m == goal.objective or i.low > 0 or i.high < 0]
         lines += ['', '# %s.' % rig.knobs[name].what,
-                  '# Against %s, with the other lines in place:' % rig.default[name]]
+                  '# Against %s, with the other directives in place:' % rig.default[name]]
         lines += ['#     ' + describe(measure, intervals[measure]) for measure in moved]
         lines.append('%s %s' % (name, value))
     return '\n'.join(lines) + '\n'

@@ -58,7 +58,7 @@ def _free_port(first):
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(('127.0.0.1', port))
             return port
-    raise Failure('no free port from %d on' % first)
+    raise Failure('no free port at or above %d' % first)
 
 
 def _core_of(cpu):
@@ -120,7 +120,7 @@ class Rig:
     def __init__(self, profile, programs, rng, port, only=None, server_cpus=None, load_cpus=None, slice_s=SLICE_S):
         self.profile, self.programs, self.rng, self.port = profile, programs, rng, port
         if 0 < profile.rate < RATE_MIN:
-            raise Failure('a rate below %d is too low to measure: give that of your peak, or 0' % RATE_MIN)
+            raise Failure('a rate below %d is too low to measure: use your peak rate, or 0' % RATE_MIN)
         cpus = sorted(os.sched_getaffinity(0))
         self.server_cpus, self.load_cpus = share_out(cpus, server_cpus, load_cpus)
         if not set(self.server_cpus + self.load_cpus) <= set(cpus):
@@ -149,7 +149,7 @@ class Rig:
             if len(values) > 1:
                 chosen[knob.name] = knob._replace(values=values)
         if not chosen:
-            raise Failure('none of these directives can matter to this profile on this machine')
+            raise Failure('none of these directives can affect this profile on this machine')
         return chosen
 
     def __enter__(self):
@@ -213,7 +213,7 @@ class Rig:
         reports = [report.get('run') or report.get('preload') for report in map(json.loads, outputs)]
         for report in reports:
             if report['errors']:
-                raise Failure('the server refuses a part of this load: ' + report['first_error'])
+                raise Failure('the server rejected some commands of this workload: ' + report['first_error'])
         return reports
 
     def _fill(self, server, profile):
