@@ -82,24 +82,25 @@ static void *allocate(void *context, void *old, size_t old_bytes, size_t bytes)
     return old ? change_size(context, old, old_bytes, bytes) : take(context, bytes);
 }
 
-struct reply *script_text(lua_State *L)
+struct buffer *script_text(lua_State *L)
 {
     struct script_engine *engine = script_engine_of(L);
     engine->text.limit = engine->limit_bytes;
-    reply_clear(&engine->text);
+    buffer_clear(&engine->text);
     return &engine->text;
 }
 
-void script_push_text(lua_State *L, struct reply *text)
+void script_push_text(lua_State *L, struct buffer *text)
 {
     if (text->failed) luaL_error(L, "not enough memory");
-    lua_pushlstring(L, text->begin ? text->begin : "", reply_len(text));
+    lua_pushlstring(L, text->begin ? text->begin : "", buffer_len(text));
 }
 
 /* A rare large one is not kept. */
-static void trim(struct reply *buffer)
+static void trim(struct script_engine *engine)
 {
-    if ((size_t)(buffer->end - buffer->begin) > KEPT_BYTES) reply_free(buffer);
+    if ((size_t)(engine->reply.end - engine->reply.begin) > KEPT_BYTES) reply_free(&engine->reply);
+    if ((size_t)(engine->text.end - engine->text.begin) > KEPT_BYTES) buffer_free(&engine->text);
 }
 
 /* ---- life ---- */
@@ -204,7 +205,7 @@ struct script_engine *script_engine_create(const struct script_host *host, size_
     engine->limit_bytes = limit_bytes;
     engine->collect_at = COLLECT_BYTES;
     reply_init(&engine->reply, 2);
-    reply_init(&engine->text, 2);
+    buffer_init(&engine->text);
     return engine;
 }
 
@@ -219,7 +220,7 @@ void script_engine_destroy(struct script_engine *engine)
     if (!engine) return;
     close_state(engine);
     reply_free(&engine->reply);
-    reply_free(&engine->text);
+    buffer_free(&engine->text);
     free(engine->argv);
     free(engine->numbers);
     free(engine);
@@ -433,6 +434,5 @@ void script_run(struct script_engine *engine, const struct script *script, const
     struct run r = {.script = script, .argv = argv, .key_count = key_count, .argc = argc, .reply = reply};
     protect(engine, &r);
     collect(engine);
-    trim(&engine->reply);
-    trim(&engine->text);
+    trim(engine);
 }

@@ -6,6 +6,7 @@
 #include <lua5.1/lua.h>
 #include <lua5.1/lualib.h>
 
+#include "base/buffer.h"
 #include "script/pool.h"
 #include "script/script.h"
 
@@ -60,7 +61,7 @@ struct script_engine {
     lua_State *running;    /* the coroutine that was interrupted, or calls a command */
     uint8_t resp;          /* redis.setresp */
     struct reply reply;    /* of its commands */
-    struct reply text;     /* what libraries write, one at a time */
+    struct buffer text;    /* what libraries write, one at a time */
     struct slice *argv;    /* of the command that it calls */
     char (*numbers)[32];   /* … those that are numbers */
     int argv_capacity;
@@ -107,8 +108,8 @@ void script_open_struct(lua_State *L);
 void script_open_bits(lua_State *L);
 
 /* An empty buffer that outlives errors. Until somebody asks for it again. */
-struct reply *script_text(lua_State *L);
+struct buffer *script_text(lua_State *L);
 /* Pushes what was written to it, or raises that memory ran out. */
-void script_push_text(lua_State *L, struct reply *text);
+void script_push_text(lua_State *L, struct buffer *text);
 
 #endif

@@ -27,7 +27,7 @@ struct decoder {
     lua_State *L;
     const struct script_json *json;
     const char *text, *at;
-    struct reply *string; /* of the last string token */
+    struct buffer *string; /* of the last string token */
     int depth;
     /* the last token */
     enum token token;
@@ -70,14 +70,14 @@ static int32_t read_unit(const char *at)
     return unit;
 }
 
-static void put_utf8(struct reply *out, int32_t code)
+static void put_utf8(struct buffer *out, int32_t code)
 {
     char text[4];
     int len = code < 0x80 ? 1 : code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
     static const unsigned char first[] = {0, 0, 0xc0, 0xe0, 0xf0};
     for (int i = len - 1; i > 0; i--, code >>= 6) text[i] = (char)(0x80 | (code & 0x3f));
     text[0] = (char)(first[len] | code);
-    reply_raw(out, text, (size_t)len);
+    buffer_append(out, text, (size_t)len);
 }
 
 /* At the backslash of \uXXXX, or of a pair of them. */
@@ -102,10 +102,10 @@ static void read_string(struct decoder *d)
 {
     static const char letters[] = "\"\\/bfnrt", forms[] = "\"\\/\b\f\n\r\t";
     d->token = TOKEN_STRING;
-    reply_clear(d->string);
+    buffer_clear(d->string);
     for (d->at++; *d->at != '"';) {
         size_t plain = strcspn(d->at, "\"\\");
-        reply_raw(d->string, d->at, plain);
+        buffer_append(d->string, d->at, plain);
         d->at += plain;
         if (*d->at == '"') break;
         if (!*d->at) {
@@ -122,7 +122,7 @@ static void read_string(struct decoder *d)
             fail(d, "invalid escape code");
             return;
         }
-        reply_raw(d->string, &forms[found - letters], 1);
+        buffer_append(d->string, &forms[found - letters], 1);
         d->at += 2;
     }
     d->at++;

@@ -7,7 +7,7 @@
 struct encoder {
     lua_State *L;
     const struct script_json *json;
-    struct reply *out;
+    struct buffer *out;
     int depth;
 };
 
@@ -20,7 +20,7 @@ static void refuse(struct encoder *e, int index, const char *reason)
 
 static void put(struct encoder *e, const char *text, size_t len)
 {
-    reply_raw(e->out, text, len);
+    buffer_append(e->out, text, len);
     if (UNLIKELY(e->out->failed)) luaL_error(e->L, "not enough memory");
 }
 #define PUT(e, literal) put(e, literal, sizeof(literal) - 1)

@@ -282,14 +282,14 @@ static int string_rep(lua_State *L)
     const char *text = luaL_checklstring(L, 1, &len);
     int count = luaL_checkint(L, 2);
     size_t left = count > 0 ? (size_t)count * len : 0;
-    struct reply *out = script_text(L);
+    struct buffer *out = script_text(L);
     if (count > 0 && len > script_engine_of(L)->limit_bytes / (size_t)count)
         return luaL_error(L, "not enough memory");
-    if (left && reply_room(out, left)) {
-        reply_raw(out, text, len);
+    if (left && buffer_room(out, left)) {
+        buffer_append(out, text, len);
         for (left -= len; left && !out->failed;) {
-            size_t more = reply_len(out) < left ? reply_len(out) : left;
-            reply_raw(out, out->begin, more);
+            size_t more = buffer_len(out) < left ? buffer_len(out) : left;
+            buffer_append(out, out->begin, more);
             left -= more;
         }
     }

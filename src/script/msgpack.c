@@ -10,15 +10,15 @@
 /* ---- packing ---- */
 
 /* A tag and a number of `bytes` bytes, the highest first. */
-static void put(struct reply *out, uint8_t tag, uint64_t value, int bytes)
+static void put(struct buffer *out, uint8_t tag, uint64_t value, int bytes)
 {
     char text[9] = {(char)tag};
     for (int i = bytes; i > 0; i--, value >>= 8) text[i] = (char)value;
-    reply_raw(out, text, (size_t)bytes + 1);
+    buffer_append(out, text, (size_t)bytes + 1);
 }
 
 /* A length: in the tag itself, or behind one of three tags. 0: there is no such tag. */
-static void put_len(struct reply *out, uint64_t len, uint8_t small, unsigned small_max, uint8_t tag8,
+static void put_len(struct buffer *out, uint64_t len, uint8_t small, unsigned small_max, uint8_t tag8,
                     uint8_t tag16)
 {
     if (len <= small_max)
@@ -31,7 +31,7 @@ static void put_len(struct reply *out, uint64_t len, uint8_t small, unsigned sma
         put(out, tag16 + 1, len, 4);
 }
 
-static void pack_integer(struct reply *out, int64_t n)
+static void pack_integer(struct buffer *out, int64_t n)
 {
     if (n >= -32 && n <= 127)
         put(out, (uint8_t)n, 0, 0);
@@ -47,7 +47,7 @@ static void pack_integer(struct reply *out, int64_t n)
                          : put(out, 0xd3, (uint64_t)n, 8);
 }
 
-static void pack_number(struct reply *out, double number)
+static void pack_number(struct buffer *out, double number)
 {
     if (number >= -0x1p63 && number < 0x1p63 && (double)(int64_t)number == number) {
         pack_integer(out, (int64_t)number);
@@ -81,7 +81,7 @@ static uint64_t count_keys(lua_State *L, bool *is_array)
 }
 
 /* The value on top, and pops it. */
-static void pack_value(lua_State *L, struct reply *out, int level)
+static void pack_value(lua_State *L, struct buffer *out, int level)
 {
     size_t len;
     const char *text;
@@ -91,7 +91,7 @@ static void pack_value(lua_State *L, struct reply *out, int level)
     if (type == LUA_TSTRING) {
         text = lua_tolstring(L, -1, &len);
         put_len(out, len, 0xa0, 31, 0xd9, 0xda);
-        reply_raw(out, text, len);
+        buffer_append(out, text, len);
     } else if (type == LUA_TNUMBER) {
         pack_number(out, lua_tonumber(L, -1));
     } else if (type == LUA_TBOOLEAN) {
@@ -120,7 +120,7 @@ static int pack(lua_State *L)
 {
     int count = lua_gettop(L);
     if (count == 0) return luaL_argerror(L, 0, "MessagePack pack needs input.");
-    struct reply *out = script_text(L);
+    struct buffer *out = script_text(L);
     for (int i = 1; i <= count; i++) {
         luaL_checkstack(L, 1, "too many arguments");
         lua_pushvalue(L, i);

@@ -141,15 +141,15 @@ static int redis_log(lua_State *L)
     int level = (int)lua_tointeger(L, 1);
     if (level < 0 || level > 3) return raise(L, "ERR Invalid log level.");
     struct script_engine *engine = script_engine_of(L);
-    struct reply *text = script_text(L);
+    struct buffer *text = script_text(L);
     for (int i = 2; i <= count; i++) {
         size_t len;
         const char *word = lua_tolstring(L, i, &len);
         if (!word) continue;
-        if (i > 2) reply_raw(text, " ", 1);
-        reply_raw(text, word, len);
+        if (i > 2) buffer_append(text, " ", 1);
+        buffer_append(text, word, len);
     }
-    reply_raw(text, "", 1);
+    buffer_append(text, "", 1);
     if (!text->failed) engine->host.log(engine->host.context, level, text->begin);
     return 0;
 }

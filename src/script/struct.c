@@ -102,10 +102,10 @@ static void reverse(char *bytes, size_t len)
     }
 }
 
-static void put_bytes(struct format *f, struct reply *out, char *bytes, size_t len)
+static void put_bytes(struct format *f, struct buffer *out, char *bytes, size_t len)
 {
     if (f->is_big) reverse(bytes, len);
-    reply_raw(out, bytes, len);
+    buffer_append(out, bytes, len);
 }
 
 /* ---- pack ---- */
@@ -116,7 +116,7 @@ static uint64_t to_integer(lua_Number n)
     return n < 0x1p64 ? (uint64_t)n : 0;
 }
 
-static void pack_number(struct format *f, struct reply *out, int argument)
+static void pack_number(struct format *f, struct buffer *out, int argument)
 {
     lua_Number number = luaL_checknumber(f->L, argument);
     char bytes[INTEGER_BYTES_MAX] = {0};
@@ -132,31 +132,31 @@ static void pack_number(struct format *f, struct reply *out, int argument)
     put_bytes(f, out, bytes, f->size);
 }
 
-static void pack_string(struct format *f, struct reply *out, int argument)
+static void pack_string(struct format *f, struct buffer *out, int argument)
 {
     size_t len;
     const char *text = luaL_checklstring(f->L, argument, &len);
     if (f->size == 0) f->size = len;
     luaL_argcheck(f->L, len >= f->size, argument + 1, "string too short");
-    reply_raw(out, text, f->size);
-    if (f->option == 's') reply_raw(out, "", 1);
+    buffer_append(out, text, f->size);
+    if (f->option == 's') buffer_append(out, "", 1);
 }
 
 static int pack(lua_State *L)
 {
     struct format f = {.L = L, .at = luaL_checkstring(L, 1), .align = 1};
-    struct reply *out = script_text(L);
+    struct buffer *out = script_text(L);
     size_t padding;
     int argument = 2;
     lua_pushnil(L); /* stands for the first argument that is missing */
-    while (next(&f, reply_len(out), &padding)) {
-        for (; padding; padding--) reply_raw(out, "", 1);
+    while (next(&f, buffer_len(out), &padding)) {
+        for (; padding; padding--) buffer_append(out, "", 1);
         if (is_integer(f.option) || f.option == 'f' || f.option == 'd')
             pack_number(&f, out, argument++);
         else if (f.option == 'c' || f.option == 's')
             pack_string(&f, out, argument++);
         else if (f.option == 'x')
-            reply_raw(out, "", 1);
+            buffer_append(out, "", 1);
         else
             read_control(&f);
         if (out->failed) luaL_error(L, "not enough memory");
