@@ -261,8 +261,8 @@ static void refuse_http(struct shard *shard, struct session *session)
     char line[320];
     shard->attack_us = shard->now_us;
     snprintf(line, sizeof line,
-             "Possible SECURITY ATTACK detected: %s speaks HTTP. A web page may be trying to send commands "
-             "through a browser. The connection is closed.",
+             "Possible SECURITY ATTACK detected: %s sent an HTTP request. A web page may be trying to send "
+             "commands through a browser. Connection closed.",
              session->address);
     node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
 }

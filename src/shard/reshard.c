@@ -274,7 +274,7 @@ static void finish(struct shard *shard)
     const struct node_host *host = &shard->node->host;
     uint16_t count = reshard->to;
     char line[128];
-    snprintf(line, sizeof line, "%u shards serve now, after %lld ms", count,
+    snprintf(line, sizeof line, "Changed the number of shards to %u in %lld ms", count,
              (long long)(io_monotonic_us(shard->io) - reshard->began_us) / 1000);
     if (host->log) host->log(host->context, CONFIG_LOG_NOTICE, line);
     shard->reshard = NULL;

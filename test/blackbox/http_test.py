@@ -175,7 +175,7 @@ def commands_run_as_who_logs_in(t):
     true(run(s, 'AUTH sidecar x').body.startswith(b'-WRONGPASS'), 'who has no password is guarded by something else')
     for body, before in ((b'*', b''), (b'AUTH other\nPING\nQUIT', OK + b'+PONG\r\n')):
         equal(ask(s, '/api/run', 'POST', body, {'Content-Type': 'application/x-resp'}).body,
-              before + b'-ERR The body ends within a command: each needs its line end\r\n')
+              before + b'-ERR The request body ends in the middle of a command: end each command with a newline\r\n')
     true(b'secret' not in s.log(), 'the password is not in the log')
 
 
@@ -248,10 +248,11 @@ def other_machines_need_a_password(t):
 def the_port_opens_no_data_that_was_closed(t):
     s = web.start(t)
     for field in ('Forwarded', 'X-Forwarded-For'):
-        true(run(s, 'SET a 1', fields={field: 'x'}).body.startswith(b'-DENIED For other machines'), field)
+        true(run(s, 'SET a 1', fields={field: 'x'}).body.startswith(b'-DENIED For remote clients'), field)
     c = s.conn()
     c('CONFIG', 'SET', 'port', 0)
-    true(run(s, 'SET a 1').body.startswith(b'-DENIED As this node has no plain port'), 'only who is connected may')
+    true(run(s, 'SET a 1').body.startswith(b'-DENIED Because this node has no plaintext client port'),
+         'only who is connected may')
     c('CONFIG', 'SET', 'requirepass', 'secret')
     equal(run(s, 'AUTH secret', 'DBSIZE', fields={'Forwarded': 'x'}).body, OK + b':0\r\n' + OK)
 

@@ -279,7 +279,7 @@ def only_a_tls_port(t):
 def a_certificate_that_ends_soon(t):
     make('soon:5')
     s = start(t, tls_cert_file=path('soon.crt'), tls_key_file=path('soon.key'))
-    wait_until(lambda: re.search(b'The TLS certificate ends in [45] days', s.log()), 5, 'a warning')
+    wait_until(lambda: re.search(b'The TLS certificate expires in [45] days', s.log()), 5, 'a warning')
     left = int(s.info('server')['tls_server_cert_expires_in_seconds'])
     true(4 * 86400 < left <= 5 * 86400, left)
     equal(s.conn().call('CONFIG', 'SET', 'tls-cert-file', path('server.crt'), 'tls-key-file', path('server.key')),

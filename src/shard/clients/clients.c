@@ -215,10 +215,9 @@ struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id
     struct session *s = adopt(shard, socket, id, is_unix);
     if (!s) return NULL;
     if (shard->config.protected_mode && session_needs_no_password(s) && !session_is_local(s)) {
-        reply_error(&s->out,
-                    "DENIED weft runs in protected mode: no password is set and this client does not come "
-                    "from the loopback interface. Set a password (requirepass), or switch protected-mode "
-                    "off, or connect from the same machine.");
+        reply_error(&s->out, "DENIED weft runs in protected mode: no password is set, so only connections "
+                             "from the loopback interface are accepted. Set a password (requirepass), set "
+                             "protected-mode to no, or connect from the same machine.");
         s->flags |= SESSION_CLOSE_AFTER_REPLY;
         shard_want_output(shard, s);
         shard->stats.rejected_connections++;

@@ -45,9 +45,9 @@ static const char *why_refused(const struct shard *shard, const struct session *
 {
     const struct config *config = &shard->config;
     if (!acl_user_is_open(acl_default(shard->acl))) return NULL;
-    if (!session_is_local(s) || arrival->is_relayed) return "For other machines";
+    if (!session_is_local(s) || arrival->is_relayed) return "For remote clients";
     bool has_port = config->bind_count && (config->port || (config->tls_port && config->http_tls));
-    return has_port ? NULL : "As this node has no plain port";
+    return has_port ? NULL : "Because this node has no plaintext client port";
 }
 
 static bool begin_session(struct shard *shard, const struct arrival *arrival)
@@ -57,8 +57,8 @@ static bool begin_session(struct shard *shard, const struct arrival *arrival)
     const char *refusal = why_refused(shard, s, arrival);
     if (refusal) {
         reply_errorf(&s->out,
-                     "DENIED %s, the console needs a password for the user \"default\" (requirepass), "
-                     "or him switched off.",
+                     "DENIED %s, the console requires authentication. Set a password for the user "
+                     "\"default\" (requirepass), or disable that user.",
                      refusal);
         s->flags |= SESSION_CLOSE_AFTER_REPLY;
         shard_want_output(shard, s);
@@ -78,7 +78,9 @@ void console_settle(struct shard *shard, struct session *s)
         return;
     bool is_cut = s->tail_len && s->tail_len < s->parser.need;
     if (!is_cut && s->flags & SESSION_AUTHENTICATED) return;
-    if (is_cut) reply_error(&s->out, "ERR The body ends within a command: each needs its line end");
+    if (is_cut)
+        reply_error(&s->out,
+                    "ERR The request body ends in the middle of a command: end each command with a newline");
     s->flags |= SESSION_CLOSE_AFTER_REPLY;
     shard_want_output(shard, s);
 }

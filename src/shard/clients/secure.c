@@ -54,7 +54,7 @@ struct tls_context *secure_to_master(struct shard *shard, const struct config *c
 {
     if (config->tls_ca_cert_file.len || config->tls_ca_cert_dir.len)
         return create_client(shard->io, config, error);
-    snprintf(error, TLS_ERROR_MAX, "tls-replication needs tls-ca-cert-file or tls-ca-cert-dir");
+    snprintf(error, TLS_ERROR_MAX, "tls-replication requires tls-ca-cert-file or tls-ca-cert-dir");
     return NULL;
 }
 
@@ -93,9 +93,11 @@ void secure_warn(struct shard *shard)
     shard->tls_warn_at_us = shard->now_monotonic_us + WARN_EVERY_US;
     if (left_s > WARN_DAYS * DAY_S) return;
     if (left_s <= 0)
-        snprintf(line, sizeof line, "The TLS certificate has ended: clients refuse it");
+        snprintf(line, sizeof line,
+                 "The TLS certificate has expired, and clients will reject it. Renew it and reload it with "
+                 "CONFIG SET tls-cert-file");
     else
-        snprintf(line, sizeof line, "The TLS certificate ends in %lld days", (long long)(left_s / DAY_S));
+        snprintf(line, sizeof line, "The TLS certificate expires in %lld days", (long long)(left_s / DAY_S));
     log_line(shard, CONFIG_LOG_WARNING, line);
 }
 
@@ -146,9 +148,10 @@ void secure_let_in(struct session *session)
         return;
     const struct acl_user *user = acl_find(shard->acl, (struct slice){name, strlen(name)});
     if (!user) {
-        log_line(shard, CONFIG_LOG_VERBOSE, "A client's certificate names no user");
+        log_line(shard, CONFIG_LOG_VERBOSE, "A client's TLS certificate matches no ACL user");
     } else if (!users_let_in(session, user->name)) { /* "default" may do more than who was switched off */
-        log_line(shard, CONFIG_LOG_VERBOSE, "A client's certificate names a user who is off: it is closed");
+        log_line(shard, CONFIG_LOG_VERBOSE,
+                 "Closing a connection: the client's TLS certificate names a disabled ACL user");
         clients_close(shard, session);
     }
 }

@@ -381,8 +381,8 @@ static void audit_default(const struct shard *shard, const struct acl *acl, bool
         return;
     snprintf(line, sizeof line, "%s is ignored: the user 'default' is declared in %s, and %s",
              is_fallback ? "REDIS_REQUIRE_PASS" : "requirepass",
-             config->aclfile.len ? "the aclfile" : "a line `user`",
-             !user->is_on              ? "is off"
+             config->aclfile.len ? "the aclfile" : "a 'user' directive",
+             !user->is_on              ? "is disabled (off)"
              : user->needs_no_password ? "needs no password (nopass)"
                                        : "does not have that password");
     warn(shard, line);
@@ -434,10 +434,9 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
     struct buffer why;
     bool is_read = true;
     if (config->aclfile.len && lines.len) {
-        snprintf(
-            error, error_len,
-            "Configuring users both by lines `user` and by an ACL file (aclfile) is invalid: it leads to "
-            "errors and security holes. Please use only one of them");
+        snprintf(error, error_len,
+                 "Users cannot be configured both with 'user' directives and with an ACL file (aclfile). Use "
+                 "only one of them");
         return -1;
     }
     buffer_init(&why);
@@ -446,7 +445,7 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
     else if (lines.len)
         is_read = read_text(shard, lines, "the configuration", &why);
     if (!is_read)
-        snprintf(error, error_len, "Aborting the start because of ACL errors: %.*s", (int)buffer_len(&why),
+        snprintf(error, error_len, "Aborting startup because of ACL errors: %.*s", (int)buffer_len(&why),
                  buffer_len(&why) ? why.begin : "");
     buffer_free(&why);
     return is_read ? 0 : -1;

@@ -43,7 +43,7 @@ void cmd_client_trace(struct command_context *ctx)
     bool is_sampled;
     if (!span_read_traceparent(ctx->argv[2], &ids, &is_sampled))
         return reply_error(ctx->reply,
-                           "ERR Invalid traceparent. It is 00-<32 hex digits>-<16 hex digits>-01");
+                           "ERR Invalid traceparent. Expected 00-<32 hex digits>-<16 hex digits>-01");
     if (!is_sampled || !ctx->shard->node->spans) ids = (struct span_ids){0};
     memcpy(ctx->session->trace_parent, &ids, sizeof ids);
     if (trace_has_parent(ctx->session)) ctx->session->flags |= SESSION_TRACED;
