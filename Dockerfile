@@ -25,6 +25,6 @@ USER 999:999
 WORKDIR /data
 VOLUME /data
 EXPOSE 6379 8379
-# Until the first success, failures do not count for an hour: so long a load may take.
+# Failures before the first success are ignored for an hour, because loading the data can take that long.
 HEALTHCHECK --interval=5s --timeout=5s --retries=6 --start-period=1h CMD ["weft-server", "--health"]
 ENTRYPOINT ["weft-server"]

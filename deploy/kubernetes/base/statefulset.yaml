@@ -86,4 +86,4 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 5Gi # the last image, the log behind it, and the next image
+            storage: 5Gi # the last snapshot, the WAL written since, and the next snapshot
