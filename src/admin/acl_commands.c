@@ -344,7 +344,7 @@ static bool save(struct shard *shard, const struct order *order, struct scatter_
     buffer_free(&text);
     if (error == 0) return true;
     char line[256];
-    snprintf(line, sizeof line, "Cannot save the users into the ACL file: %s", strerror(-error));
+    snprintf(line, sizeof line, "Cannot save the users to the ACL file: %s", strerror(-error));
     if (shard_node(shard)->host.log)
         shard_node(shard)->host.log(shard_node(shard)->host.context, CONFIG_LOG_WARNING, line);
     REPLY_RAW_LITERAL(&part->bytes, "ERR There was an error trying to save the ACLs. Please check the server "

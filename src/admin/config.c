@@ -122,12 +122,13 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
     bool reshards = next->shards != old->shards;
     *name = peers_find_fixed(node, old, next);
     if (*name) {
-        snprintf(reason, CONFIG_ERROR_MAX, "the node is in a cluster, which knows it as it was started");
+        snprintf(reason, CONFIG_ERROR_MAX,
+                 "cannot be changed at runtime on a cluster node; restart the node with the new value");
         return false;
     }
     if (node->archive && strcmp(next->dir.ptr, old->dir.ptr) != 0) {
         *name = "dir";
-        snprintf(reason, CONFIG_ERROR_MAX, "the archive reads the log where it was at the start");
+        snprintf(reason, CONFIG_ERROR_MAX, "cannot be changed at runtime while the archive is enabled");
         return false;
     }
     if (reshards && next->shards < 1) { /* 0 chooses at start-up only */
@@ -137,7 +138,8 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
     }
     if (reshards && (atomic_load(&node->stop) || atomic_exchange(&node->resharding, true))) {
         *name = "shards";
-        snprintf(reason, CONFIG_ERROR_MAX, "a change of shards is under way");
+        snprintf(reason, CONFIG_ERROR_MAX,
+                 "the number of shards is already being changed, or the server is shutting down");
         return false;
     }
     const char *why = listen_probe(shard, old, next, DOOR_TCP, name);
@@ -228,7 +230,7 @@ void cmd_config_set(struct command_context *ctx)
     else if (parts[0].numbers[PART_LISTEN_FAILED])
         config_set_error(error, "port", "Unable to listen on this port. Check server logs.");
     else if (parts[0].numbers[PART_RESHARD_FAILED])
-        config_set_error(error, "shards", "no memory or threads for that many");
+        config_set_error(error, "shards", "not enough memory or threads for that many shards");
     else {
         /* A transaction holds partitions, which a reshard waits for: there it begins after EXEC. */
         if (parts[0].numbers[PART_RESHARDS] && !ctx->in_multi)

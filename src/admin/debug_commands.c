@@ -28,7 +28,7 @@ static struct merge *merge_of(struct command_context *ctx, struct key *key)
 {
     struct cluster *cluster = shard_node(ctx->shard)->cluster;
     if (!cluster) {
-        reply_error(ctx->reply, "ERR This node is in no cluster");
+        reply_error(ctx->reply, "ERR This node is not in a cluster");
         return NULL;
     }
     *key = command_key(ctx, ctx->argv[2]);
@@ -247,7 +247,7 @@ static void debug_reload(struct command_context *ctx)
 {
     for (int i = 2; i < ctx->argc; i++) {
         if (command_arg_is(ctx, i, "NOSAVE")) {
-            reply_error(ctx->reply, "ERR weft keeps no snapshot that DEBUG RELOAD NOSAVE could load");
+            reply_error(ctx->reply, "ERR DEBUG RELOAD NOSAVE is not supported by weft");
             return;
         }
         if (!command_arg_is(ctx, i, "NOFLUSH") && !command_arg_is(ctx, i, "MERGE")) {
@@ -451,37 +451,43 @@ static const struct debug_row {
     void (*run)(struct command_context *ctx);
     const char *help; /* arguments, two spaces, meaning */
 } rows[] = {
-    {"assert", 2, 2, debug_panic, "|Crash by a failed assertion."},
-    {"change-repl-id", 2, 2, debug_change_repl_id, "|Change the replication id."},
-    {"client-eviction", 2, 2, debug_client_eviction, "|Show what maxmemory-clients counts."},
-    {"config-rewrite-force-all", 2, 2, debug_rewrite_all, "|CONFIG REWRITE with every directive."},
-    {"dict-resizing", 3, 3, debug_accept, " <0|1>|Accepted; tables here always fit."},
-    {"digest", 2, 2, debug_digest, "|A signature of all data."},
-    {"digest-value", 2, INT32_MAX, debug_digest_value, " <key> [<key> ...]|A signature of each value."},
+    {"assert", 2, 2, debug_panic, "|Crash with a failed assertion."},
+    {"change-repl-id", 2, 2, debug_change_repl_id, "|Change the replication ID."},
+    {"client-eviction", 2, 2, debug_client_eviction,
+     "|Show the client memory counted against maxmemory-clients."},
+    {"config-rewrite-force-all", 2, 2, debug_rewrite_all, "|Like CONFIG REWRITE, but write every directive."},
+    {"dict-resizing", 3, 3, debug_accept, " <0|1>|Accepted for compatibility; has no effect."},
+    {"digest", 2, 2, debug_digest, "|Return a digest of the whole dataset."},
+    {"digest-value", 2, INT32_MAX, debug_digest_value, " <key> [<key> ...]|Return a digest of each value."},
     {"error", 3, 3, debug_error, " <string>|Reply with this error."},
-    {"htstats", 3, 4, debug_htstats, " <db> [full]|Statistics of a database's tables."},
-    {"lose", 3, 3, debug_lose, " <key>|Drop it on this node of a cluster only, as a fault would."},
-    {"listpack", 3, 3, debug_listpack, " <key>|Is it encoded as a listpack?"},
-    {"log", 3, 3, debug_log, " <message>|Write a line to the log."},
-    {"object", 3, 3, debug_object, " <key>|Low-level facts about a value."},
+    {"htstats", 3, 4, debug_htstats, " <db> [full]|Return a database's hash table statistics."},
+    {"lose", 3, 3, debug_lose, " <key>|Delete the key on this cluster node only, to simulate data loss."},
+    {"listpack", 3, 3, debug_listpack, " <key>|Check that the value is encoded as a listpack."},
+    {"log", 3, 3, debug_log, " <message>|Write the message to the server log."},
+    {"object", 3, 3, debug_object, " <key>|Show low-level information about a value."},
     {"panic", 2, 2, debug_panic, "|Crash."},
-    {"pause-cron", 3, 3, debug_pause_cron, " <0|1>|Stop periodic work."},
-    {"populate", 3, 5, debug_populate, " <count> [<prefix>] [<size>]|Create string keys <prefix>:0 and on."},
+    {"pause-cron", 3, 3, debug_pause_cron, " <0|1>|Pause (1) or resume (0) periodic background work."},
+    {"populate", 3, 5, debug_populate,
+     " <count> [<prefix>] [<size>]|Create <count> string keys named <prefix>:0, <prefix>:1 and so on."},
     {"protocol", 3, 3, debug_protocol, " <type>|Reply with a value of this type."},
-    {"quicklist", 3, 4, debug_quicklist, " <key> [<0|1>]|Is it encoded as a quicklist?"},
+    {"quicklist", 3, 4, debug_quicklist, " <key> [<0|1>]|Check that the value is encoded as a quicklist."},
     {"quicklist-packed-threshold", 3, 3, debug_packed_threshold,
-     " <size>|Accepted; lists here have no plain nodes."},
-    {"reload", 2, INT32_MAX, debug_reload, " [option ...]|Pass every key through the codec of snapshots."},
-    {"replybuffer", 4, 4, debug_replybuffer, " <option> <value>|Accepted; reply buffers here are pooled."},
-    {"sdslen", 3, 3, debug_sdslen, " <key>|Lengths of a key and its string."},
+     " <size>|Accepted for compatibility; has no effect."},
+    {"reload", 2, INT32_MAX, debug_reload,
+     " [option ...]|Serialize every key in RDB format and load it back, in memory."},
+    {"replybuffer", 4, 4, debug_replybuffer, " <option> <value>|Accepted for compatibility; has no effect."},
+    {"sdslen", 3, 3, debug_sdslen, " <key>|Show the lengths of a key and its string value."},
     {"segfault", 2, 2, debug_panic, "|Crash."},
-    {"set-active-expire", 3, 3, debug_set_active_expire, " <0|1>|Let keys expire in the background."},
-    {"set-disable-deny-scripts", 3, 3, debug_disable_deny_scripts, " <0|1>|Let scripts call DEBUG."},
-    {"sleep", 3, 3, debug_sleep, " <seconds>|Stop serving for that long."},
-    {"stringmatch-len", 4, 4, debug_stringmatch_len, " <pattern> <string>|Does the glob match?"},
-    {"stringmatch-test", 2, 2, debug_stringmatch_test, "|Try random globs."},
+    {"set-active-expire", 3, 3, debug_set_active_expire,
+     " <0|1>|Disable (0) or enable (1) background expiry of keys."},
+    {"set-disable-deny-scripts", 3, 3, debug_disable_deny_scripts,
+     " <0|1>|Allow (1) or forbid (0) DEBUG in scripts."},
+    {"sleep", 3, 3, debug_sleep, " <seconds>|Stop serving for the given time."},
+    {"stringmatch-len", 4, 4, debug_stringmatch_len,
+     " <pattern> <string>|Test whether the glob-style pattern matches the string."},
+    {"stringmatch-test", 2, 2, debug_stringmatch_test, "|Run the glob matcher on random patterns."},
     {"why", 3, 3, debug_why,
-     " <key>|Which changes made it what it is, as long as some node may not know them."},
+     " <key>|Show the key's replicated changes that some cluster node may not have yet."},
 };
 #define ROW_COUNT (sizeof rows / sizeof rows[0])
 

@@ -27,7 +27,7 @@ static void write_moment(const struct examination *e, int64_t at_us, struct buff
 static void write_finding(const struct examination *e, const struct doctor_finding *f, struct buffer *out)
 {
     examination_print(out, "\n%d. %s, %s%s ", (int)(f - e->findings) + 1, doctor_cause_name(f->cause),
-                      doctor_severity_name(f->severity), f->until_us ? ", over: from" : ": since");
+                      doctor_severity_name(f->severity), f->until_us ? ", resolved: from" : ": since");
     write_moment(e, f->since_us, out);
     if (f->until_us) {
         examination_print(out, " to ");
@@ -36,7 +36,7 @@ static void write_finding(const struct examination *e, const struct doctor_findi
     examination_print(out, "\n   %s\n", f->summary);
     for (const struct doctor_finding *cause = e->findings; cause < f; cause++) {
         if (!(cause->explains >> f->cause & 1) || cause->until_us || f->until_us) continue;
-        examination_print(out, "   This may come of %d.\n", (int)(cause - e->findings) + 1);
+        examination_print(out, "   This may be caused by finding %d.\n", (int)(cause - e->findings) + 1);
         break;
     }
     examination_print(out, "   Next: %s\n", f->advice);
@@ -49,17 +49,17 @@ void examination_write(const struct examination *e, struct buffer *out)
     size_t going_on = 0;
     while (going_on < e->count && !e->findings[going_on].until_us) going_on++;
     if (!e->count)
-        examination_print(out, "Nothing is wrong, and nothing was in the last %s.\n",
-                          doctor_time(seen_us).text);
+        examination_print(out, "No problems found, now or in the last %s.\n", doctor_time(seen_us).text);
     else if (!going_on)
-        examination_print(out, "Nothing is wrong now. In the last %s:\n", doctor_time(seen_us).text);
+        examination_print(out, "No problems found. These findings from the last %s are resolved:\n",
+                          doctor_time(seen_us).text);
     else
-        examination_print(out, "%zu finding%s:\n", e->count, e->count > 1 ? "s, the worst first" : "");
+        examination_print(out, "%zu finding%s:\n", e->count, e->count > 1 ? "s, most severe first" : "");
     for (size_t i = 0; i < e->count; i++) write_finding(e, &e->findings[i], out);
     if (c->now_us - c->started_us >= DOCTOR_SECONDS_MAX * INT64_C(1000000)) return;
     examination_print(out, "\nThe node was started at ");
     write_moment(e, c->started_us, out);
-    examination_print(out, ". If nobody meant that, its log or the kernel's may say why.\n");
+    examination_print(out, ". If this start was unexpected, check the server log and the kernel log.\n");
 }
 
 void examination_reply_text(struct reply *out, struct buffer *text)

@@ -15,9 +15,10 @@
 static void write_head(const struct examination *e, const struct node *node, struct buffer *out)
 {
     char moment[MOMENT_TEXT_MAX];
-    examination_print(
-        out, "# weft %s: DOCTOR REPORT\nIt has no keys, values, names, addresses, paths or secrets.\n",
-        COMMAND_WEFT_VERSION);
+    examination_print(out,
+                      "# weft %s: DOCTOR REPORT\nThis report contains no keys, values, names, addresses, "
+                      "paths or secrets.\n",
+                      COMMAND_WEFT_VERSION);
     examination_print(out, "time: %s\nup: %s\nsystem: %s\nio: %s\ncompiler: %d.%d.%d\nmemory: %" PRId64 "\n",
                       moment_write((e->zero_us + e->c.now_us) / 1000, moment),
                       doctor_time(e->c.now_us - node->started_monotonic_us).text, node->os, node->io_name,
@@ -26,7 +27,7 @@ static void write_head(const struct examination *e, const struct node *node, str
 
 static void write_directive(void *out, const char *name, const char *value)
 {
-    examination_print(out, "%s %s\n", name, value ? value : "(left out)");
+    examination_print(out, "%s %s\n", name, value ? value : "(redacted)");
 }
 
 static void write_commands(const struct examination *e, struct buffer *out)
@@ -43,7 +44,7 @@ static void write_commands(const struct examination *e, struct buffer *out)
     for (const struct doctor_slow_command *slow = c->slow; slow < c->slow + c->slow_count; slow++)
         examination_print(out, "%s %" PRId64 " %" PRId64 "\n", slow->command, slow->took_us,
                           (c->now_us - slow->ended_us) / 1000000);
-    examination_print(out, "\n# Keys of 100 kB or more, as each shard knows them: bytes, elements\n");
+    examination_print(out, "\n# Keys of 100 kB or more, as reported by each shard: type, bytes, elements\n");
     for (const struct doctor_big_key *key = c->big_keys; key < c->big_keys + c->big_key_count; key++)
         if (key->bytes >= 100000)
             examination_print(out, "%s %" PRIu64 " %" PRIu64 "\n", key->type, key->bytes, key->elements);
@@ -100,9 +101,10 @@ static void write_recorder(const struct node *node, enum recorder_scale scale, s
         return;
     }
     rows = recorder_copy(node->telemetry->recorder, scale, ids, count, rows, figures);
-    examination_print(
-        out, "\n# The last %zu %s, the oldest first. Counters: their increase. 7*3: 7 7 7. -: not known\n",
-        rows, scale == RECORDER_SECONDS ? "seconds" : "minutes");
+    examination_print(out,
+                      "\n# The last %zu %s, oldest first. Counters show their increase. 7*3 means 7 7 7, and "
+                      "- means unknown\n",
+                      rows, scale == RECORDER_SECONDS ? "seconds" : "minutes");
     for (size_t i = 0; i < count; i++) write_column(ids[i], figures + i, count, rows, out);
     free(figures);
 }
@@ -115,7 +117,7 @@ static void reply_report(const struct examination *e, struct reply *out)
     write_head(e, node, &text);
     examination_print(&text, "\n# Findings\n");
     examination_write(e, &text);
-    examination_print(&text, "\n# Directives that are not as by default\n");
+    examination_print(&text, "\n# Directives changed from their defaults\n");
     buffer_append(&text, e->note.ptr, e->note.len);
     write_commands(e, &text);
     write_recorder(node, RECORDER_SECONDS, &text);

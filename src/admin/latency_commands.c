@@ -159,19 +159,15 @@ void cmd_latency_graph(struct command_context *ctx)
 /* ---- DOCTOR ---- */
 
 static const char *const advice[LATENCY_EVENTS] = {
-    [LATENCY_COMMAND] =
-        "Some commands took long. SLOWLOG GET tells which; set slowlog-log-slower-than to catch them, "
-        "and look for KEYS, SORT, set operations or ranges over large values.",
-    [LATENCY_FAST_COMMAND] =
-        "Commands that should be fast were not. Large values, a machine short of CPU or memory "
-        "(swapping), or more shards than CPUs explain that.",
-    [LATENCY_EXPIRE_CYCLE] = "Many keys expire at the same moment. Spread their deadlines.",
-    [LATENCY_EVICTION_CYCLE] =
-        "Evicting took long. Large values are being evicted, or maxmemory is too tight for the "
-        "rate of writes.",
-    [LATENCY_AOF_FSYNC] =
-        "Answers waited for the disk. Put dir on a faster one, or choose appendfsync everysec if a second "
-        "may be lost.",
+    [LATENCY_COMMAND] = "Some commands were slow. Set slowlog-log-slower-than low enough to catch them, then "
+                        "check SLOWLOG GET for KEYS, SORT, set operations or ranges over large values.",
+    [LATENCY_FAST_COMMAND] = "Commands that are normally fast were slow. Check for large values, a shortage "
+                             "of CPU or memory (swapping), or more shards than CPUs.",
+    [LATENCY_EXPIRE_CYCLE] = "Many keys expired at the same time. Add random jitter to their TTLs.",
+    [LATENCY_EVICTION_CYCLE] = "Eviction was slow. Either large values are being evicted, or maxmemory is "
+                               "too low for the write rate.",
+    [LATENCY_AOF_FSYNC] = "Replies waited for the disk. Move dir to a faster disk, or use appendfsync "
+                          "everysec if you can accept losing about a second of writes in a crash.",
 };
 
 void cmd_latency_doctor(struct command_context *ctx)
@@ -193,13 +189,12 @@ void cmd_latency_doctor(struct command_context *ctx)
                               sum / series->count, series->max_ms, advice[event]);
     }
     if (!found && !ctx->config->latency_monitor_threshold_ms)
-        n = (size_t)snprintf(
-            text, sizeof text,
-            "Latency monitoring is disabled. CONFIG SET latency-monitor-threshold <milliseconds> "
-            "switches it on.\n");
+        n = (size_t)snprintf(text, sizeof text,
+                             "Latency monitoring is disabled. Enable it with CONFIG SET "
+                             "latency-monitor-threshold <milliseconds>.\n");
     else if (!found)
         n = (size_t)snprintf(text, sizeof text,
-                             "No latency spike was seen since the start or the last reset.\n");
+                             "No latency spikes were recorded since startup or the last LATENCY RESET.\n");
     reply_verbatim(ctx->reply, "txt", text, n);
     report_free(report);
 }

@@ -117,33 +117,29 @@ static size_t diagnose(const struct memory_figures *m, const struct report *repo
     double mean_client = report->total.clients ? (double)m->clients / (double)report->total.clients : 0;
     if (m->used < 5 * MIB)
         return (size_t)snprintf(
-            text, size,
-            "This instance holds next to nothing yet: there is nothing to say about its memory.\n");
+            text, size, "This instance uses less than 5 MiB of memory, which is too little to diagnose.\n");
     if ((double)m->peak > 1.5 * (double)m->used)
         n += (size_t)snprintf(
             text + n, size - n,
-            " * Peak: at some time %.1f MiB were in use, half as much again as the %.1f MiB of now. "
-            "Freed pages go back to the system; MEMORY PURGE gives back those kept for reuse.\n",
+            " * Peak: memory use peaked at %.1f MiB, more than 150%% of the current %.1f MiB. Freed pages "
+            "are returned to the operating system; MEMORY PURGE also releases those kept for reuse.\n",
             (double)m->peak / MIB, (double)m->used / MIB);
     if ((double)m->active > 1.4 * (double)m->used && (double)(m->active - m->used) > 10 * MIB)
-        n += (size_t)snprintf(
-            text + n, size - n,
-            " * Fragmentation: the slabs hold %.1f MiB for %.1f MiB of data. Deleted keys leave holes "
-            "that new ones of like size fill.\n",
-            (double)m->active / MIB, (double)m->used / MIB);
+        n += (size_t)snprintf(text + n, size - n,
+                              " * Fragmentation: the allocator holds %.1f MiB for %.1f MiB of data. Deleted "
+                              "keys leave gaps, which new keys of a similar size reuse.\n",
+                              (double)m->active / MIB, (double)m->used / MIB);
     if ((double)m->resident > 1.4 * (double)m->active && (double)(m->resident - m->active) > 10 * MIB)
-        n += (size_t)snprintf(
-            text + n, size - n,
-            " * Process: %.1f MiB are resident beside the %.1f MiB of the slabs: buffers of clients "
-            "with large requests or replies.\n",
-            (double)(m->resident - m->active) / MIB, (double)m->active / MIB);
+        n += (size_t)snprintf(text + n, size - n,
+                              " * Process: %.1f MiB are resident in addition to the allocator's %.1f MiB. A "
+                              "likely cause is the buffers of clients with large requests or replies.\n",
+                              (double)(m->resident - m->active) / MIB, (double)m->active / MIB);
     if (mean_client > 200 * 1024)
-        n += (size_t)snprintf(
-            text + n, size - n,
-            " * Clients: their buffers take %.0f KiB each on average. CLIENT LIST shows which (tot-mem); "
-            "client-output-buffer-limit bounds them.\n",
-            mean_client / 1024);
-    if (!n) n = (size_t)snprintf(text, size, "No problem with memory was found.\n");
+        n += (size_t)snprintf(text + n, size - n,
+                              " * Clients: buffers use %.0f KiB per client on average. Find the largest with "
+                              "CLIENT LIST (tot-mem), and limit them with client-output-buffer-limit.\n",
+                              mean_client / 1024);
+    if (!n) n = (size_t)snprintf(text, size, "No memory problems found.\n");
     return n;
 }
 

@@ -14,10 +14,11 @@ static const struct group {
     const char *name, *unit, *help;
     uint16_t first, count;
 } groups[] = {
-    {"latency", "", "Commands by their time: below 1.024 us, twice that, and so on.", RECORDER_LATENCY,
-     METRIC_BINS},
-    {"shard_busy_us", "us", "Time that each shard has worked.", RECORDER_SHARD_BUSY_US, SHARDS_MAX},
-    {"shard_commands", "", "Commands that each shard has run.", RECORDER_SHARD_COMMANDS, SHARDS_MAX},
+    {"latency", "",
+     "Command latency histogram. The first bucket ends at 1.024 us, and each next bound is doubled.",
+     RECORDER_LATENCY, METRIC_BINS},
+    {"shard_busy_us", "us", "Busy time of each shard.", RECORDER_SHARD_BUSY_US, SHARDS_MAX},
+    {"shard_commands", "", "Commands executed by each shard.", RECORDER_SHARD_COMMANDS, SHARDS_MAX},
 };
 
 static void describe(struct reply *reply, const char *name, bool counts, const char *unit, const char *help)
@@ -78,11 +79,11 @@ static bool parse(struct command_context *ctx, struct question *q)
         if (!found) {
             struct slice name = ctx->argv[arg];
             int shown = name.len < COMMAND_WORD_SHOWN ? (int)name.len : COMMAND_WORD_SHOWN;
-            reply_errorf(ctx->reply, "ERR '%.*s' is not a name of METRICS LIST", shown, name.ptr);
+            reply_errorf(ctx->reply, "ERR unknown metric '%.*s'. See METRICS LIST", shown, name.ptr);
             return false;
         }
         if (q->name_count == NAMES_MAX || q->id_count + count > IDS_MAX) {
-            reply_error(ctx->reply, "ERR too many metrics at once");
+            reply_error(ctx->reply, "ERR too many metrics in one request");
             return false;
         }
         q->names[q->name_count] = found;
@@ -154,7 +155,8 @@ void cmd_metrics_history(struct command_context *ctx)
     struct question q;
     if (scatter_reply(ctx) || !parse(ctx, &q)) return;
     if (!telemetry || !telemetry->recorder) {
-        reply_error(ctx->reply, "ERR nothing is recorded: the server was started with flight-recorder no");
+        reply_error(ctx->reply,
+                    "ERR the flight recorder is disabled: the server was started with flight-recorder no");
         return;
     }
     void *sent = scatter_argument(ctx, sizeof q);

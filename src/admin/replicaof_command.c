@@ -15,9 +15,8 @@ static void ask_to_follow(struct command_context *ctx)
     if (ends && !config->master_host[0]) {
         reply_ok(ctx->reply);
     } else if (shard_node(ctx->shard)->cluster) {
-        reply_error(ctx->reply,
-                    "ERR REPLICAOF not allowed in cluster mode: follow with a node that is alone, "
-                    "and make it the first of a cluster afterwards");
+        reply_error(ctx->reply, "ERR REPLICAOF not allowed in cluster mode: replicate to a standalone node, "
+                                "then make it the first node of a cluster");
     } else if (!config_is_host(host)) {
         reply_error(ctx->reply, "ERR Invalid master host");
     } else if (slice_is_word(host, config->master_host) && port == config->master_port &&

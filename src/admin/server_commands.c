@@ -123,7 +123,7 @@ void cmd_shutdown(struct command_context *ctx)
         return;
     }
     if (save && !force && !node->log) {
-        reply_error(ctx->reply, "ERR this node has no disk: use SHUTDOWN NOSAVE");
+        reply_error(ctx->reply, "ERR this node has no data directory to save to: use SHUTDOWN NOSAVE");
         return;
     }
     if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, "User requested shutdown...");

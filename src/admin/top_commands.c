@@ -66,7 +66,7 @@ bool top_is_answered(struct command_context *ctx, const struct scatter_part *par
         if (part->bytes.failed)
             command_out_of_memory(ctx);
         else if (!reply_len(&part->bytes))
-            reply_errorf(ctx->reply, "ERR nothing is tracked: it needs CONFIG SET %s yes", directive);
+            reply_errorf(ctx->reply, "ERR tracking is disabled: enable it with CONFIG SET %s yes", directive);
         else
             continue;
         return false;

@@ -748,7 +748,7 @@ def troubles_are_told_once(t):
     with Cluster(t, 2) as cluster:
         with cluster.nodes[1].conn() as c:
             refused = c.call('CONFIG', 'SET', 'cluster-announce-ip', '10.0.0.9')
-            true(refused[0] == '-' and b'is in a cluster' in refused[1], refused)
+            true(refused[0] == '-' and b'at runtime on a cluster node' in refused[1], refused)
         seeds = '%s,127.0.0.1:1' % cluster.network.address(1)
         lost = t.start(start=False, port=servers.free_port(), args=[
             '--cluster-node-id', 3, '--cluster-port', servers.free_port(), '--cluster-secret', 'another',

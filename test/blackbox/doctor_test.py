@@ -103,7 +103,7 @@ def nothing_is_wrong(t):
         time.sleep(1)
     rows, text = findings(c), c('DOCTOR')
     equal(of_the_test(rows), [])
-    true(text.startswith(b'Nothing is wrong, and nothing was in the last ') or findings(c), text)
+    true(text.startswith(b'No problems found, now or in the last ') or findings(c), text)
     true(b'\nThe node was started at ' in text, text)
 
 
@@ -135,7 +135,7 @@ def slow_command_and_its_end(t):
     true('client %d' % c('CLIENT', 'ID') in found['summary'], found)
     wait_until(lambda: any(f['cause'] == 'slow-command' and f['until'] > f['since'] for f in findings(c)), 20,
                'it is over', pause_s=0.5)
-    true(b'slow-command, warning, over: from ' in c('DOCTOR'), c('DOCTOR'))
+    true(b'slow-command, warning, resolved: from ' in c('DOCTOR'), c('DOCTOR'))
 
 
 @incident
@@ -368,7 +368,7 @@ def report_and_rights_keep_secrets(t):
     report = c('DOCTOR', 'REPORT').decode('ascii')
     for secret in 'hush', '127.0.0.1', s.dir, os.path.basename(s.dir), servers.ROOT:
         true(secret.lower() not in report.lower(), '%s is in the report:\n%s' % (secret, report))
-    for line in ('hz 20', 'requirepass (left out)', 'dbfilename (left out)', 'setrange 1 0 ', 'string 12', 'keys: 0',
+    for line in ('hz 20', 'requirepass (redacted)', 'dbfilename (redacted)', 'setrange 1 0 ', 'string 12', 'keys: 0',
                  '   The string (hidden) uses 1', *('. %s, ' % cause for cause in wanted)):
         true(line in report, 'no %r in the report:\n%s' % (line, report))
     took_us, ago_s = map(int, re.search(r'# Slow commands.*\n(?:\S.*\n)*?eval (\d+) (\d+)\n', report).groups())

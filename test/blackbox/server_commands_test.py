@@ -710,7 +710,7 @@ def everything_at_once(t):
                     for _ in range(50):
                         for command in commands:
                             reply = c.call(*command)
-                            if reply[0] == '-' and b'change of shards' not in reply[1]:
+                            if reply[0] == '-' and b'shards is already being changed' not in reply[1]:
                                 problems.append((command, reply))
                         rounds[number] += 1
             except (OSError, resp.ConnectionClosed):
