@@ -169,17 +169,17 @@ def clients_do_not_get_the_newer_forms(t):
 def a_failing_command_stops_the_start(t):
     before = encode('SELECT 0', 'SET k v', 'XADD s 1-1 f v')
     for lines, at, why in (
-            (['LPUSH k 1'], 0, 'LPUSH fails here: WRONGTYPE'),
-            (['MULTI', 'SET a 1', 'INCR k', 'SET b 1', 'EXEC'], 2, 'INCR, inside a transaction, fails here: ERR value'),
-            (['SELECT 16'], 0, 'SELECT fails here: ERR DB index'),
-            (['SET k v SOMEDAY'], 0, 'SET fails here: ERR syntax'),
-            (['MSETEX 1 a 1 PXAT soon'], 0, 'MSETEX fails here'),
-            (['XADD k DELREF MAXLEN 1 2-1 f v'], 0, 'XADD fails here: WRONGTYPE'),
-            (['XACKDEL s nogroup IDS 1 1-1'], 0, 'XACKDEL fails here: NOGROUP'),
-            (['XDELEX s IDS 2 1-1'], 0, 'XDELEX fails here: ERR wrong number of IDs'),
-            (['XNACK s g'], 0, 'weft cannot play this command: XNACK with these arguments'),
-            (['MULTI', 'SET a 1', 'ARSET a 0 v', 'EXEC'], 2, 'weft cannot play this command: ARSET'),
-            (['EXEC'], 0, 'weft cannot play this command: EXEC without MULTI')):
+            (['LPUSH k 1'], 0, 'LPUSH failed: WRONGTYPE'),
+            (['MULTI', 'SET a 1', 'INCR k', 'SET b 1', 'EXEC'], 2, 'INCR inside a transaction failed: ERR value'),
+            (['SELECT 16'], 0, 'SELECT failed: ERR DB index'),
+            (['SET k v SOMEDAY'], 0, 'SET failed: ERR syntax'),
+            (['MSETEX 1 a 1 PXAT soon'], 0, 'MSETEX failed'),
+            (['XADD k DELREF MAXLEN 1 2-1 f v'], 0, 'XADD failed: WRONGTYPE'),
+            (['XACKDEL s nogroup IDS 1 1-1'], 0, 'XACKDEL failed: NOGROUP'),
+            (['XDELEX s IDS 2 1-1'], 0, 'XDELEX failed: ERR wrong number of IDs'),
+            (['XNACK s g'], 0, 'weft cannot replay this command: XNACK with these arguments'),
+            (['MULTI', 'SET a 1', 'ARSET a 0 v', 'EXEC'], 2, 'weft cannot replay this command: ARSET'),
+            (['EXEC'], 0, 'weft cannot replay this command: EXEC without MULTI')):
         path = write(t, before + encode(*lines, 'SET after 1'))
         line = refuses(t, path)
         true('%s: at byte %d: %s' % (path, len(before + encode(*lines[:at])), why) in line, line)
@@ -194,7 +194,7 @@ def a_failed_import_leaves_no_half_behind(t):
         f.write(encode('SET k v', 'INCR k', 'SET last 1'))
     for _ in range(2):
         ended = subprocess.run(node.command(), capture_output=True, timeout=60)
-        equal((ended.returncode, b'INCR fails here' in ended.stdout + ended.stderr), (1, True))
+        equal((ended.returncode, b'INCR failed' in ended.stdout + ended.stderr), (1, True))
     with open(path, 'wb') as f:
         f.write(encode('SET k 1', 'INCR k', 'SET last 1'))
     equal(node.start().conn()('MGET', 'k', 'last'), [b'2', b'1'])
@@ -204,7 +204,7 @@ def a_failed_import_leaves_no_half_behind(t):
 def the_place_is_exact_behind_a_snapshot_and_in_a_long_transaction(t):
     before = masters.snapshot({b'k': b'v'}) + b'#TS:1\r\n' + encode('SET long ' + 'x' * 100000, 'MULTI')
     line = refuses(t, write(t, before + encode('INCR k', 'SET long ' + 'x' * 1000000, 'EXEC')))
-    true('at byte %d: INCR, inside a transaction, fails here' % len(before) in line, line)
+    true('at byte %d: INCR inside a transaction failed' % len(before) in line, line)
 
 
 @suite.test
@@ -217,7 +217,7 @@ def the_place_is_in_the_right_file_of_a_directory(t):
         with open(os.path.join(directory, name), 'wb') as f:
             f.write(data)
     line = refuses(t, directory)
-    true('a.2: at byte %d: INCR fails here' % len(encode('SET c 1')) in line, line)
+    true('a.2: at byte %d: INCR failed' % len(encode('SET c 1')) in line, line)
 
 
 # ---------------------------------------------------------------- versions, types and opcodes

@@ -192,11 +192,11 @@ def append_only_file_with_a_snapshot_in_front(t):
     compare(t.start(args=['--import', path]).conn(), content, False)
     write(whole[:whole.rindex(b'EXEC') + 2])
     cut = t.start(args=['--import', path])
-    true(b'middle of a transaction, which is left out' in cut.log(), cut.log_tail())
+    true(b'middle of a transaction, which was skipped' in cut.log(), cut.log_tail())
     equal(cut.conn()('EXISTS', 'l', 'm'), 0)
     true('middle of a command or transaction' in refuses(t, path, '--aof-load-truncated', 'no'), 'the end')
     write(whole + b'*1\r\n$7\r\nUNKNOWN\r\n')
-    true(('at byte %d: weft cannot play this command: UNKNOWN' % len(whole)) in refuses(t, path), 'where')
+    true(('at byte %d: weft cannot replay this command: UNKNOWN' % len(whole)) in refuses(t, path), 'where')
 
 
 def refuses(t, path, *args):

@@ -338,7 +338,8 @@ def a_dir_that_cannot_keep_the_data_is_refused(t):
     node, other = Node(t).play('wal; +a'), Node(t).play('wal; +z')
     blocked = node.directory('blocked')
     write(os.path.join(blocked, 'weft-data'), b'')
-    for path, reason in ((other.dir, b'another running server keeps its data there'), (blocked, b'Not a directory'),
+    for path, reason in ((other.dir, b'the data directory is in use by another running server'),
+                         (blocked, b'Not a directory'),
                          (os.path.join(blocked, 'none'), b'No such file or directory')):
         equal(node.conn.call('CONFIG', 'SET', 'dir', path),
               ('-', b"ERR CONFIG SET failed (possibly related to argument 'dir') - " + reason))

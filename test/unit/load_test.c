@@ -115,7 +115,7 @@ static void loads_commands(char *shards)
     expect(0, "MGET kept dead key:2 key:4\r\n", "['1' nil nil 'value 2 ..........................']");
     expect(0, "STRLEN long\r\n", "1000000");
     expect(0, "DBSIZE\r\n", "80001");
-    assert_non_null(strstr(node.log, "in the middle of a transaction, which is left out"));
+    assert_non_null(strstr(node.log, "in the middle of a transaction, which was skipped"));
     script_node_stop(&node);
     script_node_destroy(&node);
 }
@@ -162,8 +162,8 @@ static void damaged(void **state)
 {
     size_t len;
     char *bytes = make_snapshot(1, &len);
-    stops(bytes, len - 500, "it ends too early");
-    stops(bytes, 4, "it ends too early");
+    stops(bytes, len - 500, "unexpected end of file");
+    stops(bytes, 4, "unexpected end of file");
     stops("not a snapshot at all", 21, "Cannot load dump.rdb: at byte 0: not a Redis or Valkey RDB file");
     bytes[len - 100000]++;
     stops(bytes, len, "Cannot load dump.rdb: at byte ");

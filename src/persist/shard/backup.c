@@ -84,14 +84,14 @@ static const uint8_t *look(struct backup *b, uint64_t at, size_t len)
         size_t wanted = len > SLICE_BYTES ? len : SLICE_BYTES;
         uint8_t *larger = wanted > b->piece_room ? realloc(b->piece, wanted) : b->piece;
         if (!larger) {
-            fail(b, "reading", -ENOMEM);
+            fail(b, "cannot read the snapshot or WAL", -ENOMEM);
             return NULL;
         }
         if (wanted > b->piece_room) b->piece_room = wanted;
         b->piece = larger;
         io_file_read(b->from, b->piece, wanted, at, b);
         int64_t n = await(b);
-        if (n < 0) fail(b, "reading", n);
+        if (n < 0) fail(b, "cannot read the snapshot or WAL", n);
         b->piece_at = at;
         b->piece_len = n < 0 ? 0 : (size_t)n;
     }
@@ -134,12 +134,13 @@ static bool play(struct backup *b, struct log_replay *replay, uint64_t at, uint6
 {
     struct log_block block;
     for (uint64_t len; at < end; at += len) {
-        if (atomic_load(&b->node->log->backup_ends)) return fail(b, "giving up", -ECANCELED);
+        if (atomic_load(&b->node->log->backup_ends))
+            return fail(b, "stopped before it was complete", -ECANCELED);
         len = look_at_block(b, at, &block);
         bool is_image = block.kind == LOG_BLOCK_IMAGE || block.kind == LOG_BLOCK_IMAGED;
         if (len && is_image && (block.partition < replay->first || block.partition >= replay->end)) continue;
         const uint8_t *bytes = len ? look(b, at, len) : NULL;
-        if (!bytes) return fail(b, "reading", -EIO);
+        if (!bytes) return fail(b, "cannot read the snapshot or WAL", -EIO);
         replay->number = block.number; /* some were passed over */
         replay->run = block.run;
         if (log_replay(replay, bytes, len, b->why) < 0) return false;
@@ -166,7 +167,7 @@ static bool load(struct backup *b, struct log_replay *replay)
 
 static bool write_out(struct backup *b)
 {
-    if (b->writer.out.failed) return fail(b, "writing", -ENOMEM);
+    if (b->writer.out.failed) return fail(b, "cannot write the temporary file", -ENOMEM);
     struct slice bytes = rdb_file_hand_out(&b->writer);
     io_file_write(b->to, &(struct io_slice){bytes.ptr, bytes.len}, 1, b->written, b);
     int64_t result = await(b);
@@ -177,7 +178,7 @@ static bool write_out(struct backup *b)
         io_file_sync(b->to, b);
         result = await(b);
     }
-    return result < 0 ? fail(b, "writing", result) : true;
+    return result < 0 ? fail(b, "cannot write the temporary file", result) : true;
 }
 
 static void write_key(void *context, struct entry *entry)
@@ -204,7 +205,7 @@ static bool create_partition(struct backup *b, struct partition *partition, unsi
 {
     const struct partition *own = b->node->partitions[p];
     if (!partition_init(partition, (uint16_t)p, own->databases, b->node->memory, own->limit_bytes))
-        return fail(b, "a partition", -ENOMEM);
+        return fail(b, "cannot allocate a partition", -ENOMEM);
     partition_hold(partition, &b->env);
     b->partitions[p] = partition;
     return true;
@@ -213,7 +214,7 @@ static bool create_partition(struct backup *b, struct partition *partition, unsi
 static bool pass(struct backup *b, struct partition *memory, unsigned first, unsigned end)
 {
     struct log_replay *replay = calloc(1, sizeof *replay);
-    bool good = replay || fail(b, "loading", -ENOMEM);
+    bool good = replay || fail(b, "cannot load the snapshot", -ENOMEM);
     for (unsigned p = first; p < end && good; p++) good = create_partition(b, &memory[p - first], p);
     if (good) {
         replay->partitions = b->partitions;
@@ -239,7 +240,7 @@ static bool write_all(struct backup *b)
     unsigned step = (unsigned)(PARTITION_COUNT / (1 + bytes / PASS_BYTES));
     if (step == 0) step = 1;
     struct partition *memory = aligned_alloc(64, step * sizeof *memory);
-    if (!memory) return fail(b, "loading", -ENOMEM);
+    if (!memory) return fail(b, "cannot load the snapshot", -ENOMEM);
     b->written = b->synced = 0;
     export_write_head(&b->writer, b->node, node_time_us(b->node, b->io),
                       b->has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : export_version(b->node));
@@ -266,7 +267,7 @@ static bool write_file(struct backup *b, const char *path)
     }
     if (good) io_file_sync(b->to, b);
     int64_t error = good ? await(b) : 0, closed = close_file(b, &b->to);
-    if (error || closed) fail(b, "writing", error ? error : closed);
+    if (error || closed) fail(b, "cannot write the temporary file", error ? error : closed);
     return !b->why[0];
 }
 
@@ -342,9 +343,9 @@ bool backup_begin(struct node *node)
     atomic_store(&log->backup_ends, false);
     atomic_store(&log->backup_runs, true);
     b->io = node->host.io_create(node->host.context, &error);
-    if (!b->io) fail(b, "no io", error);
+    if (!b->io) fail(b, "cannot create an event loop", error);
     if (b->io && node->host.thread_start(node->host.context, "backup", run, b)) return true;
-    fail(b, "no thread", -EAGAIN);
+    fail(b, "cannot start a thread", -EAGAIN);
     end(b);
     return false;
 }

@@ -183,13 +183,14 @@ void export_step(struct export *e)
 struct export *export_begin(struct shard *shard, const char *path, char *error, size_t error_len)
 {
     if (io_file_size(shard_io(shard), path) != -ENOENT) {
-        snprintf(error, error_len, "Cannot export to %s: it is there already", path);
+        snprintf(error, error_len,
+                 "Cannot export to %s: the file already exists. Remove it or choose another path", path);
         return NULL;
     }
     size_t len = strlen(path) + sizeof ".tmp";
     struct export *e = calloc(1, sizeof *e + len);
     if (!e) {
-        snprintf(error, error_len, "Cannot export to %s: no memory", path);
+        snprintf(error, error_len, "Cannot export to %s: out of memory", path);
         return NULL;
     }
     e->wait.done = done;

@@ -122,7 +122,7 @@ bool load_then(struct node *node, const struct load_format *format, const struct
 {
     if (!measure(node, files, count, error, error_len)) return false;
     node->loading.then = plan_create(format, files, count);
-    if (!node->loading.then) snprintf(error, error_len, "Cannot load %s: no memory", files[0].path);
+    if (!node->loading.then) snprintf(error, error_len, "Cannot load %s: out of memory", files[0].path);
     atomic_fetch_add(&node->loading.shards_left, 1);
     return node->loading.then;
 }
@@ -152,7 +152,7 @@ bool load_begin(struct node *node, const struct load_format *format, const struc
     loading->rest_at = UINT64_MAX;
     loading->plan = plan_create(format, files, count);
     if (loading->plan && (atomic_load(&loading->is_held) || create_loaders(node))) return true;
-    snprintf(error, error_len, "Cannot load %s: no memory", count ? files[0].path : "anything");
+    snprintf(error, error_len, "Cannot load %s: out of memory", count ? files[0].path : "the data");
     return false;
 }
 
@@ -161,7 +161,7 @@ bool load_hold(struct node *node, bool (*go_on)(struct node *, const struct conf
 {
     node->loading.go_on = go_on;
     atomic_store(&node->loading.is_held, true);
-    snprintf(error, error_len, "Cannot load anything: no memory");
+    snprintf(error, error_len, "Cannot load the data: out of memory");
     return create_loaders(node);
 }
 
@@ -194,7 +194,7 @@ static void say(const struct shard *shard, enum config_log level, const char *se
 static const char *file_name(const struct loader *l)
 {
     size_t count = l->plan->count;
-    return count ? l->plan->files[l->index < count ? l->index : count - 1].path : "anything";
+    return count ? l->plan->files[l->index < count ? l->index : count - 1].path : "the data";
 }
 
 /* The first that fails says why; all meet the same bytes. */
@@ -332,7 +332,7 @@ static bool go_on_in_next(struct loader *l)
     struct piece *piece = &l->pieces[l->now], *next = &l->pieces[!l->now];
     size_t left = piece->end - piece->at;
     if (left > LOAD_PIECE) {
-        fail(l, "something there is longer than it can be");
+        fail(l, "the file is damaged: an entry exceeds the maximum size");
         return false;
     }
     l->waits = !next->is_full;
@@ -368,7 +368,7 @@ static bool take_some(struct loader *l)
         return false;
     }
     if (input.is_last || is_enough) {
-        if (taken < len) fail(l, "it ends too early");
+        if (taken < len) fail(l, "unexpected end of file");
         piece->is_full = false;
         l->at_end = true;
         return false;
@@ -519,7 +519,7 @@ static void load_step(struct shard *shard)
         if (l->reader)
             open_next(l);
         else
-            fail(l, "no memory");
+            fail(l, "out of memory");
     } else if (can_take(l)) {
         take_slice(l);
         tell_progress(l);

@@ -48,7 +48,7 @@ static bool keep(struct aof_reader *r, struct slice bytes)
         size_t capacity = 2 * (r->kept_len + bytes.len);
         char *grown = realloc(r->kept, capacity);
         if (!grown) {
-            snprintf(r->player.error, sizeof r->player.error, "no memory for a command");
+            snprintf(r->player.error, sizeof r->player.error, "out of memory for a command");
             r->player.error_offset = r->player.offset;
             return false;
         }
@@ -88,13 +88,13 @@ static bool end_file(struct aof_reader *r, bool is_last)
     r->is_in_file = false;
     if (r->kept_len == 0 && !player->in_multi) return true;
     if (!shard_config(player->shard)->aof_load_truncated || !is_last) {
-        snprintf(player->error, sizeof player->error, "it ends in the middle of a command or transaction");
+        snprintf(player->error, sizeof player->error,
+                 "the file ends in the middle of a command or transaction");
         player->error_offset = player->played_offset;
         return false;
     }
     snprintf(line, sizeof line,
-             "The last file of commands ends in the middle of a %s, which is left out (from byte %" PRIu64
-             " on)",
+             "The last AOF file ends in the middle of a %s, which was skipped (from byte %" PRIu64 " on)",
              player->in_multi ? "transaction" : "command", player->played_offset);
     warn(r, line);
     player_discard(player);
@@ -134,8 +134,8 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
         snprintf(why, LOAD_WHY_MAX, "%s" ADVICE, player->error);
     } else {
         *taken = 0;
-        snprintf(why, LOAD_WHY_MAX, "in what begins at byte %" PRIu64 ": %s" ADVICE, player->error_offset,
-                 player->error);
+        snprintf(why, LOAD_WHY_MAX, "in the command or transaction at byte %" PRIu64 ": %s" ADVICE,
+                 player->error_offset, player->error);
     }
     return false;
 }
@@ -145,7 +145,8 @@ static void end(void *reader)
     struct aof_reader *r = reader;
     char line[128];
     if (r->player.functions_left_out) {
-        snprintf(line, sizeof line, "%" PRIu64 " commands about functions were left out: weft has none yet",
+        snprintf(line, sizeof line,
+                 "Skipped %" PRIu64 " FUNCTION or SCRIPT commands, which weft does not load from an AOF",
                  r->player.functions_left_out);
         warn(r, line);
     }
@@ -155,4 +156,4 @@ static void end(void *reader)
     free(r);
 }
 
-const struct load_format load_commands = {"commands", begin, take, end};
+const struct load_format load_commands = {"AOF", begin, take, end};

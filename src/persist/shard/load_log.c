@@ -57,7 +57,9 @@ static bool look_ahead(struct reader *r, const uint8_t *bytes, size_t len, char 
     r->large = malloc(sizeof block + block.bytes);
     r->large_len = 0;
     r->large_bytes = sizeof block + block.bytes;
-    if (!r->large) snprintf(why, LOAD_WHY_MAX, "no memory for %llu bytes", (unsigned long long)block.bytes);
+    if (!r->large)
+        snprintf(why, LOAD_WHY_MAX, "out of memory for a block of %llu bytes",
+                 (unsigned long long)block.bytes);
     return r->large != NULL;
 }
 
@@ -75,7 +77,7 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
         *taken += (size_t)n;
     }
     if (!input->is_last || (!r->large && (input->file > 0 || r->replay.has_image))) return true;
-    snprintf(why, LOAD_WHY_MAX, "it ends in the middle");
+    snprintf(why, LOAD_WHY_MAX, "unexpected end of file");
     return false;
 }
 
@@ -98,4 +100,4 @@ static void end(void *reader)
     free(r);
 }
 
-const struct load_format load_log = {"what was saved and logged", begin, take, end};
+const struct load_format load_log = {"snapshot and WAL", begin, take, end};

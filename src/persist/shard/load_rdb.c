@@ -54,8 +54,8 @@ static bool wants(void *context, struct slice name)
 static const char *name_damaged(struct load_snapshot *r, const struct key *key)
 {
     struct slice name =
-        shard_config(r->shard)->telemetry_keys ? key->name : SLICE("(named with telemetry-keys yes)");
-    snprintf(r->text, sizeof r->text, "a value is damaged: that of '%.*s' in database %u",
+        shard_config(r->shard)->telemetry_keys ? key->name : SLICE("(hidden; set telemetry-keys yes)");
+    snprintf(r->text, sizeof r->text, "the value of key '%.*s' in database %u is damaged",
              name.len < 64 ? (int)name.len : 64, name.ptr, key->db);
     for (char *c = r->text; *c; c++)
         if (*c < ' ' || *c > '~') *c = '?';
@@ -70,7 +70,7 @@ static int put(struct load_snapshot *r, const struct pending *p)
     if (r->only_checks)
         result = rdb_object_check_value(p->partition, p->type, p->value);
     else if (entry_find(&entry, p->partition, &p->key))
-        r->wrong = "a key stands there twice";
+        r->wrong = "the file contains a duplicate key";
     else
         result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms, &losses);
     if (r->only_checks && (result == RDB_OK || result == RDB_EMPTY)) {
@@ -83,7 +83,7 @@ static int put(struct load_snapshot *r, const struct pending *p)
         r->empty_keys++;
         result = RDB_OK;
     } else if (!r->wrong) {
-        r->wrong = result == RDB_NO_MEMORY ? "memory is full" : name_damaged(r, &p->key);
+        r->wrong = result == RDB_NO_MEMORY ? "out of memory" : name_damaged(r, &p->key);
     }
     return result;
 }
@@ -103,7 +103,7 @@ static int take_key(void *context, const struct rdb_file_key *from)
     struct load_snapshot *r = context;
     const struct store_env *env = shard_env(r->shard);
     if (from->db >= r->partition->databases) {
-        r->wrong = "it has keys in a database that there is not here: see `databases`";
+        r->wrong = "the file has keys in a database whose number is out of range. Raise `databases`";
         return RDB_UNSUPPORTED;
     }
     if (from->deadline_ms != RDB_NO_DEADLINE && from->deadline_ms <= (env->expiry_paused ? 0 : env->now_ms)) {
@@ -209,7 +209,10 @@ bool load_snapshot_take(struct load_snapshot *r, const void *bytes, size_t len, 
     bool is_right = r->file.result == RDB_OK && put_batch(r) == RDB_OK;
     if (is_right && r->file.ended && !r->only_checks) end_tables(r);
     if (is_right && (r->file.ended || !is_last)) return true;
-    snprintf(why, LOAD_WHY_MAX, "%s", r->wrong ? r->wrong : is_right ? "it ends too early" : r->file.why);
+    snprintf(why, LOAD_WHY_MAX, "%s",
+             r->wrong   ? r->wrong
+             : is_right ? "unexpected end of file"
+                        : r->file.why);
     return false;
 }
 
@@ -237,7 +240,7 @@ static void tell_empty(const struct load_snapshot *r)
 {
     const struct node_host *host = &shard_node(r->shard)->host;
     char line[128];
-    snprintf(line, sizeof line, "%" PRIu64 " keys were left out: their collections are empty", r->empty_keys);
+    snprintf(line, sizeof line, "Skipped %" PRIu64 " keys whose collections are empty", r->empty_keys);
     if (r->empty_keys && host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
 }
 

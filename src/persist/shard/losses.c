@@ -46,7 +46,7 @@ void losses_log(const struct losses *losses, const struct shard *shard)
         if (loss->keys > 1) (void)snprintf(more, sizeof more, ", and %" PRIu64 " more", loss->keys - 1);
         (void)snprintf(line, sizeof line, "%s: key '%s' in database %u%s", warnings[i],
                        shard_config(shard)->telemetry_keys ? loss->first_key
-                                                           : "(named with telemetry-keys yes)",
+                                                           : "(hidden; set telemetry-keys yes)",
                        loss->first_db, more);
         host->log(host->context, CONFIG_LOG_WARNING, line);
     }

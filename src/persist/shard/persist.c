@@ -494,7 +494,7 @@ bool persist_prepare_move(struct shard *shard, const struct config *next, char r
     bool moves = next->dir.len && strcmp(next->dir.ptr, shard_config(shard)->dir.ptr) != 0;
     int error = log && moves && persist_is_on(next) ? log_claim_dir(log, shard_io(shard), next->dir.ptr) : 0;
     if (error == -EBUSY)
-        snprintf(reason, CONFIG_ERROR_MAX, "another running server keeps its data there");
+        snprintf(reason, CONFIG_ERROR_MAX, "the data directory is in use by another running server");
     else if (error)
         snprintf(reason, CONFIG_ERROR_MAX, "%s", strerror(-error));
     return error == 0;
@@ -546,7 +546,7 @@ static bool open_archive(struct node *node, const struct config *config, persist
                                       .standing = config->cluster_node_id ? standing : NULL};
     bool has_data = node->found->count || config->import_file.len;
     int error = 0;
-    snprintf(reason, LOG_REASON_MAX, "This node can have no archive, or has no descriptors for it");
+    snprintf(reason, LOG_REASON_MAX, "Cannot start the archive: out of memory or file descriptors");
     struct io *io = node->host.archive_start ? node->host.io_create(node->host.context, &error) : NULL;
     if (!io) return false;
     node->archive =
@@ -559,7 +559,8 @@ bool persist_find_restored(struct node *node, const struct config *config, char 
 {
     if (!log_find(shard_io(node->shards[0]), config->dir.ptr, false, node->found, reason)) return false;
     log_go_on_from(node->log, &node->found->place);
-    snprintf(reason, LOG_REASON_MAX, "What was restored is gone from %.900s", node->log->folder);
+    snprintf(reason, LOG_REASON_MAX, "The files restored from the archive are missing from %.900s",
+             node->log->folder);
     return node->found->count > 0;
 }
 
@@ -581,14 +582,16 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
     if (!found || !log_find(io, config->dir.ptr, config->repair, found, reason)) return false;
     if (found->cut_bytes || found->dropped) {
         char line[200];
-        snprintf(line, sizeof line, "The log's last %llu bytes%s are left out: %s",
-                 (unsigned long long)found->cut_bytes, found->dropped ? " and the files behind them" : "",
-                 config->repair ? "they stand behind a damage" : "a crash has torn them off");
+        snprintf(line, sizeof line, "Discarded the last %llu bytes of the WAL%s: %s",
+                 (unsigned long long)found->cut_bytes, found->dropped ? " and the segments after them" : "",
+                 config->repair ? "they are damaged or follow damaged data (`--repair yes`)"
+                                : "a crash left the last write incomplete");
         say(node, CONFIG_LOG_WARNING, line);
     }
     if (config->export_file.len) { /* nothing is written here */
         snprintf(reason, LOG_REASON_MAX,
-                 "export does not restore: start once with `--archive-read-only yes`");
+                 "The data directory has no data, and export does not restore from the archive. First start "
+                 "once with `--archive-read-only yes`");
         return found->count || config->import_file.len || !config->archive_url.len;
     }
     if (config->import_file.len) { /* in place of what is here, which stays until there is an image */
@@ -600,7 +603,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
     node->log = own ? log_create(&host, own, config->dir.ptr, &found->place, persist_logs(config)) : NULL;
     if (!node->log) {
         free(node->saves);
-        snprintf(reason, LOG_REASON_MAX, "no memory or descriptors for the log");
+        snprintf(reason, LOG_REASON_MAX, "Cannot open the WAL: out of memory or file descriptors");
         if (own) node->host.io_destroy(node->host.context, own);
         return false;
     }

@@ -11,7 +11,7 @@
 static struct log *log_of(struct command_context *ctx)
 {
     struct log *log = shard_node(ctx->shard)->log;
-    if (!log) reply_error(ctx->reply, "ERR this node keeps nothing: it has no disk");
+    if (!log) reply_error(ctx->reply, "ERR persistence is not available: this node has no data directory");
     return log;
 }
 
@@ -36,7 +36,8 @@ void cmd_save(struct command_context *ctx)
     }
     persist_count_changes(ctx->shard);
     struct command_wait wait = {.image = log_ask_image(log)};
-    if (!command_wait(ctx, &wait)) reply_error(ctx->reply, "ERR SAVE has to wait, and cannot here");
+    if (!command_wait(ctx, &wait))
+        reply_error(ctx->reply, "ERR SAVE cannot block here. Run it outside transactions and scripts");
 }
 
 void cmd_bgsave(struct command_context *ctx)

@@ -32,7 +32,7 @@ static enum player_result refuse(struct player *p, struct slice name, const char
 {
     char shown[COMMAND_WORD_SHOWN + 1];
     command_upper_word(name, shown);
-    return fail(p, p->offset, "weft cannot play this command: %.32s%s", shown, detail);
+    return fail(p, p->offset, "weft cannot replay this command: %.32s%s", shown, detail);
 }
 
 /* The command's error reply is in the session's output. */
@@ -42,8 +42,8 @@ static enum player_result fail_with_reply(struct player *p, const struct player_
     char shown[COMMAND_WORD_SHOWN + 1];
     size_t len = reply_len(reply) > 3 ? reply_len(reply) - 3 : 0; /* without '-' and CR LF */
     command_upper_word(c->argv[0], shown);
-    return fail(p, c->offset, "%.32s%s fails here: %.*s", c->written_as ? c->written_as : shown,
-                p->in_multi ? ", inside a transaction," : "",
+    return fail(p, c->offset, "%.32s%s failed: %.*s", c->written_as ? c->written_as : shown,
+                p->in_multi ? " inside a transaction" : "",
                 (int)(len < sizeof p->error ? len : sizeof p->error), len ? reply->begin + 1 : "");
 }
 
@@ -217,14 +217,14 @@ static enum player_result play(struct player *p, struct slice *argv, int argc)
     case REWRITE_IN_PLACE: break;
     case REWRITE_QUEUED: return play_rewritten(p);
     case REWRITE_MALFORMED: return refuse(p, argv[0], " with these arguments");
-    case REWRITE_NO_MEMORY: return refuse(p, argv[0], ", for lack of memory");
+    case REWRITE_NO_MEMORY: return refuse(p, argv[0], " (out of memory)");
     }
     if (UNLIKELY(command && !command_arity_fits(command, (size_t)argc)))
         return refuse(p, argv[0], " with this number of arguments");
     if (UNLIKELY(!command || !is_about_data(command))) return play_control(p, command, argv, argc);
     struct player_command one = {.command = command, .argv = argv, .argc = argc, .offset = p->offset};
     if (!p->in_multi) return run_atomically(p, &one, 1);
-    return player_queue(p, one) ? PLAYER_GOES_ON : refuse(p, argv[0], ", for lack of memory");
+    return player_queue(p, one) ? PLAYER_GOES_ON : refuse(p, argv[0], " (out of memory)");
 }
 
 /* ---- the bytes ---- */
@@ -233,10 +233,11 @@ static enum player_result play(struct player *p, struct slice *argv, int argc)
 static enum player_result skip_line(struct player *p, struct slice input, size_t *consumed)
 {
     if (input.ptr[0] != (p->source == PLAYER_MASTER ? '\n' : '#'))
-        return fail(p, p->offset, "there is no command");
+        return fail(p, p->offset, "expected a command in RESP format");
     const char *end = memchr(input.ptr, '\n', input.len);
     if (!end)
-        return input.len > RESP_LINE_MAX ? fail(p, p->offset, "there is no command") : PLAYER_NEEDS_INPUT;
+        return input.len > RESP_LINE_MAX ? fail(p, p->offset, "expected a command in RESP format")
+                                         : PLAYER_NEEDS_INPUT;
     *consumed = (size_t)(end - input.ptr) + 1;
     return PLAYER_GOES_ON;
 }
@@ -249,7 +250,9 @@ static enum player_result parse_and_play(struct player *p, struct slice input, s
     resp_args_clear(&p->args);
     int status = resp_parse(&p->parser, &limits, input.ptr, input.len, &p->args, &len);
     if (UNLIKELY(status < 0))
-        return fail(p, p->offset, status == RESP_ERROR ? "there is no command" : "no memory for a command");
+        return fail(p, p->offset,
+                    status == RESP_ERROR ? "expected a command in RESP format"
+                                         : "out of memory for a command");
     uint64_t bytes = p->queue_bytes + (status == RESP_MORE ? p->parser.need : len);
     if (UNLIKELY(is_master && bytes > (uint64_t)shard_config(p->shard)->client_query_buffer_limit_bytes))
         return fail(p, p->offset, "a command or transaction is longer than client-query-buffer-limit");
