@@ -340,8 +340,8 @@ def deadlines_of_fields_are_not_lost_on_redis_7(t):
     server = follower(t, 'redis7', master)
     catch_up(master, server)
     c.pipeline([('MULTI',), ('SET', 'with it', 1), ('HEXPIRE', 'h', 900, 'FIELDS', 1, 'f'), ('EXEC',)])
-    wait_until(lambda: b'fields with deadlines' in server.log(), 10, 'it is told why')
-    true(b'fields with deadlines' in master.log(), 'the log says why')
+    wait_until(lambda: b'hash fields have TTLs' in server.log(), 10, 'it is told why')
+    true(b'hash fields have TTLs' in master.log(), 'the log says why')
     equal((c('WAIT', 1, 10), server.conn()('KEYS', '*')), (0, [b'h']))
     c('HPERSIST', 'h', 'FIELDS', 1, 'f')
     c('CONFIG', 'SET', 'repl-timeout', 1)
@@ -531,7 +531,7 @@ def rights_limits_and_a_disk_that_fails(t):
     os.mkdir(gone)
     c('CONFIG', 'SET', 'dir', gone)
     os.rmdir(gone)
-    true(b'no snapshot can be written' in b' '.join(Listener(master).answer), 'it is told why')
+    true(b'cannot write a snapshot' in b' '.join(Listener(master).answer), 'it is told why')
 
 
 @suite.test

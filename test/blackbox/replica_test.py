@@ -447,12 +447,13 @@ def what_cannot_be_played_halts(t):
     puppet, node, c = linked(t, args=['--client-query-buffer-limit', '1mb'])
     for said, why in ((['JSON.SET k $ 1'], 'this command: JSON.SET'),
                       (['MULTI', 'DEL k', 'BF.ADD f 1', 'EXEC'], 'BF.ADD'),
-                      (['LPUSH k 1'], 'LPUSH fails here: WRONGTYPE'), (['SELECT 16'], 'out of range'),
+                      (['LPUSH k 1'], 'LPUSH failed: WRONGTYPE'), (['SELECT 16'], 'out of range'),
                       (['SET k'], 'SET with this number of arguments'), (['MSETEX 2 k v'], 'MSETEX'),
                       (['MSETEX 1 k v a b c'], 'MSETEX'), (['SHUTDOWN'], 'SHUTDOWN'), (['CONFIG SET dir /'], 'CONFIG'),
                       (['EVAL "return 1" 0'], 'EVAL'), (['EXEC'], 'EXEC'), (['MULTI', 'MULTI'], 'MULTI'),
-                      (b'*1\r\n$7\r\na\r\nrole\r\n', 'A??ROLE'), (b'SET k 1\r\n', 'no command'),
-                      (b'*1\r\n$-5\r\n', 'no command'), (b'*2\r\n$3\r\nSET\r\n$99999999999\r\n', 'query-buffer-limit'),
+                      (b'*1\r\n$7\r\na\r\nrole\r\n', 'A??ROLE'), (b'SET k 1\r\n', 'expected a command'),
+                      (b'*1\r\n$-5\r\n', 'expected a command'),
+                      (b'*2\r\n$3\r\nSET\r\n$99999999999\r\n', 'query-buffer-limit'),
                       (['MULTI'] + ['SET k ' + 'x' * 1000] * 1000, 'query-buffer-limit')):
         offset = 1000 + puppet.say('BLPOP nothing 0', 'SET before 1')
         puppet.send(b''.join(resp.encode(resp.split(x)) for x in said + ['DEL k']) if isinstance(said, list) else said)
@@ -482,8 +483,8 @@ def a_bad_snapshot_costs_no_data(t):
     puppet, node, c = linked(t)
     good = masters.snapshot({b'a': b'1' * 100})
     puppet.hang_up()
-    for data, length, why in ((good[:-1] + b'\1', None, 'checksum'), (good[:-9], None, 'ends too early'),
-                              (good, len(good) + 1, 'ends before'), (b'', None, 'ends too early'),
+    for data, length, why in ((good[:-1] + b'\1', None, 'checksum'), (good[:-9], None, 'unexpected end'),
+                              (good, len(good) + 1, 'does not match the length'), (b'', None, 'unexpected end'),
                               (good[:9] + b'\x02\x03set\x02\x01a\x01a' + good[9:], None, "yes)' in database 0"),
                               (b'REDIS0099\x63' + good[10:], None, "'a' in database 0 has a value of type 99"),
                               (b'x' * 100, None, 'not a Redis or Valkey RDB file'),
@@ -499,18 +500,20 @@ def a_bad_snapshot_costs_no_data(t):
 def a_bad_greeting_is_tried_again(t):
     node = t.start(args=['--masterauth', 'sesame'])
     c, full = node.conn(), b'+FULLRESYNC %s ' % masters.Puppet.ID
-    for until, answer, why in ((b'PING', b'HTTP/1.1 400\r\n', 'PING with HTTP'), (b'PING', b'x' * 5000, 'not speak'),
-                               (b'AUTH', b"-ERR unknown command 'AUTH' 'sesame'\r\n", 'refuses'),
+    for until, answer, why in ((b'PING', b'HTTP/1.1 400\r\n', 'PING with HTTP'),
+                               (b'PING', b'x' * 5000, 'not in the Redis protocol'),
+                               (b'AUTH', b"-ERR unknown command 'AUTH' 'sesame'\r\n", 'rejected masteruser'),
                                (b'PSYNC', b'+CONTINUE\r\n', 'PSYNC with +CONT'), (b'PSYNC', full + b'-1\r\n', 'PSYNC'),
                                (b'PSYNC', full + b'9223372036854775807\r\n', 'PSYNC with +FULL'),
-                               (b'PSYNC', full + b'1\r\n$-1\r\n', 'in place of'),
-                               (b'PSYNC', full + b'1\r\n$EOF:short\r\n', 'in place of'),
-                               (b'PSYNC', full + b'1\r\n$9999999999999\r\nREDIS0009\xfb\x81' + b'\x7f' * 8, 'silent')):
+                               (b'PSYNC', full + b'1\r\n$-1\r\n', 'expected a snapshot'),
+                               (b'PSYNC', full + b'1\r\n$EOF:short\r\n', 'expected a snapshot'),
+                               (b'PSYNC', full + b'1\r\n$9999999999999\r\nREDIS0009\xfb\x81' + b'\x7f' * 8,
+                                'sent nothing')):
         puppet = masters.Puppet()
         follow(node, puppet)
         puppet.accept(until)
         puppet.send(answer)
-        c('CONFIG', 'SET', 'repl-timeout', 1 if why == 'silent' else 60)
+        c('CONFIG', 'SET', 'repl-timeout', 1 if why == 'sent nothing' else 60)
         wait_for(node, master_link_error=why, master_link_halted=0)
     c('CONFIG', 'SET', 'repl-timeout', 60)
     puppet.offer(masters.snapshot({b'k': b'v'}))

@@ -279,7 +279,7 @@ static const char *session_refuse(struct session *session, const struct command 
 {
     if (command->handler == cmd_replconf || command->handler == cmd_ping) return NULL;
     session_end(session);
-    return "ERR A replica may only say REPLCONF and PING";
+    return "ERR A replica connection may only send REPLCONF and PING";
 }
 
 static bool leads(const struct shard *shard)

@@ -68,7 +68,8 @@ static bool take_option(struct command_context *ctx, struct follower_wish *wish,
         if (!command_arg_range(ctx, at + 1, 0, 1, &number, NULL)) return false;
         wish->only_snapshot = number;
     } else if (slice_is_word(name, "rdb-filter-only")) {
-        reply_error(ctx->reply, "ERR rdb-filter-only is not supported by weft: a snapshot has all data");
+        reply_error(ctx->reply,
+                    "ERR rdb-filter-only is not supported by weft: a snapshot always contains all data");
         return false;
     } else {
         reply_errorf(ctx->reply, "ERR Unrecognized REPLCONF option: %.*s",
@@ -106,7 +107,7 @@ static struct follower_wish *follow(struct command_context *ctx)
     struct session *session = ctx->session;
     struct shard *shard = ctx->shard;
     if (!shard_node(shard)->host.thread_start) {
-        reply_error(ctx->reply, "ERR this node cannot make a snapshot: it has no threads");
+        reply_error(ctx->reply, "ERR this node cannot create a snapshot: it runs without background threads");
         return NULL;
     }
     if (replica_role(shard) & REPLICA_DOWN) {

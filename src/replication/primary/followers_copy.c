@@ -47,8 +47,10 @@ void followers_copy_leave(struct shard *shard, struct follower_copy *copy)
 /* Those who waited for it are told, and nobody begins the next one at once. */
 static void fail(struct shard *shard, struct followers *all, int error, enum follower_state who)
 {
-    const char *why = error == -ENOBUFS ? "data changes faster than the disk takes it" : strerror(-error);
-    snprintf(all->refusal, sizeof all->refusal, "no snapshot can be written in `dir`: %s", why);
+    const char *why =
+        error == -ENOBUFS ? "data changes faster than it can be written to disk" : strerror(-error);
+    snprintf(all->refusal, sizeof all->refusal, "cannot write a snapshot in the data directory (`dir`): %s",
+             why);
     all->refuses_until_us = shard_monotonic_us(shard) + shard_config(shard)->repl_timeout_s * 1000000;
     for (int i = 0; i < FOLLOWERS_MAX; i++)
         if (follower_is(&all->of[i], who)) followers_refuse(shard, all->of[i].session, all->refusal);
@@ -63,7 +65,7 @@ static void end(struct shard *shard, struct followers *all, enum follower_state 
     if (snapshot->io) shard_node(shard)->host.io_destroy(shard_node(shard)->host.context, snapshot->io);
     snapshot_free(snapshot);
     if (!error)
-        followers_say(shard, CONFIG_LOG_NOTICE, "A snapshot for replicas is made: %.1f MB in %.2f s",
+        followers_say(shard, CONFIG_LOG_NOTICE, "Created a snapshot for replicas: %.1f MB in %.2f s",
                       (double)snapshot->bytes / 1e6,
                       (double)(shard_monotonic_us(shard) - copy->began_us) / 1e6);
     else if (error != -ECANCELED)

@@ -112,7 +112,7 @@ static inline const char *followers_folder(const struct config *config)
 
 /* ---- followers_lead.c ---- */
 #define FOLLOWER_NO_DEADLINES                                                                                \
-    "hashes here have fields with deadlines, which need Redis 7.4 or Valkey 9 (for 7.4 set "                 \
+    "some hash fields have TTLs, which need Redis 7.4 or Valkey 9 on the replica (for 7.4, set "             \
     "repl-field-deadlines yes)"
 void followers_say(struct shard *shard, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -55,7 +55,7 @@ static void release(struct follower *f, bool may_return)
 void followers_forget(struct session *session)
 {
     if (!session->wish->follower) return;
-    say_of(session->shard, CONFIG_LOG_NOTICE, session, "has lost its connection", "");
+    say_of(session->shard, CONFIG_LOG_NOTICE, session, "lost its connection", "");
     release(session->wish->follower, true);
 }
 
@@ -72,16 +72,16 @@ void followers_refuse(struct shard *shard, struct session *session, const char *
     struct followers *all = followers_of(shard_node(shard));
     if (all && (!all->warned_us || shard_monotonic_us(shard) - all->warned_us > WARNED_EVERY_US)) {
         all->warned_us = shard_monotonic_us(shard);
-        say_of(shard, CONFIG_LOG_WARNING, session, "is refused: ", why);
+        say_of(shard, CONFIG_LOG_WARNING, session, "was refused: ", why);
     }
-    reply_errorf(&session->out, "ERR weft cannot be followed now: %s", why);
+    reply_errorf(&session->out, "ERR weft cannot accept a replica now: %s", why);
     end_session(shard, session);
 }
 
 static void drop(struct shard *shard, struct follower *f, const char *why, bool may_return)
 {
     struct session *session = f->session;
-    say_of(shard, CONFIG_LOG_WARNING, session, "is disconnected: ", why);
+    say_of(shard, CONFIG_LOG_WARNING, session, "was disconnected: ", why);
     release(f, may_return);
     clients_close(shard, session);
 }
@@ -120,9 +120,11 @@ static void end_history(struct shard *shard, struct followers *all, const char *
 static void lose_history(struct shard *shard, struct followers *all, enum feed_loss loss)
 {
     static const char *const reasons[] = {
-        [FEED_NO_MEMORY] = "a change is above 1 GB, or changes come faster than memory and disk take them",
-        [FEED_REPLACED] = "data was emptied or replaced by another node",
-        [FEED_TOO_LATE] = "another node's entry has come too far from its stream's end for Redis to take it"};
+        [FEED_NO_MEMORY] = "a change exceeds 1 GB, or changes arrive faster than the backlog can store them "
+                           "in memory and on disk",
+        [FEED_REPLACED] = "another node flushed or replaced the data, so a full sync is needed",
+        [FEED_TOO_LATE] = "an entry from another node belongs too far before the end of its stream to be "
+                          "replicated to Redis"};
     end_history(shard, all, reasons[loss]);
     if (loss == FEED_REPLACED) return;
     snprintf(all->refusal, sizeof all->refusal, "%s", reasons[loss]); /* it may well happen again */
@@ -184,7 +186,7 @@ static void keep(struct shard *shard, struct followers *all)
     if (needed == UINT64_MAX) end_history(shard, all, "");
     backlog_step(&all->backlog, &limits, needed);
     if (all->backlog.error && !all->has_told_error)
-        followers_say(shard, CONFIG_LOG_WARNING, "Changes for replicas cannot be kept in %s: %s",
+        followers_say(shard, CONFIG_LOG_WARNING, "Cannot write the replication backlog in %s: %s",
                       limits.folder, strerror(-all->backlog.error));
     all->has_told_error = all->backlog.error != 0;
 }
@@ -273,7 +275,7 @@ static void welcome(struct shard *shard, struct followers *all, struct session *
     const char *reason = goes_on ? NULL : reason_to_refuse(shard, all, wish);
     struct follower *f = reason ? NULL : find_place(all, wish);
     if (!f) {
-        followers_refuse(shard, session, reason ? reason : "it has too many replicas");
+        followers_refuse(shard, session, reason ? reason : "the primary has too many replicas");
         return;
     }
     f->read.done = read_done;
@@ -287,7 +289,8 @@ static void welcome(struct shard *shard, struct followers *all, struct session *
     shard_stats(shard)->partial_syncs += goes_on;
     shard_stats(shard)->full_syncs += !goes_on;
     shard_stats(shard)->refused_partial_syncs += !goes_on && wish->id[0];
-    say_of(shard, CONFIG_LOG_NOTICE, session, goes_on ? "goes on where it was" : "asks for all data", "");
+    say_of(shard, CONFIG_LOG_NOTICE, session, goes_on ? "resumed with a partial sync" : "needs a full sync",
+           "");
     if (!goes_on) return;
     char line[16 + NODE_ID_LEN];
     reply_raw(&session->out, line, (size_t)snprintf(line, sizeof line, "+CONTINUE %s\r\n", id));
@@ -322,7 +325,7 @@ static struct followers *welcome_all(struct shard *shard)
         if (all)
             welcome(shard, all, s);
         else
-            followers_refuse(shard, s, "there is no memory");
+            followers_refuse(shard, s, "out of memory");
     }
     return all;
 }
@@ -347,7 +350,7 @@ static void read_done(struct shard *shard, struct file_wait *wait, int64_t resul
     if (!f->session) {
         leave_copy(shard, f);
     } else if (!is_whole) {
-        drop(shard, f, "what is kept for it cannot be read", false);
+        drop(shard, f, "cannot read its snapshot or the backlog from disk", false);
     } else if (f->copy || f->sent >= backlog->first) {
         put(shard, f, f->buffer, (size_t)result);
         *(f->copy ? &f->copied : &f->sent) += (uint64_t)result;
@@ -379,7 +382,7 @@ static void send_copy(struct shard *shard, struct follower *f)
 {
     uint64_t left = f->copy->snapshot.bytes - f->copied;
     if (left == 0) {
-        say_of(shard, CONFIG_LOG_NOTICE, f->session, "has been sent all data", "");
+        say_of(shard, CONFIG_LOG_NOTICE, f->session, "was sent the whole snapshot", "");
         leave_copy(shard, f);
         atomic_store(&f->heard_us, shard_monotonic_us(shard));
         atomic_store(&f->state, FOLLOWER_ONLINE);
@@ -422,7 +425,7 @@ static const char *reason_to_drop(const struct shard *shard, const struct follow
 {
     if (!follows_history(f)) return NULL;
     if (f->sent < all->backlog.first)
-        return "it is further behind than the disk keeps (repl-backlog-disk-size)";
+        return "it fell further behind than the backlog holds. Consider raising repl-backlog-disk-size";
     if (f->sent < all->timed && !followers_timed_version(shard, f->session->wish))
         return FOLLOWER_NO_DEADLINES;
     return NULL;
@@ -432,8 +435,7 @@ static void serve(struct shard *shard, struct followers *all, struct follower *f
 {
     struct session *session = f->session;
     const char *reason = reason_to_drop(shard, all, f);
-    if (replica_role(shard) & REPLICA_LOADS)
-        reason = "all data is being replaced by that of this node's master";
+    if (replica_role(shard) & REPLICA_LOADS) reason = "this node is loading a full sync from its own primary";
     if (session->flags & ENDED) {
         followers_forget(session);
         clients_close(shard, session);
@@ -460,7 +462,7 @@ static void look_after(struct shard *shard, struct follower *f)
     f->traffic = traffic;
     if (shard_monotonic_us(shard) - atomic_load(&f->heard_us) >
         shard_config(shard)->repl_timeout_s * SECOND_US)
-        drop(shard, f, "nothing was heard of it for repl-timeout", true);
+        drop(shard, f, "it did not respond within repl-timeout", true);
     else if (follower_is(f, FOLLOWER_WAITS) || follower_is(f, FOLLOWER_IS_CUT))
         put(shard, f, "\n", 1);
 }
@@ -492,11 +494,11 @@ static void see_off(struct shard *shard, struct followers *all)
         struct session *session = f->session;
         if (!session) continue;
         if (all->has_last && atomic_load(&f->confirmed) >= (int64_t)all->last) {
-            say_of(shard, CONFIG_LOG_NOTICE, session, "has all changes", "");
+            say_of(shard, CONFIG_LOG_NOTICE, session, "has acknowledged all changes", "");
             release(f, false);
             clients_close(shard, session);
         } else if (is_late) {
-            drop(shard, f, "the node stops, and it may lack the last changes", false);
+            drop(shard, f, "this node is shutting down, and the replica may lack the last changes", false);
         }
         count += f->session != NULL;
     }

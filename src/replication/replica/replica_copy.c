@@ -116,7 +116,7 @@ void replica_copy_cut(struct replica *r)
 static enum replica_pace refuse(struct replica_copy *c, const char *why)
 {
     give_up(c);
-    replica_halt(c->replica, "its snapshot cannot be loaded: %s", why);
+    replica_halt(c->replica, "cannot load the primary's snapshot: %s", why);
     return REPLICA_GOES_ON;
 }
 
@@ -133,7 +133,7 @@ void replica_copy_begin(struct replica *r, uint64_t length, const char *mark)
     struct shard *shard = r->shard;
     struct replica_copy *c = r->copy = calloc(1, sizeof *c);
     if (!c) {
-        replica_halt(r, "no memory for its snapshot");
+        replica_halt(r, "out of memory for the primary's snapshot");
         return;
     }
     *c = (struct replica_copy){.wait = {on_file}, .replica = r, .length = length, .has_mark = mark != NULL};
@@ -146,7 +146,7 @@ void replica_copy_begin(struct replica *r, uint64_t length, const char *mark)
     c->piece = malloc(PIECE);
     c->reader = load_snapshot_begin(shard, false, 0);
     if (!c->piece || !c->reader) {
-        refuse(c, "no memory");
+        refuse(c, "out of memory");
         return;
     }
     snprintf(c->path, sizeof c->path, "temp-%s.rdb", shard_node(shard)->run_id);
@@ -164,7 +164,7 @@ static enum replica_pace take_end_mark(struct replica_copy *c)
     struct slice in = replica_input(r);
     if (c->has_mark && in.len < sizeof c->mark) return REPLICA_HUNGERS;
     if (c->has_mark ? memcmp(in.ptr, c->mark, sizeof c->mark) != 0 : c->arrived != c->length)
-        return refuse(c, "it ends before the master says so");
+        return refuse(c, "its end does not match the length or end marker that the primary announced");
     if (c->has_mark) r->in.at += sizeof c->mark;
     c->has_arrived = true;
     replica_set_state(r, REPLICA_PLAYS);
@@ -304,7 +304,7 @@ static enum replica_pace with_partitions(struct replica_copy *c)
         load_snapshot_end(c->reader);
         c->phase = LOADS;
         c->reader = load_snapshot_begin(shard, true, c->arrived);
-        if (!c->reader) return refuse(c, "no memory");
+        if (!c->reader) return refuse(c, "out of memory");
     } else if (phase == UNDOES) {
         c->phase = ENDS;
         set_loading(c, false);
@@ -334,7 +334,10 @@ enum replica_pace replica_copy_step(struct replica *r)
     char why[REPLICA_WHY_MAX];
     if (c->does != IDLE) return REPLICA_WAITS;
     if (c->error && c->phase < UNDOES) {
-        snprintf(why, sizeof why, "a node that has data keeps it in `dir` first: %s", strerror(-c->error));
+        snprintf(why, sizeof why,
+                 "this node has data, so it must first store the snapshot in the data directory (`dir`), "
+                 "which failed: %s",
+                 strerror(-c->error));
         return refuse(c, why);
     }
     switch (c->phase) {

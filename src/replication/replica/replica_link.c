@@ -152,8 +152,8 @@ static __attribute__((format(printf, 2, 3))) void fail(struct replica *r, const 
     va_list args;
     va_start(args, format);
     if (set_why(r, format, args))
-        replica_say(r, CONFIG_LOG_WARNING, "No link to the master %s:%d: %s; trying on", config->master_host,
-                    (int)config->master_port, r->why);
+        replica_say(r, CONFIG_LOG_WARNING, "The link to the primary %s:%d is down: %s; retrying",
+                    config->master_host, (int)config->master_port, r->why);
     va_end(args);
     end_link(r, REPLICA_RESTS);
 }
@@ -165,7 +165,8 @@ void replica_halt(struct replica *r, const char *format, ...)
     set_why(r, format, args);
     va_end(args);
     replica_say(r, CONFIG_LOG_WARNING,
-                "This node follows its master no further, at offset %" PRId64 ": %s. REPLICAOF begins anew",
+                "Replication from the primary halted at offset %" PRId64
+                ": %s. Fix the cause, then run REPLICAOF to start a full sync",
                 r->place.offset, r->why);
     r->place.id[0] = 0; /* the same would come again */
     end_link(r, REPLICA_HALTED);
@@ -173,15 +174,16 @@ void replica_halt(struct replica *r, const char *format, ...)
 
 void replica_hang_up(struct shard *shard)
 {
-    fail(replica_state(shard)->link, "it was closed by CLIENT KILL");
+    fail(replica_state(shard)->link, "the connection was closed by CLIENT KILL");
 }
 
 void replica_leave_out(struct replica *r, uint64_t count)
 {
     if (count && !r->left_out)
-        replica_say(r, CONFIG_LOG_WARNING,
-                    "The master has functions or scripts, which are left out (what they change is not): see "
-                    "master_functions_left_out in INFO");
+        replica_say(
+            r, CONFIG_LOG_WARNING,
+            "Skipped the primary's functions or scripts; the changes they make are still replicated. See "
+            "master_functions_left_out in INFO");
     r->left_out += count;
 }
 
@@ -202,17 +204,17 @@ void replica_begin(struct shard *shard)
     }
     if (r->state == REPLICA_PLAYS && replica_input(r).len)
         replica_say(r, CONFIG_LOG_WARNING,
-                    "%zu bytes of the master's commands had arrived, and are not played",
+                    "Discarded %zu bytes of commands that were received from the primary but not yet applied",
                     replica_input(r).len);
     end_link(r, REPLICA_RESTS);
     r->dial_us = r->due_us = 0;
     r->why[0] = 0;
     replica_set_role(shard, REPLICA_FOLLOWS | REPLICA_DOWN, follows);
     if (follows) {
-        replica_say(r, CONFIG_LOG_NOTICE, "This node follows the master %s:%d", config->master_host,
+        replica_say(r, CONFIG_LOG_NOTICE, "This node is now a replica of %s:%d", config->master_host,
                     (int)config->master_port);
     } else {
-        replica_say(r, CONFIG_LOG_NOTICE, "MASTER MODE enabled, at offset %" PRId64 " of the former master",
+        replica_say(r, CONFIG_LOG_NOTICE, "MASTER MODE enabled, at offset %" PRId64 " of the former primary",
                     r->place.offset);
         r->place.id[0] = r->offered.id[0] = 0; /* its data goes its own way */
     }
@@ -222,7 +224,7 @@ static void dial(struct replica *r)
 {
     struct shard *shard = r->shard;
     const struct config *config = shard_config(shard);
-    char why[TLS_ERROR_MAX] = "no memory";
+    char why[TLS_ERROR_MAX] = "out of memory";
     int error = 0;
     r->dial_us = shard_monotonic_us(shard) + REDIAL_US;
     if (!r->session) r->session = r->player.session = session_create(shard, 0, shard_monotonic_us(shard));
@@ -331,7 +333,7 @@ static void hear_psync(struct replica *r, const char *line)
         replica_set_state(r, REPLICA_PLAYS);
         replica_is_up(r);
     } else {
-        fail(r, "it answers PSYNC with %s", line);
+        fail(r, "the primary answered PSYNC with %s", line);
     }
 }
 
@@ -342,9 +344,10 @@ static void hear_greeting(struct replica *r, const char *line)
     if (r->greeting == ASK_PSYNC) {
         hear_psync(r, line);
     } else if (r->greeting == ASK_PING && !is_known) {
-        fail(r, "it answers PING with %s", line);
+        fail(r, "the primary answered PING with %s", line);
     } else if (r->greeting == ASK_AUTH && line[0] != '+') { /* the rest of the line may repeat the password */
-        fail(r, "it refuses masteruser and masterauth%s", behind(line, "-WRONGPASS") ? ": WRONGPASS" : "");
+        fail(r, "the primary rejected masteruser and masterauth%s",
+             behind(line, "-WRONGPASS") ? ": WRONGPASS" : "");
     } else {
         r->greeting++;
         if (can_send(r)) ask(r);
@@ -358,7 +361,7 @@ static void hear_of_copy(struct replica *r, const char *line)
     if (mark ? strlen(mark) == NODE_ID_LEN : line[0] == '$' && read_bytes(line + 1, &length))
         replica_copy_begin(r, (uint64_t)length, mark);
     else
-        fail(r, "in place of a snapshot it sends %s", line);
+        fail(r, "expected a snapshot, but the primary sent %s", line);
 }
 
 /* A line that is empty only says that the master lives. */
@@ -369,7 +372,7 @@ static enum replica_pace take_line(struct replica *r)
     const char *end = memchr(in.ptr, '\n', in.len < sizeof line ? in.len : sizeof line);
     if (!end && in.len < sizeof line) return REPLICA_HUNGERS;
     if (!end) {
-        fail(r, "it does not speak as a Redis does");
+        fail(r, "the primary's reply is not in the Redis protocol");
         return REPLICA_WAITS;
     }
     if (!r->closes && r->conn && !can_send(r)) return REPLICA_HUNGERS; /* for IO_SENT of the question */
@@ -455,11 +458,12 @@ static void judge_silence(struct replica *r)
     const struct shard *shard = r->shard;
     int64_t timeout_s = shard_config(shard)->repl_timeout_s;
     if (r->lost == LOST_AT_END)
-        fail(r, "it has closed the connection");
+        fail(r, "the primary closed the connection");
     else if (r->lost)
-        fail(r, "%s", r->lost == EPROTO ? "the TLS handshake or a record has failed" : strerror(r->lost));
+        fail(r, "%s",
+             r->lost == EPROTO ? "the TLS handshake failed, or a TLS record was invalid" : strerror(r->lost));
     else if (!shard_has_stalled(shard) && shard_monotonic_us(shard) - r->hungry_us > timeout_s * 1000000)
-        fail(r, "it has been silent for %" PRId64 " s (repl-timeout)", timeout_s);
+        fail(r, "the primary sent nothing for %" PRId64 " s (repl-timeout)", timeout_s);
 }
 
 /* After a diskless snapshot a master holds its commands back until an ACK comes, and ignores one that comes
