@@ -97,6 +97,7 @@ SUITES = [
     ('released-stored', 10, 'test/released/stored_test.py --server {server}'),
     ('lint', 10, 'test/counted.py test/lint_test.py'),
     ('check-docs', 5, 'test/counted.py test/check_docs_test.py'),
+    ('layers', 5, 'test/counted.py test/layers_test.py'),
     ('quickstart', 15, 'test/docs/quickstart_test.py --server {server}'),
     ('mutants', 10, 'test/counted.py test/mutants_test.py'),
     ('client-info', 1, 'test/blackbox/client_info_test.py --server {server} --shards 2'),
