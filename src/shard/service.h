@@ -34,7 +34,7 @@ struct service {
     void (*configure)(struct shard *shard);
     bool (*delays_stop)(const struct shard *shard);                 /* it has I/O in flight */
     void (*absorb)(struct shard *shard, const struct shard *ended); /* take over its counters */
-    void (*report)(const struct shard *shard, void *out);           /* fill in its part of a report */
+    void (*report)(const struct shard *shard, void *out);           /* fill in its part; not aligned */
     /* A client starts to wait, perhaps for this service: WAIT, WAITAOF, SAVE, SESSION WAIT. */
     void (*client_waits)(struct shard *shard, const struct command_wait *wants);
     /* For WAIT: the other servers that have the session's changes, or everything before `offset`. */
@@ -70,10 +70,10 @@ struct service {
     enum service_reply (*check_reply)(struct shard *shard, struct session *session);
     uint64_t (*newest_epoch)(const struct shard *shard); /* in SHARD_HOLDS_REPLIES: no change is newer */
 
-    /* The error for all writes, a static string, or NULL. Asked after service_review_writes(). */
+    /* The error for all writes, a static string, or NULL. service_review_writes() asks it, active or not. */
     const char *(*write_error)(const struct shard *shard);
 
-    /* ---- while its gate is closed: the error for a command, or NULL to let it run ---- */
+    /* ---- while its gate is closed: the error for a command, or NULL. `refuse` is required ---- */
     const char *(*refuse)(const struct shard *shard, const struct session *session,
                           const struct command *command);
     /* For scripts and for blocked clients that are about to be served; `flags` are a command's. */

@@ -21,13 +21,13 @@ struct change_sink {
     /* These two are called on a dirty sink, and leave it clean. */
     void (*commit)(struct shard *shard, void *state);
     void (*suspend)(struct shard *shard, void *state, struct session_unit *unit);
-    /* Takes back what `suspend` has put into `unit`, if anything. True: the sink is dirty again. */
+    /* Takes back what `suspend` has put into `unit`, if anything, even if closed. True: it is dirty again. */
     bool (*resume)(struct shard *shard, void *state, struct session_unit *unit);
     /* The node stops in the middle of the operation that has made the sink dirty. May be NULL. */
     void (*abandon)(struct shard *shard);
 };
 
-/* A sink gets records only while it is open. Mutators build no records while all are closed. */
+/* A closed sink gets no records, but still a commit if it is dirty. If all are closed, none are built. */
 void sink_set_open(struct shard *shard, const struct service *service, bool is_open);
 /* The sink has buffered something that did not come as a record. */
 void sink_set_dirty(struct shard *shard, const struct service *service);
