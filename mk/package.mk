@@ -38,7 +38,7 @@ image-test: deps-test build/weft-server
 	+tools/image.sh amd64 arm64
 	$(PY) test/image_test.py
 
-#: newcomer            time the quick starts on an empty Debian; takes ARGS='run migration image deb'; needs root
+#: newcomer            time the quick starts on an empty Debian; takes ARGS='run source migration tuning image deb kind'; needs root
 newcomer: deps
 	@tools/deps.sh newcomer && tools/deps.sh podman
 	$(PY) test/newcomer.py $(ARGS)

@@ -2,7 +2,7 @@
 """What a server says about itself, beside what a real one says: COMMAND INFO, arity errors, INFO's sections and fields,
 CONFIG's directives and defaults, CLIENT LIST's fields. Needs a real server (WEFT_REFERENCE, tools/peers.sh).
 
-Commands of later issues may be missing; a command that is there must describe itself as Redis's does.
+Commands may be missing; a command that is there must describe itself as Redis's does.
 """
 import os
 import random

@@ -5,7 +5,7 @@
     run.py --short                         as in `make test`: without NOT_SHORT, long_only.txt, expected failures
     run.py --all                           the same, running those of expected_failures.txt, too (slower)
     run.py --baseline --server REDIS       run, write baseline.json: the tests which a real Redis 8.0 passes
-    run.py --restricted --server REDIS     run with all commands of later issues renamed away, and write
+    run.py --restricted --server REDIS     run with the commands that weft lacks renamed away, and write
                                            expected_failures.txt: the tests which then fail
 
 It plays the suite's own "test server" towards the suite's test clients (the little protocol between the two is
@@ -14,7 +14,7 @@ keeps it going after errors; a unit that hangs or dies has failed, and goes on b
 that every test is reached or known not to be. No test runs twice.
 
 A test of the baseline counts as passed only if it ran and passed. One that was not reached counts as failed. The
-tests named in expected_failures.txt need commands of later issues: they are counted apart and never as passed, and
+tests named in expected_failures.txt need what weft lacks: they are counted apart and never as passed, and
 run only with --all, which tells those that pass meanwhile.
 """
 import argparse
