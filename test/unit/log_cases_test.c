@@ -56,11 +56,19 @@ struct node {
     bool backups_fail;     /* ... or they cannot begin */
     size_t image_bytes;    /* more of each partition */
     bool has_ended;
+    bool is_watched, let_writes_pass; /* see watch() */
 };
+
+/* Shards look at any moment: would one now answer a write that is not durable? */
+static void watch(struct node *node)
+{
+    if (node->is_watched)
+        node->let_writes_pass |= !atomic_load(&node->log->follows) || !atomic_load(&node->log->gates);
+}
 
 static void changed(void *context)
 {
-    (void)context;
+    watch(context);
 }
 
 static void say(void *context, enum config_log level, const char *sentence)
@@ -86,6 +94,7 @@ static int64_t owner(void *context, const char *path, int64_t *self)
 {
     struct node *node = context;
     *self = SELF;
+    watch(node);
     if (node->is_shut_out || strncmp(path, "taken/", 6) == 0) return SELF + 1;
     return is_there(node, path) ? SELF : 0;
 }
@@ -411,6 +420,20 @@ static void move(struct node *node, const char *dir)
     free(atomic_exchange(&node->log->moves_to, strdup(dir)));
     log_wake(node->log);
     run(node, 5 * SECOND_US);
+}
+
+static void test_no_write_passes_while_the_directory_changes(void **state)
+{
+    struct node node = {.world = io_sim_world_create(1), .shares_folders = true};
+    start(&node, CONFIG_FSYNC_ALWAYS);
+    run(&node, SECOND_US);
+    assert_int_equal(io_dir_make(node.io, "new"), 0);
+    node.is_watched = true;
+    move(&node, "new");
+    node.is_watched = false;
+    assert_true(is_there(&node, "new/" LOG_FOLDER "/pid"));
+    assert_false(node.let_writes_pass);
+    destroy(&node);
 }
 
 /* `dir` is changed: the log goes on there with an image of its own, if nobody else is there. */
@@ -1030,6 +1053,7 @@ int main(void)
                                        cmocka_unit_test(test_a_lost_change),
                                        cmocka_unit_test(test_an_end_in_a_save),
                                        cmocka_unit_test(test_the_folder_moves),
+                                       cmocka_unit_test(test_no_write_passes_while_the_directory_changes),
                                        cmocka_unit_test(test_the_folder_moves_alone),
                                        cmocka_unit_test(test_switched_off),
                                        cmocka_unit_test(test_images_alone),

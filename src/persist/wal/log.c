@@ -401,10 +401,11 @@ static void found_is_open(struct log *log, int64_t result)
         log_file_write_again(log, &log->segment, log->found.tail, log->found.tail_bytes, found_is_written);
 }
 
-/* There is no run, and nobody has to tell anything. */
+/* There is no run, and nobody has to tell anything, unless `dir` is changing: a write that is not recorded
+ * gets no epoch, so its reply would not wait for the snapshot in the new directory. */
 static void rest(struct log *log)
 {
-    atomic_store(&log->follows, false);
+    if (!log->is_moving) atomic_store(&log->follows, false);
     log_image_fail(log, "the WAL is being closed", -ECANCELED); /* nobody gathers it any more */
     log->state = LOG_OFF;
     log->ends = log->goes_on = false;
@@ -547,6 +548,7 @@ static void steer(struct log *log)
     if (log->state == LOG_ON && log->has_base && is_on(&log->wanted)) log_note_mode(log, LOG_MODE_WAL);
     switch (log->state) {
     case LOG_OFF:
+        if (!needed) atomic_store(&log->follows, false); /* rest() may have left it on */
         if (rests % 2) log->is_strict = is_on(&log->wanted); /* the new data is not on the disk yet */
         if (rests % 2) atomic_store(&log->rest_begun, rests);
         if (!needed) return;
