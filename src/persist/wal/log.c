@@ -548,7 +548,7 @@ static void steer(struct log *log)
     if (log->state == LOG_ON && log->has_base && is_on(&log->wanted)) log_note_mode(log, LOG_MODE_WAL);
     switch (log->state) {
     case LOG_OFF:
-        if (!needed) atomic_store(&log->follows, false); /* rest() may have left it on */
+        if (!needed) atomic_store(&log->follows, false);     /* rest() may have left it on */
         if (rests % 2) log->is_strict = is_on(&log->wanted); /* the new data is not on the disk yet */
         if (rests % 2) atomic_store(&log->rest_begun, rests);
         if (!needed) return;
