@@ -242,36 +242,6 @@ static bool apply_value_row(struct load *load, const struct config_row *row, con
     return set;
 }
 
-/* Adds the likely cause to the reason why a line has failed. */
-static void add_hint(struct load *load, struct slice line, const struct config_words *words)
-{
-    size_t len = strlen(load->reason);
-    char *hint = load->reason + len;
-    size_t room = CONFIG_ERROR_MAX - len;
-    const char *dashes = load->source == CONFIG_SOURCE_COMMAND_LINE ? "--" : "";
-    struct slice name = words->items[0];
-    const char *equals = memchr(name.ptr, '=', name.len);
-    if (equals) name.len = (size_t)(equals - name.ptr);
-    const char *meant = config_row_find(words->items[0]) ? NULL : config_closest_name(name);
-    const char *invisible = config_invisible_character(line);
-    bool has_comment = false;
-    for (size_t i = 1; i < words->count; i++)
-        has_comment |= words->items[i].len && words->items[i].ptr[0] == '#' &&
-                       (i > 1 && (words->items[i].len == 1 || !config_name_equal(name, SLICE("user"))));
-    if (invisible)
-        snprintf(hint, room, "\nThe line contains %s.", invisible);
-    else if (config_name_equal(name, SLICE("durable")))
-        snprintf(hint, room,
-                 "\n--durable is a command-line option that takes no value. Use %sappendonly yes or no.",
-                 dashes);
-    else if (!*dashes && (equals || (words->count > 1 && slice_equal(words->items[1], SLICE("=")))))
-        snprintf(hint, room, "\nPut a space between the name and the value, not '='.");
-    else if (meant)
-        snprintf(hint, room, "\nDid you mean %s%s?", dashes, meant);
-    else if (has_comment && !*dashes)
-        snprintf(hint, room, "\nA comment must be on a line of its own.");
-}
-
 /* The NAME of a word "--NAME", "--NAME=..." or "--NAME ..."; empty if the word is not an option. */
 static struct slice option_name(struct slice word)
 {
@@ -318,7 +288,7 @@ static bool apply_line(struct load *load, struct slice line)
                                : "Bad directive or wrong number of arguments");
         applied = false;
     }
-    if (!applied) add_hint(load, line, &words);
+    if (!applied) config_hint_line(load, line, &words);
     config_words_free(&words);
     return applied;
 }
@@ -471,6 +441,7 @@ static bool load_variables(struct load *load, char *const *environment, bool inc
             continue;
         config_text_format(names, "%s%.*s", names->len ? ", " : "Variables: ", (int)v.name.len, v.name.ptr);
         if (is_alone(load, environment, &v) && apply_variable(load, &v)) continue;
+        if (v.row->kind != CONFIG_KIND_FILE) config_hint_value(load); /* lines have had their hint */
         return config_load_fail_variable(load, v.name);
     }
     return true;

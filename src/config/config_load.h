@@ -36,6 +36,11 @@ bool config_load_set(struct load *load, const char *directive, struct slice valu
 /* Puts load->reason into load->fatal, as the fault of a variable. Returns false. */
 bool config_load_fail_variable(struct load *load, struct slice name);
 
+/* ---- config_hint.c: add the likely cause to load->reason ---- */
+struct config_words;
+void config_hint_line(struct load *load, struct slice line, const struct config_words *words);
+void config_hint_value(struct load *load);
+
 /* ---- config_users.c ---- */
 /* Checks and remembers the words after `user`. False: load->reason says why not. */
 bool config_users_declare(struct load *load, const struct slice *words, size_t count);

@@ -348,6 +348,33 @@ static void other_actions(void **state)
     free(help);
 }
 
+static void hints_follow_the_error(void **state)
+{
+    static const struct {
+        const char *words[5], *end;
+    } rows[] = {
+        {{"--maxmemory", "1.5gb"}, "argument must be a memory value\nA size is a whole number"},
+        {{"--maxmemory-clients", "1.5gb"}, "\nA size is a whole number"},
+        {{"f"}, "argument must be a memory value\nA size is a whole number"},
+        {{"-p", "7000"}, "Bad directive or wrong number of arguments\nOptions have two dashes"},
+        {{"--hz", "10", "-p", "7000"}, "wrong number of arguments\nOptions have two dashes"},
+        {{"--port", "6379", "x.conf"}, "wrong number of arguments\nThe configuration file must be the first"},
+        {{"--durable", "x.conf"}, "\nThe configuration file must be the first"},
+        {{"--dir", "my", "data"}, "wrong number of arguments\n--dir takes one value"},
+        {{"--repair"}, "wrong number of arguments\n--repair needs a value: yes or no."},
+        {{"--repair", "--port", "7000"}, "wrong number of arguments\n--repair needs a value: yes or no."},
+        {{"--port"}, "wrong number of arguments\n--port needs a value."},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct files files = {{{"f", "maxmemory 1.5gb"}}, ""};
+        struct config config;
+        const char *why = load(&config, &files, "", rows[i].words);
+        assert_non_null(why);
+        if (!strstr(why, rows[i].end)) fail_msg("row %zu: %s", i, why);
+        config_free(&config);
+    }
+}
+
 static void failures(void **state)
 {
     static const struct {
@@ -475,6 +502,7 @@ int main(void)
         cmocka_unit_test(command_lines),
         cmocka_unit_test(other_actions),
         cmocka_unit_test(failures),
+        cmocka_unit_test(hints_follow_the_error),
         cmocka_unit_test(tells_what_has_no_effect),
         cmocka_unit_test(stock_file),
         cmocka_unit_test(secrets_are_hidden),
