@@ -65,7 +65,7 @@ void doctor_say_name(struct doctor_finding *f, const struct doctor_name *name); 
 void doctor_say_key(struct doctor_finding *f, const struct doctor_name *name);  /* ... with its database */
 void doctor_set_subject(struct doctor_finding *f, enum doctor_about about, const struct doctor_name *name);
 struct doctor_words doctor_count(int64_t count); /* "12,345" */
-struct doctor_words doctor_size(int64_t bytes);  /* "1.5 MB" */
+struct doctor_words doctor_size(int64_t bytes);  /* "1.5 MiB"; powers of 1024, as in directives */
 int doctor_percent(double part, double whole);
 static inline const char *doctor_plural(int64_t count)
 {

@@ -74,10 +74,10 @@ static struct doctor_words in_unit(double amount, const char *unit)
 
 struct doctor_words doctor_size(int64_t bytes)
 {
-    static const char *const units[] = {"bytes", "kB", "MB", "GB", "TB"};
+    static const char *const units[] = {"bytes", "KiB", "MiB", "GiB", "TiB"};
     double amount = (double)bytes;
     size_t unit = 0;
-    for (; amount >= 1000 && unit + 1 < ARRAY_LEN(units); unit++) amount /= 1000;
+    for (; amount >= 1024 && unit + 1 < ARRAY_LEN(units); unit++) amount /= 1024;
     return in_unit(amount, units[unit]);
 }
 

@@ -9,7 +9,7 @@
 #include "doctor/internal.h"
 
 #define SECONDS 100
-#define MB      INT64_C(1000000)
+#define MB      (INT64_C(1) << 20)
 
 struct chart {
     struct doctor_case c;
@@ -30,7 +30,7 @@ static struct chart *fill(int first, int last, int64_t bytes)
         s[FIGURE_KEYS] = 5000 + 1000 * grown;
         s[FIGURE_USED_BYTES] = s[FIGURE_DATA_BYTES] = 100 * MB + bytes * grown;
     }
-    chart.c = (struct doctor_case){SECONDS * SECOND_US, chart.seconds, SECONDS, .machine_bytes = 8000 * MB};
+    chart.c = (struct doctor_case){SECONDS * SECOND_US, chart.seconds, SECONDS, .machine_bytes = 8192 * MB};
     return &chart;
 }
 
@@ -48,8 +48,8 @@ static void keys_without_a_ttl_are_named(void **state)
     assert_int_equal(chart->f->since_us, 80 * SECOND_US);
     assert_string_equal(
         chart->f->summary,
-        "Keys without a TTL are filling memory at 1,000 keys (5 MB) per second; there are now 25,000. At "
-        "this rate, the memory limit of the machine or container (8 GB) will be reached in 26 min.");
+        "Keys without a TTL are filling memory at 1,000 keys (5 MiB) per second; there are now 25,000. At "
+        "this rate, the memory limit of the machine or container (8 GiB) will be reached in 27 min.");
 }
 
 static void a_limit_counts_unless_such_keys_are_evicted(void **state)
@@ -59,7 +59,7 @@ static void a_limit_counts_unless_such_keys_are_evicted(void **state)
     chart->c.evicts = true; /* volatile-lru */
     assert_int_equal(examine(chart), 1);
     assert_int_equal(chart->f->severity, DOCTOR_WARNING);
-    assert_non_null(strstr(chart->f->summary, "maxmemory (500 MB) will be reached in 60 s."));
+    assert_non_null(strstr(chart->f->summary, "maxmemory (500 MiB) will be reached in 60 s."));
     chart->c.evicts_any_key = true;
     assert_int_equal(examine(chart), 0);
 }
@@ -91,7 +91,7 @@ static void the_stream_with_most_unacknowledged_entries_is_named(void **state)
     assert_int_equal(examine(chart), 1);
     assert_int_equal(chart->f->since_us, 60 * SECOND_US);
     assert_string_equal(chart->f->summary, "The stream \"jobs\" in database 3 has 50,000 entries that were "
-                                           "delivered to consumers and not acknowledged. It uses 4 MB.");
+                                           "delivered to consumers and not acknowledged. It uses 4 MiB.");
     chart->c.big_keys = keys + 2; /* a large batch that has just been read */
     chart->c.big_key_count = 1;
     assert_int_equal(examine(chart), 0);

@@ -197,7 +197,9 @@ static void figures_in_words(void **state)
     assert_string_equal(COUNT(1000), "1,000");
     assert_string_equal(COUNT(INT64_MAX), "9,223,372,036,854,775,807");
     assert_string_equal(SIZE(999), "999 bytes");
-    assert_string_equal(SIZE(1540000), "1.5 MB");
+    assert_string_equal(SIZE(1540000), "1.5 MiB");
+    assert_string_equal(SIZE(1024), "1 KiB");
+    assert_string_equal(SIZE(20 << 20), "20 MiB"); /* maxmemory 20mb */
     assert_string_equal(TIME(12000), "12 ms");
     assert_string_equal(TIME(3000000), "3 s");
     assert_string_equal(TIME(600 * SECOND_US), "10 min");
