@@ -42,6 +42,8 @@ int io_daemonize(const char *failed, int *starter);
 void io_daemon_ready(int starter);
 /* The process that a pid file names, if it runs and did so when the file was written; else 0. */
 int64_t io_process_of(const char *path);
+/* Does `name` exist in the working directory of that process, as another file than `path`? False in doubt. */
+bool io_process_has_other(int64_t id, const char *name, const char *path);
 int io_change_directory(const char *path); /* 0 or -errno */
 int io_current_directory(char *buf, size_t len);
 bool io_may_write(const char *path);

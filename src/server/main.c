@@ -1,5 +1,6 @@
 /* weft-server: configuration, start-up, threads, shutdown. Everything it does to the outside goes through io.
  */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -143,10 +144,15 @@ static bool host_thread_start(void *context, const char *name, void (*run)(void 
     return server->other != NULL;
 }
 
+/* A copy of a data directory has the pid file of the original. A server works in its `dir`, which tells. */
 static int64_t host_process_of(void *context, const char *pid_file)
 {
     (void)context;
-    return io_process_of(pid_file);
+    char folder[LOG_PATH_MAX];
+    int64_t id = io_process_of(pid_file);
+    if (!id || id == io_process_id()) return id;
+    snprintf(folder, sizeof folder, "%.*s", (int)(strrchr(pid_file, '/') - pid_file), pid_file);
+    return io_process_has_other(id, LOG_FOLDER, folder) ? 0 : id;
 }
 
 static void host_log(void *context, enum config_log level, const char *sentence)
@@ -214,6 +220,17 @@ static bool check_container(const struct config *config)
                    "Set WEFT_MAXMEMORY to a lower value",
                    (long long)(io_memory_total() >> 20));
     return true;
+}
+
+/* Otherwise the first sign would be a failed save, perhaps an hour later. */
+static void warn_of_unwritable_dir(struct io *io, const struct config *config)
+{
+    bool has_folder = io_file_size(io, LOG_FOLDER) != -ENOENT;
+    if (!persist_is_on(config) || io_may_write(has_folder ? LOG_FOLDER : ".")) return;
+    server_log(CONFIG_LOG_WARNING,
+               "Cannot save data: %s%s is not writable. Give the server's user write permission for it, set "
+               "another `dir`, or turn persistence off",
+               config->dir.ptr, has_folder ? "/" LOG_FOLDER : "");
 }
 
 static void choose_shards(struct config *config)
@@ -287,6 +304,17 @@ static void log_ready(const struct config *config)
     if (config->unixsocket.len) server_log(CONFIG_LOG_NOTICE, "Ready to accept connections unix");
 }
 
+/* An empty backup of the wrong directory must not pass for a good one. */
+static bool has_data_to_export(const struct node *node, const struct config *config, char *error,
+                               size_t error_len)
+{
+    snprintf(error, error_len,
+             "Nothing to export: %.800s has no snapshot to load. Name the server's directory with `--dir`, "
+             "or pass its configuration file",
+             config->dir.ptr);
+    return node->loading.plan != NULL;
+}
+
 /* Has clients come in, and data; or with --export only data, which is written out. */
 static bool begin(struct node *node, const struct config *config, struct export **export)
 {
@@ -294,7 +322,8 @@ static bool begin(struct node *node, const struct config *config, struct export 
     bool exports = config->export_file.len;
     if (exports) *export = export_begin(node->shards[0], config->export_file.ptr, error, sizeof error);
     bool begun = (!exports || *export) && start_loading(node, config, error, sizeof error) &&
-                 (exports || start_serving(node, error, sizeof error) == 0);
+                 (exports ? has_data_to_export(node, config, error, sizeof error)
+                          : start_serving(node, error, sizeof error) == 0);
     if (!begun) server_log(CONFIG_LOG_WARNING, "%s", error);
     return begun;
 }
@@ -384,6 +413,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     config_text_free(&notes);
     if (!has_entered) return 1;
     if (!is_job && config_in_container(environment) && !check_container(&config)) return 1;
+    if (!is_job) warn_of_unwritable_dir(io, &config);
     if (!config.otlp_endpoint.len && environment_get(environment, "OTEL_EXPORTER_OTLP_ENDPOINT"))
         server_log(CONFIG_LOG_NOTICE,
                    "OTEL_EXPORTER_OTLP_ENDPOINT is ignored: set otlp-endpoint to send OTLP");

@@ -271,6 +271,15 @@ int64_t io_process_of(const char *path)
     return age_s + 1 >= (double)(now.tv_sec - st.st_mtim.tv_sec) ? id : 0;
 }
 
+bool io_process_has_other(int64_t id, const char *name, const char *path)
+{
+    char its_path[1024];
+    struct stat its, ours;
+    snprintf(its_path, sizeof(its_path), "/proc/%lld/cwd/%s", (long long)id, name);
+    return stat(its_path, &its) == 0 && stat(path, &ours) == 0 &&
+           (its.st_dev != ours.st_dev || its.st_ino != ours.st_ino);
+}
+
 bool io_locale_exists(const char *name)
 {
     if (name[0] == 0) return true; /* what the environment says, whatever that is */

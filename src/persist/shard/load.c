@@ -198,15 +198,27 @@ static const char *file_name(const struct loader *l)
 }
 
 /* The first that fails says why; all meet the same bytes. */
-static void fail(struct loader *l, const char *why)
+static void fail_with(struct loader *l, const char *why, const char *advice)
 {
     struct node *node = shard_node(l->shard);
-    char line[LOAD_WHY_MAX + 512];
+    char line[LOAD_WHY_MAX + 1024];
     l->failed = true;
     if (atomic_exchange(&node->loading.failed, true)) return;
-    snprintf(line, sizeof line, "Cannot load %.400s: at byte %" PRIu64 ": %s", file_name(l), l->taken, why);
+    snprintf(line, sizeof line, "Cannot load %.400s: at byte %" PRIu64 ": %s%s", file_name(l), l->taken, why,
+             advice);
     say(l->shard, CONFIG_LOG_WARNING, line);
     node_stop(node, 1);
+}
+
+static void fail_to_read(struct loader *l, int64_t error)
+{
+    fail_with(l, strerror((int)-error), log_read_advice((int)error));
+}
+
+/* The file's content is at fault. */
+static void fail(struct loader *l, const char *why)
+{
+    fail_with(l, why, l->plan->format->advise ? l->plan->format->advise(l->index) : "");
 }
 
 /* No restart finds what `--import` has loaded until it is saved, so `save` rules have to see it as changes.
@@ -261,7 +273,7 @@ static void on_read(struct shard *shard, struct file_wait *wait, int64_t result)
     struct loader *l = piece->loader;
     l->flying--;
     if (result < 0) {
-        fail(l, strerror((int)-result));
+        fail_to_read(l, result);
         return;
     }
     piece->at = LOAD_PIECE;
@@ -276,7 +288,7 @@ static void on_opened(struct shard *shard, struct file_wait *wait, int64_t resul
     l->flying--;
     if (result < 0) {
         l->file = NULL;
-        fail(l, strerror((int)-result));
+        fail_to_read(l, result);
         return;
     }
     uint64_t start = l->plan->files[l->index].start;
@@ -519,7 +531,7 @@ static void load_step(struct shard *shard)
         if (l->reader)
             open_next(l);
         else
-            fail(l, "out of memory");
+            fail_with(l, "out of memory", "");
     } else if (can_take(l)) {
         take_slice(l);
         tell_progress(l);

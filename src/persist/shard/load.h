@@ -53,6 +53,8 @@ struct load_format {
     bool (*take)(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX]);
     /* All files are read, or the node stops. */
     void (*end)(void *reader);
+    /* What to do when the file with this index is refused, to follow `why`. May be NULL. */
+    const char *(*advise)(size_t file);
 };
 
 /* Before the actors run. False, with a sentence: a file is not there, or no memory. */

@@ -100,4 +100,11 @@ static void end(void *reader)
     free(r);
 }
 
-const struct load_format load_log = {"snapshot and WAL", begin, take, end};
+static const char *advise(size_t file)
+{
+    return file == 0 ? ". A damaged snapshot cannot be repaired: restore " LOG_RESTORE_ADVICE
+                     : ". If the WAL is damaged, restore a backup, or start with `--repair yes` to discard "
+                       "it from there on";
+}
+
+const struct load_format load_log = {"snapshot and WAL", begin, take, end, advise};

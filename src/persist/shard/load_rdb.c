@@ -276,7 +276,7 @@ static void end(void *reader)
     load_snapshot_end(r);
 }
 
-const struct load_format load_rdb = {"RDB", begin, take, end};
+const struct load_format load_rdb = {"RDB", begin, take, end, NULL};
 
 /* ---- a master's ---- */
 

@@ -9,6 +9,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "config/config_text.h"
+#include "persist/wal/failure.h"
 #include "persist/wal/save.h"
 #include "session/waiter.h"
 #include "persist/shard/backup.h"
@@ -291,9 +292,6 @@ static void answer_waiters(struct shard *shard, struct persist_shard *own)
     }
 }
 
-static const char log_has_failed[] =
-    "MISCONF Errors writing to the AOF file: the disk is full or has failed. "
-    "Please check the log of the server for details.";
 static const char image_has_failed[] =
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. "
     "Commands "
@@ -309,9 +307,9 @@ static const char *write_error(const struct shard *shard)
 static void look_at_limits(struct shard *shard, struct persist_shard *own, struct log *log)
 {
     const char *misconf = NULL;
-    if (UNLIKELY(atomic_load_explicit(&log->error, memory_order_acquire) != 0) &&
-        shard_config(shard)->appendonly)
-        misconf = log_has_failed;
+    int error = atomic_load_explicit(&log->error, memory_order_acquire);
+    if (UNLIKELY(error != 0) && shard_config(shard)->appendonly)
+        misconf = log_failure_of(error).misconf;
     else if (UNLIKELY(atomic_load_explicit(&log->report.image_failed, memory_order_relaxed)) &&
              shard_config(shard)->save_count && shard_config(shard)->stop_writes_on_bgsave_error)
         misconf = image_has_failed;
@@ -564,6 +562,31 @@ bool persist_find_restored(struct node *node, const struct config *config, char 
     return node->found->count > 0;
 }
 
+/* Fills node->found with the files to load. */
+static bool find_data(struct node *node, const struct config *config, struct io *io,
+                      char reason[LOG_REASON_MAX])
+{
+    struct log_found *found = node->found;
+    bool is_sound = log_find(io, config->dir.ptr, config->repair, found, reason);
+    if (config->import_file.len) { /* in place of what is here, which stays until there is an image */
+        log_found_free(found);
+        found->place.bytes = 0;
+        found->has_orphans = false;
+        return is_sound || found->trouble != LOG_UNLISTED;
+    }
+    /* A power failure during a restore can leave any of its segments, and the archive has the snapshot. */
+    if (!is_sound) return found->trouble == LOG_NO_SNAPSHOT && config->archive_url.len;
+    if (found->cut_bytes || found->dropped) {
+        char line[200];
+        snprintf(line, sizeof line, "Discarded the last %llu bytes of the WAL%s: %s",
+                 (unsigned long long)found->cut_bytes, found->dropped ? " and the segments after them" : "",
+                 config->repair ? "they are damaged or follow damaged data (`--repair yes`)"
+                                : "a crash left the last write incomplete");
+        say(node, CONFIG_LOG_WARNING, line);
+    }
+    return true;
+}
+
 bool persist_open(struct node *node, const struct config *config, struct io *io, persist_standing *standing,
                   char reason[LOG_REASON_MAX])
 {
@@ -579,24 +602,12 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         snprintf(reason, LOG_REASON_MAX, "restore-at needs archive-url");
         return false;
     }
-    if (!found || !log_find(io, config->dir.ptr, config->repair, found, reason)) return false;
-    if (found->cut_bytes || found->dropped) {
-        char line[200];
-        snprintf(line, sizeof line, "Discarded the last %llu bytes of the WAL%s: %s",
-                 (unsigned long long)found->cut_bytes, found->dropped ? " and the segments after them" : "",
-                 config->repair ? "they are damaged or follow damaged data (`--repair yes`)"
-                                : "a crash left the last write incomplete");
-        say(node, CONFIG_LOG_WARNING, line);
-    }
+    if (!found || !find_data(node, config, io, reason)) return false;
     if (config->export_file.len) { /* nothing is written here */
         snprintf(reason, LOG_REASON_MAX,
                  "The data directory has no data, and export does not restore from the archive. First start "
                  "once with `--archive-read-only yes`");
         return found->count || config->import_file.len || !config->archive_url.len;
-    }
-    if (config->import_file.len) { /* in place of what is here, which stays until there is an image */
-        log_found_free(found);
-        found->place.bytes = 0;
     }
     node->saves = calloc(1, sizeof *node->saves);
     struct io *own = node->saves ? node->host.io_create(node->host.context, &error) : NULL;

@@ -46,6 +46,8 @@ uint32_t persist_configure(struct node *node, const struct config *config, bool 
 bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX]);
 /* Each shard, when it has loaded its share and before the node serves: persist_set_aside.c. */
 void persist_loaded(struct shard *shard);
+/* Before the WAL or the archive starts: keeps segments without a snapshot from being deleted, and warns. */
+void persist_set_aside_orphans(struct node *node);
 
 void persist_look(struct shard *shard); /* at the start of each iteration, and when settings have changed */
 bool persist_follows(const struct shard *shard); /* do its changes go to the WAL? */

@@ -1,6 +1,7 @@
-/* An old WAL at a start with all persistence off.
+/* Files that a start moves out of the way instead of deleting them: WAL segments without a snapshot
+ * (persist/wal/orphans.h), and an old WAL at a start with all persistence off.
  *
- * Nothing would ever update it, so every start would bring back keys that have long been deleted. It is
+ * Nothing would update an old WAL, so every start would bring back keys that have long been deleted. It is
  * loaded once; then, before the node serves, its files move to weft-data/set-aside-TIME-RUN/weft-data, where
  * a server can be started on them. Nothing is deleted. A snapshot that was saved without a WAL stays, as
  * Redis's dump.rdb does. Tests: test/blackbox/stop_start_test.py. */
@@ -9,6 +10,7 @@
 #include <stdio.h>
 
 #include "persist/wal/mode.h"
+#include "persist/wal/orphans.h"
 
 #define LINE_MAX_BYTES 1900
 
@@ -55,16 +57,26 @@ static int move_files(struct io *io, const char *from, const char *to, const str
     return error;
 }
 
+#define DIR_MAX   (LOG_PATH_MAX / 2 + 64)
+#define ASIDE_MAX (DIR_MAX + sizeof LOG_FOLDER)
+
+/* Makes `dir`, and in it the data directory `aside`. 0 or -errno. */
+static int make_directories(struct io *io, const char *folder, uint32_t run, char dir[DIR_MAX],
+                            char aside[ASIDE_MAX])
+{
+    snprintf(dir, DIR_MAX, "%s/" LOG_SET_ASIDE "%lld-%08x", folder, (long long)(io_realtime_us(io) / 1000000),
+             run);
+    snprintf(aside, ASIDE_MAX, "%s/" LOG_FOLDER, dir);
+    int error = io_dir_make(io, dir);
+    return error ? error : io_dir_make(io, aside);
+}
+
 static void set_aside(struct io *io, const struct node *node)
 {
     const struct log_name *last = &node->found->place.segment;
     const char *folder = node->log->folder;
-    char dir[LOG_PATH_MAX / 2 + 64], aside[sizeof dir + sizeof LOG_FOLDER], line[LINE_MAX_BYTES];
-    snprintf(dir, sizeof dir, "%s/set-aside-%lld-%08x", folder, (long long)(io_realtime_us(io) / 1000000),
-             last->run);
-    snprintf(aside, sizeof aside, "%s/" LOG_FOLDER, dir);
-    int error = io_dir_make(io, dir);
-    if (!error) error = io_dir_make(io, aside);
+    char dir[DIR_MAX], aside[ASIDE_MAX], line[LINE_MAX_BYTES];
+    int error = make_directories(io, folder, last->run, dir, aside);
     if (!error) error = move_files(io, folder, aside, last, true);
     if (error) {
         move_files(io, aside, folder, last, false);
@@ -81,6 +93,43 @@ static void set_aside(struct io *io, const struct node *node)
             "appendonly yes, or start with that directory as `dir` and `appendonly yes`",
             dir);
     }
+    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
+}
+
+/* Newest first: after a crash, a run without its first segment would seem to have lost a snapshot. */
+static int move_orphans(struct io *io, const char *folder, char dir[DIR_MAX])
+{
+    struct io_dir_entry *entries = NULL;
+    size_t count = 0;
+    char aside[ASIDE_MAX] = "";
+    int error = io_dir_list(io, folder, &entries, &count);
+    for (size_t i = count; !error && i-- > 0;) {
+        char old_path[LOG_PATH_MAX], new_path[LOG_PATH_MAX];
+        struct log_name name;
+        if (!log_name_read(entries[i].name, &name) || name.is_new || name.is_image) continue;
+        if (!aside[0]) error = make_directories(io, folder, name.run, dir, aside);
+        log_name_write(&name, folder, old_path);
+        log_name_write(&name, aside, new_path);
+        if (!error) error = io_file_rename_new(io, old_path, new_path);
+    }
+    io_dir_free(entries, count);
+    return error;
+}
+
+void persist_set_aside_orphans(struct node *node)
+{
+    if (!node->log || !node->found->has_orphans || !node->host.process_of) return;
+    if (belongs_to_another_server(node)) return; /* which is writing its first snapshot */
+    char dir[DIR_MAX] = "", line[LINE_MAX_BYTES];
+    int error = move_orphans(shard_io(node->shards[0]), node->log->folder, dir);
+    snprintf(line, sizeof line,
+             "%.700s has WAL segments but no snapshot, so they are not loaded: the server stopped before its "
+             "first snapshot was complete, or the snapshot was deleted. %s%.700s. %s",
+             node->log->folder, error ? "They could not be set aside: " : "They were set aside in ",
+             error ? strerror(-error) : dir,
+             error ? "The next snapshot will delete them"
+                   : "If you have the snapshot, add it to them and start with that directory as `dir`; "
+                     "otherwise delete the directory");
     if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/mutant.h"
 #include "base/span.h"
+#include "persist/wal/failure.h"
 
 /* A longer sync would hold up the log's, on the same disk. */
 #define SYNC_BYTES (8u << 20)
@@ -48,13 +49,20 @@ static void abandoned(struct log *log, int64_t result)
     log_clean(log);
 }
 
+void log_image_say_failure(struct log *log, const char *what, int64_t error)
+{
+    char mention[SPAN_MENTION_LEN + 1];
+    bool has_remedy = error != -ECANCELED;
+    log_say(log, CONFIG_LOG_WARNING, "Saving failed: %s: %s (in %s)%s%s%s", what, strerror((int)-error),
+            log->folder, has_remedy ? ". " : "", has_remedy ? log_failure_of((int)error).remedy : "",
+            span_mention(log->image_span, mention));
+}
+
 void log_image_fail(struct log *log, const char *what, int64_t error)
 {
     int state = atomic_load(&log->image_state);
     if (state == LOG_IMAGE_NONE || state == LOG_IMAGE_BACKED_UP) return;
-    char mention[SPAN_MENTION_LEN + 1];
-    log_say(log, CONFIG_LOG_WARNING, "Saving failed: %s: %s%s", what, strerror((int)-error),
-            span_mention(log->image_span, mention));
+    log_image_say_failure(log, what, error);
     span_fail(log->image_span, what);
     end(log, true);
 }
@@ -98,7 +106,7 @@ static void closed(struct log *log, int64_t result)
     log_note_mode(log, atomic_load(&log->wanted) ? LOG_MODE_WAL : LOG_MODE_SNAPSHOT);
     log_set_synced(log, log->synced);
     log_set_gates(log);
-    if (atomic_exchange(&log->error, 0))
+    if (atomic_exchange(&log->error, 0) && atomic_load(&log->wanted))
         log_say(log, CONFIG_LOG_NOTICE, "The WAL has recovered; writes are accepted again");
     log_clean(log);
     char mention[SPAN_MENTION_LEN + 1];

@@ -41,7 +41,8 @@ bool log_spare_keep(struct log *log, const struct log_name *name, uint64_t bytes
 
 /* ---- image.c ---- */
 void log_image_step(struct log *log);
-void log_image_take(struct log *log, struct log_chunk *chunk); /* a shard has sent it */
+void log_image_take(struct log *log, struct log_chunk *chunk);                /* a shard has sent it */
+void log_image_say_failure(struct log *log, const char *what, int64_t error); /* only logs it */
 /* Unless it is whole. */
 void log_image_fail(struct log *log, const char *what, int64_t error);
 /* Gives up the one under way, unless it is whole, without a failure: whoever asked for it gets the next. */

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/mutant.h"
 #include "base/span.h"
+#include "persist/wal/failure.h"
 
 #define SEGMENT_BYTES (64u << 20)         /* as shipped: tests have smaller ones */
 #define BLOCKS_MAX    (UINT64_C(1) << 32) /* of a segment */
@@ -61,11 +62,12 @@ void log_set_synced(struct log *log, uint64_t epoch)
 
 void log_fail(struct log *log, const char *what, int64_t error)
 {
-    if (!atomic_load(&log->error))
+    bool has_wal = is_on(&log->wanted);
+    if (has_wal && atomic_load(&log->error) != error)
         log_say(log, CONFIG_LOG_WARNING,
-                "The WAL in %s failed: %s: %s. With `appendonly yes`, weft refuses writes and retries until "
-                "the cause is fixed",
-                log->folder, what, strerror((int)-error));
+                "The WAL in %s failed: %s: %s. %s. With `appendonly yes`, weft refuses writes and retries "
+                "until the cause is fixed",
+                log->folder, what, strerror((int)-error), log_failure_of((int)error).remedy);
     atomic_store(&log->error, (int)error);
     log->state = LOG_FAILED;
     atomic_store(&log->has_base, false);
@@ -73,8 +75,13 @@ void log_fail(struct log *log, const char *what, int64_t error)
     log->retry_us = log->now_us + RETRY_US;
     bool moves = atomic_load(&log->moves_to) != NULL; /* what is asked for can still be done there */
     if (moves) log_image_postpone(log);
-    log_image_fail(log, "the WAL failed", error);
-    if (!moves && log_image_is_asked(log) && atomic_load(&log->image_state) == LOG_IMAGE_NONE) {
+    int image = atomic_load(&log->image_state);
+    bool fails_request = !moves && log_image_is_asked(log) && image != LOG_IMAGE_BACKED_UP;
+    if (image != LOG_IMAGE_NONE && image != LOG_IMAGE_BACKED_UP)
+        log_image_fail(log, what, error);
+    else if (fails_request || !has_wal)
+        log_image_say_failure(log, what, error);
+    if (fails_request) {
         atomic_store(&log->report.image_failed, true);
         log->image_ticket = atomic_load(&log->image_asked);
         atomic_store(&log->image_done, log->image_ticket);
@@ -406,7 +413,7 @@ static void found_is_open(struct log *log, int64_t result)
 static void rest(struct log *log)
 {
     if (!log->is_moving) atomic_store(&log->follows, false);
-    log_image_fail(log, "the WAL is being closed", -ECANCELED); /* nobody gathers it any more */
+    log_image_fail(log, "it was interrupted", -ECANCELED); /* nobody gathers it any more */
     log->state = LOG_OFF;
     log->ends = log->goes_on = false;
     atomic_store(&log->has_base, false);
@@ -465,8 +472,9 @@ static int claim(struct log *log, struct io *io, const char *folder)
     if (owner == self) return 0;
     if (owner)
         log_say(log, CONFIG_LOG_WARNING,
-                "The data directory %s is in use by process %lld. Stop that process, or set another `dir`",
-                folder, (long long)owner);
+                "The data directory %s is in use by process %lld. If this directory is a copy, delete %s. "
+                "Otherwise set another `dir`, or stop that process",
+                folder, (long long)owner, path);
     int len = snprintf(text, sizeof text, "%lld\n", (long long)self);
     return owner ? -EBUSY : io_file_store_atomic(io, path, text, (size_t)len);
 }
@@ -542,7 +550,7 @@ static void steer(struct log *log)
     uint32_t rests = atomic_load(&log->rest_asked);
     bool is_asked = rests % 2 == 0 && (is_on(&log->wanted) || is_on(&log->lasts) || log_image_is_asked(log));
     bool needed = !stops && !moves && (is_asked || (image != LOG_IMAGE_NONE && image != LOG_IMAGE_BACKED_UP));
-    if (stops) log_image_fail(log, "the WAL is being closed", -ECANCELED);
+    if (stops) log_image_fail(log, "the server is stopping", -ECANCELED);
     if (moves) log_image_postpone(log);
     log->is_moving = is_on(&log->wanted) && (log->is_moving || (moves && !atomic_load(&log->error)));
     if (log->state == LOG_ON && log->has_base && is_on(&log->wanted)) log_note_mode(log, LOG_MODE_WAL);

@@ -19,18 +19,32 @@ void log_mode_write(struct io *io, const char *folder, uint32_t run, enum log_mo
     if (io_file_store_atomic(io, path, text, format(run, mode, text)) != 0) io_file_remove(io, path);
 }
 
-enum log_mode log_mode_read(struct io *io, const char *folder, uint32_t run)
+static enum log_mode load(struct io *io, const char *folder, uint32_t *run)
 {
     char path[LOG_PATH_MAX], wal[TEXT_MAX], snapshot[TEXT_MAX];
     size_t len = 0;
     int error = 0;
     snprintf(path, sizeof path, "%s/" LOG_MODE, folder);
-    format(run, LOG_MODE_WAL, wal);
-    format(run, LOG_MODE_SNAPSHOT, snapshot);
     char *text = io_file_load(io, path, TEXT_MAX, &len, &error);
+    *run = text ? (uint32_t)strtoul(text + strcspn(text, " "), NULL, 16) : 0;
+    format(*run, LOG_MODE_WAL, wal);
+    format(*run, LOG_MODE_SNAPSHOT, snapshot);
     enum log_mode mode = LOG_MODE_UNKNOWN;
     if (text && strcmp(text, wal) == 0) mode = LOG_MODE_WAL;
     if (text && strcmp(text, snapshot) == 0) mode = LOG_MODE_SNAPSHOT;
     free(text);
     return mode;
+}
+
+enum log_mode log_mode_read(struct io *io, const char *folder, uint32_t run)
+{
+    uint32_t noted_run;
+    enum log_mode mode = load(io, folder, &noted_run);
+    return noted_run == run ? mode : LOG_MODE_UNKNOWN;
+}
+
+uint32_t log_mode_read_run(struct io *io, const char *folder)
+{
+    uint32_t run;
+    return load(io, folder, &run) == LOG_MODE_UNKNOWN ? 0 : run;
 }

@@ -4,7 +4,7 @@
  * differently: it loads a saved snapshot every time, and an old WAL only once. The file LOG_MODE says which
  * it is, as "wal RUN" or "snapshot RUN". It is a hint: no data depends on it, and release 0.1.0 wrote none.
  *
- * Both functions block on the disk. Tests: test/blackbox/stop_start_test.py. */
+ * All functions block on the disk. Tests: test/blackbox/stop_start_test.py. */
 #ifndef WEFT_PERSIST_WAL_MODE_H
 #define WEFT_PERSIST_WAL_MODE_H
 
@@ -18,5 +18,7 @@ enum log_mode { LOG_MODE_UNKNOWN, LOG_MODE_SNAPSHOT, LOG_MODE_WAL };
 void log_mode_write(struct io *io, const char *folder, uint32_t run, enum log_mode mode);
 /* LOG_MODE_UNKNOWN also when the file speaks of another run. */
 enum log_mode log_mode_read(struct io *io, const char *folder, uint32_t run);
+/* The run that the file speaks of, which had a snapshot when the file was written; 0: none. */
+uint32_t log_mode_read_run(struct io *io, const char *folder);
 
 #endif

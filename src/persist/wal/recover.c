@@ -8,8 +8,16 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "persist/wal/orphans.h"
 
 /* ---- finding ---- */
+
+const char *log_read_advice(int error)
+{
+    if (error == -ENOTDIR) return ". Move the file of that name away, or set another `dir`";
+    if (error != -EACCES && error != -EPERM) return "";
+    return ". Run weft as the user that owns the data, or give this user access to it (chown -R)";
+}
 
 /* A segment may have been written before, as another one (spare.c), and hold blocks of that behind its own.
  * Its own were written when its first one was durable; older ones were not, whatever their run and number. */
@@ -105,6 +113,12 @@ static bool add_segments(const struct log_name *names, size_t count, const struc
     return true;
 }
 
+static void report_unreadable(const char *path, int error, char reason[LOG_REASON_MAX])
+{
+    snprintf(reason, LOG_REASON_MAX, "Cannot read %.800s: %s%s", path, strerror(-error),
+             log_read_advice(error));
+}
+
 /* Measures a segment; `cut_bytes`: of it, behind its last whole epoch; `whole`: nothing that was durable is
  * missing in it. False: it cannot be read. */
 static bool look_at(struct io *io, struct log_found_file *file, const struct log_name *name,
@@ -114,7 +128,7 @@ static bool look_at(struct io *io, struct log_found_file *file, const struct log
     size_t bytes = 0;
     char *data = io_file_load(io, file->path, SIZE_MAX / 2, &bytes, &error);
     if (!data) {
-        snprintf(reason, LOG_REASON_MAX, "%.900s: %s", file->path, strerror(-error));
+        report_unreadable(file->path, error, reason);
         return false;
     }
     *whole = measure((const uint8_t *)data, bytes, name, place, cut_bytes);
@@ -175,55 +189,94 @@ static bool choose(struct io *io, const char *folder, const struct log_name *nam
     snprintf(reason, LOG_REASON_MAX, "out of memory");
     if (!add(found, folder, image) || !add_segments(names, count, image, folder, found, &last)) return false;
     if (!last) {
-        snprintf(reason, LOG_REASON_MAX,
-                 "%.900s: the WAL segment that belongs to this snapshot is missing. Restore it from a backup",
-                 found->files[0].path);
+        snprintf(
+            reason, LOG_REASON_MAX,
+            "%.800s: the WAL segment that belongs to this snapshot is missing. Restore " LOG_RESTORE_ADVICE,
+            found->files[0].path);
         return false;
     }
     found->place.image = image->number;
     return repairs ? salvage(io, found, reason) : end_at(io, found, last, reason);
 }
 
-/* Names of the log's files, by number: malloc'ed. NULL: `reason`. Notes the newest image's bytes
- * and has_tickets in `seen`. */
-static struct log_name *list(struct io *io, const char *folder, size_t *count, struct log_found *seen,
-                             char reason[LOG_REASON_MAX])
+/* The directory's entries, and the names of the log's files among them. Both are sorted by number. */
+struct listing {
+    struct io_dir_entry *entries;
+    struct log_name *names;
+    size_t total, count;
+    const struct log_name *image; /* the newest one; NULL: none */
+    uint64_t image_bytes;
+    bool has_tickets;
+};
+
+static void listing_free(struct listing *listing)
 {
-    struct io_dir_entry *entries = NULL;
-    size_t total = 0;
-    *count = 0;
-    int error = io_dir_list(io, folder, &entries, &total);
+    io_dir_free(listing->entries, listing->total);
+    free(listing->names);
+}
+
+static bool list(struct io *io, const char *folder, struct listing *listing, char reason[LOG_REASON_MAX])
+{
+    *listing = (struct listing){0};
+    int error = io_dir_list(io, folder, &listing->entries, &listing->total);
     if (error == -ENOENT) error = 0; /* nothing is there */
-    struct log_name *names = error ? NULL : calloc(total + 1, sizeof *names);
-    if (!names)
-        snprintf(reason, LOG_REASON_MAX, "%.900s: %s", folder, error ? strerror(-error) : "out of memory");
-    for (size_t i = 0; names && i < total; i++) { /* sorted by name, which is by number */
-        struct log_name *name = &names[*count];
-        seen->has_tickets |= strcmp(entries[i].name, LOG_TICKETS) == 0;
-        if (!log_name_read(entries[i].name, name)) continue;
-        if (name->is_image && !name->is_new) seen->place.image_bytes = entries[i].bytes;
-        ++*count;
+    listing->names = error ? NULL : calloc(listing->total + 1, sizeof *listing->names);
+    if (!listing->names) {
+        report_unreadable(folder, error ? error : -ENOMEM, reason);
+        listing_free(listing);
+        return false;
     }
-    io_dir_free(entries, total);
-    return names;
+    for (size_t i = 0; i < listing->total; i++) {
+        const struct io_dir_entry *entry = &listing->entries[i];
+        struct log_name *name = &listing->names[listing->count];
+        listing->has_tickets |= strcmp(entry->name, LOG_TICKETS) == 0;
+        if (!log_name_read(entry->name, name)) continue;
+        listing->count++;
+        if (!name->is_image || name->is_new) continue;
+        listing->image = name;
+        listing->image_bytes = entry->bytes;
+    }
+    return true;
+}
+
+static bool check_orphans(struct io *io, const char *folder, const struct listing *listing,
+                          struct log_found *found, char reason[LOG_REASON_MAX])
+{
+    char path[LOG_PATH_MAX];
+    struct log_orphans orphans =
+        log_orphans_find(io, folder, listing->entries, listing->total, listing->image);
+    found->has_orphans = orphans.have_changes;
+    if (!orphans.lack_snapshot) return true;
+    if (!listing->image) found->trouble = LOG_NO_SNAPSHOT;
+    log_name_write(&orphans.first, folder, path);
+    snprintf(
+        reason, LOG_REASON_MAX,
+        "%.700s: the snapshot (*-%08x-0.image) that belongs to this WAL segment is missing. Put it back, "
+        "restore " LOG_RESTORE_ADVICE,
+        path, orphans.first.run);
+    return false;
 }
 
 bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *found,
               char reason[LOG_REASON_MAX])
 {
     char folder[LOG_PATH_MAX / 2];
-    size_t count;
-    struct log_found seen = *found = (struct log_found){0};
+    struct listing listing;
+    *found = (struct log_found){.trouble = LOG_UNLISTED};
     snprintf(folder, sizeof folder, "%s%s" LOG_FOLDER, dir, dir[0] ? "/" : "");
-    struct log_name *names = list(io, folder, &count, &seen, reason), *image = NULL;
-    if (!names) return false;
-    for (size_t i = 0; i < count; i++)
-        if (names[i].is_image && !names[i].is_new) image = &names[i];
-    bool good = !image || choose(io, folder, names, count, image, repairs, found, reason);
-    if (!good) log_found_free(found);
-    found->place.image_bytes = seen.place.image_bytes;
-    found->has_tickets = seen.has_tickets;
-    free(names);
+    if (!list(io, folder, &listing, reason)) return false;
+    found->trouble = LOG_DAMAGED;
+    bool good = check_orphans(io, folder, &listing, found, reason) &&
+                (!listing.image ||
+                 choose(io, folder, listing.names, listing.count, listing.image, repairs, found, reason));
+    if (!good) {
+        log_found_free(found);
+        free(found->place.tail);
+        found->place = (struct log_place){0};
+    }
+    found->place.image_bytes = listing.image_bytes;
+    found->has_tickets = listing.has_tickets;
+    listing_free(&listing);
     return good;
 }
 
@@ -232,11 +285,11 @@ bool log_find_place(struct io *io, const char *folder, const struct log_place *p
 {
     const struct log_name *last = NULL;
     struct log_name image = {.number = place->image, .run = place->segment.run, .is_image = true};
-    size_t count;
-    struct log_found seen = {0};
+    struct listing listing;
     *found = (struct log_found){.place = *place};
-    struct log_name *names = list(io, folder, &count, &seen, reason);
-    if (!names) return false;
+    if (!list(io, folder, &listing, reason)) return false;
+    const struct log_name *names = listing.names;
+    size_t count = listing.count;
     while (count && names[count - 1].number > place->segment.number) count--;
     bool good = add(found, folder, &image) && add_segments(names, count, &image, folder, found, &last) &&
                 last && last->number == place->segment.number;
@@ -245,7 +298,7 @@ bool log_find_place(struct io *io, const char *folder, const struct log_place *p
     else
         snprintf(reason, LOG_REASON_MAX, "%.900s: a WAL segment is missing, or weft ran out of memory",
                  folder);
-    free(names);
+    listing_free(&listing);
     return good;
 }
 

@@ -12,6 +12,18 @@
 #include "persist/wal/log.h"
 #include "store/replay/apply.h"
 
+/* Why log_find() has failed. */
+enum log_trouble {
+    LOG_UNLISTED,    /* the directory itself cannot be read */
+    LOG_DAMAGED,     /* a file is damaged, unreadable or missing */
+    LOG_NO_SNAPSHOT, /* there are only segments, and they once had a snapshot (orphans.h) */
+};
+
+/* The ways out when data files are lost; the end of a sentence that begins with "Restore". */
+#define LOG_RESTORE_ADVICE                                                                                   \
+    LOG_FOLDER " from a backup, start once with `--import FILE`, or move " LOG_FOLDER                        \
+               " away to start without it"
+
 struct log_found {
     struct log_found_file {
         char *path;
@@ -19,6 +31,8 @@ struct log_found {
     } * files;          /* the image, then the segments; malloc'ed */
     size_t count;
     struct log_place place;
+    enum log_trouble trouble;
+    bool has_orphans;   /* no snapshot, but segments with changes (orphans.h) */
     bool has_tickets;   /* the folder has LOG_TICKETS */
     uint64_t cut_bytes; /* of a torn tail, or behind a damage that is repaired, */
     size_t dropped;     /* and so many segments behind that */
@@ -29,11 +43,13 @@ struct log_found {
 
 #define LOG_REASON_MAX 1024
 /* Control plane, before the actors run; nothing is changed there. False: `reason` says which file is
- * damaged, and where. Nothing there is no error: `count` is 0. `repairs`: what stands behind a damage is
+ * damaged or missing. Nothing there is no error: `count` is 0. `repairs`: what stands behind a damage is
  * left out. */
 bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *found,
               char reason[LOG_REASON_MAX]);
 void log_found_free(struct log_found *found);
+/* What to do about a file that cannot be read, to follow strerror(-error); perhaps "". */
+const char *log_read_advice(int error);
 /* The image place->image and the segments behind it, up to place->segment with so many bytes, while the log
  * goes on. False: `reason`. */
 bool log_find_place(struct io *io, const char *folder, const struct log_place *place, struct log_found *found,
