@@ -40,6 +40,7 @@ struct slab {
     uint64_t used_bytes;      /* sum of the live allocations' rounded sizes */
     uint64_t held_bytes;      /* pages taken from the address space and not given back: what RSS sees soon */
     struct slab_state *state; /* slab.c's own */
+    bool has_meta;            /* its owner's to set while it is empty: see types/meta.h */
 };
 
 int slab_init(struct slab *slab, const struct slab_memory *memory, size_t limit_bytes); /* 0 or -1 */
