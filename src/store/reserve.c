@@ -3,6 +3,7 @@
  * only a slab near the end of its address space refuses by them what might have fitted. Debug builds check in
  * each allocation that a promise is kept (slab.c). Tests: test/unit/store_atomic_test.c. */
 #include "store/internal.h"
+#include "types/meta.h"
 #include "types/stream_group.h"
 
 #define AREA_MAX      4416u        /* longest inline area of a collection, and an item's head */
@@ -14,6 +15,12 @@
 static uint64_t rounded(uint64_t bytes)
 {
     return bytes + bytes / 8;
+}
+
+/* The most that the metadata of one key or element takes. */
+static uint64_t meta_most(const struct partition *partition)
+{
+    return UNLIKELY(partition->slab.has_meta) ? meta_size(META_MAX) : 0;
 }
 
 /* Nodes of a sorted set's tree, or places in the heap of deadlines (which take less). */
@@ -56,10 +63,12 @@ int mutate_reserve_elements(struct entry *entry, uint64_t count, uint64_t bytes)
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
     uint64_t present = entry->item ? entry_count(entry) : 0;
     /* The item moves with its area a few times: to each number of pages that it comes to have. */
-    uint64_t item = 6 * rounded(entry->key.name.len + AREA_MAX);
+    uint64_t item = 6 * rounded(entry->key.name.len + AREA_MAX + meta_most(partition));
     /* Also of a hash that is there: its last field may be found dead, and the key made anew. */
     uint64_t key = table_growth_max(table_count(&keyspace->table), 1);
-    uint64_t elements = rounded(bytes) + count * ELEMENT_EXTRA;
+    uint64_t elements = rounded(bytes + count * meta_most(partition)) + count * ELEMENT_EXTRA;
+    /* An element is allocated a second time if its metadata then gets another length. */
+    if (UNLIKELY(partition->slab.has_meta)) elements *= 2;
     return reserve(partition, item + key + elements + table_growth_max(present, count) +
                                   order_growth(present, count) + FIXED);
 }
@@ -76,7 +85,7 @@ int mutate_reserve_pending(struct entry *entry, uint64_t names, uint64_t bytes, 
 int mutate_reserve_string(struct partition *partition, const struct key *key, size_t len)
 {
     struct keyspace *keyspace = partition_keyspace(partition, key->db);
-    uint64_t item = rounded(key->name.len + len) + 2 * ELEMENT_EXTRA;
+    uint64_t item = rounded(key->name.len + len + meta_most(partition)) + 2 * ELEMENT_EXTRA;
     return reserve(partition, item + table_growth_max(table_count(&keyspace->table), 1));
 }
 

@@ -1,4 +1,6 @@
-/* Hashes: what sets, removes, converts. Forms, encodings and costs: hash.h; reading: hash_walk.c. */
+/* Hashes: what sets, removes, converts. Forms, encodings and costs: hash.h; reading: hash_walk.c.
+ *
+ * A parameter `meta` is the metadata that the field will have. It is NULL exactly if the slab has none. */
 #include "types/hash_form.h"
 
 #include "base/mark.h"
@@ -41,7 +43,7 @@ static void item_moved(struct slab *slab, slab_handle handle, uint32_t place)
 }
 
 /* Writes an item; its place in the heap is set later. */
-static void item_write(uint8_t *to, const struct hash_field *field)
+static void item_write(uint8_t *to, const struct hash_field *field, const struct slice *meta)
 {
     bool has_deadline = field->deadline_ms != HASH_NO_DEADLINE;
     *to++ = has_deadline ? HASH_ITEM_HAS_DEADLINE : 0;
@@ -53,23 +55,35 @@ static void item_write(uint8_t *to, const struct hash_field *field)
     }
     if (field->field.len) memcpy(to, field->field.ptr, field->field.len);
     if (field->value.len) memcpy(to + field->field.len, field->value.ptr, field->value.len);
+    if (UNLIKELY(meta != NULL)) meta_write(to + field->field.len + field->value.len, *meta);
 }
 
-static size_t item_size_of(const struct hash_field *field)
+static size_t item_size_of(const struct hash_field *field, const struct slice *meta)
 {
-    return hash_item_size(field->field.len, field->value.len, field->deadline_ms != HASH_NO_DEADLINE);
+    size_t size = hash_item_size(field->field.len, field->value.len, field->deadline_ms != HASH_NO_DEADLINE);
+    return UNLIKELY(meta != NULL) ? size + meta_size(meta->len) : size;
+}
+
+/* The `meta` parameter that keeps the metadata of a stored field. */
+static const struct slice *meta_of(const struct slab *slab, const struct hash_field *stored,
+                                   struct slice *out)
+{
+    if (LIKELY(!slab->has_meta)) return NULL;
+    *out = meta_after(stored->value);
+    return out;
 }
 
 /* ---- table ---- */
 
 /* Adds a field that is not there. The root may have changed (grown) also when it returns VALUE_NO_MEMORY. */
-static int root_add(struct hash_root *root, struct slab *slab, const struct hash_field *field)
+static int root_add(struct hash_root *root, struct slab *slab, const struct hash_field *field,
+                    const struct slice *meta)
 {
     struct hash_context context = {slab, root->hash_seed};
-    size_t size = item_size_of(field);
+    size_t size = item_size_of(field, meta);
     slab_handle handle = slab_alloc(slab, size);
     if (!handle) return VALUE_NO_MEMORY;
-    item_write(slab_ptr(slab, handle), field);
+    item_write(slab_ptr(slab, handle), field, meta);
     uint64_t hash = hash_field_hash(field->field, root->hash_seed);
     slab_handle *slot = table_insert(&root->table, slab, &hash_table_type, &context, hash, handle);
     bool filed = slot && (field->deadline_ms == HASH_NO_DEADLINE ||
@@ -85,28 +99,29 @@ static int root_add(struct hash_root *root, struct slab *slab, const struct hash
 
 /* Puts `field` in the place of the item in `slot`, whose name it has. */
 static int root_replace(struct hash_root *root, struct slab *slab, slab_handle *slot,
-                        const struct hash_field *field)
+                        const struct hash_field *field, const struct slice *meta)
 {
     struct hash_item old;
     slab_handle handle = *slot;
     hash_item_read(slab, handle, &old);
-    size_t size = item_size_of(field), old_rounded = slab_rounded(old.size), rounded = slab_rounded(size);
+    size_t size = item_size_of(field, meta), old_rounded = slab_rounded(old.size),
+           rounded = slab_rounded(size);
     bool has = field->deadline_ms != HASH_NO_DEADLINE, had = old.deadline != NULL;
     uint32_t place = had ? hash_item_place(&old) : 0;
     if (has == had && rounded == old_rounded) {
         struct hash_field fresh = *field;
         fresh.field = old.field.field; /* stays where it is, or moves by a byte of the value's length */
         uint8_t *begin = slab_ptr(slab, handle);
-        size_t head = size - field->field.len - field->value.len;
+        size_t head = item_size_of(field, NULL) - field->field.len - field->value.len;
         memmove(begin + head, fresh.field.ptr, fresh.field.len);
         fresh.field.ptr = (const char *)begin + head;
-        item_write(begin, &fresh);
+        item_write(begin, &fresh, meta);
         if (has) memcpy(begin + head - 4, &place, 4);
     } else {
         /* Only growing may fail. */
         slab_handle fresh = rounded <= old_rounded ? slab_alloc_smaller(slab, size) : slab_alloc(slab, size);
         if (!fresh) return VALUE_NO_MEMORY;
-        item_write(slab_ptr(slab, fresh), field);
+        item_write(slab_ptr(slab, fresh), field, meta);
         if (has && !had && !deadlines_add(&root->deadlines, slab, item_moved, field->deadline_ms, fresh)) {
             slab_free(slab, fresh, size);
             return VALUE_NO_MEMORY;
@@ -155,9 +170,10 @@ static int root_add_all(struct hash_root *root, struct slab *slab, const struct 
 {
     struct hash_iter iter;
     struct hash_field field;
+    struct slice meta;
     hash_iter_begin(&iter, from);
     while (hash_iter_next(&iter, &field)) {
-        if (root_add(root, slab, &field) == VALUE_OK) continue;
+        if (root_add(root, slab, &field, meta_of(slab, &field, &meta)) == VALUE_OK) continue;
         root_destroy(root, slab);
         return VALUE_NO_MEMORY;
     }
@@ -165,29 +181,30 @@ static int root_add_all(struct hash_root *root, struct slab *slab, const struct 
 }
 
 /* Sets a field that was found at `slot` or not (NULL). */
-static int root_set(struct hash_root *root, struct slab *slab, const struct hash_field *field)
+static int root_set(struct hash_root *root, struct slab *slab, const struct hash_field *field,
+                    const struct slice *meta)
 {
     slab_handle *slot =
         hash_find_slot(root, slab, field->field, hash_field_hash(field->field, root->hash_seed));
-    return slot ? root_replace(root, slab, slot, field) : root_add(root, slab, field);
+    return slot ? root_replace(root, slab, slot, field, meta) : root_add(root, slab, field, meta);
 }
 
-static int table_set(struct value *hash, const struct hash_field *field)
+static int table_set(struct value *hash, const struct hash_field *field, const struct slice *meta)
 {
     struct hash_root root = hash_root_load(hash);
-    int error = root_set(&root, hash->slab, field);
+    int error = root_set(&root, hash->slab, field, meta);
     hash_root_store(hash, &root);
     return error;
 }
 
 /* A packed hash becomes a table, with one field set. */
 static int convert_to_table(struct value *hash, const struct hash_config *config,
-                            const struct hash_field *field)
+                            const struct hash_field *field, const struct slice *meta)
 {
     struct hash_root root = {.hash_seed = config->hash_seed};
     enum hash_visible visible = hash_visible(hash);
     if (root_add_all(&root, hash->slab, hash) != VALUE_OK) return VALUE_NO_MEMORY;
-    if (root_set(&root, hash->slab, field) != VALUE_OK || !hash->resize(hash, HASH_TABLE_AREA)) {
+    if (root_set(&root, hash->slab, field, meta) != VALUE_OK || !hash->resize(hash, HASH_TABLE_AREA)) {
         root_destroy(&root, hash->slab);
         return VALUE_NO_MEMORY;
     }
@@ -203,12 +220,13 @@ static int convert_to_table(struct value *hash, const struct hash_config *config
 static int convert_to_triples(struct value *hash)
 {
     uint32_t count = hash->bytes[1], old_len = hash->len, from = HASH_HEADER, to = HASH_HEADER;
-    uint8_t copy[LIMIT_MOST(packed_bytes)];
+    uint8_t copy[PACKED_LEN_MOST];
     if (!hash->resize(hash, old_len + count)) return VALUE_NO_MEMORY;
     memcpy(copy, hash->bytes, old_len);
     while (from < old_len) {
         struct slice entry;
         uint32_t end = packed_read(copy, packed_read(copy, from, &entry), &entry);
+        if (UNLIKELY(hash->slab->has_meta)) end = packed_read(copy, end, &entry);
         memcpy(hash->bytes + to, copy + from, end - from);
         to += end - from;
         hash->bytes[to++] = 0;
@@ -220,14 +238,22 @@ static int convert_to_triples(struct value *hash)
 }
 
 /* Sets a field in a packed form; `at` is where it is, or PACKED_NONE. The caller has seen to the size. */
-static int packed_set(struct value *hash, uint32_t at, const struct hash_field *field)
+static int packed_set(struct value *hash, uint32_t at, const struct hash_field *field,
+                      const struct slice *meta)
 {
     uint8_t deadline[6];
-    struct slice entries[3] = {field->field, field->value, {(const char *)deadline, 0}};
+    struct slice entries[4];
+    entries[0] = field->field;
+    entries[1] = field->value;
+    entries[2] = (struct slice){(const char *)deadline, 0};
     uint32_t stride = hash_stride(hash), old_len = hash->len;
     if (field->deadline_ms != HASH_NO_DEADLINE) {
         hash_deadline_put(deadline, field->deadline_ms);
         entries[2].len = sizeof(deadline);
+    }
+    if (UNLIKELY(meta != NULL)) {
+        entries[3] = entries[2];
+        entries[2] = *meta;
     }
     if (at == PACKED_NONE) {
         if (!packed_insert(hash, old_len, entries, stride)) return VALUE_NO_MEMORY;
@@ -235,16 +261,17 @@ static int packed_set(struct value *hash, uint32_t at, const struct hash_field *
         return VALUE_OK;
     }
     at = packed_skip(hash, at, 1);
-    if (stride == 2) return packed_replace(hash, at, entries[1]) ? VALUE_OK : VALUE_NO_MEMORY;
+    if (hash_form(hash) == HASH_PAIRS)
+        return packed_replace(hash, at, entries[1]) ? VALUE_OK : VALUE_NO_MEMORY;
     /* Value and deadline together: the new ones go in before the old ones go out, so that nothing is half
      * done. */
-    uint32_t end = packed_skip(hash, at, 2);
-    if (!packed_insert(hash, end, entries + 1, 2)) return VALUE_NO_MEMORY;
+    uint32_t end = packed_skip(hash, at, stride - 1);
+    if (!packed_insert(hash, end, entries + 1, stride - 1)) return VALUE_NO_MEMORY;
     packed_delete_range(hash, at, end);
     return VALUE_OK;
 }
 
-/* The area's length once the field is set. */
+/* The area's length once the field is set, without any new metadata. */
 static uint64_t packed_len_with(const struct value *hash, uint32_t at, const struct hash_field *field,
                                 bool triples)
 {
@@ -257,7 +284,8 @@ static uint64_t packed_len_with(const struct value *hash, uint32_t at, const str
            deadline; /* as long as old and new stand side by side */
 }
 
-static int small_set(struct value *hash, const struct hash_config *config, const struct hash_field *field)
+static int small_set(struct value *hash, const struct hash_config *config, const struct hash_field *field,
+                     const struct slice *meta)
 {
     if (hash_form(hash) == HASH_EMPTY) {
         enum hash_visible visible = hash_visible(hash);
@@ -268,21 +296,36 @@ static int small_set(struct value *hash, const struct hash_config *config, const
     uint32_t at = packed_find(hash, HASH_HEADER, hash_stride(hash), field->field);
     bool triples = field->deadline_ms != HASH_NO_DEADLINE || hash_form(hash) == HASH_TRIPLES;
     if ((at == PACKED_NONE && value_packed_is_full(hash->bytes[1], config->packed_max)) ||
-        packed_len_with(hash, at, field, triples) > VALUE_PACKED_MAX)
-        return convert_to_table(hash, config, field);
+        packed_len_with(hash, at, field, triples) > packed_len_max(hash, hash->bytes[1]))
+        return convert_to_table(hash, config, field, meta);
     if (triples && hash_form(hash) == HASH_PAIRS) {
         /* TRIPLES without a deadline are a valid state: if the next step fails, only the form has changed. */
         if (convert_to_triples(hash) != VALUE_OK) return VALUE_NO_MEMORY;
-        at = packed_find(hash, HASH_HEADER, 3, field->field);
+        at = packed_find(hash, HASH_HEADER, hash_stride(hash), field->field);
     }
-    return packed_set(hash, at, field);
+    return packed_set(hash, at, field, meta);
 }
 
 /* ---- contract ---- */
 
-static int set_field(struct value *hash, const struct hash_config *config, const struct hash_field *field)
+static int set_field(struct value *hash, const struct hash_config *config, const struct hash_field *field,
+                     const struct slice *meta)
 {
-    return hash_form(hash) == HASH_TABLE ? table_set(hash, field) : small_set(hash, config, field);
+    return hash_form(hash) == HASH_TABLE ? table_set(hash, field, meta)
+                                         : small_set(hash, config, field, meta);
+}
+
+/* Sets a field with the metadata of `old`, or with fresh metadata if that is NULL. Not inlined, to keep the
+ * buffer out of the caller's frame. */
+__attribute__((noinline)) static int set_field_keeping_meta(struct value *hash,
+                                                            const struct hash_config *config,
+                                                            const struct hash_field *field,
+                                                            const struct hash_field *old)
+{
+    char copy[META_MAX]; /* the original may move or be overwritten */
+    struct slice meta = old ? meta_after(old->value) : packed_fresh_meta();
+    meta.ptr = memcpy(copy, meta.ptr, meta.len);
+    return set_field(hash, config, field, &meta);
 }
 
 int hash_set(struct value *hash, const struct hash_config *config, struct slice field, struct slice value,
@@ -294,7 +337,9 @@ int hash_set(struct value *hash, const struct hash_config *config, struct slice 
     if (deadline_ms == HASH_KEEP_DEADLINE || (MUTANT(hset_keeps_ttl) && deadline_ms == HASH_NO_DEADLINE))
         new.deadline_ms = exists ? old.deadline_ms : HASH_NO_DEADLINE;
     *created = !exists;
-    int error = set_field(hash, config, &new);
+    int error = UNLIKELY(hash->slab->has_meta)
+                    ? set_field_keeping_meta(hash, config, &new, exists ? &old : NULL)
+                    : set_field(hash, config, &new, NULL);
     if (error == VALUE_OK)
         hash_tag_put(hash, hash_form(hash),
                      visible_with(before, config, field.len, value.len, new.deadline_ms != HASH_NO_DEADLINE,
@@ -312,17 +357,20 @@ static int packed_set_deadline(struct value *hash, const struct hash_config *con
     bool has = deadline_ms != HASH_NO_DEADLINE, pairs = hash_form(hash) == HASH_PAIRS;
     CHECK(hash_find(hash, field, &whole));
     if (pairs && !has) return VALUE_OK;
-    if (has && hash->len + (pairs ? hash->bytes[1] : 0) + sizeof(bytes) > VALUE_PACKED_MAX) {
+    if (has &&
+        hash->len + (pairs ? hash->bytes[1] : 0) + sizeof(bytes) > packed_len_max(hash, hash->bytes[1])) {
+        struct slice meta;
         whole.deadline_ms = deadline_ms;
-        return convert_to_table(hash, config, &whole);
+        return convert_to_table(hash, config, &whole, meta_of(hash->slab, &whole, &meta));
     }
     if (pairs && convert_to_triples(hash) != VALUE_OK) return VALUE_NO_MEMORY;
-    uint32_t at = packed_find(hash, HASH_HEADER, 3, field);
+    uint32_t at = packed_find(hash, HASH_HEADER, hash_stride(hash), field);
     if (has) {
         hash_deadline_put(bytes, deadline_ms);
         entry.len = sizeof(bytes);
     }
-    return packed_replace(hash, packed_skip(hash, at, 2), entry) ? VALUE_OK : VALUE_NO_MEMORY;
+    return packed_replace(hash, packed_skip(hash, at, hash_stride(hash) - 1), entry) ? VALUE_OK
+                                                                                     : VALUE_NO_MEMORY;
 }
 
 static int table_set_deadline(struct value *hash, struct slice field, int64_t deadline_ms)
@@ -338,8 +386,9 @@ static int table_set_deadline(struct value *hash, struct slice field, int64_t de
         deadlines_change(&root.deadlines, hash->slab, item_moved, hash_item_place(&item), deadline_ms);
     } else if (item.deadline || deadline_ms != HASH_NO_DEADLINE) {
         struct hash_field changed = item.field;
+        struct slice meta; /* may stay in the old item: gaining or losing a deadline makes a new one */
         changed.deadline_ms = deadline_ms;
-        error = root_replace(&root, hash->slab, slot, &changed);
+        error = root_replace(&root, hash->slab, slot, &changed, meta_of(hash->slab, &changed, &meta));
     }
     hash_root_store(hash, &root);
     return error;
@@ -355,6 +404,22 @@ int hash_set_deadline(struct value *hash, const struct hash_config *config, stru
     if (error == VALUE_OK && has && visible == HASH_VISIBLE_LISTPACK)
         hash_tag_put(hash, hash_form(hash), HASH_VISIBLE_LISTPACKEX);
     return error;
+}
+
+int hash_set_meta(struct value *hash, const struct hash_config *config, struct slice field, struct slice meta)
+{
+    struct hash_field stored;
+    CHECK(hash->slab->has_meta && meta.len <= META_MAX);
+    CHECK(hash_find(hash, field, &stored));
+    struct slice old = meta_after(stored.value);
+    if (meta.len == old.len) {
+        meta_overwrite(stored.value, meta);
+        return VALUE_OK;
+    }
+    if (hash_form(hash) == HASH_TABLE) return table_set(hash, &stored, &meta);
+    if (meta.len > old.len && hash->len + meta.len - old.len > packed_len_max(hash, hash->bytes[1]))
+        return convert_to_table(hash, config, &stored, &meta);
+    return packed_replace(hash, packed_offset_after(hash, stored.value), meta) ? VALUE_OK : VALUE_NO_MEMORY;
 }
 
 bool hash_remove(struct value *hash, struct slice field)

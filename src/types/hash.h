@@ -10,6 +10,14 @@
  * moves down this list. The encoding that OBJECT ENCODING shows ("listpack", "listpackex", "hashtable") is a
  * field of its own in the tag and follows Redis's rules and thresholds; it never goes back either.
  *
+ * In a slab with `has_meta`, each field's metadata (types/meta.h) directly follows its value:
+ *
+ *     PAIRS    | tag | count | field | value | metadata | ... |
+ *     TRIPLES  | tag | count | field | value | metadata | deadline | ... |
+ *     item     [flags][lengths][deadline, place][field][value][metadata length][metadata]
+ *
+ * The packed forms may then be 9 bytes longer for each field (packed_len_max).
+ *
  * The hash knows no clock: a field whose deadline has passed is there like any other until hash_expire takes
  * it out; readers compare deadline_ms with their time (hash_field_is_due).
  *
@@ -68,6 +76,11 @@ int hash_set(struct value *hash, const struct hash_config *config, struct slice 
 /* Gives a field that is there a deadline, or takes it away (HASH_NO_DEADLINE: never fails). */
 int hash_set_deadline(struct value *hash, const struct hash_config *config, struct slice field,
                       int64_t deadline_ms);
+/* Replaces the metadata of an existing field; only with `has_meta`. `meta` has at most META_MAX bytes and
+ * must not point into the hash; `field` may. Only longer metadata can fail, and the same length moves
+ * nothing. */
+int hash_set_meta(struct value *hash, const struct hash_config *config, struct slice field,
+                  struct slice meta);
 bool hash_remove(struct value *hash, struct slice field);
 
 /* The earliest deadline of any field; INT64_MAX: none has one. O(1) in the TABLE form. */

@@ -62,7 +62,7 @@ static inline int64_t hash_deadline_get(const uint8_t *at)
 
 static inline uint32_t hash_stride(const struct value *hash)
 {
-    return hash_form(hash) == HASH_TRIPLES ? 3 : 2;
+    return (hash_form(hash) == HASH_TRIPLES ? 3U : 2U) + hash->slab->has_meta;
 }
 /* Reads the field at *at and moves on; false at the end. */
 static inline bool hash_packed_next(const struct value *hash, uint32_t *at, struct hash_field *out)
@@ -70,6 +70,7 @@ static inline bool hash_packed_next(const struct value *hash, uint32_t *at, stru
     struct slice deadline;
     if (!packed_next(hash, at, &out->field)) return false;
     *at = packed_read(hash->bytes, *at, &out->value);
+    if (UNLIKELY(hash->slab->has_meta)) *at += (uint32_t)meta_size(meta_after(out->value).len);
     out->deadline_ms = HASH_NO_DEADLINE;
     if (hash_form(hash) != HASH_TRIPLES) return true;
     *at = packed_read(hash->bytes, *at, &deadline);
@@ -110,6 +111,7 @@ static inline void hash_item_read(const struct slab *slab, slab_handle handle, s
     out->field.field = (struct slice){(const char *)at, field_len};
     out->field.value = (struct slice){(const char *)at + field_len, value_len};
     out->size = (size_t)(at - begin) + field_len + value_len;
+    if (UNLIKELY(slab->has_meta)) out->size += meta_size(meta_after(out->field.value).len);
 }
 
 /* The name only: what hashing and comparing need. */

@@ -209,6 +209,7 @@ void hash_verify(const struct value *hash)
     hash_iter_begin(&iter, hash);
     for (; hash_iter_next(&iter, &field); count++) {
         CHECK(hash_find(hash, field.field, &found) && found.field.ptr == field.field.ptr);
+        CHECK(!hash->slab->has_meta || meta_after(field.value).len <= META_MAX);
         CHECK(slice_equal(field.value, found.value) && field.deadline_ms == found.deadline_ms);
         if (field.deadline_ms != HASH_NO_DEADLINE && field.deadline_ms < earliest_ms)
             earliest_ms = field.deadline_ms;
@@ -217,5 +218,5 @@ void hash_verify(const struct value *hash)
     if (hash_form(hash) == HASH_TABLE)
         verify_table(hash);
     else
-        CHECK(count <= LIMIT(packed_count) && hash->len <= VALUE_PACKED_MAX);
+        CHECK(count <= LIMIT(packed_count) && hash->len <= packed_len_max(hash, LIMIT(packed_count)));
 }

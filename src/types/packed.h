@@ -5,7 +5,8 @@
  *
  * An entry is named by its offset in the area; value.len is the end. The area's length is exact, there is no
  * slack and no count (a type keeps one in its header if it wants it). A pair or a triple (field and value,
- * member and score) is that many entries in a row: `stride`.
+ * member and score) is that many entries in a row: `stride`. An element's metadata (types/meta.h) has the
+ * layout of an entry, so it counts as one more.
  *
  * Cost: a look-up reads a length per entry and compares bytes only where lengths agree, ~1 ns an entry;
  * insertion and deletion move the tail (a blob is about VALUE_PACKED_MAX bytes at most). Offsets and entries
@@ -18,9 +19,28 @@
 
 #include "base/check.h"
 #include "base/varint.h"
+#include "types/meta.h"
 #include "types/value.h"
 
 #define PACKED_NONE UINT32_MAX
+
+/* The longest area that packed_len_max() allows, for the size of arrays. */
+#define PACKED_LEN_MOST (LIMIT_MOST(packed_bytes) + LIMIT_MOST(packed_count) * (1 + META_FRESH))
+
+/* How long the packed area of a hash or set with `count` elements may get. Metadata of the usual length comes
+ * on top, so that the value becomes a table, and loses its order, at the same point as without metadata. */
+static inline uint32_t packed_len_max(const struct value *value, uint32_t count)
+{
+    if (UNLIKELY(value->slab->has_meta)) return VALUE_PACKED_MAX + count * (uint32_t)meta_size(META_FRESH);
+    return VALUE_PACKED_MAX;
+}
+
+/* The metadata of a new hash field or set member. */
+static inline struct slice packed_fresh_meta(void)
+{
+    static const char zeros[META_FRESH];
+    return (struct slice){zeros, META_FRESH};
+}
 
 /* The bytes an entry of `len` bytes takes. */
 static inline uint32_t packed_entry_size(size_t len)
@@ -53,6 +73,12 @@ static inline struct slice packed_at(const struct value *value, uint32_t at)
     DCHECK(at < value->len);
     packed_read(value->bytes, at, &entry);
     return entry;
+}
+
+/* The offset behind an entry that was read from this area. */
+static inline uint32_t packed_offset_after(const struct value *value, struct slice entry)
+{
+    return (uint32_t)((const uint8_t *)entry.ptr + entry.len - value->bytes);
 }
 
 /* The offset `entries` further on; value->len when it ends before. */

@@ -9,6 +9,15 @@
  * shows ("intset", "listpack", "hashtable") is a field of its own in the tag and follows Redis's rules and
  * thresholds exactly; it never goes back either.
  *
+ * In a slab with `has_meta`, each member's metadata (types/meta.h) directly follows it:
+ *
+ *     PACKED  | tag | count | member | metadata | ... |     may be 9 bytes longer for each member
+ *     item    [varint length][bytes][metadata length][metadata]
+ *
+ * INTS is not used there, because every member has to be stored as text. Instead, a bit in the tag marks a
+ * set that has only ever held integers. PACKED stores such a set in ascending order, and the iterator sorts a
+ * TABLE of up to SET_SORTED_MAX members when it begins.
+ *
  * A fresh area is SET_EMPTY_AREA zero bytes. Slices handed out live until the next change of the set or its
  * item, or as long as the caller's scratch space; slices given to a mutator must not point into the set. At
  * most 2^32 - 1 members. Mutators return VALUE_OK or VALUE_NO_MEMORY (then nothing has changed); removing
@@ -22,7 +31,8 @@
 #include "types/value.h"
 
 #define SET_EMPTY_AREA 1u
-#define SET_SCRATCH    20 /* bytes of scratch: an integer member's text */
+#define SET_SCRATCH    20   /* bytes of scratch: an integer member's text */
+#define SET_SORTED_MAX 512U /* the default of set-max-intset-entries */
 
 struct set_config {
     uint64_t intset_entries_max, listpack_entries_max, listpack_value_max;
@@ -32,12 +42,18 @@ struct set_config {
 
 uint64_t set_count(const struct value *set);
 bool set_has(const struct value *set, struct slice member);
+/* The set's own copy of a member, for meta_after(); only with `has_meta`. False if it is not a member. */
+bool set_find(const struct value *set, struct slice member, struct slice *stored);
 
 /* Redis looks at the encoding once before it adds up to `hint` members at once, the first of which is
  * `first`. */
 void set_prepare(struct value *set, const struct set_config *config, struct slice first, uint64_t hint);
 /* *added: it was not there. */
 int set_add(struct value *set, const struct set_config *config, struct slice member, bool *added);
+/* Replaces the metadata of an existing member; only with `has_meta`. `meta` has at most META_MAX bytes and
+ * must not point into the set; `member` may. Only longer metadata can fail, and the same length moves
+ * nothing. */
+int set_set_meta(struct value *set, const struct set_config *config, struct slice member, struct slice meta);
 bool set_remove(struct value *set, struct slice member);
 
 /* A member, each equally likely; the set is not empty. */
@@ -54,7 +70,9 @@ struct set_iter {
     const struct value *set;
     struct table_iter table;
     uint32_t at;
+    uint32_t sorted_count; /* TABLE: if not 0, the members come from `sorted` */
     char scratch[SET_SCRATCH];
+    slab_handle sorted[SET_SORTED_MAX];
 };
 void set_iter_begin(struct set_iter *iter, const struct value *set);
 bool set_iter_next(struct set_iter *iter, struct slice *member);

@@ -1,6 +1,8 @@
 /* Sets: what reads. See set.h. */
 #include "types/set_form.h"
 
+#include <stdlib.h>
+
 #include "base/hash.h"
 #include "base/number.h"
 
@@ -50,12 +52,27 @@ bool set_has(const struct value *set, struct slice member)
     struct set_root root;
     switch (set_form(set)) {
     case SET_INTS: return number_parse_i64(member.ptr, member.len, &value) && ints_find(set, value, &index);
-    case SET_PACKED: return packed_find(set, SET_HEADER, 1, member) != PACKED_NONE;
+    case SET_PACKED: return packed_find(set, SET_HEADER, set_stride(set), member) != PACKED_NONE;
     case SET_TABLE:
         root = set_root_load(set);
         return set_find_slot(&root, set->slab, member, set_member_hash(member, root.hash_seed)) != NULL;
     default: return false;
     }
+}
+
+/* set_verify also calls this without metadata, in the forms that store text. */
+bool set_find(const struct value *set, struct slice member, struct slice *stored)
+{
+    if (set_form(set) == SET_EMPTY) return false;
+    if (set_form(set) == SET_PACKED) {
+        uint32_t at = packed_find(set, SET_HEADER, set_stride(set), member);
+        return at != PACKED_NONE && packed_next(set, &at, stored);
+    }
+    CHECK(set_form(set) == SET_TABLE);
+    struct set_root root = set_root_load(set);
+    slab_handle *slot = set_find_slot(&root, set->slab, member, set_member_hash(member, root.hash_seed));
+    if (slot) *stored = set_item_member(set->slab, *slot);
+    return slot != NULL;
 }
 
 static struct slice int_text(const struct value *set, uint32_t index, char *scratch)
@@ -69,7 +86,8 @@ struct slice set_random(const struct value *set, struct prng *prng, char *scratc
     switch (set_form(set)) {
     case SET_INTS: return int_text(set, (uint32_t)prng_below(prng, ints_count(set)), scratch);
     case SET_PACKED:
-        return packed_at(set, packed_skip(set, SET_HEADER, (uint32_t)prng_below(prng, set->bytes[1])));
+        return packed_at(
+            set, packed_skip(set, SET_HEADER, (uint32_t)prng_below(prng, set->bytes[1]) * set_stride(set)));
     default:
         root = set_root_load(set);
         CHECK(set_form(set) == SET_TABLE && root.table.count > 0);
@@ -79,6 +97,31 @@ struct slice set_random(const struct value *set, struct prng *prng, char *scratc
 
 /* ---- walking ---- */
 
+struct integer_item {
+    int64_t value;
+    slab_handle item;
+};
+
+static int compare_integer_items(const void *left, const void *right)
+{
+    const struct integer_item *a = left;
+    const struct integer_item *b = right;
+    return (a->value > b->value) - (a->value < b->value);
+}
+
+/* Fills `sorted` from a table of integers. Not inlined, to keep the array out of the caller's frame. */
+__attribute__((noinline)) static void iter_sort(struct set_iter *iter)
+{
+    struct integer_item items[SET_SORTED_MAX];
+    uint32_t count = 0;
+    for (slab_handle item; (item = table_iter_next(&iter->table)) != 0;)
+        items[count++] =
+            (struct integer_item){set_member_integer(set_item_member(iter->set->slab, item)), item};
+    qsort(items, count, sizeof(items[0]), compare_integer_items);
+    for (uint32_t i = 0; i < count; i++) iter->sorted[i] = items[i].item;
+    iter->sorted_count = count;
+}
+
 void set_iter_begin(struct set_iter *iter, const struct value *set)
 {
     iter->set = set;
@@ -87,6 +130,10 @@ void set_iter_begin(struct set_iter *iter, const struct value *set)
     if (set_form(set) == SET_TABLE) {
         struct set_root root = set_root_load(set);
         table_iter_begin(&iter->table, &root.table, set->slab);
+        iter->sorted_count = 0;
+        if (UNLIKELY(set_has_only_integers(set)) && root.table.count > 0 &&
+            root.table.count <= SET_SORTED_MAX)
+            iter_sort(iter);
     }
 }
 
@@ -99,9 +146,12 @@ bool set_iter_next(struct set_iter *iter, struct slice *member)
         if (iter->at >= ints_count(set)) return false;
         *member = int_text(set, iter->at++, iter->scratch);
         return true;
-    case SET_PACKED: return packed_next(set, &iter->at, member);
+    case SET_PACKED: return set_packed_next(set, &iter->at, member);
     case SET_TABLE:
-        item = table_iter_next(&iter->table);
+        if (UNLIKELY(iter->sorted_count > 0))
+            item = iter->at < iter->sorted_count ? iter->sorted[iter->at++] : 0;
+        else
+            item = table_iter_next(&iter->table);
         if (item) *member = set_item_member(set->slab, item);
         return item != 0;
     default: return false;
@@ -163,14 +213,9 @@ uint64_t set_memory(const struct value *set)
 /* Is this member, which an iteration has shown, the one that a look-up finds? Not if it were there twice. */
 static bool is_found(const struct value *set, struct slice member)
 {
-    if (set_form(set) == SET_PACKED) {
-        uint32_t at = packed_find(set, SET_HEADER, 1, member);
-        return at != PACKED_NONE && packed_at(set, at).ptr == member.ptr;
-    }
-    if (set_form(set) != SET_TABLE) return set_has(set, member); /* integers ascend */
-    struct set_root root = set_root_load(set);
-    slab_handle *slot = set_find_slot(&root, set->slab, member, set_member_hash(member, root.hash_seed));
-    return slot && set_item_member(set->slab, *slot).ptr == member.ptr;
+    struct slice stored;
+    if (set_form(set) == SET_INTS) return set_has(set, member); /* integers ascend */
+    return set_find(set, member, &stored) && stored.ptr == member.ptr;
 }
 
 void set_verify(const struct value *set)
@@ -179,12 +224,18 @@ void set_verify(const struct value *set)
     struct slice member;
     uint64_t count = 0, item_bytes = 0;
     int64_t before = 0, value;
+    bool has_meta = set->slab->has_meta;
+    bool ascends =
+        set_form(set) == SET_INTS || (set_has_only_integers(set) && set_count(set) <= SET_SORTED_MAX);
+    CHECK(has_meta ? set_form(set) != SET_INTS : !set_has_only_integers(set));
     set_iter_begin(&iter, set);
     while (set_iter_next(&iter, &member)) {
         count++;
         CHECK(is_found(set, member));
-        item_bytes += slab_rounded(set_item_size(member));
-        if (set_form(set) != SET_INTS) continue;
+        CHECK(!has_meta || meta_after(member).len <= META_MAX);
+        item_bytes +=
+            slab_rounded(set_item_size(member) + (has_meta ? meta_size(meta_after(member).len) : 0));
+        if (!ascends) continue;
         CHECK(number_parse_i64(member.ptr, member.len, &value) && (count == 1 || value > before));
         before = value;
     }
@@ -192,7 +243,8 @@ void set_verify(const struct value *set)
     CHECK(count == 0 || set_visible(set) != SET_VISIBLE_NONE);
     if (set_form(set) == SET_INTS)
         CHECK(set->len == INTS_HEADER + count * set->bytes[1] && set->len <= LIMIT(set_ints));
-    if (set_form(set) == SET_PACKED) CHECK(count <= LIMIT(packed_count) && set->len <= VALUE_PACKED_MAX);
+    if (set_form(set) == SET_PACKED)
+        CHECK(count <= LIMIT(packed_count) && set->len <= packed_len_max(set, LIMIT(packed_count)));
     if (set_form(set) != SET_TABLE) return;
     struct set_root root = set_root_load(set);
     struct set_context context = {set->slab, root.hash_seed};

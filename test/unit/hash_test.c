@@ -8,6 +8,7 @@
 
 #include "copy_steps.h"
 #include "drawn_limits.h"
+#include "element_meta.h"
 #include "value_fixture.h"
 #include "types/hash.h"
 
@@ -21,11 +22,13 @@ struct twin_field {
     char field[TEXT_MAX], value[TEXT_MAX];
     size_t field_len, value_len;
     int64_t deadline_ms;
+    struct element_meta meta;
 };
 struct twin {
     struct twin_field fields[TWIN_MAX];
     int count;
     const char *encoding;
+    bool has_meta;
 };
 
 static int twin_find(const struct twin *twin, struct slice field)
@@ -43,7 +46,10 @@ static void twin_set(struct twin *twin, const struct hash_config *c, struct slic
     int at = twin_find(twin, field);
     if (deadline_ms == HASH_KEEP_DEADLINE)
         deadline_ms = at >= 0 ? twin->fields[at].deadline_ms : HASH_NO_DEADLINE;
-    if (at < 0) at = twin->count++;
+    if (at < 0) {
+        at = twin->count++;
+        twin->fields[at].meta = ELEMENT_META_FRESH;
+    }
     struct twin_field *to = &twin->fields[at];
     memcpy(to->field, field.ptr, to->field_len = field.len);
     memcpy(to->value, value.ptr, to->value_len = value.len);
@@ -67,6 +73,7 @@ static void check_field(const struct twin *twin, const struct hash_field *field)
     assert_int_equal(field->value.len, twin->fields[at].value_len);
     assert_memory_equal(field->value.ptr, twin->fields[at].value, field->value.len);
     assert_true(field->deadline_ms == twin->fields[at].deadline_ms);
+    if (twin->has_meta) assert_true(element_meta_is_after(field->value, &twin->fields[at].meta));
 }
 
 static void check_equal(const struct value *hash, const struct twin *twin)
@@ -112,6 +119,7 @@ static void check_copy(const struct value *hash, const struct twin *twin, struct
     struct slab other;
     struct fixture_value copy;
     assert_int_equal(slab_init(&other, &map_memory, 64u << 20), 0);
+    other.has_meta = twin->has_meta;
     fixture_value_init(&copy, &other, HASH_EMPTY_AREA);
     if (prng_below(prng, 2)) {
         slab_inject_failure(&other, 1 + prng_below(prng, 30), false);
@@ -221,6 +229,26 @@ static void step_deadline(struct run *r, struct slice field)
         r->twin.encoding = "listpackex";
 }
 
+static void step_meta(struct run *r)
+{
+    struct hash_field before, after;
+    struct twin_field *model = &r->twin.fields[prng_below(&r->prng, (uint64_t)r->twin.count)];
+    struct slice field = {model->field, model->field_len};
+    struct element_meta meta = element_meta_draw(&r->prng);
+    assert_true(hash_find(&r->hash.value, field, &before));
+    struct slice name = prng_below(&r->prng, 2) ? field : before.field;
+    int error = hash_set_meta(&r->hash.value, r->config, name, element_meta_slice(&meta));
+    assert_true(hash_find(&r->hash.value, field, &after));
+    if (error != VALUE_OK || meta.len == model->meta.len) assert_ptr_equal(after.value.ptr, before.value.ptr);
+    if (error == VALUE_OK) {
+        model->meta = meta;
+    } else {
+        assert_true(meta.len > model->meta.len);
+        r->failures++;
+    }
+    check_field(&r->twin, &after);
+}
+
 static void step_expire(struct run *r)
 {
     r->now_ms += (int64_t)prng_below(&r->prng, 300);
@@ -231,7 +259,8 @@ static void step_expire(struct run *r)
     assert_int_equal(done, due < most ? due : most);
 }
 
-static void model_run(uint64_t seed, int style, const struct hash_config *config, int steps, uint32_t variety)
+static void model_run(bool has_meta, uint64_t seed, int style, const struct hash_config *config, int steps,
+                      uint32_t variety)
 {
     static struct run run;
     struct run *r = &run;
@@ -243,6 +272,7 @@ static void model_run(uint64_t seed, int style, const struct hash_config *config
     r->twin.encoding = "listpack";
     prng_seed(&r->prng, seed);
     assert_int_equal(slab_init(&r->slab, &map_memory, 256u << 20), 0);
+    r->slab.has_meta = r->twin.has_meta = has_meta;
     fixture_value_init(&r->hash, &r->slab, HASH_EMPTY_AREA);
     uint32_t growth = 0;
     for (int step = 0; step < steps; step++) {
@@ -256,7 +286,9 @@ static void model_run(uint64_t seed, int style, const struct hash_config *config
         if (prng_below(&r->prng, 4) == 0) slab_inject_failure(&r->slab, 1 + prng_below(&r->prng, 40), false);
         if (prng_below(&r->prng, 8) == 0) r->hash.fail_resize = 1 + (int)prng_below(&r->prng, 2);
         uint64_t dice = prng_below(&r->prng, 10);
-        if (dice < 3 + growth * 2 && r->twin.count < TWIN_MAX)
+        if (has_meta && r->twin.count && prng_below(&r->prng, 5) == 0)
+            step_meta(r);
+        else if (dice < 3 + growth * 2 && r->twin.count < TWIN_MAX)
             step_set(r, field);
         else if (dice < 8)
             step_deadline(r, field);
@@ -273,6 +305,7 @@ static void model_run(uint64_t seed, int style, const struct hash_config *config
             hash_random(&r->hash.value, &r->prng, &found);
             check_field(&r->twin, &found);
         }
+        if (step % 500 == 499) compact_in_steps(hash_compact_some, &r->hash.value);
         if (step % 100 == 99 || step < 50) check_equal(&r->hash.value, &r->twin);
         if (step % 1000 == 999) check_scan(&r->hash.value, &r->twin);
         if (step % 500 == 499) check_copy(&r->hash.value, &r->twin, &r->prng);
@@ -294,20 +327,68 @@ static void model_run(uint64_t seed, int style, const struct hash_config *config
 
 static const struct hash_config redis_defaults = {512, 64, 0x1234, 128};
 
-static void model(void **unused)
+static void model_runs(bool has_meta)
 {
     struct hash_config odd = {5, 10, 77, 9}, wide = {100000, 1000, 5, 128}, none = {0, 0, 0, 128};
     for (int style = 0; style < 4; style++) {
         for (uint64_t seed = 1; seed <= (LIMITS_ROUNDS > 1 ? LIMITS_ROUNDS : 2); seed++) {
+            /* With metadata, each round with drawn limits runs two of the styles. */
+            if (has_meta && LIMITS_ROUNDS > 1 && (seed + (uint64_t)style / 2) % 2) continue;
             limits_round((unsigned)seed - 1, 1);
-            model_run(seed, style, &redis_defaults, 8000, 1200);
-            model_run(seed, style, &redis_defaults, 8000, 100);
-            model_run(seed, style, &odd, 4000, 30);
-            model_run(seed, style, &wide, 6000, 2000);
-            model_run(seed, style, &none, 2000, 20);
+            model_run(has_meta, seed, style, &redis_defaults, 8000, 1200);
+            model_run(has_meta, seed, style, &redis_defaults, 8000, 100);
+            model_run(has_meta, seed, style, &odd, 4000, 30);
+            model_run(has_meta, seed, style, &wide, 6000, 2000);
+            model_run(has_meta, seed, style, &none, 2000, 20);
         }
     }
     limits_round(0, 1);
+}
+
+static void model(void **unused)
+{
+    model_runs(false);
+}
+
+static void model_with_meta(void **unused)
+{
+    model_runs(true);
+}
+
+/* With metadata of the usual length a hash becomes a table at the same field as without, and has the same
+ * order. */
+static void meta_keeps_the_order(void **unused)
+{
+    struct slab slabs[2];
+    struct fixture_value hashes[2];
+    struct hash_iter iters[2];
+    struct hash_field fields[2];
+    char text[64];
+    bool created;
+    for (int k = 0; k < 2; k++) assert_int_equal(slab_init(&slabs[k], &map_memory, 1u << 24), 0);
+    slabs[1].has_meta = true;
+    for (int width = 1; width < 30; width++) {
+        for (int k = 0; k < 2; k++) fixture_value_init(&hashes[k], &slabs[k], HASH_EMPTY_AREA);
+        for (int i = 0; i < 140; i++) {
+            struct slice field = {text, (size_t)snprintf(text, sizeof text, "%0*d", width, i * 37 % 131)};
+            int64_t deadline_ms = i == 4 * width ? 5000 : HASH_NO_DEADLINE;
+            for (int k = 0; k < 2; k++) {
+                assert_int_equal(
+                    hash_set(&hashes[k].value, &redis_defaults, field, field, deadline_ms, &created),
+                    VALUE_OK);
+                hash_iter_begin(&iters[k], &hashes[k].value);
+            }
+            assert_int_equal(hash_is_table(&hashes[0].value), hash_is_table(&hashes[1].value));
+            while (hash_iter_next(&iters[0], &fields[0]))
+                assert_true(hash_iter_next(&iters[1], &fields[1]) &&
+                            slice_equal(fields[0].field, fields[1].field));
+        }
+        for (int k = 0; k < 2; k++) {
+            hash_free(&hashes[k].value);
+            fixture_value_done(&hashes[k]);
+        }
+    }
+    for (int k = 0; k < 2; k++) slab_destroy(&slabs[k]);
 }
 
 /* A value of 128 bytes or more has a longer length in front: the name moves within the item, and the field
@@ -367,6 +448,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(model),
+        cmocka_unit_test(model_with_meta),
+        cmocka_unit_test(meta_keeps_the_order),
         cmocka_unit_test(values_over_the_length_border),
         cmocka_unit_test(cost_of_a_million),
     };

@@ -8,6 +8,7 @@
 
 #include "copy_steps.h"
 #include "drawn_limits.h"
+#include "element_meta.h"
 #include "value_fixture.h"
 #include "base/number.h"
 #include "types/set.h"
@@ -21,8 +22,10 @@ enum { TWIN_MAX = 4000 };
 struct twin {
     char *members[TWIN_MAX];
     size_t lens[TWIN_MAX];
+    struct element_meta metas[TWIN_MAX];
     int count;
     const char *encoding;
+    bool has_meta;
 };
 
 static int twin_find(const struct twin *twin, struct slice member)
@@ -77,6 +80,7 @@ static bool twin_add(struct twin *twin, const struct set_config *c, struct slice
     }
     twin->members[twin->count] = malloc(member.len + 1);
     memcpy(twin->members[twin->count], member.ptr, member.len);
+    twin->metas[twin->count] = ELEMENT_META_FRESH;
     twin->lens[twin->count++] = member.len;
     return true;
 }
@@ -86,9 +90,19 @@ static void twin_remove(struct twin *twin, int index)
     free(twin->members[index]);
     twin->members[index] = twin->members[--twin->count];
     twin->lens[index] = twin->lens[twin->count];
+    twin->metas[index] = twin->metas[twin->count];
 }
 
 /* ---- comparison ---- */
+
+/* Checks a member that the set has handed out, and returns its index in the twin. */
+static int check_member(const struct twin *twin, struct slice member)
+{
+    int index = twin_find(twin, member);
+    assert_true(index >= 0);
+    if (twin->has_meta) assert_true(element_meta_is_after(member, &twin->metas[index]));
+    return index;
+}
 
 static void check_equal(const struct value *set, const struct twin *twin)
 {
@@ -98,7 +112,7 @@ static void check_equal(const struct value *set, const struct twin *twin)
     set_verify(set);
     assert_int_equal(set_count(set), twin->count);
     set_iter_begin(&iter, set);
-    for (; set_iter_next(&iter, &member); count++) assert_true(twin_find(twin, member) >= 0);
+    for (; set_iter_next(&iter, &member); count++) check_member(twin, member);
     assert_int_equal(count, twin->count);
     if (twin->count) assert_string_equal(set_encoding(set), twin->encoding);
 }
@@ -124,9 +138,7 @@ struct seen {
 static void see(void *context, struct slice member)
 {
     struct seen *seen = context;
-    int index = twin_find(seen->twin, member);
-    assert_true(index >= 0);
-    seen->times[index]++;
+    seen->times[check_member(seen->twin, member)]++;
 }
 
 static void check_scan(const struct value *set, const struct twin *twin)
@@ -145,6 +157,7 @@ static void check_copy(const struct value *set, const struct twin *twin, struct 
     struct slab other;
     struct fixture_value copy;
     assert_int_equal(slab_init(&other, &map_memory, 64u << 20), 0);
+    other.has_meta = twin->has_meta;
     fixture_value_init(&copy, &other, SET_EMPTY_AREA);
     if (prng_below(prng, 2)) {
         slab_inject_failure(&other, 1 + prng_below(prng, 20), false);
@@ -161,7 +174,32 @@ static void check_copy(const struct value *set, const struct twin *twin, struct 
     slab_destroy(&other);
 }
 
-static void model_run(uint64_t seed, int style, const struct set_config *config, int steps, int most)
+/* Gives a random member other metadata while memory may fail. True if it failed. */
+static bool step_meta(struct fixture_value *set, struct twin *twin, const struct set_config *config,
+                      struct prng *prng)
+{
+    int index = (int)prng_below(prng, (uint64_t)twin->count);
+    struct slice member = {twin->members[index], twin->lens[index]}, before, after;
+    struct element_meta meta = element_meta_draw(prng);
+    assert_true(set_find(&set->value, member, &before));
+    if (prng_below(prng, 4) == 0) slab_inject_failure(set->value.slab, 1 + prng_below(prng, 10), false);
+    set->fail_resize = prng_below(prng, 10) == 0;
+    int error =
+        set_set_meta(&set->value, config, prng_below(prng, 2) ? member : before, element_meta_slice(&meta));
+    slab_inject_failure(set->value.slab, 0, false);
+    set->fail_resize = 0;
+    assert_true(set_find(&set->value, member, &after));
+    if (error != VALUE_OK || meta.len == twin->metas[index].len) assert_ptr_equal(after.ptr, before.ptr);
+    if (error == VALUE_OK)
+        twin->metas[index] = meta;
+    else
+        assert_true(meta.len > twin->metas[index].len);
+    check_member(twin, after);
+    return error != VALUE_OK;
+}
+
+static void model_run(bool has_meta, uint64_t seed, int style, const struct set_config *config, int steps,
+                      int most)
 {
     struct slab slab;
     struct prng prng;
@@ -172,12 +210,18 @@ static void model_run(uint64_t seed, int style, const struct set_config *config,
     memset(&twin, 0, sizeof(twin));
     prng_seed(&prng, seed);
     assert_int_equal(slab_init(&slab, &map_memory, 256u << 20), 0);
+    slab.has_meta = twin.has_meta = has_meta;
     fixture_value_init(&set, &slab, SET_EMPTY_AREA);
     for (int step = 0; step < steps; step++) {
         if (step % 500 == 0) target = (int)prng_below(&prng, (uint64_t)most);
         struct slice member = random_member(&prng, text, style);
         bool want = prng_below(&prng, 100) < (twin.count < target ? 80u : 20u), added;
         assert_int_equal(set_has(&set.value, member), twin_find(&twin, member) >= 0);
+        if (has_meta) {
+            struct slice stored;
+            assert_int_equal(set_find(&set.value, member, &stored), twin_find(&twin, member) >= 0);
+            if (twin.count && prng_below(&prng, 4) == 0) failures += step_meta(&set, &twin, config, &prng);
+        }
         if (want && twin.count < TWIN_MAX) {
             if (prng_below(&prng, 200) == 0) {
                 uint64_t hint = prng_below(&prng, 300);
@@ -204,8 +248,9 @@ static void model_run(uint64_t seed, int style, const struct set_config *config,
         }
         if (twin.count) {
             char scratch[SET_SCRATCH];
-            assert_true(twin_find(&twin, set_random(&set.value, &prng, scratch)) >= 0);
+            check_member(&twin, set_random(&set.value, &prng, scratch));
         }
+        if (step % 500 == 499) compact_in_steps(set_compact_some, &set.value);
         if (step % 100 == 99 || step < 50) check_equal(&set.value, &twin);
         if (step % 1000 == 999) check_scan(&set.value, &twin);
         if (step % 500 == 499) check_copy(&set.value, &twin, &prng);
@@ -228,23 +273,78 @@ static void model_run(uint64_t seed, int style, const struct set_config *config,
 
 static const struct set_config redis_defaults = {512, 128, 64, 0x1234, 128};
 
-static void model(void **unused)
+static void model_runs(bool has_meta)
 {
     struct set_config odd = {20, 5, 10, 77, 9}, wide = {100000, 100000, 1000, 5, 128},
                       none = {0, 0, 0, 0, 128},
                       narrow = {512, 128, 3, 9, 128}; /* integers that are too long for a listpack */
     for (int style = 0; style < 4; style++) {
         for (uint64_t seed = 1; seed <= (LIMITS_ROUNDS > 1 ? LIMITS_ROUNDS : 2); seed++) {
+            /* With metadata, each round with drawn limits runs two of the styles. */
+            if (has_meta && LIMITS_ROUNDS > 1 && (seed + (uint64_t)style / 2) % 2) continue;
             limits_round((unsigned)seed - 1, 1);
-            model_run(seed, style, &redis_defaults, 8000, 900);
-            model_run(seed, style, &redis_defaults, 8000, 160);
-            model_run(seed, style, &odd, 4000, 40);
-            model_run(seed, style, &wide, 6000, 1500);
-            model_run(seed, style, &none, 2000, 20);
-            model_run(seed, style, &narrow, 4000, 60);
+            model_run(has_meta, seed, style, &redis_defaults, 8000, 900);
+            model_run(has_meta, seed, style, &redis_defaults, 8000, 160);
+            model_run(has_meta, seed, style, &odd, 4000, 40);
+            model_run(has_meta, seed, style, &wide, 6000, 1500);
+            model_run(has_meta, seed, style, &none, 2000, 20);
+            model_run(has_meta, seed, style, &narrow, 4000, 60);
         }
     }
     limits_round(0, 1);
+}
+
+static void model(void **unused)
+{
+    model_runs(false);
+}
+
+static void model_with_meta(void **unused)
+{
+    model_runs(true);
+}
+
+/* Sets of `integers` integers, then some texts: while clients see an intset or a listpack, metadata changes
+ * neither the encoding nor the order. */
+static void check_same_order(struct slab slabs[2], int integers, struct prng *prng)
+{
+    struct fixture_value sets[2];
+    struct set_iter iters[2];
+    struct slice members[2];
+    char text[64];
+    bool added;
+    for (int k = 0; k < 2; k++) fixture_value_init(&sets[k], &slabs[k], SET_EMPTY_AREA);
+    for (int i = 0; i < integers + 100; i++) {
+        int value = (int)prng_below(prng, 2000000) - 1000000;
+        bool is_text = i >= integers && (i - integers) % 4 != 3;
+        struct slice member = {text,
+                               (size_t)snprintf(text, sizeof text, is_text ? "text:%024d" : "%d", value)};
+        for (int k = 0; k < 2; k++) {
+            assert_int_equal(set_add(&sets[k].value, &redis_defaults, member, &added), VALUE_OK);
+            set_iter_begin(&iters[k], &sets[k].value);
+        }
+        assert_string_equal(set_encoding(&sets[0].value), set_encoding(&sets[1].value));
+        if (set_is_hashtable(&sets[0].value)) break;
+        while (set_iter_next(&iters[0], &members[0]))
+            assert_true(set_iter_next(&iters[1], &members[1]) && slice_equal(members[0], members[1]));
+        assert_false(set_iter_next(&iters[1], &members[1]));
+    }
+    for (int k = 0; k < 2; k++) {
+        set_free(&sets[k].value);
+        fixture_value_done(&sets[k]);
+    }
+}
+
+static void meta_keeps_the_order(void **unused)
+{
+    static const int integers[] = {0, 1, 20, 100, 127, 128, 600};
+    struct slab slabs[2];
+    struct prng prng;
+    prng_seed(&prng, 5);
+    for (int k = 0; k < 2; k++) assert_int_equal(slab_init(&slabs[k], &map_memory, 1u << 24), 0);
+    slabs[1].has_meta = true;
+    for (size_t i = 0; i < ARRAY_LEN(integers); i++) check_same_order(slabs, integers[i], &prng);
+    for (int k = 0; k < 2; k++) slab_destroy(&slabs[k]);
 }
 
 /* Removing the very slice that set_random handed out. */
@@ -357,6 +457,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(model),
+        cmocka_unit_test(model_with_meta),
+        cmocka_unit_test(meta_keeps_the_order),
         cmocka_unit_test(pop),
         cmocka_unit_test(started_sets),
         cmocka_unit_test(longest_integer),

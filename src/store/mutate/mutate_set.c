@@ -4,6 +4,7 @@
 #include "base/mutant.h"
 #include "store/mutate/build.h"
 #include "store/internal.h"
+#include "types/meta.h"
 
 struct set_config mutate_set_config(const struct store_env *env)
 {
@@ -65,8 +66,13 @@ static bool build_kept(struct build *build, const struct value *set, const struc
     bool added, intset = strcmp(set_encoding(set), "intset") == 0;
     set_start(&build->value, intset);
     set_iter_begin(&iter, set);
-    for (uint64_t at = 0; set_iter_next(&iter, &member); at++)
-        if (is_kept(keep, at) && set_add(&build->value, config, member, &added) != VALUE_OK) return false;
+    for (uint64_t at = 0; set_iter_next(&iter, &member); at++) {
+        if (!is_kept(keep, at)) continue;
+        if (set_add(&build->value, config, member, &added) != VALUE_OK) return false;
+        if (UNLIKELY(set->slab->has_meta) &&
+            set_set_meta(&build->value, config, member, meta_after(member)) != VALUE_OK)
+            return false;
+    }
     return true;
 }
 
@@ -78,15 +84,15 @@ int mutate_set_keep(struct entry *entry, const uint8_t *keep)
     struct slice member;
     build_begin(&build, entry->partition, ITEM_SET, SET_EMPTY_AREA, set_free);
     bool built = build_kept(&build, &entry->value, &config, keep);
-    if (built && build.value.len > entry->value.len) {
-        CHECK(set_is_table(&entry->value)); /* whose root stands in front of the area, whatever its length */
-        built = entry->value.resize(&entry->value, build.value.len);
-    }
+    uint32_t old_len = entry->value.len;
+    if (built && build.value.len > old_len) built = entry->value.resize(&entry->value, build.value.len);
     if (!built) {
         build_drop(&build);
         return VALUE_NO_MEMORY;
     }
-    set_iter_begin(&iter, &entry->value);
+    struct value old = entry->value;
+    old.len = old_len; /* the area may have grown, and a small form ends where its area ends */
+    set_iter_begin(&iter, &old);
     for (uint64_t at = 0; set_iter_next(&iter, &member); at++)
         if (!is_kept(keep, at)) entry_emit(entry, RECORD_SET_REMOVE, &member, 1);
     if (!pending_take(entry)) set_free(&entry->value);
