@@ -39,6 +39,14 @@ static bool is_chunked(const struct value *list)
     return list->bytes[0] & TAG_CHUNKED;
 }
 
+/* The metadata of a new element; NULL in a slab without metadata. */
+static const struct slice *fresh_meta(const struct value *list)
+{
+    static const char zeros[META_FRESH_LIST];
+    static const struct slice fresh = {zeros, sizeof zeros};
+    return UNLIKELY(list->slab->has_meta) ? &fresh : NULL;
+}
+
 static struct large large_read(const struct value *list)
 {
     struct root root;
@@ -86,8 +94,9 @@ static void small_set_count(struct value *list, uint32_t count)
 static uint32_t small_offset(const struct value *list, uint32_t index)
 {
     uint32_t count = small_count(list);
-    const uint8_t *at = index <= count / 2 ? entry_skip(list->bytes + LIST_EMPTY_AREA, index)
-                                           : entry_skip_back(list->bytes + list->len, count - index);
+    const uint8_t *at = index <= count / 2
+                            ? entry_skip(list->bytes + LIST_EMPTY_AREA, index, list->slab->has_meta)
+                            : entry_skip_back(list->bytes + list->len, count - index);
     return (uint32_t)(at - list->bytes);
 }
 
@@ -115,7 +124,7 @@ static int become_large(struct value *list)
         handle = chunk_new(list->slab, cap < CHUNK_MAX ? cap : CHUNK_MAX, false);
         if (handle == 0) return VALUE_NO_MEMORY;
         struct chunk *chunk = chunk_at(list->slab, handle);
-        chunk_adopt(chunk, list->bytes + LIST_EMPTY_AREA, used, count);
+        chunk_adopt(chunk, list->bytes + LIST_EMPTY_AREA, used, count, list->slab->has_meta);
         large.tree = list_tree_single(list->slab, handle);
         large.lp = chunk->lp;
     }
@@ -170,7 +179,7 @@ struct slice list_get(const struct value *list, uint32_t index)
     struct large large = large_read(list);
     struct list_path path;
     list_tree_seek(&large.tree, list->slab, index, &path);
-    return chunk_get(chunk_at(list->slab, path.chunk), path.index);
+    return chunk_get(chunk_at(list->slab, path.chunk), path.index, list->slab->has_meta);
 }
 
 /* Sets the run to the path's chunk, the place to its entry path.index. */
@@ -180,14 +189,15 @@ static void iter_enter(struct list_iter *iter, bool at_end)
     iter->big = chunk_is_big(chunk);
     uint8_t *bytes = chunk_bytes(chunk);
     iter->begin = iter->big ? chunk->data : bytes + chunk->begin;
-    iter->end = iter->big ? chunk->data + chunk->len : bytes + chunk->end;
+    iter->end = bytes + (iter->big ? chunk_size(chunk, iter->has_meta) : chunk->end);
     iter->at = at_end ? iter->end : iter->begin;
 }
 
 void list_iter_seek(const struct value *list, uint32_t index, struct list_iter *iter)
 {
     CHECK(index <= list_count(list));
-    *iter = (struct list_iter){.slab = list->slab, .chunked = is_chunked(list)};
+    *iter =
+        (struct list_iter){.slab = list->slab, .chunked = is_chunked(list), .has_meta = list->slab->has_meta};
     if (!iter->chunked) {
         iter->begin = list->bytes + LIST_EMPTY_AREA;
         iter->end = list->bytes + list->len;
@@ -198,7 +208,12 @@ void list_iter_seek(const struct value *list, uint32_t index, struct list_iter *
     list_tree_seek(&large.tree, list->slab, index, &iter->path);
     struct chunk *chunk = chunk_at(list->slab, iter->path.chunk);
     iter_enter(iter, iter->path.index == chunk->count);
-    if (!iter->big) iter->at = chunk_bytes(chunk) + chunk_offset(chunk, iter->path.index);
+    if (!iter->big) iter->at = chunk_bytes(chunk) + chunk_offset(chunk, iter->path.index, iter->has_meta);
+}
+
+static struct slice iter_big_element(const struct list_iter *iter)
+{
+    return (struct slice){(const char *)iter->begin, chunk_at(iter->slab, iter->path.chunk)->len};
 }
 
 bool list_iter_next(struct list_iter *iter, struct slice *element)
@@ -208,10 +223,10 @@ bool list_iter_next(struct list_iter *iter, struct slice *element)
         iter_enter(iter, false);
     }
     if (UNLIKELY(iter->big)) {
-        *element = (struct slice){(const char *)iter->begin, (size_t)(iter->end - iter->begin)};
+        *element = iter_big_element(iter);
         iter->at = iter->end;
     } else {
-        iter->at = entry_read(iter->at, element);
+        iter->at = entry_next(iter->at, element, iter->has_meta);
     }
     return true;
 }
@@ -223,7 +238,7 @@ bool list_iter_prev(struct list_iter *iter, struct slice *element)
         iter_enter(iter, true);
     }
     if (UNLIKELY(iter->big)) {
-        *element = (struct slice){(const char *)iter->begin, (size_t)(iter->end - iter->begin)};
+        *element = iter_big_element(iter);
         iter->at = iter->begin;
     } else {
         iter->at = entry_before(iter->at);
@@ -245,6 +260,19 @@ bool list_find(const struct value *list, uint32_t from, bool backward, struct sl
         }
     }
     return false;
+}
+
+uint32_t list_search(const struct value *list, list_is_before *is_before, void *context)
+{
+    uint32_t count = list_count(list);
+    if (count == 0 || !is_before(context, list_get(list, 0))) return 0;
+    if (count == 1 || is_before(context, list_get(list, count - 1))) return count;
+    if (count == 2 || is_before(context, list_get(list, count - 2))) return count - 1;
+    if (count == 3 || !is_before(context, list_get(list, 1))) return 1;
+    if (!is_chunked(list))
+        return entry_search(list->bytes + LIST_EMPTY_AREA, count, list->slab->has_meta, is_before, context);
+    struct large large = large_read(list);
+    return list_tree_search(&large.tree, list->slab, is_before, context);
 }
 
 /* ---- adding to the large form ---- */
@@ -271,11 +299,11 @@ static bool chunk_fits(struct large *large, struct slab *slab, struct list_path 
 static bool chunk_split(struct large *large, struct slab *slab, const struct list_path *path, uint32_t need)
 {
     struct chunk *chunk = chunk_at(slab, path->chunk);
-    uint32_t moved = chunk->end - chunk_offset(chunk, path->index);
+    uint32_t moved = chunk->end - chunk_offset(chunk, path->index, slab->has_meta);
     uint32_t cap = CHUNK_HEAD + moved + need;
     slab_handle right = chunk_new(slab, cap < CHUNK_MAX ? cap : CHUNK_MAX, true);
     if (right == 0) return false;
-    chunk_append(chunk_at(slab, right), chunk, path->index);
+    chunk_append(chunk_at(slab, right), chunk, path->index, slab->has_meta);
     int32_t count = (int32_t)chunk_at(slab, right)->count;
     list_tree_add(&large->tree, slab, path, -count);
     if (!list_tree_insert(&large->tree, slab, path, true, right)) {
@@ -284,34 +312,34 @@ static bool chunk_split(struct large *large, struct slab *slab, const struct lis
         return false;
     }
     MARK("list.chunk_split");
-    chunk_take(chunk, path->index, (uint32_t)count);
+    chunk_take(chunk, path->index, (uint32_t)count, slab->has_meta);
     return true;
 }
 
 static void chunk_put_counted(struct large *large, struct slab *slab, const struct list_path *path,
-                              struct slice element)
+                              struct slice element, const struct slice *meta)
 {
     struct chunk *chunk = chunk_at(slab, path->chunk);
     large->lp -= chunk->lp;
-    chunk_put(chunk, path->index, element);
+    chunk_put(chunk, path->index, element, meta);
     large->lp += chunk->lp;
     list_tree_add(&large->tree, slab, path, 1);
 }
 
 /* A new chunk of this one element in front of, or behind, the path's one. */
 static bool chunk_found(struct large *large, struct slab *slab, const struct list_path *path, bool after,
-                        struct slice element)
+                        struct slice element, const struct slice *meta)
 {
-    size_t need = entry_size(element.len);
+    size_t need = entry_size_with(element.len, meta);
     slab_handle handle;
     if (need > CHUNK_ENTRY_MAX) {
-        handle = chunk_new_big(slab, element);
+        handle = chunk_new_big(slab, element, meta);
         if (handle == 0) return false;
     } else {
         handle =
             chunk_new(slab, CHUNK_HEAD + need > CHUNK_NEW ? CHUNK_HEAD + (uint32_t)need : CHUNK_NEW, !after);
         if (handle == 0) return false;
-        chunk_put(chunk_at(slab, handle), 0, element);
+        chunk_put(chunk_at(slab, handle), 0, element, meta);
     }
     if (large->tree.root == 0) {
         large->tree = list_tree_single(slab, handle);
@@ -323,16 +351,17 @@ static bool chunk_found(struct large *large, struct slab *slab, const struct lis
     return true;
 }
 
-static bool large_insert(struct large *large, struct slab *slab, uint32_t index, struct slice element)
+static bool large_insert(struct large *large, struct slab *slab, uint32_t index, struct slice element,
+                         const struct slice *meta)
 {
     if (large->tree.count == UINT32_MAX || element.len > UINT32_MAX - 64) return false;
     struct list_path path = {0};
-    if (large->tree.root == 0) return chunk_found(large, slab, &path, true, element);
-    size_t need = entry_size(element.len);
+    if (large->tree.root == 0) return chunk_found(large, slab, &path, true, element, meta);
+    size_t need = entry_size_with(element.len, meta);
     bool small = need <= CHUNK_ENTRY_MAX;
     list_tree_seek(&large->tree, slab, index, &path);
     if (small && chunk_fits(large, slab, &path, (uint32_t)need)) {
-        chunk_put_counted(large, slab, &path, element);
+        chunk_put_counted(large, slab, &path, element, meta);
         return true;
     }
     uint32_t count = chunk_at(slab, path.chunk)->count;
@@ -340,20 +369,20 @@ static bool large_insert(struct large *large, struct slab *slab, uint32_t index,
         if (!chunk_split(large, slab, &path, small ? (uint32_t)need : 0)) return false;
         list_tree_seek(&large->tree, slab, index, &path);
         if (small && chunk_fits(large, slab, &path, (uint32_t)need)) {
-            chunk_put_counted(large, slab, &path, element);
+            chunk_put_counted(large, slab, &path, element, meta);
             return true;
         }
     }
-    if (path.index > 0) return chunk_found(large, slab, &path, true, element);
+    if (path.index > 0) return chunk_found(large, slab, &path, true, element, meta);
     struct list_path before = path;
     if (small && list_tree_prev(slab, &before)) {
         before.index = chunk_at(slab, before.chunk)->count;
         if (chunk_fits(large, slab, &before, (uint32_t)need)) {
-            chunk_put_counted(large, slab, &before, element);
+            chunk_put_counted(large, slab, &before, element, meta);
             return true;
         }
     }
-    return chunk_found(large, slab, &path, false, element);
+    return chunk_found(large, slab, &path, false, element, meta);
 }
 
 /* ---- removing from the large form ---- */
@@ -382,7 +411,7 @@ static void tidy(struct large *large, struct slab *slab, const struct list_path 
     MARK("list.chunks_joined");
     struct chunk *into = chunk_at(slab, left.chunk), *from = chunk_at(slab, right.chunk);
     uint32_t moved = from->count;
-    chunk_append(into, from, 0);
+    chunk_append(into, from, 0, slab->has_meta);
     list_tree_add(&large->tree, slab, &left, (int32_t)moved);
     list_tree_remove(&large->tree, slab, &right, moved);
     chunk_free(slab, slab_handle_of(slab, from));
@@ -402,7 +431,7 @@ static void large_remove(struct large *large, struct slab *slab, uint32_t index,
             chunk_free(slab, path.chunk);
             continue;
         }
-        chunk_take(chunk, path.index, taken);
+        chunk_take(chunk, path.index, taken, slab->has_meta);
         large->lp += chunk->lp;
         list_tree_add(&large->tree, slab, &path, -(int32_t)taken);
         if (n == 0) tidy(large, slab, &path);
@@ -412,34 +441,32 @@ static void large_remove(struct large *large, struct slab *slab, uint32_t index,
 /* ---- mutators ---- */
 
 static int small_push(struct value *list, enum list_end end, const struct slice *elements, uint32_t n,
-                      uint32_t size)
+                      const struct slice *meta, uint32_t size)
 {
     uint32_t at = end == LIST_HEAD ? LIST_EMPTY_AREA : list->len;
     uint8_t *out;
     if (!small_splice(list, at, 0, size)) return VALUE_NO_MEMORY;
     out = list->bytes + at;
-    for (uint32_t i = 0; i < n; i++) {
-        struct slice element = elements[end == LIST_HEAD ? n - 1 - i : i];
-        entry_write(out, element);
-        out += entry_size(element.len);
-    }
+    for (uint32_t i = 0; i < n; i++) out = entry_write(out, elements[end == LIST_HEAD ? n - 1 - i : i], meta);
     small_set_count(list, small_count(list) + n);
     return VALUE_OK;
 }
 
 int list_push(struct value *list, enum list_end end, const struct slice *elements, uint32_t n)
 {
+    const struct slice *meta = fresh_meta(list);
     if (!is_chunked(list)) {
         uint64_t size = 0;
-        for (uint32_t i = 0; i < n; i++) size += entry_size(elements[i].len);
-        if (list->len + size <= VALUE_PACKED_MAX) return small_push(list, end, elements, n, (uint32_t)size);
+        for (uint32_t i = 0; i < n; i++) size += entry_size_with(elements[i].len, meta);
+        if (list->len + size <= VALUE_PACKED_MAX)
+            return small_push(list, end, elements, n, meta, (uint32_t)size);
         int made = become_large(list);
         if (made != VALUE_OK) return made;
     }
     struct large large = large_read(list);
     uint32_t done = 0;
     while (done < n &&
-           large_insert(&large, list->slab, end == LIST_HEAD ? 0 : large.tree.count, elements[done]))
+           large_insert(&large, list->slab, end == LIST_HEAD ? 0 : large.tree.count, elements[done], meta))
         done++;
     if (done < n) large_remove(&large, list->slab, end == LIST_HEAD ? 0 : large.tree.count - done, done);
     large_write(list, &large);
@@ -450,12 +477,13 @@ int list_push(struct value *list, enum list_end end, const struct slice *element
 int list_insert(struct value *list, uint32_t index, struct slice element)
 {
     CHECK(index <= list_count(list));
+    const struct slice *meta = fresh_meta(list);
     if (!is_chunked(list)) {
-        size_t size = entry_size(element.len);
+        size_t size = entry_size_with(element.len, meta);
         if (list->len + size <= VALUE_PACKED_MAX) {
             uint32_t at = small_offset(list, index);
             if (!small_splice(list, at, 0, (uint32_t)size)) return VALUE_NO_MEMORY;
-            entry_write(list->bytes + at, element);
+            entry_write(list->bytes + at, element, meta);
             small_set_count(list, small_count(list) + 1);
             return VALUE_OK;
         }
@@ -463,51 +491,84 @@ int list_insert(struct value *list, uint32_t index, struct slice element)
         if (made != VALUE_OK) return made;
     }
     struct large large = large_read(list);
-    bool done = large_insert(&large, list->slab, index, element);
+    bool done = large_insert(&large, list->slab, index, element, meta);
     large_write(list, &large);
     if (!done) become_small(list);
     return done ? VALUE_OK : VALUE_NO_MEMORY;
 }
 
-static bool large_set(struct large *large, struct slab *slab, uint32_t index, struct slice element)
+/* The size of the entry at `at`. */
+static uint32_t size_at(const struct slab *slab, const uint8_t *at)
+{
+    return (uint32_t)(entry_skip(at, 1, slab->has_meta) - at);
+}
+
+static bool large_set(struct large *large, struct slab *slab, uint32_t index, struct slice element,
+                      const struct slice *meta)
 {
     struct list_path path;
     list_tree_seek(&large->tree, slab, index, &path);
     struct chunk *chunk = chunk_at(slab, path.chunk);
-    size_t need = entry_size(element.len);
+    size_t need = entry_size_with(element.len, meta);
     if (!chunk_is_big(chunk) && need <= CHUNK_ENTRY_MAX &&
-        need <= chunk_spare(chunk) + entry_size(chunk_get(chunk, path.index).len)) {
+        need <= chunk_spare(chunk) +
+                    size_at(slab, chunk_bytes(chunk) + chunk_offset(chunk, path.index, slab->has_meta))) {
         large->lp -= chunk->lp;
-        chunk_take(chunk, path.index, 1);
-        chunk_put(chunk, path.index, element);
+        chunk_take(chunk, path.index, 1, slab->has_meta);
+        chunk_put(chunk, path.index, element, meta);
         large->lp += chunk->lp;
         return true;
     }
-    if (!large_insert(large, slab, index, element)) return false;
+    if (!large_insert(large, slab, index, element, meta)) return false;
     large_remove(large, slab, index + 1, 1);
     return true;
 }
 
-int list_set(struct value *list, uint32_t index, struct slice element)
+/* Writes the entry at `index` anew. */
+static int replace(struct value *list, uint32_t index, struct slice element, const struct slice *meta)
 {
-    CHECK(index < list_count(list));
-    size_t size = entry_size(element.len);
+    size_t size = entry_size_with(element.len, meta);
     if (!is_chunked(list)) {
         uint32_t at = small_offset(list, index);
-        uint32_t old = (uint32_t)(entry_skip(list->bytes + at, 1) - (list->bytes + at));
+        uint32_t old = size_at(list->slab, list->bytes + at);
         if (list->len - old + size <= VALUE_PACKED_MAX) {
             if (!small_splice(list, at, old, (uint32_t)size)) return VALUE_NO_MEMORY;
-            entry_write(list->bytes + at, element);
+            entry_write(list->bytes + at, element, meta);
             return VALUE_OK;
         }
         int made = become_large(list);
         if (made != VALUE_OK) return made;
     }
     struct large large = large_read(list);
-    bool done = large_set(&large, list->slab, index, element);
+    bool done = large_set(&large, list->slab, index, element, meta);
     large_write(list, &large);
     become_small(list);
     return done ? VALUE_OK : VALUE_NO_MEMORY;
+}
+
+int list_set(struct value *list, uint32_t index, struct slice element)
+{
+    CHECK(index < list_count(list));
+    if (LIKELY(!list->slab->has_meta)) return replace(list, index, element, NULL);
+    char kept[META_MAX];
+    struct slice meta = meta_after(list_get(list, index));
+    meta.ptr = memcpy(kept, meta.ptr, meta.len);
+    return replace(list, index, element, &meta);
+}
+
+int list_set_meta(struct value *list, uint32_t index, struct slice meta)
+{
+    CHECK(list->slab->has_meta && meta.len <= META_MAX);
+    struct slice element = list_get(list, index);
+    if (meta_after(element).len == meta.len) {
+        meta_overwrite(element, meta);
+        return VALUE_OK;
+    }
+    /* An element may move while it is replaced, so it is copied first. One that is longer than a chunk is in a big
+     * chunk, which stays where it is until its replacement is complete. */
+    char kept[LIMIT_MOST(list_chunk)];
+    if (element.len <= sizeof kept) element.ptr = memcpy(kept, element.ptr, element.len);
+    return replace(list, index, element, &meta);
 }
 
 void list_remove(struct value *list, uint32_t index, uint32_t n)
@@ -635,6 +696,7 @@ int list_copy_some(const struct value *list, struct value *copy, uint32_t *curso
 {
     int result = VALUE_OK;
     if (*cursor == 0) {
+        CHECK(copy->slab->has_meta == list->slab->has_meta);
         if (!copy->resize(copy, is_chunked(list) ? LIST_EMPTY_AREA : list->len)) return VALUE_NO_MEMORY;
         memset(copy->bytes, 0, LIST_EMPTY_AREA);
         if (!is_chunked(list)) {
@@ -650,9 +712,10 @@ int list_copy_some(const struct value *list, struct value *copy, uint32_t *curso
     large.tag |= list->bytes[0] & TAG_QUICKLIST;
     list_iter_seek(list, *cursor, &iter);
     for (; result == VALUE_OK && list_iter_next(&iter, &element); value_work_done(work, 1)) {
+        struct slice meta = UNLIKELY(iter.has_meta) ? meta_after(element) : (struct slice){0};
         if (*work == 0)
             result = VALUE_MORE;
-        else if (!large_insert(&large, copy->slab, large.tree.count, element))
+        else if (!large_insert(&large, copy->slab, large.tree.count, element, iter.has_meta ? &meta : NULL))
             result = VALUE_NO_MEMORY;
         else
             ++*cursor;
@@ -707,5 +770,6 @@ void list_verify(const struct value *list)
     }
     CHECK(list->len >= LIST_EMPTY_AREA && list->len <= VALUE_PACKED_MAX);
     const uint8_t *begin = list->bytes + LIST_EMPTY_AREA, *end = list->bytes + list->len;
-    CHECK(entry_skip(begin, small_count(list)) == end && entry_skip_back(end, small_count(list)) == begin);
+    CHECK(entry_skip(begin, small_count(list), list->slab->has_meta) == end &&
+          entry_skip_back(end, small_count(list)) == begin);
 }

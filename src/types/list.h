@@ -5,6 +5,9 @@
  * Large: a root that points to a counted tree of chunks (list_tree.h, list_chunk.h). Both ends and any index
  * are reached in O(log n), a chunk holds at most 4 KiB, a longer element has a chunk of its own.
  *
+ * In a slab with `has_meta`, metadata (types/meta.h) follows each element in both forms (see list_chunk.h). It
+ * counts towards the sizes above, but not towards the encoding that clients see.
+ *
  * The inner form follows the size both ways. The encoding that OBJECT ENCODING shows is a bit of its own,
  * moved by the list_encoding_* functions, which the caller calls where Redis would look: before it adds and
  * after it removes.
@@ -32,8 +35,11 @@ struct slice list_get(const struct value *list, uint32_t index);
 int list_push(struct value *list, enum list_end end, const struct slice *elements, uint32_t n);
 /* Puts an element in front of the one at index <= count. */
 int list_insert(struct value *list, uint32_t index, struct slice element);
-/* Gives the element at index < count another value. */
+/* Gives the element at index < count another value. It keeps its metadata. */
 int list_set(struct value *list, uint32_t index, struct slice element);
+/* Gives the element at index < count other metadata, of at most META_MAX bytes; the slab has `has_meta`. If the
+ * length stays the same, this cannot fail and moves nothing. */
+int list_set_meta(struct value *list, uint32_t index, struct slice meta);
 /* Takes the elements [index, index + n) out. */
 void list_remove(struct value *list, uint32_t index, uint32_t n);
 
@@ -49,7 +55,7 @@ bool list_cut(struct value *list, uint32_t index, uint32_t *n, uint8_t part[LIST
 struct list_iter {
     const uint8_t *at, *begin, *end; /* in the present run of entries */
     const struct slab *slab;
-    bool chunked, big;
+    bool chunked, big, has_meta;
     struct list_path path; /* when chunked */
 };
 /* To the place in front of the element at index <= count. */
@@ -60,6 +66,11 @@ bool list_iter_prev(struct list_iter *iter, struct slice *element);
 
 /* The first element equal to `needle` at or behind index `from` (backward: at or before it), from < count. */
 bool list_find(const struct value *list, uint32_t from, bool backward, struct slice needle, uint32_t *index);
+
+/* The number of leading elements for which `is_before` is true; it must be true for a prefix of the list. It gets
+ * the elements where they are stored, so meta_after() works on them. O(log n) calls and one walk of a chunk;
+ * at most four calls and no walk if the answer is at or next to either end. */
+uint32_t list_search(const struct value *list, list_is_before *is_before, void *context);
 
 /* ---- the encoding that clients see; `fill` is the setting list-max-listpack-size ---- */
 

@@ -3,13 +3,18 @@
 #include "types/list_chunk.h"
 #include "base/number.h"
 
-void entry_write(uint8_t *at, struct slice element)
+uint8_t *entry_write(uint8_t *at, struct slice element, const struct slice *meta)
 {
     uint8_t *out = varint_put(at, element.len);
     if (element.len > 0) memcpy(out, element.ptr, element.len);
     out += element.len;
+    if (UNLIKELY(meta != NULL)) {
+        meta_write(out, *meta);
+        out += meta_size(meta->len);
+    }
     size_t front = (size_t)(out - at), n = varint_size(front);
     for (size_t i = n; i-- > 0; front >>= 7) out[i] = (uint8_t)((front & 0x7f) | (front > 0x7f ? 0x80 : 0));
+    return out + n;
 }
 
 size_t listpack_size(struct slice element)
@@ -31,9 +36,13 @@ size_t listpack_size(struct slice element)
 }
 
 /* Entries of short elements, the usual ones, have one byte before and one behind them. */
-const uint8_t *entry_skip(const uint8_t *at, uint32_t n)
+const uint8_t *entry_skip(const uint8_t *at, uint32_t n, bool has_meta)
 {
     struct slice element;
+    if (UNLIKELY(has_meta)) {
+        for (; n > 0; n--) at = entry_next(at, &element, true);
+        return at;
+    }
     for (; n > 0; n--) at = LIKELY(*at < 127) ? at + *at + 2 : entry_read(at, &element);
     return at;
 }
@@ -42,6 +51,24 @@ const uint8_t *entry_skip_back(const uint8_t *end, uint32_t n)
 {
     for (; n > 0; n--) end = LIKELY(end[-1] < 128) ? end - end[-1] - 1 : entry_before(end);
     return end;
+}
+
+uint32_t entry_search(const uint8_t *at, uint32_t count, bool has_meta, list_is_before *is_before,
+                      void *context)
+{
+    uint32_t low = 0, high = count; /* `at` is the entry `low` */
+    while (low < high) {
+        struct slice element;
+        uint32_t half = (high - low) / 2;
+        const uint8_t *next = entry_next(entry_skip(at, half, has_meta), &element, has_meta);
+        if (is_before(context, element)) {
+            low += half + 1;
+            at = next;
+        } else {
+            high = low + half;
+        }
+    }
+    return low;
 }
 
 static uint32_t cap_round(uint32_t cap)
@@ -61,44 +88,47 @@ slab_handle chunk_new(struct slab *slab, uint32_t cap, bool at_back)
     return handle;
 }
 
-slab_handle chunk_new_big(struct slab *slab, struct slice element)
+slab_handle chunk_new_big(struct slab *slab, struct slice element, const struct slice *meta)
 {
     CHECK(element.len <= UINT32_MAX - CHUNK_HEAD);
-    slab_handle handle = slab_alloc(slab, CHUNK_HEAD + element.len);
+    slab_handle handle = slab_alloc(slab, CHUNK_HEAD + element.len + (meta ? meta_size(meta->len) : 0));
     if (handle == 0) return 0;
     struct chunk *chunk = chunk_at(slab, handle);
     *chunk = (struct chunk){
         .count = 1, .cap = 0, .len = (uint32_t)element.len, .lp = (uint32_t)listpack_size(element)};
-    memcpy(chunk->data, element.ptr, element.len);
+    if (element.len > 0) memcpy(chunk->data, element.ptr, element.len);
+    if (UNLIKELY(meta != NULL)) meta_write(chunk->data + element.len, *meta);
     return handle;
 }
 
-size_t chunk_size(const struct chunk *chunk)
+size_t chunk_size(const struct chunk *chunk, bool has_meta)
 {
-    return chunk_is_big(chunk) ? (size_t)CHUNK_HEAD + chunk->len : chunk->cap;
+    if (!chunk_is_big(chunk)) return chunk->cap;
+    struct slice element = {(const char *)chunk->data, chunk->len};
+    return CHUNK_HEAD + element.len + (UNLIKELY(has_meta) ? meta_size(meta_after(element).len) : 0);
 }
 
 void chunk_free(struct slab *slab, slab_handle handle)
 {
-    slab_free(slab, handle, chunk_size(chunk_at(slab, handle)));
+    slab_free(slab, handle, chunk_size(chunk_at(slab, handle), slab->has_meta));
 }
 
-uint32_t chunk_offset(struct chunk *chunk, uint32_t index)
+uint32_t chunk_offset(struct chunk *chunk, uint32_t index, bool has_meta)
 {
     DCHECK(!chunk_is_big(chunk) && index <= chunk->count);
     const uint8_t *bytes = chunk_bytes(chunk);
     const uint8_t *at = index <= chunk->count / 2u
-                            ? entry_skip(bytes + chunk->begin, index)
+                            ? entry_skip(bytes + chunk->begin, index, has_meta)
                             : entry_skip_back(bytes + chunk->end, chunk->count - index);
     return (uint32_t)(at - bytes);
 }
 
-struct slice chunk_get(struct chunk *chunk, uint32_t index)
+struct slice chunk_get(struct chunk *chunk, uint32_t index, bool has_meta)
 {
     DCHECK(index < chunk->count);
     if (chunk_is_big(chunk)) return (struct slice){(const char *)chunk->data, chunk->len};
     struct slice element;
-    entry_read(chunk_bytes(chunk) + chunk_offset(chunk, index), &element);
+    entry_read(chunk_bytes(chunk) + chunk_offset(chunk, index, has_meta), &element);
     return element;
 }
 
@@ -123,28 +153,28 @@ static uint32_t open_gap(struct chunk *chunk, uint32_t at, uint32_t need)
     return at - left;
 }
 
-void chunk_put(struct chunk *chunk, uint32_t index, struct slice element)
+void chunk_put(struct chunk *chunk, uint32_t index, struct slice element, const struct slice *meta)
 {
-    uint32_t need = (uint32_t)entry_size(element.len);
+    uint32_t need = (uint32_t)entry_size_with(element.len, meta);
     CHECK(!chunk_is_big(chunk) && chunk_spare(chunk) >= need && chunk->count < UINT16_MAX);
-    uint32_t at = open_gap(chunk, chunk_offset(chunk, index), need);
-    entry_write(chunk_bytes(chunk) + at, element);
+    uint32_t at = open_gap(chunk, chunk_offset(chunk, index, meta != NULL), need);
+    entry_write(chunk_bytes(chunk) + at, element, meta);
     chunk->count++;
     chunk->lp += (uint32_t)listpack_size(element);
 }
 
-static uint32_t listpack_sum(const uint8_t *at, uint32_t n)
+static uint32_t listpack_sum(const uint8_t *at, uint32_t n, bool has_meta)
 {
     size_t sum = 0;
     struct slice element;
     for (; n > 0; n--) {
-        at = entry_read(at, &element);
+        at = entry_next(at, &element, has_meta);
         sum += listpack_size(element);
     }
     return (uint32_t)sum;
 }
 
-void chunk_take(struct chunk *chunk, uint32_t index, uint32_t n)
+void chunk_take(struct chunk *chunk, uint32_t index, uint32_t n, bool has_meta)
 {
     DCHECK(!chunk_is_big(chunk) && index + n <= chunk->count);
     uint8_t *bytes = chunk_bytes(chunk);
@@ -152,12 +182,12 @@ void chunk_take(struct chunk *chunk, uint32_t index, uint32_t n)
     if (index + n == chunk->count) { /* LTRIM and pops: no walk over what stays */
         to = chunk->end;
         from = n <= chunk->count / 2u ? (uint32_t)(entry_skip_back(bytes + to, n) - bytes)
-                                      : chunk_offset(chunk, index);
+                                      : chunk_offset(chunk, index, has_meta);
     } else {
-        from = chunk_offset(chunk, index);
-        to = (uint32_t)(entry_skip(bytes + from, n) - bytes);
+        from = chunk_offset(chunk, index, has_meta);
+        to = (uint32_t)(entry_skip(bytes + from, n, has_meta) - bytes);
     }
-    chunk->lp -= listpack_sum(bytes + from, n);
+    chunk->lp -= listpack_sum(bytes + from, n, has_meta);
     uint32_t before = from - chunk->begin, after = chunk->end - to;
     if (before <= after) {
         memmove(bytes + to - before, bytes + chunk->begin, before);
@@ -169,30 +199,31 @@ void chunk_take(struct chunk *chunk, uint32_t index, uint32_t n)
     chunk->count = (uint16_t)(chunk->count - n);
 }
 
-void chunk_append(struct chunk *chunk, struct chunk *source, uint32_t from)
+void chunk_append(struct chunk *chunk, struct chunk *source, uint32_t from, bool has_meta)
 {
-    uint32_t offset = chunk_offset(source, from), need = source->end - offset;
+    uint32_t offset = chunk_offset(source, from, has_meta), need = source->end - offset;
     if (need == 0) return;
     uint32_t at = open_gap(chunk, chunk->end, need);
     memcpy(chunk_bytes(chunk) + at, chunk_bytes(source) + offset, need);
     chunk->count = (uint16_t)(chunk->count + source->count - from);
-    chunk->lp += from == 0 ? source->lp : listpack_sum(chunk_bytes(source) + offset, source->count - from);
+    chunk->lp +=
+        from == 0 ? source->lp : listpack_sum(chunk_bytes(source) + offset, source->count - from, has_meta);
 }
 
-void chunk_adopt(struct chunk *chunk, const uint8_t *entries, uint32_t len, uint32_t count)
+void chunk_adopt(struct chunk *chunk, const uint8_t *entries, uint32_t len, uint32_t count, bool has_meta)
 {
     DCHECK(chunk->count == 0 && chunk_spare(chunk) >= len);
     uint32_t at = open_gap(chunk, chunk->end, len);
     memcpy(chunk_bytes(chunk) + at, entries, len);
     chunk->count = (uint16_t)count;
-    chunk->lp = listpack_sum(entries, count);
+    chunk->lp = listpack_sum(entries, count, has_meta);
 }
 
 slab_handle chunk_regrow(struct slab *slab, slab_handle handle, uint32_t cap, bool at_back)
 {
     slab_handle fresh = chunk_new(slab, cap, at_back);
     if (fresh == 0) return 0;
-    chunk_append(chunk_at(slab, fresh), chunk_at(slab, handle), 0);
+    chunk_append(chunk_at(slab, fresh), chunk_at(slab, handle), 0, slab->has_meta);
     chunk_free(slab, handle);
     return fresh;
 }

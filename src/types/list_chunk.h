@@ -10,6 +10,14 @@
  *     back length: the size of what stands before it, 7 bits a byte, read from its end towards the front, so
  *     that a run can be walked both ways
  *
+ * With metadata (types/meta.h), the first length is still that of the element alone. The back length includes
+ * the metadata, and lp does not:
+ *
+ *     entry       = [varint length] [bytes] [metadata length u8] [metadata] [back length]
+ *     a big chunk = | 1 | 0 | len | lp | bytes ... | metadata length u8 | metadata |
+ *
+ * The `has_meta` argument of a function is the slab's. A `meta` argument is NULL exactly if that is false.
+ *
  * lp is what the elements would take in a Redis listpack (without its 7 bytes of frame): Redis's names for a
  * list's encoding depend on it. There may be room at both ends, so that pushes and pops at either end move
  * nothing. An element whose entry is longer than CHUNK_ENTRY_MAX has a big chunk of its own (up to 4 GiB).
@@ -26,6 +34,7 @@
 #include "base/slice.h"
 #include "base/varint.h"
 #include "types/limits.h"
+#include "types/meta.h"
 
 #define CHUNK_HEAD      12u
 #define CHUNK_MAX       LIMIT(list_chunk) /* 4 KiB */
@@ -74,15 +83,31 @@ static inline size_t entry_size(size_t len)
     size_t front = varint_size(len) + len;
     return front + varint_size(front);
 }
-/* Writes an entry of entry_size(element.len) bytes. */
-void entry_write(uint8_t *at, struct slice element);
-/* The element of the entry at `at`; returns the place behind the entry. */
+static inline size_t entry_size_with(size_t len, const struct slice *meta)
+{
+    size_t front = varint_size(len) + len;
+    if (UNLIKELY(meta != NULL)) front += meta_size(meta->len);
+    return front + varint_size(front);
+}
+/* Writes an entry of entry_size_with(element.len, meta) bytes; returns the place behind it. */
+uint8_t *entry_write(uint8_t *at, struct slice element, const struct slice *meta);
+/* The element of the entry at `at`, which has no metadata; returns the place behind the entry. */
 static inline const uint8_t *entry_read(const uint8_t *at, struct slice *element)
 {
     uint64_t len;
     const uint8_t *bytes = varint_read(at, &len);
     *element = (struct slice){(const char *)bytes, (size_t)len};
     return bytes + len + varint_size((size_t)(bytes - at) + len);
+}
+/* The same for an entry with or without metadata. */
+static inline const uint8_t *entry_next(const uint8_t *at, struct slice *element, bool has_meta)
+{
+    if (LIKELY(!has_meta)) return entry_read(at, element);
+    uint64_t len;
+    const uint8_t *bytes = varint_read(at, &len);
+    *element = (struct slice){(const char *)bytes, (size_t)len};
+    size_t front = (size_t)(bytes - at) + len + meta_size(meta_after(*element).len);
+    return at + front + varint_size(front);
 }
 /* Where the entry that ends at `end` begins. */
 static inline const uint8_t *entry_before(const uint8_t *end)
@@ -97,31 +122,37 @@ static inline const uint8_t *entry_before(const uint8_t *end)
 /* What an element takes in a Redis listpack: integers are stored as such there. */
 size_t listpack_size(struct slice element);
 /* Goes `n` entries forward, or back. */
-const uint8_t *entry_skip(const uint8_t *at, uint32_t n);
+const uint8_t *entry_skip(const uint8_t *at, uint32_t n, bool has_meta);
 const uint8_t *entry_skip_back(const uint8_t *end, uint32_t n);
+
+/* See list_search() in list.h. */
+typedef bool list_is_before(void *context, struct slice stored);
+/* How many of the `count` entries from `at` on are before. A binary search that walks the run once at most. */
+uint32_t entry_search(const uint8_t *at, uint32_t count, bool has_meta, list_is_before *is_before,
+                      void *context);
 
 /* ---- chunks ---- */
 
 /* An empty chunk of at least `cap` bytes; its entries will begin at the front, or (at_back) end at its back.
  */
 slab_handle chunk_new(struct slab *slab, uint32_t cap, bool at_back);
-slab_handle chunk_new_big(struct slab *slab, struct slice element);
+slab_handle chunk_new_big(struct slab *slab, struct slice element, const struct slice *meta);
 void chunk_free(struct slab *slab, slab_handle handle);
-size_t chunk_size(const struct chunk *chunk); /* as it was allocated */
+size_t chunk_size(const struct chunk *chunk, bool has_meta); /* as it was allocated */
 
 /* The offset of entry `index` <= count, walking from the nearer end. Not for big chunks. */
-uint32_t chunk_offset(struct chunk *chunk, uint32_t index);
+uint32_t chunk_offset(struct chunk *chunk, uint32_t index, bool has_meta);
 /* The element `index` < count of a chunk of either kind. */
-struct slice chunk_get(struct chunk *chunk, uint32_t index);
+struct slice chunk_get(struct chunk *chunk, uint32_t index, bool has_meta);
 
 /* Puts an element in front of entry `index` <= count; the chunk has the room (chunk_spare). */
-void chunk_put(struct chunk *chunk, uint32_t index, struct slice element);
+void chunk_put(struct chunk *chunk, uint32_t index, struct slice element, const struct slice *meta);
 /* Takes `n` elements out. */
-void chunk_take(struct chunk *chunk, uint32_t index, uint32_t n);
+void chunk_take(struct chunk *chunk, uint32_t index, uint32_t n, bool has_meta);
 /* Appends the entries [from, count) of another chunk; there is room. The source keeps them. */
-void chunk_append(struct chunk *chunk, struct chunk *source, uint32_t from);
+void chunk_append(struct chunk *chunk, struct chunk *source, uint32_t from, bool has_meta);
 /* Fills an empty chunk with `count` entries of `len` bytes; it has the room. */
-void chunk_adopt(struct chunk *chunk, const uint8_t *entries, uint32_t len, uint32_t count);
+void chunk_adopt(struct chunk *chunk, const uint8_t *entries, uint32_t len, uint32_t count, bool has_meta);
 /* A larger (or smaller) chunk with the same entries, `at_back` or at the front; frees the old one. 0: out of
  * memory, nothing changed. */
 slab_handle chunk_regrow(struct slab *slab, slab_handle handle, uint32_t cap, bool at_back);

@@ -162,6 +162,38 @@ bool list_tree_prev(const struct slab *slab, struct list_path *path)
     return false;
 }
 
+static struct slice first_below(const struct slab *slab, slab_handle handle, uint32_t level)
+{
+    for (; level > 0; level--) handle = node_children(node_at(slab, handle))[0];
+    return chunk_get(chunk_at(slab, handle), 0, slab->has_meta);
+}
+
+/* On each level it enters the last child whose first element is before, or else the first child. */
+uint32_t list_tree_search(const struct list_tree *tree, const struct slab *slab, list_is_before *is_before,
+                          void *context)
+{
+    CHECK(tree->root != 0);
+    slab_handle handle = tree->root;
+    uint32_t before = 0;
+    for (uint32_t level = tree->height; level > 0; level--) {
+        struct node *node = node_at(slab, handle);
+        uint32_t low = 0, high = node->count;
+        while (high - low > 1) {
+            uint32_t middle = low + (high - low) / 2;
+            if (is_before(context, first_below(slab, node_children(node)[middle], level - 1)))
+                low = middle;
+            else
+                high = middle;
+        }
+        for (uint32_t i = 0; i < low; i++) before += node_below(node)[i];
+        handle = node_children(node)[low];
+    }
+    struct chunk *chunk = chunk_at(slab, handle);
+    if (chunk_is_big(chunk)) return before + is_before(context, first_below(slab, handle, 0));
+    return before +
+           entry_search(chunk_bytes(chunk) + chunk->begin, chunk->count, slab->has_meta, is_before, context);
+}
+
 /* ---- edits ---- */
 
 void list_tree_add(struct list_tree *tree, struct slab *slab, const struct list_path *path, int32_t delta)
@@ -384,7 +416,7 @@ static void sum_below(const struct slab *slab, slab_handle handle, uint32_t leve
     if (level == 0) {
         const struct chunk *chunk = chunk_at(slab, handle);
         sum->lp += chunk->lp;
-        sum->bytes += slab_rounded(chunk_size(chunk));
+        sum->bytes += slab_rounded(chunk_size(chunk, slab->has_meta));
         return;
     }
     struct node *node = node_at(slab, handle);
@@ -456,7 +488,7 @@ bool list_tree_compact_some(struct list_tree *tree, struct slab *slab, uint64_t 
             while (left >= node_below(node)[at]) left -= node_below(node)[at++];
             link = &node_children(node)[at];
         }
-        *link = slab_relocate(slab, *link, chunk_size(chunk_at(slab, *link)));
+        *link = slab_relocate(slab, *link, chunk_size(chunk_at(slab, *link), slab->has_meta));
         *index += chunk_at(slab, *link)->count - left;
         value_work_done(work, 1);
     }
@@ -470,19 +502,22 @@ static size_t verify_chunk(const struct slab *slab, slab_handle handle)
     struct chunk *chunk = chunk_at(slab, handle);
     CHECK(chunk->count > 0);
     if (chunk_is_big(chunk)) {
-        CHECK(chunk->count == 1 && entry_size(chunk->len) > CHUNK_ENTRY_MAX);
-        CHECK(chunk->lp == listpack_size(chunk_get(chunk, 0)));
-        return slab_rounded(chunk_size(chunk));
+        struct slice element = chunk_get(chunk, 0, slab->has_meta);
+        struct slice meta = slab->has_meta ? meta_after(element) : (struct slice){0};
+        CHECK(chunk->count == 1 &&
+              entry_size_with(element.len, slab->has_meta ? &meta : NULL) > CHUNK_ENTRY_MAX);
+        CHECK(chunk->lp == listpack_size(element));
+        return slab_rounded(chunk_size(chunk, slab->has_meta));
     }
     CHECK(chunk->cap <= CHUNK_MAX && chunk->begin >= CHUNK_HEAD && chunk->begin < chunk->end &&
           chunk->end <= chunk->cap);
     const uint8_t *end = chunk_bytes(chunk) + chunk->end;
-    CHECK(entry_skip(chunk_bytes(chunk) + chunk->begin, chunk->count) == end);
+    CHECK(entry_skip(chunk_bytes(chunk) + chunk->begin, chunk->count, slab->has_meta) == end);
     CHECK(entry_skip_back(end, chunk->count) == chunk_bytes(chunk) + chunk->begin);
     size_t lp = 0;
     struct slice element;
     for (const uint8_t *at = chunk_bytes(chunk) + chunk->begin; at != end; lp += listpack_size(element))
-        at = entry_read(at, &element);
+        at = entry_next(at, &element, slab->has_meta);
     CHECK(chunk->lp == lp);
     return slab_rounded(chunk->cap);
 }

@@ -45,6 +45,9 @@ void list_tree_seek(const struct list_tree *tree, const struct slab *slab, uint3
 /* To the neighbouring chunk, index 0; false when there is none (the path is then unchanged). */
 bool list_tree_next(const struct slab *slab, struct list_path *path);
 bool list_tree_prev(const struct slab *slab, struct list_path *path);
+/* The number of leading elements that are before (list_search() in list.h); the tree is not empty. */
+uint32_t list_tree_search(const struct list_tree *tree, const struct slab *slab, list_is_before *is_before,
+                          void *context);
 
 /* The path's chunk has `delta` more elements now. */
 void list_tree_add(struct list_tree *tree, struct slab *slab, const struct list_path *path, int32_t delta);

@@ -999,7 +999,7 @@ void stream_verify(const struct value *stream)
     CHECK(count == root.count && count <= root.added && stream_id_compare(before, root.last) <= 0);
     for (uint32_t i = 0; iter.directory && i < iter.directory->count; i++) {
         const struct stream_chunk *chunk = chunk_of(stream->slab, iter.directory, i);
-        CHECK(entry_skip(chunk->data + chunk->begin, chunk->count) == chunk->data + chunk->end);
+        CHECK(entry_skip(chunk->data + chunk->begin, chunk->count, false) == chunk->data + chunk->end);
         CHECK(entry_skip_back(chunk->data + chunk->end, chunk->count) == chunk->data + chunk->begin);
         CHECK(chunk->begin < chunk->end && chunk->end <= chunk->cap);
         bytes += slab_rounded(stream_chunk_size(chunk->cap));

@@ -1,6 +1,6 @@
 /* list: random operations against an array of strings, with sizes from empty to several chunks and lengths
  * around every threshold; both forms, invariants and exact memory after them; failing allocations change
- * nothing; the encoding's thresholds; a list of a million elements: memory, and work per operation. */
+ * nothing; all that again with metadata; the encoding's thresholds; searching; a list of a million elements: memory, and work per operation. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -17,6 +17,7 @@
 struct string {
     char *ptr;
     size_t len;
+    uint8_t meta_len, meta_seed; /* its metadata counts up from the seed; seed 0: a new element's zeros */
 };
 
 struct model {
@@ -41,18 +42,31 @@ static struct string draw(struct model *m)
         char text[32];
         int n = snprintf(text, sizeof text, "%lld",
                          (long long)(int64_t)prng_next(&m->prng) >> prng_below(&m->prng, 64));
-        return (struct string){strdup(text), (size_t)n};
+        return (struct string){strdup(text), (size_t)n, META_FRESH_LIST, 0};
     }
     char *ptr = malloc(len + 1);
     unsigned letters = 1 + (unsigned)prng_below(&m->prng, 3);
     for (size_t i = 0; i < len; i++) ptr[i] = (char)('a' + prng_below(&m->prng, letters));
-    return (struct string){ptr, len};
+    return (struct string){ptr, len, META_FRESH_LIST, 0};
 }
 #define LENGTHS 6
 
 static struct slice slice_of(struct string s)
 {
     return (struct slice){s.ptr, s.len};
+}
+
+static struct slice meta_of(struct string s, char bytes[META_MAX])
+{
+    for (unsigned i = 0; i < s.meta_len; i++) bytes[i] = (char)(s.meta_seed ? s.meta_seed + i : 0);
+    return (struct slice){bytes, s.meta_len};
+}
+
+static void check_element(const struct model *m, struct slice stored, uint32_t index)
+{
+    char bytes[META_MAX];
+    assert_true(slice_equal(stored, slice_of(m->elements[index])));
+    if (m->slab.has_meta) assert_true(slice_equal(meta_after(stored), meta_of(m->elements[index], bytes)));
 }
 
 static void model_insert(struct model *m, uint32_t at, struct string s)
@@ -77,13 +91,13 @@ static void compare_value(struct model *m, const struct value *list)
     list_iter_seek(list, 0, &iter);
     for (uint32_t i = 0; i < m->count; i++) {
         assert_true(list_iter_next(&iter, &element));
-        assert_true(slice_equal(element, slice_of(m->elements[i])));
+        check_element(m, element, i);
     }
     assert_false(list_iter_next(&iter, &element));
     for (uint32_t i = m->count; i-- > 0;) {
         assert_true(list_iter_prev(&iter, &element));
-        assert_true(slice_equal(element, slice_of(m->elements[i])));
-        assert_true(slice_equal(list_get(list, i), slice_of(m->elements[i])));
+        check_element(m, element, i);
+        check_element(m, list_get(list, i), i);
     }
     assert_false(list_iter_prev(&iter, &element));
 }
@@ -156,10 +170,73 @@ static void do_set(struct model *m, bool failing)
     assert_true(done == VALUE_OK || failing);
     if (done == VALUE_OK) {
         free(m->elements[at].ptr);
-        m->elements[at] = s;
+        m->elements[at].ptr = s.ptr;
+        m->elements[at].len = s.len;
     } else {
         free(s.ptr);
     }
+}
+
+static void do_set_meta(struct model *m, bool failing)
+{
+    if (m->count == 0) return;
+    char bytes[META_MAX];
+    uint32_t at = (uint32_t)prng_below(&m->prng, m->count);
+    struct string s = m->elements[at];
+    uint64_t dice = prng_below(&m->prng, 8);
+    if (dice < 2) s.meta_len = dice ? META_MAX : 0;
+    if (dice >= 4) s.meta_len = (uint8_t)prng_below(&m->prng, META_MAX + 1);
+    s.meta_seed = (uint8_t)(1 + prng_below(&m->prng, 255));
+    const char *place = list_get(&m->list.value, at).ptr;
+    if (failing) fail_soon(m);
+    int done = list_set_meta(&m->list.value, at, meta_of(s, bytes));
+    fail_never(m);
+    assert_true(done == VALUE_OK || failing);
+    if (s.meta_len == m->elements[at].meta_len)
+        assert_true(done == VALUE_OK && list_get(&m->list.value, at).ptr == place);
+    if (done == VALUE_OK) m->elements[at] = s;
+    check_element(m, list_get(&m->list.value, at), at);
+}
+
+/* A search for a given answer. It knows the elements by their addresses. */
+struct probe {
+    const struct model *m;
+    const char **places;
+    uint32_t answer, calls;
+};
+
+static bool probe_is_before(void *context, struct slice stored)
+{
+    struct probe *probe = context;
+    uint32_t index = 0;
+    while (index < probe->m->count && probe->places[index] != stored.ptr) index++;
+    assert_true(index < probe->m->count);
+    check_element(probe->m, stored, index);
+    probe->calls++;
+    return index < probe->answer;
+}
+
+static void do_search(struct model *m)
+{
+    static const char *places[MODEL_MAX];
+    struct list_iter iter;
+    struct slice element;
+    uint32_t n = 0;
+    for (list_iter_seek(&m->list.value, 0, &iter); list_iter_next(&iter, &element);)
+        places[n++] = element.ptr;
+    uint32_t answers[] = {0, 1, 2, n - 2, n - 1, n, n / 2, (uint32_t)prng_below(&m->prng, n + 1)};
+    for (size_t i = 0; i < ARRAY_LEN(answers); i++) {
+        struct probe probe = {.m = m, .places = places, .answer = answers[i]};
+        if (probe.answer > n) continue;
+        assert_int_equal(list_search(&m->list.value, probe_is_before, &probe), probe.answer);
+        if (probe.answer <= 1 || probe.answer + 1 >= n) assert_true(probe.calls <= 4);
+    }
+}
+
+static void do_compact(struct model *m)
+{
+    uint64_t cursor = 0;
+    for (uint32_t work = 5; !list_compact_some(&m->list.value, &cursor, &work);) work = 5;
 }
 
 static bool resize_never(struct value *value, uint32_t len)
@@ -199,7 +276,7 @@ static void do_questions(struct model *m)
 {
     if (m->count == 0) return;
     uint32_t at = (uint32_t)prng_below(&m->prng, m->count);
-    assert_true(slice_equal(list_get(&m->list.value, at), slice_of(m->elements[at])));
+    check_element(m, list_get(&m->list.value, at), at);
 
     struct list_iter iter;
     struct slice element;
@@ -211,7 +288,7 @@ static void do_questions(struct model *m)
         assert_int_equal(moved, forward ? place < m->count : place > 0);
         if (!moved) continue;
         if (!forward) place--;
-        assert_true(slice_equal(element, slice_of(m->elements[place])));
+        check_element(m, element, place);
         if (forward) place++;
     }
 
@@ -234,6 +311,7 @@ static void do_copy(struct model *m, bool failing)
     struct slab slab;
     struct test_value copy;
     assert_int_equal(slab_init(&slab, &map_memory, 256u << 20), 0);
+    slab.has_meta = m->slab.has_meta;
     test_value_init(&copy, &slab, 1 + (uint32_t)prng_below(&m->prng, 5));
     if (failing) slab_inject_failure(&slab, 1 + prng_below(&m->prng, 10), true);
     int done = copy_in_steps(list_copy_some, list_free, &m->list.value, &copy.value, &m->prng);
@@ -250,10 +328,11 @@ static void do_copy(struct model *m, bool failing)
     free(copy.value.bytes);
 }
 
-static void run_model(uint64_t seed, unsigned lengths)
+static void run_model(uint64_t seed, unsigned lengths, bool has_meta)
 {
     struct model *m = calloc(1, sizeof *m);
     assert_int_equal(slab_init(&m->slab, &map_memory, 1u << 30), 0);
+    m->slab.has_meta = has_meta;
     test_value_init(&m->list, &m->slab, LIST_EMPTY_AREA);
     prng_seed(&m->prng, seed);
     m->lengths = lengths;
@@ -273,7 +352,10 @@ static void run_model(uint64_t seed, unsigned lengths)
         } else {
             do_remove(m, failing);
         }
+        if (has_meta) do_set_meta(m, failing);
         do_questions(m);
+        if (step % 50 == 0) do_search(m);
+        if (step % 500 == 0) do_compact(m);
         if (step % 50 == 0) compare_all(m);
         if (step % 500 == 0) do_copy(m, failing);
     }
@@ -287,14 +369,24 @@ static void run_model(uint64_t seed, unsigned lengths)
     free(m);
 }
 
-static void test_model(void **state)
+static void run_models(bool has_meta)
 {
     uint64_t seed = test_seed();
     for (unsigned round = 0; round < test_rounds() * LIMITS_ROUNDS; round++) {
         limits_round(round, seed);
-        for (unsigned l = 0; l < LENGTHS; l++) run_model(seed + round * LENGTHS + l, l);
+        for (unsigned l = 0; l < LENGTHS; l++) run_model(seed + round * LENGTHS + l, l, has_meta);
     }
     limits_round(0, seed);
+}
+
+static void test_model(void **state)
+{
+    run_models(false);
+}
+
+static void test_model_with_meta(void **state)
+{
+    run_models(true);
 }
 
 /* The sizes that Redis's listpack gives its entries. */
@@ -339,11 +431,12 @@ static void test_listpack_size(void **state)
 }
 
 /* Grows past the limit, shrinks to half of it. */
-static void test_encoding(void **state)
+static void check_encoding(bool has_meta)
 {
     struct slab slab;
     struct test_value list;
     assert_int_equal(slab_init(&slab, &map_memory, 64u << 20), 0);
+    slab.has_meta = has_meta;
     test_value_init(&list, &slab, LIST_EMPTY_AREA);
     char bytes[100];
     memset(bytes, 'x', sizeof bytes);
@@ -395,7 +488,25 @@ static void test_encoding(void **state)
     free(list.value.bytes);
 }
 
-/* A million elements: bytes per element; any index is near; a queue does not grow. */
+static void test_encoding(void **state)
+{
+    check_encoding(false);
+    check_encoding(true);
+}
+
+struct bound {
+    const char *text;
+    uint32_t calls;
+};
+
+static bool is_below_bound(void *context, struct slice stored)
+{
+    struct bound *bound = context;
+    bound->calls++;
+    return memcmp(stored.ptr, bound->text, stored.len) < 0;
+}
+
+/* A million elements: bytes per element; any index is near; a search is logarithmic; a queue does not grow. */
 static void test_large(void **state)
 {
     enum { COUNT = 1000000 };
@@ -420,6 +531,14 @@ static void test_large(void **state)
         assert_true(slice_equal(list_get(&list.value, at), (struct slice){text, (size_t)len}));
     }
     clock_t middle = clock();
+    for (uint32_t i = 0; i < 2000; i++) {
+        uint32_t at = (uint32_t)prng_below(&prng, COUNT + 1);
+        struct bound bound = {.text = text};
+        snprintf(text, sizeof text, "element:%012u", at);
+        assert_int_equal(list_search(&list.value, is_below_bound, &bound), at);
+        assert_true(bound.calls <= 4 + 20 + 2); /* the ends, log2(COUNT), rounding up on each level */
+    }
+    clock_t searched = clock();
     for (uint32_t i = 0; i < COUNT; i++) {
         list_remove(&list.value, 0, 1);
         int len = snprintf(text, sizeof text, "element:%012u", i);
@@ -427,7 +546,7 @@ static void test_large(void **state)
     }
     clock_t end = clock();
     printf("index %.0f ns, pop and push %.0f ns\n", (double)(middle - start) * 1e9 / CLOCKS_PER_SEC / 100000,
-           (double)(end - middle) * 1e9 / CLOCKS_PER_SEC / COUNT);
+           (double)(end - searched) * 1e9 / CLOCKS_PER_SEC / COUNT);
     list_verify(&list.value);
     assert_true((double)list_memory(&list.value) / COUNT < 22.6);
     for (uint32_t i = 0; i < 20000; i++) {
@@ -458,10 +577,8 @@ static void test_large(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_listpack_size),
-        cmocka_unit_test(test_encoding),
-        cmocka_unit_test(test_model),
-        cmocka_unit_test(test_large),
+        cmocka_unit_test(test_listpack_size),   cmocka_unit_test(test_encoding), cmocka_unit_test(test_model),
+        cmocka_unit_test(test_model_with_meta), cmocka_unit_test(test_large),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
