@@ -564,8 +564,8 @@ int list_set_meta(struct value *list, uint32_t index, struct slice meta)
         meta_overwrite(element, meta);
         return VALUE_OK;
     }
-    /* An element may move while it is replaced, so it is copied first. One that is longer than a chunk is in a big
-     * chunk, which stays where it is until its replacement is complete. */
+    /* An element may move while it is replaced, so it is copied first. One that is longer than a chunk is in
+     * a big chunk, which stays where it is until its replacement is complete. */
     char kept[LIMIT_MOST(list_chunk)];
     if (element.len <= sizeof kept) element.ptr = memcpy(kept, element.ptr, element.len);
     return replace(list, index, element, &meta);

@@ -5,7 +5,7 @@
  * Large: a root that points to a counted tree of chunks (list_tree.h, list_chunk.h). Both ends and any index
  * are reached in O(log n), a chunk holds at most 4 KiB, a longer element has a chunk of its own.
  *
- * In a slab with `has_meta`, metadata (types/meta.h) follows each element in both forms (see list_chunk.h). It
+ * In a slab with `has_meta`, metadata (meta.h) follows each element in both forms (see list_chunk.h). It
  * counts towards the sizes above, but not towards the encoding that clients see.
  *
  * The inner form follows the size both ways. The encoding that OBJECT ENCODING shows is a bit of its own,
@@ -37,8 +37,8 @@ int list_push(struct value *list, enum list_end end, const struct slice *element
 int list_insert(struct value *list, uint32_t index, struct slice element);
 /* Gives the element at index < count another value. It keeps its metadata. */
 int list_set(struct value *list, uint32_t index, struct slice element);
-/* Gives the element at index < count other metadata, of at most META_MAX bytes; the slab has `has_meta`. If the
- * length stays the same, this cannot fail and moves nothing. */
+/* Gives the element at index < count other metadata, of at most META_MAX bytes; the slab has `has_meta`. If
+ * the length stays the same, this cannot fail and moves nothing. */
 int list_set_meta(struct value *list, uint32_t index, struct slice meta);
 /* Takes the elements [index, index + n) out. */
 void list_remove(struct value *list, uint32_t index, uint32_t n);
@@ -67,9 +67,9 @@ bool list_iter_prev(struct list_iter *iter, struct slice *element);
 /* The first element equal to `needle` at or behind index `from` (backward: at or before it), from < count. */
 bool list_find(const struct value *list, uint32_t from, bool backward, struct slice needle, uint32_t *index);
 
-/* The number of leading elements for which `is_before` is true; it must be true for a prefix of the list. It gets
- * the elements where they are stored, so meta_after() works on them. O(log n) calls and one walk of a chunk;
- * at most four calls and no walk if the answer is at or next to either end. */
+/* The number of leading elements for which `is_before` is true; it must be true for a prefix of the list. It
+ * gets the elements where they are stored, so meta_after() works on them. O(log n) calls and one walk of a
+ * chunk; at most four calls and no walk if the answer is at or next to either end. */
 uint32_t list_search(const struct value *list, list_is_before *is_before, void *context);
 
 /* ---- the encoding that clients see; `fill` is the setting list-max-listpack-size ---- */

@@ -127,7 +127,8 @@ const uint8_t *entry_skip_back(const uint8_t *end, uint32_t n);
 
 /* See list_search() in list.h. */
 typedef bool list_is_before(void *context, struct slice stored);
-/* How many of the `count` entries from `at` on are before. A binary search that walks the run once at most. */
+/* How many of the `count` entries from `at` on are before. A binary search that walks the run once at
+ * most. */
 uint32_t entry_search(const uint8_t *at, uint32_t count, bool has_meta, list_is_before *is_before,
                       void *context);
 

@@ -25,6 +25,10 @@ struct stream_chunk {
     uint8_t data[];
 };
 #define DATA_BYTES (CHUNK_BYTES - (uint32_t)sizeof(struct stream_chunk))
+#define ENTRY_MIN  7u /* bytes of an entry with one empty field and value, without metadata */
+/* Metadata may add a byte to each of the two lengths around an entry, but not if that is shorter than 100
+ * bytes. */
+#define LENGTHS_GROWTH (DATA_BYTES / 100 * 2)
 
 struct slot {
     struct stream_id lowest; /* <= the IDs in the chunk, > those in the chunks before it */
@@ -80,6 +84,12 @@ size_t stream_id_format(char text[STREAM_ID_TEXT_MAX], struct stream_id id)
 
 /* ---- entries ---- */
 
+/* What metadata takes in each entry. */
+static uint32_t meta_bytes_of(const struct slab *slab)
+{
+    return UNLIKELY(slab->has_meta) ? (uint32_t)meta_size(META_FRESH) : 0;
+}
+
 uint64_t stream_fields_size(const struct slice *strings, uint32_t n)
 {
     uint64_t size = varint_size(n);
@@ -128,12 +138,14 @@ struct draft {
     struct stream_id id;
     const struct slice *strings;
     uint32_t n, fields_len, chunk_entries;
-    const char *packed; /* NULL: strings */
+    uint32_t meta_bytes; /* of fresh metadata to put behind the fields */
+    const char *packed;  /* NULL: strings */
 };
 
 static uint32_t draft_content(const struct draft *draft, uint64_t base_ms)
 {
-    return (uint32_t)(varint_size(draft->id.ms - base_ms) + varint_size(draft->id.seq)) + draft->fields_len;
+    return (uint32_t)(varint_size(draft->id.ms - base_ms) + varint_size(draft->id.seq)) + draft->fields_len +
+           draft->meta_bytes;
 }
 
 /* Writes the entry; returns where its packed fields are. */
@@ -154,11 +166,16 @@ static struct slice draft_write(const struct draft *draft, uint64_t base_ms, uin
             out += draft->strings[i].len;
         }
     }
+    if (UNLIKELY(draft->meta_bytes)) {
+        meta_write_fresh(out, META_FRESH);
+        out += draft->meta_bytes;
+    }
     size_t front = (size_t)(out - at), n = varint_size(front);
     for (size_t i = n; i-- > 0; front >>= 7) out[i] = (uint8_t)((front & 0x7f) | (front > 0x7f ? 0x80 : 0));
     return stored;
 }
 
+/* The entry's `fields` include its metadata, as is right for moving it. */
 static const uint8_t *read_entry(const uint8_t *at, uint64_t base_ms, struct stream_entry *entry)
 {
     struct slice content;
@@ -183,9 +200,13 @@ static slab_handle make_chunk(struct slab *slab, uint64_t base_ms, uint32_t cap)
     return handle;
 }
 
-static slab_handle new_chunk(struct slab *slab, uint64_t base_ms, uint32_t need)
+/* A chunk to append to. It has extra room for the metadata of as many entries as it may get. */
+static slab_handle new_chunk(struct slab *slab, uint64_t base_ms, uint32_t need, uint32_t chunk_entries)
 {
-    return make_chunk(slab, base_ms, need > DATA_BYTES ? need : DATA_BYTES);
+    uint32_t most = chunk_entries < DATA_BYTES / ENTRY_MIN ? chunk_entries : DATA_BYTES / ENTRY_MIN;
+    uint32_t cap = DATA_BYTES;
+    if (UNLIKELY(slab->has_meta)) cap += most * meta_bytes_of(slab) + LENGTHS_GROWTH;
+    return make_chunk(slab, base_ms, need > cap ? need : cap);
 }
 
 /* Makes room for one more slot behind the last. */
@@ -262,7 +283,7 @@ static uint32_t directory_find(struct stream_directory *directory, struct stream
 
 /* ---- from one form to the other ---- */
 
-static int become_large(struct value *stream)
+static int become_large(struct value *stream, uint32_t chunk_entries)
 {
     struct slab *slab = stream->slab;
     struct root root = root_read(stream);
@@ -272,7 +293,7 @@ static int become_large(struct value *stream)
     struct stream_directory *directory = directory_at(slab, handle);
     *directory = (struct stream_directory){.cap = DIRECTORY_NEW};
     if (root.count > 0) {
-        chunk_handle = new_chunk(slab, root.base_ms, used);
+        chunk_handle = new_chunk(slab, root.base_ms, used, chunk_entries);
         if (!chunk_handle) {
             slab_free(slab, handle, directory_size(DIRECTORY_NEW));
             return VALUE_NO_MEMORY;
@@ -343,7 +364,7 @@ static int append_chunk(struct value *stream, const struct draft *draft, struct 
     slab_handle directory = root_at(stream)->directory;
     if (!directory_reserve(slab, &directory)) return VALUE_NO_MEMORY;
     root_at(stream)->directory = directory;
-    slab_handle handle = new_chunk(slab, draft->id.ms, need);
+    slab_handle handle = new_chunk(slab, draft->id.ms, need, draft->chunk_entries);
     if (!handle) return VALUE_NO_MEMORY;
     uint32_t count = directory_at(slab, directory)->count;
     if (count > 0) seal(slab, directory_at(slab, directory), count - 1);
@@ -353,6 +374,20 @@ static int append_chunk(struct value *stream, const struct draft *draft, struct 
     return VALUE_OK;
 }
 
+/* Would the chunk be too full for the entry if there were no metadata? The lengths around an entry would be
+ * shorter at times, so near the limit the entries are measured one by one. */
+static bool is_full_without_meta(const struct stream_chunk *chunk, const struct draft *draft)
+{
+    size_t end = entry_size(draft_content(draft, chunk->base_ms) - draft->meta_bytes);
+    if (end + chunk->end - (size_t)chunk->count * draft->meta_bytes <= DATA_BYTES) return false;
+    struct slice content;
+    for (const uint8_t *at = chunk->data + chunk->begin; at != chunk->data + chunk->end;) {
+        at = entry_read(at, &content);
+        end += entry_size(content.len - draft->meta_bytes);
+    }
+    return chunk->begin + end > DATA_BYTES;
+}
+
 static int append_large(struct value *stream, const struct draft *draft, struct slice *stored)
 {
     struct root *root = root_at(stream);
@@ -360,7 +395,8 @@ static int append_large(struct value *stream, const struct draft *draft, struct 
     if (!root->newest) return append_chunk(stream, draft, stored);
     struct stream_chunk *chunk = slab_ptr(stream->slab, root->newest);
     size_t need = entry_size(draft_content(draft, chunk->base_ms));
-    if (chunk->count >= draft->chunk_entries || chunk->cap - chunk->end < need)
+    if (chunk->count >= draft->chunk_entries || chunk->cap - chunk->end < need ||
+        (UNLIKELY(draft->meta_bytes) && is_full_without_meta(chunk, draft)))
         return append_chunk(stream, draft, stored);
     write_behind(chunk, draft, need, stored);
     /* Where the next entry will be: that memory is cold, and there is time until then. */
@@ -390,7 +426,7 @@ static int append(struct value *stream, const struct draft *draft, struct slice 
     CHECK(stream_id_compare(draft->id, root_at(stream)->last) > 0 && draft->fields_len <= STREAM_FIELDS_MAX);
     if (root_at(stream)->tag == TAG_SMALL) {
         if (append_small(stream, draft, stored, &fits) != VALUE_OK) return VALUE_NO_MEMORY;
-        if (!fits && become_large(stream) != VALUE_OK) return VALUE_NO_MEMORY;
+        if (!fits && become_large(stream, draft->chunk_entries) != VALUE_OK) return VALUE_NO_MEMORY;
     }
     if (!fits && append_large(stream, draft, stored) != VALUE_OK) {
         become_small(stream); /* if it is no more than that */
@@ -408,8 +444,12 @@ int stream_append(struct value *stream, uint32_t chunk_entries, struct stream_id
 {
     uint64_t len = stream_fields_size(strings, n);
     CHECK(len <= STREAM_FIELDS_MAX);
-    struct draft draft = {
-        .id = id, .strings = strings, .n = n, .fields_len = (uint32_t)len, .chunk_entries = chunk_entries};
+    struct draft draft = {.id = id,
+                          .strings = strings,
+                          .n = n,
+                          .fields_len = (uint32_t)len,
+                          .chunk_entries = chunk_entries,
+                          .meta_bytes = meta_bytes_of(stream->slab)};
     return append(stream, &draft, stored);
 }
 
@@ -418,13 +458,17 @@ int stream_append_packed(struct value *stream, uint32_t chunk_entries, struct st
 {
     struct slice stored;
     CHECK(fields.len <= STREAM_FIELDS_MAX);
-    struct draft draft = {
-        .id = id, .packed = fields.ptr, .fields_len = (uint32_t)fields.len, .chunk_entries = chunk_entries};
+    struct draft draft = {.id = id,
+                          .packed = fields.ptr,
+                          .fields_len = (uint32_t)fields.len,
+                          .chunk_entries = chunk_entries,
+                          .meta_bytes = meta_bytes_of(stream->slab)};
     return append(stream, &draft, &stored);
 }
 
 /* ---- inserting ---- */
 
+/* For an entry from read_entry(), which brings its own metadata. */
 static struct draft draft_again(const struct stream_entry *entry)
 {
     return (struct draft){
@@ -457,7 +501,9 @@ static int split(struct value *stream, const struct draft *draft, const struct s
     root_at(stream)->directory = handle;
     struct stream_directory *directory = directory_at(slab, handle);
     bool is_last = !is_first && iter->index + 1 == directory->count;
-    handle = (is_last ? new_chunk : make_chunk)(slab, draft->id.ms, used + CHUNK_BYTES / 8);
+    uint32_t cap = used + CHUNK_BYTES / 8;
+    handle = is_last ? new_chunk(slab, draft->id.ms, cap, draft->chunk_entries)
+                     : make_chunk(slab, draft->id.ms, cap);
     if (!handle) return VALUE_NO_MEMORY;
     struct stream_chunk *chunk = slab_ptr(slab, handle), *old = chunk_of(slab, directory, iter->index);
     struct slice stored;
@@ -519,11 +565,14 @@ int stream_insert_packed(struct value *stream, uint32_t chunk_entries, struct st
     CHECK(fields.len <= STREAM_FIELDS_MAX);
     if (stream_id_compare(id, root_at(stream)->last) > 0)
         return stream_append_packed(stream, chunk_entries, id, fields);
-    struct draft draft = {
-        .id = id, .packed = fields.ptr, .fields_len = (uint32_t)fields.len, .chunk_entries = chunk_entries};
+    struct draft draft = {.id = id,
+                          .packed = fields.ptr,
+                          .fields_len = (uint32_t)fields.len,
+                          .chunk_entries = chunk_entries,
+                          .meta_bytes = meta_bytes_of(stream->slab)};
     if (root_at(stream)->tag == TAG_SMALL) {
         if (insert_small(stream, &draft, &fits) != VALUE_OK) return VALUE_NO_MEMORY;
-        if (!fits && become_large(stream) != VALUE_OK) return VALUE_NO_MEMORY;
+        if (!fits && become_large(stream, chunk_entries) != VALUE_OK) return VALUE_NO_MEMORY;
     }
     struct slice stored;
     bool is_empty = root_at(stream)->count == 0;
@@ -777,7 +826,8 @@ void stream_iter_seek(const struct value *stream, struct stream_id id, bool afte
 {
     struct root root = root_read(stream);
     bool past_all = stream_id_compare(id, root.last) > 0;
-    *iter = (struct stream_iter){.slab = stream->slab, .base_ms = root.base_ms};
+    *iter = (struct stream_iter){
+        .slab = stream->slab, .meta_bytes = meta_bytes_of(stream->slab), .base_ms = root.base_ms};
     if (root.tag == TAG_LARGE) {
         iter->directory = directory_at(stream->slab, root.directory);
         if (iter->directory->count == 0) return; /* never outside this file */
@@ -798,6 +848,7 @@ bool stream_iter_next(struct stream_iter *iter, struct stream_entry *entry)
         iter_enter(iter, iter->index + 1, false);
     }
     iter->at = read_entry(iter->at, iter->base_ms, entry);
+    entry->fields.len -= iter->meta_bytes;
     return true;
 }
 
@@ -809,6 +860,7 @@ bool stream_iter_prev(struct stream_iter *iter, struct stream_entry *entry)
     }
     iter->at = entry_before(iter->at);
     read_entry(iter->at, iter->base_ms, entry);
+    entry->fields.len -= iter->meta_bytes;
     return true;
 }
 
@@ -899,6 +951,7 @@ static int copy_entries(const struct value *from, struct value *to, uint32_t *cu
 
 int stream_copy_some(const struct value *from, struct value *to, uint32_t *cursor, uint32_t *work)
 {
+    CHECK(from->slab->has_meta == to->slab->has_meta);
     int result = copy_entries(from, to, cursor, work);
     return result == VALUE_OK && !stream_groups_copy(from, to) ? VALUE_NO_MEMORY : result;
 }
@@ -988,6 +1041,7 @@ void stream_verify(const struct value *stream)
     CHECK(root.tag == TAG_SMALL || (stream->len == STREAM_EMPTY_AREA && root.count > 0));
     for (stream_iter_seek(stream, before, false, &iter); stream_iter_next(&iter, &entry); count++) {
         CHECK(stream_id_compare(entry.id, before) > 0 && stream_fields_check(entry.fields));
+        CHECK(!stream->slab->has_meta || meta_after(entry.fields).len == META_FRESH);
         if (iter.directory) {
             struct stream_id lowest = slot_at(iter.directory, iter.index)->lowest;
             CHECK(stream_id_compare(lowest, entry.id) <= 0);
@@ -999,6 +1053,7 @@ void stream_verify(const struct value *stream)
     CHECK(count == root.count && count <= root.added && stream_id_compare(before, root.last) <= 0);
     for (uint32_t i = 0; iter.directory && i < iter.directory->count; i++) {
         const struct stream_chunk *chunk = chunk_of(stream->slab, iter.directory, i);
+        /* Metadata is inside the content, so these are plain entries. */
         CHECK(entry_skip(chunk->data + chunk->begin, chunk->count, false) == chunk->data + chunk->end);
         CHECK(entry_skip_back(chunk->data + chunk->end, chunk->count) == chunk->data + chunk->begin);
         CHECK(chunk->begin < chunk->end && chunk->end <= chunk->cap);

@@ -8,6 +8,13 @@
  *     content       = varint (ms - base ms) | varint seq | packed fields
  *     packed fields = varint number of strings | { varint length, bytes }*
  *
+ * In a slab with `has_meta` (types/meta.h), the content ends with metadata, which is not part of `fields`:
+ *
+ *     content       = varint (ms - base ms) | varint seq | packed fields | length u8 | META_FRESH bytes
+ *
+ * Its length never changes: write it with meta_overwrite() on an entry's `fields`. It does not count towards
+ * the 4 KiB below, so appends fill chunks with the same entries as without it. Groups have no metadata.
+ *
  * A chunk takes up to 4 KiB (an entry that is longer has one of its own) and as many entries as the caller
  * says, as a node of Redis does, so that trimming with '~' stops where Redis would. A chunk that is not the
  * last one has little room to spare. The directory is one array, taken from at the front: appending costs
@@ -126,6 +133,7 @@ struct stream_iter {
     struct slab *slab;
     struct stream_directory *directory; /* NULL: small */
     uint32_t index;                     /* the chunk's, in the directory */
+    uint32_t meta_bytes;                /* behind the fields of each entry */
     uint64_t base_ms;
     const uint8_t *begin, *end, *at; /* the run, and the place in it */
 };

@@ -1,6 +1,7 @@
 /* list: random operations against an array of strings, with sizes from empty to several chunks and lengths
  * around every threshold; both forms, invariants and exact memory after them; failing allocations change
- * nothing; all that again with metadata; the encoding's thresholds; searching; a list of a million elements: memory, and work per operation. */
+ * nothing; all that again with metadata; the encoding's thresholds; searching; a list of a million elements:
+ * memory, and work per operation. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -506,7 +507,8 @@ static bool is_below_bound(void *context, struct slice stored)
     return memcmp(stored.ptr, bound->text, stored.len) < 0;
 }
 
-/* A million elements: bytes per element; any index is near; a search is logarithmic; a queue does not grow. */
+/* A million elements: bytes per element; any index is near; a search is logarithmic; a queue does not
+ * grow. */
 static void test_large(void **state)
 {
     enum { COUNT = 1000000 };

@@ -206,7 +206,7 @@ static void copy(struct model *m, bool failing)
     free(to.value.bytes);
 }
 
-static void test_model(void **state)
+static void run_models(bool has_meta, int steps)
 {
     uint64_t seed = test_seed();
     for (unsigned round = 0; round < LIMITS_ROUNDS; round++) {
@@ -214,10 +214,11 @@ static void test_model(void **state)
         limits_round(round, seed);
         prng_seed(&m->prng, seed + round);
         assert_int_equal(slab_init(&m->slab, &map_memory, 64u << 20), 0);
+        m->slab.has_meta = has_meta;
         test_value_init(&m->stream, &m->slab, STREAM_EMPTY_AREA);
         for (int g = 0; g < GROUPS; g++)
             for (int i = 0; i < IDS; i++) m->pending[g][i].consumer = -1;
-        for (int step = 0; step < 10000; step++) {
+        for (int step = 0; step < steps; step++) {
             bool failing = below(m, 4) == 0;
             change(m, failing);
             if (step % 97 == 0) compact(m);
@@ -235,8 +236,20 @@ static void test_model(void **state)
     }
 }
 
+static void test_model(void **state)
+{
+    run_models(false, 10000);
+}
+
+/* Groups share their trees with sorted sets, but carry no metadata. */
+static void test_model_in_slab_with_meta(void **state)
+{
+    run_models(true, 2000);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_model)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_model),
+                                       cmocka_unit_test(test_model_in_slab_with_meta)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* stream: random appends, deletions and trims against an array of entries, with entries from tiny to longer
  * than a chunk; both directions from any ID, invariants and exact memory; failing allocations change nothing;
- * a large stream's memory; packed fields from elsewhere. */
+ * all that again with metadata, which moves no chunk's end; a large stream's memory; packed fields from
+ * elsewhere. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -11,6 +12,7 @@
 #include "drawn_limits.h"
 #include "ordered_util.h"
 #include "base/varint.h"
+#include "types/meta.h"
 #include "types/stream.h"
 
 #define MODEL_MAX 5000
@@ -20,6 +22,7 @@
 struct known {
     struct stream_id id;
     uint32_t len; /* of the one value, whose bytes follow from the ID */
+    uint64_t meta;
 };
 
 struct model {
@@ -38,7 +41,7 @@ static char filler(struct stream_id id)
     return (char)('a' + (id.ms * 7 + id.seq) % 26);
 }
 
-static void check_entry(const struct stream_entry *entry, const struct known *known)
+static void check_entry(const struct model *m, const struct stream_entry *entry, const struct known *known)
 {
     struct slice fields = entry->fields;
     assert_int_equal(stream_id_compare(entry->id, known->id), 0);
@@ -48,6 +51,24 @@ static void check_entry(const struct stream_entry *entry, const struct known *kn
     assert_int_equal(value.len, known->len);
     for (size_t i = 0; i < value.len; i++) assert_int_equal(value.ptr[i], filler(known->id));
     assert_int_equal(fields.len, 0);
+    struct slice meta = {(const char *)&known->meta, META_FRESH};
+    if (m->slab.has_meta) assert_true(slice_equal(meta_after(entry->fields), meta));
+}
+
+static void change_meta(struct model *m, struct slice stored, struct known *known)
+{
+    known->meta = prng_next(&m->prng);
+    meta_overwrite(stored, (struct slice){(const char *)&known->meta, META_FRESH});
+}
+
+static void do_set_meta(struct model *m)
+{
+    if (m->count == 0) return;
+    struct stream_entry entry;
+    struct known *known = &m->entries[prng_below(&m->prng, m->count)];
+    assert_true(stream_find(&m->stream.value, known->id, &entry));
+    check_entry(m, &entry, known);
+    change_meta(m, entry.fields, known);
 }
 
 static void compare_value(struct model *m, const struct value *stream)
@@ -64,14 +85,14 @@ static void compare_value(struct model *m, const struct value *stream)
     assert_false(stream_iter_prev(&iter, &entry));
     for (uint32_t i = 0; i < m->count; i++) {
         assert_true(stream_iter_next(&iter, &entry));
-        check_entry(&entry, &m->entries[i]);
+        check_entry(m, &entry, &m->entries[i]);
     }
     assert_false(stream_iter_next(&iter, &entry));
     stream_iter_seek(stream, STREAM_ID_MAX, true, &iter);
     assert_false(stream_iter_next(&iter, &entry));
     for (uint32_t i = m->count; i-- > 0;) {
         assert_true(stream_iter_prev(&iter, &entry));
-        check_entry(&entry, &m->entries[i]);
+        check_entry(m, &entry, &m->entries[i]);
     }
     assert_false(stream_iter_prev(&iter, &entry));
 }
@@ -116,7 +137,8 @@ static void do_append(struct model *m, bool failing)
     assert_true(done == VALUE_OK || failing);
     if (done != VALUE_OK) return;
     struct stream_entry entry = {known.id, stored};
-    check_entry(&entry, &known);
+    check_entry(m, &entry, &known);
+    if (m->slab.has_meta) change_meta(m, stored, &known);
     m->entries[m->count++] = known;
     m->last = known.id;
     m->added++;
@@ -231,7 +253,7 @@ static void do_questions(struct model *m)
         assert_int_equal(moved, forward ? at < m->count : at > 0);
         if (!moved) continue;
         if (!forward) at--;
-        check_entry(&entry, &m->entries[at]);
+        check_entry(m, &entry, &m->entries[at]);
         if (forward) at++;
     }
 }
@@ -241,6 +263,7 @@ static void do_copy(struct model *m, bool failing)
     struct slab slab;
     struct test_value copy;
     assert_int_equal(slab_init(&slab, &map_memory, 256u << 20), 0);
+    slab.has_meta = m->slab.has_meta;
     test_value_init(&copy, &slab, STREAM_EMPTY_AREA);
     if (failing) slab_inject_failure(&slab, 1 + prng_below(&m->prng, 5), true);
     int done = copy_in_steps(stream_copy_some, stream_free, &m->stream.value, &copy.value, &m->prng);
@@ -257,22 +280,24 @@ static void do_copy(struct model *m, bool failing)
     free(copy.value.bytes);
 }
 
-static void run_model(uint64_t seed, unsigned lengths)
+static void run_model(uint64_t seed, unsigned lengths, bool has_meta)
 {
     struct model *m = calloc(1, sizeof *m);
     assert_int_equal(slab_init(&m->slab, &map_memory, 1u << 30), 0);
+    m->slab.has_meta = has_meta;
     test_value_init(&m->stream, &m->slab, STREAM_EMPTY_AREA);
     prng_seed(&m->prng, seed);
     m->lengths = lengths;
     unsigned grow = 60;
     bool inserts = seed % 2;
-    for (unsigned step = 0; step < 6000; step++) {
+    for (unsigned step = 0; step < (has_meta ? 2500U : 6000U); step++) {
         if (step % 500 == 0) grow = 10 + (unsigned)prng_below(&m->prng, 85);
         bool failing = prng_below(&m->prng, 10) == 0;
         if (prng_below(&m->prng, 100) < grow)
             (inserts && prng_below(&m->prng, 3) ? do_insert : do_append)(m, failing);
         else
             do_remove(m);
+        if (has_meta) do_set_meta(m);
         do_questions(m);
         if (step % 50 == 0) compare_all(m);
         if (step % 250 == 0) do_copy(m, failing);
@@ -289,14 +314,67 @@ static void run_model(uint64_t seed, unsigned lengths)
     free(m);
 }
 
-static void test_model(void **state)
+static void run_models(bool has_meta)
 {
     uint64_t seed = test_seed();
     for (unsigned round = 0; round < test_rounds() * LIMITS_ROUNDS; round++) {
         limits_round(round, seed);
-        for (unsigned l = 0; l < LENGTHS; l++) run_model(seed + round * LENGTHS + l, l);
+        for (unsigned l = 0; l < LENGTHS; l++) run_model(seed + round * LENGTHS + l, l, has_meta);
     }
     limits_round(0, seed);
+}
+
+static void test_model(void **state)
+{
+    run_models(false);
+}
+
+static void test_model_with_meta(void **state)
+{
+    run_models(true);
+}
+
+/* Appends the same entries, of about `len` bytes, to a stream without metadata and one with it. */
+static void check_same_chunks(uint32_t chunk_entries, uint32_t len)
+{
+    static const char bytes[4200];
+    struct slab slabs[2];
+    struct test_value streams[2];
+    struct prng prng;
+    prng_seed(&prng, len);
+    for (int k = 0; k < 2; k++) {
+        assert_int_equal(slab_init(&slabs[k], &map_memory, 64u << 20), 0);
+        slabs[k].has_meta = k;
+        test_value_init(&streams[k], &slabs[k], STREAM_EMPTY_AREA);
+    }
+    for (uint64_t i = 1; i <= 2000; i++) {
+        struct slice strings[2] = {SLICE(""), {bytes, len + prng_below(&prng, 1 + len / 50)}}, stored;
+        struct stream_id id = {1 + i / 100, i % 100};
+        struct stream_trim trim = {.strategy = STREAM_TRIM_MAXLEN, .whole_chunks = true, .maxlen = 700};
+        uint8_t cut[STREAM_EMPTY_AREA];
+        for (int k = 0; k < 2; k++) {
+            assert_int_equal(stream_append(&streams[k].value, chunk_entries, id, strings, 2, &stored),
+                             VALUE_OK);
+            stream_cut(&streams[k].value, &trim, cut);
+        }
+        assert_int_equal(stream_count(&streams[0].value), stream_count(&streams[1].value));
+        assert_int_equal(stream_chunks(&streams[0].value), stream_chunks(&streams[1].value));
+    }
+    for (int k = 0; k < 2; k++) {
+        stream_free(&streams[k].value);
+        assert_int_equal(slabs[k].used_bytes, 0);
+        slab_destroy(&slabs[k]);
+        free(streams[k].value.bytes);
+    }
+}
+
+/* XTRIM ~, XINFO and DUMP show where chunks end, be it by their number of entries or by their size. */
+static void test_meta_moves_no_chunk_end(void **state)
+{
+    static const uint32_t entries[] = {1, 30, 100, UINT32_MAX};
+    static const uint32_t lengths[] = {0, 10, 33, 34, 112, 116, 120, 125, 500, 2000, 4020};
+    for (size_t e = 0; e < ARRAY_LEN(entries); e++)
+        for (size_t l = 0; l < ARRAY_LEN(lengths); l++) check_same_chunks(entries[e], lengths[l]);
 }
 
 /* 200,000 entries: bytes per entry; IDs are found; trimming from the front gives the memory back. */
@@ -361,8 +439,8 @@ static void test_fields_check(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_fields_check),
-        cmocka_unit_test(test_model),
+        cmocka_unit_test(test_fields_check),    cmocka_unit_test(test_model),
+        cmocka_unit_test(test_model_with_meta), cmocka_unit_test(test_meta_moves_no_chunk_end),
         cmocka_unit_test(test_large),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
