@@ -25,7 +25,7 @@ void entry_refresh(struct entry *entry)
 /* The lengths are carried by `header` or, with ITEM_LONG, by the words behind it. */
 static uint32_t full_header(uint32_t header, size_t key_len, size_t value_len)
 {
-    uint32_t keep = ITEM_HAS_EXPIRY | ITEM_HAS_STAMP | ITEM_WHEEL_HEAD;
+    uint32_t keep = ITEM_HAS_EXPIRY | ITEM_HAS_META | ITEM_WHEEL_HEAD;
     return item_header(header & 7, (header >> 3) & 7, key_len, value_len) | (header & keep);
 }
 
@@ -51,31 +51,79 @@ static void move_parts(struct item *to, struct item *from, uint32_t header, uint
     if (value_len > kept) memset(target + key_len + kept, 0, value_len - kept);
 }
 
+/* The same with the trailer, which is saved first because the other parts may overwrite it. */
+__attribute__((noinline)) static void move_parts_and_meta(struct item *to, struct item *from, uint32_t header,
+                                                          uint32_t value_len)
+{
+    char saved[META_MAX];
+    struct slice meta = item_meta(from);
+    memcpy(saved, meta.ptr, meta.len);
+    move_parts(to, from, header, value_len);
+    item_meta_put(to, (struct slice){saved, meta.len});
+}
+
+static inline void rewrite_item(struct item *to, struct item *from, uint32_t header, uint32_t value_len)
+{
+    if (UNLIKELY(header & ITEM_HAS_META))
+        move_parts_and_meta(to, from, header, value_len);
+    else
+        move_parts(to, from, header, value_len);
+}
+
+/* Allocates the item's new place. Shrinking never fails: the slab keeps room for it. */
+static inline slab_handle alloc_resized(struct slab *slab, size_t old_size, size_t new_size)
+{
+    return new_size < old_size ? slab_alloc_smaller(slab, new_size) : slab_alloc(slab, new_size);
+}
+
+/* Frees the entry's item, and points the table, the entry and (if `filed`) the wheel at its copy. */
+static inline void switch_item(struct entry *entry, slab_handle copy, size_t old_size, bool filed)
+{
+    struct slab *slab = &entry->partition->slab;
+    slab_free(slab, *entry->slot, old_size);
+    if (filed && !MUTANT(wheel_move_untold)) wheel_moved(&entry->partition->wheel, slab, *entry->slot, copy);
+    *entry->slot = copy;
+    entry->item = slab_ptr(slab, copy);
+}
+
 bool entry_reshape(struct entry *entry, uint32_t header, uint32_t value_len)
 {
     struct slab *slab = &entry->partition->slab;
     struct item *item = entry->item;
     uint32_t key_len = item_key_len(item);
     header = full_header(header, key_len, value_len);
-    size_t old_size = item_size(item), new_size = size_of(header, key_len, value_len);
+    DCHECK((header & ITEM_HAS_META) == (item->header & ITEM_HAS_META));
+    size_t old_size = item_size(item),
+           new_size = size_of(header, key_len, value_len) + item_trailer_size(item);
     bool filed = item_has_expiry(item) && (header & ITEM_HAS_EXPIRY);
     if (slab_rounded(old_size) == slab_rounded(new_size)) {
-        move_parts(item, item, header, value_len);
+        rewrite_item(item, item, header, value_len);
     } else {
-        /* Shrinking never fails: the slab keeps room for it. */
-        slab_handle handle =
-            new_size < old_size ? slab_alloc_smaller(slab, new_size) : slab_alloc(slab, new_size);
+        slab_handle handle = alloc_resized(slab, old_size, new_size);
         if (!handle) return false;
-        struct item *moved = slab_ptr(slab, handle);
-        move_parts(moved, item, header, value_len);
-        slab_free(slab, *entry->slot, old_size);
-        if (filed && !MUTANT(wheel_move_untold))
-            wheel_moved(&entry->partition->wheel, slab, *entry->slot, handle);
-        *entry->slot = handle;
-        entry->item = moved;
+        rewrite_item(slab_ptr(slab, handle), item, header, value_len);
+        switch_item(entry, handle, old_size, filed);
     }
     entry_refresh(entry);
     return true;
+}
+
+int entry_set_meta(struct entry *entry, struct slice meta)
+{
+    struct slab *slab = &entry->partition->slab;
+    CHECK(entry->item && item_has_meta(entry->item) && meta.len <= META_MAX);
+    size_t body_size = item_body_size(entry->item);
+    size_t old_size = item_size(entry->item), new_size = body_size + meta_size(meta.len);
+    if (old_size != new_size && slab_rounded(old_size) != slab_rounded(new_size)) {
+        CHECK(entry->slot);
+        slab_handle handle = alloc_resized(slab, old_size, new_size);
+        if (!handle) return VALUE_NO_MEMORY;
+        memcpy(slab_ptr(slab, handle), entry->item, body_size);
+        switch_item(entry, handle, old_size, item_has_expiry(entry->item));
+        entry_refresh(entry);
+    }
+    item_meta_put(entry->item, meta);
+    return VALUE_OK;
 }
 
 bool entry_insert(struct entry *entry, enum item_type type, enum item_representation representation,
@@ -90,6 +138,10 @@ bool entry_insert(struct entry *entry, enum item_type type, enum item_representa
     size_t key_len = entry->key.name.len;
     uint32_t header = item_header(type, representation, key_len, value_len) | (filed ? ITEM_HAS_EXPIRY : 0);
     size_t size = size_of(header, key_len, value_len);
+    if (UNLIKELY(slab->has_meta)) {
+        header |= ITEM_HAS_META;
+        size += meta_size(META_FRESH);
+    }
     slab_handle handle = slab_alloc(slab, size);
     if (!handle) return false;
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
@@ -101,6 +153,8 @@ bool entry_insert(struct entry *entry, enum item_type type, enum item_representa
     }
     struct item *item = slab_ptr(slab, handle);
     item_init(item, header, key_len, value_len);
+    if (UNLIKELY(header & ITEM_HAS_META))
+        meta_write_fresh((uint8_t *)item + item_body_size(item), META_FRESH);
     usage_init(item, partition->env);
     memcpy(item->rest + item_key_offset(header), entry->key.name.ptr, key_len);
     if (filed) {

@@ -1,13 +1,16 @@
 /* The item: one key with its value, in one slab allocation of the key's partition.
  *
- *   header u32 | usage u16 | [ long lengths: 2 x u32 ] | [ stamp u64 ] | [ expiry 16 B ] | key | value area
+ *   header u32 | usage u16 | [ long lengths: 2 x u32 ] | [ expiry 16 B ] | key | value area | [ trailer ]
  *
- *   header bits   0-2 type   3-5 representation   6 expiry block   7 stamp   8 long lengths
+ *   header bits   0-2 type   3-5 representation   6 expiry block   7 trailer   8 long lengths
  *                 9 first in its wheel slot   10-17 key length   18-28 value length   29-31 usage
  *                 (both lengths are unused when "long lengths" is set)
  *   usage         when or how often the key was accessed (store/usage.h)
  *   expiry block  deadline i64 (ITEM_NO_DEADLINE: filed for a hash field's sake) | previous u32 | next u32:
  *                 the item's place in a slot list of the partition's timing wheel (store/wheel.h)
+ *   trailer       length u8 | metadata: the key's replication metadata (types/meta.h). An item has it exactly
+ *                 if its slab has `has_meta`. It starts as META_FRESH zero bytes, and is kept for as long as
+ *                 the key exists, also when the value is replaced
  *
  * 14+8 bytes take 32, 16+16 take 40, and 16+16 with a TTL 56.
  *
@@ -29,6 +32,7 @@
 #include "base/slab.h"
 #include "base/slice.h"
 #include "types/limits.h"
+#include "types/meta.h"
 
 enum item_type { ITEM_STRING, ITEM_LIST, ITEM_SET, ITEM_ZSET, ITEM_HASH, ITEM_STREAM, ITEM_TYPE_COUNT };
 enum item_representation { ITEM_INT, ITEM_INLINE, ITEM_RAW, ITEM_LARGE, ITEM_COLLECTION };
@@ -59,7 +63,7 @@ struct item_large {
 };
 
 #define ITEM_HAS_EXPIRY      (1u << 6)
-#define ITEM_HAS_STAMP       (1u << 7)
+#define ITEM_HAS_META        (1u << 7)
 #define ITEM_LONG            (1u << 8)
 #define ITEM_WHEEL_HEAD      (1u << 9)
 #define ITEM_USAGE_BITS      (7u << 29)
@@ -79,6 +83,11 @@ static inline bool item_has_expiry(const struct item *item)
     return item->header & ITEM_HAS_EXPIRY;
 }
 
+static inline bool item_has_meta(const struct item *item)
+{
+    return item->header & ITEM_HAS_META;
+}
+
 static inline uint32_t item_key_len(const struct item *item)
 {
     if (LIKELY(!(item->header & ITEM_LONG))) return (item->header >> 10) & 0xff;
@@ -96,7 +105,7 @@ static inline uint32_t item_value_len(const struct item *item)
 /* Bytes between the header word and the key. */
 static inline uint32_t item_key_offset(uint32_t header)
 {
-    return (header & ITEM_LONG ? 8 : 0) + (header & ITEM_HAS_STAMP ? 8 : 0) +
+    return (header & ITEM_LONG ? 8 : 0) +
            (header & ITEM_HAS_EXPIRY ? (uint32_t)sizeof(struct item_expiry) : 0);
 }
 static inline const uint8_t *item_key_bytes(const struct item *item)
@@ -114,7 +123,7 @@ static inline uint8_t *item_value(struct item *item)
 static inline uint8_t *item_expiry_bytes(struct item *item)
 {
     DCHECK(item_has_expiry(item));
-    return item->rest + (item->header & ITEM_LONG ? 8 : 0) + (item->header & ITEM_HAS_STAMP ? 8 : 0);
+    return item->rest + (item->header & ITEM_LONG ? 8 : 0);
 }
 static inline struct item_expiry item_expiry(const struct item *item)
 {
@@ -130,9 +139,30 @@ static inline int64_t item_deadline(const struct item *item)
 {
     return LIKELY(!item_has_expiry(item)) ? ITEM_NO_DEADLINE : item_expiry(item).deadline_ms;
 }
-static inline size_t item_size(const struct item *item)
+/* The bytes of an item up to the end of its value area, which is where the trailer starts. */
+static inline size_t item_body_size(const struct item *item)
 {
     return sizeof(struct item) + item_key_offset(item->header) + item_key_len(item) + item_value_len(item);
+}
+/* The key's metadata; empty if the item has no trailer. Valid until the key changes. */
+static inline struct slice item_meta(const struct item *item)
+{
+    struct slice body = {(const char *)item, item_body_size(item)};
+    return item_has_meta(item) ? meta_after(body) : (struct slice){body.ptr + body.len, 0};
+}
+static inline size_t item_trailer_size(const struct item *item)
+{
+    return UNLIKELY(item_has_meta(item)) ? meta_size(item_meta(item).len) : 0;
+}
+static inline size_t item_size(const struct item *item)
+{
+    return item_body_size(item) + item_trailer_size(item);
+}
+/* Writes the trailer of an item whose header and lengths are set, and which has room for it. */
+static inline void item_meta_put(struct item *item, struct slice meta)
+{
+    DCHECK(item_has_meta(item));
+    meta_write((uint8_t *)item + item_body_size(item), meta);
 }
 
 /* The header for these parts, without ITEM_HAS_*; sets ITEM_LONG when a length needs it. */

@@ -86,6 +86,7 @@ int mutate_reserve_string(struct partition *partition, const struct key *key, si
 {
     struct keyspace *keyspace = partition_keyspace(partition, key->db);
     uint64_t item = rounded(key->name.len + len + meta_most(partition)) + 2 * ELEMENT_EXTRA;
+    if (UNLIKELY(partition->slab.has_meta)) item *= 2; /* entry_set_meta() may move it */
     return reserve(partition, item + table_growth_max(table_count(&keyspace->table), 1));
 }
 

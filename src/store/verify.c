@@ -69,6 +69,10 @@ static void verify_item(struct verification *v, struct entry *entry)
 {
     struct slice name = item_key(entry->item);
     int shown = name.len < 40 ? (int)name.len : 40;
+    if (item_has_meta(entry->item) != v->partition->slab.has_meta)
+        complain(v, "key %.*s and its slab disagree on whether it has metadata", shown, name.ptr);
+    else if (item_meta(entry->item).len > META_MAX)
+        complain(v, "key %.*s has more than %u bytes of metadata", shown, name.ptr, META_MAX);
     bool is_collection = item_representation(entry->item) == ITEM_COLLECTION;
     if (is_collection == (item_type(entry->item) == ITEM_STRING))
         complain(v, "key %.*s: a representation of another type", shown, name.ptr);

@@ -344,6 +344,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_allocation),
+        unit_test_with_meta(test_every_allocation),
         cmocka_unit_test(test_full_slab),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -193,9 +193,8 @@ static void test_nothing_is_left_out(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_small_values),
-        cmocka_unit_test(test_many_keys),
-        cmocka_unit_test(test_large_values),
+        cmocka_unit_test(test_small_values),        cmocka_unit_test(test_many_keys),
+        cmocka_unit_test(test_large_values),        unit_test_with_meta(test_large_values),
         cmocka_unit_test(test_nothing_is_left_out),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

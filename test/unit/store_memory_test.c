@@ -99,7 +99,7 @@ static void run_injected(uint64_t seed)
 static void test_injected_failures(void **state)
 {
     uint64_t first = getenv("SEED") ? strtoull(getenv("SEED"), NULL, 10) : 1;
-    for (uint64_t seed = first; seed < first + 6; seed++) {
+    for (uint64_t seed = first; seed < first + (nodes_have_meta ? 2 : 6); seed++) {
         limits_round((unsigned)(seed - first), seed);
         run_injected(seed);
     }
@@ -139,6 +139,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_injected_failures),
+        unit_test_with_meta(test_injected_failures),
         cmocka_unit_test(test_small_slab),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -30,6 +30,27 @@
 static const struct slab_memory slab_memory = {
     io_memory_reserve, io_memory_unreserve, io_memory_decommit, io_memory_is_back, NULL, NULL};
 
+/* Option: nodes that are made or renewed while it is set store metadata (types/meta.h). */
+static bool nodes_have_meta;
+
+/* The same as the setup and teardown of a cmocka test. */
+__attribute__((unused)) static int meta_on(void **state)
+{
+    nodes_have_meta = true;
+    return 0;
+}
+
+__attribute__((unused)) static int meta_off(void **state)
+{
+    nodes_have_meta = false;
+    return 0;
+}
+
+#define unit_test_with_meta(test)                                                                            \
+    {                                                                                                        \
+#test " with metadata", test, meta_on, meta_off, NULL                                                \
+    }
+
 struct store_node {
     struct config config;
     struct store_env env;
@@ -97,6 +118,7 @@ static struct store_node *node_new_limited(uint64_t seed, bool with_sink, size_t
         node->expiry_ms[p] = INT64_MAX;
         node->partitions[p] = &node->array[p];
         assert_true(partition_init(node->partitions[p], p, DATABASES, &slab_memory, limit_bytes));
+        node->partitions[p]->slab.has_meta = nodes_have_meta;
         partition_hold(node->partitions[p], &node->env);
     }
     reply_init(&node->reply, 2);
@@ -117,9 +139,11 @@ __attribute__((unused)) static void node_renew(struct store_node *node, uint64_t
     for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
         struct partition *partition = node->partitions[p];
         node->expiry_ms[p] = INT64_MAX;
-        if (partition->sequence == 0 && partition_memory(partition) == 0 && !partition->follows) continue;
+        bool is_unused = partition->sequence == 0 && partition_memory(partition) == 0 && !partition->follows;
+        if (is_unused && partition->slab.has_meta == nodes_have_meta) continue;
         partition_destroy(partition);
         assert_true(partition_init(partition, p, DATABASES, &slab_memory, SLAB_BYTES));
+        partition->slab.has_meta = nodes_have_meta;
         partition_hold(partition, &node->env);
     }
     node->records_len = node->last_record = 0;

@@ -44,11 +44,14 @@ static bool replace_item(struct entry *entry, const struct build *build, int64_t
     uint32_t len = build->value.len;
     uint32_t header =
         item_header(build->type, ITEM_COLLECTION, name.len, len) | (filed ? ITEM_HAS_EXPIRY : 0);
-    slab_handle handle = slab_alloc(slab, sizeof(struct item) + item_key_offset(header) + name.len + len);
+    header |= old->header & ITEM_HAS_META;
+    size_t size = sizeof(struct item) + item_key_offset(header) + name.len + len + item_trailer_size(old);
+    slab_handle handle = slab_alloc(slab, size);
     if (!handle) return false;
     struct item *item = slab_ptr(slab, handle);
     item_init(item, header, name.len, len);
     usage_copy(item, old);
+    if (UNLIKELY(item_has_meta(old))) item_meta_put(item, item_meta(old));
     memcpy(item->rest + item_key_offset(header), name.ptr, name.len);
     if (filed) item_expiry_put(item, (struct item_expiry){.deadline_ms = file_ms});
     keyspace_count_deadline(partition_keyspace(partition, entry->key.db), item_deadline(old), file_ms);

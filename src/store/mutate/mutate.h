@@ -57,6 +57,11 @@ int mutate_key_copy(const struct entry *from, struct entry *to);
 /* Nothing changes, and yet it counts as a change to those who watch the key: it was set and gone at once, or
  * set to what it was. No record. */
 void mutate_key_touch(const struct entry *entry);
+/* Replaces the metadata of a present key in a slab with `has_meta` by 0..META_MAX bytes that do not point
+ * into the item. Emits nothing. The item may move, so the entry must have its slot (those of a scan have
+ * none); the entry and the wheel stay valid. The same length never moves it, and a shorter one never
+ * fails. */
+int entry_set_meta(struct entry *entry, struct slice meta);
 /* Everything of a database in this partition. */
 int mutate_flush(struct partition *partition, uint8_t db);
 /* No change: a note for the log. */

@@ -53,7 +53,10 @@ static bool set_in_place(struct entry *entry, const struct shape *shape)
     uint32_t key_len = item_key_len(item);
     size_t size = item_size(item);
     if (slab_rounded(size) != slab_rounded(size - entry->value.len + shape->len)) return false;
-    uint32_t keep = item->header & (ITEM_HAS_EXPIRY | ITEM_HAS_STAMP | ITEM_WHEEL_HEAD | ITEM_USAGE_BITS);
+    uint32_t keep = item->header & (ITEM_HAS_EXPIRY | ITEM_HAS_META | ITEM_WHEEL_HEAD | ITEM_USAGE_BITS);
+    if (UNLIKELY(item_has_meta(item)) && shape->len != entry->value.len)
+        memmove(entry->value.bytes + shape->len, entry->value.bytes + entry->value.len,
+                item_trailer_size(item));
     item->header = item_header(ITEM_STRING, shape->representation, key_len, shape->len) | keep;
     memcpy(entry->value.bytes, shape->bytes, shape->len);
     entry->value.len = shape->len;
@@ -71,12 +74,15 @@ static bool replace_item(struct entry *entry, const struct shape *shape, int64_t
     struct slice name = item_key(old);
     uint32_t header =
         item_header(ITEM_STRING, shape->representation, name.len, shape->len) | (has ? ITEM_HAS_EXPIRY : 0);
-    size_t size = sizeof(struct item) + item_key_offset(header) + name.len + shape->len;
+    header |= old->header & ITEM_HAS_META;
+    size_t size =
+        sizeof(struct item) + item_key_offset(header) + name.len + shape->len + item_trailer_size(old);
     slab_handle handle = slab_alloc(slab, size);
     if (!handle) return false;
     struct item *item = slab_ptr(slab, handle);
     item_init(item, header, name.len, shape->len);
     usage_copy(item, old);
+    if (UNLIKELY(item_has_meta(old))) item_meta_put(item, item_meta(old));
     memcpy(item->rest + item_key_offset(header), name.ptr, name.len);
     if (has) item_expiry_put(item, (struct item_expiry){.deadline_ms = deadline_ms});
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
