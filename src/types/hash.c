@@ -315,19 +315,6 @@ static int set_field(struct value *hash, const struct hash_config *config, const
                                          : small_set(hash, config, field, meta);
 }
 
-/* Sets a field with the metadata of `old`, or with fresh metadata if that is NULL. Not inlined, to keep the
- * buffer out of the caller's frame. */
-__attribute__((noinline)) static int set_field_keeping_meta(struct value *hash,
-                                                            const struct hash_config *config,
-                                                            const struct hash_field *field,
-                                                            const struct hash_field *old)
-{
-    char copy[META_MAX]; /* the original may move or be overwritten */
-    struct slice meta = old ? meta_after(old->value) : packed_fresh_meta();
-    meta.ptr = memcpy(copy, meta.ptr, meta.len);
-    return set_field(hash, config, field, &meta);
-}
-
 int hash_set(struct value *hash, const struct hash_config *config, struct slice field, struct slice value,
              int64_t deadline_ms, bool *created)
 {
@@ -337,9 +324,15 @@ int hash_set(struct value *hash, const struct hash_config *config, struct slice 
     if (deadline_ms == HASH_KEEP_DEADLINE || (MUTANT(hset_keeps_ttl) && deadline_ms == HASH_NO_DEADLINE))
         new.deadline_ms = exists ? old.deadline_ms : HASH_NO_DEADLINE;
     *created = !exists;
-    int error = UNLIKELY(hash->slab->has_meta)
-                    ? set_field_keeping_meta(hash, config, &new, exists ? &old : NULL)
-                    : set_field(hash, config, &new, NULL);
+    char copy[META_MAX]; /* of the metadata, since the original may move or be overwritten */
+    struct slice kept;
+    const struct slice *meta = NULL;
+    if (UNLIKELY(hash->slab->has_meta)) {
+        kept = exists ? meta_after(old.value) : packed_fresh_meta();
+        kept.ptr = memcpy(copy, kept.ptr, kept.len);
+        meta = &kept;
+    }
+    int error = set_field(hash, config, &new, meta);
     if (error == VALUE_OK)
         hash_tag_put(hash, hash_form(hash),
                      visible_with(before, config, field.len, value.len, new.deadline_ms != HASH_NO_DEADLINE,

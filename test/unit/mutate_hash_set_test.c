@@ -8,6 +8,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "element_meta.h"
 #include "value_fixture.h"
 #include "store/mutate/mutate_hash.h"
 #include "store/mutate/mutate_set.h"
@@ -267,7 +268,7 @@ static void pass_time(struct world *w)
         }
 }
 
-static void model_run(uint64_t seed)
+static struct world *world_new(uint64_t seed, bool has_meta, size_t slab_bytes)
 {
     static struct world world;
     struct world *w = &world;
@@ -283,8 +284,22 @@ static void model_run(uint64_t seed)
                                 .record_sink = apply,
                                 .record_sink_context = w};
     w->partition = aligned_alloc(64, (sizeof *w->partition + 63) / 64 * 64);
-    assert_true(partition_init(w->partition, 0, 16, &map_memory, 256u << 20));
+    assert_true(partition_init(w->partition, 0, 16, &map_memory, slab_bytes));
+    w->partition->slab.has_meta = has_meta;
     partition_hold(w->partition, &w->env);
+    return w;
+}
+
+static void world_free(struct world *w)
+{
+    partition_destroy(w->partition);
+    free(w->partition);
+    config_free(&w->config);
+}
+
+static void model_run(uint64_t seed, bool has_meta)
+{
+    struct world *w = world_new(seed, has_meta, 256u << 20);
     for (int i = 0; i < 30000; i++) {
         step(w);
         if (i % 50 == 0) pass_time(w);
@@ -311,18 +326,93 @@ static void model_run(uint64_t seed)
     print_message("seed %llu: %llu records, %llu failures of memory, %llu fields expired\n",
                   (unsigned long long)seed, (unsigned long long)w->records, (unsigned long long)w->failures,
                   (unsigned long long)w->env.stats.expired_fields);
-    partition_destroy(w->partition);
-    free(w->partition);
-    config_free(&w->config);
+    world_free(w);
 }
 
 static void model(void **unused)
 {
-    for (uint64_t seed = 1; seed <= 4; seed++) model_run(seed);
+    for (uint64_t seed = 1; seed <= 4; seed++) model_run(seed, false);
+    model_run(5, true);
+}
+
+/* Makes a set of `count` members of one byte each, from 'A' on, and keeps the first three in iteration
+ * order. */
+static void check_keep(bool has_meta, int count, int64_t packed_max)
+{
+    struct world *w = world_new(1, has_meta, 1u << 24);
+    struct set_config config = mutate_set_config(&w->env);
+    struct element_meta metas[150];
+    struct entry entry;
+    struct set_iter iter;
+    struct slice member;
+    uint8_t keep[ARRAY_LEN(metas) / 8 + 1] = {7};
+    bool added;
+    open_key(w, 1, &entry);
+    for (int i = 0; i < count; i++) {
+        char name = (char)('A' + i);
+        member = (struct slice){&name, 1};
+        metas[i] = element_meta_draw(&w->prng);
+        assert_int_equal(mutate_set_prepare(&entry, member, 1), VALUE_OK);
+        assert_int_equal(mutate_set_add(&entry, member, &added), VALUE_OK);
+        if (has_meta)
+            assert_int_equal(set_set_meta(&entry.value, &config, member, element_meta_slice(&metas[i])),
+                             VALUE_OK);
+    }
+    w->config.packed_max_entries = packed_max;
+    assert_int_equal(mutate_set_keep(&entry, keep), VALUE_OK);
+    assert_int_equal(set_count(&entry.value), 3);
+    check_world(w);
+    for (set_iter_begin(&iter, &entry.value); has_meta && set_iter_next(&iter, &member);)
+        assert_true(element_meta_is_after(member, &metas[(uint8_t)member.ptr[0] - 'A']));
+    world_free(w);
+}
+
+static void kept_members_keep_their_meta(void **unused)
+{
+    check_keep(true, 10, 128);
+    check_keep(true, 150, 128);
+    check_keep(true, 150, 2);
+}
+
+/* After packed-max-entries was lowered, the kept members make a table, whose root is longer than the old
+ * area. */
+static void kept_members_outgrow_the_area(void **unused)
+{
+    check_keep(false, 10, 2);
+}
+
+/* In a nearly full slab, a reservation covers the longest metadata of every member. */
+static void reservation_covers_meta(void **unused)
+{
+    enum { COUNT = 5000 };
+    struct world *w = world_new(1, true, 1u << 20);
+    struct set_config config = mutate_set_config(&w->env);
+    struct element_meta meta = {.len = META_MAX};
+    struct entry entry;
+    char text[8];
+    bool added;
+    w->env.record_sink = NULL;
+    while (slab_alloc(&w->partition->slab, 100000)) continue;
+    open_key(w, 1, &entry);
+    assert_int_equal(mutate_reserve_elements(&entry, COUNT, COUNT * 6), VALUE_OK);
+    assert_int_equal(mutate_set_prepare(&entry, SLICE("m"), COUNT), VALUE_OK);
+    for (int i = 0; i < COUNT; i++) {
+        struct slice member = {text, (size_t)snprintf(text, sizeof text, "m%05d", i)};
+        assert_int_equal(mutate_set_add(&entry, member, &added), VALUE_OK);
+        assert_int_equal(set_set_meta(&entry.value, &config, member, element_meta_slice(&meta)), VALUE_OK);
+    }
+    mutate_release(&w->env);
+    set_verify(&entry.value);
+    world_free(w);
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(model)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(model),
+        cmocka_unit_test(kept_members_keep_their_meta),
+        cmocka_unit_test(kept_members_outgrow_the_area),
+        cmocka_unit_test(reservation_covers_meta),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
