@@ -75,12 +75,13 @@ static struct slice score_pack(double score, char *out)
 }
 
 /* Where a pair belongs among those in [ZSET_EMPTY_AREA, end): the offset of the first one behind it. */
-static uint32_t pair_place(const uint8_t *bytes, uint32_t end, struct slice member, double score)
+__attribute__((always_inline)) static inline uint32_t
+pair_place(const uint8_t *bytes, uint32_t end, bool with_meta, struct slice member, double score)
 {
     struct slice other;
     double other_score;
     uint32_t at = ZSET_EMPTY_AREA, next = at;
-    while (pair_next(bytes, end, &next, &other, &other_score)) {
+    while (pair_next(bytes, end, with_meta, &next, &other, &other_score)) {
         bool tie = other_score == score && !MUTANT(zset_ties_by_arrival);
         if (other_score > score || (tie && zset_member_compare(other, member) > 0)) break;
         at = next;
@@ -96,36 +97,101 @@ static uint8_t *entry_put(uint8_t *out, struct slice entry)
 }
 
 /* Puts a pair where it belongs, in place of the `old_size` bytes at `old_at` (0: of none). Growing comes
- * first and may fail, shrinking last. */
-static bool small_put(struct value *zset, uint32_t old_at, uint32_t old_size, struct slice member,
-                      double score)
+ * first and may fail, shrinking last. `meta` is NULL in a slab without metadata. */
+__attribute__((always_inline)) static inline bool pair_put(struct value *zset, uint32_t old_at,
+                                                           uint32_t old_size, struct slice member,
+                                                           const struct slice *meta, double score)
 {
     char buffer[8];
     struct slice packed = score_pack(score, buffer);
     uint32_t size = packed_entry_size(member.len) + packed_entry_size(packed.len);
+    if (meta) size += (uint32_t)meta_size(meta->len);
     uint32_t len = zset->len, rest = len - old_size;
     if (size > old_size && !zset->resize(zset, rest + size)) return false;
     uint8_t *bytes = zset->bytes;
     if (old_size > 0) memmove(bytes + old_at, bytes + old_at + old_size, rest - old_at);
-    uint32_t at = pair_place(bytes, rest, member, score);
+    uint32_t at = pair_place(bytes, rest, meta != NULL, member, score);
     memmove(bytes + at + size, bytes + at, rest - at);
-    entry_put(entry_put(bytes + at, member), packed);
+    uint8_t *out = entry_put(bytes + at, member);
+    if (meta) out = entry_put(out, *meta);
+    entry_put(out, packed);
     if (size < old_size) CHECK(zset->resize(zset, rest + size));
     return true;
+}
+
+/* The old pair's metadata is saved first, because moving the other pairs overwrites it. */
+__attribute__((noinline)) static bool
+small_put_with_meta(struct value *zset, uint32_t old_at, uint32_t old_size, struct slice member, double score)
+{
+    char saved[META_MAX];
+    struct slice meta = {saved, META_FRESH};
+    if (old_size > 0) {
+        struct slice old = meta_after(packed_at(zset, old_at));
+        memcpy(saved, old.ptr, old.len);
+        meta.len = old.len;
+    } else {
+        memset(saved, 0, META_FRESH);
+    }
+    return pair_put(zset, old_at, old_size, member, &meta, score);
+}
+
+static bool small_put(struct value *zset, uint32_t old_at, uint32_t old_size, struct slice member,
+                      double score)
+{
+    if (has_meta(zset)) return small_put_with_meta(zset, old_at, old_size, member, score);
+    return pair_put(zset, old_at, old_size, member, NULL, score);
 }
 
 /* The pair of a member: its offset, PACKED_NONE if there is none. */
 static uint32_t small_find(const struct value *zset, struct slice member, double *score)
 {
-    uint32_t at = packed_find(zset, ZSET_EMPTY_AREA, 2, member);
-    if (at != PACKED_NONE) *score = score_unpack(packed_at(zset, packed_skip(zset, at, 1)));
+    uint32_t entries = pair_entries(zset), at = packed_find(zset, ZSET_EMPTY_AREA, entries, member);
+    if (at != PACKED_NONE) *score = score_unpack(packed_at(zset, packed_skip(zset, at, entries - 1)));
     return at;
+}
+
+__attribute__((always_inline)) static inline bool
+small_rank(const struct value *zset, bool with_meta, struct slice member, uint32_t *rank, double *score)
+{
+    struct slice other;
+    uint32_t at = ZSET_EMPTY_AREA;
+    for (*rank = 0; pair_next(zset->bytes, zset->len, with_meta, &at, &other, score); (*rank)++) {
+        if (slice_equal(other, member)) return true;
+    }
+    return false;
 }
 
 /* ---- the large form ---- */
 
-static slab_handle item_new(struct slab *slab, struct slice member, double score)
+/* The size of the item whose member this is. */
+static inline size_t item_size_of(const struct slab *slab, struct slice stored)
 {
+    return zset_item_size(stored.len) + (UNLIKELY(slab->has_meta) ? meta_size(meta_after(stored).len) : 0);
+}
+
+static inline size_t item_size(const struct slab *slab, slab_handle item)
+{
+    return item_size_of(slab, zset_item_member(slab_ptr(slab, item)));
+}
+
+static slab_handle item_new_with_meta(struct slab *slab, struct slice member, struct slice meta, double score)
+{
+    size_t size = zset_item_size(member.len);
+    slab_handle item = slab_alloc(slab, size + meta_size(meta.len));
+    if (item == 0) return 0;
+    uint8_t *bytes = slab_ptr(slab, item);
+    zset_item_put(bytes, score, member);
+    meta_write(bytes + size, meta);
+    return item;
+}
+
+/* `copied`: the member is stored in a set, and brings its metadata along. */
+static slab_handle item_new(struct slab *slab, struct slice member, double score, bool copied)
+{
+    static const char fresh[META_FRESH];
+    if (UNLIKELY(slab->has_meta))
+        return item_new_with_meta(slab, member,
+                                  copied ? meta_after(member) : (struct slice){fresh, sizeof fresh}, score);
     slab_handle item = slab_alloc(slab, zset_item_size(member.len));
     if (item != 0) zset_item_put(slab_ptr(slab, item), score, member);
     return item;
@@ -133,21 +199,22 @@ static slab_handle item_new(struct slab *slab, struct slice member, double score
 
 static void item_free(struct slab *slab, slab_handle item)
 {
-    slab_free(slab, item, zset_item_size(zset_item_member(slab_ptr(slab, item)).len));
+    slab_free(slab, item, item_size(slab, item));
 }
 
-/* Adds a member that is not there; `last`: it sorts behind all others. False: out of memory. */
+/* Adds a member that is not there; `copied`: it comes from a walk over a set in order, so it sorts behind
+ * all others and keeps its metadata. False: out of memory. */
 static bool large_add(struct large *large, struct slab *slab, uint64_t hash, struct slice member,
-                      double score, bool last)
+                      double score, bool copied)
 {
-    slab_handle item = item_new(slab, member, score);
+    slab_handle item = item_new(slab, member, score, copied);
     if (item == 0) return false;
     slab_handle *slot = table_insert(&large->table, slab, &zset_table_type, large, hash, item);
     if (slot == NULL) {
         item_free(slab, item);
         return false;
     }
-    if (last ? zset_tree_append(&large->tree, slab, item) : zset_tree_insert(&large->tree, slab, item))
+    if (copied ? zset_tree_append(&large->tree, slab, item) : zset_tree_insert(&large->tree, slab, item))
         return true;
     table_remove(&large->table, slab, &zset_table_type, large, hash, slot);
     item_free(slab, item);
@@ -177,7 +244,7 @@ static int become_large(struct value *zset, uint64_t hash_seed)
     double score;
     bool done = true;
     table_init(&large.table);
-    for (uint32_t at = ZSET_EMPTY_AREA; done && pair_next(zset->bytes, zset->len, &at, &member, &score);) {
+    for (uint32_t at = ZSET_EMPTY_AREA; done && small_next(zset, &at, &member, &score);) {
         done =
             large_add(&large, zset->slab, hash_bytes(member.ptr, member.len, hash_seed), member, score, true);
     }
@@ -220,6 +287,19 @@ bool zset_score(const struct value *zset, struct slice member, double *score)
     return small_find(zset, member, score) != PACKED_NONE;
 }
 
+bool zset_find(const struct value *zset, struct slice member, struct slice *stored, double *score)
+{
+    if (!is_large(zset)) {
+        uint32_t at = small_find(zset, member, score);
+        if (at != PACKED_NONE) *stored = packed_at(zset, at);
+        return at != PACKED_NONE;
+    }
+    struct large large;
+    slab_handle *slot = large_find(zset, &large, member, score);
+    if (slot != NULL) *stored = zset_item_member(slab_ptr(zset->slab, *slot));
+    return slot != NULL;
+}
+
 bool zset_rank(const struct value *zset, struct slice member, uint32_t *rank, double *score)
 {
     if (is_large(zset)) {
@@ -229,18 +309,15 @@ bool zset_rank(const struct value *zset, struct slice member, uint32_t *rank, do
         *rank = zset_tree_rank(&large.tree, zset->slab, *slot);
         return true;
     }
-    struct slice other;
-    uint32_t at = ZSET_EMPTY_AREA;
-    for (*rank = 0; pair_next(zset->bytes, zset->len, &at, &other, score); (*rank)++) {
-        if (slice_equal(other, member)) return true;
-    }
-    return false;
+    if (has_meta(zset)) return small_rank(zset, true, member, rank, score);
+    return small_rank(zset, false, member, rank, score);
 }
 
 /* Is it sure that the small form can take this member, new or not? */
 static bool small_suffices(const struct value *zset, const struct zset_limits *limits, struct slice member)
 {
-    return zset->len + member.len + VARINT_MAX + 9 <= VALUE_PACKED_MAX &&
+    size_t meta_bytes = has_meta(zset) ? meta_size(META_FRESH) : 0;
+    return zset->len + member.len + meta_bytes + VARINT_MAX + 9 <= VALUE_PACKED_MAX &&
            !value_packed_is_full(small_count(zset), limits->packed_max);
 }
 
@@ -269,7 +346,7 @@ static int small_change(struct value *zset, const struct zset_limits *limits, st
 {
     uint32_t at = small_find(zset, member, &outcome->old), size = 0, count = small_count(zset);
     outcome->existed = at != PACKED_NONE;
-    if (outcome->existed) size = packed_skip(zset, at, 2) - at;
+    if (outcome->existed) size = packed_skip(zset, at, pair_entries(zset)) - at;
     if (!decide_score(limits, zset->bytes[0], count, member, decide, context, outcome)) return VALUE_OK;
     if (!small_put(zset, at, size, member, outcome->score)) return VALUE_NO_MEMORY;
     outcome->changed = true;
@@ -330,7 +407,7 @@ bool zset_remove(struct value *zset, struct slice member, double *score)
     if (!is_large(zset)) {
         uint32_t at = small_find(zset, member, score);
         if (at == PACKED_NONE) return false;
-        packed_delete(zset, at, 2);
+        packed_delete(zset, at, pair_entries(zset));
         small_set_count(zset, small_count(zset) - 1);
         return true;
     }
@@ -376,9 +453,48 @@ void zset_remove_span(struct value *zset, uint32_t from, uint32_t to)
         large_write(zset, &large);
         return;
     }
-    uint32_t at = packed_skip(zset, ZSET_EMPTY_AREA, 2 * from), end = packed_skip(zset, at, 2 * (to - from));
+    uint32_t at = packed_skip(zset, ZSET_EMPTY_AREA, pair_entries(zset) * from);
+    uint32_t end = packed_skip(zset, at, pair_entries(zset) * (to - from));
     small_set_count(zset, small_count(zset) - (to - from));
     packed_delete_range(zset, at, end);
+}
+
+/* ---- metadata ---- */
+
+static int large_set_meta(struct value *zset, struct slice member, struct slice meta)
+{
+    struct slab *slab = zset->slab;
+    struct large large;
+    double score;
+    slab_handle *slot = large_find(zset, &large, member, &score);
+    CHECK(slot != NULL);
+    struct slice stored = zset_item_member(slab_ptr(slab, *slot));
+    size_t old_size = item_size_of(slab, stored), new_size = zset_item_size(stored.len) + meta_size(meta.len);
+    if (old_size == new_size || slab_rounded(old_size) == slab_rounded(new_size)) {
+        meta_write((uint8_t *)slab_ptr(slab, *slot) + zset_item_size(stored.len), meta);
+        return VALUE_OK;
+    }
+    slab_handle item = item_new_with_meta(slab, stored, meta, score);
+    if (item == 0) return VALUE_NO_MEMORY;
+    zset_tree_replace(&large.tree, slab, *slot, item);
+    slab_free(slab, *slot, old_size);
+    *slot = item;
+    large_write(zset, &large);
+    return VALUE_OK;
+}
+
+int zset_set_meta(struct value *zset, const struct zset_limits *limits, struct slice member,
+                  struct slice meta)
+{
+    CHECK(zset->slab->has_meta && meta.len <= META_MAX);
+    if (is_large(zset)) return large_set_meta(zset, member, meta);
+    uint32_t at = packed_find(zset, ZSET_EMPTY_AREA, pair_entries(zset), member);
+    CHECK(at != PACKED_NONE);
+    at = packed_skip(zset, at, 1);
+    if (zset->len - packed_at(zset, at).len + meta.len <= VALUE_PACKED_MAX)
+        return packed_replace(zset, at, meta) ? VALUE_OK : VALUE_NO_MEMORY;
+    int made = become_large(zset, limits->hash_seed);
+    return made == VALUE_OK ? large_set_meta(zset, member, meta) : made;
 }
 
 /* ---- the encoding that clients see ---- */
@@ -416,10 +532,10 @@ static void clear_negative_zeros(struct value *zset)
         }
         return;
     }
-    uint32_t at = packed_skip(zset, ZSET_EMPTY_AREA, 2 * span.from);
+    uint32_t entries = pair_entries(zset), at = packed_skip(zset, ZSET_EMPTY_AREA, entries * span.from);
     for (uint32_t rank = span.from; rank < span.to; rank++) {
-        struct slice score = packed_at(zset, packed_skip(zset, at, 1));
-        at = packed_skip(zset, at, 2);
+        struct slice score = packed_at(zset, packed_skip(zset, at, entries - 1));
+        at = packed_skip(zset, at, entries);
         if (score.len == 8 && memcmp(score.ptr, &negative, 8) == 0) memcpy(zset->bytes + at - 8, &zero, 8);
     }
 }
@@ -451,6 +567,7 @@ int zset_copy_some(const struct value *zset, struct value *copy, uint32_t *curso
 {
     int result = VALUE_OK;
     struct large from, to;
+    DCHECK(zset->slab->has_meta == copy->slab->has_meta);
     if (*cursor == 0) {
         if (!copy->resize(copy, is_large(zset) ? ZSET_EMPTY_AREA : zset->len)) return VALUE_NO_MEMORY;
         memset(copy->bytes, 0, copy->len);
@@ -513,7 +630,7 @@ bool zset_compact_some(struct value *zset, uint64_t *cursor, uint32_t *work)
     large_read(zset, &large);
     slab_handle *slot;
     while ((slot = table_relocate(&large.table, zset->slab, cursor)) != NULL && *work > 0) {
-        *slot = zset_tree_relocate(&large.tree, zset->slab, *slot);
+        *slot = zset_tree_relocate(&large.tree, zset->slab, *slot, item_size(zset->slab, *slot));
         ++*cursor;
         value_work_done(work, 2); /* it is searched for */
     }
@@ -535,7 +652,8 @@ void zset_verify(const struct value *zset)
         CHECK(n == 0 || rising);
         last = member;
         last_score = score;
-        bytes += slab_rounded(zset_item_size(member.len));
+        CHECK(!has_meta(zset) || meta_after(member).len <= META_MAX);
+        bytes += slab_rounded(item_size_of(zset->slab, member));
         double found;
         CHECK(zset_score(zset, member, &found) && memcmp(&found, &score, sizeof found) == 0);
     }

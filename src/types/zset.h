@@ -5,6 +5,11 @@
  *     score: an integer of 1, 2 or 4 bytes, little endian, where that says it all, else a double's 8 bytes
  * Large: element items (zset_tree.h), found by member in a table (table.h) and by place in the tree.
  *
+ * In a slab with `has_meta`, each member is followed by its metadata (types/meta.h), in both forms:
+ *     small: | member | length u8 | metadata | score |         a third packed entry between the two
+ *     large: | score | member | length u8 | metadata |         the end of the element item
+ * So meta_after() works on every member that this module hands out.
+ *
  * Order is by score, then by member bytes; ranks are 0-based. Scores are any double but NaN, which the caller
  * has to refuse; -0.0 keeps its sign and orders as 0.0. All ranges are half-open spans of ranks. The encoding
  * that OBJECT ENCODING shows is a bit of its own: it becomes "skiplist" by Redis's thresholds, for good.
@@ -17,6 +22,7 @@
 #ifndef WEFT_TYPES_ZSET_H
 #define WEFT_TYPES_ZSET_H
 
+#include "types/meta.h"
 #include "types/value.h"
 #include "types/zset_tree.h"
 
@@ -33,6 +39,8 @@ struct zset_limits {
 
 uint32_t zset_count(const struct value *zset);
 bool zset_score(const struct value *zset, struct slice member, double *score);
+/* The same, and `stored` is the member as it lies in the set. */
+bool zset_find(const struct value *zset, struct slice member, struct slice *stored, double *score);
 bool zset_rank(const struct value *zset, struct slice member, uint32_t *rank, double *score);
 
 /* What a member was and is. */
@@ -49,6 +57,10 @@ int zset_change(struct value *zset, const struct zset_limits *limits, struct sli
 /* Adds the member, or gives it this score if it has another one (-0.0 and 0.0 are the same here). */
 int zset_set(struct value *zset, const struct zset_limits *limits, struct slice member, double score,
              struct zset_outcome *outcome);
+/* Replaces the metadata of a member that exists by 0..META_MAX bytes. The set may become large. The same
+ * length never fails and moves nothing. */
+int zset_set_meta(struct value *zset, const struct zset_limits *limits, struct slice member,
+                  struct slice meta);
 /* False: there is no such member. */
 bool zset_remove(struct value *zset, struct slice member, double *score);
 /* Takes the elements of ranks [from, to) out. */

@@ -2,6 +2,7 @@
 #ifndef WEFT_TYPES_ZSET_FORM_H
 #define WEFT_TYPES_ZSET_FORM_H
 
+#include "types/meta.h"
 #include "types/packed.h"
 #include "types/table.h"
 #include "types/zset.h"
@@ -70,16 +71,34 @@ static inline double score_unpack(struct slice packed)
     }
 }
 
-/* Reads the pair at *at and goes behind it; false at `end`. */
-static inline bool pair_next(const uint8_t *bytes, uint32_t end, uint32_t *at, struct slice *member,
-                             double *score)
+static inline bool has_meta(const struct value *zset)
+{
+    return UNLIKELY(zset->slab->has_meta);
+}
+
+/* The packed entries of one element: member, metadata if there is any, score. */
+static inline uint32_t pair_entries(const struct value *zset)
+{
+    return 2u + zset->slab->has_meta;
+}
+
+/* Reads the pair at *at and goes behind it; false at `end`. Hot loops pass a constant for `with_meta`. */
+static inline bool pair_next(const uint8_t *bytes, uint32_t end, bool with_meta, uint32_t *at,
+                             struct slice *member, double *score)
 {
     struct slice packed;
     if (*at >= end) return false;
     *at = packed_read(bytes, *at, member);
+    if (UNLIKELY(with_meta)) *at += (uint32_t)meta_size(bytes[*at]);
     *at = packed_read(bytes, *at, &packed);
     *score = score_unpack(packed);
     return true;
+}
+
+/* The same in the whole area of a small set. */
+static inline bool small_next(const struct value *zset, uint32_t *at, struct slice *member, double *score)
+{
+    return pair_next(zset->bytes, zset->len, has_meta(zset), at, member, score);
 }
 
 /* Of a set's dictionary; the context is its struct large. */

@@ -5,6 +5,19 @@
 
 /* ---- ranges ---- */
 
+__attribute__((always_inline)) static inline struct zset_span
+small_span_by_score(const struct value *zset, bool with_meta, const struct zset_score_range *range)
+{
+    struct zset_span span = {0, 0};
+    struct slice member;
+    double score;
+    for (uint32_t at = ZSET_EMPTY_AREA; pair_next(zset->bytes, zset->len, with_meta, &at, &member, &score);) {
+        span.from += range->min_open ? score <= range->min : score < range->min;
+        span.to += range->max_open ? score < range->max : score <= range->max;
+    }
+    return span;
+}
+
 struct zset_span zset_span_by_score(const struct value *zset, const struct zset_score_range *range)
 {
     struct zset_span span = {0, 0};
@@ -21,13 +34,7 @@ struct zset_span zset_span_by_score(const struct value *zset, const struct zset_
         span.to = zset_tree_lower(&large.tree, zset->slab, &max);
         return span;
     }
-    struct slice member;
-    double score;
-    for (uint32_t at = ZSET_EMPTY_AREA; pair_next(zset->bytes, zset->len, &at, &member, &score);) {
-        span.from += range->min_open ? score <= range->min : score < range->min;
-        span.to += range->max_open ? score < range->max : score <= range->max;
-    }
-    return span;
+    return has_meta(zset) ? small_span_by_score(zset, true, range) : small_span_by_score(zset, false, range);
 }
 
 static bool lex_reaches_min(const struct zset_lex_range *range, struct slice member)
@@ -150,7 +157,7 @@ void zset_iter_seek(const struct value *zset, uint32_t rank, struct zset_iter *i
     iter->offsets_known = false;
     CHECK(rank <= iter->count);
     if (!iter->large) {
-        iter->offset = packed_skip(zset, ZSET_EMPTY_AREA, 2 * rank);
+        iter->offset = packed_skip(zset, ZSET_EMPTY_AREA, pair_entries(zset) * rank);
     } else if (iter->count > 0) {
         struct large large;
         large_read(zset, &large);
@@ -170,7 +177,7 @@ bool zset_iter_next(struct zset_iter *iter, struct slice *member, double *score)
 {
     if (iter->rank == iter->count) return false;
     iter->rank++;
-    if (!iter->large) return pair_next(iter->zset->bytes, iter->zset->len, &iter->offset, member, score);
+    if (!iter->large) return small_next(iter->zset, &iter->offset, member, score);
     if (!iter->at_item) CHECK(zset_tree_next(&iter->tree_pos));
     iter->at_item = false;
     iter_show(iter, member, score);
@@ -191,11 +198,11 @@ bool zset_iter_prev(struct zset_iter *iter, struct slice *member, double *score)
         uint32_t at = ZSET_EMPTY_AREA, n = 0;
         do {
             iter->offsets[n++] = (uint16_t)at;
-        } while (pair_next(iter->zset->bytes, iter->zset->len, &at, member, score));
+        } while (small_next(iter->zset, &at, member, score));
         iter->offsets_known = true;
     }
     uint32_t at = iter->offset = iter->offsets[iter->rank];
-    return pair_next(iter->zset->bytes, iter->zset->len, &at, member, score);
+    return small_next(iter->zset, &at, member, score);
 }
 
 struct scan {
@@ -221,7 +228,7 @@ uint64_t zset_scan(const struct value *zset, uint64_t cursor, zset_visit *visit,
     }
     struct slice member;
     double score;
-    for (uint32_t at = ZSET_EMPTY_AREA; pair_next(zset->bytes, zset->len, &at, &member, &score);) {
+    for (uint32_t at = ZSET_EMPTY_AREA; small_next(zset, &at, &member, &score);) {
         visit(context, member, score);
     }
     return 0;

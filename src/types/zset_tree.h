@@ -3,6 +3,7 @@
  *
  * An element item is one slab allocation, owned by the sorted set, never by the tree:
  *     [score: 8 bytes, IEEE double] [varint member length] [member bytes]
+ * The owner may keep more behind that (a sorted set's metadata); the tree neither reads nor counts it.
  * The tree holds 32-bit handles of items. Scores order as Redis orders them: -0.0 equals 0.0, NaN must not
  * occur. No two items of one tree may be equal in both score and member.
  *
@@ -103,6 +104,8 @@ bool zset_tree_insert(struct zset_tree *tree, struct slab *slab, slab_handle ite
 bool zset_tree_append(struct zset_tree *tree, struct slab *slab, slab_handle item);
 /* Changes the score of an item in the tree; writes it into the item. False: out of memory. */
 bool zset_tree_update(struct zset_tree *tree, struct slab *slab, slab_handle item, double score);
+/* Puts `copy`, which has the same score and member, in the place of an item; the caller frees the item. */
+void zset_tree_replace(struct zset_tree *tree, struct slab *slab, slab_handle item, slab_handle copy);
 /* Takes an item out; the caller frees the item. */
 void zset_tree_remove(struct zset_tree *tree, struct slab *slab, slab_handle item);
 /* Takes up to `max` (>= 1) items out, beginning with rank `rank` < count, at most one leaf's worth: their
@@ -113,9 +116,9 @@ uint32_t zset_tree_cut(struct zset_tree *tree, struct slab *slab, uint32_t rank,
 void zset_tree_free(struct zset_tree *tree, struct slab *slab);
 /* The same step by step (types/value.h): true when it is done. */
 bool zset_tree_free_some(struct zset_tree *tree, struct slab *slab, uint32_t *work);
-/* For compaction: moves an item and the nodes above it where the slab wants them. Returns the item's handle,
- * which its dictionary must hear. */
-slab_handle zset_tree_relocate(struct zset_tree *tree, struct slab *slab, slab_handle item);
+/* For compaction: moves an item of `size` bytes and the nodes above it where the slab wants them. Returns the
+ * item's handle, which its dictionary must hear. */
+slab_handle zset_tree_relocate(struct zset_tree *tree, struct slab *slab, slab_handle item, size_t size);
 /* The same in two steps, for an item that is in several trees or part of a larger allocation: the nodes above
  * it move in each tree, then the caller moves the item and tells each tree where it is. */
 struct zset_tree_pos;

@@ -578,11 +578,20 @@ void zset_tree_item_moved(struct slab *slab, const struct zset_tree_pos *pos, sl
     if (pos->index[0] == 0) refresh_first(slab, pos);
 }
 
-slab_handle zset_tree_relocate(struct zset_tree *tree, struct slab *slab, slab_handle item)
+slab_handle zset_tree_relocate(struct zset_tree *tree, struct slab *slab, slab_handle item, size_t size)
 {
     struct zset_tree_pos pos;
     zset_tree_relocate_nodes(tree, slab, item, &pos);
-    item = slab_relocate(slab, item, zset_item_size(zset_item_member(slab_ptr(slab, item)).len));
+    item = slab_relocate(slab, item, size);
     zset_tree_item_moved(slab, &pos, item);
     return item;
+}
+
+void zset_tree_replace(struct zset_tree *tree, struct slab *slab, slab_handle item, slab_handle copy)
+{
+    struct zset_bound bound = zset_tree_bound_of(slab, item);
+    struct zset_tree_pos pos;
+    zset_tree_descend(tree, slab, &bound, &pos);
+    CHECK(pos.index[0] < leaf_at(slab, pos.node[0])->count && zset_tree_item(&pos) == item);
+    zset_tree_item_moved(slab, &pos, copy);
 }

@@ -1,6 +1,6 @@
 /* zset: random operations against a sorted array, in both forms, across the thresholds between them and those
  * of the encoding; every kind of range; exact memory; failing allocations change nothing; a million members:
- * memory. */
+ * memory. The random operations run a second time with metadata of every length. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -20,6 +20,7 @@ struct element {
     char *ptr;
     size_t len;
     double score;
+    uint8_t meta_len, meta_first; /* the metadata counts up from its first byte, unless that is 0 */
 };
 
 struct model {
@@ -36,6 +37,20 @@ struct model {
 static struct slice slice_of(struct element e)
 {
     return (struct slice){e.ptr, e.len};
+}
+
+static struct slice meta_of(struct element e, char bytes[META_MAX])
+{
+    for (unsigned i = 0; i < e.meta_len; i++) bytes[i] = (char)(e.meta_first ? e.meta_first + i : 0);
+    return (struct slice){bytes, e.meta_len};
+}
+
+/* `stored` is a member that the set has handed out. */
+static void assert_element(const struct model *m, struct slice stored, uint32_t rank)
+{
+    char bytes[META_MAX];
+    assert_true(slice_equal(stored, slice_of(m->elements[rank])));
+    if (m->slab.has_meta) assert_true(slice_equal(meta_after(stored), meta_of(m->elements[rank], bytes)));
 }
 
 static double draw_score(struct model *m)
@@ -61,8 +76,7 @@ static void draw_member(struct model *m, struct element *e)
     size_t pad = hash % 40 == 0 ? 60 + hash % 200 : hash % 3;
     memset(text + len, 'p', pad);
     len += pad;
-    e->ptr = malloc(len);
-    e->len = len;
+    *e = (struct element){.ptr = malloc(len), .len = len, .meta_len = META_FRESH};
     memcpy(e->ptr, text, len);
 }
 
@@ -105,14 +119,14 @@ static void compare_value(struct model *m, const struct value *zset)
     zset_iter_seek(zset, 0, &iter);
     for (uint32_t i = 0; i < m->count; i++) {
         assert_true(zset_iter_next(&iter, &member, &score));
-        assert_true(slice_equal(member, slice_of(m->elements[i])));
+        assert_element(m, member, i);
         assert_memory_equal(&score, &m->elements[i].score, 8);
     }
     assert_false(zset_iter_next(&iter, &member, &score));
     for (uint32_t i = m->count; i-- > 0;) {
         uint32_t rank;
         assert_true(zset_iter_prev(&iter, &member, &score));
-        assert_true(slice_equal(member, slice_of(m->elements[i])));
+        assert_element(m, member, i);
         assert_memory_equal(&score, &m->elements[i].score, 8);
         assert_true(zset_rank(zset, member, &rank, &score) && rank == i);
     }
@@ -164,10 +178,45 @@ static void do_set(struct model *m, bool failing)
             free(e.ptr);
             return;
         }
+        e.meta_len = m->elements[at].meta_len;
+        e.meta_first = m->elements[at].meta_first;
         free(m->elements[at].ptr);
         model_drop(m, at, 1);
     }
     model_put(m, e);
+}
+
+static void do_set_meta(struct model *m, bool failing)
+{
+    if (m->count == 0) return;
+    uint32_t at = (uint32_t)prng_below(&m->prng, m->count);
+    struct element e = m->elements[at];
+    struct slice before, after;
+    char bytes[META_MAX];
+    double score;
+    e.meta_first = (uint8_t)prng_below(&m->prng, 256);
+    if (prng_below(&m->prng, 4))
+        e.meta_len = (uint8_t)prng_below(&m->prng, prng_below(&m->prng, 2) ? 12 : META_MAX + 1);
+    bool same_len = e.meta_len == m->elements[at].meta_len;
+    assert_true(zset_find(&m->zset.value, slice_of(e), &before, &score));
+    if (failing) fail_soon(m);
+    int done = zset_set_meta(&m->zset.value, &m->limits, slice_of(e), meta_of(e, bytes));
+    fail_never(m);
+    assert_true(done == VALUE_OK || (failing && !same_len));
+    if (done == VALUE_OK) m->elements[at] = e;
+    assert_true(zset_find(&m->zset.value, slice_of(e), &after, &score));
+    assert_element(m, after, at);
+    if (same_len) assert_ptr_equal(before.ptr, after.ptr);
+}
+
+static void do_compact(struct model *m)
+{
+    uint64_t cursor = 0;
+    uint32_t work;
+    slab_compaction_begin(&m->slab);
+    do work = 50;
+    while (!zset_compact_some(&m->zset.value, &cursor, &work));
+    slab_compaction_end(&m->slab, true);
 }
 
 static void do_remove(struct model *m, bool failing)
@@ -257,6 +306,11 @@ static void do_questions(struct model *m)
     if (at < m->count) assert_memory_equal(&score, &m->elements[at].score, 8);
     assert_int_equal(zset_rank(&m->zset.value, slice_of(e), &rank, &score), at < m->count);
     if (at < m->count) assert_int_equal(rank, at);
+    struct slice stored;
+    score = NAN;
+    assert_int_equal(zset_find(&m->zset.value, slice_of(e), &stored, &score), at < m->count);
+    if (at < m->count) assert_memory_equal(&score, &m->elements[at].score, 8);
+    if (at < m->count) assert_element(m, stored, at);
     free(e.ptr);
     ask_score_range(m);
     ask_lex_range(m);
@@ -272,7 +326,7 @@ static void do_questions(struct model *m)
         assert_int_equal(moved, forward ? rank < m->count : rank > 0);
         if (!moved) continue;
         if (!forward) rank--;
-        assert_true(slice_equal(member, slice_of(m->elements[rank])));
+        assert_element(m, member, rank);
         if (forward) rank++;
     }
 }
@@ -287,6 +341,7 @@ static void see(void *context, struct slice member, double score)
     uint32_t at = model_find(seen->m, member);
     assert_true(at < seen->m->count);
     assert_memory_equal(&score, &seen->m->elements[at].score, 8);
+    assert_element(seen->m, member, at);
     seen->times[at]++;
 }
 static void do_scan(struct model *m)
@@ -304,6 +359,7 @@ static void do_copy(struct model *m, bool failing)
     struct slab slab;
     struct test_value copy;
     assert_int_equal(slab_init(&slab, &map_memory, 256u << 20), 0);
+    slab.has_meta = m->slab.has_meta;
     test_value_init(&copy, &slab, 1 + (uint32_t)prng_below(&m->prng, 5));
     if (failing) slab_inject_failure(&slab, 1 + prng_below(&m->prng, 50), true);
     int done = copy_in_steps(zset_copy_some, zset_free, &m->zset.value, &copy.value, &m->prng);
@@ -319,10 +375,11 @@ static void do_copy(struct model *m, bool failing)
     free(copy.value.bytes);
 }
 
-static void run_model(uint64_t seed, unsigned kind)
+static void run_model(uint64_t seed, unsigned kind, bool has_meta, unsigned steps)
 {
     struct model *m = calloc(1, sizeof *m);
     assert_int_equal(slab_init(&m->slab, &map_memory, 256u << 20), 0);
+    m->slab.has_meta = has_meta;
     test_value_init(&m->zset, &m->slab, ZSET_EMPTY_AREA);
     prng_seed(&m->prng, seed);
     m->kind = kind;
@@ -330,7 +387,7 @@ static void run_model(uint64_t seed, unsigned kind)
                                      prng_below(&m->prng, 3) ? 64 : prng_below(&m->prng, 1000), seed, false,
                                      seed % 4 ? 128 : 9};
     unsigned grow = 80;
-    for (unsigned step = 0; step < 5000; step++) {
+    for (unsigned step = 0; step < steps; step++) {
         if (step % 1000 == 0) grow = 40 + (unsigned)prng_below(&m->prng, 60);
         bool failing = prng_below(&m->prng, 10) == 0;
         if (prng_below(&m->prng, 100) < grow) {
@@ -340,10 +397,12 @@ static void run_model(uint64_t seed, unsigned kind)
         } else {
             do_remove_span(m, failing);
         }
+        if (has_meta && prng_below(&m->prng, 2)) do_set_meta(m, prng_below(&m->prng, 5) == 0);
+        if (step % 500 == 100) do_compact(m);
         if (step % 4 == 0) do_questions(m);
-        if (step % 50 == 0) compare_all(m);
-        if (step % 500 == 0) do_scan(m);
-        if (step % 500 == 250) do_copy(m, failing);
+        if (step % (steps / 100) == 0) compare_all(m);
+        if (step % (steps / 10) == 0) do_scan(m);
+        if (step % (steps / 10) == steps / 20) do_copy(m, failing);
     }
     compare_all(m);
     zset_free(&m->zset.value);
@@ -360,9 +419,51 @@ static void test_model(void **state)
     uint64_t seed = test_seed();
     for (unsigned round = 0; round < test_rounds() * LIMITS_ROUNDS; round++) {
         limits_round(round, seed);
-        for (unsigned kind = 0; kind < 8; kind++) run_model(seed + round * 8 + kind, kind);
+        for (unsigned kind = 0; kind < 8; kind++) run_model(seed + round * 8 + kind, kind, false, 5000);
     }
     limits_round(0, seed);
+}
+
+/* Metadata soon makes a set large, so many short runs cover the small form and the conversion. */
+static void test_model_with_metadata(void **state)
+{
+    uint64_t seed = test_seed();
+    for (unsigned round = 0; round < test_rounds() * LIMITS_ROUNDS; round++) {
+        limits_round(round, seed);
+        for (unsigned kind = 0; kind < 8; kind++) run_model(seed + round * 8 + kind, kind, true, 3000);
+        for (unsigned run = 0; run < 80; run++) run_model(seed + round * 80 + run, run % 8, true, 100);
+    }
+    limits_round(0, seed);
+}
+
+/* A listpack has no -0.0, and clearing it must not touch metadata that looks the same. */
+static void test_settling_keeps_metadata(void **state)
+{
+    static const double negative = -0.0, zero = 0.0;
+    struct slab slab;
+    struct test_value zset;
+    struct zset_outcome out;
+    struct zset_limits limits = {128, 64, 1, false, 128};
+    struct slice meta = {(const char *)&negative, sizeof negative}, stored;
+    double score;
+    assert_int_equal(slab_init(&slab, &map_memory, 64u << 20), 0);
+    slab.has_meta = true;
+    test_value_init(&zset, &slab, ZSET_EMPTY_AREA);
+    zset_encoding_skiplist(&zset.value);
+    for (unsigned i = 0; i < 3; i++) {
+        struct slice member = {&"abc"[i], 1};
+        assert_int_equal(zset_set(&zset.value, &limits, member, i ? negative : -1, &out), VALUE_OK);
+        assert_int_equal(zset_set_meta(&zset.value, &limits, member, meta), VALUE_OK);
+    }
+    zset_encoding_settle(&zset.value, &limits);
+    for (unsigned i = 1; i < 3; i++) {
+        assert_true(zset_find(&zset.value, (struct slice){&"abc"[i], 1}, &stored, &score));
+        assert_memory_equal(&score, &zero, sizeof score);
+        assert_true(slice_equal(meta_after(stored), meta));
+    }
+    zset_free(&zset.value);
+    slab_destroy(&slab);
+    free(zset.value.bytes);
 }
 
 static struct zset_span lex(const struct value *zset, const char *min, const char *max, bool backward,
@@ -468,6 +569,8 @@ int main(void)
         cmocka_unit_test(test_encoding),
         cmocka_unit_test(test_lex_of_unequal_scores),
         cmocka_unit_test(test_model),
+        cmocka_unit_test(test_model_with_metadata),
+        cmocka_unit_test(test_settling_keeps_metadata),
         cmocka_unit_test(test_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
