@@ -1,0 +1,112 @@
+/* The replicated state of one partition: any two such states, from any time, can be joined.
+ *
+ * The values that clients see stay in the partition, and each key and element has its dots beside it
+ * (types/meta.h). Whatever does not show, or waits for compaction, is in a side table. State travels in two
+ * ways, which give the same result:
+ *
+ *     a command ─▶ crdt_capture ─▶ change ─────────────────────────────▶ crdt_apply        on another node
+ *     crdt_export_summary, crdt_export_key ─▶ crdt_repair_begin, crdt_repair_key ..., crdt_repair_end
+ *
+ * Changes, keys, summaries and vectors are encoded with the aliases of the node that made them. The receiver
+ * passes them through crdt_localize() first, which also validates them.
+ *
+ * Threading: whoever holds the partition. Tests: test/unit/crdt_*_test.c. */
+#ifndef WEFT_CRDT_PARTITION_CRDT_H
+#define WEFT_CRDT_PARTITION_CRDT_H
+
+#include "base/buffer.h"
+#include "crdt/lattice/dot.h"
+#include "store/partition.h"
+
+struct crdt;
+
+/* What the partitions of a node have in common. It outlives them. */
+struct crdt_node {
+    struct origins origins;
+    uint16_t self; /* the alias of this start */
+    /* Takes a change that was made here. `seen` is the encoded vector that the change was made on; it differs
+     * from that of the partition's previous change, apart from that change itself, only if `has_seen_more`.
+     * The slices are valid during the call. */
+    void (*emit)(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more);
+    void *context;
+    struct crdt *partitions[PARTITION_COUNT]; /* set by crdt_create() */
+    struct store_peers hooks;                 /* for store_env.peers; set by crdt_node_init() */
+};
+
+/* `node` is all zeros but for `emit` and `context`. `origin`: from origin_id(). */
+void crdt_node_init(struct crdt_node *node, uint64_t origin);
+/* The partition is empty, and keeps metadata from now on. NULL: no memory. */
+struct crdt *crdt_create(struct crdt_node *node, struct partition *partition, const struct slab_memory *memory);
+void crdt_destroy(struct crdt *crdt);
+uint64_t crdt_side_bytes(const struct crdt *crdt);
+uint64_t crdt_side_records(const struct crdt *crdt); /* 0 when compaction has nothing left to do */
+
+/* ---- commands on this node ---- */
+
+/* Before a write. False: no memory, and the command must not run. */
+bool crdt_reserve(struct crdt *crdt);
+/* From the record sink, for every record of the partition. May move the key, and then corrects the record. */
+void crdt_capture(struct crdt *crdt, struct record *record);
+/* At the end of each atomic operation that has changed the partition, before it is unlocked. */
+void crdt_commit(struct crdt *crdt);
+
+/* ---- what other nodes send ---- */
+
+enum crdt_message { CRDT_VECTOR, CRDT_CHANGE, CRDT_KEY, CRDT_SUMMARY };
+
+/* Validates a message, and rewrites its aliases in place: the sender's alias a is aliases[a] here, for a up to
+ * `last_alias`. False: it is malformed, or names a database beyond `databases`. Any thread. */
+bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint32_t last_alias,
+                   unsigned databases, enum crdt_message kind, uint8_t *bytes, size_t len);
+
+enum crdt_result {
+    CRDT_DONE,
+    CRDT_KNOWN,     /* it has the change already */
+    CRDT_WAITS,     /* it lacks something that the change had seen: wait for that, or repair */
+    CRDT_NO_MEMORY, /* nothing has changed */
+};
+
+enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen);
+
+/* ---- repair ---- */
+
+/* A key that has any state, whether clients see it or not. The callback must not change the partition. */
+typedef void crdt_visit(void *context, uint8_t db, struct slice key);
+/* Visits some keys; `cursor` is all zeros at first. False: that was all. Keys may be visited twice. */
+struct crdt_cursor {
+    uint64_t at;
+    uint16_t db;
+    bool is_in_side;
+};
+bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit, void *context);
+
+/* The same on all nodes whose state of the key is the same, and 0 for a key without any. */
+uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key);
+
+/* These append one message to `out`. A key without state can be exported too. */
+void crdt_export_seen(const struct crdt *crdt, struct buffer *out); /* CRDT_VECTOR */
+void crdt_export_summary(const struct crdt *crdt, struct buffer *out);
+void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
+
+/* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ. Nothing
+ * else may change the partition from begin to end. Loading a snapshot is a repair of an empty partition with
+ * all keys. False: no memory, and nothing has begun. */
+bool crdt_repair_begin(struct crdt *crdt, struct slice summary);
+void crdt_repair_key(struct crdt *crdt, struct slice key_message);
+void crdt_repair_end(struct crdt *crdt);
+
+/* ---- compaction ---- */
+
+/* A bit for each node ID. Compaction waits for all `members` but the `silent`, and never for this node. */
+void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent);
+/* A member reports its vector and its clock. False: the report does not count, because this node lacks changes
+ * that it names, or for lack of memory. `alias` is of the member's present origin. */
+bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms);
+/* Drops what the reports allow, in about `work` keys. True: the pass goes on with the next call. Expired keys
+ * and fields are freed when the partition's timing wheel comes to them. */
+bool crdt_compact(struct crdt *crdt, unsigned work);
+
+/* For tests: do the values, their metadata and the side table agree? False: `complaint`. */
+bool crdt_verify(struct crdt *crdt, char *complaint, size_t size);
+
+#endif
