@@ -1,0 +1,192 @@
+/* See cell_codec.h. */
+#include "crdt/lattice/cell_codec.h"
+
+#include "base/hash.h"
+#include "crdt/lattice/edit.h"
+
+enum tag {
+    TAG_KIND = 7, /* the low bits: enum cell_kind, or all of them for an expiry time */
+    TAG_EXPIRY = 7,
+    TAG_SHOWN = 1 << 3,    /* the payload, or at_ms, is the shown one */
+    TAG_SAME_DOT = 1 << 4, /* the run is the entry's dot; an expiry time's dot is the last one before it */
+    TAG_REAL = 1 << 5,     /* the amount has a real part */
+    TAG_RESULT = 1 << 6,   /* a SUM has a basis and a payload */
+    TAG_NO_TIME = 1 << 5,  /* of an expiry time: EXPIRY_NONE */
+    TAG_UNUSED = 1 << 7,
+};
+
+static bool is_counted(unsigned kind)
+{
+    return kind == CELL_SUM || kind == CELL_TAKEN;
+}
+
+static bool has_payload(unsigned tag)
+{
+    return (tag & TAG_KIND) <= CELL_EDIT || ((tag & TAG_KIND) == CELL_SUM && tag & TAG_RESULT);
+}
+
+/* Of an EDIT_UNION that is all of a HyperLogLog, the shown value is the payload without its first byte. */
+static bool is_shown(const struct cell_entry *entry, const struct cell_shown *shown)
+{
+    struct slice value = entry->value;
+    if (!shown || (entry->kind == CELL_EDIT && !edit_is_union(value))) return false;
+    if (entry->kind == CELL_EDIT) value = (struct slice){value.ptr + 1, value.len - 1};
+    return value.len == shown->value.len && (value.ptr == shown->value.ptr || slice_equal(value, shown->value));
+}
+
+static void write_entry(const struct cell_entry *entry, const struct cell_shown *shown, struct buffer *out)
+{
+    unsigned tag = entry->kind;
+    if (is_counted(entry->kind)) {
+        if (entry->run == entry->dot) tag |= TAG_SAME_DOT;
+        if (entry->amount.has_real) tag |= TAG_REAL;
+        if (entry->kind == CELL_SUM && entry->value.len) tag |= TAG_RESULT;
+    }
+    if (has_payload(tag) && is_shown(entry, shown)) tag |= TAG_SHOWN;
+    write_byte(out, tag);
+    write_word(out, entry->dot);
+    if (is_counted(entry->kind)) {
+        if (!(tag & TAG_SAME_DOT)) write_word(out, entry->run);
+        amount_write(entry->amount, out);
+        if (entry->kind == CELL_TAKEN || tag & TAG_RESULT) write_word(out, entry->basis);
+    }
+    if (has_payload(tag) && !(tag & TAG_SHOWN)) write_string(out, entry->value);
+}
+
+static void write_expiry(struct expiry expiry, uint64_t last_dot, const struct cell_shown *shown,
+                         struct buffer *out)
+{
+    unsigned tag = TAG_EXPIRY | (expiry.dot == last_dot ? TAG_SAME_DOT : 0) | (shown ? TAG_SHOWN : 0);
+    if (!shown && expiry.at_ms == EXPIRY_NONE) tag |= TAG_NO_TIME;
+    write_byte(out, tag);
+    if (!(tag & TAG_SAME_DOT)) write_word(out, expiry.dot);
+    write_varint(out, expiry.rank ? dot_time(expiry.dot) - expiry.rank + 1 : 0);
+    if (!(tag & (TAG_SHOWN | TAG_NO_TIME))) write_signed(out, expiry.at_ms);
+}
+
+static uint64_t last_dot_of(const struct cell_entry *entry)
+{
+    return is_counted(entry->kind) ? entry->run : entry->dot;
+}
+
+void cell_write(const struct cell *cell, const struct cell_shown *shown, struct buffer *out)
+{
+    for (uint32_t i = 0; i < cell->count; i++) write_entry(&cell->entries[i], shown, out);
+    if (!cell->expiry.dot) return;
+    write_expiry(cell->expiry, cell->count ? last_dot_of(&cell->entries[cell->count - 1]) : 0, shown, out);
+}
+
+void cell_write_string(const struct cell *cell, struct buffer *out)
+{
+    size_t mark = write_string_open(out);
+    cell_write(cell, NULL, out);
+    write_string_close(out, mark);
+}
+
+void cell_write_entry(const struct cell_entry *entry, struct buffer *out)
+{
+    write_entry(entry, NULL, out);
+}
+
+void expiry_write(struct expiry expiry, const struct cell_shown *shown, struct buffer *out)
+{
+    if (expiry.dot)
+        write_expiry(expiry, 0, shown, out);
+    else
+        write_byte(out, 0);
+}
+
+/* ---- reading ---- */
+
+static struct expiry read_expiry(struct reader *reader, unsigned tag, uint64_t last_dot,
+                                 const struct cell_shown *shown)
+{
+    struct expiry expiry = {.dot = tag & TAG_SAME_DOT ? last_dot : read_dot(reader), .at_ms = EXPIRY_NONE};
+    uint64_t distance = read_varint(reader);
+    reader_require(reader, expiry.dot && distance <= dot_time(expiry.dot) && (shown || !(tag & TAG_SHOWN)));
+    if (reader->failed) return EXPIRY_UNSET;
+    expiry.rank = distance ? dot_time(expiry.dot) - distance + 1 : 0;
+    if (shown && tag & TAG_SHOWN)
+        expiry.at_ms = shown->expires_at_ms;
+    else if (!(tag & TAG_NO_TIME))
+        expiry.at_ms = read_signed(reader);
+    return expiry;
+}
+
+static struct slice shown_payload(struct cell *cell, unsigned kind, struct slice value)
+{
+    if (kind != CELL_EDIT) return value;
+    struct buffer payload = {0};
+    edit_write(&(struct edit){.kind = EDIT_UNION, .bytes = value}, &payload);
+    struct slice kept = cell_keep(cell, buffer_contents(&payload));
+    cell->failed |= payload.failed;
+    buffer_free(&payload);
+    return kept;
+}
+
+static uint64_t read_entry(struct cell *cell, struct reader *reader, unsigned tag,
+                           const struct cell_shown *shown)
+{
+    struct cell_entry entry = {.kind = tag & TAG_KIND, .dot = read_dot(reader), .value = SLICE("")};
+    if (is_counted(entry.kind)) {
+        entry.run = tag & TAG_SAME_DOT ? entry.dot : read_dot(reader);
+        entry.amount = amount_read(reader, tag & TAG_REAL);
+        if (entry.kind == CELL_TAKEN)
+            entry.basis = read_dot(reader);
+        else if (tag & TAG_RESULT)
+            entry.basis = read_word(reader);
+    }
+    reader_require(reader, entry.kind && (shown || !(tag & TAG_SHOWN)));
+    if (reader->failed) return 0;
+    if (has_payload(tag))
+        entry.value = shown && tag & TAG_SHOWN ? shown_payload(cell, entry.kind, shown->value) : read_string(reader);
+    cell_add(cell, &entry);
+    return last_dot_of(&entry);
+}
+
+void cell_read(struct cell *cell, struct reader *reader, const struct cell_shown *shown)
+{
+    uint64_t last_dot = 0;
+    while (reader_has_more(reader)) {
+        unsigned tag = read_byte(reader);
+        reader_require(reader, !(tag & TAG_UNUSED));
+        if ((tag & TAG_KIND) == TAG_EXPIRY)
+            cell->expiry = read_expiry(reader, tag, last_dot, shown);
+        else
+            last_dot = read_entry(cell, reader, tag, shown);
+    }
+}
+
+struct expiry expiry_read(struct reader *reader, const struct cell_shown *shown)
+{
+    unsigned tag = read_byte(reader);
+    reader_require(reader, tag == 0 || (tag & TAG_KIND) == TAG_EXPIRY);
+    return tag ? read_expiry(reader, tag, 0, shown) : EXPIRY_UNSET;
+}
+
+/* ---- digests ---- */
+
+static uint64_t mix_dot(const struct origins *origins, uint64_t dot, uint64_t seed)
+{
+    const uint64_t words[] = {dot_time(dot), dot_origin(origins, dot)};
+    return hash_bytes(words, sizeof words, seed);
+}
+
+uint64_t expiry_digest(const struct origins *origins, struct expiry expiry, uint64_t seed)
+{
+    const uint64_t words[] = {expiry.rank, (uint64_t)expiry.at_ms};
+    return expiry.dot ? hash_bytes(words, sizeof words, mix_dot(origins, expiry.dot, seed)) : 0;
+}
+
+/* A SUM's or TAKEN's amount never changes, so its dot stands for it. */
+uint64_t cell_digest(const struct cell *cell, uint64_t seed)
+{
+    uint64_t sum = expiry_digest(cell->origins, cell->expiry, seed);
+    for (uint32_t i = 0; i < cell->count; i++) {
+        const struct cell_entry *entry = &cell->entries[i];
+        uint64_t name = mix_dot(cell->origins, entry->dot, seed + entry->kind);
+        if (is_counted(entry->kind)) name = mix_dot(cell->origins, entry->run, name);
+        sum += hash_bytes(entry->value.ptr, entry->value.len, name);
+    }
+    return sum;
+}

@@ -1,0 +1,192 @@
+/* See forget.h. */
+#include "crdt/lattice/forget.h"
+
+#include "crdt/lattice/edit.h"
+#include "crdt/lattice/show.h"
+#include "types/hyperloglog.h"
+
+typedef bool entry_test(const struct cell *cell, const struct cell_entry *entry, const void *context);
+
+/* `is_gone` must not depend on an entry that it removes. */
+static bool drop(struct cell *cell, entry_test *is_gone, const void *context)
+{
+    uint32_t count = cell->count;
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < count; i++)
+        if (!is_gone(cell, &cell->entries[i], context)) cell->entries[kept++] = cell->entries[i];
+    cell->count = kept;
+    return kept != count;
+}
+
+/* A silent node may still add to its SUM, which therefore stays for the next reset to take. */
+static bool is_freed(const struct cell *cell, const struct cell_entry *entry, const void *context)
+{
+    const struct stability *stability = context;
+    if (entry->kind == CELL_TAKEN || !vector_covers(&stability->stable, entry->dot)) return false;
+    return entry->kind != CELL_SUM || !(stability->silent >> dot_node(cell->origins, entry->run) & 1);
+}
+
+bool forget_expired(struct cell *cell, const struct stability *stability)
+{
+    return drop(cell, is_freed, stability);
+}
+
+/* ---- edits ---- */
+
+/* Is the text up to `end` a HyperLogLog that only unions have changed? */
+static bool is_only_unions(const struct cell *cell, uint32_t end)
+{
+    for (uint32_t i = end; i-- > 0;) {
+        const struct cell_entry *entry = &cell->entries[i];
+        if (entry->kind == CELL_TOMBSTONE) return true;
+        if (entry->kind == CELL_VALUE) return hll_is(entry->value);
+        if (entry->kind == CELL_EDIT && !edit_is_union(entry->value)) return false;
+    }
+    return true;
+}
+
+/* The newest stable edit becomes a write of the text so far. A HyperLogLog stays a union instead, so that two
+ * sides that have each folded their own additions lose none. Returns the index of that entry, or the count. */
+static uint32_t fold(struct cell *cell, const struct stability *stability, bool *has_changed)
+{
+    uint32_t at = cell->count;
+    for (; at > 0; at--) {
+        const struct cell_entry *entry = &cell->entries[at - 1];
+        if (entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) return cell->count;
+        if (entry->kind == CELL_EDIT && vector_covers(&stability->stable, entry->dot)) break;
+    }
+    if (at == 0) return cell->count;
+    struct cell_entry *edit = &cell->entries[at - 1];
+    struct buffer scratch = {0};
+    struct buffer payload = {0};
+    struct slice text;
+    show_text(cell, at, &scratch, &text);
+    bool is_union = is_only_unions(cell, at) && hll_is(text);
+    if (is_union) {
+        edit_write(&(struct edit){.kind = EDIT_UNION, .bytes = text}, &payload);
+        text = buffer_contents(&payload);
+    }
+    if (!is_union || !slice_equal(text, edit->value)) {
+        edit->kind = is_union ? CELL_EDIT : CELL_VALUE;
+        edit->value = cell_keep(cell, text);
+        *has_changed = true;
+    }
+    cell->failed |= scratch.failed || payload.failed;
+    buffer_free(&scratch);
+    buffer_free(&payload);
+    return is_union ? at - 1 : cell->count;
+}
+
+/* ---- losers ---- */
+
+struct winner {
+    const struct vector *ripe;
+    uint64_t dot;
+    bool spares_tombstones;
+};
+
+static bool has_lost(const struct cell *cell, const struct cell_entry *entry, const void *context)
+{
+    const struct winner *winner = context;
+    if (entry->kind == CELL_TOMBSTONE && winner->spares_tombstones) return false;
+    bool is_text = entry->kind == CELL_VALUE || entry->kind == CELL_EDIT || entry->kind == CELL_TOMBSTONE;
+    return is_text && dot_is_before(cell->origins, entry->dot, winner->dot) &&
+           vector_covers(winner->ripe, entry->dot);
+}
+
+static bool drop_losers(struct cell *cell, const struct vector *ripe)
+{
+    for (uint32_t i = cell->count; i-- > 0;) {
+        const struct cell_entry *entry = &cell->entries[i];
+        if ((entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) && vector_covers(ripe, entry->dot))
+            return drop(cell, has_lost, &(struct winner){ripe, entry->dot, false});
+    }
+    return false;
+}
+
+static bool are_all_covered(const struct cell *cell, uint32_t end, const struct vector *vector)
+{
+    for (uint32_t i = 0; i < end; i++)
+        if (!vector_covers(vector, cell->entries[i].dot)) return false;
+    return true;
+}
+
+static bool is_tombstone(const struct cell *cell, const struct cell_entry *entry, const void *context)
+{
+    return entry->kind == CELL_TOMBSTONE;
+}
+
+/* ---- counters ---- */
+
+/* Never for lack of memory: only when the origin that counted, or every member, has seen the reset. */
+static bool is_released(const struct stability *stability, const struct cell *cell,
+                        const struct cell_entry *taken)
+{
+    uint16_t counter = dot_alias(taken->basis);
+    const struct member_report *report = stability->reports[dot_node(cell->origins, taken->basis)];
+    if (vector_covers(&stability->everywhere, taken->dot)) return true;
+    if (counter == stability->self) return vector_covers(stability->own_seen, taken->dot);
+    return report && report->alias == counter && vector_covers(&report->seen, taken->dot);
+}
+
+/* Of two resets that saw the same SUM, the newer stays. */
+static bool is_outdone(const struct cell *cell, const struct cell_entry *entry)
+{
+    for (uint32_t i = 0; i < cell->count; i++) {
+        const struct cell_entry *other = &cell->entries[i];
+        if (other == entry || other->kind != entry->kind || other->run != entry->run) continue;
+        if (entry->kind == CELL_SUM || entry->basis == other->basis
+                ? other > entry
+                : dot_is_before(cell->origins, entry->basis, other->basis))
+            return true;
+    }
+    return false;
+}
+
+static bool has_sum_of(const struct cell *cell, uint64_t run)
+{
+    for (uint32_t i = 0; i < cell->count; i++)
+        if (cell->entries[i].kind == CELL_SUM && cell->entries[i].run == run) return true;
+    return false;
+}
+
+static bool drop_counted(struct cell *cell, const struct stability *stability)
+{
+    uint32_t count = cell->count;
+    bool is_everywhere = are_all_covered(cell, count, &stability->everywhere);
+    for (uint32_t i = count; i-- > 0;) {
+        const struct cell_entry *entry = &cell->entries[i];
+        bool is_gone = entry->kind == CELL_SUM && is_everywhere && is_outdone(cell, entry);
+        if (entry->kind == CELL_TAKEN)
+            is_gone = is_outdone(cell, entry) ||
+                      (!has_sum_of(cell, entry->run) && is_released(stability, cell, entry));
+        if (is_gone) cell_remove(cell, i);
+    }
+    return cell->count != count;
+}
+
+bool forget_superseded(struct cell *cell, const struct stability *stability, bool is_string)
+{
+    bool has_changed = false;
+    uint32_t union_at = fold(cell, stability, &has_changed);
+    /* A union hides nothing, so it replaces the entries before it only all at once. */
+    if (union_at < cell->count && are_all_covered(cell, union_at, &stability->stable))
+        has_changed |= drop(cell, has_lost, &(struct winner){&stability->stable, cell->entries[union_at].dot, true});
+    has_changed |= drop_losers(cell, is_string ? &stability->stable : &stability->everywhere);
+    if (are_all_covered(cell, cell->count, &stability->stable)) has_changed |= drop(cell, is_tombstone, NULL);
+    return drop_counted(cell, stability) || has_changed;
+}
+
+bool forget_is_done(const struct cell *cell)
+{
+    unsigned texts = 0;
+    for (uint32_t i = 0; i < cell->count; i++) {
+        const struct cell_entry *entry = &cell->entries[i];
+        if (entry->kind == CELL_TOMBSTONE || (entry->kind == CELL_EDIT && !edit_is_union(entry->value)))
+            return false;
+        if (entry->kind == CELL_TAKEN && !has_sum_of(cell, entry->run)) return false;
+        if ((entry->kind == CELL_TAKEN || entry->kind == CELL_SUM) && is_outdone(cell, entry)) return false;
+        texts += entry->kind == CELL_VALUE || entry->kind == CELL_EDIT;
+    }
+    return cell->count > 0 && texts <= 1;
+}
