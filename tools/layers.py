@@ -12,6 +12,8 @@ ROWS = (
     'types',
     'store store/mutate store/replay store/rdb',
     'crdt',
+    'crdt/lattice',
+    'crdt/partition',
     'command command/key command/string command/hash command/list command/set command/zset command/stream',
     'acl',
     'script',

@@ -39,6 +39,12 @@ static void look_again(struct partition *partition, slab_handle handle)
     partition_file(partition, handle, partition->env->now_ms + OUTLIVES_MS);
 }
 
+static bool is_due(const struct entry *entry)
+{
+    const struct store_env *env = entry->partition->env;
+    return item_is_expired(entry->item, env) || collection_earliest_ms(entry) < env->now_ms;
+}
+
 void store_expire_item(struct partition *partition, slab_handle handle, int *steps)
 {
     struct entry entry;
@@ -48,8 +54,13 @@ void store_expire_item(struct partition *partition, slab_handle handle, int *ste
         CHECK(partition->pending); /* of a flushed keyspace, and about to go */
         return;
     }
+    const struct store_peers *peers = partition->env->peers;
+    if (UNLIKELY(peers != NULL) && peers->frees_due && is_due(&entry)) {
+        look_again(partition, handle); /* at whatever has to stay */
+        peers->frees_due(peers->context, &entry);
+        return;
+    }
     if (item_is_expired(entry.item, partition->env)) {
-        const struct store_peers *peers = partition->env->peers;
         if (!entry_outlives(&entry)) {
             entry_expire(&entry);
         } else if (peers->crowds && peers->crowds(peers->context, partition)) {

@@ -61,7 +61,17 @@ static inline void entry_adds(const struct entry *entry, struct slice element)
 }
 static inline void entry_replaces(const struct entry *entry)
 {
-    if (item_type(entry->item) == ITEM_LIST) entry_adds(entry, SLICE(""));
+    const struct store_peers *peers = entry->partition->env->peers;
+    if (LIKELY(!peers)) return;
+    if (peers->replaces)
+        peers->replaces(peers->context, entry);
+    else if (item_type(entry->item) == ITEM_LIST)
+        entry_adds(entry, SLICE(""));
+}
+static inline void entry_removes(const struct entry *entry, struct slice element)
+{
+    const struct store_peers *peers = entry->partition->env->peers;
+    if (UNLIKELY(peers != NULL) && peers->removes) peers->removes(peers->context, entry, element);
 }
 /* partition.c: a new item takes the place of one that is hidden. */
 void partition_bury(const struct entry *entry);

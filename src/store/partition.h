@@ -68,6 +68,15 @@ struct store_peers {
      * in this partition look again soon. */
     bool (*holds_back)(void *context, const struct entry *entry, struct slice id);
     void *context;
+    /* The rest may be NULL. These three come before something goes whose metadata is needed: a field or a
+     * member of a sorted set; `count` elements of a list; a whole value, which another replaces. */
+    void (*removes)(void *context, const struct entry *entry, struct slice element);
+    void (*removes_range)(void *context, const struct entry *entry, uint32_t index, uint32_t count);
+    void (*replaces)(void *context, const struct entry *entry);
+    void (*flushes)(void *context, struct partition *partition,
+                    uint8_t db); /* before a database is emptied */
+    /* The key, or a field of it, is due: frees what may go. The entry is no longer valid afterwards. */
+    void (*frees_due)(void *context, const struct entry *entry);
 };
 
 /* A command of Redis that does to the same data what many records tell, or a long one. */

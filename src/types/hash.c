@@ -455,6 +455,25 @@ static uint32_t packed_expire(struct value *hash, int64_t now_ms, uint32_t most,
     return done;
 }
 
+bool hash_earliest(const struct value *hash, struct hash_field *out)
+{
+    int64_t earliest_ms = hash_earliest_ms(hash);
+    if (earliest_ms == INT64_MAX) return false;
+    if (hash_form(hash) == HASH_TABLE) {
+        struct hash_root root = hash_root_load(hash);
+        struct hash_item item;
+        slab_handle handle;
+        deadlines_first(&root.deadlines, hash->slab, &handle);
+        hash_item_read(hash->slab, handle, &item);
+        *out = item.field;
+        return true;
+    }
+    struct hash_iter iter;
+    for (hash_iter_begin(&iter, hash); hash_iter_next(&iter, out) && out->deadline_ms != earliest_ms;)
+        continue;
+    return true;
+}
+
 uint32_t hash_expire(struct value *hash, int64_t now_ms, uint32_t most, hash_visit *visit, void *context)
 {
     if (hash_form(hash) != HASH_TABLE) return packed_expire(hash, now_ms, most, visit, context);

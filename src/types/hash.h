@@ -85,6 +85,7 @@ bool hash_remove(struct value *hash, struct slice field);
 
 /* The earliest deadline of any field; INT64_MAX: none has one. O(1) in the TABLE form. */
 int64_t hash_earliest_ms(const struct value *hash);
+bool hash_earliest(const struct value *hash, struct hash_field *out); /* that field; false: there is none */
 /* Takes out up to `most` fields that are due at now_ms, the earliest first in the TABLE form, each shown
  * before it goes. Returns how many. */
 typedef void hash_visit(void *context, const struct hash_field *field);

@@ -1126,8 +1126,14 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
     struct io *io = node->host.io_create(node->host.context, &code);
     bool good = io && secure_links(io, config, &host.tls_in, &host.tls_out, error, error_len);
     if (good) node->cluster = cluster_create(&host, io, config, node->partitions, error, error_len);
-    node->peers = (struct store_peers){adds,       outlives,   crowds,     peers_tell_heard,
-                                       peers_hear, settled_ms, holds_back, node};
+    node->peers = (struct store_peers){.adds = adds,
+                                       .outlives = outlives,
+                                       .crowds = crowds,
+                                       .tell_heard = peers_tell_heard,
+                                       .hear = peers_hear,
+                                       .settled_ms = settled_ms,
+                                       .holds_back = holds_back,
+                                       .context = node};
     if (node->cluster) return true;
     if (io)
         node->host.io_destroy(node->host.context, io);

@@ -160,8 +160,9 @@ static bool next_ripe(const struct entry *entry, struct stream_iter *iter, struc
 {
     const struct store_peers *peers = entry->partition->env->peers;
     if (!stream_iter_next(iter, each)) return false;
-    return LIKELY(!peers) || !peers->holds_back(peers->context, entry,
-                                                (struct slice){(const char *)&each->id, sizeof each->id});
+    return LIKELY(!peers) || !peers->holds_back ||
+           !peers->holds_back(peers->context, entry,
+                              (struct slice){(const char *)&each->id, sizeof each->id});
 }
 
 static void read_plainly(struct command_context *ctx, const struct read *read, int i, struct opened *opened,

@@ -44,7 +44,8 @@ struct slice cell_keep(struct cell *cell, struct slice bytes)
 
 void cell_keep_payloads(struct cell *cell)
 {
-    for (uint32_t i = 0; i < cell->count; i++) cell->entries[i].value = cell_keep(cell, cell->entries[i].value);
+    for (uint32_t i = 0; i < cell->count; i++)
+        cell->entries[i].value = cell_keep(cell, cell->entries[i].value);
 }
 
 /* ---- the array ---- */

@@ -1,9 +1,9 @@
 /* Cells, and the one rule by which replicas join.
  *
  * A cell is the unit of conflict: a string, a hash field, a member, a list position, a stream entry. It holds
- * entries, each named by the dot of the change that made it. An entry stays in a join if both sides have it, or
- * if the side that lacks it has not seen it. So "seen, and not there" is a removal, and needs no tombstone.
- * What a client sees is a function of the entries alone (show.h).
+ * entries, each named by the dot of the change that made it. An entry stays in a join if both sides have it,
+ * or if the side that lacks it has not seen it. So "seen, and not there" is a removal, and needs no
+ * tombstone. What a client sees is a function of the entries alone (show.h).
  *
  * Pure. Payloads are borrowed: a cell owns only its array, and whatever a join or a fold has computed. If it
  * runs out of memory it sets `failed`, and is of no further use. Tests: test/unit/lattice_test.c. */
@@ -73,7 +73,8 @@ static inline bool cell_is_empty(const struct cell *cell)
 }
 bool cell_has_kind(const struct cell *cell, enum cell_kind kind);
 
-/* The entries that the other side of a join speaks for. Only CELL_SCOPE_STATE takes in TAKEN and TOMBSTONE. */
+/* The entries that the other side of a join speaks for. Only CELL_SCOPE_STATE takes in TAKEN and
+ * TOMBSTONE. */
 enum cell_scope {
     CELL_SCOPE_NONE,  /* it only adds */
     CELL_SCOPE_RUN,   /* the runs of its own SUMs */

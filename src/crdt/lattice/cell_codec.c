@@ -31,7 +31,8 @@ static bool is_shown(const struct cell_entry *entry, const struct cell_shown *sh
     struct slice value = entry->value;
     if (!shown || (entry->kind == CELL_EDIT && !edit_is_union(value))) return false;
     if (entry->kind == CELL_EDIT) value = (struct slice){value.ptr + 1, value.len - 1};
-    return value.len == shown->value.len && (value.ptr == shown->value.ptr || slice_equal(value, shown->value));
+    return value.len == shown->value.len &&
+           (value.ptr == shown->value.ptr || slice_equal(value, shown->value));
 }
 
 static void write_entry(const struct cell_entry *entry, const struct cell_shown *shown, struct buffer *out)
@@ -139,7 +140,8 @@ static uint64_t read_entry(struct cell *cell, struct reader *reader, unsigned ta
     reader_require(reader, entry.kind && (shown || !(tag & TAG_SHOWN)));
     if (reader->failed) return 0;
     if (has_payload(tag))
-        entry.value = shown && tag & TAG_SHOWN ? shown_payload(cell, entry.kind, shown->value) : read_string(reader);
+        entry.value =
+            shown && tag & TAG_SHOWN ? shown_payload(cell, entry.kind, shown->value) : read_string(reader);
     cell_add(cell, &entry);
     return last_dot_of(&entry);
 }

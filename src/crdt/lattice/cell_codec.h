@@ -1,5 +1,5 @@
-/* The encoding of cells: items one after the other, each a tag and its fields. Appending an entry's item to an
- * encoded cell adds the entry.
+/* The encoding of cells: items one after the other, each a tag and its fields. Appending an entry's item to
+ * an encoded cell adds the entry.
  *
  *     VALUE, ELEMENT, EDIT   dot | payload
  *     TOMBSTONE              dot
@@ -7,8 +7,8 @@
  *     TAKEN                  dot | run | amount | the dot of the SUM that it saw
  *     an expiry time         dot | its time minus its rank | at_ms
  *
- * Flags in the tag leave out a dot that repeats the one before it, and, in metadata, a payload or an expiry time
- * that the element beside it shows. */
+ * Flags in the tag leave out a dot that repeats the one before it, and, in metadata, a payload or an expiry
+ * time that the element beside it shows. */
 #ifndef WEFT_CRDT_LATTICE_CELL_CODEC_H
 #define WEFT_CRDT_LATTICE_CELL_CODEC_H
 

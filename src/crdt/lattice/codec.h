@@ -1,8 +1,8 @@
-/* The primitives of the one encoding that metadata, the side table and messages share: bytes, varints, dots of
- * 8 bytes, little endian, and byte strings with a varint length.
+/* The primitives of the one encoding that metadata, the side table and messages share: bytes, varints, dots
+ * of 8 bytes, little endian, and byte strings with a varint length.
  *
- * A reader never reads past its end: it sets `failed` and returns zeros. A reader with `aliases` is checking a
- * message from another node, and rewrites each dot that it passes. */
+ * A reader never reads past its end: it sets `failed` and returns zeros. A reader with `aliases` is checking
+ * a message from another node, and rewrites each dot that it passes. */
 #ifndef WEFT_CRDT_LATTICE_CODEC_H
 #define WEFT_CRDT_LATTICE_CODEC_H
 

@@ -1,7 +1,7 @@
 /* Dots: the name and the order of every change in a cluster.
  *
- * An origin is one start of one process. Its ID is 64 random bits, of which the lowest six are the node's ID. A
- * dot is a hybrid logical time and an origin, in one word:
+ * An origin is one start of one process. Its ID is 64 random bits, of which the lowest six are the node's ID.
+ * A dot is a hybrid logical time and an origin, in one word:
  *
  *     | ms since DOT_EPOCH_MS: 41 bits | ticks: 11 bits | alias of the origin: 12 bits |
  *

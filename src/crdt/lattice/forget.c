@@ -46,7 +46,8 @@ static bool is_only_unions(const struct cell *cell, uint32_t end)
 }
 
 /* The newest stable edit becomes a write of the text so far. A HyperLogLog stays a union instead, so that two
- * sides that have each folded their own additions lose none. Returns the index of that entry, or the count. */
+ * sides that have each folded their own additions lose none. Returns the index of that entry, or the
+ * count. */
 static uint32_t fold(struct cell *cell, const struct stability *stability, bool *has_changed)
 {
     uint32_t at = cell->count;
@@ -171,7 +172,8 @@ bool forget_superseded(struct cell *cell, const struct stability *stability, boo
     uint32_t union_at = fold(cell, stability, &has_changed);
     /* A union hides nothing, so it replaces the entries before it only all at once. */
     if (union_at < cell->count && are_all_covered(cell, union_at, &stability->stable))
-        has_changed |= drop(cell, has_lost, &(struct winner){&stability->stable, cell->entries[union_at].dot, true});
+        has_changed |=
+            drop(cell, has_lost, &(struct winner){&stability->stable, cell->entries[union_at].dot, true});
     has_changed |= drop_losers(cell, is_string ? &stability->stable : &stability->everywhere);
     if (are_all_covered(cell, cell->count, &stability->stable)) has_changed |= drop(cell, is_tombstone, NULL);
     return drop_counted(cell, stability) || has_changed;

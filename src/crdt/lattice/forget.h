@@ -31,7 +31,8 @@ static inline bool forget_has_expired(const struct stability *stability, struct 
 
 /* These return true if the cell has changed. */
 bool forget_expired(struct cell *cell, const struct stability *stability);
-/* Folds stable edits, and drops what lost to a stable write. `is_string`: else losers wait for all members. */
+/* Folds stable edits, and drops what lost to a stable write. `is_string`: else losers wait for all
+ * members. */
 bool forget_superseded(struct cell *cell, const struct stability *stability, bool is_string);
 
 /* Is there nothing in the cell that a later compaction will remove? */

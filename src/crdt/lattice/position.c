@@ -66,8 +66,8 @@ static uint64_t word_at(const struct sort_key *key, size_t at)
     return word;
 }
 
-/* The new digits stay close to the newer neighbour, since the next insertion tends to come on their other side:
- * a run of 65,000 insertions in either direction then takes one word. */
+/* The new digits stay close to the newer neighbour, since the next insertion tends to come on their other
+ * side: a run of 65,000 insertions in either direction then takes one word. */
 bool position_between(struct position *position, const struct origins *origins, struct slice before,
                       struct slice after, uint64_t dot)
 {

@@ -3,9 +3,9 @@
  *
  *     | form | the element's dot | digits, if the form is POSITION_BETWEEN |
  *
- * Positions compare as byte strings that consist of a prefix, the dot's time and its origin's ID. At the tail the
- * prefix is a high byte, so the newest push is last; at the head it is a low byte and the rest is inverted. An
- * insertion's prefix is its digits, which lie between the byte strings of its neighbours. */
+ * Positions compare as byte strings that consist of a prefix, the dot's time and its origin's ID. At the tail
+ * the prefix is a high byte, so the newest push is last; at the head it is a low byte and the rest is
+ * inverted. An insertion's prefix is its digits, which lie between the byte strings of its neighbours. */
 #ifndef WEFT_CRDT_LATTICE_POSITION_H
 #define WEFT_CRDT_LATTICE_POSITION_H
 

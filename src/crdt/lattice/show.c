@@ -49,7 +49,8 @@ bool show_text(const struct cell *cell, uint32_t end, struct buffer *scratch, st
 static bool is_outdone(const struct cell *cell, uint32_t index)
 {
     for (uint32_t i = index + 1; i < cell->count; i++)
-        if (cell->entries[i].kind == CELL_SUM && cell->entries[i].run == cell->entries[index].run) return true;
+        if (cell->entries[i].kind == CELL_SUM && cell->entries[i].run == cell->entries[index].run)
+            return true;
     return false;
 }
 

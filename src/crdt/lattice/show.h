@@ -9,7 +9,8 @@ enum show_as {
     SHOW_SCORE, /* values are the 8 bytes of a double */
 };
 
-/* The newest entry that bears on the value; 0: the cell does not show. A key has the type of its newest one. */
+/* The newest entry that bears on the value; 0: the cell does not show. A key has the type of its newest
+ * one. */
 uint64_t show_newest_dot(const struct cell *cell);
 /* The value of a cell that shows. It is a payload of the cell's, or is built in `scratch`. */
 struct slice show_value(const struct cell *cell, enum show_as as, struct buffer *scratch);

@@ -1,7 +1,7 @@
 /* A version vector: for each origin, the time up to which all its changes have been seen.
  *
- * It is an array by alias, in memory of its owner's. Only vector_reserve() allocates; a vector must have room for
- * every alias that is put into it. Encoded, it is one dot for each origin of which anything was seen. */
+ * It is an array by alias, in memory of its owner's. Only vector_reserve() allocates; a vector must have room
+ * for every alias that is put into it. Encoded, it is one dot for each origin of which anything was seen. */
 #ifndef WEFT_CRDT_LATTICE_VECTOR_H
 #define WEFT_CRDT_LATTICE_VECTOR_H
 

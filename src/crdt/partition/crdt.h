@@ -27,7 +27,8 @@ struct crdt_node {
     /* Takes a change that was made here. `seen` is the encoded vector that the change was made on; it differs
      * from that of the partition's previous change, apart from that change itself, only if `has_seen_more`.
      * The slices are valid during the call. */
-    void (*emit)(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more);
+    void (*emit)(void *context, struct crdt *crdt, struct slice change, struct slice seen,
+                 bool has_seen_more);
     void *context;
     struct crdt *partitions[PARTITION_COUNT]; /* set by crdt_create() */
     struct store_peers hooks;                 /* for store_env.peers; set by crdt_node_init() */
@@ -36,7 +37,8 @@ struct crdt_node {
 /* `node` is all zeros but for `emit` and `context`. `origin`: from origin_id(). */
 void crdt_node_init(struct crdt_node *node, uint64_t origin);
 /* The partition is empty, and keeps metadata from now on. NULL: no memory. */
-struct crdt *crdt_create(struct crdt_node *node, struct partition *partition, const struct slab_memory *memory);
+struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
+                         const struct slab_memory *memory);
 void crdt_destroy(struct crdt *crdt);
 uint64_t crdt_side_bytes(const struct crdt *crdt);
 uint64_t crdt_side_records(const struct crdt *crdt); /* 0 when compaction has nothing left to do */
@@ -54,8 +56,8 @@ void crdt_commit(struct crdt *crdt);
 
 enum crdt_message { CRDT_VECTOR, CRDT_CHANGE, CRDT_KEY, CRDT_SUMMARY };
 
-/* Validates a message, and rewrites its aliases in place: the sender's alias a is aliases[a] here, for a up to
- * `last_alias`. False: it is malformed, or names a database beyond `databases`. Any thread. */
+/* Validates a message, and rewrites its aliases in place: the sender's alias a is aliases[a] here, for a up
+ * to `last_alias`. False: it is malformed, or names a database beyond `databases`. Any thread. */
 bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint32_t last_alias,
                    unsigned databases, enum crdt_message kind, uint8_t *bytes, size_t len);
 
@@ -88,9 +90,9 @@ void crdt_export_seen(const struct crdt *crdt, struct buffer *out); /* CRDT_VECT
 void crdt_export_summary(const struct crdt *crdt, struct buffer *out);
 void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 
-/* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ. Nothing
- * else may change the partition from begin to end. Loading a snapshot is a repair of an empty partition with
- * all keys. False: no memory, and nothing has begun. */
+/* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ.
+ * Nothing else may change the partition from begin to end. Loading a snapshot is a repair of an empty
+ * partition with all keys. False: no memory, and nothing has begun. */
 bool crdt_repair_begin(struct crdt *crdt, struct slice summary);
 void crdt_repair_key(struct crdt *crdt, struct slice key_message);
 void crdt_repair_end(struct crdt *crdt);
@@ -99,8 +101,8 @@ void crdt_repair_end(struct crdt *crdt);
 
 /* A bit for each node ID. Compaction waits for all `members` but the `silent`, and never for this node. */
 void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent);
-/* A member reports its vector and its clock. False: the report does not count, because this node lacks changes
- * that it names, or for lack of memory. `alias` is of the member's present origin. */
+/* A member reports its vector and its clock. False: the report does not count, because this node lacks
+ * changes that it names, or for lack of memory. `alias` is of the member's present origin. */
 bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms);
 /* Drops what the reports allow, in about `work` keys. True: the pass goes on with the next call. Expired keys
  * and fields are freed when the partition's timing wheel comes to them. */

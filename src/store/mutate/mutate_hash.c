@@ -143,6 +143,7 @@ static void emit_remove(struct entry *entry, struct slice field, enum record_del
 bool mutate_hash_remove(struct entry *entry, struct slice field, enum record_delete_reason reason)
 {
     bool timed = entry_is_timed_hash(entry);
+    entry_removes(entry, field);
     if (!hash_remove(&entry->value, field)) return false;
     if (!MUTANT(hdel_subexpiry_stays)) entry_count_timed_hash(entry, timed);
     emit_remove(entry, field, reason);
@@ -187,6 +188,10 @@ void mutate_hash_bury(struct entry *entry)
 {
     const struct store_env *env = entry->partition->env;
     if (env->expiry_paused || has_live_field(&entry->value, env->now_ms)) return;
+    if (entry->partition->slab.has_meta) {
+        mutate_key_delete(entry, RECORD_OVERWRITTEN);
+        return;
+    }
     while (hash_expire(&entry->value, env->now_ms, UINT32_MAX, delete_field, entry) > 0) continue;
     entry_count_timed_hash(entry, true);
     entry_close(entry);

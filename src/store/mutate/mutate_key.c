@@ -111,7 +111,7 @@ int mutate_key_rename(struct entry *from, struct entry *to)
     struct key from_key = from->key, to_key = to->key;
     struct partition *from_partition = from->partition, *to_partition = to->partition;
     bool owns_nodes = item_representation(from->item) >= ITEM_LARGE,
-         shares = owns_nodes && from_partition == to_partition;
+         shares = owns_nodes && from_partition == to_partition && !from_partition->slab.has_meta;
     const struct item usage = *from->item;
     entry_replaces(from);
     int result = shares ? share_value(from, to) : copy_value(from, to);
@@ -185,7 +185,9 @@ int mutate_flush(struct partition *partition, uint8_t db)
                                &partition->slab); /* keys with deadlines were deleted one by one */
         return VALUE_OK;
     }
+    const struct store_peers *peers = partition->env->peers;
     touch_followed(partition, db, db);
+    if (UNLIKELY(peers != NULL) && peers->flushes) peers->flushes(peers->context, partition, db);
     remove_all(partition, db);
     wheel_release_if_empty(&partition->wheel, &partition->slab);
     emit_keyspace(partition, db, RECORD_FLUSH, SLICE(""), NULL, 0);

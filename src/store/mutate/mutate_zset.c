@@ -69,6 +69,7 @@ int mutate_zset_change(struct entry *entry, struct slice member, zset_decide *de
 bool mutate_zset_remove(struct entry *entry, struct slice member)
 {
     double score;
+    entry_removes(entry, member);
     if (!zset_remove(&entry->value, member, &score)) return false;
     struct slice args[1] = {member};
     entry_emit(entry, RECORD_ZSET_REMOVE, args, 1);

@@ -1,0 +1,342 @@
+/* This node's own commands become changes.
+ *
+ * A command changes the value as it does on a node alone, and its mutator emits a record. The record and the
+ * metadata say what the change is; the join that other nodes use then writes the new metadata. What a mutator
+ * would destroy too early is stashed by a hook first.
+ *
+ * A value that is stored whole, and a key that is behind, are written anew when the operation ends
+ * (rewrite.c). */
+#include "crdt/partition/internal.h"
+
+#include "base/hash.h"
+#include "types/list.h"
+
+/* ---- hooks of the store ---- */
+
+/* NULL: there is nothing to capture. */
+static struct crdt *crdt_of(void *context, const struct partition *partition)
+{
+    struct crdt *crdt = ((struct crdt_node *)context)->partitions[partition->id];
+    return crdt->is_applying || crdt->has_failed ? NULL : crdt;
+}
+
+static void begin_stash(struct crdt *crdt, const struct entry *entry, int kind, struct slice name)
+{
+    struct stash *stash = &crdt->stash;
+    stash->kind = kind;
+    stash->key_hash = entry->key.hash;
+    stash->db = entry->key.db;
+    stash->name_hash = name.len ? hash_bytes(name.ptr, name.len, 0) : 0;
+    stash->meta_len = 0;
+    buffer_clear(&stash->bytes);
+}
+
+bool capture_has_stash(const struct crdt *crdt, const struct key *key, int kind, struct slice name)
+{
+    const struct stash *stash = &crdt->stash;
+    return (int)stash->kind == kind && stash->key_hash == key->hash && stash->db == key->db &&
+           stash->name_hash == (name.len ? hash_bytes(name.ptr, name.len, 0) : 0);
+}
+
+static void stash_cell(struct crdt *crdt, const struct entry *entry, struct slice name, bool needs_value)
+{
+    struct stash *stash = &crdt->stash;
+    struct open_key k = {.crdt = crdt, .entry = (struct entry *)entry};
+    struct shown shown;
+    enum item_type type = item_type(entry->item);
+    if (type == ITEM_LIST || capture_has_stash(crdt, &entry->key, STASH_CELL, name)) return;
+    begin_stash(crdt, entry, STASH_CELL, name);
+    if (type == ITEM_STRING) {
+        if (!key_has_own_cell(entry->item)) return; /* the side table has the value */
+        shown.cell.value = entry_string(entry, k.digits);
+    } else {
+        if (!shown_find(&k, type, name, &shown)) return;
+        memcpy(stash->meta, shown.meta.ptr, shown.meta.len);
+        stash->meta_len = (uint8_t)shown.meta.len;
+        stash->expires_at_ms = shown.cell.expires_at_ms;
+    }
+    if (needs_value) buffer_append(&stash->bytes, shown.cell.value.ptr, shown.cell.value.len);
+}
+
+static void adds(void *context, const struct entry *entry, struct slice element)
+{
+    struct crdt *crdt = crdt_of(context, entry->partition);
+    if (crdt && entry->item) stash_cell(crdt, entry, element, true);
+}
+
+static void removes(void *context, const struct entry *entry, struct slice element)
+{
+    struct crdt *crdt = crdt_of(context, entry->partition);
+    if (!crdt) return;
+    stash_cell(crdt, entry, element, false);
+    if (crdt->stash.meta_len == 0) crdt->stash.kind = STASH_NONE; /* no record follows */
+}
+
+static void removes_range(void *context, const struct entry *entry, uint32_t index, uint32_t count)
+{
+    struct crdt *crdt = crdt_of(context, entry->partition);
+    if (!crdt) return;
+    begin_stash(crdt, entry, STASH_RANGE, SLICE(""));
+    shown_list_position(list_get(&entry->value, index), &crdt->stash.first);
+    if (count == 1)
+        crdt->stash.last = crdt->stash.first;
+    else
+        shown_list_position(list_get(&entry->value, index + count - 1), &crdt->stash.last);
+}
+
+/* Of a cell that is about to be removed only its sums, its resets and its expiry time still matter. */
+static bool keep_remains(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct crdt *crdt = context;
+    for (uint32_t i = cell->count; i-- > 0;)
+        if (cell->entries[i].kind != CELL_SUM && cell->entries[i].kind != CELL_TAKEN) cell_remove(cell, i);
+    if (cell->count == 0) crdt_forget_expiry(crdt, &cell->expiry);
+    if (!cell_is_empty(cell)) named_cell_write(type, name, cell, &crdt->stash.bytes);
+    return false;
+}
+
+static void stash_cells(struct open_key *k)
+{
+    begin_stash(k->crdt, k->entry, STASH_CELLS, SLICE(""));
+    if (!k->note.is_stale && (key_shows(k, ITEM_HASH) || key_shows(k, ITEM_ZSET)))
+        cells_each(k, CELLS_INLINE, keep_remains, k->crdt);
+}
+
+static void replaces(void *context, const struct entry *entry)
+{
+    struct crdt *crdt = crdt_of(context, entry->partition);
+    struct open_key k;
+    if (!crdt || item_type(entry->item) == ITEM_STRING) return;
+    key_open_entry(&k, crdt, (struct entry *)entry);
+    stash_cells(&k);
+}
+
+static void flushes(void *context, struct partition *partition, uint8_t db)
+{
+    struct crdt *crdt = ((struct crdt_node *)context)->partitions[partition->id];
+    if (crdt->is_applying) return;
+    rewrite_drop_failed(crdt);
+    flush_capture(crdt, db);
+}
+
+static void frees_due(void *context, const struct entry *entry)
+{
+    compact_free_due(((struct crdt_node *)context)->partitions[entry->partition->id], entry);
+}
+
+/* An expired key or field is only hidden, until frees_due() finds that nobody can have extended it. */
+static bool outlives(void *context, const struct entry *entry)
+{
+    return true;
+}
+
+static int64_t settled_ms(void *context, const struct partition *partition)
+{
+    return INT64_MIN;
+}
+
+void capture_set_hooks(struct crdt_node *node)
+{
+    node->hooks = (struct store_peers){.context = node,
+                                       .adds = adds,
+                                       .outlives = outlives,
+                                       .settled_ms = settled_ms,
+                                       .removes = removes,
+                                       .removes_range = removes_range,
+                                       .replaces = replaces,
+                                       .flushes = flushes,
+                                       .frees_due = frees_due};
+}
+
+/* ---- a change ---- */
+
+struct leaving {
+    const struct change *change;
+    struct buffer cells;
+};
+
+/* A change to the whole key also repeats its resets and tombstones, for a node that has evicted it. */
+static bool write_left(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct leaving *leaving = context;
+    bool is_whole = leaving->change->scope == CHANGE_KEY;
+    struct cell left;
+    if (!is_whole && type == leaving->change->type) return false;
+    cell_init(&left, cell->origins);
+    for (uint32_t i = 0; is_whole && i < cell->count; i++)
+        if (cell->entries[i].kind == CELL_TAKEN || cell->entries[i].kind == CELL_TOMBSTONE)
+            cell_add(&left, &cell->entries[i]);
+    cell_take_sums(cell, leaving->change->dot, &left);
+    if (left.count) named_cell_write(type, name, &left, &leaving->cells);
+    cell_free(&left);
+    return false;
+}
+
+void capture_change(struct open_key *k, struct change *change, struct cell *mine)
+{
+    struct crdt *crdt = k->crdt;
+    struct leaving leaving = {.change = change};
+    bool is_whole = change->scope == CHANGE_KEY;
+    if (is_whole ? k->note.cells || k->note.entries[ITEM_STRING] || !k->store_leads
+                 : cells_has_other_types(k, change->type)) {
+        buffer_append(&leaving.cells, change->more.ptr, change->more.len);
+        cells_each(k, k->store_leads ? CELLS_HIDDEN : CELLS_ALL, write_left, &leaving);
+        change->more = buffer_contents(&leaving.cells);
+        k->failed |= leaving.cells.failed;
+    }
+    if (is_whole) k->note.is_behind = k->note.is_stale = false;
+    if (!change->expiry.dot) change->expiry = k->expiry;
+    change->db = k->key.db;
+    change->key = k->key.name;
+    /* The payloads may be the item's own, which the join may move. */
+    change_prepare(crdt, change);
+    change_join(k, &crdt->seen, change, &crdt->seen, mine);
+    change_emit(crdt, change->dot);
+    k->note.is_emptied = !key_has_entries(k);
+    if (k->note.is_emptied) k->note.generation = crdt->generation;
+    buffer_free(&leaving.cells);
+}
+
+struct expiry capture_cleared_expiry(const struct crdt *crdt, struct expiry old, uint64_t dot)
+{
+    bool has_passed = old.at_ms != EXPIRY_NONE && old.at_ms < crdt->partition->env->now_ms;
+    uint64_t rank = old.rank > crdt->forgotten ? old.rank : crdt->forgotten;
+    return (struct expiry){has_passed || rank > dot_time(dot) ? dot_time(dot) : rank, dot, EXPIRY_NONE};
+}
+
+/* ---- all of a key ---- */
+
+/* Moves what matters of a value that is gone, or about to go, into the side table. */
+void capture_spill(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    struct named_cell named;
+    struct cell cell;
+    cell_init(&cell, crdt->origins);
+    if (!capture_has_stash(crdt, &k->key, STASH_CELLS, SLICE(""))) buffer_clear(&crdt->stash.bytes);
+    if (k->own_len > 1 + sizeof(uint64_t) && !k->note.is_stale) {
+        cell_decode(&cell, (struct slice){(const char *)k->own, k->own_len},
+                    &(struct cell_shown){.value = SLICE("")});
+        keep_remains(crdt, ITEM_STRING, SLICE(""), &cell);
+        cell_free(&cell);
+    }
+    k->own_len = 0;
+    k->failed |= crdt->stash.bytes.failed;
+    struct reader reader = reader_of(buffer_contents(&crdt->stash.bytes));
+    for (; !k->failed && named_cell_next(&reader, &named); cell_free(&cell)) {
+        cell_decode(&cell, named.bytes, NULL);
+        cells_put_hidden(k, named.type, named.name, &cell);
+    }
+    crdt->stash.kind = STASH_NONE;
+}
+
+void capture_removal(struct open_key *k, bool leaves_tombstone)
+{
+    struct change change = {.dot = crdt_next_dot(k->crdt), .scope = CHANGE_KEY, .type = ITEM_STRING};
+    struct cell left;
+    cell_init(&left, k->crdt->origins);
+    if (leaves_tombstone) {
+        cell_add(&left, &(struct cell_entry){.kind = CELL_TOMBSTONE, .dot = change.dot});
+        change.cell = &left;
+    }
+    capture_change(k, &change, NULL);
+}
+
+static void capture_delete(struct open_key *k, enum record_delete_reason reason)
+{
+    if (reason == RECORD_EVICTED) {
+        evicted_drop_key(k);
+        return;
+    }
+    if (reason != RECORD_EMPTIED && k->entry->item) {
+        stash_cells(k);
+        capture_spill(k);
+    }
+    key_detach(k);
+    if (reason != RECORD_EMPTIED) {
+        capture_removal(k, reason == RECORD_DELETED);
+    } else if (!k->note.is_stale) {
+        k->note.is_emptied = !key_has_entries(k);
+        k->note.generation = k->crdt->generation;
+    }
+}
+
+static void capture_store(struct open_key *k)
+{
+    struct entry *entry = k->entry;
+    capture_spill(k);
+    key_detach(k);
+    capture_removal(k, false);
+    k->entry = entry;
+    k->note.is_emptied = false;
+    capture_defer(k);
+}
+
+static void capture_expiry(struct open_key *k, int64_t at_ms)
+{
+    uint64_t dot = crdt_next_dot(k->crdt);
+    struct change change = {.dot = dot,
+                            .scope = CHANGE_ADDS,
+                            .type = item_type(k->entry->item),
+                            .expiry = {dot_time(dot), dot, at_ms}};
+    capture_change(k, &change, NULL);
+}
+
+/* A write that begins a key clears what is dead under its name. */
+void capture_begin(struct open_key *k, struct change *change)
+{
+    if (!k->is_new) return;
+    k->is_new = false;
+    change->scope = CHANGE_KEY;
+    change->expiry = capture_cleared_expiry(k->crdt, k->expiry, change->dot);
+}
+
+static void capture(struct open_key *k, const struct record *record)
+{
+    enum record_op op = record->op;
+    k->is_new = k->entry->item && key_is_fresh(k->entry->item);
+    if (op == RECORD_KEY_DELETE) {
+        capture_delete(k, (enum record_delete_reason)record_arg_int(record, 0));
+    } else if (op == RECORD_KEY_STORE) {
+        capture_store(k);
+    } else if (op != RECORD_STRING_SET && !k->is_new && (k->note.is_behind || k->note.is_stale)) {
+        capture_defer(k);
+    } else if (op == RECORD_KEY_EXPIRE) {
+        capture_expiry(k, record_arg_int(record, 0));
+    } else if (key_shows(k, ITEM_LIST)) {
+        capture_list(k, record);
+    } else if (key_shows(k, ITEM_STREAM)) {
+        capture_stream(k, record);
+    } else {
+        capture_value(k, record);
+    }
+}
+
+/* Longer metadata moves the item, into which the record may point. Its bytes keep their offsets. */
+static void follow_item(struct record *record, const struct item *old, size_t old_size,
+                        const struct item *item)
+{
+    for (int i = -1; i < record->args_count; i++) {
+        struct slice *slice = i < 0 ? &record->key : &record->args[i];
+        uintptr_t offset = (uintptr_t)slice->ptr - (uintptr_t)old;
+        if (offset < old_size) slice->ptr = (const char *)item + offset;
+    }
+}
+
+void crdt_capture(struct crdt *crdt, struct record *record)
+{
+    struct entry *entry = (struct entry *)crdt->partition->env->changed;
+    struct open_key k;
+    if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
+    CHECK(record->op != RECORD_SWAP && record->op != RECORD_HEARD);
+    const struct item *item = entry->item;
+    size_t size = item ? item_size(item) : 0;
+    key_open_entry(&k, crdt, entry);
+    if (UNLIKELY(crdt->has_failed))
+        k.failed = true;
+    else
+        capture(&k, record);
+    key_close(&k);
+    crdt->stash.kind = STASH_NONE;
+    if (entry->item != item) follow_item(record, item, size, entry->item);
+}

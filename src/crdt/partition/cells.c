@@ -1,0 +1,362 @@
+/* The cells of an open key, wherever they are stored: reading and writing one, going through all, and
+ * choosing the type that shows. */
+#include "crdt/partition/internal.h"
+
+#include "store/mutate/mutate.h"
+
+/* ---- reading ---- */
+
+void cells_get_hidden(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct slice bytes;
+    if (type == ITEM_STRING ? k->note.entries[type] && side_get(k->crdt, SIDE_STRING, &k->key, &bytes)
+                            : k->note.cells && side_get_cell(k->crdt, &k->key, type, name, &bytes))
+        cell_decode(cell, bytes, NULL);
+}
+
+static void read_own(struct open_key *k, struct cell *cell)
+{
+    struct cell_shown shown = {.value = SLICE("")};
+    if (key_shows(k, ITEM_STRING)) shown.value = entry_string(k->entry, k->digits);
+    cell_decode(cell, (struct slice){(const char *)k->own, k->own_len}, &shown);
+}
+
+void cells_get(struct open_key *k, enum item_type type, struct slice name, struct cell *cell,
+               struct shown *shown)
+{
+    if (key_shows(k, type)) {
+        if (is_own_cell(type, name))
+            read_own(k, cell);
+        else if (shown_find(k, type, name, shown))
+            shown_read(cell, type, shown);
+    }
+    if (cell->count == 0) cells_get_hidden(k, type, name, cell);
+}
+
+/* ---- writing ---- */
+
+/* The head of a stream has the greatest of its values, not the newest, so it keeps them all. */
+static bool is_finished(enum item_type type, struct slice name, const struct cell *cell)
+{
+    if (type == ITEM_LIST || (type == ITEM_STREAM && name.len == 0)) return cell->count > 0;
+    return forget_is_done(cell);
+}
+
+static void put_hidden_string(struct open_key *k, const struct cell *cell)
+{
+    struct buffer *encoded = &k->crdt->encoded;
+    if (!cell || cell->count == 0) {
+        if (k->note.entries[ITEM_STRING]) side_remove(k->crdt, SIDE_STRING, &k->key);
+        k->note.entries[ITEM_STRING] = 0;
+        k->note.text_tip = 0;
+        return;
+    }
+    buffer_clear(encoded);
+    cell_write(cell, NULL, encoded);
+    uint64_t tip = cell->entries[cell->count - 1].dot;
+    k->note.text_tip = show_newest_dot(cell) == tip && !cell_has_kind(cell, CELL_SUM) ? tip : 0;
+    k->note.entries[ITEM_STRING] = 1;
+    k->failed |= encoded->failed || !side_set(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
+}
+
+void cells_append_edit(struct open_key *k, const struct cell_entry *edit)
+{
+    struct buffer *encoded = &k->crdt->encoded;
+    buffer_clear(encoded);
+    cell_write_entry(edit, encoded);
+    k->failed |= encoded->failed || !side_append(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
+    k->note.text_tip = edit->dot;
+}
+
+static void count(uint32_t *counter, unsigned bit, unsigned before, unsigned after)
+{
+    *counter += (uint32_t)((after & bit) != 0) - (uint32_t)((before & bit) != 0);
+}
+
+/* `cell` NULL: it is in the side table no more. */
+void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)
+{
+    struct buffer *encoded = &k->crdt->encoded;
+    unsigned status = 0;
+    if (type == ITEM_STRING) {
+        put_hidden_string(k, cell);
+        return;
+    }
+    buffer_clear(encoded);
+    if (cell && !cell_is_empty(cell)) {
+        status = SIDE_PRESENT | (cell->count ? SIDE_HAS_ENTRIES : 0) |
+                 (is_finished(type, name, cell) ? 0 : SIDE_UNFINISHED);
+        write_byte(encoded, status);
+        cell_write(cell, NULL, encoded);
+    } else if (k->note.cells == 0) {
+        return;
+    }
+    int before = encoded->failed ? -1 : side_put_cell(k->crdt, &k->key, type, name, buffer_contents(encoded));
+    k->failed |= before < 0;
+    if (before < 0) return;
+    count(&k->note.cells, SIDE_PRESENT, (unsigned)before, status);
+    count(&k->note.entries[type], SIDE_HAS_ENTRIES, (unsigned)before, status);
+    count(&k->note.unfinished, SIDE_UNFINISHED, (unsigned)before, status);
+}
+
+static bool is_in(const struct partition *partition, struct slice bytes)
+{
+    return (uintptr_t)bytes.ptr - (uintptr_t)partition->slab.base < partition->limit_bytes;
+}
+
+/* Changing the value may move or overwrite the payloads that the cell has borrowed from it. */
+static void stop_borrowing(struct open_key *k, struct cell *cell)
+{
+    for (uint32_t i = 0; i < cell->count; i++) {
+        struct slice *value = &cell->entries[i].value;
+        if (is_in(k->crdt->partition, *value)) *value = cell_keep(cell, *value);
+    }
+}
+
+static void show_cell(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct buffer *text = &k->crdt->text;
+    if (type == ITEM_STREAM && (name.len == 0 || name.ptr[0] != STREAM_TAG_ENTRY)) {
+        if (!k->entry->item) stream_create(k);
+        return;
+    }
+    buffer_clear(text);
+    struct slice value = show_value(cell, show_as_of(type), text);
+    k->failed |= text->failed;
+    if (!k->failed) shown_set(k, type, name, value, cell);
+}
+
+/* True: the key's metadata can hold it. */
+static bool annotate_own(struct open_key *k, enum item_type type, const struct cell *cell)
+{
+    struct buffer *encoded = &k->crdt->encoded;
+    struct cell_shown shown = {.value = SLICE("")};
+    char digits[NUMBER_I64_MAX + 1];
+    if (type == ITEM_STRING) shown.value = entry_string(k->entry, digits);
+    buffer_clear(encoded);
+    if (cell) cell_write(cell, type == ITEM_STRING ? &shown : NULL, encoded);
+    bool fits = cell && !encoded->failed && buffer_len(encoded) <= OWN_CELL_MAX;
+    k->own_len = fits ? (uint8_t)buffer_len(encoded) : 0;
+    if (fits) memcpy(k->own, encoded->begin, k->own_len);
+    return fits;
+}
+
+void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
+{
+    bool is_own = is_own_cell(type, name);
+    bool has_element = !is_own && (type != ITEM_STREAM || name.ptr[0] == STREAM_TAG_ENTRY);
+    if (type == ITEM_LIST) cell_normalize_list(cell);
+    if (cell->count == 0) crdt_forget_expiry(k->crdt, &cell->expiry);
+    bool shows = show_newest_dot(cell) && (key_shows(k, type) || (!k->entry->item && !k->store_leads));
+    bool is_done = shows && is_finished(type, name, cell);
+    if (!k->store_leads || !is_done) stop_borrowing(k, cell);
+    k->failed |= cell->failed;
+    if (k->failed) return;
+    k->has_stream_changed |= type == ITEM_STREAM;
+    if (!k->store_leads && shows) show_cell(k, type, name, cell);
+    if (k->failed) return;
+    if (!shows && key_shows(k, type)) {
+        if (is_own) k->own_len = 0;
+        if (!k->store_leads && (has_element || type == ITEM_STRING)) shown_remove(k, type, name);
+    }
+    bool is_inline = false;
+    if (shows && is_own) is_inline = annotate_own(k, type, is_done ? cell : NULL);
+    if (shows && has_element)
+        is_inline = type == ITEM_LIST || shown_annotate(k, type, name, is_done ? cell : NULL);
+    cells_put_hidden(k, type, name, is_inline ? NULL : cell);
+}
+
+void cells_put_each(struct open_key *k, struct slice named_cells)
+{
+    struct reader reader = reader_of(named_cells);
+    struct named_cell named;
+    struct cell cell;
+    cell_init(&cell, k->crdt->origins);
+    while (named_cell_next(&reader, &named)) {
+        cell_decode(&cell, named.bytes, NULL);
+        cells_put(k, named.type, named.name, &cell);
+        cell_free(&cell);
+    }
+}
+
+/* ---- all cells ---- */
+
+struct walk {
+    struct open_key *k;
+    cells_visit *visit;
+    void *context;
+    struct cell cell;
+};
+
+static void walk_cell(struct walk *walk, enum item_type type, struct slice name)
+{
+    if (!cell_is_empty(&walk->cell)) walk->visit(walk->context, type, name, &walk->cell);
+    walk->k->failed |= walk->cell.failed;
+    cell_free(&walk->cell);
+}
+
+static void walk_shown(void *context, struct slice name, const struct shown *shown)
+{
+    struct walk *walk = context;
+    enum item_type type = item_type(walk->k->entry->item);
+    shown_read(&walk->cell, type, shown);
+    walk_cell(walk, type, name);
+}
+
+static void walk_hidden(void *context, const struct named_cell *named, unsigned status)
+{
+    struct walk *walk = context;
+    cell_decode(&walk->cell, named->bytes, NULL);
+    walk_cell(walk, named->type, named->name);
+}
+
+void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
+{
+    struct walk walk = {.k = k, .visit = visit, .context = context};
+    cell_init(&walk.cell, k->crdt->origins);
+    if (which & CELLS_INLINE && k->entry->item) {
+        read_own(k, &walk.cell);
+        walk_cell(&walk, item_type(k->entry->item), SLICE(""));
+        shown_each(k, walk_shown, &walk);
+    }
+    if (!(which & CELLS_HIDDEN)) return;
+    cells_get_hidden(k, ITEM_STRING, SLICE(""), &walk.cell);
+    walk_cell(&walk, ITEM_STRING, SLICE(""));
+    if (k->note.cells) side_each_cell(k->crdt, &k->key, walk_hidden, &walk);
+}
+
+struct editing {
+    struct open_key *k;
+    cells_visit *visit;
+    void *context;
+    struct buffer changed;
+    uint64_t survivors; /* of the type that shows */
+    bool skips_empty;   /* the item goes whole, if no cell of it survives */
+    bool has_skipped;
+};
+
+static bool edit_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct editing *editing = context;
+    bool has_changed = editing->visit(editing->context, type, name, cell);
+    if (type == ITEM_LIST) cell_normalize_list(cell);
+    editing->survivors += key_shows(editing->k, type) && show_newest_dot(cell);
+    if (!has_changed) return false;
+    if (cell->count == 0) crdt_forget_expiry(editing->k->crdt, &cell->expiry);
+    if (editing->skips_empty && cell_is_empty(cell))
+        editing->has_skipped = true;
+    else
+        named_cell_write(type, name, cell, &editing->changed);
+    return false;
+}
+
+/* Changes are gathered first, since iterators do not survive them. */
+void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
+{
+    struct editing editing = {.k = k, .visit = visit, .context = context, .skips_empty = which == CELLS_ALL};
+    CHECK(!k->store_leads || which == CELLS_HIDDEN);
+    cells_each(k, which & CELLS_INLINE, edit_cell, &editing);
+    editing.skips_empty = false;
+    cells_each(k, which & CELLS_HIDDEN, edit_cell, &editing);
+    if (editing.has_skipped && editing.survivors) {
+        buffer_clear(&editing.changed);
+        cells_each(k, which, edit_cell, &editing);
+    } else if (which == CELLS_ALL && k->entry->item && !editing.survivors) {
+        mutate_key_delete(k->entry, k->reason);
+        k->own_len = 0;
+    }
+    k->failed |= editing.changed.failed;
+    if (!k->failed) cells_put_each(k, buffer_contents(&editing.changed));
+    buffer_free(&editing.changed);
+}
+
+/* ---- the type that shows ---- */
+
+bool cells_has_other_types(const struct open_key *k, enum item_type type)
+{
+    if (k->entry->item && item_type(k->entry->item) != type) return true;
+    for (unsigned other = 0; other < ITEM_TYPE_COUNT; other++)
+        if (other != type && k->note.entries[other]) return true;
+    return false;
+}
+
+struct contest {
+    const struct origins *origins;
+    uint64_t newest[ITEM_TYPE_COUNT];
+    enum item_type winner;
+    struct buffer cells;
+};
+
+static bool note_newest(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct contest *contest = context;
+    contest->newest[type] = dot_newer(contest->origins, contest->newest[type], show_newest_dot(cell));
+    if (dot_is_before(contest->origins, contest->newest[contest->winner], contest->newest[type]))
+        contest->winner = type;
+    return false;
+}
+
+static bool gather_any(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    named_cell_write(type, name, cell, &((struct contest *)context)->cells);
+    return false;
+}
+
+static bool gather_winner(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    return type == ((struct contest *)context)->winner && gather_any(context, type, name, cell);
+}
+
+static void hide_value(struct open_key *k, struct contest *contest)
+{
+    struct named_cell named;
+    struct cell cell;
+    cell_init(&cell, k->crdt->origins);
+    cells_each(k, CELLS_INLINE, gather_any, contest);
+    k->failed |= contest->cells.failed;
+    if (k->failed) return;
+    mutate_key_delete(k->entry, RECORD_OVERWRITTEN);
+    k->own_len = 0;
+    for (struct reader reader = reader_of(buffer_contents(&contest->cells));
+         named_cell_next(&reader, &named);) {
+        cell_decode(&cell, named.bytes, NULL);
+        cells_put_hidden(k, named.type, named.name, &cell);
+        cell_free(&cell);
+    }
+    buffer_clear(&contest->cells);
+}
+
+static bool has_hidden_rival(struct open_key *k, struct contest *contest)
+{
+    bool has_collections = false;
+    for (unsigned type = ITEM_STRING + 1; type < ITEM_TYPE_COUNT; type++)
+        has_collections |= k->note.entries[type] && !key_shows(k, type);
+    if (has_collections) {
+        cells_each(k, CELLS_HIDDEN, note_newest, contest);
+    } else if (k->note.entries[ITEM_STRING] && !key_shows(k, ITEM_STRING)) {
+        struct cell cell;
+        cell_init(&cell, k->crdt->origins);
+        cells_get_hidden(k, ITEM_STRING, SLICE(""), &cell);
+        note_newest(contest, ITEM_STRING, SLICE(""), &cell);
+        cell_free(&cell);
+    }
+    for (unsigned type = 0; type < ITEM_TYPE_COUNT; type++)
+        if (contest->newest[type] && !key_shows(k, type)) return true;
+    return false;
+}
+
+/* Looks at the whole key, but only while two types compete. */
+void cells_choose_type(struct open_key *k)
+{
+    if (LIKELY(k->note.cells == 0 && k->note.entries[ITEM_STRING] == 0)) return;
+    struct contest contest = {.origins = k->crdt->origins};
+    if (!has_hidden_rival(k, &contest)) return;
+    cells_each(k, CELLS_ALL, note_newest, &contest);
+    if (key_shows(k, contest.winner)) return;
+    if (k->entry->item) hide_value(k, &contest);
+    cells_each(k, CELLS_HIDDEN, gather_winner, &contest);
+    k->failed |= contest.cells.failed;
+    if (!k->failed) cells_put_each(k, buffer_contents(&contest.cells));
+    if (!k->failed && contest.winner == ITEM_STREAM) stream_refresh(k);
+    buffer_free(&contest.cells);
+}

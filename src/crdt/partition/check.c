@@ -1,0 +1,197 @@
+/* Messages from other nodes are checked whole before anything changes: a faulty peer, or one of another
+ * version, must not be able to break an invariant here. See crdt_localize() in crdt.h. */
+#include "crdt/partition/internal.h"
+
+#include <math.h>
+
+#include "crdt/lattice/edit.h"
+#include "types/hash.h"
+#include "types/stream.h"
+
+#define TIME_MAX (UINT64_MAX >> DOT_ALIAS_BITS)
+
+static void check_vector(struct reader *reader, struct slice bytes)
+{
+    struct reader within = reader_within(reader, bytes);
+    while (reader_has_more(&within)) read_dot(&within);
+    reader->failed |= within.failed;
+}
+
+/* ---- cells ---- */
+
+static bool is_score(struct slice value)
+{
+    double score;
+    if (value.len != sizeof score) return false;
+    memcpy(&score, value.ptr, sizeof score);
+    return !isnan(score) && !(score == 0 && signbit(score));
+}
+
+static bool is_stream_value(struct slice name, struct slice value)
+{
+    if (name.len == 0) return value.len == STREAM_HEAD_BYTES;
+    return value.len <= STREAM_FIELDS_MAX && stream_fields_check(value);
+}
+
+static bool is_valid_entry(enum item_type type, struct slice name, const struct cell_entry *entry)
+{
+    struct edit edit;
+    bool counts = type == ITEM_STRING || type == ITEM_HASH || type == ITEM_ZSET;
+    switch (entry->kind) {
+    case CELL_ELEMENT: return type == ITEM_LIST && entry->dot == position_dot(name);
+    case CELL_EDIT: return type == ITEM_STRING && edit_read(entry->value, &edit);
+    case CELL_TOMBSTONE: return type == ITEM_STRING;
+    case CELL_TAKEN: return counts;
+    case CELL_SUM: return counts && (type != ITEM_ZSET || entry->value.len == 0 || is_score(entry->value));
+    default: break;
+    }
+    if (type == ITEM_LIST) return dot_time(entry->dot) > dot_time(position_dot(name));
+    if (type == ITEM_STREAM) return is_stream_value(name, entry->value);
+    return type == ITEM_ZSET ? is_score(entry->value) : type != ITEM_SET || entry->value.len == 0;
+}
+
+static void check_name(struct reader *reader, enum item_type type, struct slice name)
+{
+    static const char no_id[STREAM_ID_BYTES];
+    reader_require(reader, type < ITEM_TYPE_COUNT && (type != ITEM_STRING || name.len == 0));
+    if (type == ITEM_LIST) position_check(reader, name);
+    if (type == ITEM_STREAM && name.len > 0)
+        reader_require(reader, name.len == STREAM_ENTRY_NAME && name.ptr[0] == STREAM_TAG_ENTRY &&
+                                   memcmp(name.ptr + 1, no_id, sizeof no_id) != 0);
+}
+
+static void check_cell(struct reader *reader, enum item_type type, struct slice name, const struct cell *cell)
+{
+    reader_require(reader, !cell->failed);
+    reader_require(reader, type == ITEM_HASH ? hash_is_deadline(cell->expiry.at_ms) : !cell->expiry.dot);
+    for (uint32_t i = 0; i < cell->count && !reader->failed; i++) {
+        const struct cell_entry *entry = &cell->entries[i];
+        reader_require(reader, is_valid_entry(type, name, entry));
+        if (i > 0 && entry[-1].dot == entry->dot)
+            reader_require(reader, entry->kind == CELL_TAKEN &&
+                                       (entry[-1].kind != CELL_TAKEN || entry[-1].run != entry->run));
+    }
+}
+
+/* Returns whether any of them has an entry. */
+static bool check_named_cells(struct reader *reader, const struct origins *origins, struct slice bytes)
+{
+    struct reader cells = reader_within(reader, bytes);
+    struct named_cell named;
+    struct cell cell;
+    bool has_entries = false;
+    cell_init(&cell, origins);
+    while (named_cell_next(&cells, &named)) {
+        struct reader within = reader_within(reader, named.bytes);
+        check_name(&within, named.type, named.name);
+        cell_read(&cell, &within, NULL);
+        check_cell(&within, named.type, named.name, &cell);
+        has_entries |= cell.count > 0;
+        cells.failed |= within.failed;
+        cell_free(&cell);
+    }
+    reader->failed |= cells.failed;
+    return has_entries;
+}
+
+/* ---- messages ---- */
+
+static void check_change(struct reader *reader, const struct origins *origins, unsigned databases)
+{
+    struct change change;
+    struct cell cell;
+    cell_init(&cell, origins);
+    change_read(reader, &change, &cell);
+    reader_require(reader,
+                   change.scope <= CHANGE_DB && change.type < ITEM_TYPE_COUNT && change.db < databases);
+    if (change.scope != CHANGE_DB && !reader->failed) {
+        if (change.cell || change.scope == CHANGE_RANGE) check_name(reader, change.type, change.name);
+        if (change.scope == CHANGE_RANGE) {
+            reader_require(reader, change.type == ITEM_LIST);
+            position_check(reader, change.last);
+        }
+        check_cell(reader, change.type, change.name, &cell);
+        check_named_cells(reader, origins, change.more);
+    }
+    cell_free(&cell);
+}
+
+static void check_key(struct reader *reader, const struct origins *origins, unsigned databases)
+{
+    struct key_message message;
+    key_message_read(reader, &message);
+    reader_require(reader, message.db < databases);
+    check_vector(reader, message.behind);
+    check_vector(reader, message.missing);
+    bool has_entries = check_named_cells(reader, origins, message.cells);
+    reader_require(reader, has_entries == ((message.flags & KEY_HAS_ENTRIES) != 0));
+}
+
+static void check_summary(struct reader *reader)
+{
+    struct summary summary;
+    summary_read(reader, &summary);
+    check_vector(reader, summary.seen);
+    check_vector(reader, summary.all_missing);
+    check_vector(reader, summary.settled_missing);
+    reader_require(reader, summary.forgotten <= TIME_MAX);
+}
+
+bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint32_t last_alias,
+                   unsigned databases, enum crdt_message kind, uint8_t *bytes, size_t len)
+{
+    struct reader reader = {.at = bytes, .end = bytes + len, .aliases = aliases, .last_alias = last_alias};
+    switch (kind) {
+    case CRDT_VECTOR: check_vector(&reader, read_rest(&reader)); break;
+    case CRDT_CHANGE: check_change(&reader, origins, databases); break;
+    case CRDT_KEY: check_key(&reader, origins, databases); break;
+    case CRDT_SUMMARY: check_summary(&reader); break;
+    }
+    return !reader.failed && reader.at == reader.end;
+}
+
+/* ---- C1 ---- */
+
+struct bound {
+    const struct vector *vector;
+    uint64_t dot; /* is covered too */
+};
+
+static bool covers(const struct bound *bound, uint64_t dot)
+{
+    return dot == bound->dot || vector_covers(bound->vector, dot);
+}
+
+static bool covers_cell(const struct bound *bound, const struct cell *cell)
+{
+    for (uint32_t i = 0; i < cell->count; i++)
+        if (!covers(bound, cell->entries[i].dot)) return false;
+    return covers(bound, cell->expiry.dot);
+}
+
+static bool covers_named_cells(const struct crdt *crdt, const struct bound *bound, struct slice bytes)
+{
+    struct named_cell named;
+    struct cell cell;
+    bool is_covered = true;
+    cell_init(&cell, crdt->origins);
+    for (struct reader reader = reader_of(bytes); is_covered && named_cell_next(&reader, &named);) {
+        cell_decode(&cell, named.bytes, NULL);
+        is_covered = covers_cell(bound, &cell);
+        cell_free(&cell);
+    }
+    return is_covered;
+}
+
+bool key_message_is_covered(struct crdt *crdt, const struct key_message *message)
+{
+    const struct bound bound = {&crdt->their_seen, 0};
+    return covers(&bound, message->expiry.dot) && covers_named_cells(crdt, &bound, message->cells);
+}
+
+bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen)
+{
+    const struct bound bound = {their_seen, change->dot};
+    return covers(&bound, change->expiry.dot) && (!change->cell || covers_cell(&bound, change->cell)) &&
+           covers_named_cells(crdt, &bound, change->more);
+}

@@ -1,0 +1,162 @@
+/* A partition's replicated state: its life, its clock and its vectors. See crdt.h. */
+#include "crdt/partition/internal.h"
+
+#include <stdlib.h>
+
+#define VECTOR_COUNT  15
+#define SCRATCH_COUNT 8
+
+static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
+{
+    struct vector *const vectors[VECTOR_COUNT] = {
+        &crdt->seen,         &crdt->stability.stable,  &crdt->stability.everywhere,
+        &crdt->checkpoint,   &crdt->missing.all,       &crdt->missing.settled,
+        &crdt->their_seen,   &crdt->key_behind,        &crdt->key_missing,
+        &crdt->known,        &crdt->their_known,       &crdt->their_missing.all,
+        &crdt->their_behind, &crdt->their_key_missing, &crdt->their_missing.settled};
+    memcpy(all, vectors, sizeof vectors);
+}
+
+static void free_scratch(struct crdt *crdt, size_t above_bytes)
+{
+    struct buffer *const all[SCRATCH_COUNT] = {&crdt->stash.bytes, &crdt->deferred, &crdt->side_name,
+                                               &crdt->text,        &crdt->encoded,  &crdt->copy,
+                                               &crdt->change,      &crdt->context};
+    for (size_t i = 0; i < SCRATCH_COUNT; i++)
+        if ((size_t)(all[i]->end - all[i]->begin) > above_bytes) buffer_free(all[i]);
+}
+
+void crdt_node_init(struct crdt_node *node, uint64_t origin)
+{
+    node->self = origins_intern(&node->origins, origin);
+    CHECK(node->self);
+    capture_set_hooks(node);
+}
+
+struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
+                         const struct slab_memory *memory)
+{
+    CHECK(partition_memory(partition) == 0);
+    struct crdt *crdt = aligned_alloc(_Alignof(struct crdt), sizeof *crdt);
+    if (!crdt) return NULL;
+    memset(crdt, 0, sizeof *crdt);
+    if (!partition_init(&crdt->side, partition->id, partition->databases, memory, partition->limit_bytes)) {
+        free(crdt);
+        return NULL;
+    }
+    crdt->side_env = (struct store_env){.expiry_paused = true, .no_touch = true};
+    partition_hold(&crdt->side, &crdt->side_env);
+    crdt->node = node;
+    crdt->origins = &node->origins;
+    crdt->partition = partition;
+    crdt->has_seen_more = true;
+    crdt->generation = 1;
+    crdt->stability = (struct stability){.clock_ms = INT64_MIN, .own_seen = &crdt->seen, .self = node->self};
+    crdt->members = UINT64_MAX; /* until it is told: nothing is stable */
+    partition->slab.has_meta = true;
+    node->partitions[partition->id] = crdt;
+    if (crdt_reserve(crdt)) return crdt;
+    crdt_destroy(crdt);
+    return NULL;
+}
+
+void crdt_destroy(struct crdt *crdt)
+{
+    struct vector *vectors[VECTOR_COUNT];
+    if (!crdt) return;
+    list_vectors(crdt, vectors);
+    for (size_t i = 0; i < VECTOR_COUNT; i++) vector_free(vectors[i]);
+    for (size_t node = 0; node < ORIGIN_NODES; node++) {
+        if (crdt->stability.reports[node]) vector_free(&crdt->stability.reports[node]->seen);
+        free(crdt->stability.reports[node]);
+    }
+    free_scratch(crdt, 0);
+    partition_destroy(&crdt->side);
+    crdt->node->partitions[crdt->partition->id] = NULL;
+    free(crdt);
+}
+
+bool crdt_reserve(struct crdt *crdt)
+{
+    struct vector *vectors[VECTOR_COUNT];
+    uint32_t last_alias = origins_last_alias(crdt->origins);
+    if (LIKELY(last_alias == crdt->reserved_alias)) return true;
+    list_vectors(crdt, vectors);
+    for (size_t i = 0; i < VECTOR_COUNT; i++)
+        if (!vector_reserve(vectors[i], last_alias)) return false;
+    crdt->reserved_alias = last_alias;
+    return true;
+}
+
+void crdt_trim(struct crdt *crdt)
+{
+    free_scratch(crdt, SCRATCH_KEPT_BYTES);
+}
+
+uint64_t crdt_side_bytes(const struct crdt *crdt)
+{
+    return partition_memory(&crdt->side);
+}
+
+uint64_t crdt_side_records(const struct crdt *crdt)
+{
+    return partition_count_hint(&crdt->side, false);
+}
+
+struct applying crdt_enter(struct crdt *crdt)
+{
+    struct store_env *env = crdt->partition->env;
+    struct applying before = {crdt->is_applying, env->expiry_paused, env->expired_stay};
+    crdt->is_applying = env->expiry_paused = true;
+    env->expired_stay = false;
+    crdt->stash.kind = STASH_NONE;
+    return before;
+}
+
+void crdt_leave(struct crdt *crdt, struct applying before)
+{
+    struct store_env *env = crdt->partition->env;
+    crdt->is_applying = before.was_applying;
+    env->expiry_paused = before.was_paused;
+    env->expired_stay = before.did_stay;
+}
+
+uint64_t crdt_next_dot(struct crdt *crdt)
+{
+    uint64_t wall = dot_time_of_ms(crdt->partition->env->now_ms);
+    crdt->clock = wall > crdt->clock ? wall : crdt->clock + 1;
+    return dot_make(crdt->clock, crdt->node->self);
+}
+
+void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry)
+{
+    if (!expiry->dot || !vector_covers(&crdt->stability.stable, expiry->dot)) return;
+    if (expiry->rank > crdt->forgotten) crdt->forgotten = expiry->rank;
+    *expiry = EXPIRY_UNSET;
+}
+
+/* ---- named cells ---- */
+
+void named_cell_write(enum item_type type, struct slice name, const struct cell *cell, struct buffer *out)
+{
+    write_byte(out, type);
+    write_string(out, name);
+    cell_write_string(cell, out);
+    out->failed |= cell->failed;
+}
+
+bool named_cell_next(struct reader *reader, struct named_cell *named)
+{
+    if (!reader_has_more(reader)) return false;
+    named->type = read_byte(reader);
+    named->name = read_string(reader);
+    named->bytes = read_string(reader);
+    return !reader->failed;
+}
+
+void cell_decode(struct cell *cell, struct slice bytes, const struct cell_shown *shown)
+{
+    struct reader reader = reader_of(bytes);
+    cell_read(cell, &reader, shown);
+    CHECK(!reader.failed);
+}

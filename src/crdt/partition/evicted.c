@@ -1,0 +1,131 @@
+/* Eviction. It is local, and no removal: the key falls back to "nothing seen". A cluster in which no node
+ * evicts never comes here.
+ *
+ * - The partition keeps a vector that covers all that is missing. A key's note has its own share until that
+ *   is stable, so that a recent eviction keeps no other key out. An absent key that these may cover says
+ *   nothing in a join.
+ * - A change to a part of such a key is dropped. One that replaces the key makes it whole again.
+ * - A key that may lack dropped changes is "behind": it keeps the vector up to which it is whole, and is not
+ *   compacted. A node that may evict drops it if it may be outdated. A write rewrites it whole. */
+#include "crdt/partition/internal.h"
+
+#define LOOKED_AT_MAX 128 /* elements: of a larger key all that was seen counts as missing */
+
+bool evicted_is_allowed(const struct crdt *crdt)
+{
+    const struct config *config = crdt->partition->env->config;
+    return config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+}
+
+static void note_dot(struct open_key *k, uint64_t dot)
+{
+    struct crdt *crdt = k->crdt;
+    if (!dot) return;
+    if (!k->note.is_missing) vector_clear(&crdt->key_missing);
+    k->note.is_missing = true;
+    k->note.generation = crdt->generation;
+    vector_add(&crdt->key_missing, dot);
+    vector_add(&crdt->missing.all, dot);
+    bitmap_add(&crdt->missing.dbs, k->key.db);
+}
+
+void evicted_note_expiry(struct open_key *k, struct expiry expiry)
+{
+    note_dot(k, expiry.dot);
+    if (expiry.rank > k->crdt->forgotten) k->crdt->forgotten = expiry.rank;
+}
+
+void evicted_note_cell(struct open_key *k, const struct cell *cell)
+{
+    for (uint32_t i = 0; i < cell->count; i++) note_dot(k, cell->entries[i].dot);
+    evicted_note_expiry(k, cell->expiry);
+}
+
+static bool note_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    evicted_note_cell(context, cell);
+    return false;
+}
+
+static void note_all_seen(struct open_key *k, const struct vector *seen)
+{
+    for (uint32_t alias = 1; alias < seen->len; alias++)
+        if (seen->times[alias]) note_dot(k, dot_make(seen->times[alias], (uint16_t)alias));
+}
+
+static void drop(struct open_key *k, bool may_estimate)
+{
+    struct crdt *crdt = k->crdt;
+    bool is_large = may_estimate && k->entry->item && entry_count(k->entry) > LOOKED_AT_MAX;
+    cells_each(k, is_large ? CELLS_HIDDEN : CELLS_ALL, note_cell, k);
+    evicted_note_expiry(k, k->expiry);
+    if (is_large) note_all_seen(k, &crdt->seen);
+    if (is_large && key_shows(k, ITEM_HASH)) crdt->forgotten = crdt->clock;
+    k->reason = RECORD_EVICTED;
+    key_drop(k);
+}
+
+/* A key that a join is changing may hold entries that `seen` does not cover yet. */
+void evicted_drop_key(struct open_key *k)
+{
+    drop(k, k->store_leads);
+}
+
+void evicted_forget(struct crdt *crdt)
+{
+    vector_clear(&crdt->missing.all);
+    vector_clear(&crdt->missing.settled);
+    crdt->missing.dbs = (struct bitmap256){0};
+    crdt->missing_epoch++;
+}
+
+const struct vector *evicted_key_vector(const struct open_key *k)
+{
+    return k->note.is_behind ? &k->crdt->key_behind : &k->crdt->seen;
+}
+
+void evicted_settle(struct open_key *k, const struct vector *known, const struct vector *seen,
+                    bool is_suspect)
+{
+    k->note.is_behind = !vector_dominates(known, seen);
+    if (!k->note.is_behind) return;
+    vector_copy(&k->crdt->key_behind, known);
+    if (is_suspect && evicted_is_allowed(k->crdt)) evicted_drop_key(k);
+}
+
+/* ---- does a vector cover any entry? ---- */
+
+struct search {
+    const struct vector *vector;
+    bool is_found;
+};
+
+static bool search_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct search *search = context;
+    for (uint32_t i = 0; i < cell->count; i++)
+        search->is_found |= vector_covers(search->vector, cell->entries[i].dot);
+    return false;
+}
+
+bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells)
+{
+    struct search search = {vector, false};
+    struct named_cell named;
+    struct cell cell;
+    cell_init(&cell, crdt->origins);
+    for (struct reader reader = reader_of(named_cells);
+         !search.is_found && named_cell_next(&reader, &named);) {
+        cell_decode(&cell, named.bytes, NULL);
+        search_cell(&search, named.type, named.name, &cell);
+        cell_free(&cell);
+    }
+    return search.is_found;
+}
+
+bool evicted_covers_any_held(struct open_key *k, const struct vector *vector)
+{
+    struct search search = {vector, false};
+    cells_each(k, CELLS_ALL, search_cell, &search);
+    return search.is_found;
+}

@@ -1,0 +1,146 @@
+/* FLUSHDB, and FLUSHALL for one database: a change that removes what it had seen of every key.
+ *
+ * A key with sums is removed by a change of its own first, which carries their TAKENs. Keys of which nothing
+ * remains go together, as on a node alone, and leave no note that they were emptied. */
+#include "crdt/partition/internal.h"
+
+#include "store/mutate/mutate.h"
+
+struct survey {
+    struct crdt *crdt;
+    const struct vector *their_seen;
+    uint8_t db;
+    bool lists_all;
+    bool has_unseen;                 /* some entry of the database */
+    bool has_sums, leaves_something; /* of the key that is being looked at */
+    struct buffer keys;              /* each with a byte in front: has it sums? */
+};
+
+static bool survey_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct survey *survey = context;
+    for (uint32_t i = 0; i < cell->count; i++) {
+        const struct cell_entry *entry = &cell->entries[i];
+        survey->has_unseen |= !vector_covers(survey->their_seen, entry->dot);
+        survey->has_sums |= entry->kind == CELL_SUM;
+        survey->leaves_something |= entry->kind == CELL_SUM || entry->kind == CELL_TAKEN;
+    }
+    survey->leaves_something |= !vector_covers(&survey->crdt->stability.stable, cell->expiry.dot);
+    return false;
+}
+
+static bool forget_field_expiry(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    crdt_forget_expiry(context, &cell->expiry);
+    return false;
+}
+
+/* Once for each key: from the side table only if it has no item. */
+static void survey_key(struct survey *survey, struct slice key, bool is_from_side)
+{
+    struct open_key k;
+    key_open(&k, survey->crdt, survey->db, key);
+    if (is_from_side && k.entry->item) return;
+    survey->has_sums = false;
+    survey->leaves_something = k.has_note || !vector_covers(&survey->crdt->stability.stable, k.expiry.dot);
+    if (!k.note.is_stale) cells_each(&k, CELLS_ALL, survey_cell, survey);
+    if (survey->leaves_something || survey->lists_all) {
+        write_byte(&survey->keys, survey->has_sums);
+        write_string(&survey->keys, key);
+    } else if (!survey->has_unseen) {
+        crdt_forget_expiry(survey->crdt,
+                           &k.expiry); /* raises `forgotten`, which is harmless if the key stays */
+        if (key_shows(&k, ITEM_HASH)) cells_each(&k, CELLS_INLINE, forget_field_expiry, survey->crdt);
+    }
+}
+
+static void survey_entry(void *context, struct entry *entry)
+{
+    survey_key(context, entry->key.name, false);
+}
+
+static void survey_note(void *context, uint8_t db, struct slice key)
+{
+    survey_key(context, key, true);
+}
+
+static void survey_all(struct survey *survey)
+{
+    uint64_t cursor = 0;
+    buffer_clear(&survey->keys);
+    do cursor = partition_scan(survey->crdt->partition, survey->db, cursor, survey_entry, survey);
+    while (cursor);
+    do cursor = side_scan_notes(survey->crdt, survey->db, cursor, survey_note, survey);
+    while (cursor);
+    CHECK(!survey->keys.failed); /* less than the keys themselves take */
+}
+
+static void remove_from_each(struct survey *survey, uint64_t dot, bool is_own)
+{
+    struct crdt *crdt = survey->crdt;
+    const struct change change = {.dot = dot, .scope = CHANGE_KEY, .expiry = EXPIRY_UNSET};
+    for (struct reader reader = reader_of(buffer_contents(&survey->keys)); reader_has_more(&reader);) {
+        struct open_key k;
+        read_byte(&reader);
+        key_open(&k, crdt, survey->db, read_string(&reader));
+        if (k.note.is_stale && k.entry->item) mutate_key_delete(k.entry, RECORD_DELETED);
+        if (k.note.is_stale) k.own_len = 0;
+        k.note.is_stale = false;
+        k.note.is_behind &= !is_own;
+        if (is_own)
+            change_join(&k, &crdt->seen, &change, survey->their_seen, NULL);
+        else if (!key_is_absent(&k))
+            receive_key(&k, &change, survey->their_seen);
+        key_close(&k);
+    }
+}
+
+static void forget_missing(struct crdt *crdt, uint8_t db)
+{
+    if (!evicted_any(&crdt->missing, db)) return;
+    struct bitmap256 flushed = {0};
+    bitmap_add(&flushed, db);
+    crdt->missing.dbs = bitmap_without(crdt->missing.dbs, flushed);
+    if (bitmap_is_empty(&crdt->missing.dbs)) evicted_forget(crdt);
+}
+
+static void take_sums(struct survey *survey)
+{
+    for (struct reader reader = reader_of(buffer_contents(&survey->keys)); reader_has_more(&reader);) {
+        struct open_key k;
+        bool has_sums = read_byte(&reader);
+        struct slice key = read_string(&reader);
+        if (!has_sums) continue;
+        key_open(&k, survey->crdt, survey->db, key);
+        capture_removal(&k, false);
+        key_close(&k);
+    }
+}
+
+/* The mutator that calls this empties the database afterwards. */
+void flush_capture(struct crdt *crdt, uint8_t db)
+{
+    struct survey survey = {.crdt = crdt, .their_seen = &crdt->seen, .db = db};
+    struct applying before = crdt_enter(crdt);
+    survey_all(&survey);
+    take_sums(&survey);
+    const struct change change = {.dot = crdt_next_dot(crdt), .scope = CHANGE_DB, .db = db};
+    remove_from_each(&survey, change.dot, true);
+    change_prepare(crdt, &change);
+    change_emit(crdt, change.dot);
+    forget_missing(crdt, db);
+    buffer_free(&survey.keys);
+    crdt_leave(crdt, before);
+}
+
+void flush_receive(struct crdt *crdt, const struct change *change, const struct vector *their_seen)
+{
+    struct survey survey = {.crdt = crdt, .their_seen = their_seen, .db = change->db};
+    survey_all(&survey);
+    survey.lists_all = survey.has_unseen;
+    if (survey.lists_all) survey_all(&survey);
+    remove_from_each(&survey, change->dot, false);
+    if (!survey.lists_all) mutate_flush(crdt->partition, change->db);
+    if (vector_dominates(their_seen, &crdt->missing.all)) forget_missing(crdt, change->db);
+    buffer_free(&survey.keys);
+}

@@ -1,0 +1,350 @@
+/* What the files of crdt/partition/ share.
+ *
+ * Where a cell's entries are:
+ *
+ *     it shows, and compaction is done with it   in its element's metadata; a string's and a stream's own
+ *                                                cell in the key's
+ *     otherwise                                  in the side table; if it shows, its metadata is all zeros
+ *
+ * So the side table is also the list of all that compaction has still to look at.
+ *
+ * Invariants, between atomic operations (crdt_verify):
+ *  C1 `seen` covers every entry and every expiry time.
+ *  C2 The partition holds exactly what the cells show: those of the type with the newest entry.
+ *  C3 A key has a note in the side table if it has cells there, or anything else to remember. */
+#ifndef WEFT_CRDT_PARTITION_INTERNAL_H
+#define WEFT_CRDT_PARTITION_INTERNAL_H
+
+#include "base/bitmap.h"
+#include "base/number.h"
+#include "crdt/lattice/cell_codec.h"
+#include "crdt/lattice/forget.h"
+#include "crdt/lattice/position.h"
+#include "crdt/lattice/show.h"
+#include "crdt/partition/crdt.h"
+#include "types/meta.h"
+
+#define SCRATCH_KEPT_BYTES (32U << 10)
+
+/* What a partition lacks through the eviction of any node. See evicted.c. */
+struct missing {
+    struct vector all;     /* covers every entry that is missing */
+    struct vector settled; /* the same without those that keys' notes still account for */
+    struct bitmap256 dbs;  /* in which anything is missing */
+};
+
+/* What a mutator is about to destroy, kept for the record that follows. */
+struct stash {
+    enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS } kind;
+    uint64_t key_hash, name_hash;
+    uint8_t db;
+    uint8_t meta_len;
+    uint8_t meta[META_MAX];
+    int64_t expires_at_ms;
+    struct position first, last;
+    struct buffer bytes; /* the cell's value, or named cells */
+};
+
+struct crdt {
+    struct partition side; /* first, for its alignment */
+    struct store_env side_env;
+    struct crdt_node *node;
+    const struct origins *origins;
+    struct partition *partition;
+    struct vector seen;
+    uint64_t clock;     /* the time of the newest dot that it has made or seen */
+    uint64_t forgotten; /* the highest rank among the expiry times that it no longer holds */
+    bool has_seen_more;
+    bool is_applying;  /* the mutators that run are its own */
+    bool has_lost_key; /* for lack of memory, since the last repair ended */
+    bool has_failed;   /* for lack of memory, in the operation under way */
+    /* compaction */
+    uint64_t members;
+    struct stability stability;
+    /* A note is ripe when everything is stable that had been seen when it was written. The notes of a
+     * generation become ripe together, when `checkpoint` is stable. */
+    uint32_t generation, ripe_generation;
+    struct vector checkpoint;
+    struct crdt_cursor sweep;
+    /* eviction */
+    struct missing missing;
+    uint32_t missing_epoch; /* what a note of an earlier one says is missing is not */
+    /* the operation under way */
+    struct vector their_seen, key_behind, key_missing, known, their_known, their_behind, their_key_missing;
+    struct missing their_missing;
+    uint64_t their_forgotten;
+    uint64_t incoming;       /* the dot of the last change that came in */
+    uint32_t reserved_alias; /* all vectors have room up to it */
+    struct stash stash;
+    struct buffer deferred; /* keys for crdt_commit() */
+    struct buffer side_name, text, encoded, copy, change, context;
+};
+
+/* ---- a key that is being changed ---- */
+
+#define OWN_CELL_MAX 104U /* bytes: the rest of a key's metadata is its flags and its expiry time */
+
+/* The side table's note on a key. */
+struct key_note {
+    uint32_t generation;               /* in which the key was emptied or evicted */
+    uint32_t cells;                    /* in the side table, apart from the string's */
+    uint32_t unfinished;               /* of these: compaction has work there */
+    uint32_t entries[ITEM_TYPE_COUNT]; /* cells there that have entries, the string's included */
+    uint64_t text_tip; /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
+    bool is_emptied;   /* by a removal, not by eviction */
+    bool is_behind;    /* it is known only up to crdt->key_behind */
+    bool is_missing;   /* crdt->key_missing covers what was evicted of it */
+    bool is_stale;     /* its metadata is void until crdt_commit() writes it anew */
+};
+
+/* One at a time. The name must not point into the partition, unless the store leads. */
+struct open_key {
+    struct crdt *crdt;
+    struct key key;
+    struct entry *entry; /* its item may be NULL, or expired */
+    struct entry found;
+    struct expiry expiry;
+    struct key_note note;
+    bool has_note;    /* in the side table, as it is stored */
+    bool store_leads; /* a mutator has changed the value, or is about to: only metadata is written */
+    bool failed;      /* for lack of memory */
+    bool is_new;      /* the mutator has made the item, and no change has begun the key yet */
+    bool skips_cell;  /* the caller of change_join() stores the cell that the change names */
+    bool has_stream_changed;
+    enum record_delete_reason reason; /* for what it removes from the store */
+    uint8_t own_len;                  /* 0: the own cell is empty, or in the side table */
+    uint8_t own[OWN_CELL_MAX];
+    char digits[NUMBER_I64_MAX + 1]; /* backs a string that is an integer */
+};
+
+static inline bool key_shows(const struct open_key *k, enum item_type type)
+{
+    return k->entry->item && item_type(k->entry->item) == type;
+}
+
+static inline enum show_as show_as_of(enum item_type type)
+{
+    return type == ITEM_ZSET ? SHOW_SCORE : SHOW_TEXT;
+}
+
+/* A stream's cells have a tag in front of their names. Its own cell, named "", has the last ID. */
+#define STREAM_TAG_ENTRY 'e'
+
+static inline bool is_own_cell(enum item_type type, struct slice name)
+{
+    return type == ITEM_STRING || (type == ITEM_STREAM && name.len == 0);
+}
+
+/* A run of named cells: | type | name, with its length | cell, with its length | ... */
+struct named_cell {
+    enum item_type type;
+    struct slice name, bytes;
+};
+void named_cell_write(enum item_type type, struct slice name, const struct cell *cell, struct buffer *out);
+bool named_cell_next(struct reader *reader, struct named_cell *named);
+void cell_decode(struct cell *cell, struct slice bytes, const struct cell_shown *shown);
+
+/* ---- crdt.c ---- */
+/* Between these two, expired keys are found, and the records of mutators are not captured. */
+struct applying {
+    bool was_applying, was_paused, did_stay;
+};
+struct applying crdt_enter(struct crdt *crdt);
+void crdt_leave(struct crdt *crdt, struct applying before);
+uint64_t crdt_next_dot(struct crdt *crdt);
+void crdt_trim(struct crdt *crdt);                                 /* gives back large scratch buffers */
+void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, if it is stable */
+
+/* ---- side.c ---- */
+enum side_record { SIDE_NOTE = 'N', SIDE_STRING = 'S', SIDE_CELLS = 'C' };
+enum side_status { SIDE_PRESENT = 1, SIDE_HAS_ENTRIES = 2, SIDE_UNFINISHED = 4 };
+
+/* Slices live until the side table changes. What allocates returns false without memory. */
+bool side_get(struct crdt *crdt, enum side_record record, const struct key *key, struct slice *bytes);
+bool side_set(struct crdt *crdt, enum side_record record, const struct key *key, struct slice bytes);
+bool side_append(struct crdt *crdt, enum side_record record, const struct key *key, struct slice bytes);
+void side_remove(struct crdt *crdt, enum side_record record, const struct key *key);
+/* The cells other than the string's. These return the status that the cell had, or -1 without memory. */
+unsigned side_get_cell(struct crdt *crdt, const struct key *key, enum item_type type, struct slice name,
+                       struct slice *bytes);
+/* `stored` is a byte of status and the cell; empty: the cell goes. */
+int side_put_cell(struct crdt *crdt, const struct key *key, enum item_type type, struct slice name,
+                  struct slice stored);
+typedef void side_cell_visit(void *context, const struct named_cell *cell, unsigned status);
+void side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context);
+uint64_t side_scan_notes(struct crdt *crdt, uint8_t db, uint64_t cursor, crdt_visit *visit, void *context);
+
+/* ---- key.c ---- */
+void key_open(struct open_key *k, struct crdt *crdt, uint8_t db, struct slice name);
+void key_open_entry(struct open_key *k, struct crdt *crdt, struct entry *entry); /* the store leads */
+/* Brings the value, the key's metadata and its note in line with the cells. Needed after any change. */
+void key_close(struct open_key *k);
+bool key_is_fresh(const struct item *item);     /* it has no metadata yet */
+bool key_has_own_cell(const struct item *item); /* in its metadata */
+bool key_has_entries(const struct open_key *k);
+bool key_is_absent(const struct open_key *k); /* nothing at all is known of it */
+/* The item is about to go, or holds another value: its metadata is void. */
+void key_detach(struct open_key *k);
+void key_drop(struct open_key *k); /* the value and all cells, without a trace */
+
+/* ---- shown.c: the partition's side of a cell, for each type ---- */
+struct shown {
+    struct cell_shown cell;
+    struct slice meta;
+    double score;   /* backs the value of a sorted set's member */
+    uint32_t index; /* in a list: where it is, or would be */
+};
+/* Of a key that shows this type; not for an own cell. */
+bool shown_find(struct open_key *k, enum item_type type, struct slice name, struct shown *shown);
+void shown_read(struct cell *cell, enum item_type type, const struct shown *shown);
+typedef void shown_visit(void *context, struct slice name, const struct shown *shown);
+void shown_each(struct open_key *k, shown_visit *visit, void *context);
+/* These set k->failed without memory. Their slices must not point into the partition. */
+void shown_set(struct open_key *k, enum item_type type, struct slice name, struct slice value,
+               const struct cell *cell);
+void shown_remove(struct open_key *k, enum item_type type, struct slice name);
+/* Not for lists. False: the metadata cannot hold the cell, and says that the side table has it. `cell` NULL:
+ * the same. */
+bool shown_annotate(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
+void shown_annotate_list(struct open_key *k, uint32_t index, struct slice name, const struct cell *cell);
+struct slice shown_list_position(struct slice stored, struct position *position);
+
+/* ---- cells.c ---- */
+/* Payloads are borrowed from the partition and the side table. `shown` keeps what backs them. */
+void cells_get(struct open_key *k, enum item_type type, struct slice name, struct cell *cell,
+               struct shown *shown);
+void cells_get_hidden(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
+/* Stores a cell and shows it. The name must not point into the partition or the side table. */
+void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
+void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
+/* Adds an EDIT that is newer than note.text_tip. The store has its result. */
+void cells_append_edit(struct open_key *k, const struct cell_entry *edit);
+void cells_put_each(struct open_key *k, struct slice named_cells);
+enum cells_which { CELLS_INLINE = 1, CELLS_HIDDEN = 2, CELLS_ALL = 3 }; /* hidden: in the side table */
+/* Returns true if it has changed the cell, which counts only in cells_edit(). It must not change the key. */
+typedef bool cells_visit(void *context, enum item_type type, struct slice name, struct cell *cell);
+void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
+/* May visit a cell twice, with the same contents. */
+void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
+bool cells_has_other_types(const struct open_key *k, enum item_type type);
+void cells_choose_type(struct open_key *k);
+
+/* ---- change.c ---- */
+/* Each also speaks for all types but its own. */
+enum change_scope {
+    CHANGE_ADDS,  /* removes nothing of its type */
+    CHANGE_CELLS, /* replaces the cells that it names */
+    CHANGE_RUNS,  /* replaces the runs of its SUMs */
+    CHANGE_RANGE, /* removes the list elements from `name` to `last` */
+    CHANGE_KEY,   /* replaces the key */
+    CHANGE_DB,    /* FLUSHDB */
+};
+
+/* A small state: "in this scope, of all that I had seen, these entries are left". */
+struct change {
+    uint64_t dot;
+    enum change_scope scope;
+    enum item_type type;
+    uint8_t db;
+    struct slice key;
+    struct expiry expiry;    /* the key's */
+    struct slice name, last; /* `last`: CHANGE_RANGE only */
+    const struct cell *cell; /* the one of that name, or NULL */
+    struct slice more;       /* further named cells */
+};
+void change_write(const struct change *change, struct buffer *out);
+void change_read(struct reader *reader, struct change *change, struct cell *cell);
+/* `mine`: the cell that it names, if the caller has it. */
+void change_join(struct open_key *k, const struct vector *known, const struct change *change,
+                 const struct vector *their_seen, struct cell *mine);
+/* Joins named cells into all of the key. */
+void change_join_key(struct open_key *k, const struct vector *known, struct slice cells,
+                     const struct vector *their_seen, enum cell_scope scope);
+/* A change that is made here is encoded before it is joined. Then it is handed to the node, and counts as
+ * seen. */
+void change_prepare(struct crdt *crdt, const struct change *change);
+void change_emit(struct crdt *crdt, uint64_t dot);
+
+/* ---- receive.c ---- */
+void receive_key(struct open_key *k, const struct change *change, const struct vector *their_seen);
+
+/* ---- capture.c ---- */
+void capture_set_hooks(struct crdt_node *node);
+/* A change of this node's to the open key, of which the store has the result or is about to. Sets the
+ * change's key, database and expiry time, and adds what it leaves of other types and cells. */
+void capture_change(struct open_key *k, struct change *change, struct cell *mine);
+/* The same for all of the key, without a write that follows in the change. */
+void capture_removal(struct open_key *k, bool leaves_tombstone);
+void capture_spill(struct open_key *k);
+void capture_begin(struct open_key *k, struct change *change);
+bool capture_has_stash(const struct crdt *crdt, const struct key *key, int kind, struct slice name);
+/* The expiry time for a write that begins a key or a field. */
+struct expiry capture_cleared_expiry(const struct crdt *crdt, struct expiry old, uint64_t dot);
+
+/* ---- capture_value.c, capture_list.c ---- */
+void capture_value(struct open_key *k, const struct record *record);
+void capture_list(struct open_key *k, const struct record *record);
+void capture_list_element(struct open_key *k, uint32_t index,
+                          const struct position *position); /* a new one */
+
+/* ---- rewrite.c ---- */
+void capture_defer(struct open_key *k);      /* crdt_commit() writes all of the key anew */
+void rewrite_drop_failed(struct crdt *crdt); /* evicts the keys for whose metadata there was no memory */
+
+/* ---- flush.c ---- */
+void flush_capture(struct crdt *crdt, uint8_t db);
+void flush_receive(struct crdt *crdt, const struct change *change, const struct vector *their_seen);
+
+/* ---- evicted.c ---- */
+static inline bool evicted_any(const struct missing *missing, uint8_t db)
+{
+    return bitmap_has(&missing->dbs, db);
+}
+bool evicted_is_allowed(const struct crdt *crdt); /* by this node's policy */
+void evicted_note_cell(struct open_key *k, const struct cell *cell);
+void evicted_note_expiry(struct open_key *k, struct expiry expiry);
+void evicted_drop_key(struct open_key *k); /* evicts it: it falls back to "nothing seen" */
+void evicted_forget(struct crdt *crdt);    /* nothing is missing any more */
+/* The vector up to which the key is known here. */
+const struct vector *evicted_key_vector(const struct open_key *k);
+/* After a join: the key is known up to `known`, and the partition up to `seen`. */
+void evicted_settle(struct open_key *k, const struct vector *known, const struct vector *seen,
+                    bool is_suspect);
+bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells);
+bool evicted_covers_any_held(struct open_key *k, const struct vector *vector);
+
+/* ---- repair.c: its messages, for check.c ---- */
+struct summary {
+    struct slice seen, all_missing, settled_missing; /* vectors */
+    struct bitmap256 dbs;
+    uint64_t forgotten;
+};
+void summary_read(struct reader *reader, struct summary *summary);
+
+enum { KEY_HAS_ENTRIES = 1, KEY_EMPTIED = 2, KEY_BEHIND = 4, KEY_MISSING = 8 };
+struct key_message {
+    uint8_t db, flags;
+    struct slice key, behind, missing, cells;
+    struct expiry expiry;
+};
+void key_message_read(struct reader *reader, struct key_message *message);
+
+/* ---- check.c ---- */
+/* Does the summary of the repair under way cover all of the key? If not, its sender is faulty. */
+bool key_message_is_covered(struct crdt *crdt, const struct key_message *message);
+/* Does the change name only what its sender had seen, and itself? */
+bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen);
+
+/* ---- compact.c ---- */
+void compact_update_stability(struct crdt *crdt);
+void compact_free_due(struct crdt *crdt, const struct entry *entry);
+
+/* ---- stream.c ---- */
+#define STREAM_HEAD_BYTES 24U /* the last ID, and the number of entries ever added */
+#define STREAM_ENTRY_NAME 17U
+void capture_stream(struct open_key *k, const struct record *record);
+void capture_stream_head(struct open_key *k);
+void stream_create(struct open_key *k);  /* an empty one, for an absent key */
+void stream_refresh(struct open_key *k); /* its counters, and whether it exists */
+
+#endif

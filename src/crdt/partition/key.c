@@ -1,0 +1,244 @@
+/* Opening and closing a key: its expiry time, its own cell and its note.
+ *
+ * A key's metadata is one of:
+ *
+ *     8 zero bytes                          a mutator has just made the item
+ *     a dot                                 a string of one write, whose expiry time has the same dot
+ *     | flags | expiry time | own cell |    anything else
+ *
+ * The expiry time is in the note only while there is no item. A change that only removes elements keeps the
+ * length of the metadata, so the item does not move under a mutator that still reads it. */
+#include "crdt/partition/internal.h"
+
+#include "store/mutate/mutate.h"
+
+enum { META_HAS_NOTE = 1 };
+enum { NOTE_EMPTIED = 1, NOTE_BEHIND = 2, NOTE_MISSING = 4, NOTE_STALE = 8, NOTE_TIP = 16 };
+
+bool key_is_fresh(const struct item *item)
+{
+    struct reader reader = reader_of(item_meta(item));
+    return reader.end - reader.at == META_FRESH && read_word(&reader) == 0;
+}
+
+bool key_has_own_cell(const struct item *item)
+{
+    struct reader reader = reader_of(item_meta(item));
+    if (reader.end - reader.at == META_FRESH) return read_word(&reader) != 0;
+    read_byte(&reader);
+    expiry_read(&reader, &(struct cell_shown){0});
+    return reader_has_more(&reader);
+}
+
+/* ---- the note ---- */
+
+static void read_note(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    struct key_note *note = &k->note;
+    struct slice bytes;
+    k->has_note = side_get(crdt, SIDE_NOTE, &k->key, &bytes);
+    if (!k->has_note) return;
+    struct reader reader = reader_of(bytes);
+    uint8_t flags = read_byte(&reader);
+    struct expiry expiry = expiry_read(&reader, NULL);
+    if (expiry.dot) k->expiry = expiry;
+    note->is_emptied = flags & NOTE_EMPTIED;
+    note->is_behind = flags & NOTE_BEHIND;
+    note->is_stale = flags & NOTE_STALE;
+    note->generation = (uint32_t)read_varint(&reader);
+    note->cells = (uint32_t)read_varint(&reader);
+    note->unfinished = (uint32_t)read_varint(&reader);
+    for (int type = 0; type < ITEM_TYPE_COUNT; type++) note->entries[type] = (uint32_t)read_varint(&reader);
+    if (flags & NOTE_TIP) note->text_tip = read_dot(&reader);
+    if (note->is_behind) vector_read(&crdt->key_behind, read_string(&reader));
+    if (flags & NOTE_MISSING) {
+        note->is_missing = read_varint(&reader) == crdt->missing_epoch;
+        vector_read(&crdt->key_missing, read_string(&reader));
+    }
+    CHECK(!reader.failed);
+}
+
+static bool needs_note(const struct open_key *k)
+{
+    const struct key_note *note = &k->note;
+    return note->cells || note->entries[ITEM_STRING] || note->is_emptied || note->is_behind ||
+           note->is_missing || note->is_stale || (!k->entry->item && k->expiry.dot);
+}
+
+static bool write_note(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    const struct key_note *note = &k->note;
+    struct buffer *out = &crdt->encoded;
+    buffer_clear(out);
+    write_byte(out, (note->is_emptied ? NOTE_EMPTIED : 0) | (note->is_behind ? NOTE_BEHIND : 0) |
+                        (note->is_missing ? NOTE_MISSING : 0) | (note->is_stale ? NOTE_STALE : 0) |
+                        (note->text_tip ? NOTE_TIP : 0));
+    expiry_write(k->entry->item ? EXPIRY_UNSET : k->expiry, NULL, out);
+    write_varint(out, note->generation);
+    write_varint(out, note->cells);
+    write_varint(out, note->unfinished);
+    for (int type = 0; type < ITEM_TYPE_COUNT; type++) write_varint(out, note->entries[type]);
+    if (note->text_tip) write_word(out, note->text_tip);
+    if (note->is_behind) vector_write_string(&crdt->key_behind, out);
+    if (note->is_missing) {
+        write_varint(out, crdt->missing_epoch);
+        vector_write_string(&crdt->key_missing, out);
+    }
+    return !out->failed && side_set(crdt, SIDE_NOTE, &k->key, buffer_contents(out));
+}
+
+/* ---- the item's metadata ---- */
+
+/* An own cell of one VALUE that the item shows is this tag and the dot. */
+#define OWN_PLAIN_TAG (CELL_VALUE | 1U << 3)
+
+/* True: the side table has to be asked for a note. */
+static bool read_meta(struct open_key *k)
+{
+    const struct item *item = k->entry->item;
+    struct slice meta = item_meta(item);
+    struct reader reader = reader_of(meta);
+    if (meta.len == META_FRESH) {
+        uint64_t dot = read_word(&reader);
+        if (!dot) return true;
+        k->expiry = (struct expiry){dot_time(dot), dot, item_deadline(item)};
+        k->own[0] = OWN_PLAIN_TAG;
+        memcpy(k->own + 1, &dot, sizeof dot);
+        k->own_len = 1 + sizeof dot;
+        return false;
+    }
+    uint8_t flags = read_byte(&reader);
+    k->expiry = expiry_read(&reader, &(struct cell_shown){.expires_at_ms = item_deadline(item)});
+    struct slice own = read_rest(&reader);
+    CHECK(!reader.failed && own.len <= OWN_CELL_MAX);
+    memcpy(k->own, own.ptr, own.len);
+    k->own_len = (uint8_t)own.len;
+    return flags & META_HAS_NOTE;
+}
+
+static bool write_meta(struct open_key *k)
+{
+    const uint64_t dot = k->expiry.dot;
+    struct slice meta = {(const char *)&dot, sizeof dot};
+    bool is_plain = !k->has_note && k->own_len == 1 + sizeof dot && k->own[0] == OWN_PLAIN_TAG &&
+                    k->expiry.rank == dot_time(dot) && memcmp(k->own + 1, &dot, sizeof dot) == 0;
+    if (!is_plain) {
+        struct buffer *out = &k->crdt->encoded;
+        buffer_clear(out);
+        write_byte(out, k->has_note ? META_HAS_NOTE : 0);
+        expiry_write(k->expiry, &(struct cell_shown){0}, out);
+        buffer_append(out, k->own, k->own_len);
+        if (out->failed) return false;
+        meta = buffer_contents(out);
+    }
+    return entry_set_meta(k->entry, meta) == VALUE_OK;
+}
+
+/* ---- opening ---- */
+
+static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bool store_leads)
+{
+    k->crdt = crdt;
+    k->entry = entry;
+    k->key = entry->key;
+    k->expiry = EXPIRY_UNSET;
+    k->note = (struct key_note){0};
+    k->has_note = k->failed = k->is_new = k->skips_cell = k->has_stream_changed = false;
+    k->store_leads = store_leads;
+    k->reason = RECORD_DELETED;
+    k->own_len = 0;
+    if (!entry->item || read_meta(k)) read_note(k);
+}
+
+void key_open(struct open_key *k, struct crdt *crdt, uint8_t db, struct slice name)
+{
+    DCHECK(crdt->is_applying);
+    struct key key = {.name = name, .hash = key_hash(crdt->partition->env, name), .db = db};
+    entry_find(&k->found, crdt->partition, &key);
+    begin(k, crdt, &k->found, false);
+}
+
+void key_open_entry(struct open_key *k, struct crdt *crdt, struct entry *entry)
+{
+    begin(k, crdt, entry, true);
+    if (entry->item) k->key.name = item_key(entry->item); /* the entry's may be of an item that has moved */
+}
+
+bool key_has_entries(const struct open_key *k)
+{
+    bool has_any = k->entry->item != NULL;
+    for (int type = 0; type < ITEM_TYPE_COUNT; type++) has_any |= k->note.entries[type] > 0;
+    return has_any;
+}
+
+bool key_is_absent(const struct open_key *k)
+{
+    return !key_has_entries(k) && !k->note.is_emptied && !k->note.is_behind;
+}
+
+void key_detach(struct open_key *k)
+{
+    CHECK(k->store_leads);
+    k->found = (struct entry){.partition = k->crdt->partition, .key = k->key};
+    k->entry = &k->found;
+    k->own_len = 0;
+}
+
+void key_drop(struct open_key *k)
+{
+    struct key_note *note = &k->note;
+    if (k->store_leads) key_detach(k);
+    if (k->entry->item) mutate_key_delete(k->entry, k->reason);
+    if (note->entries[ITEM_STRING]) side_remove(k->crdt, SIDE_STRING, &k->key);
+    if (note->cells) side_remove(k->crdt, SIDE_CELLS, &k->key);
+    *note = (struct key_note){.generation = note->generation, .is_missing = note->is_missing};
+    k->expiry = EXPIRY_UNSET;
+    k->own_len = 0;
+}
+
+/* ---- closing ---- */
+
+static void show(struct open_key *k)
+{
+    if (k->has_stream_changed) stream_refresh(k);
+    cells_choose_type(k);
+    if (k->failed || !k->entry->item || item_deadline(k->entry->item) == k->expiry.at_ms) return;
+    k->failed = mutate_key_expire(k->entry, k->expiry.at_ms) != VALUE_OK;
+}
+
+static bool store(struct open_key *k)
+{
+    if (!key_has_entries(k) && !k->note.is_behind) crdt_forget_expiry(k->crdt, &k->expiry);
+    bool had_note = k->has_note;
+    k->has_note = needs_note(k);
+    if (k->has_note && !write_note(k)) return false;
+    if (had_note && !k->has_note) side_remove(k->crdt, SIDE_NOTE, &k->key);
+    return !k->entry->item || write_meta(k);
+}
+
+/* Without memory the key cannot be kept whole, and is evicted: other nodes still have it. */
+static void give_up(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    crdt->has_lost_key = true;
+    bitmap_add(&crdt->missing.dbs, k->key.db);
+    vector_merge(&crdt->missing.all, &crdt->seen);
+    vector_merge(&crdt->missing.all, &crdt->their_seen);
+    vector_add(&crdt->missing.all, crdt->incoming);
+    vector_copy(&crdt->missing.settled, &crdt->missing.all);
+    if (k->store_leads) {
+        crdt->has_failed = true;
+        capture_defer(k);
+    }
+    for (const char *record = (const char[]){SIDE_NOTE, SIDE_STRING, SIDE_CELLS, 0}; *record; record++)
+        side_remove(crdt, *record, &k->key);
+    if (!k->store_leads && k->entry->item) mutate_key_delete(k->entry, RECORD_EVICTED);
+}
+
+void key_close(struct open_key *k)
+{
+    if (!k->store_leads && !k->failed) show(k);
+    if (k->failed || !store(k)) give_up(k);
+}

@@ -1,0 +1,156 @@
+/* Changes from other nodes. */
+#include "crdt/partition/internal.h"
+
+#include "crdt/lattice/edit.h"
+#include "store/mutate/mutate.h"
+
+/* ---- an edit that is newer than all that its string has ---- */
+
+static int write_bits(struct crdt *crdt, struct entry *entry, const struct edit *edit)
+{
+    struct buffer *bytes = &crdt->text;
+    char digits[NUMBER_I64_MAX + 1];
+    struct slice old = entry_string(entry, digits);
+    buffer_clear(bytes);
+    if (edit->offset < old.len) {
+        size_t held = old.len - edit->offset;
+        buffer_append(bytes, old.ptr + edit->offset, held < edit->bytes.len ? held : edit->bytes.len);
+    }
+    edit_apply(&(struct edit){EDIT_BITS, 0, edit->bytes, edit->mask}, bytes, true);
+    return bytes->failed ? VALUE_NO_MEMORY : mutate_string_write(entry, edit->offset, buffer_contents(bytes));
+}
+
+/* It costs what the edit does, however long the string is. False: the general way has to be taken. */
+static bool apply_newest_edit(struct open_key *k, const struct change *change)
+{
+    struct crdt *crdt = k->crdt;
+    struct edit edit;
+    enum hll_result joined;
+    if (!k->note.text_tip || change->scope != CHANGE_ADDS || change->type != ITEM_STRING || !change->cell ||
+        change->cell->count != 1 || change->more.len || !k->entry->item ||
+        cells_has_other_types(k, ITEM_STRING))
+        return false;
+    const struct cell_entry *entry = &change->cell->entries[0];
+    if (entry->kind != CELL_EDIT || !dot_is_before(crdt->origins, k->note.text_tip, entry->dot) ||
+        !edit_read(entry->value, &edit) || edit.bytes.len == 0 ||
+        (edit.kind == EDIT_APPEND ? entry_string_len(k->entry) : edit.offset) + edit.bytes.len >
+            EDIT_TEXT_MAX)
+        return false;
+    int result = edit.kind == EDIT_APPEND  ? mutate_string_append(k->entry, edit.bytes)
+                 : edit.kind == EDIT_WRITE ? mutate_string_write(k->entry, edit.offset, edit.bytes)
+                 : edit.kind == EDIT_BITS  ? write_bits(crdt, k->entry, &edit)
+                                           : mutate_string_join(k->entry, edit.bytes, &joined);
+    k->failed |= result != VALUE_OK;
+    cells_append_edit(k, entry);
+    expiry_join(crdt->origins, &k->expiry, change->expiry);
+    return true;
+}
+
+/* ---- where keys may be missing ---- */
+
+static bool covers_any_of(struct crdt *crdt, const struct vector *vector, const struct change *change)
+{
+    for (uint32_t i = 0; change->cell && i < change->cell->count; i++)
+        if (vector_covers(vector, change->cell->entries[i].dot)) return true;
+    return evicted_covers_any(crdt, vector, change->more);
+}
+
+/* An absent key says nothing where eviction may be the reason. */
+static void find_known(struct open_key *k, const struct change *change, const struct vector *their_seen)
+{
+    struct crdt *crdt = k->crdt;
+    if (key_is_absent(k)) {
+        vector_copy(&crdt->known, &crdt->missing.settled);
+        if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
+        if (!vector_dominates(their_seen, &crdt->known) || covers_any_of(crdt, &crdt->known, change)) {
+            vector_clear(&crdt->known);
+            return;
+        }
+    }
+    vector_copy(&crdt->known, evicted_key_vector(k));
+}
+
+/* A change to a part of a key that is not whole here. */
+static void miss(struct open_key *k, const struct change *change)
+{
+    struct named_cell named;
+    struct cell cell;
+    cell_init(&cell, k->crdt->origins);
+    if (change->cell) evicted_note_cell(k, change->cell);
+    evicted_note_expiry(k, change->expiry);
+    for (struct reader reader = reader_of(change->more); named_cell_next(&reader, &named); cell_free(&cell)) {
+        cell_decode(&cell, named.bytes, NULL);
+        evicted_note_cell(k, &cell);
+    }
+    if (evicted_is_allowed(k->crdt) || key_is_absent(k)) evicted_drop_key(k);
+}
+
+static void note_emptied(struct open_key *k)
+{
+    k->note.is_emptied = !key_has_entries(k);
+    if (k->note.is_emptied) k->note.generation = k->crdt->generation;
+}
+
+static void join(struct open_key *k, const struct vector *known, const struct change *change,
+                 const struct vector *their_seen)
+{
+    change_join(k, known, change, their_seen, NULL);
+    if (k->has_stream_changed) stream_refresh(k);
+    note_emptied(k);
+}
+
+void receive_key(struct open_key *k, const struct change *change, const struct vector *their_seen)
+{
+    struct crdt *crdt = k->crdt;
+    if (LIKELY(!k->note.is_behind && !(evicted_any(&crdt->missing, k->key.db) && key_is_absent(k)))) {
+        if (!apply_newest_edit(k, change)) join(k, &crdt->seen, change, their_seen);
+    } else if (change->scope != CHANGE_KEY) {
+        miss(k, change);
+    } else {
+        find_known(k, change, their_seen);
+        join(k, &crdt->known, change, their_seen);
+        vector_merge(&crdt->known, their_seen);
+        vector_add(&crdt->known, change->dot);
+        evicted_settle(k, &crdt->known, &crdt->seen, true);
+    }
+}
+
+/* ---- the door ---- */
+
+static enum crdt_result apply(struct crdt *crdt, const struct change *change, struct slice seen)
+{
+    struct open_key k;
+    if (vector_covers(&crdt->seen, change->dot)) return CRDT_KNOWN;
+    vector_read(&crdt->their_seen, seen);
+    if (!vector_dominates(&crdt->seen, &crdt->their_seen)) return CRDT_WAITS;
+    if (!change_is_covered(crdt, change, &crdt->their_seen)) return CRDT_WAITS;
+    struct applying before = crdt_enter(crdt);
+    crdt->incoming = change->dot;
+    if (change->scope == CHANGE_DB) {
+        flush_receive(crdt, change, &crdt->their_seen);
+    } else {
+        key_open(&k, crdt, change->db, change->key);
+        receive_key(&k, change, &crdt->their_seen);
+        key_close(&k);
+    }
+    crdt_leave(crdt, before);
+    vector_add(&crdt->seen, change->dot);
+    if (dot_time(change->dot) > crdt->clock) crdt->clock = dot_time(change->dot);
+    crdt->has_seen_more = true;
+    return CRDT_DONE;
+}
+
+enum crdt_result crdt_apply(struct crdt *crdt, struct slice bytes, struct slice seen)
+{
+    struct reader reader = reader_of(bytes);
+    struct change change;
+    struct cell cell;
+    if (!crdt_reserve(crdt)) return CRDT_NO_MEMORY;
+    cell_init(&cell, crdt->origins);
+    change_read(&reader, &change, &cell);
+    CHECK(!reader.failed); /* crdt_localize() has passed it */
+    enum crdt_result result = cell.failed ? CRDT_NO_MEMORY : apply(crdt, &change, seen);
+    cell_free(&cell);
+    if (UNLIKELY(bytes.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
+    return result;
+}

@@ -1,0 +1,250 @@
+/* Whole states: digests, their export, and the repair that joins them. See crdt.h.
+ *
+ *     summary   | seen | missing: all | missing: settled | databases with anything missing | forgotten |
+ *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
+ */
+#include "crdt/partition/internal.h"
+
+#include "base/hash.h"
+
+/* ---- going through the keys ---- */
+
+struct scan {
+    crdt_visit *visit;
+    void *context;
+};
+
+static void visit_entry(void *context, struct entry *entry)
+{
+    const struct scan *scan = context;
+    scan->visit(scan->context, entry->key.db, entry->key.name);
+}
+
+bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit, void *context)
+{
+    uint8_t db = (uint8_t)cursor->db;
+    struct applying before = crdt_enter(crdt);
+    cursor->at = cursor->is_in_side ? side_scan_notes(crdt, db, cursor->at, visit, context)
+                                    : partition_scan(crdt->partition, db, cursor->at, visit_entry,
+                                                     &(struct scan){visit, context});
+    crdt_leave(crdt, before);
+    if (cursor->at) return true;
+    cursor->db += cursor->is_in_side;
+    cursor->is_in_side = !cursor->is_in_side;
+    return cursor->db < crdt->partition->databases;
+}
+
+/* ---- digests ---- */
+
+struct digesting {
+    uint64_t seed, sum;
+};
+
+static bool digest_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct digesting *digesting = context;
+    uint64_t position = type == ITEM_LIST ? position_digest(cell->origins, name) : 0;
+    if (type == ITEM_LIST) name = (struct slice){(const char *)&position, sizeof position};
+    digesting->sum += cell_digest(cell, hash_bytes(name.ptr, name.len, digesting->seed + type));
+    return false;
+}
+
+uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key)
+{
+    struct open_key k;
+    struct digesting digesting = {.seed = hash_bytes(key.ptr, key.len, db)};
+    struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, db, key);
+    cells_each(&k, CELLS_ALL, digest_cell, &digesting);
+    digesting.sum += expiry_digest(crdt->origins, k.expiry, digesting.seed);
+    if (k.note.is_behind) {
+        buffer_clear(&crdt->encoded);
+        vector_write(&crdt->key_behind, &crdt->encoded);
+        uint64_t behind = vector_digest(crdt->origins, buffer_contents(&crdt->encoded));
+        digesting.sum += hash_bytes(&behind, sizeof behind, digesting.seed);
+    }
+    crdt_leave(crdt, before);
+    return digesting.sum;
+}
+
+/* ---- export ---- */
+
+void crdt_export_seen(const struct crdt *crdt, struct buffer *out)
+{
+    vector_write(&crdt->seen, out);
+}
+
+void crdt_export_summary(const struct crdt *crdt, struct buffer *out)
+{
+    vector_write_string(&crdt->seen, out);
+    vector_write_string(&crdt->missing.all, out);
+    vector_write_string(&crdt->missing.settled, out);
+    for (size_t i = 0; i < ARRAY_LEN(crdt->missing.dbs.words); i++)
+        write_varint(out, crdt->missing.dbs.words[i]);
+    write_varint(out, crdt->forgotten);
+}
+
+void summary_read(struct reader *reader, struct summary *summary)
+{
+    summary->seen = read_string(reader);
+    summary->all_missing = read_string(reader);
+    summary->settled_missing = read_string(reader);
+    for (size_t i = 0; i < ARRAY_LEN(summary->dbs.words); i++) summary->dbs.words[i] = read_varint(reader);
+    summary->forgotten = read_varint(reader);
+}
+
+static bool export_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    named_cell_write(type, name, cell, context);
+    return false;
+}
+
+void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
+{
+    struct open_key k;
+    struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, db, key);
+    write_byte(out, db);
+    write_string(out, key);
+    write_byte(out, (k.note.is_emptied ? KEY_EMPTIED : 0) | (k.note.is_behind ? KEY_BEHIND : 0) |
+                        (k.note.is_missing ? KEY_MISSING : 0) | (key_has_entries(&k) ? KEY_HAS_ENTRIES : 0));
+    expiry_write(k.expiry, NULL, out);
+    if (k.note.is_behind) vector_write_string(&crdt->key_behind, out);
+    if (k.note.is_missing) vector_write_string(&crdt->key_missing, out);
+    cells_each(&k, CELLS_ALL, export_cell, out);
+    out->failed |= k.failed;
+    crdt_leave(crdt, before);
+}
+
+void key_message_read(struct reader *reader, struct key_message *message)
+{
+    message->db = read_byte(reader);
+    message->key = read_string(reader);
+    message->flags = read_byte(reader);
+    message->expiry = expiry_read(reader, NULL);
+    message->behind = message->flags & KEY_BEHIND ? read_string(reader) : SLICE("");
+    message->missing = message->flags & KEY_MISSING ? read_string(reader) : SLICE("");
+    message->cells = read_rest(reader);
+}
+
+/* ---- the repair ---- */
+
+bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
+{
+    struct reader reader = reader_of(bytes);
+    struct summary summary;
+    if (!crdt_reserve(crdt)) return false;
+    summary_read(&reader, &summary);
+    CHECK(!reader.failed);
+    vector_read(&crdt->their_seen, summary.seen);
+    vector_read(&crdt->their_missing.all, summary.all_missing);
+    vector_read(&crdt->their_missing.settled, summary.settled_missing);
+    crdt->their_missing.dbs = summary.dbs;
+    crdt->their_forgotten = summary.forgotten;
+    uint64_t newest = vector_newest_time(&crdt->their_seen);
+    if (newest > crdt->clock) crdt->clock = newest;
+    return true;
+}
+
+static bool is_absent(const struct key_message *theirs)
+{
+    return !(theirs->flags & (KEY_HAS_ENTRIES | KEY_EMPTIED | KEY_BEHIND));
+}
+
+/* Sets the vectors with which the two sides join. An absent key says nothing where eviction may be the
+ * reason. */
+static void find_known(struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    const struct vector *mine = evicted_key_vector(k);
+    const struct vector *other = theirs->flags & KEY_BEHIND ? &crdt->their_behind : &crdt->their_seen;
+    bool is_doubtful = false;
+    if (key_is_absent(k) && evicted_any(&crdt->missing, k->key.db)) {
+        vector_copy(&crdt->known, &crdt->missing.settled);
+        if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
+        is_doubtful =
+            !vector_dominates(other, &crdt->known) || evicted_covers_any(crdt, &crdt->known, theirs->cells);
+    }
+    vector_copy(&crdt->known, is_doubtful ? &(struct vector){0} : mine);
+    is_doubtful = false;
+    if (is_absent(theirs) && evicted_any(&crdt->their_missing, k->key.db)) {
+        vector_read(&crdt->their_known, theirs->missing);
+        vector_merge(&crdt->their_known, &crdt->their_missing.settled);
+        is_doubtful =
+            !vector_dominates(mine, &crdt->their_known) || evicted_covers_any_held(k, &crdt->their_known);
+    }
+    vector_copy(&crdt->their_known, is_doubtful ? &(struct vector){0} : other);
+}
+
+static void join_key(struct open_key *k, const struct key_message *theirs, const struct vector *known,
+                     const struct vector *their_known)
+{
+    bool had_entries = key_has_entries(k);
+    expiry_join(k->crdt->origins, &k->expiry, theirs->expiry);
+    change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
+    if (k->has_stream_changed) stream_refresh(k);
+    bool is_news = had_entries || (theirs->flags & KEY_EMPTIED && !k->note.is_emptied);
+    k->note.is_emptied = !key_has_entries(k) && (is_news || k->note.is_emptied);
+    if (k->note.is_emptied && is_news) k->note.generation = k->crdt->generation;
+}
+
+static void join_where_missing(struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    vector_read(&crdt->their_behind, theirs->behind);
+    find_known(k, theirs);
+    bool were_absent = key_is_absent(k) && is_absent(theirs);
+    bool is_suspect =
+        evicted_covers_any_held(k, &crdt->their_seen) || evicted_covers_any(crdt, &crdt->seen, theirs->cells);
+    join_key(k, theirs, &crdt->known, &crdt->their_known);
+    if (were_absent) return;
+    vector_merge(&crdt->known, &crdt->their_known);
+    vector_copy(&crdt->their_known, &crdt->seen);
+    vector_merge(&crdt->their_known, &crdt->their_seen);
+    evicted_settle(k, &crdt->known, &crdt->their_known, is_suspect);
+}
+
+void crdt_repair_key(struct crdt *crdt, struct slice bytes)
+{
+    struct reader reader = reader_of(bytes);
+    struct key_message theirs;
+    struct open_key k;
+    key_message_read(&reader, &theirs);
+    CHECK(!reader.failed);
+    if (!crdt_reserve(crdt) || !key_message_is_covered(crdt, &theirs)) return;
+    struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, theirs.db, theirs.key);
+    if (k.note.is_behind || theirs.flags & KEY_BEHIND || evicted_any(&crdt->missing, theirs.db) ||
+        evicted_any(&crdt->their_missing, theirs.db))
+        join_where_missing(&k, &theirs);
+    else
+        join_key(&k, &theirs, &crdt->seen, &crdt->their_seen);
+    key_close(&k);
+    crdt_leave(crdt, before);
+}
+
+/* What the source lacks of changes that this node had not seen, this node lacks now. */
+static void inherit_missing(struct crdt *crdt)
+{
+    const struct vector *theirs = &crdt->their_missing.all;
+    for (uint32_t alias = 1; alias < theirs->len; alias++) {
+        uint64_t dot = dot_make(theirs->times[alias], (uint16_t)alias);
+        if (vector_covers(&crdt->seen, dot)) continue;
+        vector_add(&crdt->missing.all, dot);
+        vector_add(&crdt->missing.settled, dot);
+        crdt->missing.dbs = bitmap_or(crdt->missing.dbs, crdt->their_missing.dbs);
+    }
+}
+
+void crdt_repair_end(struct crdt *crdt)
+{
+    if (bitmap_is_empty(&crdt->their_missing.dbs) && vector_dominates(&crdt->their_seen, &crdt->seen) &&
+        !crdt->has_lost_key)
+        evicted_forget(crdt); /* it has got back all that it lacked */
+    crdt->has_lost_key = false;
+    inherit_missing(crdt);
+    vector_merge(&crdt->seen, &crdt->their_seen);
+    if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;
+    crdt->has_seen_more = true;
+    crdt_trim(crdt);
+}

@@ -1,0 +1,131 @@
+/* Keys that are written anew when an atomic operation ends: what they show begins them again on all nodes.
+ * That is how a value travels that was stored whole (RENAME, COPY, RESTORE, SUNIONSTORE), a write to a key
+ * that is behind, and a list that has run out of positions.
+ *
+ * It is one change that replaces the key, and one for each element. */
+#include "crdt/partition/internal.h"
+
+#include "store/mutate/mutate.h"
+#include "types/list.h"
+#include "types/stream.h"
+
+void capture_defer(struct open_key *k)
+{
+    struct buffer *deferred = &k->crdt->deferred;
+    if (k->note.is_stale && !k->crdt->has_failed) return;
+    k->note.is_stale = true;
+    write_byte(deferred, k->key.db);
+    write_string(deferred, k->key.name);
+    CHECK(!deferred->failed); /* as long as a key that is in memory already */
+}
+
+static void gather_name(void *context, struct slice name, const struct shown *shown)
+{
+    write_string(context, name);
+}
+
+/* The old metadata is void, so the cell is not read: it is empty before the change. */
+static void rewrite_element(struct open_key *k, enum item_type type, struct slice name)
+{
+    struct crdt *crdt = k->crdt;
+    struct shown shown;
+    struct cell mine;
+    struct cell left;
+    struct change change = {
+        .dot = crdt_next_dot(crdt), .scope = CHANGE_CELLS, .type = type, .name = name, .cell = &left};
+    CHECK(shown_find(k, type, name, &shown));
+    cell_init(&mine, crdt->origins);
+    cell_init(&left, crdt->origins);
+    cell_add(&left, &(struct cell_entry){.kind = CELL_VALUE, .dot = change.dot, .value = shown.cell.value});
+    if (type == ITEM_HASH)
+        left.expiry = (struct expiry){dot_time(change.dot), change.dot, shown.cell.expires_at_ms};
+    cells_get_hidden(k, type, name, &mine);
+    capture_change(k, &change, &mine);
+    cell_free(&mine);
+}
+
+static void rewrite_elements(struct open_key *k, enum item_type type)
+{
+    struct buffer names = {0};
+    shown_each(k, gather_name, &names);
+    k->failed |= names.failed;
+    for (struct reader reader = reader_of(buffer_contents(&names)); !k->failed && reader_has_more(&reader);)
+        rewrite_element(k, type, read_string(&reader));
+    buffer_free(&names);
+}
+
+static void rewrite_list(struct open_key *k)
+{
+    for (uint32_t index = 0; !k->failed && index < list_count(&k->entry->value); index++) {
+        struct position position;
+        position_at_end(&position, POSITION_TAIL, crdt_next_dot(k->crdt));
+        capture_list_element(k, index, &position);
+    }
+}
+
+static void rewrite(struct open_key *k)
+{
+    struct entry *entry = k->entry;
+    struct cell left;
+    struct change change = {
+        .dot = crdt_next_dot(k->crdt), .scope = CHANGE_KEY, .type = ITEM_STRING, .name = SLICE("")};
+    cell_init(&left, k->crdt->origins);
+    k->own_len = 0;
+    if (entry->item)
+        change.expiry = (struct expiry){dot_time(change.dot), change.dot, item_deadline(entry->item)};
+    if (key_shows(k, ITEM_STRING)) {
+        cell_add(&left, &(struct cell_entry){
+                            .kind = CELL_VALUE, .dot = change.dot, .value = entry_string(entry, k->digits)});
+        change.cell = &left;
+    } else {
+        key_detach(k);
+    }
+    capture_change(k, &change, NULL);
+    k->entry = entry;
+    if (!entry->item || key_shows(k, ITEM_STRING)) return;
+    if (key_shows(k, ITEM_LIST)) {
+        rewrite_list(k);
+        return;
+    }
+    rewrite_elements(k, item_type(entry->item));
+    if (key_shows(k, ITEM_STREAM)) capture_stream_head(k);
+}
+
+/* After a failure the deferred keys have no usable metadata, and are evicted. */
+static void finish_deferred(struct crdt *crdt)
+{
+    struct buffer deferred = crdt->deferred;
+    buffer_init(&crdt->deferred);
+    struct applying before = crdt_enter(crdt);
+    for (struct reader reader = reader_of(buffer_contents(&deferred)); reader_has_more(&reader);) {
+        struct open_key k;
+        uint8_t db = read_byte(&reader);
+        key_open(&k, crdt, db, read_string(&reader));
+        k.failed = crdt->has_failed && !k.has_note;
+        if (!k.failed && !k.note.is_stale) continue;
+        k.store_leads = true;
+        if (!k.failed) rewrite(&k);
+        k.store_leads = !k.failed;
+        key_close(&k);
+    }
+    crdt_leave(crdt, before);
+    buffer_free(&deferred);
+}
+
+void rewrite_drop_failed(struct crdt *crdt)
+{
+    while (crdt->has_failed && buffer_len(&crdt->deferred)) finish_deferred(crdt);
+    crdt->has_failed = false;
+}
+
+void crdt_commit(struct crdt *crdt)
+{
+    crdt->stash.kind = STASH_NONE;
+    if (UNLIKELY(buffer_len(&crdt->deferred))) {
+        finish_deferred(crdt);
+        rewrite_drop_failed(crdt);
+    }
+    if (UNLIKELY((size_t)(crdt->change.end - crdt->change.begin) > SCRATCH_KEPT_BYTES ||
+                 (size_t)(crdt->stash.bytes.end - crdt->stash.bytes.begin) > SCRATCH_KEPT_BYTES))
+        crdt_trim(crdt);
+}

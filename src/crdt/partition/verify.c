@@ -1,0 +1,100 @@
+/* Checks the invariants of internal.h, for tests and the simulator. */
+#include "crdt/partition/internal.h"
+
+#include <stdio.h>
+
+#include "store/mutate/mutate.h"
+
+struct verification {
+    struct crdt *crdt;
+    struct open_key k;
+    struct key_note counted;
+    uint64_t newest[ITEM_TYPE_COUNT];
+    uint64_t shown_cells;
+    const char *fault;
+    char key[64];
+    struct buffer text;
+};
+
+static void require(struct verification *v, bool condition, const char *fault)
+{
+    if (condition || v->fault) return;
+    v->fault = fault;
+    (void)snprintf(v->key, sizeof v->key, "%.*s", (int)(v->k.key.name.len % sizeof v->key),
+                   v->k.key.name.ptr);
+}
+
+static void verify_shown(struct verification *v, enum item_type type, struct slice name,
+                         const struct cell *cell)
+{
+    struct open_key *k = &v->k;
+    struct shown shown = {.cell = {SLICE(""), EXPIRY_NONE}};
+    char digits[NUMBER_I64_MAX + 1];
+    if (type == ITEM_STREAM && (name.len == 0 || name.ptr[0] != STREAM_TAG_ENTRY)) return;
+    if (type == ITEM_STRING) shown.cell.value = entry_string(k->entry, digits);
+    require(v, type == ITEM_STRING || shown_find(k, type, name, &shown), "a cell that shows has no element");
+    require(v, slice_equal(show_value(cell, show_as_of(type), &v->text), shown.cell.value),
+            "an element is not what its cell shows");
+    require(v, shown.cell.expires_at_ms == cell->expiry.at_ms, "a field has not its cell's expiry time");
+    v->shown_cells++;
+}
+
+static bool verify_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct verification *v = context;
+    const struct vector *seen = &v->crdt->seen;
+    uint64_t newest = show_newest_dot(cell);
+    for (uint32_t i = 0; i < cell->count; i++)
+        require(v, vector_covers(seen, cell->entries[i].dot), "an entry is not covered by the vector");
+    require(v, vector_covers(seen, cell->expiry.dot), "a field's expiry time is not covered by the vector");
+    v->newest[type] = dot_newer(cell->origins, v->newest[type], newest);
+    if (newest && key_shows(&v->k, type)) verify_shown(v, type, name, cell);
+    return false;
+}
+
+static void count_hidden(void *context, const struct named_cell *cell, unsigned status)
+{
+    struct key_note *counted = context;
+    counted->cells++;
+    counted->unfinished += (status & SIDE_UNFINISHED) != 0;
+    counted->entries[cell->type] += (status & SIDE_HAS_ENTRIES) != 0;
+}
+
+static void verify_key(void *context, uint8_t db, struct slice name)
+{
+    struct verification *v = context;
+    struct open_key *k = &v->k;
+    struct key_note counted = {0};
+    struct slice bytes;
+    key_open(k, v->crdt, db, name);
+    memset(v->newest, 0, sizeof v->newest);
+    v->shown_cells = 0;
+    require(v, k->has_note == side_get(v->crdt, SIDE_NOTE, &k->key, &bytes),
+            "the key does not know of its note");
+    require(v, !k->note.is_stale && !(k->entry->item && key_is_fresh(k->entry->item)),
+            "the key has no metadata");
+    require(v, vector_covers(&v->crdt->seen, k->expiry.dot), "the expiry time is not covered by the vector");
+    side_each_cell(v->crdt, &k->key, count_hidden, &counted);
+    counted.entries[ITEM_STRING] = side_get(v->crdt, SIDE_STRING, &k->key, &bytes);
+    require(v,
+            counted.cells == k->note.cells && counted.unfinished == k->note.unfinished &&
+                memcmp(counted.entries, k->note.entries, sizeof counted.entries) == 0,
+            "the note miscounts its cells");
+    cells_each(k, CELLS_ALL, verify_cell, v);
+    uint64_t shown = k->entry->item ? v->newest[item_type(k->entry->item)] : 0;
+    for (int type = 0; type < ITEM_TYPE_COUNT; type++)
+        require(v, !dot_is_before(v->crdt->origins, shown, v->newest[type]), "a newer type is hidden");
+    if (!k->entry->item) return;
+    require(v, shown && v->shown_cells == entry_count(k->entry), "an element has no cell that shows");
+    require(v, item_deadline(k->entry->item) == k->expiry.at_ms, "the key has not its expiry time");
+}
+
+bool crdt_verify(struct crdt *crdt, char *complaint, size_t size)
+{
+    struct verification v = {.crdt = crdt};
+    struct crdt_cursor cursor = {0};
+    while (crdt_scan(crdt, &cursor, verify_key, &v) && !v.fault) continue;
+    buffer_free(&v.text);
+    if (v.fault) (void)snprintf(complaint, size, "key '%s': %s", v.key, v.fault);
+    return !v.fault && partition_verify(&crdt->side, complaint, size);
+}
