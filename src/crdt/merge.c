@@ -557,7 +557,7 @@ static void clear(struct place *place, const struct stamp_seen *seen, bool delet
     for (struct crdt_cell *cell = cell_first(u, key), *next; cell; cell = next) {
         next = cell_next(u, cell);
         cell->was_used &= !stamp_was_seen(seen, cell->stamp);
-        cell_remove(u, cell, seen, deletes && key->type == ITEM_STRING);
+        old_cell_remove(u, cell, seen, deletes && key->type == ITEM_STRING);
         if (cell_is_blank(cell)) unsettled_drop_cell(u, cell);
     }
     place->rebuilds = true;
@@ -611,7 +611,7 @@ static void write_cell(struct place *place, const struct change *c, struct crdt_
     struct unsettled *u = &place->merge->unsettled;
     /* Who adds an entry that it had seen, as a return may, has counted it once more. */
     place->was_used = cell->was_used && !(c->value.len && stamp_was_seen(&c->seen, cell->stamp));
-    if (!cell_write(u, cell, &c->seen)) return;
+    if (!old_cell_write(u, cell, &c->seen)) return;
     if (c->type == ITEM_STREAM && c->value.len == 0) {
         cell_disown(u, cell, false);
         cell->written = false;
@@ -692,7 +692,7 @@ static bool is_late(const struct place *place, const struct crdt_cell *cell, con
 static void add_to_cell(struct place *place, const struct change *c, struct crdt_cell *cell)
 {
     struct unsettled *u = &place->merge->unsettled;
-    if (begins_anew(place, c, cell)) cell_remove(u, cell, &c->seen, false);
+    if (begins_anew(place, c, cell)) old_cell_remove(u, cell, &c->seen, false);
     if (cell->is_stored) {
         CHECK(!place->own); /* merge_keep() has kept it */
         merge_keep_value(u, &place->entry, cell);
@@ -700,14 +700,14 @@ static void add_to_cell(struct place *place, const struct change *c, struct crdt
     settle_notes(place, cell);
     place->is_last = !place->rebuilds && !cell->is_rough && comes_last(u, cell, c);
     if (merge_text_is_edit(c->kind)) {
-        merge_text_keep(cell_add(u, cell, c->seen.by, c->kind, merge_text_kept_len(&c->edit)), &c->edit);
+        merge_text_keep(old_cell_add(u, cell, c->seen.by, c->kind, merge_text_kept_len(&c->edit)), &c->edit);
         return;
     }
     uint64_t apart = place->merge->apart;
     if (UNLIKELY(apart) && place->own && c->kind == NOTE_INTEGER &&
         cell_add_more(u, cell, apart, c->seen.by, c->value))
         return;
-    char *amount = cell_add(u, cell, c->seen.by, c->kind, c->value.len);
+    char *amount = old_cell_add(u, cell, c->seen.by, c->kind, c->value.len);
     if (c->value.len) memcpy(amount, c->value.ptr, c->value.len);
     const struct crdt_note *note = (const void *)(amount - offsetof(struct crdt_note, bytes));
     if (!is_late(place, cell, note)) return;
@@ -765,7 +765,7 @@ static bool put_in(struct place *place, const struct change *c)
     } else if (c->action == REMOVE && c->type == key->type && c->type != ITEM_LIST &&
                !merge_is_of_group(c->record->op)) {
         cell = unsettled_cell(u, key, c->element);
-        if (cell) cell_remove(u, cell, &c->seen, MUTANT(removal_takes_unseen));
+        if (cell) old_cell_remove(u, cell, &c->seen, MUTANT(removal_takes_unseen));
     }
     if (c->type == ITEM_LIST) {
         change_list(place, c);

@@ -181,7 +181,7 @@ static void write(const struct group_place *place, const struct name *name, cons
     struct unsettled *u = place->unsettled;
     struct crdt_cell *cell = cell_named(place, name);
     if (!cell) cell = unsettled_add_cell(u, place->key, (struct slice){name->at, name->len});
-    if (!cell_write(u, cell, seen)) return;
+    if (!old_cell_write(u, cell, seen)) return;
     cell_disown(u, cell, false);
     if (MUTANT(claim_undoes_ack)) note_drop_all(u, &cell->notes);
     char *bytes = note_make(u, &cell->notes, STAMP_NEVER, NOTE_VALUE, value.len + more.len);
@@ -193,7 +193,7 @@ static void remove_cell(const struct group_place *place, struct crdt_cell *cell,
                         const struct stamp_seen *seen)
 {
     if (!cell) return;
-    cell_remove(place->unsettled, cell, seen, false);
+    old_cell_remove(place->unsettled, cell, seen, false);
     if (cell_is_blank(cell)) unsettled_drop_cell(place->unsettled, cell);
 }
 
@@ -228,7 +228,7 @@ static void note(const struct group_place *place, const struct name *name, uint6
     struct crdt_cell *cell = cell_named(place, name);
     if (!cell) cell = unsettled_add_cell(u, place->key, (struct slice){name->at, name->len});
     if (cell->notes) note_drop(u, &cell->notes, is_of_replica, &stamp);
-    cell_add(u, cell, stamp, NOTE_DONE, 0);
+    old_cell_add(u, cell, stamp, NOTE_DONE, 0);
 }
 
 static void note_consumer(const struct group_place *place, const struct record *record, uint64_t stamp)

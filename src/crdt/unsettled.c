@@ -696,7 +696,7 @@ void cell_take_edits(struct unsettled *u, struct crdt_cell *cell, const struct s
     drop_notes(u, cell, is_seen_edit, seen);
 }
 
-bool cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen)
+bool old_cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen)
 {
     cell_take_edits(u, cell, seen); /* those it did not see survive it */
     note_age(u, &u->cells_by_age, cell, seen->by);
@@ -731,7 +731,8 @@ static struct crdt_sum *place_of(struct unsettled *u, crdt_ref *sums, uint64_t s
     return sum;
 }
 
-char *cell_add(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp, enum crdt_kind kind, size_t len)
+char *old_cell_add(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp, enum crdt_kind kind,
+                   size_t len)
 {
     note_age(u, &u->cells_by_age, cell, stamp);
     struct crdt_note *last = crdt_at(u, cell->notes);
@@ -805,7 +806,8 @@ static void remove_up_to(struct unsettled *u, struct crdt_cell *cell, uint64_t s
     cell_disown(u, cell, false);
 }
 
-void cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen, bool all_older)
+void old_cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen,
+                     bool all_older)
 {
     uint64_t floor = all_older ? seen->by : STAMP_NEVER;
     touch(u, &u->cells_by_age, cell);

@@ -320,12 +320,13 @@ struct crdt_cell *cursor_next_cell(const struct unsettled *u, struct crdt_cursor
 /* A write or a removal takes the increments and edits that it has seen. */
 void cell_take_edits(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen);
 /* A write. True: it is the newest one; nobody has its value yet: cell_own() or is_stored. */
-bool cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen);
+bool old_cell_write(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen);
 void cell_own(struct unsettled *u, struct crdt_cell *cell, struct slice value);
 /* The written value is in the partition, or (false) nowhere. */
 void cell_disown(struct unsettled *u, struct crdt_cell *cell, bool is_stored);
 /* Returns the note's bytes, to be filled. */
-char *cell_add(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp, enum crdt_kind kind, size_t len);
+char *old_cell_add(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp, enum crdt_kind kind,
+                   size_t len);
 /* An integer is added to the last note, if that is one of the same replica, later than `after`. */
 bool cell_add_more(struct unsettled *u, struct crdt_cell *cell, uint64_t after, uint64_t stamp,
                    struct slice amount);
@@ -343,7 +344,8 @@ void cell_set_rough(struct unsettled *u, struct crdt_cell *cell, bool is_rough);
  * they have made, if there is one. */
 void cell_settle(struct unsettled *u, struct crdt_cell *cell, uint64_t horizon, bool has_value);
 /* `all_older`: a deletion, which also beats older writes that it has not seen. */
-void cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen, bool all_older);
+void old_cell_remove(struct unsettled *u, struct crdt_cell *cell, const struct stamp_seen *seen,
+                     bool all_older);
 /* All that is older goes, seen or not: a newer write was of another type. */
 void cell_cut(struct unsettled *u, struct crdt_cell *cell, uint64_t stamp);
 /* Are increments on top of what was written? */

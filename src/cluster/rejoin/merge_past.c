@@ -47,7 +47,7 @@ static void remember_write(struct past *p, struct slice element)
     const struct stamp_seen seen = {p->change->stamp, p->change->seen};
     struct crdt_cell *cell = open_cell(p, element);
     bool is_there = cell->written;
-    cell_write(p->u, cell, &seen);
+    old_cell_write(p->u, cell, &seen);
     cell->written = is_there;
 }
 
@@ -62,7 +62,8 @@ static void remember_edit(struct past *p, struct slice element)
     recall_put(&note, &edit);
     if (!note.failed && reply_len(&note) <= unsettled_largest(p->u)) {
         if (cell->is_stored) merge_keep_value(p->u, &p->entry, cell);
-        memcpy(cell_add(p->u, cell, edit.stamp, NOTE_PAST, reply_len(&note)), note.begin, reply_len(&note));
+        memcpy(old_cell_add(p->u, cell, edit.stamp, NOTE_PAST, reply_len(&note)), note.begin,
+               reply_len(&note));
     }
     reply_free(&note);
 }
