@@ -103,6 +103,8 @@ static void finish_deferred(struct crdt *crdt)
         key_open(&k, crdt, db, read_string(&reader));
         k.failed = crdt->has_failed && !k.has_note;
         if (!k.failed && !k.note.is_stale) continue;
+        struct entry entry = k.found; /* key_detach() overwrites that */
+        k.entry = &entry;
         k.store_leads = true;
         if (!k.failed) rewrite(&k);
         k.store_leads = !k.failed;
