@@ -144,6 +144,7 @@ static bool annotate_own(struct open_key *k, enum item_type type, const struct c
 void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
 {
     bool is_own = is_own_cell(type, name);
+    k->is_unchanged = false;
     bool has_element = !is_own && (type != ITEM_STREAM || name.ptr[0] == STREAM_TAG_ENTRY);
     if (type == ITEM_LIST) cell_normalize_list(cell);
     if (cell->count == 0) crdt_forget_expiry(k->crdt, &cell->expiry);
@@ -242,6 +243,7 @@ static bool edit_cell(void *context, enum item_type type, struct slice name, str
     if (type == ITEM_LIST) cell_normalize_list(cell);
     editing->survivors += key_shows(editing->k, type) && show_newest_dot(cell);
     if (!has_changed) return false;
+    editing->k->is_unchanged = false;
     if (cell->count == 0) crdt_forget_expiry(editing->k->crdt, &cell->expiry);
     if (editing->skips_empty && cell_is_empty(cell))
         editing->has_skipped = true;

@@ -155,6 +155,7 @@ static void free_expired_key(struct open_key *k)
 
 static void compact_key(struct open_key *k)
 {
+    k->is_unchanged = true;
     ripen_note(k);
     if (k->note.is_behind) {
         compact_behind(k);
@@ -242,6 +243,7 @@ void compact_free_due(struct crdt *crdt, const struct entry *entry)
     struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, entry->key.db, buffer_contents(name));
     if (!k.note.is_behind && !k.note.is_stale) {
+        k.is_unchanged = true;
         if (forget_has_expired(&crdt->stability, k.expiry))
             free_expired_key(&k);
         else if (may_free_fields(&k))

@@ -88,6 +88,12 @@ bool crdt_reserve(struct crdt *crdt)
     return true;
 }
 
+void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context)
+{
+    crdt->watch = watch;
+    crdt->watch_context = context;
+}
+
 void crdt_trim(struct crdt *crdt)
 {
     free_scratch(crdt, SCRATCH_KEPT_BYTES);

@@ -85,6 +85,10 @@ bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit,
 /* The same on all nodes whose state of the key is the same, and 0 for a key without any. */
 uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key);
 
+/* Has `watch` called for each key whose digest may have changed, and with a key whose `ptr` is NULL for all
+ * of a database. The callback must not use the partition. NULL: nobody watches. */
+void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context);
+
 /* These append one message to `out`. A key without state can be exported too. */
 void crdt_export_seen(const struct crdt *crdt, struct buffer *out); /* CRDT_VECTOR */
 void crdt_export_summary(const struct crdt *crdt, struct buffer *out);

@@ -48,8 +48,8 @@ static void survey_key(struct survey *survey, struct slice key, bool is_from_sid
         write_byte(&survey->keys, survey->has_sums);
         write_string(&survey->keys, key);
     } else if (!survey->has_unseen) {
-        crdt_forget_expiry(survey->crdt,
-                           &k.expiry); /* raises `forgotten`, which is harmless if the key stays */
+        /* This raises `forgotten`, which is harmless if the key stays. */
+        crdt_forget_expiry(survey->crdt, &k.expiry);
         if (key_shows(&k, ITEM_HASH)) cells_each(&k, CELLS_INLINE, forget_field_expiry, survey->crdt);
     }
 }
@@ -126,6 +126,7 @@ void flush_capture(struct crdt *crdt, uint8_t db)
     take_sums(&survey);
     const struct change change = {.dot = crdt_next_dot(crdt), .scope = CHANGE_DB, .db = db};
     remove_from_each(&survey, change.dot, true);
+    crdt_tell_watch(crdt, db, (struct slice){0});
     change_prepare(crdt, &change);
     change_emit(crdt, change.dot);
     forget_missing(crdt, db);
@@ -141,6 +142,7 @@ void flush_receive(struct crdt *crdt, const struct change *change, const struct 
     if (survey.lists_all) survey_all(&survey);
     remove_from_each(&survey, change->dot, false);
     if (!survey.lists_all) mutate_flush(crdt->partition, change->db);
+    crdt_tell_watch(crdt, change->db, (struct slice){0});
     if (vector_dominates(their_seen, &crdt->missing.all)) forget_missing(crdt, change->db);
     buffer_free(&survey.keys);
 }

@@ -58,6 +58,8 @@ struct crdt {
     bool is_applying;  /* the mutators that run are its own */
     bool has_lost_key; /* for lack of memory, since the last repair ended */
     bool has_failed;   /* for lack of memory, in the operation under way */
+    crdt_visit *watch;
+    void *watch_context;
     /* compaction */
     uint64_t members;
     struct stability stability;
@@ -111,6 +113,7 @@ struct open_key {
     bool is_new;      /* the mutator has made the item, and no change has begun the key yet */
     bool skips_cell;  /* the caller of change_join() stores the cell that the change names */
     bool has_stream_changed;
+    bool is_unchanged;                /* compaction has opened it, and found nothing to do so far */
     enum record_delete_reason reason; /* for what it removes from the store */
     uint8_t own_len;                  /* 0: the own cell is empty, or in the side table */
     uint8_t own[OWN_CELL_MAX];
@@ -152,6 +155,10 @@ struct applying {
 struct applying crdt_enter(struct crdt *crdt);
 void crdt_leave(struct crdt *crdt, struct applying before);
 uint64_t crdt_next_dot(struct crdt *crdt);
+static inline void crdt_tell_watch(const struct crdt *crdt, uint8_t db, struct slice key)
+{
+    if (crdt->watch) crdt->watch(crdt->watch_context, db, key);
+}
 void crdt_trim(struct crdt *crdt);                                 /* gives back large scratch buffers */
 void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, if it is stable */
 

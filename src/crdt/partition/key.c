@@ -145,7 +145,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->key = entry->key;
     k->expiry = EXPIRY_UNSET;
     k->note = (struct key_note){0};
-    k->has_note = k->failed = k->is_new = k->skips_cell = k->has_stream_changed = false;
+    k->has_note = k->failed = k->is_new = k->skips_cell = k->has_stream_changed = k->is_unchanged = false;
     k->store_leads = store_leads;
     k->reason = RECORD_DELETED;
     k->own_len = 0;
@@ -189,6 +189,7 @@ void key_detach(struct open_key *k)
 void key_drop(struct open_key *k)
 {
     struct key_note *note = &k->note;
+    k->is_unchanged = false;
     if (k->store_leads) key_detach(k);
     if (k->entry->item) mutate_key_delete(k->entry, k->reason);
     if (note->entries[ITEM_STRING]) side_remove(k->crdt, SIDE_STRING, &k->key);
@@ -239,6 +240,11 @@ static void give_up(struct open_key *k)
 
 void key_close(struct open_key *k)
 {
+    const uint64_t expiry_dot = k->expiry.dot;
     if (!k->store_leads && !k->failed) show(k);
-    if (k->failed || !store(k)) give_up(k);
+    k->failed = k->failed || !store(k);
+    if (k->store_leads && k->entry->item) k->key.name = item_key(k->entry->item);
+    if (k->failed) give_up(k);
+    if (!k->is_unchanged || k->failed || k->expiry.dot != expiry_dot)
+        crdt_tell_watch(k->crdt, k->key.db, k->key.name);
 }
