@@ -141,6 +141,14 @@ static bool annotate_own(struct open_key *k, enum item_type type, const struct c
     return fits;
 }
 
+/* An item that began with one cell would lack the hidden ones of its type. cells_choose_type() shows them
+ * together. */
+static bool may_create_item(const struct open_key *k, enum item_type type)
+{
+    if (k->entry->item || k->store_leads) return false;
+    return type == ITEM_STRING || k->note.entries[type] == 0 || k->is_revealing;
+}
+
 void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
 {
     bool is_own = is_own_cell(type, name);
@@ -148,7 +156,7 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
     bool has_element = !is_own && (type != ITEM_STREAM || name.ptr[0] == STREAM_TAG_ENTRY);
     if (type == ITEM_LIST) cell_normalize_list(cell);
     if (cell->count == 0) crdt_forget_expiry(k->crdt, &cell->expiry);
-    bool shows = show_newest_dot(cell) && (key_shows(k, type) || (!k->entry->item && !k->store_leads));
+    bool shows = show_newest_dot(cell) && (key_shows(k, type) || may_create_item(k, type));
     bool is_done = shows && is_finished(type, name, cell);
     if (!k->store_leads || !is_done) stop_borrowing(k, cell);
     k->failed |= cell->failed;
@@ -358,7 +366,9 @@ void cells_choose_type(struct open_key *k)
     if (k->entry->item) hide_value(k, &contest);
     cells_each(k, CELLS_HIDDEN, gather_winner, &contest);
     k->failed |= contest.cells.failed;
+    k->is_revealing = true;
     if (!k->failed) cells_put_each(k, buffer_contents(&contest.cells));
+    k->is_revealing = false;
     if (!k->failed && contest.winner == ITEM_STREAM) stream_refresh(k);
     buffer_free(&contest.cells);
 }

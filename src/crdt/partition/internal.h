@@ -107,11 +107,12 @@ struct open_key {
     struct entry found;
     struct expiry expiry;
     struct key_note note;
-    bool has_note;    /* in the side table, as it is stored */
-    bool store_leads; /* a mutator has changed the value, or is about to: only metadata is written */
-    bool failed;      /* for lack of memory */
-    bool is_new;      /* the mutator has made the item, and no change has begun the key yet */
-    bool skips_cell;  /* the caller of change_join() stores the cell that the change names */
+    bool has_note;     /* in the side table, as it is stored */
+    bool store_leads;  /* a mutator has changed the value, or is about to: only metadata is written */
+    bool failed;       /* for lack of memory */
+    bool is_new;       /* the mutator has made the item, and no change has begun the key yet */
+    bool skips_cell;   /* the caller of change_join() stores the cell that the change names */
+    bool is_revealing; /* all hidden cells of a type are being shown */
     bool has_stream_changed;
     bool is_unchanged;                /* compaction has opened it, and found nothing to do so far */
     enum record_delete_reason reason; /* for what it removes from the store */
