@@ -56,7 +56,7 @@ struct crdt {
     uint64_t forgotten; /* the highest rank among the expiry times that it no longer holds */
     bool has_seen_more;
     bool is_applying;  /* the mutators that run are its own */
-    bool has_lost_key; /* for lack of memory, since the last repair ended */
+    bool has_lost_key; /* since the last repair ended: for lack of memory, or dropped in a repair */
     bool has_failed;   /* for lack of memory, in the operation under way */
     crdt_visit *watch;
     void *watch_context;

@@ -202,6 +202,7 @@ static void join_where_missing(struct open_key *k, const struct key_message *the
     vector_copy(&crdt->their_known, &crdt->seen);
     vector_merge(&crdt->their_known, &crdt->their_seen);
     evicted_settle(k, &crdt->known, &crdt->their_known, is_suspect);
+    crdt->has_lost_key |= key_is_absent(k) && k->note.is_missing;
 }
 
 void crdt_repair_key(struct crdt *crdt, struct slice bytes)
