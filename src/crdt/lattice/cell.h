@@ -22,6 +22,7 @@ enum cell_kind {
     CELL_SUM,       /* the total of one run of increments by one node, on top of the value */
     CELL_TAKEN,     /* a reset has taken this much of that run */
     CELL_TOMBSTONE, /* a DEL: hides the older string writes that it had not seen */
+    CELL_GROUP,     /* of a consumer group (group.h); it has no bearing on the key's type */
 };
 
 struct cell_entry {

@@ -5,14 +5,13 @@
 #include "crdt/lattice/edit.h"
 
 enum tag {
-    TAG_KIND = 7, /* the low bits: enum cell_kind, or all of them for an expiry time */
-    TAG_EXPIRY = 7,
+    TAG_KIND = 7,          /* the low bits: enum cell_kind, or none of them in an expiry time */
     TAG_SHOWN = 1 << 3,    /* the payload, or at_ms, is the shown one */
     TAG_SAME_DOT = 1 << 4, /* the run is the entry's dot; an expiry time's dot is the last one before it */
     TAG_REAL = 1 << 5,     /* the amount has a real part */
     TAG_RESULT = 1 << 6,   /* a SUM has a basis and a payload */
     TAG_NO_TIME = 1 << 5,  /* of an expiry time: EXPIRY_NONE */
-    TAG_UNUSED = 1 << 7,
+    TAG_EXPIRY = 1 << 7,
 };
 
 static bool is_counted(unsigned kind)
@@ -22,7 +21,8 @@ static bool is_counted(unsigned kind)
 
 static bool has_payload(unsigned tag)
 {
-    return (tag & TAG_KIND) <= CELL_EDIT || ((tag & TAG_KIND) == CELL_SUM && tag & TAG_RESULT);
+    unsigned kind = tag & TAG_KIND;
+    return kind <= CELL_EDIT || kind == CELL_GROUP || (kind == CELL_SUM && tag & TAG_RESULT);
 }
 
 /* Of an EDIT_UNION that is all of a HyperLogLog, the shown value is the payload without its first byte. */
@@ -151,8 +151,8 @@ void cell_read(struct cell *cell, struct reader *reader, const struct cell_shown
     uint64_t last_dot = 0;
     while (reader_has_more(reader)) {
         unsigned tag = read_byte(reader);
-        reader_require(reader, !(tag & TAG_UNUSED));
-        if ((tag & TAG_KIND) == TAG_EXPIRY)
+        reader_require(reader, !(tag & TAG_EXPIRY) || !(tag & TAG_KIND));
+        if (tag & TAG_EXPIRY)
             cell->expiry = read_expiry(reader, tag, last_dot, shown);
         else
             last_dot = read_entry(cell, reader, tag, shown);
@@ -162,7 +162,7 @@ void cell_read(struct cell *cell, struct reader *reader, const struct cell_shown
 struct expiry expiry_read(struct reader *reader, const struct cell_shown *shown)
 {
     unsigned tag = read_byte(reader);
-    reader_require(reader, tag == 0 || (tag & TAG_KIND) == TAG_EXPIRY);
+    reader_require(reader, tag == 0 || (tag & (TAG_EXPIRY | TAG_KIND)) == TAG_EXPIRY);
     return tag ? read_expiry(reader, tag, 0, shown) : EXPIRY_UNSET;
 }
 

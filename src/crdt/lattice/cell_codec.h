@@ -2,6 +2,7 @@
  * an encoded cell adds the entry.
  *
  *     VALUE, ELEMENT, EDIT   dot | payload
+ *     GROUP                  dot | payload
  *     TOMBSTONE              dot
  *     SUM                    dot | run | amount | [ basis | payload ]
  *     TAKEN                  dot | run | amount | the dot of the SUM that it saw

@@ -16,7 +16,7 @@ uint64_t show_newest_dot(const struct cell *cell)
     bool is_hidden = false;
     for (uint32_t i = cell->count; i-- > 0;) {
         const struct cell_entry *entry = &cell->entries[i];
-        is_hidden |= entry->kind == CELL_TOMBSTONE;
+        is_hidden |= entry->kind == CELL_TOMBSTONE || entry->kind == CELL_GROUP;
         if (entry->kind == CELL_SUM || (entry->kind != CELL_TAKEN && !is_hidden)) return entry->dot;
     }
     return 0;

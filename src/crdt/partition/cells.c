@@ -1,6 +1,6 @@
 /* The cells of an open key, wherever they are stored: reading and writing one, going through all, and
  * choosing the type that shows. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/group.h"
 
 #include "store/mutate/mutate.h"
 
@@ -116,7 +116,7 @@ static void stop_borrowing(struct open_key *k, struct cell *cell)
 static void show_cell(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
 {
     struct buffer *text = &k->crdt->text;
-    if (type == ITEM_STREAM && (name.len == 0 || name.ptr[0] != STREAM_TAG_ENTRY)) {
+    if (type == ITEM_STREAM && name.len == 0) {
         if (!k->entry->item) stream_create(k);
         return;
     }
@@ -162,6 +162,7 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
     k->failed |= cell->failed;
     if (k->failed) return;
     k->has_stream_changed |= type == ITEM_STREAM;
+    if (type == ITEM_STREAM) group_note_change(k, name);
     if (!k->store_leads && shows) show_cell(k, type, name, cell);
     if (k->failed) return;
     if (!shows && key_shows(k, type)) {

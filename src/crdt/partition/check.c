@@ -5,6 +5,7 @@
 #include <math.h>
 
 #include "crdt/lattice/edit.h"
+#include "crdt/lattice/group.h"
 #include "types/hash.h"
 #include "types/stream.h"
 
@@ -36,11 +37,16 @@ static bool is_stream_value(struct slice name, struct slice value)
 static bool is_valid_entry(enum item_type type, struct slice name, const struct cell_entry *entry)
 {
     struct edit edit;
+    struct group_cell_name group;
+    struct group_entry payload;
+    if (type == ITEM_STREAM && group_cell_name_read(name, &group))
+        return entry->kind == CELL_GROUP && group_entry_read(group.tag, entry->value, &payload);
     bool counts = type == ITEM_STRING || type == ITEM_HASH || type == ITEM_ZSET;
     switch (entry->kind) {
     case CELL_ELEMENT: return type == ITEM_LIST && entry->dot == position_dot(name);
     case CELL_EDIT: return type == ITEM_STRING && edit_read(entry->value, &edit);
     case CELL_TOMBSTONE: return type == ITEM_STRING;
+    case CELL_GROUP: return false;
     case CELL_TAKEN: return counts;
     case CELL_SUM: return counts && (type != ITEM_ZSET || entry->value.len == 0 || is_score(entry->value));
     default: break;
@@ -53,9 +59,10 @@ static bool is_valid_entry(enum item_type type, struct slice name, const struct 
 static void check_name(struct reader *reader, enum item_type type, struct slice name)
 {
     static const char no_id[STREAM_ID_BYTES];
+    struct group_cell_name group;
     reader_require(reader, type < ITEM_TYPE_COUNT && (type != ITEM_STRING || name.len == 0));
     if (type == ITEM_LIST) position_check(reader, name);
-    if (type == ITEM_STREAM && name.len > 0)
+    if (type == ITEM_STREAM && name.len > 0 && !group_cell_name_read(name, &group))
         reader_require(reader, name.len == STREAM_ENTRY_NAME && name.ptr[0] == STREAM_TAG_ENTRY &&
                                    memcmp(name.ptr + 1, no_id, sizeof no_id) != 0);
 }

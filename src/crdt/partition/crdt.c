@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #define VECTOR_COUNT  15
-#define SCRATCH_COUNT 8
+#define SCRATCH_COUNT 9
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
 {
@@ -21,7 +21,7 @@ static void free_scratch(struct crdt *crdt, size_t above_bytes)
 {
     struct buffer *const all[SCRATCH_COUNT] = {&crdt->stash.bytes, &crdt->deferred, &crdt->side_name,
                                                &crdt->text,        &crdt->encoded,  &crdt->copy,
-                                               &crdt->change,      &crdt->context};
+                                               &crdt->change,      &crdt->context,  &crdt->changed_cells};
     for (size_t i = 0; i < SCRATCH_COUNT; i++)
         if ((size_t)(all[i]->end - all[i]->begin) > above_bytes) buffer_free(all[i]);
 }

@@ -23,6 +23,7 @@
 #include "crdt/lattice/show.h"
 #include "crdt/partition/crdt.h"
 #include "types/meta.h"
+#include "types/stream.h"
 
 #define SCRATCH_KEPT_BYTES (32U << 10)
 
@@ -78,7 +79,8 @@ struct crdt {
     uint64_t incoming;       /* the dot of the last change that came in */
     uint32_t reserved_alias; /* all vectors have room up to it */
     struct stash stash;
-    struct buffer deferred; /* keys for crdt_commit() */
+    struct buffer deferred;      /* keys for crdt_commit() */
+    struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy, change, context;
 };
 
@@ -114,6 +116,7 @@ struct open_key {
     bool skips_cell;   /* the caller of change_join() stores the cell that the change names */
     bool is_revealing; /* all hidden cells of a type are being shown */
     bool has_stream_changed;
+    bool checks_all_groups;           /* and not only crdt->changed_cells */
     bool is_unchanged;                /* compaction has opened it, and found nothing to do so far */
     enum record_delete_reason reason; /* for what it removes from the store */
     uint8_t own_len;                  /* 0: the own cell is empty, or in the side table */
@@ -350,9 +353,11 @@ void compact_free_due(struct crdt *crdt, const struct entry *entry);
 /* ---- stream.c ---- */
 #define STREAM_HEAD_BYTES 24U /* the last ID, and the number of entries ever added */
 #define STREAM_ENTRY_NAME 17U
+struct slice stream_entry_name(struct stream_id id, uint8_t name[STREAM_ENTRY_NAME]);
+void stream_write_head(struct open_key *k, uint64_t dot, struct buffer *named_cells);
 void capture_stream(struct open_key *k, const struct record *record);
 void capture_stream_head(struct open_key *k);
 void stream_create(struct open_key *k);  /* an empty one, for an absent key */
-void stream_refresh(struct open_key *k); /* its counters, and whether it exists */
+void stream_refresh(struct open_key *k); /* its counters and groups, and whether it exists */
 
 #endif

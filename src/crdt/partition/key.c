@@ -147,6 +147,8 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->note = (struct key_note){0};
     k->has_note = k->failed = k->is_new = k->skips_cell = k->has_stream_changed = k->is_unchanged = false;
     k->is_revealing = false;
+    k->checks_all_groups = false;
+    buffer_clear(&crdt->changed_cells);
     k->store_leads = store_leads;
     k->reason = RECORD_DELETED;
     k->own_len = 0;

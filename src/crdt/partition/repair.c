@@ -182,6 +182,8 @@ static void join_key(struct open_key *k, const struct key_message *theirs, const
     bool had_entries = key_has_entries(k);
     expiry_join(k->crdt->origins, &k->expiry, theirs->expiry);
     change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
+    /* Unlike a change, a state does not name the entries that a group has passed. */
+    k->checks_all_groups = k->has_stream_changed;
     if (k->has_stream_changed) stream_refresh(k);
     bool is_news = had_entries || (theirs->flags & KEY_EMPTIED && !k->note.is_emptied);
     k->note.is_emptied = !key_has_entries(k) && (is_news || k->note.is_emptied);

@@ -3,7 +3,7 @@
  * that is behind, and a list that has run out of positions.
  *
  * It is one change that replaces the key, and one for each element. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/group.h"
 
 #include "store/mutate/mutate.h"
 #include "types/list.h"
@@ -88,7 +88,9 @@ static void rewrite(struct open_key *k)
         return;
     }
     rewrite_elements(k, item_type(entry->item));
-    if (key_shows(k, ITEM_STREAM)) capture_stream_head(k);
+    if (!key_shows(k, ITEM_STREAM)) return;
+    capture_stream_head(k);
+    capture_all_groups(k);
 }
 
 /* After a failure the deferred keys have no usable metadata, and are evicted. */

@@ -1,11 +1,11 @@
 /* Streams. An entry is a cell under its ID. The stream's own cell, its head, has the last ID and the number
  * of entries ever added; of several values the greatest count. Each XADD replaces the head, so a stream
  * outlives a DEL that had not seen it. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/group.h"
 
 #include "store/mutate/mutate_stream.h"
 
-static struct slice entry_name(struct stream_id id, uint8_t name[STREAM_ENTRY_NAME])
+struct slice stream_entry_name(struct stream_id id, uint8_t name[STREAM_ENTRY_NAME])
 {
     name[0] = STREAM_TAG_ENTRY;
     stream_id_put(name + 1, id);
@@ -24,18 +24,16 @@ static void raise_last(struct stream_state *state, struct stream_id id)
     if (stream_id_compare(id, state->last) > 0) state->last = id;
 }
 
-void stream_refresh(struct open_key *k)
+static void refresh_head(struct open_key *k)
 {
     struct stream_entry last;
     struct shown shown;
     struct cell head;
-    k->has_stream_changed = false;
-    if (k->failed || k->store_leads || !key_shows(k, ITEM_STREAM)) return;
     struct stream_state state = {.added = stream_count(&k->entry->value)};
     if (stream_last(&k->entry->value, &last)) state.last = last.id;
     cell_init(&head, k->crdt->origins);
     cells_get(k, ITEM_STREAM, SLICE(""), &head, &shown);
-    bool exists = state.added > 0 || head.count > 0 || k->note.entries[ITEM_STREAM] > 0;
+    bool exists = state.added > 0 || head.count > 0;
     for (uint32_t i = 0; i < head.count; i++) {
         struct reader reader = reader_of(head.entries[i].value);
         raise_last(&state, stream_id_get(read_bytes(&reader, STREAM_ID_BYTES).ptr));
@@ -50,6 +48,17 @@ void stream_refresh(struct open_key *k)
         k->failed |= mutate_stream_set(k->entry, &state) != VALUE_OK;
 }
 
+void stream_refresh(struct open_key *k)
+{
+    if (!k->failed && !k->store_leads) {
+        group_drop_dead(k);
+        if (!k->failed && key_shows(k, ITEM_STREAM)) refresh_head(k);
+        if (!k->failed && key_shows(k, ITEM_STREAM)) group_show_changes(k);
+    }
+    k->has_stream_changed = k->checks_all_groups = false;
+    buffer_clear(&k->crdt->changed_cells);
+}
+
 /* ---- this node's changes ---- */
 
 static void make_head(struct open_key *k, uint64_t dot, uint8_t value[STREAM_HEAD_BYTES], struct cell *head)
@@ -60,6 +69,14 @@ static void make_head(struct open_key *k, uint64_t dot, uint8_t value[STREAM_HEA
     cell_init(head, k->crdt->origins);
     cell_add(head, &(struct cell_entry){
                        .kind = CELL_VALUE, .dot = dot, .value = {(const char *)value, STREAM_HEAD_BYTES}});
+}
+
+void stream_write_head(struct open_key *k, uint64_t dot, struct buffer *named_cells)
+{
+    uint8_t value[STREAM_HEAD_BYTES];
+    struct cell head;
+    make_head(k, dot, value, &head);
+    named_cell_write(ITEM_STREAM, SLICE(""), &head, named_cells);
 }
 
 void capture_stream_head(struct open_key *k)
@@ -79,18 +96,15 @@ void capture_stream_head(struct open_key *k)
 static void add_entry(struct open_key *k, const struct stream_entry *entry)
 {
     uint8_t name[STREAM_ENTRY_NAME];
-    uint8_t value[STREAM_HEAD_BYTES];
     struct buffer *more = &k->crdt->copy;
-    struct cell head;
     struct cell left;
     struct change change = {
         .dot = crdt_next_dot(k->crdt), .scope = CHANGE_CELLS, .type = ITEM_STREAM, .cell = &left};
-    change.name = entry_name(entry->id, name);
+    change.name = stream_entry_name(entry->id, name);
     cell_init(&left, k->crdt->origins);
     cell_add(&left, &(struct cell_entry){.kind = CELL_VALUE, .dot = change.dot, .value = entry->fields});
-    make_head(k, change.dot, value, &head);
     buffer_clear(more);
-    named_cell_write(ITEM_STREAM, SLICE(""), &head, more);
+    stream_write_head(k, change.dot, more);
     k->failed |= more->failed;
     change.more = buffer_contents(more);
     capture_begin(k, &change);
@@ -105,7 +119,7 @@ static void remove_entry(struct open_key *k, struct stream_id id)
     struct change change = {.dot = crdt_next_dot(k->crdt),
                             .scope = CHANGE_CELLS,
                             .type = ITEM_STREAM,
-                            .name = entry_name(id, name),
+                            .name = stream_entry_name(id, name),
                             .cell = &left};
     capture_change(k, &change, NULL);
 }
@@ -119,6 +133,6 @@ void capture_stream(struct open_key *k, const struct record *record)
     case RECORD_STREAM_APPEND: add_entry(k, &entry); break;
     case RECORD_STREAM_REMOVE: remove_entry(k, entry.id); break;
     case RECORD_STREAM_SET: capture_stream_head(k); break;
-    default: CHECK(!"a record of a stream that replicates");
+    default: capture_group(k, record);
     }
 }

@@ -1,5 +1,5 @@
 /* Checks the invariants of internal.h, for tests and the simulator. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/group.h"
 
 #include <stdio.h>
 
@@ -87,6 +87,7 @@ static void verify_key(void *context, uint8_t db, struct slice name)
     if (!k->entry->item) return;
     require(v, shown && v->shown_cells == entry_count(k->entry), "an element has no cell that shows");
     require(v, item_deadline(k->entry->item) == k->expiry.at_ms, "the key has not its expiry time");
+    require(v, !key_shows(k, ITEM_STREAM) || group_verify(k), "a group is not what its cells show");
 }
 
 bool crdt_verify(struct crdt *crdt, char *complaint, size_t size)
