@@ -86,6 +86,8 @@ static void join_held(const struct joining *joining, enum item_type type, struct
                       struct cell *mine, const struct cell *theirs, enum cell_scope scope)
 {
     bool has_changed = cell_join(mine, joining->known, theirs, joining->their_seen, scope);
+    /* XACK of a late entry names a cell that was empty before, too. */
+    has_changed |= type == ITEM_STREAM && scope == CELL_SCOPE_ALL;
     if (has_changed || joining->k->store_leads) cells_put(joining->k, type, name, mine);
 }
 
