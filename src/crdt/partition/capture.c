@@ -115,6 +115,7 @@ static void flushes(void *context, struct partition *partition, uint8_t db)
 {
     struct crdt *crdt = ((struct crdt_node *)context)->partitions[partition->id];
     if (crdt->is_applying) return;
+    crdt_commit(crdt); /* so that no key is stale */
     rewrite_drop_failed(crdt);
     flush_capture(crdt, db);
 }
@@ -184,6 +185,9 @@ void capture_change(struct open_key *k, struct change *change, struct cell *mine
         change->more = buffer_contents(&leaving.cells);
         k->failed |= leaving.cells.failed;
     }
+    /* A stale key's expiry time may have changed without a dot, and one dot must not name two times. */
+    if (!change->expiry.dot && is_whole && k->note.is_stale)
+        change->expiry = (struct expiry){dot_time(change->dot), change->dot, k->expiry.at_ms};
     if (is_whole) k->note.is_behind = k->note.is_stale = false;
     if (!change->expiry.dot) change->expiry = k->expiry;
     change->db = k->key.db;
@@ -266,6 +270,7 @@ static void capture_store(struct open_key *k)
     struct entry *entry = k->entry;
     capture_spill(k);
     key_detach(k);
+    k->note.is_stale = true;
     capture_removal(k, false);
     k->entry = entry;
     k->note.is_emptied = false;

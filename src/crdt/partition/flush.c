@@ -43,7 +43,7 @@ static void survey_key(struct survey *survey, struct slice key, bool is_from_sid
     if (is_from_side && k.entry->item) return;
     survey->has_sums = false;
     survey->leaves_something = k.has_note || !vector_covers(&survey->crdt->stability.stable, k.expiry.dot);
-    if (!k.note.is_stale) cells_each(&k, CELLS_ALL, survey_cell, survey);
+    cells_each(&k, CELLS_ALL, survey_cell, survey);
     if (survey->leaves_something || survey->lists_all) {
         write_byte(&survey->keys, survey->has_sums);
         write_string(&survey->keys, key);
@@ -83,9 +83,6 @@ static void remove_from_each(struct survey *survey, uint64_t dot, bool is_own)
         struct open_key k;
         read_byte(&reader);
         key_open(&k, crdt, survey->db, read_string(&reader));
-        if (k.note.is_stale && k.entry->item) mutate_key_delete(k.entry, RECORD_DELETED);
-        if (k.note.is_stale) k.own_len = 0;
-        k.note.is_stale = false;
         k.note.is_behind &= !is_own;
         if (is_own)
             change_join(&k, &crdt->seen, &change, survey->their_seen, NULL);
