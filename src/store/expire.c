@@ -4,8 +4,6 @@
 
 #include "store/mutate/mutate_hash.h"
 
-#define OUTLIVES_MS 100 /* when to look again at one that has to stay hidden */
-
 static bool match_handle(void *context, slab_handle handle, const void *wanted)
 {
     (void)context;

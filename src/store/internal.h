@@ -73,6 +73,7 @@ static inline void entry_removes(const struct entry *entry, struct slice element
     const struct store_peers *peers = entry->partition->env->peers;
     if (UNLIKELY(peers != NULL) && peers->removes) peers->removes(peers->context, entry, element);
 }
+#define OUTLIVES_MS 100 /* when to look again at an expired key or field that has to stay hidden */
 /* partition.c: a new item takes the place of one that is hidden. */
 void partition_bury(const struct entry *entry);
 
