@@ -162,7 +162,7 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
     k->failed |= cell->failed;
     if (k->failed) return;
     k->has_stream_changed |= type == ITEM_STREAM;
-    if (type == ITEM_STREAM) group_note_change(k, name);
+    if (type == ITEM_STREAM) group_note_change(k, name, cell);
     if (!k->store_leads && shows) show_cell(k, type, name, cell);
     if (k->failed) return;
     if (!shows && key_shows(k, type)) {

@@ -50,17 +50,43 @@ struct mark group_entry_added(struct open_key *k, struct stream_id id)
 
 /* ---- what a join has changed ---- */
 
-void group_note_change(struct open_key *k, struct slice name)
+struct pending_search {
+    struct buffer *names;
+    struct slice group;
+};
+
+static void note_if_pending(void *context, const struct named_cell *cell, unsigned status)
 {
+    const struct pending_search *search = context;
+    struct group_cell_name name;
+    if (cell->type == ITEM_STREAM && group_cell_name_read(cell->name, &name) && name.tag == GROUP_PENDING &&
+        slice_equal(name.group, search->group))
+        write_string(search->names, cell->name);
+}
+
+/* Concurrent progress, old or new, bears on every pending entry of its group. */
+static void note_progress(struct open_key *k, struct slice name, struct slice group, const struct cell *next)
+{
+    struct cell old;
+    cell_init(&old, k->crdt->origins);
+    cells_get_hidden(k, ITEM_STREAM, name, &old);
+    if (old.count > 1 || next->count > 1 || old.failed)
+        side_each_cell(k->crdt, &k->key, note_if_pending,
+                       &(struct pending_search){&k->crdt->changed_cells, group});
+    cell_free(&old);
+}
+
+void group_note_change(struct open_key *k, struct slice name, const struct cell *cell)
+{
+    struct group_cell_name parts;
     if (k->store_leads || k->checks_all_groups) return;
-    bool is_entry = name.len == 0 || name.ptr[0] == STREAM_TAG_ENTRY;
-    if (is_entry ? !k->entry->item : name.ptr[0] == GROUP_CREATIONS) {
-        k->checks_all_groups = true;
-    } else if (!is_entry ||
-               (name.len && key_shows(k, ITEM_STREAM) && stream_group_count(&k->entry->value) > 0)) {
-        write_string(&k->crdt->changed_cells, name);
-        k->checks_all_groups = k->crdt->changed_cells.failed;
-    }
+    bool is_of_group = group_cell_name_read(name, &parts);
+    k->checks_all_groups = is_of_group ? parts.tag == GROUP_CREATIONS : !k->entry->item;
+    bool has_groups = key_shows(k, ITEM_STREAM) && stream_group_count(&k->entry->value) > 0;
+    if (k->checks_all_groups || (!is_of_group && (name.len == 0 || !has_groups))) return;
+    write_string(&k->crdt->changed_cells, name);
+    if (is_of_group && parts.tag == GROUP_PROGRESS) note_progress(k, name, parts.group, cell);
+    k->checks_all_groups = k->crdt->changed_cells.failed;
 }
 
 static bool drop_dead_entries(void *context, enum item_type type, struct slice name, struct cell *cell)

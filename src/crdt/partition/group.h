@@ -25,8 +25,8 @@ void group_get_cell(struct open_group *g, enum group_tag tag, struct slice rest,
 /* The dot of the stream's entry with this ID; no dot if there is none. */
 struct mark group_entry_added(struct open_key *k, struct stream_id id);
 
-/* A cell of the stream has been joined: the next stream_refresh() looks at it. */
-void group_note_change(struct open_key *k, struct slice name);
+/* A cell of the stream is about to be stored: the next stream_refresh() looks at it. */
+void group_note_change(struct open_key *k, struct slice name, const struct cell *cell);
 /* Removes the entries whose creations are gone, from the cells that were noted. No client can tell. */
 void group_drop_dead(struct open_key *k);
 

@@ -178,10 +178,7 @@ static void show_cell(struct open_key *k, const struct group_cell_name *name, bo
     begin(&s, k, name->group, differs);
     if (s.group && name->tag == GROUP_PENDING) show_pending(&s, stream_id_get(name->rest.ptr));
     if (s.group && name->tag == GROUP_CONSUMER) show_consumer(&s, name->rest);
-    if (s.group && name->tag == GROUP_PROGRESS) {
-        show_progress(&s, s.group->last_id);
-        if (group_is_contested(&s.g.cells)) show_held_pending(&s);
-    }
+    if (s.group && name->tag == GROUP_PROGRESS) show_progress(&s, s.group->last_id);
     group_close(&s.g);
 }
 
