@@ -41,8 +41,8 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
                          const struct slab_memory *memory);
 void crdt_destroy(struct crdt *crdt);
 uint64_t crdt_side_bytes(const struct crdt *crdt);
-/* 0 when compaction has nothing left to do, but for keys whose state does not fit their metadata: a counter or
- * a stream that several nodes write. */
+/* 0 when compaction has nothing left to do, but for keys whose state does not fit their metadata: a counter
+ * or a stream that several nodes write. */
 uint64_t crdt_side_records(const struct crdt *crdt);
 
 /* ---- commands on this node ---- */
