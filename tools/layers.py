@@ -26,6 +26,7 @@ ROWS = (
     'persist/shard',
     'replication/replica',
     'replication/primary',
+    'cluster/membership',
     'cluster cluster/rejoin',
     'cluster/shard',
     'doctor',

@@ -1,0 +1,63 @@
+/* The member table: one entry for each node ID, gossiped to peers and saved on disk in the same encoding.
+ *
+ * Entries are totally ordered, by version first, and a join keeps the greater one. So tables may arrive in
+ * any order and any number of times. Versions are logical: no clock is involved.
+ *
+ *     table   format u8 | cluster ID u64 | entries, by ascending node ID | CRC32C u32 of all that
+ *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host
+ *
+ * Numbers without a width are varints. Pure. Tests: test/unit/membership_table_test.c. */
+#ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
+#define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
+
+#include "base/slice.h"
+#include "crdt/lattice/dot.h"
+
+#define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
+#define MEMBER_TABLE_BYTES_MAX  (16 + ORIGIN_NODES * (40 + MEMBER_ADDRESS_HOST_MAX))
+
+struct member_address {
+    uint16_t port, client_port; /* `port` is for links */
+    char host[MEMBER_ADDRESS_HOST_MAX];
+};
+
+enum member_flag {
+    MEMBER_IS_SERVING = 1,
+    MEMBER_HAS_AUTOMATIC_ID = 2,
+    MEMBER_IS_FORGOTTEN = 4,
+};
+
+struct member_entry {
+    uint64_t version;  /* 0: there is no entry */
+    uint64_t origin;   /* the process that wrote it */
+    uint64_t replaces; /* the other origin whose entry that process overwrote last, or 0 */
+    uint8_t flags;
+    struct member_address address; /* the host is empty until the node knows it */
+};
+
+/* All zeros is an empty table. */
+struct member_table {
+    uint64_t cluster_id; /* for CLUSTER MYID and CLUSTER NODES; the lowest wins. 0: none yet */
+    struct member_entry entries[ORIGIN_NODES];
+};
+
+enum member_join { MEMBER_TABLE_INVALID, MEMBER_TABLE_UNCHANGED, MEMBER_TABLE_CHANGED };
+
+static inline unsigned origin_node(uint64_t origin)
+{
+    return origin % ORIGIN_NODES;
+}
+
+/* It ends within its array, and can stand in an INFO line. It may be empty. */
+bool member_host_is_valid(const char host[MEMBER_ADDRESS_HOST_MAX]);
+int member_entry_compare(const struct member_entry *a, const struct member_entry *b);
+
+size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX]);
+/* Joins an encoded table. If any part of it is invalid, nothing changes. */
+enum member_join member_table_join(struct member_table *table, struct slice encoded);
+/* A bit for each node that has an entry and is not forgotten. */
+uint64_t member_table_nodes(const struct member_table *table);
+/* An ID that was never used, or else a forgotten one. 0: all are taken. */
+unsigned member_table_free_id(const struct member_table *table, uint64_t random);
+
+#endif

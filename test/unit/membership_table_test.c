@@ -1,0 +1,174 @@
+/* The member table: its join is a semilattice, its encoding is fixed, and invalid input changes nothing. */
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "base/check.h"
+#include "base/crc.h"
+#include "base/prng.h"
+#include "cluster/membership/table.h"
+
+static uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+
+/* Few values for each field, so that entries often differ in the last one only. */
+static struct member_table draw_table(struct prng *prng)
+{
+    struct member_table table = {.cluster_id = prng_below(prng, 3)};
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        struct member_entry *entry = &table.entries[node];
+        entry->version = prng_below(prng, 3);
+        if (!entry->version) continue;
+        entry->origin = prng_below(prng, 2) * ORIGIN_NODES + node;
+        entry->replaces = prng_below(prng, 2);
+        entry->flags = prng_below(prng, 2) ? MEMBER_IS_FORGOTTEN : MEMBER_IS_SERVING;
+        entry->address.port = (uint16_t)prng_below(prng, 2);
+        entry->address.client_port = (uint16_t)prng_below(prng, 2);
+        memset(entry->address.host, 'h', prng_below(prng, 2));
+    }
+    return table;
+}
+
+static enum member_join join_bytes(struct member_table *table, size_t len)
+{
+    return member_table_join(table, (struct slice){(const char *)bytes, len});
+}
+
+static bool are_equal(const struct member_table *a, const struct member_table *b)
+{
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) {
+        const struct member_entry *x = &a->entries[node], *y = &b->entries[node];
+        if (x->version != y->version || x->origin != y->origin || x->replaces != y->replaces ||
+            x->flags != y->flags || memcmp(&x->address, &y->address, sizeof x->address))
+            return false;
+    }
+    return a->cluster_id == b->cluster_id;
+}
+
+static struct member_table join(const struct member_table *a, const struct member_table *b)
+{
+    struct member_table both = *a;
+    enum member_join result = join_bytes(&both, member_table_encode(b, bytes));
+    assert_int_equal(result, are_equal(a, &both) ? MEMBER_TABLE_UNCHANGED : MEMBER_TABLE_CHANGED);
+    return both;
+}
+
+static void join_obeys_the_lattice_laws(void **state)
+{
+    static const struct member_table empty;
+    struct prng prng;
+    prng_seed(&prng, 1);
+    for (int i = 0; i < 500; i++) {
+        struct member_table a = draw_table(&prng), b = draw_table(&prng), c = draw_table(&prng);
+        struct member_table ab = join(&a, &b), ba = join(&b, &a), bc = join(&b, &c);
+        struct member_table ab_c = join(&ab, &c), a_bc = join(&a, &bc), aa = join(&a, &a),
+                            copy = join(&empty, &a);
+        assert_true(are_equal(&ab, &ba));
+        assert_true(are_equal(&ab_c, &a_bc));
+        assert_true(are_equal(&aa, &a));
+        assert_true(are_equal(&copy, &a));
+        for (unsigned node = 1; node < ORIGIN_NODES; node++)
+            assert_true(ab.entries[node].version >= a.entries[node].version);
+    }
+}
+
+/* The encoding of one entry, without its checksum. */
+static const char sample[] = "\x01"               /* format */
+                             "\x09\0\0\0\0\0\0\0" /* cluster ID */
+                             "\x42\0\0\0\0\0\0\0" /* 9: origin, of node 2 */
+                             "\x82\0\0\0\0\0\0\0" /* 17: replaces */
+                             "\x05\x01"           /* 25: version, flags */
+                             "\xfb\x7f\xeb\x31"   /* 27: ports */
+                             "\x03::1";           /* 31: host */
+#define SAMPLE_LEN (sizeof sample - 1)
+
+static size_t seal(size_t len)
+{
+    uint32_t checksum = crc32c(0, bytes, len);
+    memcpy(bytes + len, &checksum, sizeof checksum);
+    return len + sizeof checksum;
+}
+
+static void the_encoding_is_fixed(void **state)
+{
+    struct member_table expected = {.cluster_id = 9}, table = {0};
+    expected.entries[2] = (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}};
+    assert_int_equal(member_table_encode(&expected, bytes), SAMPLE_LEN + 4);
+    assert_memory_equal(bytes, sample, SAMPLE_LEN);
+    assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
+    assert_true(are_equal(&table, &expected));
+}
+
+static void assert_refused(size_t len)
+{
+    struct member_table table = {0}, empty = {0};
+    assert_int_equal(join_bytes(&table, len), MEMBER_TABLE_INVALID);
+    assert_true(are_equal(&table, &empty));
+}
+
+static void invalid_tables_change_nothing(void **state)
+{
+    static const struct {
+        size_t at;
+        uint8_t value;
+    } faults[] = {{0, 2},  {9, 0x40},  {25, 0},   {26, 8}, {28, 0xff},
+                  {31, 4}, {32, '\n'}, {32, ','}, {33, 0}, {34, 200}};
+    for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
+        memcpy(bytes, sample, SAMPLE_LEN);
+        bytes[faults[i].at] = faults[i].value;
+        assert_refused(seal(SAMPLE_LEN));
+    }
+    for (size_t at = 0; at < SAMPLE_LEN + 4; at++) {
+        memcpy(bytes, sample, SAMPLE_LEN);
+        size_t len = seal(SAMPLE_LEN);
+        assert_refused(at);
+        bytes[at] ^= 0x10;
+        assert_refused(len);
+        memcpy(bytes, sample, SAMPLE_LEN);
+        if (at != 9 && at < SAMPLE_LEN) assert_refused(seal(at)); /* 9 bytes are a table without entries */
+    }
+    memcpy(bytes + SAMPLE_LEN, sample + 9, SAMPLE_LEN - 9); /* the same node twice */
+    assert_refused(seal(2 * SAMPLE_LEN - 9));
+    bytes[31] = 0x80; /* a host of 256 bytes */
+    bytes[32] = 2;
+    memset(bytes + 33, 'h', 256);
+    assert_refused(seal(33 + 256));
+}
+
+static void the_largest_table_fits(void **state)
+{
+    struct member_table table = {.cluster_id = UINT64_MAX}, empty = {0};
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        table.entries[node] = (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}};
+        memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
+    }
+    assert_true(member_table_encode(&table, bytes) <= MEMBER_TABLE_BYTES_MAX);
+    struct member_table copy = join(&empty, &table);
+    assert_true(are_equal(&copy, &table));
+}
+
+static void unused_ids_are_chosen_before_forgotten_ones(void **state)
+{
+    struct member_table table = {0};
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) table.entries[node].version = 1;
+    assert_int_equal(member_table_free_id(&table, 5), 0);
+    table.entries[7].flags = MEMBER_IS_FORGOTTEN;
+    assert_int_equal(member_table_free_id(&table, 5), 7);
+    table.entries[63].version = 0;
+    for (uint64_t random = 0; random < 200; random++)
+        assert_int_equal(member_table_free_id(&table, random), 63);
+    assert_true(member_table_nodes(&table) == (UINT64_MAX >> 1 & ~UINT64_C(0x81)));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(join_obeys_the_lattice_laws),
+        cmocka_unit_test(the_encoding_is_fixed),
+        cmocka_unit_test(invalid_tables_change_nothing),
+        cmocka_unit_test(the_largest_table_fits),
+        cmocka_unit_test(unused_ids_are_chosen_before_forgotten_ones),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
