@@ -1,0 +1,313 @@
+/* The step function, the node's start, its own member entry, and the masks for compaction. */
+#include "cluster/membership/internal.h"
+
+#include <stdlib.h>
+
+/* FORGET also beats the last versions that a node wrote, which may still be on their way. */
+#define FORGET_LEAD 1024
+/* Of three processes with one ID, one may never be named by the others. It notices that it keeps losing. */
+#define LOST_CLAIMS_MAX 5
+
+struct membership *membership_create(const struct membership_options *options)
+{
+    CHECK(origin_node(options->origin) && options->cluster_id && options->seed_count <= MEMBERSHIP_SEEDS_MAX);
+    struct membership *m = calloc(1, sizeof *m);
+    if (!m) return NULL;
+    m->options = *options;
+    m->options.seeds = NULL;
+    m->status.origin = options->origin;
+    m->status.members = UINT64_MAX;
+    m->now_ms = RELAY_IDLE_MS; /* the longest time-out, so that a time of 0 is long ago */
+    for (unsigned i = 0; i < options->seed_count; i++)
+        m->targets[FIRST_SEED + i] = (struct target){.address = options->seeds[i], .is_used = true};
+    return m;
+}
+
+void membership_destroy(struct membership *m)
+{
+    free(m);
+}
+
+const struct membership_status *membership_status(const struct membership *m)
+{
+    return &m->status;
+}
+
+/* ---- the start ---- */
+
+static void enter(struct membership *m, enum membership_state state)
+{
+    if (state == m->status.state) return;
+    CHECK(m->status.state != MEMBERSHIP_SERVING && state != MEMBERSHIP_LOADING);
+    m->status.state = state;
+    m->generation++;
+    if (state != MEMBERSHIP_SERVING) return;
+    if (!m->status.table.cluster_id) m->status.table.cluster_id = m->options.cluster_id;
+    emit(m, DO_SERVE, NULL);
+}
+
+static void load(struct membership *m, const struct membership_event *event)
+{
+    if (m->status.state != MEMBERSHIP_LOADING && m->status.state != MEMBERSHIP_WAITING) return;
+    if (event->table.len && member_table_join(&m->status.table, event->table) == MEMBER_TABLE_INVALID)
+        report(m, CAUSE_BAD_SAVED_TABLE, 0, NULL);
+    for (unsigned i = 0; i < m->options.seed_count; i++) m->targets[FIRST_SEED + i].reached_ms = m->now_ms;
+    m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
+    enter(m, event->waits_for_data ? MEMBERSHIP_WAITING : MEMBERSHIP_SEEKING);
+}
+
+static void advance_start(struct membership *m)
+{
+    if (m->status.state != MEMBERSHIP_SEEKING && m->status.state != MEMBERSHIP_JOINING) return;
+    bool is_late = m->now_ms >= m->start_ends_ms;
+    bool is_ready = !m->repair.link && (is_late || links_reach_all(m));
+    for (const struct link *link = m->links; link < m->links + m->link_end; link++)
+        if (link->phase == LINK_OPEN)
+            is_ready &= link->sync == SYNC_DONE || (link->sync == SYNC_FAILED && is_late);
+    enter(m, is_ready ? MEMBERSHIP_SERVING : m->status.linked ? MEMBERSHIP_JOINING : MEMBERSHIP_SEEKING);
+}
+
+/* ---- the member table ---- */
+
+/* An automatic ID yields to a configured one, and else to the higher origin. Neither fact ever changes, so
+ * the two cannot both yield and leave an entry without an owner. */
+static bool yields_to(const struct membership *m, const struct member_entry *rival)
+{
+    return m->options.has_automatic_id &&
+           (!(rival->flags & MEMBER_HAS_AUTOMATIC_ID) || m->status.origin < rival->origin);
+}
+
+static void hear_gossip(struct membership *m, struct link *link, const struct membership_event *event)
+{
+    bool has_state = event->state > MEMBERSHIP_LOADING && event->state <= MEMBERSHIP_SERVING;
+    enum member_join result =
+        has_state ? member_table_join(&m->status.table, event->table) : MEMBER_TABLE_INVALID;
+    if (result == MEMBER_TABLE_INVALID) {
+        links_close(m, link, CAUSE_MALFORMED);
+        return;
+    }
+    m->generation += result == MEMBER_TABLE_CHANGED;
+    link->peer_state = event->state;
+}
+
+/* Two processes with one ID overwrite each other's entry for as long as both live, so that is paced. */
+static void claim_entry(struct membership *m)
+{
+    struct member_entry *known = &m->status.table.entries[own_node(m)];
+    struct member_entry own = {known->version, m->status.origin, known->replaces, 0, m->announced};
+    if (!own.address.host[0]) memcpy(own.address.host, m->observed_host, sizeof own.address.host);
+    if (m->status.state == MEMBERSHIP_SERVING) own.flags |= MEMBER_IS_SERVING;
+    if (m->options.has_automatic_id) own.flags |= MEMBER_HAS_AUTOMATIC_ID;
+    if (!member_entry_compare(&own, known)) return;
+    bool has_rival = false;
+    if (known->version && known->origin != own.origin) {
+        if (m->now_ms < m->claim_after_ms) return;
+        m->lost_claims = has_passed(m, m->claim_after_ms, SILENCE_MS) ? 0 : m->lost_claims + 1;
+        m->claim_after_ms = m->now_ms + HEARTBEAT_MS;
+        has_rival = known->replaces == own.origin || m->lost_claims >= LOST_CLAIMS_MAX;
+        own.replaces = known->origin;
+    }
+    if (has_rival && !(known->flags & MEMBER_IS_FORGOTTEN)) {
+        unsigned id =
+            yields_to(m, known) ? member_table_free_id(&m->status.table, own.origin / ORIGIN_NODES) : 0;
+        report(m, CAUSE_DUPLICATE_ID, own_node(m), NULL);
+        if (id) { /* The rival's entry stays: it may be the only address to dial afterwards. */
+            emit(m, DO_RENUMBER, NULL)->node = id;
+            return;
+        }
+    }
+    own.version += own.version < INT64_MAX;
+    *known = own;
+    m->generation++;
+}
+
+static void forget(struct membership *m, unsigned node)
+{
+    if (node >= ORIGIN_NODES || node == own_node(m)) return;
+    struct member_entry *entry = &m->status.table.entries[node];
+    if (!entry->version || entry->flags & MEMBER_IS_FORGOTTEN) return;
+    entry->flags |= MEMBER_IS_FORGOTTEN;
+    if (entry->version < INT64_MAX - FORGET_LEAD) entry->version += FORGET_LEAD;
+    m->generation++;
+}
+
+/* Peers know a link by the origin that greeted them, so all links begin again. */
+static void renumber(struct membership *m, uint64_t origin)
+{
+    CHECK(origin_node(origin) && origin != m->status.origin);
+    for (struct link *link = m->links; link < m->links + m->link_end; link++)
+        if (link->phase != LINK_FREE) links_close(m, link, CAUSE_RENUMBERED);
+    m->status.origin = origin;
+    m->claim_after_ms = 0;
+    m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
+}
+
+/* ---- compaction and health ---- */
+
+/* A cluster of one: all other members have been forgotten, or it has never had any, nor another seed. */
+static bool is_alone(const struct membership *m, uint64_t nodes)
+{
+    if (m->status.state != MEMBERSHIP_SERVING || m->status.linked || nodes & ~node_bit(own_node(m)))
+        return false;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (m->status.table.entries[node].flags & MEMBER_IS_FORGOTTEN) return true;
+    for (unsigned i = 0; i < m->options.seed_count; i++)
+        if (m->targets[FIRST_SEED + i].origin != m->status.origin) return false;
+    return true;
+}
+
+/* Before the first repair any node ID may be a member that this node has not heard of, so nothing is stable.
+ * The bound on memory holds even then: those IDs are silent like any other. */
+static void update_status(struct membership *m)
+{
+    struct membership_status *status = &m->status;
+    uint64_t nodes = member_table_nodes(&status->table), self = node_bit(own_node(m)), silent = 0;
+    bool alone = is_alone(m, nodes);
+    uint64_t members = m->has_repaired || alone ? nodes | status->linked | self : UINT64_MAX;
+    for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
+        if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;
+    if (members != status->members || silent != status->silent) emit(m, DO_SET_MEMBERS, NULL);
+    if (silent & ~status->silent) m->report_after_ms = 0;
+    status->members = members;
+    status->silent = silent;
+
+    if (status->state != MEMBERSHIP_SERVING)
+        status->health = MEMBERSHIP_STARTING;
+    else if (!status->linked && !alone)
+        status->health = MEMBERSHIP_CUT_OFF;
+    else
+        status->health = m->now_ms < m->behind_until_ms ? MEMBERSHIP_FAR_BEHIND : MEMBERSHIP_HEALTHY;
+
+    if (m->now_ms < m->report_after_ms) return;
+    m->report_after_ms = m->now_ms + HEARTBEAT_MS;
+    if (silent && !(silent & nodes)) report(m, CAUSE_SILENT_MEMBER, 0, NULL);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (silent & nodes & node_bit(node)) report(m, CAUSE_SILENT_MEMBER, node, NULL);
+    if (status->state == MEMBERSHIP_WAITING && !m->repair.link && m->now_ms >= m->start_ends_ms)
+        report(m, CAUSE_WAITS_FOR_DATA, 0, NULL);
+}
+
+/* ---- the step ---- */
+
+static void handle_open_link(struct membership *m, struct link *link, const struct membership_event *event)
+{
+    bool is_repairing = m->repair.link == link;
+    switch (event->kind) {
+    case ON_HEARD: link->heard_ms = m->now_ms; break;
+    case ON_GOSSIP:
+        link->heard_ms = m->now_ms;
+        hear_gossip(m, link, event);
+        break;
+    case ON_LACKS:
+        if (event->lag_ms > FAR_BEHIND_MS) m->behind_until_ms = m->now_ms + LAG_VALID_MS;
+        routes_lack(m, link, event->origin, event->position);
+        break;
+    case ON_CANNOT_RESUME: routes_cannot_resume(m, link, event->origin); break;
+    case ON_REPAIR_PROGRESS:
+        if (is_repairing) m->repair.progress_ms = m->now_ms;
+        break;
+    case ON_REPAIR_DONE:
+        if (is_repairing && m->repair.is_from_serving) enter(m, MEMBERSHIP_SERVING);
+        if (is_repairing) routes_finish_repair(m);
+        break;
+    case ON_REPAIR_FAILED:
+        if (is_repairing) routes_fail_repair(m);
+        break;
+    default: links_close(m, link, CAUSE_MALFORMED); /* a second greeting */
+    }
+}
+
+static void handle_link(struct membership *m, const struct membership_event *event)
+{
+    struct link *link = links_find(m, event->link);
+    if (!link) return;
+    if (event->kind == ON_CLOSED) {
+        links_close(m, link, event->cause);
+    } else if (link->phase == LINK_OPEN) {
+        handle_open_link(m, link, event);
+    } else if (event->kind == ON_HELLO) {
+        links_greet(m, link, &event->hello);
+        bool shows_host =
+            link->phase == LINK_OPEN && event->address && member_host_is_valid(event->address->host);
+        if (shows_host && !m->observed_host[0])
+            memcpy(m->observed_host, event->address->host, sizeof m->observed_host);
+    }
+}
+
+static void handle(struct membership *m, const struct membership_event *event)
+{
+    switch (event->kind) {
+    case ON_TICK: break;
+    case ON_ANNOUNCE:
+        if (member_host_is_valid(event->address->host))
+            m->announced = *event->address;
+        else
+            report(m, CAUSE_BAD_HOST, 0, NULL);
+        break;
+    case ON_MEET:
+        if (member_host_is_valid(event->address->host) && event->address->host[0] && event->address->port)
+            links_meet(m, event->address);
+        else
+            report(m, CAUSE_BAD_HOST, 0, NULL);
+        break;
+    case ON_LOADED: load(m, event); break;
+    case ON_FORGET: forget(m, event->node); break;
+    case ON_RENUMBERED: renumber(m, event->origin); break;
+    case ON_ACCEPTED: links_accept(m); break;
+    case ON_CONFIRMED:
+        CHECK(event->node < ORIGIN_NODES);
+        m->confirmed_ms[event->node] = m->now_ms;
+        break;
+    case ON_SIDE_BYTES: /* It waits for all again at half the size, so that the masks do not flap. */
+        m->is_over_backlog = event->bytes > m->options.backlog_bytes / (m->is_over_backlog ? 2 : 1);
+        break;
+    default: handle_link(m, event);
+    }
+}
+
+static void check_invariants(struct membership *m)
+{
+    const struct membership_status *status = &m->status;
+    uint64_t linked = 0;
+    for (const struct link *link = m->links; link < m->links + m->link_end; link++) {
+        CHECK(link->phase == LINK_FREE || status->state != MEMBERSHIP_LOADING);
+        CHECK(link->phase != LINK_GREETING || !link->target || m->targets[link->target].is_dialling);
+        if (link->phase != LINK_OPEN) continue;
+        CHECK(link->origin != status->origin && links_find_open(m, link->origin) == link);
+        CHECK(membership_route(m, link->origin) == link->id);
+        linked |= node_bit(origin_node(link->origin));
+    }
+    for (const struct route *route = m->routes; route < m->routes + m->route_count; route++) {
+        CHECK(route->link->phase == LINK_OPEN && route->origin != status->origin);
+        CHECK(membership_route(m, route->origin) == route->link->id);
+    }
+    CHECK(linked == status->linked);
+    CHECK(status->state != MEMBERSHIP_SEEKING || !linked);
+    CHECK(status->state != MEMBERSHIP_JOINING || linked);
+    CHECK(status->state != MEMBERSHIP_SERVING || status->table.cluster_id);
+    CHECK(!m->repair.link || m->repair.link->phase == LINK_OPEN);
+    CHECK(!(status->silent & ~status->members) && !(status->silent & node_bit(own_node(m))));
+    CHECK(!status->silent || m->is_over_backlog);
+}
+
+struct membership_effects membership_step(struct membership *m, const struct membership_event *event)
+{
+    int64_t elapsed_ms = event->now_ms - m->caller_ms;
+    if (elapsed_ms > 0) m->now_ms += elapsed_ms < STEP_MAX_MS ? elapsed_ms : STEP_MAX_MS;
+    m->caller_ms = event->now_ms;
+    m->effect_count = 0;
+    handle(m, event);
+    if (m->status.state != MEMBERSHIP_LOADING) {
+        links_expire(m);
+        advance_start(m);
+        routes_advance(m);
+        claim_entry(m);
+        links_dial(m);
+        links_gossip(m);
+        update_status(m);
+        if (m->saved != m->generation) emit(m, DO_SAVE, NULL);
+        m->saved = m->generation;
+    }
+    check_invariants(m);
+    return (struct membership_effects){m->effects, m->effect_count};
+}

@@ -1,0 +1,200 @@
+/* Membership: whom this node links with, from whom it takes changes and repairs, when it begins to serve, and
+ * for whom compaction waits. membership_step(event) returns effects. It does no I/O, reads no clock and does
+ * not allocate. A wrong decision here costs time or memory; the data converges regardless.
+ *
+ * The node:
+ *
+ *                               a link opens
+ *     LOADING ──────▶ SEEKING ◀──────────────▶ JOINING
+ *        │             ▲   │   the last closes    │ repaired from a serving peer; or from all linked
+ *        │ empty, with │   │ the start wait       │ peers, if none is missing or the start wait is over
+ *        │ an archive  │   │ is over              ▼
+ *        ▼    restored │   └─────────────────▶ SERVING
+ *     WAITING ─────────┘                          ▲
+ *        └────────────────────────────────────────┘ repaired from a serving peer
+ *
+ *     LOADING   has no links.
+ *     WAITING   never serves for lack of peers: its archive says that another member has the data.
+ *     SEEKING   has no open link, JOINING has one. With no other seed or member there is nobody to wait for.
+ *     SERVING   is final.
+ *
+ * A link carries both directions, whichever side dialled it. Link IDs are never reused.
+ *
+ *     FREE ── DIAL, ADMIT ──▶ GREETING ── HELLO ──▶ OPEN ── CLOSED, silence, a better link ──▶ FREE
+ *                                └── CLOSED, a refusal, a time-out ──▶ FREE
+ *
+ * A route says from which link the changes of one origin come. It is the link to that origin while one is
+ * open. Otherwise it is a peer that has shown to have more of them, so one rule covers a broken link, a chain
+ * of relays, and an origin that has ended. A relay that stalls is replaced by another such peer.
+ *
+ *     none ── a link opens, LACKS ──▶ FOLLOWING ── CANNOT_RESUME, a long stall ──▶ NEEDS_REPAIR
+ *                                         ▲───────────────── REPAIR_DONE ───────────────┘
+ *
+ * Only a node writes its own entry of the member table, apart from FORGET, and it overwrites any other that
+ * it finds there. So a forgotten node that returns is a member again. An entry names the origin that it has
+ * overwritten: a process that finds itself named has a rival with the same node ID. Links and routes go by
+ * origin, so both stay linked, and both report it.
+ *
+ * Invariants, checked after each step:
+ *  1. At most one link is open to an origin, and none to this node's own.
+ *  2. Every route has an open link, and an origin with an open link is routed over it.
+ *  3. At most one repair runs, over an open link.
+ *  4. Compaction leaves out a member only after the side table has outgrown the backlog size.
+ *
+ * One thread at a time. Tests: test/unit/membership_*_test.c. */
+#ifndef WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
+#define WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
+
+#include "cluster/membership/table.h"
+
+#define MEMBERSHIP_SEEDS_MAX 64
+#define MEMBERSHIP_TICK_MS   100 /* a step is due at least this often */
+
+enum membership_state {
+    MEMBERSHIP_LOADING,
+    MEMBERSHIP_WAITING,
+    MEMBERSHIP_SEEKING,
+    MEMBERSHIP_JOINING,
+    MEMBERSHIP_SERVING,
+};
+
+enum membership_health {
+    MEMBERSHIP_STARTING,
+    MEMBERSHIP_HEALTHY,
+    MEMBERSHIP_CUT_OFF, /* it has other members or seeds, and no link */
+    MEMBERSHIP_FAR_BEHIND,
+};
+
+/* Why a link ends, or what an operator should know. */
+enum membership_cause {
+    CAUSE_NETWORK, /* the caller finds these four */
+    CAUSE_SECRET,
+    CAUSE_VERSION,
+    CAUSE_MALFORMED,
+    CAUSE_DATABASES,
+    CAUSE_TIMEOUT,
+    CAUSE_SELF,
+    CAUSE_OTHER_NODE,
+    CAUSE_DUPLICATE_LINK,
+    CAUSE_RENUMBERED,
+    CAUSE_SEED_UNREACHABLE,
+    CAUSE_MEET_FAILED,
+    CAUSE_TOO_MANY_MEETS,
+    CAUSE_BAD_HOST,
+    CAUSE_BAD_SAVED_TABLE,
+    CAUSE_DUPLICATE_ID,
+    CAUSE_WAITS_FOR_DATA,
+    CAUSE_SILENT_MEMBER,
+    CAUSE_COUNT,
+};
+
+struct membership_options {
+    uint64_t origin;     /* from origin_id(); the node ID is not 0 */
+    uint64_t cluster_id; /* used if it serves before it learns one. Not 0; let it grow with the wall clock */
+    bool has_automatic_id;
+    unsigned databases;
+    uint64_t backlog_bytes;
+    int64_t start_wait_ms;
+    const struct member_address *seeds; /* copied */
+    unsigned seed_count;
+};
+
+/* What the two ends of a link exchange while they prove the secret. */
+struct membership_hello {
+    uint64_t origin;
+    uint64_t link;   /* the sender's ID of this link */
+    unsigned wanted; /* the node that the sender has dialled; 0: any */
+    unsigned databases;
+};
+
+/* Each names the fields that it uses. An event for a link that has been closed is ignored. */
+enum membership_event_kind {
+    ON_TICK,
+    ON_ANNOUNCE,   /* address: this node's; at the start, and when it changes. The host may be empty */
+    ON_LOADED,     /* table: as saved, or empty; waits_for_data. Again if the archive is restored later */
+    ON_MEET,       /* address */
+    ON_FORGET,     /* node */
+    ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
+    ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */
+    ON_HELLO,      /* link, hello; address, if known: the host that the peer sees this node at */
+    ON_CLOSED,     /* link, cause */
+    ON_HEARD,      /* link: bytes have arrived, or the caller has paused reading */
+    ON_GOSSIP,     /* link, table, state */
+    /* link, origin, position, lag_ms: the peer has changes of the origin that this node lacks. Repeat it
+     * about once a second while that holds. `position` is any number that changes whenever this node applies
+     * changes of the origin; `lag_ms` is how long this node has lacked the oldest. */
+    ON_LACKS,
+    ON_CANNOT_RESUME,   /* link, origin: the peer's ring does not reach back to this node's vector */
+    ON_REPAIR_PROGRESS, /* link */
+    ON_REPAIR_DONE,     /* link */
+    ON_REPAIR_FAILED,   /* link */
+    ON_CONFIRMED,       /* node: its report counts, and covers what this node had a moment ago */
+    ON_SIDE_BYTES,      /* bytes: the size of all side tables */
+};
+
+struct membership_event {
+    enum membership_event_kind kind;
+    int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
+    uint64_t link, origin, position, bytes;
+    int64_t lag_ms;
+    unsigned node;
+    bool waits_for_data;
+    enum membership_state state;
+    enum membership_cause cause;
+    struct membership_hello hello;
+    struct slice table;
+    const struct member_address *address;
+};
+
+enum membership_effect_kind {
+    DO_DIAL,          /* link, address, hello: connect and greet */
+    DO_ADMIT,         /* link, hello: greet the connection of this ON_ACCEPTED */
+    DO_OPEN,          /* link, origin */
+    DO_CLOSE,         /* link, cause; also after ON_CLOSED. Its routes end with it */
+    DO_GOSSIP,        /* link: send the encoded table and the state; it is the heartbeat, too */
+    DO_FOLLOW,        /* link, origin: ask for its changes, from this node's vector on */
+    DO_UNFOLLOW,      /* link, origin */
+    DO_REPAIR,        /* link: join all partitions with the peer's */
+    DO_CANCEL_REPAIR, /* link; send no more events of this repair */
+    DO_SERVE,
+    DO_SET_MEMBERS, /* pass `members` and `silent` of the status to crdt_set_members() */
+    DO_SAVE,        /* the encoded table */
+    DO_RENUMBER,    /* node: go on as a new origin with this ID */
+    DO_REPORT,      /* cause; node and address where known. Repeated while the trouble lasts */
+};
+
+struct membership_effect {
+    enum membership_effect_kind kind;
+    enum membership_cause cause;
+    unsigned node;
+    uint64_t link, origin;
+    struct membership_hello hello;
+    const struct member_address *address;
+};
+
+/* To be carried out in order. Valid until the next step. */
+struct membership_effects {
+    const struct membership_effect *list;
+    unsigned count;
+};
+
+struct membership_status {
+    enum membership_state state;
+    enum membership_health health;
+    uint64_t origin;
+    uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
+    struct member_table table;
+};
+
+struct membership;
+
+struct membership *membership_create(const struct membership_options *options); /* NULL: no memory */
+void membership_destroy(struct membership *m);
+struct membership_effects membership_step(struct membership *m, const struct membership_event *event);
+
+const struct membership_status *membership_status(const struct membership *m);
+uint64_t membership_route(const struct membership *m, uint64_t origin); /* its link, or 0 */
+/* For the server log and INFO, after the node or address that it is about. */
+const char *membership_cause_text(enum membership_cause cause);
+
+#endif

@@ -1,0 +1,252 @@
+/* One membership state machine, event by event: its bounds, and input that a correct peer never sends. */
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "base/check.h"
+#include "cluster/membership/membership.h"
+
+#define SELF 0x101
+
+static struct membership *m;
+static struct membership_effects effects;
+static int64_t now_ms;
+
+static void step(struct membership_event event)
+{
+    event.now_ms = now_ms;
+    effects = membership_step(m, &event);
+}
+#define STEP(...) step((struct membership_event){__VA_ARGS__})
+
+static unsigned count(enum membership_effect_kind kind)
+{
+    unsigned found = 0;
+    for (unsigned i = 0; i < effects.count; i++) found += effects.list[i].kind == kind;
+    return found;
+}
+
+static const struct membership_effect *only(enum membership_effect_kind kind)
+{
+    const struct membership_effect *effect = effects.list;
+    assert_int_equal(count(kind), 1);
+    while (effect->kind != kind) effect++;
+    return effect;
+}
+
+static uint64_t greet(uint64_t origin, uint64_t their_link)
+{
+    STEP(.kind = ON_ACCEPTED);
+    uint64_t link = only(DO_ADMIT)->link;
+    STEP(.kind = ON_HELLO, .link = link, .hello = {origin, their_link, 0, 16});
+    return link;
+}
+
+static void gossip(uint64_t link, enum membership_state state)
+{
+    uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+    size_t len = member_table_encode(&membership_status(m)->table, bytes);
+    STEP(.kind = ON_GOSSIP, .link = link, .state = state, .table = {(const char *)bytes, len});
+}
+
+static int set_up(void **state)
+{
+    m = membership_create(&(struct membership_options){.origin = SELF, .cluster_id = 1, .databases = 16});
+    STEP(.kind = ON_LOADED);
+    return count(DO_SERVE) != 1;
+}
+
+static int tear_down(void **state)
+{
+    membership_destroy(m);
+    return 0;
+}
+
+static void connections_that_never_greet_are_bounded_and_time_out(void **state)
+{
+    unsigned admitted = 0, closed = 0;
+    for (int i = 0; i < 100; i++) {
+        STEP(.kind = ON_ACCEPTED);
+        admitted += count(DO_ADMIT);
+    }
+    for (int i = 0; i < 10; i++) {
+        assert_int_equal(closed, 0);
+        now_ms += 1000;
+        STEP(.kind = ON_TICK);
+        closed += count(DO_CLOSE);
+    }
+    assert_int_equal(admitted, 64);
+    assert_int_equal(closed, 64);
+}
+
+static void links_are_bounded_and_may_all_end_in_one_step(void **state)
+{
+    for (unsigned i = 0; i < 256; i++) greet(origin_id((i + 9) * ORIGIN_NODES, 2 + i % 62), 1);
+    STEP(.kind = ON_ACCEPTED);
+    assert_int_equal(count(DO_ADMIT), 0);
+    STEP(.kind = ON_RENUMBERED, .origin = SELF + 1);
+    assert_int_equal(count(DO_CLOSE), 256);
+}
+
+static void too_many_ended_origins_are_repaired_instead(void **state)
+{
+    uint64_t link = greet(0x202, 1);
+    unsigned follows = 0;
+    gossip(link, MEMBERSHIP_SERVING);
+    STEP(.kind = ON_REPAIR_DONE, .link = only(DO_REPAIR)->link);
+    now_ms += 500;
+    for (unsigned i = 0; i < 4000 && !count(DO_REPAIR); i++) {
+        STEP(.kind = ON_LACKS, .link = link, .origin = origin_id(i * ORIGIN_NODES, 3));
+        follows += count(DO_FOLLOW);
+    }
+    assert_int_equal(follows, 128);
+    assert_int_equal(only(DO_REPAIR)->link, link);
+}
+
+static void pending_meets_are_bounded(void **state)
+{
+    for (uint16_t port = 1; port <= 8; port++) {
+        STEP(.kind = ON_MEET, .address = &(struct member_address){port, 0, "peer"});
+        assert_int_equal(only(DO_DIAL)->address->port, port);
+        STEP(.kind = ON_MEET, .address = &(struct member_address){port, 0, "peer"});
+        assert_int_equal(effects.count, 0);
+    }
+    STEP(.kind = ON_MEET, .address = &(struct member_address){9, 0, "peer"});
+    assert_int_equal(only(DO_REPORT)->cause, CAUSE_TOO_MANY_MEETS);
+}
+
+static void invalid_addresses_are_reported(void **state)
+{
+    STEP(.kind = ON_MEET, .address = &(struct member_address){1, 0, ""});
+    assert_int_equal(only(DO_REPORT)->cause, CAUSE_BAD_HOST);
+    STEP(.kind = ON_ANNOUNCE, .address = &(struct member_address){1, 2, "a\r\nb"});
+    assert_int_equal(only(DO_REPORT)->cause, CAUSE_BAD_HOST);
+    STEP(.kind = ON_ANNOUNCE, .address = &(struct member_address){1, 2, "fe80::1%eth0"});
+    assert_int_equal(count(DO_SAVE), 1);
+    assert_string_equal(membership_status(m)->table.entries[1].address.host, "fe80::1%eth0");
+}
+
+static void assert_closed_as_malformed(uint64_t link)
+{
+    assert_int_equal(only(DO_CLOSE)->link, link);
+    assert_int_equal(only(DO_REPORT)->cause, CAUSE_MALFORMED);
+}
+
+static void invalid_messages_close_the_link(void **state)
+{
+    assert_closed_as_malformed(greet(0x200, 1));
+    uint64_t link = greet(0x202, 1);
+    STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = SLICE("no table"));
+    assert_closed_as_malformed(link);
+    link = greet(0x202, 2);
+    gossip(link, MEMBERSHIP_LOADING);
+    assert_closed_as_malformed(link);
+    link = greet(0x202, 3);
+    STEP(.kind = ON_HELLO, .link = link, .hello = {0x202, 3, 0, 16});
+    assert_closed_as_malformed(link);
+}
+
+static void late_events_of_a_closed_link_do_not_touch_its_successor(void **state)
+{
+    uint64_t old = greet(0x202, 1);
+    STEP(.kind = ON_CLOSED, .link = old);
+    uint64_t link = greet(0x202, 2);
+    STEP(.kind = ON_CLOSED, .link = old);
+    assert_int_equal(effects.count, 0);
+    assert_int_equal(membership_route(m, 0x202), link);
+}
+
+static void the_older_dial_stays_whichever_greets_first(void **state)
+{
+    uint64_t newer = greet(0x202, 8), older = greet(0x202, 7);
+    assert_int_equal(only(DO_CLOSE)->link, newer);
+    uint64_t newest = greet(0x202, 9);
+    assert_int_equal(only(DO_CLOSE)->link, newest);
+    assert_int_equal(membership_route(m, 0x202), older);
+}
+
+static void a_busy_link_and_a_long_repair_stay(void **state)
+{
+    uint64_t link = greet(0x202, 1);
+    gossip(link, MEMBERSHIP_SERVING);
+    assert_int_equal(count(DO_REPAIR), 1);
+    for (int second = 0; second < 100; second++) {
+        now_ms += 1000;
+        STEP(.kind = second % 2 ? ON_HEARD : ON_REPAIR_PROGRESS, .link = link);
+        assert_int_equal(count(DO_CLOSE) + count(DO_CANCEL_REPAIR), 0);
+    }
+}
+
+static void a_route_that_advances_is_left_alone(void **state)
+{
+    uint64_t relay = greet(0x202, 1), other = greet(0x303, 1);
+    STEP(.kind = ON_LACKS, .link = relay, .origin = 0x404);
+    for (uint64_t position = 1; position < 8; position++) {
+        now_ms += 500;
+        STEP(.kind = ON_LACKS, .link = other, .origin = 0x404, .position = position);
+        assert_int_equal(membership_route(m, 0x404), relay);
+    }
+}
+
+static void gossip_entry(uint64_t link, struct member_entry entry)
+{
+    struct member_table table = {0};
+    uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+    table.entries[origin_node(entry.origin)] = entry;
+    size_t len = member_table_encode(&table, bytes);
+    STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = {(const char *)bytes, len});
+}
+
+static void a_new_entry_ends_the_back_off(void **state)
+{
+    uint64_t link = greet(0x202, 1);
+    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}});
+    for (int dials = 0; dials < 6; dials++) {
+        STEP(.kind = ON_CLOSED, .link = only(DO_DIAL)->link);
+        while (dials < 5 && !count(DO_DIAL)) {
+            now_ms += MEMBERSHIP_TICK_MS;
+            STEP(.kind = ON_HEARD, .link = link);
+        }
+    }
+    now_ms += MEMBERSHIP_TICK_MS;
+    gossip_entry(link, (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}});
+    assert_string_equal(only(DO_DIAL)->address->host, "new");
+}
+
+static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
+{
+    membership_destroy(m);
+    m = membership_create(&(struct membership_options){
+        .origin = SELF, .cluster_id = 1, .has_automatic_id = true, .databases = 16});
+    STEP(.kind = ON_LOADED);
+    uint64_t link = greet(0x202, 1);
+    gossip_entry(link, (struct member_entry){10, SELF - ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}});
+    assert_int_equal(only(DO_REPORT)->cause, CAUSE_DUPLICATE_ID);
+    assert_int_equal(count(DO_RENUMBER), 0);
+    now_ms += 1000;
+    gossip_entry(link, (struct member_entry){20, SELF + ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}});
+    assert_in_range(only(DO_RENUMBER)->node, 2, 63);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(connections_that_never_greet_are_bounded_and_time_out),
+        TEST(links_are_bounded_and_may_all_end_in_one_step),
+        TEST(too_many_ended_origins_are_repaired_instead),
+        TEST(pending_meets_are_bounded),
+        TEST(invalid_addresses_are_reported),
+        TEST(invalid_messages_close_the_link),
+        TEST(late_events_of_a_closed_link_do_not_touch_its_successor),
+        TEST(the_older_dial_stays_whichever_greets_first),
+        TEST(a_busy_link_and_a_long_repair_stay),
+        TEST(a_route_that_advances_is_left_alone),
+        TEST(a_new_entry_ends_the_back_off),
+        TEST(of_two_automatic_ids_only_the_lower_origin_yields),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
