@@ -118,13 +118,29 @@ bool group_entry_read(enum group_tag tag, struct slice payload, struct group_ent
 
 /* ---- what shows ---- */
 
-bool group_is_live(const struct cell *creations, const struct cell_entry *entry)
+static struct slice lineage_of(const struct cell_entry *entry)
 {
     struct reader reader = reader_of(entry->value);
-    struct slice lineage = read_string(&reader);
+    return read_string(&reader);
+}
+
+static size_t count_live_creations(const struct cell *creations, struct slice lineage)
+{
+    size_t live = 0;
     for (uint32_t i = 0; i < creations->count; i++)
-        if (has_mark(lineage, mark_of(creations->origins, creations->entries[i].dot))) return true;
-    return false;
+        live += has_mark(lineage, mark_of(creations->origins, creations->entries[i].dot));
+    return live;
+}
+
+bool group_is_live(const struct cell *creations, const struct cell_entry *entry)
+{
+    return count_live_creations(creations, lineage_of(entry)) > 0;
+}
+
+bool group_outlives_a_creation(const struct cell *creations, const struct cell_entry *entry)
+{
+    size_t live = count_live_creations(creations, lineage_of(entry));
+    return live > 0 && live < marks_count(lineage_of(entry));
 }
 
 /* False: the entry is dead. */

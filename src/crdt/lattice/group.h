@@ -74,6 +74,7 @@ struct group {
 };
 
 bool group_is_live(const struct cell *creations, const struct cell_entry *entry);
+bool group_outlives_a_creation(const struct cell *creations, const struct cell_entry *entry);
 bool group_is_contested(const struct group *group); /* it has concurrent progress */
 struct stream_id group_last_id(const struct group *group);
 bool group_has_delivered(const struct group *group, struct mark added);

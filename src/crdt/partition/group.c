@@ -64,16 +64,18 @@ static void note_if_pending(void *context, const struct named_cell *cell, unsign
         write_string(search->names, cell->name);
 }
 
-/* Concurrent progress, old or new, bears on every pending entry of its group. */
-static void note_progress(struct open_key *k, struct slice name, struct slice group, const struct cell *next)
+/* Concurrent progress, old or new, bears on every pending entry of its group. One that has taken over the
+ * position of a creation that is gone here may have passed entries without naming them. */
+static void note_progress(struct open_key *k, struct slice group, const struct cell *next)
 {
-    struct cell old;
-    cell_init(&old, k->crdt->origins);
-    cells_get_hidden(k, ITEM_STREAM, name, &old);
-    if (old.count > 1 || next->count > 1 || old.failed)
-        side_each_cell(k->crdt, &k->key, note_if_pending,
-                       &(struct pending_search){&k->crdt->changed_cells, group});
-    cell_free(&old);
+    struct pending_search search = {&k->crdt->changed_cells, group};
+    struct open_group g;
+    group_open(&g, k, group);
+    if (g.cells.progress.count > 1 || next->count > 1)
+        side_each_cell(k->crdt, &k->key, note_if_pending, &search);
+    for (uint32_t i = 0; i < next->count; i++)
+        k->checks_all_groups |= group_outlives_a_creation(&g.cells.creations, &next->entries[i]);
+    group_close(&g);
 }
 
 void group_note_change(struct open_key *k, struct slice name, const struct cell *cell)
@@ -85,8 +87,8 @@ void group_note_change(struct open_key *k, struct slice name, const struct cell 
     bool has_groups = key_shows(k, ITEM_STREAM) && stream_group_count(&k->entry->value) > 0;
     if (k->checks_all_groups || (!is_of_group && (name.len == 0 || !has_groups))) return;
     write_string(&k->crdt->changed_cells, name);
-    if (is_of_group && parts.tag == GROUP_PROGRESS) note_progress(k, name, parts.group, cell);
-    k->checks_all_groups = k->crdt->changed_cells.failed;
+    if (is_of_group && parts.tag == GROUP_PROGRESS) note_progress(k, parts.group, cell);
+    k->checks_all_groups |= k->crdt->changed_cells.failed;
 }
 
 static bool drop_dead_entries(void *context, enum item_type type, struct slice name, struct cell *cell)

@@ -40,7 +40,7 @@ static bool find_times(struct showing *s, struct slice consumer, struct group_en
     return shows;
 }
 
-/* A consumer that asks in vain is seen by its own node only, so its times only move forward here. */
+/* A consumer that asks in vain is seen by its own node only, so that time only moves forward here. */
 static bool begin_delivery(struct showing *s, struct slice name, struct mutate_batch *batch)
 {
     struct open_key *k = s->g.k;
@@ -53,7 +53,7 @@ static bool begin_delivery(struct showing *s, struct slice name, struct mutate_b
     CHECK(mutate_delivery_begin(batch, k->entry, s->group, name, &is_new));
     if (!find_times(s, name, &times)) return true;
     batch->consumer->seen_ms = times.seen_ms > seen_ms ? times.seen_ms : seen_ms;
-    if (times.active_ms > batch->consumer->active_ms) batch->consumer->active_ms = times.active_ms;
+    batch->consumer->active_ms = times.active_ms;
     return true;
 }
 
@@ -81,8 +81,8 @@ static void show_consumer(struct showing *s, struct slice name)
         if (consumer) drop_if_idle(s, consumer);
         return;
     }
-    bool is_current =
-        consumer && consumer->seen_ms >= times.seen_ms && consumer->active_ms >= times.active_ms;
+    bool is_current = consumer && consumer->active_ms == times.active_ms &&
+                      (s->differs || consumer->seen_ms >= times.seen_ms);
     if (!is_current && may_change(s) && begin_delivery(s, name, &batch)) end_delivery(&batch);
 }
 
