@@ -2,6 +2,7 @@
 #include "crdt/lattice/cell_codec.h"
 
 #include "base/hash.h"
+#include "base/number.h"
 #include "crdt/lattice/edit.h"
 
 enum tag {
@@ -164,6 +165,40 @@ struct expiry expiry_read(struct reader *reader, const struct cell_shown *shown)
     unsigned tag = read_byte(reader);
     reader_require(reader, tag == 0 || (tag & (TAG_EXPIRY | TAG_KIND)) == TAG_EXPIRY);
     return tag ? read_expiry(reader, tag, 0, shown) : EXPIRY_UNSET;
+}
+
+/* ---- on the bytes ---- */
+
+void expiry_check_shown(struct reader *reader)
+{
+    unsigned tag = read_byte(reader);
+    if (tag == 0) return;
+    uint64_t dot = read_dot(reader);
+    reader_require(reader, tag == (TAG_EXPIRY | TAG_SHOWN) && read_varint(reader) <= dot_time(dot));
+}
+
+bool cell_read_integer(struct reader *reader, uint64_t *dot, uint64_t *run, uint64_t *total)
+{
+    unsigned tag = read_byte(reader);
+    int64_t integer;
+    *dot = read_word(reader);
+    *run = 0;
+    if (tag == CELL_VALUE) {
+        struct slice value = read_string(reader);
+        return number_parse_i64(value.ptr, value.len, &integer);
+    }
+    if ((tag & ~(unsigned)TAG_SAME_DOT) != CELL_SUM) return false;
+    *run = tag & TAG_SAME_DOT ? *dot : read_word(reader);
+    *total = (uint64_t)read_signed(reader);
+    return true;
+}
+
+uint8_t *cell_put_sum(uint8_t *at, uint64_t dot, uint64_t run, uint64_t total)
+{
+    const uint64_t dots[] = {dot, run};
+    *at++ = CELL_SUM;
+    memcpy(at, dots, sizeof dots);
+    return varint_put(at + sizeof dots, fold_signed((int64_t)total));
 }
 
 /* ---- digests ---- */

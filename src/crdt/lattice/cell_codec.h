@@ -32,6 +32,18 @@ void cell_read(struct cell *cell, struct reader *reader, const struct cell_shown
 void expiry_write(struct expiry expiry, const struct cell_shown *shown, struct buffer *out);
 struct expiry expiry_read(struct reader *reader, const struct cell_shown *shown);
 
+/* For code that works on the bytes. The first two are about an expiry time that was written with `shown`. */
+static inline size_t expiry_shown_len(const uint8_t *item)
+{
+    size_t len = item[0] ? 1 + sizeof(uint64_t) : 0;
+    while (len && item[len] & 0x80) len++;
+    return len + 1;
+}
+void expiry_check_shown(struct reader *reader);
+/* Reads a SUM of integers, or with `run` 0 a VALUE that is an integer. False: the item is anything else. */
+bool cell_read_integer(struct reader *reader, uint64_t *dot, uint64_t *run, uint64_t *total);
+uint8_t *cell_put_sum(uint8_t *at, uint64_t dot, uint64_t run, uint64_t total); /* 27 bytes at most */
+
 /* The same on all nodes, whatever their aliases are. */
 uint64_t cell_digest(const struct cell *cell, uint64_t seed);
 uint64_t expiry_digest(const struct origins *origins, struct expiry expiry, uint64_t seed);

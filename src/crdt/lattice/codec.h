@@ -116,9 +116,14 @@ static inline void write_varint(struct buffer *out, uint64_t value)
     if (buffer_room(out, VARINT_MAX)) out->at = (char *)varint_put((uint8_t *)out->at, value);
 }
 
+static inline uint64_t fold_signed(int64_t value)
+{
+    return (uint64_t)value << 1 ^ (value < 0 ? UINT64_MAX : 0);
+}
+
 static inline void write_signed(struct buffer *out, int64_t value)
 {
-    write_varint(out, (uint64_t)value << 1 ^ (value < 0 ? UINT64_MAX : 0));
+    write_varint(out, fold_signed(value));
 }
 
 static inline void write_string(struct buffer *out, struct slice bytes)

@@ -6,7 +6,7 @@
  *
  * A value that is stored whole, and a key that is behind, are written anew when the operation ends
  * (rewrite.c). */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/shortcut.h"
 
 #include "base/hash.h"
 #include "types/list.h"
@@ -61,7 +61,9 @@ static void stash_cell(struct crdt *crdt, const struct entry *entry, struct slic
 static void adds(void *context, const struct entry *entry, struct slice element)
 {
     struct crdt *crdt = crdt_of(context, entry->partition);
-    if (crdt && entry->item) stash_cell(crdt, entry, element, true);
+    if (!crdt || !entry->item || (item_type(entry->item) == ITEM_STRING && short_counts(crdt, entry->item)))
+        return;
+    stash_cell(crdt, entry, element, true);
 }
 
 static void removes(void *context, const struct entry *entry, struct slice element)
@@ -328,11 +330,9 @@ static void follow_item(struct record *record, const struct item *old, size_t ol
     }
 }
 
-void crdt_capture(struct crdt *crdt, struct record *record)
+static void capture_in_open_key(struct crdt *crdt, struct entry *entry, struct record *record)
 {
-    struct entry *entry = (struct entry *)crdt->partition->env->changed;
     struct open_key k;
-    if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
     CHECK(record->op != RECORD_SWAP && record->op != RECORD_HEARD);
     const struct item *item = entry->item;
     size_t size = item ? item_size(item) : 0;
@@ -342,6 +342,13 @@ void crdt_capture(struct crdt *crdt, struct record *record)
     else
         capture(&k, record);
     key_close(&k);
-    crdt->stash.kind = STASH_NONE;
     if (entry->item != item) follow_item(record, item, size, entry->item);
+}
+
+void crdt_capture(struct crdt *crdt, struct record *record)
+{
+    struct entry *entry = (struct entry *)crdt->partition->env->changed;
+    if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
+    if (crdt->has_failed || !short_capture(crdt, entry, record)) capture_in_open_key(crdt, entry, record);
+    crdt->stash.kind = STASH_NONE;
 }

@@ -3,7 +3,8 @@
  *
  *     | scope + 8 * type | db | dot | key | expiry time | name | [ last ] | cell | further named cells |
  *
- * Key, name, last and cell have their lengths in front. A change to a database ends behind its dot. */
+ * Key, name, last and cell have their lengths in front. A change to a database ends behind its dot.
+ * The usual changes have a shorter encoding: shortcut.h. */
 #include "crdt/partition/internal.h"
 
 #include <stdlib.h>

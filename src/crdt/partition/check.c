@@ -1,6 +1,6 @@
 /* Messages from other nodes are checked whole before anything changes: a faulty peer, or one of another
  * version, must not be able to break an invariant here. See crdt_localize() in crdt.h. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/shortcut.h"
 
 #include <math.h>
 
@@ -20,7 +20,7 @@ static void check_vector(struct reader *reader, struct slice bytes)
 
 /* ---- cells ---- */
 
-static bool is_score(struct slice value)
+bool check_is_score(struct slice value)
 {
     double score;
     if (value.len != sizeof score) return false;
@@ -48,12 +48,13 @@ static bool is_valid_entry(enum item_type type, struct slice name, const struct 
     case CELL_TOMBSTONE: return type == ITEM_STRING;
     case CELL_GROUP: return false;
     case CELL_TAKEN: return counts;
-    case CELL_SUM: return counts && (type != ITEM_ZSET || entry->value.len == 0 || is_score(entry->value));
+    case CELL_SUM:
+        return counts && (type != ITEM_ZSET || entry->value.len == 0 || check_is_score(entry->value));
     default: break;
     }
     if (type == ITEM_LIST) return dot_time(entry->dot) > dot_time(position_dot(name));
     if (type == ITEM_STREAM) return is_stream_value(name, entry->value);
-    return type == ITEM_ZSET ? is_score(entry->value) : type != ITEM_SET || entry->value.len == 0;
+    return type == ITEM_ZSET ? check_is_score(entry->value) : type != ITEM_SET || entry->value.len == 0;
 }
 
 static void check_name(struct reader *reader, enum item_type type, struct slice name)
@@ -123,6 +124,13 @@ static void check_change(struct reader *reader, const struct origins *origins, u
     cell_free(&cell);
 }
 
+static void check_short_change(struct reader *reader, unsigned databases)
+{
+    struct short_change change;
+    short_read(reader, &change);
+    reader_require(reader, !reader->failed && change.db < databases);
+}
+
 static void check_key(struct reader *reader, const struct origins *origins, unsigned databases)
 {
     struct key_message message;
@@ -150,7 +158,12 @@ bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint3
     struct reader reader = {.at = bytes, .end = bytes + len, .aliases = aliases, .last_alias = last_alias};
     switch (kind) {
     case CRDT_VECTOR: check_vector(&reader, read_rest(&reader)); break;
-    case CRDT_CHANGE: check_change(&reader, origins, databases); break;
+    case CRDT_CHANGE:
+        if (short_is((struct slice){(const char *)bytes, len}))
+            check_short_change(&reader, databases);
+        else
+            check_change(&reader, origins, databases);
+        break;
     case CRDT_KEY: check_key(&reader, origins, databases); break;
     case CRDT_SUMMARY: check_summary(&reader); break;
     }

@@ -207,6 +207,10 @@ struct shown {
 };
 /* Of a key that shows this type; not for an own cell. */
 bool shown_find(struct open_key *k, enum item_type type, struct slice name, struct shown *shown);
+/* The same for any collection but a list, and setting an element without its metadata. */
+bool shown_find_in(const struct value *value, enum item_type type, struct slice name, struct shown *shown);
+int shown_set_in(struct entry *entry, enum item_type type, struct slice name, struct slice value,
+                 int64_t expires_at_ms);
 void shown_read(struct cell *cell, enum item_type type, const struct shown *shown);
 typedef void shown_visit(void *context, struct slice name, const struct shown *shown);
 void shown_each(struct open_key *k, shown_visit *visit, void *context);
@@ -341,6 +345,7 @@ struct key_message {
 void key_message_read(struct reader *reader, struct key_message *message);
 
 /* ---- check.c ---- */
+bool check_is_score(struct slice value);
 /* Does the summary of the repair under way cover all of the key? If not, its sender is faulty. */
 bool key_message_is_covered(struct crdt *crdt, const struct key_message *message);
 /* Does the change name only what its sender had seen, and itself? */

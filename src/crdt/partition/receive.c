@@ -1,5 +1,5 @@
 /* Changes from other nodes. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/shortcut.h"
 
 #include "crdt/lattice/edit.h"
 #include "store/mutate/mutate.h"
@@ -115,17 +115,23 @@ void receive_key(struct open_key *k, const struct change *change, const struct v
     }
 }
 
-/* ---- the door ---- */
+/* ---- crdt_apply ---- */
 
-static enum crdt_result apply(struct crdt *crdt, const struct change *change, struct slice seen)
+/* CRDT_DONE: it can be applied. */
+static enum crdt_result admit(struct crdt *crdt, uint64_t dot, struct slice seen)
 {
-    struct open_key k;
-    if (vector_covers(&crdt->seen, change->dot)) return CRDT_KNOWN;
+    if (vector_covers(&crdt->seen, dot)) return CRDT_KNOWN;
     vector_read(&crdt->their_seen, seen);
     if (!vector_dominates(&crdt->seen, &crdt->their_seen)) return CRDT_WAITS;
+    crdt->incoming = dot;
+    return CRDT_DONE;
+}
+
+static enum crdt_result apply(struct crdt *crdt, const struct change *change)
+{
+    struct open_key k;
     if (!change_is_covered(crdt, change, &crdt->their_seen)) return CRDT_WAITS;
     struct applying before = crdt_enter(crdt);
-    crdt->incoming = change->dot;
     if (change->scope == CHANGE_DB) {
         flush_receive(crdt, change, &crdt->their_seen);
     } else {
@@ -134,23 +140,54 @@ static enum crdt_result apply(struct crdt *crdt, const struct change *change, st
         key_close(&k);
     }
     crdt_leave(crdt, before);
-    vector_add(&crdt->seen, change->dot);
-    if (dot_time(change->dot) > crdt->clock) crdt->clock = dot_time(change->dot);
-    crdt->has_seen_more = true;
     return CRDT_DONE;
+}
+
+static enum crdt_result apply_long(struct crdt *crdt, struct reader *reader, struct slice seen)
+{
+    struct change change;
+    struct cell cell;
+    cell_init(&cell, crdt->origins);
+    change_read(reader, &change, &cell);
+    CHECK(!reader->failed); /* crdt_localize() has passed it */
+    enum crdt_result result = cell.failed ? CRDT_NO_MEMORY : admit(crdt, change.dot, seen);
+    if (result == CRDT_DONE) result = apply(crdt, &change);
+    cell_free(&cell);
+    return result;
+}
+
+static enum crdt_result apply_expanded(struct crdt *crdt, const struct short_change *from)
+{
+    struct change change;
+    struct cell cell; /* of one entry, for which it has room */
+    cell_init(&cell, crdt->origins);
+    short_expand(from, &change, &cell);
+    return apply(crdt, &change);
+}
+
+static enum crdt_result apply_short(struct crdt *crdt, struct reader *reader, struct slice seen)
+{
+    struct short_change change;
+    short_read(reader, &change);
+    CHECK(!reader->failed);
+    enum crdt_result result = admit(crdt, change.dot, seen);
+    if (result != CRDT_DONE) return result;
+    struct applying before = crdt_enter(crdt);
+    bool is_applied = short_apply(crdt, &change);
+    crdt_leave(crdt, before);
+    return is_applied ? CRDT_DONE : apply_expanded(crdt, &change);
 }
 
 enum crdt_result crdt_apply(struct crdt *crdt, struct slice bytes, struct slice seen)
 {
     struct reader reader = reader_of(bytes);
-    struct change change;
-    struct cell cell;
     if (!crdt_reserve(crdt)) return CRDT_NO_MEMORY;
-    cell_init(&cell, crdt->origins);
-    change_read(&reader, &change, &cell);
-    CHECK(!reader.failed); /* crdt_localize() has passed it */
-    enum crdt_result result = cell.failed ? CRDT_NO_MEMORY : apply(crdt, &change, seen);
-    cell_free(&cell);
+    enum crdt_result result =
+        short_is(bytes) ? apply_short(crdt, &reader, seen) : apply_long(crdt, &reader, seen);
     if (UNLIKELY(bytes.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
-    return result;
+    if (result != CRDT_DONE) return result;
+    vector_add(&crdt->seen, crdt->incoming);
+    if (dot_time(crdt->incoming) > crdt->clock) crdt->clock = dot_time(crdt->incoming);
+    crdt->has_seen_more = true;
+    return CRDT_DONE;
 }

@@ -108,9 +108,8 @@ void shown_annotate_list(struct open_key *k, uint32_t index, struct slice name, 
 
 /* ---- reading ---- */
 
-bool shown_find(struct open_key *k, enum item_type type, struct slice name, struct shown *shown)
+bool shown_find_in(const struct value *value, enum item_type type, struct slice name, struct shown *shown)
 {
-    const struct value *value = &k->entry->value;
     struct hash_field field;
     struct stream_entry entry;
     struct slice stored;
@@ -127,12 +126,17 @@ bool shown_find(struct open_key *k, enum item_type type, struct slice name, stru
         if (!zset_find(value, name, &stored, &shown->score)) return false;
         fill_member(shown, stored);
         return true;
-    case ITEM_STREAM:
+    default:
         if (name.ptr[0] != STREAM_TAG_ENTRY || !stream_find(value, entry_id(name), &entry)) return false;
         fill(shown, entry.fields, entry.fields, EXPIRY_NONE);
         return true;
-    default: return find_in_list(k, name, shown);
     }
+}
+
+bool shown_find(struct open_key *k, enum item_type type, struct slice name, struct shown *shown)
+{
+    return type == ITEM_LIST ? find_in_list(k, name, shown)
+                             : shown_find_in(&k->entry->value, type, name, shown);
 }
 
 static void read_list_cell(struct cell *cell, const struct shown *shown)
@@ -254,6 +258,14 @@ static int set_member(struct entry *entry, enum item_type type, struct slice mem
     return mutate_zset_change(entry, member, choose_score, (void *)value.ptr, NULL, &outcome);
 }
 
+int shown_set_in(struct entry *entry, enum item_type type, struct slice name, struct slice value,
+                 int64_t expires_at_ms)
+{
+    if (type == ITEM_HASH) return set_field(entry, name, value, expires_at_ms);
+    if (type == ITEM_STREAM) return mutate_stream_insert(entry, entry_id(name), value, false);
+    return set_member(entry, type, name, value);
+}
+
 static int set_element(struct open_key *k, enum item_type type, struct slice name, struct slice value,
                        int64_t expires_at_ms)
 {
@@ -261,9 +273,7 @@ static int set_element(struct open_key *k, enum item_type type, struct slice nam
     if (k->entry->item && shown_find(k, type, name, &shown) && slice_equal(shown.cell.value, value) &&
         shown.cell.expires_at_ms == expires_at_ms)
         return VALUE_OK;
-    if (type == ITEM_HASH) return set_field(k->entry, name, value, expires_at_ms);
-    if (type == ITEM_STREAM) return mutate_stream_insert(k->entry, entry_id(name), value, false);
-    return set_member(k->entry, type, name, value);
+    return shown_set_in(k->entry, type, name, value, expires_at_ms);
 }
 
 void shown_set(struct open_key *k, enum item_type type, struct slice name, struct slice value,

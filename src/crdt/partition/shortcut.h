@@ -1,0 +1,85 @@
+/* Shortcuts for the usual case: SET, INCR, HSET, SADD, ZADD, a push or a pop that meets no concurrent write.
+ *
+ * Such a change has a short encoding, and is captured and applied in the metadata itself, without opening the
+ * key. A shortcut leaves exactly the state that the general join would. Whenever that is not obvious it
+ * declines, and the general way is taken; a short change is then expanded.
+ *
+ *     | SHORT_FLAG + flags + 8 * type + form | db | end | dot | key | [ key's expiry time ] | ... |
+ *
+ *     SHORT_SET       [ at_ms ] | value
+ *     SHORT_WRITE     name | value
+ *     SHORT_EXPIRING  name | the field's at_ms | value
+ *     SHORT_PUSH      value; `end` and the dot are its position
+ *     SHORT_POP       position
+ *     SHORT_ADD       run | total
+ *
+ * The key's expiry time is its item as it stands in the key's metadata, and at_ms if SHORT_HAS_TIME is
+ * set. */
+#ifndef WEFT_CRDT_PARTITION_SHORTCUT_H
+#define WEFT_CRDT_PARTITION_SHORTCUT_H
+
+#include "crdt/partition/internal.h"
+
+#define SHORT_FLAG 0x80U
+
+enum short_form { SHORT_SET, SHORT_WRITE, SHORT_EXPIRING, SHORT_PUSH, SHORT_POP, SHORT_ADD };
+
+struct short_change {
+    uint8_t form, type, db, end;
+    uint64_t dot;
+    struct slice key, expiry;
+    int64_t at_ms, field_at_ms;
+    struct slice name, value;
+    uint64_t run, total;
+};
+
+static inline bool short_is(struct slice change)
+{
+    return change.len > 0 && (uint8_t)change.ptr[0] & SHORT_FLAG;
+}
+
+void short_write(const struct short_change *change, struct buffer *out);
+/* A reader with aliases also validates it. */
+void short_read(struct reader *reader, struct short_change *change);
+void short_expand(const struct short_change *from, struct change *change, struct cell *cell);
+
+/* ---- metadata as shortcuts read it ---- */
+
+/* The dot of a string or an element of one write. 0: a mutator has just made it. False: anything else. */
+static inline bool short_plain_dot(struct slice meta, uint64_t *dot)
+{
+    if (meta.len != sizeof *dot) return false;
+    memcpy(dot, meta.ptr, sizeof *dot);
+    return true;
+}
+
+static inline bool short_has_note(struct crdt *crdt, const struct key *key)
+{
+    struct slice note;
+    return side_get(crdt, SIDE_NOTE, key, &note);
+}
+
+/* A key with nothing in the side table. */
+struct plain_key {
+    struct slice meta, expiry, own; /* the last two are parts of the first */
+};
+bool short_plain_key(const struct item *item, struct plain_key *key);
+
+/* The SUM of a counter that has only integers: of this run, or with `run` 0, of this alias. */
+struct plain_sum {
+    struct slice item; /* in the key's metadata */
+    uint64_t dot, run, total;
+};
+bool short_find_sum(const struct plain_key *key, uint64_t run, uint16_t alias, struct plain_sum *sum);
+/* The key's metadata with the change's SUM in place of `sum`. Empty: it would be too long. */
+struct slice short_replace_sum(const struct plain_key *key, const struct plain_sum *sum,
+                               const struct short_change *change, char meta[META_MAX + 32]);
+
+/* ---- the two ways. False: they decline, and have changed nothing ---- */
+
+bool short_capture(struct crdt *crdt, struct entry *entry, const struct record *record);
+bool short_counts(const struct crdt *crdt, const struct item *item); /* would it capture an INCR? */
+/* Between crdt_enter() and crdt_leave(). The partition has seen all that crdt->their_seen covers. */
+bool short_apply(struct crdt *crdt, const struct short_change *change);
+
+#endif

@@ -1,0 +1,133 @@
+/* Short changes from other nodes, where they replace only what their senders had seen. See shortcut.h. */
+#include "crdt/partition/shortcut.h"
+
+#include "store/mutate/mutate_list.h"
+
+enum outcome { DECLINED, APPLIED, OUT_OF_MEMORY };
+
+static enum outcome outcome_of(int result)
+{
+    return result == VALUE_OK ? APPLIED : OUT_OF_MEMORY;
+}
+
+static bool is_replaced(const struct crdt *crdt, struct slice meta)
+{
+    uint64_t dot;
+    return short_plain_dot(meta, &dot) && vector_covers(&crdt->their_seen, dot);
+}
+
+static void write_dot(struct slice meta, uint64_t dot)
+{
+    CHECK(meta.len == sizeof dot);
+    memcpy((char *)meta.ptr, &dot, sizeof dot);
+}
+
+static enum outcome apply_set(struct crdt *crdt, struct entry *entry, const struct short_change *change)
+{
+    if (entry->item ? !is_replaced(crdt, item_meta(entry->item))
+                    : evicted_any(&crdt->missing, change->db) || short_has_note(crdt, &entry->key))
+        return DECLINED;
+    if (mutate_string_set(entry, change->value, change->at_ms) != VALUE_OK) return OUT_OF_MEMORY;
+    write_dot(item_meta(entry->item), change->dot);
+    return APPLIED;
+}
+
+static enum outcome apply_add(struct crdt *crdt, struct entry *entry, const struct plain_key *key,
+                              const struct short_change *change)
+{
+    char digits[NUMBER_I64_MAX + 1];
+    char bytes[META_MAX + 32];
+    struct plain_sum sum;
+    int64_t value;
+    if (!short_find_sum(key, change->run, 0, &sum) || !vector_covers(&crdt->their_seen, sum.dot))
+        return DECLINED;
+    const int64_t delta = (int64_t)(change->total - sum.total);
+    const struct slice text = entry_string(entry, digits);
+    const struct slice meta = short_replace_sum(key, &sum, change, bytes);
+    if (!meta.len || !number_parse_i64(text.ptr, text.len, &value) ||
+        __builtin_add_overflow(value, delta, &value))
+        return DECLINED;
+    if (mutate_string_add(entry, delta, value) != VALUE_OK) return OUT_OF_MEMORY;
+    return outcome_of(entry_set_meta(entry, meta));
+}
+
+/* An element keeps its metadata when its value changes, so one that is there gets its dot first. */
+static enum outcome apply_element(struct crdt *crdt, struct entry *entry, const struct short_change *change)
+{
+    struct shown shown;
+    const bool is_there = shown_find_in(&entry->value, change->type, change->name, &shown);
+    if (is_there) {
+        if (!is_replaced(crdt, shown.meta)) return DECLINED;
+        write_dot(shown.meta, change->dot);
+        if (shown.cell.expires_at_ms == change->field_at_ms && slice_equal(shown.cell.value, change->value))
+            return APPLIED;
+    }
+    if (shown_set_in(entry, change->type, change->name, change->value, change->field_at_ms) != VALUE_OK)
+        return OUT_OF_MEMORY;
+    if (is_there) return APPLIED;
+    CHECK(shown_find_in(&entry->value, change->type, change->name, &shown));
+    write_dot(shown.meta, change->dot);
+    return APPLIED;
+}
+
+static int compare_with(const struct crdt *crdt, const struct entry *entry, struct slice name, uint32_t index)
+{
+    struct position position;
+    return position_compare(crdt->origins, name,
+                            shown_list_position(list_get(&entry->value, index), &position));
+}
+
+static enum outcome apply_push(struct crdt *crdt, struct entry *entry, const struct short_change *change)
+{
+    const uint32_t count = list_count(&entry->value);
+    const bool is_head = change->end == POSITION_HEAD;
+    const int order = compare_with(crdt, entry, change->name, is_head ? 0 : count - 1);
+    if (is_head ? order >= 0 : order <= 0) return DECLINED;
+    if (mutate_list_push(entry, is_head ? LIST_HEAD : LIST_TAIL, &change->value, 1) != VALUE_OK)
+        return OUT_OF_MEMORY;
+    meta_overwrite(list_get(&entry->value, is_head ? 0 : count), change->name);
+    return APPLIED;
+}
+
+/* The last element is left to the general way, since its key leaves a note. */
+static enum outcome apply_pop(struct crdt *crdt, struct entry *entry, const struct short_change *change)
+{
+    const uint32_t last = list_count(&entry->value) - 1;
+    if (last == 0 || !vector_covers(&crdt->their_seen, position_dot(change->name))) return DECLINED;
+    const uint32_t index = compare_with(crdt, entry, change->name, 0) == 0 ? 0 : last;
+    if (index && compare_with(crdt, entry, change->name, last) != 0) return DECLINED;
+    mutate_list_remove(entry, index, 1);
+    return APPLIED;
+}
+
+static enum outcome apply_any(struct crdt *crdt, struct entry *entry, const struct short_change *change)
+{
+    struct plain_key key;
+    if (change->form == SHORT_SET) return apply_set(crdt, entry, change);
+    if (!entry->item || item_type(entry->item) != change->type || !short_plain_key(entry->item, &key) ||
+        !slice_equal(key.expiry, change->expiry) || item_deadline(entry->item) != change->at_ms)
+        return DECLINED;
+    switch (change->form) {
+    case SHORT_ADD: return apply_add(crdt, entry, &key, change);
+    case SHORT_PUSH: return apply_push(crdt, entry, change);
+    case SHORT_POP: return apply_pop(crdt, entry, change);
+    default: return apply_element(crdt, entry, change);
+    }
+}
+
+bool short_apply(struct crdt *crdt, const struct short_change *change)
+{
+    const struct key key = {
+        .name = change->key, .hash = key_hash(crdt->partition->env, change->key), .db = change->db};
+    struct entry entry;
+    entry_find(&entry, crdt->partition, &key);
+    const enum outcome outcome = apply_any(crdt, &entry, change);
+    if (outcome == APPLIED) crdt_tell_watch(crdt, change->db, change->key);
+    if (outcome == OUT_OF_MEMORY) {
+        struct open_key k;
+        key_open(&k, crdt, change->db, change->key);
+        k.failed = true;
+        key_close(&k);
+    }
+    return outcome != DECLINED;
+}
