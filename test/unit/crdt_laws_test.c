@@ -245,6 +245,38 @@ static void test_changes_and_repairs_give_the_same_state(void **state)
     play_seeds(play_both_ways, 300);
 }
 
+/* Each element goes between the two newest, which is the worst case for the length of positions. */
+static void test_a_list_survives_any_number_of_insertions_at_one_place(void **state)
+{
+    enum { PAIRS = 500 };
+    struct node *writer = &world.nodes[0];
+    struct buffer due = {0};
+    begin("insertions at one place", 1, 0);
+    world.skips_verify = true;
+    run(writer, "RPUSH list l0 r0");
+    for (int i = 0; i < PAIRS; i++) {
+        run(writer, "LINSERT list AFTER l%d l%d", i, i + 1);
+        run(writer, "LINSERT list BEFORE r%d r%d", i, i + 1);
+    }
+    world.skips_verify = false;
+    run(&world.nodes[1], "LPUSH list first");
+    repair(&world.nodes[2], writer);
+    world.skips_verify = true;
+    deliver_all();
+    world.skips_verify = false;
+    text_add(&due, "[first");
+    for (int i = 0; i <= PAIRS; i++) text_add(&due, " l%d", i);
+    for (int i = PAIRS; i >= 0; i--) text_add(&due, " r%d", i);
+    text_add(&due, "]");
+    FOR_EACH_MEMBER(node) {
+        node_verify(node);
+        assert_string_equal(shown(node, "list", SHOW_VALUES), text_of(&due));
+        expect_equal_digests(node, writer);
+    }
+    buffer_free(&due);
+    world_end();
+}
+
 /* ---- keys that go missing ---- */
 
 static void evict_some_key(struct node *node)
@@ -432,6 +464,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         world_test(test_repair_is_commutative_associative_and_idempotent),
         world_test(test_changes_and_repairs_give_the_same_state),
+        world_test(test_a_list_survives_any_number_of_insertions_at_one_place),
         world_test(test_nodes_that_have_a_key_agree_on_it),
         world_test(test_damaged_messages_are_refused_or_harmless),
     };

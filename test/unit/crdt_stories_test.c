@@ -315,6 +315,11 @@ static const struct story groups[] = {
      "A XADD k 5-1 f a; sync; A XGROUP CREATE k g 0; A" READS("ann") "; B XGROUP CREATE k g $; "
                                                                      "B XADD k 6-1 f b; B" READS("bob"),
      "<5-1=a 6-1=b> g{5-1>ann 6-1>bob}"},
+    {"... also when it reads on in the same origin",
+     "C XADD k 5-1 f a; sync; A XGROUP CREATE k g 0; A" READS("ann") "; B XGROUP CREATE k g $; "
+                                                                     "C XADD k 6-1 f b; B gets C; B" READS(
+                                                                         "bob"),
+     "<5-1=a 6-1=b> g{5-1>ann 6-1>bob}"},
     {"two creations at $",
      "A XADD k 5-1 f a; sync; A XGROUP CREATE k g $; B XADD k 6-1 f b; B XGROUP CREATE k g $",
      "<5-1=a 6-1=b> g{}"},
@@ -360,9 +365,7 @@ static const struct story eviction[] = {
     {"a cache drops a key in doubt",
      "A SET k 1; A SET j 1; sync; B evicts j; C evicts k; C DEL k; C hurries; B repairs C; B has k -", NULL},
     {"a cache remembers what it drops in a repair",
-     "A SET k 1; sync; C SET j 1; C evicts j; C evicts k; A repairs C; A SET j 2; B repairs A; C repairs B; "
-     "B repairs C; B has k 1",
-     NULL},
+     "A SET k 1; sync; C evicts k; C SET j 1; A repairs C; C repairs A; A repairs C; A has k 1", NULL},
     {"a new key by repair", "A SET j 1; sync; C SET i 1; C evicts i; A SET k 1; C repairs A; C has k 1",
      NULL},
     {"a new key by its change", "C SET j 1; C evicts j; A SET k 1; C gets A; C has k 1", NULL},

@@ -142,10 +142,10 @@ static void print_history(void)
         abort();                                                                                             \
     } while (0)
 
-/* A CHECK in the engine has failed. The program ends anyway, so stdio is good enough. */
+/* A CHECK in the engine has failed. */
 static void on_abort(int signal_number)
 {
-    print_history(); /* NOLINT(bugprone-signal-handler) */
+    print_history();
 }
 
 static inline uint64_t draw(uint64_t bound)
@@ -404,7 +404,7 @@ static struct node *world_start_node(int index, bool is_cache, int64_t now_ms)
 /* `caches`: a bit for each index of a node that may evict. */
 static void world_begin(const char *title, uint64_t seed, int size, unsigned caches)
 {
-    (void)signal(SIGABRT, on_abort);
+    sigaction(SIGABRT, &(struct sigaction){.sa_handler = on_abort}, NULL);
     (void)snprintf(world.title, sizeof world.title, "%s, SEED=%llu", title, (unsigned long long)seed);
     prng_seed(&world.prng, seed);
     buffer_clear(&world.history);
