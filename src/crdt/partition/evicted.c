@@ -6,15 +6,26 @@
  *   nothing in a join.
  * - A change to a part of such a key is dropped. One that replaces the key makes it whole again.
  * - A key that may lack dropped changes is "behind": it keeps the vector up to which it is whole, and is not
- *   compacted. A node that may evict drops it if it may be outdated. A write rewrites it whole. */
+ *   compacted. A node whose policy may evict it drops it if it may be outdated. A write rewrites it
+ *   whole.
+ * - While only keys with a TTL are missing, under a volatile-* policy, a key without one is never in doubt
+ *   just because its writer had not seen them. The price: an evicted key of the same name is replaced. */
 #include "crdt/partition/internal.h"
 
 #define LOOKED_AT_MAX 128 /* elements: of a larger key all that was seen counts as missing */
 
-bool evicted_is_allowed(const struct crdt *crdt)
+static bool evicts_any_key(const struct config *config)
 {
-    const struct config *config = crdt->partition->env->config;
-    return config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    const int policy = config->maxmemory_policy;
+    return policy == CONFIG_POLICY_ALLKEYS_LRU || policy == CONFIG_POLICY_ALLKEYS_LFU ||
+           policy == CONFIG_POLICY_ALLKEYS_RANDOM;
+}
+
+bool evicted_is_allowed(const struct open_key *k)
+{
+    const struct config *config = k->crdt->partition->env->config;
+    if (!config->maxmemory_bytes || config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return false;
+    return evicts_any_key(config) || k->expiry.at_ms != EXPIRY_NONE;
 }
 
 static void note_dot(struct open_key *k, uint64_t dot)
@@ -33,6 +44,13 @@ void evicted_note_expiry(struct open_key *k, struct expiry expiry)
 {
     note_dot(k, expiry.dot);
     if (expiry.rank > k->crdt->forgotten) k->crdt->forgotten = expiry.rank;
+}
+
+void evicted_note_key(struct open_key *k, struct expiry expiry)
+{
+    evicted_note_expiry(k, expiry);
+    k->crdt->missing.is_any_key |=
+        expiry.at_ms == EXPIRY_NONE || evicts_any_key(k->crdt->partition->env->config);
 }
 
 void evicted_note_cell(struct open_key *k, const struct cell *cell)
@@ -59,6 +77,7 @@ static void drop(struct open_key *k, bool may_estimate)
     bool is_large = may_estimate && k->entry->item && entry_count(k->entry) > LOOKED_AT_MAX;
     cells_each(k, is_large ? CELLS_HIDDEN : CELLS_ALL, note_cell, k);
     evicted_note_expiry(k, k->expiry);
+    if (key_has_entries(k)) evicted_note_key(k, k->expiry);
     if (is_large) note_all_seen(k, &crdt->seen);
     if (is_large && key_shows(k, ITEM_HASH)) crdt->forgotten = crdt->clock;
     k->reason = RECORD_EVICTED;
@@ -76,6 +95,7 @@ void evicted_forget(struct crdt *crdt)
     vector_clear(&crdt->missing.all);
     vector_clear(&crdt->missing.settled);
     crdt->missing.dbs = (struct bitmap256){0};
+    crdt->missing.is_any_key = false;
     crdt->missing_epoch++;
 }
 
@@ -90,7 +110,7 @@ void evicted_settle(struct open_key *k, const struct vector *known, const struct
     k->note.is_behind = !vector_dominates(known, seen);
     if (!k->note.is_behind) return;
     vector_copy(&k->crdt->key_behind, known);
-    if (is_suspect && evicted_is_allowed(k->crdt)) evicted_drop_key(k);
+    if (is_suspect && evicted_is_allowed(k)) evicted_drop_key(k);
 }
 
 /* ---- does a vector cover any entry? ---- */

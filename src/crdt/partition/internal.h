@@ -32,6 +32,7 @@ struct missing {
     struct vector all;     /* covers every entry that is missing */
     struct vector settled; /* the same without those that keys' notes still account for */
     struct bitmap256 dbs;  /* in which anything is missing */
+    bool is_any_key;       /* else only keys with a TTL, under a volatile-* policy */
 };
 
 /* What a mutator is about to destroy, kept for the record that follows. */
@@ -315,9 +316,15 @@ static inline bool evicted_any(const struct missing *missing, uint8_t db)
 {
     return bitmap_has(&missing->dbs, db);
 }
-bool evicted_is_allowed(const struct crdt *crdt); /* by this node's policy */
+/* Could a key that is absent on one side have been evicted there with entries that the other has not seen? */
+static inline bool evicted_may_be_unseen(const struct missing *missing, struct expiry others)
+{
+    return missing->is_any_key || !others.dot || others.at_ms != EXPIRY_NONE;
+}
+bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);
+void evicted_note_key(struct open_key *k, struct expiry expiry); /* of which anything goes missing */
 void evicted_drop_key(struct open_key *k); /* evicts it: it falls back to "nothing seen" */
 void evicted_forget(struct crdt *crdt);    /* nothing is missing any more */
 /* The vector up to which the key is known here. */
@@ -332,6 +339,7 @@ bool evicted_covers_any_held(struct open_key *k, const struct vector *vector);
 struct summary {
     struct slice seen, all_missing, settled_missing; /* vectors */
     struct bitmap256 dbs;
+    bool is_any_key_missing;
     uint64_t forgotten;
 };
 void summary_read(struct reader *reader, struct summary *summary);

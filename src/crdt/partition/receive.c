@@ -62,7 +62,9 @@ static void find_known(struct open_key *k, const struct change *change, const st
     if (key_is_absent(k)) {
         vector_copy(&crdt->known, &crdt->missing.settled);
         if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
-        if (!vector_dominates(their_seen, &crdt->known) || covers_any_of(crdt, &crdt->known, change)) {
+        bool has_unseen = evicted_may_be_unseen(&crdt->missing, change->expiry) &&
+                          !vector_dominates(their_seen, &crdt->known);
+        if (has_unseen || covers_any_of(crdt, &crdt->known, change)) {
             vector_clear(&crdt->known);
             return;
         }
@@ -77,12 +79,12 @@ static void miss(struct open_key *k, const struct change *change)
     struct cell cell;
     cell_init(&cell, k->crdt->origins);
     if (change->cell) evicted_note_cell(k, change->cell);
-    evicted_note_expiry(k, change->expiry);
+    evicted_note_key(k, change->expiry);
     for (struct reader reader = reader_of(change->more); named_cell_next(&reader, &named); cell_free(&cell)) {
         cell_decode(&cell, named.bytes, NULL);
         evicted_note_cell(k, &cell);
     }
-    if (evicted_is_allowed(k->crdt) || key_is_absent(k)) evicted_drop_key(k);
+    if (evicted_is_allowed(k) || key_is_absent(k)) evicted_drop_key(k);
 }
 
 static void note_emptied(struct open_key *k)

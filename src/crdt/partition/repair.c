@@ -1,6 +1,6 @@
 /* Whole states: digests, their export, and the repair that joins them. See crdt.h.
  *
- *     summary   | seen | missing: all | missing: settled | databases with anything missing | forgotten |
+ *     summary   | seen | missing: all, settled, in which databases, of any key | forgotten |
  *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
  */
 #include "crdt/partition/internal.h"
@@ -81,6 +81,7 @@ void crdt_export_summary(const struct crdt *crdt, struct buffer *out)
     vector_write_string(&crdt->missing.settled, out);
     for (size_t i = 0; i < ARRAY_LEN(crdt->missing.dbs.words); i++)
         write_varint(out, crdt->missing.dbs.words[i]);
+    write_byte(out, crdt->missing.is_any_key);
     write_varint(out, crdt->forgotten);
 }
 
@@ -90,6 +91,7 @@ void summary_read(struct reader *reader, struct summary *summary)
     summary->all_missing = read_string(reader);
     summary->settled_missing = read_string(reader);
     for (size_t i = 0; i < ARRAY_LEN(summary->dbs.words); i++) summary->dbs.words[i] = read_varint(reader);
+    summary->is_any_key_missing = read_byte(reader) != 0;
     summary->forgotten = read_varint(reader);
 }
 
@@ -140,6 +142,7 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     vector_read(&crdt->their_missing.all, summary.all_missing);
     vector_read(&crdt->their_missing.settled, summary.settled_missing);
     crdt->their_missing.dbs = summary.dbs;
+    crdt->their_missing.is_any_key = summary.is_any_key_missing;
     crdt->their_forgotten = summary.forgotten;
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
@@ -162,16 +165,18 @@ static void find_known(struct open_key *k, const struct key_message *theirs)
     if (key_is_absent(k) && evicted_any(&crdt->missing, k->key.db)) {
         vector_copy(&crdt->known, &crdt->missing.settled);
         if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
-        is_doubtful =
-            !vector_dominates(other, &crdt->known) || evicted_covers_any(crdt, &crdt->known, theirs->cells);
+        is_doubtful = (evicted_may_be_unseen(&crdt->missing, theirs->expiry) &&
+                       !vector_dominates(other, &crdt->known)) ||
+                      evicted_covers_any(crdt, &crdt->known, theirs->cells);
     }
     vector_copy(&crdt->known, is_doubtful ? &(struct vector){0} : mine);
     is_doubtful = false;
     if (is_absent(theirs) && evicted_any(&crdt->their_missing, k->key.db)) {
         vector_read(&crdt->their_known, theirs->missing);
         vector_merge(&crdt->their_known, &crdt->their_missing.settled);
-        is_doubtful =
-            !vector_dominates(mine, &crdt->their_known) || evicted_covers_any_held(k, &crdt->their_known);
+        is_doubtful = (evicted_may_be_unseen(&crdt->their_missing, k->expiry) &&
+                       !vector_dominates(mine, &crdt->their_known)) ||
+                      evicted_covers_any_held(k, &crdt->their_known);
     }
     vector_copy(&crdt->their_known, is_doubtful ? &(struct vector){0} : other);
 }
@@ -236,6 +241,7 @@ static void inherit_missing(struct crdt *crdt)
         vector_add(&crdt->missing.all, dot);
         vector_add(&crdt->missing.settled, dot);
         crdt->missing.dbs = bitmap_or(crdt->missing.dbs, crdt->their_missing.dbs);
+        crdt->missing.is_any_key |= crdt->their_missing.is_any_key;
     }
 }
 
