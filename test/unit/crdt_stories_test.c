@@ -360,6 +360,10 @@ static const struct story eviction[] = {
     {"a write to an outdated key",
      "A HSET k f 1; sync; C HSET k g 2; C evicts k; A repairs C; A HSET k h 3; A has k {f=1 h=3}",
      "{f=1 h=3}"},
+    {"two outdated keys, and a write to one",
+     "A HSET k f 1; sync; C evicts k; C SET j 1; A repairs C; C SET j 2; B repairs C; A HSET k g 2; B gets "
+     "A; B has k {f=1 g=2}",
+     NULL},
     {"a cache pops the last element",
      "A RPUSH k 1; A SET j 1; sync; C evicts j; C LPOP k; A repairs C; A has k -", NULL},
     {"a cache drops a key in doubt",

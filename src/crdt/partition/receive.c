@@ -101,12 +101,19 @@ static void join(struct open_key *k, const struct vector *known, const struct ch
     note_emptied(k);
 }
 
+/* A key that is behind can take a change that had seen no more than the key has. A value that is written anew
+ * comes that way: its first change only removes the old one. */
+static bool has_all_causes(const struct open_key *k, const struct vector *their_seen)
+{
+    return k->note.is_behind && vector_dominates(&k->crdt->key_behind, their_seen);
+}
+
 void receive_key(struct open_key *k, const struct change *change, const struct vector *their_seen)
 {
     struct crdt *crdt = k->crdt;
     if (LIKELY(!k->note.is_behind && !(evicted_any(&crdt->missing, k->key.db) && key_is_absent(k)))) {
         if (!apply_newest_edit(k, change)) join(k, &crdt->seen, change, their_seen);
-    } else if (change->scope != CHANGE_KEY) {
+    } else if (change->scope != CHANGE_KEY && !has_all_causes(k, their_seen)) {
         miss(k, change);
     } else {
         find_known(k, change, their_seen);
