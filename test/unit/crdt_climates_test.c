@@ -757,6 +757,28 @@ CLIMATE_TEST(lossy, LOSSY)
 CLIMATE_TEST(starved, STARVED)
 CLIMATE_TEST(chaotic, CHAOTIC)
 
+/* A clone of A goes on with A's run of increments. A's next one must add to what A shows by then. */
+static void test_an_increment_adds_to_the_sum_of_a_clone(void **state)
+{
+    struct node *a = &world.nodes[0], *b = &world.nodes[1];
+    world_begin("a clone", 1, 2, 0);
+    run(a, "INCRBY count 1");
+    repair(b, a);
+    struct node *clone = world_start_node(2, false, START_MS + 10);
+    clone->id = a->id;
+    node_start(clone);
+    repair(clone, a);
+    report(clone, b);
+    run(a, "INCRBY count 20");
+    run(clone, "INCRBY count 300");
+    repair(a, clone);
+    int64_t before = strtoll(shown(a, "count", SHOW_VALUES), NULL, 10);
+    run(a, "INCRBY count 4000");
+    repair(b, a);
+    assert_int_equal(strtoll(shown(b, "count", SHOW_VALUES), NULL, 10), before + 4000);
+    world_end();
+}
+
 /* ---- an outage ---- */
 
 struct footprint {
@@ -829,6 +851,7 @@ int main(int argc, char **argv)
         world_test(test_lossy),
         world_test(test_starved),
         world_test(test_chaotic),
+        world_test(test_an_increment_adds_to_the_sum_of_a_clone),
         world_test(test_memory_does_not_grow_during_an_outage),
     };
     if (argc > 1) cmocka_set_test_filter(argv[1]);

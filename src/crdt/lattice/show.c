@@ -45,8 +45,7 @@ bool show_text(const struct cell *cell, uint32_t end, struct buffer *scratch, st
 
 /* ---- counters ---- */
 
-/* A run has two SUMs only after a disk was cloned; the newer counts. */
-static bool is_outdone(const struct cell *cell, uint32_t index)
+bool show_is_outdone(const struct cell *cell, uint32_t index)
 {
     for (uint32_t i = index + 1; i < cell->count; i++)
         if (cell->entries[i].kind == CELL_SUM && cell->entries[i].run == cell->entries[index].run)
@@ -90,7 +89,7 @@ static bool add_up(const struct cell *cell, enum show_as as, struct buffer *scra
     *total = amount_of_integer(0);
     if (show_text(cell, cell->count, scratch, text) && !parse(*text, as, total)) return false;
     for (uint32_t i = 0; i < cell->count; i++)
-        if (cell->entries[i].kind == CELL_SUM && !is_outdone(cell, i))
+        if (cell->entries[i].kind == CELL_SUM && !show_is_outdone(cell, i))
             *total = amount_add(*total, untaken(cell, &cell->entries[i]));
     return true;
 }

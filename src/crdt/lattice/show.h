@@ -16,6 +16,8 @@ uint64_t show_newest_dot(const struct cell *cell);
 struct slice show_value(const struct cell *cell, enum show_as as, struct buffer *scratch);
 /* The value without the sums, from the entries before index `end`. False: there is none. */
 bool show_text(const struct cell *cell, uint32_t end, struct buffer *scratch, struct slice *text);
+/* Has the run of the SUM at `index` a newer one, which counts instead? Only after a disk was cloned. */
+bool show_is_outdone(const struct cell *cell, uint32_t index);
 /* The `basis` for a SUM that has just been joined into the cell. */
 uint64_t show_basis(const struct cell *cell, enum show_as as, struct buffer *scratch);
 /* Is the cell's total an integer that needs no floating point? */

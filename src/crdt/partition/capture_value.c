@@ -130,7 +130,8 @@ static bool may_continue(const struct crdt *crdt, const struct cell_entry *sum)
 static const struct cell_entry *find_own_sum(const struct writing *w)
 {
     for (uint32_t i = w->mine.count; i-- > 0;)
-        if (w->mine.entries[i].kind == CELL_SUM && may_continue(w->k->crdt, &w->mine.entries[i]))
+        if (w->mine.entries[i].kind == CELL_SUM && may_continue(w->k->crdt, &w->mine.entries[i]) &&
+            !show_is_outdone(&w->mine, i))
             return &w->mine.entries[i];
     return NULL;
 }
