@@ -14,6 +14,7 @@ ROWS = (
     'crdt',
     'crdt/lattice',
     'crdt/partition',
+    'crdt/repair',
     'command command/key command/string command/hash command/list command/set command/zset command/stream',
     'acl',
     'script',

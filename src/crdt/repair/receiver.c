@@ -1,0 +1,507 @@
+/* The receiver of a repair. See repair.h.
+ *
+ *     STARTING ─▶ STARTED ─▶ DIGESTING ─▶ DESCENDING ─▶ LISTING ─▶ CHOOSING
+ *        ▲                       │ the roots are equal                │
+ *        │                       ▼                                    │
+ *        │                    DRAINING ◀──────────────────────────────┘
+ *        │ another round (R4)    ▼
+ *        ├─────────────────── FINISHED ───────────────────▶ JOINING ─▶ DONE
+ *        │                       ▼ late keys (R3)              ▲
+ *        │                    HOLDING                          │
+ *        │                       ▼                             │
+ *        └───────────────────── HELD ──────────────────────────┘
+ *
+ * Any state before JOINING may lead to FAILED, and JOINING to TORN. In FINISHED and HELD it sends nothing, so
+ * the seal of the summary covers all its messages. */
+#include <stdlib.h>
+
+#include "base/crc.h"
+#include "crdt/repair/message.h"
+#include "crdt/repair/spool.h"
+#include "crdt/repair/tree.h"
+
+enum receiver_state {
+    RECEIVER_STARTING,   /* is about to send BEGIN */
+    RECEIVER_STARTED,    /* waits for ACCEPT */
+    RECEIVER_DIGESTING,  /* brings its tree up to date, and waits for ROOT */
+    RECEIVER_DESCENDING, /* waits for CHILDREN */
+    RECEIVER_LISTING,    /* scans for its keys in the scope */
+    RECEIVER_CHOOSING,   /* answers offers */
+    RECEIVER_DRAINING,   /* fetches the keys that it has changed */
+    RECEIVER_FINISHED,   /* waits for SUMMARY */
+    RECEIVER_HOLDING,    /* takes no writes, and fetches the late keys */
+    RECEIVER_HELD,       /* takes no writes, and waits for SUMMARY */
+    RECEIVER_JOINING,
+    RECEIVER_DONE,
+    RECEIVER_FAILED,
+    RECEIVER_TORN,
+};
+
+struct repair_receiver {
+    enum receiver_state state;
+    const char *error;
+    struct repair_tree *tree;
+    struct channel channel;
+    struct dirty_set dirty;
+    struct spool spool;
+    struct buffer local; /* a key or a summary with this node's aliases */
+    struct repair_counts counts;
+    const struct repair_aliases *aliases; /* during a call */
+    /* the round */
+    struct bitmap256 dbs;
+    struct bitmap256 unfetched_dbs; /* lost before FINISH */
+    uint64_t ticket;
+    struct tree_version *version;
+    struct {
+        bool has_come;
+        unsigned depth;
+        uint64_t digest;
+    } root;              /* the source's */
+    struct ranges scope; /* at the depth that both trees have */
+    uint32_t open_expands;
+    struct key_scan scan;
+};
+
+#define IN(state) (1U << RECEIVER_##state)
+#define COMPARING (IN(DIGESTING) | IN(DESCENDING) | IN(LISTING) | IN(CHOOSING))
+#define SUMMING   (IN(FINISHED) | IN(HELD))
+#define ENDED     (IN(DONE) | IN(FAILED) | IN(TORN))
+
+static const char NO_MEMORY[] = "the receiver of the repair ran out of memory";
+
+static bool is_in(const struct repair_receiver *receiver, unsigned states)
+{
+    return states >> receiver->state & 1;
+}
+
+static void free_unneeded(struct repair_receiver *receiver)
+{
+    if (!is_in(receiver, IN(DIGESTING) | IN(DESCENDING))) {
+        tree_release(receiver->version);
+        receiver->version = NULL;
+    }
+    if (!is_in(receiver, IN(DESCENDING) | IN(LISTING))) {
+        key_scan_free(&receiver->scan);
+        ranges_free(&receiver->scope);
+    }
+    if (is_in(receiver, IN(JOINING) | ENDED)) {
+        tree_unwatch(receiver->tree, &receiver->dirty);
+        buffer_free(&receiver->local);
+    }
+    if (is_in(receiver, ENDED)) spool_free(&receiver->spool);
+}
+
+static void enter(struct repair_receiver *receiver, enum receiver_state state)
+{
+    static const unsigned comes_from[] = {
+        [RECEIVER_STARTING] = SUMMING,
+        [RECEIVER_STARTED] = IN(STARTING),
+        [RECEIVER_DIGESTING] = IN(STARTED),
+        [RECEIVER_DESCENDING] = IN(DIGESTING),
+        [RECEIVER_LISTING] = IN(DESCENDING),
+        [RECEIVER_CHOOSING] = IN(LISTING),
+        [RECEIVER_DRAINING] = IN(DIGESTING) | IN(CHOOSING),
+        [RECEIVER_FINISHED] = IN(DRAINING),
+        [RECEIVER_HOLDING] = IN(FINISHED),
+        [RECEIVER_HELD] = IN(HOLDING),
+        [RECEIVER_JOINING] = SUMMING,
+        [RECEIVER_DONE] = IN(JOINING),
+        [RECEIVER_FAILED] = ~(IN(JOINING) | ENDED),
+        [RECEIVER_TORN] = IN(JOINING),
+    };
+    CHECK(is_in(receiver, comes_from[state]));
+    receiver->state = state;
+    receiver->tree->is_joining = state == RECEIVER_JOINING;
+    free_unneeded(receiver);
+}
+
+/* Once the join has begun, nothing that the link does matters any more. */
+static void fail(struct repair_receiver *receiver, const char *error)
+{
+    if (is_in(receiver, IN(JOINING) | ENDED)) return;
+    receiver->error = error;
+    enter(receiver, RECEIVER_FAILED);
+}
+
+/* False: the exchange has failed. */
+static bool check_spool(struct repair_receiver *receiver, enum spool_result result)
+{
+    if (result == SPOOL_NO_MEMORY) fail(receiver, NO_MEMORY);
+    if (result == SPOOL_IO_ERROR) fail(receiver, "the spool of the repair could not be written");
+    if (result == SPOOL_FULL) fail(receiver, "the source of the repair sent too many keys of one range");
+    return result == SPOOL_OK;
+}
+
+/* ---- the descent ---- */
+
+static unsigned levels_below(const struct repair_receiver *receiver, unsigned depth)
+{
+    unsigned left = receiver->scope.depth - depth;
+    return left < REPAIR_FANOUT_BITS ? left : REPAIR_FANOUT_BITS;
+}
+
+static void compare_node(struct repair_receiver *receiver, unsigned depth, uint32_t range, uint64_t theirs)
+{
+    uint64_t mine = tree_digest(receiver->version, depth, range);
+    unsigned below = receiver->scope.depth - depth;
+    if (mine == theirs) return;
+    if (below == 0 || mine == 0 || theirs == 0) { /* where one side is empty, all keys differ */
+        for (uint32_t leaf = range << below; leaf < (range + 1) << below; leaf++)
+            ranges_add(&receiver->scope, leaf);
+        return;
+    }
+    struct buffer *out = message_open(&receiver->channel, MESSAGE_EXPAND);
+    write_byte(out, depth);
+    write_varint(out, range);
+    write_byte(out, levels_below(receiver, depth));
+    message_close(&receiver->channel);
+    receiver->open_expands++;
+}
+
+static void end_descent_if_answered(struct repair_receiver *receiver)
+{
+    const struct repair_tree *tree = receiver->tree;
+    if (receiver->open_expands > 0) return;
+    struct buffer *out = message_open(&receiver->channel, MESSAGE_SCOPE);
+    write_byte(out, receiver->scope.depth);
+    buffer_append(out, receiver->scope.bits, ranges_bytes(receiver->scope.depth));
+    message_close(&receiver->channel);
+    key_scan_begin(&receiver->scan, tree->crdt, tree->partition, &receiver->scope, receiver->dbs);
+    enter(receiver, RECEIVER_LISTING);
+}
+
+static void compare_roots(struct repair_receiver *receiver)
+{
+    unsigned depth = receiver->version->depth;
+    if (tree_digest(receiver->version, 0, 0) == receiver->root.digest) {
+        enter(receiver, RECEIVER_DRAINING);
+    } else if (ranges_reset(&receiver->scope, depth < receiver->root.depth ? depth : receiver->root.depth)) {
+        enter(receiver, RECEIVER_DESCENDING);
+        compare_node(receiver, 0, 0, receiver->root.digest);
+        end_descent_if_answered(receiver);
+    } else {
+        fail(receiver, NO_MEMORY);
+    }
+}
+
+/* ---- the summary ---- */
+
+static void repeat_round(struct repair_receiver *receiver, struct bitmap256 dbs)
+{
+    if (receiver->counts.rounds == REPAIR_ROUNDS_MAX) {
+        fail(receiver, "databases were flushed, or keys written, faster than the repair could follow");
+        return;
+    }
+    receiver->dbs = dbs;
+    enter(receiver, RECEIVER_STARTING);
+}
+
+static void begin_join(struct repair_receiver *receiver, struct slice summary)
+{
+    if (!check_spool(receiver, spool_rewind(&receiver->spool))) return;
+    message_send_empty(&receiver->channel, MESSAGE_DONE);
+    if (receiver->channel.out->failed || !crdt_repair_begin(receiver->tree->crdt, summary)) {
+        fail(receiver, NO_MEMORY);
+        return;
+    }
+    receiver->tree->joins_begun++;
+    enter(receiver, RECEIVER_JOINING);
+}
+
+/* Without memory to find out, it may have. */
+static bool may_have_evictions(const struct crdt *crdt)
+{
+    struct buffer summary = {0};
+    crdt_export_summary(crdt, &summary);
+    bool may_have = summary.failed || message_summary_has_evictions(buffer_contents(&summary));
+    buffer_free(&summary);
+    return may_have;
+}
+
+/* R3 */
+static bool needs_late_keys(const struct repair_receiver *receiver, struct slice summary,
+                            bool source_has_joined)
+{
+    if (dirty_bytes(&receiver->dirty) == 0 && bitmap_is_empty(&receiver->dirty.lost_dbs)) return false;
+    return source_has_joined || message_summary_has_evictions(summary) ||
+           may_have_evictions(receiver->tree->crdt);
+}
+
+/* ---- messages: each handler returns false for a malformed one ---- */
+
+static bool on_accept(struct repair_receiver *receiver, struct reader *body)
+{
+    unsigned theirs = read_byte(body);
+    unsigned mine = tree_fitting_depth(receiver->tree);
+    if (!message_is_read(body) || theirs > RANGE_DEPTH_MAX) return false;
+    if (receiver->spool.chains ||
+        check_spool(receiver, spool_open(&receiver->spool, mine > theirs ? mine : theirs)))
+        enter(receiver, RECEIVER_DIGESTING);
+    return true;
+}
+
+static bool on_root(struct repair_receiver *receiver, struct reader *body)
+{
+    if (receiver->root.has_come) return false;
+    receiver->root.has_come = true;
+    receiver->root.depth = read_byte(body);
+    receiver->root.digest = read_word(body);
+    return message_is_read(body) && receiver->root.depth <= RANGE_DEPTH_MAX;
+}
+
+static bool on_children(struct repair_receiver *receiver, struct reader *body)
+{
+    unsigned depth = read_byte(body);
+    uint64_t range = read_varint(body);
+    if (body->failed || depth >= receiver->scope.depth || range >> depth) return false;
+    unsigned levels = levels_below(receiver, depth);
+    if ((size_t)(body->end - body->at) != sizeof(uint64_t) << levels) return false;
+    for (uint32_t child = 0; child < 1U << levels; child++)
+        compare_node(receiver, depth + levels, (uint32_t)range << levels | child, read_word(body));
+    receiver->open_expands--;
+    if (receiver->open_expands > 1U << receiver->scope.depth) return false; /* it repeats its answers */
+    end_descent_if_answered(receiver);
+    return true;
+}
+
+static bool on_offer(struct repair_receiver *receiver, struct reader *body)
+{
+    struct repair_key key = message_read_name(body, receiver->tree->partition->databases);
+    uint64_t digest = read_word(body);
+    if (!message_is_read(body)) return false;
+    if (crdt_digest(receiver->tree->crdt, key.db, key.name) == digest)
+        message_send_empty(&receiver->channel, MESSAGE_SKIP);
+    else
+        message_send_name(&receiver->channel, MESSAGE_WANT, key);
+    return true;
+}
+
+static bool on_offered(struct repair_receiver *receiver, struct reader *body)
+{
+    if (!message_is_read(body)) return false;
+    enter(receiver, RECEIVER_DRAINING);
+    return true;
+}
+
+/* Leaves the result in `local`. */
+static bool localize(struct repair_receiver *receiver, enum crdt_message kind, struct slice bytes)
+{
+    const struct repair_aliases *aliases = receiver->aliases;
+    buffer_clear(&receiver->local);
+    buffer_append(&receiver->local, bytes.ptr, bytes.len);
+    if (receiver->local.failed) {
+        fail(receiver, NO_MEMORY);
+        return false;
+    }
+    return bytes.len > 0 && crdt_localize(aliases->origins, aliases->local, aliases->last,
+                                          receiver->tree->partition->databases, kind,
+                                          (uint8_t *)receiver->local.begin, bytes.len);
+}
+
+static bool on_key(struct repair_receiver *receiver, struct reader *body)
+{
+    if (!localize(receiver, CRDT_KEY, read_rest(body))) return false;
+    struct slice message = buffer_contents(&receiver->local);
+    struct repair_key key = message_key_name(message);
+    if (PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len)) != receiver->tree->partition->id)
+        return false;
+    receiver->counts.keys_received++;
+    check_spool(receiver, spool_add(&receiver->spool, key, message));
+    return true;
+}
+
+static bool on_summary(struct repair_receiver *receiver, struct reader *body)
+{
+    struct bitmap256 lost_dbs = bitmap_or(message_read_dbs(body), receiver->unfetched_dbs);
+    bool source_has_joined = read_byte(body);
+    struct slice summary = read_string(body);
+    read_word(body); /* the seal */
+    if (!message_is_read(body) || !localize(receiver, CRDT_SUMMARY, summary)) return false;
+    summary = buffer_contents(&receiver->local);
+    bool needs_late = needs_late_keys(receiver, summary, source_has_joined);
+    if (needs_late || !bitmap_is_empty(&lost_dbs)) lost_dbs = bitmap_or(lost_dbs, receiver->dirty.lost_dbs);
+    if (!bitmap_is_empty(&lost_dbs))
+        repeat_round(receiver, lost_dbs);
+    else if (needs_late && receiver->state == RECEIVER_HELD)
+        fail(receiver, "the partition was changed while the repair held it");
+    else if (needs_late)
+        enter(receiver, RECEIVER_HOLDING);
+    else
+        begin_join(receiver, summary);
+    return true;
+}
+
+static const struct {
+    unsigned states;
+    bool (*handle)(struct repair_receiver *receiver, struct reader *body);
+} handlers[] = {
+    [MESSAGE_ACCEPT] = {IN(STARTED), on_accept},
+    [MESSAGE_ROOT] = {IN(DIGESTING), on_root},
+    [MESSAGE_CHILDREN] = {IN(DESCENDING), on_children},
+    [MESSAGE_OFFER] = {IN(CHOOSING), on_offer},
+    [MESSAGE_OFFERED] = {IN(CHOOSING), on_offered},
+    [MESSAGE_KEY] = {COMPARING | IN(DRAINING) | IN(HOLDING) | SUMMING, on_key},
+    [MESSAGE_SUMMARY] = {SUMMING, on_summary},
+};
+
+/* ---- steps ---- */
+
+static void start(struct repair_receiver *receiver)
+{
+    if (!check_spool(receiver, spool_discard(&receiver->spool, receiver->dbs))) return;
+    receiver->dirty.lost_dbs = bitmap_without(receiver->dirty.lost_dbs, receiver->dbs);
+    receiver->ticket = tree_ticket(receiver->tree);
+    receiver->root.has_come = false;
+    receiver->counts.rounds++;
+    struct buffer *out = message_open(&receiver->channel, MESSAGE_BEGIN);
+    write_byte(out, REPAIR_VERSION);
+    message_write_dbs(receiver->dbs, out);
+    message_close(&receiver->channel);
+    enter(receiver, RECEIVER_STARTED);
+}
+
+static void digest(struct repair_receiver *receiver, unsigned work)
+{
+    if (!receiver->version && !tree_refresh(receiver->tree, receiver->ticket, work, &receiver->version))
+        fail(receiver, NO_MEMORY);
+    if (receiver->version && receiver->root.has_come) compare_roots(receiver);
+}
+
+static void list(struct repair_receiver *receiver, unsigned work)
+{
+    struct repair_key key;
+    enum key_scan_result result;
+    while ((result = key_scan_next(&receiver->scan, &work, &key)) == KEY_SCAN_FOUND)
+        message_send_name(&receiver->channel, MESSAGE_HAVE, key);
+    if (result == KEY_SCAN_NO_MEMORY) fail(receiver, NO_MEMORY);
+    if (result != KEY_SCAN_END) return;
+    message_send_empty(&receiver->channel, MESSAGE_LISTED);
+    enter(receiver, RECEIVER_CHOOSING);
+}
+
+static size_t fetch(void *context, struct repair_key key)
+{
+    struct repair_receiver *receiver = context;
+    return message_send_name(&receiver->channel, MESSAGE_FETCH, key);
+}
+
+static void drain(struct repair_receiver *receiver, unsigned work, enum receiver_state next)
+{
+    if (!dirty_drain(&receiver->dirty, work, fetch, receiver)) return;
+    receiver->unfetched_dbs = receiver->dirty.lost_dbs;
+    message_send_empty(&receiver->channel, MESSAGE_FINISH);
+    enter(receiver, next);
+}
+
+static void join(struct repair_receiver *receiver, unsigned work)
+{
+    struct slice message;
+    enum spool_result result;
+    while ((result = spool_next(&receiver->spool, &work, &message)) == SPOOL_OK) {
+        crdt_repair_key(receiver->tree->crdt, message);
+        receiver->counts.keys_joined++;
+    }
+    if (result == SPOOL_END) {
+        crdt_repair_end(receiver->tree->crdt);
+        enter(receiver, RECEIVER_DONE);
+    } else if (result != SPOOL_PAUSED) {
+        receiver->error = "the spool of the repair could not be read, and the partition is half joined";
+        enter(receiver, RECEIVER_TORN);
+    }
+}
+
+/* ---- calls ---- */
+
+static enum repair_status end_call(struct repair_receiver *receiver)
+{
+    if (receiver->channel.out->failed) fail(receiver, NO_MEMORY);
+    receiver->channel.out = NULL;
+    receiver->aliases = NULL;
+    CHECK(is_in(receiver, ENDED) || (receiver->open_expands > 0) == (receiver->state == RECEIVER_DESCENDING));
+    switch (receiver->state) {
+    case RECEIVER_DONE: return REPAIR_DONE;
+    case RECEIVER_FAILED: return REPAIR_FAILED;
+    case RECEIVER_TORN: return REPAIR_TORN;
+    case RECEIVER_DIGESTING:
+        return receiver->version && !receiver->root.has_come ? REPAIR_WAITING : REPAIR_WORKING;
+    case RECEIVER_STARTING:
+    case RECEIVER_LISTING:
+    case RECEIVER_DRAINING:
+    case RECEIVER_HOLDING:
+    case RECEIVER_JOINING: return REPAIR_WORKING;
+    default: return REPAIR_WAITING;
+    }
+}
+
+enum repair_status repair_receiver_receive(struct repair_receiver *receiver, struct slice message,
+                                           const struct repair_aliases *aliases, struct buffer *out)
+{
+    struct reader body;
+    const struct channel before = receiver->channel;
+    receiver->channel.out = out;
+    receiver->aliases = aliases;
+    unsigned kind = message_accept(&receiver->channel, message, &body);
+    if (kind >= ARRAY_LEN(handlers) || !is_in(receiver, handlers[kind].states))
+        fail(receiver, "the source of the repair sent an unexpected message");
+    else if (kind == MESSAGE_SUMMARY && !message_is_sealed(&before, message))
+        fail(receiver, "a message of the repair was lost or altered on its way");
+    else if (!handlers[kind].handle(receiver, &body))
+        fail(receiver, "the source of the repair sent a malformed message");
+    return end_call(receiver);
+}
+
+enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsigned work, struct buffer *out)
+{
+    CHECK(work > 0);
+    receiver->channel.out = out;
+    if (is_in(receiver, IN(STARTED) | COMPARING)) dirty_relieve(&receiver->dirty, fetch, receiver);
+    switch (receiver->state) {
+    case RECEIVER_STARTING: start(receiver); break;
+    case RECEIVER_DIGESTING: digest(receiver, work); break;
+    case RECEIVER_LISTING: list(receiver, work); break;
+    case RECEIVER_DRAINING: drain(receiver, work, RECEIVER_FINISHED); break;
+    case RECEIVER_HOLDING: drain(receiver, work, RECEIVER_HELD); break;
+    case RECEIVER_JOINING: join(receiver, work); break;
+    default: break;
+    }
+    return end_call(receiver);
+}
+
+struct repair_receiver *repair_receiver_create(struct repair_tree *tree, const struct repair_spool *spool)
+{
+    CHECK(!tree->has_receiver);
+    struct repair_receiver *receiver = malloc(sizeof *receiver);
+    if (!receiver) return NULL;
+    *receiver = (struct repair_receiver){.tree = tree,
+                                         .spool = {.file = *spool, .seed = tree->partition->env->hash_seed},
+                                         .dbs = bitmap_all()};
+    tree->has_receiver = true;
+    tree_watch(tree, &receiver->dirty);
+    return receiver;
+}
+
+void repair_receiver_destroy(struct repair_receiver *receiver)
+{
+    if (!receiver) return;
+    if (!is_in(receiver, ENDED))
+        enter(receiver, is_in(receiver, IN(JOINING)) ? RECEIVER_TORN : RECEIVER_FAILED);
+    receiver->tree->has_receiver = false;
+    free(receiver);
+}
+
+enum repair_hold repair_receiver_hold(const struct repair_receiver *receiver)
+{
+    if (is_in(receiver, IN(JOINING) | IN(TORN))) return REPAIR_HOLD_ALL;
+    if (is_in(receiver, ENDED)) return REPAIR_HOLD_NOTHING;
+    return is_in(receiver, IN(HOLDING) | IN(HELD)) ? REPAIR_HOLD_WRITES : REPAIR_HOLD_STREAMS;
+}
+
+struct repair_counts repair_receiver_counts(const struct repair_receiver *receiver)
+{
+    return receiver->counts;
+}
+
+const char *repair_receiver_error(const struct repair_receiver *receiver)
+{
+    return receiver->error;
+}
