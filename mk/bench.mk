@@ -6,14 +6,20 @@ build/bench/%.so: bench/preload/%.c | deps
 	@mkdir -p $(@D)
 	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl -lpthread
 
+$(OUT)/repair-bench: $(OUT)/bench/repair/main.o $(LIB)
+	$(call LINK)
+
 #= Measure and tune
-.PHONY: bench bench-stalls truth evolve evolve-evidence
+.PHONY: bench bench-stalls bench-repair truth evolve evolve-evidence
 #: bench               compare weft with Redis and Valkey
 bench: all
 	bench/run.sh
 
 #: bench-stalls        measure client waits during expiry, freeing, eviction and resharding; needs an idle machine
 bench-stalls: deps-test build/weft-server ; $(PY) bench/stalls.py $(ARGS)
+
+#: bench-repair        measure the bytes and CPU time of Merkle repair, on KEYS=1000000 keys
+bench-repair: $(OUT)/repair-bench ; $< $(KEYS)
 
 #: truth               compare estimates of hot keys and memory by prefix with exact counts, on 10 million keys
 truth: build/weft-server
