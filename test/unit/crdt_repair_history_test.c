@@ -261,6 +261,7 @@ static void play_history(uint64_t seed)
 static void test_a_repair_equals_a_full_exchange(void **state)
 {
     play_seeds(play_history, 300);
+    play_history(3622); /* the source drops its note on a spooled key */
     if (getenv("SEED")) return;
     assert_true(reached.holds > 0 && reached.further_rounds > 0 && reached.late_writes_without_hold > 0);
 }

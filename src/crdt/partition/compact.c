@@ -128,6 +128,7 @@ static void ripen_note(struct open_key *k)
     struct crdt *crdt = k->crdt;
     if (k->note.generation > crdt->ripe_generation) return;
     if (k->note.is_missing) vector_merge(&crdt->missing.settled, &crdt->key_missing);
+    k->is_unchanged &= !k->note.is_missing && !k->note.is_emptied; /* both are exported */
     k->note.is_missing = k->note.is_emptied = false;
 }
 

@@ -87,8 +87,8 @@ bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit,
 /* The same on all nodes whose state of the key is the same, and 0 for a key without any. */
 uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key);
 
-/* Has `watch` called for each key whose digest may have changed, and with a key whose `ptr` is NULL for all
- * of a database. The callback must not use the partition. NULL: nobody watches. */
+/* Has `watch` called for each key whose exported state may have changed, and with a key whose `ptr` is NULL
+ * for all of a database. The callback must not use the partition. NULL: nobody watches. */
 void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context);
 
 /* These append one message to `out`. A key without state can be exported too. */
@@ -99,8 +99,8 @@ void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buf
 /* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ.
  * Nothing else may change the partition from begin to end. Loading a snapshot is a repair of an empty
  * partition with all keys. False: no memory, and nothing has begun. */
-bool crdt_repair_begin(struct crdt *crdt, struct slice summary);
-void crdt_repair_key(struct crdt *crdt, struct slice key_message);
+bool crdt_repair_begin(struct crdt *crdt, struct slice bytes); /* a CRDT_SUMMARY */
+void crdt_repair_key(struct crdt *crdt, struct slice bytes);   /* a CRDT_KEY */
 void crdt_repair_end(struct crdt *crdt);
 
 /* ---- compaction ---- */

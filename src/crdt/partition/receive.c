@@ -187,13 +187,13 @@ static enum crdt_result apply_short(struct crdt *crdt, struct reader *reader, st
     return is_applied ? CRDT_DONE : apply_expanded(crdt, &change);
 }
 
-enum crdt_result crdt_apply(struct crdt *crdt, struct slice bytes, struct slice seen)
+enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen)
 {
-    struct reader reader = reader_of(bytes);
+    struct reader reader = reader_of(change);
     if (!crdt_reserve(crdt)) return CRDT_NO_MEMORY;
     enum crdt_result result =
-        short_is(bytes) ? apply_short(crdt, &reader, seen) : apply_long(crdt, &reader, seen);
-    if (UNLIKELY(bytes.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
+        short_is(change) ? apply_short(crdt, &reader, seen) : apply_long(crdt, &reader, seen);
+    if (UNLIKELY(change.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
     if (result != CRDT_DONE) return result;
     vector_add(&crdt->seen, crdt->incoming);
     if (dot_time(crdt->incoming) > crdt->clock) crdt->clock = dot_time(crdt->incoming);

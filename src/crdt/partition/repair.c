@@ -219,11 +219,14 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
     struct open_key k;
     key_message_read(&reader, &theirs);
     CHECK(!reader.failed);
-    if (!crdt_reserve(crdt) || !key_message_is_covered(crdt, &theirs)) return;
+    if (!key_message_is_covered(crdt, &theirs)) return;
+    const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, theirs.db, theirs.key);
-    if (k.note.is_behind || theirs.flags & KEY_BEHIND || evicted_any(&crdt->missing, theirs.db) ||
-        evicted_any(&crdt->their_missing, theirs.db))
+    if (!has_room)
+        k.failed = true; /* it counts as evicted: the vector is about to say that its entries were seen */
+    else if (k.note.is_behind || theirs.flags & KEY_BEHIND || evicted_any(&crdt->missing, theirs.db) ||
+             evicted_any(&crdt->their_missing, theirs.db))
         join_where_missing(&k, &theirs);
     else
         join_key(&k, &theirs, &crdt->seen, &crdt->their_seen);

@@ -36,9 +36,8 @@
  *     compare it. What the spool has of that database no longer counts.
  *  R5 SUMMARY has checksums of all messages in both directions, and nothing changes before they match.
  *
- * Two compactions count as made after the join, so that it may differ in what they would have dropped: the
- * receiver's forgetting the expiry time of a late key, and the source's dropping its note that a spooled key
- * was emptied or evicted, which crdt_watch() does not report.
+ * One compaction counts as made after the join, so that it may differ in what that would have dropped: the
+ * receiver's forgetting the expiry time of a late key.
  *
  * Costs. `work` counts keys that are looked at, and each REPAIR_WORK_BYTES of a key that is sent or joined.
  * Beyond it, a step may pass on the keys that were written since the step before, which is how an exchange
