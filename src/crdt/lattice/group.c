@@ -50,6 +50,18 @@ static struct slice read_marks(struct reader *reader)
     return marks;
 }
 
+struct former {
+    struct slice lineage, position;
+};
+
+static bool next_former(struct reader *reader, struct former *former)
+{
+    if (!reader_has_more(reader)) return false;
+    former->lineage = read_marks(reader);
+    former->position = read_marks(reader);
+    return !reader->failed;
+}
+
 /* ---- names and payloads ---- */
 
 void group_cell_name_write(const struct group_cell_name *name, struct buffer *out)
@@ -90,6 +102,7 @@ void group_entry_write(enum group_tag tag, const struct group_entry *entry, stru
         write_varint(out, entry->last_id.seq);
         write_string(out, entry->position);
         write_string(out, entry->history);
+        buffer_append(out, entry->former.ptr, entry->former.len);
     }
 }
 
@@ -112,6 +125,8 @@ bool group_entry_read(enum group_tag tag, struct slice payload, struct group_ent
         entry->last_id.seq = read_varint(&reader);
         entry->position = read_marks(&reader);
         entry->history = read_marks(&reader);
+        entry->former = (struct slice){(const char *)reader.at, (size_t)(reader.end - reader.at)};
+        for (struct former each; next_former(&reader, &each);) continue;
     }
     return !reader.failed && !reader_has_more(&reader);
 }
@@ -210,13 +225,24 @@ static bool knows_any(const struct group *group, struct slice history, const str
     return false;
 }
 
+static bool was_delivered(const struct group *group, const struct group_entry *progress, struct mark added)
+{
+    struct former each = {progress->lineage, progress->position};
+    struct reader reader = reader_of(progress->former);
+    do {
+        if (marks_cover(each.position, added) && count_live_creations(&group->creations, each.lineage) > 0 &&
+            !began_behind(group, each.lineage, added))
+            return true;
+    } while (next_former(&reader, &each));
+    return false;
+}
+
 static bool is_acknowledged(const struct group *group, const struct cell *pending, struct mark added)
 {
     struct group_entry progress;
     if (!group_is_contested(group)) return false;
     for (uint32_t at = group->creations.count; next_position(group, &at, &progress);)
-        if (marks_cover(progress.position, added) && !knows_any(group, progress.history, pending) &&
-            !began_behind(group, progress.lineage, added))
+        if (was_delivered(group, &progress, added) && !knows_any(group, progress.history, pending))
             return true;
     return false;
 }
@@ -260,12 +286,54 @@ void group_write_lineage(const struct group *group, struct buffer *out)
     }
 }
 
+static void raise_all(struct buffer *marks, struct slice others)
+{
+    for (size_t i = 0; i < marks_count(others); i++) marks_raise(marks, mark_at(others, i));
+}
+
 void group_merge_progress(const struct group *group, struct buffer *position, struct buffer *history)
 {
     struct group_entry each;
     for (uint32_t at = group->creations.count; next_position(group, &at, &each);) {
-        for (size_t i = 0; i < marks_count(each.position); i++)
-            marks_raise(position, mark_at(each.position, i));
-        for (size_t i = 0; i < marks_count(each.history); i++) marks_raise(history, mark_at(each.history, i));
+        raise_all(position, each.position);
+        raise_all(history, each.history);
     }
+}
+
+/* Merges all positions of this lineage. False: an earlier one than `first` has it, and was merged then. */
+static bool merge_lineage(struct slice all, struct former first, struct buffer *position)
+{
+    struct former each;
+    buffer_clear(position);
+    for (struct reader reader = reader_of(all); next_former(&reader, &each);) {
+        if (!slice_equal(each.lineage, first.lineage)) continue;
+        if (each.lineage.ptr < first.lineage.ptr) return false;
+        raise_all(position, each.position);
+    }
+    return true;
+}
+
+void group_merge_former(const struct group *group, struct slice lineage, struct buffer *out)
+{
+    struct buffer all = {0};
+    struct buffer position = {0};
+    struct group_entry progress;
+    struct former each;
+    for (uint32_t at = group->creations.count; next_position(group, &at, &progress);) {
+        buffer_append(&all, progress.former.ptr, progress.former.len);
+        if (slice_equal(progress.lineage, lineage)) continue;
+        write_string(&all, progress.lineage);
+        write_string(&all, progress.position);
+    }
+    for (struct reader reader = reader_of(buffer_contents(&all));
+         !all.failed && next_former(&reader, &each);) {
+        if (count_live_creations(&group->creations, each.lineage) == 0 ||
+            !merge_lineage(buffer_contents(&all), each, &position))
+            continue;
+        write_string(out, each.lineage);
+        write_string(out, buffer_contents(&position));
+    }
+    out->failed |= all.failed || position.failed;
+    buffer_free(&all);
+    buffer_free(&position);
 }

@@ -54,6 +54,9 @@ struct group_entry {
     /* creations and progress */
     struct stream_id last_id;
     struct slice position, history;
+    /* The positions that were reached under other lineages, each behind its lineage. What one creation began
+     * behind, the group may have delivered under another. */
+    struct slice former;
     /* pending */
     struct mark added; /* the dot of the stream's entry */
     bool is_claim;     /* it shows only beside a first delivery */
@@ -85,5 +88,6 @@ bool group_show_consumer(const struct group *group, const struct cell *cell, str
 /* For the next progress, which replaces all that is there. These append to `out`. */
 void group_write_lineage(const struct group *group, struct buffer *out);
 void group_merge_progress(const struct group *group, struct buffer *position, struct buffer *history);
+void group_merge_former(const struct group *group, struct slice lineage, struct buffer *out);
 
 #endif

@@ -11,7 +11,7 @@ struct group_change {
     struct open_group g;
     uint64_t dot;
     struct buffer cells, payload;
-    struct buffer lineage, position, history;
+    struct buffer lineage, position, history, former;
     struct stream_id last_id;
     struct stream_id passed; /* the highest ID that has moved the position */
     bool has_progress;
@@ -67,7 +67,8 @@ static void commit(struct open_key *k, uint64_t dot, struct slice cells)
 static void end(struct group_change *c)
 {
     struct open_key *k = c->g.k;
-    struct buffer *const buffers[] = {&c->cells, &c->payload, &c->lineage, &c->position, &c->history};
+    struct buffer *const buffers[] = {&c->cells,    &c->payload, &c->lineage,
+                                      &c->position, &c->history, &c->former};
     for (size_t i = 0; i < ARRAY_LEN(buffers); i++) k->failed |= buffers[i]->failed;
     group_close(&c->g);
     if (!k->failed) commit(k, c->dot, buffer_contents(&c->cells));
@@ -164,9 +165,11 @@ static void end_progress(struct group_change *c, const struct stream_group *grou
 {
     if (!c->has_progress) return;
     add_passed_entries(c, group);
+    group_merge_former(&c->g.cells, buffer_contents(&c->lineage), &c->former);
     struct group_entry progress = {.last_id = c->last_id,
                                    .position = buffer_contents(&c->position),
-                                   .history = buffer_contents(&c->history)};
+                                   .history = buffer_contents(&c->history),
+                                   .former = buffer_contents(&c->former)};
     replace_cell(c, GROUP_PROGRESS, SLICE(""), NULL, &progress);
 }
 
