@@ -83,6 +83,9 @@ static const struct story counters[] = {
      "A INCR k; A saves; A INCRBY k 2; sync; A restarts; A INCRBY k 4", "7"},
     {"a reset, and a restart from an old snapshot",
      "A INCR k; sync; A saves; B DEL k; A INCRBY k 2; C gets A; A restarts; A gets B", "2"},
+    {"a reset, and a last increment that reached one node",
+     "C INCRBY k 7; sync; A DEL k; B gets A; reports; C INCR k; B gets C; C resets; C repairs A; reports",
+     "1"},
     {"restarts of all nodes during a split",
      "A INCR k; sync; A INCRBY k 2; B INCRBY k 4; A restarts; B restarts; C restarts; A INCRBY k 8; "
      "C INCRBY k 16",
@@ -293,6 +296,11 @@ static const struct story streams[] = {
 static const struct story groups[] = {
     {"another node continues", TWO_JOBS "A" READS("ann") "; sync; B" READS("bob"),
      "<5-1=a 6-1=b> g{5-1>ann 6-1>bob}"},
+    {"XACK, and a creation behind the entry",
+     "A XADD k 5-1 f a; sync; A XGROUP CREATE k g 0; C gets A; B XGROUP CREATE k g $; "
+     "C XREADGROUP GROUP g cy STREAMS k >; A XREADGROUP GROUP g ann STREAMS k >; A XACK k g 5-1; A gets B; "
+     "A XADD k 6-1 f b; A XREADGROUP GROUP g ann STREAMS k >",
+     "<5-1=a 6-1=b> g{6-1>ann}"},
     {"two nodes deliver one entry", ONE_JOB "sync; A" READS("ann") "; B" READS("bob"), "<5-1=a> g{5-1>bob}"},
     {"a late entry waits", LATE_JOB "A XACK k g 5-1; sync; all XPENDING k g -> 1 3-1 3-1 weft:nobody 1",
      "<3-1=b 5-1=a> g{3-1>?}"},

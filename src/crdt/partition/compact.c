@@ -40,6 +40,19 @@ void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent)
     compact_update_stability(crdt);
 }
 
+/* A node's earlier start may have sent its last changes to some members only, and it no longer has them. So
+ * when it reports under a new origin, what the others had reported before does not count any more. */
+static void await_new_reports(struct crdt *crdt, uint16_t alias)
+{
+    const unsigned node = dot_node(crdt->origins, alias);
+    bool has_earlier_start = false;
+    for (uint32_t other = 1; other < crdt->seen.len; other++)
+        has_earlier_start |=
+            other != alias && crdt->seen.times[other] && dot_node(crdt->origins, other) == node;
+    for (unsigned member = 0; has_earlier_start && member < ORIGIN_NODES; member++)
+        if (crdt->stability.reports[member]) vector_clear(&crdt->stability.reports[member]->seen);
+}
+
 bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms)
 {
     struct member_report **report = &crdt->stability.reports[dot_node(crdt->origins, alias)];
@@ -48,6 +61,7 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     if (!vector_dominates(&crdt->seen, &crdt->known)) return false;
     if (!*report) *report = calloc(1, sizeof **report);
     if (!*report || !vector_reserve(&(*report)->seen, crdt->reserved_alias)) return false;
+    if ((*report)->alias != alias) await_new_reports(crdt, alias);
     vector_copy(&(*report)->seen, &crdt->known);
     (*report)->clock_ms = clock_ms;
     (*report)->alias = alias;
