@@ -13,6 +13,7 @@ import random
 import subprocess
 import sys
 import tempfile
+import threading
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import masters  # noqa: E402
@@ -245,13 +246,24 @@ def stopped_while_resharding(t):
                 return 1
         return run
 
+    shutting_down = threading.Event()
+
+    def reshard_until_refused(c, stop):
+        try:
+            return reshard(c, stop)
+        except AssertionError as e:
+            if shutting_down.is_set() and 'the server is shutting down' in str(e):
+                return 1
+            raise
+
     crowd = Crowd(server, ROUNDS)
     for _ in range(3):
         crowd.add('work', ends(work))
-    crowd.add('reshard', ends(reshard))
+    crowd.add('reshard', ends(reshard_until_refused))
 
     def shut_down(c, stop):
         stop.wait(SECONDS / 4)
+        shutting_down.set()
         c.send([['SHUTDOWN', 'NOSAVE']])
         return 1
     crowd.add('shut down', shut_down)
