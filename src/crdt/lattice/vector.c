@@ -54,11 +54,6 @@ bool vector_dominates(const struct vector *vector, const struct vector *other)
     return true;
 }
 
-bool vector_is_empty(const struct vector *vector)
-{
-    return vector_newest_time(vector) == 0;
-}
-
 uint64_t vector_newest_time(const struct vector *vector)
 {
     uint64_t newest = 0;

@@ -38,7 +38,6 @@ void vector_copy(struct vector *vector, const struct vector *from);
 void vector_merge(struct vector *vector, const struct vector *other);     /* the greater of each */
 void vector_intersect(struct vector *vector, const struct vector *other); /* the lesser of each */
 bool vector_dominates(const struct vector *vector, const struct vector *other);
-bool vector_is_empty(const struct vector *vector);
 uint64_t vector_newest_time(const struct vector *vector);
 
 void vector_write(const struct vector *vector, struct buffer *out);

@@ -3,17 +3,17 @@
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  15
+#define VECTOR_COUNT  14
 #define SCRATCH_COUNT 9
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
 {
     struct vector *const vectors[VECTOR_COUNT] = {
-        &crdt->seen,         &crdt->stability.stable,  &crdt->stability.everywhere,
-        &crdt->checkpoint,   &crdt->missing.all,       &crdt->missing.settled,
-        &crdt->their_seen,   &crdt->key_behind,        &crdt->key_missing,
-        &crdt->known,        &crdt->their_known,       &crdt->their_missing.all,
-        &crdt->their_behind, &crdt->their_key_missing, &crdt->their_missing.settled};
+        &crdt->seen,         &crdt->stability.stable,     &crdt->stability.everywhere,
+        &crdt->checkpoint,   &crdt->missing.all,          &crdt->missing.settled,
+        &crdt->their_seen,   &crdt->key_behind,           &crdt->key_missing,
+        &crdt->known,        &crdt->their_known,          &crdt->their_missing.all,
+        &crdt->their_behind, &crdt->their_missing.settled};
     memcpy(all, vectors, sizeof vectors);
 }
 

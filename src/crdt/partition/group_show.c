@@ -1,7 +1,8 @@
 /* Brings the groups of a stream in line with their cells, after a join. See group.h.
  *
- * A change costs what it names. While nodes work on one group concurrently, each of their changes also costs
- * the group's pending entries; a repair, and creating or destroying a group, cost the stream. */
+ * Usually only the cells that a change names are looked at. While nodes work on one group concurrently, each
+ * change also scans the group's pending entries. A repair, and creating or destroying a group, scan the whole
+ * stream. */
 #include "crdt/partition/group.h"
 
 #include "store/mutate/mutate_group.h"

@@ -74,7 +74,7 @@ struct crdt {
     struct missing missing;
     uint32_t missing_epoch; /* what a note of an earlier one says is missing is not */
     /* the operation under way */
-    struct vector their_seen, key_behind, key_missing, known, their_known, their_behind, their_key_missing;
+    struct vector their_seen, key_behind, key_missing, known, their_known, their_behind;
     struct missing their_missing;
     uint64_t their_forgotten;
     uint64_t incoming;       /* the dot of the last change that came in */
