@@ -164,7 +164,7 @@ struct shard {
     bool moving_asked, leaving, dismissed;
     uint32_t move_left, move_cursor;
     /* services: sets of them (hooks.h), and what they have asked for */
-    uint8_t active_services, open_sinks, dirty_sinks;
+    uint8_t active_services, open_sinks, dirty_sinks, early_sinks;
     uint8_t gates; /* that are closed */
     uint8_t modes; /* enum shard_mode */
     bool traces;   /* the request that runs is traced (trace.h) */

@@ -26,6 +26,7 @@
 struct acl;
 struct archive;
 struct cluster;
+struct crdt_node;
 struct followers;
 struct log;
 struct log_saves;
@@ -224,6 +225,7 @@ struct node {
     struct log_saves *saves;      /* images under way */
     struct archive *archive;      /* NULL: it has none */
     struct cluster *cluster;      /* NULL: this node is alone */
+    struct crdt_node *crdt;       /* its replicated state; NULL like `cluster` */
     struct telemetry *telemetry;  /* NULL: nobody wants its figures */
     struct sample_door *samples;  /* ... where shards hand them in (sample.h) */
     struct spans *spans;          /* NULL: nobody takes them (base/span.h) */

@@ -65,6 +65,9 @@ static void connect_mutators(struct shard *shard)
 
 void sinks_start(struct shard *shard)
 {
+    for (unsigned place = 0; shard->node->services[place]; place++)
+        if (sink_at(shard, place) && sink_at(shard, place)->annotate)
+            shard->early_sinks |= (uint8_t)(1U << place);
     shard->env.record_sink_context = shard;
     shard->env.record_unit_end = shard->node->host.record_unit_end ? end_record_unit : NULL;
     connect_mutators(shard);
@@ -100,10 +103,12 @@ static __attribute__((noinline)) void commit_each(struct shard *shard, unsigned 
 
 void sinks_commit(struct shard *shard)
 {
-    unsigned dirty = shard->dirty_sinks;
-    DCHECK(dirty);
+    DCHECK(shard->dirty_sinks);
+    if (UNLIKELY(shard->dirty_sinks & shard->early_sinks))
+        commit_each(shard, shard->dirty_sinks & shard->early_sinks);
+    unsigned dirty = shard->dirty_sinks & ~(unsigned)shard->early_sinks;
     shard->dirty_sinks = 0;
-    if (LIKELY(!(dirty & (dirty - 1))))
+    if (LIKELY(is_one(dirty)))
         commit_first(shard, dirty);
     else
         commit_each(shard, dirty);

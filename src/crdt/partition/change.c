@@ -61,12 +61,12 @@ void change_emit(struct crdt *crdt, uint64_t dot)
     struct crdt_node *node = crdt->node;
     buffer_clear(&crdt->context);
     vector_write(&crdt->seen, &crdt->context);
-    /* Without memory for it the stream has a gap, which peers notice at the next change, and repair. */
     if (!crdt->change.failed && !crdt->context.failed) {
         node->emit(node->context, crdt, buffer_contents(&crdt->change), buffer_contents(&crdt->context),
                    crdt->has_seen_more);
         crdt->has_seen_more = false;
     } else {
+        node->emit(node->context, crdt, (struct slice){0}, SLICE(""), true);
         crdt->has_seen_more = true;
     }
     vector_add(&crdt->seen, dot);

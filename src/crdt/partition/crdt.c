@@ -99,6 +99,23 @@ void crdt_trim(struct crdt *crdt)
     free_scratch(crdt, SCRATCH_KEPT_BYTES);
 }
 
+void crdt_set_passive(struct crdt *crdt, bool is_passive)
+{
+    crdt->is_applying = is_passive;
+}
+
+bool crdt_has_missing(const struct crdt *crdt)
+{
+    return !bitmap_is_empty(&crdt->missing.dbs);
+}
+
+bool crdt_has_seen(const struct crdt *crdt, struct slice seen)
+{
+    for (struct reader reader = reader_of(seen); reader_has_more(&reader);)
+        if (!vector_covers(&crdt->seen, read_dot(&reader))) return false;
+    return true;
+}
+
 uint64_t crdt_side_bytes(const struct crdt *crdt)
 {
     return partition_memory(&crdt->side);

@@ -26,7 +26,7 @@ struct crdt_node {
     uint16_t self; /* the alias of this start */
     /* Takes a change that was made here. `seen` is the encoded vector that the change was made on; it differs
      * from that of the partition's previous change, apart from that change itself, only if `has_seen_more`.
-     * The slices are valid during the call. */
+     * The slices are valid during the call. `change.ptr` is NULL if there was no memory to encode it. */
     void (*emit)(void *context, struct crdt *crdt, struct slice change, struct slice seen,
                  bool has_seen_more);
     void *context;
@@ -40,6 +40,9 @@ void crdt_node_init(struct crdt_node *node, uint64_t origin);
 struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
                          const struct slab_memory *memory);
 void crdt_destroy(struct crdt *crdt);
+/* While it is passive, mutators make no changes and leave no metadata. For loading data that has none. */
+void crdt_set_passive(struct crdt *crdt, bool is_passive);
+bool crdt_has_missing(const struct crdt *crdt); /* may keys be absent because of eviction? */
 uint64_t crdt_side_bytes(const struct crdt *crdt);
 /* 0 when compaction has nothing left to do, but for keys whose state does not fit their metadata: a counter
  * or a stream that several nodes write. */
@@ -71,6 +74,8 @@ enum crdt_result {
 };
 
 enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen);
+uint64_t crdt_change_dot(struct slice change);
+bool crdt_has_seen(const struct crdt *crdt, struct slice seen); /* does its vector cover this one? */
 
 /* ---- repair ---- */
 

@@ -187,6 +187,13 @@ static enum crdt_result apply_short(struct crdt *crdt, struct reader *reader, st
     return is_applied ? CRDT_DONE : apply_expanded(crdt, &change);
 }
 
+uint64_t crdt_change_dot(struct slice change)
+{
+    struct reader reader = reader_of(change);
+    read_bytes(&reader, short_is(change) ? 3 : 2);
+    return read_dot(&reader);
+}
+
 enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen)
 {
     struct reader reader = reader_of(change);

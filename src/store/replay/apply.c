@@ -425,7 +425,7 @@ static enum apply_result apply(struct partition *partition, const struct record 
         return APPLY_CORRUPT;
     if (record->op == RECORD_HEARD) {
         const struct store_peers *peers = partition->env->peers;
-        if (peers) peers->hear(peers->context, partition, record);
+        if (peers && peers->hear) peers->hear(peers->context, partition, record);
         return APPLY_DONE;
     }
     if (record->op == RECORD_FLUSH) return of_value(mutate_flush(partition, db));

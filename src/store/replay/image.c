@@ -70,7 +70,7 @@ bool image_tell_heard(struct image *image)
     const struct store_peers *peers = image->partition->env->peers;
     struct record record = {.op = RECORD_HEARD, .partition = image->partition->id, .key = {"", 0}};
     struct reply room = {0};
-    if (!peers) return true;
+    if (!peers || !peers->tell_heard) return true;
     peers->tell_heard(peers->context, image->partition, &record, &room);
     bool is_told = !room.failed;
     if (is_told) pass_on(image, &record);
