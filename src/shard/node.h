@@ -164,6 +164,7 @@ struct node_loading {
     uint16_t shards;  /* that load */
     _Atomic uint16_t shards_left;
     _Atomic bool failed;
+    _Atomic bool has_dots;       /* the files were a cluster member's; valid once loading has ended */
     _Atomic uint64_t read_bytes; /* by all of them */
     _Atomic uint64_t keys, expired_keys;
     _Atomic int64_t newest_ms; /* wall clock: when the last change in the log was written; 0: there is none */
