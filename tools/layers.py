@@ -15,6 +15,7 @@ ROWS = (
     'crdt/lattice',
     'crdt/partition',
     'crdt/repair',
+    'crdt/journal',
     'command command/key command/string command/hash command/list command/set command/zset command/stream',
     'acl',
     'script',

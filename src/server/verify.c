@@ -47,7 +47,10 @@ static uint64_t count_keys(const struct node *node)
 int verify_archive(struct node *node, const struct config *config)
 {
     struct io *io = shard_io(node->shards[0]);
-    struct player player = {.replay = {.partitions = node->partitions, .end = PARTITION_COUNT}};
+    struct player player = {.replay = {.partitions = node->partitions,
+                                       .end = PARTITION_COUNT,
+                                       .crdt = node->crdt,
+                                       .memory = node->memory}};
     const struct archive_host host = {
         .context = &player, .environment = node->host.environment, .say = say, .play = play};
     char error[ARCHIVE_SENTENCE_MAX] = "verify-archive requires archive-url";

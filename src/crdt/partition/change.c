@@ -59,6 +59,8 @@ void change_prepare(struct crdt *crdt, const struct change *change)
 void change_emit(struct crdt *crdt, uint64_t dot)
 {
     struct crdt_node *node = crdt->node;
+    durable_log(crdt, DOTTED_OWN_CHANGE, SLICE(""),
+                crdt->change.failed ? (struct slice){0} : buffer_contents(&crdt->change));
     buffer_clear(&crdt->context);
     vector_write(&crdt->seen, &crdt->context);
     if (!crdt->change.failed && !crdt->context.failed) {

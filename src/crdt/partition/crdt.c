@@ -36,7 +36,7 @@ void crdt_node_init(struct crdt_node *node, uint64_t origin)
 struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
                          const struct slab_memory *memory)
 {
-    CHECK(partition_memory(partition) == 0);
+    CHECK(partition_count_hint(partition, false) == 0);
     struct crdt *crdt = aligned_alloc(_Alignof(struct crdt), sizeof *crdt);
     if (!crdt) return NULL;
     memset(crdt, 0, sizeof *crdt);

@@ -30,6 +30,11 @@ struct crdt_node {
     void (*emit)(void *context, struct crdt *crdt, struct slice change, struct slice seen,
                  bool has_seen_more);
     void *context;
+    /* Takes a record for the WAL (durable.h), valid during the call. `body.ptr` is NULL if there was no
+     * memory to encode it. NULL: nothing is kept. */
+    void (*journal)(void *context, struct partition *partition, unsigned op, struct slice head,
+                    struct slice body);
+    void *journal_context;
     struct crdt *partitions[PARTITION_COUNT]; /* set by crdt_create() */
     struct store_peers hooks;                 /* for store_env.peers; set by crdt_node_init() */
 };

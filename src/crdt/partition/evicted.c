@@ -24,6 +24,7 @@ static bool evicts_any_key(const struct config *config)
 bool evicted_is_allowed(const struct open_key *k)
 {
     const struct config *config = k->crdt->partition->env->config;
+    if (k->crdt->is_replaying) return false; /* the WAL names what was evicted */
     if (!config->maxmemory_bytes || config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return false;
     return evicts_any_key(config) || k->expiry.at_ms != EXPIRY_NONE;
 }
@@ -71,7 +72,7 @@ static void note_all_seen(struct open_key *k, const struct vector *seen)
         if (seen->times[alias]) note_dot(k, dot_make(seen->times[alias], (uint16_t)alias));
 }
 
-static void drop(struct open_key *k, bool may_estimate)
+void evicted_drop(struct open_key *k, bool may_estimate)
 {
     struct crdt *crdt = k->crdt;
     bool is_large = may_estimate && k->entry->item && entry_count(k->entry) > LOOKED_AT_MAX;
@@ -87,7 +88,8 @@ static void drop(struct open_key *k, bool may_estimate)
 /* A key that a join is changing may hold entries that `seen` does not cover yet. */
 void evicted_drop_key(struct open_key *k)
 {
-    drop(k, k->store_leads);
+    evicted_drop(k, k->store_leads);
+    durable_log_eviction(k);
 }
 
 void evicted_forget(struct crdt *crdt)

@@ -21,7 +21,7 @@
 #include "crdt/lattice/forget.h"
 #include "crdt/lattice/position.h"
 #include "crdt/lattice/show.h"
-#include "crdt/partition/crdt.h"
+#include "crdt/partition/durable.h"
 #include "types/meta.h"
 #include "types/stream.h"
 
@@ -62,6 +62,11 @@ struct crdt {
     bool has_failed;   /* for lack of memory, in the operation under way */
     crdt_visit *watch;
     void *watch_context;
+    /* durable.c */
+    crdt_visit *snapshot_watch;
+    void *snapshot_context;
+    struct slice unlogged; /* the change of another node that is being applied, until it is in the WAL */
+    bool is_replaying, has_replay_failed;
     /* compaction */
     uint64_t members;
     struct stability stability;
@@ -163,9 +168,16 @@ uint64_t crdt_next_dot(struct crdt *crdt);
 static inline void crdt_tell_watch(const struct crdt *crdt, uint8_t db, struct slice key)
 {
     if (crdt->watch) crdt->watch(crdt->watch_context, db, key);
+    if (UNLIKELY(crdt->snapshot_watch != NULL)) crdt->snapshot_watch(crdt->snapshot_context, db, key);
 }
 void crdt_trim(struct crdt *crdt);                                 /* gives back large scratch buffers */
 void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, if it is stable */
+
+/* ---- durable.c: what goes to the WAL ---- */
+void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body);
+void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
+void durable_log_eviction(const struct open_key *k);
+void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
 /* ---- side.c ---- */
 enum side_record { SIDE_NOTE = 'N', SIDE_STRING = 'S', SIDE_CELLS = 'C' };
@@ -325,8 +337,9 @@ bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);
 void evicted_note_key(struct open_key *k, struct expiry expiry); /* of which anything goes missing */
-void evicted_drop_key(struct open_key *k); /* evicts it: it falls back to "nothing seen" */
-void evicted_forget(struct crdt *crdt);    /* nothing is missing any more */
+void evicted_drop_key(struct open_key *k);                /* evicts it: it falls back to "nothing seen" */
+void evicted_drop(struct open_key *k, bool may_estimate); /* the same, without a record in the WAL */
+void evicted_forget(struct crdt *crdt);                   /* nothing is missing any more */
 /* The vector up to which the key is known here. */
 const struct vector *evicted_key_vector(const struct open_key *k);
 /* After a join: the key is known up to `known`, and the partition up to `seen`. */

@@ -226,6 +226,7 @@ static bool store(struct open_key *k)
 static void give_up(struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
+    durable_log_failure(k);
     crdt->has_lost_key = crdt->missing.is_any_key = true;
     bitmap_add(&crdt->missing.dbs, k->key.db);
     vector_merge(&crdt->missing.all, &crdt->seen);

@@ -198,8 +198,11 @@ enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice
 {
     struct reader reader = reader_of(change);
     if (!crdt_reserve(crdt)) return CRDT_NO_MEMORY;
+    crdt->unlogged = change;
     enum crdt_result result =
         short_is(change) ? apply_short(crdt, &reader, seen) : apply_long(crdt, &reader, seen);
+    if (result == CRDT_DONE) durable_log_peer_change(crdt);
+    crdt->unlogged = (struct slice){0};
     if (UNLIKELY(change.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
     if (result != CRDT_DONE) return result;
     vector_add(&crdt->seen, crdt->incoming);

@@ -146,6 +146,7 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->their_forgotten = summary.forgotten;
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
+    durable_log(crdt, DOTTED_REPAIR_BEGIN, SLICE(""), bytes);
     return true;
 }
 
@@ -220,6 +221,7 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
     key_message_read(&reader, &theirs);
     CHECK(!reader.failed);
     if (!key_message_is_covered(crdt, &theirs)) return;
+    durable_log(crdt, DOTTED_REPAIR_KEY, SLICE(""), bytes);
     const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, theirs.db, theirs.key);
@@ -250,6 +252,7 @@ static void inherit_missing(struct crdt *crdt)
 
 void crdt_repair_end(struct crdt *crdt)
 {
+    durable_log(crdt, DOTTED_REPAIR_END, SLICE(""), crdt->has_lost_key ? SLICE("\1") : SLICE("\0"));
     if (bitmap_is_empty(&crdt->their_missing.dbs) && vector_dominates(&crdt->their_seen, &crdt->seen) &&
         !crdt->has_lost_key)
         evicted_forget(crdt); /* it has got back all that it lacked */

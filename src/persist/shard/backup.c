@@ -218,6 +218,7 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
     for (unsigned p = first; p < end && good; p++) good = create_partition(b, &memory[p - first], p);
     if (good) {
         replay->partitions = b->partitions;
+        replay->memory = b->node->memory;
         replay->first = first;
         replay->end = end;
         good = load(b, replay);

@@ -14,7 +14,8 @@
 #include <stdlib.h>
 
 #define WINDOW      (32u << 10) /* bytes between two looks at the clock */
-#define PROGRESS_US 5000000     /* between two lines in the log */
+#define LOG_LOOK_US 1000
+#define PROGRESS_US 5000000 /* between two lines in the log */
 
 struct load_plan {
     const struct load_format *format;
@@ -44,6 +45,7 @@ struct loader {
     int64_t next_progress_us;
     uint32_t flying; /* operations of its io */
     uint8_t now;     /* piece */
+    bool awaits_log; /* it has read everything: persist_may_end_load() */
     bool begun, waits, at_end, finished, failed;
     struct piece pieces[2];
 };
@@ -309,7 +311,8 @@ static void open_next(struct loader *l)
 {
     if (l->index < l->plan->count && has_no_rest(l)) l->index++;
     if (l->index == l->plan->count) {
-        finish(l);
+        l->awaits_log = !persist_may_end_load(l->shard);
+        if (!l->awaits_log) finish(l);
         return;
     }
     l->flying++;
@@ -532,6 +535,8 @@ static void load_step(struct shard *shard)
             open_next(l);
         else
             fail_with(l, "out of memory", "");
+    } else if (l->awaits_log) {
+        open_next(l);
     } else if (can_take(l)) {
         take_slice(l);
         tell_progress(l);
@@ -550,6 +555,7 @@ static void before_commands(struct shard *shard)
 
 static int64_t due_us(const struct shard *shard)
 {
+    if ((*loader_of(shard))->awaits_log) return shard_monotonic_us(shard) + LOG_LOOK_US;
     return load_has_work(shard) ? SERVICE_AT_ONCE : INT64_MAX;
 }
 

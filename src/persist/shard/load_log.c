@@ -4,7 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "persist/wal/recover.h"
+#include "persist/shard/persist.h"
+#include "persist/wal/save.h"
 #include "shard/control.h"
 
 struct reader {
@@ -22,6 +23,8 @@ static void *begin(struct shard *shard)
     if (!r) return NULL;
     r->shard = shard;
     r->replay.partitions = shard_node(shard)->partitions;
+    r->replay.crdt = shard_node(shard)->crdt;
+    r->replay.memory = shard_node(shard)->memory;
     shard_share(shard, &r->replay.first, &r->replay.end);
     return r;
 }
@@ -32,6 +35,7 @@ static int64_t play(struct reader *r, const uint8_t *bytes, size_t len, char why
     char reason[LOG_REASON_MAX];
     int64_t n = log_replay(&r->replay, bytes, len, reason);
     if (n < 0) snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
+    if (r->replay.journal) atomic_store(&shard_node(r->shard)->loading.has_dots, true);
     return n;
 }
 
@@ -89,6 +93,7 @@ static void end(void *reader)
     log_replay_end(&r->replay);
     for (unsigned p = r->replay.first; p < r->replay.end; p++) {
         node->partitions[p]->epoch = node->found->place.epoch;
+        if (node->saves) node->saves->journals[p].wal.sequence = r->replay.units.applied[p];
         for (int db = 0; db < node->partitions[p]->databases; db++)
             keys += partition_keys(node->partitions[p], (uint8_t)db);
     }

@@ -32,6 +32,7 @@ struct persist_shard {
     uint64_t durable;          /* as it was when it looked last */
     uint64_t answered_durable; /* ... and at the last look at the clients that wait */
     uint64_t dirty_told;       /* of env.stats.dirty */
+    uint64_t dirty_journaled;  /* the same, at the last record of a cluster member */
     const char *misconf;       /* why it refuses writes; NULL: it does not */
     uint32_t snapshots_done, answered_images;
     bool follows;                     /* its sink is open */
@@ -39,6 +40,7 @@ struct persist_shard {
     bool holds_replies;               /* some are held back now */
     bool is_full;                     /* SHARD_STALLS_WRITES */
     bool saves, saves_soon;           /* it writes a snapshot, and goes on at once, or in a moment */
+    bool ends_dotted_run;             /* persist_may_end_load() has asked the WAL to rest */
     bool wakes_log;                   /* at the end of the iteration */
     bool awaits_log, awaits_log_anew; /* clients wait: WAITAOF, SAVE, SHUTDOWN */
 };
@@ -46,6 +48,12 @@ struct persist_shard {
 static struct persist_shard *own_state(const struct shard *shard)
 {
     return service_state(shard, &persist_service);
+}
+
+static void say(void *context, enum config_log level, const char *sentence)
+{
+    const struct node *node = context;
+    if (node->host.log) node->host.log(node->host.context, level, sentence);
 }
 
 /* ---- records ---- */
@@ -58,6 +66,36 @@ static bool take_record(struct shard *shard, void *state, const struct record *r
     bitmap_add(&own->changed, record->partition);
     own->wakes_log |= log_save_follow(node->log, node->saves, record);
     return true;
+}
+
+/* What peers send may change only metadata, and `save` rules have to see that as a change, too. */
+static void count_dotted(struct persist_shard *own, struct store_env *env, enum dotted_op op)
+{
+    if (op == DOTTED_PEER_CHANGE || op == DOTTED_REPAIR_END)
+        env->stats.dirty += env->stats.dirty == own->dirty_journaled;
+    if (op != DOTTED_REPAIR_KEY) own->dirty_journaled = env->stats.dirty;
+}
+
+/* crdt_node.journal: what take_record() is for a node alone. */
+static void take_dotted(void *context, struct partition *partition, unsigned op, struct slice head,
+                        struct slice body)
+{
+    struct node *node = context;
+    struct shard *shard = shard_of_env(partition->env);
+    struct persist_shard *own = own_state(shard);
+    struct log_journal *journal = &node->saves->journals[partition->id];
+    if (op == DOTTED_REPAIR_BEGIN || op == DOTTED_REPAIR_END)
+        journal->is_repairing = op == DOTTED_REPAIR_BEGIN;
+    count_dotted(own, partition->env, op);
+    if (UNLIKELY(node->saves->under_way[partition->id] != NULL))
+        log_save_drop_if_over(node->log, node->saves, partition->id);
+    if (!own->follows) return;
+    const struct journal_output output = {&node->crdt->origins, &node->log->epochs, &own->lane->open};
+    struct dotted_record record = {.head = head, .body = body, .partition = partition->id, .op = (uint8_t)op};
+    if (!body.ptr || !journal_write(&journal->wal, &output, &record)) own->lane->lost = true;
+    own->lane->is_open = true;
+    bitmap_add(&own->changed, partition->id);
+    sink_set_dirty(shard, &persist_service);
 }
 
 static void commit(struct shard *shard, void *state)
@@ -207,7 +245,7 @@ static void follow(struct shard *shard, bool follows)
 {
     struct log *log = shard_node(shard)->log;
     own_state(shard)->follows = follows;
-    sink_set_open(shard, &persist_service, follows);
+    sink_set_open(shard, &persist_service, follows && !shard_node(shard)->crdt);
     if (follows)
         atomic_fetch_or(&log->followers, bit(shard));
     else
@@ -233,6 +271,11 @@ static void start(struct shard *shard)
     own->node = shard_node(shard);
     if (!log) return;
     own->lane = &log->lanes[shard_index(shard)];
+    if (own->node->crdt && shard_index(shard) == 0) { /* before any shard runs */
+        own->node->saves->crdt = own->node->crdt;
+        own->node->crdt->journal = take_dotted;
+        own->node->crdt->journal_context = own->node;
+    }
     service_set_active(shard, &persist_service, true);
     shard_set_mode(shard, SHARD_IS_WOKEN, true);
     atomic_fetch_or(&log->lanes_used, bit(shard));
@@ -339,6 +382,23 @@ void persist_rest(struct shard *shard, bool rests)
     hold_replies(shard, true);
 }
 
+bool persist_may_end_load(struct shard *shard)
+{
+    struct persist_shard *own = own_state(shard);
+    struct node *node = own->node;
+    if (shard_index(shard) != 0 || !node->log || node->crdt || !atomic_load(&node->loading.has_dots))
+        return true;
+    if (!own->ends_dotted_run) log_rest(node->log, true);
+    own->ends_dotted_run = true;
+    if (!log_rests(node->log)) return false;
+    log_rest(node->log, false);
+    say(node, CONFIG_LOG_NOTICE,
+        "The data was saved by a cluster member, and cluster-node-id is not set. All keys are kept, and the "
+        "next "
+        "snapshot drops their replication metadata");
+    return true;
+}
+
 void persist_look(struct shard *shard)
 {
     struct persist_shard *own = own_state(shard);
@@ -389,7 +449,8 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
     struct log_saves *saves = shard_node(shard)->saves;
     if (atomic_load(&log->epochs.bytes) > QUEUE_BYTES || !take_try(shard, partition)) return false;
     /* While the number of shards changes, another one may have done it by now. */
-    while (atomic_load(&saves->done[partition->id]) != round && *slices > 0 && !partition_is_cut(partition)) {
+    while (atomic_load(&saves->done[partition->id]) != round && *slices > 0 &&
+           log_save_can_go_on(saves, partition)) {
         bool done = log_save_some(log, saves, partition, round);
         *slices = io_monotonic_us(shard_io(shard)) < until_us ? *slices - 1 : 0;
         if (done) break;
@@ -465,12 +526,6 @@ static void changed(void *context)
     if (waiting) node_knock(node, waiting);
     atomic_store(&node->outsider_knocks, false);
     if (node->archive) archive_hear(node->archive);
-}
-
-static void say(void *context, enum config_log level, const char *sentence)
-{
-    const struct node *node = context;
-    if (node->host.log) node->host.log(node->host.context, level, sentence);
 }
 
 /* Another process has the folder; 0: nobody. */

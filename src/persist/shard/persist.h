@@ -6,6 +6,8 @@
  * (shard/sink.h). An EXEC that lets others run while it asks them keeps its part for
  * itself meanwhile.
  *
+ * A cluster member writes its replicated state instead of these records (crdt/journal/journal.h).
+ *
  * Replies: while log->gates is on, what shows a partition's data waits until that partition's last epoch is
  * durable: reads as well, or a client could tell of something that a crash takes back.
  *
@@ -44,6 +46,9 @@ static inline bool persist_is_on(const struct config *config)
 uint32_t persist_configure(struct node *node, const struct config *config, bool moves);
 /* Before a CONFIG SET takes effect: can the data be kept in next->dir? False: `reason`. */
 bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX]);
+/* Each shard, when it has read all files. A node alone cannot continue a cluster member's WAL, so it ends
+ * that run first; writes then wait for the first snapshot of the next. False: ask again soon. */
+bool persist_may_end_load(struct shard *shard);
 /* Each shard, when it has loaded its share and before the node serves: persist_set_aside.c. */
 void persist_loaded(struct shard *shard);
 /* Before the WAL or the archive starts: keeps segments without a snapshot from being deleted, and warns. */

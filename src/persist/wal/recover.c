@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "crdt/journal/replay.h"
 #include "persist/wal/orphans.h"
 
 /* ---- finding ---- */
@@ -328,6 +329,52 @@ static const char *apply(struct log_replay *replay, struct applier *applier, con
     return "a change record cannot be applied (if you lowered `databases`, raise it again)";
 }
 
+static const char mixed[] = "it mixes the records of a cluster member with those of a node alone";
+
+static const char *apply_dotted(struct log_replay *replay, struct applier *applier,
+                                const struct dotted_record *record)
+{
+    const bool is_image = applier == &replay->images;
+    uint64_t *applied = &applier->applied[record->partition];
+    if (is_image && *applied == 0) bitmap_add(&replay->dotted, record->partition);
+    if (!bitmap_has(&replay->dotted, record->partition)) return mixed;
+    if (record->sequence <= *applied) return NULL;
+    if (record->sequence != *applied + 1) return gap;
+    if (!replay->journal) replay->journal = journal_replay_create(replay->crdt, replay->memory);
+    if (!replay->journal) return "out of memory";
+    *applied = record->sequence;
+    replay->changes++;
+    return journal_replay_apply(replay->journal, replay->partitions[record->partition], record, is_image);
+}
+
+/* A record of either version. */
+struct any_record {
+    struct record plain;
+    struct dotted_record dotted;
+    struct log_early place;
+    bool is_dotted;
+};
+
+/* Returns its bytes; 0: it cannot be decoded. */
+static size_t decode(const uint8_t *data, size_t len, struct any_record *out)
+{
+    int64_t n = record_decode(data, len, &out->plain);
+    out->is_dotted = n <= 0;
+    if (out->is_dotted) n = (int64_t)dotted_decode(data, len, &out->dotted);
+    if (n == 0) return 0;
+    out->place.sequence = out->is_dotted ? out->dotted.sequence : out->plain.sequence;
+    out->place.partition = out->is_dotted ? out->dotted.partition : out->plain.partition;
+    return out->place.partition < PARTITION_COUNT ? (size_t)n : 0;
+}
+
+static const char *apply_any(struct log_replay *replay, struct applier *applier,
+                             const struct any_record *record)
+{
+    if (record->is_dotted) return apply_dotted(replay, applier, &record->dotted);
+    return bitmap_has(&replay->dotted, record->place.partition) ? mixed
+                                                                : apply(replay, applier, &record->plain);
+}
+
 static bool grow(void **array, size_t *capacity, size_t wanted, size_t size)
 {
     if (wanted <= *capacity) return true;
@@ -339,7 +386,7 @@ static bool grow(void **array, size_t *capacity, size_t wanted, size_t size)
     return true;
 }
 
-static const char *keep(struct log_replay *replay, const struct record *record, const uint8_t *bytes,
+static const char *keep(struct log_replay *replay, const struct log_early *record, const uint8_t *bytes,
                         size_t len)
 {
     if (!grow((void **)&replay->early, &replay->early_capacity, replay->early_count + 1,
@@ -365,10 +412,10 @@ static const char *apply_early(struct log_replay *replay)
     const char *why = NULL;
     if (replay->early_count) qsort(replay->early, replay->early_count, sizeof *replay->early, by_place);
     for (size_t i = 0; i < replay->early_count && !why; i++) {
-        struct record record;
+        struct any_record record;
         size_t at = replay->early[i].at;
-        CHECK(record_decode(replay->text + at, replay->text_len - at, &record) > 0);
-        why = apply(replay, &replay->units, &record);
+        CHECK(decode(replay->text + at, replay->text_len - at, &record) > 0);
+        why = apply_any(replay, &replay->units, &record);
     }
     replay->early_count = replay->text_len = 0;
     return why;
@@ -384,15 +431,14 @@ static const char *play(struct log_replay *replay, const struct log_block *block
         len -= 8;
     }
     for (uint64_t at = 0; at < len;) {
-        struct record record;
-        int64_t n = record_decode(records + at, len - at, &record);
-        if (n <= 0 || record.partition >= PARTITION_COUNT) return "a change record cannot be decoded";
+        struct any_record record;
+        size_t n = decode(records + at, len - at, &record);
+        if (n == 0) return "a change record cannot be decoded";
         const uint8_t *bytes = records + at;
-        at += (uint64_t)n;
-        if (record.partition < replay->first || record.partition >= replay->end) continue;
-        const char *why = apply(replay, is_image ? &replay->images : &replay->units, &record);
-        if (why == gap && !is_image && !MUTANT(early_is_damage))
-            why = keep(replay, &record, bytes, (size_t)n);
+        at += n;
+        if (record.place.partition < replay->first || record.place.partition >= replay->end) continue;
+        const char *why = apply_any(replay, is_image ? &replay->images : &replay->units, &record);
+        if (why == gap && !is_image && !MUTANT(early_is_damage)) why = keep(replay, &record.place, bytes, n);
         if (why) return why;
     }
     if (block->kind == LOG_BLOCK_IMAGED) {
@@ -448,6 +494,7 @@ bool log_replay_looks_like_wal(const struct log_replay *replay)
 
 void log_replay_free(struct log_replay *replay)
 {
+    journal_replay_destroy(replay->journal);
     free(replay->early);
     free(replay->text);
 }

@@ -9,8 +9,12 @@
 #ifndef WEFT_PERSIST_WAL_RECOVER_H
 #define WEFT_PERSIST_WAL_RECOVER_H
 
+#include "base/bitmap.h"
 #include "persist/wal/log.h"
 #include "store/replay/apply.h"
+
+struct crdt_node;
+struct journal_replay;
 
 /* Why log_find() has failed. */
 enum log_trouble {
@@ -66,6 +70,11 @@ struct log_early {
 struct log_replay {
     struct partition *const *partitions;
     unsigned first, end; /* those that are wanted */
+    /* For dotted files: the node's replicated state or NULL, and where partitions get their memory. */
+    struct crdt_node *crdt;
+    const struct slab_memory *memory;
+    struct journal_replay *journal; /* NULL: no dotted record has been read */
+    struct bitmap256 dotted;        /* partitions whose snapshot is */
     struct applier images, units;
     uint64_t number; /* of the next block, through all segments; 0: the image begins, or the first segment */
     uint32_t run;

@@ -5,10 +5,13 @@
 #include <string.h>
 
 #include "base/mutant.h"
+#include "crdt/journal/snapshot.h"
 #include "types/limits.h"
 
 struct log_save {
-    struct image image;
+    struct image image;             /* of a node alone */
+    struct journal_snapshot dotted; /* of a cluster member */
+    uint16_t partition;
     struct log *log;
     struct log_chunks chunks;
     uint32_t round;
@@ -26,6 +29,7 @@ static void end(struct log *log, struct log_saves *saves, unsigned partition)
     struct log_save *save = saves->under_way[partition];
     if (!save) return;
     image_end(&save->image);
+    journal_snapshot_end(&save->dotted, saves->crdt != NULL);
     log_chunks_free(&log->epochs, &save->chunks);
     free(save);
     saves->under_way[partition] = NULL;
@@ -41,7 +45,11 @@ static struct log_save *begin(struct log *log, struct log_saves *saves, struct p
     if (!save) return NULL;
     save->log = log;
     save->round = round;
-    image_begin(&save->image, partition, take, save);
+    save->partition = partition->id;
+    if (saves->crdt)
+        journal_snapshot_begin(&save->dotted, saves->crdt, partition->id, &log->epochs, &save->chunks);
+    else
+        image_begin(&save->image, partition, take, save);
     saves->under_way[partition->id] = save;
     return save;
 }
@@ -55,7 +63,7 @@ static bool send(struct log_save *save, bool is_last)
         next = chunk->next;
         if (!next && !is_last && chunk->capacity <= LOG_CHUNK_BYTES) break;
         chunk->block = (struct log_block){.kind = next || !is_last ? LOG_BLOCK_IMAGE : LOG_BLOCK_IMAGED,
-                                          .partition = save->image.partition->id,
+                                          .partition = save->partition,
                                           .epoch = save->round};
         log_send_image(save->log, chunk);
         save->chunks.first = next;
@@ -65,11 +73,12 @@ static bool send(struct log_save *save, bool is_last)
 }
 
 /* The partition's sequence stands behind the last record. */
-static bool finish(struct log_save *save)
+static bool finish(const struct log_saves *saves, struct log_save *save)
 {
-    save->failed |= !image_tell_heard(&save->image);
+    if (!saves->crdt) save->failed |= !image_tell_heard(&save->image);
     if (save->failed) return false;
-    const uint64_t *sequence = &save->image.partition->sequence;
+    const uint64_t *sequence =
+        saves->crdt ? &saves->journals[save->partition].wal.sequence : &save->image.partition->sequence;
     struct log_chunk *last = save->chunks.last;
     size_t room = last ? last->capacity - last->len : 0;
     if (room < sizeof *sequence) {
@@ -83,11 +92,19 @@ static bool finish(struct log_save *save)
     return true;
 }
 
+static bool write_some(const struct log_saves *saves, struct log_save *save)
+{
+    if (!saves->crdt) return image_some(&save->image, LIMIT(image_bytes));
+    bool more = journal_snapshot_step(&save->dotted, LIMIT(image_bytes));
+    save->failed |= save->dotted.failed;
+    return more;
+}
+
 bool log_save_some(struct log *log, struct log_saves *saves, struct partition *partition, uint32_t round)
 {
     struct log_save *save = begin(log, saves, partition, round);
-    bool more = save && image_some(&save->image, LIMIT(image_bytes));
-    if (!save || save->failed || (!more && !finish(save))) {
+    bool more = save && write_some(saves, save);
+    if (!save || save->failed || (!more && !finish(saves, save))) {
         atomic_store(&log->image_broken, true);
     } else if (more) {
         send(save, false);
@@ -115,7 +132,14 @@ bool log_save_tell(struct log *log, struct log_saves *saves, const struct record
     return send(save, false);
 }
 
+void log_save_drop_if_over(struct log *log, struct log_saves *saves, uint16_t partition)
+{
+    const struct log_save *save = saves->under_way[partition];
+    if (save && is_over(log, save)) end(log, saves, partition);
+}
+
 void log_saves_free(struct log *log, struct log_saves *saves)
 {
+    saves->crdt = NULL; /* it may be gone already */
     for (unsigned p = 0; p < PARTITION_COUNT; p++) end(log, saves, p);
 }

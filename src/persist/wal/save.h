@@ -4,6 +4,7 @@
 #ifndef WEFT_PERSIST_WAL_SAVE_H
 #define WEFT_PERSIST_WAL_SAVE_H
 
+#include "crdt/journal/journal.h"
 #include "persist/wal/log.h"
 #include "store/replay/image.h"
 
@@ -11,6 +12,12 @@
 struct log_saves {
     struct log_save *under_way[PARTITION_COUNT]; /* NULL: none */
     _Atomic uint32_t done[PARTITION_COUNT];      /* the last round that it is in; anybody may look */
+    struct crdt_node *crdt;                      /* of a cluster member, whose files are dotted; else NULL */
+    struct log_journal {
+        struct journal wal;
+        bool is_repairing; /* between a repair's BEGIN and its END, where no snapshot may look */
+        char padding[64];  /* neighbours have other holders */
+    } journals[PARTITION_COUNT];
 };
 
 /* Goes on with it, between units. True: it is done, or there was no memory, and the image fails. */
@@ -21,6 +28,13 @@ static inline bool log_save_follow(struct log *log, struct log_saves *saves, con
 {
     return UNLIKELY(saves->under_way[record->partition] != NULL) && log_save_tell(log, saves, record);
 }
+/* Between atomic operations: may log_save_some() be called? */
+static inline bool log_save_can_go_on(const struct log_saves *saves, const struct partition *partition)
+{
+    return !partition_is_cut(partition) && !saves->journals[partition->id].is_repairing;
+}
+/* Frees the partition's part of a snapshot that has been given up, if there is one. */
+void log_save_drop_if_over(struct log *log, struct log_saves *saves, uint16_t partition);
 void log_saves_free(struct log *log, struct log_saves *saves);
 
 #endif

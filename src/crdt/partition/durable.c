@@ -1,0 +1,307 @@
+/* The payloads of the WAL and of snapshots. See durable.h. */
+#include "crdt/partition/durable.h"
+
+#include "crdt/partition/shortcut.h"
+#include "store/mutate/mutate.h"
+
+enum { EVICTION_OF_ANY_KEY = 1, EVICTION_ESTIMATES = 2, EVICTION_NO_MEMORY = 4, EVICTION_FLAGS = 7 };
+
+/* ---- writing the WAL ---- */
+
+void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body)
+{
+    const struct crdt_node *node = crdt->node;
+    if (node->journal && !crdt->is_replaying)
+        node->journal(node->journal_context, crdt->partition, op, head, body);
+}
+
+void durable_log_peer_change(struct crdt *crdt)
+{
+    const struct slice change = crdt->unlogged;
+    struct buffer *lag = &crdt->context;
+    crdt->unlogged = (struct slice){0};
+    if (!change.ptr || !crdt->node->journal || crdt->is_replaying) return;
+    buffer_clear(lag);
+    size_t mark = write_string_open(lag);
+    for (uint32_t alias = 1; alias < crdt->seen.len; alias++) {
+        uint64_t time = vector_time(&crdt->their_seen, (uint16_t)alias);
+        if (time != crdt->seen.times[alias]) write_word(lag, dot_make(time, (uint16_t)alias));
+    }
+    write_string_close(lag, mark);
+    durable_log(crdt, DOTTED_PEER_CHANGE, buffer_contents(lag), lag->failed ? (struct slice){0} : change);
+}
+
+static void log_eviction(const struct open_key *k, unsigned flags)
+{
+    const char head[] = {(char)flags, (char)k->key.db};
+    durable_log_peer_change(k->crdt);
+    durable_log(k->crdt, DOTTED_EVICTION, (struct slice){head, sizeof head},
+                k->key.name.ptr ? k->key.name : SLICE(""));
+}
+
+void durable_log_eviction(const struct open_key *k)
+{
+    log_eviction(k, (k->crdt->missing.is_any_key ? EVICTION_OF_ANY_KEY : 0) |
+                        (k->store_leads ? EVICTION_ESTIMATES : 0));
+}
+
+void durable_log_failure(const struct open_key *k)
+{
+    k->crdt->has_replay_failed = true;
+    log_eviction(k, EVICTION_NO_MEMORY);
+}
+
+/* ---- writing a snapshot ---- */
+
+void durable_watch(struct crdt *crdt, crdt_visit *watch, void *context)
+{
+    crdt->snapshot_watch = watch;
+    crdt->snapshot_context = context;
+}
+
+void durable_export_state(const struct crdt *crdt, struct buffer *out)
+{
+    write_byte(out, crdt->has_lost_key);
+    write_varint(out, crdt->missing_epoch);
+    crdt_export_summary(crdt, out);
+}
+
+static void find(struct crdt *crdt, uint8_t db, struct slice name, struct entry *entry)
+{
+    const struct key key = {.name = name, .hash = key_hash(crdt->partition->env, name), .db = db};
+    entry_find(entry, crdt->partition, &key);
+}
+
+enum dotted_op durable_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
+{
+    struct short_change change = {.form = SHORT_SET, .type = ITEM_STRING, .db = db, .key = key};
+    char digits[NUMBER_I64_MAX + 1];
+    struct entry entry;
+    struct applying before = crdt_enter(crdt);
+    find(crdt, db, key, &entry);
+    crdt_leave(crdt, before);
+    if (!entry.item || !short_plain_dot(item_meta(entry.item), &change.dot)) {
+        crdt_export_key(crdt, db, key, out);
+        return DOTTED_KEY;
+    }
+    out->failed |= change.dot == 0;
+    if (out->failed) return DOTTED_KEY;
+    change.at_ms = item_deadline(entry.item);
+    change.value = entry_string(&entry, digits);
+    short_write(&change, out);
+    return DOTTED_STRING;
+}
+
+/* ---- validation ---- */
+
+/* Returns the message that follows the payload's own fields. */
+static struct slice skip_head(struct reader *reader, enum dotted_op op)
+{
+    if (op == DOTTED_PEER_CHANGE) read_string(reader);
+    if (op == DOTTED_STATE) {
+        reader_require(reader, read_byte(reader) <= 1);
+        reader_require(reader, read_varint(reader) <= UINT32_MAX);
+    }
+    return read_rest(reader);
+}
+
+struct slice durable_origins_of(enum dotted_op op, struct slice payload)
+{
+    struct reader reader = reader_of(payload);
+    const struct slice message = skip_head(&reader, op);
+    reader = reader_of(message);
+    if (op == DOTTED_STATE || op == DOTTED_REPAIR_BEGIN) return read_string(&reader);
+    if (op != DOTTED_OWN_CHANGE && op != DOTTED_PEER_CHANGE) return SLICE("");
+    read_bytes(&reader, short_is(message) ? 3 : 2);
+    return read_bytes(&reader, sizeof(uint64_t));
+}
+
+static bool localize_lag(const uint16_t *aliases, uint32_t last_alias, struct slice lag)
+{
+    if (lag.len % sizeof(uint64_t)) return false;
+    for (size_t at = 0; at < lag.len; at += sizeof(uint64_t)) {
+        uint64_t word;
+        memcpy(&word, lag.ptr + at, sizeof word);
+        if (dot_alias(word) > last_alias || !aliases[dot_alias(word)]) return false;
+        word = dot_make(dot_time(word), aliases[dot_alias(word)]);
+        memcpy((char *)lag.ptr + at, &word, sizeof word);
+    }
+    return true;
+}
+
+bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t last_alias,
+                      enum dotted_op op, uint8_t *payload, size_t len)
+{
+    const unsigned databases = crdt->partition->databases;
+    const struct slice whole = {(const char *)payload, len};
+    struct reader reader = reader_of(whole);
+    const size_t message_len = skip_head(&reader, op).len;
+    enum crdt_message kind = CRDT_CHANGE;
+    if (reader.failed) return false;
+    switch (op) {
+    case DOTTED_EVICTION: return len >= 2 && payload[0] <= EVICTION_FLAGS && payload[1] < databases;
+    case DOTTED_REPAIR_END: return len == 1 && payload[0] <= 1;
+    case DOTTED_CLEAR: return len == 1 && payload[0] < databases;
+    case DOTTED_PEER_CHANGE:
+        reader = reader_of(whole);
+        if (!localize_lag(aliases, last_alias, read_string(&reader))) return false;
+        break;
+    case DOTTED_STRING:
+        if (!short_is(whole)) return false;
+        break;
+    case DOTTED_OWN_CHANGE: break;
+    case DOTTED_STATE:
+    case DOTTED_REPAIR_BEGIN: kind = CRDT_SUMMARY; break;
+    case DOTTED_KEY:
+    case DOTTED_REPAIR_KEY: kind = CRDT_KEY; break;
+    default: return false;
+    }
+    return crdt_localize(crdt->origins, aliases, last_alias, databases, kind, payload + len - message_len,
+                         message_len);
+}
+
+/* ---- replaying the WAL ---- */
+
+static bool replay_change(struct crdt *crdt, struct slice lag, struct slice change)
+{
+    struct buffer *seen = &crdt->context;
+    vector_copy(&crdt->their_seen, &crdt->seen);
+    for (struct reader reader = reader_of(lag); reader_has_more(&reader);) {
+        uint64_t word = read_word(&reader);
+        crdt->their_seen.times[dot_alias(word)] = dot_time(word);
+    }
+    buffer_clear(seen);
+    vector_write(&crdt->their_seen, seen);
+    enum crdt_result result = seen->failed ? CRDT_NO_MEMORY : crdt_apply(crdt, change, buffer_contents(seen));
+    crdt->has_replay_failed |= result == CRDT_NO_MEMORY;
+    return result == CRDT_DONE;
+}
+
+static void replay_eviction(struct crdt *crdt, struct reader *reader)
+{
+    const uint8_t flags = read_byte(reader);
+    const uint8_t db = read_byte(reader);
+    struct open_key k;
+    key_open(&k, crdt, db, read_rest(reader));
+    crdt->missing.is_any_key |= (flags & EVICTION_OF_ANY_KEY) != 0;
+    k.failed = flags & EVICTION_NO_MEMORY;
+    if (!k.failed) evicted_drop(&k, flags & EVICTION_ESTIMATES);
+    key_close(&k);
+    if (flags & EVICTION_NO_MEMORY)
+        crdt->has_replay_failed = false; /* the writer's failure, not this one's */
+}
+
+/* ---- loading a snapshot ---- */
+
+/* Leaves the vector in `their_seen` too, where the checks of the keys that follow look for it. */
+static bool restore_state(struct crdt *crdt, struct reader *reader)
+{
+    crdt->has_lost_key = read_byte(reader);
+    crdt->missing_epoch = (uint32_t)read_varint(reader);
+    if (!crdt_repair_begin(crdt, read_rest(reader))) {
+        crdt->has_replay_failed = true;
+        return false;
+    }
+    if (!vector_dominates(&crdt->their_seen, &crdt->seen)) return false;
+    vector_copy(&crdt->seen, &crdt->their_seen);
+    vector_copy(&crdt->missing.all, &crdt->their_missing.all);
+    vector_copy(&crdt->missing.settled, &crdt->their_missing.settled);
+    crdt->missing.dbs = crdt->their_missing.dbs;
+    crdt->missing.is_any_key = crdt->their_missing.is_any_key;
+    crdt->forgotten = crdt->their_forgotten;
+    return true;
+}
+
+static void open_empty(struct open_key *k, struct crdt *crdt, uint8_t db, struct slice name)
+{
+    key_open(k, crdt, db, name);
+    key_drop(k);
+    k->note = (struct key_note){.generation = crdt->generation};
+}
+
+static bool restore_key(struct crdt *crdt, struct reader *reader)
+{
+    struct key_message message;
+    struct open_key k;
+    key_message_read(reader, &message);
+    if (!key_message_is_covered(crdt, &message)) return false;
+    open_empty(&k, crdt, message.db, message.key);
+    k.expiry = message.expiry;
+    change_join_key(&k, &(struct vector){0}, message.cells, &crdt->seen, CELL_SCOPE_STATE);
+    k.checks_all_groups = k.has_stream_changed;
+    if (k.has_stream_changed) stream_refresh(&k);
+    k.note.is_emptied = message.flags & KEY_EMPTIED;
+    k.note.is_behind = message.flags & KEY_BEHIND;
+    k.note.is_missing = message.flags & KEY_MISSING;
+    vector_read(&crdt->key_behind, message.behind);
+    vector_read(&crdt->key_missing, message.missing);
+    key_close(&k);
+    return true;
+}
+
+static bool restore_string(struct crdt *crdt, struct reader *reader)
+{
+    struct short_change change;
+    struct entry entry;
+    short_read(reader, &change);
+    if (change.form != SHORT_SET || !vector_covers(&crdt->seen, change.dot)) return false;
+    find(crdt, change.db, change.key, &entry);
+    if (UNLIKELY(entry.item || short_has_note(crdt, &entry.key))) {
+        struct open_key k;
+        open_empty(&k, crdt, change.db, change.key);
+        key_close(&k);
+        find(crdt, change.db, change.key, &entry);
+    }
+    crdt->has_replay_failed |= mutate_string_set(&entry, change.value, change.at_ms) != VALUE_OK;
+    if (crdt->has_replay_failed) return false;
+    memcpy((char *)item_meta(entry.item).ptr, &change.dot, sizeof change.dot);
+    return true;
+}
+
+static void clear(struct crdt *crdt, uint8_t db)
+{
+    mutate_flush(crdt->partition, db);
+    if (partition_keys(&crdt->side, db)) mutate_flush(&crdt->side, db);
+}
+
+/* ---- one payload ---- */
+
+static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
+{
+    struct reader reader = reader_of(payload);
+    struct slice lag;
+    switch (op) {
+    case DOTTED_OWN_CHANGE: return replay_change(crdt, SLICE(""), payload);
+    case DOTTED_PEER_CHANGE: lag = read_string(&reader); return replay_change(crdt, lag, read_rest(&reader));
+    case DOTTED_EVICTION: replay_eviction(crdt, &reader); return true;
+    case DOTTED_REPAIR_BEGIN: crdt->has_replay_failed = !crdt_repair_begin(crdt, payload); return true;
+    case DOTTED_REPAIR_KEY: crdt_repair_key(crdt, payload); return true;
+    case DOTTED_REPAIR_END:
+        crdt->has_lost_key |= read_byte(&reader) != 0;
+        crdt_repair_end(crdt);
+        return true;
+    case DOTTED_STATE: return restore_state(crdt, &reader);
+    case DOTTED_KEY: return restore_key(crdt, &reader);
+    case DOTTED_STRING: return restore_string(crdt, &reader);
+    case DOTTED_CLEAR: clear(crdt, read_byte(&reader)); return true;
+    default: return false;
+    }
+}
+
+enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
+{
+    struct store_env *env = crdt->partition->env;
+    const struct store_peers *peers = env->peers;
+    if (!crdt_reserve(crdt)) return DURABLE_NO_MEMORY;
+    env->peers = &crdt->node->hooks; /* mutators depend on it, and the reader may be no member */
+    struct applying before = crdt_enter(crdt);
+    crdt->is_replaying = true;
+    crdt->has_replay_failed = false;
+    const bool is_valid = apply(crdt, op, payload);
+    crdt->is_replaying = false;
+    crdt_leave(crdt, before);
+    env->peers = peers;
+    if (UNLIKELY(payload.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
+    if (crdt->has_replay_failed) return DURABLE_NO_MEMORY;
+    return is_valid ? DURABLE_DONE : DURABLE_INVALID;
+}

@@ -1,0 +1,54 @@
+/* What a partition's replicated state writes to the WAL and to snapshots, and how it is read back. These are
+ * the payloads of dotted records (record/dotted.h); crdt/journal/ numbers them and translates their aliases.
+ *
+ *     OWN_CHANGE     | change |                     it had seen the partition's vector
+ *     PEER_CHANGE    | lag, with its length | change |
+ *     EVICTION       | flags | db | key |
+ *     REPAIR_BEGIN   | summary |
+ *     REPAIR_KEY     | key |
+ *     REPAIR_END     | has it lost a key? |
+ *
+ *     STATE          | has it lost a key? | epoch of what is missing | summary |
+ *     KEY            | key |                        replaces all that an earlier record said of the key
+ *     STRING         | short change |               the same, for a string of one write
+ *     CLEAR          | db |                         drops all that earlier records said of its keys
+ *
+ * The lag is the part of the change's vector that is behind the partition's, one word for each origin, in the
+ * form of a dot whose time may be 0. So a record does not grow with the number of origins.
+ *
+ * Compaction and the freeing of expired keys are not recorded: a replay arrives at the state of a peer that
+ * has not compacted yet. Every eviction is recorded, behind the change or key that caused it, and a replay
+ * evicts nothing by itself. So its result does not depend on the eviction policy in force. */
+#ifndef WEFT_CRDT_PARTITION_DURABLE_H
+#define WEFT_CRDT_PARTITION_DURABLE_H
+
+#include "crdt/partition/crdt.h"
+#include "record/dotted.h"
+
+/* ---- writing a snapshot ---- */
+
+/* Like crdt_watch(), and independent of it. */
+void durable_watch(struct crdt *crdt, crdt_visit *watch, void *context);
+void durable_export_state(const struct crdt *crdt, struct buffer *out);
+/* Returns DOTTED_KEY or DOTTED_STRING. Sets `out->failed` for a key that has no dots yet. */
+enum dotted_op durable_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
+
+/* ---- reading ---- */
+
+/* Where a payload first names its origins, before it is localized: a run of dots. May be empty. */
+struct slice durable_origins_of(enum dotted_op op, struct slice payload);
+/* Validates a payload and rewrites its aliases, as crdt_localize() does. */
+bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t last_alias,
+                      enum dotted_op op, uint8_t *payload, size_t len);
+
+enum durable_result {
+    DURABLE_DONE,
+    DURABLE_INVALID, /* it cannot follow the records before it */
+    DURABLE_NO_MEMORY,
+};
+
+/* Applies a localized payload. The caller keeps a repair's records in their order, and a STATE before the
+ * keys that it covers. */
+enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct slice payload);
+
+#endif

@@ -1,0 +1,486 @@
+/* The WAL and the snapshots of a cluster member, in random histories. Node A keeps files; the others are its
+ * peers. The files are real blocks, and are read by log_replay().
+ *
+ *  - A snapshot loads as the exact state at its end, whatever happened while it was written.
+ *  - With its WAL it loads as the state of now: exactly, or as far as clients can see if A has compacted.
+ *  - A node that restarts from its files, any number of times, converges with its peers.
+ *  - A reader that is no member shows the same values.
+ *  - Damaged records are refused, or leave a sound partition. */
+#include "crdt_show.h"
+
+#include <inttypes.h>
+
+#include "crdt/journal/snapshot.h"
+#include "crdt/lattice/vector.h"
+#include "persist/wal/recover.h"
+
+#define MEMBERS 3
+#define KEEPER  (&world.nodes[0])
+#define PEER    (&world.nodes[1])
+#define READER  3 /* the index of a node that is no member */
+
+static struct files {
+    struct log_epochs epochs;
+    struct journal journal;
+    struct log_chunks lane, slices;
+    struct buffer snapshot, wal; /* records; a snapshot ends with its sequence number */
+    struct journal_snapshot saving;
+    bool is_saving;
+} files;
+static struct generator generator;
+static struct line line;
+static unsigned ops_seen; /* a bit for each op that was written */
+
+/* ---- writing ---- */
+
+static void move_records(struct log_chunks *chunks, struct buffer *out)
+{
+    struct dotted_record record;
+    for (const struct log_chunk *chunk = chunks->first; chunk; chunk = chunk->next) {
+        buffer_append(out, chunk->records, chunk->len);
+        for (size_t at = 0; at < chunk->len; ops_seen |= 1U << record.op) {
+            size_t used = dotted_decode(chunk->records + at, chunk->len - at, &record);
+            assert_true(used > 0);
+            at += used;
+        }
+    }
+    log_chunks_free(&files.epochs, chunks);
+}
+
+static void write_wal(void *context, struct partition *partition, unsigned op, struct slice head,
+                      struct slice body)
+{
+    const struct journal_output output = {&KEEPER->shared->origins, &files.epochs, &files.lane};
+    struct dotted_record record = {.head = head, .body = body, .partition = partition->id, .op = (uint8_t)op};
+    assert_non_null(body.ptr);
+    assert_true(journal_write(&files.journal, &output, &record));
+    move_records(&files.lane, &files.wal);
+}
+
+static void stop_saving(void)
+{
+    if (files.is_saving) journal_snapshot_end(&files.saving, KEEPER->crdt != NULL);
+    log_chunks_free(&files.epochs, &files.slices);
+    files.is_saving = false;
+}
+
+/* True: the snapshot is complete, and has replaced the one before. The WAL keeps what it covers. */
+static bool save_some(uint64_t bytes)
+{
+    if (!files.is_saving) {
+        journal_snapshot_begin(&files.saving, KEEPER->shared, KEEPER->partition->id, &files.epochs,
+                               &files.slices);
+        if (draw(4) == 0) files.saving.changed.limit_bytes = 20;
+    }
+    files.is_saving = true;
+    note("A saves a slice");
+    if (journal_snapshot_step(&files.saving, bytes)) return false;
+    assert_false(files.saving.failed);
+    note("A has saved");
+    buffer_clear(&files.snapshot);
+    move_records(&files.slices, &files.snapshot);
+    write_word(&files.snapshot, files.journal.sequence);
+    stop_saving();
+    return true;
+}
+
+static void save(void)
+{
+    while (!save_some(1000)) continue;
+}
+
+/* ---- reading ---- */
+
+static char refusal[LOG_REASON_MAX];
+
+static bool play_block(struct log_replay *replay, enum log_block_kind kind, struct slice records)
+{
+    struct log_block *block = calloc(1, sizeof *block + records.len);
+    assert_non_null(block);
+    *block = (struct log_block){.kind = kind, .number = replay->number, .partition = (uint16_t)replay->first};
+    if (kind == LOG_BLOCK_UNITS) block->flags = LOG_BLOCK_EPOCH_ENDS;
+    if (records.len) memcpy(block + 1, records.ptr, records.len);
+    log_block_seal(block, records.len);
+    bool is_played = log_replay(replay, (const uint8_t *)block, sizeof *block + records.len, refusal) > 0;
+    free(block);
+    return is_played;
+}
+
+/* Into a node that has just started. Returns the last sequence number, or -1: see `refusal`. */
+static int64_t try_load(struct node *node, struct slice snapshot, struct slice wal)
+{
+    static struct log_replay replay;
+    const uint16_t id = node->partition->id;
+    replay = (struct log_replay){.partitions = node->store->partitions,
+                                 .first = id,
+                                 .end = id + 1U,
+                                 .crdt = node->crdt ? node->shared : NULL,
+                                 .memory = &slab_memory};
+    if (node->crdt) crdt_set_passive(node->crdt, true);
+    bool is_loaded = play_block(&replay, LOG_BLOCK_BEGIN, SLICE("")) &&
+                     play_block(&replay, LOG_BLOCK_IMAGED, snapshot) &&
+                     play_block(&replay, LOG_BLOCK_UNITS, wal);
+    log_replay_free(&replay);
+    if (node->crdt) crdt_set_passive(node->crdt, false);
+    add_key_name(&node->watched, 0, (struct slice){0}); /* a load tells no watcher */
+    for (uint8_t db = 1; db < DATABASES; db++) add_key_name(&node->watched, db, (struct slice){0});
+    return is_loaded ? (int64_t)replay.units.applied[id] : -1;
+}
+
+static uint64_t load(struct node *node)
+{
+    int64_t sequence = try_load(node, slice_of(&files.snapshot), slice_of(&files.wal));
+    expect(sequence >= 0, "%c cannot load: %s", node->name, refusal);
+    if (node->crdt) node_verify(node);
+    return (uint64_t)sequence;
+}
+
+/* Its eviction policy need not be the writer's. */
+static struct node *start_reader(void)
+{
+    return world_start_node(READER, draw(2), now_of(KEEPER));
+}
+
+static void restart_keeper(void)
+{
+    const struct knowledge known = KEEPER->known;
+    note("A restarts from its files");
+    stop_saving();
+    node_start(KEEPER);
+    files.journal = (struct journal){.sequence = load(KEEPER)};
+    KEEPER->known = known;
+    KEEPER->shared->journal = write_wal;
+}
+
+/* ---- comparing ---- */
+
+static void show_all(struct node *node, struct node *lister, struct buffer *out)
+{
+    struct buffer names = {0};
+    size_t count = list_keys(KEEPER, lister, &names);
+    for (size_t i = 0; i < count; i++) {
+        const struct key_name *name = (const struct key_name *)names.begin + i;
+        text_add(out, "\n  db %d %s: ", name->db, name->bytes);
+        show_key(node, name->db, name->bytes, SHOW_ALL, out);
+    }
+    buffer_free(&names);
+}
+
+static void expect_same_values(struct node *other)
+{
+    struct buffer texts[2] = {0};
+    show_all(KEEPER, other, &texts[0]);
+    show_all(other, other, &texts[1]);
+    expect(strcmp(text_of(&texts[0]), text_of(&texts[1])) == 0, "A shows%s\n%c shows%s", text_of(&texts[0]),
+           other->name, text_of(&texts[1]));
+    buffer_free(&texts[0]);
+    buffer_free(&texts[1]);
+}
+
+static uint64_t digest_next_vector(const struct node *node, struct reader *reader)
+{
+    return vector_digest(&node->shared->origins, read_string(reader));
+}
+
+static void describe_summary(struct node *node, struct buffer *out)
+{
+    struct buffer message = {0};
+    crdt_export_summary(node->crdt, &message);
+    struct reader reader = reader_of(slice_of(&message));
+    for (int i = 0; i < 3; i++) text_add(out, " %" PRIx64, digest_next_vector(node, &reader));
+    text_add_bytes(out, read_rest(&reader));
+    buffer_free(&message);
+}
+
+/* What digests leave out: the summary, and the flags of each key's note. */
+static void describe_notes(struct node *node, struct node *lister, struct buffer *out)
+{
+    struct buffer names = {0};
+    struct buffer message = {0};
+    describe_summary(node, out);
+    for (size_t i = 0, count = list_keys(KEEPER, lister, &names); i < count; i++, buffer_clear(&message)) {
+        const struct key_name *name = (const struct key_name *)names.begin + i;
+        crdt_export_key(node->crdt, name->db, (struct slice){name->bytes, name->len}, &message);
+        text_add(out, " %s:%d:%zu", name->bytes, message.begin[2 + name->len], buffer_len(&message));
+    }
+    buffer_free(&names);
+    buffer_free(&message);
+}
+
+/* Not the notes: a replay treats A's own FLUSHDB as its peers do, and notes which keys it has emptied. */
+static void expect_same_state(struct node *reader)
+{
+    expect_same_values(reader);
+    expect_equal_digests(KEEPER, reader);
+}
+
+static void expect_exact_copy(struct node *reader)
+{
+    struct buffer texts[2] = {0};
+    expect_same_state(reader);
+    describe_notes(KEEPER, reader, &texts[0]);
+    describe_notes(reader, reader, &texts[1]);
+    expect(strcmp(text_of(&texts[0]), text_of(&texts[1])) == 0, "A has\n%s\nand its files\n%s",
+           text_of(&texts[0]), text_of(&texts[1]));
+    buffer_free(&texts[0]);
+    buffer_free(&texts[1]);
+}
+
+static struct node *load_reader(void)
+{
+    struct node *reader = start_reader();
+    note("D loads the files");
+    load(reader);
+    return reader;
+}
+
+/* ---- random histories ---- */
+
+static void begin(const char *title, uint64_t seed, unsigned caches)
+{
+    world_begin(title, seed, MEMBERS, caches);
+    world.splits_batches = true;
+    generator = (struct generator){.prng = &world.prng,
+                                   .keys = 1 + (unsigned)draw(3),
+                                   .many = draw(8) ? 10 : 200,
+                                   .value_max = 400,
+                                   .streams = true};
+    files.journal = (struct journal){0};
+    buffer_clear(&files.wal);
+    KEEPER->shared->journal = write_wal;
+    save();
+}
+
+static void end(void)
+{
+    stop_saving();
+    world_end();
+}
+
+static int teardown(void **state)
+{
+    stop_saving();
+    log_epochs_free(&files.epochs);
+    buffer_free(&files.snapshot);
+    buffer_free(&files.wal);
+    return world_teardown(state);
+}
+
+static void random_command(struct node *node)
+{
+    const unsigned n = (unsigned)draw(30);
+    switch (draw(60)) {
+    case 0: run(node, draw(2) ? "FLUSHALL" : "FLUSHDB"); return;
+    case 1 ... 2: run(node, "PFADD P0 %u", n); return;
+    case 3 ... 12: run(node, "SET f%u %u", n, n); return;
+    default: break;
+    }
+    generator.now_ms = now_of(node);
+    random_line(&generator, &line, true);
+    run_noted(node, &line, line_text(&line));
+}
+
+static void random_eviction(struct node *node)
+{
+    char name[30];
+    (void)snprintf(name, sizeof name, "%c%u", "fSLTZHX"[draw(7)], (unsigned)draw(2) * 2);
+    if (node->is_cache) evict(node, 0, name);
+}
+
+static void random_step(bool compacts)
+{
+    int64_t passed_ms = (int64_t[]){0, 0, 10, 150}[draw(4)];
+    FOR_EACH_MEMBER(each) advance_clock(each, now_of(each) + passed_ms);
+    uint64_t index = draw(2) ? 0 : draw(MEMBERS);
+    struct node *node = &world.nodes[index];
+    struct node *other = &world.nodes[(index + 1 + draw(MEMBERS - 1)) % MEMBERS];
+    switch (draw(compacts ? 48 : 36)) {
+    case 0 ... 15: random_command(node); break;
+    case 16 ... 19: random_command(other); break;
+    case 20 ... 27: deliver(node, other, draw(2) ? 2 : UINT32_MAX); break;
+    case 28 ... 33: random_eviction(node); break;
+    case 34 ... 35: repair(node, other); break;
+    case 36 ... 43: report(node, other); break;
+    default: compact(node, 0); break;
+    }
+}
+
+static void expect_convergence(void)
+{
+    deliver_all();
+    repair_all();
+    rest(4);
+    repair_all();
+    for (int i = 1; i < MEMBERS; i++) {
+        expect_same_values(&world.nodes[i]);
+        expect_equal_digests(KEEPER, &world.nodes[i]);
+    }
+}
+
+static void play_history(uint64_t seed)
+{
+    const bool compacts = seed % 2;
+    const unsigned caches = seed / 2 % 2 ? seed / 4 % 8 : 0;
+    begin("files load as the node was", seed, caches);
+    for (int step = 0; step < 150; step++) {
+        random_step(compacts);
+        if ((files.is_saving ? draw(2) : !draw(25)) && save_some(1 + draw(300)))
+            expect_exact_copy(load_reader());
+        if (draw(30) == 0) (compacts ? expect_same_values : expect_same_state)(load_reader());
+        if (draw(60) == 0) restart_keeper();
+    }
+    restart_keeper();
+    if (!caches) expect_convergence();
+    end();
+}
+
+static void test_files_load_as_the_node_was(void **state)
+{
+    play_seeds(play_history, 200);
+    if (!getenv("SEED")) assert_int_equal(ops_seen, (1U << DOTTED_OP_COUNT) - 2);
+}
+
+static void play_leaving(uint64_t seed)
+{
+    begin("a node alone reads a member's files", seed, seed % 2);
+    for (int step = 0; step < 100; step++) {
+        random_step(false);
+        if (step == 50) save();
+    }
+    struct node *member = load_reader();
+    struct node *alone = world_start_node(READER + 1, false, now_of(KEEPER));
+    node_stop(alone);
+    load(alone);
+    char complaint[400];
+    for (uint8_t db = 0; db < DATABASES; db++)
+        assert_int_equal(partition_keys(alone->partition, db), partition_keys(member->partition, db));
+    expect(partition_verify(alone->partition, complaint, sizeof complaint), "%s", complaint);
+    for (int step = 0; step < 100; step++) { /* the metadata is in nobody's way */
+        random_line(&generator, &line, true);
+        tag_keys(&line);
+        node_run(alone->store, &line);
+    }
+    expect(partition_verify(alone->partition, complaint, sizeof complaint), "%s", complaint);
+    end();
+}
+
+static void test_a_node_alone_reads_the_files(void **state)
+{
+    play_seeds(play_leaving, 40);
+}
+
+/* ---- stories ---- */
+
+static void test_a_repair_without_its_end_is_dropped(void **state)
+{
+    begin("a repair without its end", 1, 0);
+    run(KEEPER, "SET mine 1");
+    run(PEER, "SET theirs 2");
+    repair(KEEPER, PEER);
+    struct dotted_record record;
+    size_t last = 0;
+    for (size_t at = 0; at < buffer_len(&files.wal);) {
+        last = at;
+        at += dotted_decode((const uint8_t *)files.wal.begin + at, buffer_len(&files.wal) - at, &record);
+    }
+    assert_int_equal(record.op, DOTTED_REPAIR_END);
+    buffer_truncate(&files.wal, last);
+    for (int round = 0; round < 2; round++) { /* the second time the WAL goes on behind the cut */
+        restart_keeper();
+        run(KEEPER, "MGET mine theirs");
+        assert_true(word_number(answer.words[0]) == 1 + round && word_is(answer.words[1], "nil"));
+        run(KEEPER, "INCR mine");
+    }
+    repair(KEEPER, PEER);
+    restart_keeper();
+    run(KEEPER, "GET theirs");
+    assert_true(word_is(answer.words[0], "2"));
+    end();
+}
+
+static void test_starts_that_wrote_nothing_use_no_alias(void **state)
+{
+    begin("idle starts", 1, 0);
+    run(PEER, "SET k 1");
+    deliver(KEEPER, PEER, 1);
+    for (int start = 0; start < 20; start++) {
+        restart_keeper();
+        repair(KEEPER, PEER); /* declares this start in the WAL */
+        if (start % 5 == 4) save();
+    }
+    struct node *reader = start_reader();
+    const uint32_t before = origins_last_alias(&reader->shared->origins);
+    load(reader);
+    assert_int_equal(origins_last_alias(&reader->shared->origins), before + 1);
+    end();
+}
+
+static void test_plain_and_dotted_records_do_not_mix(void **state)
+{
+    uint8_t plain[100];
+    const int64_t never = INT64_MIN;
+    const uint64_t no_sequence = 0;
+    begin("mixed records", 1, 0);
+    run(KEEPER, "SET k 1");
+    const struct record record = {.op = RECORD_STRING_SET,
+                                  .partition = KEEPER->partition->id,
+                                  .sequence = 1,
+                                  .key = SLICE(TAG "k"),
+                                  .args = {SLICE("v"), record_int(&never)},
+                                  .args_count = 2};
+    const struct slice plain_wal = {(const char *)plain, record_encode(&record, plain)};
+    assert_int_equal(try_load(start_reader(), slice_of(&files.snapshot), plain_wal), -1);
+    assert_non_null(strstr(refusal, "mixes"));
+    const struct slice plain_snapshot = {(const char *)&no_sequence, sizeof no_sequence};
+    assert_int_equal(try_load(start_reader(), plain_snapshot, slice_of(&files.wal)), -1);
+    assert_non_null(strstr(refusal, "mixes"));
+    end();
+}
+
+/* ---- damage behind a valid checksum ---- */
+
+static unsigned refused;
+
+static void play_damage(uint64_t seed)
+{
+    begin("damaged records", seed, seed % 8);
+    for (int step = 0; step < 40; step++) {
+        random_step(true);
+        if (step == 25) {
+            save();
+            buffer_clear(&files.wal);
+        }
+    }
+    for (int round = 0; round < 40; round++) {
+        struct buffer *file = draw(2) && buffer_len(&files.wal) ? &files.wal : &files.snapshot;
+        char *byte = file->begin + draw(buffer_len(file));
+        const char intact = *byte;
+        char complaint[400];
+        *byte = (char)(draw(2) ? intact ^ 1 << draw(8) : (int)draw(256));
+        note("byte %td becomes %d", byte - file->begin, *byte);
+        struct node *reader = start_reader();
+        refused += try_load(reader, slice_of(&files.snapshot), slice_of(&files.wal)) < 0;
+        expect(partition_verify(reader->partition, complaint, sizeof complaint), "%s", complaint);
+        *byte = intact;
+    }
+    end();
+}
+
+static void test_damaged_records_do_no_harm(void **state)
+{
+    play_seeds(play_damage, 60);
+    assert_true(refused > 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(test_files_load_as_the_node_was, teardown),
+        cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),
+        cmocka_unit_test_teardown(test_a_repair_without_its_end_is_dropped, teardown),
+        cmocka_unit_test_teardown(test_starts_that_wrote_nothing_use_no_alias, teardown),
+        cmocka_unit_test_teardown(test_plain_and_dotted_records_do_not_mix, teardown),
+        cmocka_unit_test_teardown(test_damaged_records_do_no_harm, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
