@@ -212,6 +212,8 @@ static void expect_same_state(struct node *reader)
 {
     expect_same_values(reader);
     expect_equal_digests(KEEPER, reader);
+    expect(crdt_has_missing(reader->crdt) || !crdt_has_missing(KEEPER->crdt),
+           "D forgets that keys are missing");
 }
 
 static void expect_exact_copy(struct node *reader)
@@ -340,6 +342,37 @@ static void test_files_load_as_the_node_was(void **state)
     if (!getenv("SEED")) assert_int_equal(ops_seen, (1U << DOTTED_OP_COUNT) - 2);
 }
 
+/* Peers that never evict must not lose a key because A has evicted it, or had no memory for it, and has then
+ * restarted: a witness that has all changes and no contact with A's state has what they have. */
+static void play_shortage(uint64_t seed)
+{
+    begin("evictions survive a restart", seed, seed % 2);
+    struct node *witness = &world.nodes[2];
+    struct slab *slab = &KEEPER->partition->slab;
+    for (int step = 0; step < 60; step++) {
+        random_command(PEER);
+        world.skips_verify = true;
+        if (draw(4) == 0) slab_inject_failure(slab, 1 + draw(4), draw(2));
+        if (draw(10) == 0) repair(KEEPER, PEER);
+        if (draw(2)) deliver(KEEPER, PEER, UINT32_MAX);
+        slab_inject_failure(slab, 0, false);
+        world.skips_verify = false;
+        random_eviction(KEEPER);
+        if (draw(8) == 0) save_some(1 + draw(1000));
+        if (draw(10) == 0) expect_same_state(load_reader());
+    }
+    restart_keeper();
+    deliver(witness, PEER, UINT32_MAX);
+    repair(PEER, KEEPER);
+    expect_equal_digests(PEER, witness);
+    end();
+}
+
+static void test_evictions_survive_a_restart(void **state)
+{
+    play_seeds(play_shortage, 100);
+}
+
 static void play_leaving(uint64_t seed)
 {
     begin("a node alone reads a member's files", seed, seed % 2);
@@ -459,6 +492,7 @@ static void play_damage(uint64_t seed)
         *byte = (char)(draw(2) ? intact ^ 1 << draw(8) : (int)draw(256));
         note("byte %td becomes %d", byte - file->begin, *byte);
         struct node *reader = start_reader();
+        crdt_watch(reader->crdt, NULL, NULL); /* the world's takes short keys only */
         refused += try_load(reader, slice_of(&files.snapshot), slice_of(&files.wal)) < 0;
         expect(partition_verify(reader->partition, complaint, sizeof complaint), "%s", complaint);
         *byte = intact;
@@ -476,6 +510,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(test_files_load_as_the_node_was, teardown),
+        cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),
         cmocka_unit_test_teardown(test_a_repair_without_its_end_is_dropped, teardown),
         cmocka_unit_test_teardown(test_starts_that_wrote_nothing_use_no_alias, teardown),

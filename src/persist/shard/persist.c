@@ -92,7 +92,9 @@ static void take_dotted(void *context, struct partition *partition, unsigned op,
     if (!own->follows) return;
     const struct journal_output output = {&node->crdt->origins, &node->log->epochs, &own->lane->open};
     struct dotted_record record = {.head = head, .body = body, .partition = partition->id, .op = (uint8_t)op};
-    if (!body.ptr || !journal_write(&journal->wal, &output, &record)) own->lane->lost = true;
+    /* After a repair that broke off, the state is unfit to be kept, and nothing may be written upon it. */
+    const bool is_torn = journal->is_repairing && (op == DOTTED_OWN_CHANGE || op == DOTTED_PEER_CHANGE);
+    if (!body.ptr || is_torn || !journal_write(&journal->wal, &output, &record)) own->lane->lost = true;
     own->lane->is_open = true;
     bitmap_add(&own->changed, partition->id);
     sink_set_dirty(shard, &persist_service);
