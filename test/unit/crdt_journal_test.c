@@ -154,10 +154,10 @@ static void restart_keeper(void)
 
 /* ---- comparing ---- */
 
-static void show_all(struct node *node, struct node *lister, struct buffer *out)
+static void show_all(struct node *node, struct node *other, struct buffer *out)
 {
     struct buffer names = {0};
-    size_t count = list_keys(KEEPER, lister, &names);
+    size_t count = list_keys(node, other, &names);
     for (size_t i = 0; i < count; i++) {
         const struct key_name *name = (const struct key_name *)names.begin + i;
         text_add(out, "\n  db %d %s: ", name->db, name->bytes);
@@ -166,15 +166,20 @@ static void show_all(struct node *node, struct node *lister, struct buffer *out)
     buffer_free(&names);
 }
 
-static void expect_same_values(struct node *other)
+static void expect_both_show(struct node *one, struct node *other)
 {
     struct buffer texts[2] = {0};
-    show_all(KEEPER, other, &texts[0]);
-    show_all(other, other, &texts[1]);
-    expect(strcmp(text_of(&texts[0]), text_of(&texts[1])) == 0, "A shows%s\n%c shows%s", text_of(&texts[0]),
-           other->name, text_of(&texts[1]));
+    show_all(one, other, &texts[0]);
+    show_all(other, one, &texts[1]);
+    expect(strcmp(text_of(&texts[0]), text_of(&texts[1])) == 0, "%c shows%s\n%c shows%s", one->name,
+           text_of(&texts[0]), other->name, text_of(&texts[1]));
     buffer_free(&texts[0]);
     buffer_free(&texts[1]);
+}
+
+static void expect_same_values(struct node *other)
+{
+    expect_both_show(KEEPER, other);
 }
 
 static uint64_t digest_next_vector(const struct node *node, struct reader *reader)
@@ -364,7 +369,7 @@ static void play_shortage(uint64_t seed)
     restart_keeper();
     deliver(witness, PEER, UINT32_MAX);
     repair(PEER, KEEPER);
-    expect_equal_digests(PEER, witness);
+    expect_both_show(PEER, witness);
     end();
 }
 
