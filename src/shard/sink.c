@@ -114,12 +114,18 @@ void sinks_commit(struct shard *shard)
         commit_each(shard, dirty);
 }
 
+static void suspend_each(struct shard *shard, unsigned set, struct session_unit *unit)
+{
+    shard->dirty_sinks &= (uint8_t)~set;
+    for (; set; set &= set - 1)
+        sink_at(shard, first_place(set))->suspend(shard, hooks_state(shard, first_place(set)), unit);
+}
+
+/* As in a commit, a sink that annotates comes first, since it may add to what the others have. */
 void sinks_suspend(struct shard *shard, struct session_unit *unit)
 {
-    unsigned left = shard->dirty_sinks;
-    shard->dirty_sinks = 0;
-    for (; left; left &= left - 1)
-        sink_at(shard, first_place(left))->suspend(shard, hooks_state(shard, first_place(left)), unit);
+    suspend_each(shard, shard->dirty_sinks & shard->early_sinks, unit);
+    suspend_each(shard, shard->dirty_sinks, unit);
 }
 
 void sinks_resume(struct shard *shard, struct session_unit *unit)
