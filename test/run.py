@@ -62,6 +62,7 @@ SUITES = [
     ('pubsub-4', 10, 'test/blackbox/pubsub_test.py --server {server} --shards 4'),
     ('race', 90, 'test/blackbox/race_test.py --shards 4'),
     ('persistence', 60, 'test/blackbox/persistence_test.py --server {server} --shards 2'),
+    ('member-files', 10, 'test/blackbox/member_files_test.py --server {server} --shards 2'),
     ('stop-start', 20, 'test/blackbox/stop_start_test.py --server {server} --shards 2'),
     ('data-directory', 10, 'test/blackbox/data_directory_test.py --server {server} --shards 2'),
     ('archive', 60, 'test/blackbox/archive_test.py --server {server} --shards 2'),
