@@ -18,6 +18,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "store/hidden.h"
 #include "store/usage.h"
 
 #define EVICT_LOOK    16  /* keys between two looks at the clock */
@@ -180,6 +181,20 @@ static bool evict_best(struct shard *shard)
     return false;
 }
 
+/* Expired keys that wait for an absent peer go before any key that clients can see. */
+static bool evict_hidden(struct shard *shard)
+{
+    if (shard->evict_pool.no_hidden_ms == shard->env.uptime_ms) return false;
+    for (int i = 0; i < PARTITION_COUNT; i++) {
+        struct partition *partition = shard->node->partitions[shard->evict_cursor++ % PARTITION_COUNT];
+        if (partition_seems_to_keep_hidden(partition) && take_try(shard, partition) &&
+            reclaim_and_leave(shard, partition, NULL))
+            return true;
+    }
+    shard->evict_pool.no_hidden_ms = shard->env.uptime_ms;
+    return false;
+}
+
 /* Frees a part of a large value, or evicts the best key; failing that, looks into every partition.
  * PERHAPS: partitions that are held, *busy among them, may have some. It insists on that one alone: an EXEC
  * that waits may hold them all, and every command comes here. */
@@ -192,7 +207,7 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
         memory_count(shard);
         return SOMETHING;
     }
-    if (evict_best(shard)) return SOMETHING;
+    if ((UNLIKELY(shard->env.peers != NULL) && evict_hidden(shard)) || evict_best(shard)) return SOMETHING;
     for (int i = 0; i < PARTITION_COUNT; i++) {
         uint16_t p = (uint16_t)(shard->evict_cursor++ % PARTITION_COUNT);
         struct partition *partition = shard->node->partitions[p];

@@ -57,9 +57,11 @@ __attribute__((noinline)) static void move_parts_and_meta(struct item *to, struc
 {
     char saved[META_MAX];
     struct slice meta = item_meta(from);
+    const bool is_hidden = item_is_hidden(from);
     memcpy(saved, meta.ptr, meta.len);
     move_parts(to, from, header, value_len);
     item_meta_put(to, (struct slice){saved, meta.len});
+    if (is_hidden) item_flip_hidden(to);
 }
 
 static inline void rewrite_item(struct item *to, struct item *from, uint32_t header, uint32_t value_len)
@@ -112,6 +114,7 @@ int entry_set_meta(struct entry *entry, struct slice meta)
 {
     struct slab *slab = &entry->partition->slab;
     CHECK(entry->item && item_has_meta(entry->item) && meta.len <= META_MAX);
+    const bool is_hidden = item_is_hidden(entry->item);
     size_t body_size = item_body_size(entry->item);
     size_t old_size = item_size(entry->item), new_size = body_size + meta_size(meta.len);
     if (old_size != new_size && slab_rounded(old_size) != slab_rounded(new_size)) {
@@ -123,6 +126,7 @@ int entry_set_meta(struct entry *entry, struct slice meta)
         entry_refresh(entry);
     }
     item_meta_put(entry->item, meta);
+    if (is_hidden) item_flip_hidden(entry->item);
     return VALUE_OK;
 }
 
@@ -202,7 +206,7 @@ void entry_remove(struct entry *entry)
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
     entry_free_value(entry);
     if (item_has_expiry(entry->item)) {
-        wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
+        entry_unfile(entry);
         keyspace_count_deadline(keyspace, item_deadline(entry->item), ITEM_NO_DEADLINE);
     }
     slab_handle handle = *entry->slot;
@@ -250,7 +254,7 @@ bool entry_set_deadline(struct entry *entry, int64_t deadline_ms)
         bool sooner = deadline_ms < expiry.deadline_ms && !MUTANT(wheel_sooner_not_refiled);
         bool later = item_type(entry->item) != ITEM_HASH && has && had && !sooner && !partition->env->peers;
         expiry.deadline_ms = deadline_ms;
-        if (!later) wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
+        if (!later) entry_unfile(entry);
         item_expiry_put(entry->item, expiry);
         /* A later deadline stays where it is filed: when that place fires, the item is filed again. */
         if (!later) partition_file(partition, *entry->slot, file_at);
@@ -259,7 +263,7 @@ bool entry_set_deadline(struct entry *entry, int64_t deadline_ms)
         item_expiry_put(entry->item, (struct item_expiry){.deadline_ms = deadline_ms});
         partition_file(partition, *entry->slot, file_at);
     } else if (item_has_expiry(entry->item)) {
-        wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
+        entry_unfile(entry);
         CHECK(entry_reshape(entry, entry->item->header & ~ITEM_HAS_EXPIRY, entry->value.len));
     }
     keyspace_count_deadline(keyspace, old_ms, deadline_ms);
@@ -272,7 +276,7 @@ bool entry_file_again(struct entry *entry)
     int64_t deadline_ms = item_deadline(entry->item), file_at = filing_time(entry, deadline_ms);
     if (file_at == INT64_MAX && deadline_ms == ITEM_NO_DEADLINE)
         return entry_set_deadline(entry, ITEM_NO_DEADLINE);
-    wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
+    entry_unfile(entry);
     partition_file(partition, *entry->slot, file_at);
     return true;
 }
@@ -419,7 +423,7 @@ void entry_emit(struct entry *entry, enum record_op op, const struct slice *args
     struct store_env *env = partition->env;
     partition->sequence++;
     env->stats.dirty++;
-    if (LIKELY(!partition->follows && !env->record_sink)) return;
+    if (LIKELY(!partition->follows && !env->record_sink) || UNLIKELY(env->is_muted)) return;
     struct slice name = name_of(entry);
     if (UNLIKELY(partition->follows != NULL)) tell_followers(entry, op, name);
     if (env->record_sink) hand_on(entry, op, name, args, args_count, 0);
@@ -428,7 +432,8 @@ void entry_emit(struct entry *entry, enum record_op op, const struct slice *args
 void entry_emit_for_peers(struct entry *entry, enum record_op op, const struct slice *args, int args_count)
 {
     entry->partition->sequence++;
-    if (entry->partition->env->record_sink) hand_on(entry, op, name_of(entry), args, args_count, 0);
+    if (entry->partition->env->record_sink && !entry->partition->env->is_muted)
+        hand_on(entry, op, name_of(entry), args, args_count, 0);
 }
 
 void entry_emit_part(struct entry *entry, enum record_op op, const struct slice *args, int args_count)

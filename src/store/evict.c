@@ -1,6 +1,7 @@
 /* Sampling, ranking and evicting keys: see evict.h. */
 #include "store/evict.h"
 
+#include "store/hidden.h"
 #include "store/internal.h"
 #include "store/usage.h"
 
@@ -197,6 +198,7 @@ bool partition_evict_candidate(struct partition *partition, const struct evict_c
 bool partition_evict(struct partition *partition)
 {
     const struct config *config = partition->env->config;
+    if (UNLIKELY(partition->wheel.hidden_count) && partition_evict_hidden(partition)) return true;
     if (config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return false;
     if (UNLIKELY(partition->pending)) {
         partition_free_some(partition, FREE_WORK);

@@ -32,6 +32,7 @@ struct evict_pool {
     int policy;             /* that the ranks and counts are for */
     int64_t began_ms;       /* no rank is older */
     uint64_t recount_after; /* evictions */
+    int64_t no_hidden_ms;   /* uptime at which no partition had kept hidden keys (store/hidden.h) */
     /* Keys that the policy may evict, in each partition and all before it. */
     uint64_t keys_up_to[PARTITION_COUNT];
 };

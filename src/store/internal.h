@@ -42,8 +42,22 @@ static inline bool partition_database_of(const struct partition *partition, uint
 static inline bool item_is_expired(const struct item *item, const struct store_env *env)
 {
     int64_t deadline = item_deadline(item);
-    return deadline != ITEM_NO_DEADLINE && deadline < env->now_ms - MUTANT(key_lives_one_ms_more) &&
+    /* The shard that has hidden it may have read the clock later than this one. */
+    return deadline != ITEM_NO_DEADLINE &&
+           (deadline < env->now_ms - MUTANT(key_lives_one_ms_more) || item_is_hidden(item)) &&
            !env->expiry_paused;
+}
+
+/* Takes an item that has an expiry block out of the wheel. It is no longer hidden. */
+static inline void entry_unfile(struct entry *entry)
+{
+    struct partition *partition = entry->partition;
+    if (item_is_hidden(entry->item)) {
+        struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
+        keyspace->hidden--;
+        keyspace_count_deadline(keyspace, ITEM_NO_DEADLINE, item_deadline(entry->item));
+    }
+    wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
 }
 
 /* A dead key that is hidden, not freed: a peer may have moved its deadline. */
@@ -77,6 +91,17 @@ static inline void entry_removes(const struct entry *entry, struct slice element
 /* partition.c: a new item takes the place of one that is hidden. */
 void partition_bury(const struct entry *entry);
 
+/* Asks for a call of partition_expire() no later than at this time. */
+static inline void partition_look_at(struct partition *partition, int64_t time_ms)
+{
+    struct store_env *env = partition->env;
+    if (env->expiry_ms) {
+        if (time_ms >= env->expiry_ms[partition->id]) return;
+        __atomic_store_n(&env->expiry_ms[partition->id], time_ms, __ATOMIC_RELAXED);
+    }
+    if (time_ms < env->next_expiry_ms) env->next_expiry_ms = time_ms;
+}
+
 /* Files an item in the wheel and tells the holder when to look: at the millisecond after the deadline, as at
  * the deadline itself it still lives. */
 static inline void partition_file(struct partition *partition, slab_handle handle, int64_t deadline_ms)
@@ -86,11 +111,7 @@ static inline void partition_file(struct partition *partition, slab_handle handl
     if (UNLIKELY(time_ms < partition->wheel.now_ms) && !MUTANT(wheel_never_turns_back))
         wheel_turn_back(&partition->wheel, &partition->slab, env->now_ms);
     wheel_file(&partition->wheel, &partition->slab, handle, time_ms);
-    if (env->expiry_ms) {
-        if (time_ms >= env->expiry_ms[partition->id]) return;
-        __atomic_store_n(&env->expiry_ms[partition->id], time_ms, __ATOMIC_RELAXED);
-    }
-    if (time_ms < env->next_expiry_ms) env->next_expiry_ms = time_ms;
+    partition_look_at(partition, time_ms);
 }
 
 /* False: it is of a keyspace that was flushed, and about to go. */

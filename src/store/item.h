@@ -10,7 +10,7 @@
  *                 the item's place in a slot list of the partition's timing wheel (store/wheel.h)
  *   trailer       length u8 | metadata: the key's replication metadata (types/meta.h). An item has it exactly
  *                 if its slab has `has_meta`. It starts as META_FRESH zero bytes, and is kept for as long as
- *                 the key exists, also when the value is replaced
+ *                 the key exists, also when the value is replaced. The length's top bit is ITEM_HIDDEN
  *
  * 14+8 bytes take 32, 16+16 take 40, and 16+16 with a TTL 56.
  *
@@ -67,6 +67,7 @@ struct item_large {
 #define ITEM_LONG            (1u << 8)
 #define ITEM_WHEEL_HEAD      (1u << 9)
 #define ITEM_USAGE_BITS      (7u << 29)
+#define ITEM_HIDDEN          0x80u /* in the trailer: store/hidden.h */
 #define ITEM_KEY_SHORT_MAX   255u
 #define ITEM_VALUE_SHORT_MAX 2047u
 
@@ -147,8 +148,19 @@ static inline size_t item_body_size(const struct item *item)
 /* The key's metadata; empty if the item has no trailer. Valid until the key changes. */
 static inline struct slice item_meta(const struct item *item)
 {
-    struct slice body = {(const char *)item, item_body_size(item)};
-    return item_has_meta(item) ? meta_after(body) : (struct slice){body.ptr + body.len, 0};
+    const char *trailer = (const char *)item + item_body_size(item);
+    if (!item_has_meta(item)) return (struct slice){trailer, 0};
+    return (struct slice){trailer + 1, (uint8_t)*trailer & ~ITEM_HIDDEN};
+}
+static inline bool item_is_hidden(const struct item *item)
+{
+    const uint32_t needed = ITEM_HAS_META | ITEM_HAS_EXPIRY;
+    return UNLIKELY((item->header & needed) == needed) &&
+           ((const uint8_t *)item)[item_body_size(item)] & ITEM_HIDDEN;
+}
+static inline void item_flip_hidden(struct item *item)
+{
+    ((uint8_t *)item)[item_body_size(item)] ^= ITEM_HIDDEN;
 }
 static inline size_t item_trailer_size(const struct item *item)
 {

@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "store/internal.h"
 #include "store/follow.h"
+#include "store/hidden.h"
 #include "store/usage.h"
 
 /* ---- the table's view of items ---- */
@@ -34,6 +35,7 @@ bool partition_init(struct partition *partition, uint16_t id, uint16_t databases
     partition->id = id;
     partition->databases = databases;
     partition->limit_bytes = limit_bytes;
+    partition->timers = (struct partition_timers){INT64_MAX, INT64_MAX, INT64_MAX, INT64_MAX, 0};
     partition->others = calloc(databases, sizeof *partition->others);
     if (!partition->others) return false;
     if (slab_init(&partition->slab, memory, limit_bytes) != 0) {
@@ -67,7 +69,8 @@ static const struct keyspace *partition_keyspace_const(const struct partition *p
 
 uint64_t partition_keys(const struct partition *partition, uint8_t db)
 {
-    return table_count(&partition_keyspace_const(partition, db)->table);
+    const struct keyspace *keyspace = partition_keyspace_const(partition, db);
+    return table_count(&keyspace->table) - keyspace->hidden;
 }
 
 uint64_t partition_expires(const struct partition *partition, uint8_t db)
@@ -152,7 +155,8 @@ RACES void partition_read_tally(const struct partition *partition, uint8_t db, s
 {
     const volatile struct partition *seen = partition;
     const struct keyspace keyspace = *(const volatile struct keyspace *)seen_keyspace(partition, db);
-    *out = (struct partition_tally){.keys = keyspace.table.count,
+    const uint64_t keys = keyspace.table.count > keyspace.hidden ? keyspace.table.count - keyspace.hidden : 0;
+    *out = (struct partition_tally){.keys = keys,
                                     .expires = keyspace.expires,
                                     .deadline_sum_ms = keyspace.deadline_sum_ms,
                                     .timed_hashes = keyspace.timed_hashes,
@@ -239,8 +243,12 @@ void partition_bury(const struct entry *entry)
     entry_at(
         &dead, partition,
         table_find(&keyspace->table, &partition->slab, entry->key.hash, key_matches, partition, &entry->key));
-    if (dead.item) entry_replaces(&dead);
-    if (dead.item) entry_expire(&dead); /* those who follow the records have it, too */
+    if (!dead.item) return;
+    entry_replaces(&dead);
+    if (item_is_hidden(dead.item))
+        mutate_key_delete(&dead, RECORD_OVERWRITTEN); /* its expiry has been announced */
+    else
+        entry_expire(&dead); /* those who follow the records have it, too */
 }
 
 /* ---- iteration ---- */
@@ -297,6 +305,7 @@ bool partition_expire(struct partition *partition, int steps)
         if (!handle) break;
         store_expire_item(partition, handle, &steps);
     }
+    if (UNLIKELY(partition->timers.next_ms <= now_ms)) partition_run_timers(partition, &steps);
     wheel_release_if_empty(&partition->wheel, &partition->slab);
     return partition_next_expiry_ms(partition) <= now_ms;
 }

@@ -13,7 +13,8 @@
  *      hides it.
  *  P3  An empty collection does not exist: entry_close deletes a collection that became empty; but a stream
  *      may be empty.
- *  P4  keyspaces[k].expires == number of its items with a deadline, and deadline_sum_ms is their sum.
+ *  P4  keyspaces[k].expires == number of its items with a deadline, and deadline_sum_ms is their sum. Hidden
+ *      ones (hidden.h) count in keyspaces[k].hidden instead.
  *  P5  keyspaces[k].timed_hashes == number of its hashes with a field that has a deadline.
  *
  * An empty partition costs less than 4 KiB. Tests: test/unit/store_*_test.c.
@@ -75,7 +76,7 @@ struct store_peers {
     void (*replaces)(void *context, const struct entry *entry);
     void (*flushes)(void *context, struct partition *partition,
                     uint8_t db); /* before a database is emptied */
-    /* The key, or a field of it, is due: frees what may go. The entry is no longer valid afterwards. */
+    /* The key, or a field of it, is due: hides or frees it. The entry is no longer valid afterwards. */
     void (*frees_due)(void *context, const struct entry *entry);
 };
 
@@ -116,6 +117,7 @@ struct store_env {
     bool no_touch;      /* keys that are looked up now do not count as used (CLIENT NO-TOUCH, TTL, OBJECT) */
     bool expired_stay;  /* they pass, but what is dead is only hidden (a read during CLIENT PAUSE): no changes
                          */
+    bool is_muted;      /* a hidden key is being changed: no record is emitted, and no client is woken */
     /* Consumers of change records (log, archive, links, notifications). NULL when there are none: then
      * records are counted but not encoded. `encoded` is valid during the call only. */
     void (*record_sink)(void *context, const struct record *record);
@@ -150,6 +152,7 @@ struct keyspace {
     struct table table;
     uint32_t expires;
     uint32_t timed_hashes;
+    uint32_t hidden;
     uint64_t deadline_sum_ms; /* for the average TTL: keyspace_count_deadline */
 };
 
@@ -165,6 +168,13 @@ struct compaction {
 struct cut {
     slab_handle *slot; /* the key's; NULL: there is none */
     uint32_t from, to;
+};
+
+/* hidden.c: what is due apart from the wheel. INT64_MAX: nothing. */
+struct partition_timers {
+    int64_t next_ms; /* not later than the next three */
+    int64_t recent_ms, kept_ms, readers_ms;
+    int64_t kept_looked_ms;
 };
 
 /* A look-up reads the first two cache lines, which all cores may keep. What each holder writes is in one line
@@ -190,6 +200,7 @@ struct partition {
     uint32_t pending_objects; /* keys whose values wait to be freed */
     struct compaction compaction;
     struct cut cut;
+    struct partition_timers timers;
 } __attribute__((aligned(64)));
 
 static inline struct keyspace *partition_keyspace_at(struct partition *partition, unsigned keyspace)
@@ -207,8 +218,8 @@ static inline void partition_hold(struct partition *partition, struct store_env 
 {
     partition->env = env;
 }
-uint64_t partition_memory(const struct partition *partition); /* bytes in use, accounted */
-uint64_t partition_keys(const struct partition *partition, uint8_t db);
+uint64_t partition_memory(const struct partition *partition);           /* bytes in use, accounted */
+uint64_t partition_keys(const struct partition *partition, uint8_t db); /* without hidden ones */
 uint64_t partition_expires(const struct partition *partition, uint8_t db);
 uint64_t partition_timed_hashes(const struct partition *partition, uint8_t db);
 /* Of partition_memory: what the table of a database takes to find its keys. */
@@ -284,7 +295,8 @@ bool partition_random(struct partition *partition, uint8_t db, struct entry *ent
 bool partition_expire(struct partition *partition, int steps);
 static inline int64_t partition_next_expiry_ms(const struct partition *partition)
 {
-    return wheel_next_ms(&partition->wheel);
+    int64_t next_ms = wheel_next_ms(&partition->wheel);
+    return next_ms < partition->timers.next_ms ? next_ms : partition->timers.next_ms;
 }
 /* Counters of a partition and one of its databases, also for those who do not hold it: then they are of about
  * now, each for itself. */

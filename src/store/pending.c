@@ -99,7 +99,7 @@ bool pending_take_keyspace(struct partition *partition, struct keyspace *keyspac
     memcpy(pending.area, &keyspace->table, sizeof keyspace->table);
     push(partition, &pending);
     table_init(&keyspace->table);
-    keyspace->expires = keyspace->timed_hashes = 0;
+    keyspace->expires = keyspace->timed_hashes = keyspace->hidden = 0;
     keyspace->deadline_sum_ms = 0;
     return true;
 }
@@ -158,7 +158,7 @@ static bool reset(struct partition *partition)
     struct slab *slab = &partition->slab;
     if (slab->held_bytes > RESET_MAX) return false;
     for (uint16_t db = 0; db < partition->databases; db++)
-        if (partition_keys(partition, (uint8_t)db)) return false;
+        if (table_count(&partition_keyspace(partition, (uint8_t)db)->table)) return false;
     for (slab_handle node = partition->pending; node;) {
         const struct pending *pending = slab_ptr(slab, node);
         if (pending->kind != PENDING_KEYSPACE) partition->env->stats.lazyfreed += pending->objects;

@@ -92,7 +92,7 @@ static void verify_keyspace(struct verification *v, unsigned number)
     struct partition *partition = v->partition;
     const struct keyspace *keyspace = partition_keyspace_at(partition, number);
     struct table_iter iter;
-    uint32_t expires = 0, timed_hashes = 0;
+    uint32_t expires = 0, timed_hashes = 0, hidden = 0;
     uint64_t deadline_sum_ms = 0;
     /* The hashes of keys are the holder's knowledge. */
     table_check(&keyspace->table, &partition->slab, partition->env ? &store_item_table : NULL, partition);
@@ -101,8 +101,10 @@ static void verify_keyspace(struct verification *v, unsigned number)
         struct entry entry;
         entry_at(&entry, partition, &handle);
         verify_item(v, &entry);
-        expires += item_deadline(entry.item) != ITEM_NO_DEADLINE;
-        deadline_sum_ms += deadline_weight_ms(item_deadline(entry.item));
+        int64_t deadline_ms = item_is_hidden(entry.item) ? ITEM_NO_DEADLINE : item_deadline(entry.item);
+        hidden += item_is_hidden(entry.item);
+        expires += deadline_ms != ITEM_NO_DEADLINE;
+        deadline_sum_ms += deadline_weight_ms(deadline_ms);
         timed_hashes += entry_is_timed_hash(&entry);
         v->filed += item_has_expiry(entry.item);
         v->bytes += entry_memory(&entry) - ENTRY_TABLE_SHARE;
@@ -111,6 +113,8 @@ static void verify_keyspace(struct verification *v, unsigned number)
     if (expires != keyspace->expires)
         complain(v, "keyspace %u has %u keys with a deadline, but counts %u (P4)", number, expires,
                  keyspace->expires);
+    if (hidden != keyspace->hidden)
+        complain(v, "keyspace %u has %u hidden keys, but counts %u (P4)", number, hidden, keyspace->hidden);
     if (deadline_sum_ms != keyspace->deadline_sum_ms)
         complain(v, "keyspace %u has a wrong sum of deadlines (P4)", number);
     if (timed_hashes != keyspace->timed_hashes)
@@ -158,6 +162,26 @@ static void verify_slot(struct verification *v, uint32_t slot, uint64_t *count)
     }
 }
 
+static uint64_t verify_hidden(struct verification *v)
+{
+    const struct wheel *wheel = &v->partition->wheel;
+    uint64_t count = 0;
+    for (unsigned list = 0; list < HIDDEN_LISTS; list++) {
+        slab_handle before = WHEEL_SLOTS + list;
+        for (slab_handle at = wheel->hidden[list]; at && !v->failed; count++) {
+            const struct item *item = slab_ptr(&v->partition->slab, at);
+            if (!item_is_hidden(item) || item_expiry(item).previous != before) {
+                complain(v, "list %u of hidden keys is broken", list);
+                return count;
+            }
+            before = at;
+            at = item_expiry(item).next;
+        }
+    }
+    if (count != wheel->hidden_count) complain(v, "the wheel miscounts its hidden keys");
+    return count;
+}
+
 static void verify_wheel(struct verification *v)
 {
     const struct wheel *wheel = &v->partition->wheel;
@@ -166,6 +190,7 @@ static void verify_wheel(struct verification *v)
     if (wheel->slots) v->bytes += slab_rounded(WHEEL_SLOTS * sizeof(slab_handle));
     if (count != wheel->count)
         complain(v, "%llu items are in the wheel, but it counts %u", (unsigned long long)count, wheel->count);
+    count += verify_hidden(v);
     /* Items of a flushed keyspace that wait to be freed are in it, too. */
     if (v->partition->pending ? count < v->filed : count != v->filed)
         complain(v, "%llu items are in the wheel, %llu have a place there (W1)", (unsigned long long)count,

@@ -47,9 +47,8 @@ static unsigned slot_for(const struct wheel *wheel, int64_t time_ms)
     return level * 64 + (unsigned)((time_ms >> (LEVEL_BITS * level)) & 63);
 }
 
-static void push(struct wheel *wheel, struct slab *slab, slab_handle handle, unsigned slot)
+static inline void link_first(struct slab *slab, slab_handle *head, slab_handle handle, unsigned slot)
 {
-    slab_handle *head = &slots_of(wheel, slab)[slot];
     struct item *item = slab_ptr(slab, handle);
     struct item_expiry expiry = item_expiry(item);
     expiry.previous = slot;
@@ -64,7 +63,31 @@ static void push(struct wheel *wheel, struct slab *slab, slab_handle handle, uns
         follower->header &= ~ITEM_WHEEL_HEAD;
     }
     *head = handle;
+}
+
+static void push(struct wheel *wheel, struct slab *slab, slab_handle handle, unsigned slot)
+{
+    link_first(slab, &slots_of(wheel, slab)[slot], handle, slot);
     wheel->occupied[slot / 64] |= 1ULL << (slot & 63);
+}
+
+void wheel_hide(struct wheel *wheel, struct slab *slab, slab_handle item, enum hidden_list list)
+{
+    link_first(slab, &wheel->hidden[list], item, WHEEL_SLOTS + list);
+    item_flip_hidden(slab_ptr(slab, item));
+    wheel->hidden_count++;
+}
+
+void wheel_make_due(struct wheel *wheel, struct slab *slab, enum hidden_list list)
+{
+    CHECK(!wheel->hidden[HIDDEN_DUE]);
+    if (!wheel->hidden[list]) return;
+    struct item *first = slab_ptr(slab, wheel->hidden[list]);
+    struct item_expiry expiry = item_expiry(first);
+    expiry.previous = WHEEL_SLOTS + HIDDEN_DUE;
+    item_expiry_put(first, expiry);
+    wheel->hidden[HIDDEN_DUE] = wheel->hidden[list];
+    wheel->hidden[list] = 0;
 }
 
 void wheel_file(struct wheel *wheel, struct slab *slab, slab_handle item, int64_t filing_time_ms)
@@ -87,6 +110,10 @@ static void relink_previous(struct wheel *wheel, struct slab *slab, const struct
                             struct item_expiry expiry, slab_handle for_previous)
 {
     if (item->header & ITEM_WHEEL_HEAD) {
+        if (UNLIKELY(expiry.previous >= WHEEL_SLOTS)) {
+            wheel->hidden[expiry.previous - WHEEL_SLOTS] = for_previous;
+            return;
+        }
         slots_of(wheel, slab)[expiry.previous] = for_previous;
         if (!for_previous) wheel->occupied[expiry.previous / 64] &= ~(1ULL << (expiry.previous & 63));
         return;
@@ -101,7 +128,6 @@ void wheel_remove(struct wheel *wheel, struct slab *slab, slab_handle handle)
 {
     struct item *item = slab_ptr(slab, handle);
     struct item_expiry expiry = item_expiry(item);
-    DCHECK(wheel->count > 0);
     if (wheel->hand == handle) wheel->hand = expiry.next;
     relink_previous(wheel, slab, item, expiry, expiry.next);
     if (expiry.next) {
@@ -112,6 +138,12 @@ void wheel_remove(struct wheel *wheel, struct slab *slab, slab_handle handle)
         next->header |= item->header & ITEM_WHEEL_HEAD;
     }
     item->header &= ~ITEM_WHEEL_HEAD;
+    if (item_is_hidden(item)) {
+        item_flip_hidden(item);
+        wheel->hidden_count--;
+        return;
+    }
+    DCHECK(wheel->count > 0);
     wheel->count--;
 }
 

@@ -9,7 +9,7 @@
  * bitmap per level finds the next occupied slot, so idle time costs nothing.
  *
  * Invariants
- *  W1  An item with an expiry block is in exactly one list.
+ *  W1  An item with an expiry block is in exactly one list: a slot, or, if it is hidden, one of `hidden`.
  *  W2  Slots at level 0 hold one millisecond only.
  *  W3  No item is filed before `now_ms`; what was due earlier sits in the current slot.
  *  W4  Who files an item for a time before `now_ms` turns the wheel back first (partition_file), if the clock
@@ -27,6 +27,8 @@
 #define WHEEL_LEVELS 6
 #define WHEEL_SLOTS  (WHEEL_LEVELS * 64)
 
+enum hidden_list { HIDDEN_RECENT, HIDDEN_KEPT, HIDDEN_DUE, HIDDEN_LISTS }; /* store/hidden.h */
+
 struct wheel {
     slab_handle slots; /* WHEEL_SLOTS list heads in the slab; 0 until the first item is filed */
     uint32_t count;
@@ -35,6 +37,8 @@ struct wheel {
     uint16_t hand_slot; /* in which the hand was last seen */
     int64_t now_ms;     /* everything before it has fired */
     uint64_t occupied[WHEEL_LEVELS];
+    slab_handle hidden[HIDDEN_LISTS]; /* their slots' numbers begin at WHEEL_SLOTS */
+    uint32_t hidden_count;            /* not part of `count` */
 };
 
 /* Makes room for the first file(). False when there is no memory. */
@@ -46,6 +50,10 @@ void wheel_file(struct wheel *wheel, struct slab *slab, slab_handle item, int64_
  * about the length of the step after the time that was reached; where the step crosses the boundary of a
  * level, for each within a slot of that level. Does nothing when the wheel is not ahead. */
 void wheel_turn_back(struct wheel *wheel, struct slab *slab, int64_t now_ms);
+/* Marks an item that is in no list as hidden, until wheel_remove(). */
+void wheel_hide(struct wheel *wheel, struct slab *slab, slab_handle item, enum hidden_list list);
+/* Moves a whole list to HIDDEN_DUE, which is empty. */
+void wheel_make_due(struct wheel *wheel, struct slab *slab, enum hidden_list list);
 void wheel_remove(struct wheel *wheel, struct slab *slab, slab_handle item);
 /* The item's allocation moved (its expiry block was copied along): mends its neighbours' links. */
 void wheel_moved(struct wheel *wheel, struct slab *slab, slab_handle from, slab_handle item);
@@ -64,7 +72,7 @@ int64_t wheel_slot_ms(const struct wheel *wheel, unsigned slot);
 /* Gives the slots back when nothing is filed. Not between wheel_prepare and the filing that it was for. */
 static inline void wheel_release_if_empty(struct wheel *wheel, struct slab *slab)
 {
-    if (wheel->count || !wheel->slots) return;
+    if (wheel->count || !wheel->slots || wheel->hidden_count) return;
     slab_free(slab, wheel->slots, WHEEL_SLOTS * sizeof(slab_handle));
     wheel->slots = 0;
 }

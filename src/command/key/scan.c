@@ -156,6 +156,36 @@ void cmd_keys(struct command_context *ctx)
     reply_close_array(ctx->reply, mark, walk.shown);
 }
 
+struct drawing {
+    struct prng *prng;
+    uint64_t seen;
+    struct slice name;
+};
+
+static void draw_key(void *context, struct entry *entry)
+{
+    struct drawing *drawing = context;
+    if (prng_below(drawing->prng, ++drawing->seen) == 0) drawing->name = entry->key.name;
+}
+
+/* For a cluster member, whose partition may consist mostly of expired keys. Replies with a live key of the
+ * first partition from `first` on that has one. */
+static void reply_live_key(struct command_context *ctx, int first)
+{
+    struct drawing drawing = {.prng = ctx->env->prng};
+    for (int i = 0; i < PARTITION_COUNT && !drawing.seen; i++) {
+        struct partition *partition = ctx->partitions[(first + i) % PARTITION_COUNT];
+        uint64_t at = 0;
+        if (!partition_keys(partition, ctx->db)) continue;
+        do at = partition_scan(partition, ctx->db, at, draw_key, &drawing);
+        while (at);
+    }
+    if (drawing.seen)
+        reply_bulk_slice(ctx->reply, drawing.name);
+    else
+        reply_null(ctx->reply);
+}
+
 /* Every key is equally likely: the partition by its share of the keys, then a key of it. */
 void cmd_randomkey(struct command_context *ctx)
 {
@@ -173,6 +203,10 @@ void cmd_randomkey(struct command_context *ctx)
             pick -= partition_keys(ctx->partitions[p++], ctx->db);
         bool dead;
         if (!partition_random(ctx->partitions[p], ctx->db, &entry, &dead)) continue; /* all has expired now */
+        if (dead && ctx->env->peers) {
+            reply_live_key(ctx, p);
+            return;
+        }
         /* Like Redis, give up where there seems to be nothing but dead keys that stay: tell one of them. */
         if (!dead || tries >= (MUTANT(randomkey_tells_dead) ? 0 : 100)) break;
     }

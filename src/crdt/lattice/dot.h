@@ -70,6 +70,11 @@ static inline uint64_t dot_time_of_ms(int64_t wall_ms)
     return wall_ms > DOT_EPOCH_MS ? (uint64_t)(wall_ms - DOT_EPOCH_MS) << DOT_TICK_BITS : 0;
 }
 
+static inline int64_t dot_ms(uint64_t dot)
+{
+    return (int64_t)(dot_time(dot) >> DOT_TICK_BITS) + DOT_EPOCH_MS;
+}
+
 static inline bool dot_is_before(const struct origins *origins, uint64_t dot, uint64_t other)
 {
     if (dot_time(dot) != dot_time(other)) return dot < other;

@@ -124,7 +124,16 @@ static void flushes(void *context, struct partition *partition, uint8_t db)
 
 static void frees_due(void *context, const struct entry *entry)
 {
-    compact_free_due(((struct crdt_node *)context)->partitions[entry->partition->id], entry);
+    expire_due(((struct crdt_node *)context)->partitions[entry->partition->id], entry);
+}
+
+static bool holds_back(void *context, const struct entry *entry, struct slice id)
+{
+    struct stream_id entry_id;
+    if (LIKELY(entry->partition->env->config->stream_holdback_ms == 0)) return false;
+    memcpy(&entry_id, id.ptr, sizeof entry_id);
+    return stream_holds_back(((struct crdt_node *)context)->partitions[entry->partition->id], entry,
+                             entry_id);
 }
 
 /* An expired key or field is only hidden, until frees_due() finds that nobody can have extended it. */
@@ -144,6 +153,7 @@ void capture_set_hooks(struct crdt_node *node)
                                        .adds = adds,
                                        .outlives = outlives,
                                        .settled_ms = settled_ms,
+                                       .holds_back = holds_back,
                                        .removes = removes,
                                        .removes_range = removes_range,
                                        .replaces = replaces,
@@ -203,9 +213,9 @@ void capture_change(struct open_key *k, struct change *change, struct cell *mine
     buffer_free(&leaving.cells);
 }
 
-struct expiry capture_cleared_expiry(const struct crdt *crdt, struct expiry old, uint64_t dot)
+struct expiry capture_cleared_expiry(struct crdt *crdt, struct expiry old, uint64_t dot)
 {
-    bool has_passed = old.at_ms != EXPIRY_NONE && old.at_ms < crdt->partition->env->now_ms;
+    bool has_passed = expire_has_passed(crdt, old);
     uint64_t rank = old.rank > crdt->forgotten ? old.rank : crdt->forgotten;
     return (struct expiry){has_passed || rank > dot_time(dot) ? dot_time(dot) : rank, dot, EXPIRY_NONE};
 }

@@ -11,6 +11,7 @@ struct writing {
     struct cell mine; /* as it was before the mutator */
     struct cell left;
     struct shown shown;
+    bool is_new_element; /* the stash says that it was not in its collection */
 };
 
 static void read_old_cell(struct writing *w)
@@ -23,6 +24,7 @@ static void read_old_cell(struct writing *w)
         return;
     }
     k->failed |= stash->bytes.failed;
+    w->is_new_element = type != ITEM_STRING && stash->meta_len == 0;
     w->shown.cell = (struct cell_shown){buffer_contents(&stash->bytes), stash->expires_at_ms};
     w->shown.meta = (struct slice){(const char *)stash->meta, stash->meta_len};
     if (type == ITEM_STRING)
@@ -158,7 +160,9 @@ static void add_to_counter(struct writing *w, struct amount delta, struct slice 
     struct crdt *crdt = w->k->crdt;
     char digits[NUMBER_I64_MAX + 1];
     read_old_cell(w);
-    bool begins = w->k->is_new || !show_newest_dot(&w->mine);
+    /* A field that was not in its hash had expired, if its cell has a value. */
+    bool begins = w->k->is_new || !show_newest_dot(&w->mine) ||
+                  (w->mine.expiry.at_ms != EXPIRY_NONE && w->is_new_element);
     const struct cell_entry *own = begins ? NULL : find_own_sum(w);
     struct cell_entry sum = {.kind = CELL_SUM, .dot = w->change.dot, .value = result};
     sum.run = own ? own->run : sum.dot;

@@ -49,6 +49,7 @@ static void put_hidden_string(struct open_key *k, const struct cell *cell)
         if (k->note.entries[ITEM_STRING]) side_remove(k->crdt, SIDE_STRING, &k->key);
         k->note.entries[ITEM_STRING] = 0;
         k->note.text_tip = 0;
+        k->note.has_text_work = false;
         return;
     }
     buffer_clear(encoded);
@@ -56,6 +57,7 @@ static void put_hidden_string(struct open_key *k, const struct cell *cell)
     uint64_t tip = cell->entries[cell->count - 1].dot;
     k->note.text_tip = show_newest_dot(cell) == tip && !cell_has_kind(cell, CELL_SUM) ? tip : 0;
     k->note.entries[ITEM_STRING] = 1;
+    k->note.has_text_work = !forget_is_done(cell);
     k->failed |= encoded->failed || !side_set(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
 }
 
@@ -66,6 +68,7 @@ void cells_append_edit(struct open_key *k, const struct cell_entry *edit)
     cell_write_entry(edit, encoded);
     k->failed |= encoded->failed || !side_append(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
     k->note.text_tip = edit->dot;
+    k->note.has_text_work = true;
 }
 
 static void count(uint32_t *counter, unsigned bit, unsigned before, unsigned after)
@@ -84,8 +87,12 @@ void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name
     }
     buffer_clear(encoded);
     if (cell && !cell_is_empty(cell)) {
-        status = SIDE_PRESENT | (cell->count ? SIDE_HAS_ENTRIES : 0) |
-                 (is_finished(type, name, cell) ? 0 : SIDE_UNFINISHED);
+        status =
+            SIDE_PRESENT | (cell->count ? SIDE_HAS_ENTRIES : 0) |
+            (is_finished(type, name, cell) && !expire_has_passed(k->crdt, cell->expiry) ? 0
+                                                                                        : SIDE_UNFINISHED);
+        compact_note_expiry(k->crdt, cell->expiry);
+        k->crdt->causes.is_forced |= forget_has_expired(&k->crdt->stability, cell->expiry) && k->hides_fields;
         write_byte(encoded, status);
         cell_write(cell, NULL, encoded);
     } else if (k->note.cells == 0) {
@@ -156,7 +163,8 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
     bool has_element = !is_own && (type != ITEM_STREAM || name.ptr[0] == STREAM_TAG_ENTRY);
     if (type == ITEM_LIST) cell_normalize_list(cell);
     if (cell->count == 0) crdt_forget_expiry(k->crdt, &cell->expiry);
-    bool shows = show_newest_dot(cell) && (key_shows(k, type) || may_create_item(k, type));
+    bool shows = show_newest_dot(cell) && (key_shows(k, type) || may_create_item(k, type)) &&
+                 !(UNLIKELY(cell->expiry.at_ms != EXPIRY_NONE) && expire_hides_field(k, type, name, cell));
     bool is_done = shows && is_finished(type, name, cell);
     if (!k->store_leads || !is_done) stop_borrowing(k, cell);
     k->failed |= cell->failed;
@@ -292,6 +300,7 @@ bool cells_has_other_types(const struct open_key *k, enum item_type type)
 }
 
 struct contest {
+    struct open_key *k;
     const struct origins *origins;
     uint64_t newest[ITEM_TYPE_COUNT];
     enum item_type winner;
@@ -315,7 +324,9 @@ static bool gather_any(void *context, enum item_type type, struct slice name, st
 
 static bool gather_winner(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
-    return type == ((struct contest *)context)->winner && gather_any(context, type, name, cell);
+    const struct contest *contest = context;
+    return type == contest->winner && !expire_hides_field(contest->k, type, name, cell) &&
+           gather_any(context, type, name, cell);
 }
 
 static void hide_value(struct open_key *k, struct contest *contest)
@@ -360,7 +371,7 @@ static bool has_hidden_rival(struct open_key *k, struct contest *contest)
 void cells_choose_type(struct open_key *k)
 {
     if (LIKELY(k->note.cells == 0 && k->note.entries[ITEM_STRING] == 0)) return;
-    struct contest contest = {.origins = k->crdt->origins};
+    struct contest contest = {.k = k, .origins = k->crdt->origins};
     if (!has_hidden_rival(k, &contest)) return;
     cells_each(k, CELLS_ALL, note_newest, &contest);
     if (key_shows(k, contest.winner)) return;

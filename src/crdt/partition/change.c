@@ -5,7 +5,7 @@
  *
  * Key, name, last and cell have their lengths in front. A change to a database ends behind its dot.
  * The usual changes have a shorter encoding: shortcut.h. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/observe.h"
 
 #include <stdlib.h>
 
@@ -88,6 +88,8 @@ struct joining {
 static void join_held(const struct joining *joining, enum item_type type, struct slice name,
                       struct cell *mine, const struct cell *theirs, enum cell_scope scope)
 {
+    if (mine->count && !joining->k->store_leads)
+        conflicts_meet(joining->k, type, name, mine, theirs, joining->their_seen);
     bool has_changed = cell_join(mine, joining->known, theirs, joining->their_seen, scope);
     /* XACK of a late entry names a cell that was empty before, too. */
     has_changed |= type == ITEM_STREAM && scope == CELL_SCOPE_ALL;
@@ -148,6 +150,7 @@ static bool join_with_theirs(void *context, enum item_type type, struct slice na
     struct cell theirs;
     cell_init(&theirs, mine->origins);
     cell_decode(&theirs, named->bytes, NULL);
+    conflicts_meet(joining->k, type, name, mine, &theirs, joining->their_seen);
     bool has_changed = cell_join(mine, joining->known, &theirs, joining->their_seen, joining->scope);
     cell_free(&theirs);
     return has_changed;
@@ -183,6 +186,8 @@ static bool remove_seen(void *context, enum item_type type, struct slice name, s
     const struct change *change = joining->change;
     bool is_in_scope = change->scope == CHANGE_KEY || type != change->type ||
                        (change->scope == CHANGE_RANGE && is_in_range(joining, name));
+    if (is_in_scope && (type != change->type || !change->cell || type == ITEM_STRING))
+        conflicts_meet(joining->k, type, name, mine, NULL, joining->their_seen);
     return is_in_scope && cell_join(mine, joining->known, NULL, joining->their_seen, CELL_SCOPE_ALL);
 }
 

@@ -1,33 +1,63 @@
-/* What members report, what is stable by that, and the passes that compact keys and free expired ones. The
+/* What members report, what is stable by that, and the passes that compact keys. The
  * rules for a single cell are in lattice/forget.h. */
 #include "crdt/partition/internal.h"
 
 #include <stdlib.h>
 
-#include "types/hash.h"
+#include "base/hash.h"
+#include "store/hidden.h"
 
-#define FREE_WORK        1000U
-#define FIELDS_FREED_MAX 256 /* in one call */
+#define FREE_WORK     1000U
+#define KEYS_PER_HINT 8 /* hints alone begin a pass if there are this few keys for each */
 
 /* ---- stability ---- */
 
-void compact_update_stability(struct crdt *crdt)
+static uint64_t without_self(const struct crdt *crdt, uint64_t nodes)
+{
+    return nodes & ~(UINT64_C(1) << dot_node(crdt->origins, crdt->node->self));
+}
+
+/* Returns the least clock of all members. */
+static int64_t intersect_reports(struct crdt *crdt)
 {
     static const struct member_report no_report = {.clock_ms = INT64_MIN};
     struct stability *stability = &crdt->stability;
-    uint64_t others = crdt->members & ~(UINT64_C(1) << dot_node(crdt->origins, crdt->node->self));
+    uint64_t others = without_self(crdt, crdt->members);
+    int64_t everywhere_ms = crdt->partition->env->now_ms;
+    vector_copy(&crdt->present.seen, &crdt->seen);
     vector_copy(&stability->stable, &crdt->seen);
     vector_copy(&stability->everywhere, &crdt->seen);
-    stability->clock_ms = crdt->partition->env->now_ms;
+    stability->clock_ms = crdt->present.clock_ms = everywhere_ms;
     for (; others; others &= others - 1) {
         unsigned node = (unsigned)__builtin_ctzll(others);
         const struct member_report *report = stability->reports[node] ? stability->reports[node] : &no_report;
         vector_intersect(&stability->everywhere, &report->seen);
+        if (report->clock_ms < everywhere_ms) everywhere_ms = report->clock_ms;
         if (stability->silent >> node & 1) continue;
         vector_intersect(&stability->stable, &report->seen);
         if (report->clock_ms < stability->clock_ms) stability->clock_ms = report->clock_ms;
+        if (crdt->away >> node & 1) continue;
+        vector_intersect(&crdt->present.seen, &report->seen);
+        if (report->clock_ms < crdt->present.clock_ms) crdt->present.clock_ms = report->clock_ms;
     }
-    if (!vector_dominates(&stability->stable, &crdt->checkpoint)) return;
+    return everywhere_ms;
+}
+
+static void wake_hidden(struct crdt *crdt)
+{
+    crdt->kept_waits_ms = INT64_MAX;
+    partition_wake_hidden(crdt->partition);
+}
+
+void compact_update_stability(struct crdt *crdt)
+{
+    const int64_t everywhere_ms = intersect_reports(crdt);
+    crdt->stability_updated_ms = crdt->partition->env->now_ms;
+    if (!crdt->started_ms) crdt->started_ms = crdt->stability_updated_ms;
+    if (everywhere_ms > crdt->everywhere_ms || crdt->present.clock_ms > crdt->kept_waits_ms)
+        wake_hidden(crdt);
+    crdt->everywhere_ms = everywhere_ms;
+    if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint)) return;
     crdt->ripe_generation = crdt->generation - 1;
     crdt->generation++;
     vector_copy(&crdt->checkpoint, &crdt->seen);
@@ -35,8 +65,24 @@ void compact_update_stability(struct crdt *crdt)
 
 void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent)
 {
+    silent = without_self(crdt, silent);
+    if (members != crdt->members || silent != crdt->stability.silent) {
+        crdt->causes.is_forced = true;
+        wake_hidden(crdt);
+    }
     crdt->members = members;
-    crdt->stability.silent = silent & ~(UINT64_C(1) << dot_node(crdt->origins, crdt->node->self));
+    crdt->away &= members;
+    crdt->stability.silent = silent;
+    compact_update_stability(crdt);
+}
+
+void crdt_set_away(struct crdt *crdt, uint64_t away)
+{
+    away = without_self(crdt, away & crdt->members);
+    if (away == crdt->away) return;
+    crdt->away = away;
+    crdt->causes.is_forced = true;
+    wake_hidden(crdt);
     compact_update_stability(crdt);
 }
 
@@ -62,6 +108,11 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     if (!*report) *report = calloc(1, sizeof **report);
     if (!*report || !vector_reserve(&(*report)->seen, crdt->reserved_alias)) return false;
     if ((*report)->alias != alias) await_new_reports(crdt, alias);
+    if (!vector_dominates(&(*report)->seen, &crdt->known)) {
+        crdt->causes.hints++;
+        if (crdt->holds_back) partition_wake_readers_at(crdt->partition, crdt->partition->env->now_ms);
+        crdt->holds_back = false;
+    }
     vector_copy(&(*report)->seen, &crdt->known);
     (*report)->clock_ms = clock_ms;
     (*report)->alias = alias;
@@ -77,19 +128,6 @@ struct compaction_pass {
     bool has_rival;     /* a hidden type could show */
     bool frees_fields;
 };
-
-static bool free_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
-{
-    return forget_expired(cell, &((struct open_key *)context)->crdt->stability);
-}
-
-/* An expired field that goes could let a hidden type show. */
-static bool may_free_fields(const struct open_key *k)
-{
-    for (unsigned type = ITEM_STRING; type < ITEM_TYPE_COUNT; type++)
-        if (type != ITEM_HASH && k->note.entries[type]) return false;
-    return !k->entry->item || key_shows(k, ITEM_HASH);
-}
 
 static bool check_everywhere(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
@@ -114,6 +152,7 @@ static bool compact_cell(void *context, enum item_type type, struct slice name, 
     bool has_changed = pass->is_everywhere && !key_shows(pass->k, type) && drop_hidden_type(cell);
     if (pass->frees_fields && forget_has_expired(&crdt->stability, cell->expiry))
         has_changed |= forget_expired(cell, &crdt->stability);
+    compact_note_expiry(crdt, cell->expiry);
     if (type != ITEM_LIST && !(type == ITEM_STREAM && name.len == 0))
         has_changed |= forget_superseded(cell, &crdt->stability, type == ITEM_STRING);
     return has_changed || (cell->count == 0 && vector_covers(&crdt->stability.stable, cell->expiry.dot));
@@ -128,7 +167,7 @@ static bool find_rival(void *context, enum item_type type, struct slice name, st
 
 static void compact_cells(struct open_key *k)
 {
-    struct compaction_pass pass = {.k = k, .frees_fields = may_free_fields(k)};
+    struct compaction_pass pass = {.k = k, .frees_fields = expire_may_drop_fields(k)};
     bool has_other_types = k->entry->item && cells_has_other_types(k, item_type(k->entry->item));
     if (!has_other_types && !k->note.unfinished && !k->note.entries[ITEM_STRING]) return;
     if (has_other_types) cells_each(k, CELLS_HIDDEN, find_rival, &pass);
@@ -146,26 +185,12 @@ static void ripen_note(struct open_key *k)
     k->note.is_missing = k->note.is_emptied = false;
 }
 
-static bool is_expired_here(const struct open_key *k)
-{
-    return k->expiry.at_ms != EXPIRY_NONE && k->expiry.at_ms < k->crdt->partition->env->now_ms;
-}
-
 /* What a key that is behind lacks may be a PERSIST, so it must remove nothing for others. */
-static void compact_behind(struct open_key *k)
+void compact_behind(struct open_key *k)
 {
-    if ((!k->entry->item || is_expired_here(k)) &&
+    if ((!k->entry->item || k->was_hidden) &&
         vector_dominates(&k->crdt->stability.stable, &k->crdt->key_behind))
         evicted_drop_key(k);
-}
-
-static void free_expired_key(struct open_key *k)
-{
-    struct store_env *env = k->crdt->partition->env;
-    bool had_item = k->entry->item != NULL;
-    k->reason = RECORD_EXPIRED;
-    cells_edit(k, CELLS_ALL, free_cell, k);
-    env->stats.expired_keys += had_item && !k->entry->item;
 }
 
 static void compact_key(struct open_key *k)
@@ -176,7 +201,7 @@ static void compact_key(struct open_key *k)
         compact_behind(k);
         return;
     }
-    if (forget_has_expired(&k->crdt->stability, k->expiry)) free_expired_key(k);
+    if (k->expiry.at_ms != EXPIRY_NONE) expire_free_key(k);
     compact_cells(k);
 }
 
@@ -187,6 +212,48 @@ static void gather_key(void *context, uint8_t db, struct slice key)
     write_string(context, key);
 }
 
+void compact_note_expiry(struct crdt *crdt, struct expiry expiry)
+{
+    if (expiry.at_ms != EXPIRY_NONE && expiry.at_ms >= crdt->stability.clock_ms &&
+        expiry.at_ms < crdt->causes.next_expiry_ms)
+        crdt->causes.next_expiry_ms = expiry.at_ms;
+}
+
+static uint64_t stability_digest(const struct stability *stability)
+{
+    const size_t size = sizeof *stability->stable.times;
+    return hash_bytes(stability->stable.times, stability->stable.len * size,
+                      hash_bytes(stability->everywhere.times, stability->everywhere.len * size, 0));
+}
+
+/* False: a pass would find what the last one has found. */
+static bool begin_pass(struct crdt *crdt)
+{
+    struct sweep_causes *causes = &crdt->causes;
+    const uint64_t keys = crdt_side_records(crdt);
+    if (keys == 0) return false;
+    const uint64_t digest = stability_digest(&crdt->stability);
+    const bool has_ripened = crdt->ripe_generation != causes->ripe_generation &&
+                             causes->ripe_generation < causes->noted_generation;
+    if (!causes->is_forced && !has_ripened && digest == causes->stability_digest &&
+        crdt->stability.clock_ms <= causes->next_expiry_ms && causes->hints * KEYS_PER_HINT < keys)
+        return false;
+    *causes = (struct sweep_causes){
+        .stability_digest = digest, .ripe_generation = crdt->ripe_generation, .next_expiry_ms = INT64_MAX};
+    return true;
+}
+
+static void compact_named(struct crdt *crdt, uint8_t db, struct slice name)
+{
+    struct open_key k;
+    key_open(&k, crdt, db, name);
+    if (!k.is_unsettled) return;
+    key_mute_if_hidden(&k);
+    compact_key(&k);
+    key_close(&k);
+    crdt->causes.is_forced |= k.is_unsettled && !k.is_unchanged; /* one step may allow the next */
+}
+
 bool crdt_compact(struct crdt *crdt, unsigned work)
 {
     struct crdt_cursor *sweep = &crdt->sweep;
@@ -195,7 +262,7 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
     bool is_freeing = partition_free_some(&crdt->side, FREE_WORK);
     if (is_at_start) {
         compact_update_stability(crdt);
-        if (crdt_side_records(crdt) == 0) return is_freeing;
+        if (!begin_pass(crdt)) return is_freeing;
     }
     struct applying before = crdt_enter(crdt);
     struct buffer keys = {0};
@@ -204,12 +271,9 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
         sweep->at = side_scan_notes(crdt, db, sweep->at, gather_key, &keys);
         sweep->db += sweep->at == 0;
         for (struct reader reader = reader_of(buffer_contents(&keys));
-             !keys.failed && reader_has_more(&reader); done++) {
-            struct open_key k;
-            key_open(&k, crdt, db, read_string(&reader));
-            compact_key(&k);
-            key_close(&k);
-        }
+             !keys.failed && reader_has_more(&reader); done++)
+            compact_named(crdt, db, read_string(&reader));
+        crdt->causes.is_forced |= keys.failed;
     }
     buffer_free(&keys);
     crdt_leave(crdt, before);
@@ -217,53 +281,4 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
     if (sweep->db < crdt->partition->databases) return true;
     *sweep = (struct crdt_cursor){0};
     return is_freeing;
-}
-
-/* ---- the timing wheel ---- */
-
-/* The earliest first; one that has to stay keeps those behind it. */
-static void free_due_fields(struct open_key *k)
-{
-    struct crdt *crdt = k->crdt;
-    struct buffer name = {0};
-    struct hash_field field;
-    k->reason = RECORD_EXPIRED;
-    for (int i = 0;
-         i < FIELDS_FREED_MAX && key_shows(k, ITEM_HASH) && hash_earliest(&k->entry->value, &field); i++) {
-        struct shown shown;
-        struct cell cell;
-        buffer_clear(&name);
-        buffer_append(&name, field.field.ptr, field.field.len);
-        if (name.failed) break;
-        cell_init(&cell, crdt->origins);
-        cells_get(k, ITEM_HASH, buffer_contents(&name), &cell, &shown);
-        bool is_freed =
-            forget_has_expired(&crdt->stability, cell.expiry) && forget_expired(&cell, &crdt->stability);
-        if (is_freed) cells_put(k, ITEM_HASH, buffer_contents(&name), &cell);
-        is_freed &= !show_newest_dot(&cell) && !k->failed;
-        cell_free(&cell);
-        if (!is_freed) break;
-        crdt->partition->env->stats.expired_fields++;
-    }
-    buffer_free(&name);
-}
-
-void compact_free_due(struct crdt *crdt, const struct entry *entry)
-{
-    struct buffer *name = &crdt->copy;
-    struct open_key k;
-    buffer_clear(name);
-    buffer_append(name, entry->key.name.ptr, entry->key.name.len);
-    if (name->failed || !crdt_reserve(crdt)) return;
-    struct applying before = crdt_enter(crdt);
-    key_open(&k, crdt, entry->key.db, buffer_contents(name));
-    if (!k.note.is_behind && !k.note.is_stale) {
-        k.is_unchanged = true;
-        if (forget_has_expired(&crdt->stability, k.expiry))
-            free_expired_key(&k);
-        else if (may_free_fields(&k))
-            free_due_fields(&k);
-        key_close(&k);
-    }
-    crdt_leave(crdt, before);
 }

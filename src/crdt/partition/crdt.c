@@ -3,25 +3,34 @@
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  14
-#define SCRATCH_COUNT 9
+#define VECTOR_COUNT  15
+#define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
 {
-    struct vector *const vectors[VECTOR_COUNT] = {
-        &crdt->seen,         &crdt->stability.stable,     &crdt->stability.everywhere,
-        &crdt->checkpoint,   &crdt->missing.all,          &crdt->missing.settled,
-        &crdt->their_seen,   &crdt->key_behind,           &crdt->key_missing,
-        &crdt->known,        &crdt->their_known,          &crdt->their_missing.all,
-        &crdt->their_behind, &crdt->their_missing.settled};
+    struct vector *const vectors[VECTOR_COUNT] = {&crdt->seen,
+                                                  &crdt->stability.stable,
+                                                  &crdt->stability.everywhere,
+                                                  &crdt->checkpoint,
+                                                  &crdt->missing.all,
+                                                  &crdt->missing.settled,
+                                                  &crdt->their_seen,
+                                                  &crdt->key_behind,
+                                                  &crdt->key_missing,
+                                                  &crdt->known,
+                                                  &crdt->their_known,
+                                                  &crdt->their_missing.all,
+                                                  &crdt->their_behind,
+                                                  &crdt->their_missing.settled,
+                                                  &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
 }
 
 static void free_scratch(struct crdt *crdt, size_t above_bytes)
 {
-    struct buffer *const all[SCRATCH_COUNT] = {&crdt->stash.bytes, &crdt->deferred, &crdt->side_name,
-                                               &crdt->text,        &crdt->encoded,  &crdt->copy,
-                                               &crdt->change,      &crdt->context,  &crdt->changed_cells};
+    struct buffer *const all[SCRATCH_COUNT] = {&crdt->stash.bytes, &crdt->deferred,     &crdt->text,
+                                               &crdt->encoded,     &crdt->copy,         &crdt->change,
+                                               &crdt->context,     &crdt->changed_cells};
     for (size_t i = 0; i < SCRATCH_COUNT; i++)
         if ((size_t)(all[i]->end - all[i]->begin) > above_bytes) buffer_free(all[i]);
 }
@@ -51,6 +60,8 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
     crdt->partition = partition;
     crdt->has_seen_more = true;
     crdt->generation = 1;
+    crdt->causes.next_expiry_ms = crdt->kept_waits_ms = INT64_MAX;
+    crdt->present.clock_ms = crdt->everywhere_ms = INT64_MIN;
     crdt->stability = (struct stability){.clock_ms = INT64_MIN, .own_seen = &crdt->seen, .self = node->self};
     crdt->members = UINT64_MAX; /* until it is told: nothing is stable */
     partition->slab.has_meta = true;
@@ -71,6 +82,8 @@ void crdt_destroy(struct crdt *crdt)
         free(crdt->stability.reports[node]);
     }
     free_scratch(crdt, 0);
+    buffer_free(&crdt->side_name);
+    free(crdt->history);
     partition_destroy(&crdt->side);
     crdt->node->partitions[crdt->partition->id] = NULL;
     free(crdt);
@@ -97,6 +110,10 @@ void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context)
 void crdt_trim(struct crdt *crdt)
 {
     free_scratch(crdt, SCRATCH_KEPT_BYTES);
+    /* It keeps room for the longest name in the side table: see side.c. */
+    if ((size_t)(crdt->side_name.end - crdt->side_name.begin) > SCRATCH_KEPT_BYTES &&
+        partition_count_hint(&crdt->side, false) == 0)
+        buffer_free(&crdt->side_name);
 }
 
 void crdt_set_passive(struct crdt *crdt, bool is_passive)
@@ -123,7 +140,7 @@ uint64_t crdt_side_bytes(const struct crdt *crdt)
 
 uint64_t crdt_side_records(const struct crdt *crdt)
 {
-    return partition_count_hint(&crdt->side, false);
+    return atomic_load_explicit(&crdt->unsettled_keys, memory_order_relaxed);
 }
 
 struct applying crdt_enter(struct crdt *crdt)
@@ -142,6 +159,7 @@ void crdt_leave(struct crdt *crdt, struct applying before)
     crdt->is_applying = before.was_applying;
     env->expiry_paused = before.was_paused;
     env->expired_stay = before.did_stay;
+    env->is_muted = false;
 }
 
 uint64_t crdt_next_dot(struct crdt *crdt)

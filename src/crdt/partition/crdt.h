@@ -49,8 +49,7 @@ void crdt_destroy(struct crdt *crdt);
 void crdt_set_passive(struct crdt *crdt, bool is_passive);
 bool crdt_has_missing(const struct crdt *crdt); /* may keys be absent because of eviction? */
 uint64_t crdt_side_bytes(const struct crdt *crdt);
-/* 0 when compaction has nothing left to do, but for keys whose state does not fit their metadata: a counter
- * or a stream that several nodes write. */
+/* The keys that compaction has still to look at: 0 in an idle, healthy cluster. Any thread. */
 uint64_t crdt_side_records(const struct crdt *crdt);
 
 /* ---- commands on this node ---- */
@@ -94,7 +93,8 @@ struct crdt_cursor {
 };
 bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit, void *context);
 
-/* The same on all nodes whose state of the key is the same, and 0 for a key without any. */
+/* The same on all nodes whose state of the key is the same, and 0 for a key without any. Without memory
+ * it is a value that no other node has. */
 uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key);
 
 /* Has `watch` called for each key whose exported state may have changed, and with a key whose `ptr` is NULL
@@ -117,12 +117,30 @@ void crdt_repair_end(struct crdt *crdt);
 
 /* A bit for each node ID. Compaction waits for all `members` but the `silent`, and never for this node. */
 void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent);
+/* The members that cannot be reached. Expired keys wait for them only if they were made before the last
+ * contact, but then also for silent ones. */
+void crdt_set_away(struct crdt *crdt, uint64_t away);
 /* A member reports its vector and its clock. False: the report does not count, because this node lacks
  * changes that it names, or for lack of memory. `alias` is of the member's present origin. */
 bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms);
-/* Drops what the reports allow, in about `work` keys. True: the pass goes on with the next call. Expired keys
- * and fields are freed when the partition's timing wheel comes to them. */
+/* Drops what the reports allow, in about `work` keys. True: the pass goes on with the next call. No pass
+ * begins while nothing has changed since the last one. Expired keys are freed by partition_expire(). */
 bool crdt_compact(struct crdt *crdt, unsigned work);
+
+/* ---- for operators ---- */
+
+/* By what the other node's change does. */
+enum crdt_conflict {
+    CRDT_CONFLICT_WRITE,
+    CRDT_CONFLICT_EDIT,
+    CRDT_CONFLICT_REMOVAL,
+    CRDT_CONFLICT_EXPIRY,
+    CRDT_CONFLICT_TYPE,
+    CRDT_CONFLICT_KINDS
+};
+uint64_t crdt_conflicts(const struct crdt *crdt, enum crdt_conflict kind); /* since the start; any thread */
+/* Appends the text of DEBUG WHY. It ends with "settled" if all members have all of the key. */
+void crdt_why(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 
 /* For tests: do the values, their metadata and the side table agree? False: `complaint`. */
 bool crdt_verify(struct crdt *crdt, char *complaint, size_t size);

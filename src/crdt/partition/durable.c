@@ -261,7 +261,7 @@ static bool restore_string(struct crdt *crdt, struct reader *reader)
 static void clear(struct crdt *crdt, uint8_t db)
 {
     mutate_flush(crdt->partition, db);
-    if (partition_keys(&crdt->side, db)) mutate_flush(&crdt->side, db);
+    side_drop_db(crdt, db);
 }
 
 /* ---- one payload ---- */

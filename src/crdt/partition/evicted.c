@@ -12,6 +12,8 @@
  *   just because its writer had not seen them. The price: an evicted key of the same name is replaced. */
 #include "crdt/partition/internal.h"
 
+#include "store/mutate/mutate.h"
+
 #define LOOKED_AT_MAX 128 /* elements: of a larger key all that was seen counts as missing */
 
 static bool evicts_any_key(const struct config *config)
@@ -90,6 +92,26 @@ void evicted_drop_key(struct open_key *k)
 {
     evicted_drop(k, k->store_leads);
     durable_log_eviction(k);
+}
+
+void evicted_note_all(struct crdt *crdt, uint8_t db)
+{
+    crdt->has_lost_key = crdt->missing.is_any_key = true;
+    bitmap_add(&crdt->missing.dbs, db);
+    vector_merge(&crdt->missing.all, &crdt->seen);
+    vector_merge(&crdt->missing.all, &crdt->their_seen);
+    vector_add(&crdt->missing.all, crdt->incoming);
+    vector_copy(&crdt->missing.settled, &crdt->missing.all);
+}
+
+void evicted_lose_db(struct crdt *crdt, uint8_t db)
+{
+    CHECK(crdt->is_applying);
+    evicted_note_all(crdt, db);
+    crdt->forgotten = crdt->clock;
+    mutate_flush(crdt->partition, db);
+    side_drop_db(crdt, db);
+    crdt_tell_watch(crdt, db, (struct slice){0});
 }
 
 void evicted_forget(struct crdt *crdt)

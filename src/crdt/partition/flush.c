@@ -11,6 +11,7 @@ struct survey {
     const struct vector *their_seen;
     uint8_t db;
     bool lists_all;
+    bool has_lost_db;                /* there was no memory for `keys` */
     bool has_unseen;                 /* some entry of the database */
     bool has_sums, leaves_something; /* of the key that is being looked at */
     struct buffer keys;              /* each with a byte in front: has it sums? */
@@ -72,7 +73,10 @@ static void survey_all(struct survey *survey)
     while (cursor);
     do cursor = side_scan_notes(survey->crdt, survey->db, cursor, survey_note, survey);
     while (cursor);
-    CHECK(!survey->keys.failed); /* less than the keys themselves take */
+    if (!survey->keys.failed) return;
+    buffer_clear(&survey->keys);
+    evicted_lose_db(survey->crdt, survey->db);
+    survey->has_lost_db = true;
 }
 
 static void remove_from_each(struct survey *survey, uint64_t dot, bool is_own)
@@ -83,6 +87,7 @@ static void remove_from_each(struct survey *survey, uint64_t dot, bool is_own)
         struct open_key k;
         read_byte(&reader);
         key_open(&k, crdt, survey->db, read_string(&reader));
+        key_mute_if_hidden(&k);
         k.note.is_behind &= !is_own;
         if (is_own)
             change_join(&k, &crdt->seen, &change, survey->their_seen, NULL);
@@ -109,6 +114,7 @@ static void take_sums(struct survey *survey)
         struct slice key = read_string(&reader);
         if (!has_sums) continue;
         key_open(&k, survey->crdt, survey->db, key);
+        key_mute_if_hidden(&k);
         capture_removal(&k, false);
         key_close(&k);
     }
@@ -126,7 +132,7 @@ void flush_capture(struct crdt *crdt, uint8_t db)
     crdt_tell_watch(crdt, db, (struct slice){0});
     change_prepare(crdt, &change);
     change_emit(crdt, change.dot);
-    forget_missing(crdt, db);
+    if (!survey.has_lost_db) forget_missing(crdt, db);
     buffer_free(&survey.keys);
     crdt_leave(crdt, before);
 }
@@ -140,6 +146,7 @@ void flush_receive(struct crdt *crdt, const struct change *change, const struct 
     remove_from_each(&survey, change->dot, false);
     if (!survey.lists_all) mutate_flush(crdt->partition, change->db);
     crdt_tell_watch(crdt, change->db, (struct slice){0});
-    if (vector_dominates(their_seen, &crdt->missing.all)) forget_missing(crdt, change->db);
+    if (!survey.has_lost_db && vector_dominates(their_seen, &crdt->missing.all))
+        forget_missing(crdt, change->db);
     buffer_free(&survey.keys);
 }

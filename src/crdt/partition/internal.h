@@ -10,7 +10,8 @@
  *
  * Invariants, between atomic operations (crdt_verify):
  *  C1 `seen` covers every entry and every expiry time.
- *  C2 The partition holds exactly what the cells show: those of the type with the newest entry.
+ *  C2 The partition holds exactly what the cells show: those of the type with the newest entry, but for
+ *     expired hash fields (expire.c).
  *  C3 A key has a note in the side table if it has cells there, or anything else to remember. */
 #ifndef WEFT_CRDT_PARTITION_INTERNAL_H
 #define WEFT_CRDT_PARTITION_INTERNAL_H
@@ -47,6 +48,26 @@ struct stash {
     struct buffer bytes; /* the cell's value, or named cells */
 };
 
+/* The last conflicts of a partition, for DEBUG WHY. */
+#define CONFLICT_HISTORY 8
+struct conflict_history {
+    struct conflict {
+        uint64_t key_hash, older, newer;
+        uint8_t db, kind;
+    } of[CONFLICT_HISTORY];
+    uint64_t count; /* ever */
+};
+
+/* What has happened since the last pass of compaction began. */
+struct sweep_causes {
+    uint64_t stability_digest; /* as of then */
+    uint32_t ripe_generation;  /* the same */
+    uint32_t noted_generation; /* of the newest note that has to ripen */
+    int64_t next_expiry_ms;    /* in the side table */
+    uint64_t hints;            /* writes and reports, which by themselves rarely free anything */
+    bool is_forced;
+};
+
 struct crdt {
     struct partition side; /* first, for its alignment */
     struct store_env side_env;
@@ -75,9 +96,24 @@ struct crdt {
     uint32_t generation, ripe_generation;
     struct vector checkpoint;
     struct crdt_cursor sweep;
+    struct sweep_causes causes;
+    _Atomic uint64_t unsettled_keys;
+    int64_t stability_updated_ms;
+    /* expire.c */
+    uint64_t away;
+    struct member_report present; /* the least of the members that are neither away nor silent */
+    int64_t everywhere_ms;        /* the least clock of all members */
+    int64_t started_ms, expired_before_ms;
+    int64_t kept_waits_ms; /* for present.clock_ms: the earliest expiry time of such a kept key */
+    bool holds_back;       /* XREAD has not been given an entry, because it was not stable */
+    /* observe.h */
+    _Atomic uint64_t conflicts[CRDT_CONFLICT_KINDS];
+    struct conflict_history *history;
+    uint64_t stored_key_hash; /* of the key whose last event was "restore" */
     /* eviction */
     struct missing missing;
-    uint32_t missing_epoch; /* what a note of an earlier one says is missing is not */
+    struct bitmap256 lost_dbs; /* have keys with void metadata that `deferred` had no memory for */
+    uint32_t missing_epoch;    /* what a note of an earlier one says is missing is not */
     /* the operation under way */
     struct vector their_seen, key_behind, key_missing, known, their_known, their_behind;
     struct missing their_missing;
@@ -100,11 +136,20 @@ struct key_note {
     uint32_t cells;                    /* in the side table, apart from the string's */
     uint32_t unfinished;               /* of these: compaction has work there */
     uint32_t entries[ITEM_TYPE_COUNT]; /* cells there that have entries, the string's included */
-    uint64_t text_tip; /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
-    bool is_emptied;   /* by a removal, not by eviction */
-    bool is_behind;    /* it is known only up to crdt->key_behind */
-    bool is_missing;   /* crdt->key_missing covers what was evicted of it */
-    bool is_stale;     /* its metadata is void until crdt_commit() writes it anew */
+    uint64_t text_tip;  /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
+    bool is_emptied;    /* by a removal, not by eviction */
+    bool is_behind;     /* it is known only up to crdt->key_behind */
+    bool is_missing;    /* crdt->key_missing covers what was evicted of it */
+    bool has_text_work; /* compaction has work in the string's cell */
+    bool is_stale;      /* its metadata is void until crdt_commit() writes it anew */
+};
+
+/* Concurrent entries that a join has found in one cell. `dot` 0: none. */
+struct meeting {
+    struct unseen {
+        uint64_t dot;
+        uint8_t kind, type;
+    } mine, theirs;
 };
 
 /* One at a time. The name must not point into the partition, unless the store leads. */
@@ -121,6 +166,11 @@ struct open_key {
     bool is_new;       /* the mutator has made the item, and no change has begun the key yet */
     bool skips_cell;   /* the caller of change_join() stores the cell that the change names */
     bool is_revealing; /* all hidden cells of a type are being shown */
+    bool was_hidden;   /* its item had expired, and clients had been told so */
+    bool hides_fields; /* those that have expired leave the hash */
+    bool is_unsettled; /* as its stored note says: it counts in crdt->unsettled_keys */
+    bool arrives;      /* a repair is joined into a key that has no item */
+    struct meeting meeting;
     bool has_stream_changed;
     bool checks_all_groups;           /* and not only crdt->changed_cells */
     bool is_unchanged;                /* compaction has opened it, and found nothing to do so far */
@@ -198,9 +248,13 @@ typedef void side_cell_visit(void *context, const struct named_cell *cell, unsig
 void side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context);
 uint64_t side_scan_notes(struct crdt *crdt, uint8_t db, uint64_t cursor, crdt_visit *visit, void *context);
 
+void side_drop_db(struct crdt *crdt, uint8_t db);
+
 /* ---- key.c ---- */
 void key_open(struct open_key *k, struct crdt *crdt, uint8_t db, struct slice name);
 void key_open_entry(struct open_key *k, struct crdt *crdt, struct entry *entry); /* the store leads */
+/* Before a change: until key_close(), the record sinks hear nothing of a key that they have deleted. */
+void key_mute_if_hidden(const struct open_key *k);
 /* Brings the value, the key's metadata and its note in line with the cells. Needed after any change. */
 void key_close(struct open_key *k);
 bool key_is_fresh(const struct item *item);     /* it has no metadata yet */
@@ -307,7 +361,7 @@ void capture_spill(struct open_key *k);
 void capture_begin(struct open_key *k, struct change *change);
 bool capture_has_stash(const struct crdt *crdt, const struct key *key, int kind, struct slice name);
 /* The expiry time for a write that begins a key or a field. */
-struct expiry capture_cleared_expiry(const struct crdt *crdt, struct expiry old, uint64_t dot);
+struct expiry capture_cleared_expiry(struct crdt *crdt, struct expiry old, uint64_t dot);
 
 /* ---- capture_value.c, capture_list.c ---- */
 void capture_value(struct open_key *k, const struct record *record);
@@ -340,6 +394,9 @@ void evicted_note_key(struct open_key *k, struct expiry expiry); /* of which any
 void evicted_drop_key(struct open_key *k);                /* evicts it: it falls back to "nothing seen" */
 void evicted_drop(struct open_key *k, bool may_estimate); /* the same, without a record in the WAL */
 void evicted_forget(struct crdt *crdt);                   /* nothing is missing any more */
+void evicted_lose_db(struct crdt *crdt, uint8_t db);      /* without memory: all its keys count as evicted */
+void evicted_note_all(struct crdt *crdt,
+                      uint8_t db); /* anything that was seen or is coming in may be missing */
 /* The vector up to which the key is known here. */
 const struct vector *evicted_key_vector(const struct open_key *k);
 /* After a join: the key is known up to `known`, and the partition up to `seen`. */
@@ -374,7 +431,22 @@ bool change_is_covered(struct crdt *crdt, const struct change *change, const str
 
 /* ---- compact.c ---- */
 void compact_update_stability(struct crdt *crdt);
-void compact_free_due(struct crdt *crdt, const struct entry *entry);
+void compact_behind(struct open_key *k);
+/* The side table holds this expiry time: a pass is due when it has passed everywhere. */
+void compact_note_expiry(struct crdt *crdt, struct expiry expiry);
+
+/* ---- expire.c ---- */
+int64_t expire_now_ms(struct crdt *crdt);
+static inline bool expire_has_passed(struct crdt *crdt, struct expiry expiry)
+{
+    return expiry.at_ms != EXPIRY_NONE && expiry.at_ms < expire_now_ms(crdt);
+}
+bool expire_may_drop_fields(const struct open_key *k); /* not if that could let a hidden type show */
+/* Does the cell stay out of its hash, because it has expired? */
+bool expire_hides_field(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
+void expire_hide_or_revive(struct open_key *k); /* after a join, for a key that clients did not see */
+void expire_free_key(struct open_key *k);       /* if it has expired, and nobody can have extended it */
+void expire_due(struct crdt *crdt, const struct entry *entry); /* store_peers.frees_due */
 
 /* ---- stream.c ---- */
 #define STREAM_HEAD_BYTES 24U /* the last ID, and the number of entries ever added */
@@ -383,6 +455,7 @@ struct slice stream_entry_name(struct stream_id id, uint8_t name[STREAM_ENTRY_NA
 void stream_write_head(struct open_key *k, uint64_t dot, struct buffer *named_cells);
 void capture_stream(struct open_key *k, const struct record *record);
 void capture_stream_head(struct open_key *k);
+bool stream_holds_back(struct crdt *crdt, const struct entry *entry, struct stream_id id);
 void stream_create(struct open_key *k);  /* an empty one, for an absent key */
 void stream_refresh(struct open_key *k); /* its counters and groups, and whether it exists */
 

@@ -13,7 +13,15 @@
 #include "store/mutate/mutate.h"
 
 enum { META_HAS_NOTE = 1 };
-enum { NOTE_EMPTIED = 1, NOTE_BEHIND = 2, NOTE_MISSING = 4, NOTE_STALE = 8, NOTE_TIP = 16 };
+enum {
+    NOTE_EMPTIED = 1,
+    NOTE_BEHIND = 2,
+    NOTE_MISSING = 4,
+    NOTE_STALE = 8,
+    NOTE_TIP = 16,
+    NOTE_TEXT_WORK = 32,
+    NOTE_UNSETTLED = 64
+};
 
 bool key_is_fresh(const struct item *item)
 {
@@ -46,6 +54,8 @@ static void read_note(struct open_key *k)
     note->is_emptied = flags & NOTE_EMPTIED;
     note->is_behind = flags & NOTE_BEHIND;
     note->is_stale = flags & NOTE_STALE;
+    note->has_text_work = flags & NOTE_TEXT_WORK;
+    k->is_unsettled = flags & NOTE_UNSETTLED;
     note->generation = (uint32_t)read_varint(&reader);
     note->cells = (uint32_t)read_varint(&reader);
     note->unfinished = (uint32_t)read_varint(&reader);
@@ -66,7 +76,34 @@ static bool needs_note(const struct open_key *k)
            note->is_missing || note->is_stale || (!k->entry->item && k->expiry.dot);
 }
 
-static bool write_note(struct open_key *k)
+/* Not so a key whose state merely does not fit its metadata: a counter of many nodes, a stream's groups. */
+static bool has_work_left(const struct open_key *k)
+{
+    const struct key_note *note = &k->note;
+    if (note->unfinished || note->has_text_work || note->is_emptied || note->is_missing || note->is_stale)
+        return true;
+    if (!k->entry->item) return note->is_behind || k->expiry.dot;
+    return cells_has_other_types(k, item_type(k->entry->item));
+}
+
+static void set_unsettled(struct open_key *k, bool is_unsettled)
+{
+    _Atomic uint64_t *count = &k->crdt->unsettled_keys;
+    if (is_unsettled == k->is_unsettled) return;
+    const uint64_t old = atomic_load_explicit(count, memory_order_relaxed);
+    atomic_store_explicit(count, is_unsettled ? old + 1 : old - 1, memory_order_relaxed);
+    k->is_unsettled = is_unsettled;
+}
+
+static void note_causes(const struct open_key *k)
+{
+    struct sweep_causes *causes = &k->crdt->causes;
+    causes->hints += !k->is_unchanged;
+    if (k->note.generation > causes->noted_generation) causes->noted_generation = k->note.generation;
+    if (!k->entry->item) compact_note_expiry(k->crdt, k->expiry);
+}
+
+static bool write_note(struct open_key *k, bool is_unsettled)
 {
     struct crdt *crdt = k->crdt;
     const struct key_note *note = &k->note;
@@ -74,7 +111,8 @@ static bool write_note(struct open_key *k)
     buffer_clear(out);
     write_byte(out, (note->is_emptied ? NOTE_EMPTIED : 0) | (note->is_behind ? NOTE_BEHIND : 0) |
                         (note->is_missing ? NOTE_MISSING : 0) | (note->is_stale ? NOTE_STALE : 0) |
-                        (note->text_tip ? NOTE_TIP : 0));
+                        (note->text_tip ? NOTE_TIP : 0) | (note->has_text_work ? NOTE_TEXT_WORK : 0) |
+                        (is_unsettled ? NOTE_UNSETTLED : 0));
     expiry_write(k->entry->item ? EXPIRY_UNSET : k->expiry, NULL, out);
     write_varint(out, note->generation);
     write_varint(out, note->cells);
@@ -146,7 +184,9 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->expiry = EXPIRY_UNSET;
     k->note = (struct key_note){0};
     k->has_note = k->failed = k->is_new = k->skips_cell = k->has_stream_changed = k->is_unchanged = false;
-    k->is_revealing = false;
+    k->is_revealing = k->hides_fields = k->is_unsettled = k->arrives = false;
+    k->was_hidden = !store_leads && entry->item && item_is_hidden(entry->item);
+    k->meeting.mine.dot = k->meeting.theirs.dot = 0;
     k->checks_all_groups = false;
     buffer_clear(&crdt->changed_cells);
     k->store_leads = store_leads;
@@ -167,6 +207,11 @@ void key_open_entry(struct open_key *k, struct crdt *crdt, struct entry *entry)
 {
     begin(k, crdt, entry, true);
     if (entry->item) k->key.name = item_key(entry->item); /* the entry's may be of an item that has moved */
+}
+
+void key_mute_if_hidden(const struct open_key *k)
+{
+    k->crdt->partition->env->is_muted = k->was_hidden;
 }
 
 bool key_has_entries(const struct open_key *k)
@@ -217,7 +262,10 @@ static bool store(struct open_key *k)
     if (!key_has_entries(k) && !k->note.is_behind) crdt_forget_expiry(k->crdt, &k->expiry);
     bool had_note = k->has_note;
     k->has_note = needs_note(k);
-    if (k->has_note && !write_note(k)) return false;
+    const bool is_unsettled = k->has_note && has_work_left(k);
+    if (k->has_note && !write_note(k, is_unsettled)) return false;
+    set_unsettled(k, is_unsettled);
+    if (is_unsettled) note_causes(k);
     if (had_note && !k->has_note) side_remove(k->crdt, SIDE_NOTE, &k->key);
     return !k->entry->item || write_meta(k);
 }
@@ -227,12 +275,8 @@ static void give_up(struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
     durable_log_failure(k);
-    crdt->has_lost_key = crdt->missing.is_any_key = true;
-    bitmap_add(&crdt->missing.dbs, k->key.db);
-    vector_merge(&crdt->missing.all, &crdt->seen);
-    vector_merge(&crdt->missing.all, &crdt->their_seen);
-    vector_add(&crdt->missing.all, crdt->incoming);
-    vector_copy(&crdt->missing.settled, &crdt->missing.all);
+    evicted_note_all(crdt, k->key.db);
+    set_unsettled(k, false);
     if (k->store_leads) {
         crdt->has_failed = true;
         capture_defer(k);
@@ -249,6 +293,8 @@ void key_close(struct open_key *k)
     k->failed = k->failed || !store(k);
     if (k->store_leads && k->entry->item) k->key.name = item_key(k->entry->item);
     if (k->failed) give_up(k);
+    if (UNLIKELY(k->was_hidden || k->arrives) && !k->store_leads) expire_hide_or_revive(k);
+    k->crdt->partition->env->is_muted = false;
     if (!k->is_unchanged || k->failed || k->expiry.dot != expiry_dot)
         crdt_tell_watch(k->crdt, k->key.db, k->key.name);
 }

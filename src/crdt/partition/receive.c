@@ -2,6 +2,7 @@
 #include "crdt/partition/shortcut.h"
 
 #include "crdt/lattice/edit.h"
+#include "crdt/partition/observe.h"
 #include "store/mutate/mutate.h"
 
 /* ---- an edit that is newer than all that its string has ---- */
@@ -41,6 +42,8 @@ static bool apply_newest_edit(struct open_key *k, const struct change *change)
                  : edit.kind == EDIT_BITS  ? write_bits(crdt, k->entry, &edit)
                                            : mutate_string_join(k->entry, edit.bytes, &joined);
     k->failed |= result != VALUE_OK;
+    if (!vector_covers(&crdt->their_seen, k->note.text_tip))
+        k->meeting.mine = (struct unseen){k->note.text_tip, CELL_EDIT, ITEM_STRING};
     cells_append_edit(k, entry);
     expiry_join(crdt->origins, &k->expiry, change->expiry);
     return true;
@@ -136,18 +139,29 @@ static enum crdt_result admit(struct crdt *crdt, uint64_t dot, struct slice seen
     return CRDT_DONE;
 }
 
+static void apply_to_key(struct crdt *crdt, const struct change *change)
+{
+    const bool has_events = events_are_on(crdt);
+    struct events_before before;
+    struct open_key k;
+    if (has_events) events_look(crdt, change->db, change->key, change, &before);
+    key_open(&k, crdt, change->db, change->key);
+    key_mute_if_hidden(&k);
+    const struct expiry old = k.expiry;
+    receive_key(&k, change, &crdt->their_seen);
+    conflicts_of_change(&k, change, old);
+    key_close(&k);
+    if (has_events) events_of_change(crdt, change, &before);
+}
+
 static enum crdt_result apply(struct crdt *crdt, const struct change *change)
 {
-    struct open_key k;
     if (!change_is_covered(crdt, change, &crdt->their_seen)) return CRDT_WAITS;
     struct applying before = crdt_enter(crdt);
-    if (change->scope == CHANGE_DB) {
+    if (change->scope == CHANGE_DB)
         flush_receive(crdt, change, &crdt->their_seen);
-    } else {
-        key_open(&k, crdt, change->db, change->key);
-        receive_key(&k, change, &crdt->their_seen);
-        key_close(&k);
-    }
+    else
+        apply_to_key(crdt, change);
     crdt_leave(crdt, before);
     return CRDT_DONE;
 }
@@ -174,6 +188,20 @@ static enum crdt_result apply_expanded(struct crdt *crdt, const struct short_cha
     return apply(crdt, &change);
 }
 
+static __attribute__((noinline)) bool apply_short_with_events(struct crdt *crdt,
+                                                              const struct short_change *from)
+{
+    struct events_before before;
+    struct change change;
+    struct cell cell;
+    cell_init(&cell, crdt->origins);
+    short_expand(from, &change, &cell);
+    events_look(crdt, change.db, change.key, &change, &before);
+    if (!short_apply(crdt, from)) return false;
+    events_of_change(crdt, &change, &before);
+    return true;
+}
+
 static enum crdt_result apply_short(struct crdt *crdt, struct reader *reader, struct slice seen)
 {
     struct short_change change;
@@ -182,7 +210,8 @@ static enum crdt_result apply_short(struct crdt *crdt, struct reader *reader, st
     enum crdt_result result = admit(crdt, change.dot, seen);
     if (result != CRDT_DONE) return result;
     struct applying before = crdt_enter(crdt);
-    bool is_applied = short_apply(crdt, &change);
+    bool is_applied =
+        events_are_on(crdt) ? apply_short_with_events(crdt, &change) : short_apply(crdt, &change);
     crdt_leave(crdt, before);
     return is_applied ? CRDT_DONE : apply_expanded(crdt, &change);
 }

@@ -3,7 +3,7 @@
  *     summary   | seen | missing: all, settled, in which databases, of any key | forgotten |
  *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
  */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/observe.h"
 
 #include "base/hash.h"
 
@@ -64,6 +64,9 @@ uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key)
         digesting.sum += hash_bytes(&behind, sizeof behind, digesting.seed);
     }
     crdt_leave(crdt, before);
+    /* Without memory the key differs from everybody's, so that it is compared again. */
+    if (k.failed || (k.note.is_behind && crdt->encoded.failed))
+        return hash_bytes(&crdt->origins->ids[crdt->node->self], sizeof(uint64_t), digesting.seed) | 1;
     return digesting.sum;
 }
 
@@ -224,7 +227,13 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
     durable_log(crdt, DOTTED_REPAIR_KEY, SLICE(""), bytes);
     const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
+    const bool has_events = events_are_on(crdt);
+    struct events_before events;
+    if (has_events) events_look(crdt, theirs.db, theirs.key, NULL, &events);
     key_open(&k, crdt, theirs.db, theirs.key);
+    key_mute_if_hidden(&k);
+    k.arrives = !k.entry->item;
+    const struct expiry old = k.expiry;
     if (!has_room)
         k.failed = true; /* it counts as evicted: the vector is about to say that its entries were seen */
     else if (k.note.is_behind || theirs.flags & KEY_BEHIND || evicted_any(&crdt->missing, theirs.db) ||
@@ -232,7 +241,9 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
         join_where_missing(&k, &theirs);
     else
         join_key(&k, &theirs, &crdt->seen, &crdt->their_seen);
+    conflicts_of_repair(&k, old, theirs.expiry);
     key_close(&k);
+    if (has_events) events_of_repair(crdt, theirs.db, theirs.key, &events);
     crdt_leave(crdt, before);
 }
 
@@ -260,6 +271,6 @@ void crdt_repair_end(struct crdt *crdt)
     inherit_missing(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);
     if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;
-    crdt->has_seen_more = true;
+    crdt->has_seen_more = crdt->causes.is_forced = true;
     crdt_trim(crdt);
 }

@@ -14,9 +14,14 @@ void capture_defer(struct open_key *k)
     struct buffer *deferred = &k->crdt->deferred;
     if (k->note.is_stale && !k->crdt->has_failed) return;
     k->note.is_stale = true;
+    if (!buffer_room(deferred, 1 + VARINT_MAX + k->key.name.len)) {
+        deferred->failed = false;
+        bitmap_add(&k->crdt->lost_dbs, k->key.db);
+        k->crdt->has_failed = true;
+        return;
+    }
     write_byte(deferred, k->key.db);
     write_string(deferred, k->key.name);
-    CHECK(!deferred->failed); /* as long as a key that is in memory already */
 }
 
 static void gather_name(void *context, struct slice name, const struct shown *shown)
@@ -119,13 +124,18 @@ static void finish_deferred(struct crdt *crdt)
 void rewrite_drop_failed(struct crdt *crdt)
 {
     while (crdt->has_failed && buffer_len(&crdt->deferred)) finish_deferred(crdt);
+    for (int db; (db = bitmap_next(&crdt->lost_dbs, 0)) >= 0; bitmap_drop(&crdt->lost_dbs, (unsigned)db)) {
+        struct applying before = crdt_enter(crdt);
+        evicted_lose_db(crdt, (uint8_t)db);
+        crdt_leave(crdt, before);
+    }
     crdt->has_failed = false;
 }
 
 void crdt_commit(struct crdt *crdt)
 {
     crdt->stash.kind = STASH_NONE;
-    if (UNLIKELY(buffer_len(&crdt->deferred))) {
+    if (UNLIKELY(buffer_len(&crdt->deferred) || crdt->has_failed)) {
         finish_deferred(crdt);
         rewrite_drop_failed(crdt);
     }

@@ -103,6 +103,7 @@ static enum outcome apply_pop(struct crdt *crdt, struct entry *entry, const stru
 static enum outcome apply_any(struct crdt *crdt, struct entry *entry, const struct short_change *change)
 {
     struct plain_key key;
+    if (entry->item && item_is_hidden(entry->item)) return DECLINED;
     if (change->form == SHORT_SET) return apply_set(crdt, entry, change);
     if (!entry->item || item_type(entry->item) != change->type || !short_plain_key(entry->item, &key) ||
         !slice_equal(key.expiry, change->expiry) || item_deadline(entry->item) != change->at_ms)

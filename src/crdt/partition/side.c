@@ -16,13 +16,15 @@ static void follow_holder(struct crdt *crdt)
     crdt->side_env.prng = env->prng;
 }
 
-/* `extra` bytes of room are left behind the name, for a field. */
+/* `extra` bytes of room are left behind the name, for a field. The buffer has room for every name that is
+ * stored, so a name for which there is no memory is absent; crdt->side_name has failed then. */
 static bool find(struct crdt *crdt, enum side_record record, const struct key *key, size_t extra,
                  struct entry *entry)
 {
     struct buffer *name = &crdt->side_name;
     buffer_clear(name);
-    CHECK(buffer_room(name, 1 + key->name.len + extra)); /* as long as a key that is in memory already */
+    entry->item = NULL;
+    if (!buffer_room(name, 1 + key->name.len + extra)) return false;
     write_byte(name, record);
     buffer_append(name, key->name.ptr, key->name.len);
     follow_holder(crdt);
@@ -43,14 +45,14 @@ bool side_set(struct crdt *crdt, enum side_record record, const struct key *key,
 {
     struct entry entry;
     find(crdt, record, key, 0, &entry);
-    return mutate_string_set_raw(&entry, bytes, ITEM_NO_DEADLINE) == VALUE_OK;
+    return !crdt->side_name.failed && mutate_string_set_raw(&entry, bytes, ITEM_NO_DEADLINE) == VALUE_OK;
 }
 
 bool side_append(struct crdt *crdt, enum side_record record, const struct key *key, struct slice bytes)
 {
     struct entry entry;
     find(crdt, record, key, 0, &entry);
-    return mutate_string_append(&entry, bytes) == VALUE_OK;
+    return !crdt->side_name.failed && mutate_string_append(&entry, bytes) == VALUE_OK;
 }
 
 void side_remove(struct crdt *crdt, enum side_record record, const struct key *key)
@@ -65,6 +67,7 @@ static struct slice find_cells(struct crdt *crdt, const struct key *key, enum it
                                struct slice name, struct entry *entry)
 {
     find(crdt, SIDE_CELLS, key, 1 + name.len, entry);
+    if (crdt->side_name.failed) return SLICE("");
     const char *field = crdt->side_name.at;
     write_byte(&crdt->side_name, type);
     buffer_append(&crdt->side_name, name.ptr, name.len);
@@ -94,7 +97,7 @@ int side_put_cell(struct crdt *crdt, const struct key *key, enum item_type type,
         if (status) mutate_hash_remove(&entry, field, RECORD_DELETED);
         return status;
     }
-    if (mutate_hash_prepare(&entry, NULL, 0) != VALUE_OK) return -1;
+    if (crdt->side_name.failed || mutate_hash_prepare(&entry, NULL, 0) != VALUE_OK) return -1;
     return mutate_hash_set(&entry, field, stored, HASH_NO_DEADLINE, &is_new) == VALUE_OK ? status : -1;
 }
 
@@ -131,4 +134,22 @@ uint64_t side_scan_notes(struct crdt *crdt, uint8_t db, uint64_t cursor, crdt_vi
 {
     follow_holder(crdt);
     return partition_scan(&crdt->side, db, cursor, visit_note, &(struct note_scan){visit, context});
+}
+
+static void uncount_note(void *context, uint8_t db, struct slice key)
+{
+    struct crdt *crdt = context;
+    struct open_key k;
+    key_open(&k, crdt, db, key);
+    crdt->unsettled_keys -= k.is_unsettled;
+}
+
+/* The partition's keys of that database have gone already. */
+void side_drop_db(struct crdt *crdt, uint8_t db)
+{
+    uint64_t cursor = 0;
+    if (partition_keys(&crdt->side, db) == 0) return;
+    do cursor = side_scan_notes(crdt, db, cursor, uncount_note, crdt);
+    while (cursor);
+    mutate_flush(&crdt->side, db);
 }

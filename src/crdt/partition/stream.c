@@ -3,7 +3,10 @@
  * outlives a DEL that had not seen it. */
 #include "crdt/partition/group.h"
 
+#include "store/hidden.h"
 #include "store/mutate/mutate_stream.h"
+
+#define HOLDBACK_POLL_MS 100 /* so that blocked readers notice a shorter stream-holdback-ms */
 
 struct slice stream_entry_name(struct stream_id id, uint8_t name[STREAM_ENTRY_NAME])
 {
@@ -57,6 +60,31 @@ void stream_refresh(struct open_key *k)
     }
     k->has_stream_changed = k->checks_all_groups = false;
     buffer_clear(&k->crdt->changed_cells);
+}
+
+/* Once an entry is stable, all that other nodes had added before they got it are here. */
+bool stream_holds_back(struct crdt *crdt, const struct entry *entry, struct stream_id id)
+{
+    const struct store_env *env = entry->partition->env;
+    struct entry stream = *entry;
+    struct open_key k;
+    struct shown shown;
+    struct cell cell;
+    uint8_t name[STREAM_ENTRY_NAME];
+    key_open_entry(&k, crdt, &stream);
+    if (k.note.is_stale) return false;
+    cell_init(&cell, crdt->origins);
+    cells_get(&k, ITEM_STREAM, stream_entry_name(id, name), &cell, &shown);
+    const uint64_t dot = show_newest_dot(&cell);
+    cell_free(&cell);
+    const int64_t left_ms = dot_ms(dot) + env->config->stream_holdback_ms - env->now_ms;
+    if (left_ms <= 0 || vector_covers(&crdt->stability.stable, dot)) return false;
+    compact_update_stability(crdt);
+    if (vector_covers(&crdt->stability.stable, dot)) return false;
+    crdt->holds_back = true;
+    partition_wake_readers_at(crdt->partition,
+                              env->now_ms + (left_ms < HOLDBACK_POLL_MS ? left_ms : HOLDBACK_POLL_MS));
+    return true;
 }
 
 /* ---- this node's changes ---- */

@@ -10,7 +10,7 @@ struct verification {
     struct open_key k;
     struct key_note counted;
     uint64_t newest[ITEM_TYPE_COUNT];
-    uint64_t shown_cells;
+    uint64_t shown_cells, unsettled_keys;
     const char *fault;
     char key[64];
     struct buffer text;
@@ -44,11 +44,15 @@ static bool verify_cell(void *context, enum item_type type, struct slice name, s
     struct verification *v = context;
     const struct vector *seen = &v->crdt->seen;
     uint64_t newest = show_newest_dot(cell);
+    struct shown shown;
     for (uint32_t i = 0; i < cell->count; i++)
         require(v, vector_covers(seen, cell->entries[i].dot), "an entry is not covered by the vector");
     require(v, vector_covers(seen, cell->expiry.dot), "a field's expiry time is not covered by the vector");
+    const bool is_expired_field = type == ITEM_HASH && expire_has_passed(v->crdt, cell->expiry) &&
+                                  !(key_shows(&v->k, type) && shown_find(&v->k, type, name, &shown));
+    if (is_expired_field && !v->k.entry->item && expire_may_drop_fields(&v->k)) return false;
     v->newest[type] = dot_newer(cell->origins, v->newest[type], newest);
-    if (newest && key_shows(&v->k, type)) verify_shown(v, type, name, cell);
+    if (newest && !is_expired_field && key_shows(&v->k, type)) verify_shown(v, type, name, cell);
     return false;
 }
 
@@ -90,11 +94,32 @@ static void verify_key(void *context, uint8_t db, struct slice name)
     require(v, !key_shows(k, ITEM_STREAM) || group_verify(k), "a group is not what its cells show");
 }
 
+static void count_unsettled(void *context, uint8_t db, struct slice name)
+{
+    struct verification *v = context;
+    key_open(&v->k, v->crdt, db, name);
+    v->unsettled_keys += v->k.is_unsettled;
+}
+
+static void verify_unsettled(struct verification *v)
+{
+    struct applying before = crdt_enter(v->crdt);
+    for (unsigned db = 0; db < v->crdt->partition->databases; db++) {
+        uint64_t cursor = 0;
+        do cursor = side_scan_notes(v->crdt, (uint8_t)db, cursor, count_unsettled, v);
+        while (cursor);
+    }
+    crdt_leave(v->crdt, before);
+    if (!v->fault && v->unsettled_keys != crdt_side_records(v->crdt))
+        v->fault = "unsettled keys are miscounted";
+}
+
 bool crdt_verify(struct crdt *crdt, char *complaint, size_t size)
 {
     struct verification v = {.crdt = crdt};
     struct crdt_cursor cursor = {0};
     while (crdt_scan(crdt, &cursor, verify_key, &v) && !v.fault) continue;
+    verify_unsettled(&v);
     buffer_free(&v.text);
     if (v.fault) (void)snprintf(complaint, size, "key '%s': %s", v.key, v.fault);
     return !v.fault && partition_verify(&crdt->side, complaint, size);

@@ -56,7 +56,7 @@ static bool replace_item(struct entry *entry, const struct build *build, int64_t
     if (filed) item_expiry_put(item, (struct item_expiry){.deadline_ms = file_ms});
     keyspace_count_deadline(partition_keyspace(partition, entry->key.db), item_deadline(old), file_ms);
     entry_free_value(entry); /* may move the old item: it is not `old` from here on */
-    if (item_has_expiry(entry->item)) wheel_remove(&partition->wheel, slab, *entry->slot);
+    if (item_has_expiry(entry->item)) entry_unfile(entry);
     slab_free(slab, *entry->slot, item_size(entry->item));
     *entry->slot = handle;
     entry->item = item;

@@ -90,7 +90,7 @@ static bool replace_item(struct entry *entry, const struct shape *shape, int64_t
     if (MUTANT(expires_miscounted)) keyspace->expires -= item_deadline(old) == ITEM_NO_DEADLINE;
     if (!MUTANT(large_string_leaks))
         entry_free_value(entry); /* may move the old item: it is not `old` from here on */
-    if (item_has_expiry(entry->item)) wheel_remove(&partition->wheel, slab, *entry->slot);
+    if (item_has_expiry(entry->item)) entry_unfile(entry);
     slab_free(slab, *entry->slot, item_size(entry->item));
     *entry->slot = handle;
     entry->item = item;

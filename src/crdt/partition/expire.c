@@ -1,0 +1,182 @@
+/* Keys and hash fields whose time has passed. Clients lose them at once, with their events. Their state stays
+ * until no member can have extended the TTL:
+ *
+ *     a key     keeps its item, which is hidden (store/hidden.h)
+ *     a field   leaves its hash, and its cell waits in the side table
+ *
+ * A join that moves the expiry time into the future shows either again. A member that is away holds back only
+ * the keys that it may have had when it was last heard. Tests: test/unit/crdt_expiry_test.c. */
+#include "crdt/partition/internal.h"
+
+#include "store/event.h"
+#include "store/hidden.h"
+#include "types/hash.h"
+
+#define FIELDS_HIDDEN_MAX 256  /* in one call */
+#define CONTACT_MARGIN_MS 1000 /* for which a member may have received changes after its last report */
+
+/* Shards read the clock at different moments, and what has expired must not come back for that reason. */
+int64_t expire_now_ms(struct crdt *crdt)
+{
+    if (crdt->partition->env->now_ms > crdt->expired_before_ms)
+        crdt->expired_before_ms = crdt->partition->env->now_ms;
+    return crdt->expired_before_ms;
+}
+
+/* ---- fields ---- */
+
+bool expire_may_drop_fields(const struct open_key *k)
+{
+    for (unsigned type = ITEM_STRING; type < ITEM_TYPE_COUNT; type++)
+        if (type != ITEM_HASH && k->note.entries[type]) return false;
+    return !k->entry->item || key_shows(k, ITEM_HASH);
+}
+
+bool expire_hides_field(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)
+{
+    struct shown shown;
+    if (type != ITEM_HASH || !expire_has_passed(k->crdt, cell->expiry)) return false;
+    const bool is_there = key_shows(k, ITEM_HASH) && shown_find(k, type, name, &shown);
+    if (k->store_leads) return !is_there;
+    /* One that is there stays for the timing wheel, which announces it. */
+    return expire_may_drop_fields(k) && (k->hides_fields || !is_there);
+}
+
+/* True: the hash has no field left that is due, or more of them than one call takes. */
+static bool hide_due_fields(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    struct store_env *env = crdt->partition->env;
+    struct buffer name = {0};
+    struct hash_field field;
+    unsigned announced = 0;
+    k->hides_fields = true;
+    for (int i = 0; i < FIELDS_HIDDEN_MAX && !k->failed && key_shows(k, ITEM_HASH) &&
+                    hash_earliest(&k->entry->value, &field) && field.deadline_ms < env->now_ms;
+         i++) {
+        struct shown shown;
+        struct cell cell;
+        const bool announces = field.deadline_ms >= crdt->started_ms;
+        buffer_clear(&name);
+        buffer_append(&name, field.field.ptr, field.field.len);
+        if (name.failed) break;
+        k->reason = announces ? RECORD_EXPIRED : RECORD_DELETED;
+        cell_init(&cell, crdt->origins);
+        cells_get(k, ITEM_HASH, buffer_contents(&name), &cell, &shown);
+        cells_put(k, ITEM_HASH, buffer_contents(&name), &cell);
+        cell_free(&cell);
+        announced += announces;
+    }
+    k->hides_fields = false;
+    env->stats.expired_fields += announced;
+    if (announced) entry_notify_taken(k->entry, CONFIG_EVENT_HASH, "hexpired");
+    buffer_free(&name);
+    return !name.failed;
+}
+
+/* ---- keys ---- */
+
+void expire_hide_or_revive(struct open_key *k)
+{
+    if (!k->entry->item) return;
+    if (expire_has_passed(k->crdt, k->expiry)) {
+        if (!item_is_hidden(k->entry->item)) entry_hide(k->entry, false);
+    } else if (k->was_hidden) {
+        k->crdt->partition->env->is_muted = false;
+        entry_emit_revived(k->entry);
+    }
+}
+
+struct age_search {
+    int64_t before_ms;
+    bool is_found;
+};
+
+static bool find_old_entry(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct age_search *search = context;
+    search->is_found |= cell->count && dot_ms(cell->entries[0].dot) <= search->before_ms;
+    return false;
+}
+
+/* Can a member that is away have the key, and have extended its TTL? */
+static bool may_be_renewed(struct open_key *k)
+{
+    const struct crdt *crdt = k->crdt;
+    struct age_search search = {.before_ms = INT64_MIN};
+    for (uint64_t away = crdt->away; away; away &= away - 1) {
+        const struct member_report *report = crdt->stability.reports[__builtin_ctzll(away)];
+        const int64_t heard_ms = report && report->alias ? report->clock_ms : crdt->started_ms;
+        if (report && heard_ms > k->expiry.at_ms && vector_covers(&report->seen, k->expiry.dot)) continue;
+        if (heard_ms + CONTACT_MARGIN_MS > search.before_ms) search.before_ms = heard_ms + CONTACT_MARGIN_MS;
+    }
+    if (search.before_ms == INT64_MIN) return false;
+    if (dot_ms(k->expiry.dot) <= search.before_ms) return true;
+    cells_each(k, CELLS_ALL, find_old_entry, &search);
+    return search.is_found;
+}
+
+static bool free_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    return forget_expired(cell, context);
+}
+
+void expire_free_key(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    struct stability present = crdt->stability;
+    present.stable = crdt->present.seen;
+    present.clock_ms = crdt->present.clock_ms;
+    present.silent |= crdt->away;
+    if (k->entry->item && !k->was_hidden) return; /* the timing wheel announces it first */
+    if (forget_has_expired(&present, k->expiry) && !may_be_renewed(k))
+        cells_edit(k, CELLS_ALL, free_cell, &present);
+}
+
+/* ---- the timing wheel ---- */
+
+static void look_at_key(struct crdt *crdt, uint8_t db, struct slice name)
+{
+    struct open_key k;
+    bool refiles = false;
+    key_open(&k, crdt, db, name);
+    if (k.note.is_stale) return;
+    key_mute_if_hidden(&k);
+    k.is_unchanged = true;
+    if (!k.was_hidden)
+        refiles = expire_may_drop_fields(&k) && hide_due_fields(&k);
+    else if (k.note.is_behind)
+        compact_behind(&k);
+    else
+        expire_free_key(&k);
+    key_close(&k);
+    if (refiles && k.entry->item) entry_refile(k.entry);
+}
+
+/* A hidden key has to wait for the clocks of the members that are not away. */
+static bool waits_for_clocks(struct crdt *crdt, int64_t expired_ms)
+{
+    const int64_t now_ms = crdt->partition->env->now_ms;
+    if (crdt->stability_updated_ms != now_ms) compact_update_stability(crdt);
+    if (expired_ms < crdt->present.clock_ms) return false;
+    if (expired_ms < now_ms - HIDDEN_RECENT_MS && expired_ms < crdt->kept_waits_ms)
+        crdt->kept_waits_ms = expired_ms;
+    return true;
+}
+
+void expire_due(struct crdt *crdt, const struct entry *entry)
+{
+    const int64_t expires_at_ms = item_deadline(entry->item);
+    const bool has_expired = expire_has_passed(crdt, (struct expiry){.at_ms = expires_at_ms});
+    struct buffer *name = &crdt->copy;
+    struct entry due = *entry;
+    struct applying before = crdt_enter(crdt);
+    /* What had expired before this start was loaded that way, and has no event. */
+    if (has_expired && !item_is_hidden(due.item)) entry_hide(&due, expires_at_ms >= crdt->started_ms);
+    if (crdt_reserve(crdt) && !(has_expired && waits_for_clocks(crdt, expires_at_ms))) {
+        buffer_clear(name);
+        buffer_append(name, due.key.name.ptr, due.key.name.len);
+        if (!name->failed) look_at_key(crdt, due.key.db, buffer_contents(name));
+    }
+    crdt_leave(crdt, before);
+}
