@@ -8,7 +8,8 @@
  *   record ... ─▶ suspend ─▶ (other operations) ─▶ resume ─▶ record ... ─▶ commit
  *
  * Records pass the sinks from the last registered to the first, so a sink sees what later services have added
- * to a record. A sink that annotates is committed first, and may make others dirty then. All calls are on the shard's thread, and `state` is the service's. */
+ * to a record. A sink that annotates is committed first, and may make others dirty then. All calls are on the
+ * shard's thread, and `state` is the service's. */
 #ifndef WEFT_SHARD_SINK_H
 #define WEFT_SHARD_SINK_H
 

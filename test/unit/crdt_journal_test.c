@@ -415,7 +415,7 @@ static void test_a_repair_without_its_end_is_dropped(void **state)
     run(KEEPER, "SET mine 1");
     run(PEER, "SET theirs 2");
     repair(KEEPER, PEER);
-    struct dotted_record record;
+    struct dotted_record record = {0};
     size_t last = 0;
     for (size_t at = 0; at < buffer_len(&files.wal);) {
         last = at;
@@ -433,6 +433,20 @@ static void test_a_repair_without_its_end_is_dropped(void **state)
     restart_keeper();
     run(KEEPER, "GET theirs");
     assert_true(word_is(answer.words[0], "2"));
+    end();
+}
+
+static void test_a_node_alone_frees_expired_keys_that_came_by_repair(void **state)
+{
+    begin("expired in a repair", 1, 0);
+    run(PEER, "SADD s 1");
+    run(PEER, "PEXPIRE s 100");
+    repair(KEEPER, PEER);
+    struct node *alone = world_start_node(READER, false, START_MS + 1000);
+    node_stop(alone);
+    load(alone);
+    while (partition_expire(alone->partition, 100)) continue;
+    assert_int_equal(table_count(&alone->partition->first.table), 0);
     end();
 }
 
@@ -518,6 +532,7 @@ int main(void)
         cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),
         cmocka_unit_test_teardown(test_a_repair_without_its_end_is_dropped, teardown),
+        cmocka_unit_test_teardown(test_a_node_alone_frees_expired_keys_that_came_by_repair, teardown),
         cmocka_unit_test_teardown(test_starts_that_wrote_nothing_use_no_alias, teardown),
         cmocka_unit_test_teardown(test_plain_and_dotted_records_do_not_mix, teardown),
         cmocka_unit_test_teardown(test_damaged_records_do_no_harm, teardown),

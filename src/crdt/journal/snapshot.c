@@ -46,7 +46,7 @@ static void scan_again(struct journal_snapshot *snapshot, uint8_t db)
 {
     struct crdt_cursor cursor = {.db = db};
     bool has_more = true;
-    write_byte(&snapshot->payload, db);
+    buffer_append(&snapshot->payload, &db, sizeof db);
     write_payload(snapshot, DOTTED_CLEAR);
     while (has_more && cursor.db == db && !snapshot->failed)
         has_more = crdt_scan(snapshot->crdt, &cursor, visit_key, snapshot);

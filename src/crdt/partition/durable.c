@@ -4,7 +4,13 @@
 #include "crdt/partition/shortcut.h"
 #include "store/mutate/mutate.h"
 
-enum { EVICTION_OF_ANY_KEY = 1, EVICTION_ESTIMATES = 2, EVICTION_NO_MEMORY = 4, EVICTION_FLAGS = 7 };
+enum {
+    EVICTION_OF_ANY_KEY = 1, /* keys without a TTL may be missing from now on */
+    EVICTION_ESTIMATES = 2,  /* a large key's entries were not looked at */
+    EVICTION_NO_MEMORY = 4,
+    EVICTION_OF_DB = 8, /* of all its keys, for lack of memory */
+    EVICTION_FLAGS = 15
+};
 
 /* ---- writing the WAL ---- */
 
@@ -31,24 +37,31 @@ void durable_log_peer_change(struct crdt *crdt)
     durable_log(crdt, DOTTED_PEER_CHANGE, buffer_contents(lag), lag->failed ? (struct slice){0} : change);
 }
 
-static void log_eviction(const struct open_key *k, unsigned flags)
+static void log_eviction(struct crdt *crdt, const struct key *key, unsigned flags)
 {
-    const char head[] = {(char)flags, (char)k->key.db};
-    durable_log_peer_change(k->crdt);
-    durable_log(k->crdt, DOTTED_EVICTION, (struct slice){head, sizeof head},
-                k->key.name.ptr ? k->key.name : SLICE(""));
+    const char head[] = {(char)flags, (char)key->db};
+    durable_log_peer_change(crdt);
+    durable_log(crdt, DOTTED_EVICTION, (struct slice){head, sizeof head},
+                key->name.ptr ? key->name : SLICE(""));
 }
 
 void durable_log_eviction(const struct open_key *k)
 {
-    log_eviction(k, (k->crdt->missing.is_any_key ? EVICTION_OF_ANY_KEY : 0) |
-                        (k->store_leads ? EVICTION_ESTIMATES : 0));
+    log_eviction(k->crdt, &k->key,
+                 (k->crdt->missing.is_any_key ? EVICTION_OF_ANY_KEY : 0) |
+                     (k->store_leads ? EVICTION_ESTIMATES : 0));
 }
 
 void durable_log_failure(const struct open_key *k)
 {
     k->crdt->has_replay_failed = true;
-    log_eviction(k, EVICTION_NO_MEMORY);
+    log_eviction(k->crdt, &k->key, EVICTION_NO_MEMORY);
+}
+
+void durable_log_lost_db(struct crdt *crdt, uint8_t db)
+{
+    crdt->has_replay_failed = true;
+    log_eviction(crdt, &(struct key){.db = db}, EVICTION_OF_DB);
 }
 
 /* ---- writing a snapshot ---- */
@@ -182,6 +195,11 @@ static void replay_eviction(struct crdt *crdt, struct reader *reader)
     const uint8_t flags = read_byte(reader);
     const uint8_t db = read_byte(reader);
     struct open_key k;
+    if (flags & EVICTION_OF_DB) {
+        evicted_lose_db(crdt, db);
+        crdt->has_replay_failed = false;
+        return;
+    }
     key_open(&k, crdt, db, read_rest(reader));
     crdt->missing.is_any_key |= (flags & EVICTION_OF_ANY_KEY) != 0;
     k.failed = flags & EVICTION_NO_MEMORY;

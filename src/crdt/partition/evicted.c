@@ -107,6 +107,7 @@ void evicted_note_all(struct crdt *crdt, uint8_t db)
 void evicted_lose_db(struct crdt *crdt, uint8_t db)
 {
     CHECK(crdt->is_applying);
+    durable_log_lost_db(crdt, db);
     evicted_note_all(crdt, db);
     crdt->forgotten = crdt->clock;
     mutate_flush(crdt->partition, db);

@@ -78,7 +78,7 @@ static bool hide_due_fields(struct open_key *k)
 
 void expire_hide_or_revive(struct open_key *k)
 {
-    if (!k->entry->item) return;
+    if (!k->entry->item || k->crdt->is_replaying) return; /* whoever loads it may be no member */
     if (expire_has_passed(k->crdt, k->expiry)) {
         if (!item_is_hidden(k->entry->item)) entry_hide(k->entry, false);
     } else if (k->was_hidden) {

@@ -227,6 +227,7 @@ void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, 
 void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body);
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
 void durable_log_eviction(const struct open_key *k);
+void durable_log_lost_db(struct crdt *crdt, uint8_t db);
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
 /* ---- side.c ---- */
