@@ -43,7 +43,6 @@ void conflicts_meet(struct open_key *k, enum item_type type, struct slice name, 
 
 static void count(struct open_key *k, enum crdt_conflict kind, uint64_t mine, uint64_t theirs)
 {
-    if (k->crdt->is_replaying) return; /* an earlier start has counted it */
     struct crdt *crdt = k->crdt;
     const uint64_t newer = dot_newer(crdt->origins, mine, theirs);
     if (crdt->is_replaying) return;
