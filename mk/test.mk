@@ -21,7 +21,8 @@ $(OUT)/test/unit/maelstrom_%: LDLIBS += -ljansson
 # Some tests replace functions with the linker's --wrap. STARVED lists those that test/unit/starve.h replaces.
 COMMA   := ,
 STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
-STARVED_TESTS := script load log_cases log_recover client_pause replica service tunable crdt_repair_faults
+STARVED_TESTS := script load log_cases log_recover client_pause replica service tunable crdt_repair_faults \
+    crdt_starved
 $(STARVED_TESTS:%=$(OUT)/test/unit/%_test): \
     LDLIBS += $(STARVED:%=-Wl,--wrap=%)
 $(OUT)/test/unit/script_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_listen_tcp io_file_load \

@@ -817,7 +817,7 @@ static struct footprint footprint_after_outage(int rounds)
         compact(b, UINT64_C(1) << world.nodes[2].id);
     }
 #undef ON
-    struct footprint footprint = {crdt_side_records(a->crdt) + crdt_side_records(b->crdt),
+    struct footprint footprint = {crdt_side_entries(a->crdt) + crdt_side_entries(b->crdt),
                                   crdt_side_bytes(a->crdt) + crdt_side_bytes(b->crdt),
                                   partition_memory(a->partition) + partition_memory(b->partition)};
     world.skips_verify = false;

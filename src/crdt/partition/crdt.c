@@ -138,6 +138,11 @@ uint64_t crdt_side_bytes(const struct crdt *crdt)
     return partition_memory(&crdt->side);
 }
 
+uint64_t crdt_side_entries(const struct crdt *crdt)
+{
+    return partition_count_hint(&crdt->side, false);
+}
+
 uint64_t crdt_side_records(const struct crdt *crdt)
 {
     return atomic_load_explicit(&crdt->unsettled_keys, memory_order_relaxed);

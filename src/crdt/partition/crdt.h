@@ -49,6 +49,7 @@ void crdt_destroy(struct crdt *crdt);
 void crdt_set_passive(struct crdt *crdt, bool is_passive);
 bool crdt_has_missing(const struct crdt *crdt); /* may keys be absent because of eviction? */
 uint64_t crdt_side_bytes(const struct crdt *crdt);
+uint64_t crdt_side_entries(const struct crdt *crdt); /* up to three for a key */
 /* The keys that compaction has still to look at: 0 in an idle, healthy cluster. Any thread. */
 uint64_t crdt_side_records(const struct crdt *crdt);
 

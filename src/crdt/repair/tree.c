@@ -45,7 +45,7 @@ void tree_unwatch(struct repair_tree *tree, struct dirty_set *set)
 
 unsigned tree_fitting_depth(const struct repair_tree *tree)
 {
-    uint64_t keys = partition_count_hint(tree->partition, false) + crdt_side_records(tree->crdt);
+    uint64_t keys = partition_count_hint(tree->partition, false) + crdt_side_entries(tree->crdt);
     unsigned depth = 0;
     while (depth < RANGE_DEPTH_MAX && keys > (uint64_t)LEAF_KEYS_MAX << depth) depth++;
     return depth;
