@@ -55,7 +55,7 @@ SHORT = {'node': 's->node->', 'config': 's->config->', 'total': 's->report->tota
          'replica': 's->replica.', 'memory': 's->memory.', 'saves': 's->saves.', 'archive': 's->archive.',
          'cluster': 's->node->cluster->', 'peers': 's->peers.', 'counts': 's->node->telemetry->counts.',
          'shard': 's->report->shards[i].', 'database': 's->report->databases[i].',
-         'command': 's->report->commands[i].', 'peer': 's->node->cluster->reports[i].',
+         'command': 's->report->commands[i].', 'peer': 's->node->cluster->nodes[i].',
          'follower': 's->followers.of[i].'}
 SECONDS = {'s': '1', 'ms': '1e-3', 'us': '1e-6'}
 FORMATS = {'': 'INFO_NUMBER(out, "{0}", {1});',

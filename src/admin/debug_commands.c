@@ -24,7 +24,7 @@ static bool open_key(struct command_context *ctx, struct entry *entry)
 
 /* ---- the cluster ---- */
 
-static struct merge *merge_of(struct command_context *ctx, struct key *key)
+static struct crdt *crdt_of(struct command_context *ctx, struct key *key)
 {
     struct cluster *cluster = shard_node(ctx->shard)->cluster;
     if (!cluster) {
@@ -32,30 +32,29 @@ static struct merge *merge_of(struct command_context *ctx, struct key *key)
         return NULL;
     }
     *key = command_key(ctx, ctx->argv[2]);
-    return &cluster->places[command_partition(ctx, key)->id].merge;
+    return cluster->partitions[command_partition(ctx, key)->id].crdt;
 }
 
 static void debug_why(struct command_context *ctx)
 {
     struct key key;
-    struct reply text;
-    struct merge *merge = merge_of(ctx, &key);
-    if (!merge) return;
-    reply_init(&text, 2);
-    merge_why(merge, &key, &text);
-    reply_bulk(ctx->reply, text.begin, reply_len(&text));
-    reply_free(&text);
+    struct buffer text = {0};
+    struct crdt *crdt = crdt_of(ctx, &key);
+    if (!crdt) return;
+    crdt_why(crdt, key.db, key.name, &text);
+    if (text.failed)
+        command_out_of_memory(ctx);
+    else
+        reply_bulk(ctx->reply, text.begin, buffer_len(&text));
+    buffer_free(&text);
 }
 
 static void debug_lose(struct command_context *ctx)
 {
     struct key key;
     struct entry entry;
-    struct merge *merge = merge_of(ctx, &key);
-    if (!merge || !open_key(ctx, &entry)) return;
-    merge->puts = true; /* nobody is told */
-    int result = mutate_key_delete(&entry, RECORD_DELETED);
-    merge->puts = false;
+    if (!crdt_of(ctx, &key) || !open_key(ctx, &entry)) return;
+    int result = mutate_key_delete(&entry, RECORD_EVICTED); /* nobody is told */
     if (result == VALUE_OK)
         reply_ok(ctx->reply);
     else

@@ -77,26 +77,26 @@ void info_followers(const struct snapshot *s, struct buffer *out)
     }
 }
 
-static void peer(struct buffer *out, const struct cluster *cluster, uint16_t replica)
+static void peer(struct buffer *out, const struct cluster *cluster, uint16_t node)
 {
-    const struct cluster_report *report = &cluster->reports[replica];
-    char host[MEMBER_HOST_MAX];
-    cluster_report_host(report, host);
+    const struct cluster_member *report = &cluster->nodes[node];
+    char host[MEMBER_ADDRESS_HOST_MAX];
+    cluster_member_host(report, host);
     info_line(out,
               "peer%u:host=%s,port=%u,link_port=%u,state=%s,link=%s,lag_ms=%" PRIu64 ",lag_frames=%" PRIu64
               ",lag_changes=%" PRIu64 ",skew_ms=%" PRId64 ",round_trip_us=%" PRId64 ",compressed=%s",
-              member_node(replica), host, atomic_load(&report->client_port), atomic_load(&report->port),
-              atomic_load(&report->state) == MEMBER_SERVES ? "serving" : "joining",
+              node, host, atomic_load(&report->client_port), atomic_load(&report->port),
+              atomic_load(&report->state) == CLUSTER_MEMBER_SERVES ? "serving" : "joining",
               atomic_load(&report->is_linked) ? "up" : "down", atomic_load(&report->behind_us) / 1000,
               atomic_load(&report->behind_frames), atomic_load(&report->behind_changes),
-              atomic_load(&cluster->skews_ms[member_node(replica)]), atomic_load(&report->trip_us),
+              atomic_load(&report->skew_ms), atomic_load(&report->trip_us),
               atomic_load(&report->is_compressed) ? "yes" : "no");
 }
 
 void info_peers(const struct snapshot *s, struct buffer *out)
 {
     char trouble[TROUBLE_TEXT];
-    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++)
+    for (uint16_t r = 1; r < ORIGIN_NODES; r++)
         if (snapshot_has_peer(s, r)) peer(out, s->node->cluster, r);
     for (int i = 0; i < CLUSTER_TROUBLES; i++)
         if (cluster_trouble(s->node->cluster, i, trouble)) info_line(out, "trouble%d:%s", i, trouble);

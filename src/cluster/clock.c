@@ -19,7 +19,7 @@
 #define LOOK_US     100000
 #define READING_MAX (INT64_C(1) << 58) /* of each number: sums of some do not overflow */
 
-/* MESSAGE_CLOCK. */
+/* LINK_CLOCK. */
 struct reading {
     int64_t now_us;             /* monotonic, */
     int64_t yours_us;           /* when the reader's was at least this */
@@ -32,30 +32,30 @@ static int64_t nearest(int64_t us, int64_t least_us, int64_t most_us)
     return us < least_us ? least_us : us > most_us ? most_us : us;
 }
 
-static void read_own(struct cluster *c)
+static void read_own(struct cluster_thread *t)
 {
-    int64_t before_us = io_monotonic_us(c->io), wall_us = io_realtime_us(c->io);
-    c->clocks[c->node] =
-        (struct cluster_clock){wall_us - io_monotonic_us(c->io), wall_us - before_us, c->now_us + HEARD_US};
+    int64_t before_us = io_monotonic_us(t->io), wall_us = io_realtime_us(t->io);
+    t->clocks[t->shared->node] =
+        (struct cluster_clock){wall_us - io_monotonic_us(t->io), wall_us - before_us, t->now_us + HEARD_US};
 }
 
-void clock_begin(struct cluster *c)
+void clock_begin(struct cluster_thread *t)
 {
-    read_own(c);
-    atomic_store(&c->zero_us, c->clocks[c->node].least_us);
+    read_own(t);
+    atomic_store(&t->shared->zero_us, t->clocks[t->shared->node].least_us);
 }
 
 void clock_tell(struct cluster_link *link)
 {
-    const struct cluster *c = link->cluster;
-    const struct reading reading = {.now_us = c->now_us,
-                                    .yours_us = link->has_reading ? c->now_us + link->ahead_us : 0,
-                                    .wall_us = c->clocks[c->node].least_us,
-                                    .agreed_us = atomic_load(&c->zero_us),
-                                    .has_cluster = atomic_load(&c->id) != 0};
-    size_t begun = link_begin(link, MESSAGE_CLOCK);
-    reply_raw(&link->out, &reading, sizeof reading);
-    link_end(link, begun);
+    const struct cluster_thread *t = link->thread;
+    const struct reading reading = {.now_us = t->now_us,
+                                    .yours_us = link->has_reading ? t->now_us + link->ahead_us : 0,
+                                    .wall_us = t->clocks[t->shared->node].least_us,
+                                    .agreed_us = atomic_load(&t->shared->zero_us),
+                                    .has_cluster = t->status->state == MEMBERSHIP_SERVING};
+    size_t begun = link_message_begin(&link->out, LINK_CLOCK);
+    buffer_append(&link->out, &reading, sizeof reading);
+    link_message_end(&link->out, begun);
 }
 
 static bool is_time(int64_t us)
@@ -63,58 +63,58 @@ static bool is_time(int64_t us)
     return us > -READING_MAX && us < READING_MAX;
 }
 
-bool clock_take(struct cluster_link *link, const uint8_t *body, size_t len)
+bool clock_take(struct cluster_link *link, struct slice body)
 {
-    struct cluster *c = link->cluster;
+    struct cluster_thread *t = link->thread;
     struct reading reading;
-    if (len != sizeof reading) return false;
-    memcpy(&reading, body, sizeof reading);
+    if (body.len != sizeof reading) return false;
+    memcpy(&reading, body.ptr, sizeof reading);
     if (!is_time(reading.now_us) || !is_time(reading.wall_us) || !is_time(reading.agreed_us)) return false;
-    int64_t trip_us = c->now_us - nearest(reading.yours_us, link->proved_us, c->now_us);
+    int64_t trip_us = t->now_us - nearest(reading.yours_us, link->proved_us, t->now_us);
     if (!link->has_reading || trip_us < link->trip_us) link->trip_us = trip_us;
     link->has_reading = true;
-    link->ahead_us = reading.now_us - c->now_us;
+    link->ahead_us = reading.now_us - t->now_us;
     int64_t wall_us = reading.wall_us + link->ahead_us, agreed_us = reading.agreed_us + link->ahead_us;
-    c->clocks[link->node] = (struct cluster_clock){wall_us, wall_us + trip_us, c->now_us + HEARD_US};
-    c->compared_us = 0;
-    if (c->life == CLUSTER_SEEKS && reading.has_cluster && !MUTANT(starts_by_own_clock)) /* C2 */
-        atomic_store(&c->zero_us, nearest(atomic_load(&c->zero_us), agreed_us, agreed_us + trip_us));
+    t->clocks[link->log->node] = (struct cluster_clock){wall_us, wall_us + trip_us, t->now_us + HEARD_US};
+    t->compared_us = 0;
+    if (t->status->state != MEMBERSHIP_SERVING && reading.has_cluster &&
+        !MUTANT(starts_by_own_clock)) /* C2 */
+        atomic_store(&t->shared->zero_us,
+                     nearest(atomic_load(&t->shared->zero_us), agreed_us, agreed_us + trip_us));
     return true;
 }
 
 /* How far this node's clock is certainly ahead of one with that zero; negative: behind. */
-static int64_t lead_us(const struct cluster *c, unsigned node, int64_t zero_us)
+static int64_t lead_us(const struct cluster_thread *t, unsigned node, int64_t zero_us)
 {
-    const struct cluster_clock *clock = &c->clocks[node];
-    return c->now_us < clock->until_us ? nearest(zero_us, clock->least_us, clock->most_us) - zero_us : 0;
+    const struct cluster_clock *clock = &t->clocks[node];
+    return t->now_us < clock->until_us ? nearest(zero_us, clock->least_us, clock->most_us) - zero_us : 0;
 }
 
 /* So many clocks move the time. One alone does only where there never was another. */
-static unsigned majority(const struct cluster *c)
+static unsigned majority(const struct cluster_thread *t)
 {
     unsigned nodes = 0, gone = 0;
-    for (unsigned node = 1; node < MEMBER_NODES; node++) {
-        uint16_t last = member_last_life(&c->members, node);
-        bool is_member = last && c->members.of[last].state != MEMBER_GONE;
-        if (is_member || c->now_us < c->clocks[node].until_us)
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        if (t->origins[node] || t->now_us < t->clocks[node].until_us)
             nodes++;
         else
-            gone += last != 0;
+            gone += t->status->table.entries[node].version != 0;
     }
     return nodes == 1 && gone ? 2 : nodes / 2 + 1;
 }
 
 /* C1: the longest step that a majority is for. */
-static int64_t agreed_step_us(const struct cluster *c, int64_t zero_us)
+static int64_t agreed_step_us(const struct cluster_thread *t, int64_t zero_us)
 {
-    unsigned needed = MUTANT(one_clock_leads) ? 1 : majority(c);
+    unsigned needed = MUTANT(one_clock_leads) ? 1 : majority(t);
     int64_t step_us = 0;
-    for (unsigned node = 1; node < MEMBER_NODES; node++) {
-        int64_t wanted_us = lead_us(c, node, zero_us);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        int64_t wanted_us = lead_us(t, node, zero_us);
         unsigned count = 0;
         if (llabs(wanted_us) <= llabs(step_us)) continue;
-        for (unsigned other = 1; other < MEMBER_NODES; other++) {
-            int64_t its_us = lead_us(c, other, zero_us);
+        for (unsigned other = 1; other < ORIGIN_NODES; other++) {
+            int64_t its_us = lead_us(t, other, zero_us);
             count += wanted_us > 0 ? its_us >= wanted_us : its_us <= wanted_us;
         }
         if (count >= needed) step_us = wanted_us;
@@ -122,20 +122,43 @@ static int64_t agreed_step_us(const struct cluster *c, int64_t zero_us)
     return step_us;
 }
 
-void clock_step(struct cluster *c)
+/* A clock that is set back does not make the floor stand: it goes on, a little slower than time, until the
+ * clock has caught up. */
+static void raise_floor(struct cluster_thread *t)
 {
-    if (c->compared_us && c->now_us < c->compared_us + LOOK_US) return;
-    c->compared_us = c->now_us;
-    read_own(c);
-    int64_t zero_us = atomic_load(&c->zero_us);
-    if (!MUTANT(clocks_move_nothing)) zero_us += agreed_step_us(c, zero_us);
-    atomic_store(&c->zero_us, zero_us);
-    for (unsigned node = 1; node < MEMBER_NODES; node++) {
-        int64_t skew_us = lead_us(c, node, zero_us);
-        atomic_store_explicit(&c->skews_ms[node], skew_us / 1000, memory_order_relaxed);
-        if (llabs(skew_us) > c->skew_max_us && c->life != CLUSTER_SEEKS)
+    int64_t floor_ms = atomic_load(&t->shared->floor_ms);
+    int64_t wall_ms = cluster_time_us(t->shared, io_realtime_us(t->io), io_monotonic_us(t->io)) / 1000;
+    int64_t passed_ms = (t->now_us - t->raised_us) * 15 / 16000;
+    t->raised_us += passed_ms * 16000 / 15;
+    if (floor_ms) floor_ms += passed_ms;
+    atomic_store(&t->shared->floor_ms, wall_ms > floor_ms ? wall_ms : floor_ms);
+}
+
+int64_t clock_promise_ms(const struct cluster_thread *t)
+{
+    int64_t promise_ms = atomic_load(&t->shared->floor_ms);
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
+        int64_t since_ms = atomic_load(&t->shared->shards[i].since_ms);
+        if (since_ms < promise_ms && !MUTANT(floor_without_turns)) promise_ms = since_ms;
+    }
+    return promise_ms;
+}
+
+void clock_step(struct cluster_thread *t)
+{
+    if (t->compared_us && t->now_us < t->compared_us + LOOK_US) return;
+    t->compared_us = t->now_us;
+    read_own(t);
+    int64_t zero_us = atomic_load(&t->shared->zero_us);
+    if (!MUTANT(clocks_move_nothing)) zero_us += agreed_step_us(t, zero_us);
+    atomic_store(&t->shared->zero_us, zero_us);
+    if (t->status->state == MEMBERSHIP_SERVING) raise_floor(t);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        int64_t skew_us = lead_us(t, node, zero_us);
+        atomic_store_explicit(&t->shared->nodes[node].skew_ms, skew_us / 1000, memory_order_relaxed);
+        if (llabs(skew_us) > t->shared->skew_max_us && t->status->state == MEMBERSHIP_SERVING)
             cluster_complain(
-                c,
+                t,
                 "The clock of node %u is %s the cluster's time by more than cluster-max-skew-ms, "
                 "and is not used. Run NTP on all nodes",
                 node, skew_us > 0 ? "ahead of" : "behind");

@@ -1,70 +1,110 @@
-/* frame: what a node has changed between two cuts, on its way to the others.
+/* A frame: all that one origin has changed between two of its positions. It holds whole atomic operations.
  *
- *   frame = number | time | low | epoch | batches          batch = partition | bytes | changes
+ *     frame   alias u16 | after | position | length of causes | causes | batches
+ *     cause   alias u16 | position
+ *     batch   partition u8 | length u32 | entries, in the order in which they were made
+ *     entry   8 * length + 2 * kind + has a vector | [ vector, with its length ] | bytes
  *
- * `number` counts a node's frames from 1 on. `epoch` (record/lane.h): all that the node had changed up to it
- * is in this frame, or came before. `time`: all changes that follow in later frames have later
- * stamps. `low`: whatever follows has seen all changes up to there, whoever made them (cluster.h, the
- * horizon). Both are times of stamps.
+ * `after` is the position of the origin's previous frame. The causes are the frames of other origins that its
+ * clients may have seen since then. A change without a vector was made on that of the change before it, plus
+ * that change.
  *
- * A batch is all that was changed in one partition, in its order. So its changes need no partition and no
- * sequence, their stamps are small steps, and what their maker had seen is told only when that has changed:
- * about 10 bytes for a SET beside key and value.
- *
- * Pure. What is read comes from another machine: nothing in it is trusted. Tests:
+ * Pure. What is read comes from another machine, and is validated whole. Tests:
  * test/unit/cluster_frame_test.c. */
 #ifndef WEFT_CLUSTER_FRAME_H
 #define WEFT_CLUSTER_FRAME_H
 
-#include "crdt/stamp.h"
+#include "cluster/message.h"
 #include "record/lane.h"
-#include "resp/reply.h"
 
-#define FRAME_SEEN_MAX STAMP_REPLICA_MAX /* replicas that a change has seen something of */
-
-struct frame_head {
-    uint64_t number, time, low, epoch;
-    bool asks; /* somebody waits for this frame to be confirmed */
+enum frame_kind {
+    FRAME_CHANGE,
+    FRAME_BARRIER, /* only a vector: the origin has got so much by loading or by a repair */
+    FRAME_MESSAGE, /* PUBLISH: the channel with its length, then the message */
+    FRAME_SHARD_MESSAGE,
 };
 
-/* Memory for sorting, of one writer; all zeros at first. */
+struct frame_entry {
+    enum frame_kind kind;
+    struct slice seen, bytes;
+};
+
+/* ---- on a shard ---- */
+
+/* Adds an entry to the lane's open operation. `sequence` orders the entries of a partition. A change repeats
+ * the vector of the one before it unless `has_seen_more`. Without memory the lane is `lost`. */
+void frame_add(struct log_epochs *epochs, struct log_lane *lane, uint16_t partition, uint32_t sequence,
+               const struct frame_entry *entry, bool has_seen_more);
+
+/* ---- frames ---- */
+
+struct frame_batch {
+    struct letter letter;
+    struct frame *frame;
+    struct slice entries;
+    uint16_t partition;
+    /* The partition's holder's: */
+    uint32_t done;                         /* entries */
+    struct frame_batch *next_queue, *last; /* of the first in a queue */
+};
+
+struct frame {
+    uint16_t alias;
+    uint64_t after, position;
+    struct slice causes;
+    uint8_t *message; /* with room for its head, and with this node's aliases */
+    size_t len;
+    uint32_t entry_count, batch_count;
+    struct frame_batch *batches; /* NULL once it has been applied, and in this node's own */
+    _Atomic uint32_t pending;    /* batches that shards still have */
+    _Atomic bool is_damaged;     /* a batch was dropped */
+    /* The cluster thread's: */
+    uint32_t references;
+    bool is_sealed;
+    int64_t made_us;
+    uint64_t entries_before; /* in all earlier frames of its log */
+};
+
+/* Memory for sorting; all zeros at first. */
 struct frame_sorter {
-    struct frame_told *told, *sorted;
-    size_t capacity, count; /* count: of the changes in the last frame */
+    struct frame_item *items, *sorted;
+    size_t capacity;
 };
 void frame_sorter_free(struct frame_sorter *sorter);
 
-/* The unit that runs has made this change, with a stamp; `keyspace` is a database. By the lane's shard. */
-void frame_tell(struct log_epochs *epochs, struct log_lane *lane, const struct record *record);
-/* Appends a frame with what was told of these units to `out`. False: no memory; `out` is as it was. */
-bool frame_write(struct reply *out, const struct frame_head *head, const struct log_chunks *units,
-                 struct frame_sorter *sorter);
+/* A frame of the lanes' operations, with one reference. NULL: no memory, or it is too long for a message. */
+struct frame *frame_create(uint16_t alias, uint64_t after, uint64_t position, struct slice causes,
+                           const struct log_chunks *operations, struct frame_sorter *sorter);
 
-/* ---- reading ---- */
-struct frame_batch {
-    const uint8_t *changes;
-    uint32_t len;
-    uint16_t partition;
+/* The sender's aliases, as for crdt_localize(). */
+struct frame_sender {
+    const struct origins *origins;
+    const uint16_t *aliases;
+    uint32_t last_alias;
+    unsigned databases;
 };
-/* The head, and how many batches follow; -1: it is none. *at and *len move behind what was read. */
-int frame_read_head(const uint8_t **at, size_t *len, struct frame_head *head);
-bool frame_read_batch(const uint8_t **at, size_t *len, struct frame_batch *batch);
+/* Validates and localizes a malloc'ed message, which is the frame's from then on. NULL: it is malformed, or
+ * there is no memory; the message is freed. */
+struct frame *frame_parse(uint8_t *message, size_t len, const struct frame_sender *sender,
+                          bool *is_malformed);
+void frame_release(struct frame *frame);
+size_t frame_bytes(const struct frame *frame); /* of memory */
 
-/* The changes of a batch, one after the other. */
+/* ---- reading a batch ---- */
+
 struct frame_reader {
-    const uint8_t *at, *end;
-    uint64_t time; /* of the last one */
-    uint16_t replica, partition;
-    bool is_bad;
-    size_t seen_count;
-    uint64_t seen[FRAME_SEEN_MAX];
-    int64_t none; /* what an argument that is no deadline refers to */
+    struct reader bytes;
+    struct slice seen;     /* of the last change */
+    uint64_t last_dot;     /* that change's; 0: there is none */
+    struct buffer *vector; /* the caller's scratch memory */
 };
-void frame_open_batch(struct frame_reader *reader, const struct frame_batch *batch, uint16_t replica,
-                      uint64_t frame_time);
-/* False: there are no more, or `is_bad`. Slices are valid until the next call. `keyspace` is a database. */
-bool frame_next(struct frame_reader *reader, struct record *record);
-/* Up to `most` that are good at the same time; returns how many. */
-int frame_next_some(struct frame_reader *reader, struct record *records, int most);
+
+static inline struct frame_reader frame_reader_of(const struct frame_batch *batch, struct buffer *scratch)
+{
+    return (struct frame_reader){.bytes = reader_of(batch->entries), .vector = scratch};
+}
+
+/* The entry is valid until the next call. False: that was all, or `bytes.failed` for lack of memory. */
+bool frame_next(struct frame_reader *reader, struct frame_entry *entry);
 
 #endif

@@ -1,4 +1,4 @@
-/* What the files of cluster/ share and nobody else includes. */
+/* The cluster thread's own state. Only the files of this directory include it. */
 #ifndef WEFT_CLUSTER_INTERNAL_H
 #define WEFT_CLUSTER_INTERNAL_H
 
@@ -7,221 +7,275 @@
 #include "base/squeeze.h"
 #include "cluster/cluster.h"
 
-/* A frame of ours, as it is sent. */
-struct cluster_kept {
-    uint64_t number, epoch;
-    uint64_t changes; /* in all frames before it */
-    int64_t cut_us;
-    char *message;
-    size_t len;
+#define LINK_NONCE_BYTES 16
+#define LINK_OUT_MAX     (4U << 20) /* of unsent messages: above it, those that are repeated anyway are skipped */
+
+static inline uint64_t node_id_bit(unsigned node)
+{
+    return UINT64_C(1) << node;
+}
+
+/* ---- replication logs ---- */
+
+/* What this node has of one origin. Frames are in the order of their positions, perhaps with gaps. */
+struct replog {
+    struct replog *next;
+    uint16_t alias;
+    unsigned node;
+    uint64_t origin;
+    struct frame **frames; /* a ring */
+    size_t first, count, capacity;
+    size_t applied;               /* so many of the first frames */
+    bool has_overflowed;          /* its last frame that went was one that a member lacked */
+    uint64_t received;            /* no frame up to here will be taken any more */
+    uint64_t exposed, listed;     /* its last frame here; the same as far as this node's frames name it */
+    uint64_t complete;            /* see cluster.h */
+    uint64_t complete_before[2];  /* a second ago, and two */
+    uint64_t entries;             /* in all its frames so far */
+    uint64_t acked[ORIGIN_NODES]; /* complete on that node, as far as is known */
+    struct vector_report *report; /* the newest, or NULL */
+    int64_t report_us;
+    uint64_t checked_round, counted_round;
 };
 
-/* Between nodes: head | body. An *out* link is the one that this node has made: its own frames go there;
- * whoever accepted it answers. */
-enum message_kind {
-    MESSAGE_HELLO = 1, /* out: version, run, node, nonce */
-    MESSAGE_CHALLENGE, /* in: version, run, node, nonce, proof */
-    MESSAGE_PROOF,     /* out */
-    MESSAGE_WELCOME,   /* in: how many frames of the other one are here */
-    MESSAGE_REFUSAL,   /* in: why, as text */
-    MESSAGE_TABLE,     /* both: cluster, own replica, members */
-    MESSAGE_FRAME,     /* out */
-    MESSAGE_CONFIRM,   /* in: the last frame that was taken in; FROM_NOW_ON: what follows is wanted */
-    MESSAGE_MARK,  /* out: the head of a frame without changes, which stands behind the frame of its number */
-    MESSAGE_COPY,  /* out: partition, and which frames it has to have: { replica, number }* */
-    MESSAGE_PIECE, /* out: partition, first | index << 1 | lacks keys << 2, records */
-    MESSAGE_HAS,   /* out: how many frames of a replica: struct has */
-    MESSAGE_RELAY, /* out: replica, one of those */
-    MESSAGE_FOLLOWS, /* out: replica. The frames behind it are for this life of the other end, no other */
-    MESSAGE_CHECK,   /* out: partition, enum cluster_check, and what that needs */
-    MESSAGE_END,     /* out: of all pieces, and what may be in them: { replica, number }* */
-    MESSAGE_CLOCK,   /* both, before each table: see clock.c */
-    MESSAGE_BLOCK, /* out: compressed (base/squeeze.h), of other messages, which may go on in the next one */
-};
+/* ---- links ---- */
 
-/* Checksums are CRC32C. The head has its own: nobody waits for a length that was never sent. */
-struct message_head {
-    uint32_t len; /* of the body */
-    uint8_t kind; /* enum message_kind */
-    uint32_t body_sum, head_sum;
+enum link_state { LINK_CONNECTING, LINK_GREETING, LINK_PROVING, LINK_OPEN, LINK_CLOSING };
+
+/* The fields up to `databases` are the same in all versions. */
+struct link_greeting {
+    uint16_t version, node;
+    uint64_t origin;
+    uint8_t nonce[LINK_NONCE_BYTES];
+    uint16_t oldest_version, databases;
+    uint64_t link;
+    uint16_t wanted;
+    char your_host[64]; /* the address that the sender sees the receiver at */
 } __attribute__((packed));
 
-/* A message is written to `out` between both calls. */
-size_t message_begin(struct reply *out, enum message_kind kind);
-void message_end(struct reply *out, size_t begun);
-
-#define FROM_NOW_ON UINT64_MAX
-
-struct has {
-    uint64_t number;
-    uint16_t replica;
-    uint8_t kind;
-} __attribute__((packed));
-enum has_kind {
-    HAS_FRAMES,
-    HAS_WHAT,  /* the question */
-    HAS_CLOSED /* all members that it knew had the same of it */
-};
-
-/* Of a MESSAGE_TABLE; the members follow. */
-struct table_head {
-    uint64_t cluster;   /* 0: it looks for one */
-    int64_t newest_ms;  /* when its data was changed last; 0: it has none */
-    uint16_t replica;   /* ... or which one it is */
-    uint16_t candidate; /* the node that shall found one; 0: it has not decided */
-} __attribute__((packed));
-
-/* One that is arriving. */
-struct message_part {
+struct link_input {
     struct message_head head;
-    size_t have; /* bytes of head and body */
-    uint8_t *body;
+    size_t have;      /* bytes of head and body */
+    uint8_t *message; /* both */
 };
 
-enum link_state { LINK_CONNECTS, LINK_GREETS, LINK_PROVES, LINK_IS_OPEN, LINK_ENDS };
+/* The peer has asked for an origin's frames and reports. */
+struct link_follow {
+    struct replog *log;
+    uint64_t position;           /* sent so far */
+    uint64_t round, least_round; /* of reports: sent last; the first that is recent enough */
+};
 
 struct cluster_link {
     struct cluster_link *next;
-    struct cluster *cluster;
-    struct io_conn *conn;
-    struct cluster_seed *seed; /* through which it was made, or NULL */
+    struct cluster_thread *thread;
+    struct io_conn *conn; /* NULL if it could not even be dialled */
+    uint64_t id;          /* membership's */
     enum link_state state;
-    bool is_out, is_meeting;
-    uint16_t replica;       /* of the other end; 0: not known */
-    unsigned node, version; /* the newest that both speak */
-    uint16_t databases;
-    uint64_t run;
-    int64_t began_us, heard_us; /* heard: since then it is silent */
-    uint8_t nonce[CLUSTER_NONCE], their_nonce[CLUSTER_NONCE];
-    /* clock.c */
-    int64_t proved_us; /* when this end gave its proof: no reading is older */
-    bool has_reading;
-    int64_t ahead_us; /* the other end's monotonic clock, at least */
-    int64_t trip_us;  /* there and back: the shortest */
-    /* what arrives */
-    struct message_part outer, inner; /* inner: out of blocks */
-    struct squeeze_reader reader;
-    bool is_paused;
-    /* what goes out: messages, then frames */
-    struct reply out;
-    char *sending; /* is io's */
+    bool is_dialled, has_failed;
+    enum membership_cause failure;
+    struct link_greeting own, theirs;
+    struct span *span; /* of its making, or of frames that are not acknowledged yet; or NULL */
+    uint64_t traced_position;
+    /* input */
+    struct link_input outer, inner; /* inner: out of compressed blocks */
+    struct squeeze_reader decompressor;
+    bool is_paused, has_heard;
+    /* output */
+    struct buffer out, sending;
+    struct frame *sending_frames[IO_SEND_SLICES_MAX];
+    int sending_count;
+    int64_t out_parcel_bytes, sending_parcel_bytes;
     bool is_sending;
     struct slice rest[IO_SEND_SLICES_MAX]; /* of what is being sent: not compressed yet */
     int rest_count;
-    struct squeeze_writer writer;
-    struct message_head block_head; /* is io's, as the writer's block */
-    bool has_told_taken, gave_pieces;
-    struct bitmap256 brings;     /* partitions whose copy has begun to come this way */
-    uint64_t sent, sending_from; /* frames: the last that was given to io, the first of those under way */
-    uint16_t listener;           /* for whom frames are that go, or come: see MESSAGE_FOLLOWS */
-    uint64_t told_table;         /* members.changes */
-    uint64_t told_mark;          /* cluster.marks */
-    int64_t told_us;
-    struct span *span;     /* of its making, or of frames that are not confirmed yet; or NULL */
-    uint64_t traced_frame; /* the last of these */
+    struct squeeze_writer compressor;
+    struct message_head block_head;
+    /* clock.c */
+    int64_t proved_us; /* no reading is older */
+    bool has_reading;
+    int64_t ahead_us; /* the peer's monotonic clock, at least */
+    int64_t trip_us;  /* the shortest round trip */
+    /* peer.c, while it is open */
+    struct replog *log; /* the peer's own */
+    struct parcel_route *route;
+    uint32_t last_alias, told_aliases;
+    struct link_follow *follows;
+    unsigned follow_count, follow_turn;
+    uint64_t asked, ack_wanted, ack_sent; /* positions */
+    int64_t acked_us, opened_us;
 };
 
-/* ---- link.c ---- */
-struct cluster_link *link_connect(struct cluster *cluster, const char *host, uint16_t port,
-                                  struct cluster_seed *seed);
-void link_accept(struct cluster *cluster, io_socket socket);
-void link_complete(struct cluster *cluster, const struct io_completion *completion);
-void link_close(struct cluster_link *link);
-/* 0: of nobody. One link of a kind is enough: an older one is closed. */
-void link_set_replica(struct cluster_link *link, uint16_t replica);
-void link_step(struct cluster_link *link); /* sends, looks at the time */
-/* A message that the next link_step() sends; between both calls its body is written to link->out. */
-size_t link_begin(struct cluster_link *link, enum message_kind kind);
-void link_end(struct cluster_link *link, size_t begun);
-bool link_compresses(const struct cluster_link *link);
-bool link_has_births(const struct cluster_link *link); /* in its tables */
-/* It is open, and the other end lives. */
-static inline bool link_works(const struct cluster_link *link)
-{
-    return link && link->state == LINK_IS_OPEN;
-}
+/* ---- catching up ---- */
+
+/* The cluster thread's side of a struct cluster_check. */
+struct report_check {
+    struct vector_report *report; /* NULL: there is none */
+    int64_t began_us, progress_us;
+    uint64_t progress;        /* any number that changes while frames bring it nearer */
+    int64_t counted_began_us; /* of the last one that was counted */
+    int64_t confirmed_ms;     /* the clock of the last one that also covered this node's data */
+};
+
+/* A repair from one peer: an exchange for each partition that needs it. */
+struct repair_pass {
+    struct cluster_link *link; /* NULL: there is none */
+    bool is_anti_entropy, has_failed, has_progress;
+    uint64_t round;                 /* it ends when a report of this round has been counted; 0: the next */
+    struct bitmap256 todo, running; /* `todo` is for anti-entropy */
+    struct bitmap256 tried;         /* for the report under check */
+    unsigned exchanges;             /* that have ended well */
+    int64_t began_us;
+};
+
+/* The range in which the zero of a node's wall clock lies (clock.c). */
+struct cluster_clock {
+    int64_t least_us, most_us;
+    int64_t until_us; /* monotonic: then it no longer counts */
+};
+
+struct cluster_thread {
+    struct cluster *shared;
+    struct io *io;
+    struct cluster_host host;
+    int64_t now_us, tick_us, second_us; /* monotonic; the last two: when these are next due */
+    int64_t active_us;                  /* when changes were last made or received */
+    int64_t stop_us;
+    bool is_over, has_warned_of_claims;
+    /* settings */
+    uint16_t databases;
+    enum config_compression compression;
+    struct slice secret; /* malloc'ed */
+    /* membership */
+    struct membership *membership;
+    const struct membership_status *status;
+    struct io_listener *listener;
+    struct cluster_link *links;
+    io_socket accepted; /* during ON_ACCEPTED */
+    char *table_path;   /* NULL: the table is not saved */
+    bool has_unsaved_table;
+    int64_t table_changed_us, saves_after_us;
+    uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
+    /* frames */
+    struct replog *logs[ORIGINS_MAX], *all_logs, *own;
+    size_t log_bytes, unapplied_bytes;
+    int64_t crowded_us; /* since when too much has been unapplied; 0: it is not */
+    int64_t dropped_us;
+    struct frame_sorter sorter;
+    struct log_chunks operations; /* taken from the lanes */
+    uint64_t cutting;             /* the epoch that is being taken; 0: none */
+    int64_t cut_us;
+    struct buffer scratch;
+    /* this node's reports */
+    struct vector_report *draft; /* scratch memory */
+    bool is_collecting, wants_round;
+    uint64_t round;
+    int64_t round_us, round_clock_ms, changed_us;
+    struct buffer round_positions;
+    struct bitmap256 collected;
+    /* others' reports, and repairs */
+    struct report_check checks[ORIGIN_NODES];
+    struct repair_pass repair;
+    uint64_t exchanges;
+    /* clock.c */
+    struct cluster_clock clocks[ORIGIN_NODES];
+    int64_t compared_us; /* 0: there is a new reading */
+    int64_t raised_us;
+    /* status.c */
+    uint64_t entries_acked[ORIGIN_NODES];
+    int64_t behind_since_us[ORIGIN_NODES];
+    uint64_t refused_seen;
+};
 
 /* ---- cluster.c ---- */
-void cluster_say(struct cluster *cluster, enum config_log level, const char *format, ...)
+void cluster_say(struct cluster_thread *t, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Something that an operator has to mend, in a sentence that tells what to do. To be said as often as it is
- * met. */
-void cluster_complain(struct cluster *cluster, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void trouble_step(struct cluster *cluster);
-/* Shards look at all partitions: what they wait for may have happened. */
-void cluster_look_everywhere(struct cluster *cluster);
-/* A new life, which serves at once or joins. */
-void cluster_begin_life(struct cluster *cluster, enum cluster_life life);
-/* Another node's table: false: it is none, or another cluster's. */
-bool cluster_take_table(struct cluster_link *link, const uint8_t *body, size_t len);
-/* `body` is malloc'ed and becomes the cluster's; the frame begins `at` bytes behind its start. False: it is
- * none, or some before it are missing. */
-bool cluster_take_frame(struct cluster *cluster, uint16_t replica, uint8_t *body, size_t at, size_t len);
-bool cluster_take_mark(struct cluster *cluster, uint16_t replica, const uint8_t *body, size_t len);
-void cluster_deliver(struct cluster *cluster, uint16_t partition, struct letter *letter,
-                     enum place_letter kind);
-/* All batches of a frame to their places. */
-void cluster_deliver_frame(struct cluster *cluster, struct cluster_frame *frame);
-/* The first frame of ours behind this number that is still kept, or NULL. Valid until the next one is cut. */
-struct cluster_kept *cluster_kept_after(const struct cluster *cluster, uint64_t number);
+void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions); /* has the shards look at them */
+
+/* ---- effects.c ---- */
+/* Passes an event to the membership, and carries out its effects. These never cause an event at once. */
+void cluster_tell(struct cluster_thread *t, struct membership_event event);
+void cluster_publish_members(struct cluster_thread *t); /* to the partitions, if anything has changed */
+void cluster_load_table(struct cluster_thread *t);      /* ON_LOADED */
+void cluster_save_table(struct cluster_thread *t);      /* if it is due */
+/* Is it the origin of a member, or at the other end of a link? */
+bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
+
+/* ---- link.c ---- */
+void link_dial(struct cluster_thread *t, const struct membership_effect *effect);
+void link_admit(struct cluster_thread *t, const struct membership_effect *effect);
+struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id); /* NULL: it is closed */
+void link_fail(struct cluster_link *link, enum membership_cause cause);      /* link_step_all() closes it */
+void link_close(struct cluster_link *link);
+void link_complete(const struct io_completion *completion);
+void link_step_all(struct cluster_thread *t); /* reports failures, and sends */
+void link_pause(struct cluster_link *link, bool is_paused);
+bool link_compresses(const struct cluster_link *link);
+bool link_awaits_frame(const struct cluster_link *link); /* one has begun to arrive */
+void link_end_span(struct cluster_link *link, const char *failure);
+
+/* ---- peer.c: the messages of an open link ---- */
+void peer_open(struct cluster_link *link, uint64_t origin);
+void peer_close(struct cluster_link *link);
+/* Takes a malloc'ed message with its head. */
+void peer_receive(struct cluster_link *link, uint8_t *message, size_t len);
+/* Adds what is due to `out`, and then perhaps frames to `sending_frames`. */
+void peer_fill(struct cluster_link *link);
+void peer_gossip(struct cluster_link *link);
+void peer_follow(struct cluster_link *link, uint64_t origin, bool follows);
+void peer_send_parcel(struct cluster_link *link, const struct parcel *parcel);
+void peer_send_repaired(struct cluster_link *link);
+
+/* ---- replog.c ---- */
+struct replog *replog_of(struct cluster_thread *t, uint16_t alias);         /* NULL: no memory */
+struct replog *replog_of_origin(struct cluster_thread *t, uint64_t origin); /* ... or no alias is left */
+/* The index of its first frame behind a position; `count` if there is none. */
+size_t replog_find(const struct replog *log, uint64_t position);
+static inline struct frame *replog_at(const struct replog *log, size_t index)
+{
+    return log->frames[(log->first + index) & (log->capacity - 1)];
+}
+/* Takes the reference. False: no memory, and the frame is released. */
+bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *frame);
+void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_t position);
+/* Up to here all members have it complete. */
+uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log);
+void replog_step(struct cluster_thread *t); /* notes what has been applied, and keeps the bounds */
+void replog_free_all(struct cluster_thread *t);
+
+/* ---- publish.c: this node's frames and reports ---- */
+void publish_changes(struct cluster_thread *t, bool is_urgent);
+void publish_report(struct cluster_thread *t); /* begins or ends a round, if that is due */
+/* The partitions that have something to compact or to expire, so that they need every report. */
+struct bitmap256 publish_unsettled(const struct cluster_thread *t);
+uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or heard through a relay */
+
+/* ---- catch_up.c: others' reports ---- */
+void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report);
+void catch_up_step(struct cluster_thread *t);
+void catch_up_tick(struct cluster_thread *t);
+bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
+
+/* ---- repair_pass.c ---- */
+void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy);
+void repair_pass_cancel(struct cluster_thread *t);
+void repair_pass_step(struct cluster_thread *t); /* also sends the shards' parcels */
+void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel);
 
 /* ---- clock.c ---- */
-void clock_begin(struct cluster *cluster);
-void clock_step(struct cluster *cluster);
+void clock_begin(struct cluster_thread *t);
+void clock_step(struct cluster_thread *t);
+int64_t clock_promise_ms(const struct cluster_thread *t); /* no command sees an earlier time from now on */
 void clock_tell(struct cluster_link *link);
-bool clock_take(struct cluster_link *link, const uint8_t *body, size_t len); /* false: it is no reading */
+bool clock_take(struct cluster_link *link, struct slice body); /* false: it is no reading */
 
-/* ---- order.c: frames after their causes ---- */
-/* Of a frame that is being made: which frames of others are here, and perhaps not everywhere. */
-void order_tell(const struct cluster *cluster, struct reply *out);
-/* False: it is no such list. */
-bool order_read(struct cluster_frame *frame, const uint8_t **at, size_t *len);
-/* It has arrived, and is the last one of its replica. True: shards get it later, as a whole. */
-bool order_take(struct cluster *cluster, struct cluster_frame *frame);
-void order_step(struct cluster *cluster);
-/* What arrives from now on is held back until all that came before is in, which is asked for here. */
-bool order_begin(struct cluster *cluster);
-/* This node joins anew: what has been held back goes to the places, as everything does now. */
-void order_end(struct cluster *cluster);
-
-/* ---- seek.c ---- */
-bool seek_read_seeds(struct cluster *cluster, const struct config_text *text); /* false: they are wrong */
-bool seek_is_left_alone(const struct cluster *c); /* it was chosen to begin a cluster, and nobody has come */
-/* ... as they have begun the one of which this node tells: then this life is lost. */
-bool seek_yields(const struct cluster_link *link, const struct members *theirs);
-void seek_step(struct cluster *cluster);
-/* One try for each CLUSTER MEET: the table that goes over the link tells the other node its cluster. */
-void seek_meet(struct cluster *cluster);
-void seek_meeting_fails(struct cluster *cluster, int error);
-/* Through a seed: `error` 0: it has answered. */
-void seek_try_ends(struct cluster *cluster, struct cluster_seed *seed, int error);
-void seek_hear(struct cluster *cluster, unsigned node, const struct table_head *head);
-int64_t
-seek_newest_ms(const struct cluster *cluster); /* own data; 0: there is none; negative: not loaded yet */
-
-/* ---- copy.c ---- */
-void copy_begin(struct cluster *cluster);
-/* The copy may not fit any more to what others have: it begins once more. */
-void copy_begin_anew(struct cluster *cluster);
-void copy_step(struct cluster *cluster);
-void copy_take_want(struct cluster_link *link, const uint8_t *body, size_t len);
-void copy_take_check(struct cluster_link *link, const uint8_t *body, size_t len);
-void copy_take_end(struct cluster_link *link, const uint8_t *body, size_t len);
-void copy_take_piece(struct cluster_link *link, const uint8_t *body, size_t len);
-/* A link with this replica has ended: what was asked for may be lost. */
-void copy_loses(struct cluster *cluster, uint16_t replica);
-void copy_free(struct cluster *cluster);
-
-/* ---- close.c ---- */
-void close_step(struct cluster *cluster);
-/* How much has this member of another one, who is out of reach? The answer sets peers[replica]. */
-void close_ask(struct cluster *cluster, uint16_t member, uint16_t replica);
-/* A member that is out of reach keeps so many lives of a node from being closed that their numbers run out,
- * or has long kept this node's changes from returning; *since_us: the last one waits since then. 0: none
- * does. */
-uint16_t close_who_holds(const struct cluster *cluster, int64_t *since_us);
-void close_forget(struct cluster *cluster, uint16_t replica); /* its number is another life's now */
-void close_take_has(struct cluster_link *link, const uint8_t *body, size_t len);
-void close_free(struct cluster *cluster);
+/* ---- status.c, trouble.c: what other threads see ---- */
+void status_publish_table(struct cluster_thread *t);
+void status_publish_lag(struct cluster_thread *t);
+void status_publish_rest(struct cluster_thread *t);
+/* A problem that an operator should fix, and what to do. Repeat it as long as it lasts. */
+void cluster_complain(struct cluster_thread *t, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+void trouble_step(struct cluster_thread *t);
 
 #endif

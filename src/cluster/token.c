@@ -2,6 +2,7 @@
 #include "cluster/token.h"
 
 #include "base/crc.h"
+#include "crdt/lattice/codec.h"
 
 static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
@@ -41,27 +42,20 @@ static uint32_t sum(uint64_t cluster, const uint8_t *bytes, size_t len)
     return crc32c(crc32c(0, &cluster, sizeof cluster), bytes, len);
 }
 
-#define BYTES_MAX (sizeof(uint32_t) + MEMBER_REPLICAS * TOKEN_ENTRY_MAX)
+#define BYTES_MAX (sizeof(uint32_t) + TOKEN_ENTRIES_MAX * TOKEN_ENTRY_MAX)
 
 size_t token_write(const struct token *token, uint64_t cluster, char text[TOKEN_TEXT_MAX])
 {
     uint8_t bytes[BYTES_MAX], *at = bytes + sizeof(uint32_t);
     for (uint32_t i = 0; i < token->count; i++) {
-        at = varint_put(at, token->entries[i].replica);
-        at = varint_put(at, token->entries[i].round);
-        at = varint_put(at, token->entries[i].epoch);
+        memcpy(at, &token->entries[i].origin, sizeof(uint64_t));
+        at = varint_put(at + sizeof(uint64_t), token->entries[i].version);
+        at = varint_put(at, token->entries[i].position);
     }
     size_t len = (size_t)(at - bytes);
     uint32_t checksum = sum(cluster, bytes + sizeof checksum, len - sizeof checksum);
     memcpy(bytes, &checksum, sizeof checksum);
     return write_text(bytes, len, text);
-}
-
-static bool read_number(const uint8_t **at, const uint8_t *end, uint64_t most, uint64_t *number)
-{
-    int used = varint_get(*at, (size_t)(end - *at), number);
-    *at += used > 0 ? used : 0;
-    return used > 0 && *number <= most;
 }
 
 bool token_read(struct token *token, uint64_t cluster, struct slice text)
@@ -70,18 +64,17 @@ bool token_read(struct token *token, uint64_t cluster, struct slice text)
     uint32_t checksum;
     size_t len = read_text(text, bytes, sizeof bytes);
     const uint8_t *at = bytes + sizeof checksum, *end = bytes + len;
-    uint64_t replica, round, before = 0;
     token->count = 0;
     if (len < sizeof checksum) return false;
     memcpy(&checksum, bytes, sizeof checksum);
     if (checksum != sum(cluster, at, len - sizeof checksum)) return false;
-    while (at < end) {
+    struct reader reader = {.at = at, .end = end};
+    while (reader_has_more(&reader) && token->count < TOKEN_ENTRIES_MAX) {
         struct token_entry *entry = &token->entries[token->count++];
-        if (!read_number(&at, end, MEMBER_REPLICAS - 1, &replica) || replica <= before ||
-            !read_number(&at, end, UINT32_MAX, &round) || !read_number(&at, end, UINT64_MAX, &entry->epoch))
-            return false;
-        entry->replica = (uint16_t)(before = replica);
-        entry->round = (uint32_t)round;
+        entry->origin = read_word(&reader);
+        entry->version = read_varint(&reader);
+        entry->position = read_varint(&reader);
+        reader_require(&reader, entry->origin % ORIGIN_NODES && entry->position);
     }
-    return true;
+    return !reader.failed && reader.at == end;
 }

@@ -1,10 +1,10 @@
-/* token: what a client may have seen of the cluster on one node, as a word that it takes to another one
- * (SESSION TOKEN, SESSION WAIT).
+/* A session token: what a client may have seen on one node, as a word that it takes to another (SESSION TOKEN,
+ * SESSION WAIT).
  *
- *     token = base64url of: checksum | { replica | round | epoch }*
+ *     token = base64url of: checksum | { origin u64 | version | position }*
  *
- * An epoch names all that this replica had changed up to it. The checksum is one over the cluster's id, too:
- * what is no token, or another cluster's, is found out. Whoever makes one up may wait for ever, no more.
+ * The checksum also covers the cluster's ID, so what is no token, or another cluster's, is found out. A
+ * made-up token can only make its client wait.
  *
  * Pure. Tests: test/unit/cluster_token_test.c. */
 #ifndef WEFT_CLUSTER_TOKEN_H
@@ -12,21 +12,22 @@
 
 #include "base/slice.h"
 #include "base/varint.h"
-#include "cluster/member.h"
+
+#define TOKEN_ENTRIES_MAX 256
 
 struct token_entry {
-    uint64_t epoch;
-    uint32_t round; /* of the replica's number (struct member) */
-    uint16_t replica;
+    uint64_t origin, position;
+    uint64_t
+        version; /* of its node's entry in the member table; a later one tells whether the origin has ended */
 };
 
 struct token {
     uint32_t count;
-    struct token_entry entries[MEMBER_REPLICAS]; /* the least replica first */
+    struct token_entry entries[TOKEN_ENTRIES_MAX];
 };
 
-#define TOKEN_ENTRY_MAX (3 + 5 + VARINT_MAX)
-#define TOKEN_TEXT_MAX  ((4 + MEMBER_REPLICAS * TOKEN_ENTRY_MAX) * 4 / 3 + 2)
+#define TOKEN_ENTRY_MAX (8 + 2 * VARINT_MAX)
+#define TOKEN_TEXT_MAX  ((4 + TOKEN_ENTRIES_MAX * TOKEN_ENTRY_MAX) * 4 / 3 + 2)
 
 /* Returns the text's length. */
 size_t token_write(const struct token *token, uint64_t cluster, char text[TOKEN_TEXT_MAX]);

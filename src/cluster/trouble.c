@@ -19,8 +19,9 @@ static void show(struct cluster_trouble *trouble, const char *sentence)
     atomic_fetch_add(&trouble->version, 1);
 }
 
-void cluster_complain(struct cluster *c, const char *format, ...)
+void cluster_complain(struct cluster_thread *t, const char *format, ...)
 {
+    struct cluster *c = t->shared;
     char sentence[TROUBLE_TEXT];
     va_list args;
     va_start(args, format);
@@ -31,24 +32,25 @@ void cluster_complain(struct cluster *c, const char *format, ...)
         if (!strcmp(c->troubles[i].sentence, sentence) || c->troubles[i].heard_us < trouble->heard_us)
             trouble = &c->troubles[i]; /* or the one that is over for the longest time */
     bool is_known = strcmp(trouble->sentence, sentence) == 0;
-    trouble->heard_us = c->now_us;
+    trouble->heard_us = t->now_us;
     if (!is_known || !trouble->is_shown) show(trouble, sentence);
-    if (is_known && c->now_us < trouble->said_us + AGAIN_US) return;
+    if (is_known && t->now_us < trouble->said_us + AGAIN_US) return;
     memcpy(trouble->sentence, sentence, sizeof sentence);
-    trouble->said_us = c->now_us;
-    cluster_say(c, CONFIG_LOG_WARNING, "%s", sentence);
+    trouble->said_us = t->now_us;
+    cluster_say(t, CONFIG_LOG_WARNING, "%s", sentence);
 }
 
-void trouble_step(struct cluster *c)
+void trouble_step(struct cluster_thread *t)
 {
+    struct cluster *c = t->shared;
     uint64_t refused = atomic_load_explicit(&c->refused_changes, memory_order_relaxed);
-    if (refused != c->refused_seen)
-        cluster_complain(c,
+    if (refused != t->refused_seen)
+        cluster_complain(t,
                          "Changes of other nodes are refused, so this one may lack something. Do all run the "
                          "same version?");
-    c->refused_seen = refused;
+    t->refused_seen = refused;
     for (int i = 0; i < CLUSTER_TROUBLES; i++)
-        if (c->troubles[i].is_shown && c->now_us > c->troubles[i].heard_us + LASTS_US)
+        if (c->troubles[i].is_shown && t->now_us > c->troubles[i].heard_us + LASTS_US)
             show(&c->troubles[i], NULL);
 }
 

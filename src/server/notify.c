@@ -45,7 +45,7 @@ static enum phase phase_of(const struct node *node, bool has_loaded)
     if (atomic_load(&node->last_image)) return SAVES;
     if (!has_loaded) return LOADS;
     if (!node->cluster || atomic_load(&node->cluster->serves)) return SERVES;
-    return atomic_load(&node->cluster->replica) ? COPIES : SEEKS;
+    return atomic_load(&node->cluster->state) == MEMBERSHIP_JOINING ? COPIES : SEEKS;
 }
 
 static uint64_t describe_load(const struct node *node, int64_t now_us, char *status, size_t size)
@@ -71,8 +71,7 @@ static uint64_t describe(const struct node *node, enum phase phase, int64_t now_
     unsigned copied = 0;
     if (phase == LOADS) return describe_load(node, now_us, status, size);
     if (phase == COPIES) {
-        for (int i = 0; i < PARTITION_COUNT; i++)
-            copied += place_mode(&node->cluster->places[i]) == PLACE_SERVES;
+        copied = PARTITION_COUNT - atomic_load(&node->cluster->partitions_lacking);
         snprintf(status, size, "Copying from the cluster: %u of %d partitions", copied, PARTITION_COUNT);
     } else {
         snprintf(status, size, "%s", texts[phase]);

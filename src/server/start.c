@@ -23,7 +23,7 @@
 
 /* ---- configuration ---- */
 
-struct reader {
+struct config_reader {
     struct io *io;
     struct config *config;
     struct config_text *notes;
@@ -32,14 +32,14 @@ struct reader {
 static char *load_file(void *context, const char *path, size_t *len, const char **reason)
 {
     int error = 0;
-    char *text = io_file_load(((struct reader *)context)->io, path, CONFIG_FILE_MAX, len, &error);
+    char *text = io_file_load(((struct config_reader *)context)->io, path, CONFIG_FILE_MAX, len, &error);
     if (!text) *reason = strerror(-error);
     return text;
 }
 
 static bool glob_files(void *context, const char *pattern, char ***names, size_t *count)
 {
-    return io_file_glob(((struct reader *)context)->io, pattern, names, count) == 0;
+    return io_file_glob(((struct config_reader *)context)->io, pattern, names, count) == 0;
 }
 
 static bool knows_locale(void *context, const char *name)
@@ -49,7 +49,7 @@ static bool knows_locale(void *context, const char *name)
 
 static const char *judge_rename(void *context, struct slice from, struct slice to)
 {
-    const struct config *config = ((struct reader *)context)->config;
+    const struct config *config = ((struct config_reader *)context)->config;
     const struct command *container;
     if (!command_resolve_renamed(config, &from, 1, &container)) return "No such command in rename-command";
     if (to.len && command_resolve_renamed(config, &to, 1, &container))
@@ -61,7 +61,7 @@ static const char *judge_rename(void *context, struct slice from, struct slice t
 static const char *judge_user(void *context, const struct slice *words, size_t count,
                               struct config_text *users)
 {
-    const struct config *config = ((struct reader *)context)->config;
+    const struct config *config = ((struct config_reader *)context)->config;
     bool all_channels = config->acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS;
     const char *why = NULL;
     size_t taken;
@@ -94,18 +94,18 @@ static void add_note(struct config_text *notes, enum config_log level, const cha
 
 static void note(void *context, const char *sentence)
 {
-    add_note(((struct reader *)context)->notes, CONFIG_LOG_NOTICE, sentence);
+    add_note(((struct config_reader *)context)->notes, CONFIG_LOG_NOTICE, sentence);
 }
 
 static void warn(void *context, const char *sentence)
 {
-    add_note(((struct reader *)context)->notes, CONFIG_LOG_WARNING, sentence);
+    add_note(((struct config_reader *)context)->notes, CONFIG_LOG_WARNING, sentence);
 }
 
 bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
                        struct config_text *notes, char fatal[CONFIG_FATAL_MAX])
 {
-    struct reader reader = {.io = io, .config = config, .notes = notes};
+    struct config_reader reader = {.io = io, .config = config, .notes = notes};
     struct config_loader loader = {&reader,      load_file,  glob_files, knows_locale,
                                    judge_rename, judge_user, note,       warn};
     struct slice stdin_text = {"", 0};
@@ -262,7 +262,7 @@ static bool go_on(struct node *node, const struct config *config, char *error, s
     char reason[LOG_REASON_MAX];
     enum archive_start start = archive_start(node->archive);
     if (start == ARCHIVE_START_REFUSED) return false;
-    if (start == ARCHIVE_START_JOINS) atomic_store(&node->cluster->only_joins, true);
+    if (start == ARCHIVE_START_JOINS) atomic_store(&node->cluster->waits_for_data, true);
     if (start == ARCHIVE_START_RESTORED && !persist_find_restored(node, config, reason)) {
         snprintf(error, error_len, "%s", reason);
         return false;

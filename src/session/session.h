@@ -83,8 +83,9 @@ struct session_unit {
     struct session_untold {          /* the same for other nodes */
         struct session_untold *next; /* of its shard */
         struct log_chunk *first, *last;
-        int64_t since_ms; /* its stamps are not older */
-        uint16_t replica;
+        struct bitmap256 changed;
+        int64_t since_ms; /* its clock is not older */
+        bool is_suspended, is_open, is_lost;
     } untold;
     struct feed_unit *unfed; /* ... and for followers; malloc'ed, or NULL */
 };
@@ -169,7 +170,6 @@ struct session {
     uint32_t awaited_snapshot;         /* its output waits for this one (persist/shard/persist.h); 0: none */
     bool needs_snapshot;               /* ... and is never sent if that fails */
     uint64_t told;                     /* the epoch of its last change, for other nodes (peers.h) */
-    uint16_t told_as;                  /* ... and the replica that this node was then */
     bool out_has_report, sends_report; /* a long `out`, `sending` has a reply that the telemetry actor made */
     /* transaction */
     struct session_multi multi;

@@ -236,7 +236,6 @@ struct node {
         _Atomic(struct tls_context *) tls;
     } console;
     _Atomic(struct followers *) followers; /* NULL: there have been none */
-    struct store_peers peers;
     _Atomic uint32_t role;         /* does it follow a master? replica.h; all three are shard 0's to write */
     _Atomic uint8_t master_state;  /* of the link there */
     _Atomic int64_t master_offset; /* in its stream: so far it is played */

@@ -141,6 +141,21 @@ void take_keep(struct shard *shard, struct partition *partition)
     bitmap_add(&shard->cuts, partition->id);
 }
 
+void take_pin(struct shard *shard, struct partition *partition, bool was_pinned)
+{
+    take_settle(shard, partition);
+    take_account(shard, partition);
+    atomic_fetch_or_explicit(&partition->holder, shard->index + 1u, memory_order_relaxed); /* T3 */
+    shard->holders += !was_pinned;
+}
+
+void take_unpin(struct shard *shard, struct partition *partition)
+{
+    struct bitmap256 held = {0};
+    bitmap_add(&held, partition->id);
+    take_end_all(shard, &held);
+}
+
 static void begin_anew(struct shard *shard, struct session *session)
 {
     if (MUTANT(forgets_what_it_holds)) session->held = (struct bitmap256){0};

@@ -91,6 +91,10 @@ static inline uint64_t take_word(const struct node *node, const struct partition
     return all ? all : atomic_load(&partition->holder);
 }
 
+/* Instead of take_leave(): ends the operation, and keeps the lock for later iterations of this shard. */
+void take_pin(struct shard *shard, struct partition *partition, bool was_pinned);
+void take_unpin(struct shard *shard, struct partition *partition);
+
 /* Gives it back later: when what was cut there has gone (memory_free). */
 void take_keep(struct shard *shard, struct partition *partition);
 

@@ -316,19 +316,19 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
 {
     uint64_t worst = 0;
     int64_t skew_ms = 0;
-    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
-        const struct cluster_report *report = &cluster->reports[r];
-        if (!cluster_report_lives(cluster, r)) continue;
-        int64_t its_skew_ms = llabs(atomic_load(&cluster->skews_ms[member_node(r)]));
+    for (uint16_t r = 1; r < ORIGIN_NODES; r++) {
+        const struct cluster_member *report = &cluster->nodes[r];
+        if (!cluster_has_member(cluster, r)) continue;
+        int64_t its_skew_ms = llabs(atomic_load(&report->skew_ms));
         if (its_skew_ms > skew_ms) {
             skew_ms = its_skew_ms;
-            c->skewed_node = member_node(r);
+            c->skewed_node = r;
         }
         uint64_t lateness =
             (uint64_t)!atomic_load(&report->is_linked) << 62 | atomic_load(&report->behind_us);
-        if (r == atomic_load(&cluster->replica) || lateness <= worst) continue;
+        if (r == cluster->node || lateness <= worst) continue;
         worst = lateness;
-        c->late_node = member_node(r);
+        c->late_node = r;
     }
 }
 

@@ -35,7 +35,7 @@ static uint32_t index_end(const struct snapshot *s, enum metric_each each)
     case METRIC_EACH_TIMED: return command_count();
     case METRIC_EACH_PERCENTILE: return command_count() * METRIC_PERCENTILES_MAX;
     case METRIC_EACH_ERROR: return s->report->errors.kinds;
-    case METRIC_EACH_PEER: return MEMBER_REPLICAS;
+    case METRIC_EACH_PEER: return ORIGIN_NODES;
     case METRIC_EACH_FOLLOWER: return s->followers.count;
     default: return 1;
     }
@@ -104,7 +104,7 @@ static void write_labels(const struct snapshot *s, enum metric_each each, struct
         label(series, "quantile", NULL, "%.12g", s->config->latency_percentiles[i % METRIC_PERCENTILES_MAX]);
         break;
     case METRIC_EACH_ERROR: label(series, "err", "error", "%s", s->report->errors.items[i].code); break;
-    case METRIC_EACH_PEER: label(series, "peer", NULL, "%u", member_node((uint16_t)i)); break;
+    case METRIC_EACH_PEER: label(series, "peer", NULL, "%u", i); break;
     case METRIC_EACH_FOLLOWER:
         label(series, "slave_ip", NULL, "%s", s->followers.of[i].host);
         label(series, "slave_port", NULL, "%u", s->followers.of[i].port);

@@ -29,11 +29,10 @@ double snapshot_percentile_us(const struct snapshot *s, uint32_t index)
     return (double)histogram_percentile(latency, percent) / 1000;
 }
 
-bool snapshot_has_peer(const struct snapshot *s, uint16_t replica)
+bool snapshot_has_peer(const struct snapshot *s, uint16_t node)
 {
     const struct cluster *cluster = s->node->cluster;
-    return cluster && replica && replica != atomic_load(&cluster->replica) &&
-           cluster_report_lives(cluster, replica);
+    return cluster && node != cluster->node && cluster_has_member(cluster, node);
 }
 
 static void take_own_load(struct snapshot *s)
@@ -99,22 +98,22 @@ static void raise_to(uint64_t *most, uint64_t value)
 static void take_peers(struct snapshot *s, const struct cluster *cluster)
 {
     struct snapshot_peers *peers = &s->peers;
-    peers->skew_ms = (uint64_t)llabs(atomic_load(&cluster->skews_ms[cluster->node]));
-    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
-        if (!snapshot_has_peer(s, r)) continue;
+    peers->skew_ms = (uint64_t)llabs(atomic_load(&cluster->nodes[cluster->node].skew_ms));
+    for (uint16_t node = 1; node < ORIGIN_NODES; node++) {
+        if (!snapshot_has_peer(s, node)) continue;
         peers->count++;
-        peers->unlinked += !atomic_load(&cluster->reports[r].is_linked);
-        raise_to(&peers->lag_ms, atomic_load(&cluster->reports[r].behind_us) / 1000);
-        raise_to(&peers->skew_ms, (uint64_t)llabs(atomic_load(&cluster->skews_ms[member_node(r)])));
+        peers->unlinked += !atomic_load(&cluster->nodes[node].is_linked);
+        raise_to(&peers->lag_ms, atomic_load(&cluster->nodes[node].behind_us) / 1000);
+        raise_to(&peers->skew_ms, (uint64_t)llabs(atomic_load(&cluster->nodes[node].skew_ms)));
     }
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        peers->unsettled_keys += merge_unsettled_keys(&cluster->places[p].merge);
-        for (enum merge_conflict kind = 0; kind < CONFLICT_KINDS; kind++)
-            peers->conflicts[kind] += merge_conflicts(&cluster->places[p].merge, kind);
+        peers->unsettled_keys += crdt_side_records(cluster->partitions[p].crdt);
+        for (enum crdt_conflict kind = 0; kind < CRDT_CONFLICT_KINDS; kind++)
+            peers->conflicts[kind] += crdt_conflicts(cluster->partitions[p].crdt, kind);
     }
-    for (int kind = 0; kind < CONFLICT_KINDS; kind++) peers->all_conflicts += peers->conflicts[kind];
-    int64_t horizon_ms = stamp_ms(atomic_load(&cluster->horizon) << STAMP_REPLICA_BITS);
-    if (horizon_ms == STAMP_EPOCH_MS) horizon_ms = s->node->started_us / 1000; /* it has never moved */
+    for (int kind = 0; kind < CRDT_CONFLICT_KINDS; kind++) peers->all_conflicts += peers->conflicts[kind];
+    int64_t horizon_ms = atomic_load(&cluster->horizon_ms);
+    if (!horizon_ms) horizon_ms = s->node->started_us / 1000; /* it has never moved */
     if (atomic_load(&cluster->serves) && s->now_us / 1000 > horizon_ms)
         peers->horizon_age_ms = s->now_us / 1000 - horizon_ms;
 }

@@ -46,7 +46,7 @@ struct snapshot {
     struct snapshot_peers { /* if there is node->cluster */
         uint64_t count, unlinked;
         uint64_t lag_ms, skew_ms; /* the worst */
-        uint64_t unsettled_keys, conflicts[CONFLICT_KINDS], all_conflicts;
+        uint64_t unsettled_keys, conflicts[CRDT_CONFLICT_KINDS], all_conflicts;
         int64_t horizon_age_ms;
     } peers;
     struct archive_report archive; /* if there is node->archive */
@@ -66,7 +66,7 @@ void snapshot_choose_timed(struct snapshot *s);
 
 uint64_t snapshot_expiring_keys(const struct snapshot *s); /* of all databases */
 /* Is this another member of the cluster? */
-bool snapshot_has_peer(const struct snapshot *s, uint16_t replica);
+bool snapshot_has_peer(const struct snapshot *s, uint16_t node);
 /* `then_us` is monotonic, or 0 for never: the result is 0 then; in seconds -1. */
 int64_t snapshot_since_us(const struct snapshot *s, int64_t then_us);
 int64_t snapshot_since_s(const struct snapshot *s, int64_t then_us);

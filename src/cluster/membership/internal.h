@@ -92,7 +92,7 @@ struct membership {
     uint64_t generation, saved; /* grows with each change of the table or the state */
     uint64_t link_serial;
     unsigned lost_claims; /* how often in a row another origin has overwritten its entry */
-    bool has_repaired, is_over_backlog;
+    bool has_repaired, has_left, is_over_backlog;
     struct repair repair;
     unsigned repair_turn, anti_entropy_turn; /* the index of the link that was chosen last */
     unsigned link_end, route_count, effect_count;

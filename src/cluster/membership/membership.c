@@ -123,7 +123,7 @@ static void claim_entry(struct membership *m)
 
 static void forget(struct membership *m, unsigned node)
 {
-    if (node >= ORIGIN_NODES || node == own_node(m)) return;
+    if (node >= ORIGIN_NODES || (node == own_node(m) && !m->has_left)) return;
     struct member_entry *entry = &m->status.table.entries[node];
     if (!entry->version || entry->flags & MEMBER_IS_FORGOTTEN) return;
     entry->flags |= MEMBER_IS_FORGOTTEN;
@@ -252,6 +252,10 @@ static void handle(struct membership *m, const struct membership_event *event)
         break;
     case ON_LOADED: load(m, event); break;
     case ON_FORGET: forget(m, event->node); break;
+    case ON_LEAVE:
+        m->has_left = true;
+        forget(m, own_node(m));
+        break;
     case ON_RENUMBERED: renumber(m, event->origin); break;
     case ON_ACCEPTED: links_accept(m); break;
     case ON_CONFIRMED:
@@ -259,6 +263,7 @@ static void handle(struct membership *m, const struct membership_event *event)
         m->confirmed_ms[event->node] = m->now_ms;
         break;
     case ON_SIDE_BYTES: /* It waits for all again at half the size, so that the masks do not flap. */
+        if (event->backlog_bytes) m->options.backlog_bytes = event->backlog_bytes;
         m->is_over_backlog = event->bytes > m->options.backlog_bytes / (m->is_over_backlog ? 2 : 1);
         break;
     default: handle_link(m, event);
@@ -301,7 +306,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
         links_expire(m);
         advance_start(m);
         routes_advance(m);
-        claim_entry(m);
+        if (!m->has_left) claim_entry(m);
         links_dial(m);
         links_gossip(m);
         update_status(m);

@@ -114,6 +114,7 @@ enum membership_event_kind {
     ON_LOADED,     /* table: as saved, or empty; waits_for_data. Again if the archive is restored later */
     ON_MEET,       /* address */
     ON_FORGET,     /* node */
+    ON_LEAVE,      /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */
     ON_HELLO,      /* link, hello; address, if known: the host that the peer sees this node at */
@@ -129,13 +130,13 @@ enum membership_event_kind {
     ON_REPAIR_DONE,     /* link */
     ON_REPAIR_FAILED,   /* link */
     ON_CONFIRMED,       /* node: its report counts, and covers what this node had a moment ago */
-    ON_SIDE_BYTES,      /* bytes: the size of all side tables */
+    ON_SIDE_BYTES,      /* bytes: the size of all side tables; backlog_bytes, if it has changed */
 };
 
 struct membership_event {
     enum membership_event_kind kind;
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
-    uint64_t link, origin, position, bytes;
+    uint64_t link, origin, position, bytes, backlog_bytes;
     int64_t lag_ms;
     unsigned node;
     bool waits_for_data;
@@ -154,7 +155,7 @@ enum membership_effect_kind {
     DO_GOSSIP,        /* link: send the encoded table and the state; it is the heartbeat, too */
     DO_FOLLOW,        /* link, origin: ask for its changes, from this node's vector on */
     DO_UNFOLLOW,      /* link, origin */
-    DO_REPAIR,        /* link: join all partitions with the peer's */
+    DO_REPAIR,        /* link, is_anti_entropy: get what the peer has; or only compare with it */
     DO_CANCEL_REPAIR, /* link; send no more events of this repair */
     DO_SERVE,
     DO_SET_MEMBERS, /* pass `members` and `silent` of the status to crdt_set_members() */
@@ -167,6 +168,7 @@ struct membership_effect {
     enum membership_effect_kind kind;
     enum membership_cause cause;
     unsigned node;
+    bool is_anti_entropy;
     uint64_t link, origin;
     struct membership_hello hello;
     const struct member_address *address;

@@ -166,7 +166,8 @@ static bool begin_repair(struct membership *m, unsigned *turn, bool (*suits)(con
         if (m->now_ms < link->repair_after_ms || !suits(link)) continue;
         *turn = index;
         m->repair = (struct repair){link, m->now_ms, is_serving(link), turn == &m->anti_entropy_turn};
-        emit(m, DO_REPAIR, link);
+        emit(m, DO_REPAIR, link)->is_anti_entropy =
+            m->repair.is_anti_entropy && m->has_repaired && !link->wants_repair;
         return true;
     }
     return false;

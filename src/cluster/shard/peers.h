@@ -1,13 +1,11 @@
-/* peers: what shards do for a cluster (cluster/cluster.h): stamp and tell what their clients change, put in
- * what other nodes have changed, make copies of partitions for newcomers, forget what is settled.
+/* The shards' part of replication (cluster/cluster.h).
  *
- * What waits for a partition stands in its place; each shard looks after those that it keeps house for, and
- * takes a partition as any command does. So whatever arrives wakes clients that wait for keys, fires events
- * and reaches the log.
+ * A client's write becomes a change in the shard's lane (peers.c). All other work on a partition is done in
+ * *visits* by the shard that maintains it (peers_visit.c): it locks the partition as a command would, applies
+ * other nodes' changes, runs repairs, checks reports and compacts. So whatever arrives wakes blocked clients,
+ * fires events, and reaches the WAL and Redis replicas.
  *
- * A unit that stands still (a script that pauses, an EXEC that asks all shards) is told in parts.
- *
- * Threading: functions with a shard: its thread. Tests: test/blackbox/cluster_test.py, the simulator. */
+ * Functions with a shard run on its thread. Tests: test/blackbox/cluster_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_SHARD_PEERS_H
 #define WEFT_CLUSTER_SHARD_PEERS_H
 
@@ -22,17 +20,24 @@ extern const struct service peers_service;
 
 /* The service's state on one shard. */
 struct peers_shard {
-    struct session_untold *suspended; /* units of which other nodes have yet to hear */
-    int64_t untold_since_ms;          /* stamps of the one that runs are not older */
-    int64_t settles_at_us, copies_at_us;
-    uint16_t settle_cursor, merge_cursor; /* partitions at which it goes on; 0: it has come to the end */
-    bool tells;                           /* what it changes goes to other nodes; else the node is joining */
-    bool is_apart;                        /* its node goes on alone */
-    bool merges_soon;                     /* something waits for partitions of its share */
-    bool unsettled;                       /* ... or has to be forgotten there */
-    bool has_copied; /* for a newcomer, in this turn: it goes on in the next one, at once */
-    bool awaits_peers, awaits_peers_anew; /* clients wait for other nodes: WAIT */
-    bool awaits_news;                     /* ... for what these have changed: SESSION WAIT */
+    struct shard *shard;
+    struct cluster *cluster;
+    struct log_lane *lane;
+    bool serves; /* as of this iteration */
+    /* the operation that runs */
+    struct bitmap256 changed;
+    bool is_dirty;
+    int64_t since_ms;                 /* its clock is not older */
+    struct session_untold *suspended; /* operations that go on later */
+    /* visits */
+    bool is_visiting;
+    unsigned cursor;         /* the partition at which they go on */
+    int64_t due_us, poll_us; /* monotonic */
+    struct bitmap256 pinned; /* partitions that it keeps locked for a repair */
+    struct buffer scratch;
+    uint64_t joined_keys, joined_hash; /* that a join has changed visibly; the last one's */
+    /* clients in WAIT and SESSION WAIT */
+    bool awaits_acks, awaits_positions, has_new_waiter;
 };
 
 static inline struct peers_shard *peers_state(const struct shard *shard)
@@ -40,75 +45,48 @@ static inline struct peers_shard *peers_state(const struct shard *shard)
     return service_state(shard, &peers_service);
 }
 
+/* ---- peers_node.c ---- */
 /* Start-up, before there are shards. False: `error`. Nothing happens without cluster-node-id. */
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len);
+void peers_configure(struct cluster *cluster, const struct config *config); /* what CONFIG SET can change */
 /* The name of a directive that has changed, and cannot while the node is in a cluster; else NULL. */
 const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next);
 void peers_stop(struct node *node);  /* the shards have ended: the others get what they have changed */
-void peers_close(struct node *node); /* no actor runs any more */
-struct archive_standing peers_standing(void *node); /* for persist_open() */
+void peers_close(struct node *node); /* no thread runs any more */
+struct archive_standing peers_standing(void *context); /* for persist_open(), with the node */
 
-/* Above so much of maxmemory, dead keys that are kept for a silent peer are evicted, by any policy. */
-#define PEERS_CROWDED(limit) ((limit) - (limit) / 4)
+/* ---- peers.c ---- */
+void peers_emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more);
+/* The partition has gained state that no frame carries: this node's later frames say so. It is held. */
+void peers_add_barrier(struct peers_shard *own, unsigned partition);
 
-/* Commands that may change these keys come next. */
-void peers_prefetch(const struct shard *shard, const struct request *batch, uint32_t count);
+/* ---- peers_visit.c ---- */
+void peers_visit_some(struct shard *shard);
 
-/* ---- peers_events.c ---- */
-/* Another node's message has arrived, or its change is in. */
-void peers_show(struct shard *shard, struct partition *partition, uint8_t db, const struct record *record);
-
-/* ---- peers_return.c ---- */
-/* Of struct store_peers; `context` is the node. */
-void peers_tell_heard(void *context, const struct partition *partition, struct record *record,
-                      struct reply *room);
-void peers_hear(void *context, const struct partition *partition, const struct record *record);
-/* A change of the log is being played: this node may have made it in an earlier life. */
-void peers_recall(struct shard *shard, struct cluster_place *place);
-/* All is loaded: the node may look for its cluster. By shard 0. */
-void peers_loaded(struct shard *shard);
-/* A RECORD_HEARD for the log, and what that gets on its way. */
-void peers_log_own(const struct shard *shard, struct cluster_place *place);
-void peers_add_heard(const struct merge *merge, struct record *record);
-/* Another node's change is in, and the log has got only its effects, or none. */
-void peers_log_cause(struct shard *shard, struct cluster_place *place, uint8_t db,
-                     const struct record *change);
-/* The node has begun a cluster: what its log recalls gets into the index. */
-void peers_remember_past(const struct cluster *cluster, struct cluster_place *place);
-/* A copy begins, which may lack what this node has changed. False: no memory, and that is lost. */
-bool peers_keep_own(const struct cluster *cluster, struct cluster_place *place);
-/* Makes what the place has kept of changes that the cluster lacks. True: it tries again soon. */
-bool peers_return(struct shard *shard, struct cluster_place *place);
-
-/* One of these commands, made by the node itself; `record` has its key and arguments. */
-bool peers_make(struct shard *shard, const struct record *record);
-
-/* ---- peers_verify.c ---- */
-void peers_verify(struct shard *shard);                /* keeps house */
-int64_t peers_verify_at_us(const struct shard *shard); /* when it has to; INT64_MAX: at any time */
-/* Another node has told what it holds. The partition is held. */
-void peers_check(struct shard *shard, struct cluster_place *place, struct partition *partition,
-                 const struct cluster_piece *piece);
-
-/* How many other nodes have all that it has changed? */
-int64_t peers_with(const struct node *node, const struct session *session);
-/* Its last change is of an earlier life of this node: nobody will say who has that, and it may be lost. */
-bool peers_lost_track(const struct node *node, const struct session *session);
-
-/* ---- what a client may have seen here, for other nodes (cluster/token.h) ---- */
-void peers_token(const struct node *node, const struct session *session, struct token *token);
-enum peers_seen {
-    PEERS_SEEN, /* all of it is in here */
-    PEERS_AWAITED,
-    PEERS_GONE /* who has made it is gone, and what others have of it is here: perhaps not all */
+/* ---- peers_apply.c; the partition is held ---- */
+void peers_enqueue(struct cluster_partition *part, struct frame_batch *batch);
+enum peers_progress {
+    PEERS_IDLE,  /* until something arrives */
+    PEERS_LATER, /* it is short of memory, or a link is congested */
+    PEERS_MORE,  /* its time is up */
 };
-#define PEERS_GONE_ERROR "GONE A node that this token names has left. What others have of its changes is here"
-enum peers_seen peers_see(const struct node *node, const struct token_entry *entries, size_t count);
+enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us);
+void peers_drop_waiting(struct peers_shard *own, unsigned partition);
+/* From the first entry that is not done. False: it has to wait; *is_short says that it is for memory. */
+bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short);
+void peers_end_batch(struct peers_shard *own, struct frame_batch *batch); /* it is no longer valid then */
 
-/* For a rest that is a multiple of the work before it: in a longer slice the thread has stood still. */
-static inline int64_t peers_worked_us(int64_t took_us)
-{
-    return took_us < 50000 ? took_us : 50000;
-}
+/* ---- peers_repair.c; the partition is held ---- */
+void peers_take_parcel(struct peers_shard *own, struct parcel *parcel);
+enum peers_progress peers_repair(struct peers_shard *own, unsigned partition, int64_t until_us);
+bool peers_repair_holds_writes(const struct cluster_partition *part);
+bool peers_repair_may_hold(const struct peers_shard *own, const struct cluster_partition *part); /* longer */
+void peers_repair_give_up(struct peers_shard *own, unsigned partition, const char *why);
+void peers_repair_free(struct cluster_partition *part);
+
+/* ---- peers_wait.c ---- */
+int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset);
+void peers_client_waits(struct shard *shard, const struct command_wait *wants);
+void peers_answer_waiters(struct peers_shard *own);
 
 #endif

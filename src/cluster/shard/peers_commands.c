@@ -1,4 +1,4 @@
-/* WAIT; SESSION TOKEN and WAIT; CLUSTER INFO, NODES, MYID, MEET, FORGET: nodes that all take writes, in the
+/* CLUSTER INFO, NODES, MYID, MEET, FORGET: nodes that all take writes, in the
  * words that tools of Redis Cluster know. A node that is alone answers as a Redis without cluster mode.
  * Tests: test/blackbox/cluster_test.py, links_test.py. */
 #include <inttypes.h>
@@ -6,62 +6,10 @@
 #include <stdlib.h>
 
 #include "cluster/cluster.h"
-#include "replication/primary/followers.h"
 #include "cluster/shard/peers.h"
 
 #define ID_LEN     40
 #define BUS_OFFSET 10000 /* from the port of clients to that of links, as in Redis Cluster */
-
-/* WAIT numreplicas timeout: other nodes count, and followers. */
-void cmd_wait(struct command_context *ctx)
-{
-    struct command_wait wait = {0};
-    if (!command_arg_int(ctx, 1, &wait.peers) || !command_arg_timeout_ms(ctx, 2, &wait.timeout_ms)) return;
-    /* What its own transaction or script has written is told when that ends. */
-    const struct shard *shard = ctx->shard;
-    wait.offset = followers_offset(shard_node(shard));
-    bool is_unsent = sink_is_dirty(shard, &peers_service) || sink_is_dirty(shard, &followers_service);
-    int64_t count = is_unsent ? 0 : wait_count_copies(shard_node(shard), ctx->session, wait.offset);
-    if (count >= wait.peers || peers_lost_track(shard_node(shard), ctx->session) || !command_wait(ctx, &wait))
-        reply_integer(ctx->reply, count);
-}
-
-/* What its client may have seen on this node. One that is alone has nothing to tell others. */
-void cmd_session_token(struct command_context *ctx)
-{
-    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
-    struct token token = {0};
-    char text[TOKEN_TEXT_MAX];
-    if (cluster) peers_token(shard_node(ctx->shard), ctx->session, &token);
-    reply_bulk(ctx->reply, text, token_write(&token, cluster ? atomic_load(&cluster->id) : 0, text));
-}
-
-/* SESSION WAIT token timeout: 1 when this node has all that it names, 0 when the time is over. */
-void cmd_session_wait(struct command_context *ctx)
-{
-    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
-    struct command_wait wait = {.too_late = ":0\r\n"};
-    struct token token;
-    if (!command_arg_timeout_ms(ctx, 3, &wait.timeout_ms)) return;
-    if (!token_read(&token, cluster ? atomic_load(&cluster->id) : 0, ctx->argv[2])) {
-        reply_error(ctx->reply, "ERR This is no token of this cluster");
-        return;
-    }
-    enum peers_seen seen =
-        token.count ? peers_see(shard_node(ctx->shard), token.entries, token.count) : PEERS_SEEN;
-    if (seen == PEERS_GONE) {
-        reply_error(ctx->reply, PEERS_GONE_ERROR);
-        return;
-    }
-    size_t bytes = token.count * sizeof token.entries[0];
-    if (seen == PEERS_AWAITED && (wait.state = malloc(bytes))) {
-        memcpy(wait.state, token.entries, bytes);
-        wait.seen = token.count;
-        if (command_wait(ctx, &wait)) return;
-        free(wait.state);
-    }
-    reply_integer(ctx->reply, seen == PEERS_SEEN);
-}
 
 static struct cluster *cluster_of(struct command_context *ctx)
 {
@@ -97,7 +45,7 @@ void cmd_cluster_info(struct command_context *ctx)
     char text[512];
     if (!cluster) return;
     bool serves = atomic_load(&cluster->serves);
-    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) nodes += cluster_report_lives(cluster, r);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) nodes += cluster_has_member(cluster, node);
     int len = snprintf(text, sizeof text,
                        "cluster_state:%s\r\ncluster_slots_assigned:16384\r\ncluster_slots_ok:%d\r\n"
                        "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%u\r\n"
@@ -106,18 +54,18 @@ void cmd_cluster_info(struct command_context *ctx)
     reply_verbatim(ctx->reply, "txt", text, (size_t)len);
 }
 
-static void write_node(const struct cluster *cluster, uint16_t replica, struct reply *out)
+static void write_node(const struct cluster *cluster, unsigned node, struct reply *out)
 {
-    const struct cluster_report *report = &cluster->reports[replica];
-    bool is_self = replica == atomic_load(&cluster->replica);
+    const struct cluster_member *report = &cluster->nodes[node];
+    bool is_self = node == cluster->node;
     bool is_up = is_self || atomic_load(&report->is_linked);
-    char id[ID_LEN + 1], host[MEMBER_HOST_MAX], line[256];
-    write_id(cluster, member_node(replica), id);
-    cluster_report_host(report, host);
+    char id[ID_LEN + 1], host[MEMBER_ADDRESS_HOST_MAX], line[MEMBER_ADDRESS_HOST_MAX + 256];
+    write_id(cluster, node, id);
+    cluster_member_host(report, host);
     int len =
         snprintf(line, sizeof line, "%s %s:%u@%u %smaster%s - 0 0 0 %s 0-16383\n", id, host,
                  atomic_load(&report->client_port), atomic_load(&report->port), is_self ? "myself," : "",
-                 atomic_load(&report->state) == MEMBER_JOINS ? ",handshake" : "",
+                 atomic_load(&report->state) == CLUSTER_MEMBER_JOINS ? ",handshake" : "",
                  is_up ? "connected" : "disconnected");
     reply_raw(out, line, (size_t)len);
 }
@@ -128,8 +76,8 @@ void cmd_cluster_nodes(struct command_context *ctx)
     struct reply text;
     if (!cluster) return;
     reply_init(&text, 2);
-    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++)
-        if (cluster_report_lives(cluster, r)) write_node(cluster, r, &text);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (cluster_has_member(cluster, node)) write_node(cluster, node, &text);
     command_reply_text(ctx, &text);
 }
 
@@ -140,7 +88,7 @@ void cmd_cluster_meet(struct command_context *ctx)
     struct slice host = ctx->argv[2];
     int64_t port, offset = ctx->argc == 4 ? BUS_OFFSET : 0;
     if (!cluster || !command_arg_int(ctx, 3, &port) || (!offset && !command_arg_int(ctx, 4, &port))) return;
-    if (ctx->argc > 5 || !host.len || host.len >= CLUSTER_NAME_MAX || port < 1 ||
+    if (ctx->argc > 5 || !host.len || host.len >= MEMBER_ADDRESS_HOST_MAX || port < 1 ||
         port > UINT16_MAX - offset) {
         reply_error(ctx->reply, "ERR Invalid node address specified");
         return;
@@ -150,8 +98,8 @@ void cmd_cluster_meet(struct command_context *ctx)
         command_out_of_memory(ctx);
         return;
     }
-    memcpy(meeting->host, host.ptr, host.len);
-    meeting->port = (uint16_t)(port + offset);
+    memcpy(meeting->address.host, host.ptr, host.len);
+    meeting->address.port = (uint16_t)(port + offset);
     inbox_push(&cluster->meetings, &meeting->letter);
     cluster_wake(cluster);
     reply_ok(ctx->reply);
@@ -162,13 +110,11 @@ static unsigned find_node(const struct cluster *cluster, struct slice name)
 {
     char id[ID_LEN + 1];
     int64_t number;
-    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++) {
-        if (!cluster_report_lives(cluster, r) && atomic_load(&cluster->reports[r].state) != MEMBER_LOST)
-            continue;
-        write_id(cluster, member_node(r), id);
-        if (slice_is_word(name, id) ||
-            (number_parse_i64(name.ptr, name.len, &number) && number == member_node(r)))
-            return member_node(r);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        if (!cluster_has_member(cluster, node)) continue;
+        write_id(cluster, node, id);
+        if (slice_is_word(name, id) || (number_parse_i64(name.ptr, name.len, &number) && number == node))
+            return node;
     }
     return 0;
 }

@@ -2,7 +2,6 @@
  * only. Compared with a real Redis by test/blackbox/stream_test.py. */
 #include "command/stream/stream.h"
 
-#include "crdt/stamp.h"
 #include "store/mutate/mutate_stream.h"
 
 /* What one call trims with '~' when LIMIT does not say: a hundred chunks, in bounds. */
@@ -180,7 +179,7 @@ static bool parse_options(struct command_context *ctx, struct options *options, 
 }
 
 /* Beside peers the last bits of each sequence that XADD gives say who gives it: all IDs differ. */
-#define REPLICA_IDS (1u << STAMP_REPLICA_BITS)
+#define REPLICA_IDS 512u
 
 static uint64_t first_seq(const struct command_context *ctx)
 {

@@ -121,6 +121,11 @@ void crdt_set_passive(struct crdt *crdt, bool is_passive)
     crdt->is_applying = is_passive;
 }
 
+struct partition *crdt_partition(const struct crdt *crdt)
+{
+    return crdt->partition;
+}
+
 bool crdt_has_missing(const struct crdt *crdt)
 {
     return !bitmap_is_empty(&crdt->missing.dbs);

@@ -47,6 +47,7 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
 void crdt_destroy(struct crdt *crdt);
 /* While it is passive, mutators make no changes and leave no metadata. For loading data that has none. */
 void crdt_set_passive(struct crdt *crdt, bool is_passive);
+struct partition *crdt_partition(const struct crdt *crdt);
 bool crdt_has_missing(const struct crdt *crdt); /* may keys be absent because of eviction? */
 uint64_t crdt_side_bytes(const struct crdt *crdt);
 uint64_t crdt_side_entries(const struct crdt *crdt); /* up to three for a key */

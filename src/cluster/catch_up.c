@@ -1,0 +1,212 @@
+/* Other nodes' reports: what they show this node to lack, and how it gets that.
+ *
+ * The partitions check one report of each member at a time, until they have all that it names. Frames usually
+ * bring that. Where an origin is out of reach, a peer is asked to relay its frames. If frames stop bringing
+ * the report nearer, whatever the reason, this node repairs from its sender. */
+#include "cluster/internal.h"
+
+#define PATIENCE_US       500000 /* plus four round trips */
+#define START_PATIENCE_US 30000  /* while the node does not serve yet */
+#define LAG_US            1000000
+
+static uint64_t furthest(const struct replog *log)
+{
+    return log->received > log->complete ? log->received : log->complete;
+}
+
+static void tell_lack(struct cluster_link *link, const struct replog *log, int64_t lag_us)
+{
+    const uint64_t round = log->report ? log->report->round : 0;
+    cluster_tell(link->thread, (struct membership_event){.kind = ON_LACKS,
+                                                         .link = link->id,
+                                                         .origin = log->origin,
+                                                         .position = furthest(log) + round,
+                                                         .lag_ms = lag_us / 1000});
+}
+
+static bool has_link(const struct cluster_thread *t, const struct replog *log)
+{
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && link->log == log) return true;
+    return false;
+}
+
+/* An origin is followed for its reports too, even if it writes nothing. */
+static void ask_for_relays(struct cluster_link *link, const struct vector_report *report)
+{
+    struct cluster_thread *t = link->thread;
+    uint16_t alias;
+    uint64_t position;
+    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);) {
+        const struct replog *log = replog_of(t, alias);
+        if (log && log != t->own && position > furthest(log) && !has_link(t, log)) tell_lack(link, log, 0);
+    }
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        if (!(report->heard & ~t->status->linked & node_id_bit(node)) || !t->origins[node]) continue;
+        const struct replog *log = replog_of_origin(t, t->origins[node]);
+        if (log && log != t->own) tell_lack(link, log, 0);
+    }
+}
+
+static void note_acks(struct cluster_thread *t, const struct replog *sender)
+{
+    uint16_t alias;
+    uint64_t position;
+    if (t->origins[sender->node] != sender->origin) return;
+    for (struct reader reader = reader_of(sender->report->positions);
+         positions_next(&reader, &alias, &position);) {
+        struct replog *log = replog_of(t, alias);
+        bool is_possible = log && (log != t->own || position <= log->received);
+        if (is_possible && position > log->acked[sender->node]) log->acked[sender->node] = position;
+    }
+}
+
+void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report)
+{
+    struct cluster_thread *t = link->thread;
+    vectors_release(log->report);
+    log->report = report;
+    log->report_us = t->now_us;
+    note_acks(t, log);
+    if (log != link->log) return;
+    vectors_retain(report); /* the effects of an event may drop it */
+    ask_for_relays(link, report);
+    vectors_release(report);
+}
+
+/* ---- checks ---- */
+
+static void begin_check(struct cluster_thread *t, struct replog *log)
+{
+    struct report_check *check = &t->checks[log->node];
+    struct cluster_check *shared = &t->shared->checks[log->node];
+    struct bitmap256 todo = publish_unsettled(t);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (log->report->parts[p].round > log->counted_round) bitmap_add(&todo, p);
+    check->report = vectors_retain(log->report);
+    check->began_us = check->progress_us = t->now_us;
+    log->checked_round = log->report->round;
+    if (t->repair.link && t->repair.link->log == log) t->repair.tried = (struct bitmap256){0};
+    shared->report = check->report;
+    atomic_store(&shared->is_abandoned, false);
+    atomic_fetch_or(&t->shared->checking, node_id_bit(log->node));
+    shared_merge(&shared->todo, todo);
+    cluster_visit(t, todo);
+}
+
+/* Does its sender have what this node had a moment ago? */
+static bool covers_recent(const struct cluster_thread *t, const struct replog *sender)
+{
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log != sender && log->acked[sender->node] < log->complete_before[1]) return false;
+    return true;
+}
+
+static void count_report(struct cluster_thread *t, struct report_check *check)
+{
+    struct replog *sender = t->logs[check->report->alias];
+    uint16_t alias;
+    uint64_t position;
+    for (struct reader reader = reader_of(check->report->positions);
+         positions_next(&reader, &alias, &position);) {
+        struct replog *log = replog_of(t, alias);
+        if (log && log != t->own) replog_raise_complete(t, log, position);
+    }
+    sender->counted_round = check->report->round;
+    check->counted_began_us = check->began_us;
+    if (!covers_recent(t, sender)) return;
+    check->confirmed_ms = check->report->clock_ms;
+    cluster_tell(t, (struct membership_event){.kind = ON_CONFIRMED, .node = sender->node});
+}
+
+static void end_check(struct cluster_thread *t, unsigned node)
+{
+    struct report_check *check = &t->checks[node];
+    atomic_fetch_and(&t->shared->checking, ~node_id_bit(node));
+    if (!atomic_load(&t->shared->checks[node].is_abandoned)) count_report(t, check);
+    vectors_release(check->report);
+    check->report = NULL;
+}
+
+/* Changes while frames that the report names arrive or are applied. */
+static uint64_t measure_progress(const struct cluster_thread *t, unsigned node)
+{
+    uint64_t sum = -(uint64_t)shared_count(&t->shared->checks[node].todo);
+    uint16_t alias;
+    uint64_t position;
+    for (struct reader reader = reader_of(t->checks[node].report->positions);
+         positions_next(&reader, &alias, &position);) {
+        const struct replog *log = t->logs[alias];
+        if (!log) continue;
+        sum += (log->received < position ? log->received : position) +
+               (log->complete < position ? log->complete : position);
+        for (const struct cluster_link *link = t->links; link && log->received < position; link = link->next)
+            if (link->state == LINK_OPEN && link->log == log && link_awaits_frame(link))
+                sum += link->outer.have + link->inner.have;
+    }
+    return sum;
+}
+
+static void watch_check(struct cluster_thread *t, unsigned node)
+{
+    struct report_check *check = &t->checks[node];
+    struct cluster_check *shared = &t->shared->checks[node];
+    const struct replog *sender = t->logs[check->report->alias];
+    const struct replog *source = t->repair.link ? t->repair.link->log : NULL;
+    const uint64_t progress = measure_progress(t, node);
+    if (progress != check->progress) check->progress_us = t->now_us;
+    check->progress = progress;
+    /* An origin that has ended may have named changes that died with it. */
+    bool is_in_the_way =
+        !cluster_is_current(t, sender) || (source && source->node == node && source != sender);
+    if (is_in_the_way && !atomic_exchange(&shared->is_abandoned, true))
+        cluster_visit(t, shared_load(&shared->todo));
+}
+
+void catch_up_step(struct cluster_thread *t)
+{
+    for (uint64_t nodes = atomic_load(&t->shared->checking); nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        if (shared_count(&t->shared->checks[node].todo))
+            watch_check(t, node);
+        else
+            end_check(t, node);
+    }
+    for (struct replog *log = t->all_logs; log && !t->stop_us; log = log->next) {
+        const struct replog *source = t->repair.link ? t->repair.link->log : NULL;
+        if (log == t->own || !log->report || log->report->round == log->checked_round) continue;
+        if (t->checks[log->node].report || (source && source->node == log->node && source != log)) continue;
+        begin_check(t, log);
+        if (!shared_count(&t->shared->checks[log->node].todo)) end_check(t, log->node);
+    }
+}
+
+bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link)
+{
+    const struct report_check *check = &t->checks[link->log->node];
+    const int64_t patience_us = t->status->state == MEMBERSHIP_SERVING ? PATIENCE_US : START_PATIENCE_US;
+    return check->report && check->report->alias == link->log->alias &&
+           t->now_us >= check->progress_us + patience_us + 4 * link->trip_us;
+}
+
+void catch_up_tick(struct cluster_thread *t)
+{
+    const bool is_new_second = t->now_us >= t->second_us;
+    if (is_new_second) t->second_us = t->now_us + 1000000;
+    for (struct replog *log = t->all_logs; log && is_new_second; log = log->next) {
+        log->complete_before[1] = log->complete_before[0];
+        log->complete_before[0] = log->complete;
+        if (!log->report || cluster_is_current(t, log)) continue;
+        vectors_release(log->report);
+        log->report = NULL;
+    }
+    for (struct cluster_link *link = t->links; link; link = link->next) {
+        if (link->state != LINK_OPEN) continue;
+        const struct report_check *check = &t->checks[link->log->node];
+        if (is_new_second && check->report && t->now_us > check->began_us + LAG_US)
+            tell_lack(link, link->log, t->now_us - check->began_us);
+        if (link->state == LINK_OPEN && t->repair.link != link && catch_up_is_stalled(t, link))
+            cluster_tell(t, (struct membership_event){
+                                .kind = ON_CANNOT_RESUME, .link = link->id, .origin = link->log->origin});
+    }
+}

@@ -1,0 +1,154 @@
+/* Carries out what the membership decides (membership/membership.h). */
+#include "cluster/internal.h"
+
+#include <errno.h>
+
+#define SAVE_RETRY_US 1000000
+
+bool cluster_is_current(const struct cluster_thread *t, const struct replog *log)
+{
+    if (t->origins[log->node] == log->origin || log == t->own) return true;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && link->log == log) return true;
+    return false;
+}
+
+/* ---- the member table ---- */
+
+/* What a node had acknowledged says nothing of its next start. */
+static void follow_table(struct cluster_thread *t)
+{
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const struct member_entry *entry = &t->status->table.entries[node];
+        const uint64_t origin = entry->version && !(entry->flags & MEMBER_IS_FORGOTTEN) ? entry->origin : 0;
+        if (origin == t->origins[node]) continue;
+        t->origins[node] = origin;
+        t->table_changed_us = t->now_us;
+        t->entries_acked[node] = 0;
+        for (struct replog *log = t->all_logs; log; log = log->next) log->acked[node] = 0;
+        atomic_store(&t->shared->nodes[node].acked, 0);
+    }
+    t->has_unsaved_table = true;
+    status_publish_table(t);
+}
+
+static void take_table_path(struct cluster_thread *t)
+{
+    char *path = atomic_load(&t->shared->table_path) ? atomic_exchange(&t->shared->table_path, NULL) : NULL;
+    if (!path) return;
+    t->has_unsaved_table |= !t->table_path || strcmp(path, t->table_path) != 0;
+    free(t->table_path);
+    t->table_path = path;
+}
+
+void cluster_load_table(struct cluster_thread *t)
+{
+    size_t len = 0;
+    int error = 0;
+    take_table_path(t);
+    const bool is_stored = t->table_path && atomic_load(&t->shared->is_stored);
+    char *table = is_stored ? io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error) : NULL;
+    if (is_stored && !table && error != -ENOENT)
+        cluster_say(t, CONFIG_LOG_WARNING, "Cannot read %.300s: %s. Members will be learned from peers",
+                    t->table_path, strerror(-error));
+    cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
+                                              .table = {table, table ? len : 0},
+                                              .waits_for_data = atomic_load(&t->shared->waits_for_data)});
+    free(table);
+}
+
+/* The data directory may not exist yet. Without the table a start waits only for its seeds. */
+void cluster_save_table(struct cluster_thread *t)
+{
+    uint8_t table[MEMBER_TABLE_BYTES_MAX];
+    take_table_path(t);
+    if (!t->has_unsaved_table || !t->table_path || !atomic_load(&t->shared->is_stored)) return;
+    if (t->status->state == MEMBERSHIP_LOADING || (t->now_us < t->saves_after_us && !t->stop_us)) return;
+    size_t len = member_table_encode(&t->status->table, table);
+    t->has_unsaved_table = io_file_store_atomic(t->io, t->table_path, table, len) != 0;
+    t->saves_after_us = t->now_us + (t->has_unsaved_table ? SAVE_RETRY_US : 0);
+}
+
+/* ---- effects ---- */
+
+static void report(struct cluster_thread *t, const struct membership_effect *effect)
+{
+    const char *text = membership_cause_text(effect->cause);
+    const struct member_address *address = effect->address;
+    if (effect->node && address)
+        cluster_complain(t, "Node %u at %.64s:%u: %s", effect->node, address->host, address->port, text);
+    else if (address)
+        cluster_complain(t, "%.64s:%u: %s", address->host, address->port, text);
+    else if (effect->node)
+        cluster_complain(t, "Node %u: %s", effect->node, text);
+    else
+        cluster_complain(t, "%s", text);
+}
+
+static void serve(struct cluster_thread *t)
+{
+    if (t->status->linked || !(member_table_nodes(&t->status->table) & ~node_id_bit(t->shared->node)))
+        cluster_say(t, CONFIG_LOG_NOTICE, "Serving as node %u of the cluster", t->shared->node);
+    else
+        cluster_say(t, CONFIG_LOG_WARNING,
+                    "No other member can be reached. Node %u serves the data that it has, and merges later",
+                    t->shared->node);
+    status_publish_table(t);
+    atomic_store(&t->shared->serves, true);
+    t->host.wake_shards(t->host.context, UINT64_MAX);
+}
+
+void cluster_publish_members(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    const uint64_t away = t->status->members & ~publish_heard_nodes(t) & ~node_id_bit(cluster->node);
+    bool is_news = atomic_exchange(&cluster->members, t->status->members) != t->status->members;
+    is_news |= atomic_exchange(&cluster->silent, t->status->silent) != t->status->silent;
+    is_news |= atomic_exchange(&cluster->away, away) != away;
+    if (!is_news) return;
+    atomic_fetch_add(&cluster->members_round, 1);
+    cluster_visit(t, bitmap_all());
+}
+
+static void act_on_link(struct cluster_thread *t, struct cluster_link *link,
+                        const struct membership_effect *effect)
+{
+    const bool is_open = link->state == LINK_OPEN;
+    if (effect->kind == DO_CLOSE && is_open && effect->cause != CAUSE_DUPLICATE_LINK)
+        cluster_say(t, CONFIG_LOG_NOTICE, "Lost the link to node %u. %s", link->log->node,
+                    membership_cause_text(effect->cause));
+    if (effect->kind == DO_CLOSE) link_close(link);
+    if (effect->kind == DO_OPEN) peer_open(link, effect->origin);
+    if (!is_open) return; /* or it has failed to open, and is closed next */
+    if (effect->kind == DO_GOSSIP) peer_gossip(link);
+    if (effect->kind == DO_FOLLOW || effect->kind == DO_UNFOLLOW)
+        peer_follow(link, effect->origin, effect->kind == DO_FOLLOW);
+    if (effect->kind == DO_REPAIR) repair_pass_begin(t, link, effect->is_anti_entropy);
+}
+
+static void act(struct cluster_thread *t, const struct membership_effect *effect)
+{
+    struct cluster_link *link;
+    switch (effect->kind) {
+    case DO_DIAL:
+        if (!t->stop_us) link_dial(t, effect);
+        return;
+    case DO_ADMIT: link_admit(t, effect); return;
+    case DO_CANCEL_REPAIR: repair_pass_cancel(t); return;
+    case DO_SERVE: serve(t); return;
+    case DO_SET_MEMBERS: cluster_publish_members(t); return;
+    case DO_SAVE: follow_table(t); return;
+    case DO_REPORT: report(t, effect); return;
+    case DO_RENUMBER: CHECK(!"node IDs are configured"); return;
+    default:
+        link = link_find(t, effect->link);
+        if (link) act_on_link(t, link, effect);
+    }
+}
+
+void cluster_tell(struct cluster_thread *t, struct membership_event event)
+{
+    event.now_ms = t->now_us / 1000;
+    const struct membership_effects effects = membership_step(t->membership, &event);
+    for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
+}

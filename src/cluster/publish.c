@@ -1,0 +1,177 @@
+/* What this node tells the others of itself: frames of its changes, and reports of its vectors. */
+#include "cluster/internal.h"
+
+#define FLUSH_US           1500    /* after a frame, changes wait so long for others to go with them */
+#define ROUND_US           200000  /* between two reports while anything changes, */
+#define BUSY_FOR_US        1000000 /* ... and for so long afterwards */
+#define IDLE_ROUND_US      1000000
+#define REPORT_BYTES_PER_S (512 << 10) /* on all links together: large reports are rarer */
+#define HEARD_US           3000000
+#define EXPIRES_SOON_MS    3000
+#define SORTER_KEPT        (1U << 16) /* entries */
+
+/* ---- frames ---- */
+
+static unsigned lane_count(const struct cluster *cluster)
+{
+    uint64_t used = atomic_load(&cluster->lanes_used);
+    return used ? 64U - (unsigned)__builtin_clzll(used) : 0;
+}
+
+/* A lane is marked from the loss until its operation ends, and the position takes over before that. */
+static bool has_lost_entry(const struct cluster_thread *t)
+{
+    for (unsigned i = 0; i < lane_count(t->shared); i++)
+        if (atomic_load(&t->shared->lanes[i].lost) ||
+            atomic_load(&t->shared->shards[i].lost_position) > t->own->received)
+            return true;
+    return false;
+}
+
+/* A session token names such an origin until a frame does, and it might never become complete elsewhere. */
+static bool has_unlisted_past(const struct cluster_thread *t)
+{
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log->exposed > log->listed && !cluster_is_current(t, log)) return true;
+    return false;
+}
+
+static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hole)
+{
+    struct buffer *causes = &t->scratch;
+    buffer_clear(causes);
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log->exposed > log->listed) positions_add(causes, log->alias, log->exposed);
+    struct frame *frame = has_hole || causes->failed
+                              ? NULL
+                              : frame_create(t->own->alias, t->own->received, position,
+                                             buffer_contents(causes), &t->operations, &t->sorter);
+    if (!frame || !replog_append(t, t->own, frame)) {
+        cluster_complain(t, "There was no memory to send changes. The other nodes get them by a repair");
+        t->own->received = position; /* they see the gap */
+    }
+    replog_raise_complete(t, t->own, position); /* first: a token has either this or the causes */
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        if (log->exposed == log->listed) continue;
+        log->listed = log->exposed;
+        atomic_store(&t->shared->positions[log->alias].exposed, 0);
+    }
+    if (t->sorter.capacity > SORTER_KEPT) frame_sorter_free(&t->sorter);
+}
+
+void publish_changes(struct cluster_thread *t, bool is_urgent)
+{
+    struct cluster *cluster = t->shared;
+    if (!is_urgent && !t->cutting && t->now_us < t->cut_us + FLUSH_US) return;
+    if (!log_lanes_take(&cluster->epochs, cluster->lanes, lane_count(cluster), &t->cutting, &t->operations))
+        return;
+    const uint64_t position = t->cutting;
+    t->cutting = 0;
+    uint64_t newest = 0;
+    for (unsigned i = 0; i < lane_count(cluster); i++) {
+        uint64_t changed = atomic_load(&cluster->shards[i].position);
+        if (changed > newest) newest = changed;
+    }
+    bool is_owed = newest <= position && newest > t->own->received; /* clients wait for that position */
+    if (t->operations.first || is_owed || has_unlisted_past(t)) {
+        t->cut_us = t->now_us;
+        make_frame(t, position, has_lost_entry(t));
+    }
+    log_chunks_free(&cluster->epochs, &t->operations);
+}
+
+/* ---- reports ---- */
+
+struct bitmap256 publish_unsettled(const struct cluster_thread *t)
+{
+    struct bitmap256 unsettled = {0};
+    const int64_t soon_ms = atomic_load(&t->shared->floor_ms) + EXPIRES_SOON_MS;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (atomic_load_explicit(&t->shared->partitions[p].side_records, memory_order_relaxed) ||
+            __atomic_load_n(&t->host.expiry_ms[p], __ATOMIC_RELAXED) < soon_ms)
+            bitmap_add(&unsettled, p);
+    return unsettled;
+}
+
+static bool is_round_due(struct cluster_thread *t)
+{
+    if (!atomic_load(&t->shared->is_loaded) || t->stop_us) return false;
+    if (!t->own->report || t->wants_round) return true;
+    const int64_t since_us = t->now_us - t->round_us;
+    if (since_us < ROUND_US) return false;
+    if (shared_count(&t->shared->changed)) t->changed_us = t->now_us;
+    const int64_t bytes = (int64_t)t->own->report->bytes * __builtin_popcountll(t->status->linked);
+    return since_us >= IDLE_ROUND_US ||
+           (t->now_us < t->changed_us + BUSY_FOR_US && since_us >= bytes * 1000000 / REPORT_BYTES_PER_S);
+}
+
+static void begin_round(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    t->is_collecting = true;
+    t->wants_round = false;
+    t->round++;
+    t->round_us = t->now_us;
+    t->round_clock_ms = clock_promise_ms(t);
+    buffer_clear(&t->round_positions);
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log->complete) positions_add(&t->round_positions, log->alias, log->complete);
+    t->collected = shared_take(&cluster->changed); /* after the clock and the positions */
+    const struct bitmap256 unsettled = publish_unsettled(t);
+    shared_merge(&cluster->collect, t->collected);
+    shared_merge(&cluster->compact, bitmap_or(unsettled, t->collected));
+    cluster_visit(t, bitmap_or(unsettled, t->collected));
+}
+
+uint64_t publish_heard_nodes(const struct cluster_thread *t)
+{
+    uint64_t nodes = t->status->linked;
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log->report && t->now_us < log->report_us + HEARD_US) nodes |= node_id_bit(log->node);
+    return nodes;
+}
+
+/* NULL: no memory. */
+static struct vector_report *make_report(struct cluster_thread *t)
+{
+    struct vector_report *draft = t->draft;
+    const struct vector_report *last = t->own->report;
+    bool has_failed = t->round_positions.failed;
+    memset(draft, 0, sizeof *draft);
+    if (last) vectors_complete(draft, last);
+    draft->alias = t->own->alias;
+    draft->round = t->round;
+    draft->clock_ms = t->round_clock_ms;
+    draft->heard = publish_heard_nodes(t);
+    draft->positions = buffer_contents(&t->round_positions);
+    for (int p = bitmap_next(&t->collected, 0); p >= 0; p = bitmap_next(&t->collected, (unsigned)p + 1)) {
+        const struct cluster_partition *partition = &t->shared->partitions[p];
+        const struct slice seen = buffer_contents(&partition->collected);
+        struct vector_part *part = &draft->parts[p];
+        has_failed |= partition->collected.failed;
+        if (part->has_missing != partition->has_missing || part->seen.len != seen.len ||
+            (seen.len && !slice_equal(part->seen, seen)))
+            *part = (struct vector_part){t->round, seen, partition->has_missing};
+    }
+    return has_failed ? NULL : vectors_create(draft);
+}
+
+static void end_round(struct cluster_thread *t)
+{
+    struct vector_report *report = make_report(t);
+    const bool is_first = !t->own->report;
+    t->is_collecting = false;
+    if (!report) {
+        shared_merge(&t->shared->changed, t->collected);
+        return;
+    }
+    vectors_release(t->own->report);
+    t->own->report = report;
+    if (is_first) cluster_load_table(t); /* every partition has been visited, and takes changes now */
+}
+
+void publish_report(struct cluster_thread *t)
+{
+    if (!t->is_collecting && is_round_due(t)) begin_round(t);
+    if (t->is_collecting && !shared_count(&t->shared->collect)) end_round(t);
+}

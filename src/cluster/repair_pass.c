@@ -1,0 +1,169 @@
+/* A repair from one peer: which partitions exchange digests and keys with it, and when it is over.
+ *
+ * To catch up, these are the partitions that lack something of the peer's report, and the repair is over when
+ * that report counts. Anti-entropy compares the partitions that are idle, and have the same vector on both
+ * sides: any difference there is one that nothing else would find. The exchanges run on the shards
+ * (shard/peers_repair.c). */
+#include "cluster/internal.h"
+
+#include <inttypes.h>
+
+#include "crdt/lattice/vector.h"
+
+#define EXCHANGES_MAX 16 /* at a time; only one while much is staged */
+#define IDLE_ROUNDS   3
+
+static bool is_idle(const struct vector_report *report, unsigned partition)
+{
+    const struct vector_part *part = &report->parts[partition];
+    return part->seen.len && part->round + IDLE_ROUNDS <= report->round;
+}
+
+/* Caches differ by what each has evicted, and must not refill each other. */
+static struct bitmap256 find_comparable(const struct cluster_thread *t, const struct vector_report *theirs)
+{
+    const struct origins *origins = &t->shared->crdt.origins;
+    const struct vector_report *own = t->own->report;
+    const bool evicts = atomic_load(&t->shared->evicts);
+    struct bitmap256 partitions = {0};
+    for (unsigned p = 0; theirs && p < PARTITION_COUNT; p++)
+        if (is_idle(own, p) && is_idle(theirs, p) && !theirs->parts[p].has_missing &&
+            !(evicts && own->parts[p].has_missing) &&
+            vector_digest(origins, own->parts[p].seen) == vector_digest(origins, theirs->parts[p].seen))
+            bitmap_add(&partitions, p);
+    return partitions;
+}
+
+void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy)
+{
+    CHECK(!t->repair.link);
+    t->repair = (struct repair_pass){.link = link, .is_anti_entropy = is_anti_entropy, .began_us = t->now_us};
+    if (is_anti_entropy) t->repair.todo = find_comparable(t, link->log->report);
+}
+
+void repair_pass_cancel(struct cluster_thread *t)
+{
+    atomic_store(&t->shared->first_exchange, t->exchanges + 1);
+    atomic_store(&t->shared->partitions_lacking, 0);
+    cluster_visit(t, t->repair.running);
+    t->repair = (struct repair_pass){0};
+}
+
+void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
+{
+    struct bitmap256 partition = {0};
+    bitmap_add(&partition, parcel->partition);
+    t->repair.has_progress |= parcel->kind == PARCEL_REPLY;
+    parcel->letter.kind = CLUSTER_PARCEL;
+    atomic_fetch_add(&t->shared->parcel_bytes, (int64_t)(sizeof *parcel + parcel->len));
+    inbox_push(&t->shared->partitions[parcel->partition].inbox, &parcel->letter);
+    cluster_visit(t, partition);
+}
+
+/* ---- from the shards ---- */
+
+static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
+{
+    struct repair_pass *pass = &t->repair;
+    if (!pass->link || parcel->exchange < atomic_load(&t->shared->first_exchange)) return;
+    bitmap_drop(&pass->running, parcel->partition);
+    pass->has_progress = true;
+    pass->exchanges += parcel->kind == PARCEL_DONE;
+    if (parcel->kind != PARCEL_FAILED) return;
+    pass->has_failed = true;
+    cluster_say(t, CONFIG_LOG_VERBOSE,
+                "The repair of partition %u from node %u has failed, and is tried again: %.*s",
+                parcel->partition, parcel->route->node, (int)parcel->len, parcel->bytes);
+}
+
+static void take_parcels(struct cluster_thread *t)
+{
+    if (inbox_is_empty(&t->shared->parcels)) return;
+    for (struct letter *letter = inbox_take(&t->shared->parcels), *next; letter; letter = next) {
+        struct parcel *parcel = OWNER_OF(letter, struct parcel, letter);
+        struct cluster_link *link = link_find(t, parcel->route->link);
+        next = letter->next;
+        if (parcel->kind > PARCEL_ABORT)
+            end_exchange(t, parcel);
+        else if (link)
+            peer_send_parcel(link, parcel);
+        parcel_free(parcel);
+    }
+}
+
+/* ---- the pass ---- */
+
+static unsigned count_of(const struct bitmap256 *set)
+{
+    unsigned count = 0;
+    for (int i = 0; i < 4; i++) count += (unsigned)__builtin_popcountll(set->words[i]);
+    return count;
+}
+
+static void start_exchanges(struct cluster_thread *t, struct bitmap256 wanted)
+{
+    struct repair_pass *pass = &t->repair;
+    const bool is_full = atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4;
+    wanted = bitmap_without(wanted, bitmap_or(pass->tried, pass->running));
+    for (int p = bitmap_next(&wanted, 0); p >= 0 && count_of(&pass->running) < (is_full ? 1 : EXCHANGES_MAX);
+         p = bitmap_next(&wanted, (unsigned)p + 1)) {
+        struct parcel *parcel =
+            parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START,
+                          (uint16_t)p, ++t->exchanges, SLICE(""));
+        if (!parcel) return;
+        bitmap_add(&pass->tried, (unsigned)p);
+        bitmap_add(&pass->running, (unsigned)p);
+        repair_pass_deliver(t, parcel);
+    }
+}
+
+/* These two return true when the pass is over. */
+static bool compare(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && catch_up_is_stalled(t, link))
+            pass->todo = pass->tried; /* it yields */
+    start_exchanges(t, pass->todo);
+    return bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, pass->todo);
+}
+
+static bool catch_up(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    const struct replog *log = pass->link->log;
+    const struct report_check *check = &t->checks[log->node];
+    if (!pass->round && log->report && log->report_us >= pass->link->opened_us)
+        pass->round = log->report->round;
+    if (pass->round && log->counted_round >= pass->round) return bitmap_is_empty(&pass->running);
+    if (!check->report || check->report->alias != log->alias) return false;
+    const struct bitmap256 lacking = shared_load(&t->shared->checks[log->node].todo);
+    atomic_store(&t->shared->partitions_lacking, count_of(&lacking));
+    pass->has_progress |= check->progress_us == t->now_us;
+    if (!bitmap_is_empty(&pass->tried) || catch_up_is_stalled(t, pass->link)) start_exchanges(t, lacking);
+    /* The partitions that have failed wait for the next pass, and do not hold up the others. */
+    return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
+}
+
+static void finish(struct cluster_thread *t)
+{
+    const struct repair_pass pass = t->repair;
+    const bool has_failed =
+        pass.has_failed && !pass.is_anti_entropy && pass.link->log->counted_round < pass.round;
+    repair_pass_cancel(t);
+    if (!pass.is_anti_entropy && pass.exchanges && !has_failed) {
+        atomic_fetch_add(&t->shared->repairs_taken, 1);
+        peer_send_repaired(pass.link);
+        cluster_say(t, CONFIG_LOG_NOTICE, "Repaired %u partitions from node %u in %" PRId64 " ms",
+                    pass.exchanges, pass.link->log->node, (t->now_us - pass.began_us) / 1000);
+    }
+    cluster_tell(t, (struct membership_event){.kind = has_failed ? ON_REPAIR_FAILED : ON_REPAIR_DONE,
+                                              .link = pass.link->id});
+}
+
+void repair_pass_step(struct cluster_thread *t)
+{
+    take_parcels(t);
+    if (!t->repair.link || t->repair.link->state != LINK_OPEN || t->stop_us) return;
+    if (t->repair.is_anti_entropy ? compare(t) : catch_up(t)) finish(t);
+}

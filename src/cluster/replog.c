@@ -1,0 +1,246 @@
+/* Replication logs: the recent frames of each origin, and how far each origin is complete here.
+ *
+ * A frame stays until it has been applied here, is complete on all members, and has been sent to all that
+ * follow its origin. Beyond `cluster-backlog-size` the oldest applied frames go regardless. */
+#include "cluster/internal.h"
+
+#define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
+#define CROWDED_US     250000     /* so long links are paused before waiting batches are dropped */
+#define STUCK_US       30000000   /* ... or so long one frame may wait */
+#define PREFETCH_AHEAD 8
+
+struct replog *replog_of(struct cluster_thread *t, uint16_t alias)
+{
+    if (t->logs[alias]) return t->logs[alias];
+    struct replog *log = calloc(1, sizeof *log);
+    if (!log) return NULL;
+    log->alias = alias;
+    log->origin = t->shared->crdt.origins.ids[alias];
+    log->node = origin_node(log->origin);
+    log->next = t->all_logs;
+    t->all_logs = t->logs[alias] = log;
+    return log;
+}
+
+struct replog *replog_of_origin(struct cluster_thread *t, uint64_t origin)
+{
+    const uint16_t alias = origins_intern(&t->shared->crdt.origins, origin);
+    if (!alias)
+        cluster_complain(t,
+                         "This node has met more than %u starts of nodes, and cannot link with further ones. "
+                         "See the limits in docs/replication.md",
+                         ORIGINS_MAX - 1);
+    return alias ? replog_of(t, alias) : NULL;
+}
+
+size_t replog_find(const struct replog *log, uint64_t position)
+{
+    size_t low = 0;
+    for (size_t high = log->count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        if (replog_at(log, middle)->position <= position)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+static bool resize(struct replog *log, size_t capacity)
+{
+    struct frame **frames = (struct frame **)malloc(capacity * sizeof(struct frame *));
+    if (!frames) return false;
+    for (size_t i = 0; i < log->count; i++) frames[i] = replog_at(log, i);
+    free((void *)log->frames);
+    log->frames = frames;
+    log->first = 0;
+    log->capacity = capacity;
+    return true;
+}
+
+/* ---- frames that arrive ---- */
+
+static void deliver(struct cluster_thread *t, struct frame *frame)
+{
+    struct cluster_partition *partitions = t->shared->partitions;
+    struct bitmap256 touched = {0};
+    for (uint32_t i = 0; i < frame->batch_count; i++) {
+        struct frame_batch *batch = &frame->batches[i];
+        if (i + PREFETCH_AHEAD < frame->batch_count)
+            prefetch_to_write(&partitions[batch[PREFETCH_AHEAD].partition]);
+        bitmap_add(&touched, batch->partition);
+        batch->letter.kind = CLUSTER_BATCH;
+        inbox_push(&partitions[batch->partition].inbox, &batch->letter);
+    }
+    cluster_visit(t, touched);
+}
+
+bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *frame)
+{
+    CHECK(frame->position > log->received);
+    if (log->count == log->capacity && !resize(log, log->capacity ? 2 * log->capacity : 16)) {
+        frame_release(frame);
+        return false;
+    }
+    log->frames[(log->first + log->count++) & (log->capacity - 1)] = frame;
+    log->received = frame->position;
+    frame->made_us = t->now_us;
+    frame->entries_before = log->entries;
+    log->entries += frame->entry_count;
+    t->log_bytes += frame_bytes(frame);
+    t->active_us = t->now_us;
+    if (log == t->own) {
+        log->applied++;
+        return true;
+    }
+    t->unapplied_bytes += frame_bytes(frame);
+    if (!frame->batch_count) return true;
+    log->exposed = frame->position;
+    atomic_store(&t->shared->positions[log->alias].exposed, log->exposed); /* before clients can see it */
+    deliver(t, frame);
+    return true;
+}
+
+static void note_applied(struct cluster_thread *t, struct replog *log)
+{
+    for (; log->applied < log->count; log->applied++) {
+        struct frame *frame = replog_at(log, log->applied);
+        if (atomic_load(&frame->pending)) return;
+        t->unapplied_bytes -= frame_bytes(frame);
+        t->log_bytes -= frame_bytes(frame);
+        free(frame->batches);
+        frame->batches = NULL;
+        t->log_bytes += frame_bytes(frame);
+    }
+}
+
+/* ---- complete positions ---- */
+
+void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_t position)
+{
+    if (position <= log->complete) return;
+    log->complete = position;
+    t->changed_us = t->now_us;
+    atomic_store(&t->shared->positions[log->alias].complete, position); /* before it looks who waits */
+    uint64_t waiters =
+        atomic_load(&t->shared->position_waiters) ? atomic_exchange(&t->shared->position_waiters, 0) : 0;
+    if (waiters) t->host.wake_shards(t->host.context, waiters);
+}
+
+static bool has_causes(const struct cluster_thread *t, const struct frame *frame)
+{
+    uint16_t alias;
+    uint64_t position;
+    for (struct reader reader = reader_of(frame->causes); positions_next(&reader, &alias, &position);)
+        if (!t->logs[alias] || t->logs[alias]->complete < position) return false;
+    return true;
+}
+
+static bool advance(struct cluster_thread *t, struct replog *log)
+{
+    uint64_t position = log->complete;
+    if (position >= log->received) return false;
+    for (size_t i = replog_find(log, position); i < log->applied; i++) {
+        const struct frame *frame = replog_at(log, i);
+        if (frame->after > position || atomic_load(&frame->is_damaged) || !has_causes(t, frame)) break;
+        position = frame->position;
+    }
+    const bool has_advanced = position > log->complete;
+    replog_raise_complete(t, log, position);
+    return has_advanced;
+}
+
+/* ---- bounds ---- */
+
+uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log)
+{
+    uint64_t least = log->complete;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (t->origins[node] && t->origins[node] != log->origin && node != t->shared->node &&
+            log->acked[node] < least)
+            least = log->acked[node];
+    return least;
+}
+
+static void remove_first(struct cluster_thread *t, struct replog *log, bool is_needed)
+{
+    struct frame *frame = replog_at(log, 0);
+    CHECK(log->applied > 0);
+    t->log_bytes -= frame_bytes(frame);
+    frame_release(frame);
+    log->first++;
+    log->count--;
+    log->applied--;
+    log->has_overflowed = is_needed;
+    if (log->capacity > 16 && log->count < log->capacity / 4) resize(log, log->capacity / 2);
+}
+
+/* A message that was published is in no report, so a position can be complete before its frame was sent. */
+static void trim(struct cluster_thread *t, struct replog *log)
+{
+    uint64_t until = replog_everywhere(t, log);
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        for (unsigned i = 0; i < link->follow_count; i++)
+            if (link->follows[i].log == log && link->follows[i].position < until)
+                until = link->follows[i].position;
+    while (log->applied && replog_at(log, 0)->position <= until) remove_first(t, log, false);
+}
+
+/* The side tables come first: losing a frame costs only a repair. A frame of any size gets its chance to be
+ * sent. */
+static void keep_bound(struct cluster_thread *t)
+{
+    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
+    const uint64_t side = atomic_load(&t->shared->side_bytes);
+    const uint64_t room = side < limit - limit / 4 ? limit - side : limit / 4;
+    while (t->log_bytes - t->unapplied_bytes > room) {
+        struct replog *oldest = NULL;
+        for (struct replog *log = t->all_logs; log; log = log->next)
+            if (log->applied && (!oldest || replog_at(log, 0)->made_us < replog_at(oldest, 0)->made_us))
+                oldest = log;
+        if (!oldest || replog_at(oldest, 0)->made_us == t->now_us) return;
+        remove_first(t, oldest, true);
+    }
+}
+
+static void steer_input(struct cluster_thread *t)
+{
+    const int64_t half = atomic_load(&t->shared->backlog_limit) / 2;
+    const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes);
+    const bool is_crowded = bytes > (half < UNAPPLIED_MAX ? half : UNAPPLIED_MAX) && !t->stop_us;
+    if (!is_crowded || !t->crowded_us) t->crowded_us = is_crowded ? t->now_us : 0;
+    bool drops = is_crowded && t->now_us >= t->crowded_us + CROWDED_US;
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        drops |= log->applied < log->count && t->now_us >= replog_at(log, log->applied)->made_us + STUCK_US;
+    if (drops && t->now_us >= t->dropped_us + CROWDED_US) {
+        t->dropped_us = t->now_us;
+        atomic_fetch_add(&t->shared->drop_round, 1);
+        cluster_visit(t, bitmap_all());
+    }
+    for (struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN) link_pause(link, is_crowded);
+}
+
+void replog_step(struct cluster_thread *t)
+{
+    for (struct replog *log = t->all_logs; log; log = log->next) note_applied(t, log);
+    for (bool goes_on = true; goes_on;) {
+        goes_on = false;
+        for (struct replog *log = t->all_logs; log; log = log->next) goes_on |= advance(t, log);
+    }
+    for (struct replog *log = t->all_logs; log; log = log->next)
+        if (log->applied) trim(t, log);
+    keep_bound(t);
+    steer_input(t);
+}
+
+void replog_free_all(struct cluster_thread *t)
+{
+    for (struct replog *log; (log = t->all_logs);) {
+        t->all_logs = log->next;
+        for (size_t i = 0; i < log->count; i++) frame_release(replog_at(log, i));
+        vectors_release(log->report);
+        free((void *)log->frames);
+        free(log);
+    }
+}

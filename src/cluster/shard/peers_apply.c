@@ -1,0 +1,110 @@
+/* Other nodes' changes in one partition. Each origin's batches form a queue, which stops at a change whose
+ * causes are missing. Another queue or a repair brings them. */
+#include "cluster/shard/peers.h"
+
+#include "base/mutant.h"
+
+static struct frame_batch *next_in_queue(const struct frame_batch *batch)
+{
+    return batch->letter.next ? OWNER_OF(batch->letter.next, struct frame_batch, letter) : NULL;
+}
+
+void peers_enqueue(struct cluster_partition *part, struct frame_batch *batch)
+{
+    struct frame_batch **at = &part->queues;
+    while (*at && (*at)->frame->alias != batch->frame->alias) at = &(*at)->next_queue;
+    batch->letter.next = NULL;
+    if (*at)
+        (*at)->last->letter.next = &batch->letter;
+    else
+        *at = batch;
+    (*at)->last = batch;
+}
+
+/* Takes the first batch off a queue. False: it was the last, and *at is the next queue. */
+static bool dequeue(struct frame_batch **at)
+{
+    struct frame_batch *first = *at;
+    struct frame_batch *second = next_in_queue(first);
+    *at = second ? second : first->next_queue;
+    if (!second) return false;
+    second->next_queue = first->next_queue;
+    second->last = first->last;
+    return true;
+}
+
+void peers_end_batch(struct peers_shard *own, struct frame_batch *batch)
+{
+    const struct cluster *cluster = own->cluster;
+    if (atomic_fetch_sub(&batch->frame->pending, 1) == 1)
+        own->lane->wakes |= atomic_load(&cluster->is_eager) || atomic_load(&cluster->epochs.asleep);
+}
+
+static void publish(struct shard *shard, const struct frame_entry *entry)
+{
+    struct reader reader = reader_of(entry->bytes);
+    const struct slice channel = read_string(&reader);
+    const enum topic_kind kind = entry->kind == FRAME_SHARD_MESSAGE ? TOPIC_SHARD_CHANNEL : TOPIC_CHANNEL;
+    if (pubsub_publish(shard, kind, channel, read_rest(&reader)) < 0) pubsub_lose(shard);
+}
+
+bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short)
+{
+    struct crdt *crdt = own->cluster->partitions[batch->partition].crdt;
+    struct frame_reader reader = frame_reader_of(batch, &own->scratch);
+    struct frame_entry entry;
+    enum crdt_result result = CRDT_DONE;
+    uint64_t merged = 0;
+    for (uint32_t index = 0; frame_next(&reader, &entry); index++) {
+        if (index < batch->done) continue;
+        if (entry.kind == FRAME_CHANGE)
+            result = crdt_apply(crdt, entry.bytes, entry.seen);
+        else if (entry.kind == FRAME_BARRIER)
+            result = crdt_has_seen(crdt, entry.seen) || MUTANT(barrier_is_ignored) ? CRDT_KNOWN : CRDT_WAITS;
+        else
+            publish(own->shard, &entry);
+        if (result == CRDT_WAITS || result == CRDT_NO_MEMORY) break;
+        merged += entry.kind == FRAME_CHANGE && result == CRDT_DONE;
+        batch->done++;
+    }
+    if (merged) {
+        shared_add(&own->cluster->changed, batch->partition); /* before its frame can count as complete */
+        atomic_fetch_add_explicit(&own->cluster->merged_changes, merged, memory_order_relaxed);
+    }
+    *is_short |= result == CRDT_NO_MEMORY || reader.bytes.failed;
+    return result != CRDT_WAITS && result != CRDT_NO_MEMORY && !reader.bytes.failed;
+}
+
+enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us)
+{
+    struct cluster_partition *part = &own->cluster->partitions[partition];
+    bool is_short = false;
+    unsigned applied = 0;
+    for (bool has_moved = true; has_moved && part->queues;) {
+        has_moved = false;
+        for (struct frame_batch **at = &part->queues, *batch; (batch = *at);) {
+            const uint32_t done = batch->done;
+            const bool is_done = peers_apply_batch(own, batch, &is_short);
+            has_moved |= batch->done != done;
+            if (!is_done) {
+                at = &batch->next_queue;
+                continue;
+            }
+            dequeue(at);
+            peers_end_batch(own, batch);
+            if (++applied % 8 == 0 && io_monotonic_us(shard_io(own->shard)) >= until_us) return PEERS_MORE;
+        }
+    }
+    return is_short && part->queues ? PEERS_LATER : PEERS_IDLE;
+}
+
+void peers_drop_waiting(struct peers_shard *own, unsigned partition)
+{
+    struct cluster_partition *part = &own->cluster->partitions[partition];
+    for (struct frame_batch *batch; (batch = part->queues);) {
+        dequeue(&part->queues);
+        if (!MUTANT(dropped_batch_counts)) atomic_store(&batch->frame->is_damaged, true);
+        atomic_fetch_add_explicit(&own->cluster->dropped_batches, 1, memory_order_relaxed);
+        peers_end_batch(own, batch);
+    }
+}

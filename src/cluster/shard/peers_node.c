@@ -1,0 +1,157 @@
+/* A node's cluster: its start, its settings and its end. See peers.h. */
+#include "cluster/shard/peers.h"
+
+#include <stdio.h>
+
+#include "config/config_text.h"
+#include "persist/shard/persist.h"
+
+#define BACKLOG_DEFAULT (INT64_C(256) << 20)
+#define BACKLOG_LEAST   (INT64_C(1) << 20)
+
+/* ---- for the cluster thread ---- */
+
+static void wake_shards(void *context, uint64_t shards)
+{
+    struct node *node = context;
+    shards &= (UINT64_C(2) << (atomic_load(&node->shard_count) - 1)) - 1;
+    if (shards) node_knock(node, shards);
+}
+
+static void wake_keepers(void *context, const struct bitmap256 *partitions)
+{
+    struct node *node = context;
+    const uint16_t shards = atomic_load(&node->shard_count);
+    uint64_t keepers = 0;
+    for (int p = bitmap_next(partitions, 0); p >= 0;) {
+        const unsigned keeper = node_keeper((uint16_t)p, shards);
+        keepers |= UINT64_C(1) << keeper;
+        p = bitmap_next(partitions, ((keeper + 1) * PARTITION_COUNT + shards - 1) / shards);
+    }
+    node_knock(node, keepers);
+}
+
+static void say(void *context, enum config_log level, const char *sentence)
+{
+    const struct node *node = context;
+    if (node->host.log) node->host.log(node->host.context, level, sentence);
+}
+
+/* ---- settings ---- */
+
+static int64_t backlog_limit(const struct config *config)
+{
+    const uint64_t quarter = config->maxmemory_bytes / 4;
+    if (config->cluster_backlog_size) return config->cluster_backlog_size;
+    if (!quarter || quarter > BACKLOG_DEFAULT) return BACKLOG_DEFAULT;
+    return quarter > BACKLOG_LEAST ? (int64_t)quarter : BACKLOG_LEAST;
+}
+
+void peers_configure(struct cluster *cluster, const struct config *config)
+{
+    char path[LOG_PATH_MAX];
+    atomic_store(&cluster->backlog_limit, backlog_limit(config));
+    atomic_store(&cluster->evicts,
+                 config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
+    atomic_store(&cluster->is_stored, persist_is_on(config));
+    snprintf(path, sizeof path, "%s/" LOG_FOLDER "/members", config->dir.len ? config->dir.ptr : ".");
+    char *copy = strdup(path);
+    if (copy) free(atomic_exchange(&cluster->table_path, copy));
+}
+
+const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next)
+{
+    struct slice ip = config_text_slice(&old->cluster_announce_ip);
+    if (!node->cluster) return NULL;
+    if (!slice_equal(ip, config_text_slice(&next->cluster_announce_ip))) return "cluster-announce-ip";
+    if (old->cluster_announce_port != next->cluster_announce_port) return "cluster-announce-port";
+    return old->cluster_announce_bus_port != next->cluster_announce_bus_port ? "cluster-announce-bus-port"
+                                                                             : NULL;
+}
+
+/* ---- life ---- */
+
+/* They stay passive until the data has been loaded. */
+static bool create_crdts(struct node *node)
+{
+    struct cluster *cluster = node->cluster;
+    cluster->crdt.emit = peers_emit;
+    node->crdt = &cluster->crdt;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        struct crdt *crdt = crdt_create(&cluster->crdt, node->partitions[p], node->memory);
+        if (!crdt) return false;
+        crdt_set_passive(crdt, true);
+        cluster->partitions[p].crdt = crdt;
+    }
+    return true;
+}
+
+bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len)
+{
+    struct cluster_host host = {.context = node,
+                                .spans = node->spans,
+                                .expiry_ms = node->expiry_ms,
+                                .wake_keepers = wake_keepers,
+                                .wake_shards = wake_shards,
+                                .say = say};
+    int code = 0;
+    if (!config->cluster_node_id) return true;
+    if (config->master_host[0]) {
+        snprintf(error, error_len, "replicaof directive not allowed in cluster mode");
+        return false;
+    }
+    struct io *io = node->host.io_create(node->host.context, &code);
+    if (!io) {
+        snprintf(error, error_len, "no descriptors for the cluster");
+        return false;
+    }
+    if (secure_links(io, config, &host.tls_in, &host.tls_out, error, error_len))
+        node->cluster = cluster_create(&host, io, config, error, error_len);
+    if (!node->cluster) {
+        node->host.io_destroy(node->host.context, io);
+        return false;
+    }
+    peers_configure(node->cluster, config);
+    snprintf(error, error_len, "no memory or address space for the cluster");
+    return create_crdts(node);
+}
+
+void peers_stop(struct node *node)
+{
+    if (!node->cluster) return;
+    atomic_store(&node->cluster->stop, true);
+    cluster_wake(node->cluster);
+    node->host.cluster_join(node->host.context, node->cluster);
+}
+
+void peers_close(struct node *node)
+{
+    struct cluster *cluster = node->cluster;
+    if (!cluster) return;
+    struct io *io = cluster->io;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        peers_repair_free(&cluster->partitions[p]);
+        crdt_destroy(cluster->partitions[p].crdt);
+    }
+    cluster_destroy(cluster);
+    node->cluster = NULL;
+    node->crdt = NULL;
+    node->host.io_destroy(node->host.context, io);
+}
+
+struct archive_standing peers_standing(void *context)
+{
+    const struct node *node = context;
+    const struct cluster *cluster = node->cluster;
+    const bool serves = atomic_load(&cluster->serves);
+    unsigned members = 0;
+    unsigned linked = 0;
+    for (unsigned id = 1; id < ORIGIN_NODES; id++) {
+        members += cluster_has_member(cluster, id);
+        linked += cluster_has_member(cluster, id) &&
+                  (id == cluster->node || atomic_load(&cluster->nodes[id].is_linked));
+    }
+    return (struct archive_standing){.life = serves ? (uint16_t)(cluster->node * 8) : 0,
+                                     .is_aside = 2 * linked < members,
+                                     .lineage = (uint32_t)(atomic_load(&cluster->id) >> 32) | 1};
+}

@@ -1,0 +1,179 @@
+/* Clients that wait for other nodes: WAIT, SESSION TOKEN and SESSION WAIT. All go by complete positions
+ * (cluster/cluster.h). */
+#include "cluster/shard/peers.h"
+
+#include <stdio.h>
+
+#include "replication/primary/followers.h"
+#include "session/waiter.h"
+
+#define GONE_ERROR "GONE A node that this token names has left. What others have of its changes is here"
+
+enum token_state {
+    TOKEN_SEEN,
+    TOKEN_AWAITED,
+    TOKEN_GONE, /* an origin has ended, and all that peers have of it is here, but perhaps not all it had */
+};
+
+int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset)
+{
+    const struct cluster *cluster = node->cluster;
+    int64_t count = 0;
+    for (unsigned id = 1; cluster && id < ORIGIN_NODES; id++) {
+        const struct cluster_member *member = &cluster->nodes[id];
+        if (id == cluster->node || atomic_load(&member->state) != CLUSTER_MEMBER_SERVES) continue;
+        count +=
+            session->told ? atomic_load(&member->acked) >= session->told : atomic_load(&member->is_linked);
+    }
+    return count;
+}
+
+/* ---- tokens ---- */
+
+static void add_to_token(const struct cluster *cluster, struct token *token, uint64_t origin,
+                         uint64_t position)
+{
+    const struct cluster_member *member = &cluster->nodes[origin_node(origin)];
+    const uint64_t version = atomic_load(&member->version);
+    const bool has_ended =
+        version && atomic_load(&member->origin) != origin && origin != cluster_origin(cluster);
+    token->entries[token->count++] = (struct token_entry){origin, position, version - has_ended};
+}
+
+/* This node's own position stands for the causes of its frames, so it is read last. */
+static void make_token(const struct cluster *cluster, struct token *token)
+{
+    const struct origins *origins = &cluster->crdt.origins;
+    for (uint32_t alias = origins_last_alias(origins); alias > 0 && token->count < TOKEN_ENTRIES_MAX - 1;
+         alias--) {
+        const uint64_t exposed = atomic_load(&cluster->positions[alias].exposed);
+        if (exposed) add_to_token(cluster, token, origins->ids[alias], exposed);
+    }
+    uint64_t own = atomic_load(&cluster->positions[cluster->crdt.self].complete);
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
+        const uint64_t position = atomic_load(&cluster->shards[i].position);
+        if (position > own) own = position;
+    }
+    if (own) add_to_token(cluster, token, cluster_origin(cluster), own);
+}
+
+static bool is_complete(const struct cluster *cluster, const struct token_entry *entry)
+{
+    const struct origins *origins = &cluster->crdt.origins;
+    uint32_t alias = origins_last_alias(origins);
+    while (alias > 0 && origins->ids[alias] != entry->origin) alias--;
+    return alias == cluster->crdt.self || atomic_load(&cluster->positions[alias].complete) >= entry->position;
+}
+
+static enum token_state judge(const struct cluster *cluster, const struct token_entry *entries, size_t count)
+{
+    enum token_state state = TOKEN_SEEN;
+    for (const struct token_entry *entry = entries; entry < entries + count; entry++) {
+        const struct cluster_member *member = &cluster->nodes[origin_node(entry->origin)];
+        const uint64_t final_version =
+            atomic_load(&member->final_version); /* first: then nothing more comes */
+        if (is_complete(cluster, entry)) continue;
+        if (final_version <= entry->version || final_version != atomic_load(&member->version) ||
+            atomic_load(&member->origin) == entry->origin)
+            return TOKEN_AWAITED;
+        state = TOKEN_GONE;
+    }
+    return state;
+}
+
+/* ---- commands ---- */
+
+/* WAIT numreplicas timeout: other nodes count, and Redis replicas. */
+void cmd_wait(struct command_context *ctx)
+{
+    struct command_wait wait = {0};
+    if (!command_arg_int(ctx, 1, &wait.peers) || !command_arg_timeout_ms(ctx, 2, &wait.timeout_ms)) return;
+    /* What its own transaction or script has written is sent when that ends. */
+    const struct shard *shard = ctx->shard;
+    wait.offset = followers_offset(shard_node(shard));
+    bool is_unsent = sink_is_dirty(shard, &peers_service) || sink_is_dirty(shard, &followers_service);
+    int64_t count = is_unsent ? 0 : wait_count_copies(shard_node(shard), ctx->session, wait.offset);
+    if (count >= wait.peers || !command_wait(ctx, &wait)) reply_integer(ctx->reply, count);
+}
+
+/* What its client may have seen on this node. One that is alone has nothing to tell others. */
+void cmd_session_token(struct command_context *ctx)
+{
+    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    struct token token = {0};
+    char text[TOKEN_TEXT_MAX];
+    if (cluster) make_token(cluster, &token);
+    reply_bulk(ctx->reply, text, token_write(&token, cluster ? atomic_load(&cluster->id) : 0, text));
+}
+
+/* SESSION WAIT token timeout: 1 when this node has all that it names, 0 when the time is over. */
+void cmd_session_wait(struct command_context *ctx)
+{
+    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    struct command_wait wait = {.too_late = ":0\r\n"};
+    struct token token;
+    if (!command_arg_timeout_ms(ctx, 3, &wait.timeout_ms)) return;
+    if (!token_read(&token, cluster ? atomic_load(&cluster->id) : 0, ctx->argv[2]) ||
+        (token.count && !cluster)) {
+        reply_error(ctx->reply, "ERR This is no token of this cluster");
+        return;
+    }
+    const enum token_state state = judge(cluster, token.entries, token.count);
+    if (state == TOKEN_GONE) {
+        reply_error(ctx->reply, GONE_ERROR);
+        return;
+    }
+    const size_t bytes = token.count * sizeof token.entries[0];
+    wait.state = state == TOKEN_AWAITED && bytes ? malloc(bytes) : NULL;
+    if (wait.state) {
+        memcpy(wait.state, token.entries, bytes);
+        wait.seen = token.count;
+        if (command_wait(ctx, &wait)) return;
+        free(wait.state);
+    }
+    reply_integer(ctx->reply, state == TOKEN_SEEN);
+}
+
+/* ---- blocked clients ---- */
+
+void peers_client_waits(struct shard *shard, const struct command_wait *wants)
+{
+    struct peers_shard *own = peers_state(shard);
+    if (!own->cluster || (!wants->peers && !wants->seen)) return;
+    own->awaits_acks |= wants->peers != 0;
+    own->awaits_positions |= wants->seen != 0;
+    own->has_new_waiter = true;
+}
+
+/* NULL: it waits on. */
+static const char *answer_of(const struct peers_shard *own, const struct session *session, char text[24])
+{
+    const struct command_wait *wants = &session->waiter->wants;
+    if (wants->seen) {
+        const enum token_state state = judge(own->cluster, wants->state, wants->seen);
+        return state == TOKEN_AWAITED ? NULL : state == TOKEN_SEEN ? ":1\r\n" : "-" GONE_ERROR "\r\n";
+    }
+    const int64_t count = wait_count_copies(shard_node(own->shard), session, wants->offset);
+    snprintf(text, 24, ":%lld\r\n", (long long)count);
+    return count >= wants->peers ? text : NULL;
+}
+
+void peers_answer_waiters(struct peers_shard *own)
+{
+    const uint64_t bit = UINT64_C(1) << shard_index(own->shard);
+    char text[24];
+    if (own->awaits_acks) atomic_fetch_or(&own->cluster->ack_waiters, bit); /* before it looks */
+    if (own->awaits_positions) atomic_fetch_or(&own->cluster->position_waiters, bit);
+    own->lane->wakes |= own->has_new_waiter;
+    own->awaits_acks = own->awaits_positions = own->has_new_waiter = false;
+    for (struct session *s = shard_sessions(own->shard); s; s = s->all_next) {
+        if (s->block != SESSION_WAITS_KEYS || !(s->waiter->wants.peers || s->waiter->wants.seen)) continue;
+        const char *answer = answer_of(own, s, text);
+        if (answer)
+            wait_answer_now(own->shard, s->waiter, answer);
+        else
+            *(s->waiter->wants.seen ? &own->awaits_positions : &own->awaits_acks) = true;
+    }
+    if (!own->awaits_acks) atomic_fetch_and(&own->cluster->ack_waiters, ~bit);
+    if (!own->awaits_positions) atomic_fetch_and(&own->cluster->position_waiters, ~bit);
+}

@@ -1,0 +1,132 @@
+/* What other threads see of the cluster thread's state: for INFO, WAIT and session tokens. */
+#include "cluster/internal.h"
+
+#define FINAL_AFTER_US 1500000 /* peers' reports of then have all that an origin had sent before it ended */
+
+void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX])
+{
+    uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        words[i] = atomic_load_explicit(&member->host[i], memory_order_relaxed);
+    memcpy(host, words, sizeof words);
+    host[MEMBER_ADDRESS_HOST_MAX - 1] = 0;
+}
+
+void status_publish_table(struct cluster_thread *t)
+{
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const struct member_entry *entry = &t->status->table.entries[node];
+        struct cluster_member *member = &t->shared->nodes[node];
+        uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
+        if (!entry->version) continue;
+        memcpy(words, entry->address.host, sizeof words);
+        for (size_t i = 0; i < ARRAY_LEN(words); i++)
+            atomic_store_explicit(&member->host[i], words[i], memory_order_relaxed);
+        atomic_store(&member->port, entry->address.port);
+        atomic_store(&member->client_port, entry->address.client_port);
+        atomic_store(&member->origin, t->origins[node]);
+        atomic_store(&member->version, entry->version);
+        atomic_store(&member->state, !t->origins[node]                  ? CLUSTER_NO_MEMBER
+                                     : entry->flags & MEMBER_IS_SERVING ? CLUSTER_MEMBER_SERVES
+                                                                        : CLUSTER_MEMBER_JOINS);
+    }
+    atomic_store(&t->shared->id, t->status->table.cluster_id);
+    atomic_store(&t->shared->state, (uint8_t)t->status->state);
+}
+
+/* If the frames that it lacks are no longer in the log, the figures go on from what was last known. */
+static void publish_lag(struct cluster_thread *t, unsigned node)
+{
+    const struct replog *own = t->own;
+    struct cluster_member *member = &t->shared->nodes[node];
+    const uint64_t acked = own->acked[node];
+    const size_t index = replog_find(own, acked);
+    const struct frame *next = index < own->count ? replog_at(own, index) : NULL;
+    const bool is_behind = acked < own->received;
+    if (!is_behind || (next && next->after <= acked)) {
+        t->entries_acked[node] = next ? next->entries_before : own->entries;
+        t->behind_since_us[node] = next ? next->made_us : 0;
+    }
+    if (is_behind && !t->behind_since_us[node]) t->behind_since_us[node] = t->now_us;
+    const uint64_t changes = own->entries - t->entries_acked[node];
+    atomic_store_explicit(&member->behind_frames, next ? own->count - index : is_behind,
+                          memory_order_relaxed);
+    atomic_store_explicit(&member->behind_changes, changes ? changes : is_behind, memory_order_relaxed);
+    atomic_store_explicit(&member->behind_us,
+                          is_behind ? (uint64_t)(t->now_us - t->behind_since_us[node]) : 0,
+                          memory_order_relaxed);
+}
+
+void status_publish_lag(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    bool is_news = false;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        struct cluster_member *member = &cluster->nodes[node];
+        if (!t->origins[node] || node == cluster->node) continue;
+        publish_lag(t, node);
+        const bool is_linked = t->status->linked & node_id_bit(node);
+        if (atomic_load(&member->acked) == t->own->acked[node] &&
+            atomic_load(&member->is_linked) == is_linked)
+            continue;
+        is_news = true;
+        atomic_store(&member->is_linked, is_linked);
+        atomic_store(&member->acked, t->own->acked[node]); /* before it looks who waits */
+    }
+    atomic_store_explicit(&cluster->backlog_bytes, t->log_bytes, memory_order_relaxed);
+    uint64_t waiters =
+        is_news && atomic_load(&cluster->ack_waiters) ? atomic_exchange(&cluster->ack_waiters, 0) : 0;
+    if (waiters) t->host.wake_shards(t->host.context, waiters);
+}
+
+static void publish_horizon(struct cluster_thread *t)
+{
+    int64_t horizon_ms = t->round_clock_ms;
+    unsigned holder = t->shared->node;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        if (!t->origins[node] || node == t->shared->node) continue;
+        if (holder != t->shared->node && t->checks[node].confirmed_ms >= horizon_ms) continue;
+        horizon_ms = t->checks[node].confirmed_ms;
+        holder = node;
+    }
+    atomic_store(&t->shared->horizon_ms, horizon_ms);
+    atomic_store(&t->shared->horizon_holder, holder);
+}
+
+/* A token that names an origin which has ended is answered once this node has all that its peers have. */
+static void publish_final_versions(struct cluster_thread *t)
+{
+    const int64_t since_us = t->table_changed_us + FINAL_AFTER_US;
+    bool has_all = t->now_us >= since_us && (t->status->linked || t->status->health == MEMBERSHIP_HEALTHY);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (t->status->linked & node_id_bit(node)) has_all &= t->checks[node].counted_began_us >= since_us;
+    for (unsigned node = 1; node < ORIGIN_NODES && has_all; node++) {
+        const uint64_t version = t->status->table.entries[node].version;
+        if (atomic_exchange(&t->shared->nodes[node].final_version, version) != version)
+            t->host.wake_shards(t->host.context, atomic_exchange(&t->shared->position_waiters, 0));
+    }
+}
+
+void status_publish_rest(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    uint64_t bytes = 0;
+    uint64_t records = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        bytes += atomic_load_explicit(&cluster->partitions[p].side_bytes, memory_order_relaxed);
+        records += atomic_load_explicit(&cluster->partitions[p].side_records, memory_order_relaxed);
+    }
+    atomic_store(&cluster->side_bytes, bytes);
+    atomic_store(&cluster->side_records, records);
+    atomic_store(&cluster->state, (uint8_t)t->status->state);
+    atomic_store(&cluster->health, (uint8_t)t->status->health);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (t->origins[node]) atomic_store(&cluster->nodes[node].is_silent, t->status->silent >> node & 1);
+    for (const struct cluster_link *link = t->links; link; link = link->next) {
+        if (link->state != LINK_OPEN) continue;
+        atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);
+        atomic_store(&cluster->nodes[link->log->node].is_compressed, link_compresses(link));
+    }
+    publish_horizon(t);
+    publish_final_versions(t);
+}
