@@ -21,7 +21,7 @@ static void hear(struct store_env *env, const char *event, struct slice key, uin
     }
 }
 
-static void listen_to(struct node *node)
+static inline void listen_to(struct node *node)
 {
     node->store->env.event_classes = ~(uint32_t)(CONFIG_EVENT_NEW | CONFIG_EVENT_KEY_MISS);
     node->store->env.notify = hear;
@@ -29,7 +29,7 @@ static void listen_to(struct node *node)
 }
 
 /* All events since the last call, as "event:key event:key". */
-static void expect_heard(struct node *node, const char *events)
+static inline void expect_heard(struct node *node, const char *events)
 {
     expect(strcmp(heard[node - world.nodes], events) == 0, "%c has heard '%s', not '%s'", node->name,
            heard[node - world.nodes], events);

@@ -71,14 +71,13 @@ void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent)
         wake_hidden(crdt);
     }
     crdt->members = members;
-    crdt->away &= members;
     crdt->stability.silent = silent;
     compact_update_stability(crdt);
 }
 
 void crdt_set_away(struct crdt *crdt, uint64_t away)
 {
-    away = without_self(crdt, away & crdt->members);
+    away = without_self(crdt, away);
     if (away == crdt->away) return;
     crdt->away = away;
     crdt->causes.is_forced = true;

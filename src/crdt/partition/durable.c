@@ -313,6 +313,7 @@ enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct s
     if (!crdt_reserve(crdt)) return DURABLE_NO_MEMORY;
     env->peers = &crdt->node->hooks; /* mutators depend on it, and the reader may be no member */
     struct applying before = crdt_enter(crdt);
+    if (!crdt->started_ms) crdt->started_ms = env->now_ms; /* what has expired by now has no event */
     crdt->is_replaying = true;
     crdt->has_replay_failed = false;
     const bool is_valid = apply(crdt, op, payload);

@@ -104,7 +104,7 @@ static bool may_be_renewed(struct open_key *k)
 {
     const struct crdt *crdt = k->crdt;
     struct age_search search = {.before_ms = INT64_MIN};
-    for (uint64_t away = crdt->away; away; away &= away - 1) {
+    for (uint64_t away = crdt->away & crdt->members; away; away &= away - 1) {
         const struct member_report *report = crdt->stability.reports[__builtin_ctzll(away)];
         const int64_t heard_ms = report && report->alias ? report->clock_ms : crdt->started_ms;
         if (report && heard_ms > k->expiry.at_ms && vector_covers(&report->seen, k->expiry.dot)) continue;
@@ -127,7 +127,7 @@ void expire_free_key(struct open_key *k)
     struct stability present = crdt->stability;
     present.stable = crdt->present.seen;
     present.clock_ms = crdt->present.clock_ms;
-    present.silent |= crdt->away;
+    present.silent |= crdt->away & crdt->members;
     if (k->entry->item && !k->was_hidden) return; /* the timing wheel announces it first */
     if (forget_has_expired(&present, k->expiry) && !may_be_renewed(k))
         cells_edit(k, CELLS_ALL, free_cell, &present);
