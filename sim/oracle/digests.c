@@ -44,13 +44,13 @@ void digests_prepare(struct process *process)
 
 void digests_damage(struct process *process)
 {
-    process->node->cluster->places[rotten()].merge.puts = true; /* as DEBUG LOSE does */
+    crdt_set_passive(process->node->cluster->partitions[rotten()].crdt, true);
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) CHECK(client_say(process_operator(process), keys[i].damage));
 }
 
 void digests_end_damage(struct process *process)
 {
-    process->node->cluster->places[rotten()].merge.puts = false;
+    crdt_set_passive(process->node->cluster->partitions[rotten()].crdt, false);
     if (process->run->plan.nodes > 1 && peers_agree(process->run, rotten()))
         run_fail(process->run, ORACLE_PEERS, NULL, "node %d could not be made to differ", process->index);
 }
@@ -59,22 +59,4 @@ bool digests_have_mended(struct run *run, char *what, size_t size)
 {
     snprintf(what, size, "nodes still differ in partition %d", rotten());
     return peers_are_settled(run, what, size) && peers_agree(run, rotten());
-}
-
-/* NULL: they are not those of what it holds now. */
-static const struct cluster_sums *sums_of(const struct process *process, int p)
-{
-    const struct cluster_place *place = &process->node->cluster->places[p];
-    bool are_good = place->sums.is_done && place->sums.sequence == process->node->partitions[p]->sequence && !place->lacks_keys;
-    return are_good ? &place->sums : NULL;
-}
-
-void digests_compare(struct run *run)
-{
-    for (int i = 1; i < run->plan.nodes; i++)
-        for (int p = 0; p < PARTITION_COUNT; p++) {
-            const struct cluster_sums *a = sums_of(&run->processes[0], p), *b = sums_of(&run->processes[i], p);
-            if (a && b && a->until_ms == b->until_ms && memcmp(a->slots, b->slots, sizeof a->slots) != 0)
-                run_fail(run, ORACLE_PEERS, NULL, "nodes 0 and %d hold the same in partition %d, but their sums differ", i, p);
-        }
 }

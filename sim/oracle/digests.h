@@ -11,8 +11,6 @@
 
 #include "sim/run/run.h"
 
-void digests_compare(struct run *run); /* all hold the same */
-
 /* The node's operator makes the keys; when they are settled he changes them; when that is answered, others are told of
  * changes again. */
 void digests_prepare(struct process *process);

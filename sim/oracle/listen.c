@@ -16,8 +16,8 @@ struct link_topic {
     bool is_pattern;
 };
 
-struct link_message {
-    struct link_message *next;
+struct awaited_message {
+    struct awaited_message *next;
     uint64_t number;      /* of its PUBLISH among all */
     uint64_t topic, text; /* hashes; the topic's with the channel */
 };
@@ -77,9 +77,9 @@ static void leave(struct link *link, bool is_pattern, struct slice name)
 
 static void expect(struct run *run, struct link *link, const struct link_topic *topic, const struct op *op)
 {
-    struct link_message *message = malloc(sizeof *message), **end = &link->messages;
+    struct awaited_message *message = malloc(sizeof *message), **end = &link->messages;
     CHECK(message);
-    *message = (struct link_message){.number = run->published,
+    *message = (struct awaited_message){.number = run->published,
                                      .topic = hash_of(topic->is_pattern, topic->name, op->argv[1]),
                                      .text = hash_bytes(op->argv[2].ptr, op->argv[2].len, 0)};
     while (*end) end = &(*end)->next;
@@ -161,7 +161,7 @@ const char *listen_heard(struct link *link, const struct value *push, bool *is_m
     if (push->count != (is_pattern ? 4 : 3)) return "a message has another number of parts";
     const struct value *channel = &push->items[push->count - 2], *text = channel + 1;
     uint64_t topic = hash_of(is_pattern, push->items[1].text, channel->text);
-    struct link_message **at = &link->messages, *message;
+    struct awaited_message **at = &link->messages, *message;
     while (*at && (*at)->topic != topic) at = &(*at)->next;
     if (!(message = *at)) return "a message came twice, or to who does not listen";
     if (message->text != hash_bytes(text->text.ptr, text->text.len, 0))
@@ -176,7 +176,7 @@ const char *listen_answered(const struct link *link, const struct op *op)
     if (!op->executed || op->kind == OP_QUEUED || !is_end(op)) return NULL;
     /* Of a pattern the channel is not known: then all that came before it has to be there. */
     uint64_t topic = is_about_pattern(op) ? 0 : hash_of(false, op->argv[1], op->argv[1]);
-    for (const struct link_message *m = link->messages; m && m->number <= op->published; m = m->next)
+    for (const struct awaited_message *m = link->messages; m && m->number <= op->published; m = m->next)
         if (!topic || m->topic == topic) return "its end is confirmed, and a message from before has not come";
     return NULL;
 }
@@ -201,7 +201,7 @@ void listen_ended(struct process *process, uint64_t session_id)
 void listen_forget(struct link *link)
 {
     while (link->topics) leave(link, link->topics->is_pattern, link->topics->name);
-    for (struct link_message *message; (message = link->messages) != NULL; free(message))
+    for (struct awaited_message *message; (message = link->messages) != NULL; free(message))
         link->messages = message->next;
 }
 

@@ -40,7 +40,7 @@ bool peers_serve(struct run *run, char *what, size_t size)
             snprintf(what, size, "node %d does not serve", i);
             return false;
         }
-        for (uint16_t r = 0; (r = member_next(&cluster->members, r + 1)) != 0;) members++;
+        for (unsigned node = 1; node < ORIGIN_NODES; node++) members += cluster_has_member(cluster, node);
         if (members != run->plan.nodes) {
             snprintf(what, size, "node %d knows %d members of %d", i, members, run->plan.nodes);
             return false;
@@ -55,11 +55,10 @@ bool peers_are_settled(struct run *run, char *what, size_t size)
         const struct cluster *cluster = run->processes[i].up ? run->processes[i].node->cluster : NULL;
         if (!cluster) return false;
         for (int p = 0; p < PARTITION_COUNT; p++) {
-            const struct cluster_place *place = &cluster->places[p];
-            if (merge_seems_settled(&place->merge) && !place->held && !returns_any(&place->returns)) continue;
-            snprintf(what, size, "node %d, partition %d remembers %llu keys%s", i, p,
-                     (unsigned long long)merge_unsettled_keys(&place->merge),
-                     place->held ? ", and changes wait there" : returns_any(&place->returns) ? ", and has to return some" : "");
+            const struct cluster_partition *part = &cluster->partitions[p];
+            if (!crdt_side_records(part->crdt) && !part->queues) continue;
+            snprintf(what, size, "node %d, partition %d remembers %" PRIu64 " keys%s", i, p,
+                     crdt_side_records(part->crdt), part->queues ? ", and changes wait there" : "");
             return false;
         }
     }
@@ -310,13 +309,11 @@ static int compare_held(const void *a, const void *b, void *bytes)
 }
 
 /* Partitions from `first` up to `end`. */
-static bool has_any_returned(const struct run *run);
 
 /* Without groups it is to be compared with the fold. */
 static struct holding read_some(const struct process *process, int first, int end, int64_t dead_ms, bool with_groups)
 {
     struct holding h = {.dead_ms = dead_ms, .with_groups = with_groups, .cluster = process->node->cluster};
-    h.skips_added = !with_groups && has_any_returned(process->run);
     snprintf(h.who, sizeof h.who, "node %d has", process->index);
     for (int p = first; p < end; p++) {
         struct partition *partition = process->node->partitions[p];
@@ -400,7 +397,7 @@ static void complain(struct run *run, const struct holding *ours, const struct h
 /* Something was evicted from the partition of the other one's key. */
 static bool may_lack(const struct holding *h, const struct holding *other, const struct held *key)
 {
-    return h->cluster && h->cluster->places[PARTITION_OF_SLOT(key_slot(other->text.bytes + key->at, key->key_len))].lacks_keys;
+    return h->cluster && crdt_has_missing(h->cluster->partitions[PARTITION_OF_SLOT(key_slot(other->text.bytes + key->at, key->key_len))].crdt);
 }
 
 /* The first key that differs, as both have it; NULL: that one has none. */
@@ -441,28 +438,6 @@ static void compare(struct run *run, const struct holding *ours, const struct ho
 /* ---- what the changes make ---- */
 
 struct peers {
-    struct fold *fold;
-    /* Of each replica that is gone, up to which change none may be lost: there always was a node that had it. */
-    uint64_t kept[FOLD_REPLICAS][FOLD_PARTITIONS];
-    uint64_t witnessed[FOLD_REPLICAS][FOLD_PARTITIONS]; /* by other lives that have ended */
-    int64_t causes_lost_us; /* since then one to a cause has ended with all who had it: its effects may live on. 0: none */
-    struct bitmap256 returned[FOLD_REPLICAS]; /* partitions where all have heard of changes that have come as new ones */
-    uint16_t replicas[PLAN_NODES_MAX]; /* that nodes are, as seen last */
-    uint32_t rounds[FOLD_REPLICAS];    /* that were taken of each number */
-    struct { uint64_t known, stamp; } last_return[FOLD_REPLICAS][FOLD_PARTITIONS]; /* of what came behind `known` */
-    /* The fold cannot tell which changes count: two lives of one round have made some, or a part of a split cluster has gone on
-     * with changes that it has taken out, as they had returned to the other part. */
-    bool are_mixed;
-    bool any_forgot;                   /* changes that it had made alone, for want of room or in a split */
-    bool has_served[PLAN_NODES_MAX];   /* as that */
-    bool were_rough[1 << 14];          /* by their slots: keys that may have had a rough cell (crdt/unsettled.h, U6) */
-    bool had_fractions[1 << 14];       /* the same: by INCRBYFLOAT or HINCRBYFLOAT, whose sum may be whole */
-    bool all_ended;                    /* at once, and a new cluster was begun from their logs */
-    bool any_returned;                 /* changes of a node that was given up: these come key by key */
-    struct bitmap256 merged;           /* partitions, since they were compared */
-    unsigned compared;                 /* the last one */
-    int64_t credit;                    /* bytes that may be compared */
-    bool is_over;                      /* all was compared: what differs from now on is meant to */
     struct notch {
         const struct link *link;
         const struct op *op;
@@ -471,193 +446,23 @@ struct peers {
     uint64_t tallied[PLAN_NODES_MAX]; /* the sequence of the tally's partition, when it was looked at */
 };
 
-static void compare_some(struct run *run);
 static void check_tally(struct process *process);
-
-static bool has_any_returned(const struct run *run)
-{
-    return run->peers->any_returned;
-}
 
 void peers_remember(struct run *run)
 {
     run->peers = calloc(1, sizeof *run->peers);
     CHECK(run->peers);
-    run->peers->fold = fold_create();
-    memset(run->peers->kept, 0xff, sizeof run->peers->kept);
 }
 
 void peers_forget(struct run *run)
 {
     if (!run->peers) return;
-    fold_free(run->peers->fold);
     free(run->peers);
-}
-
-/* What returns is made anew: the old changes count no more, though all will have heard of them. */
-static void note_return(struct peers *peers, const struct cluster_place *place, uint16_t p, uint64_t made)
-{
-    const struct stamp_seen known = {.others = place->returns.known};
-    uint64_t kept[FOLD_PARTITIONS];
-    for (uint16_t i = 0; i < place->merge.vector_count; i++) {
-        uint64_t heard = place->merge.vector[i];
-        if (stamp_was_seen(&known, heard)) continue;
-        memset(kept, 0xff, sizeof kept);
-        kept[p] = 0;
-        for (size_t at = 0; at < known.others.len; at += sizeof heard) {
-            uint64_t stamp;
-            memcpy(&stamp, known.others.ptr + at, sizeof stamp);
-            if (fold_maker(stamp) == fold_maker(heard)) kept[p] = stamp;
-        }
-        fold_lose(peers->fold, fold_maker(heard), kept);
-        bitmap_add(&peers->returned[fold_maker(heard)], p);
-        peers->last_return[fold_maker(heard)][p].known = kept[p];
-        peers->last_return[fold_maker(heard)][p].stamp = made;
-    }
-}
-
-void peers_changed(struct process *process, const struct record *record, int db)
-{
-    const struct record *applied = process->node->partitions[record->partition]->env->applied; /* of another node */
-    if (applied && process->node->cluster->places[record->partition].merge.puts) {
-        bitmap_add(&process->run->peers->merged, record->partition);
-        process->run->peers->credit += CHANGE_BYTES;
-        if (process->node->cluster->places[record->partition].merge.unsettled.had_rough && recall_kind(applied) == RECALL_INCREMENT)
-            process->run->peers->were_rough[key_slot(record->key.ptr, record->key.len)] = true;
-    }
-    if (!(record->flags & RECORD_STAMPED) || record->op == RECORD_HEARD || applied) return;
-    if (record->op == RECORD_STRING_ADD_FLOAT || record->op == RECORD_HASH_ADD_FLOAT)
-        process->run->peers->had_fractions[key_slot(record->key.ptr, record->key.len)] = true;
-    const struct cluster_place *place = &process->node->cluster->places[record->partition];
-    if (place->returns.known.ptr) note_return(process->run->peers, place, record->partition, record->stamp);
-    if (!fold_add(process->run->peers->fold, record, (uint8_t)db) && !process->run->peers->are_mixed)
-        run_fail(process->run, ORACLE_PEERS, NULL,
-                 "node %d has given the stamp %" PRIx64 " after a later one, or twice", process->index,
-                 record->stamp);
-}
-
-/* Up to where this node has what that replica has changed. */
-static uint64_t has_of(const struct process *process, uint16_t replica, uint16_t partition)
-{
-    const struct cluster *cluster = process->up ? process->node->cluster : NULL;
-    if (!cluster || !atomic_load(&cluster->serves)) return 0;
-    if (atomic_load(&cluster->replica) == replica) return UINT64_MAX;
-    const struct merge *merge = &cluster->places[partition].merge;
-    if (merge->newest && fold_maker(merge->newest) == replica) return merge->newest;
-    for (uint16_t i = 0; i < merge->vector_count; i++)
-        if (fold_maker(merge->vector[i]) == replica) return merge->vector[i];
-    return 0;
-}
-
-static uint64_t most_have(struct run *run, const struct process *but, uint16_t replica, uint16_t partition)
-{
-    uint64_t most = 0;
-    for (int i = 0; i < run->plan.nodes; i++) {
-        uint64_t has = &run->processes[i] == but ? 0 : has_of(&run->processes[i], replica, partition);
-        if (has > most) most = has;
-    }
-    return most;
-}
-
-void peers_life_ends(struct process *process)
-{
-    struct run *run = process->run;
-    struct peers *peers = run->peers;
-    if (!peers || !peers->replicas[process->index]) return;
-    uint16_t own = peers->replicas[process->index]; /* a turn that runs may still make changes in its name */
-    peers->replicas[process->index] = 0;
-    for (uint16_t r = 1; r < FOLD_REPLICAS; r++)
-        for (uint16_t p = 0; p < FOLD_PARTITIONS; p++) {
-            if (r != own && !fold_newest(peers->fold, r, p)) continue;
-            uint64_t have = most_have(run, process, r, p);
-            if (have < peers->kept[r][p]) peers->kept[r][p] = have;
-            uint64_t *witnessed = &peers->witnessed[r][p], had = has_of(process, r, p);
-            if (r != own && had != UINT64_MAX && had > *witnessed) *witnessed = had;
-            bool is_cause = p == PARTITION_OF_SLOT(key_slot("cause:a", 7)) || p == PARTITION_OF_SLOT(key_slot("cause:b", 7));
-            if (is_cause && *witnessed > have && !peers->causes_lost_us) peers->causes_lost_us = run_now_us(run);
-        }
-}
-
-/* It waits no more for a node that has given it up, too: what it settles now is lost if that one goes on. */
-static bool is_split(const struct process *process)
-{
-    const struct cluster *own = process->node->cluster;
-    for (int i = 0; i < process->run->plan.nodes; i++) {
-        const struct process *other = &process->run->processes[i];
-        const struct cluster *its = other->up && other != process ? other->node->cluster : NULL;
-        if (its && own->members.of[atomic_load(&its->replica)].state == MEMBER_GONE &&
-            member_is_out(&its->members, atomic_load(&own->replica)) && atomic_load(&its->serves))
-            return true;
-    }
-    return false;
-}
-
-/* It has joined a cluster that was begun while another one serves: that had been out of reach for too long. */
-static bool has_parted(const struct process *process)
-{
-    const struct cluster *own = process->node->cluster;
-    uint64_t id = atomic_load(&own->id);
-    for (int i = 0; i < process->run->plan.nodes && id && (uint32_t)id != (uint32_t)own->run; i++) {
-        const struct process *other = &process->run->processes[i];
-        const struct cluster *its = other->up ? other->node->cluster : NULL;
-        if (its && atomic_load(&its->serves) && atomic_load(&its->id) != id && member_any_but(&its->members, its->node))
-            return true;
-    }
-    return false;
-}
-
-/* A life begins to serve: what nobody has of an earlier one with its number is lost for good. */
-static void use_number_again(struct process *process, uint16_t replica)
-{
-    struct peers *peers = process->run->peers;
-    uint64_t *kept = peers->kept[replica];
-    for (uint16_t p = 0; p < FOLD_PARTITIONS; p++)
-        kept[p] = stamp_later(most_have(process->run, process, replica, p), merge_heard(&process->node->cluster->places[p].merge, replica));
-    uint32_t round = process->node->cluster->members.of[replica].round;
-    for (uint16_t p = 0; p < FOLD_PARTITIONS && round < peers->rounds[replica]; p++)
-        peers->are_mixed |= fold_newest(peers->fold, replica, p) != 0;
-    if (round >= peers->rounds[replica]) peers->rounds[replica] = round + 1;
-    fold_lose(peers->fold, replica, kept);
-    if (peers->all_ended) fold_forget(peers->fold, replica, kept);
-    memset(kept, 0xff, FOLD_PARTITIONS * sizeof *kept);
-}
-
-/* It has changes that have returned elsewhere, and not what was made of them. */
-static bool has_missed_return(const struct process *founder)
-{
-    const struct peers *peers = founder->run->peers;
-    for (uint16_t r = 1; r < FOLD_REPLICAS; r++)
-        for (int p = -1; p + 1 < FOLD_PARTITIONS && (p = bitmap_next(&peers->returned[r], p + 1)) >= 0;) {
-            uint64_t stamp = peers->last_return[r][p].stamp;
-            if (has_of(founder, r, p) > peers->last_return[r][p].known && has_of(founder, fold_maker(stamp), p) < stamp) return true;
-        }
-    return false;
 }
 
 void peers_look_at(struct process *process)
 {
-    uint16_t *seen = &process->run->peers->replicas[process->index],
-             replica = atomic_load(&process->node->cluster->replica);
-    process->run->peers->any_returned |= atomic_load(&process->node->cluster->returned_changes) > 0;
-    process->run->peers->any_forgot |= process->node->cluster->shared_horizon != 0 || is_split(process);
-    if (has_parted(process)) { /* only an operator can make one of them: of the cluster nothing is promised any more */
-        MARK("sim.two_clusters");
-        process->run->options.oracle_off[ORACLE_PEERS] = true;
-    }
-    compare_some(process->run);
     check_tally(process);
-    struct peers *peers = process->run->peers;
-    bool serves = atomic_load(&process->node->cluster->serves);
-    if (*seen != replica) {
-        peers_life_ends(process); /* the others have gone on without it: it joins anew */
-        *seen = replica;
-        peers->has_served[process->index] = false;
-        peers->all_ended |= serves && process->life > 1;
-        peers->are_mixed |= serves && has_missed_return(process);
-        if (serves && process->life > 1) memset(peers->rounds, 0, sizeof peers->rounds); /* the table begins anew */
-    }
-    if (serves && !peers->has_served[process->index]) use_number_again(process, replica);
-    peers->has_served[process->index] |= serves;
 }
 
 bool peers_can_spare(const struct process *process)
@@ -668,98 +473,9 @@ bool peers_can_spare(const struct process *process)
     for (int i = 0; run->peers && i < run->plan.nodes; i++) {
         const struct process *other = &run->processes[i];
         const struct cluster *cluster = other != process && other->up && !other->stop_asked_us ? other->node->cluster : NULL;
-        uint16_t replica = cluster ? atomic_load(&cluster->replica) : 0;
-        bool was_replaced = cluster && process->up && member_last_life(&process->node->cluster->members, cluster->node) != replica;
-        others += cluster && atomic_load(&cluster->serves) && !member_is_out(&cluster->members, replica) && !was_replaced;
+        others += cluster && atomic_load(&cluster->serves);
     }
     return !run->peers || others;
-}
-
-static uint64_t is_known(void *context, uint16_t replica, uint16_t partition)
-{
-    const struct holding *h = context;
-    return most_have(h->run, NULL, replica, partition);
-}
-
-static void check_losses(struct run *run)
-{
-    const struct peers *peers = run->peers;
-    for (uint16_t r = 1; r < FOLD_REPLICAS; r++)
-        for (uint16_t p = 0; p < FOLD_PARTITIONS; p++) {
-            uint64_t wanted = fold_newest(peers->fold, r, p), has = wanted ? most_have(run, NULL, r, p) : 0;
-            if (wanted > peers->kept[r][p]) wanted = peers->kept[r][p];
-            if (has < wanted)
-                run_fail(run, ORACLE_PEERS, NULL,
-                         "changes of replica %d (node %d) in partition %d are lost from %" PRIx64
-                         " on, but somebody had all up to %" PRIx64,
-                         r, r / MEMBER_LIVES - 1, p, has, wanted);
-        }
-}
-
-/* Of a stream's entries. */
-static int compare_ids(struct slice a, struct slice b)
-{
-    uint64_t x[2], y[2];
-    if (a.len != sizeof x || b.len != sizeof y) return 0;
-    memcpy(x, a.ptr, sizeof x);
-    memcpy(y, b.ptr, sizeof y);
-    int i = x[0] == y[0];
-    return (x[i] > y[i]) - (x[i] < y[i]);
-}
-
-/* XGROUP CREATE … MKSTREAM begins a stream with it. */
-static bool is_zero_id(struct slice id)
-{
-    static const char zero[FOLD_ID_BYTES];
-    return id.len == sizeof zero && !memcmp(id.ptr, zero, sizeof zero);
-}
-
-/* When all end, a rough counter keeps the last digits that it had on the founder. */
-static bool may_stay_rough(const struct peers *peers, const struct fold_key *key)
-{
-    uint16_t slot = key_slot(key->name.ptr, key->name.len);
-    if (!peers->all_ended || !peers->were_rough[slot]) return false;
-    for (size_t i = 0; i < key->count && key->type == FOLD_ZSET; i++)
-        if (key->cells[i].score != floor(key->cells[i].score)) return true;
-    return peers->had_fractions[slot];
-}
-
-static void take_folded(void *context, const struct fold_key *key)
-{
-    struct holding *h = context;
-    h->db = key->db;
-    if (key->is_open || may_stay_rough(h->run->peers, key)) {
-        CHECK(begin_key(h, key->name, ITEM_NO_DEADLINE, ""));
-        h->items[h->count - 1].is_open = true;
-        return;
-    }
-    if (!begin_key(h, key->name, key->deadline_ms, type_words[key->type])) return;
-    if (key->type == FOLD_STRING) {
-        put(&h->text, key->cells[0].value.ptr, key->cells[0].value.len);
-    } else if (key->type == FOLD_LIST) {
-        for (size_t i = 0; i < key->count; i++) put_element(h, key->cells[i].value);
-    } else {
-        struct elements all = begin_elements(h, key->count + 1);
-        const struct fold_cell *last = NULL;
-        size_t used = 0;
-        for (size_t i = 0; i < key->count; i++) {
-            const struct fold_cell *cell = &key->cells[i];
-            used += key->type == FOLD_STREAM && !is_zero_id(cell->name);
-            if (key->type == FOLD_ZSET)
-                add_score(&all, cell->name, cell->score);
-            else if (!cell->is_gone)
-                add_element(&all, cell->name, cell->value);
-            if (!last || compare_ids(cell->name, last->name) > 0) last = cell;
-        }
-        if (used) add_last_id(&all, last->name.ptr, used);
-        bool is_nothing = all.count == 0;
-        end_elements(h, &all);
-        if (is_nothing) {
-            h->count--;
-            return;
-        }
-    }
-    end_key(h);
 }
 
 /* Nodes that mend each other hide what has made them differ. */
@@ -777,7 +493,6 @@ static void check_mended(struct run *run)
 void peers_compare(struct run *run)
 {
     check_mended(run);
-    run->peers->is_over = true;
     int64_t dead_ms = dead_somewhere_ms(run);
     struct holding first = read_node(&run->processes[0], dead_ms, true);
     for (int i = 1; i < run->plan.nodes && !run->result.finding.found; i++) {
@@ -785,14 +500,6 @@ void peers_compare(struct run *run)
         compare(run, &first, &other);
         free_holding(&other);
     }
-    free_holding(&first);
-    if (run->peers->are_mixed) return;
-    check_losses(run);
-    first = read_node(&run->processes[0], dead_ms, false);
-    struct holding folded = {.run = run, .dead_ms = dead_ms, .skips_added = first.skips_added, .who = "all changes together make"};
-    fold_all(run->peers->fold, is_known, take_folded, &folded);
-    compare(run, &first, &folded);
-    free_holding(&folded);
     free_holding(&first);
 }
 
@@ -834,64 +541,8 @@ bool peers_agree(struct run *run, uint16_t partition)
 static bool can_be_read(const struct process *process, uint16_t p)
 {
     const struct node *node = process->up && !process->stop_asked_us ? process->node : NULL;
-    return node && atomic_load(&node->cluster->serves) && place_mode(&node->cluster->places[p]) == PLACE_SERVES &&
+    return node && atomic_load(&node->cluster->serves) &&
            !take_word(node, node->partitions[p]) && !partition_is_cut(node->partitions[p]);
-}
-
-static uint64_t newest_of(const struct cluster *cluster, uint16_t replica, uint16_t p)
-{
-    const struct merge *merge = &cluster->places[p].merge;
-    uint64_t newest = merge->newest && fold_maker(merge->newest) == replica ? merge->newest : merge_heard(merge, replica);
-    return stamp_time(newest) ? newest : 0;
-}
-
-static bool have_same_frames(const struct cluster *a, const struct cluster *b, uint16_t replica)
-{
-    const struct cluster_peer *ours = &a->peers[replica], *theirs = &b->peers[replica];
-    return ours->received && ours->received == theirs->received && !ours->next && !theirs->next &&
-           replica != atomic_load(&a->replica) && replica != atomic_load(&b->replica) &&
-           ours->birth == theirs->birth;
-}
-
-static bool have_same_changes(const struct process *one, const struct process *other, uint16_t p)
-{
-    const struct cluster *a = one->node->cluster, *b = other->node->cluster;
-    bool same = !a->places[p].merge.unsettled.had_rough && !b->places[p].merge.unsettled.had_rough;
-    for (uint16_t r = MEMBER_LIVES; r < a->members.end || r < b->members.end; r++) {
-        if (!a->members.of[r].state && !b->members.of[r].state) continue;
-        if (newest_of(a, r, p) == newest_of(b, r, p)) continue;
-        same = false;
-        if (have_same_frames(a, b, r) && !bitmap_has(&one->run->peers->returned[r], p))
-            run_fail(one->run, ORACLE_PEERS, NULL,
-                     "nodes %d and %d have both put in %" PRIu64 " frames of replica %d, but in partition %d one has its changes up to %"
-                     PRIx64 ", the other up to %" PRIx64,
-                     one->index, other->index, a->peers[r].received, r, p, newest_of(a, r, p), newest_of(b, r, p));
-    }
-    return same;
-}
-
-/* Each node with the next one. */
-static void compare_some(struct run *run)
-{
-    struct peers *peers = run->peers;
-    if (peers->is_over || peers->credit <= 0 || bitmap_is_empty(&peers->merged)) return;
-    int next = peers->compared + 1 < PARTITION_COUNT ? bitmap_next(&peers->merged, peers->compared + 1) : -1;
-    uint16_t p = (uint16_t)(peers->compared = (unsigned)(next < 0 ? bitmap_next(&peers->merged, 0) : next));
-    const struct process *before = NULL;
-    bitmap_drop(&peers->merged, p);
-    for (int i = 0; i < run->plan.nodes; i++) {
-        const struct process *process = &run->processes[i];
-        if (!can_be_read(process, p)) continue;
-        if (before && have_same_changes(before, process, p)) {
-            int64_t dead_ms = dead_somewhere_ms(run);
-            struct holding ours = read_some(before, p, p + 1, dead_ms, true), theirs = read_some(process, p, p + 1, dead_ms, true);
-            compare(run, &ours, &theirs);
-            peers->credit -= (int64_t)(LOOK_BYTES + ours.text.len + theirs.text.len);
-            free_holding(&ours);
-            free_holding(&theirs);
-        }
-        before = process;
-    }
 }
 
 /* ---- sums ---- */
@@ -969,15 +620,14 @@ static void check_tally(struct process *process)
     struct peers *peers = process->run->peers;
     if (!peers->notch_count || !(process->run->plan.workload.families & FAMILY_COUNT)) return;
     uint16_t p = PARTITION_OF_SLOT(key_slot(TALLY, strlen(TALLY)));
-    const struct cluster_place *place = &process->node->cluster->places[p];
     uint64_t sequence = process->node->partitions[p]->sequence;
-    if (sequence == peers->tallied[process->index] || !can_be_read(process, p) || returns_any(&place->returns)) return;
+    if (sequence == peers->tallied[process->index] || !can_be_read(process, p)) return;
     peers->tallied[process->index] = sequence;
     int64_t tally = read_number(process, COUNT_STRINGS, TALLY, 0);
     for (int i = 0; i < peers->notch_count; i++) {
         const struct link *link = peers->notches[i].link;
         bool is_made = has_counted(peers->notches[i].op);
-        bool is_own = is_made && link->process == process && link->life == process->life && !peers->any_forgot;
+        bool is_own = is_made && link->process == process && link->life == process->life;
         int times = tally >> 2 * i & 3;
         if (times > is_made || times < is_own)
             run_fail(process->run, ORACLE_PEERS, NULL, "node %d has notch %d of " TALLY ", which node %d has made, %d times",
@@ -1006,7 +656,7 @@ void peers_check_counts(struct run *run)
             if (op->family != FAMILY_COUNT) continue;
             add_up(op, most);
             bool is_kept = is_durable(run) && op->answered && link->life > link->process->wiped_life;
-            if (!run->peers->any_forgot && (!any_ended || is_kept)) add_up(op, least);
+            if (!any_ended || is_kept) add_up(op, least);
         }
     for (int type = 0; type < COUNT_TYPES; type++)
         for (int i = 0; i < COUNT_SUMS; i++) {
@@ -1053,17 +703,15 @@ static int64_t count_uncaused(const struct run *run)
 void peers_check_causes(struct run *run)
 {
     int64_t v[CAUSES];
-    if (!run->plan.is_causal || run->peers->any_returned) return;
+    if (!run->plan.is_causal) return;
     int64_t uncaused = count_uncaused(run);
-    int64_t lost_us = run->peers->causes_lost_us;
-    if (lost_us) MARK("sim.causes_lost");
     for (const struct link *link = run->links; link; link = link->next)
         for (size_t i = 0; i < link->count; i++) {
             const struct op *op = link->ops[i];
             if (op->family != FAMILY_CAUSE || !op->executed || !slice_equal(op->argv[0], SLICE("MGET")) || !read_causes(op, v))
                 continue;
             bool has_causes = v[CAUSE_A] + uncaused >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C];
-            if ((has_causes || (lost_us && op->executed_us >= lost_us)) && v[CAUSE_X] == v[CAUSE_Y]) continue;
+            if (has_causes && v[CAUSE_X] == v[CAUSE_Y]) continue;
             struct trace_place place = {.client = link->client, .node = link->process->index, .shard = -1, .op = op->number};
             run_fail(run, ORACLE_PEERS, &place,
                      "effects without their causes: a client has seen a %" PRId64 ", b %" PRId64 ", c %" PRId64

@@ -18,10 +18,6 @@
 
 void peers_remember(struct run *run);
 void peers_forget(struct run *run);
-/* Each record of each node. */
-void peers_changed(struct process *process, const struct record *record, int db);
-/* Is about to end, or has left the cluster: what only it had may be lost. */
-void peers_life_ends(struct process *process);
 void peers_look_at(struct process *process); /* after each turn of its cluster's actor */
 /* The client increments the tally. False: it cannot now. */
 bool peers_notch(struct client *client);

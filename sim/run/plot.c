@@ -167,7 +167,7 @@ static const struct plot_script {
       {COPIES, B}, {WAIT, .number = 30}, {CRASH, ALL}, {START, ALL}, {SERVES, ALL}}},
     /* A node lives until its numbers come again; a member hears late of its last two lives. */
     {"phoenix", 2, NEEDS_SOURCE,
-     {{KILL, A}, {START, A}, {SERVES, A, HOT}, {COUNT, A}, {WAIT, .number = 150}, {AGAIN, .number = MEMBER_LIVES - 2},
+     {{KILL, A}, {START, A}, {SERVES, A, HOT}, {COUNT, A}, {WAIT, .number = 150}, {AGAIN, .number = 6},
       {CLOG, A, REST}, {KILL, A}, {START, A}, {SERVES, A}, {CLOG, B, REST}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
       {BREAK, A, REST}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
 };
@@ -256,11 +256,11 @@ static bool act(const struct step *step, struct process *who)
         *(step->act == PAUSE ? &who->paused_until_us : &who->starved_until_us[RUN_LOG]) = until_us;
         if (until_us > run->hindered_until_us) run->hindered_until_us = until_us;
         return true;
-    case JOINS: return cluster && cluster->life == CLUSTER_JOINS;
-    case COPIES: return cluster && (cluster->source || serves);
+    case JOINS: return cluster && atomic_load(&cluster->state) >= MEMBERSHIP_JOINING;
+    case COPIES: return cluster && (atomic_load(&cluster->partitions_lacking) || serves);
     case SERVES:
-        if (cluster && !serves && cluster->source && rushes(&run->plot, step))
-            say(&run->processes[member_node(cluster->source) - 1], step->line, ++run->plot.rushed);
+        if (cluster && !serves && rushes(&run->plot, step))
+            say(&run->processes[run->plot.b], step->line, ++run->plot.rushed);
         return serves;
     default: break;
     }

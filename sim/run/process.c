@@ -295,7 +295,6 @@ static int64_t least_limit(const struct process *process)
 bool process_may_evict(const struct process *process)
 {
     int64_t used = atomic_load(&process->node->budget.used_bytes), limit = least_limit(process);
-    if (process->node->cluster) limit = PEERS_CROWDED(limit);
     int64_t unknown = process->shards_end *
                       MEMORY_UNCOUNTED_MAX; /* what those who have no limit yet may keep to themselves */
     return used + uncounted_bytes(process) + unknown > limit;
@@ -383,8 +382,6 @@ static void host_record(void *context, const struct record *record)
     if (process->run->options.follow) story_record(process, record);
     if (load_is_under_way(process->node)) return;
     struct heap *heap = heap_use(NULL);
-    if (process->run->peers) peers_changed(process, record, db_of(process, record));
-    if (process->run->peers) promises_changed(process, record);
     int64_t reason = RECORD_DELETED, now_ms = process->node->partitions[record->partition]->env->now_ms;
     struct kept_change change = {0}, *made = &process->made[process->run->turn->shard], before = *made;
     if (process->kept) change = *made = kept_change(process->kept, record->partition);
@@ -543,7 +540,6 @@ static bool serve(struct process *process, const struct node_host *host, int sha
     process->node = start_node(host, &process->config, first, process->run->plan.partition_limit);
     if (process->node && process->node->log)
         process->node->log->segment_bytes = process->run->plan.segment_bytes;
-    if (process->node && process->node->cluster) process->node->cluster->backlog_max = process->run->plan.backlog;
     return process->node && start_serving(process->node, sentence, size) == 0 &&
            start_loading(process->node, &process->config, sentence, size);
 }
@@ -655,7 +651,6 @@ bool process_start(struct process *process, int shards)
     process->paused_until_us = 0;
     process->failing = NULL;
     limits_begin(process);
-    process->promises = (struct promises){0};
     process->few_keys = true;
     process->empty_bytes = partition_bytes(process);
     process->memory_faults |= run->plan.maxmemory > 0;
@@ -687,7 +682,6 @@ void process_crash(struct process *process)
     heal_allocation(process);
     turns_drop(process);
     note_durable(process);
-    peers_life_ends(process);
     io_sim_node_crash(process->world, power ? IO_SIM_POWER_LOSS : IO_SIM_KILL, vanish);
     for (int i = 0; i < SHARDS_MAX; i++)
         if (process->node->shards[i]) io_destroy(shard_io(process->node->shards[i]));
@@ -733,7 +727,6 @@ void process_end(struct process *process)
     TRACE(run->trace, node, run_now_us(run) - run->start_us, TRACE_NODE_STOP, process->index, 0, "");
     heal_allocation(process);
     note_durable(process);
-    peers_life_ends(process);
     /* This stop is SHUTDOWN NOSAVE: unlike SIGTERM it does not wait for the log's first image. */
     bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) && atomic_load(&process->node->log->durable)
                            : run->plan.log > PLAN_SAVES;
@@ -1309,8 +1302,6 @@ void process_check_partition(struct process *process, int number)
     struct store_env *env = partition->env;
     char complaint[300];
     if (take_word(process->node, partition)) return; /* perhaps in the middle of a change */
-    const struct cluster *cluster = process->node->cluster;
-    if (cluster && place_mode(&cluster->places[number]) != PLACE_SERVES) return; /* filed by a clock that may be wrong */
     struct store_env latest = *shard_env(process->node->shards[0]); /* it knows how keys are hashed */
     for (int i = 0; i < process->shards_end; i++)
         if (process->running[i] && shard_env(process->node->shards[i])->now_ms > latest.now_ms)

@@ -545,7 +545,6 @@ static void judge_peers(struct run *run)
     }
     if (goes_on(run) && run->plan.rots) rot(run);
     if (goes_on(run)) idle(run);
-    if (goes_on(run)) digests_compare(run);
     if (goes_on(run) && run->depot) depot_judge_cluster(run);
     if (goes_on(run)) stop(run);
 }

@@ -15,7 +15,6 @@
 #include "sim/oracle/kept.h"
 #include "sim/oracle/limits.h"
 #include "sim/oracle/litmus.h"
-#include "sim/oracle/promises.h"
 #include "sim/run/heap.h"
 #include "sim/run/plan.h"
 #include "sim/trace/trace.h"
@@ -139,7 +138,6 @@ struct process {
     struct partition *failing; /* its slab fails, until */
     int64_t failing_until_us;
     struct limits limits;
-    struct promises promises;
     struct evals *evals; /* what scripts have been to it since its start */
     uint64_t busy_tick;  /* when a script was seen last that kept others out with BUSY */
     bool kill_was_tried; /* of the script that stands still */
@@ -266,7 +264,7 @@ struct link {
     struct link_watch *watches;
     size_t watch_count;
     struct link_topic *topics;     /* listen.c: what it listens to, */
-    struct link_message *messages; /* and has to hear yet */
+    struct awaited_message *messages; /* and has to hear yet */
     struct link_evals *evals;      /* evals.c: what its script has called */
     bool closed;                /* at the client */
     bool reply_off, reply_skip; /* CLIENT REPLY, as it stands at next_answer */

@@ -232,7 +232,6 @@ void turn_log(struct process *process)
 void turn_cluster(struct process *process)
 {
     turn_whole(process, RUN_CLUSTER, process->node->cluster->io);
-    promises_look_at(process);
     if (process->twin_of) return;
     peers_look_at(process);
     clocks_look_at(process);
