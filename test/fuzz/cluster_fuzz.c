@@ -3,11 +3,10 @@
  *
  *   input = mode u8 | { step u8 | length u8 | bytes }*
  *
- * mode: 1: the node founds the cluster; else it joins ours, and copies from us. 2: it wants causal order.
- * A step is a message's kind,
- * sent with right checksums; 0x40: in answer to the node, on the link that it has made; 0x80: its length
- * counts 64 bytes. A frame gets the head that comes next, unless it has 0x20. A step 0 lets time go on, 31
- * sends the bytes as they are. */
+ * mode: 1: the node has no seed, and serves at once; else it repairs from us first. 2: it wants causal order.
+ * A step is a message's kind less LINK_BLOCK - 1, sent with right checksums; 0x80: its length counts 64 bytes.
+ * A frame gets a head, and the length of its one batch, unless it has 0x20. A step 0 lets time go on, 31
+ * sends the bytes as they are. Alias 1 is ours, and 2 that of an earlier start. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,43 +19,30 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-#define SECRET       "s"
-#define NODE         2
-#define RUN          77
-#define VICTIM_PORT  7000
-#define PORT         7001
-#define TURN_US      20
-#define STEP_RAW     31
-#define STEP_ANSWERS 0x40
-#define STEP_LONG    0x80
-#define STEP_OWN     0x20
-
-/* As link.c has it. */
-struct greeting {
-    uint16_t version, node;
-    uint64_t run;
-    uint8_t nonce[CLUSTER_NONCE];
-    uint16_t oldest;
-} __attribute__((packed));
+#define SECRET      "s"
+#define NODE        2
+#define ORIGIN      (77 * ORIGIN_NODES + NODE)
+#define VICTIM_PORT 7000
+#define PORT        7001
+#define TURN_US     20
+#define STEP_RAW    31
+#define STEP_LONG   0x80
+#define STEP_OWN    0x20
 
 struct side {
     struct io_conn *conn;
-    bool is_out; /* we have made it */
     bool is_open, is_sending, is_ending;
     uint8_t in[1 << 16];
     size_t in_len;
-    struct reply out;
-    char *sent;
+    struct buffer out, sent;
 };
 
 static struct io_world *world;
 static struct node *node;
 static struct config config;
 static struct io *io;
-static struct io_listener *listener;
-static struct side sides[2]; /* 0: ours */
-static struct members members;
-static uint64_t id, frames;
+static struct side ours;
+static uint64_t frames;
 static bool runs[2]; /* shard, cluster */
 
 /* ---- the host ---- */
@@ -138,51 +124,35 @@ static void start(bool founds, bool is_causal)
 
 static void say(struct side *side, unsigned kind, const void *body, size_t len)
 {
-    size_t begun = message_begin(&side->out, (enum message_kind)kind);
-    reply_raw(&side->out, body, len);
-    message_end(&side->out, begun);
+    size_t begun = link_message_begin(&side->out, (enum link_message)kind);
+    buffer_append(&side->out, body, len);
+    link_message_end(&side->out, begun);
 }
 
-static void greet(struct side *side, unsigned kind, const struct greeting *theirs)
+static const struct link_greeting greeting = {
+    .version = UINT16_MAX, .node = NODE, .origin = ORIGIN, .databases = 16, .link = 1};
+
+static void open_side(struct side *side, const uint8_t *challenge)
 {
-    struct greeting ours = {.version = UINT16_MAX, .node = NODE, .run = RUN};
+    static const struct member_table table = {
+        .cluster_id = 99, .entries[NODE] = {1, ORIGIN, 0, MEMBER_IS_SERVING, {PORT, 6380, "127.0.0.1"}}};
+    const uint64_t origins[] = {ORIGIN, ORIGIN + ORIGIN_NODES};
+    uint8_t gossip[1 + MEMBER_TABLE_BYTES_MAX] = {MEMBERSHIP_SERVING}, proof[HMAC_BYTES];
     struct {
-        uint8_t nonces[2][CLUSTER_NONCE];
-        uint64_t runs[2];
-        uint8_t by_out;
-    } __attribute__((packed)) text = {.by_out = side->is_out};
-    uint8_t both[sizeof ours + HMAC_BYTES];
-    if (theirs) {
-        memcpy(text.nonces[side->is_out], theirs->nonce, CLUSTER_NONCE);
-        text.runs[side->is_out] = theirs->run;
-        text.runs[!side->is_out] = RUN;
-    }
-    hmac_make(SECRET, strlen(SECRET), &text, sizeof text, both + sizeof ours);
-    memcpy(both, &ours, sizeof ours);
-    if (kind == MESSAGE_PROOF)
-        say(side, kind, both + sizeof ours, HMAC_BYTES);
-    else
-        say(side, kind, both, kind == MESSAGE_HELLO ? sizeof ours : sizeof both);
-}
-
-static void open_side(struct side *side)
-{
-    const struct table_head head = {.cluster = id ? id : atomic_load(&node->cluster->id),
-                                    .replica = NODE * MEMBER_LIVES};
-    size_t begun = message_begin(&side->out, MESSAGE_TABLE);
-    reply_raw(&side->out, &head, sizeof head);
-    members_write(&members, true, &side->out);
-    message_end(&side->out, begun);
+        struct link_greeting dialler, acceptor;
+        uint8_t by_dialler;
+    } __attribute__((packed)) text = {.dialler = greeting, .by_dialler = true};
+    memcpy(&text.acceptor, challenge, sizeof text.acceptor);
+    hmac_make(SECRET, strlen(SECRET), &text, sizeof text, proof);
+    say(side, LINK_PROOF, proof, sizeof proof);
+    say(side, LINK_ALIASES, origins, sizeof origins);
+    say(side, LINK_GOSSIP, gossip, 1 + member_table_encode(&table, gossip + 1));
     side->is_open = true;
-    if (!side->is_out) return;
-    uint16_t follows = atomic_load(&node->cluster->replica);
-    say(side, MESSAGE_FOLLOWS, &follows, sizeof follows);
 }
 
 static void hear(struct side *side)
 {
     struct message_head head;
-    struct greeting greeting;
     while (side->in_len >= sizeof head) {
         memcpy(&head, side->in, sizeof head);
         size_t whole = sizeof head + head.len;
@@ -190,11 +160,7 @@ static void hear(struct side *side)
             if (whole > sizeof side->in) side->in_len = 0;
             return;
         }
-        memcpy(&greeting, side->in + sizeof head, sizeof greeting);
-        if (head.kind == MESSAGE_HELLO) greet(side, MESSAGE_CHALLENGE, &greeting);
-        if (head.kind == MESSAGE_CHALLENGE) greet(side, MESSAGE_PROOF, &greeting);
-        if (head.kind == MESSAGE_PROOF) say(side, MESSAGE_WELCOME, NULL, 0);
-        if (head.kind == MESSAGE_PROOF || head.kind == MESSAGE_WELCOME) open_side(side);
+        if (head.kind == LINK_CHALLENGE) open_side(side, side->in + sizeof head);
         memmove(side->in, side->in + whole, side->in_len - whole);
         side->in_len -= whole;
     }
@@ -209,7 +175,6 @@ static void close_side(struct side *side)
 static void connect_side(struct side *side)
 {
     int error;
-    side->is_out = true;
     side->conn = io_connect(io, "127.0.0.1", VICTIM_PORT, side, &error);
 }
 
@@ -217,15 +182,8 @@ static void complete(const struct io_completion *done)
 {
     struct side *side = done->user;
     switch ((enum io_op)done->op) {
-    case IO_ACCEPT:
-        if (done->socket == IO_SOCKET_NONE) return;
-        if (sides[1].conn)
-            io_discard(io, done->socket);
-        else
-            sides[1].conn = io_attach(io, done->socket, &sides[1]);
-        return;
     case IO_CONNECT:
-        if (done->result == 0) greet(side, MESSAGE_HELLO, NULL);
+        if (done->result == 0) say(side, LINK_HELLO, &greeting, sizeof greeting);
         if (done->result < 0) close_side(side);
         return;
     case IO_RECV:
@@ -241,10 +199,9 @@ static void complete(const struct io_completion *done)
         return;
     case IO_SENT: side->is_sending = false; return;
     case IO_CLOSED:
-        reply_free(&side->out);
-        free(side->sent);
+        buffer_free(&side->out);
+        buffer_free(&side->sent);
         *side = (struct side){0};
-        reply_init(&side->out, 2);
         return;
     default: return;
     }
@@ -252,12 +209,12 @@ static void complete(const struct io_completion *done)
 
 static void send_side(struct side *side)
 {
-    size_t len, capacity;
-    if (!side->conn || side->is_ending || side->is_sending || !reply_len(&side->out)) return;
-    free(side->sent);
-    side->sent = reply_detach(&side->out, &len, &capacity);
+    if (!side->conn || side->is_ending || side->is_sending || !buffer_len(&side->out)) return;
+    buffer_free(&side->sent);
+    side->sent = side->out;
+    buffer_init(&side->out);
     side->is_sending = true;
-    io_send(side->conn, &(struct io_slice){side->sent, len}, 1);
+    io_send(side->conn, &(struct io_slice){side->sent.begin, buffer_len(&side->sent)}, 1);
 }
 
 /* ---- time ---- */
@@ -283,7 +240,7 @@ static void turn(int64_t until_us)
         for (int i = 0; i < count; i++) complete(&done[i]);
         anybody = true;
     }
-    for (int i = 0; i < 2; i++) send_side(&sides[i]);
+    send_side(&ours);
     io_sim_step(world, anybody ? io_sim_now_us(world) + TURN_US : until_us);
 }
 
@@ -292,10 +249,10 @@ static void wait_us(int64_t us)
     for (int64_t until_us = io_sim_now_us(world) + us; io_sim_now_us(world) < until_us;) turn(until_us);
 }
 
-static void await_links(void)
+static void await_link(void)
 {
-    for (int tries = 0; tries < 100 && !(sides[0].is_open && sides[1].is_open); tries++) {
-        if (!sides[0].conn) connect_side(&sides[0]);
+    for (int tries = 0; tries < 100 && !ours.is_open; tries++) {
+        if (!ours.conn) connect_side(&ours);
         wait_us(10000);
     }
 }
@@ -304,42 +261,35 @@ static void await_links(void)
 
 static void send_frame(struct side *side, const uint8_t *body, size_t len)
 {
-    uint64_t time = (uint64_t)(io_realtime_us(io) / 1000 - STAMP_EPOCH_MS) << STAMP_COUNTER_BITS;
-    frames++;
-    const struct frame_head head = {.number = frames, .time = time, .low = time, .epoch = frames};
-    size_t begun = message_begin(&side->out, MESSAGE_FRAME);
-    const uint8_t causes[] = {1, 2 * MEMBER_LIVES + 1, 1}; /* of an earlier life, which nobody knows */
-    uint16_t count = 1;
-    if (len % 8)
-        reply_raw(&side->out, "", 1); /* none */
-    else
-        reply_raw(&side->out, causes, sizeof causes);
-    reply_raw(&side->out, &head, offsetof(struct frame_head, asks));
-    reply_raw(&side->out, &count, sizeof count);
-    if (len > 2) { /* partition, then its changes */
-        uint32_t rest = (uint32_t)len - 2;
-        reply_raw(&side->out, body, 2);
-        reply_raw(&side->out, &rest, sizeof rest);
-        reply_raw(&side->out, body + 2, rest);
+    size_t begun = link_message_begin(&side->out, LINK_FRAME);
+    write_alias(&side->out, 1);
+    write_varint(&side->out, frames);
+    write_varint(&side->out, ++frames);
+    write_string(&side->out, len % 8 ? SLICE("") : SLICE("\2\0\1")); /* a cause that never comes */
+    if (len > 1) {                                                   /* partition, then its entries */
+        uint32_t rest = (uint32_t)len - 1;
+        write_byte(&side->out, body[0]);
+        buffer_append(&side->out, &rest, sizeof rest);
+        buffer_append(&side->out, body + 1, rest);
     }
-    message_end(&side->out, begun);
+    link_message_end(&side->out, begun);
 }
 
 static void act(unsigned step, const uint8_t *body, size_t len)
 {
-    struct side *side = &sides[(step & STEP_ANSWERS) != 0];
+    struct side *side = &ours;
     unsigned kind = step & 31;
-    if (!side->conn) await_links();
+    if (!side->conn) await_link();
     if (!side->conn || (kind == STEP_RAW && !len)) return;
     if (kind == 0)
         wait_us(1000 * (int64_t)len);
     else if (kind == STEP_RAW)
-        reply_raw(&side->out, body, len);
-    else if (kind == MESSAGE_FRAME && !(step & STEP_OWN))
+        buffer_append(&side->out, body, len);
+    else if (LINK_BLOCK - 1 + kind == LINK_FRAME && !(step & STEP_OWN))
         send_frame(side, body, len);
     else
-        say(side, kind, body, len);
-    if (kind == MESSAGE_PIECE || kind == MESSAGE_FRAME) wait_us(3000);
+        say(side, LINK_BLOCK - 1 + kind, body, len);
+    wait_us(3000);
 }
 
 static void stop(void)
@@ -368,22 +318,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     int error = 0;
     if (size < 3) return 0;
-    const struct member address = {.port = PORT, .client_port = 6380, .host = "127.0.0.1"};
-    bool founds = data[0] & 1;
     world = io_sim_world_create(1);
     io = io_create(world, &error);
-    CHECK(io_listen_tcp(io, "127.0.0.1", PORT, 16, NULL, &listener) == 0);
-    for (int i = 0; i < 2; i++) {
-        sides[i] = (struct side){0};
-        reply_init(&sides[i].out, 2);
-    }
-    members = (struct members){0};
-    member_serve(&members, member_begin_life(&members, NODE, &address));
-    id = founds ? 0 : 99;
+    ours = (struct side){0};
     frames = 0;
-    start(founds, data[0] & 2);
+    start(data[0] & 1, data[0] & 2);
     wait_us(20000);
-    await_links();
+    await_link();
+    CHECK(ours.is_open);
     for (size_t at = 1; at + 2 <= size;) {
         size_t len = (size_t)data[at + 1] * (data[at] & STEP_LONG ? 64 : 1), left = size - at - 2;
         if (len > left) len = left;
@@ -392,12 +334,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     wait_us(300000);
     stop();
-    for (int i = 0; i < 2; i++) close_side(&sides[i]);
-    for (int i = 0; i < 2; i++) {
-        reply_free(&sides[i].out);
-        free(sides[i].sent);
-    }
-    io_unlisten(listener);
+    close_side(&ours);
+    buffer_free(&ours.out);
+    buffer_free(&ours.sent);
     io_destroy(io);
     io_world_destroy(world);
     return 0;

@@ -1,342 +1,305 @@
-/* Frames between nodes (cluster/frame.h): what several lanes have changed comes out per partition, in the
- * order of its stamps, as it went in; a frame that is cut short or damaged is refused, or is one, and
- * nothing outside its bytes is read. */
+/* Frames and vector reports (cluster/frame.h, vectors.h): what several lanes have changed comes out by
+ * partition, in order, with the receiver's aliases. A message that is cut short or damaged is refused, or is a
+ * valid one, and nothing outside its bytes is read. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
 #include <stdint.h>
 #include <cmocka.h>
 
-#include <stdio.h>
 #include <stdlib.h>
 
-#include "base/check.h"
 #include "base/prng.h"
 #include "cluster/frame.h"
-#include "store/item.h"
+#include "cluster/vectors.h"
+#include "crdt/partition/shortcut.h"
 
-#define LANES   3
-#define CHANGES 400
-#define SELF    77
+#define LANES      3
+#define ENTRIES    300
+#define PARTITIONS 5
+#define SELF       1 /* the sender's aliases */
+#define OTHER      2
 
-static const char text[] = "of these bytes are keys, values, fields and messages";
-static const int64_t no_deadline = ITEM_NO_DEADLINE;
+static const char text[] = "keys, values and messages are taken from these bytes";
+static const uint16_t aliases[] = {0, 3, 1};
+static struct origins origins;
+static const struct frame_sender sender = {&origins, aliases, OTHER, 16};
+
+/* An entry, with the receiver's aliases. */
+struct expected {
+    uint16_t partition;
+    enum frame_kind kind;
+    uint64_t own_time, other_time; /* of its vector */
+    struct buffer bytes;
+};
 
 struct story {
+    struct prng prng;
     struct log_epochs epochs;
     struct log_lane lanes[LANES];
-    struct log_chunks units;
-    struct record records[CHANGES]; /* of rising stamps */
-    uint64_t seen[CHANGES][4];
-    int64_t deadlines[CHANGES];
+    struct frame_sorter sorter;
+    struct expected entries[ENTRIES];
+    struct {
+        uint32_t sequence;
+        uint64_t own_time, other_time;
+        bool has_seen_more;
+    } partitions[PARTITIONS];
 };
+
+static int set_up(void **state)
+{
+    for (unsigned node = 1; node <= 3; node++)
+        origins_intern(&origins, origin_id(node * UINT64_C(1000), node));
+    return 0;
+}
 
 static struct slice some_text(struct prng *prng)
 {
-    size_t at = prng_below(prng, sizeof text - 1);
-    return (struct slice){text + at, prng_below(prng, sizeof text - at)};
+    return (struct slice){text, prng_below(prng, sizeof text)};
 }
 
-static void draw(struct story *story, struct prng *prng, int i, uint64_t *time)
+static void write_set(struct buffer *out, uint64_t dot, struct slice key)
 {
-    struct record *record = &story->records[i];
-    *time += prng_below(prng, 8) ? prng_below(prng, 3) + 1 : UINT64_C(1) << prng_below(prng, 40);
-    *record = (struct record){.op = (uint8_t)(1 + prng_below(prng, RECORD_OP_COUNT - 1)),
-                              .flags = RECORD_STAMPED | RECORD_SEEN,
-                              .partition = (uint16_t)(prng_below(prng, 4) * 85),
-                              .keyspace = (uint8_t)(prng_below(prng, 3) ? 0 : prng_below(prng, 16)),
-                              .stamp = *time << STAMP_REPLICA_BITS | SELF,
-                              .key = some_text(prng),
-                              .args_count = (uint8_t)prng_below(prng, RECORD_ARGS_MAX + 1)};
-    if (prng_below(prng, 2)) record->flags |= RECORD_CREATES;
-    if (prng_below(prng, 4) == 0) record->flags |= RECORD_PART;
-    for (int a = 0; a < record->args_count; a++) record->args[a] = some_text(prng);
-    size_t seen = prng_below(prng, 3);
-    for (size_t s = 0; s < seen; s++)
-        story->seen[i][s] = (*time - prng_below(prng, 1000)) << STAMP_REPLICA_BITS | prng_below(prng, 500);
-    record->seen = (struct slice){(const char *)story->seen[i], seen * sizeof(uint64_t)};
-    if (record->args_count &&
-        prng_below(prng, 3) == 0) { /* a deadline, or that there is none, as the last argument */
-        story->deadlines[i] = prng_below(prng, 2) ? no_deadline : (int64_t)prng_next(prng);
-        record->args[record->args_count - 1] = record_int(&story->deadlines[i]);
+    short_write(&(struct short_change){.form = SHORT_SET,
+                                       .type = ITEM_STRING,
+                                       .dot = dot,
+                                       .key = key,
+                                       .at_ms = EXPIRY_NONE,
+                                       .value = key},
+                out);
+}
+
+static void add_entry(struct story *s, struct expected *expected)
+{
+    const unsigned p = (unsigned)prng_below(&s->prng, PARTITIONS);
+    const enum frame_kind kind =
+        prng_below(&s->prng, 2) ? FRAME_CHANGE : (enum frame_kind)prng_below(&s->prng, 4);
+    const struct slice key = some_text(&s->prng);
+    struct buffer seen = {0};
+    struct buffer bytes = {0};
+    if (prng_below(&s->prng, 4) == 0) {
+        s->partitions[p].other_time++;
+        s->partitions[p].has_seen_more = true;
     }
-    if (prng_below(prng, 3) == 0) {
-        bool is_own =
-            record->args_count && record->args[record->args_count - 1].len == 8 && prng_below(prng, 2);
-        record->flags |= RECORD_DEADLINE;
-        record->deadline_from = is_own ? record->stamp : (*time - 5) << STAMP_REPLICA_BITS | 3;
-        record->deadline_ms = is_own ? record_arg_int(record, record->args_count - 1) : 123456789;
+    *expected = (struct expected){
+        (uint16_t)(p * 60), kind, s->partitions[p].own_time, s->partitions[p].other_time, {0}};
+    if (kind <= FRAME_BARRIER && expected->own_time) write_word(&seen, dot_make(expected->own_time, SELF));
+    if (kind <= FRAME_BARRIER && expected->other_time)
+        write_word(&seen, dot_make(expected->other_time, OTHER));
+    if (kind == FRAME_CHANGE) {
+        const uint64_t time = s->partitions[p].own_time += 1 + prng_below(&s->prng, 1000);
+        write_set(&bytes, dot_make(time, SELF), key);
+        write_set(&expected->bytes, dot_make(time, aliases[SELF]), key);
+    } else if (kind != FRAME_BARRIER) {
+        write_string(&bytes, key);
+        write_string(&expected->bytes, key);
+    }
+    struct log_lane *lane = &s->lanes[prng_below(&s->prng, LANES)];
+    frame_add(&s->epochs, lane, expected->partition, ++s->partitions[p].sequence,
+              &(struct frame_entry){kind, buffer_contents(&seen), buffer_contents(&bytes)},
+              s->partitions[p].has_seen_more);
+    if (kind == FRAME_CHANGE) s->partitions[p].has_seen_more = false;
+    log_lane_end(&s->epochs, lane);
+    buffer_free(&seen);
+    buffer_free(&bytes);
+}
+
+static struct frame *tell_story(struct story *s, uint64_t seed, unsigned entries)
+{
+    struct log_chunks operations = {0};
+    struct buffer causes = {0};
+    uint64_t epoch = 0;
+    memset(s, 0, sizeof *s);
+    prng_seed(&s->prng, seed);
+    s->epochs.now = 1;
+    for (unsigned p = 0; p < PARTITIONS; p++) s->partitions[p].sequence = UINT32_MAX - 20; /* it wraps */
+    for (unsigned i = 0; i < entries; i++) add_entry(s, &s->entries[i]);
+    assert_true(log_lanes_take(&s->epochs, s->lanes, LANES, &epoch, &operations));
+    positions_add(&causes, OTHER, 300);
+    struct frame *frame = frame_create(SELF, 7, 9, buffer_contents(&causes), &operations, &s->sorter);
+    assert_non_null(frame);
+    log_chunks_free(&s->epochs, &operations);
+    buffer_free(&causes);
+    return frame;
+}
+
+static void end_story(struct story *s)
+{
+    for (unsigned i = 0; i < ENTRIES; i++) buffer_free(&s->entries[i].bytes);
+    for (unsigned i = 0; i < LANES; i++) log_chunks_free(&s->epochs, &s->lanes[i].open);
+    log_epochs_free(&s->epochs);
+    frame_sorter_free(&s->sorter);
+}
+
+/* `at`: a byte to change by `bits`. */
+static struct frame *receive(const struct frame *sent, size_t len, size_t at, uint8_t bits)
+{
+    bool is_malformed;
+    uint8_t *message = malloc(len);
+    memcpy(message, sent->message, len);
+    message[at] ^= bits;
+    struct frame *frame = frame_parse(message, len, &sender, &is_malformed);
+    assert_int_equal(frame == NULL, is_malformed);
+    return frame;
+}
+
+static uint64_t time_in(struct slice seen, uint16_t alias)
+{
+    uint64_t time = 0;
+    for (struct reader reader = reader_of(seen); reader_has_more(&reader);) {
+        const uint64_t dot = read_dot(&reader);
+        if (dot_alias(dot) == alias) time = dot_time(dot);
+    }
+    return time;
+}
+
+static void check_batch(const struct story *s, const struct frame_batch *batch)
+{
+    struct buffer scratch = {0};
+    struct frame_reader reader = frame_reader_of(batch, &scratch);
+    struct frame_entry entry;
+    for (const struct expected *expected = s->entries; expected < s->entries + ENTRIES; expected++) {
+        if (expected->partition != batch->partition) continue;
+        assert_true(frame_next(&reader, &entry));
+        assert_int_equal(entry.kind, expected->kind);
+        assert_true(slice_equal(entry.bytes, buffer_contents(&expected->bytes)));
+        if (entry.kind > FRAME_BARRIER) continue;
+        assert_int_equal(time_in(entry.seen, aliases[SELF]), expected->own_time);
+        assert_int_equal(time_in(entry.seen, aliases[OTHER]), expected->other_time);
+    }
+    assert_false(frame_next(&reader, &entry));
+    buffer_free(&scratch);
+}
+
+static void test_entries_arrive_in_order_with_their_vectors(void **state)
+{
+    static struct story story;
+    for (uint64_t seed = 1; seed <= 200; seed++) {
+        struct frame *sent = tell_story(&story, seed, ENTRIES);
+        struct frame *frame = receive(sent, sent->len, 0, 0);
+        struct reader causes = reader_of(frame->causes);
+        uint16_t alias = 0;
+        uint64_t position = 0;
+        assert_true(frame->alias == aliases[SELF] && frame->after == 7 && frame->position == 9);
+        assert_true(positions_next(&causes, &alias, &position) && alias == aliases[OTHER] && position == 300);
+        assert_true(frame->entry_count == ENTRIES && frame->batch_count == PARTITIONS);
+        for (uint32_t i = 0; i < frame->batch_count; i++) check_batch(&story, &frame->batches[i]);
+        frame_release(frame);
+        frame_release(sent);
+        end_story(&story);
     }
 }
 
-/* Units of up to three changes, each on some lane. */
-static void tell(struct story *story, struct prng *prng, int count)
+static void read_all(struct frame *frame)
 {
-    uint64_t time = 1000000, epoch = 0;
-    atomic_init(&story->epochs.now, 1);
-    for (int i = 0; i < count;) {
-        struct log_lane *lane = &story->lanes[prng_below(prng, LANES)];
-        for (uint64_t left = 1 + prng_below(prng, 3); left > 0 && i < count; left--, i++) {
-            draw(story, prng, i, &time);
-            frame_tell(&story->epochs, lane, &story->records[i]);
+    struct buffer scratch = {0};
+    struct frame_entry entry;
+    uint32_t entries = 0;
+    for (uint32_t i = 0; i < frame->batch_count; i++)
+        for (struct frame_reader reader = frame_reader_of(&frame->batches[i], &scratch);
+             frame_next(&reader, &entry);)
+            entries++;
+    assert_int_equal(entries, frame->entry_count);
+    buffer_free(&scratch);
+    frame_release(frame);
+}
+
+static void test_damaged_frames_are_refused_or_readable(void **state)
+{
+    static struct story story;
+    struct frame *sent = tell_story(&story, 1, 30);
+    size_t whole = 0;
+    size_t refused = 0;
+    for (size_t at = sizeof(struct message_head); at < sent->len; at++) {
+        struct frame *cut = receive(sent, at, 0, 0);
+        whole += cut != NULL;
+        if (cut) read_all(cut);
+        for (unsigned bit = 0; bit < 8; bit++) {
+            struct frame *damaged = receive(sent, sent->len, at, (uint8_t)(1U << bit));
+            refused += !damaged;
+            if (damaged) read_all(damaged);
         }
-        log_lane_end(&story->epochs, lane);
     }
-    assert_true(log_lanes_take(&story->epochs, story->lanes, LANES, &epoch, &story->units));
+    assert_int_equal(whole, PARTITIONS); /* only where a batch begins */
+    assert_true(refused > 0);
+    assert_null(receive(sent, sent->len, sizeof(struct message_head), SELF ^ OTHER)); /* another's changes */
+    frame_release(sent);
+    end_story(&story);
 }
 
-static void release(struct story *story)
+/* ---- reports ---- */
+
+static bool read_report(const struct buffer *message, size_t len, struct vector_report *draft, uint64_t *base)
 {
-    log_chunks_free(&story->epochs, &story->units);
-    for (int i = 0; i < LANES; i++) log_chunks_free(&story->epochs, &story->lanes[i].open);
-    assert_int_equal(atomic_load(&story->epochs.bytes), 0);
-    log_epochs_free(&story->epochs);
-    free(story);
+    struct reader reader = reader_of((struct slice){message->begin, len});
+    reader.aliases = aliases;
+    reader.last_alias = OTHER;
+    return vectors_read(&reader, draft, base);
 }
 
-static void assert_same(const struct record *a, const struct record *b)
+static void test_a_report_is_sent_as_a_difference(void **state)
 {
-    assert_int_equal(a->op, b->op);
-    assert_int_equal(a->flags, b->flags);
-    assert_int_equal(a->keyspace, b->keyspace);
-    assert_int_equal(a->stamp, b->stamp);
-    assert_int_equal(a->args_count, b->args_count);
-    assert_true(slice_equal(a->key, b->key) && slice_equal(a->seen, b->seen));
-    if (a->flags & RECORD_DEADLINE)
-        assert_true(a->deadline_ms == b->deadline_ms && a->deadline_from == b->deadline_from);
-    for (int i = 0; i < a->args_count; i++) assert_true(slice_equal(a->args[i], b->args[i]));
-}
-
-/* The next one of that partition. */
-static const struct record *next_of(const struct story *story, int count, uint16_t partition, int *at)
-{
-    while (*at < count && story->records[*at].partition != partition) ++*at;
-    return *at < count ? &story->records[(*at)++] : NULL;
-}
-
-static void test_round_trip(void **state)
-{
+    static struct vector_report theirs;
+    static struct vector_report draft;
+    uint64_t dots[PARTITION_COUNT] = {0};
+    struct vector_report *mine = NULL;
+    struct buffer message = {0};
     struct prng prng;
-    struct frame_sorter sorter = {0};
-    struct frame_head head = {.number = 12, .time = 999999, .low = 5};
-    prng_seed(&prng, 1);
-    for (int round = 0; round < 100; round++) {
-        struct story *story = aligned_alloc(64, (sizeof *story + 63) & ~(size_t)63);
-        int count = (int)prng_below(&prng, CHANGES), found = 0;
-        struct frame_head back;
-        struct reply out;
-        head.asks = round & 1;
-        assert_non_null(story);
-        memset(story, 0, sizeof *story);
-        tell(story, &prng, count);
-        reply_init(&out, 2);
-        assert_true(frame_write(&out, &head, &story->units, &sorter));
-        const uint8_t *at = (const uint8_t *)out.begin;
-        size_t len = reply_len(&out);
-        int batches = frame_read_head(&at, &len, &back);
-        assert_true(back.number == 12 && back.time == 999999 && back.low == 5 && back.asks == head.asks);
-        for (int b = 0; b < batches; b++) {
-            struct frame_batch batch;
-            struct frame_reader reader;
-            struct record record;
-            int from = 0;
-            assert_true(frame_read_batch(&at, &len, &batch));
-            frame_open_batch(&reader, &batch, SELF, head.time);
-            for (; frame_next(&reader, &record); found++) {
-                const struct record *expected = next_of(story, count, batch.partition, &from);
-                assert_non_null(expected);
-                assert_same(&record, expected);
-            }
-            assert_false(reader.is_bad);
-            assert_null(next_of(story, count, batch.partition, &from));
-        }
-        assert_int_equal(len, 0);
-        assert_int_equal(found, count);
-        reply_free(&out);
-        release(story);
-    }
-    frame_sorter_free(&sorter);
-}
-
-static void read_all(const uint8_t *bytes, size_t len)
-{
-    struct frame_head head;
-    struct frame_batch batch;
-    struct record record;
-    struct frame_reader *reader = malloc(sizeof *reader);
-    const uint8_t *at = bytes;
-    assert_non_null(reader);
-    int batches = frame_read_head(&at, &len, &head);
-    for (int b = 0; b < batches && frame_read_batch(&at, &len, &batch); b++) {
-        frame_open_batch(reader, &batch, SELF, head.time);
-        while (frame_next(reader, &record)) {
-            volatile uint8_t sum = 0; /* all that it shows can be read */
-            for (size_t i = 0; i < record.key.len; i++) sum += (uint8_t)record.key.ptr[i];
-            for (int a = 0; a < record.args_count; a++)
-                for (size_t i = 0; i < record.args[a].len; i++) sum += (uint8_t)record.args[a].ptr[i];
-            assert_true(record.op > 0 && record.op < RECORD_OP_COUNT);
+    prng_seed(&prng, 3);
+    theirs = (struct vector_report){.alias = SELF, .heard = 6, .positions = SLICE("")};
+    for (theirs.round = 1; theirs.round < 300; theirs.round++) {
+        const unsigned changed = (unsigned)prng_below(&prng, PARTITION_COUNT);
+        uint64_t base = mine ? mine->round : 0;
+        dots[changed] = dot_make(theirs.round, OTHER);
+        theirs.parts[changed] =
+            (struct vector_part){theirs.round, {(const char *)&dots[changed], 8}, theirs.round % 2};
+        theirs.clock_ms = (int64_t)theirs.round * 200;
+        if (prng_below(&prng, 3) == 0) continue; /* the link is busy */
+        buffer_clear(&message);
+        vectors_write(&theirs, base, &message);
+        assert_true(buffer_len(&message) <= 20 + 12 * (theirs.round - base));
+        assert_true(read_report(&message, buffer_len(&message), &draft, &base));
+        if (mine) vectors_complete(&draft, mine);
+        struct vector_report *next = vectors_create(&draft);
+        vectors_release(mine);
+        mine = next;
+        assert_true(mine->alias == aliases[SELF] && mine->clock_ms == theirs.clock_ms && mine->heard == 6);
+        for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+            assert_int_equal(time_in(mine->parts[p].seen, aliases[OTHER]), dot_time(dots[p]));
+            assert_int_equal(mine->parts[p].round, theirs.parts[p].round);
+            assert_int_equal(mine->parts[p].has_missing, theirs.parts[p].has_missing);
         }
     }
-    free(reader);
+    vectors_release(mine);
+    buffer_free(&message);
 }
 
-static void test_damaged(void **state)
+static void test_a_malformed_report_is_refused(void **state)
 {
-    struct prng prng;
-    struct frame_sorter sorter = {0};
-    struct frame_head head = {.number = 1, .time = 1000000};
-    struct reply out;
-    struct story *story = aligned_alloc(64, (sizeof *story + 63) & ~(size_t)63);
-    assert_non_null(story);
-    memset(story, 0, sizeof *story);
-    prng_seed(&prng, 2);
-    tell(story, &prng, 60);
-    reply_init(&out, 2);
-    assert_true(frame_write(&out, &head, &story->units, &sorter));
-    size_t len = reply_len(&out);
-    for (int round = 0; round < 20000; round++) {
-        size_t part = round < (int)len ? (size_t)round : len; /* its own memory, for the address sanitizer */
-        uint8_t *bytes = malloc(part ? part : 1);
-        assert_non_null(bytes);
-        memcpy(bytes, out.begin, part);
-        for (uint64_t flips = part == len ? 1 + prng_below(&prng, 3) : 0; flips > 0; flips--)
-            bytes[prng_below(&prng, len)] = (uint8_t)prng_next(&prng);
-        read_all(bytes, part);
-        free(bytes);
+    static struct vector_report theirs;
+    static struct vector_report draft;
+    uint64_t dot = dot_make(5, OTHER);
+    uint64_t base;
+    struct buffer message = {0};
+    for (int fault = 0; fault <= 4; fault++) {
+        theirs = (struct vector_report){.alias = fault == 1 ? 3 : SELF, .round = 2, .positions = SLICE("")};
+        dot = dot_make(5, fault == 2 ? 3 : OTHER); /* aliases that were never introduced */
+        theirs.parts[9] = (struct vector_part){2, {(const char *)&dot, fault == 3 ? 7 : 8}, false};
+        buffer_clear(&message);
+        vectors_write(&theirs, 0, &message);
+        assert_int_equal(read_report(&message, buffer_len(&message) - (fault == 4), &draft, &base),
+                         fault == 0);
     }
-    reply_free(&out);
-    frame_sorter_free(&sorter);
-    release(story);
-}
-
-/* Increments of one integer in a row are told as their sum; what is in between, another field or
- * another sign keeps them apart. */
-static void test_sums(void **state)
-{
-    static const struct {
-        const char *key, *field;
-        int64_t amount;
-    } told[] = {{"n", NULL, 2}, {"n", NULL, 3}, {"n", NULL, -1}, {"m", NULL, 7},       {"n", NULL, 5},
-                {"h", "a", 1},  {"h", "a", 1},  {"h", "b", 1},   {"h", "b", INT64_MAX}},
-      expected[] = {{"n", NULL, 5}, {"n", NULL, -1}, {"m", NULL, 7},       {"n", NULL, 5},
-                    {"h", "a", 2},  {"h", "b", 1},   {"h", "b", INT64_MAX}};
-    struct log_epochs *epochs = aligned_alloc(64, (sizeof *epochs + 63) & ~(size_t)63);
-    struct log_lane lane = {0};
-    struct frame_sorter sorter = {0};
-    struct frame_head head = {.number = 1, .time = 100};
-    struct frame_reader reader;
-    struct frame_batch batch;
-    struct record record;
-    struct reply out;
-    assert_non_null(epochs);
-    memset(epochs, 0, sizeof *epochs);
-    for (size_t i = 0; i < ARRAY_LEN(told); i++) {
-        bool has_field = told[i].field != NULL;
-        int64_t result = (int64_t)i;
-        record = (struct record){.op = has_field ? RECORD_HASH_ADD : RECORD_STRING_ADD,
-                                 .flags = RECORD_STAMPED | RECORD_SEEN,
-                                 .stamp = (101 + i) << STAMP_REPLICA_BITS | SELF,
-                                 .key = {told[i].key, strlen(told[i].key)}};
-        if (has_field)
-            record.args[record.args_count++] = (struct slice){told[i].field, strlen(told[i].field)};
-        record.args[record.args_count++] = record_int(&told[i].amount);
-        record.args[record.args_count++] = record_int(&result);
-        frame_tell(epochs, &lane, &record);
-    }
-    reply_init(&out, 2);
-    assert_true(frame_write(&out, &head, &lane.open, &sorter));
-    const uint8_t *at = (const uint8_t *)out.begin;
-    size_t len = reply_len(&out), count = 0;
-    assert_int_equal(frame_read_head(&at, &len, &head), 1);
-    assert_true(frame_read_batch(&at, &len, &batch));
-    for (frame_open_batch(&reader, &batch, SELF, head.time); frame_next(&reader, &record); count++) {
-        assert_true(count < ARRAY_LEN(expected) && record.key.ptr[0] == expected[count].key[0]);
-        assert_int_equal(record_arg_int(&record, expected[count].field != NULL), expected[count].amount);
-    }
-    assert_int_equal(count, ARRAY_LEN(expected));
-    reply_free(&out);
-    frame_sorter_free(&sorter);
-    log_chunks_free(epochs, &lane.open);
-    log_epochs_free(epochs);
-    free(epochs);
-}
-
-/* A frame as version 4 of what nodes say has it (cluster/link.c). Who changes these bytes makes a new
- * version, and reads both as long as the older one is spoken. RECORD=1 prints them. */
-static void test_recorded(void **state)
-{
-    static const uint8_t recorded[] = {
-        0x01, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x63, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
-        0x62, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x04, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
-        0x03, 0x80, 0x00, 0x29, 0x00, 0x00, 0x00, 0x44, 0x00, 0x02, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x06,
-        0x76, 0x61, 0x6c, 0x75, 0x65, 0x00, 0x46, 0x00, 0x02, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x09, 0x05,
-        0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x09, 0x05, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
-        0x07, 0x2f, 0x00, 0x00, 0x00, 0x68, 0x4c, 0x03, 0x06, 0x01, 0x10, 0x17, 0x05, 0x6e, 0x61, 0x6d,
-        0x65, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x06, 0x76, 0x61, 0x6c, 0x75, 0x65, 0x00, 0x4f, 0x00, 0x02,
-        0x06, 0x76, 0x61, 0x6c, 0x75, 0x65, 0x05, 0x6e, 0x61, 0x6d, 0x65, 0x09, 0x00, 0x00, 0x00, 0x00,
-        0x00, 0x00, 0xf8, 0x3f, 0xff, 0x01, 0x11, 0x00, 0x00, 0x00, 0x22, 0x80, 0x0a, 0x05, 0x6e, 0x61,
-        0x6d, 0x65, 0x09, 0x00, 0x38, 0xd3, 0x60, 0xba, 0x01, 0x00, 0x00};
-    const int64_t five = 5, deadline_ms = INT64_C(1900000000000);
-    const double score = 1.5;
-    const uint64_t seen = UINT64_C(90) << STAMP_REPLICA_BITS | 16, self = SELF;
-    const struct slice name = SLICE("name"), value = SLICE("value");
-    const struct slice real = {(const char *)&score, sizeof score}, saw = {(const char *)&seen, sizeof seen};
-    struct record records[] = {
-        {.op = RECORD_STRING_SET, .key = name, .args = {value, record_int(&no_deadline)}, .args_count = 2},
-        {.op = RECORD_STRING_ADD,
-         .key = name,
-         .args = {record_int(&five), record_int(&five)},
-         .args_count = 2},
-        {.op = RECORD_HASH_SET,
-         .partition = 7,
-         .keyspace = 3,
-         .flags = RECORD_CREATES,
-         .seen = saw,
-         .key = name,
-         .args = {name, value, record_int(&no_deadline)},
-         .args_count = 3},
-        {.op = RECORD_ZSET_SET,
-         .partition = 7,
-         .seen = saw,
-         .key = value,
-         .args = {name, real},
-         .args_count = 2},
-        {.op = RECORD_KEY_EXPIRE,
-         .partition = 255,
-         .flags = RECORD_DEADLINE,
-         .deadline_from = UINT64_C(104) << STAMP_REPLICA_BITS | self,
-         .deadline_ms = deadline_ms,
-         .key = name,
-         .args = {record_int(&deadline_ms)},
-         .args_count = 1}};
-    struct log_epochs *epochs = aligned_alloc(64, (sizeof *epochs + 63) & ~(size_t)63);
-    struct log_lane lane = {0};
-    struct frame_sorter sorter = {0};
-    struct reply out;
-    assert_non_null(epochs);
-    memset(epochs, 0, sizeof *epochs);
-    for (size_t i = 0; i < ARRAY_LEN(records); i++) {
-        records[i].flags |= RECORD_STAMPED | RECORD_SEEN;
-        records[i].stamp = (100 + i) << STAMP_REPLICA_BITS | self;
-        frame_tell(epochs, &lane, &records[i]);
-    }
-    reply_init(&out, 2);
-    const struct frame_head head = {.number = 1, .time = 99, .low = 98, .epoch = 4, .asks = true};
-    assert_true(frame_write(&out, &head, &lane.open, &sorter));
-    for (size_t i = 0; getenv("RECORD") && i < reply_len(&out); i++)
-        printf("0x%02x, ", (uint8_t)out.begin[i]);
-    assert_int_equal(reply_len(&out), sizeof recorded);
-    assert_memory_equal(out.begin, recorded, sizeof recorded);
-    reply_free(&out);
-    frame_sorter_free(&sorter);
-    log_chunks_free(epochs, &lane.open);
-    log_epochs_free(epochs);
-    free(epochs);
+    buffer_free(&message);
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_round_trip), cmocka_unit_test(test_sums),
-                                       cmocka_unit_test(test_damaged), cmocka_unit_test(test_recorded)};
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_entries_arrive_in_order_with_their_vectors),
+        cmocka_unit_test(test_damaged_frames_are_refused_or_readable),
+        cmocka_unit_test(test_a_report_is_sent_as_a_difference),
+        cmocka_unit_test(test_a_malformed_report_is_refused),
+    };
+    return cmocka_run_group_tests(tests, set_up, NULL);
 }

@@ -29,11 +29,10 @@ static bool reads(const char *ptr, size_t len, uint64_t cluster)
 static void fill(struct prng *prng, unsigned step)
 {
     token.count = 0;
-    for (unsigned r = 1 + (unsigned)prng_below(prng, step); r < MEMBER_REPLICAS;
-         r += 1 + (unsigned)prng_below(prng, step))
+    for (uint64_t left = prng_below(prng, TOKEN_ENTRIES_MAX / step + 1); left > 0; left--)
         token.entries[token.count++] =
-            (struct token_entry){prng_next(prng) >> prng_below(prng, 64),
-                                 (uint32_t)(prng_next(prng) >> (32 + prng_below(prng, 32))), (uint16_t)r};
+            (struct token_entry){prng_next(prng) | 1, prng_next(prng) >> prng_below(prng, 64) | 1,
+                                 prng_next(prng) >> prng_below(prng, 64)};
 }
 
 static void test_what_is_written_is_read(void **state)
@@ -47,21 +46,16 @@ static void test_what_is_written_is_read(void **state)
         for (size_t at = 0; at < len; at++) assert_true(text[at] > ' ' && text[at] < 127 && text[at] != '"');
         assert_true(reads(text, len, CLUSTER));
         assert_int_equal(back.count, token.count);
-        for (uint32_t e = 0; e < token.count; e++) {
-            assert_int_equal(back.entries[e].replica, token.entries[e].replica);
-            assert_int_equal(back.entries[e].round, token.entries[e].round);
-            assert_true(back.entries[e].epoch == token.entries[e].epoch);
-        }
+        assert_memory_equal(back.entries, token.entries, token.count * sizeof token.entries[0]);
     }
 }
 
-static void test_all_replicas_fit(void **state)
+static void test_all_entries_fit(void **state)
 {
-    token.count = MEMBER_REPLICAS - 1;
-    for (uint16_t r = 1; r < MEMBER_REPLICAS; r++)
-        token.entries[r - 1] = (struct token_entry){UINT64_MAX, UINT32_MAX, r};
+    token.count = TOKEN_ENTRIES_MAX;
+    memset(token.entries, 0xff, sizeof token.entries);
     size_t len = token_write(&token, CLUSTER, text);
-    assert_true(reads(text, len, CLUSTER) && back.count == MEMBER_REPLICAS - 1);
+    assert_true(reads(text, len, CLUSTER) && back.count == TOKEN_ENTRIES_MAX);
 }
 
 static void test_nothing_else_is_one(void **state)
@@ -71,9 +65,9 @@ static void test_nothing_else_is_one(void **state)
     prng_seed(&prng, 2);
     token.count = 3;
     for (uint16_t i = 0; i < 3; i++)
-        token.entries[i] = (struct token_entry){1000000, 0, (uint16_t)(8 * (i + 1))};
+        token.entries[i] = (struct token_entry){0x1234567800u + i + 1, 1000000, 5};
     size_t len = token_write(&token, CLUSTER, text);
-    assert_true(len < 32);
+    assert_true(len < 56);
     assert_false(reads(text, len, CLUSTER + 1));
     assert_false(reads("", 0, CLUSTER));
     for (size_t cut = 0; cut < len; cut++) assert_false(reads(text, cut, CLUSTER));
@@ -92,16 +86,15 @@ static void test_nothing_else_is_one(void **state)
     assert_false(reads(other, sizeof other, CLUSTER));
 }
 
-/* With a right checksum, by somebody who knows how: entries are in order, and whole. */
+/* With a right checksum, by somebody who knows how: each entry names a node and a position. */
 static void test_forged_ones_are_harmless(void **state)
 {
     token.count = 2;
-    token.entries[0] = token.entries[1] = (struct token_entry){1, 0, 8};
+    token.entries[0] = token.entries[1] = (struct token_entry){65, 1, 1};
+    assert_true(reads(text, token_write(&token, CLUSTER, text), CLUSTER));
+    token.entries[1].origin = 64;
     assert_false(reads(text, token_write(&token, CLUSTER, text), CLUSTER));
-    token.entries[0].replica = 0;
-    assert_false(reads(text, token_write(&token, CLUSTER, text), CLUSTER));
-    token.entries[0].replica = 7;
-    token.entries[1].replica = MEMBER_REPLICAS;
+    token.entries[1] = (struct token_entry){66, 0, 1};
     assert_false(reads(text, token_write(&token, CLUSTER, text), CLUSTER));
 }
 
@@ -109,7 +102,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_what_is_written_is_read),
-        cmocka_unit_test(test_all_replicas_fit),
+        cmocka_unit_test(test_all_entries_fit),
         cmocka_unit_test(test_nothing_else_is_one),
         cmocka_unit_test(test_forged_ones_are_harmless),
     };

@@ -232,6 +232,29 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+static void test_a_node_that_leaves_does_not_claim_its_entry_again(void **state)
+{
+    uint64_t link = greet(0x102, 1);
+    STEP(.kind = ON_LEAVE);
+    for (int second = 0; second < 3; second++, now_ms += 1000) gossip(link, MEMBERSHIP_SERVING);
+    assert_int_equal(member_table_nodes(&membership_status(m)->table), 0);
+}
+
+static void test_only_a_repair_that_nothing_calls_for_is_anti_entropy(void **state)
+{
+    uint64_t link = greet(0x102, 1);
+    gossip(link, MEMBERSHIP_SERVING);
+    assert_false(only(DO_REPAIR)->is_anti_entropy); /* the first */
+    STEP(.kind = ON_REPAIR_DONE, .link = link);
+    now_ms += 1000;
+    STEP(.kind = ON_CANNOT_RESUME, .link = link, .origin = 0x102);
+    assert_false(only(DO_REPAIR)->is_anti_entropy);
+    STEP(.kind = ON_REPAIR_DONE, .link = link);
+    for (int second = 0; second < 10 && !count(DO_REPAIR); second++, now_ms += 1000)
+        gossip(link, MEMBERSHIP_SERVING);
+    assert_true(only(DO_REPAIR)->is_anti_entropy);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -246,6 +269,8 @@ int main(void)
         TEST(a_busy_link_and_a_long_repair_stay),
         TEST(a_route_that_advances_is_left_alone),
         TEST(a_new_entry_ends_the_back_off),
+        TEST(a_node_that_leaves_does_not_claim_its_entry_again),
+        TEST(only_a_repair_that_nothing_calls_for_is_anti_entropy),
         TEST(of_two_automatic_ids_only_the_lower_origin_yields),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
