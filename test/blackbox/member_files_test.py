@@ -161,7 +161,7 @@ def a_member_leaves_its_cluster(t):
 @suite.test
 def its_archive_is_verified_and_restored(t):
     with tempfile.TemporaryDirectory() as directory:
-        archive = ['--archive-url', 'file://' + directory, '--archive-interval', '30ms']
+        archive = ['--archive-url', 'file://' + directory, '--archive-interval', '30ms', '--archive-lease', '500ms']
         s = filled_member(t, DURABLE + archive)
         wait_until(lambda: s.info()['archive_state'] == 'shipping', 30, 'the member writes the archive')
         before = contents(s)

@@ -105,6 +105,15 @@ def archives_are_verified(t):
 
 
 @suite.test
+def dotted_files_open_with_and_without_a_cluster(t):
+    """Written by record_dotted.py, not by 0.1.0."""
+    name, port = '../version-3/member', servers.free_port()
+    for flags in ([], ['--cluster-node-id', 2, '--cluster-port', port, '--cluster-seeds', f'127.0.0.1:{port}',
+                       '--cluster-secret', 'shared', '--cluster-start-wait-ms', 0]):
+        assert_keeps(start_on(t, name, DURABLE + flags, 3), name)
+
+
+@suite.test
 def a_member_starts_alone(t):
     for number in (1, 2):
         port = servers.free_port()
