@@ -33,7 +33,7 @@ def groups_of(c, key):
 
 
 def at_once(function, nodes):
-    """Nodes that start need each other to find out who begins."""
+    """A node that starts waits for its seeds, so they have to start together."""
     with concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(function, nodes))
 
@@ -52,7 +52,9 @@ class Cluster:
 
     def add(self, node, *args, **how):
         seeds = ','.join(map(self.network.address, sorted({*self.first, node})))
-        self.nodes[node] = self.t.start(**self.network.place(node), **how, binary=self.binary, args=[
+        place = self.network.place(node)
+        self.nodes[node] = self.t.start(**place, **how, binary=self.binary, args=[
+            *([] if 'host' in place else ['--bind', '127.0.0.1']),
             '--cluster-node-id', node, '--cluster-port', self.links[node], '--cluster-seeds', seeds,
             '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'shared',
             '--protected-mode', 'no', *self.args, *args])
@@ -112,11 +114,11 @@ class Cluster:
         def compare():
             try:
                 self.last = [self.contents(n) for n in self.nodes]
-            except resp.ReplyError:     # a key has gone meanwhile, or a node joins anew: nobody can send what it lacks
+            except resp.ReplyError:     # a key has changed its type meanwhile, or a node is starting
                 return False
             return all(x == self.last[0] for x in self.last)
         try:
-            wait_until(compare, seconds, 'all nodes have the same')
+            wait_until(compare, seconds, 'all nodes have the same', 0.05)
         except AssertionError:
             for key in sorted(set().union(*self.last)):
                 values = [x.get(key) for x in self.last]

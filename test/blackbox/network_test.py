@@ -1,210 +1,295 @@
 #!/usr/bin/python3
-"""A cluster as in life: nodes on machines of their own (wires.py; relay.py where that is not allowed), clients that use
-redis-py, and links that are slow, lose packets, are cut one way or both, while nodes are killed. Afterwards all nodes
-have the same, nothing that was answered is missing, and nothing has counted twice.
+"""A cluster under faults. Its nodes have network namespaces of their own (wires.py; relay.py where that is not
+allowed). Links are slow, lose packets and are cut, while nodes are killed, suspended and restarted, and clients write
+to all of them (ledger.py). Once the faults end, all nodes must have the same data: no acknowledged write is missing,
+nothing has counted twice, and nothing deleted is back. A node that has begun to serve must never refuse.
 
-By default it plays one fixed scenario: each kind of fault once, with a node killed in it, and the cluster whole again
-before the next. With WEFT_NETWORK_S faults follow each other at random for so long. That form can meet the "Known
-faults" of docs/replication.md, such as a node that restarts while another one has just joined and is cut off.
+By default it plays a short, fixed scenario. With WEFT_NETWORK_S, random faults overlap for so many seconds, and the
+data is checked about once a minute.
 
     WEFT_NETWORK_S=600 WEFT_NETWORK_SEED=7 test/blackbox/network_test.py        make network"""
 import collections
 import contextlib
-import multiprocessing
 import os
 import random
+import signal
 import subprocess
 import sys
-import threading
 import time
 
-import redis
-from redis.backoff import NoBackoff
-from redis.retry import Retry
-
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster, random_write  # noqa: E402
-from harness import Suite, true, wait_until  # noqa: E402
+from cluster import Cluster  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from ledger import Clients, Ledger, items_in  # noqa: E402
 from relay import Network  # noqa: E402
 import server as servers  # noqa: E402
 import wires  # noqa: E402
 
 SECONDS = float(os.environ.get('WEFT_NETWORK_S', '0'))
 SEED = int(os.environ.get('WEFT_NETWORK_SEED', '1'))
-PAUSE_S = 0.002 if SECONDS else 0.01    # of a client, between pipelines
-PIPELINES = 20      # of each client, in each step of the fixed scenario
+ARGS = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb',
+        '--cluster-start-wait-ms', 500]
+OUTAGE_MAX_S = 20   # of a suspension, and of a node's absence
+DELETE_MANY = "for i = 1, 12000 do redis.call('SET', 'brief' .. i, 1) redis.call('DEL', 'brief' .. i) end"
 
 suite = Suite('network')
 
-# What adds one, and how to read the sum.
-COUNTERS = {'INCR n%d': 'GET n%d', 'HINCRBY h f%d 1': 'HGET h f%d', 'ZINCRBY z 1 m%d': 'ZSCORE z m%d',
-            'INCRBYFLOAT float%d 1': 'GET float%d'}
-
-
-def wait_served(client, running):
-    while running.value:
-        try:
-            client.dbsize()
-            return
-        except redis.RedisError:
-            time.sleep(0.02)
-
-
-def count(node, seed, running, served, results):
-    """A client: until the end it adds to counters, and writes this and that. Result: {read: [answered, asked]}."""
-    rng, counts, added, longest_s = random.Random(seed), collections.defaultdict(lambda: [0, 0]), 0, 0
-    client = redis.Redis(node.host, node.port, socket_timeout=30, socket_connect_timeout=1,
-                         retry=Retry(NoBackoff(), 0))
-    while running.value:
-        pipeline, names = client.pipeline(transaction=False), []
-        for _ in range(rng.randrange(1, 9)):
-            add, read = rng.choice(list(COUNTERS.items()))
-            number = rng.randrange(4)
-            pipeline.execute_command(*(add % number).split())
-            names.append(read % number)
-        pipeline.execute_command('SADD', 'seen', '%d-%d' % (seed, added))
-        names.append('SISMEMBER seen %d-%d' % (seed, added))
-        added += 1
-        pipeline.execute_command(*random_write(rng))
-        for name in names:
-            counts[name][1] += 1
-        began = time.monotonic()
-        try:
-            for name, reply in zip(names, pipeline.execute(raise_on_error=False)):
-                if not isinstance(reply, Exception):
-                    counts[name][0] += 1
-            longest_s = max(longest_s, time.monotonic() - began)
-            served.value += 1
-        except redis.RedisError:
-            wait_served(client, running)    # it was killed: who knows what it has done
-        time.sleep(PAUSE_S)
-    results.put((dict(counts), longest_s))
-
-
-class Clients:
-    """One for each node, as long as the block runs; then `counts`."""
-
-    def __init__(self, cluster, seed):
-        fork = multiprocessing.get_context('fork')
-        self.running, self.results = fork.Value('b', 1), fork.Queue()
-        self.counts, self.longest_s = collections.defaultdict(lambda: [0, 0]), 0
-        self.served = {node: fork.RawValue('q', 0) for node in cluster.nodes}   # pipelines
-        self.processes = [fork.Process(target=count, daemon=True,
-                                       args=(s, seed * 100 + n, self.running, self.served[n], self.results))
-                          for n, s in cluster.nodes.items()]
-
-    def wait(self, nodes):
-        """Until each of these nodes has answered some more pipelines."""
-        wanted = {node: self.served[node].value + PIPELINES for node in nodes}
-        wait_until(lambda: all(self.served[node].value >= n for node, n in wanted.items()), 60, 'clients are served')
-
-    def __enter__(self):
-        for process in self.processes:
-            process.start()
-        return self
-
-    def __exit__(self, *_):
-        self.running.value = 0
-        for _ in self.processes:
-            counts, longest_s = self.results.get(timeout=60)
-            self.longest_s = max(self.longest_s, longest_s)
-            for name, (answered, asked) in counts.items():
-                self.counts[name][0] += answered
-                self.counts[name][1] += asked
-
 
 class Faults:
-    """What happens to a cluster: each kind at least once, if there is time, in an order that the seed draws."""
+    """Each fault lasts until another one undoes it."""
 
-    def __init__(self, cluster, rng):
-        self.cluster, self.network, self.rng = cluster, cluster.network, rng
+    def __init__(self, cluster, clients, rng):
+        self.cluster, self.network, self.clients, self.rng = cluster, cluster.network, clients, rng
+        self.down, self.suspended = {}, {}  # node: since when
+        self.starting = {}                  # node: the pipelines that it had served before, and since when
+        self.history, self.repairs = collections.deque(maxlen=60), 0
 
-    def one_way(self):
-        self.network.cut(*self.rng.sample(list(self.cluster.nodes), 2), both=False)
+    def note(self, text):
+        self.history.append('%s %s' % (time.strftime('%H:%M:%S'), text))
 
-    def in_a_ring(self):
-        for a, b in (1, 2), (2, 3), (3, 1):
-            self.network.cut(a, b, both=False)
+    def running(self):
+        return [node for node in self.cluster.nodes if node not in self.down and node not in self.suspended]
 
-    def alone(self):
-        self.network.isolate(self.rng.choice(list(self.cluster.nodes)))
+    def serving(self):
+        return [node for node in self.running() if node not in self.starting]
 
-    def far(self):
+    def any_of(self, nodes):
+        """A list of one, or an empty one."""
+        return self.rng.sample(list(nodes), min(1, len(nodes)))
+
+    # -- the network
+
+    def cut(self, pairs, both=True):
+        self.note('cut %s %s' % (pairs, 'both ways' if both else 'one way'))
+        for a, b in pairs:
+            self.network.cut(a, b, both)
+
+    def cut_link(self):
+        self.cut([self.rng.sample(list(self.cluster.nodes), 2)], both=self.rng.random() < 0.5)
+
+    def cut_ring(self):
+        nodes = list(self.cluster.nodes)
+        self.cut(list(zip(nodes, nodes[1:] + nodes[:1])), both=False)
+
+    def split(self):
+        side = self.rng.sample(list(self.cluster.nodes), self.rng.randint(1, len(self.cluster.nodes) // 2))
+        self.cut([(a, b) for a in side for b in self.cluster.nodes if b not in side])
+
+    def leave_chain(self):
+        chain = self.rng.sample(list(self.cluster.nodes), len(self.cluster.nodes))
+        self.heal()
+        self.cut([(a, b) for i, a in enumerate(chain) for b in chain[i + 2:]])
+
+    def degrade(self):
         self.network.delay_s, self.network.loss = self.rng.choice([(0.05, 0), (0.01, 0.05), (0, 0.3)])
-
-    def happen_in_turn(self, clients):
-        nodes = self.cluster.nodes
-        for fault, victim in (self.one_way, 1), (self.in_a_ring, 2), (self.alone, 3), (self.far, 1):
-            fault()
-            clients.wait(nodes)
-            nodes[victim].kill()
-            clients.wait(set(nodes) - {victim})
-            self.heal()
-            nodes[victim].start()
-            self.cluster.wait_linked()
-            for server in nodes.values():   # WAIT counts nobody until the changes of an earlier run have returned
-                with server.conn() as c:
-                    wait_until(lambda: c('INCR', 'rounds') and c('WAIT', 2, 1000) == 2, 60, 'the others have all')
-            clients.wait(nodes)
-
-    def happen(self, seconds):
-        until, kinds, nodes = time.monotonic() + seconds, [], []
-        while time.monotonic() < until:
-            kinds = kinds or self.rng.sample([self.one_way, self.in_a_ring, self.alone, self.far], 4)
-            nodes = nodes or self.rng.sample(list(self.cluster.nodes), 3)
-            kinds.pop()()
-            time.sleep(self.rng.random())
-            node = self.cluster.nodes[nodes.pop()]
-            node.kill()
-            time.sleep(self.rng.random())
-            starts = threading.Thread(target=node.start, daemon=True)    # which it can while most others are in reach
-            starts.start()
-            time.sleep(self.rng.random())
-            self.heal()
-            starts.join(50)
-            true(not starts.is_alive(), 'a node joins again')
+        self.note('delay %g s, loss %g' % (self.network.delay_s, self.network.loss))
 
     def heal(self):
+        self.note('heal')
         self.network.heal()
         self.network.delay_s, self.network.loss = 0.002, 0
 
+    # -- the processes
 
-def judge(cluster, clients):
-    """All nodes have the same, and the counters what was added to them."""
-    def read():
-        cluster.wait_joined()
-        cluster.wait_stable()
-        cluster.wait_equal()
-        with cluster.nodes[1].conn() as c:
-            return [float(value or 0) for _, value in c.pipeline([name.split() for name in clients.counts])]
-    with contextlib.suppress(AssertionError):   # what is missing is named below
-        wait_until(lambda: all(value >= answered for value, (answered, _) in zip(read(), clients.counts.values())), 60,
-                   'the changes of nodes that were killed have returned')
-    values = read()
-    wrong = ['%s: %s, of which %s were answered, says %g' % (name, asked, answered, value)
-             for (name, (answered, asked)), value in zip(clients.counts.items(), values)
-             if not answered <= value <= asked]
-    answered, asked = (sum(x) for x in zip(*clients.counts.values()))
-    print('    %d additions, %d answered, longest wait %.2f s' % (asked, answered, clients.longest_s), flush=True)
-    true(not wrong, '%d are wrong: %s' % (len(wrong), '; '.join(wrong[:5])))
-    compare = subprocess.run([sys.executable, os.path.join(servers.ROOT, 'tools', 'compare'), *(
-        s.address for s in cluster.nodes.values())], capture_output=True, text=True)
-    true(compare.returncode == 0, compare.stdout + compare.stderr)
+    def end(self, nodes, how=signal.SIGKILL):
+        """In the middle of writes."""
+        self.note('%s %s' % (how.name, nodes))
+        self.clients.hurry(nodes, 10)
+        time.sleep(self.rng.random() * 0.01)
+        for node in nodes:
+            self.clients.expect_end(node)
+            self.cluster.nodes[node].process.send_signal(how)
+        self.resume([node for node in nodes if node in self.suspended])
+        for node in nodes:
+            status = self.cluster.nodes[node].process.wait(servers.PATIENCE_S)
+            equal(status, -how if how == signal.SIGKILL else 0, 'the exit status of node %d' % node)
+            self.cluster.nodes[node].kill()
+            self.starting.pop(node, None)
+            self.down[node] = time.monotonic()
+
+    def start(self, nodes):
+        for node in nodes:
+            self.note('start %d' % node)
+            del self.down[node]
+            self.starting[node] = self.clients.served[node], time.monotonic()
+            self.cluster.nodes[node].launch()
+            self.clients.expect_start(node)
+
+    def suspend(self, nodes):
+        for node in nodes:
+            self.note('SIGSTOP %d' % node)
+            os.kill(self.cluster.nodes[node].pid, signal.SIGSTOP)
+            self.suspended[node] = time.monotonic()
+
+    def resume(self, nodes):
+        for node in nodes:
+            self.note('SIGCONT %d' % node)
+            os.kill(self.cluster.nodes[node].pid, signal.SIGCONT)
+            del self.suspended[node]
+            if node in self.starting:
+                self.starting[node] = self.starting[node][0], time.monotonic()
+
+    def restart_all(self):
+        self.end([node for node in self.cluster.nodes if node not in self.down])
+        self.start(self.rng.sample(list(self.down), self.rng.randint(1, len(self.down))))
+
+    def interrupt_start(self):
+        for node in self.any_of(self.down):
+            self.start([node])
+            time.sleep(self.rng.random() * 0.4)
+            self.end([node])
+
+    # -- what clients and operators do
+
+    def run(self, nodes, *commands):
+        for node in nodes:
+            self.note('%.30s on %d' % (' '.join(map(str, commands[0][:3])), node))
+            with self.cluster.nodes[node].conn() as c:
+                for kind, text in c.pipeline(commands):
+                    true(kind != '-' or b'in progress' in text, 'node %d: %r' % (node, text))
+
+    def overflow_backlog(self, nodes):
+        """Whoever misses these writes needs a repair."""
+        self.run(nodes, *[('SET', 'ballast', 'x' * 100000)] * 13, ('DEL', 'ballast'))
+
+    # -- scenarios
+
+    def watch(self):
+        self.clients.check()
+        now = time.monotonic()
+        for node, s in self.cluster.nodes.items():
+            true(node in self.down or s.alive(), 'node %d has died: %s' % (node, s.how_it_ended()))
+        for node, (served, since) in list(self.starting.items()):
+            if self.clients.served[node] > served + 1:  # the first may have been its predecessor's
+                del self.starting[node]
+            else:
+                true(node in self.suspended or now < since + servers.PATIENCE_S, 'node %d does not start' % node)
+        self.start([node for node, since in self.down.items() if now > since + OUTAGE_MAX_S])
+        self.resume([node for node, since in self.suspended.items() if now > since + OUTAGE_MAX_S])
+
+    def happen_at_random(self, seconds):
+        weights = {
+            self.cut_link: 5, self.cut_ring: 1, self.split: 4, self.leave_chain: 2, self.degrade: 2, self.heal: 7,
+            self.restart_all: 1, self.interrupt_start: 2,
+            lambda: self.end(self.any_of(self.running() + list(self.suspended))): 4,
+            lambda: self.end(self.any_of(self.serving()), signal.SIGTERM): 2,
+            lambda: self.start(self.any_of(self.down)): 10,
+            lambda: self.suspend(self.any_of(self.running())): 3,
+            lambda: self.resume(self.any_of(self.suspended)): 6,
+            lambda: self.overflow_backlog(self.any_of(self.serving())): 6,
+            lambda: self.run(self.any_of(self.serving()), ('EVAL', DELETE_MANY, 0)): 0.5,
+            lambda: self.run(self.any_of(self.serving()), ('BGREWRITEAOF',)): 3,
+            lambda: self.run(self.any_of(self.serving()), ('CONFIG', 'SET', 'shards', self.rng.randint(1, 3))): 1}
+        until = time.monotonic() + seconds
+        while time.monotonic() < until:
+            self.rng.choices(list(weights), weights.values())[0]()
+            time.sleep(min(8, self.rng.expovariate(1 / 1.5)))
+            self.watch()
+
+    def happen_in_turn(self):
+        def write():
+            self.clients.wait(self.running(), 15)
+            self.watch()
+        for fault, victim in (self.cut_link, 1), (self.cut_ring, 2), (self.split, 3), (self.degrade, 1):
+            fault()
+            write()
+            self.end([victim])
+            self.overflow_backlog(self.any_of(self.serving()))
+            write()
+            self.start([victim])    # it has to serve while the fault lasts
+            write()
+            self.heal()
+        self.suspend([2])
+        write()
+        self.restart_all()
+        write()
+
+    def check(self):
+        """Ends all faults, and checks the data."""
+        self.heal()
+        self.resume(list(self.suspended))
+        self.start(list(self.down))
+        self.clients.wait(self.cluster.nodes, 2)
+        self.watch()
+        with self.clients.paused():
+            self.cluster.wait_linked()
+            for node, s in self.cluster.nodes.items():
+                with s.conn() as c:
+                    others = len(self.cluster.nodes) - 1
+                    c('SET', 'checked', node)
+                    equal(c('WAIT', others, 1000 * (servers.PATIENCE_S - 5)), others, 'WAIT on node %d' % node)
+            self.cluster.wait_stable()
+            self.clients.ledger.settle(self.cluster.wait_equal())
+        for node in self.cluster.nodes:
+            info = self.cluster.info(node)
+            equal((info['cluster_differing_keys'], info['cluster_refused_changes']), ('0', '0'),
+                  'keys that only anti-entropy has repaired on node %d, and changes that it has refused' % node)
+        self.repairs = sum(s.log().count(b'Repaired ') for s in self.cluster.nodes.values())
+
+    @contextlib.contextmanager
+    def explained(self):
+        try:
+            yield
+        except BaseException:
+            print('    the last faults:\n      ' + '\n      '.join(self.history), flush=True)
+            for node in self.suspended:
+                os.kill(self.cluster.nodes[node].pid, signal.SIGCONT)
+            raise
 
 
 @suite.test
 def nothing_is_lost_and_nothing_counts_twice(t):
     network = wires.Wires if wires.enter() else Network
     print('    links: %s' % network.__module__, flush=True)
-    with Cluster(t, 3, ['--appendonly', 'yes', '--appendfsync', 'always'], network=network) as cluster:
-        faults = Faults(cluster, random.Random(SEED))
-        with Clients(cluster, SEED) as clients:
-            if SECONDS:
-                faults.happen(SECONDS)
-            else:
-                faults.happen_in_turn(clients)
-        faults.heal()
-        judge(cluster, clients)
+    ledger, rng, began = Ledger(), random.Random(SEED), time.monotonic()
+    with Cluster(t, 4 if SECONDS else 3, ARGS, network=network) as cluster:
+        with Clients(cluster, ledger, SEED, pause_s=0.4) as clients:
+            faults = Faults(cluster, clients, rng)
+            with faults.explained():
+                while True:
+                    if SECONDS:
+                        faults.happen_at_random(min(rng.uniform(20, 100), began + SECONDS - time.monotonic()))
+                    else:
+                        faults.happen_in_turn()
+                    faults.check()
+                    print('    %4d s: %d writes acknowledged, %d unanswered, %d repairs' % (
+                        time.monotonic() - began, ledger.acknowledged, ledger.unanswered, faults.repairs), flush=True)
+                    if time.monotonic() >= began + SECONDS:
+                        break
+        true(faults.repairs, 'the faults have forced a repair')
+        compare = subprocess.run([sys.executable, os.path.join(servers.ROOT, 'tools', 'compare'), '--patience', '60', *(
+            s.address for s in cluster.nodes.values())], capture_output=True, text=True)
+        true(compare.returncode == 0, compare.stdout + compare.stderr)
+
+
+@suite.test
+def the_checker_finds_each_kind_of_damage(t):
+    def problems_after(damage, undo):
+        c(*damage.split())
+        found = [problem.split(':')[0] for problem in ledger.problems(cluster.contents(1))]
+        c(*undo.split())
+        return found
+
+    ledger = Ledger()
+    with Cluster(t, 1) as cluster, cluster.nodes[1].conn() as c:
+        with Clients(cluster, ledger, SEED, pause_s=0.01) as clients:
+            clients.wait([1], 200)
+        contents = cluster.contents(1)
+        ledger.settle(contents)
+        key, element = items_in(contents, 'keys')[0], items_in(contents, 'list')[0]
+        equal(problems_after('DECR count:int', 'INCR count:int'), ['lost'])
+        equal(problems_after('HINCRBY count:hash a 1', 'HINCRBY count:hash a -1'), ['counted twice'])
+        equal(problems_after('DEL item:%d' % key, 'SET item:%d 1' % key), ['lost'])
+        equal(problems_after('SADD items:set %d' % key, 'SREM items:set %d' % key), ['returned'])
+        equal(problems_after('RPUSH items:list %d' % element, 'RPOP items:list'), ['counted twice'])
+        equal(problems_after('SET register:0 stale', 'PING'), ['lost'])
+        try:
+            with Clients(cluster, ledger, SEED, pause_s=0.01) as clients:
+                clients.wait([1], 1)
+                c('CONFIG', 'SET', 'maxmemory', 1)
+                wait_until(clients.check, 0, 'a refusal is noticed')
+        except AssertionError as error:
+            true('has refused a write' in str(error), error)
 
 
 if __name__ == '__main__':
