@@ -184,14 +184,15 @@ static bool evict_best(struct shard *shard)
 /* Expired keys that wait for an absent peer go before any key that clients can see. */
 static bool evict_hidden(struct shard *shard)
 {
+    bool has_any = false;
     if (shard->evict_pool.no_hidden_ms == shard->env.uptime_ms) return false;
     for (int i = 0; i < PARTITION_COUNT; i++) {
         struct partition *partition = shard->node->partitions[shard->evict_cursor++ % PARTITION_COUNT];
-        if (partition_seems_to_keep_hidden(partition) && take_try(shard, partition) &&
-            reclaim_and_leave(shard, partition, NULL))
-            return true;
+        if (!partition_seems_to_keep_hidden(partition)) continue;
+        has_any = true;
+        if (take_try(shard, partition) && reclaim_and_leave(shard, partition, NULL)) return true;
     }
-    shard->evict_pool.no_hidden_ms = shard->env.uptime_ms;
+    if (!has_any) shard->evict_pool.no_hidden_ms = shard->env.uptime_ms;
     return false;
 }
 

@@ -53,30 +53,18 @@ void store_expire_item(struct partition *partition, slab_handle handle, int *ste
         return;
     }
     const struct store_peers *peers = partition->env->peers;
-    if (UNLIKELY(peers != NULL) && peers->frees_due && is_due(&entry)) {
+    if (UNLIKELY(peers != NULL) && is_due(&entry)) {
         look_again(partition, handle); /* at whatever has to stay */
         peers->frees_due(peers->context, &entry);
         return;
     }
     if (item_is_expired(entry.item, partition->env)) {
-        if (!entry_outlives(&entry)) {
-            entry_expire(&entry);
-        } else if (peers->crowds && peers->crowds(peers->context, partition)) {
-            partition->env->stats.evicted_keys++;
-            mutate_key_delete(&entry, RECORD_EVICTED);
-        } else {
-            look_again(partition, handle);
-        }
+        entry_expire(&entry);
         return;
     }
     if (item_type(entry.item) == ITEM_HASH) {
         *steps -= mutate_hash_expire_fields(&entry, partition->env->now_ms, *steps);
         if (!entry.item) return;
-        if (UNLIKELY(partition->env->peers != NULL) &&
-            hash_earliest_ms(&entry.value) < partition->env->now_ms) {
-            look_again(partition, *entry.slot);
-            return;
-        }
     }
     CHECK(entry_file_again(&entry));
 }

@@ -142,7 +142,7 @@ void partition_run_timers(struct partition *partition, int *steps)
 
 RACES bool partition_seems_to_keep_hidden(const struct partition *partition)
 {
-    return *(const volatile slab_handle *)&partition->wheel.hidden[HIDDEN_KEPT] != 0;
+    return *(const volatile uint32_t *)&partition->wheel.hidden_count != 0;
 }
 
 bool partition_evict_hidden(struct partition *partition)

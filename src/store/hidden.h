@@ -26,7 +26,7 @@ void entry_refile(struct entry *entry);
 
 /* The kept keys may have become free to go: they are looked at soon. */
 void partition_wake_hidden(struct partition *partition);
-/* A hint for those who do not hold the partition: has it keys in HIDDEN_KEPT? */
+/* A hint for those who do not hold the partition: has it hidden keys? */
 bool partition_seems_to_keep_hidden(const struct partition *partition);
 /* Evicts one hidden key, whatever the policy is. False: there is none. */
 bool partition_evict_hidden(struct partition *partition);

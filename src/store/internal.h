@@ -60,12 +60,6 @@ static inline void entry_unfile(struct entry *entry)
     wheel_remove(&partition->wheel, &partition->slab, *entry->slot);
 }
 
-/* A dead key that is hidden, not freed: a peer may have moved its deadline. */
-static inline bool entry_outlives(const struct entry *entry)
-{
-    const struct store_peers *peers = entry->partition->env->peers;
-    return UNLIKELY(peers != NULL) && peers->outlives(peers->context, entry);
-}
 /* Before an increment, or a new deadline of a field; and before a list changes, or something takes its
  * place. */
 static inline void entry_adds(const struct entry *entry, struct slice element)
@@ -192,8 +186,5 @@ static inline void entry_count_timed_hash(struct entry *entry, bool before)
     bool now = entry_is_timed_hash(entry);
     partition_keyspace(entry->partition, entry->key.db)->timed_hashes += (uint32_t)now - (uint32_t)before;
 }
-
-/* Of a value that merges (crdt/merge.h). A string has the element "". */
-bool entry_has_element(const struct entry *entry, struct slice element);
 
 #endif

@@ -210,7 +210,7 @@ __attribute__((always_inline)) static inline bool find(struct entry *entry, stru
     if (!entry->item) return false;
     bool stays = MUTANT(pause_serves_expired) && partition->env->expired_stay;
     if (UNLIKELY(item_has_expiry(entry->item)) && item_is_expired(entry->item, partition->env) && !stays) {
-        if (partition->env->expired_stay || entry_outlives(entry)) {
+        if (partition->env->expired_stay || partition->env->peers) {
             MARK("partition.expired_hidden");
             follow_see(partition->follows, key->name, key->hash, key->db, true);
             entry_at(entry, partition, NULL);

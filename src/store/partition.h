@@ -49,25 +49,21 @@ struct store_stats {
 
 struct entry;
 
-/* What has to be known before it happens where other nodes take writes, too (crdt/merge.h). */
+/* What has to be known before it happens where other nodes take writes, too (crdt/partition/crdt.h). */
 struct reply;
 struct store_peers {
     /* An increment is about to change the value of the key, or of this element. */
     void (*adds)(void *context, const struct entry *entry, struct slice element);
-    /* The key's deadline has passed: must it stay, hidden, since a peer may have moved the deadline? */
-    bool (*outlives)(void *context, const struct entry *entry);
-    /* ... but memory is short, and a peer so far behind that this would last: it is evicted. */
-    bool (*crowds)(void *context, const struct partition *partition);
     /* What the partition has of others, for its image; and from there, when it is loaded. `room`: for
      * what the record refers to. */
     void (*tell_heard)(void *context, const struct partition *partition, struct record *record,
                        struct reply *room);
     void (*hear)(void *context, const struct partition *partition, const struct record *record);
-    /* Fields that were dead by then are dead for everybody: they may go. Others are only hidden. */
-    int64_t (*settled_ms)(void *context, const struct partition *partition);
     /* An entry of a stream, named by its ID, is so new that others may still come before it. Those who wait
      * in this partition look again soon. */
     bool (*holds_back)(void *context, const struct entry *entry, struct slice id);
+    /* The key, or a field of it, is due: hides or frees it. The entry is no longer valid afterwards. */
+    void (*frees_due)(void *context, const struct entry *entry);
     void *context;
     /* The rest may be NULL. These three come before something goes whose metadata is needed: a field or a
      * member of a sorted set; `count` elements of a list; a whole value, which another replaces. */
@@ -76,8 +72,6 @@ struct store_peers {
     void (*replaces)(void *context, const struct entry *entry);
     void (*flushes)(void *context, struct partition *partition,
                     uint8_t db); /* before a database is emptied */
-    /* The key, or a field of it, is due: hides or frees it. The entry is no longer valid afterwards. */
-    void (*frees_due)(void *context, const struct entry *entry);
 };
 
 /* A command of Redis that does to the same data what many records tell, or a long one. */
@@ -132,7 +126,7 @@ struct store_env {
      * record carries it. */
     void (*record_unit_end)(void *context);
     const struct store_peers *peers; /* NULL: there are none */
-    uint16_t replica;                /* that changes of this turn are made by: crdt/stamp.h */
+    uint16_t replica;                /* that changes of this turn are made by */
     /* Keyspace events (event.h): the classes that are told, as in notify-keyspace-events; none while neither
      * K nor E is on. */
     uint32_t event_classes;

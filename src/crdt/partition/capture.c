@@ -136,23 +136,10 @@ static bool holds_back(void *context, const struct entry *entry, struct slice id
                              entry_id);
 }
 
-/* An expired key or field is only hidden, until frees_due() finds that nobody can have extended it. */
-static bool outlives(void *context, const struct entry *entry)
-{
-    return true;
-}
-
-static int64_t settled_ms(void *context, const struct partition *partition)
-{
-    return INT64_MIN;
-}
-
 void capture_set_hooks(struct crdt_node *node)
 {
     node->hooks = (struct store_peers){.context = node,
                                        .adds = adds,
-                                       .outlives = outlives,
-                                       .settled_ms = settled_ms,
                                        .holds_back = holds_back,
                                        .removes = removes,
                                        .removes_range = removes_range,

@@ -104,6 +104,7 @@ static bool part_begin(struct image *image, const struct entry *entry)
 static void tell_key(void *context, struct entry *entry)
 {
     struct image *image = context;
+    if (item_is_hidden(entry->item)) return; /* the record of its deletion is in the past */
     if (!tell_is_large(entry) || !part_begin(image, entry)) tell_value(entry, tell, image);
 }
 
