@@ -232,7 +232,7 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
-static void test_a_node_that_leaves_does_not_claim_its_entry_again(void **state)
+static void a_node_that_leaves_does_not_claim_its_entry_again(void **state)
 {
     uint64_t link = greet(0x102, 1);
     STEP(.kind = ON_LEAVE);
@@ -240,7 +240,7 @@ static void test_a_node_that_leaves_does_not_claim_its_entry_again(void **state)
     assert_int_equal(member_table_nodes(&membership_status(m)->table), 0);
 }
 
-static void test_only_a_repair_that_nothing_calls_for_is_anti_entropy(void **state)
+static void only_a_repair_that_nothing_calls_for_is_anti_entropy(void **state)
 {
     uint64_t link = greet(0x102, 1);
     gossip(link, MEMBERSHIP_SERVING);
