@@ -35,6 +35,7 @@
 #include "crdt/partition/crdt.h"
 #include "io/tls/tls.h"
 
+struct adoption;
 struct cluster_exchange;
 struct cluster_thread;
 struct repair_tree;
@@ -121,6 +122,7 @@ struct cluster {
     struct crdt_node crdt;
     struct cluster_partition partitions[PARTITION_COUNT];
     struct cluster_thread *thread;
+    struct adoption *adoption;
     struct io *io; /* the thread's */
     unsigned node;
     bool is_causal;
@@ -148,6 +150,7 @@ struct cluster {
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
+    _Atomic bool forwards;        /* it serves through a member of 0.1.0 (adopt/adoption.h) */
     _Atomic bool is_eager;        /* wake the thread when a frame has been applied */
     struct shared_bitmap work;    /* partitions that need a visit */
     struct shared_bitmap collect; /* ... for this node's report */
@@ -173,6 +176,7 @@ struct cluster {
     _Atomic unsigned partitions_lacking; /* in the repair under way */
     _Atomic uint64_t merged_changes, refused_changes, dropped_batches;
     _Atomic uint64_t repairs_given, repairs_taken, repaired_keys;
+    _Atomic uint64_t returned_changes, outdated_changes; /* of data from 0.1.0 */
     _Atomic uint64_t compared_partitions, differing_keys;
     struct cluster_trouble troubles[CLUSTER_TROUBLES];
 };
@@ -210,6 +214,11 @@ static inline int64_t cluster_time_us(const struct cluster *cluster, int64_t wal
 {
     int64_t agreed_us = monotonic_us + atomic_load(&cluster->zero_us);
     return llabs(wall_us - agreed_us) <= cluster->skew_max_us ? wall_us : agreed_us;
+}
+
+static inline bool cluster_takes_clients(const struct cluster *cluster)
+{
+    return atomic_load(&cluster->serves) || atomic_load(&cluster->forwards);
 }
 
 static inline bool cluster_has_member(const struct cluster *cluster, unsigned node)

@@ -175,6 +175,7 @@ struct config {
     struct config_text appendfilename, appenddirname;
     int64_t cluster_node_id, cluster_port, cluster_announce_port, cluster_announce_bus_port,
         cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms;
+    bool cluster_upgrade_source;
     enum config_join cluster_join;
     enum config_compression cluster_compression;
     enum config_consistency consistency;

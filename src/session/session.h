@@ -36,6 +36,7 @@ enum session_block {
     SESSION_WAITS_SCRIPT,    /* its own script has run for long enough: others first */
     SESSION_WAITS_TURN,      /* its command goes on in the next one (store/mutate/carry.h) */
     SESSION_WAITS_LOG,       /* which has too much to write already */
+    SESSION_WAITS_FORWARD,   /* another server runs its command (replication/forward/forward.h) */
 };
 
 enum session_flag {
@@ -66,6 +67,7 @@ enum session_flag {
     SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (replication/primary/followers.h) */
     SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/clients/console.h) */
     SESSION_TRACED = 1 << 26,       /* `trace_parent` is for its next command */
+    SESSION_FORWARDED = 1 << 27,    /* the command at the head of its input has gone to another server */
 };
 
 /* A queued command of MULTI; arguments are packed behind it. */

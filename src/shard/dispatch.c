@@ -618,14 +618,29 @@ static bool writes(const struct session *session, const struct command *command)
     return (is_exec(command) ? session->multi.any_flags : command->flags) & COMMAND_WRITE;
 }
 
+/* False: the command runs here. */
+static __attribute__((noinline)) bool forward(struct shard *shard, struct session *session,
+                                              const struct request *request, const struct slice *argv,
+                                              enum verdict *verdict)
+{
+    const size_t before = reply_len(&session->out);
+    const enum service_forward result = hooks_forward(shard, session, request->command, argv, (int)request->argc);
+    *verdict = result == SERVICE_FORWARD_WAITS ? WAIT : DONE;
+    if (result == SERVICE_FORWARD_DONE) end_command(session, request->command, before, false);
+    return result != SERVICE_RUNS_HERE;
+}
+
 static enum verdict run(struct shard *shard, struct session *session, const struct request *request,
                         const struct slice *argv)
 {
     const struct command *command = request->command;
     char buf[USERS_REASON_MAX];
-    if (UNLIKELY(session->flags & (SESSION_RESHARDS | SESSION_WAITED))) {
+    enum verdict verdict;
+    if (UNLIKELY(session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_FORWARDED))) {
         if (session->flags & SESSION_RESHARDS) return await_reshard(shard, session);
-        return wait_answer(shard, session) ? DONE : WAIT;
+        if (session->flags & SESSION_WAITED) return wait_answer(shard, session) ? DONE : WAIT;
+        if (!forward(shard, session, request, argv, &verdict)) clients_close(shard, session);
+        return verdict;
     }
     if (UNLIKELY(!command)) {
         refuse_unknown(shard, session, request, argv);
@@ -665,6 +680,7 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
         session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
         return DONE;
     }
+    if (UNLIKELY(shard->gates) && !goes_on && forward(shard, session, request, argv, &verdict)) return verdict;
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY:
         return run_on_partition(shard, session, request, argv,

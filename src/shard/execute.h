@@ -35,6 +35,7 @@ bool dispatch_delay_write(struct shard *shard, struct session *session);
 struct session *dispatch_current_session(const struct shard *shard); /* NULL between commands */
 /* Takes a session out of the list that it waits in, if any. */
 void shard_wait_end(struct session *session);
+void shard_wake(struct shard *shard, struct session *session);        /* one that is in no list any more */
 void shard_want_output(struct shard *shard, struct session *session); /* send it in this iteration */
 
 void meter_refresh_time(struct shard *shard); /* before a command: rereads the clock if it is stale */

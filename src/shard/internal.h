@@ -202,7 +202,6 @@ struct shard {
 /* ---- shard.c ---- */
 void shard_set_ready(struct shard *shard, struct session *session);
 void shard_wake_list(struct shard *shard, struct session **list); /* puts a whole list into ready */
-void shard_wake(struct shard *shard, struct session *session);    /* one that is in no list any more */
 /* Waiting sessions are linked, the newest first; each knows who points to it, so that leaving costs
  * nothing. */
 void shard_wait_in(struct session **list, struct session *session, enum session_block why);

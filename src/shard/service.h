@@ -23,6 +23,8 @@
 struct change_sink;
 struct request;
 
+enum service_forward { SERVICE_RUNS_HERE, SERVICE_FORWARD_WAITS, SERVICE_FORWARD_DONE };
+
 enum service_reply { SERVICE_REPLY_GOES, SERVICE_REPLY_WAITS, SERVICE_REPLY_IS_LOST };
 
 struct service {
@@ -80,6 +82,10 @@ struct service {
                           const struct command *command);
     /* For scripts and for blocked clients that are about to be served; `flags` are a command's. */
     const char *(*refuse_flags)(const struct shard *shard, uint32_t flags);
+    /* May pass a command that is allowed to run to another server. WAITS: the session is blocked, and has
+     * SESSION_FORWARDED until this is called again. DONE: it has its reply, or is closed. */
+    enum service_forward (*forward)(struct shard *shard, struct session *session,
+                                    const struct command *command, const struct slice *argv, int argc);
 };
 
 /* ---- a service's switches; on the shard's thread, or before it runs ---- */
