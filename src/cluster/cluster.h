@@ -34,6 +34,7 @@
 #include "config/config.h"
 #include "crdt/partition/crdt.h"
 #include "io/tls/tls.h"
+#include "persist/archive/coverage.h"
 
 struct adoption;
 struct cluster_exchange;
@@ -163,6 +164,12 @@ struct cluster {
     _Atomic uint32_t drop_round;     /* rises when batches that wait have to be dropped */
     _Atomic uint64_t first_exchange; /* receivers with a lower number are cancelled */
     struct cluster_position positions[ORIGINS_MAX];
+
+    /* For the archive's thread (shard/peers_archive.c). */
+    _Atomic uint64_t timeline; /* persist/archive/timeline.h */
+    struct shared_bitmap archive_wants;
+    struct member_vectors archive_vectors;
+    bool has_archive_asked;
 
     /* For INFO. */
     _Atomic uint64_t id;           /* of the cluster; 0: none yet */

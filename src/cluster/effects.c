@@ -46,6 +46,7 @@ void cluster_load_table(struct cluster_thread *t)
     size_t len = 0;
     int error = 0;
     take_table_path(t);
+    cluster_load_timeline(t);
     const bool is_stored = t->table_path && atomic_load(&t->shared->is_stored);
     char *table = is_stored ? io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error) : NULL;
     if (is_stored && !table && error != -ENOENT)
@@ -65,7 +66,8 @@ void cluster_save_table(struct cluster_thread *t)
     if (!t->has_unsaved_table || !t->table_path || !atomic_load(&t->shared->is_stored)) return;
     if (t->status->state == MEMBERSHIP_LOADING || (t->now_us < t->saves_after_us && !t->stop_us)) return;
     size_t len = member_table_encode(&t->status->table, table);
-    t->has_unsaved_table = io_file_store_atomic(t->io, t->table_path, table, len) != 0;
+    t->has_unsaved_table =
+        !cluster_save_timeline(t) || io_file_store_atomic(t->io, t->table_path, table, len) != 0;
     t->saves_after_us = t->now_us + (t->has_unsaved_table ? SAVE_RETRY_US : 0);
 }
 

@@ -50,7 +50,9 @@ struct link_greeting {
     uint16_t oldest_version, databases;
     uint64_t link;
     uint16_t wanted;
-    char your_host[64]; /* the address that the sender sees the receiver at */
+    char your_host[55]; /* the address that the sender sees the receiver at */
+    uint8_t is_blank;   /* it has no data, and joins any timeline */
+    uint64_t timeline;
 } __attribute__((packed));
 
 struct link_input {
@@ -200,6 +202,12 @@ void cluster_load_table(struct cluster_thread *t);      /* ON_LOADED */
 void cluster_save_table(struct cluster_thread *t);      /* if it is due */
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
+
+/* ---- timeline.c ---- */
+void cluster_load_timeline(struct cluster_thread *t);
+bool cluster_save_timeline(struct cluster_thread *t); /* false: the file cannot be written */
+void cluster_greet_timeline(const struct cluster_thread *t, struct link_greeting *greeting);
+bool cluster_check_timeline(struct cluster_link *link); /* after the proof. False: the link has failed */
 
 /* ---- link.c ---- */
 void link_dial(struct cluster_thread *t, const struct membership_effect *effect);

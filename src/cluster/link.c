@@ -229,8 +229,9 @@ static void greet(struct cluster_link *link)
     const bool is_v6 = address[0] == '[';
     if (port && address[0] != '?') {
         port[-is_v6] = 0;
-        snprintf(link->own.your_host, sizeof link->own.your_host, "%.63s", address + is_v6);
+        snprintf(link->own.your_host, sizeof link->own.your_host, "%.54s", address + is_v6);
     }
+    cluster_greet_timeline(link->thread, &link->own);
     size_t begun = link_message_begin(&link->out, link->is_dialled ? LINK_HELLO : LINK_CHALLENGE);
     buffer_append(&link->out, &link->own, sizeof link->own);
     if (!link->is_dialled) write_proof(link);
@@ -278,6 +279,7 @@ static void take_proof(struct cluster_link *link, struct slice given)
         link_message_end(&link->out, begun);
         send_more(link); /* even if the link is refused below: the peer is to see why */
     }
+    if (!cluster_check_timeline(link)) return;
     link_end_span(link, NULL);
     memcpy(address.host, theirs->your_host, sizeof theirs->your_host);
     cluster_tell(link->thread, (struct membership_event){

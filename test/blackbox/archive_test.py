@@ -716,28 +716,13 @@ def a_member_that_is_cut_off_loses_the_lease(t):
 
 
 @suite.test
-def a_member_without_data_begins_no_cluster_beside_the_writer(t):
-    bucket = Bucket(t, '--archive-lease', '5s', '--cluster-secret', 'shared')
+def a_member_without_data_waits_for_the_writer(t):
+    bucket = Bucket(t, '--archive-lease', '5s', '--cluster-secret', 'shared', '--cluster-start-wait-ms', 100)
     first = bucket.node('--cluster-node-id', 1, '--cluster-port', servers.free_port())
     shipped(first)
     second = spawn(bucket.node('--cluster-node-id', 2, '--cluster-port', servers.free_port(), start=False))
     wait_until(lambda: b'No node with data is found' in second.log(), 20, 'it says why it waits')
     true(second.conn().call('DBSIZE')[1].startswith(b'LOADING'), 'it does not serve')
-
-
-@suite.test
-def a_cluster_that_begins_with_an_old_disk_says_so(t):
-    bucket = Bucket(t, '--archive-lease', '100ms', '--cluster-secret', 'shared', '--cluster-node-id', 1, '--durable')
-    s, old = (bucket.node('--cluster-port', servers.free_port(), start=start) for start in (True, False))
-    shipped(s)
-    write(s)
-    shipped(s)
-    shutil.copytree(os.path.join(s.dir, 'weft-data'), os.path.join(old.dir, 'weft-data'))
-    time.sleep(0.2)
-    write(s)
-    s.stop()
-    old.start()
-    wait_until(lambda: b'OLDER DATA' in old.log(), 10, 'it says so')
 
 
 @suite.test

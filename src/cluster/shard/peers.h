@@ -53,7 +53,10 @@ void peers_configure(struct cluster *cluster, const struct config *config); /* w
 const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next);
 void peers_stop(struct node *node);  /* the shards have ended: the others get what they have changed */
 void peers_close(struct node *node); /* no thread runs any more */
-struct archive_standing peers_standing(void *context); /* for persist_open(), with the node */
+
+/* ---- peers_archive.c ---- */
+struct archive_standing peers_standing(void *context);                 /* for persist_open(), with the node */
+void peers_serve_archive(struct cluster *cluster, unsigned partition); /* in each visit */
 
 /* ---- peers.c ---- */
 void peers_emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more);

@@ -131,27 +131,11 @@ void peers_close(struct node *node)
     struct io *io = cluster->io;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         peers_repair_free(&cluster->partitions[p]);
+        buffer_free(&cluster->archive_vectors.seen[p]);
         crdt_destroy(cluster->partitions[p].crdt);
     }
     cluster_destroy(cluster);
     node->cluster = NULL;
     node->crdt = NULL;
     node->host.io_destroy(node->host.context, io);
-}
-
-struct archive_standing peers_standing(void *context)
-{
-    const struct node *node = context;
-    const struct cluster *cluster = node->cluster;
-    const bool serves = atomic_load(&cluster->serves);
-    unsigned members = 0;
-    unsigned linked = 0;
-    for (unsigned id = 1; id < ORIGIN_NODES; id++) {
-        members += cluster_has_member(cluster, id);
-        linked += cluster_has_member(cluster, id) &&
-                  (id == cluster->node || atomic_load(&cluster->nodes[id].is_linked));
-    }
-    return (struct archive_standing){.life = serves ? (uint16_t)(cluster->node * 8) : 0,
-                                     .is_aside = 2 * linked < members,
-                                     .lineage = (uint32_t)(atomic_load(&cluster->id) >> 32) | 1};
 }

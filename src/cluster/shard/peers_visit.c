@@ -115,6 +115,7 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
     }
     const bool has_counted = check_reports(own, p);
     collect(own, p);
+    peers_serve_archive(cluster, p);
     if (!peers_repair_holds_writes(part)) progress = most(progress, compact(own, p, has_counted, until_us));
     atomic_store_explicit(&part->side_bytes, crdt_side_bytes(part->crdt), memory_order_relaxed);
     atomic_store_explicit(&part->side_records, crdt_side_records(part->crdt), memory_order_relaxed);

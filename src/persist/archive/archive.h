@@ -12,7 +12,7 @@
  *  A2 All that a manifest names was in the bucket before it. No name is used twice.
  *  A3 Only what is durable on the disk is shipped: the folder of the last writer is never behind the bucket.
  *  A4 A node without data serves only when the bucket has answered. A node with data writes only into an
- *     archive that is empty, or was written last from its own folder (in a cluster: by a member).
+ *     archive that is empty, or was written last from its own folder (in a cluster: member.c).
  *  A5 A restore names its image last, and without one a folder holds no data.
  *  A6 An object goes when it has been of no use for archive-grace, by a writer of its term or a later one.
  *
@@ -28,12 +28,17 @@
 
 #define ARCHIVE_SENTENCE_MAX 768
 
-/* Of a node in a cluster. */
+struct member_vectors;
+
+/* What the archive needs to know of a cluster member (member.c). */
 struct archive_standing {
-    uint16_t life; /* the replica as which it serves; 0: it does not, and its data may be half a copy */
-    bool is_aside; /* it is cut off from most members */
-    uint32_t lineage;
-    int64_t founded_ms; /* it has begun the cluster, with a log whose last change is of then; 0: it has not */
+    bool is_ready;     /* it serves; that is final. Until then nothing else here counts */
+    bool is_cut_off;   /* it reaches fewer than half of the members, so another should be the writer */
+    uint32_t lineage;  /* a hash of the cluster's ID, which changes when clusters merge; not 0 */
+    uint64_t timeline; /* timeline.h */
+    /* Call it with the host's context until it is not NULL. The vectors are newer than the first of these
+     * calls, and valid until the next. */
+    const struct member_vectors *(*poll_vectors)(void *context, bool have_shards_ended);
 };
 
 struct archive_host {
@@ -71,7 +76,7 @@ void archive_run(void *archive);
 enum archive_start {
     ARCHIVE_START_WAITS,
     ARCHIVE_START_GOES_ON,  /* with the folder as it was; --verify-archive: all is well */
-    ARCHIVE_START_JOINS,    /* the same, but another member has the data: this one must begin no cluster */
+    ARCHIVE_START_JOINS,    /* the same, but another member has the data: this one waits for it */
     ARCHIVE_START_RESTORED, /* it has the archive's data now */
     ARCHIVE_START_REFUSED   /* it has said why */
 };

@@ -113,13 +113,17 @@ struct archive {
     struct tickets tickets;      /* its folder's */
     uint64_t witness;            /* a manifest of its own that it has not deleted: lead_is_witnessed() */
     uint32_t lineage;            /* of its cluster; 0: none, or not known yet */
+    uint64_t timeline;           /* of a member's data */
     int64_t looked_us;           /* then there was no later one */
     int64_t committed_us;        /* then this process began to write its last one */
     struct task_buffer recent;   /* room for an envelope, and the parts that are in no pack, */
     size_t told;                 /* of which so many bytes are in manifests */
     bool is_recent_cut;          /* some of those cannot be read any more: the next chain merges at once */
-    bool has_compared;           /* its age with the archive's, as a founder */
     struct task_buffer object;   /* a manifest on its way */
+
+    /* member.c */
+    bool was_up_to_date;      /* this process has had all that a manifest of its cluster covered */
+    struct coverage coverage; /* of the writer's last view of its log; scratch memory on a standby */
 
     /* read.c, restore.c, verify.c */
     struct fetch fetch;
@@ -130,7 +134,7 @@ struct archive {
     uint64_t played;           /* their file's bytes from here on */
 
     /* ship.c */
-    uint16_t life;             /* archive_standing.life, of all that is shipped */
+    uint64_t covered_number;   /* the last block of the view that `coverage` is of; 0: there is none */
     bool follows;              /* the walk is on the log, and its chain goes on */
     bool is_overrun;           /* the log is not kept for it any more */
     bool is_shipped;           /* all that was changed before the last round */
@@ -205,8 +209,15 @@ bool lead_store_ticket(struct archive *a);
 bool lead_is_witnessed(struct task *task, bool *is_witnessed);
 /* It is not. True: nobody else has begun there, and it stays the writer. */
 bool lead_outlive(struct archive *a);
-/* May a cluster of this lineage write it? */
-bool lead_is_of_cluster(const struct archive *a, uint32_t lineage);
+/* Right after a look. One that `restores` leaves the ticket to the last writer's folder until it has loaded.
+ * False, and ARCHIVE_FENCED: somebody was quicker. */
+bool lead_claim(struct archive *a, bool restores);
+bool lead_store_timeline(struct archive *a); /* a member's, before its folder has data */
+
+/* ---- member.c ---- */
+bool member_run(struct archive *a); /* stands by or ships, until the node stops. False: a->why */
+/* A writer keeps its lease while it waits for them. NULL: a->why. */
+const struct member_vectors *member_read_vectors(struct archive *a, const struct archive_standing *standing);
 
 /* ---- read.c: the main task's; all of a->stored ---- */
 enum read_result { READ_SOUND, READ_DAMAGED, READ_FAILED }; /* the latter two: a->why */
@@ -225,7 +236,7 @@ bool restore_run(struct archive *a);
 bool verify_run(struct archive *a);
 
 /* ---- ship.c ---- */
-/* As the writer, until all is shipped, or a member joins anew. False: a->why. */
+/* As the writer, until all is shipped. False: a->why. */
 bool ship_run(struct archive *a);
 void ship_watch(struct archive *a); /* outside of tasks, now and then: what the log has to keep */
 void sweep_run(struct archive *a);

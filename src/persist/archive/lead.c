@@ -12,6 +12,7 @@
 
 #include "base/moment.h"
 #include "base/mutant.h"
+#include "persist/archive/timeline.h"
 
 #define DAMAGED_MAX 8 /* newest manifests in a row that cannot be read */
 
@@ -191,9 +192,13 @@ bool lead_store_ticket(struct archive *a)
     return true;
 }
 
-/* Right after a look. Who `restores` leaves the ticket to the last writer's folder until he has loaded.
- * False, and ARCHIVE_FENCED: somebody was quicker. */
-static bool claim(struct archive *a, bool restores)
+bool lead_store_timeline(struct archive *a)
+{
+    int error = a->host.standing ? timeline_store(a->io, a->folder, a->timeline) : 0;
+    return !error || archive_fail(a, "%.500s/timeline: %s", a->folder, strerror(-error));
+}
+
+bool lead_claim(struct archive *a, bool restores)
 {
     struct manifest_head *head = &a->next.head;
     a->report.state = ARCHIVE_LOOKS;
@@ -205,6 +210,8 @@ static bool claim(struct archive *a, bool restores)
     head->life = a->self.life;
     head->flags = 0;
     if (a->lineage || !a->host.standing) head->lineage = a->lineage;
+    if (!a->host.standing) manifest_forget_cluster(&a->next);
+    if (a->host.standing) a->next.cluster.writer_timeline = a->timeline;
     if (!a->stored.number) head->recent = 1;
     a->told = a->recent.len;
     if (!lead_commit(a)) return false;
@@ -239,7 +246,7 @@ static bool take_with_data(struct archive *a)
     do {
         if (!lead_look(a) || !may_write(a)) return false;
         archive_decide(a, ARCHIVE_START_GOES_ON);
-        if (claim(a, false)) return true;
+        if (lead_claim(a, false)) return true;
     } while (a->report.state == ARCHIVE_FENCED);
     return false;
 }
@@ -253,7 +260,7 @@ static bool has_nothing(const struct archive *a)
 
 static bool go_on_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why)
 {
-    if (!a->settings.is_read_only && !lead_store_ticket(a)) return false;
+    if (!lead_store_timeline(a) || (!a->settings.is_read_only && !lead_store_ticket(a))) return false;
     archive_say(a, level, "Not restoring from the archive: %s", why);
     archive_decide(a, start);
     return true;
@@ -272,18 +279,39 @@ static bool is_deserted(struct archive *a, bool *deserted)
     return true;
 }
 
+/* That has ended the chain, so the same time may be in a gap by now. */
+static bool is_restored_already(const struct archive *a)
+{
+    return a->settings.restore_ms &&
+           a->settings.restore_ms == timeline_restore_ms(a->stored.cluster.writer_timeline);
+}
+
+/* Another member is the writer. With restore-at, that must be one which was restored to the same time. */
+static bool join_writer(struct archive *a)
+{
+    a->timeline = a->stored.cluster.writer_timeline;
+    if (a->settings.restore_ms && !is_restored_already(a))
+        return archive_fail(a, "a running cluster is writing it, and its newer data would undo restore-at. "
+                               "Stop all members, empty their data directories, and start all with the same "
+                               "restore-at. To look at the old state, start a node without cluster-node-id "
+                               "and with `--archive-read-only yes`");
+    return go_on_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
+                       "another member is writing it, so this node will sync from the cluster");
+}
+
 static bool fill_folder(struct archive *a)
 {
     bool is_member = a->host.standing != NULL, deserted = true;
     for (;;) {
         if (!lead_look(a)) return false;
         if (has_nothing(a) && (is_member || a->settings.is_read_only)) break;
-        if (!has_nothing(a) && !restore_choose(a)) return false;
+        if (!has_nothing(a) && !(is_member && is_restored_already(a)) && !restore_choose(a)) return false;
         if (is_member && !is_deserted(a, &deserted)) return false;
-        if (!deserted)
-            return go_on_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
-                               "another member is writing it, so this node will sync from the cluster");
-        if (a->settings.is_read_only ? read_recent(a) : claim(a, !has_nothing(a))) break;
+        if (!deserted) return join_writer(a);
+        if (!has_nothing(a) && !restore_choose(a)) return false;
+        a->timeline = a->settings.restore_ms ? timeline_make(a->settings.restore_ms, a->stored.head.chain)
+                                             : a->stored.cluster.timeline;
+        if (a->settings.is_read_only ? read_recent(a) : lead_claim(a, !has_nothing(a))) break;
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
     if (has_nothing(a) && a->stored.head.chain)
@@ -295,83 +323,6 @@ static bool fill_folder(struct archive *a)
     a->found_number = a->walk.whole.number;
     archive_decide(a, ARCHIVE_START_RESTORED);
     return true;
-}
-
-/* ---- a member of a cluster ---- */
-
-static bool is_own(const struct archive *a)
-{
-    return tickets_find(&a->tickets, a->stored.head.ticket) != NULL;
-}
-
-bool lead_is_of_cluster(const struct archive *a, uint32_t lineage)
-{
-    const struct manifest_head *head = &a->stored.head;
-    return !head->image_count || head->lineage == lineage || (!head->lineage && is_own(a)) ||
-           a->settings.takes_over;
-}
-
-/* It has begun the cluster, from its own disk. */
-static void compare_age(struct archive *a, int64_t own_ms)
-{
-    char own[MOMENT_TEXT_MAX], archived[MOMENT_TEXT_MAX];
-    const struct manifest_head *head = &a->stored.head;
-    a->has_compared = true;
-    if (!head->image_count || head->changed_ms <= own_ms + a->settings.lease_us / 1000) return;
-    archive_fail(a,
-                 "THIS CLUSTER STARTED WITH OLDER DATA (%s) THAN ITS ARCHIVE HAS (%s). To restore the newer "
-                 "data, stop all members, empty their data directories, and start them with `--restore-at` "
-                 "set to the second of these times",
-                 moment_write(own_ms, own), moment_write(head->changed_ms, archived));
-    archive_warn(a);
-}
-
-/* Until it is the writer. One that is cut off from most members lets these go first. */
-static bool stand_by(struct archive *a)
-{
-    const struct manifest_head *head = &a->stored.head;
-    int64_t lease_us = a->settings.lease_us, renewed_us = a->now_us;
-    a->report.state = ARCHIVE_STANDS_BY;
-    for (int64_t pause_us = 0; task_sleep(&a->main, pause_us) && !atomic_load(&a->stop);) {
-        uint64_t number = a->stored.number;
-        struct archive_standing standing = a->host.standing(a->host.context);
-        pause_us = standing.life ? lease_us / 3 : a->settings.interval_us / 4;
-        if (!standing.life) continue;
-        if (!lead_look(a)) return false;
-        if (a->stored.number != number && (standing.is_aside || !(head->flags & MANIFEST_ASIDE)))
-            renewed_us = a->now_us;
-        if (standing.founded_ms && !a->has_compared) compare_age(a, standing.founded_ms);
-        a->report.covered_us = renewed_us;
-        bool is_free = !a->stored.number || is_own(a) || head->flags & MANIFEST_RELEASED ||
-                       a->now_us >= renewed_us + lease_us + (standing.is_aside ? lease_us / 2 : 0);
-        if (!is_free) continue;
-        if (!lead_is_of_cluster(a, standing.lineage)) {
-            a->report.state = ARCHIVE_FENCED;
-            return archive_fail(
-                a, "the archive holds data that is not from this cluster. To make this cluster's data its "
-                   "newest state, start a member with `--archive-take-over yes`");
-        }
-        a->lineage = standing.lineage;
-        if (claim(a, false)) return true;
-        if (a->report.state != ARCHIVE_FENCED) return false;
-        a->report.state = ARCHIVE_STANDS_BY;
-    }
-    return false;
-}
-
-static bool be_member(struct archive *a)
-{
-    a->has_compared = a->self.term != 0; /* it has restored */
-    while (a->self.term || stand_by(a)) {
-        archive_say(a, CONFIG_LOG_NOTICE, "This member is now the archive's writer");
-        bool has_ended = ship_run(a);
-        if (has_ended && archive_is_last(a)) return true;
-        if (!has_ended && a->report.state != ARCHIVE_FENCED) return false;
-        a->self.term = 0;
-        archive_say(a, CONFIG_LOG_NOTICE, "This member is no longer the archive's writer: %s",
-                    has_ended ? "it is rejoining a cluster with a full sync" : a->why);
-    }
-    return a->report.state == ARCHIVE_STANDS_BY && atomic_load(&a->stop);
 }
 
 bool lead_run(struct archive *a)
@@ -389,5 +340,5 @@ bool lead_run(struct archive *a)
         a->report.state = ARCHIVE_READ_ONLY;
         return true;
     }
-    return a->host.standing ? be_member(a) : (a->self.term || take_with_data(a)) && ship_run(a);
+    return a->host.standing ? member_run(a) : (a->self.term || take_with_data(a)) && ship_run(a);
 }

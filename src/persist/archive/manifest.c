@@ -13,7 +13,8 @@
 
 _Static_assert(sizeof(struct manifest_envelope) == 16 && sizeof(struct manifest_part) == 48 &&
                    sizeof(struct manifest_image) == 112 && sizeof(struct manifest_span) == 24 &&
-                   sizeof(struct manifest_head) == 152,
+                   sizeof(struct manifest_head) == 152 && sizeof(struct manifest_cluster) == 24 &&
+                   sizeof(struct coverage_entry) == 24,
                "no padding: they are written as they are");
 
 /* ---- any object ---- */
@@ -103,10 +104,45 @@ static size_t spans_bytes(const struct manifest_head *head)
     return head->span_count * sizeof(struct manifest_span);
 }
 
+/* Of the cluster's part, without its header. 0: it is left out. */
+static uint32_t cluster_bytes(const struct manifest *manifest)
+{
+    if (!manifest->cluster.has_coverage && !manifest->cluster.writer_timeline) return 0;
+    return (uint32_t)(sizeof manifest->cluster + manifest->coverage.count * sizeof(struct coverage_entry));
+}
+
+static void write_cluster(const struct manifest *manifest, uint8_t *at)
+{
+    const uint32_t bytes = cluster_bytes(manifest);
+    const struct manifest_part part = {.bytes = bytes, .packed = bytes};
+    if (!bytes) return;
+    memcpy(at, &part, sizeof part);
+    memcpy(at + sizeof part, &manifest->cluster, sizeof manifest->cluster);
+    memcpy(at + sizeof part + sizeof manifest->cluster, manifest->coverage.entries,
+           bytes - sizeof manifest->cluster);
+}
+
+/* Takes the cluster's part off `parts`; `data` is empty if there is none. False: it is malformed. */
+static bool take_cluster(struct slice *parts, struct slice *data)
+{
+    struct manifest_part part;
+    struct slice rest = *parts;
+    if (!manifest_next_part(&rest, &part, data) || part.chain) {
+        *data = (struct slice){0};
+        return true;
+    }
+    *parts = rest;
+    const size_t entries = data->len - sizeof(struct manifest_cluster);
+    return data->len >= sizeof(struct manifest_cluster) && entries % sizeof(struct coverage_entry) == 0 &&
+           entries / sizeof(struct coverage_entry) < ORIGINS_MAX;
+}
+
 size_t manifest_bytes(const struct manifest *manifest)
 {
     const struct manifest_head *head = &manifest->head;
-    return sizeof(struct manifest_envelope) + sizeof *head + images_bytes(head) + spans_bytes(head);
+    const size_t cluster = cluster_bytes(manifest);
+    return sizeof(struct manifest_envelope) + sizeof *head + images_bytes(head) + spans_bytes(head) +
+           (cluster ? sizeof(struct manifest_part) + cluster : 0);
 }
 
 void manifest_write(const struct manifest *manifest, uint8_t *object)
@@ -116,6 +152,7 @@ void manifest_write(const struct manifest *manifest, uint8_t *object)
     memcpy(at, head, sizeof *head);
     memcpy(at + sizeof *head, manifest->images, images_bytes(head));
     memcpy(at + sizeof *head + images_bytes(head), manifest->spans, spans_bytes(head));
+    write_cluster(manifest, at + sizeof *head + images_bytes(head) + spans_bytes(head));
 }
 
 bool manifest_read(struct slice *body, struct manifest *manifest)
@@ -125,9 +162,17 @@ bool manifest_read(struct slice *body, struct manifest *manifest)
         head.span_count > MANIFEST_SPANS_MAX || (head.packs && !head.span_count) ||
         body->len < images_bytes(&head) + spans_bytes(&head))
         return false;
-    if (manifest) manifest->head = head;
-    return take(body, manifest ? manifest->images : NULL, images_bytes(&head)) &&
-           take(body, manifest ? manifest->spans : NULL, spans_bytes(&head));
+    struct slice tables = *body, cluster;
+    take(body, NULL, images_bytes(&head) + spans_bytes(&head));
+    if (!take_cluster(body, &cluster)) return false;
+    if (!manifest) return true;
+    manifest->head = head;
+    take(&tables, manifest->images, images_bytes(&head));
+    take(&tables, manifest->spans, spans_bytes(&head));
+    manifest_forget_cluster(manifest);
+    if (!take(&cluster, &manifest->cluster, sizeof manifest->cluster)) return true;
+    manifest->coverage.count = (uint32_t)(cluster.len / sizeof(struct coverage_entry));
+    return take(&cluster, manifest->coverage.entries, cluster.len);
 }
 
 void manifest_copy(struct manifest *to, const struct manifest *from)
@@ -136,6 +181,14 @@ void manifest_copy(struct manifest *to, const struct manifest *from)
     to->head = from->head;
     memcpy(to->images, from->images, images_bytes(&from->head));
     memcpy(to->spans, from->spans, spans_bytes(&from->head));
+    to->cluster = from->cluster;
+    coverage_copy(&to->coverage, &from->coverage);
+}
+
+void manifest_forget_cluster(struct manifest *manifest)
+{
+    manifest->cluster = (struct manifest_cluster){0};
+    manifest->coverage.count = 0;
 }
 
 bool manifest_is_based(const struct manifest *manifest)

@@ -10,6 +10,9 @@
  *
  * A *chain* is a log without a hole. An image is of use with its own chain only.
  *
+ * A cluster's manifests have one more part before the others: struct manifest_cluster and the coverage's
+ * entries, not compressed. Its chain is 0, so release 0.1.0 passes over it.
+ *
  * A *term* is the number of the manifest by which a process has become the writer.
  *
  * All integers little endian; times are milliseconds of the writer's wall clock. Pure.
@@ -17,6 +20,7 @@
 #ifndef WEFT_PERSIST_ARCHIVE_MANIFEST_H
 #define WEFT_PERSIST_ARCHIVE_MANIFEST_H
 
+#include "persist/archive/coverage.h"
 #include "persist/archive/walk.h"
 #include "base/slice.h"
 #include "bucket/bucket.h"
@@ -85,7 +89,7 @@ struct manifest_span {
 
 enum manifest_flag {
     MANIFEST_RELEASED = 1, /* the writer has ended: another member need not wait */
-    MANIFEST_ASIDE = 2     /* it is cut off from most members: these need not leave it the lease */
+    MANIFEST_CUT_OFF = 2   /* archive_standing.is_cut_off: other members need not leave it the lease */
 };
 
 struct manifest_head {
@@ -101,11 +105,20 @@ struct manifest_head {
     uint32_t flags;
 };
 
+/* All zeros if the writer is a standalone node, or runs 0.1.0. */
+struct manifest_cluster {
+    uint64_t timeline;        /* of the newest state that can be restored */
+    uint64_t writer_timeline; /* differs from that until the writer's first snapshot is there */
+    uint64_t has_coverage;    /* 0 or 1 */
+};
+
 struct manifest {
     uint64_t number; /* 0: there is none */
     struct manifest_head head;
     struct manifest_image images[MANIFEST_IMAGES_MAX]; /* the oldest first */
     struct manifest_span spans[MANIFEST_SPANS_MAX];
+    struct manifest_cluster cluster;
+    struct coverage coverage; /* no less than the newest state that can be restored */
 };
 
 /* Of the envelope and all that stands before the parts. */
@@ -115,6 +128,7 @@ void manifest_write(const struct manifest *manifest, uint8_t *object);
  * `manifest` NULL: it is only passed over. */
 bool manifest_read(struct slice *body, struct manifest *manifest);
 void manifest_copy(struct manifest *to, const struct manifest *from);
+void manifest_forget_cluster(struct manifest *manifest);
 
 /* NULL: there is none. */
 static inline const struct manifest_image *manifest_last_image(const struct manifest *manifest)

@@ -145,7 +145,7 @@ bool restore_run(struct archive *a)
                 moment_write(image.from_ms, text));
     bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
     task_close(&a->main);
-    if (!is_here || !store_tickets(a) || !name_image(a, &image)) return false;
+    if (!is_here || !store_tickets(a) || !lead_store_timeline(a) || !name_image(a, &image)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
     a->report.downloaded_bytes = a->report.download_bytes;
     archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the WAL ends at %s",

@@ -272,6 +272,16 @@ static void retain(struct archive *a)
         manifest_retain(next, next->head.image_count - 1u);
 }
 
+/* Until a member's own chain has an image, the coverage is that of the state which a restore would give. */
+static void update_coverage(struct archive *a)
+{
+    struct manifest *next = &a->next;
+    if (!a->covered_number || !a->follows || !manifest_is_based(next)) return;
+    next->cluster.timeline = next->cluster.writer_timeline;
+    next->cluster.has_coverage = a->was_up_to_date = true;
+    coverage_copy(&next->coverage, &a->coverage);
+}
+
 static bool commit(struct archive *a)
 {
     struct manifest *next = &a->next;
@@ -284,6 +294,7 @@ static bool commit(struct archive *a)
         next->images[next->head.image_count++] = upload->image;
         upload->state = UPLOAD_NONE;
     }
+    update_coverage(a);
     retain(a);
     /* What a damage has left of the recent parts must not pass for the whole of their chain. */
     if (is_merge_due(a) && (!a->is_recent_cut || a->follows) && !merge(a)) return false;
@@ -404,13 +415,31 @@ static bool check_bucket(struct archive *a)
     return true;
 }
 
-enum round { ROUND_FAILED, ROUND_OVER /* the member joins anew */, ROUND_DONE };
+/* A member ships nothing before it serves. Its vectors are read after the view, so they cover all in it. */
+static bool view_as_member(struct archive *a, const struct archive_standing *standing, struct log_view *view)
+{
+    if (!standing->is_ready) {
+        view->number = 0;
+        return true;
+    }
+    a->next.head.lineage = standing->lineage;
+    a->next.head.flags = standing->is_cut_off ? MANIFEST_CUT_OFF : 0;
+    a->next.cluster.writer_timeline = standing->timeline;
+    if (!view->number || view->number == a->covered_number) return true;
+    const struct member_vectors *vectors = member_read_vectors(a, standing);
+    if (!vectors) return false;
+    coverage_make(vectors, &a->coverage);
+    a->covered_number = view->number;
+    return true;
+}
 
-static enum round ship_round(struct archive *a, bool *is_first)
+static bool ship_round(struct archive *a, bool *is_first)
 {
     struct archive_report *report = &a->report;
     struct log_view view;
     int64_t began_us = a->now_us, began_ms = archive_time_ms(a);
+    struct archive_standing standing = {0};
+    if (a->host.standing) standing = a->host.standing(a->host.context); /* before the sync */
     a->is_shipped = false;
     uint64_t epoch = await_sync(a);
     int error = atomic_load(&a->log->error);
@@ -421,15 +450,7 @@ static enum round ship_round(struct archive *a, bool *is_first)
     }
     a->log_error = error;
     log_view(a->log, &view);
-    if (a->host.standing) { /* after the view: all in it is of this life, and whole */
-        struct archive_standing standing = a->host.standing(a->host.context);
-        if (a->life && standing.life != a->life) return ROUND_OVER;
-        if (!a->life && standing.life && !lead_is_of_cluster(a, standing.lineage)) return ROUND_OVER;
-        if (!a->life || !standing.life) view.number = 0; /* it may be older than the life */
-        a->life = standing.life;
-        if (a->life) a->next.head.lineage = standing.lineage;
-        a->next.head.flags = a->life && standing.is_aside ? MANIFEST_ASIDE : 0;
-    }
+    if (a->host.standing && !view_as_member(a, &standing, &view)) return false;
     if (*is_first && a->host.standing && !epoch) view.number = 0;
     if (view.number && *is_first) {
         if (a->next.head.ticket != a->ticket) a->next.head.reached = 0;
@@ -438,14 +459,14 @@ static enum round ship_round(struct archive *a, bool *is_first)
     }
     *is_first &= !view.number;
     if (MUTANT(covered_too_early) && manifest_is_based(&a->stored)) report->covered_epoch = epoch;
-    if (!check_bucket(a) || (view.number && !follow(a, &view)) || !commit(a)) return ROUND_FAILED;
+    if (!check_bucket(a) || (view.number && !follow(a, &view)) || !commit(a)) return false;
     a->is_shipped = view.number && epoch && a->follows && manifest_is_based(&a->stored);
     if (a->is_shipped) {
         report->covered_us = began_us;
         report->covered_ms = began_ms;
         report->covered_epoch = epoch;
     }
-    return ROUND_DONE;
+    return true;
 }
 
 static bool ship_rounds(struct archive *a)
@@ -453,8 +474,7 @@ static bool ship_rounds(struct archive *a)
     for (bool is_first = true, was_overrun = false;;) {
         bool is_last = archive_is_last(a);
         int64_t next_us = a->now_us + a->settings.interval_us;
-        enum round round = ship_round(a, &is_first);
-        if (round != ROUND_DONE) return round == ROUND_OVER;
+        if (!ship_round(a, &is_first)) return false;
         bool awaits_base = a->follows && !manifest_is_based(&a->stored) && a->upload.state != UPLOAD_FAILED;
         if (a->is_overrun && !a->follows && is_last && !was_overrun) {
             was_overrun = true; /* there is no next interval for the new chain */
@@ -475,7 +495,7 @@ bool ship_run(struct archive *a)
 {
     a->report.state = ARCHIVE_SHIPS;
     a->merged_us = a->checked_us = a->aged_us = a->now_us;
-    a->life = 0;
+    a->covered_number = 0;
     bool has_ended = ship_rounds(a);
     a->is_shipped &= has_ended && archive_is_last(a);
     end_chain(a, 0, NULL);

@@ -1,0 +1,62 @@
+/* What the archive's thread asks of its cluster (persist/archive/archive.h). See peers.h.
+ *
+ * It cannot lock partitions, so the shards copy their version vectors for it in their visits. A partition's
+ * buffer is theirs while its bit in `archive_wants` is set. */
+#include "cluster/shard/peers.h"
+
+static void copy_vector(struct cluster *cluster, unsigned partition)
+{
+    struct buffer *seen = &cluster->archive_vectors.seen[partition];
+    if (seen->failed) buffer_free(seen);
+    buffer_clear(seen);
+    crdt_export_seen(cluster->partitions[partition].crdt, seen);
+    shared_drop(&cluster->archive_wants, partition);
+}
+
+void peers_serve_archive(struct cluster *cluster, unsigned partition)
+{
+    if (UNLIKELY(shared_has(&cluster->archive_wants, partition))) copy_vector(cluster, partition);
+}
+
+static void ask_shards(struct node *node)
+{
+    shared_merge(&node->cluster->archive_wants, bitmap_all());
+    shared_merge(&node->cluster->work, bitmap_all());
+    node_knock(node, (UINT64_C(2) << (atomic_load(&node->shard_count) - 1)) - 1);
+}
+
+static const struct member_vectors *poll_vectors(void *context, bool have_shards_ended)
+{
+    struct node *node = context;
+    struct cluster *cluster = node->cluster;
+    if (have_shards_ended)
+        for (unsigned p = 0; p < PARTITION_COUNT; p++) copy_vector(cluster, p);
+    else if (!cluster->has_archive_asked)
+        ask_shards(node);
+    cluster->has_archive_asked = shared_count(&cluster->archive_wants) != 0;
+    if (cluster->has_archive_asked) return NULL;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (cluster->archive_vectors.seen[p].failed) return NULL; /* the next call asks again */
+    cluster->archive_vectors.origins = &cluster->crdt.origins;
+    return &cluster->archive_vectors;
+}
+
+struct archive_standing peers_standing(void *context)
+{
+    const struct node *node = context;
+    const struct cluster *cluster = node->cluster;
+    const bool serves = atomic_load(&cluster->serves);
+    const uint64_t id = atomic_load(&cluster->id);
+    unsigned members = 0;
+    unsigned linked = 0;
+    for (unsigned member = 1; member < ORIGIN_NODES; member++) {
+        if (!cluster_has_member(cluster, member)) continue;
+        members++;
+        linked += member == cluster->node || atomic_load(&cluster->nodes[member].is_linked);
+    }
+    return (struct archive_standing){.is_ready = serves,
+                                     .is_cut_off = 2 * linked < members,
+                                     .lineage = (uint32_t)(id ^ id >> 32) | 1,
+                                     .timeline = atomic_load(&cluster->timeline),
+                                     .poll_vectors = poll_vectors};
+}
