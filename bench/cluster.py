@@ -4,14 +4,15 @@
     bench/cluster.py [--rounds 5] [--seconds 1] [--keys 1000000] [--join-keys 5000000] [SECTION ...]      all of them
 
 lag      from a SET on one node to its keyspace event on another: loopback, and 50 ms away (a relay delays the links)
-cpu      CPU of a node for a SET, with two peers and alone, with 1 and 16 requests in flight; and of a peer for it
+cpu      CPU of a node for each kind of write, with two peers and alone; and of a peer for it
 queue    CPU of a node for RPUSH and LPOP on one queue: alone, with two peers, and behind --keys jobs that one of them
          has not heard of
-memory   bytes for a key of 14 + 8 bytes at rest, with a peer and alone
+memory   bytes for a key of 14 + 8 bytes at rest, with a peer and alone; the same with a TTL, as a counter, and for elements
 wire     bytes to each peer for a SET of a 20-byte key and 100 bytes
 compress bytes and CPU for such a SET with cluster-compression and without: values of JSON, and random ones
 total    three nodes that take writes to their own keys at once, against three servers that know nothing of each other
 away     a node is out of reach while --keys keys change: what the others remember for it, and what its return takes
+restart  bytes that travel when a member with --keys keys restarts, and when 100 of them differ after a long absence
 join     a node joins --join-keys keys under load: how long it takes, what clients and memory feel; and clients of a
          bystander, a server alone that only shares the machine
 """
@@ -137,29 +138,32 @@ def lag(options):
                 '%d ms away' % delay_ms if delay_ms else 'loopback', percentile(lags, 0.5), percentile(lags, 0.99)))
 
 
-def cpu(options):
-    words = ['--mix', 'set:1', '--keys', 100000, '--value-size', 64]
+WRITES = (('SET', 1, 'set:1', 100000), ('SET', 16, 'set:1', 100000), ('INCR', 16, 'incr:1', 100000),
+          ('HSET', 16, 'hset:1', 1000), ('ZADD', 16, 'zadd:1', 1000), ('push, pop', 16, 'lpush:1,rpop:1', 1000))
 
-    def cost(servers, pipeline):
+
+def cpu(options):
+    def cost(servers, words):
         """For each request, of the first one, which gets them, and of the last one."""
         before = servers[-1].cpu_ns()
-        run = servers[0].load(*words, '--pipeline', pipeline, '--duration', options.seconds)['run']
+        run = servers[0].load(*words, '--duration', options.seconds)['run']
         return run['server_cpu_ns_per_request'], (servers[-1].cpu_ns() - before) / run['requests']
 
-    with Cluster(3) as cluster, alone() as other:
-        for server in cluster.nodes[0], other:
-            server.load(*words, '--requests', 0, '--preload=string')
-        for pipeline in 1, 16:
+    for name, pipeline, mix, keys in WRITES:
+        words = ['--mix', mix, '--keys', keys, '--elements', 100, '--value-size', 64]
+        with Cluster(3) as cluster, alone() as other:
+            for server in cluster.nodes[0], other:
+                server.load(*words, '--requests', 0, '--preload')
             rounds = []
             for _ in range(options.rounds):
-                linked, peer = cost(cluster.nodes, pipeline)
+                linked, peer = cost(cluster.nodes, words + ['--pipeline', pipeline])
                 with cluster.paused():
-                    single, _ = cost([other], pipeline)
-                rounds.append((linked, single, 100 * (linked / single - 1), peer))
-            more = [figures[2] for figures in rounds]
-            linked, single, share, peer = map(statistics.median, zip(*rounds))
-            print('cpu      P=%-3d        SET %5.0f ns with two peers, %5.0f alone: %+.0f %%  (rounds %+.0f to %+.0f);'
-                  ' %.0f ns at each peer' % (pipeline, linked, single, share, min(more), max(more), peer))
+                    single, _ = cost([other], words + ['--pipeline', pipeline])
+                rounds.append((single, linked / single, peer / single))
+        shares = [figures[1] for figures in rounds]
+        single, linked, peer = map(statistics.median, zip(*rounds))
+        print('cpu      %-9s P=%-2d %5.0f ns alone; with two peers %.2f times that (rounds %.2f to %.2f), at each peer '
+              '%.2f' % (name, pipeline, single, linked, min(shares), max(shares), peer))
 
 
 def queue(options):
@@ -186,19 +190,23 @@ def queue(options):
 
 
 def memory(options):
-    words = ['--mix', 'set:1', '--keys', options.keys, '--key-size', 14, '--value-size', 8, '--requests', 0,
-             '--preload=string']
-    with Cluster(2) as cluster, alone() as other:
-        used = []
-        for server in cluster.nodes[0], other:
-            before = server.used_memory()
-            server.load(*words)
-            if server is not other:
+    count = options.keys // 1000 * 1000
+    keys = ['--keys', count, '--key-size', 14, '--value-size', 8, '--dist', 'sequential', '--pipeline', 16]
+    elements = ['--keys', count // 1000, '--elements', 1000, '--element-size', 14, '--value-size', 8, '--requests', 0]
+    loads = [('string', keys + ['--mix', 'set:1', '--requests', 0, '--preload']),
+             ('with TTL', keys + ['--mix', 'set:1', '--ttl', 9999, '--requests', count, '--connections', 1]),
+             ('counter', keys + ['--mix', 'incr:1', '--requests', count, '--connections', 1])]
+    loads += [(kind, elements + ['--preload=' + kind]) for kind in ('hash', 'set', 'zset', 'list')]
+    for name, words in loads:
+        with Cluster(2) as cluster, alone() as other:
+            used = []
+            for server in cluster.nodes[0], other:
+                before = server.used_memory()
+                server.load(*words)
+                time.sleep(1.5)
                 cluster.wait_settled()
-                time.sleep(3)
-                before -= field(server, 'cluster_unsettled_bytes')  # which used_memory leaves out
-            used.append((server.used_memory() - before) / options.keys)
-        print('memory   at rest      %.1f bytes a key with a peer, %.1f alone' % tuple(used))
+                used.append((server.used_memory() - before) / count)
+        print('memory   %-9s %.1f bytes each with a peer, %.1f alone' % (name, *used))
 
 
 def wire(options):
@@ -293,6 +301,33 @@ def away(options):
         print('away     a copy of all keys takes %.1f s' % cluster.seconds_to_join())
 
 
+def restart(options):
+    def travelled(cluster, act):
+        before = sum(cluster.network.bytes.values())
+        act()
+        cluster.wait()
+        return (sum(cluster.network.bytes.values()) - before) / 1e3
+
+    def start_again(node):
+        node.process.terminate()
+        node.process.wait()
+        node._start()
+
+    words = ['--mix', 'set:1', '--dist', 'sequential', '--key-size', 14, '--value-size', 8, '--pipeline', 16]
+    with Cluster(2, network=True, args=['--appendonly', 'yes', '--cluster-backlog-size', '1mb']) as cluster:
+        first, second = cluster.nodes
+        first.load(*words, '--keys', options.keys, '--requests', 0, '--preload=string')
+        first.ask('SET', 'last', '1')
+        while second.ask('DBSIZE') != first.ask('DBSIZE'):
+            time.sleep(0.1)
+        cluster.wait_settled()
+        print('restart  idle           %.0f KB' % travelled(cluster, lambda: start_again(second)))
+        second.process.terminate()
+        second.process.wait()
+        first.load(*words, '--keys', 100, '--requests', 100000)  # more than the backlog holds
+        print('restart  100 keys differ %.0f KB' % travelled(cluster, second._start))
+
+
 def join(options):
     words = ['--keys', options.join_keys, '--key-size', 14, '--value-size', 8]
 
@@ -318,7 +353,7 @@ def join(options):
                 print('join     %-11s  %s %5.0f us, %5.0f before: %.2f' % (who, name, busy, quiet, busy / quiet))
 
 
-SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, compress, total, away, join)}
+SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, compress, total, away, restart, join)}
 
 
 def main():
