@@ -77,6 +77,16 @@ class Cluster:
         """Every node knows that all have all changes."""
         wait_until(lambda: all(self.info(n)['cluster_unsettled_keys'] == '0' for n in self.nodes), 60, 'all is stable')
 
+    def overflow_backlog(self, node, megabytes=1):
+        """Writes more than a cluster-backlog-size of so many megabytes: a peer that misses it needs a repair."""
+        with self.nodes[node].conn() as c:
+            c.pipeline([('SET', 'ballast', 'x' * 100000)] * (13 * megabytes) + [('DEL', 'ballast')])
+        wait_until(lambda: int(self.info(node)['cluster_backlog_bytes']) <= megabytes << 20, 10, 'the backlog is cut')
+
+    def repairs(self, node):
+        """How many it has completed since its start."""
+        return int(self.info(node)['cluster_copies_taken'])
+
     def info(self, node):
         with self.nodes[node].conn() as c:
             return dict(x.split(':', 1) for x in c('INFO', 'cluster').decode().splitlines() if ':' in x)

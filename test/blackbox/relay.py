@@ -69,6 +69,9 @@ class Network:
     def heal(self):
         self.cuts = set()
 
+    def bytes_to(self, node):
+        return sum(count for (_, target), count in list(self.bytes.items()) if target == node)
+
     def holds_bytes_of(self, node):
         """Is a connection of that node still open here? Then what it has sent may yet arrive."""
         return any(node in ends for ends in list(self._connections.values()))

@@ -1,23 +1,20 @@
 #!/usr/bin/python3
-"""All nodes of a cluster end, and start from their logs: the right one begins anew, and nothing counts twice.
+"""Nodes of a cluster end, and start from their WALs: the outcome is the same as if only their links had been cut.
 
     WEFT_RESTARTS=200 WEFT_RESTART_SEED=7 test/blackbox/restart_test.py"""
-import contextlib
-import operator
 import os
 import random
 import shutil
 import sys
-import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
-import server as servers  # noqa: E402
 
-DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '4mb']
+DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb',
+           '--cluster-start-wait-ms', 300]
 
 KEYS = int(os.environ.get('WEFT_RESTART_KEYS', '60'))   # of each type, for random changes
 
@@ -81,49 +78,40 @@ def counters_are_exact_whoever_restarts(t):
 
 
 @suite.test
-def half_a_copy_does_not_begin_the_cluster(t):
+def half_a_repair_deletes_nothing(t):
     with Cluster(t, 3, DURABLE) as cluster:
-        last = cluster.nodes[3]
-
-        def start():
-            try:
-                last.start()
-            except servers.ServerFailed:
-                pass    # it is killed before it serves
-        end(last, True)
-        run(cluster, 1, 'MSET ' + ' '.join('k%d v' % i for i in range(2000)))
+        end(cluster.nodes[3], True)
+        run(cluster, 1, 'MSET ' + ' '.join('k%d %s' % (i, 'v' * 100) for i in range(2000)), 'WAIT 1 25000')
+        cluster.overflow_backlog(1)
         settle_and_save(cluster, 1, 2)
-        cluster.network.delay_s = 0.1
-        starts = threading.Thread(target=start)
-        starts.start()
-        time.sleep(2.5)
-        last.process.kill()
-        starts.join()
-        cluster.network.delay_s = 0
+        cluster.network.rates = {(1, 3): 20e3, (2, 3): 20e3}
+        before = cluster.network.bytes_to(3)
+        cluster.nodes[3].launch()
+        wait_until(lambda: cluster.network.bytes_to(3) > before + 50e3, 20, 'the repair is under way')
+        cluster.nodes[3].kill()
+        cluster.network.rates = {}
         restart_all(cluster)
         equal(len(cluster.wait_equal()), 2000)
 
 
 @suite.test
-def no_cluster_is_begun_while_a_node_loads(t):
-    with Cluster(t, 3, DURABLE) as cluster:
+def nodes_that_start_together_wait_for_the_one_that_loads_longest(t):
+    with Cluster(t, 3, [*DURABLE, '--cluster-start-wait-ms', 60000]) as cluster:
         for node in 1, 2:
             end(cluster.nodes[node], True)
-        run(cluster, 3, 'DEBUG POPULATE 500000', 'SET last 1')
-        settle_and_save(cluster, 3)
+        run(cluster, 3, 'DEBUG POPULATE 100000', 'SET last 1', 'SAVE')
         restart_all(cluster, True)
-        equal([run(cluster, node, 'DBSIZE') for node in cluster.nodes], [[500001]] * 3)
+        equal([run(cluster, node, 'DBSIZE') for node in cluster.nodes], [[100001]] * 3)
 
 
 @suite.test
-def who_was_forgotten_does_not_begin_the_cluster(t):
+def a_forgotten_node_brings_back_no_deleted_key(t):
     with Cluster(t, 3, DURABLE) as cluster:
-        run(cluster, 1, 'SET deleted 1')
+        run(cluster, 1, 'SET deleted 1', 'WAIT 2 25000')
         settle_and_save(cluster, 1, 2, 3)
         cluster.network.isolate(3)
-        run(cluster, 1, 'CLUSTER FORGET 3', 'CLUSTER FORGET 3')     # the second time it is lost, or about to be
-        wait_until(lambda: all(cluster.peer(3, n)['link'] != 'up' for n in (1, 2)), 30, 'it sees that it is alone')
-        time.sleep(1)
+        run(cluster, 1, 'CLUSTER FORGET 3')
+        wait_until(lambda: cluster.info(2)['cluster_peers'] == '1', 30, 'both have forgotten it')
         run(cluster, 1, 'SET theirs 1', 'DEL deleted')
         settle_and_save(cluster, 1, 2)
         run(cluster, 3, 'SET own 1', 'SAVE')
@@ -180,7 +168,7 @@ def in_turn(cluster, *steps):
         time.sleep(0.02)
 
 
-def both_sides_change(t, meet_again, but=None):
+def both_sides_change(t, meet_again):
     """Node 3 is cut off, and both sides change the same keys. However they meet again, it ends as merging does."""
     with Cluster(t, 3, DURABLE) as cluster:
         run(cluster, 1, *BEFORE, 'SELECT 1', *IN_ONE)
@@ -189,7 +177,7 @@ def both_sides_change(t, meet_again, but=None):
         cluster.network.isolate(3)
         in_turn(cluster, (1, EARLY), (3, APART), (1, LATE))
         meet_again(cluster)
-        wait_for(cluster, {**MERGED, **(but or {})})
+        wait_for(cluster, MERGED)
         got = cluster.wait_equal()
         equal([key for key, value in got.items() if value[2] > 0], [b'older'])
         equal([(group[0], group[2], group[3]) for group in got[b'x'][3]], [(b'stays', [], [])])
@@ -209,44 +197,29 @@ def save_and_kill(cluster):
     kill_and_start(cluster)
 
 
-def give_up(cluster):
-    with cluster.nodes[1].conn() as c:
-        wait_until(lambda: c('SET', 'much', 'x' * 400000) and cluster.info(1)['cluster_peers'] == '1', 20, 'lost')
-        c('DEL', 'much')
+def overflow_and_heal(cluster):
+    for node in cluster.nodes:
+        cluster.overflow_backlog(node)
     cluster.network.heal()
 
 
-def all_end(founder, *saves):
-    def restart(cluster):
-        for node in saves:
-            run(cluster, node, 'SAVE')
-        time.sleep(0.05)
-        cluster.network.isolate(founder)
-        run(cluster, founder, 'SELECT 2', 'SET newest 1', 'WAITAOF 1 0 0')
-        restart_all(cluster)
-        equal(cluster.info(founder)['cluster_copies_taken'], '0')
-    return restart
+def save_and_restart_all(cluster):
+    for node in cluster.nodes:
+        run(cluster, node, 'SAVE')
+    restart_all(cluster)
 
 
 def heal_only(cluster):
     cluster.network.heal()
 
 
-RETURNS = [kill_and_start, save_and_kill, give_up]
-FOUNDINGS = [all_end(1), all_end(2), all_end(2, 1, 2, 3)]
+WAYS = [kill_and_start, save_and_kill, overflow_and_heal, restart_all, save_and_restart_all]
 
 
 @suite.test
-def a_return_ends_as_merging_does(t):
-    for meet_again in heal_only, *RETURNS:
+def restarts_and_repairs_end_as_merging_does(t):
+    for meet_again in heal_only, *WAYS:
         both_sides_change(t, meet_again)
-
-
-@suite.test
-def so_does_one_when_all_have_ended(t):
-    for meet_again in FOUNDINGS:    # a log does not say who has pushed which element
-        both_sides_change(t, meet_again, {b'jobs': [b'a', b'b', b'a', b'c', b'd', b'e', b'f'],
-                                          b'dropped': [b'a', b'b', b'c'], b'drained': [b'a', b'b']})
 
 
 CHANGES = {     # of key K, with an element E and a number N
@@ -261,60 +234,45 @@ CHANGES = {     # of key K, with an element E and a number N
 }
 
 
-def random_changes(rng, keys, sides):
-    """Lines for each of `sides`, which write by turns; 0 is before the cut. No side removes an element that it has
-    written: merging takes an older write of another side with it, a return may leave that."""
-    phases, number, written = [[] for _ in sides], 10000, set()
-    for side, phase in zip(sides, phases):
+def random_changes(rng, keys, count):
+    """The lines of so many phases."""
+    phases, number = [[] for _ in range(count)], 10000
+    for phase in phases:
         for key in keys:
             for _ in range(rng.randrange(3)):
                 number += 1
                 line = rng.choice(CHANGES[key[0]] * 2 + ['DEL K', 'PEXPIREAT K 4000000000N']).split()
-                if (side, key) in written and line[0] in ('DEL', 'HDEL', 'SREM', 'ZREM', 'SUNIONSTORE'):
-                    continue
-                if side and key[0] in 'hsz' and line[0] not in ('DEL', 'HDEL', 'SREM', 'ZREM', 'PEXPIREAT'):
-                    written.add((side, key))
                 phase.append(' '.join(line[:1] + [x if x in ('PXAT', 'MAXLEN') else x.replace('K', key).replace(
                     'E', rng.choice('ab')).replace('N', str(number)) for x in line[1:]]))
     return phases
 
 
-def return_as_they_would_merge(t, kinds, sides, ways, view):
-    """`sides` are nodes that do not hear each other. view(way, key, value, deadline): what is compared."""
+def end_as_they_would_merge(t, sides, ways):
+    """`sides` are nodes that do not hear each other, and write in this order."""
     rng = random.Random(int(os.environ.get('WEFT_RESTART_SEED', '1')))
-    phases = random_changes(rng, ['%s%d' % (kind, i) for kind in kinds for i in range(KEYS)], [0, 0, *sides])
+    phases = random_changes(rng, ['%s%d' % (kind, i) for kind in CHANGES for i in range(KEYS)], 2 + len(sides))
 
-    def differing(way, got, merged):
-        return [key for key in sorted({*got, *merged})
-                if operator.ne(*(view(way, key, *keys.get(key, ((), -1))) for keys in (got, merged)))]
-
-    def at_rest(cluster):
-        cluster.wait_joined()
-        cluster.wait_stable()
-        return {key: (value, deadline) for key, (_, value, deadline, _) in cluster.wait_equal().items() if value}
-
-    def outcome(meet_again, merged=None):
-        backlog = '%dmb' % max(4, KEYS // 40)   # a founder remembers an eighth of it
-        with Cluster(t, 3, ['--appendonly', 'yes', '--cluster-backlog-size', backlog]) as cluster:
-            run(cluster, 1, 'SADD source b c', *phases[0])
-            cluster.wait_equal()
+    def outcome(meet_again):
+        with Cluster(t, 3, [*DURABLE, '--appendfsync', 'everysec']) as cluster:
+            run(cluster, 1, 'SADD source b c', *phases[0], 'WAIT 2 25000')
             settle_and_save(cluster, 1, 2, 3)
-            run(cluster, 2, *phases[1], 'WAIT 2 25000')     # logs have these, and images do not
+            run(cluster, 2, *phases[1], 'WAIT 2 25000')     # WALs have these, and snapshots do not
+            cluster.wait_stable()
             for node in set(sides) - {1}:
                 cluster.network.isolate(node)
             in_turn(cluster, *zip(sides, phases[2:]))
             for node in cluster.nodes:
-                run(cluster, node, 'WAITAOF 1 0 0')
+                run(cluster, node, 'SELECT 2', 'INCR synced', 'WAITAOF 1 0 0')
             meet_again(cluster)
-            with contextlib.suppress(AssertionError):   # a node serves, and may be stable, before its changes return
-                wait_until(lambda: not merged or not differing(meet_again, at_rest(cluster), merged), 30, 'the return')
-            got = at_rest(cluster)
+            cluster.wait_equal()
+            cluster.wait_stable()
+            got = cluster.wait_equal()
             t.stop_all()
             return got
     merged, wrong = outcome(heal_only), []
     for meet_again in ways:
-        got = outcome(meet_again, merged)
-        differ = differing(meet_again, got, merged)
+        got = outcome(meet_again)
+        differ = [key for key in sorted({*got, *merged}) if got.get(key) != merged.get(key)]
         for key in differ[:6]:
             print(meet_again.__name__, [[x for x in lines if x.split()[1] == key.decode()] for lines in phases],
                   got.get(key), 'merged:', merged.get(key))
@@ -323,12 +281,8 @@ def return_as_they_would_merge(t, kinds, sides, ways, view):
 
 
 @suite.test
-def random_changes_return_as_they_would_merge(t):
-    """But for the order of what both sides have pushed or appended."""
-    def view(way, key, value, deadline):
-        if way not in FOUNDINGS or not key.startswith(b'l'):
-            return sorted(value) if key[:1] in b'lt' else value, deadline
-    return_as_they_would_merge(t, CHANGES, [1, 3, 1, 3], RETURNS + FOUNDINGS, view)
+def random_changes_end_as_they_would_merge(t):
+    end_as_they_would_merge(t, [1, 3, 1, 3], WAYS)
 
 
 def two_meet_first(cluster):
@@ -340,12 +294,9 @@ def two_meet_first(cluster):
 
 @suite.test
 def so_do_those_of_three_sides(t):
-    """But for deadlines when all have ended: "Known faults" in docs/replication.md."""
     def then(step):
         return lambda cluster: (two_meet_first(cluster), step(cluster))
-    ways = [then(lambda cluster: cluster.nodes[3].start()), then(all_end(1)), then(all_end(2))]
-    return_as_they_would_merge(t, 'nhz', [1, 2, 3, 2, 1, 3], ways,
-                               lambda way, key, value, deadline: (value, way is ways[0] and deadline))
+    end_as_they_would_merge(t, [1, 2, 3, 2, 1, 3], [then(lambda cluster: cluster.nodes[3].start()), then(restart_all)])
 
 
 @suite.test
@@ -358,11 +309,14 @@ def what_all_had_does_not_return(t):
         in_turn(cluster, (3, [x % 57 for x in changes]), (1, [x % 58 for x in changes]))
         cluster.network.heal()
         run(cluster, 3, 'INCR last', 'WAIT 2 25000')
-        all_end(1)(cluster)
+        cluster.wait_stable()
+        for node in cluster.nodes:
+            run(cluster, node, 'SAVE')
+        restart_all(cluster)
         cluster.wait_stable()
         equal(values(cluster),
               {b'text': b'58', b'h': ((b'f', b'58'),), b'z': [b'm', b'58'], b'n': b'58', b'last': b'1'})
-        equal([cluster.info(3)['cluster_%s_changes' % what] for what in ('returned', 'outdated')], ['0', '0'])
+        equal([cluster.repairs(node) for node in cluster.nodes], [0, 0, 0])
 
 
 @suite.test
@@ -376,15 +330,15 @@ def increments_are_taken_once_and_only_by_who_saw_them(t):
                 (1, ['SET set 100', 'SET unseen 100', 'DEL deleted unseen', 'SELECT 1', 'FLUSHDB']),
                 (3, ['DEL unseen']))
         two_meet_first(cluster)
-        all_end(1)(cluster)
-        wait_until(lambda: cluster.info(3)['cluster_outdated_changes'] != '0', 10, 'it has returned')
+        restart_all(cluster)
+        cluster.wait_equal()
         cluster.wait_stable()
         equal(run(cluster, 1, 'MGET set deleted unseen', 'SELECT 1', 'GET flushed')[::2],
               [[b'110', b'10', b'10'], b'10'])
 
 
 @suite.test
-def a_founder_remembers_for_who_is_missing_until_told_not_to(t):
+def a_node_keeps_tombstones_for_missing_members_until_they_are_forgotten(t):
     with Cluster(t, 3, DURABLE) as cluster:
         run(cluster, 1, 'SET k 1', 'WAIT 2 25000')
         for server in cluster.nodes.values():
@@ -421,8 +375,6 @@ def an_increment_on_what_another_has_set_returns_once(t):
             cluster.nodes[node].kill()
         heal(cluster)
         at_once(lambda node: cluster.nodes[node].start(), (4, 5))
-        for node in 4, 5:
-            wait_until(lambda: cluster.info(node)['cluster_returned_changes'] != '0', 10, 'it has returned')
         wait_for(cluster, {b'n': b'11', b'h': ((b'f', b'11'),), b'z': [b'm', b'11']})
 
 
@@ -439,7 +391,7 @@ def a_return_does_not_wait_for_the_dead(t):
 
 
 @suite.test
-def who_was_cut_off_while_the_others_began_anew_joins_them(t):
+def a_node_that_was_cut_off_while_the_others_restarted_merges(t):
     with Cluster(t, 3, DURABLE) as cluster:
         run(cluster, 1, 'MSET n 10 deleted 1', 'WAIT 2 25000')
         cluster.network.isolate(3)

@@ -472,11 +472,11 @@ def a_member_is_ready_when_it_serves(t):
     def start_member(i):
         return t.start(awaits_data=False, args=[
             '--cluster-node-id', i + 1, '--cluster-port', ports[i], '--cluster-secret', 's' * 32,
-            '--cluster-seeds', ','.join('127.0.0.1:%d' % port for port in ports)])
+            '--cluster-seeds', ','.join('127.0.0.1:%d' % port for port in ports), '--cluster-start-wait-ms', 600000])
 
     first = start_member(0)
     c = first.conn()
-    true(c.call('GET', 'k')[1].startswith(b'LOADING'), 'alone it has no majority')
+    true(c.call('GET', 'k')[1].startswith(b'LOADING'), 'it waits for its seed')
     equal(first.info('persistence')['loading'], '1')
     true(b'Ready to accept' not in first.log(), 'it does not claim to be ready')
     start_member(1)
