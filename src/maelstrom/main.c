@@ -31,7 +31,7 @@
 #define FILES_SPARE     256
 #define HOST            "maelstrom" /* of every node */
 
-_Static_assert(BRIDGE_NODES_MAX < MEMBER_NODES, "each node has a cluster-node-id");
+_Static_assert(BRIDGE_NODES_MAX < ORIGIN_NODES, "each node has a cluster-node-id");
 
 struct program {
     struct io_world *world;
