@@ -77,11 +77,15 @@ class Cluster:
         """Every node knows that all have all changes."""
         wait_until(lambda: all(self.info(n)['cluster_unsettled_keys'] == '0' for n in self.nodes), 60, 'all is stable')
 
-    def overflow_backlog(self, node, megabytes=1):
-        """Writes more than a cluster-backlog-size of so many megabytes: a peer that misses it needs a repair."""
+    def overflow_backlog(self, node):
+        """Writes more than a cluster-backlog-size of 1mb, so a peer that is cut off or down needs a repair."""
+        self.network.close_cut_links()
         with self.nodes[node].conn() as c:
-            c.pipeline([('SET', 'ballast', 'x' * 100000)] * (13 * megabytes) + [('DEL', 'ballast')])
-        wait_until(lambda: int(self.info(node)['cluster_backlog_bytes']) <= megabytes << 20, 10, 'the backlog is cut')
+            for _ in range(3):
+                c.pipeline([('SET', 'ballast', 'x' * 100000)] * 5)
+                time.sleep(0.005)   # peers that are linked keep up
+            c('DEL', 'ballast')
+        wait_until(lambda: int(self.info(node)['cluster_backlog_bytes']) <= 1 << 20, 10, 'the backlog is cut')
 
     def repairs(self, node):
         """How many it has completed since its start."""

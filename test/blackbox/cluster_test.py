@@ -22,6 +22,8 @@ import server as servers  # noqa: E402
 
 suite = Suite('cluster')
 
+DELETE_MANY = "for i = 1, tonumber(ARGV[2]) do redis.call('SET', ARGV[1] .. i, i) redis.call('DEL', ARGV[1] .. i) end"
+
 
 def stream_id(text):
     return tuple(map(int, text.split(b'-')))
@@ -206,7 +208,10 @@ def who_reads_a_stream_waits_for_others(t):
         time.sleep(0.2)
         equal(one('XREAD', 'STREAMS', 'x', first), None)
         cluster.network.heal()
-        equal([entry for entry, _ in plain(reader.read())[0][1]], [early, late])
+        got = [entry for entry, _ in plain(reader.read())[0][1]]
+        if got == [early]:      # node 2 has not confirmed the other yet
+            got += [entry for entry, _ in reader('XREAD', 'BLOCK', 0, 'STREAMS', 'x', early)[0][1]]
+        equal(got, [early, late])
         cluster.network.isolate(2)
         one('CONFIG', 'SET', 'stream-holdback-ms', 300)
         began = time.monotonic()
@@ -231,7 +236,7 @@ def a_newcomer_joins_under_load(t):
 
 @suite.test
 def who_joins_does_not_wait_for_the_dead(t):
-    with Cluster(t, 4, first=3) as cluster:
+    with Cluster(t, 4, ['--cluster-start-wait-ms', 500], first=3) as cluster:
         with cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as away:
             for i in range(100):
                 away('INCR', 'n')
@@ -251,7 +256,7 @@ def who_joins_does_not_wait_for_the_dead(t):
 
 @suite.test
 def a_lost_node_gives_back(t):
-    """The others go on without it; what it has changed alone comes back with it, unless they changed the key later."""
+    """Both sides outgrow their backlogs, and the repair ends as merging does."""
     with Cluster(t, 3, ['--cluster-backlog-size', '1mb']) as cluster:
         with cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as lost:
             one('MSET', 'n', 10, 'stays', 1, 'here', 1, 'there', 1, 'gone', 1)
@@ -283,23 +288,20 @@ def a_lost_node_gives_back(t):
             one('XADD', 'x', '7-7', 'f', 'one')
             one('XREADGROUP', 'GROUP', 'g', 'one', 'STREAMS', 'x', '>')
             one('PFADD', 'p', 'c')
-            for i in range(60):
-                one('SET', 'much%d' % i, 'x' * 40000)
-            wait_until(lambda: cluster.info(1)['cluster_peers'] == '1', 20, 'the others go on without it')
+            for node in 1, 3:
+                cluster.overflow_backlog(node)
             equal(lost('GET', 'n'), b'15')
             cluster.network.heal()
-            wait_until(lambda: cluster.info(3)['cluster_state'] == 'joining' or
-                       cluster.info(3)['cluster_returned_changes'] != '0', 20, 'it joins anew')
-        cluster.wait_joined()
+            wait_until(lambda: cluster.repairs(3), 20, 'it repairs')
         log = [[b'5-5', [b'f', b'1']], [b'5-6', [b'f', b'1']], [b'6-6', [b'f', b'lost']], [b'7-7', [b'f', b'one']]]
         wanted = {'x': log, 'n': b'16', 'stays': b'1', 'here': b'lost', 'there': b'one', 'early': b'one', 'f': b'1.5',
                   'h': ((b'a', b'7'), (b'b', b'1')), 's': (b'x', b'y', b'z'),
                   'z': [b'lost', b'1', b'one', b'2', b'm', b'5.5'],
                   'both': ((b'a', b'lost'), (b'b', b'one'), (b'c', b'one'), (b'timed', b'1')),
-                  'jobs': [b'-1', b'0', b'2', b'1', b'3', b'4'], 'list': [b'b', b'c']}
+                  'jobs': [b'-1', b'0', b'2', b'3', b'4', b'1'], 'list': [b'b', b'c']}
 
         def values():
-            return {k.decode(): v[1] for k, v in cluster.contents(3).items() if not k.startswith((b'much', b'p'))}
+            return {k.decode(): v[1] for k, v in cluster.contents(3).items() if not k.startswith(b'p')}
         wait_until(lambda: values() == wanted, 10, 'all has returned')
         both = cluster.wait_equal()
         true(both[b'here'][2] > 0, 'with its deadline')
@@ -358,8 +360,8 @@ def a_killed_node_gives_back_what_it_has_logged(t):
                    10, 'so has its group')
 
 
-def both_sides_change(t, end_life):
-    """Node 3 is cut off, both sides change the same keys, and end_life(cluster) makes node 3 join anew."""
+def both_sides_change(t, meet_again):
+    """Node 3 is cut off, both sides change the same keys, and meet_again(cluster) ends that."""
     def run(node, *lines):
         with cluster.nodes[node].conn() as c:
             for line in lines:
@@ -368,7 +370,8 @@ def both_sides_change(t, end_life):
 
     with Cluster(t, 3, ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb']) as cluster:
         run(1, 'HSET h gone 1 again 1 stays 1', 'SADD s gone stays', 'ZADD z 1 gone 2 stays', 'SADD alone gone stays',
-            'SET kept 1 EX 1000', 'SET rate 1', 'RPUSH jobs old', 'XADD x 1-1 f 1', 'XADD x 2-2 f 2', 'SADD deleted a')
+            'SET kept 1 EX 1000', 'SET rate 1', 'RPUSH jobs old', 'XADD x 1-1 f 1', 'XADD x 2-2 f 2', 'SADD deleted a',
+            'SELECT 1', 'SET flushed 1', 'WAIT 2 25000')
         cluster.wait_equal()
         wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in cluster.nodes), 20, 'settled')
         cluster.network.isolate(3)
@@ -376,10 +379,10 @@ def both_sides_change(t, end_life):
         run(3, 'HDEL h gone again', 'SREM s gone', 'ZREM z gone', 'SREM alone gone', 'PERSIST kept', 'DEL deleted',
             'HSET h n 1', 'HINCRBY h n 2', 'ZADD z 5 n', 'ZINCRBY z 2 n', 'INCR rate', 'EXPIRE rate 1000',
             'RPUSH jobs ours done', 'RPOP jobs', 'XDEL x 1-1', 'RPUSH jobs ours', 'RPOP jobs', 'INCRBY window 7',
-            'PEXPIRE window 10', 'HEXPIRE h 1000 FIELDS 1 stays', 'SELECT 1', 'SET flushed 1')
+            'PEXPIRE window 10', 'HEXPIRE h 1000 FIELDS 1 stays', 'SELECT 1', 'SET unseen 1')
         run(3, 'INCR window')
         run(1, 'HSET h again 2', 'SADD s new', 'ZADD z 3 new', 'SELECT 1', 'FLUSHDB')
-        end_life(cluster)
+        meet_again(cluster)
         wanted = {b'h': ((b'again', b'2'), (b'n', b'3'), (b'stays', b'5')), b's': (b'new', b'stays'), b'kept': b'1',
                   b'z': [b'stays', b'2', b'new', b'3', b'n', b'7'], b'alone': (b'stays',), b'rate': b'3',
                   b'window': b'1',
@@ -388,8 +391,8 @@ def both_sides_change(t, end_life):
         cluster.wait_joined()
         equal([key for key, value in cluster.wait_equal().items() if value[2] > 0], [b'rate'])
         ttl, _, flushed = map(plain, cluster.nodes[1].conn().pipeline([
-            ('HTTL', 'h', 'FIELDS', 1, 'stays'), ('SELECT', 1), ('GET', 'flushed')]))
-        equal((ttl[0] > 0, flushed), (True, None))
+            ('HTTL', 'h', 'FIELDS', 1, 'stays'), ('SELECT', 1), ('MGET', 'flushed', 'unseen')]))
+        equal((ttl[0] > 0, flushed), (True, [None, b'1']))
 
 
 def kill_and_start(cluster):
@@ -400,12 +403,11 @@ def kill_and_start(cluster):
 
 @suite.test
 def removals_and_deadlines_return_with_a_lost_node(t):
-    def give_up(cluster):
-        with cluster.nodes[1].conn() as c:
-            wait_until(lambda: c('SET', 'much', 'x' * 100000) and cluster.info(1)['cluster_peers'] == '1', 20, 'lost')
-            c('DEL', 'much')
+    def overflow_and_heal(cluster):
+        for node in 1, 3:
+            cluster.overflow_backlog(node)
         cluster.network.heal()
-    both_sides_change(t, give_up)
+    both_sides_change(t, overflow_and_heal)
 
 
 @suite.test
@@ -422,16 +424,23 @@ def removals_and_deadlines_return_from_an_image(t):
 
 
 @suite.test
-def a_full_index_costs_only_the_silent_member(t):
-    with Cluster(t, 5, ['--cluster-backlog-size', '2mb']) as cluster:
-        cluster.network.isolate(5)
-        for node in 1, 2, 3, 4:
+def too_much_metadata_is_compacted_without_the_silent_member(t):
+    with Cluster(t, 4, ['--cluster-backlog-size', '1mb']) as cluster:
+        cluster.nodes[1].conn()('SET', 'deleted', 1)
+        cluster.wait_equal()
+        cluster.network.isolate(4)
+        for node in 1, 2, 3:
             with cluster.nodes[node].conn() as c:
-                c('SADD', 'set%d' % node, *range(15000))
-        wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 40, 'the others go on without it')
-        for node in 1, 2, 3, 4:
+                c('EVAL', DELETE_MANY, 0, 'of%d:' % node, 10000)
+                c('DEL', 'deleted')
+                c('INCR', 'n')
+        for node in 1, 2, 3:
+            wait_until(lambda: b'Node 4: It confirms no changes' in cluster.nodes[node].log(), 40, 'it says so')
+            wait_until(lambda: int(cluster.info(node)['cluster_unsettled_bytes']) < 1 << 20, 40, 'it compacts')
             equal(cluster.info(node)['cluster_peers'], '3')
-            true(b'joins anew' not in cluster.nodes[node].log(), 'node %d stays a member' % node)
+        cluster.nodes[4].conn()('INCR', 'n')
+        cluster.network.heal()
+        equal({key: value[1] for key, value in cluster.wait_equal().items()}, {b'n': b'4'})
 
 
 @suite.test
@@ -441,13 +450,14 @@ def being_alone_never_fills_a_node(t):
             time.sleep(0.3)
             return int(cluster.info(3)['cluster_unsettled_bytes'])
         cluster.network.isolate(3)
-        wait_until(lambda: c('SET', 'much', 'x' * 100000) and b'goes on alone' in cluster.nodes[3].log(), 30, 'alone')
+        cluster.overflow_backlog(3)
         c('EVAL', "for i = 1, 200000 do redis.call('INCR', 'n') end", 0)
         wait_until(lambda: remembered() < 100000, 30, 'a counter takes no more for being counted')
         equal(c('WAIT', 1, 100), 0)
-        c('EVAL', "for i = 1, 200000 do redis.call('SET', i, i) redis.call('DEL', i) end redis.call('INCR', 'n')", 0)
-        wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 4 << 20, 30, 'the oldest is forgotten')
-        true(b'will not return' in cluster.nodes[3].log(), 'and that is told')
+        c('EVAL', DELETE_MANY, 0, 'k', 100000)
+        c('INCR', 'n')
+        wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 1 << 20, 30, 'the tombstones are compacted')
+        true(b'compaction goes on without it' in cluster.nodes[3].log(), 'and that is logged')
         cluster.network.heal()
         wait_until(lambda: cluster.nodes[1].conn()('GET', 'n') == b'200001', 30, 'the counter returns')
         cluster.wait_equal()
@@ -457,9 +467,8 @@ def being_alone_never_fills_a_node(t):
 def a_change_without_memory_to_tell_it_returns(t):
     with Cluster(t, 2) as cluster, cluster.nodes[2].conn() as c:
         pid, size = cluster.nodes[2].pid, 65 << 20      # more than a heap of malloc() has
-        with open('/proc/%d/maps' % pid) as maps:
-            if 'san.so' in maps.read():
-                raise Skip('a sanitizer ends the process when there is no memory')
+        if cluster.nodes[2].is_sanitized():
+            raise Skip('a sanitizer ends the process when there is no memory')
         c('SET', 'large', 'x' * size)
         equal(c('WAIT', 1, 0), 1)
         cluster.network.isolate(2)
@@ -471,12 +480,12 @@ def a_change_without_memory_to_tell_it_returns(t):
         cluster.network.heal()
         wait_until(lambda: cluster.nodes[1].conn()('STRLEN', 'copy') == size, 30, 'the other one has it')
         wait_until(lambda: cluster.nodes[1].conn()('GET', 'n') == b'2', 10, 'and what came after it')
-        true(b'No memory to tell' in cluster.nodes[2].log(), 'there was none')
+        true(b'no memory to send changes' in cluster.nodes[2].log(), 'there was none')
 
 
 @suite.test
 def all_lose_their_power(t):
-    """The one with the newest data begins; what others had logged beyond that comes back, and nothing counts twice."""
+    """Every write that was acknowledged is still there, and nothing counts twice."""
     def values(contents):
         return {key: (value, groups) for key, (_, value, _, groups) in contents.items()}
 
@@ -549,22 +558,22 @@ def wait_counts_nodes(t):
 
 
 @suite.test
-def wait_and_tokens_promise_nothing_of_an_earlier_life(t):
+def wait_and_tokens_hold_for_a_node_that_was_forgotten(t):
     with Cluster(t, 3) as cluster, cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as three:
         for node in 2, 3:
             cluster.network.isolate(node)
+        cluster.network.close_cut_links()
         three('SET', 'k', 'mine')
+        token = three('SESSION', 'TOKEN')
         one('CLUSTER', 'FORGET', 3)
         wait_until(lambda: cluster.info(1)['cluster_peers'] == '1', 10, 'node 3 is no member')
+        equal(three('WAIT', 1, 50), 0)
+        true(one.call('SESSION', 'WAIT', token, 50) != (':', 1), 'node 1 lacks its write')
         three.send([('WAIT', 1, 0)])
-        cluster.network.heal()
-        cluster.network.isolate(2)      # it may have some of the old life, so nothing returns yet
-        equal(plain(three.read()), 0)
-        wait_until(lambda: cluster.info(3)['cluster_copies_taken'] == '2', 20, 'node 3 has joined anew')
-        equal(three('WAIT', 1, 0), 0)
-        true(one.call('SESSION', 'WAIT', three('SESSION', 'TOKEN'), 200) != (':', 1), 'node 1 lacks its write')
-        three('SET', 'k', 'again')
-        equal((three('WAIT', 1, 0), one('GET', 'k')), (1, b'again'))
+        cluster.network.cuts -= {(1, 3), (3, 1)}
+        equal((plain(three.read()), one('GET', 'k')), (1, b'mine'))
+        equal(one('SESSION', 'WAIT', token, 0), 1)
+        equal(three('WAIT', 2, 50), 1)
 
 
 @suite.test
@@ -580,7 +589,7 @@ def a_session_goes_from_node_to_node(t):
                 c.pipeline([('INCR', 'counter'), *(('SET', 'k%d' % j, i) for j in range(20))])
             equal(here('SESSION', 'WAIT', token, 0), 1)
             if i % 10 == 0:
-                cluster.network.cut(i % 3 + 1, (i + 1) % 3 + 1)
+                cluster.network.isolate((i + 1) % 3 + 1)
             here('SET', 'own%d' % (i % 7), i)
             read = int(here('GET', 'counter'))
             true(read >= counted, 'it has read %d before, and now %d' % (counted, read))
@@ -592,8 +601,9 @@ def a_session_goes_from_node_to_node(t):
             equal(there('GET', 'own%d' % (i % 7)), b'%d' % i)
         cluster.wait_equal()
         conns[0]('SET', 'k', 0)
-        true(len(conns[0]('SESSION', 'TOKEN')) <= 32, 'short')
+        true(len(conns[0]('SESSION', 'TOKEN')) <= 64, 'short, even if it names all three')
         equal(conns[0]('WAIT', 2, 0), 2)
+        true(len(conns[0]('SESSION', 'TOKEN')) <= 32, 'shorter at rest')
         cluster.network.isolate(2)
         equal(conns[1]('SESSION', 'WAIT', conns[0]('SESSION', 'TOKEN'), 0), 1, 'nothing is missing, so it asks nobody')
         cluster.network.heal()
@@ -609,7 +619,7 @@ def a_session_waits_for_what_is_missing(t):
         for bad in '', 'x', nothing, one('SESSION', 'TOKEN')[:-1], 'A' * 100000:
             equal(one.call('SESSION', 'WAIT', bad, 10), ('-', b'ERR This is no token of this cluster'))
         equal(one.call('SESSION', 'WAIT', one('SESSION', 'TOKEN'), 'x')[0], '-')
-        cluster.network.cut(1, 2)
+        cluster.network.isolate(2)
         one('SET', 'k', 1)
         token = one('SESSION', 'TOKEN')
         equal([two('SESSION', 'WAIT', token, 50), one('SESSION', 'WAIT', token, 0)], [0, 1])
@@ -637,7 +647,7 @@ def a_session_waits_for_what_is_missing(t):
 
 @suite.test
 def effects_come_after_their_causes(t):
-    """Node 3 does not hear of node 1, whose write node 2 has seen before its own."""
+    """Node 3 has no link to node 1, whose write node 2 has seen before its own."""
     for mode in 'eventual', 'causal':
         with Cluster(t, 3, ['--consistency', mode]) as cluster:
             one, two, three = (cluster.nodes[node].conn() for node in (1, 2, 3))
@@ -646,17 +656,12 @@ def effects_come_after_their_causes(t):
             wait_until(lambda: two('GET', 'cause') == b'1', 5, 'node 2 has it')
             two('SET', 'effect', 1)
             two('SET', 'effect', 2)
-            if mode == 'eventual':
-                wait_until(lambda: three('GET', 'effect') == b'2', 5, 'nobody waits')
-                equal(three('GET', 'cause'), None)
-                continue
-            time.sleep(0.3)
-            equal(three('MGET', 'effect', 'cause'), [None, None])
-            cluster.network.heal()
-            seen = [None, None]
-            while seen != [b'2', b'1']:
-                seen = three('MGET', 'effect', 'cause')
-                true(seen[1] or not seen[0], seen)
+
+            def has_both():
+                effect, cause = three('MGET', 'effect', 'cause')
+                true(cause or not effect or mode == 'eventual', 'the effect shows without its cause')
+                return (effect, cause) == (b'2', b'1')
+            wait_until(has_both, 20, 'both come through node 2', 0.001)
 
 
 @suite.test
@@ -750,17 +755,17 @@ def troubles_are_told_once(t):
             refused = c.call('CONFIG', 'SET', 'cluster-announce-ip', '10.0.0.9')
             true(refused[0] == '-' and b'at runtime on a cluster node' in refused[1], refused)
         seeds = '%s,127.0.0.1:1' % cluster.network.address(1)
-        lost = t.start(start=False, port=servers.free_port(), args=[
+        lost = t.start(args=[
             '--cluster-node-id', 3, '--cluster-port', servers.free_port(), '--cluster-secret', 'another',
-            '--cluster-seeds', seeds])
-        with open(lost.log_path, 'ab') as log:  # start() would wait until it serves
-            lost.process = subprocess.Popen(lost.command(), stdout=log, stderr=log, cwd=lost.dir)
-        sentences = 'Node 1 at 127.0.0.1 has another cluster-secret', '127.0.0.1:1 of cluster-seeds cannot be reached'
+            '--cluster-seeds', seeds, '--cluster-start-wait-ms', 100, '--bind', '127.0.0.1'])
+        sentences = ('%s: It has another cluster-secret' % cluster.network.address(1),
+                     '127.0.0.1:1: This seed cannot be reached')
         wait_until(lambda: all(x.encode() in lost.log() for x in sentences), 20, 'it says what is wrong')
         time.sleep(1)
         with lost.conn() as c:
             shown = c('INFO', 'cluster').decode()
-        true('cluster_horizon_age_ms:0\r' in shown, shown)
+        true('cluster_peers:0\r' in shown, shown)
+        true(int(lost.info('cluster')['cluster_horizon_age_ms']) < 3600000, 'an age, and not the time of day')
         for sentence in sentences:
             true(sentence in shown, shown)
             equal(lost.log().count(sentence.encode()), 1, sentence)
@@ -776,13 +781,18 @@ def crc32c(data):
 
 
 def message(kind, body):
-    """As in src/cluster/link.c."""
+    """As in src/cluster/message.h."""
     head = struct.pack('<IBI', len(body), kind, crc32c(body))
     return head + struct.pack('<I', crc32c(head)) + body
 
 
+def greeting(newest=999, oldest=1):
+    """Of node 9, with 16 databases."""
+    return struct.pack('<HHQ16sHHQH64s', newest, 9, 12345 << 6 | 9, b'nonce', oldest, 16, 1, 0, b'')
+
+
 def hello(newest=999, oldest=1, more=b''):
-    return message(1, struct.pack('<HHQ16sH', newest, 9, 12345, b'nonce', oldest) + more)
+    return message(1, greeting(newest, oldest) + more)
 
 
 def next_message(s):
@@ -804,7 +814,7 @@ def versions_that_have_one_in_common_talk(t):
         equal([greet(*both)[0] for both in ((oldest, 1), (999, newest))], [2, 2])
         for both in (oldest - 1, 1), (999, newest + 1):
             kind, why = greet(*both)
-            true(kind == 5 and b'Upgrade by one release' in why, why)
+            true(kind == 5 and b'another replication protocol' in why, why)
 
 
 @suite.test
@@ -812,19 +822,18 @@ def greetings_that_end_leave_room_for_others(t):
     """Only 64 may be greeting at a time. Wherever one ends, its place is free again."""
     def prove(s, secret):
         s.sendall(hello())
-        run, nonce = struct.unpack('<4xQ16s', next_message(s)[1][:28])
-        text = struct.pack('<16s16sQQB', b'nonce', nonce, 12345, run, 1)
-        s.sendall(message(3, hmac.digest(secret, text, 'sha256')))
-        return next_message(s)[0]
+        theirs = next_message(s)[1][:len(greeting())]
+        s.sendall(message(3, hmac.digest(secret, greeting() + theirs + b'\1', 'sha256')))
+        return bool(s.recv(1))
 
     ways = {'silence': lambda s: None,
             'half a hello': lambda s: s.sendall(hello()[:20]),
             'another protocol': lambda s: s.sendall(b'GET / HTTP/1.1\r\n\r\n'),
             'another version': lambda s: s.sendall(hello(1, 1)),
             'no proof': lambda s: s.sendall(hello()),
-            'a frame for a proof': lambda s: s.sendall(hello() + message(7, b'')),
-            'another secret': lambda s: equal(prove(s, b'another'), 5),
-            'a welcome': lambda s: equal(prove(s, b'shared'), 4)}
+            'a frame for a proof': lambda s: s.sendall(hello() + message(38, b'')),
+            'another secret': lambda s: equal(prove(s, b'another'), False),
+            'a welcome': lambda s: equal(prove(s, b'shared'), True)}
     with Cluster(t, 2, first=1) as cluster:
         for name, way in ways.items():
             for i in range(70):
@@ -865,7 +874,7 @@ def people_see_the_nodes(t):
             equal(c('CLUSTER', 'FORGET', ids[2]), b'OK')
             wait_until(lambda: cluster.info(2)['cluster_peers'] == '1', 5, 'all have forgotten it')
             cluster.network.heal()
-            wait_until(lambda: cluster.info(2)['cluster_peers'] == '2', 20, 'it joins anew')
+            wait_until(lambda: cluster.info(2)['cluster_peers'] == '2', 20, 'it is a member again')
         cluster.wait_joined()
         equal(list(cluster.wait_equal()), [b'k'])
 

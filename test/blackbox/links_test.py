@@ -113,37 +113,41 @@ def far_links_are_compressed_by_default(t):
 @suite.test
 def a_large_value_makes_nobody_start_over(t):
     with Cluster(t, 2, ['--cluster-backlog-size', '1mb']) as cluster, cluster.nodes[1].conn() as c:
-        cluster.network.rates[1, 2] = 2e6       # longer than a link may be silent, or a newcomer is spared
-        c('SET', 'large', random.Random(1).randbytes(21 * 10**6))
+        cluster.network.rates[1, 2] = 2e6       # it takes longer than a link may be silent
+        c('SET', 'large', random.Random(1).randbytes(13 * 10**6))
         wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'it has arrived')
         for _ in range(20):
             c('APPEND', 'large', 'x')           # remembers all of it for a moment
             time.sleep(0.01)
         cluster.wait_equal()
-        true(cluster.network.bytes[1, 2] < 22e6, 'it was sent once')
+        true(cluster.network.bytes[1, 2] < 14e6, 'it was sent once')
         equal([b'cluster-backlog-size' in s.log() for s in cluster.nodes.values()], [False] * 2)
 
 
 @suite.test
-def only_the_slow_one_is_given_up(t):
-    with Cluster(t, 3, ['--cluster-backlog-size', '40mb']) as cluster, cluster.nodes[1].conn() as c:
-        time.sleep(1)                           # nobody is a newcomer
-        cluster.network.rates[1, 3] = 2e5
-        value = random.Random(1).randbytes(20 * 10**6)
-        for _ in range(4):
-            c('SET', 'large', value)
+def a_slow_peer_costs_neither_memory_nor_the_others(t):
+    with Cluster(t, 3, ['--cluster-backlog-size', '10mb']) as cluster, cluster.nodes[1].conn() as c:
+        cluster.network.rates = {(1, 3): 2e5, (2, 3): 2e5}
+        value = random.Random(1).randbytes(4 * 10**6)
+        for i in range(8):
+            c('SET', 'large', value + b'%d' % i)
             wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'node 2 has it')
-        equal([b'Node %d is behind' % node in cluster.nodes[1].log() for node in (2, 3)], [False, True])
-        wait_until(lambda: int(cluster.info(1)['cluster_backlog_bytes']) < 50e6, 20, 'its link keeps nothing')
-        cluster.network.rates.clear()
+        equal(cluster.repairs(2), 0)
+        true(int(cluster.peer(1, 3)['lag_changes']) > 0, 'node 3 is behind')
+        wait_until(lambda: int(cluster.info(1)['cluster_backlog_bytes']) <= 10 << 20, 20, 'the backlog is bounded')
+        cluster.network.rates = {}
+        equal(cluster.wait_equal()[b'large'][1], value + b'7')
 
 
 @suite.test
 def info_counts_lag_conflicts_and_copies(t):
     changes = {'write': ('SET', 2), 'edit': ('INCR',), 'removal': ('DEL',), 'deadline': ('EXPIRE', 900),
                'type': ('SADD', 1)}
-    with Cluster(t, 2, first=1) as cluster:
-        one, two = cluster.nodes[1].conn(), cluster.add(2).conn()
+    with Cluster(t, 2, ['--cluster-backlog-size', '1mb'], first=1) as cluster:
+        one = cluster.nodes[1].conn()
+        one('SET', 'copied', 1)
+        cluster.overflow_backlog(1)
+        two = cluster.add(2).conn()
         for _ in range(3):
             one('MSET', 'removal', 0, 'deadline', 0)
         wait_until(lambda: one('WAIT', 1, 100) == 1, 20, 'both have them')
@@ -192,7 +196,8 @@ def a_member_meets_who_finds_no_seed(t):
         equal(c.call('CLUSTER', 'MEET', '127.0.0.1', 60000), ('-', b'ERR Invalid node address specified'))
         c('CLUSTER', 'MEET', '127.0.0.1', 1, 1)
         wait_until(lambda: 'MEET has reached nobody' in str(cluster.info(1)), 20, 'it says so')
-        threading.Thread(target=cluster.add, args=(2, '--cluster-seeds', '127.0.0.1:1')).start()
+        threading.Thread(target=cluster.add,
+                         args=(2, '--cluster-seeds', '127.0.0.1:1', '--cluster-start-wait-ms', 600000)).start()
 
         def has_joined():
             if cluster.info(1)['cluster_peers'] == '0':
@@ -238,15 +243,13 @@ def move_beside_a_write(t):
 
 
 @suite.test
-def away_and_given_up(t):
+def away_for_longer_than_the_backlog(t):
     """Each side writes its own keys; a key is deleted; both sides count; both sides set one key."""
     with Cluster(t, 3, ['--cluster-backlog-size', '1mb']) as cluster:
         run(cluster, 1, 'MSET own 1 deleted 1 counted 1 set 1', 'WAIT 2 25000')
         cluster.network.isolate(3)
-        with cluster.nodes[1].conn() as c:
-            wait_until(lambda: c('SET', 'ballast', 'x' * 200000) and cluster.info(1)['cluster_peers'] == '1', 20,
-                       'it is given up')
-        run(cluster, 1, 'DEL ballast deleted', 'SET own 2', 'INCR counted', 'SET set 2')
+        run(cluster, 1, 'DEL deleted', 'SET own 2', 'INCR counted', 'SET set 2')
+        cluster.overflow_backlog(1)
         run(cluster, 3, 'SET its 3', 'INCRBY counted 5', 'SET set 3')
         cluster.network.heal()
         wanted = {b'own': b'2', b'its': b'3', b'counted': b'7', b'set': b'3'}
@@ -310,7 +313,7 @@ def who_was_away_hears_of_lives_that_have_ended(t):
 
 
 @suite.test
-def two_lives_take_one_number(t):
+def two_starts_that_know_nothing_of_each_other_both_count(t):
     with Cluster(t, 3) as cluster:
         cluster.network.isolate(3)
         count_in_a_new_life(cluster, 2)
@@ -322,7 +325,7 @@ def two_lives_take_one_number(t):
 
 
 @suite.test
-def a_node_has_more_lives_than_numbers_while_another_is_away(t):
+def a_node_restarts_often_while_another_is_away(t):
     with Cluster(t, 3) as cluster:
         cluster.network.isolate(3)
         for _ in range(10):

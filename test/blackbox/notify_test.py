@@ -172,7 +172,7 @@ def a_node_of_a_cluster(t):
     ports = [servers.free_port() for _ in range(3)]
     first, second, third = (
         Manager(t, '--cluster-node-id', i + 1, '--cluster-port', port, '--cluster-secret', 'shared',
-                '--cluster-seeds', ','.join('127.0.0.1:%d' % p for p in ports[:2]))
+                '--cluster-seeds', ','.join('127.0.0.1:%d' % p for p in ports[:2]), '--cluster-start-wait-ms', 600000)
         for i, port in enumerate(ports))
     began = time.monotonic()
     first.server.launch()

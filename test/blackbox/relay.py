@@ -10,6 +10,7 @@
 
 Who has connected is read from its greeting (src/cluster/link.c): the relay is no part of the protocol."""
 import collections
+import contextlib
 import random
 import select
 import socket
@@ -65,6 +66,15 @@ class Network:
         for other in self._listeners:
             if other != node:
                 self.cut(node, other)
+
+    def close_cut_links(self):
+        """As after a long cut: their nodes see them end, and what was on its way is lost."""
+        ended = [client for client, ends in list(self._connections.items()) if ends in self.cuts]
+        for client in ended:
+            with contextlib.suppress(OSError):  # it has just ended
+                client.shutdown(socket.SHUT_RDWR)
+        while any(client in self._connections for client in ended):
+            time.sleep(0.002)
 
     def heal(self):
         self.cuts = set()

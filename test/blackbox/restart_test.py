@@ -83,7 +83,6 @@ def half_a_repair_deletes_nothing(t):
         end(cluster.nodes[3], True)
         run(cluster, 1, 'MSET ' + ' '.join('k%d %s' % (i, 'v' * 100) for i in range(2000)), 'WAIT 1 25000')
         cluster.overflow_backlog(1)
-        settle_and_save(cluster, 1, 2)
         cluster.network.rates = {(1, 3): 20e3, (2, 3): 20e3}
         before = cluster.network.bytes_to(3)
         cluster.nodes[3].launch()
@@ -334,7 +333,7 @@ def increments_are_taken_once_and_only_by_who_saw_them(t):
         cluster.wait_equal()
         cluster.wait_stable()
         equal(run(cluster, 1, 'MGET set deleted unseen', 'SELECT 1', 'GET flushed')[::2],
-              [[b'110', b'10', b'10'], b'10'])
+              [[b'110', b'10', b'10'], b'60'])      # unlike DEL, FLUSHDB spares an older SET that it has not seen
 
 
 @suite.test

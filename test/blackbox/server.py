@@ -249,6 +249,10 @@ class Server:
         """User plus system CPU seconds used so far."""
         return ticks_of(self.pid) / os.sysconf('SC_CLK_TCK')
 
+    def is_sanitized(self):
+        with open('/proc/%d/maps' % self.pid) as maps:
+            return 'san.so' in maps.read()
+
     def is_idle(self):
         """Whether all its threads sleep."""
         states = set()

@@ -494,7 +494,8 @@ def links_between_nodes(t):
     def node(number, tls='yes', timeout=60, **more):
         seeds = ','.join('127.0.0.1:%d' % p for p in ports[:number])
         return t.start(options(tls_cluster=tls, cluster_node_id=str(number), cluster_port=str(ports[number - 1]),
-                               cluster_seeds=seeds, cluster_secret='shared', **more), timeout=timeout)
+                               cluster_seeds=seeds, cluster_secret='shared', cluster_start_wait_ms='600000',
+                               **more), timeout=timeout)
     first = node(1)
     wait_until(lambda: first.conn().call('SET', 'k', 1) == ('+', b'OK'), 10, 'it serves')
     second = node(2)
