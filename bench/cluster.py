@@ -7,7 +7,7 @@ lag      from a SET on one node to its keyspace event on another: loopback, and 
 cpu      CPU of a node for each kind of write, with two peers and alone; and of a peer for it
 queue    CPU of a node for RPUSH and LPOP on one queue: alone, with two peers, and behind --keys jobs that one of them
          has not heard of
-memory   bytes for a key of 14 + 8 bytes at rest, with a peer and alone; the same with a TTL, as a counter, and for elements
+memory   bytes for a key of 14 + 8 bytes at rest, with a peer and alone; also with a TTL, counters and elements
 wire     bytes to each peer for a SET of a 20-byte key and 100 bytes
 compress bytes and CPU for such a SET with cluster-compression and without: values of JSON, and random ones
 total    three nodes that take writes to their own keys at once, against three servers that know nothing of each other

@@ -4,9 +4,9 @@
  *   input = mode u8 | { step u8 | length u8 | bytes }*
  *
  * mode: 1: the node has no seed, and serves at once; else it repairs from us first. 2: it wants causal order.
- * A step is a message's kind less LINK_BLOCK - 1, sent with right checksums; 0x80: its length counts 64 bytes.
- * A frame gets a head, and the length of its one batch, unless it has 0x20. A step 0 lets time go on, 31
- * sends the bytes as they are. Alias 1 is ours, and 2 that of an earlier start. */
+ * A step is a message's kind less LINK_BLOCK - 1, sent with right checksums; 0x80: its length counts 64
+ * bytes. A frame gets a head, and the length of its one batch, unless it has 0x20. A step 0 lets time go on,
+ * 31 sends the bytes as they are. Alias 1 is ours, and 2 that of an earlier start. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,6 @@
 /* Frames and vector reports (cluster/frame.h, vectors.h): what several lanes have changed comes out by
- * partition, in order, with the receiver's aliases. A message that is cut short or damaged is refused, or is a
- * valid one, and nothing outside its bytes is read. */
+ * partition, in order, with the receiver's aliases. A message that is cut short or damaged is refused, or is
+ * a valid one, and nothing outside its bytes is read. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
