@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/seeds.h"
+#include "shard/pubsub/counts.h"
 
 #define POLL_US      1500  /* while changes flow it looks for more, */
 #define ACTIVE_US    50000 /* ... until so long after the last; then shards have to wake it */
@@ -81,6 +82,7 @@ static void tick(struct cluster_thread *t)
     catch_up_tick(t);
     if (t->status->state != MEMBERSHIP_LOADING) cluster_publish_members(t);
     cluster_save_table(t);
+    subscribers_tick(t);
     warn_of_claims(t);
     trouble_step(t);
 }
@@ -311,6 +313,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     t->now_us = io_monotonic_us(io);
     t->databases = (uint16_t)config->databases;
     t->compression = config->cluster_compression;
+    cluster->subscribers = counts_create(cluster_origin(cluster));
     t->draft = malloc(sizeof *t->draft);
     t->own = replog_of(t, cluster->crdt.self);
     clock_begin(t);
@@ -318,7 +321,8 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     if (!why) why = begin_membership(t, config);
     if (!why) t->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
     if (why) snprintf(error, error_len, "%s", why);
-    if (!why && t->secret.ptr && t->draft && t->own && begin_listening(t, config, error, error_len))
+    if (!why && t->secret.ptr && t->draft && t->own && cluster->subscribers &&
+        begin_listening(t, config, error, error_len))
         return cluster;
     cluster_destroy(cluster);
     return NULL;
@@ -360,6 +364,7 @@ void cluster_destroy(struct cluster *cluster)
     frame_sorter_free(&t->sorter);
     buffer_free(&t->scratch);
     buffer_free(&t->round_positions);
+    counts_destroy(cluster->subscribers);
     membership_destroy(t->membership);
     tls_context_release(t->host.tls_in);
     tls_context_release(t->host.tls_out);

@@ -40,12 +40,13 @@ struct adoption;
 struct cluster_exchange;
 struct cluster_thread;
 struct repair_tree;
+struct subscriber_counts;
 
 enum cluster_letter { CLUSTER_BATCH, CLUSTER_PARCEL }; /* struct frame_batch, struct parcel */
 
 struct cluster_partition {
-    _Alignas(64) struct inbox inbox;           /* from the cluster thread */
-    _Atomic uint64_t side_bytes, side_records; /* as of the last visit */
+    _Alignas(64) struct inbox inbox;                       /* from the cluster thread */
+    _Atomic uint64_t side_bytes, side_records, tree_bytes; /* as of the last visit */
     /* The rest is the holder's. */
     struct crdt *crdt;
     uint32_t sequence;          /* of its last entry in a lane */
@@ -84,6 +85,8 @@ enum cluster_member_state { CLUSTER_NO_MEMBER, CLUSTER_MEMBER_JOINS, CLUSTER_MEM
 struct cluster_member {
     _Atomic uint8_t state; /* enum cluster_member_state */
     _Atomic bool is_linked, is_compressed, is_silent;
+    _Atomic bool is_relayed;     /* it has no link, and its changes come through another peer */
+    _Atomic uint64_t unheard_ms; /* for so long it has been neither linked nor relayed */
     _Atomic uint16_t port, client_port;
     _Atomic uint64_t host[MEMBER_ADDRESS_HOST_MAX / 8];
     _Atomic uint64_t origin,
@@ -102,14 +105,15 @@ struct cluster_position {
 };
 
 /* A problem that an operator should fix (trouble.c). */
-#define CLUSTER_TROUBLES 8
-#define TROUBLE_TEXT     256
+#define CLUSTER_ORIGINS_MANY 3500 /* from here on, operators are warned of ORIGINS_MAX */
+#define CLUSTER_TROUBLES     8
+#define TROUBLE_TEXT         256
 struct cluster_trouble {
     _Atomic uint32_t version; /* odd while `shown` changes */
     _Atomic uint64_t shown[TROUBLE_TEXT / 8];
     /* The cluster thread's own: */
     char sentence[TROUBLE_TEXT];
-    int64_t heard_us, said_us;
+    int64_t heard_us, said_us, pause_us;
     bool is_shown;
 };
 
@@ -128,6 +132,7 @@ struct cluster {
     unsigned node;
     bool is_causal;
     int64_t skew_max_us;
+    struct subscriber_counts *subscribers; /* shard/pubsub/counts.h */
 
     /* From the shards. */
     struct log_epochs epochs; /* a lane's epoch is the position of its frame */
@@ -185,6 +190,10 @@ struct cluster {
     _Atomic uint64_t repairs_given, repairs_taken, repaired_keys;
     _Atomic uint64_t returned_changes, outdated_changes; /* of data from 0.1.0 */
     _Atomic uint64_t compared_partitions, differing_keys;
+    _Atomic uint64_t tree_bytes, link_bytes; /* memory of Merkle trees; of links' buffers */
+    _Atomic uint64_t sent_bytes, received_bytes;
+    _Atomic unsigned trouble_count;
+    _Atomic bool has_duplicate_id; /* another process runs with this node's ID */
     struct cluster_trouble troubles[CLUSTER_TROUBLES];
 };
 
@@ -233,6 +242,8 @@ static inline bool cluster_has_member(const struct cluster *cluster, unsigned no
     return atomic_load_explicit(&cluster->nodes[node].state, memory_order_acquire) != CLUSTER_NO_MEMBER;
 }
 
+/* All that replication keeps beside the data. It is part of used_memory, and causes no eviction. */
+uint64_t cluster_memory_bytes(const struct cluster *cluster);
 void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX]);
 /* `index` is below CLUSTER_TROUBLES. False: there is none there now. */
 bool cluster_trouble(const struct cluster *cluster, int index, char sentence[TROUBLE_TEXT]);

@@ -77,12 +77,17 @@ static void report(struct cluster_thread *t, const struct membership_effect *eff
 {
     const char *text = membership_cause_text(effect->cause);
     const struct member_address *address = effect->address;
+    if (effect->cause == CAUSE_DUPLICATE_ID) t->duplicate_id_us = t->now_us;
     if (effect->node && address)
         cluster_complain(t, "Node %u at %.64s:%u: %s", effect->node, address->host, address->port, text);
     else if (address)
         cluster_complain(t, "%.64s:%u: %s", address->host, address->port, text);
     else if (effect->node)
         cluster_complain(t, "Node %u: %s", effect->node, text);
+    else if (effect->cause == CAUSE_SILENT_MEMBER)
+        cluster_complain(
+            t, "This node has reached no member since its start, and the metadata of its changes has "
+               "outgrown cluster-backlog-size, so it compacts alone. Check cluster-seeds");
     else
         cluster_complain(t, "%s", text);
 }
@@ -112,15 +117,33 @@ void cluster_publish_members(struct cluster_thread *t)
     cluster_visit(t, bitmap_all());
 }
 
+/* A link that replaces another one to the same node is no news. */
+static void log_link_opened(struct cluster_thread *t, unsigned node)
+{
+    if (!(t->logged_links & node_id_bit(node)))
+        cluster_notify(t, node, CONFIG_LOG_NOTICE, "Linked with node %u", node);
+    t->logged_links |= node_id_bit(node);
+}
+
+static void log_link_closed(struct cluster_thread *t, unsigned node, enum membership_cause cause)
+{
+    if (cause == CAUSE_DUPLICATE_LINK) return;
+    t->logged_links &= ~node_id_bit(node);
+    if (t->status->table.entries[node].flags & MEMBER_IS_FORGOTTEN)
+        cluster_notify(t, node, CONFIG_LOG_NOTICE, "Node %u has left the cluster", node);
+    else
+        cluster_notify(t, node, CONFIG_LOG_NOTICE, "Lost the link to node %u. %s. Trying to reconnect", node,
+                       membership_cause_text(cause));
+}
+
 static void act_on_link(struct cluster_thread *t, struct cluster_link *link,
                         const struct membership_effect *effect)
 {
     const bool is_open = link->state == LINK_OPEN;
-    if (effect->kind == DO_CLOSE && is_open && effect->cause != CAUSE_DUPLICATE_LINK)
-        cluster_say(t, CONFIG_LOG_NOTICE, "Lost the link to node %u. %s", link->log->node,
-                    membership_cause_text(effect->cause));
+    if (effect->kind == DO_CLOSE && is_open) log_link_closed(t, link->log->node, effect->cause);
     if (effect->kind == DO_CLOSE) link_close(link);
     if (effect->kind == DO_OPEN) peer_open(link, effect->origin);
+    if (effect->kind == DO_OPEN && link->state == LINK_OPEN) log_link_opened(t, link->log->node);
     if (!is_open) return; /* or it has failed to open, and is closed next */
     if (effect->kind == DO_GOSSIP) peer_gossip(link);
     if (effect->kind == DO_FOLLOW || effect->kind == DO_UNFOLLOW)

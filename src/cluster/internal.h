@@ -8,6 +8,7 @@
 #include "cluster/cluster.h"
 
 #define LINK_NONCE_BYTES 16
+#define REPORT_FRESH_US  3000000 /* an origin whose last report is older is out of reach */
 #define LINK_OUT_MAX     (4U << 20) /* of unsent messages: above it, those that are repeated anyway are skipped */
 
 static inline uint64_t node_id_bit(unsigned node)
@@ -16,6 +17,12 @@ static inline uint64_t node_id_bit(unsigned node)
 }
 
 /* ---- replication logs ---- */
+
+/* The state of this node's copy of an origin's subscriber counts (subscribers.c). */
+struct subscriber_copy {
+    bool exists, is_partial;
+    uint64_t refused_at_bytes, refused_at_limit; /* when it last left out a name */
+};
 
 /* What this node has of one origin. Frames are in the order of their positions, perhaps with gaps. */
 struct replog {
@@ -36,6 +43,7 @@ struct replog {
     struct vector_report *report; /* the newest, or NULL */
     int64_t report_us;
     uint64_t checked_round, counted_round;
+    struct subscriber_copy subscribers;
 };
 
 /* ---- links ---- */
@@ -64,8 +72,9 @@ struct link_input {
 /* The peer has asked for an origin's frames and reports. */
 struct link_follow {
     struct replog *log;
-    uint64_t position;           /* sent so far */
-    uint64_t round, least_round; /* of reports: sent last; the first that is recent enough */
+    uint64_t position;                 /* sent so far */
+    uint64_t round, least_round;       /* of reports: sent last; the first that is recent enough */
+    struct counts_cursor *subscribers; /* or NULL */
 };
 
 struct cluster_link {
@@ -136,6 +145,11 @@ struct cluster_clock {
     int64_t until_us; /* monotonic: then it no longer counts */
 };
 
+struct notice_allowance {
+    int64_t full_us; /* monotonic: when it will have been refilled */
+    unsigned left_out;
+};
+
 struct cluster_thread {
     struct cluster *shared;
     struct io *io;
@@ -186,7 +200,13 @@ struct cluster_thread {
     /* status.c */
     uint64_t entries_acked[ORIGIN_NODES];
     int64_t behind_since_us[ORIGIN_NODES];
-    uint64_t refused_seen;
+    int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES]; /* when that was last so */
+    /* trouble.c */
+    uint64_t refused_seen, differing_seen;
+    int64_t duplicate_id_us; /* when it was last reported; 0: never */
+    enum membership_health logged_health;
+    uint64_t logged_links; /* node IDs */
+    struct notice_allowance notices[ORIGIN_NODES];
 };
 
 /* ---- cluster.c ---- */
@@ -234,7 +254,18 @@ void peer_follow(struct cluster_link *link, uint64_t origin, bool follows);
 void peer_send_parcel(struct cluster_link *link, const struct parcel *parcel);
 void peer_send_repaired(struct cluster_link *link);
 
+/* ---- subscribers.c ---- */
+void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
+void subscribers_end_follow(struct link_follow *follow);
+void subscribers_take(struct cluster_link *link, struct replog *log,
+                      struct reader *reader); /* log may be NULL */
+void subscribers_tick(struct cluster_thread *t);
+
 /* ---- replog.c ---- */
+static inline bool replog_is_heard(const struct cluster_thread *t, const struct replog *log)
+{
+    return log->report && t->now_us < log->report_us + REPORT_FRESH_US;
+}
 struct replog *replog_of(struct cluster_thread *t, uint16_t alias);         /* NULL: no memory */
 struct replog *replog_of_origin(struct cluster_thread *t, uint64_t origin); /* ... or no alias is left */
 /* The index of its first frame behind a position; `count` if there is none. */
@@ -284,6 +315,9 @@ void status_publish_rest(struct cluster_thread *t);
 /* A problem that an operator should fix, and what to do. Repeat it as long as it lasts. */
 void cluster_complain(struct cluster_thread *t, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Logs an event that concerns a node (0: none), unless there have been too many of those lately. */
+void cluster_notify(struct cluster_thread *t, unsigned node, enum config_log level, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
 void trouble_step(struct cluster_thread *t);
 
 #endif

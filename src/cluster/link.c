@@ -147,6 +147,14 @@ bool link_compresses(const struct cluster_link *link)
            (wanted == CONFIG_COMPRESSION_AUTO ? link->trip_us >= FAR_US : wanted == CONFIG_COMPRESSION_YES);
 }
 
+static void send_slices(struct cluster_link *link, const struct io_slice *slices, int count)
+{
+    size_t bytes = 0;
+    for (int i = 0; i < count; i++) bytes += slices[i].len;
+    atomic_fetch_add_explicit(&link->thread->shared->sent_bytes, bytes, memory_order_relaxed);
+    io_send(link->conn, slices, count);
+}
+
 static void send_block(struct cluster_link *link)
 {
     struct slice block;
@@ -157,7 +165,7 @@ static void send_block(struct cluster_link *link)
     if (!link->rest[link->rest_count - 1].len) link->rest_count = 0;
     link->block_head = link_message_head(LINK_BLOCK, block);
     const struct io_slice slices[] = {{&link->block_head, sizeof link->block_head}, {block.ptr, block.len}};
-    io_send(link->conn, slices, ARRAY_LEN(slices));
+    send_slices(link, slices, ARRAY_LEN(slices));
 }
 
 static void send_more(struct cluster_link *link)
@@ -179,7 +187,7 @@ static void send_more(struct cluster_link *link)
     for (int i = 0; i < link->sending_count; i++)
         slices[count++] = (struct io_slice){link->sending_frames[i]->message, link->sending_frames[i]->len};
     if (!link_compresses(link)) {
-        io_send(link->conn, slices, count);
+        send_slices(link, slices, count);
         return;
     }
     for (int i = 0; i < count; i++) link->rest[i] = (struct slice){slices[i].ptr, slices[i].len};
@@ -377,6 +385,7 @@ static void receive(struct cluster_link *link, struct slice data)
 {
     const struct message_head *head = &link->outer.head;
     link->has_heard = true;
+    atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
     for (uint8_t *message; (message = next_message(link, &link->outer, &data));) {
         const struct slice body = {(const char *)message + sizeof *head, head->len};
         if (link->state == LINK_OPEN && head->kind != LINK_BLOCK) {

@@ -25,6 +25,7 @@ enum link_message {
     LINK_ACK,         /* position: the receiver's frames up to it are complete */
     LINK_PARCEL,      /* kind u8 | partition u8 | exchange | bytes (parcel.h) */
     LINK_REPAIRED,    /* the sender has ended a repair from the receiver */
+    LINK_SUBSCRIBERS, /* subscribers.c */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

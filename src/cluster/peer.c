@@ -26,6 +26,7 @@ void peer_close(struct cluster_link *link)
     if (link->route) atomic_store(&link->route->is_closed, true);
     if (link->route) cluster_visit(link->thread, bitmap_all()); /* its exchanges end */
     parcel_route_release(link->route);
+    for (unsigned i = 0; i < link->follow_count; i++) subscribers_end_follow(&link->follows[i]);
     free(link->follows);
     link->route = NULL;
     link->follows = NULL;
@@ -183,6 +184,7 @@ void peer_fill(struct cluster_link *link)
     acknowledge(link);
     ask_for_ack(link);
     for (unsigned i = 0; i < link->follow_count; i++) skip_gap(link, &link->follows[i]);
+    for (unsigned i = 0; i < link->follow_count; i++) subscribers_send(link, &link->follows[i]);
     link->follow_turn++; /* so that a busy origin cannot crowd out the others */
     for (unsigned i = 0; i < link->follow_count; i++)
         send_frames(link, &link->follows[(link->follow_turn + i) % link->follow_count]);
@@ -265,7 +267,9 @@ static void take_unfollow(struct cluster_link *link, struct reader *reader)
 {
     struct link_follow *follow = find_follow(link, read_log(link, reader));
     read_varint(reader);
-    if (follow) *follow = link->follows[--link->follow_count];
+    if (!follow) return;
+    subscribers_end_follow(follow);
+    *follow = link->follows[--link->follow_count];
 }
 
 static void take_gap(struct cluster_link *link, struct reader *reader)
@@ -358,6 +362,7 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     case LINK_ACK: take_ack(link, &reader); break;
     case LINK_PARCEL: take_parcel(link, &reader); break;
     case LINK_REPAIRED: atomic_fetch_add(&link->thread->shared->repairs_given, 1); break;
+    case LINK_SUBSCRIBERS: subscribers_take(link, read_log(link, &reader), &reader); break;
     default: reader.failed = true;
     }
     if (reader.failed || reader.at != reader.end) link_fail(link, CAUSE_MALFORMED);

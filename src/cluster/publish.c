@@ -6,7 +6,6 @@
 #define BUSY_FOR_US        1000000 /* ... and for so long afterwards */
 #define IDLE_ROUND_US      1000000
 #define REPORT_BYTES_PER_S (512 << 10) /* on all links together: large reports are rarer */
-#define HEARD_US           3000000
 #define EXPIRES_SOON_MS    3000
 #define SORTER_KEPT        (1U << 16) /* entries */
 
@@ -127,7 +126,7 @@ uint64_t publish_heard_nodes(const struct cluster_thread *t)
 {
     uint64_t nodes = t->status->linked;
     for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->report && t->now_us < log->report_us + HEARD_US) nodes |= node_id_bit(log->node);
+        if (replog_is_heard(t, log)) nodes |= node_id_bit(log->node);
     return nodes;
 }
 

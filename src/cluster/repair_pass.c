@@ -71,9 +71,9 @@ static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
     pass->exchanges += parcel->kind == PARCEL_DONE;
     if (parcel->kind != PARCEL_FAILED) return;
     pass->has_failed = true;
-    cluster_say(t, CONFIG_LOG_VERBOSE,
-                "The repair of partition %u from node %u has failed, and is tried again: %.*s",
-                parcel->partition, parcel->route->node, (int)parcel->len, parcel->bytes);
+    cluster_notify(t, 0, CONFIG_LOG_NOTICE,
+                   "The repair of partition %u from node %u has failed, and is tried again: %.*s",
+                   parcel->partition, parcel->route->node, (int)parcel->len, parcel->bytes);
 }
 
 static void take_parcels(struct cluster_thread *t)
@@ -154,8 +154,9 @@ static void finish(struct cluster_thread *t)
     if (!pass.is_anti_entropy && pass.exchanges && !has_failed) {
         atomic_fetch_add(&t->shared->repairs_taken, 1);
         peer_send_repaired(pass.link);
-        cluster_say(t, CONFIG_LOG_NOTICE, "Repaired %u partitions from node %u in %" PRId64 " ms",
-                    pass.exchanges, pass.link->log->node, (t->now_us - pass.began_us) / 1000);
+        cluster_notify(t, pass.link->log->node, CONFIG_LOG_NOTICE,
+                       "Repaired %u partitions from node %u in %" PRId64 " ms", pass.exchanges,
+                       pass.link->log->node, (t->now_us - pass.began_us) / 1000);
     }
     cluster_tell(t, (struct membership_event){.kind = has_failed ? ON_REPAIR_FAILED : ON_REPAIR_DONE,
                                               .link = pass.link->id});

@@ -4,6 +4,8 @@
  * follow its origin. Beyond `cluster-backlog-size` the oldest applied frames go regardless. */
 #include "cluster/internal.h"
 
+#include "shard/pubsub/counts.h"
+
 #define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
 #define CROWDED_US     250000     /* so long links are paused before waiting batches are dropped */
 #define STUCK_US       30000000   /* ... or so long one frame may wait */
@@ -186,12 +188,12 @@ static void trim(struct cluster_thread *t, struct replog *log)
     while (log->applied && replog_at(log, 0)->position <= until) remove_first(t, log, false);
 }
 
-/* The side tables come first: losing a frame costs only a repair. A frame of any size gets its chance to be
+/* Side tables and subscriber counts come first: losing a frame costs only a repair. A frame of any size gets its chance to be
  * sent. */
 static void keep_bound(struct cluster_thread *t)
 {
     const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
-    const uint64_t side = atomic_load(&t->shared->side_bytes);
+    const uint64_t side = atomic_load(&t->shared->side_bytes) + counts_copied_bytes(t->shared->subscribers);
     const uint64_t room = side < limit - limit / 4 ? limit - side : limit / 4;
     while (t->log_bytes - t->unapplied_bytes > room) {
         struct replog *oldest = NULL;

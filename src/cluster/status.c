@@ -1,6 +1,8 @@
 /* What other threads see of the cluster thread's state: for INFO, WAIT and session tokens. */
 #include "cluster/internal.h"
 
+#include "shard/pubsub/counts.h"
+
 #define FINAL_AFTER_US 1500000 /* peers' reports of then have all that an origin had sent before it ended */
 
 void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX])
@@ -10,6 +12,14 @@ void cluster_member_host(const struct cluster_member *member, char host[MEMBER_A
         words[i] = atomic_load_explicit(&member->host[i], memory_order_relaxed);
     memcpy(host, words, sizeof words);
     host[MEMBER_ADDRESS_HOST_MAX - 1] = 0;
+}
+
+uint64_t cluster_memory_bytes(const struct cluster *cluster)
+{
+    const int64_t staged = atomic_load(&cluster->staged_bytes) + atomic_load(&cluster->parcel_bytes);
+    return atomic_load(&cluster->backlog_bytes) + atomic_load(&cluster->side_bytes) + (uint64_t)staged +
+           atomic_load(&cluster->tree_bytes) + atomic_load(&cluster->link_bytes) +
+           counts_bytes(cluster->subscribers);
 }
 
 void status_publish_table(struct cluster_thread *t)
@@ -107,21 +117,57 @@ static void publish_final_versions(struct cluster_thread *t)
     }
 }
 
-void status_publish_rest(struct cluster_thread *t)
+/* Only a report that is newer than the link's end shows that a relay works. */
+static void publish_reach(struct cluster_thread *t, unsigned node)
+{
+    struct cluster_member *member = &t->shared->nodes[node];
+    const bool is_linked = node == t->shared->node || t->status->linked & node_id_bit(node);
+    bool is_relayed = false;
+    for (const struct replog *log = t->all_logs; log && !is_linked; log = log->next)
+        is_relayed |= log->node == node && replog_is_heard(t, log) &&
+                      log->report_us > t->linked_us[node] + (int64_t)MEMBERSHIP_TICK_MS * 2000;
+    if (is_linked) t->linked_us[node] = t->now_us;
+    if (is_linked || is_relayed || !t->heard_us[node]) t->heard_us[node] = t->now_us;
+    atomic_store(&member->is_relayed, is_relayed);
+    atomic_store(&member->unheard_ms, (uint64_t)(t->now_us - t->heard_us[node]) / 1000);
+    atomic_store(&member->is_silent, t->status->silent >> node & 1);
+}
+
+static uint64_t input_bytes(const struct link_input *input)
+{
+    return input->message ? input->head.len : 0;
+}
+
+static void publish_memory(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
+    uint64_t trees = 0;
+    uint64_t links = 0;
     uint64_t bytes = 0;
     uint64_t records = 0;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         bytes += atomic_load_explicit(&cluster->partitions[p].side_bytes, memory_order_relaxed);
         records += atomic_load_explicit(&cluster->partitions[p].side_records, memory_order_relaxed);
+        trees += atomic_load_explicit(&cluster->partitions[p].tree_bytes, memory_order_relaxed);
     }
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        links += sizeof *link + (uint64_t)(link->out.end - link->out.begin) +
+                 (uint64_t)(link->sending.end - link->sending.begin) + input_bytes(&link->outer) +
+                 input_bytes(&link->inner);
+    atomic_store(&cluster->tree_bytes, trees);
+    atomic_store(&cluster->link_bytes, links);
     atomic_store(&cluster->side_bytes, bytes);
     atomic_store(&cluster->side_records, records);
+}
+
+void status_publish_rest(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    publish_memory(t);
     atomic_store(&cluster->state, (uint8_t)t->status->state);
     atomic_store(&cluster->health, (uint8_t)t->status->health);
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
-        if (t->origins[node]) atomic_store(&cluster->nodes[node].is_silent, t->status->silent >> node & 1);
+        if (t->origins[node]) publish_reach(t, node);
     for (const struct cluster_link *link = t->links; link; link = link->next) {
         if (link->state != LINK_OPEN) continue;
         atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);

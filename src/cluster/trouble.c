@@ -1,68 +1,154 @@
-/* Troubles: what an operator has to mend. Links are tried some times a second, so each sentence is logged
- * once, then once a minute as long as it goes on; INFO cluster shows those of the last seconds. A trouble is
- * known by its words: what changes from one time to the next does not belong into them. */
+/* The cluster's lines in the server log, kept to a rate that an operator can read.
+ *
+ * A *trouble* is a problem that somebody has to fix. Its source repeats it as long as it lasts, and INFO
+ * cluster shows it meanwhile. It is logged at once, after a minute, and then at doubling intervals. A trouble
+ * is known by its text, so that must not contain anything that changes from one time to the next.
+ *
+ * A *notice* is an event, such as a lost link. Each node has an allowance of them. */
 #include <stdarg.h>
 #include <stdio.h>
 
 #include "cluster/internal.h"
 
-#define AGAIN_US 60000000
-#define LASTS_US 10000000
+#define AGAIN_US      INT64_C(60000000)
+#define AGAIN_MAX_US  (AGAIN_US * 60 * 24)
+#define LASTS_US      10000000
+#define NOTICE_BURST  12
+#define NOTICE_GAP_US INT64_C(60000000) /* once the burst is used up */
+
+/* ---- troubles ---- */
 
 static void show(struct cluster_trouble *trouble, const char *sentence)
 {
     uint64_t words[TROUBLE_TEXT / 8] = {0};
-    if (sentence) memcpy(words, sentence, strlen(sentence));
+    if (sentence) memcpy(words, sentence, strlen(sentence) + 1);
     trouble->is_shown = sentence != NULL;
     atomic_fetch_add(&trouble->version, 1);
     for (size_t i = 0; i < ARRAY_LEN(words); i++) atomic_store(&trouble->shown[i], words[i]);
     atomic_fetch_add(&trouble->version, 1);
 }
 
+/* Its own slot, or the one that has been unused for longest. NULL: all are in use. */
+static struct cluster_trouble *find_slot(struct cluster *cluster, const char *sentence)
+{
+    struct cluster_trouble *unused = NULL;
+    for (struct cluster_trouble *at = cluster->troubles; at < cluster->troubles + CLUSTER_TROUBLES; at++) {
+        if (strcmp(at->sentence, sentence) == 0) return at;
+        if (!at->is_shown && (!unused || at->heard_us < unused->heard_us)) unused = at;
+    }
+    return unused;
+}
+
 void cluster_complain(struct cluster_thread *t, const char *format, ...)
 {
-    struct cluster *c = t->shared;
     char sentence[TROUBLE_TEXT];
     va_list args;
     va_start(args, format);
     vsnprintf(sentence, sizeof sentence, format, args);
     va_end(args);
-    struct cluster_trouble *trouble = &c->troubles[0];
-    for (int i = 0; i < CLUSTER_TROUBLES && strcmp(trouble->sentence, sentence) != 0; i++)
-        if (!strcmp(c->troubles[i].sentence, sentence) || c->troubles[i].heard_us < trouble->heard_us)
-            trouble = &c->troubles[i]; /* or the one that is over for the longest time */
-    bool is_known = strcmp(trouble->sentence, sentence) == 0;
+    struct cluster_trouble *trouble = find_slot(t->shared, sentence);
+    if (!trouble) {
+        cluster_notify(t, 0, CONFIG_LOG_WARNING, "%s", sentence);
+        return;
+    }
+    const bool is_new = strcmp(trouble->sentence, sentence) != 0 || t->now_us > trouble->heard_us + AGAIN_US;
     trouble->heard_us = t->now_us;
-    if (!is_known || !trouble->is_shown) show(trouble, sentence);
-    if (is_known && t->now_us < trouble->said_us + AGAIN_US) return;
-    memcpy(trouble->sentence, sentence, sizeof sentence);
+    if (!trouble->is_shown) show(trouble, sentence);
+    if (!is_new && t->now_us < trouble->said_us + trouble->pause_us) return;
+    memcpy(trouble->sentence, sentence, strlen(sentence) + 1);
     trouble->said_us = t->now_us;
+    trouble->pause_us = is_new ? AGAIN_US : 2 * trouble->pause_us;
+    if (trouble->pause_us > AGAIN_MAX_US) trouble->pause_us = AGAIN_MAX_US;
     cluster_say(t, CONFIG_LOG_WARNING, "%s", sentence);
 }
 
-void trouble_step(struct cluster_thread *t)
+bool cluster_trouble(const struct cluster *cluster, int index, char sentence[TROUBLE_TEXT])
 {
-    struct cluster *c = t->shared;
-    uint64_t refused = atomic_load_explicit(&c->refused_changes, memory_order_relaxed);
-    if (refused != t->refused_seen)
-        cluster_complain(t,
-                         "Changes of other nodes are refused, so this one may lack something. Do all run the "
-                         "same version?");
-    t->refused_seen = refused;
-    for (int i = 0; i < CLUSTER_TROUBLES; i++)
-        if (c->troubles[i].is_shown && t->now_us > c->troubles[i].heard_us + LASTS_US)
-            show(&c->troubles[i], NULL);
-}
-
-bool cluster_trouble(const struct cluster *c, int index, char sentence[TROUBLE_TEXT])
-{
-    const struct cluster_trouble *trouble = &c->troubles[index];
+    const struct cluster_trouble *trouble = &cluster->troubles[index];
     uint64_t words[TROUBLE_TEXT / 8];
     uint32_t version;
-    do { /* of one sentence */
+    do { /* until it has read one text whole */
         version = atomic_load(&trouble->version);
         for (size_t i = 0; i < ARRAY_LEN(words); i++) words[i] = atomic_load(&trouble->shown[i]);
     } while (version & 1 || version != atomic_load(&trouble->version));
     memcpy(sentence, words, sizeof words);
     return sentence[0] != 0;
+}
+
+/* ---- notices ---- */
+
+void cluster_notify(struct cluster_thread *t, unsigned node, enum config_log level, const char *format, ...)
+{
+    struct notice_allowance *allowance = &t->notices[node];
+    char line[400];
+    if (allowance->full_us < t->now_us) allowance->full_us = t->now_us;
+    if (allowance->full_us > t->now_us + (NOTICE_BURST - 1) * NOTICE_GAP_US) {
+        allowance->left_out++;
+        return;
+    }
+    allowance->full_us += NOTICE_GAP_US;
+    va_list args;
+    va_start(args, format);
+    vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    if (allowance->left_out)
+        cluster_say(t, level, "%s (%u similar lines were left out)", line, allowance->left_out);
+    else
+        cluster_say(t, level, "%s", line);
+    allowance->left_out = 0;
+}
+
+/* ---- what the state and the counters show ---- */
+
+static void watch_health(struct cluster_thread *t)
+{
+    const enum membership_health health = t->status->health;
+    const enum membership_health before = t->logged_health;
+    const unsigned self = t->shared->node;
+    t->logged_health = health;
+    if (health == before || before == MEMBERSHIP_STARTING || t->stop_us) return;
+    if (health == MEMBERSHIP_CUT_OFF)
+        cluster_notify(t, self, CONFIG_LOG_WARNING,
+                       "This node is cut off from all other members. It keeps serving, and merges its data "
+                       "when a link is back. Check the network and the other nodes");
+    else if (health == MEMBERSHIP_FAR_BEHIND)
+        cluster_notify(t, self, CONFIG_LOG_WARNING,
+                       "This node is more than 10 seconds behind a peer, so its clients read stale data. If "
+                       "it does not catch up, check its load and the bandwidth of its links");
+    else if (health == MEMBERSHIP_HEALTHY)
+        cluster_notify(t, self, CONFIG_LOG_NOTICE, "This node is no longer %s",
+                       before == MEMBERSHIP_CUT_OFF ? "cut off" : "far behind");
+}
+
+static bool has_risen(uint64_t *seen, uint64_t now)
+{
+    const bool is_news = now != *seen;
+    *seen = now;
+    return is_news;
+}
+
+void trouble_step(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    const uint32_t origins = origins_last_alias(&cluster->crdt.origins);
+    unsigned shown = 0;
+    if (has_risen(&t->refused_seen, atomic_load(&cluster->refused_changes)))
+        cluster_complain(t, "This node has refused invalid changes from a peer, and may lack them until the "
+                            "next repair. Check that all nodes run the same version");
+    if (has_risen(&t->differing_seen, atomic_load(&cluster->differing_keys)))
+        cluster_complain(t, "Anti-entropy has repaired keys that differed although both nodes had the same "
+                            "changes. This indicates a bug or faulty memory: please send DOCTOR REPORT");
+    if (origins >= CLUSTER_ORIGINS_MANY)
+        cluster_complain(t,
+                         "This node knows of over %u starts of members, and cannot link with new ones beyond "
+                         "%u. See WeftOriginsNearLimit in docs/runbook.md",
+                         CLUSTER_ORIGINS_MANY - 1, ORIGINS_MAX - 1);
+    watch_health(t);
+    for (struct cluster_trouble *at = cluster->troubles; at < cluster->troubles + CLUSTER_TROUBLES; at++) {
+        if (at->is_shown && t->now_us > at->heard_us + LASTS_US) show(at, NULL);
+        shown += at->is_shown;
+    }
+    atomic_store(&cluster->trouble_count, shown);
+    atomic_store(&cluster->has_duplicate_id,
+                 t->duplicate_id_us && t->now_us <= t->duplicate_id_us + LASTS_US);
 }

@@ -192,8 +192,9 @@ struct node {
     _Alignas(64) struct usage_decay usage_decay;
     /* Who listens (topic.h): by partition, and in the last place those that belong to all; patterns. */
     struct chain topics[PARTITION_COUNT + 1], patterns;
-    _Atomic uint64_t topic_counts[3]; /* by enum topic_kind */
-    _Atomic int64_t listening_bytes;  /* of all this and of messages on their way; part of the budget's use */
+    _Atomic uint64_t topic_counts[3];      /* by enum topic_kind */
+    struct subscriber_counts *subscribers; /* of the whole cluster (counts.h); NULL: it has none */
+    _Atomic int64_t listening_bytes; /* of all this and of messages on their way; part of the budget's use */
     int64_t expiry_ms
         [PARTITION_COUNT];        /* each one's next deadline; written by its holder, read by all (atomic) */
     _Atomic uint16_t shard_count; /* that serve clients and keep house */

@@ -4,6 +4,7 @@
 #include "base/crc.h"
 #include "base/mutant.h"
 #include "persist/shard/load.h"
+#include "shard/pubsub/counts.h"
 #include "store/internal.h"
 
 #define STREAM_ID_STARTS 8 /* a node's share of the low bits that make generated stream IDs unique */
@@ -271,6 +272,7 @@ static void end(struct shard *shard)
         atomic_store(&cluster->is_loaded, true);
         own->lane->wakes = true;
     }
+    own->lane->wakes |= counts_take_news(cluster->subscribers);
     if (LIKELY(!own->lane->wakes)) return;
     own->lane->wakes = false;
     cluster_wake(cluster);
@@ -291,10 +293,7 @@ static int64_t adjust_clock_us(const struct node *node, struct io *io, int64_t w
 
 static int64_t buffered_bytes(const struct node *node)
 {
-    const struct cluster *cluster = node->cluster;
-    if (!cluster) return 0;
-    return (int64_t)(atomic_load(&cluster->backlog_bytes) + atomic_load(&cluster->side_bytes)) +
-           atomic_load(&cluster->staged_bytes);
+    return node->cluster ? (int64_t)cluster_memory_bytes(node->cluster) : 0;
 }
 
 static const struct change_sink sink = {

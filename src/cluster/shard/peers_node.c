@@ -111,6 +111,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
         node->host.io_destroy(node->host.context, io);
         return false;
     }
+    node->subscribers = node->cluster->subscribers;
     peers_configure(node->cluster, config);
     snprintf(error, error_len, "no memory or address space for the cluster");
     return create_crdts(node);
@@ -136,6 +137,7 @@ void peers_close(struct node *node)
     }
     cluster_destroy(cluster);
     node->cluster = NULL;
+    node->subscribers = NULL;
     node->crdt = NULL;
     node->host.io_destroy(node->host.context, io);
 }

@@ -2,6 +2,7 @@
 #include "cluster/shard/peers.h"
 
 #include "base/mutant.h"
+#include "crdt/repair/repair.h"
 #include "shard/take.h"
 #include "store/follow.h"
 
@@ -118,6 +119,8 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
     peers_serve_archive(cluster, p);
     if (!peers_repair_holds_writes(part)) progress = most(progress, compact(own, p, has_counted, until_us));
     atomic_store_explicit(&part->side_bytes, crdt_side_bytes(part->crdt), memory_order_relaxed);
+    if (part->tree)
+        atomic_store_explicit(&part->tree_bytes, repair_tree_bytes(part->tree), memory_order_relaxed);
     atomic_store_explicit(&part->side_records, crdt_side_records(part->crdt), memory_order_relaxed);
     return most(progress, applied);
 }

@@ -4,6 +4,7 @@
  * test/scripts/pubsub.script, test/blackbox/pubsub_test.py. */
 #include "base/glob.h"
 #include "shard/hooks.h"
+#include "shard/pubsub/counts.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/pubsub/topic.h"
 
@@ -168,17 +169,25 @@ void cmd_reset(struct command_context *ctx)
 
 /* ---- PUBSUB ---- */
 
-static uint64_t list_chain(struct command_context *ctx, const struct chain *chain, enum topic_kind kind)
+struct listing {
+    struct command_context *ctx;
+    uint64_t listed;
+};
+
+static void list_name(void *context, struct slice name)
 {
-    uint64_t listed = 0;
+    struct listing *listing = context;
+    if (listing->ctx->argc == 3 && !glob_match(listing->ctx->argv[2], name, false)) return;
+    reply_bulk_slice(listing->ctx->reply, name);
+    listing->listed++;
+}
+
+static void list_chain(struct listing *listing, const struct chain *chain, enum topic_kind kind)
+{
     for (struct chain_node *node = chain_walk(chain, NULL); node; node = chain_walk(chain, node)) {
         const struct topic *topic = OWNER_OF(node, struct topic, node);
-        if (topic->kind != kind) continue;
-        if (ctx->argc == 3 && !glob_match(ctx->argv[2], topic->name, false)) continue;
-        reply_bulk_slice(ctx->reply, topic->name);
-        listed++;
+        if (topic->kind == kind) list_name(listing, topic->name);
     }
-    return listed;
 }
 
 static void list_channels(struct command_context *ctx, enum topic_kind kind)
@@ -189,10 +198,13 @@ static void list_channels(struct command_context *ctx, enum topic_kind kind)
     }
     const struct node *node = shard_node(ctx->shard);
     size_t mark = reply_defer(ctx->reply, 0);
-    uint64_t listed = 0;
-    for (int place = 0; place <= TOPIC_EVERYWHERE; place++)
-        listed += list_chain(ctx, &node->topics[place], kind);
-    reply_close_array(ctx->reply, mark, listed);
+    struct listing listing = {.ctx = ctx};
+    if (node->subscribers)
+        counts_each_name(node->subscribers, kind, list_name, &listing);
+    else
+        for (int place = 0; place <= TOPIC_EVERYWHERE; place++)
+            list_chain(&listing, &node->topics[place], kind);
+    reply_close_array(ctx->reply, mark, listing.listed);
 }
 
 void cmd_pubsub_channels(struct command_context *ctx)
@@ -206,10 +218,13 @@ void cmd_pubsub_shardchannels(struct command_context *ctx)
 
 static void count_subscribers(struct command_context *ctx, enum topic_kind kind)
 {
+    struct subscriber_counts *counts = shard_node(ctx->shard)->subscribers;
     reply_array(ctx->reply, 2 * (uint64_t)(ctx->argc - 2));
     for (int i = 2; i < ctx->argc; i++) {
         reply_bulk_slice(ctx->reply, ctx->argv[i]);
-        reply_integer(ctx->reply, (int64_t)topic_subscribers(topic_find(ctx->shard, kind, ctx->argv[i])));
+        const uint64_t subscribers = counts ? counts_subscribers(counts, kind, ctx->argv[i])
+                                            : topic_subscribers(topic_find(ctx->shard, kind, ctx->argv[i]));
+        reply_integer(ctx->reply, (int64_t)subscribers);
     }
 }
 
@@ -224,5 +239,9 @@ void cmd_pubsub_shardnumsub(struct command_context *ctx)
 
 void cmd_pubsub_numpat(struct command_context *ctx)
 {
-    reply_integer(ctx->reply, (int64_t)atomic_load(&shard_node(ctx->shard)->topic_counts[TOPIC_PATTERN]));
+    const struct node *node = shard_node(ctx->shard);
+    const uint64_t patterns = node->subscribers
+                                  ? counts_each_name(node->subscribers, TOPIC_PATTERN, NULL, NULL)
+                                  : atomic_load(&node->topic_counts[TOPIC_PATTERN]);
+    reply_integer(ctx->reply, (int64_t)patterns);
 }

@@ -4,6 +4,8 @@
 
 #include <stdlib.h>
 
+#include "shard/pubsub/counts.h"
+
 /* With its share of the buckets that it hangs in. */
 static int64_t bytes_of(const struct topic *topic)
 {
@@ -193,6 +195,10 @@ struct subscription *topic_join(struct shard *shard, struct session *session, en
     struct topic *topic = subscription ? find(chain_of(shard->node, kind, place), hash, kind, name) : NULL;
     if (subscription && !topic) topic = create(shard, hash, kind, name);
     struct audience *audience = topic ? enter(shard, topic, shard->index) : NULL;
+    if (audience && shard->node->subscribers && !counts_add(shard->node->subscribers, kind, name, 1)) {
+        leave(shard, audience);
+        audience = NULL;
+    }
     if (!audience) {
         if (topic) end_if_empty(shard, topic);
         free(subscription);
@@ -214,6 +220,7 @@ void topic_leave(struct shard *shard, struct subscription *subscription)
     struct audience *audience = subscription->audience;
     struct topic *topic = audience->topic;
     CHECK(is_held(shard, topic->place));
+    if (shard->node->subscribers) counts_add(shard->node->subscribers, topic->kind, topic->name, -1);
     hide(subscription);
     chain_remove(&session->subscribed.all, &subscription->node);
     session->subscribed.counts[topic->kind]--;
