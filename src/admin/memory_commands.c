@@ -48,11 +48,11 @@ static void reply_stats(struct reply *r, const struct memory_figures *m, const s
     number(r, "peak.allocated", m->peak);
     number(r, "total.allocated", m->used);
     number(r, "startup.allocated", m->startup);
-    number(r, "replication.backlog", m->backlog);
+    number(r, "replication.backlog", m->backlog + m->cluster - m->cluster_links);
     number(r, "replica.fullsync.buffer", 0);
     number(r, "clients.slaves", 0);
     number(r, "clients.normal", m->clients);
-    number(r, "cluster.links", 0);
+    number(r, "cluster.links", m->cluster_links);
     number(r, "aof.buffer", 0);
     number(r, "lua.caches", m->scripts);
     number(r, "functions.caches", 0);
@@ -139,6 +139,11 @@ static size_t diagnose(const struct memory_figures *m, const struct report *repo
                               " * Clients: buffers use %.0f KiB per client on average. Find the largest with "
                               "CLIENT LIST (tot-mem), and limit them with client-output-buffer-limit.\n",
                               mean_client / 1024);
+    if (m->cluster > m->used / 4 && (double)m->cluster > 10 * MIB)
+        n += (size_t)snprintf(text + n, size - n,
+                              " * Cluster: replication keeps %.1f MiB, usually for a peer that is down or "
+                              "behind. INFO cluster shows which, and cluster-backlog-size is the limit.\n",
+                              (double)m->cluster / MIB);
     if (!n) n = (size_t)snprintf(text, size, "No memory problems found.\n");
     return n;
 }

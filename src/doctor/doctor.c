@@ -94,7 +94,13 @@ static const struct {
     [DOCTOR_LOST_KEYS] = {"lost-keys", doctor_lost_keys},
     [DOCTOR_EVICTION_WAVE] = {"eviction-wave", doctor_eviction_wave},
     [DOCTOR_EXPIRY_WAVE] = {"expiry-wave", doctor_expiry_wave},
+    [DOCTOR_DUPLICATE_ID] = {"duplicate-id", doctor_duplicate_id},
+    [DOCTOR_ORIGIN_LIMIT] = {"origin-limit", doctor_origin_limit},
     [DOCTOR_PEER_LAG] = {"peer-lag", doctor_peer_lag},
+    [DOCTOR_CUT_OFF] = {"cut-off", doctor_cut_off},
+    [DOCTOR_DEAD_MEMBER] = {"dead-member", doctor_dead_member},
+    [DOCTOR_SILENT_MEMBER] = {"silent-member", doctor_silent_member},
+    [DOCTOR_FAR_BEHIND] = {"far-behind", doctor_far_behind},
     [DOCTOR_MASTER_LINK] = {"master-link", doctor_master_link},
     [DOCTOR_ARCHIVE_LAG] = {"archive-lag", doctor_archive_lag},
     [DOCTOR_REFUSED_COMMANDS] = {"refused-commands", doctor_refused_commands},
@@ -104,7 +110,7 @@ static const struct {
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
 };
 
-_Static_assert(DOCTOR_CAUSES <= 32, "`explains` has a bit for each");
+_Static_assert(DOCTOR_CAUSES <= 64, "`explains` has a bit for each");
 
 const char *doctor_cause_name(enum doctor_cause cause)
 {
@@ -125,11 +131,11 @@ static void blame(struct doctor_finding *findings, size_t count)
 {
     for (size_t i = count; i-- > 0;) {
         struct doctor_finding *cause = &findings[i];
-        CHECK(!(cause->explains & ((2u << cause->cause) - 1)));
+        CHECK(!(cause->explains & ((UINT64_C(2) << cause->cause) - 1)));
         for (const struct doctor_finding *effect = cause + 1; effect < findings + count; effect++) {
             /* A big key is blamed by its name, and may be noticed late. */
             if (cause->since_us > effect->since_us + LATER_US && cause->cause != DOCTOR_BIG_KEY)
-                cause->explains &= ~(1u << effect->cause);
+                cause->explains &= ~(UINT64_C(1) << effect->cause);
             if (cause->explains >> effect->cause & 1 && !cause->until_us && !effect->until_us &&
                 effect->severity > cause->severity)
                 cause->severity = effect->severity;

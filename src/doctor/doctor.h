@@ -69,6 +69,11 @@ enum doctor_figure {
     FIGURE_NOREPLICAS_ERRORS,
     FIGURE_NOSCRIPT_ERRORS,
     FIGURE_EXPIRING_KEYS, /* of FIGURE_KEYS, those with a TTL */
+    FIGURE_CUT_OFF,
+    FIGURE_FAR_BEHIND,
+    FIGURE_SILENT_MEMBERS,
+    FIGURE_DUPLICATE_ID,
+    FIGURE_ORIGINS,
     DOCTOR_FIGURES
 };
 
@@ -160,6 +165,10 @@ struct doctor_case {
     struct doctor_bucket bucket;
     unsigned late_node, skewed_node; /* the worst of a cluster; 0: none is */
     int64_t skew_max_ms;             /* that is allowed */
+    bool late_node_is_relayed;
+    unsigned silent_node, unheard_node; /* 0: none is */
+    int64_t unheard_us;                 /* of that node: the longest */
+    int64_t origins_many, origins_max;  /* when to warn, and the limit; 0: it has no cluster */
 };
 
 /* ---- findings ---- */
@@ -187,7 +196,13 @@ enum doctor_cause {
     DOCTOR_LOST_KEYS,
     DOCTOR_EVICTION_WAVE,
     DOCTOR_EXPIRY_WAVE,
+    DOCTOR_DUPLICATE_ID,
+    DOCTOR_ORIGIN_LIMIT,
     DOCTOR_PEER_LAG,
+    DOCTOR_CUT_OFF,
+    DOCTOR_DEAD_MEMBER,
+    DOCTOR_SILENT_MEMBER,
+    DOCTOR_FAR_BEHIND,
     DOCTOR_MASTER_LINK,
     DOCTOR_ARCHIVE_LAG,
     DOCTOR_REFUSED_COMMANDS,
@@ -213,7 +228,7 @@ struct doctor_finding {
     enum doctor_cause cause;
     enum doctor_severity severity;
     int64_t since_us, until_us; /* until 0: it goes on, or has just happened */
-    uint32_t explains;          /* causes, a bit each, that may come of this one */
+    uint64_t explains;          /* causes, a bit each, that may come of this one */
     enum doctor_about about;
     struct doctor_name subject;       /* empty if it is hidden; of a peer only the number */
     char summary[DOCTOR_SUMMARY_MAX]; /* printable ASCII */

@@ -27,9 +27,9 @@ void doctor_loading(const struct doctor_case *c, struct doctor_finding *f)
                f->until_us ? "had not" : "has not", loads ? "loaded its data yet" : "joined its cluster yet");
     f->advice = loads
                     ? "INFO persistence shows the progress. A restart would start loading from the beginning."
-                    : "INFO cluster shows whether the node is in full sync (joining) or still discovering "
-                      "the cluster (seeking). If it is seeking, the server log says why: more than half of "
-                      "cluster-seeds must respond and have the same cluster-secret.";
+                    : "In INFO cluster, seeking means that the node waits for a peer, usually for no longer "
+                      "than cluster-start-wait-ms; the trouble lines say why it waits longer. joining means "
+                      "that it is catching up, and cluster_partitions_lacking shows the progress.";
     if (!f->until_us && c->bucket.delays_start && c->bucket.failing_since_us)
         f->advice = "Startup is waiting for the archive's object store, and requests to it are failing. INFO "
                     "archive shows the last error.";

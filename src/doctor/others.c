@@ -66,7 +66,10 @@ void doctor_peer_lag(const struct doctor_case *c, struct doctor_finding *f)
         doctor_say(f, "Node %u", c->late_node);
     else
         doctor_say(f, "Another node");
-    if (last[FIGURE_LINKS_DOWN]) doctor_say(f, " %s unreachable", f->until_us ? "was" : "is");
+    const bool is_relayed = f->about && c->late_node_is_relayed;
+    if (last[FIGURE_LINKS_DOWN])
+        doctor_say(f, " %s %s", f->until_us ? "was" : "is",
+                   is_relayed ? "reachable only through another node" : "unreachable");
     if (e.most[FIGURE_PEER_LAG_MS])
         doctor_say(f, "%s has fallen %s behind this one", last[FIGURE_LINKS_DOWN] ? ", and" : "",
                    TIME(e.most[FIGURE_PEER_LAG_MS] * 1000));
@@ -75,6 +78,9 @@ void doctor_peer_lag(const struct doctor_case *c, struct doctor_finding *f)
     doctor_say(f, ".");
     f->advice = "Clients of that node read stale data. INFO cluster shows each link. Run DOCTOR on that node "
                 "and check the network. If the node is permanently gone, remove it with CLUSTER FORGET.";
+    if (is_relayed)
+        f->advice = "That node is running, and changes are relayed both ways. Check the network between the "
+                    "two nodes, and the address that it announces.";
 }
 
 static enum doctor_severity grade_sums(const struct doctor_case *c, size_t i, const struct sign *sign)

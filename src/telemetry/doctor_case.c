@@ -204,6 +204,11 @@ static const uint16_t sources[DOCTOR_FIGURES] = {
     [FIGURE_NOREPLICAS_ERRORS] = METRIC_NOREPLICAS_ERRORS,
     [FIGURE_NOSCRIPT_ERRORS] = METRIC_NOSCRIPT_ERRORS,
     [FIGURE_EXPIRING_KEYS] = METRIC_EXPIRING_KEYS,
+    [FIGURE_CUT_OFF] = METRIC_CLUSTER_CUT_OFF,
+    [FIGURE_FAR_BEHIND] = METRIC_CLUSTER_FAR_BEHIND,
+    [FIGURE_SILENT_MEMBERS] = METRIC_CLUSTER_SILENT_MEMBERS,
+    [FIGURE_DUPLICATE_ID] = METRIC_CLUSTER_DUPLICATE_ID,
+    [FIGURE_ORIGINS] = METRIC_CLUSTER_ORIGINS,
 };
 #define COLUMNS (DOCTOR_FIGURES + METRIC_BINS - SLOW_BIN)
 
@@ -316,6 +321,8 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
 {
     uint64_t worst = 0;
     int64_t skew_ms = 0;
+    c->origins_many = CLUSTER_ORIGINS_MANY;
+    c->origins_max = ORIGINS_MAX - 1;
     for (uint16_t r = 1; r < ORIGIN_NODES; r++) {
         const struct cluster_member *report = &cluster->nodes[r];
         if (!cluster_has_member(cluster, r)) continue;
@@ -324,11 +331,19 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
             skew_ms = its_skew_ms;
             c->skewed_node = r;
         }
-        uint64_t lateness =
-            (uint64_t)!atomic_load(&report->is_linked) << 62 | atomic_load(&report->behind_us);
+        const int64_t unheard_us = (int64_t)atomic_load(&report->unheard_ms) * 1000;
+        if (unheard_us > c->unheard_us) {
+            c->unheard_us = unheard_us;
+            c->unheard_node = r;
+        }
+        if (atomic_load(&report->is_silent)) c->silent_node = r;
+        const bool is_relayed = atomic_load(&report->is_relayed);
+        uint64_t lateness = (uint64_t)!atomic_load(&report->is_linked) << (is_relayed ? 61 : 62) |
+                            atomic_load(&report->behind_us);
         if (r == cluster->node || lateness <= worst) continue;
         worst = lateness;
         c->late_node = r;
+        c->late_node_is_relayed = is_relayed;
     }
 }
 

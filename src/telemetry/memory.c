@@ -1,6 +1,7 @@
 /* Memory figures; see memory.h. */
 #include "telemetry/memory.h"
 
+#include "cluster/cluster.h"
 #include "persist/shard/persist.h"
 #include "replication/primary/followers.h"
 
@@ -22,6 +23,8 @@ void memory_figures_take(struct memory_figures *m, const struct node *node, cons
     m->startup = (uint64_t)atomic_load(&node->startup_bytes);
     m->log = (uint64_t)persist_buffered_bytes(node);
     m->backlog = followers_memory(node);
+    m->cluster = node->cluster ? cluster_memory_bytes(node->cluster) : 0;
+    m->cluster_links = node->cluster ? atomic_load(&node->cluster->link_bytes) : 0;
     m->clients = total->client_bytes;
     m->scripts = atomic_load(&node->script_bytes);
     m->tables = 0;

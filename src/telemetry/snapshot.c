@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "persist/shard/load.h"
+#include "shard/pubsub/counts.h"
 #include "telemetry/telemetry.h"
 
 int64_t snapshot_since_us(const struct snapshot *s, int64_t then_us)
@@ -97,12 +98,20 @@ static void raise_to(uint64_t *most, uint64_t value)
 
 static void take_peers(struct snapshot *s, const struct cluster *cluster)
 {
+    static const char *const healths[] = {[MEMBERSHIP_STARTING] = "starting",
+                                          [MEMBERSHIP_HEALTHY] = "ok",
+                                          [MEMBERSHIP_CUT_OFF] = "cut-off",
+                                          [MEMBERSHIP_FAR_BEHIND] = "far-behind"};
     struct snapshot_peers *peers = &s->peers;
+    peers->health = healths[atomic_load(&cluster->health)];
+    peers->subscriber_bytes = counts_bytes(cluster->subscribers);
     peers->skew_ms = (uint64_t)llabs(atomic_load(&cluster->nodes[cluster->node].skew_ms));
     for (uint16_t node = 1; node < ORIGIN_NODES; node++) {
         if (!snapshot_has_peer(s, node)) continue;
         peers->count++;
         peers->unlinked += !atomic_load(&cluster->nodes[node].is_linked);
+        peers->relayed += atomic_load(&cluster->nodes[node].is_relayed);
+        peers->silent += atomic_load(&cluster->nodes[node].is_silent);
         raise_to(&peers->lag_ms, atomic_load(&cluster->nodes[node].behind_us) / 1000);
         raise_to(&peers->skew_ms, (uint64_t)llabs(atomic_load(&cluster->nodes[node].skew_ms)));
     }

@@ -44,7 +44,9 @@ struct snapshot {
     uint64_t offset;
     struct followers_report followers;
     struct snapshot_peers { /* if there is node->cluster */
-        uint64_t count, unlinked;
+        uint64_t count, unlinked, relayed, silent;
+        uint64_t subscriber_bytes;
+        const char *health;
         uint64_t lag_ms, skew_ms; /* the worst */
         uint64_t unsettled_keys, conflicts[CRDT_CONFLICT_KINDS], all_conflicts;
         int64_t horizon_age_ms;

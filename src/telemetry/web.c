@@ -120,6 +120,19 @@ static void serve_ready(struct telemetry *t, struct http_call *call)
     tell_health(call, why_unready(t));
 }
 
+/* For a balancer that can send clients elsewhere. The node itself goes on serving. */
+static void serve_cluster(struct telemetry *t, struct http_call *call)
+{
+    const struct cluster *cluster = t->node->cluster;
+    const enum membership_health health = cluster ? atomic_load(&cluster->health) : MEMBERSHIP_HEALTHY;
+    const char *trouble = why_unready(t);
+    if (!trouble && health == MEMBERSHIP_STARTING) trouble = "The node is joining its cluster.";
+    if (!trouble && health == MEMBERSHIP_CUT_OFF) trouble = "The node is cut off from all other members.";
+    if (!trouble && health == MEMBERSHIP_FAR_BEHIND)
+        trouble = "The node is more than 10 seconds behind a peer.";
+    tell_health(call, trouble);
+}
+
 static void serve_live(struct telemetry *t, struct http_call *call)
 {
     tell_health(call, silence_us(t) > DEAD_US ? "A shard has not responded for a minute." : NULL);
@@ -129,7 +142,9 @@ static void serve_probe(void *context, struct http_call *call)
 {
     if (strcmp(http_call_path(call), "/health/ready") == 0) return serve_ready(context, call);
     if (strcmp(http_call_path(call), "/health/live") == 0) return serve_live(context, call);
-    http_say(call, 404, PRIVATE, "Not found. This socket serves only /health/live and /health/ready.");
+    if (strcmp(http_call_path(call), "/health/cluster") == 0) return serve_cluster(context, call);
+    http_say(call, 404, PRIVATE,
+             "Not found. This socket serves only /health/live, /health/ready and /health/cluster.");
 }
 
 /* The image asks for it, and not its user: so the server goes on without, and its health check fails. */
@@ -197,7 +212,8 @@ static void serve_file(struct telemetry *t, struct http_call *call)
     const char *path = http_call_path(call);
     const struct console_file *file = console_file_find((struct slice){path, strlen(path)});
     if (!file)
-        return http_say(call, 404, PRIVATE, "Not found. Try /, /metrics, /health/live or /health/ready.");
+        return http_say(call, 404, PRIVATE,
+                        "Not found. Try /, /metrics, /health/live, /health/ready or /health/cluster.");
     bool is_zipped = field_has(call, "accept-encoding", "gzip");
     char fields[1024];
     snprintf(fields, sizeof fields,
@@ -220,15 +236,15 @@ static void serve(void *context, struct http_call *call)
     } routes[] = {{"/metrics", HTTP_VERB_GET, false, serve_metrics},
                   {"/health/live", HTTP_VERB_GET, false, serve_live},
                   {"/health/ready", HTTP_VERB_GET, false, serve_ready},
+                  {"/health/cluster", HTTP_VERB_GET, false, serve_cluster},
                   {"/api/run", HTTP_VERB_POST, true, serve_commands},
                   {NULL, HTTP_VERB_GET, true, serve_file}};
     struct telemetry *t = context;
     const struct route *route = routes;
     while (route->path && strcmp(route->path, http_call_path(call)) != 0) route++;
     if (route->is_console && !t->config.http_console)
-        http_say(
-            call, 404, PRIVATE,
-            "Not found. http-console is off, so only /metrics, /health/live and /health/ready are served.");
+        http_say(call, 404, PRIVATE,
+                 "Not found. http-console is off, so only /metrics and the /health/ routes are served.");
     else if (http_call_verb(call) != route->verb)
         http_say(call, 405, route->verb == HTTP_VERB_GET ? "Allow: GET, HEAD\r\n" : "Allow: POST\r\n",
                  route->verb == HTTP_VERB_GET ? "Method not allowed. Use GET."

@@ -2,10 +2,11 @@
  *
  *     GET  /metrics                      the last snapshot (prometheus.h)
  *     GET  /health/live, /health/ready   200, or 503 with the reason
+ *     GET  /health/cluster               like /health/ready, and 503 if the node is cut off or far behind
  *     GET  /, and its files              the console
  *     POST /api/run                      commands, and their replies (shard/clients/console.h)
  *
- * `health-socket` answers only the two probes, and never speaks TLS (server/health.h).
+ * `health-socket` answers only the /health/ routes, and never speaks TLS (server/health.h).
  *
  * Any page that a browser has open can send requests here, and by DNS rebinding read the answers. So:
  *  W1 The console answers only to a Host that nobody else can own: an IP address, localhost, one of

@@ -117,12 +117,17 @@ def ready_when_it_has_its_masters_data(t):
 
 @suite.test
 def not_ready_without_its_cluster(t):
-    s = web.start(t, '--cluster-node-id', 2, '--cluster-port', servers.free_port(), '--cluster-seeds', '127.0.0.1:1',
-                  '--cluster-secret', 'shared', start=False, port=servers.free_port())
+    s = web.start(t, '--cluster-node-id', 2, '--cluster-port', servers.free_port(),
+                  '--cluster-seeds', '127.0.0.1:%d' % servers.free_port(), '--bind', '127.0.0.1',
+                  '--cluster-secret', 'shared', '--cluster-start-wait-ms', 60000, start=False, port=servers.free_port())
     with open(s.log_path, 'wb') as log:
         s.process = subprocess.Popen(s.command(), stdout=log)
     servers._running.add(s.process)
     wait_until(lambda: b'Server initialized' in s.log() and is_unready(s, b'joining'), 20, 'it says so')
+    equal(web.ask(s, '/health/cluster').status, 503)
+    true(s.conn().call('GET', 'k')[1].startswith(b'LOADING'), 'it refuses commands')
+    equal(s.info()['loading'], '1')
+    equal(web.ask(web.start(t), '/health/cluster').status, 200, 'a node that is alone')
 
 
 @suite.test

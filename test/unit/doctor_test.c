@@ -191,6 +191,57 @@ static void keys_that_make_way_for_loaded_ones_are_not_lost(void **state)
     expect_one(chart, DOCTOR_LOADING, DOCTOR_CRITICAL, "INFO persistence");
 }
 
+static void a_member_is_dead_after_five_minutes(void **state)
+{
+    struct chart *chart = *state;
+    chart->c.unheard_node = 3;
+    chart->c.unheard_us = 299 * SECOND_US;
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 0);
+    chart->c.unheard_us = 300 * SECOND_US;
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+    assert_string_equal(doctor_cause_name(chart->f->cause), "dead-member");
+    assert_int_equal(chart->f->subject.number, 3);
+    assert_int_equal(chart->f->since_us, 600 * SECOND_US);
+    assert_non_null(strstr(chart->f->advice, "CLUSTER FORGET"));
+}
+
+static void cluster_states_are_found_and_end(void **state)
+{
+    static const struct {
+        enum doctor_figure figure;
+        const char *cause;
+    } states[] = {{FIGURE_CUT_OFF, "cut-off"},
+                  {FIGURE_FAR_BEHIND, "far-behind"},
+                  {FIGURE_SILENT_MEMBERS, "silent-member"},
+                  {FIGURE_DUPLICATE_ID, "duplicate-id"}};
+    struct chart *chart = *state;
+    for (size_t i = 0; i < ARRAY_LEN(states); i++) {
+        set(chart, states[i].figure, 800, 899, 1);
+        assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+        assert_string_equal(doctor_cause_name(chart->f->cause), states[i].cause);
+        assert_int_equal(chart->f->until_us, 0);
+        set(chart, states[i].figure, 850, 899, 0);
+        assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+        assert_int_equal(chart->f->until_us, 850 * SECOND_US);
+        set(chart, states[i].figure, 800, 899, 0);
+    }
+}
+
+static void origins_are_a_notice_until_the_limit(void **state)
+{
+    struct chart *chart = *state;
+    chart->c.origins_many = 3500;
+    chart->c.origins_max = 4095;
+    set(chart, FIGURE_ORIGINS, 0, 899, 3499);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 0);
+    set(chart, FIGURE_ORIGINS, 890, 899, 4094);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+    assert_int_equal(chart->f->severity, DOCTOR_NOTICE);
+    set(chart, FIGURE_ORIGINS, 899, 899, 4095);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
+    assert_int_equal(chart->f->severity, DOCTOR_CRITICAL);
+}
+
 static void figures_in_words(void **state)
 {
     assert_string_equal(COUNT(0), "0");
@@ -211,7 +262,7 @@ static void sentences_are_whole_and_printable(void **state)
     struct chart *chart = *state;
     struct prng prng;
     char bytes[DOCTOR_NAME_MAX];
-    uint32_t seen = 0;
+    uint64_t seen = 0;
     prng_seed(&prng, 1);
     memset(bytes, 0xff, sizeof bytes);
     const struct doctor_name name = doctor_name(15, (struct slice){bytes, sizeof bytes}, 1000);
@@ -229,10 +280,10 @@ static void sentences_are_whole_and_printable(void **state)
             const char *at = chart->f[i].summary;
             for (; *at; at++) assert_in_range(*at, ' ', '~');
             assert_int_equal(at[-1], '.');
-            seen |= 1u << chart->f[i].cause;
+            seen |= UINT64_C(1) << chart->f[i].cause;
         }
     }
-    assert_true(__builtin_popcount(seen) >= 16);
+    assert_true(__builtin_popcountll(seen) >= 16);
 }
 
 int main(void)
@@ -250,6 +301,9 @@ int main(void)
         TEST(connections_that_stay_are_a_notice),
         TEST(advice_on_memory_fits_what_has_filled_it),
         TEST(keys_that_make_way_for_loaded_ones_are_not_lost),
+        TEST(a_member_is_dead_after_five_minutes),
+        TEST(cluster_states_are_found_and_end),
+        TEST(origins_are_a_notice_until_the_limit),
         TEST(figures_in_words),
         TEST(sentences_are_whole_and_printable),
     };

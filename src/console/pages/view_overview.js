@@ -8,7 +8,7 @@ import { clock, count, counted, escaped, micros, perSecond, percent, readable, s
 const NAME_KEPT = 120; // bytes: a longer name may have been cut
 const PLACES = [ // where to look on, by a finding's cause
     [/key|memory|evict/, 'keys', 'View keys'], [/slow-command/, 'slow', 'View slow commands'], [/output|connection/, 'clients', 'View clients'],
-    [/disk|archive/, 'storage', 'View persistence'], [/peer|diverg|replica/, 'nodes', 'View nodes'], [/cpu|overload/, 'shards', 'View shards']];
+    [/disk|archive/, 'storage', 'View persistence'], [/peer|diverg|replica|member|cut-off|far-behind|duplicate-id|origin/, 'nodes', 'View nodes'], [/cpu|overload/, 'shards', 'View shards']];
 
 function link({ cause, about, subject, number }) {
     if (about === 'key' && subject && subject.length < NAME_KEPT) return h('a', { href: route('browse', { db: number, key: escaped(subject) }) }, 'Open key');

@@ -153,6 +153,54 @@ spec:
           annotations:
             summary: "The link to a cluster peer is down."
             runbook: "docs/runbook.md#weftpeerunreachable"
+        - alert: WeftCutOff
+          expr: "weft_cluster_cut_off == 1"
+          for: 1m
+          labels:
+            severity: critical
+          annotations:
+            summary: "The node has no link to any other member."
+            runbook: "docs/runbook.md#weftcutoff"
+        - alert: WeftMemberDead
+          expr: "weft_peer_unheard_seconds > 300"
+          for: 0m
+          labels:
+            severity: warning
+          annotations:
+            summary: "A member has not been heard for 5 minutes, directly or through another node."
+            runbook: "docs/runbook.md#weftmemberdead"
+        - alert: WeftSilentMember
+          expr: "weft_cluster_silent_members > 0"
+          for: 1m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Compaction no longer waits for a member, because the CRDT metadata has outgrown cluster-backlog-size."
+            runbook: "docs/runbook.md#weftsilentmember"
+        - alert: WeftDuplicateNodeId
+          expr: "weft_cluster_duplicate_id == 1"
+          for: 1m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Two running processes have the same cluster-node-id."
+            runbook: "docs/runbook.md#weftduplicatenodeid"
+        - alert: WeftOriginsNearLimit
+          expr: "weft_cluster_origins >= 3500"
+          for: 0m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The node knows of 3,500 or more starts of members; the limit is 4,095."
+            runbook: "docs/runbook.md#weftoriginsnearlimit"
+        - alert: WeftFarBehind
+          expr: "weft_cluster_far_behind == 1"
+          for: 2m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The node is more than 10 seconds behind a peer."
+            runbook: "docs/runbook.md#weftfarbehind"
         - alert: WeftPeerLags
           expr: "weft_peer_lag_seconds > 10 and weft_peer_link_up == 1"
           for: 2m

@@ -1,0 +1,103 @@
+/* Rules about this node's place in its cluster. Those about a single peer's link are in others.c. */
+#include "doctor/internal.h"
+
+#define DEAD_US (300 * SECOND_US)
+
+static enum doctor_severity grade_flag(const struct doctor_case *c, size_t second, const struct sign *sign)
+{
+    return c->seconds[second][sign->figure] ? DOCTOR_WARNING : DOCTOR_FINE;
+}
+
+static bool find_flag(const struct doctor_case *c, enum doctor_figure figure, size_t seconds,
+                      struct episode *e, struct doctor_finding *f)
+{
+    return doctor_find(
+        c, &(struct sign){.grade = grade_flag, .figure = figure, .seconds = seconds, .lasts_s = 2}, e, f);
+}
+
+void doctor_duplicate_id(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!find_flag(c, FIGURE_DUPLICATE_ID, 1, &e, f)) return;
+    f->explains = CAUSE(PEER_LAG);
+    doctor_say(f, "Another running process %s this node's cluster-node-id.", f->until_us ? "had" : "has");
+    f->advice =
+        "Look for a copied configuration or a cloned machine. Stop one of the two processes, and start "
+        "it with an unused cluster-node-id.";
+}
+
+void doctor_cut_off(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!find_flag(c, FIGURE_CUT_OFF, 3, &e, f)) return;
+    doctor_say(f, "This node %s without a link to any other member for %s.",
+               f->until_us ? "served" : "has served", TIME(e.sum[FIGURE_LENGTH_US]));
+    f->advice =
+        "Writes that it takes meanwhile exist only here until a link is back, so keep its data. Check "
+        "the network, the other nodes and the trouble lines of INFO cluster.";
+}
+
+void doctor_far_behind(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!find_flag(c, FIGURE_FAR_BEHIND, 1, &e, f)) return;
+    doctor_say(f, "This node %s more than 10 s behind a peer, so its clients read stale data.",
+               f->until_us ? "was" : "is");
+    f->advice =
+        "If cluster_partitions_lacking in INFO cluster is falling, a repair is in progress. Otherwise "
+        "check this node's load and memory, and the bandwidth of its links.";
+}
+
+void doctor_dead_member(const struct doctor_case *c, struct doctor_finding *f)
+{
+    if (c->unheard_us < DEAD_US) return;
+    f->severity = DOCTOR_WARNING;
+    f->since_us = c->now_us - c->unheard_us;
+    f->explains = CAUSE(SILENT_MEMBER);
+    doctor_set_subject(f, ABOUT_PEER, &(struct doctor_name){.number = c->unheard_node});
+    doctor_say(f, "Node %u has not been heard for %s, directly or through another node.", c->unheard_node,
+               TIME(c->unheard_us));
+    f->advice =
+        "The other nodes keep changes and metadata for it. Start it again, or, if it is gone for good, "
+        "run CLUSTER FORGET with its ID on any member.";
+}
+
+void doctor_silent_member(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!find_flag(c, FIGURE_SILENT_MEMBERS, 1, &e, f)) return;
+    const int64_t count = e.most[FIGURE_SILENT_MEMBERS];
+    if (c->silent_node && !f->until_us)
+        doctor_set_subject(f, ABOUT_PEER, &(struct doctor_name){.number = c->silent_node});
+    doctor_say(f, "CRDT metadata outgrew cluster-backlog-size, so compaction %s on without ",
+               f->until_us ? "went" : "goes");
+    if (f->about && count == 1)
+        doctor_say(f, "node %u.", c->silent_node);
+    else
+        doctor_say(f, "%s member%s.", COUNT(count), doctor_plural(count));
+    f->advice =
+        "The nodes will still converge, but an older SET there may outlive a DEL here. Bring the member "
+        "back, remove it with CLUSTER FORGET, or raise cluster-backlog-size.";
+}
+
+static enum doctor_severity grade_origins(const struct doctor_case *c, size_t second, const struct sign *sign)
+{
+    const int64_t origins = c->seconds[second][sign->figure];
+    if (!c->origins_many || origins < c->origins_many) return DOCTOR_FINE;
+    return origins < c->origins_max ? DOCTOR_NOTICE : DOCTOR_CRITICAL;
+}
+
+void doctor_origin_limit(const struct doctor_case *c, struct doctor_finding *f)
+{
+    struct episode e;
+    if (!doctor_find(c, &(struct sign){.grade = grade_origins, .figure = FIGURE_ORIGINS, .lasts_s = 2}, &e,
+                     f))
+        return;
+    if (f->severity == DOCTOR_CRITICAL) f->explains = CAUSE(PEER_LAG) | CAUSE(CUT_OFF) | CAUSE(DEAD_MEMBER);
+    doctor_say(f, "This node knows of %s starts of members. At %s it cannot link with a node that restarts.",
+               COUNT(e.most[FIGURE_ORIGINS]), COUNT(c->origins_max));
+    f->advice =
+        "Stop any member that restarts in a loop. Then restart all nodes at once, which forgets the "
+        "starts that wrote nothing. If cluster_origins stays high, move the data to a new cluster with "
+        "--export and --import.";
+}
