@@ -5,7 +5,7 @@ to all of them (ledger.py). Once the faults end, all nodes must have the same da
 nothing has counted twice, and nothing deleted is back. A node that has begun to serve must never refuse.
 
 By default it plays a short, fixed scenario. With WEFT_NETWORK_S, random faults overlap for so many seconds, and the
-data is checked about once a minute.
+data is checked about once a minute. In the second half of that time they also force compaction without absent members.
 
     WEFT_NETWORK_S=600 WEFT_NETWORK_SEED=7 test/blackbox/network_test.py        make network"""
 import collections
@@ -167,7 +167,7 @@ class Faults:
         self.start([node for node, since in self.down.items() if now > since + OUTAGE_MAX_S])
         self.resume([node for node, since in self.suspended.items() if now > since + OUTAGE_MAX_S])
 
-    def happen_at_random(self, seconds):
+    def happen_at_random(self, seconds, forces_compaction):
         weights = {
             self.cut_link: 5, self.cut_ring: 1, self.split: 4, self.leave_chain: 2, self.degrade: 2, self.heal: 7,
             self.restart_all: 1, self.interrupt_start: 2,
@@ -177,7 +177,7 @@ class Faults:
             lambda: self.suspend(self.any_of(self.running())): 3,
             lambda: self.resume(self.any_of(self.suspended)): 6,
             lambda: self.overflow_backlog(self.any_of(self.serving())): 6,
-            lambda: self.run(self.any_of(self.serving()), ('EVAL', DELETE_MANY, 0)): 0.5,
+            lambda: self.run(self.any_of(self.serving()), ('EVAL', DELETE_MANY, 0)): 1 if forces_compaction else 0,
             lambda: self.run(self.any_of(self.serving()), ('BGREWRITEAOF',)): 3,
             lambda: self.run(self.any_of(self.serving()), ('CONFIG', 'SET', 'shards', self.rng.randint(1, 3))): 1}
         until = time.monotonic() + seconds
@@ -220,11 +220,14 @@ class Faults:
                     equal(c('WAIT', others, 1000 * (servers.PATIENCE_S - 5)), others, 'WAIT on node %d' % node)
             self.cluster.wait_stable()
             self.clients.ledger.settle(self.cluster.wait_equal())
+        logs = b''.join(s.log() for s in self.cluster.nodes.values())
+        self.repairs = logs.count(b'Repaired ')
         for node in self.cluster.nodes:
             info = self.cluster.info(node)
-            equal((info['cluster_differing_keys'], info['cluster_refused_changes']), ('0', '0'),
-                  'keys that only anti-entropy has repaired on node %d, and changes that it has refused' % node)
-        self.repairs = sum(s.log().count(b'Repaired ') for s in self.cluster.nodes.values())
+            equal(info['cluster_refused_changes'], '0', 'changes that node %d has refused' % node)
+            # A node that has dropped a tombstone early shows a late SET until anti-entropy has run.
+            if b'compaction goes on without it' not in logs:
+                equal(info['cluster_differing_keys'], '0', 'keys that only anti-entropy has repaired on node %d' % node)
 
     @contextlib.contextmanager
     def explained(self):
@@ -248,7 +251,8 @@ def nothing_is_lost_and_nothing_counts_twice(t):
             with faults.explained():
                 while True:
                     if SECONDS:
-                        faults.happen_at_random(min(rng.uniform(20, 100), began + SECONDS - time.monotonic()))
+                        left_s = began + SECONDS - time.monotonic()
+                        faults.happen_at_random(min(rng.uniform(20, 100), left_s), left_s < SECONDS / 2)
                     else:
                         faults.happen_in_turn()
                     faults.check()

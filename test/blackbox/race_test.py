@@ -216,16 +216,18 @@ class Limited:
 
 @suite.test
 def everything_in_a_cluster(t):
-    """Merges, a cut and a newcomer, beside those who look."""
-    with Cluster(t, 3, args=['--appendonly', 'yes'], first=2) as cluster, Writers(cluster):
+    """Merges, a cut, a repair and a newcomer, beside those who look."""
+    args = ['--appendonly', 'yes', '--cluster-backlog-size', '1mb']
+    with Cluster(t, 3, args=args, first=2) as cluster, Writers(cluster):
         def shake(c, stop):
             cluster.network.isolate(2)
             stop.wait(SECONDS / 8)
+            cluster.overflow_backlog(2)
             cluster.network.heal()
             cluster.add(3, '--consistency', 'causal', awaits_data=False)
             return 1
         crowd = Crowd(cluster.nodes[1], ROUNDS)
-        # On a busy machine a full sync hardly advances while its source reshards, so the disturbance must end.
+        # On a busy machine a repair hardly advances while its source reshards, so the disturbance must end.
         crowd.add('look', lambda c, stop: look_at_peers(c, Limited(stop, 100 * SECONDS)), rounds=100 * SECONDS)
         crowd.add('reshard', lambda c, stop: reshard(c, Limited(stop, 8 * SECONDS)), rounds=8 * SECONDS)
         crowd.add('shake', shake)
