@@ -168,7 +168,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Compaction no longer waits for a member, because the CRDT metadata has outgrown cluster-backlog-size."
+          summary: "CRDT metadata has outgrown the backlog limit, so compaction leaves out a member."
           runbook: "docs/runbook.md#weftsilentmember"
       - alert: WeftDuplicateNodeId
         expr: "weft_cluster_duplicate_id == 1"

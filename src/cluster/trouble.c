@@ -106,8 +106,12 @@ static void watch_health(struct cluster_thread *t)
     const enum membership_health before = t->logged_health;
     const unsigned self = t->shared->node;
     t->logged_health = health;
-    if (health == before || before == MEMBERSHIP_STARTING || t->stop_us) return;
-    if (health == MEMBERSHIP_CUT_OFF)
+    if (health == before || t->stop_us) return;
+    if (health == MEMBERSHIP_CUT_OFF && !(member_table_nodes(&t->status->table) & ~node_id_bit(self)))
+        cluster_notify(t, self, CONFIG_LOG_WARNING,
+                       "This node is linked with none of its seeds. It serves alone, and merges its data "
+                       "when it reaches one. If other nodes should be running, check cluster-seeds");
+    else if (health == MEMBERSHIP_CUT_OFF && before != MEMBERSHIP_STARTING)
         cluster_notify(t, self, CONFIG_LOG_WARNING,
                        "This node is cut off from all other members. It keeps serving, and merges its data "
                        "when a link is back. Check the network and the other nodes");
@@ -115,7 +119,7 @@ static void watch_health(struct cluster_thread *t)
         cluster_notify(t, self, CONFIG_LOG_WARNING,
                        "This node is more than 10 seconds behind a peer, so its clients read stale data. If "
                        "it does not catch up, check its load and the bandwidth of its links");
-    else if (health == MEMBERSHIP_HEALTHY)
+    else if (health == MEMBERSHIP_HEALTHY && before != MEMBERSHIP_STARTING)
         cluster_notify(t, self, CONFIG_LOG_NOTICE, "This node is no longer %s",
                        before == MEMBERSHIP_CUT_OFF ? "cut off" : "far behind");
 }

@@ -169,5 +169,17 @@ def more_troubles_than_info_shows_do_not_flood_the_log(t):
     true(s.log().count(b'seed cannot be reached') < 30, 'eight troubles, a burst of twelve, then one a minute')
 
 
+@suite.test
+def a_node_with_the_wrong_secret_says_that_it_serves_alone(t):
+    with Cluster(t, 1) as cluster:
+        s = t.start(['--bind', '127.0.0.1', '--cluster-node-id', 2, '--cluster-port', servers.free_port(),
+                     '--cluster-seeds', cluster.network.address(1), '--cluster-secret', 'another',
+                     '--cluster-start-wait-ms', 0])
+        for line in b'It has another cluster-secret', b'linked with none of its seeds':
+            wait_until(lambda line=line: line in s.log(), PATIENCE_S, line)
+        wait_until(lambda: int(s.info()['uptime_in_seconds']) > 7, PATIENCE_S, 'the seed is tried many times', 0.2)
+        equal([s.info()['cluster_troubles'], s.log().count(b'another cluster-secret')], ['1', 1])
+
+
 if __name__ == '__main__':
     suite.main()

@@ -251,7 +251,8 @@ def divergence(t):
         cluster.wait_equal()
         wait_until(lambda: all(cluster.info(n)['cluster_unsettled_keys'] == '0' for n in (1, 2)), 10, 'it is settled')
         cluster.nodes[2].conn()('DEBUG', 'LOSE', 'k')
-        first(cluster.nodes[1], 'divergence')
+        first(cluster.nodes[2], 'divergence')       # the node whose copy is repaired
+        equal(cluster.nodes[2].conn()('GET', 'k'), b'1')
 
 
 @incident

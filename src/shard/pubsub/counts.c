@@ -1,12 +1,12 @@
 /* See counts.h. */
 #include "shard/pubsub/counts.h"
 
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "base/chain.h"
 #include "base/check.h"
 #include "base/hash.h"
+#include "io/mutex.h"
 
 #define SWEEP_ENTRIES  16384
 #define ENTRY_OVERHEAD 24 /* its share of the buckets, and the allocator's header */
@@ -45,7 +45,7 @@ struct counts_cursor {
 };
 
 struct subscriber_counts {
-    pthread_mutex_t mutex;
+    struct io_mutex mutex;
     struct count_table own; /* the copies follow it */
     struct count_entry *garbage;
     _Atomic uint64_t bytes, copied_bytes;
@@ -240,7 +240,7 @@ struct subscriber_counts *counts_create(uint64_t own_origin)
 {
     struct subscriber_counts *counts = calloc(1, sizeof *counts);
     if (!counts) return NULL;
-    counts->mutex = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    io_mutex_init(&counts->mutex);
     counts->own.origin = own_origin;
     return counts;
 }
@@ -269,12 +269,12 @@ uint64_t counts_bytes(const struct subscriber_counts *counts)
 bool counts_add(struct subscriber_counts *counts, enum topic_kind kind, struct slice name, int change)
 {
     const uint64_t hash = hash_name(counts, name);
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     struct count_entry *entry = find_entry(&counts->own, kind, hash, name);
     CHECK(change == 1 || (change == -1 && entry && entry->count));
     const bool is_counted = entry || insert(counts, &counts->own, kind, name, 1);
     if (entry) update(counts, &counts->own, entry, entry->count + (uint32_t)change);
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
     atomic_store(&counts->has_news, true);
     return is_counted;
 }
@@ -300,9 +300,9 @@ static uint64_t sum(const struct subscriber_counts *counts, const struct count_t
 uint64_t counts_subscribers(struct subscriber_counts *counts, enum topic_kind kind, struct slice name)
 {
     const uint64_t hash = hash_name(counts, name);
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     const uint64_t total = sum(counts, NULL, kind, hash, name);
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
     return total;
 }
 
@@ -310,7 +310,7 @@ uint64_t counts_each_name(struct subscriber_counts *counts, enum topic_kind kind
                           void (*visit)(void *context, struct slice name), void *context)
 {
     uint64_t names = 0;
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     for (const struct count_table *table = &counts->own; table; table = table->next) {
         const struct chain *chain = &table->entries[kind];
         if (table->is_hidden) continue;
@@ -321,7 +321,7 @@ uint64_t counts_each_name(struct subscriber_counts *counts, enum topic_kind kind
             if (visit) visit(context, name_of(entry));
         }
     }
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
     return names;
 }
 
@@ -332,14 +332,14 @@ bool counts_put(struct subscriber_counts *counts, uint64_t origin, enum topic_ki
 {
     CHECK(origin != counts->own.origin && kind < TOPIC_KINDS && count <= UINT32_MAX);
     const uint64_t hash = hash_name(counts, name);
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     struct count_table *table = provide_table(counts, origin);
     struct count_entry *entry = table ? find_entry(table, kind, hash, name) : NULL;
     const bool fits = table && counts_copied_bytes(counts) + entry_bytes(name.len) <= limit_bytes;
     const bool is_kept = entry || !count || (fits && insert(counts, table, kind, name, (uint32_t)count));
     if (entry) update(counts, table, entry, (uint32_t)count);
     if (table) drop_if_unused(counts, table);
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
     return is_kept;
 }
 
@@ -351,26 +351,26 @@ uint64_t counts_copied_bytes(const struct subscriber_counts *counts)
 void counts_clear(struct subscriber_counts *counts, uint64_t origin)
 {
     CHECK(origin != counts->own.origin);
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     struct count_table *table = find_table(counts, origin);
     if (table) clear(counts, table);
     if (table) drop_if_unused(counts, table);
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
 }
 
 void counts_hide(struct subscriber_counts *counts, uint64_t origin, bool is_hidden)
 {
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     struct count_table *table = find_table(counts, origin);
     if (table) table->is_hidden = is_hidden;
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
 }
 
 void counts_sweep(struct subscriber_counts *counts)
 {
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     free_garbage(counts, SWEEP_ENTRIES);
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
 }
 
 /* ---- cursors ---- */
@@ -379,7 +379,7 @@ struct counts_cursor *counts_follow(struct subscriber_counts *counts, uint64_t o
 {
     struct counts_cursor *cursor = calloc(1, sizeof *cursor);
     if (!cursor) return NULL;
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     struct count_table *table = provide_table(counts, origin);
     if (table) {
         cursor->next = table->cursors;
@@ -388,7 +388,7 @@ struct counts_cursor *counts_follow(struct subscriber_counts *counts, uint64_t o
         table->cursors = cursor;
         restart(cursor);
     }
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
     if (table) return cursor;
     free(cursor);
     return NULL;
@@ -398,13 +398,13 @@ void counts_unfollow(struct counts_cursor *cursor)
 {
     if (!cursor) return;
     struct subscriber_counts *counts = cursor->counts;
-    pthread_mutex_lock(&counts->mutex);
+    io_mutex_lock(&counts->mutex);
     struct counts_cursor **at = &cursor->table->cursors;
     while (*at != cursor) at = &(*at)->next;
     *at = cursor->next;
     trim(counts, cursor->table);
     drop_if_unused(counts, cursor->table);
-    pthread_mutex_unlock(&counts->mutex);
+    io_mutex_unlock(&counts->mutex);
     free(cursor);
 }
 
@@ -416,7 +416,7 @@ bool counts_are_due(const struct counts_cursor *cursor)
 /* Removals go first: they make room at the receiver. */
 void counts_read(struct counts_cursor *cursor, const struct counts_reader *reader)
 {
-    pthread_mutex_lock(&cursor->counts->mutex);
+    io_mutex_lock(&cursor->counts->mutex);
     if (cursor->restarts) reader->restart(reader->context);
     cursor->restarts = false;
     for (bool wants_more = true; wants_more;) {
@@ -429,5 +429,5 @@ void counts_read(struct counts_cursor *cursor, const struct counts_reader *reade
     }
     atomic_store(&cursor->is_due, cursor->unread[LIST_LIVE] || cursor->unread[LIST_REMOVED]);
     trim(cursor->counts, cursor->table);
-    pthread_mutex_unlock(&cursor->counts->mutex);
+    io_mutex_unlock(&cursor->counts->mutex);
 }

@@ -175,7 +175,7 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "Compaction no longer waits for a member, because the CRDT metadata has outgrown cluster-backlog-size."
+            summary: "CRDT metadata has outgrown the backlog limit, so compaction leaves out a member."
             runbook: "docs/runbook.md#weftsilentmember"
         - alert: WeftDuplicateNodeId
           expr: "weft_cluster_duplicate_id == 1"
