@@ -546,6 +546,23 @@ void io_sim_disk_wipe(struct io_world *node)
     sim_disk_node_destroy(sim_node_of(node));
 }
 
+void io_sim_disk_copy(struct io_world *to, struct io_world *from)
+{
+    struct sim_node *node = sim_node_of(to);
+    struct list *entries = &sim_node_of(from)->entries;
+    sim_disk_node_destroy(node);
+    for (struct list *l = entries->next; l != entries; l = l->next) {
+        const struct sim_entry *e = LIST_OWNER(l, struct sim_entry, link);
+        struct sim_content *content = content_create();
+        content->directory = e->content->directory;
+        bytes_copy(&content->now, &e->content->now);
+        bytes_copy(&content->durable, &e->content->now);
+        entry_put(&node->entries, e->name, content);
+        sim_content_release(content);
+    }
+    entries_copy(&node->durable, &node->entries);
+}
+
 uint8_t *io_sim_disk_peek(struct io_world *world, const char *path, bool durable, size_t *len)
 {
     struct sim_node *node = sim_node_of(world);

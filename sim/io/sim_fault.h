@@ -255,6 +255,8 @@ enum io_sim_crash { IO_SIM_KILL, IO_SIM_POWER_LOSS };
 void io_sim_node_crash(struct io_world *node, enum io_sim_crash how, bool vanish);
 /* The disk of a node that runs nothing becomes empty: a machine was replaced. */
 void io_sim_disk_wipe(struct io_world *node);
+/* ... or gets, durably, what programs see on another disk at this moment. */
+void io_sim_disk_copy(struct io_world *to, struct io_world *from);
 /* What all files of the node may hold together; 1 TiB at first. Writes that need more fail with ENOSPC and
  * have written their beginning; what is there already may be written over. */
 void io_sim_disk_resize(struct io_world *node, int64_t bytes);

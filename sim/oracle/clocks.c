@@ -4,7 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cluster/shard/peers.h"
+#include "cluster/internal.h"
+#include "shard/node.h"
 
 #define SECOND_US INT64_C(1000000)
 #define HOUR_US   (3600 * SECOND_US)
@@ -22,9 +23,33 @@ void clocks_break(struct process *process)
     process->clock_error_us = error_us;
 }
 
+/* Has it read the clock of a node that was serving all the time since this one's start? */
+static bool has_met_cluster(const struct process *process)
+{
+    for (const struct cluster_link *link = process->node->cluster->thread->links; link; link = link->next) {
+        const struct process *peer = link->state == LINK_OPEN ? &process->run->processes[link->log->node - 1] : NULL;
+        if (peer && link->has_reading && peer->up && cluster_origin(peer->node->cluster) == link->log->origin &&
+            peer->served_us && peer->served_us < process->started_us)
+            return true;
+    }
+    return false;
+}
+
+static void follow_start(struct process *process)
+{
+    struct run *run = process->run;
+    if (process->served_us) return;
+    process->has_met_cluster |= has_met_cluster(process);
+    if (!atomic_load(&process->node->cluster->serves)) return;
+    process->served_us = run_now_us(run);
+    run->has_wrong_time |= process->met_wrong_clock && !process->has_met_cluster;
+}
+
 void clocks_look_at(struct process *process)
 {
     struct run *run = process->run;
+    process->met_wrong_clock |= process->clock_error_us != 0;
+    follow_start(process);
     int64_t now_us = run_now_us(run);
     for (int i = 0; i < run->plan.nodes; i++) {
         const struct process *other = &run->processes[i];
@@ -32,7 +57,7 @@ void clocks_look_at(struct process *process)
         if (lead_us > run->clock_lead_us) run->clock_lead_us = lead_us;
     }
     int64_t ahead_us = atomic_load(&process->node->cluster->floor_ms) * 1000 - now_us - run->clock_lead_us;
-    if (ahead_us > SLACK_US)
+    if (ahead_us > SLACK_US && !run->has_wrong_time)
         run_fail(run, ORACLE_PEERS, NULL, "node %d follows a wrong clock: it is %" PRId64 " s ahead of all others",
                  process->index, ahead_us / SECOND_US);
 }

@@ -1,6 +1,7 @@
 /* See digests.h. */
 #include "sim/oracle/digests.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -13,27 +14,19 @@
 #define FAR "9999999999999" /* ms */
 
 static const struct {
-    const char *make[3], *damage;
+    const char *name, *make[3];
 } keys[] = {
-    {{"SET " TAG "lost 1"}, "DEL " TAG "lost"},
-    {{"DEL " TAG "new"}, "SET " TAG "new 1"},
-    {{"SET " TAG "moved 1"}, "MOVE " TAG "moved 1"},
-    {{"SET " TAG "text abc"}, "SET " TAG "text abd"},
-    {{"SET " TAG "timed 1 PXAT " FAR}, "PEXPIREAT " TAG "timed " FAR "0"},
-    {{"HSET " TAG "fields a 1 b 2"}, "HSET " TAG "fields a 2 b 1"},
-    {{"HSETEX " TAG "field PXAT " FAR " FIELDS 1 a 1"}, "HEXPIREAT " TAG "field 9999999999 FIELDS 1 a"},
-    {{"SADD " TAG "set a", "SADD " TAG "other b"}, "SUNIONSTORE " TAG "set " TAG "other"},
-    {{"ZADD " TAG "scores 1 a"}, "ZINCRBY " TAG "scores 0.001 a"},
-    {{"RPUSH " TAG "list a b"}, "LMOVE " TAG "list " TAG "list LEFT RIGHT"},
-    {{"XADD " TAG "read 1-1 f v", "XGROUP CREATE " TAG "read g 0"}, "XREADGROUP GROUP g a NOACK STREAMS " TAG "read >"},
-    {{"XADD " TAG "done 1-1 f v", "XGROUP CREATE " TAG "done g 0", "XREADGROUP GROUP g a STREAMS " TAG "done >"},
-     "XACK " TAG "done g 1-1"},
+    {"text", {"SET " TAG "text abc"}},
+    {"timed", {"SET " TAG "timed 1 PXAT " FAR}},
+    {"count", {"INCR " TAG "count"}},
+    {"fields", {"HSET " TAG "fields a 1", "HSETEX " TAG "fields PXAT " FAR " FIELDS 1 b 1"}},
+    {"set", {"SADD " TAG "set a"}},
+    {"scores", {"ZADD " TAG "scores 1 a"}},
+    {"list", {"RPUSH " TAG "list a b"}},
+    {"jobs",
+     {"XADD " TAG "jobs 1-1 f v", "XGROUP CREATE " TAG "jobs g 0",
+      "XREADGROUP GROUP g a STREAMS " TAG "jobs >"}},
 };
-
-static uint16_t rotten(void)
-{
-    return PARTITION_OF_SLOT(key_slot(TAG, strlen(TAG)));
-}
 
 void digests_prepare(struct process *process)
 {
@@ -44,19 +37,23 @@ void digests_prepare(struct process *process)
 
 void digests_damage(struct process *process)
 {
-    crdt_set_passive(process->node->cluster->partitions[rotten()].crdt, true);
-    for (size_t i = 0; i < ARRAY_LEN(keys); i++) CHECK(client_say(process_operator(process), keys[i].damage));
+    char line[64];
+    process->run->rotten = process;
+    process->differing_keys = atomic_load(&process->node->cluster->differing_keys);
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
+        (void)snprintf(line, sizeof line, "DEBUG LOSE " TAG "%s", keys[i].name);
+        CHECK(client_say(process_operator(process), line));
+    }
 }
 
-void digests_end_damage(struct process *process)
+bool digests_are_repaired(struct run *run, char *what, size_t size)
 {
-    crdt_set_passive(process->node->cluster->partitions[rotten()].crdt, false);
-    if (process->run->plan.nodes > 1 && peers_agree(process->run, rotten()))
-        run_fail(process->run, ORACLE_PEERS, NULL, "node %d could not be made to differ", process->index);
-}
-
-bool digests_have_mended(struct run *run, char *what, size_t size)
-{
-    snprintf(what, size, "nodes still differ in partition %d", rotten());
-    return peers_are_settled(run, what, size) && peers_agree(run, rotten());
+    const struct process *process = run->rotten;
+    const struct cluster *cluster = process->node->cluster;
+    const uint64_t found = atomic_load(&cluster->differing_keys) - process->differing_keys;
+    const unsigned partition = PARTITION_OF_SLOT(key_slot(TAG, strlen(TAG)));
+    (void)snprintf(what, size, "node %d has found %" PRIu64 " of the keys that it has lost", process->index,
+                   found);
+    return found >= ARRAY_LEN(keys) && !crdt_has_missing(cluster->partitions[partition].crdt) &&
+           peers_agree(run, what, size);
 }

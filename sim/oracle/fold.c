@@ -8,566 +8,480 @@
 #include "base/check.h"
 #include "base/number.h"
 
-enum act { ACT_NONE, ACT_SET, ACT_ADD, ACT_EDIT, ACT_REMOVE, ACT_DELETE };
-enum list_act { LIST_NONE, LIST_INSERT, LIST_SET, LIST_REMOVE };
-enum amount { AMOUNT_INTEGER, AMOUNT_REAL, AMOUNT_SCORE };
+#define EXACT_MAX   1e12L /* sums of such numbers, in steps of 1 / EXACT_STEPS, do not round in a double */
+#define EXACT_STEPS 64
 
-/* With `bytes` behind it, to which the slices refer. */
-struct change {
-    uint64_t stamp, deadline_from; /* who has set the deadline that it has or knows; 0: nobody */
-    struct slice seen, key, cell, value;
-    int64_t deadline_ms;
-    uint16_t partition;
-    uint8_t db;
-    enum act act;
-    enum fold_type type;
-    enum amount amount;
-    enum list_act list;
-    int64_t index, elements, len; /* of a list: where, how many, and how long it was for its maker, or -1 */
-    bool is_flush, clears, is_open, is_gone;
-    bool is_of_group; /* of a stream: it decides about the key's type, no more */
-    char bytes[];
-};
-
-struct fold {
-    struct change **changes;
-    size_t count, room;
-    uint64_t newest[FOLD_REPLICAS][FOLD_PARTITIONS];
-    /* while it folds */
-    struct fold_cell *cells;
-    size_t cells_room;
-    char **texts; /* of sums */
-    size_t text_count, text_room;
-};
-
-struct fold *fold_create(void)
-{
-    struct fold *fold = calloc(1, sizeof *fold);
-    CHECK(fold);
-    return fold;
-}
-
-void fold_free(struct fold *fold)
-{
-    if (!fold) return;
-    for (size_t i = 0; i < fold->count; i++) free(fold->changes[i]);
-    free(fold->changes);
-    free(fold->cells);
-    free(fold->texts);
-    free(fold);
-}
+typedef const struct fold_write *write_ref;
 
 static void *grow(void *items, size_t *room, size_t count, size_t size)
 {
     if (count < *room) return items;
-    *room = *room * 2 + 64;
-    items = realloc(items, *room * size);
-    CHECK(items);
-    return items;
+    *room = *room * 2 + 16;
+    void *larger = realloc(items, *room * size);
+    CHECK(larger);
+    return larger;
 }
-
-/* ---- changes ---- */
 
 static struct slice keep(char **at, struct slice bytes)
 {
-    struct slice kept = {*at, bytes.len};
+    const struct slice kept = {*at, bytes.len};
     if (bytes.len) memcpy(*at, bytes.ptr, bytes.len);
     *at += bytes.len;
     return kept;
 }
 
-static void write_of(struct change *c, enum act act, enum fold_type type, struct slice cell, struct slice value)
+void fold_add(struct fold *fold, const struct fold_write *write)
 {
-    c->act = act;
-    c->type = type;
-    c->cell = cell;
-    c->value = value;
+    struct fold_write *copy = malloc(sizeof *copy + write->key.len + write->name.len + write->value.len);
+    CHECK(copy);
+    char *at = (char *)(copy + 1);
+    *copy = *write;
+    copy->key = keep(&at, write->key);
+    copy->name = keep(&at, write->name);
+    copy->value = keep(&at, write->value);
+    fold->writes =
+        (struct fold_write **)grow((void *)fold->writes, &fold->room, fold->count, sizeof(write_ref));
+    fold->writes[fold->count++] = copy;
 }
 
-static void understand_list(struct change *c, const struct record *r)
+void fold_free(struct fold *fold)
 {
-    c->list = r->op == RECORD_LIST_INSERT ? LIST_INSERT : r->op == RECORD_LIST_SET ? LIST_SET : LIST_REMOVE;
-    c->index = record_arg_int(r, 0);
-    c->elements = r->op == RECORD_LIST_REMOVE ? record_arg_int(r, 1) : 1;
-    c->len = r->args_count > 2 ? record_arg_int(r, 2) : -1;
-}
-
-static void understand(struct change *c, const struct record *r)
-{
-    const struct slice none = SLICE("");
-    c->clears = (r->flags & RECORD_CREATES) && !(r->flags & RECORD_PART);
-    switch ((enum record_op)r->op) {
-    case RECORD_KEY_EXPIRE:
-    case RECORD_MESSAGE: return;
-    case RECORD_FLUSH: c->is_flush = true; /* fall through */
-    case RECORD_KEY_DELETE: c->act = ACT_DELETE; /* fall through */
-    case RECORD_KEY_STORE:
-        CHECK(r->op != RECORD_KEY_STORE || !r->args[0].len); /* its elements follow */
-        c->clears = true;
-        return;
-    case RECORD_STRING_SET:
-        c->clears = true;
-        write_of(c, ACT_SET, FOLD_STRING, none, r->args[0]);
-        return;
-    case RECORD_STRING_ADD: write_of(c, ACT_ADD, FOLD_STRING, none, r->args[0]); return;
-    case RECORD_STRING_ADD_FLOAT:
-        write_of(c, ACT_ADD, FOLD_STRING, none, r->args[0]);
-        c->amount = AMOUNT_REAL;
-        return;
-    case RECORD_STRING_APPEND:
-    case RECORD_STRING_WRITE:
-    case RECORD_STRING_BITS:
-    case RECORD_STRING_JOIN:
-        write_of(c, ACT_EDIT, FOLD_STRING, none, none);
-        return;
-    case RECORD_HASH_EXPIRE: c->is_open = true; return;
-    case RECORD_LIST_INSERT:
-    case RECORD_LIST_SET:
-        write_of(c, ACT_SET, FOLD_LIST, none, r->args[1]);
-        understand_list(c, r);
-        return;
-    case RECORD_LIST_REMOVE:
-        write_of(c, ACT_REMOVE, FOLD_LIST, none, none);
-        understand_list(c, r);
-        return;
-    case RECORD_HASH_SET:
-        c->is_open = record_arg_int(r, 2) != INT64_MIN;
-        write_of(c, ACT_SET, FOLD_HASH, r->args[0], r->args[1]);
-        return;
-    case RECORD_HASH_ADD: write_of(c, ACT_ADD, FOLD_HASH, r->args[0], r->args[1]); return;
-    case RECORD_HASH_ADD_FLOAT:
-        write_of(c, ACT_ADD, FOLD_HASH, r->args[0], r->args[1]);
-        c->amount = AMOUNT_REAL;
-        return;
-    case RECORD_HASH_REMOVE: write_of(c, ACT_REMOVE, FOLD_HASH, r->args[0], none); return;
-    case RECORD_SET_ADD: write_of(c, ACT_SET, FOLD_SET, r->args[0], none); return;
-    case RECORD_SET_REMOVE: write_of(c, ACT_REMOVE, FOLD_SET, r->args[0], none); return;
-    case RECORD_ZSET_SET: write_of(c, ACT_SET, FOLD_ZSET, r->args[0], r->args[1]); return;
-    case RECORD_ZSET_ADD:
-        write_of(c, ACT_ADD, FOLD_ZSET, r->args[0], r->args[1]);
-        c->amount = AMOUNT_SCORE;
-        return;
-    case RECORD_STREAM_APPEND: write_of(c, ACT_SET, FOLD_STREAM, r->args[0], r->args[1]); return;
-    case RECORD_STREAM_REMOVE: write_of(c, ACT_REMOVE, FOLD_STREAM, r->args[0], none); return;
-    case RECORD_STREAM_SET: /* an ID without an entry */
-        write_of(c, ACT_SET, FOLD_STREAM, (struct slice){r->args[0].ptr, FOLD_ID_BYTES}, none);
-        c->is_gone = true;
-        return;
-    case RECORD_GROUP_SET:
-    case RECORD_GROUP_DELIVER:
-    case RECORD_GROUP_SETTLE:
-        write_of(c, ACT_SET, FOLD_STREAM, none, none);
-        c->is_of_group = true;
-        return;
-    case RECORD_GROUP_REMOVE:
-    case RECORD_CONSUMER_REMOVE: return;
-    case RECORD_ZSET_REMOVE: write_of(c, ACT_REMOVE, FOLD_ZSET, r->args[0], none); return;
-    default: CHECK(!"a change that merges");
-    }
-}
-
-bool fold_add(struct fold *fold, const struct record *record, uint8_t db)
-{
-    uint64_t *newest = &fold->newest[fold_maker(record->stamp)][record->partition];
-    if (record->stamp <= *newest) return false;
-    *newest = record->stamp;
-    struct change read = {.stamp = record->stamp, .partition = record->partition, .db = db};
-    understand(&read, record);
-    read.deadline_from = record->flags & RECORD_DEADLINE ? record->deadline_from : 0;
-    read.deadline_ms = record->deadline_ms;
-    size_t bytes = record->seen.len + record->key.len + read.cell.len + read.value.len;
-    struct change *change = malloc(sizeof *change + bytes);
-    CHECK(change);
-    *change = read;
-    char *at = change->bytes;
-    change->seen = keep(&at, record->seen);
-    change->key = keep(&at, record->key);
-    change->cell = keep(&at, read.cell);
-    change->value = keep(&at, read.value);
-    fold->changes = grow(fold->changes, &fold->room, fold->count, sizeof(struct change *));
-    fold->changes[fold->count++] = change;
-    return true;
-}
-
-void fold_lose(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS])
-{
-    size_t left = 0;
     for (size_t i = 0; i < fold->count; i++) {
-        struct change *c = fold->changes[i];
-        if (fold_maker(c->stamp) == replica && c->stamp > kept[c->partition])
-            free(c);
-        else
-            fold->changes[left++] = c;
+        version_free(&fold->writes[i]->seen);
+        free(fold->writes[i]);
     }
-    fold->count = left;
+    free((void *)fold->writes);
 }
 
-void fold_forget(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS])
+/* ---- orders ---- */
+
+static bool covers(const struct version *version, write_ref write)
 {
-    for (int p = 0; p < FOLD_PARTITIONS; p++)
-        if (fold->newest[replica][p] > kept[p]) fold->newest[replica][p] = kept[p];
+    return write->time <= version_time(version, write->origin);
 }
 
-uint64_t fold_newest(const struct fold *fold, uint16_t replica, uint16_t partition)
+static bool is_older(write_ref write, write_ref other)
 {
-    return fold->newest[replica][partition];
+    return write->time != other->time ? write->time < other->time : write->origin_id < other->origin_id;
 }
-
-/* ---- who has seen what ---- */
-
-/* Some changes together have seen all up to here of each replica. */
-struct sight {
-    uint64_t up_to[FOLD_REPLICAS];
-};
-
-static void see(struct sight *sight, const struct change *c)
-{
-    uint64_t *own = &sight->up_to[fold_maker(c->stamp)];
-    if (*own < c->stamp - 1) *own = c->stamp - 1;
-    for (size_t at = 0; at + sizeof(uint64_t) <= c->seen.len; at += sizeof(uint64_t)) {
-        uint64_t stamp;
-        memcpy(&stamp, c->seen.ptr + at, sizeof stamp);
-        uint64_t *other = &sight->up_to[fold_maker(stamp)];
-        if (fold_maker(stamp) != fold_maker(c->stamp) && *other < stamp) *other = stamp;
-    }
-}
-
-static bool has_seen(const struct sight *sight, const struct change *c)
-{
-    return c->stamp <= sight->up_to[fold_maker(c->stamp)];
-}
-
-/* ---- one cell ---- */
-
-static int64_t sum_within(int64_t a, int64_t b)
-{
-    __int128 sum = (__int128)a + b;
-    return sum > INT64_MAX ? INT64_MAX : sum < INT64_MIN ? INT64_MIN : (int64_t)sum;
-}
-
-static struct slice keep_text(struct fold *fold, const char *text, size_t len)
-{
-    char *kept = malloc(len + 1);
-    CHECK(kept);
-    memcpy(kept, text, len);
-    fold->texts = grow(fold->texts, &fold->text_room, fold->text_count, sizeof(char *));
-    fold->texts[fold->text_count++] = kept;
-    return (struct slice){kept, len};
-}
-
-/* A number that is added to what is text by now does nothing. */
-static struct slice add_number(struct fold *fold, struct slice before, const struct change *add)
-{
-    char text[NUMBER_LONG_DOUBLE_MAX];
-    int64_t whole, more = 0;
-    long double real, real_more = 0;
-    bool is_whole = number_parse_i64(before.ptr, before.len, &whole);
-    if (!is_whole && !number_parse_long_double(before.ptr, before.len, &real)) return before;
-    if (add->amount == AMOUNT_INTEGER) {
-        memcpy(&more, add->value.ptr, sizeof more);
-        if (is_whole) return keep_text(fold, text, number_format_i64(text, sum_within(whole, more)));
-        real_more = (long double)more;
-    } else {
-        number_parse_long_double(add->value.ptr, add->value.len, &real_more);
-    }
-    if (is_whole) real = (long double)whole;
-    if (isfinite(real + real_more)) real += real_more;
-    return keep_text(fold, text, number_format_long_double(text, real));
-}
-
-static double score_of(struct slice bytes)
-{
-    double score;
-    CHECK(bytes.len == sizeof score);
-    memcpy(&score, bytes.ptr, sizeof score);
-    return score;
-}
-
-static void add(struct fold *fold, struct fold_cell *cell, const struct change *c)
-{
-    if (c->type != FOLD_ZSET) {
-        cell->value = add_number(fold, cell->value, c);
-        return;
-    }
-    double sum = cell->score + score_of(c->value);
-    if (!isnan(sum)) cell->score = sum;
-}
-
-/* Was its newest write made since the key was cleared last? */
-static bool was_there(struct change **changes, size_t count, const struct sight *cleared, uint64_t clash)
-{
-    uint64_t newest = 0, over = clash;
-    for (size_t i = 0; i < count; i++) {
-        if (changes[i]->act != ACT_SET) continue;
-        newest = changes[i]->stamp;
-        if (has_seen(cleared, changes[i]) && newest > over) over = newest;
-    }
-    return newest > over;
-}
-
-/* What concerns a cell, by stamp. `cleared`: what the key's clearing changes have seen; nothing up to `gone` is left.
- * False: the cell is not there. */
-static bool fold_cell(struct fold *fold, struct change **changes, size_t count, const struct sight *cleared,
-                      uint64_t gone, uint64_t clash, struct fold_cell *cell)
-{
-    struct sight removed = *cleared;
-    for (size_t i = 0; i < count; i++)
-        if (changes[i]->act == ACT_REMOVE) see(&removed, changes[i]);
-    struct sight replaced = removed;
-    const struct change *newest = NULL;
-    for (size_t i = 0; i < count; i++) {
-        if (changes[i]->act == ACT_SET) see(&replaced, changes[i]);
-        if (changes[i]->act != ACT_REMOVE && has_seen(&removed, changes[i]) && changes[i]->stamp > gone)
-            gone = changes[i]->stamp;
-    }
-    for (size_t i = 0; i < count; i++)
-        if (changes[i]->act == ACT_SET && changes[i]->stamp > gone && changes[i]->stamp > clash) newest = changes[i];
-    bool exists = newest;
-    *cell = (struct fold_cell){.name = changes[0]->cell, .value = newest ? newest->value : SLICE("0")};
-    if (changes[0]->type == FOLD_STREAM) {
-        cell->is_gone = !newest || newest->is_gone;
-        return was_there(changes, count, cleared, clash);
-    }
-    if (newest && newest->type == FOLD_ZSET) cell->score = score_of(newest->value);
-    for (size_t i = 0; i < count; i++) {
-        if (changes[i]->act != ACT_ADD || changes[i]->stamp <= clash || has_seen(&replaced, changes[i])) continue;
-        add(fold, cell, changes[i]);
-        exists = true;
-    }
-    return exists;
-}
-
-/* ---- lists ---- */
-
-/* It stands where it was put: at the left, where the newest is the first, at the right, where it is the last, or behind
- * another one, where the newest comes first, too. */
-struct element {
-    const struct element *parent;
-    const struct change *pushed, *written;
-    const struct change **removals; /* of those who saw it */
-    size_t depth, removal_count, removal_room;
-    bool is_left;
-};
-
-struct list {
-    struct element **items; /* also those that were removed, in their order */
-    struct element **seen;  /* by the maker of a change */
-    size_t count, room, seen_count, seen_room;
-};
-
-static int compare_elements(const struct element *a, const struct element *b)
-{
-    int deeper = (a->depth > b->depth) - (a->depth < b->depth);
-    while (a->depth > b->depth) a = a->parent;
-    while (b->depth > a->depth) b = b->parent;
-    if (a == b) return deeper;
-    for (; a->parent != b->parent; b = b->parent) a = a->parent;
-    if (!a->parent && a->is_left != b->is_left) return a->is_left ? -1 : 1;
-    bool newest_first = a->parent || a->is_left;
-    return (a->pushed->stamp > b->pushed->stamp) == newest_first ? -1 : 1;
-}
-
-/* Those that were there for who had seen this; NULL: in the end. */
-static void look_at_list(struct list *list, const struct sight *sight)
-{
-    list->seen_count = 0;
-    for (size_t i = 0; i < list->count; i++) {
-        struct element *e = list->items[i];
-        bool exists = !sight || has_seen(sight, e->pushed);
-        for (size_t r = 0; r < e->removal_count && exists; r++) exists = sight && !has_seen(sight, e->removals[r]);
-        if (!exists) continue;
-        list->seen = grow(list->seen, &list->seen_room, list->seen_count, sizeof(struct element *));
-        list->seen[list->seen_count++] = e;
-    }
-}
-
-static void remove_element(struct element *e, const struct change *c)
-{
-    e->removals = grow(e->removals, &e->removal_room, e->removal_count, sizeof(struct change *));
-    e->removals[e->removal_count++] = c;
-}
-
-static void insert_element(struct list *list, const struct change *c)
-{
-    struct element *e = calloc(1, sizeof *e);
-    size_t at = list->count;
-    CHECK(e);
-    e->pushed = e->written = c;
-    e->is_left = c->index == 0;
-    if (c->index > 0) {
-        e->parent = list->seen[c->index - 1];
-        e->depth = e->parent->depth + 1;
-    }
-    list->items = grow(list->items, &list->room, list->count, sizeof(struct element *));
-    for (; at > 0 && compare_elements(e, list->items[at - 1]) < 0; at--) list->items[at] = list->items[at - 1];
-    list->items[at] = e;
-    list->count++;
-}
-
-static void change_list(struct list *list, const struct change *c)
-{
-    struct sight sight = {0};
-    if (c->list == LIST_NONE && !c->clears && !c->is_flush) return;
-    see(&sight, c);
-    if (c->clears || c->len >= 0) look_at_list(list, &sight);
-    for (size_t i = 0; c->clears && i < list->seen_count; i++) remove_element(list->seen[i], c);
-    if (c->len >= 0 && (size_t)c->len != list->seen_count) return; /* some of what its maker saw is lost, with him */
-    if (c->list == LIST_INSERT) insert_element(list, c);
-    if (c->list == LIST_SET) list->seen[c->index]->written = c;
-    for (int64_t i = 0; c->list == LIST_REMOVE && i < c->elements; i++) remove_element(list->seen[c->index + i], c);
-}
-
-/* `changes` and `flushes` by stamp. Its elements become the cells. */
-static size_t fold_list(struct fold *fold, struct change **changes, size_t count, struct change **flushes,
-                        size_t flush_count)
-{
-    struct list list = {0};
-    for (size_t i = 0, f = 0; i < count || f < flush_count;) {
-        if (f < flush_count && (flushes[f]->partition != changes[0]->partition || flushes[f]->db != changes[0]->db)) {
-            f++;
-            continue;
-        }
-        bool is_flush = f < flush_count && (i == count || flushes[f]->stamp < changes[i]->stamp);
-        change_list(&list, is_flush ? flushes[f++] : changes[i++]);
-    }
-    look_at_list(&list, NULL);
-    for (size_t i = 0; i < list.seen_count; i++) {
-        fold->cells = grow(fold->cells, &fold->cells_room, i, sizeof *fold->cells);
-        fold->cells[i] = (struct fold_cell){.value = list.seen[i]->written->value};
-    }
-    for (size_t i = 0; i < list.count; i++) {
-        free(list.items[i]->removals);
-        free(list.items[i]);
-    }
-    free(list.items);
-    free(list.seen);
-    return list.seen_count;
-}
-
-/* ---- one key ---- */
 
 static int compare_slices(struct slice a, struct slice b)
 {
-    int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
+    const int order = memcmp(a.ptr, b.ptr, a.len < b.len ? a.len : b.len);
     return order ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-static int by_cell(const void *left, const void *right)
+static int by_name(const void *left, const void *right)
 {
-    const struct change *a = *(struct change *const *)left, *b = *(struct change *const *)right;
-    int order = compare_slices(a->cell, b->cell);
-    return order ? order : (a->stamp > b->stamp) - (a->stamp < b->stamp);
+    write_ref a = *(const write_ref *)left;
+    write_ref b = *(const write_ref *)right;
+    const int order = a->type != b->type ? (int)a->type - (int)b->type : compare_slices(a->name, b->name);
+    return order ? order : is_older(b, a) - is_older(a, b);
+}
+
+/* In each database the flushes come first. */
+static int compare_keys(write_ref a, write_ref b)
+{
+    if (a->db != b->db) return a->db - b->db;
+    const int order = (b->act == FOLD_FLUSH) - (a->act == FOLD_FLUSH);
+    return order ? order : compare_slices(a->key, b->key);
 }
 
 static int by_key(const void *left, const void *right)
 {
-    const struct change *a = *(struct change *const *)left, *b = *(struct change *const *)right;
-    if (a->is_flush != b->is_flush) return a->is_flush - b->is_flush;
-    if (a->db != b->db) return a->db < b->db ? -1 : 1;
-    int order = compare_slices(a->key, b->key);
-    return order ? order : (a->stamp > b->stamp) - (a->stamp < b->stamp);
+    write_ref a = *(const write_ref *)left;
+    write_ref b = *(const write_ref *)right;
+    const int order = compare_keys(a, b);
+    return order ? order : is_older(b, a) - is_older(a, b);
 }
 
-static bool is_write(const struct change *c)
-{
-    return c->act == ACT_SET || c->act == ACT_ADD || c->act == ACT_EDIT;
-}
+/* ---- one key ---- */
 
-/* What the whole key has been through. */
-struct past {
-    struct sight cleared;
-    uint64_t newest, clash, deleted, deadline_from;
-    enum fold_type type;
-    int64_t deadline_ms;
+struct cells {
+    struct fold_cell *items;
+    size_t count, room;
+    write_ref newest; /* that counts */
+    bool is_open;
 };
 
-static void look_back(struct past *past, struct change **changes, size_t count)
+struct folding {
+    const struct fold_limits *limits;
+    write_ref *all; /* with the database's flushes, the oldest first */
+    size_t count;
+    size_t first; /* those before it were all undone by it, and all others have seen it */
+    struct version undone[FOLD_TYPES];
+    struct cells cells[FOLD_TYPES];
+    char **texts; /* of sums */
+    size_t text_count, text_room;
+};
+
+static void add_cell(struct cells *cells, struct slice name, struct slice value, write_ref newest)
 {
+    cells->items = grow(cells->items, &cells->room, cells->count, sizeof *cells->items);
+    cells->items[cells->count++] = (struct fold_cell){name, value};
+    if (!cells->newest || is_older(cells->newest, newest)) cells->newest = newest;
+}
+
+static bool is_fresh_start(const struct folding *f, size_t at)
+{
+    if (!f->all[at]->clears || f->all[at]->has_regressed) return false;
+    for (size_t i = at + 1; i < f->count; i++)
+        if (!covers(&f->all[i]->seen, f->all[at])) return false;
+    for (size_t i = at; i-- > 0;)
+        if (!covers(&f->all[at]->seen, f->all[i])) return false;
+    return true;
+}
+
+static void find_undone(struct folding *f)
+{
+    for (int type = 0; type < FOLD_TYPES; type++) {
+        version_clear(&f->undone[type]);
+        for (size_t i = f->first; i < f->count; i++)
+            if (f->all[i]->clears || (int)f->all[i]->type != type)
+                version_merge(&f->undone[type], &f->all[i]->seen);
+    }
+}
+
+/* ---- strings, fields, members and stream entries ---- */
+
+static struct slice keep_text(struct folding *f, const void *text, size_t len)
+{
+    char *kept = malloc(len + 1);
+    CHECK(kept);
+    f->texts = (char **)grow((void *)f->texts, &f->text_room, f->text_count, sizeof(char *));
+    f->texts[f->text_count++] = kept;
+    return keep(&kept, (struct slice){text, len});
+}
+
+static bool is_exact(long double number)
+{
+    return fabsl(number) < EXACT_MAX && number * EXACT_STEPS == floorl(number * EXACT_STEPS);
+}
+
+struct sum {
+    long double real;
+    uint64_t whole; /* wraps around */
+    bool has_real, may_round;
+    write_ref newest;
+};
+
+static void add_number(struct sum *sum, long double number, bool is_real)
+{
+    sum->real += number;
+    if (!is_real) sum->whole += (uint64_t)(int64_t)number;
+    sum->has_real |= is_real;
+    sum->may_round |= !is_exact(number);
+}
+
+/* False: it is no number. */
+static bool add_base(struct sum *sum, write_ref base)
+{
+    int64_t whole;
+    long double real;
+    double score;
+    if (base->type == FOLD_ZSET) {
+        memcpy(&score, base->value.ptr, sizeof score);
+        add_number(sum, score, true);
+    } else if (number_parse_i64(base->value.ptr, base->value.len, &whole)) {
+        add_number(sum, (long double)whole, false);
+    } else if (number_parse_long_double(base->value.ptr, base->value.len, &real)) {
+        add_number(sum, real, true);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static bool has_seen_all(const struct folding *f, write_ref write)
+{
+    for (size_t i = f->first; i < f->count; i++) {
+        write_ref other = f->all[i];
+        const bool matters =
+            other->clears || other->type != write->type || slice_equal(other->name, write->name);
+        if (matters && other != write && !covers(&write->seen, other)) return false;
+    }
+    return true;
+}
+
+static struct slice show_sum(struct folding *f, struct sum *sum, write_ref base)
+{
+    char text[NUMBER_LONG_DOUBLE_MAX];
+    if (base && !add_base(sum, base)) return base->value;
+    if (sum->newest->value.len && has_seen_all(f, sum->newest)) return sum->newest->value;
+    if (!sum->has_real) return keep_text(f, text, number_format_i64(text, (int64_t)sum->whole));
+    f->cells[sum->newest->type].is_open |= sum->may_round;
+    if (sum->may_round) return SLICE("");
+    const double score = (double)sum->real + 0.0;
+    if (sum->newest->type == FOLD_ZSET) return keep_text(f, &score, sizeof score);
+    return keep_text(f, text, number_format_long_double(text, sum->real));
+}
+
+/* The greatest last ID and the greatest count of all that are live. */
+static struct slice show_head(struct folding *f, const write_ref *writes, size_t count,
+                              const struct version *undone)
+{
+    uint64_t most[3] = {0};
     for (size_t i = 0; i < count; i++) {
-        const struct change *c = changes[i];
-        if (c->clears) see(&past->cleared, c);
-        if (c->act == ACT_DELETE && c->stamp > past->deleted) past->deleted = c->stamp;
-        if (c->deadline_from > past->deadline_from) { /* its own, or it has seen one that is lost */
-            past->deadline_from = c->deadline_from;
-            past->deadline_ms = c->deadline_ms;
+        uint64_t head[3];
+        if (covers(undone, writes[i])) continue;
+        memcpy(head, writes[i]->value.ptr, sizeof head);
+        if (head[0] != most[0] ? head[0] > most[0] : head[1] > most[1]) memcpy(most, head, 2 * sizeof *head);
+        if (head[2] > most[2]) most[2] = head[2];
+    }
+    return keep_text(f, most, sizeof most);
+}
+
+static void fold_cell(struct folding *f, const write_ref *writes, size_t count)
+{
+    struct cells *cells = &f->cells[writes[0]->type];
+    struct version undone = {0};
+    struct sum sum = {0};
+    write_ref base = NULL;
+    write_ref edit = NULL;
+    version_merge(&undone, &f->undone[writes[0]->type]);
+    for (size_t i = 0; i < count; i++)
+        if (writes[i]->act == FOLD_WRITE || writes[i]->act == FOLD_REMOVE)
+            version_merge(&undone, &writes[i]->seen);
+    for (size_t i = 0; i < count; i++) {
+        write_ref write = writes[i];
+        if (write->act == FOLD_DELETE) base = NULL;
+        if (covers(&undone, write)) { /* what a reset has taken is subtracted again */
+            if (write->act == FOLD_ADD) add_number(&sum, 0, write->is_real);
+            sum.may_round |= write->act == FOLD_ADD && !is_exact(write->amount);
+            continue;
         }
-        if (!is_write(c)) continue;
-        past->newest = c->stamp;
-        past->type = c->type;
+        if (write->act == FOLD_WRITE) base = write;
+        if (write->act == FOLD_EDIT) edit = write;
+        if (write->act == FOLD_ADD) add_number(&sum, write->amount, write->is_real);
+        if (write->act == FOLD_ADD) sum.newest = write;
     }
-    for (size_t i = 0; i < count; i++)
-        if (is_write(changes[i]) && changes[i]->type != past->type) past->clash = changes[i]->stamp;
+    cells->is_open |= edit != NULL;
+    if (sum.newest)
+        add_cell(cells, writes[0]->name, show_sum(f, &sum, base),
+                 base && is_older(sum.newest, base) ? base : sum.newest);
+    else if (base && base->type == FOLD_STREAM && !base->name.len)
+        add_cell(cells, base->name, show_head(f, writes, count, &undone), base);
+    else if (base)
+        add_cell(cells, base->name, base->value, base);
+    version_free(&undone);
 }
 
-/* Edits of text count, or a field had a deadline. */
-static bool is_open(struct change **changes, size_t count)
+static void fold_cells(struct folding *f)
 {
-    bool is_edited = false;
-    for (size_t i = 0; i < count; i++) {
-        const struct change *c = changes[i];
-        if (c->is_open) return true;
-        if (c->act == ACT_DELETE || (c->act == ACT_SET && c->type == FOLD_STRING)) is_edited = false;
-        is_edited |= c->act == ACT_EDIT;
-    }
-    return is_edited;
-}
-
-static void fold_one(struct fold *fold, struct change **changes, size_t count, struct change **flushes,
-                     size_t flush_count, fold_tell *tell, void *context)
-{
-    struct past past = {.deadline_ms = INT64_MIN};
-    if (is_open(changes, count)) {
-        tell(context, &(struct fold_key){.db = changes[0]->db, .name = changes[0]->key, .is_open = true});
-        return;
-    }
-    look_back(&past, changes, count);
-    if (!past.newest) return;
-    for (size_t i = 0; i < flush_count; i++) {
-        if (flushes[i]->partition != changes[0]->partition || flushes[i]->db != changes[0]->db) continue;
-        see(&past.cleared, flushes[i]);
-        if (flushes[i]->stamp > past.deleted) past.deleted = flushes[i]->stamp;
-    }
-    struct fold_key key = {
-        .db = changes[0]->db, .type = past.type, .name = changes[0]->key, .deadline_ms = past.deadline_ms};
-    size_t of_type = 0;
-    if (past.type == FOLD_LIST) {
-        key.count = fold_list(fold, changes, count, flushes, flush_count);
-        key.cells = fold->cells;
-        if (key.count) tell(context, &key);
-        return;
-    }
-    for (size_t i = 0; i < count; i++)
-        if (changes[i]->type == past.type && !changes[i]->is_of_group && (is_write(changes[i]) || changes[i]->act == ACT_REMOVE))
-            changes[of_type++] = changes[i]; /* the others are needed no more */
-    qsort(changes, of_type, sizeof(struct change *), by_cell);
-    for (size_t i = 0, end; i < of_type; i = end) {
-        for (end = i + 1; end < of_type && compare_slices(changes[i]->cell, changes[end]->cell) == 0;) end++;
-        fold->cells = grow(fold->cells, &fold->cells_room, key.count, sizeof *fold->cells);
-        key.count += fold_cell(fold, changes + i, end - i, &past.cleared, past.type == FOLD_STRING ? past.deleted : 0,
-                               past.clash, &fold->cells[key.count]);
-    }
-    key.cells = fold->cells;
-    if (key.count) tell(context, &key);
-    while (fold->text_count) free(fold->texts[--fold->text_count]);
-}
-
-void fold_all(struct fold *fold, fold_known *known, fold_tell *tell, void *context)
-{
-    struct change **changes = calloc(fold->count + 1, sizeof(struct change *));
-    size_t count = 0, flushes = 0;
-    CHECK(changes);
-    for (size_t i = 0; i < fold->count; i++) {
-        struct change *c = fold->changes[i];
-        if (c->stamp <= known(context, fold_maker(c->stamp), c->partition)) changes[count++] = c;
-    }
-    qsort(changes, count, sizeof(struct change *), by_key);
-    while (flushes < count && changes[count - 1 - flushes]->is_flush) flushes++;
-    count -= flushes;
-    for (size_t i = 0, end; i < count; i = end) {
-        for (end = i + 1; end < count && changes[i]->db == changes[end]->db &&
-                          compare_slices(changes[i]->key, changes[end]->key) == 0;)
+    write_ref *writes = (write_ref *)calloc(f->count, sizeof(write_ref));
+    size_t count = 0;
+    CHECK(writes);
+    for (size_t i = f->first; i < f->count; i++)
+        if (f->all[i]->type != FOLD_LIST && f->all[i]->act != FOLD_TOUCH && f->all[i]->act != FOLD_FLUSH)
+            writes[count++] = f->all[i];
+    qsort((void *)writes, count, sizeof(write_ref), by_name);
+    for (size_t i = 0, end = 0; i < count; i = end) {
+        while (end < count && writes[end]->type == writes[i]->type &&
+               slice_equal(writes[end]->name, writes[i]->name))
             end++;
-        fold_one(fold, changes + i, end - i, changes + count, flushes, tell, context);
+        fold_cell(f, writes + i, end - i);
     }
-    free(changes);
+    free((void *)writes);
+}
+
+/* ---- lists ---- */
+
+struct element {
+    write_ref inserted, written;
+    write_ref *removals;
+    size_t removal_count, removal_room;
+};
+
+/* Also the elements that were removed. Writes come oldest first, so a push goes to the very end. */
+struct list {
+    struct element *items;
+    size_t count, room;
+};
+
+/* `seen` NULL: in the end. */
+static bool is_there(const struct element *element, const struct version *seen)
+{
+    if (!seen) return element->removal_count == 0;
+    for (size_t i = 0; i < element->removal_count; i++)
+        if (covers(seen, element->removals[i])) return false;
+    return covers(seen, element->inserted);
+}
+
+/* The place of the element that has this index for the write's node; the count if there is none. */
+static size_t find_element(const struct list *list, write_ref write, int64_t index)
+{
+    size_t at = 0;
+    while (at < list->count && (!is_there(&list->items[at], &write->seen) || index-- > 0)) at++;
+    return at;
+}
+
+static void remove_elements(struct list *list, write_ref write, size_t at, int64_t count)
+{
+    for (; at < list->count && count > 0; at++) {
+        struct element *e = &list->items[at];
+        if (!is_there(e, &write->seen)) continue;
+        e->removals =
+            (write_ref *)grow((void *)e->removals, &e->removal_room, e->removal_count, sizeof(write_ref));
+        e->removals[e->removal_count++] = write;
+        count--;
+    }
+}
+
+static void insert_element(struct list *list, write_ref write)
+{
+    size_t at = write->index > 0 ? find_element(list, write, write->index - 1) + 1 : 0;
+    if (write->index < 0 || at > list->count) at = list->count;
+    list->items = grow(list->items, &list->room, list->count, sizeof *list->items);
+    memmove(list->items + at + 1, list->items + at, (list->count++ - at) * sizeof *list->items);
+    list->items[at] = (struct element){.inserted = write, .written = write};
+}
+
+static bool has_concurrent_insertion(const struct folding *f, size_t at)
+{
+    for (size_t i = f->first; i < f->count; i++)
+        if (i != at && f->all[i]->act == FOLD_INSERT &&
+            !covers(&f->all[i < at ? at : i]->seen, f->all[i < at ? i : at]))
+            return true;
+    return false;
+}
+
+static void fold_list(struct folding *f)
+{
+    struct cells *cells = &f->cells[FOLD_LIST];
+    struct list list = {0};
+    for (size_t i = f->first; i < f->count; i++) {
+        write_ref write = f->all[i];
+        if (write->clears || write->type != FOLD_LIST) remove_elements(&list, write, 0, INT64_MAX);
+        if (write->type != FOLD_LIST || write->act == FOLD_TOUCH) continue;
+        if (write->act == FOLD_INSERT) {
+            cells->is_open |= write->index > 0 && has_concurrent_insertion(f, i);
+            insert_element(&list, write);
+            continue;
+        }
+        const size_t at = find_element(&list, write, write->index);
+        if (write->act == FOLD_REMOVE) remove_elements(&list, write, at, write->count);
+        if (write->act == FOLD_WRITE && at < list.count) list.items[at].written = write;
+    }
+    for (size_t i = 0; i < list.count; i++) {
+        const struct element *e = &list.items[i];
+        if (is_there(e, NULL)) add_cell(cells, SLICE(""), e->written->value, e->written);
+        free((void *)e->removals);
+    }
+    free(list.items);
+}
+
+/* ---- the whole key ---- */
+
+static int64_t find_expiry_ms(const struct folding *f, bool *is_open)
+{
+    size_t at = f->count;
+    while (at > 0 && !f->all[at - 1]->sets_ttl) at--;
+    if (at == 0 || f->all[at - 1]->expires_at_ms == FOLD_NO_TTL) return FOLD_NO_TTL;
+    bool is_begun_beside = false;
+    for (size_t i = at; i < f->count; i++) {
+        if (f->all[i]->begins && covers(&f->all[i]->seen, f->all[at - 1])) return FOLD_NO_TTL;
+        is_begun_beside |= f->all[i]->begins;
+    }
+    *is_open |= is_begun_beside;
+    return f->all[at - 1]->expires_at_ms;
+}
+
+static bool meets_limit(const struct folding *f)
+{
+    const struct fold_limits *limits = f->limits;
+    bool is_concurrent = false;
+    bool has_expired = false;
+    bool is_renewed = false;
+    bool has_regressed = false;
+    bool has_unseen_by_del = false;
+    bool has_sum = false;
+    for (size_t i = f->first; i < f->count; i++) {
+        write_ref write = f->all[i];
+        is_concurrent |= i > f->first && !covers(&write->seen, f->all[i - 1]);
+        is_renewed |= has_expired && !write->clears;
+        has_expired |=
+            write->sets_ttl && write->expires_at_ms != FOLD_NO_TTL && write->expires_at_ms < limits->now_ms;
+        has_regressed |= write->has_regressed;
+        has_sum |= write->act == FOLD_ADD;
+        for (size_t k = f->first; write->act == FOLD_DELETE && is_concurrent && k < i; k++)
+            has_unseen_by_del |= f->all[k]->type == FOLD_STRING && !covers(&write->seen, f->all[k]);
+    }
+    const bool was_not_awaited = limits->had_forgotten || limits->had_evictions || has_regressed;
+    if (is_concurrent && (was_not_awaited || (has_expired && limits->had_away))) return true;
+    if (limits->had_evictions && has_sum) return true;
+    return (limits->had_silent || was_not_awaited) &&
+           (is_renewed || has_unseen_by_del || (has_expired && is_concurrent));
+}
+
+static void fold_key(struct folding *f, struct fold_key *key)
+{
+    f->first = f->count - 1;
+    while (f->first > 0 && !is_fresh_start(f, f->first)) f->first--;
+    key->is_open = meets_limit(f);
+    for (size_t i = f->first; i < f->count; i++) key->is_open |= f->all[i]->has_field_ttl;
+    key->expires_at_ms = find_expiry_ms(f, &key->is_open);
+    if (key->is_open) return;
+    for (int type = 0; type < FOLD_TYPES; type++)
+        f->cells[type] = (struct cells){.items = f->cells[type].items, .room = f->cells[type].room};
+    find_undone(f);
+    fold_cells(f);
+    fold_list(f);
+    const struct cells *shown = NULL;
+    for (const struct cells *cells = f->cells; cells < f->cells + FOLD_TYPES; cells++) {
+        key->is_open |= cells->is_open;
+        if (cells->newest && (!shown || is_older(shown->newest, cells->newest))) shown = cells;
+    }
+    if (!shown) return;
+    key->type = shown->newest->type;
+    key->cells = shown->items;
+    key->count = shown->count;
+}
+
+/* Merges two runs by age, as far as the version covers them. False: it covers none of the second. */
+static bool gather(struct folding *f, const struct version *version, struct fold_write **flushes,
+                   size_t flush_count, struct fold_write **writes, size_t count)
+{
+    bool has_any = false;
+    f->count = 0;
+    for (size_t i = 0, k = 0; i < count || k < flush_count;) {
+        const bool is_flush = k < flush_count && (i == count || is_older(flushes[k], writes[i]));
+        write_ref write = is_flush ? flushes[k++] : writes[i++];
+        if (!covers(version, write)) continue;
+        f->all[f->count++] = write;
+        has_any |= !is_flush;
+    }
+    return has_any;
+}
+
+void fold_each(struct fold *fold, const struct version *version, const struct fold_limits *limits,
+               fold_visit *visit, void *context)
+{
+    if (!fold->count) return;
+    struct folding f = {.limits = limits, .all = (write_ref *)calloc(fold->count, sizeof(write_ref))};
+    struct fold_write **flushes = fold->writes;
+    size_t flush_count = 0;
+    CHECK(f.all);
+    if (fold->sorted < fold->count) qsort((void *)fold->writes, fold->count, sizeof(write_ref), by_key);
+    fold->sorted = fold->count;
+    for (size_t i = 0, end = 0; i < fold->count; i = end) {
+        write_ref write = fold->writes[i];
+        while (end < fold->count && !compare_keys(write, fold->writes[end])) end++;
+        if (write->act == FOLD_FLUSH) {
+            flushes = fold->writes + i;
+            flush_count = end - i;
+            continue;
+        }
+        if (write->db != flushes[0]->db) flush_count = 0;
+        if (!gather(&f, version, flushes, flush_count, fold->writes + i, end - i)) continue;
+        struct fold_key key = {.db = write->db, .name = write->key};
+        fold_key(&f, &key);
+        if (key.count || key.is_open) visit(context, &key);
+        while (f.text_count) free(f.texts[--f.text_count]);
+    }
+    for (int type = 0; type < FOLD_TYPES; type++) {
+        version_free(&f.undone[type]);
+        free(f.cells[type].items);
+    }
+    free((void *)f.texts);
+    free((void *)f.all);
 }

@@ -1,70 +1,99 @@
-/* fold: what each key of a cluster has to hold, as a function of all changes that were ever made. It knows no order
- * of arrival, no horizon and no forgetting, and shares nothing with src/crdt and src/crdt/merge.c but numbers as text.
+/* What each key of a cluster has to hold, as a function of the writes that a node has. The fold keeps every
+ * write and what its node had seen. It has no joins, no compaction and no repair, and uses nothing of src/crdt.
  *
- * A change is a record as its node has stamped it: when, by whom, and what was seen of others (record/record.h). The rules:
+ *  1. A write undoes those that it has seen and overwrites or removes, and all that it has seen of another type.
+ *     The others are live.
+ *  2. In a string, field, member or list element the newest live value counts, and all live increments are
+ *     added. A DEL hides the older values of a string.
+ *  3. The key has the type of the newest write that counts.
+ *  4. The newest write that sets or clears the TTL decides it, unless the key was begun again by a node that had
+ *     seen that write.
  *
- *  - A key has one type, that of its newest write. What is older than a write of another type is gone.
- *  - Of a cell (a string, a field, a member) the newest write counts, unless a removal reaches it: that takes the
- *    newest write that its maker had seen, and all older ones. DEL of a string takes all that is older.
- *  - Increments add up on top of it, in the order of their stamps, but for those that a write or removal had seen.
- *  - Edits of text and of HyperLogLogs that are older than a SET or DEL count for nothing.
- *  - An element of a list stands where its maker saw its neighbours, and is there until somebody who saw it removes it.
- *  - The newest deadline counts; also that of a change which is lost, if one that stays had seen it.
- *  - A stream also knows how many IDs it had since it was cleared, and the last one of these. Its consumer groups are
- *    left to test/unit/group_fold.h.
- *
- * Changes may be lost with a node: who asks says which ones are. (test/unit/merge_test.c has a smaller one, for single keys.) */
+ * A key is *open* if only the nodes' agreement can be checked. That is so for edited strings, fields with a TTL,
+ * concurrent sums that round, a LINSERT beside a concurrent insertion, a key begun beside a concurrent TTL, and
+ * where a limit of docs/replication.md applies (struct fold_limits). test/unit/crdt_oracle.h follows the first
+ * five, and consumer groups. */
 #ifndef WEFT_SIM_ORACLE_FOLD_H
 #define WEFT_SIM_ORACLE_FOLD_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include <stddef.h>
 
-#include "record/record.h"
+#include "base/slice.h"
+#include "sim/oracle/version.h"
 
-#define FOLD_REPLICAS   512 /* numbers of makers, in the last bits of stamps */
-#define FOLD_PARTITIONS 256
-#define FOLD_ID_BYTES   16 /* of a stream's entry */
+#define FOLD_NO_TTL INT64_MIN
 
-enum fold_type { FOLD_STRING, FOLD_HASH, FOLD_SET, FOLD_ZSET, FOLD_LIST, FOLD_STREAM };
+enum fold_type { FOLD_STRING, FOLD_HASH, FOLD_SET, FOLD_ZSET, FOLD_LIST, FOLD_STREAM, FOLD_TYPES };
+
+enum fold_act {
+    FOLD_TOUCH, /* changes no element by itself */
+    FOLD_WRITE,
+    FOLD_ADD,
+    FOLD_EDIT,
+    FOLD_REMOVE,
+    FOLD_INSERT, /* into a list */
+    FOLD_DELETE,
+    FOLD_FLUSH,
+};
+
+/* A command's part for one element. A stream's element "" is its last ID and its count of entries ever added. */
+struct fold_write {
+    uint64_t time, origin_id; /* its order */
+    unsigned origin;
+    struct version seen;
+    enum fold_act act;
+    enum fold_type type;
+    uint8_t db;
+    struct slice key, name;
+    struct slice value; /* of an increment: the result that its node had. Empty if that is an integer */
+    long double amount;
+    int64_t index, count; /* in a list; index -1 is behind the last */
+    int64_t expires_at_ms;
+    bool is_real;  /* the amount */
+    bool clears;   /* it undoes all that it has seen */
+    bool begins;   /* its node had no such key */
+    bool sets_ttl; /* to expires_at_ms */
+    bool has_field_ttl;
+    bool has_regressed; /* its node had lost changes that an earlier start had, and had not got them back */
+};
+
+/* What has happened in the run. */
+struct fold_limits {
+    int64_t now_ms;     /* no node's time is later */
+    bool had_away;      /* expired keys were freed without a member that could not be reached */
+    bool had_silent;    /* compaction went on without a member */
+    bool had_forgotten; /* ... that was none any more */
+    bool had_evictions;
+};
 
 struct fold_cell {
     struct slice name, value;
-    double score;
-    bool is_gone; /* of a stream: there was such an ID */
 };
 
 struct fold_key {
     uint8_t db;
     enum fold_type type;
     struct slice name;
-    int64_t deadline_ms; /* INT64_MIN: none */
+    int64_t expires_at_ms;
     const struct fold_cell *cells;
     size_t count;
-    bool is_open; /* it was edited as text since its last SET or DEL, or a field had a deadline: only that nodes agree is known */
+    bool is_open;
 };
 
-struct fold *fold_create(void);
+/* The writes of one partition. All zeros: none. */
+struct fold {
+    struct fold_write **writes;
+    size_t count, room, sorted;
+};
+
+/* Copies the slices, and takes over `seen`. */
+void fold_add(struct fold *fold, const struct fold_write *write);
 void fold_free(struct fold *fold);
-/* One more change; `db`: the record's keyspace is its node's own. False: its maker has given that stamp before, or a
- * later one. */
-bool fold_add(struct fold *fold, const struct record *record, uint8_t db);
-/* Of this replica all that is later than `kept` says is lost for good: its number is used again. */
-void fold_lose(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS]);
-/* ... and nobody knows of it any more: its stamps may be given again. */
-void fold_forget(struct fold *fold, uint16_t replica, const uint64_t kept[FOLD_PARTITIONS]);
-/* The newest change of a partition that this replica has made; 0: none. */
-uint64_t fold_newest(const struct fold *fold, uint16_t replica, uint16_t partition);
 
-/* Up to which change of this replica all is there. */
-typedef uint64_t fold_known(void *context, uint16_t replica, uint16_t partition);
-/* Tells each key that exists, by database and name. What it refers to is good during the call. */
-typedef void fold_tell(void *context, const struct fold_key *key);
-void fold_all(struct fold *fold, fold_known *known, fold_tell *tell, void *context);
-
-static inline uint16_t fold_maker(uint64_t stamp)
-{
-    return stamp % FOLD_REPLICAS;
-}
+/* What a key refers to is valid during the call. */
+typedef void fold_visit(void *context, const struct fold_key *key);
+/* Visits the keys that exist or are open for a node with this version, by database and name. */
+void fold_each(struct fold *fold, const struct version *version, const struct fold_limits *limits,
+               fold_visit *visit, void *context);
 
 #endif

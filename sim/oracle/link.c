@@ -22,6 +22,7 @@
 #include "sim/oracle/bank.h"
 #include "sim/oracle/evals.h"
 #include "sim/oracle/listen.h"
+#include "sim/oracle/promises.h"
 #include "sim/oracle/litmus.h"
 
 #define FAIR_US 10000 /* who waits less need not ask who was faster */
@@ -743,7 +744,8 @@ static bool is_refusal(const struct run *run, const struct link *link, const str
 /* Answered when it has been done, by nobody's turn in particular. */
 static bool is_answered_later(const struct op *op)
 {
-    return slice_is_word(op->argv[0], "SAVE") || slice_is_word(op->argv[0], "WAITAOF");
+    return slice_is_word(op->argv[0], "SAVE") || slice_is_word(op->argv[0], "WAITAOF") ||
+           slice_is_word(op->argv[0], "WAIT") || slice_is_word(op->argv[0], "SESSION");
 }
 
 /* For longer than busy-reply-threshold a script has kept what it needs. */
@@ -935,6 +937,7 @@ void link_answered(struct run *run, struct link *link, const struct value *value
         complain(run, ORACLE_DURABILITY, link, op, "is answered, but a crash would take it back");
     if ((wrong = listen_answered(link, op)) != NULL) complain(run, ORACLE_LISTEN, link, op, wrong);
     if ((wrong = bank_answered(op, value)) != NULL) complain(run, ORACLE_BANK, link, op, wrong);
+    if (run->promises) promises_answered(link, op, (struct slice){bytes, len});
     if (!op->executed && is_refused_in_vain(link, op, value))
         complain(run, ORACLE_MEMORY, link, op, "refused for want of memory, but takes none");
     bool is_queued = value->kind == VALUE_SIMPLE && slice_equal(value->text, SLICE("QUEUED"));

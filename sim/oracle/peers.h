@@ -1,16 +1,18 @@
-/* peers: what the nodes of a cluster have in common when faults have ended and nobody writes any more.
+/* What holds for the nodes of a cluster.
  *
- *  - All hold the same keys, types, values and deadlines, and these are what all changes together make (fold.h).
- *  - Increments that nothing takes back (FAMILY_COUNT) add up to what clients were told.
- *  - So does the tally, where each increment is a digit of its own; and that holds all the time: no node that serves has
- *    one twice, or lacks one that its process has made.
- *  - With `consistency causal` nobody has seen an effect without its cause, or half a transaction (FAMILY_CAUSE).
- *  - Everything is settled: nothing is remembered of changes that everybody has.
+ * All the time:
+ *  - A partition shows what the writes that its vector covers make together (fold.h). So no write is lost or
+ *    counted twice, and nothing deleted returns. Nodes with the same vector show the same.
+ *  - A node that reaches nobody serves after cluster-start-wait-ms. None ever stops serving.
+ *  - The replication logs stay within the backlog size. If the side tables outgrow it, compaction stops waiting
+ *    for the members that are away.
  *
- * Later changes and copies would cover up most differences. So partitions are compared while the run goes on, too: nodes
- * that have put in the same changes hold the same, and those that have taken in the same frames have the same changes.
+ * When faults have ended and nobody writes:
+ *  - All have the same vectors, values and digests, and crdt_verify() passes.
+ *  - Side tables and replication logs are empty.
+ *  - Anti-entropy has found no difference, unless compaction or eviction has met one of the design's limits.
  *
- * Files that know the store: the model's `struct value` is not theirs. */
+ * See also counts.h, promises.h, clocks.h and digests.h. Files that know the store cannot include the model. */
 #ifndef WEFT_SIM_ORACLE_PEERS_H
 #define WEFT_SIM_ORACLE_PEERS_H
 
@@ -18,21 +20,23 @@
 
 void peers_remember(struct run *run);
 void peers_forget(struct run *run);
-void peers_look_at(struct process *process); /* after each turn of its cluster's actor */
-/* The client increments the tally. False: it cannot now. */
-bool peers_notch(struct client *client);
-/* Somebody else has all data, so this one may go. */
-bool peers_can_spare(const struct process *process);
-/* Are all members that serve, as each of them sees it? Otherwise `what` says who is not. */
-bool peers_serve(struct run *run, char *what, size_t size);
+
+void peers_process_starts(struct process *process);
+void peers_changed(struct process *process, const struct record *record, uint8_t db); /* each record */
+void peers_look_at(struct process *process); /* after each turn of its cluster thread */
+bool peers_can_be_read(const struct process *process,
+                       unsigned partition); /* it serves, and no shard has it */
+
+/* Conditions to wait for. While one is false, `what` says why. */
+bool peers_serve(struct run *run, char *what, size_t size); /* and each knows all as members */
 bool peers_are_settled(struct run *run, char *what, size_t size);
-void peers_compare(struct run *run);
-/* Do all hold the same in this partition? */
-bool peers_agree(struct run *run, uint16_t partition);
-/* `end_all` ends every node, and returns when all serve again, within `most_ms`: they hold what they have held. This oracle
- * follows nothing from then on. */
+bool peers_agree(struct run *run, char *what, size_t size);
+
+/* May nodes with the same vectors differ until anti-entropy has compared them? */
+bool peers_may_differ(const struct run *run);
+void peers_compare(struct run *run); /* when they are settled */
+/* `end_all` ends every node, and returns when all serve again, within `most_ms`: they hold what they have held.
+ * This oracle follows nothing from then on. */
 void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t most_ms);
-void peers_check_counts(struct run *run);
-void peers_check_causes(struct run *run);
 
 #endif

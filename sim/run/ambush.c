@@ -11,7 +11,6 @@
  * has looked for deadlines, and stands still before it says what it found, keys come that die sooner. A node with a log
  * dies while an EXEC that has changed something waits for other shards; and when a sync has failed, and once more when
  * it has come back with what was never synced. */
-#include "sim/oracle/peers.h"
 #include "sim/run/run.h"
 
 #include <stdio.h>
@@ -242,7 +241,6 @@ static bool strike(struct run *run, enum ambush ambush, struct process *process,
     } else if (ambush == AMBUSH_LEAVE) {
         hold_for(run, process, session->moving_to, 1 + (int64_t)prng_below(&run->faults, 5000));
     } else if (ambush == AMBUSH_STOP) {
-        if (!peers_can_spare(process)) return false;
         process->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
         process->restart_at_us = run_now_us(run) + 1 + (int64_t)prng_below(&run->faults, 3000000);
         process_stop(process);

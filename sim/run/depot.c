@@ -11,6 +11,7 @@
 #include "persist/shard/load.h"
 #include "sim/oracle/archived.h"
 #include "sim/oracle/peers.h"
+#include "sim/run/sites.h"
 #include "sim/s3/server.h"
 
 #define SECOND_US   INT64_C(1000000)
@@ -257,7 +258,7 @@ int64_t depot_call_rival(struct process *process)
 static void wipe(struct process *process)
 {
     struct depot *depot = process->run->depot;
-    io_sim_disk_wipe(process->world);
+    sites_wipe(process);
     process->durable = depot->covered;
     depot->is_empty = true;
     depot->takes_over = false;

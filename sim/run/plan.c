@@ -45,6 +45,8 @@ const struct process_fault_kind process_fault_kinds[PROCESS_FAULTS] = {
     [FAULT_DISK_LOST] = {"archive.disk_lost", "archive"},
     [FAULT_OUTAGE] = {"archive.outage", "archive"},
     [FAULT_RIVAL] = {"archive.rival", "archive"},
+    [FAULT_CUT] = {"cluster.cut", "cluster"},
+    [FAULT_DISK_SWAP] = {"cluster.disk", "cluster"},
 };
 /* Events per virtual minute, when a seed has the fault. */
 static const uint32_t process_rates[PROCESS_FAULTS] = {
@@ -558,7 +560,7 @@ static void draw_churn(struct plan *plan, const struct plan_options *options)
     static const struct {
         enum process_fault fault;
         uint32_t rate;
-    } most[] = {{FAULT_CRASH, 80}, {FAULT_STOP, 30}, {FAULT_FORGET, 60}, {FAULT_CLOG, 1000}, {FAULT_SAVE, 200}};
+    } most[] = {{FAULT_CRASH, 80}, {FAULT_STOP, 30}, {FAULT_FORGET, 30}, {FAULT_CLOG, 1000}, {FAULT_SAVE, 200}};
     struct prng prng;
     stream(&prng, plan, "cluster, churn");
     plan->is_churn = prng_below(&prng, 2);
@@ -574,10 +576,33 @@ static void draw_churn(struct plan *plan, const struct plan_options *options)
     for (size_t i = 0; i < ARRAY_LEN(most); i++) {
         const struct process_fault_kind *kind = &process_fault_kinds[most[i].fault];
         uint32_t rate = 1 + (uint32_t)prng_below(&prng, most[i].rate);
-        if (allowed(options, kind->name, kind->group) && (plan->log || most[i].fault != FAULT_SAVE))
+        bool is_left_out = most[i].fault == FAULT_SAVE ? !plan->log : most[i].fault == FAULT_FORGET && prng_below(&prng, 3);
+        if (allowed(options, kind->name, kind->group) > is_left_out)
             plan->process_rate[most[i].fault] = rate;
     }
     plan->process_rate[FAULT_MEMORY_EDGE] *= 10;
+}
+
+#define PICK(prng, ...) ((const int[]){__VA_ARGS__})[prng_below(prng, ARRAY_LEN(((const int[]){__VA_ARGS__})))]
+
+/* A few cuts and changed disks in a run of any length. The workload's megabytes are kilobytes, and so is the backlog. */
+static void draw_sites(struct plan *plan, const struct plan_options *options)
+{
+    static const enum process_fault faults[] = {FAULT_CUT, FAULT_DISK_SWAP};
+    struct prng prng;
+    stream(&prng, plan, "cluster, sites");
+    plan->start_wait_ms = PICK(&prng, 0, 200, 1000, 5000);
+    plan->backlog = PICK(&prng, 4 << 10, 32 << 10, 256 << 10, 256 << 20, 256 << 20);
+    int may = allowed(options, "cluster.backlog", "cluster");
+    if (may != 1) plan->backlog = may ? 4 << 10 : 256 << 20;
+    for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
+        const struct process_fault_kind *kind = &process_fault_kinds[faults[i]];
+        int64_t times = 1 + (int64_t)prng_below(&prng, 8);
+        bool is_drawn = prng_below(&prng, 2);
+        if (faults[i] == FAULT_DISK_SWAP && (!plan->log || options->has_archive)) continue;
+        if (allowed(options, kind->name, kind->group) > !is_drawn)
+            plan->process_rate[faults[i]] = 1 + (uint32_t)(times * 60 * SECOND_US / plan->duration_us);
+    }
 }
 
 static void draw_plots(struct plan *plan, const struct plan_options *options)
@@ -593,7 +618,7 @@ static void draw_plots(struct plan *plan, const struct plan_options *options)
  * what does not merge is refused. */
 static void draw_cluster(struct plan *plan, const struct plan_options *options)
 {
-    static const int sizes[] = {2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 9};
+    static const int sizes[] = {2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 6, 7, 8, 9};
     struct prng prng;
     stream(&prng, plan, "cluster");
     plan->is_cluster = options->is_cluster;
@@ -604,8 +629,6 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     plan->nodes = options->nodes ? options->nodes : sizes[prng_below(&prng, ARRAY_LEN(sizes))];
     plan->clients = options->clients ? options->clients : 1 + (int)prng_below(&prng, 4);
     plan->policy_name = "noeviction";
-    bool is_short = prng_below(&prng, 2) && allowed(options, "cluster.backlog", "cluster");
-    plan->backlog = is_short ? 1 << 20 : 256 << 20;
     plan->night_us = w->night_ms = 0;
     w->families = FAMILY_COUNT;
     for (uint32_t bit = 1; bit < FAMILY_FLUSH; bit <<= 1)
@@ -645,13 +668,12 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     }
     if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
     draw_churn(plan, options);
+    draw_sites(plan, options);
     draw_plots(plan, options);
     plan->rots = !evicts && prng_below(&merge, 3) == 0 && plan->look_cost_us <= 10; /* or summing up takes minutes */
     reconcile(plan);
     pace(plan);
 }
-
-#define PICK(prng, ...) ((const int[]){__VA_ARGS__})[prng_below(prng, ARRAY_LEN(((const int[]){__VA_ARGS__})))]
 
 /* Per million. Some faults last for seconds, and four flipped answers in a row are damage. */
 static uint32_t store_rate_max(enum io_sim_fault fault)
@@ -762,10 +784,12 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
     if (plan->is_cluster)
         line(context, "cluster", plan->is_causal ? "all nodes take writes to the same data, in causal order"
                                                  : "all nodes take writes to the same data");
+    snprintf(text, sizeof text, "%lld bytes, start wait %d ms", (long long)plan->backlog, plan->start_wait_ms);
+    if (plan->is_cluster) line(context, "backlog", text);
     if (plan->has_spans) line(context, "spans", "of a quarter of the commands, for a receiver that is not there");
     if (plan->has_telemetry) line(context, "telemetry", "a snapshot each second");
     if (plan->tuning_seed) line(context, "tuned", "directives that change speed only are drawn, and changed");
-    if (plan->rots) line(context, "rot", "in the end one node is made to differ");
+    if (plan->rots) line(context, "rot", "in the end one node loses keys");
     if (plan->theme) line(context, "theme", theme_names[plan->theme]);
     snprintf(text, sizeof text, "%d per node, up to %d commands at once, every %lld us%s", plan->clients,
              plan->depth_max, (long long)plan->think_us, plan->rally_us ? ", together" : "");

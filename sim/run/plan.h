@@ -78,6 +78,8 @@ enum process_fault {
     FAULT_DISK_LOST, /* a node with an archive ends, and begins with an empty disk (depot.h) */
     FAULT_OUTAGE,    /* nobody reaches the object store for a while */
     FAULT_RIVAL,     /* another machine takes the archive */
+    FAULT_CUT,       /* some nodes of a cluster cannot reach some others (sites.h) */
+    FAULT_DISK_SWAP, /* a member begins with an empty, old or cloned disk */
     PROCESS_FAULTS
 };
 struct process_fault_kind {
@@ -123,7 +125,8 @@ struct plan {
     bool is_churn; /* of a cluster: a few seconds in which much is written, and members come and go */
     bool rots;     /* ... in the end one node is made to differ: sim/oracle/digests.h */
     uint8_t compression[PLAN_NODES_MAX]; /* enum config_compression */
-    int64_t backlog;    /* cluster-backlog-size */
+    int64_t backlog;    /* cluster-backlog-size; also below the least that the directive allows */
+    int start_wait_ms;  /* cluster-start-wait-ms */
     int nodes, clients; /* clients per node */
     int shards[PLAN_NODES_MAX];
     bool is_crowd; /* many clients on few shards, of one node */

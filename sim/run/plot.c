@@ -4,10 +4,14 @@
  * A plot is a list of steps. Its parts are drawn: A and B are a node each, REST are the others. A twin is one more
  * process with the cluster-node-id of A or B, on a machine of its own. A plot begins when all nodes serve; until it ends no
  * member is ended otherwise, while all other faults go on, and may spoil it. Whatever happens, at its end all ways are open,
- * all nodes are started, and twins are gone. */
+ * all nodes are started, and twins are gone.
+ *
+ * With --plot NAME --only cluster.plot it is a scripted scenario: the run lasts until it is over, and each step has to succeed. */
 #include "sim/oracle/evals.h"
 #include "sim/oracle/peers.h"
+#include "sim/oracle/writes.h"
 #include "sim/run/run.h"
+#include "sim/run/sites.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,7 +25,7 @@
 
 #define LOOK_US     1000
 #define RUSH_US     200
-#define PATIENCE_US 8000000 /* for what a step waits for */
+#define PATIENCE_US 20000000 /* for what a step waits for */
 #define STEPS_MAX   24
 #define HOT         .line = "INCRBY notches %d", .number = 50 /* of a partition that is copied early */
 
@@ -36,26 +40,27 @@ enum act {
     OPEN,    /* both ways */
     BREAK,   /* their links are reset: what is on its way is lost */
     SAY,     /* a client says the line, with the number of the plot for %d */
-    COUNT,   /* a notch in the tally (sim/oracle/peers.h) */
+    COUNT,   /* a notch in the tally (sim/oracle/counts.h) */
     FORGET,  /* `whom` */
     KILL,    /* it stays away */
     STOP,    /* the same in an orderly way */
-    CRASH,   /* as KILL, though it may be the last one that serves */
-    HALT,    /* it is asked to stop, as the last one, too; KILL waits until it has */
+    HALT,    /* it is asked to stop; KILL waits until it has */
     REPLACE, /* its disk is empty */
+    BACK_UP, /* its disk is copied, */
+    RESTORE, /* ... and it gets that copy */
     START,
     STALL, /* its log, for so many ms */
     PAUSE, /* ... all of it */
     /* These wait: */
-    JOINS,
-    COPIES,
-    SERVES, /* meanwhile its source gets the line so many times, with the next number for %d */
+    REPAIRS,
+    SERVES, /* meanwhile B gets the line so many times, with the next number for %d */
+    LEARNS, /* all notches that `whom` has */
 };
 
 static const struct plot_script {
     const char *name;
     int nodes; /* at least */
-    enum { NEEDS_LOG = 1, NEEDS_TIME, ENDS_ALL, NEEDS_SOURCE /* B is who A will copy from */ } needs;
+    enum { NEEDS_LOG = 1, NEEDS_TIME, NEEDS_OWN_DISK /* and no archive */ } needs;
     struct step {
         enum act act;
         uint8_t who, whom; /* sets of enum part */
@@ -64,57 +69,75 @@ static const struct plot_script {
     } steps[STEPS_MAX];
     int twins;
 } scripts[] = {
+    /* A node dies whose last write has reached only one peer. The others go on replicating without it. */
+    {"survivors", 3, 0,
+     {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {COUNT, B}, {KILL, A}, {BREAK, A, REST}, {OPEN, A, REST}, {COUNT, NOT_A},
+      {WAIT, .number = 20}, {LEARNS, NOT_A, NOT_A}}},
     /* A change is lost with the only one who has built upon it. */
     {"lost", 3, 0,
      {{CLOG, A, REST}, {COUNT, A}, {SAY, A, .line = "HSET orphan%d a 1"}, {WAIT, .number = 20}, {COUNT, B},
       {SAY, B, .line = "HSET orphan%d b 1"}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST}, {OPEN, A, REST}}},
-    /* The same, and newcomers copy while it still waits: the others cannot tell each other that it is lost. */
+    /* The same, and both come back while the others cannot reach each other. */
     {"waiting", 4, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {COUNT, B}, {WAIT, .number = 20}, {KILL, A | B}, {BREAK, A, REST},
       {OPEN, A, REST}, {PART, REST, REST}, {START, A | B}, {WAIT, .number = 250}, {BREAK, A | B, REST}, {WAIT, .number = 400}}},
-    /* A node's next life overtakes its last one. */
-    {"overtaken", 3, NEEDS_SOURCE,
+    /* A node's next start overtakes its last one. */
+    {"overtaken", 3, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {CLOG, B, REST}, {KILL, A}, {BREAK, A, REST}, {OPEN, A, REST}, {START, A},
       {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
     /* Who has a node's last changes is away when it returns. */
-    {"witness", 3, NEEDS_LOG,
+    {"witness", 3, 0,
      {{CLOG, A, B}, {COUNT, A}, {WAIT, .number = 20}, {PART, REST, A | B}, {KILL, A}, {BREAK, A, NOT_A}, {OPEN, A, B}, {START, A},
-      {SERVES, A}, {WAIT, .number = 50}}},
-    /* A return does not reach the log. */
+      {SERVES, A}, {COUNT, A}, {WAIT, .number = 50}}},
+    /* Two nodes that cannot reach each other get each other's writes through a third. */
+    {"relay", 3, 0,
+     {{PART, A, B}, {BREAK, A, B}, {COUNT, A | B}, {WAIT, .number = 20}, {LEARNS, A | B, A | B}}},
+    /* A node is stopped while it catches up, with writes that only its disk has. */
+    {"interrupted", 2, NEEDS_LOG,
+     {{PART, A, NOT_A}, {COUNT, ALL}, {WAIT, .number = 100}, {STOP, A}, {BREAK, A, NOT_A}, {COUNT, B}, {OPEN, A, NOT_A}, {START, A},
+      {REPAIRS, A}, {STOP, A}, {START, A}, {SERVES, A}}},
+    /* A node restarts while it is cut off, and serves. */
+    {"alone", 2, 0,
+     {{PART, A, NOT_A}, {KILL, A}, {BREAK, A, NOT_A}, {START, A}, {SERVES, A}, {COUNT, ALL}, {WAIT, .number = 20}, {OPEN, A, NOT_A},
+      {LEARNS, ALL, ALL}}},
+    /* One side of a long split renews a session, which expires on the other. */
+    {"renewed", 2, NEEDS_TIME,
+     {{SAY, A, .line = "SET session%d user PX 3000"}, {WAIT, .number = 20}, {LEARNS, NOT_A, A}, {PART, A, NOT_A},
+      {SAY, A, .line = "EXPIRE session%d 100000"}, {COUNT, ALL}, {WAIT, .number = 8000}, {BREAK, A, NOT_A}, {OPEN, A, NOT_A},
+      {LEARNS, ALL, ALL}}},
+    /* A node stays dead for long. */
+    {"dead", 2, NEEDS_TIME,
+     {{KILL, A}, {WAIT, .number = 8000}, {START, A}, {SERVES, A}, {LEARNS, A, NOT_A}}},
+    /* A repair does not reach the WAL. */
     {"unlogged", 2, NEEDS_LOG,
-     {{CLOG, A, NOT_A}, {COUNT, A}, {WAIT, .number = 50}, {KILL, A}, {BREAK, A, NOT_A}, {OPEN, A, NOT_A}, {START, A}, {SERVES, A},
+     {{CLOG, A, NOT_A}, {COUNT, A}, {WAIT, .number = 50}, {KILL, A}, {BREAK, A, NOT_A}, {OPEN, A, NOT_A}, {START, A}, {REPAIRS, A},
       {STALL, A, .number = 400}, {WAIT, .number = 150}, {KILL, A}}},
     /* A node is forgotten while it writes alone. */
     {"forgotten", 2, 0,
-     {{PART, A, NOT_A}, {BREAK, A, NOT_A}, {COUNT, A}, {WAIT, .number = 20}, {FORGET, B, A}, {WAIT, .number = 150},
-      {OPEN, A, NOT_A}, {JOINS, A}, {SERVES, A}}},
-    /* A member does not hear that another one begins a new life. */
-    {"deaf", 3, 0,
-     {{CLOG, ALL, REST}, {FORGET, B, A}, {JOINS, A}, {COUNT, REST}, {WAIT, .number = 20}}},
-    /* Two parts give each other up. */
+     {{PART, A, NOT_A}, {BREAK, A, NOT_A}, {COUNT, A}, {WAIT, .number = 20}, {FORGET, B, A}, {WAIT, .number = 500},
+      {OPEN, A, NOT_A}, {LEARNS, ALL, ALL}}},
+    /* Two parts forget each other. */
     {"split", 2, 0,
      {{PART, A, NOT_A}, {COUNT, A | B}, {FORGET, A, NOT_A}, {FORGET, B, A}, {WAIT, .number = 50}, {BREAK, A, NOT_A},
-      {OPEN, A, NOT_A}, {WAIT, .number = 300}}},
+      {OPEN, A, NOT_A}, {LEARNS, ALL, ALL}}},
     /* Edits that come late meet a newer SET or DEL. */
     {"edits", 2, 0,
      {{PART, A, B}, {SAY, A, .line = "PFADD seen%d a"}, {SAY, A, .line = "APPEND text%d a"}, {WAIT, .number = 20},
       {SAY, B, .line = "SET text%d b"}, {SAY, B, .line = "PFADD seen%d b"}, {SAY, B, .line = "DEL seen%d"}, {WAIT, .number = 20}}},
-    /* A counter is hot while it is copied. */
+    /* A counter is hot while it is repaired. */
     {"hot", 2, 0,
      {{KILL, A}, {START, A}, {SERVES, A, HOT}, {AGAIN, .number = 2}}},
-    /* Keys die while they are copied. */
+    /* Keys expire while they are repaired. */
     {"mayflies", 2, 0,
      {{STOP, A}, {START, A}, {SERVES, A, .line = "SET mayfly%d 1 PX 1", .number = 500}}},
-    /* A copy has what its newcomer does not hear. */
-    {"secret", 3, 0,
-     {{KILL, A}, {START, A}, {COPIES, A}, {CLOG, B, A}, {COUNT, B}, {WAIT, .number = 100}}},
-    /* A node joins and writes while another one is in the middle of its copy, which has that key's partition already. */
+    /* A node joins and writes while another one stands still in the middle of its repair. */
     {"crossing", 3, 0,
-     {{STOP, B}, {KILL, A}, {START, A}, {COPIES, A}, {PAUSE, A, .number = 2600}, {START, B}, {SERVES, B}, {SAY, B, .line = "INCR early:12"},
+     {{STOP, B}, {KILL, A}, {START, A}, {REPAIRS, A}, {PAUSE, A, .number = 2600}, {START, B}, {SERVES, B}, {SAY, B, .line = "INCR early:12"},
       {SERVES, A}}},
-    /* What only one node has is in its image, and no longer in its log. */
+    /* What only one node has is in its snapshot, and no longer in its WAL. */
     {"saved", 2, NEEDS_LOG,
-     {{CLOG, A, NOT_A}, {WAIT, .number = 100}, {SAY, A, .line = "BGREWRITEAOF"}, {WAIT, .number = 300}, {KILL, A}, {BREAK, A, NOT_A}}},
+     {{CLOG, A, NOT_A}, {COUNT, A}, {WAIT, .number = 100}, {SAY, A, .line = "BGREWRITEAOF"}, {WAIT, .number = 300}, {KILL, A},
+      {BREAK, A, NOT_A}}},
     /* A fraction comes late, and would not be rounded away if it were added last. */
     {"fractions", 2, 0,
      {{PART, A, NOT_A}, {SAY, A, .line = "INCRBYFLOAT fraction%d 0.5"}, {WAIT, .number = 5}, {SAY, B, .line = "INCRBYFLOAT fraction%d 1e30"},
@@ -122,15 +145,19 @@ static const struct plot_script {
     /* A machine is replaced. */
     {"replaced", 2, NEEDS_LOG,
      {{KILL, A}, {REPLACE, A}, {WAIT, .number = 100}}},
-    /* A life begins and ends while a member is away. */
+    /* An old disk comes back, with a key that has been deleted since. */
+    {"restored", 2, NEEDS_OWN_DISK,
+     {{SAY, A, .line = "SADD old%d a"}, {COUNT, A}, {WAIT, .number = 1000}, {BACK_UP, A}, {SAY, B, .line = "DEL old%d"}, {COUNT, A},
+      {WAIT, .number = 1000}, {KILL, A}, {RESTORE, A}, {START, A}, {SERVES, A}, {COUNT, A}}},
+    /* A node starts alone on a clone of another's disk, and both count on. */
+    {"cloned", 2, NEEDS_OWN_DISK,
+     {{COUNT, ALL}, {WAIT, .number = 1000}, {BACK_UP, B}, {KILL, A}, {RESTORE, A}, {PART, A, NOT_A}, {START, A}, {SERVES, A},
+      {COUNT, A | B}, {WAIT, .number = 50}}},
+    /* An origin begins and ends while a member is away. */
     {"short", 3, 0,
      {{PART, REST, A | B}, {KILL, A}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A}, {BREAK, REST, A | B},
       {START, A}, {WAIT, .number = 20}}},
-    /* A member hears of a life's end, and in the same turn of its first changes. */
-    {"asleep", 3, 0,
-     {{KILL, A}, {START, A}, {SERVES, A}, {CLOG, A, B}, {PAUSE, B, .number = 400}, {COUNT, A}, {WAIT, .number = 30}, {KILL, A},
-      {START, A}, {JOINS, A}, {WAIT, .number = 5}}},
-    /* Two lives take one number, as the second one hears nothing of the first. */
+    /* A node starts twice, and each time reaches only one of two parts. */
     {"reborn", 3, 0,
      {{PART, REST, A | B}, {KILL, A}, {BREAK, REST, A}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
       {BREAK, A, NOT_A}, {PART, A, B}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
@@ -139,35 +166,35 @@ static const struct plot_script {
      {{KILL, A}, {PART, A, REST}, {PART, TWIN_A, B}, {START, A | TWIN_A}, {WAIT, .number = 1500}, {COUNT, A}, {OPEN, A, REST},
       {OPEN, TWIN_A, B}, {WAIT, .number = 500}},
      .twins = 1},
-    /* A twin takes over while its node is out of reach. */
+    /* A twin starts while its node is out of reach. */
     {"usurper", 2, 0,
      {{PART, A, NOT_A}, {BREAK, A, NOT_A}, {START, TWIN_A}, {SERVES, TWIN_A}, {COUNT, A}, {OPEN, A, NOT_A}, {WAIT, .number = 500}},
      .twins = 1},
     /* Most machines are replaced while the old ones still run. */
     {"doubles", 3, NEEDS_TIME,
-     {{START, TWIN_A | TWIN_B}, {WAIT, .number = 10500}},
+     {{START, TWIN_A | TWIN_B}, {WAIT, .number = 5000}},
      .twins = 2},
     /* All nodes end at once, */
-    {"blackout", 2, ENDS_ALL,
-     {{COUNT, ALL}, {WAIT, .number = 1}, {CRASH, ALL}, {START, ALL}, {SERVES, ALL}}},
+    {"blackout", 2, 0,
+     {{COUNT, ALL}, {WAIT, .number = 1}, {KILL, ALL}, {START, ALL}, {SERVES, ALL}}},
     /* ... in an orderly way, but for one, */
-    {"shutdown", 2, ENDS_ALL,
-     {{COUNT, ALL}, {HALT, NOT_A}, {WAIT, .number = 1}, {CRASH, A}, {KILL, ALL}, {START, ALL}, {SERVES, ALL}}},
+    {"shutdown", 2, 0,
+     {{COUNT, ALL}, {HALT, NOT_A}, {WAIT, .number = 1}, {KILL, A}, {KILL, ALL}, {START, ALL}, {SERVES, ALL}}},
     /* ... while none reaches another, */
-    {"islands", 2, ENDS_ALL,
-     {{PART, ALL, ALL}, {COUNT, ALL}, {WAIT, .number = 150}, {CRASH, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL},
+    {"islands", 2, NEEDS_LOG,
+     {{PART, ALL, ALL}, {COUNT, ALL}, {WAIT, .number = 150}, {KILL, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL},
       {SERVES, ALL}}},
     /* ... while one only listens, and knows that it is cut off, */
-    {"dusk", 2, ENDS_ALL,
+    {"dusk", 2, NEEDS_LOG,
      {{CLOG, A, NOT_A}, {COUNT, ALL}, {WAIT, .number = 100}, {PART, A, NOT_A}, {BREAK, A, NOT_A}, {WAIT, .number = 150}, {HALT, ALL},
       {KILL, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL}, {SERVES, ALL}}},
     /* ... and again, while they come back. */
-    {"flicker", 2, ENDS_ALL,
-     {{PART, A, NOT_A}, {COUNT, ALL}, {WAIT, .number = 30}, {CRASH, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL},
-      {COPIES, B}, {WAIT, .number = 30}, {CRASH, ALL}, {START, ALL}, {SERVES, ALL}}},
-    /* A node lives until its numbers come again; a member hears late of its last two lives. */
-    {"phoenix", 2, NEEDS_SOURCE,
-     {{KILL, A}, {START, A}, {SERVES, A, HOT}, {COUNT, A}, {WAIT, .number = 150}, {AGAIN, .number = 6},
+    {"flicker", 2, NEEDS_LOG,
+     {{PART, A, NOT_A}, {COUNT, ALL}, {WAIT, .number = 30}, {KILL, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL},
+      {REPAIRS, B}, {WAIT, .number = 30}, {KILL, ALL}, {START, ALL}, {SERVES, ALL}}},
+    /* A node starts again and again; a member hears late of its last two origins. */
+    {"phoenix", 2, 0,
+     {{KILL, A}, {START, A}, {SERVES, A, HOT}, {COUNT, A}, {WAIT, .number = 150}, {AGAIN, .number = 4},
       {CLOG, A, REST}, {KILL, A}, {START, A}, {SERVES, A}, {CLOG, B, REST}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
       {BREAK, A, REST}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
 };
@@ -208,13 +235,27 @@ static bool say(const struct process *process, const char *format, int number)
     return is_attended(process) && client_say(process_operator(process), line);
 }
 
+static bool has_learnt(const struct process *who, const struct process *whom)
+{
+    struct version has = {0};
+    struct version wanted = {0};
+    if (!who->up || !whom->up) return false;
+    writes_read_version(who, counts_tally_partition(), &has);
+    writes_read_version(whom, counts_tally_partition(), &wanted);
+    const bool has_all = version_lacks(&has, &wanted) < 0;
+    version_free(&has);
+    version_free(&wanted);
+    return has_all;
+}
+
 /* False: it has to be tried again. */
 static bool act_between(const struct step *step, struct process *who, struct process *whom)
 {
+    if (step->act == LEARNS) return has_learnt(who, whom);
     if (step->act == BREAK) io_sim_break(who->world, whom->world);
     if (step->act == CLOG || step->act == PART || step->act == OPEN) set_way(who, whom, step->act != OPEN);
     if (step->act == PART || step->act == OPEN) set_way(whom, who, step->act != OPEN);
-    return step->act != FORGET || (peers_can_spare(whom) && say(who, "CLUSTER FORGET %d", whom->index + 1));
+    return step->act != FORGET || say(who, "CLUSTER FORGET %d", whom->index + 1);
 }
 
 static bool rushes(const struct plot *plot, const struct step *step)
@@ -231,22 +272,18 @@ static bool act(const struct step *step, struct process *who)
     int64_t until_us = run_now_us(run) + step->number * 1000;
     switch (step->act) {
     case SAY: return serves && say(who, step->line, (int)run->result.process_fired[FAULT_PLOT]);
-    case COUNT: return serves && is_attended(who) && peers_notch(process_operator(who));
+    case COUNT: return serves && is_attended(who) && counts_notch(process_operator(who));
     case KILL:
     case STOP:
-    case CRASH:
     case HALT:
-        if (cluster && step->act == CRASH) process_crash(who);
-        if (cluster && !who->stop_asked_us && step->act == HALT) process_stop(who);
+        if (cluster && !who->stop_asked_us && step->act != KILL) process_stop(who);
         if (cluster && !who->stop_asked_us && step->act == KILL) process_kill(who);
-        if (cluster && !who->stop_asked_us && step->act == STOP && peers_can_spare(who)) process_stop(who);
         who->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
         who->restart_at_us = INT64_MAX;
         return !who->up || step->act == HALT;
-    case REPLACE:
-        io_sim_disk_wipe(who->world);
-        who->wiped_life = who->life;
-        return true;
+    case REPLACE: sites_wipe(who); return true;
+    case BACK_UP: sites_back_up(who); return true;
+    case RESTORE: sites_restore(who); return true;
     case START:
         if (who->twin_of) return process_start(who, 1);
         who->restart_at_us = 0;
@@ -256,8 +293,7 @@ static bool act(const struct step *step, struct process *who)
         *(step->act == PAUSE ? &who->paused_until_us : &who->starved_until_us[RUN_LOG]) = until_us;
         if (until_us > run->hindered_until_us) run->hindered_until_us = until_us;
         return true;
-    case JOINS: return cluster && atomic_load(&cluster->state) >= MEMBERSHIP_JOINING;
-    case COPIES: return cluster && (atomic_load(&cluster->partitions_lacking) || serves);
+    case REPAIRS: return cluster && (atomic_load(&cluster->partitions_lacking) || serves);
     case SERVES:
         if (cluster && !serves && rushes(&run->plot, step))
             say(&run->processes[run->plot.b], step->line, ++run->plot.rushed);
@@ -288,10 +324,9 @@ static bool take_step(struct run *run, const struct step *step)
 static bool fits(const struct plan *plan, const struct plot_script *script)
 {
     if ((script->needs == NEEDS_LOG && !plan->log) || (script->needs == NEEDS_TIME && plan->is_churn)) return false;
-    /* Two that begin anew cannot know whose clock is wrong. Images alone may be of different clusters, of which the fold knows nothing. */
-    if (script->needs == ENDS_ALL && (plan->log <= PLAN_SAVES || (plan->nodes == 2 && plan->process_rate[FAULT_CLOCK_STEP]))) return false;
+    if (script->needs == NEEDS_OWN_DISK && (!plan->log || plan->archive.interval_ms)) return false;
     return plan->nodes >= script->nodes && plan->nodes + script->twins <= PLAN_NODES_MAX &&
-           plan->nodes * (plan->clients + 2) + script->twins <= IO_SIM_NODES_MAX;
+           plan->nodes * (plan->clients + 2) + script->twins < IO_SIM_NODES_MAX;
 }
 
 static void add_twin(struct run *run, int node)
@@ -304,7 +339,8 @@ static void add_twin(struct run *run, int node)
                                              .twin_of = &run->processes[node],
                                              .world = io_sim_node(run->world, name),
                                              .restart_at_us = INT64_MAX};
-    io_sim_disk_wipe(run->processes[index].world);
+    run->had_twins = true;
+    sites_wipe(&run->processes[index]);
 }
 
 static void end_twin(struct process *twin)
@@ -323,11 +359,12 @@ void plot_lay(struct run *run)
         const struct plot_script *script = wanted ? scripts : &scripts[prng_below(&run->faults, ARRAY_LEN(scripts))];
         while (wanted && strcmp(wanted, script->name) != 0) script++;
         if (!fits(&run->plan, script)) continue;
-        *plot = (struct plot){.script = script, .step = -1, .since_us = run_now_us(run)};
+        *plot = (struct plot){.script = script, .has_finished = plot->has_finished, .step = -1, .since_us = run_now_us(run)};
         plot->a = (int)prng_below(&run->faults, (uint64_t)nodes);
         plot->b = (plot->a + 1 + (int)prng_below(&run->faults, (uint64_t)nodes - 1)) % nodes;
-        if (script->needs == NEEDS_SOURCE) plot->b = plot->a == 0;
     }
+    if (!plot->script && plot_is_unfinished(run))
+        run_fail(run, ORACLE_LIVENESS, NULL, "the plot %s needs more nodes, more time or a WAL", wanted);
 }
 
 static bool begin(struct run *run)
@@ -358,7 +395,18 @@ void plot_end(struct run *run)
         if (process->twin_of) end_twin(process);
     }
     run->twins = 0;
-    run->plot = (struct plot){0};
+    run->plot = (struct plot){.has_finished = run->plot.has_finished};
+}
+
+static bool is_scenario(const struct run *run)
+{
+    const struct plan_options *options = &run->options.plan;
+    return options->plot && options->only_count == 1 && strcmp(options->only[0], process_fault_kinds[FAULT_PLOT].name) == 0;
+}
+
+bool plot_is_unfinished(const struct run *run)
+{
+    return is_scenario(run) && !run->plot.has_finished;
 }
 
 void plot_go_on(struct run *run)
@@ -367,7 +415,11 @@ void plot_go_on(struct run *run)
     int64_t now_us = run_now_us(run);
     while (plot->script && now_us >= plot->next_us) {
         const struct step *step = plot->step < 0 ? NULL : &plot->script->steps[plot->step];
-        if ((step && step->act == END) || now_us > plot->since_us + PATIENCE_US)
+        bool is_over = step && step->act == END, is_stuck = now_us > plot->since_us + PATIENCE_US;
+        plot->has_finished |= is_over;
+        if (is_stuck && !is_over && is_scenario(run))
+            run_fail(run, ORACLE_LIVENESS, NULL, "step %d of the plot %s does not end", plot->step, plot->script->name);
+        if (is_over || is_stuck)
             plot_end(run);
         else if (!(step ? take_step(run, step) : begin(run)))
             plot->next_us = now_us + (rushes(plot, step) ? RUSH_US : LOOK_US);

@@ -4,8 +4,11 @@
 #include "sim/oracle/listen.h"
 #include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
+#include "sim/oracle/promises.h"
+#include "sim/oracle/writes.h"
 #include "sim/run/depot.h"
 #include "sim/run/run.h"
+#include "sim/run/sites.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -215,6 +218,7 @@ static void host_executed(void *context, const struct shard *shard, const struct
     struct slice reply = {ctx->reply->begin + reply_start, reply_len(ctx->reply) - reply_start};
     statistics_count(process->statistics, ctx, reply_start);
     units_executed(process, shard, session, ctx, reply_start);
+    if (process->run->promises) promises_executed(process, ctx->argv, ctx->argc);
     char complaint[300];
     if (strcmp(ctx->command->full_name, "client|pause") ==
         0) { /* of a story, or the fault's, which has told */
@@ -371,7 +375,8 @@ static void host_logged(void *context, uint16_t partition, uint64_t epoch)
     struct process *process = context;
     if (epoch == UINT64_MAX) return; /* a unit that was given up: it is lost */
     struct heap *heap = heap_use(NULL);
-    kept_ended(process->kept, partition, epoch, run_now_us(process->run));
+    if (process->kept) kept_ended(process->kept, partition, epoch, run_now_us(process->run));
+    if (process->run->promises) promises_logged(process, partition, epoch);
     heap_use(heap);
 }
 
@@ -382,6 +387,7 @@ static void host_record(void *context, const struct record *record)
     if (process->run->options.follow) story_record(process, record);
     if (load_is_under_way(process->node)) return;
     struct heap *heap = heap_use(NULL);
+    if (process->run->peers) peers_changed(process, record, (uint8_t)db_of(process, record));
     int64_t reason = RECORD_DELETED, now_ms = process->node->partitions[record->partition]->env->now_ms;
     struct kept_change change = {0}, *made = &process->made[process->run->turn->shard], before = *made;
     if (process->kept) change = *made = kept_change(process->kept, record->partition);
@@ -390,8 +396,9 @@ static void host_record(void *context, const struct record *record)
         memcpy(&reason, record->args[0].ptr, sizeof reason);
         process->statistics->expired_keys += reason == RECORD_EXPIRED;
         process->statistics->evicted_keys += reason == RECORD_EVICTED;
-        bool is_copied = process->node->partitions[record->partition]->env->applied != NULL;
-        if (reason == RECORD_EVICTED && !is_copied) judge_eviction(process, record->key);
+        const struct shard *shard = process->node->shards[process->run->turn->shard];
+        bool is_replicated = process->run->rotten || (process->node->cluster && peers_state(shard)->is_visiting);
+        if (reason == RECORD_EVICTED && !is_replicated) judge_eviction(process, record->key);
         if (reason == RECORD_EXPIRED || reason == RECORD_EVICTED)
             link_removed(process, now_ms, db_of(process, record), record->key, NULL, reason == RECORD_EVICTED, change);
     } else if (record->op == RECORD_HASH_REMOVE && record->args[1].len == sizeof reason) {
@@ -437,7 +444,8 @@ static bool load_config(struct process *process, struct io *io, int shards)
     snprintf(entries_text, sizeof entries_text, "%d", plan->list_entries_max ? plan->list_entries_max : -2);
     snprintf(shards_text, sizeof shards_text, "%d", shards);
     snprintf(memory_text, sizeof memory_text, "%" PRId64, plan->maxmemory);
-    char id_text[16] = "0", seeds_text[PLAN_NODES_MAX * 16] = "", name[16];
+    char id_text[16] = "0", seeds_text[PLAN_NODES_MAX * 16] = "", name[16], wait_text[16];
+    snprintf(wait_text, sizeof wait_text, "%d", plan->start_wait_ms);
     if (plan->is_cluster) {
         snprintf(id_text, sizeof id_text, "%d", (process->twin_of ? process->twin_of : process)->index + 1);
         io_sim_net_peer_port(process->world, 7000);
@@ -489,6 +497,8 @@ static bool load_config(struct process *process, struct io *io, int shards)
                     seeds_text,
                     "--cluster-announce-ip",
                     name,
+                    "--cluster-start-wait-ms",
+                    wait_text,
                     "--consistency",
                     plan->is_causal ? "causal" : "eventual",
                     "--cluster-compression",
@@ -540,6 +550,7 @@ static bool serve(struct process *process, const struct node_host *host, int sha
     process->node = start_node(host, &process->config, first, process->run->plan.partition_limit);
     if (process->node && process->node->log)
         process->node->log->segment_bytes = process->run->plan.segment_bytes;
+    if (process->node && process->node->cluster) peers_process_starts(process);
     return process->node && start_serving(process->node, sentence, size) == 0 &&
            start_loading(process->node, &process->config, sentence, size);
 }
@@ -580,11 +591,14 @@ bool process_told_early(const struct process *process, const struct op *op)
 }
 
 /* It is about to end, in whatever way. */
-static void note_durable(struct process *process)
+static void note_durable(struct process *process, bool keeps_all)
 {
     const struct log *log = process->node->log;
     uint64_t durable = log ? atomic_load(&log->durable) : 0;
     if (durable > process->durable) process->durable = durable;
+    if (!process->node->cluster) return;
+    writes_process_ends(process);
+    promises_process_ends(process, keeps_all ? UINT64_MAX : durable);
 }
 
 bool process_start(struct process *process, int shards)
@@ -610,7 +624,7 @@ bool process_start(struct process *process, int shards)
     if (run->plan.log) {
         host.log_start = host_log_start;
         host.log_join = host_log_join;
-        if (process->kept) host.logged = host_logged;
+        host.logged = host_logged;
     }
     if (run->plan.is_cluster) {
         host.cluster_start = host_cluster_start;
@@ -647,6 +661,9 @@ bool process_start(struct process *process, int shards)
     process->node->io_name = "simulated";
     process->up = true;
     process->life++;
+    process->started_us = run_now_us(run);
+    process->served_us = 0;
+    process->has_met_cluster = process->met_wrong_clock = false;
     memset(process->free_at_us, 0, sizeof process->free_at_us);
     process->paused_until_us = 0;
     process->failing = NULL;
@@ -681,7 +698,7 @@ void process_crash(struct process *process)
     bool vanish = prng_below(&run->faults, run->plan.is_churn ? 20 : 4) == 0, power = prng_below(&run->faults, 2);
     heal_allocation(process);
     turns_drop(process);
-    note_durable(process);
+    note_durable(process, false);
     io_sim_node_crash(process->world, power ? IO_SIM_POWER_LOSS : IO_SIM_KILL, vanish);
     for (int i = 0; i < SHARDS_MAX; i++)
         if (process->node->shards[i]) io_destroy(shard_io(process->node->shards[i]));
@@ -726,10 +743,10 @@ void process_end(struct process *process)
     struct io *first = shard_io(process->node->shards[0]);
     TRACE(run->trace, node, run_now_us(run) - run->start_us, TRACE_NODE_STOP, process->index, 0, "");
     heal_allocation(process);
-    note_durable(process);
     /* This stop is SHUTDOWN NOSAVE: unlike SIGTERM it does not wait for the log's first image. */
     bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) && atomic_load(&process->node->log->durable)
                            : run->plan.log > PLAN_SAVES;
+    note_durable(process, logs && !atomic_load(&process->node->log->error));
     if (run->depot) depot_stopped(process);
     if (process->kept && logs && !atomic_load(&process->node->log->error)) /* an orderly stop loses nothing */
         process->durable = kept_last(process->kept);
@@ -765,6 +782,7 @@ static void fault_traced(struct run *run, enum process_fault fault, const struct
     if (run_now_us(run) + duration_us + backlog_us > run->hindered_until_us)
         run->hindered_until_us = run_now_us(run) + duration_us + backlog_us;
     io_sim_trace_note(run->world, (uint64_t)fault);
+    if (run->options.follow && process) story_sentence(process, process_fault_kinds[fault].name);
     TRACE(run->trace, fault, run_now_us(run) - run->start_us, process_fault_kinds[fault].name,
           process ? process->index : -1, shard, client, duration_us, "");
 }
@@ -850,12 +868,12 @@ static void save(struct run *run, struct process *process)
     tell_operator(run, FAULT_SAVE, process, lines[prng_below(&run->faults, ARRAY_LEN(lines))]);
 }
 
-/* Somebody gives a node up, though it lives or will return. */
+/* A node is forgotten, though it lives or will return. */
 static void forget(struct run *run, struct process *process)
 {
     const struct process *other = any_process(run);
     char line[32];
-    if (other == process || !peers_can_spare(other)) return;
+    if (other == process) return;
     snprintf(line, sizeof line, "CLUSTER FORGET %d", other->index + 1);
     tell_operator(run, FAULT_FORGET, process, line);
 }
@@ -925,7 +943,6 @@ static void company(struct run *run, struct process *process)
 void process_kill(struct process *process)
 {
     struct run *run = process->run;
-    if (!peers_can_spare(process)) return;
     fault_traced(run, FAULT_CRASH, process, -1, -1, 0);
     process_crash(process);
     process->restart_at_us = run_now_us(run) + draw_downtime_us(run);
@@ -936,7 +953,8 @@ static void fire(struct run *run, enum process_fault fault)
 {
     struct process *process = any_process(run);
     int64_t now = run_now_us(run);
-    bool ends_or_clogs = fault == FAULT_CRASH || fault == FAULT_STOP || fault == FAULT_FORGET || fault == FAULT_CLOG;
+    bool ends_or_clogs = fault == FAULT_CRASH || fault == FAULT_STOP || fault == FAULT_FORGET || fault == FAULT_CLOG ||
+                         fault == FAULT_DISK_SWAP;
     if (!process->up || process->stop_asked_us || (run->plot.script && ends_or_clogs)) return;
     int shard = (int)prng_below(&run->faults, atomic_load(&process->node->shard_count));
     char line[IO_ADDRESS_MAX + 32];
@@ -991,7 +1009,6 @@ static void fire(struct run *run, enum process_fault fault)
             ambush_lay(run, AMBUSH_STOP);
             break;
         }
-        if (!peers_can_spare(process)) break;
         fault_traced(run, fault, process, -1, -1, 0);
         process->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
         process->restart_at_us = now + draw_downtime_us(run);
@@ -1009,6 +1026,12 @@ static void fire(struct run *run, enum process_fault fault)
     case FAULT_CLOG: clog_link(run, process); break;
     case FAULT_PLOT: plot_lay(run); break;
     case FAULT_FORGET: forget(run, process); break;
+    case FAULT_CUT:
+    case FAULT_DISK_SWAP: {
+        int64_t length = fault == FAULT_CUT ? sites_cut(process) : sites_change_disk(process);
+        if (length >= 0) fault_traced(run, fault, process, -1, -1, length);
+        break;
+    }
     case FAULT_DISK_LOST:
     case FAULT_OUTAGE:
     case FAULT_RIVAL: {
@@ -1153,6 +1176,8 @@ void process_faults(struct run *run)
     ambush_keepers(run);
     ambush_logs(run);
     plot_go_on(run);
+    if (run->plan.process_rate[FAULT_CUT]) sites_end_cuts(run);
+    if (run->promises && run->plan.nodes > 1) promises_ask(run);
     char line[TUNING_LINE_MAX];
     struct process *tuned = run->plan.tuning_seed ? tuning_next(run, line) : NULL;
     if (tuned) tell_operator(run, FAULT_CONFIG, tuned, line);
@@ -1302,12 +1327,15 @@ void process_check_partition(struct process *process, int number)
     struct store_env *env = partition->env;
     char complaint[300];
     if (take_word(process->node, partition)) return; /* perhaps in the middle of a change */
+    if (process->node->cluster && !atomic_load(&process->node->cluster->is_loaded)) return;
     struct store_env latest = *shard_env(process->node->shards[0]); /* it knows how keys are hashed */
     for (int i = 0; i < process->shards_end; i++)
         if (process->running[i] && shard_env(process->node->shards[i])->now_ms > latest.now_ms)
             latest.now_ms = shard_env(process->node->shards[i])->now_ms;
     partition_hold(partition, &latest);
-    if (!partition_verify(partition, complaint, sizeof complaint))
+    const struct cluster *cluster = process->node->cluster;
+    if (!partition_verify(partition, complaint, sizeof complaint) ||
+        (cluster && !crdt_verify(cluster->partitions[number].crdt, complaint, sizeof complaint)))
         run_fail(process->run, ORACLE_MEMORY, NULL, "node %d, %s", process->index, complaint);
     partition_hold(partition, env);
 }

@@ -264,7 +264,7 @@ static void work(struct run *run)
         }
         bool enough =
             run->options.end_us || (int64_t)(run->result.commands + run->result.errors) >= run->plan.commands;
-        if ((now >= end && enough) || now >= limit) break;
+        if ((now >= end && enough && !plot_is_unfinished(run)) || now >= limit) break;
         int64_t next = now < end ? end : now + SECOND_US;
         schedule_step(run, next < night_at ? next : night_at);
     }
@@ -492,7 +492,7 @@ static void stop(struct run *run)
 /* Lets time pass until the oracle finds nothing left to wait for. */
 static void await_peers(struct run *run, bool (*are_done)(struct run *run, char *what, size_t size), const char *when)
 {
-    char what[200] = "";
+    char what[1200] = "";
     int64_t end = run_now_us(run) + HEAL_US;
     bool done = false;
     while (goes_on(run) && !done && run_now_us(run) < end) {
@@ -513,18 +513,17 @@ static void gather(struct run *run)
     run->night = false;
 }
 
-/* One node comes to differ, as by a bug. */
+/* One node loses keys, as by a bug. */
 static void rot(struct run *run)
 {
     struct process *process = &run->processes[prng_below(&run->faults, (uint64_t)run->plan.nodes)];
     digests_prepare(process);
-    settle(run, "when keys were made that shall differ");
-    await_peers(run, peers_are_settled, "when keys were made that shall differ");
+    settle(run, "when keys were made that shall be lost");
+    await_peers(run, peers_are_settled, "when keys were made that shall be lost");
     if (!goes_on(run)) return;
     digests_damage(process);
-    settle(run, "when keys were made to differ");
-    digests_end_damage(process);
-    await_peers(run, digests_have_mended, "when keys were made to differ");
+    settle(run, "when keys were lost");
+    await_peers(run, digests_are_repaired, "when keys were lost");
 }
 
 /* What is left of one writer's oracles when there are many. */
@@ -533,17 +532,17 @@ static void judge_peers(struct run *run)
     await_peers(run, peers_serve, "when faults have ended");
     await_peers(run, clocks_agree, "when faults have ended");
     await_peers(run, peers_are_settled, "when nothing is written any more");
-    for (int64_t end = run_now_us(run) + SECOND_US; goes_on(run) && run_now_us(run) < end;) schedule_step(run, end);
+    await_peers(run, peers_agree, "when all have the same writes");
     if (goes_on(run)) peers_compare(run);
-    if (goes_on(run)) peers_check_counts(run);
-    if (goes_on(run)) peers_check_causes(run);
+    if (goes_on(run)) counts_check_sums(run);
+    if (goes_on(run)) counts_check_causes(run);
     for (int i = 0; i < run->plan.nodes && goes_on(run); i++) {
         process_check_memory(&run->processes[i]);
         process_check_partitions(&run->processes[i]);
         units_check_rest(&run->processes[i]);
         process_check_config(&run->processes[i]);
     }
-    if (goes_on(run) && run->plan.rots) rot(run);
+    if (goes_on(run) && run->plan.rots && run->plan.nodes > 1) rot(run);
     if (goes_on(run)) idle(run);
     if (goes_on(run) && run->depot) depot_judge_cluster(run);
     if (goes_on(run)) stop(run);

@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "config/config.h"
+#include "sim/oracle/counts.h"
 #include "sim/oracle/kept.h"
 #include "sim/oracle/limits.h"
 #include "sim/oracle/litmus.h"
@@ -125,7 +126,11 @@ struct process {
     int64_t quiet_since_ms; /* wall clock: no faults since */
     int64_t reloaded_ms;    /* ... DEBUG RELOAD has left out what was dead then; 0: never */
     int64_t clogged_until_us[PLAN_NODES_MAX]; /* what it sends to each; 0: it is not */
+    int64_t cut_until_us[PLAN_NODES_MAX];     /* the same (sites.h) */
+    uint64_t differing_keys;                  /* that it had found before it lost some (sim/oracle/digests.h) */
     int64_t clock_error_us; /* sim/oracle/clocks.h */
+    int64_t started_us, served_us;         /* of a member, in this life; 0: not yet */
+    bool has_met_cluster, met_wrong_clock; /* ... before it served */
     int64_t memory_limit;   /* when last looked at */
     uint64_t limit_tick, room_tick; /* since when that; when was used less */
     int next_shards;                /* at the next start */
@@ -408,12 +413,14 @@ struct plot {
     const struct plot_script *script; /* NULL: none is laid, or under way */
     int a, b;                         /* nodes */
     int step, node, round;            /* step -1: it waits until all serve */
+    bool has_finished;                /* any one */
     int rushed;                       /* lines */
     int64_t since_us, next_us;        /* when the step began; when it goes on */
 };
 void plot_lay(struct run *run); /* unless one is */
 void plot_go_on(struct run *run);
 void plot_end(struct run *run);
+bool plot_is_unfinished(const struct run *run); /* the one that the command line names */
 
 /* ---- the run ---- */
 
@@ -490,6 +497,14 @@ struct run {
     struct value_arena *arena;
     int64_t clock_lead_us; /* the most that a wall clock was ahead of virtual time, without its error */
     struct peers *peers; /* NULL: the nodes are no cluster */
+    struct writes *writes;
+    struct promises *promises;
+    struct notches tally;
+    struct process *rotten;      /* sim/oracle/digests.h */
+    struct io_world *spare_disk; /* sites.h */
+    int64_t next_mend_us;
+    bool had_twins;
+    bool has_wrong_time; /* sim/oracle/clocks.h */
     struct depot *depot; /* NULL: they have no archive */
     struct run_result result;
 };

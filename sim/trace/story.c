@@ -6,8 +6,9 @@
 #include <stdio.h>
 
 #include "base/crc.h"
-#include "cluster/cluster.h"
+#include "cluster/internal.h"
 #include "shard/node.h"
+#include "sim/oracle/fold.h"
 #include "sim/run/run.h"
 
 static void print_who(const struct process *process)
@@ -38,6 +39,20 @@ void story_record(const struct process *process, const struct record *record)
     printf("\n");
 }
 
+void story_write(const struct process *process, unsigned partition, const struct fold_write *write)
+{
+    static const char *const acts[] = {"touches", "writes", "adds to", "edits", "removes", "inserts", "deletes", "flushes"};
+    const struct slice key = {process->run->options.follow, strlen(process->run->options.follow)};
+    if (write->act == FOLD_FLUSH ? partition != PARTITION_OF_SLOT(key_slot(key.ptr, key.len)) : !slice_equal(write->key, key))
+        return;
+    print_who(process);
+    printf("%s%s in database %d at %u:%" PRIx64 ", having seen", write->clears ? "clears and " : "", acts[write->act], write->db,
+           write->origin, write->time);
+    for (unsigned origin = 0; origin < write->seen.count; origin++)
+        if (write->seen.times[origin]) printf(" %u:%" PRIx64, origin, write->seen.times[origin]);
+    printf("\n");
+}
+
 void story_sentence(const struct process *process, const char *sentence)
 {
     print_who(process);
@@ -51,4 +66,10 @@ void story_members(const struct process *process)
     print_who(process);
     printf("members %" PRIx64 ", silent %" PRIx64 ", away %" PRIx64 "; %d partitions lack changes\n",
            atomic_load(&c->members), atomic_load(&c->silent), atomic_load(&c->away), atomic_load(&c->partitions_lacking));
+    for (const struct replog *log = c->thread->all_logs; log; log = log->next) {
+        printf("    %04x of node %u: %zu frames, %zu applied; received %" PRIu64 ", complete %" PRIu64 ", on the others",
+               (unsigned)(log->origin >> 48), log->node - 1, log->count, log->applied, log->received, log->complete);
+        for (int node = 1; node <= process->run->plan.nodes; node++) printf(" %" PRIu64, log->acked[node]);
+        printf("; report %" PRIu64 ", counted %" PRIu64 "\n", log->report ? log->report->round : 0, log->counted_round);
+    }
 }

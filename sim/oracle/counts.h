@@ -1,0 +1,35 @@
+/* What the clients of a cluster can tell by themselves, without dots or vectors.
+ *
+ *  - Increments that nothing takes back (FAMILY_COUNT) add up to what clients were told.
+ *  - So does the tally, where each increment is a digit of its own. That holds all the time: no node that serves
+ *    has one twice, or lacks one that its process has made.
+ *  - With `consistency causal` nobody has seen an effect without its cause, or half a transaction (FAMILY_CAUSE).
+ *
+ * Findings count as those of the oracle `peers`. */
+#ifndef WEFT_SIM_ORACLE_COUNTS_H
+#define WEFT_SIM_ORACLE_COUNTS_H
+
+#include "sim/run/plan.h"
+
+struct client;
+struct process;
+struct run;
+
+#define NOTCHES_MAX 31 /* digits of two bits */
+
+struct notches {
+    struct notch {
+        const struct link *link;
+        const struct op *op;
+    } notches[NOTCHES_MAX];
+    int notch_count;
+    uint64_t tallied[PLAN_NODES_MAX]; /* the sequence of its partition, when it was last looked at */
+};
+
+unsigned counts_tally_partition(void);
+bool counts_notch(struct client *client);     /* increments the tally. False: it cannot now */
+void counts_look_at(struct process *process); /* after each turn of its cluster thread */
+void counts_check_sums(struct run *run);
+void counts_check_causes(struct run *run);
+
+#endif

@@ -1,0 +1,272 @@
+/* See writes.h. */
+#include "sim/oracle/writes.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "cluster/internal.h"
+#include "cluster/shard/peers.h"
+#include "crdt/partition/shortcut.h"
+#include "sim/trace/story.h"
+#include "types/list.h"
+
+_Static_assert(WRITES_PARTITIONS == PARTITION_COUNT, "a fold for each");
+
+static const enum fold_type fold_types[ITEM_TYPE_COUNT] = {
+    [ITEM_STRING] = FOLD_STRING, [ITEM_HASH] = FOLD_HASH, [ITEM_SET] = FOLD_SET,
+    [ITEM_ZSET] = FOLD_ZSET,     [ITEM_LIST] = FOLD_LIST, [ITEM_STREAM] = FOLD_STREAM};
+
+struct writes *writes_create(void)
+{
+    struct writes *writes = calloc(1, sizeof *writes);
+    CHECK(writes);
+    return writes;
+}
+
+void writes_free(struct writes *writes)
+{
+    if (!writes) return;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        fold_free(&writes->folds[p]);
+        for (int node = 0; node < PLAN_NODES_MAX; node++) version_free(&writes->had[node][p]);
+    }
+    free(writes->origins);
+    free(writes->waiting);
+    free(writes);
+}
+
+/* ---- versions ---- */
+
+static unsigned origin_number(const struct writes *writes, uint64_t id)
+{
+    unsigned number = 0;
+    while (number < writes->origin_count && writes->origins[number].id != id) number++;
+    CHECK(number < writes->origin_count);
+    return number;
+}
+
+void writes_read_version(const struct process *process, unsigned partition, struct version *version)
+{
+    const struct crdt *crdt = process->node->cluster->partitions[partition].crdt;
+    for (uint32_t alias = 1; alias < crdt->seen.len; alias++)
+        if (crdt->seen.times[alias])
+            version_raise(version, origin_number(process->run->writes, crdt->origins->ids[alias]),
+                          crdt->seen.times[alias]);
+}
+
+/* ---- changes ---- */
+
+static void add(struct process *process, unsigned partition, const struct fold_write *write)
+{
+    if (process->run->options.follow) story_write(process, partition, write);
+    fold_add(&process->run->writes->folds[partition], write);
+    process->run->writes->count++;
+}
+
+/* Of a flush, or of a value that is stored whole. */
+static void add_from_change(struct process *process, unsigned partition, const struct change *change,
+                            struct fold_write *write)
+{
+    const struct cell_entry *entry = change->cell && change->cell->count ? change->cell->entries : NULL;
+    const bool is_entry =
+        change->type == ITEM_STREAM && change->name.len && change->name.ptr[0] == STREAM_TAG_ENTRY;
+    uint64_t words[3];
+    write->db = change->db;
+    write->key = change->key;
+    write->type = fold_types[change->type];
+    write->clears = change->scope == CHANGE_KEY || change->scope == CHANGE_DB;
+    write->act = change->scope == CHANGE_DB ? FOLD_FLUSH : FOLD_TOUCH;
+    if (entry && (entry->kind == CELL_VALUE || entry->kind == CELL_ELEMENT)) {
+        write->act = change->type == ITEM_LIST ? FOLD_INSERT : FOLD_WRITE;
+        write->index = -1;
+        write->name = change->name;
+        write->value = entry->value;
+        write->has_field_ttl = change->cell->expiry.at_ms != EXPIRY_NONE;
+    }
+    if (write->act == FOLD_WRITE && change->type == ITEM_STREAM) {
+        const struct stream_id id = stream_id_get(is_entry ? change->name.ptr + 1 : write->value.ptr);
+        memcpy(words, &id, sizeof id);
+        if (is_entry) write->name = (struct slice){(const char *)words, sizeof id};
+        if (!is_entry) memcpy(&words[2], write->value.ptr + sizeof id, sizeof words[2]);
+        if (!is_entry) write->value = (struct slice){(const char *)words, sizeof words};
+    }
+    add(process, partition, write);
+}
+
+static void check_clock(struct process *process, const struct crdt *crdt)
+{
+    const int64_t early_ms = process->node->cluster->thread->round_clock_ms - crdt->partition->env->now_ms;
+    if (early_ms > 0)
+        run_fail(process->run, ORACLE_PEERS, NULL,
+                 "node %d writes by a time that is %" PRId64 " ms before the clock of its report",
+                 process->index, early_ms);
+}
+
+static void take_change(struct process *process, struct crdt *crdt, struct slice bytes)
+{
+    struct writes *writes = process->run->writes;
+    const unsigned partition = crdt->partition->id;
+    struct fold_write write = {.time = dot_time(crdt_change_dot(bytes)),
+                               .origin_id = cluster_origin(process->node->cluster)};
+    struct reader reader = reader_of(bytes);
+    struct change change = {0};
+    struct cell cell;
+    write.origin = origin_number(writes, write.origin_id);
+    writes_read_version(process, partition, &write.seen);
+    write.has_regressed = version_lacks(&write.seen, &writes->had[process->index][partition]) >= 0;
+    for (unsigned origin = 0; origin < write.seen.count; origin++)
+        if (write.seen.times[origin] >= write.time)
+            run_fail(process->run, ORACLE_PEERS, NULL,
+                     "node %d makes a dot that is not newer than all it has seen", process->index);
+    check_clock(process, crdt);
+    cell_init(&cell, crdt->origins);
+    if (!short_is(bytes)) change_read(&reader, &change, &cell);
+    write.sets_ttl = change.dot && change.expiry.dot == change.dot;
+    write.expires_at_ms = change.expiry.at_ms;
+    if (crdt->is_applying) {
+        add_from_change(process, partition, &change, &write);
+    } else {
+        struct fold_write *waiting = realloc(writes->waiting, (writes->waiting_count + 1) * sizeof *waiting);
+        CHECK(waiting);
+        writes->waiting = waiting;
+        waiting[writes->waiting_count++] = write;
+    }
+    cell_free(&cell);
+}
+
+static void emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more)
+{
+    struct heap *heap = heap_use(NULL);
+    take_change(context, crdt, change);
+    heap_use(heap);
+    peers_emit(NULL, crdt, change, seen, has_seen_more);
+}
+
+void writes_process_starts(struct process *process)
+{
+    struct writes *writes = process->run->writes;
+    struct cluster *cluster = process->node->cluster;
+    struct heap *heap = heap_use(NULL);
+    struct writes_origin *origins = realloc(writes->origins, (writes->origin_count + 1) * sizeof *origins);
+    heap_use(heap);
+    CHECK(origins && cluster->crdt.emit == peers_emit && !cluster->crdt.context);
+    writes->origins = origins;
+    origins[writes->origin_count++] = (struct writes_origin){cluster_origin(cluster), process->index};
+    cluster->crdt.emit = emit;
+    cluster->crdt.context = process;
+}
+
+void writes_process_ends(struct process *process)
+{
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        writes_read_version(process, p, &process->run->writes->had[process->index][p]);
+}
+
+/* ---- records ---- */
+
+static void set(struct fold_write *write, enum fold_act act, struct slice name, struct slice value)
+{
+    write->act = act;
+    write->name = name;
+    write->value = value;
+}
+
+static void read_increment(struct fold_write *write, const struct record *record)
+{
+    const int at = write->type != FOLD_STRING;
+    double score;
+    write->is_real = record->op != RECORD_STRING_ADD && record->op != RECORD_HASH_ADD;
+    set(write, FOLD_ADD, at ? record->args[0] : SLICE(""), write->is_real ? record->args[at + 1] : SLICE(""));
+    if (record->op == RECORD_ZSET_ADD) {
+        memcpy(&score, record->args[at].ptr, sizeof score);
+        write->amount = score;
+    } else if (write->is_real) {
+        number_parse_long_double(record->args[at].ptr, record->args[at].len, &write->amount);
+    } else {
+        write->amount = (long double)record_arg_int(record, at);
+    }
+}
+
+static void read_list_record(struct fold_write *write, const struct record *record, const struct entry *entry)
+{
+    write->index = record_arg_int(record, 0);
+    if (record->op == RECORD_LIST_REMOVE) {
+        write->act = FOLD_REMOVE;
+        write->count = record_arg_int(record, 1);
+        return;
+    }
+    set(write, record->op == RECORD_LIST_SET ? FOLD_WRITE : FOLD_INSERT, SLICE(""), record->args[1]);
+    if (write->act == FOLD_INSERT && write->index > 0 && write->index == list_count(&entry->value) - 1)
+        write->index = -1;
+}
+
+static void read_record(struct fold_write *write, const struct record *record, const struct entry *entry)
+{
+    switch (record->op) {
+    case RECORD_STRING_SET: set(write, FOLD_WRITE, SLICE(""), record->args[0]); break;
+    case RECORD_STRING_APPEND:
+    case RECORD_STRING_WRITE:
+    case RECORD_STRING_BITS:
+    case RECORD_STRING_JOIN: write->act = FOLD_EDIT; break;
+    case RECORD_STRING_ADD:
+    case RECORD_STRING_ADD_FLOAT:
+    case RECORD_HASH_ADD:
+    case RECORD_HASH_ADD_FLOAT:
+    case RECORD_ZSET_ADD: read_increment(write, record); break;
+    case RECORD_SET_ADD: set(write, FOLD_WRITE, record->args[0], SLICE("")); break;
+    case RECORD_HASH_SET:
+    case RECORD_ZSET_SET:
+    case RECORD_STREAM_APPEND: set(write, FOLD_WRITE, record->args[0], record->args[1]); break;
+    case RECORD_HASH_REMOVE:
+    case RECORD_SET_REMOVE:
+    case RECORD_ZSET_REMOVE:
+    case RECORD_STREAM_REMOVE: set(write, FOLD_REMOVE, record->args[0], SLICE("")); break;
+    case RECORD_LIST_INSERT:
+    case RECORD_LIST_SET:
+    case RECORD_LIST_REMOVE: read_list_record(write, record, entry); break;
+    default: break;
+    }
+    write->has_field_ttl = record->op == RECORD_HASH_EXPIRE ||
+                           (record->op == RECORD_HASH_SET && record_arg_int(record, 2) != FOLD_NO_TTL);
+    write->sets_ttl = record->op == RECORD_STRING_SET || record->op == RECORD_KEY_EXPIRE;
+    if (write->sets_ttl) write->expires_at_ms = record_arg_int(record, record->op == RECORD_STRING_SET);
+    write->begins = record->flags & RECORD_CREATES && !write->sets_ttl;
+    write->clears = write->begins || record->op == RECORD_STRING_SET;
+}
+
+static void add_stream_head(struct process *process, const struct record *record, const struct entry *entry,
+                            const struct fold_write *beside)
+{
+    const struct stream_state state = stream_state(&entry->value);
+    struct fold_write head = *beside;
+    uint64_t words[3] = {[2] = state.added};
+    memcpy(words, &state.last, sizeof state.last);
+    set(&head, FOLD_WRITE, SLICE(""), (struct slice){(const char *)words, sizeof words});
+    head.seen = (struct version){0};
+    version_merge(&head.seen, &beside->seen);
+    add(process, record->partition, &head);
+}
+
+void writes_take_record(struct process *process, const struct record *record, uint8_t db)
+{
+    struct writes *writes = process->run->writes;
+    const struct entry *entry = process->node->partitions[record->partition]->env->changed;
+    if (!writes->waiting_count) return;
+    struct fold_write write = writes->waiting[writes->waiting_first++];
+    if (writes->waiting_first == writes->waiting_count) writes->waiting_first = writes->waiting_count = 0;
+    CHECK(!writes->waiting_count || record->op == RECORD_LIST_INSERT);
+    write.db = db;
+    write.key = record->key;
+    if (record->op == RECORD_KEY_DELETE || record->op == RECORD_KEY_STORE) {
+        write.clears = true;
+        if (record->op == RECORD_KEY_DELETE && record_arg_int(record, 0) == RECORD_DELETED)
+            write.act = FOLD_DELETE;
+    } else {
+        write.type = fold_types[item_type(entry->item)];
+        read_record(&write, record, entry);
+    }
+    if (record->op == RECORD_STREAM_APPEND || record->op == RECORD_STREAM_SET ||
+        record->op == RECORD_GROUP_SET)
+        add_stream_head(process, record, entry, &write);
+    add(process, record->partition, &write);
+}
