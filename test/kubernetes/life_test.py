@@ -12,11 +12,13 @@ import itertools
 import os
 import random
 import re
+import shutil
 import socket
 import subprocess
 import sys
 import threading
 import time
+import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'blackbox'))
 import manifests  # noqa: E402
@@ -102,6 +104,19 @@ def is_whole(play):
     play.wait(lambda: all(map(knows_just_the_others, play.pods.values())), 20, 'the cluster is these pods, and settled')
 
 
+def forget(play, *ordinals):
+    """After a scale-in every pod has the metric of WeftPeerUnreachable at 0, until one of them is told."""
+    def unreachable(pod):
+        with urllib.request.urlopen('http://%s:8379/metrics' % pod.address, timeout=20) as page:
+            text = page.read().decode()
+        return {int(n) for n in re.findall(r'^weft_peer_link_up\{.*?peer="(\d+)".*\} 0$', text, re.M)}
+    play.wait(lambda: all(unreachable(pod) == set(ordinals) for pod in play.pods.values()), 30, 'the alert fires')
+    with play.pods[1].conn() as c:
+        for n in ordinals:
+            c('CLUSTER', 'FORGET', n)
+    play.wait(lambda: not any(map(unreachable, play.pods.values())), 30, 'the alert ends')
+
+
 def links_to(pod):
     """Connections with its cluster-port, each by the port of its other end."""
     here = '%08X:%04X' % (int.from_bytes(socket.inet_aton(pod.address), sys.byteorder), 16379)
@@ -157,6 +172,7 @@ def three_nodes_live(t):
             c('SET', 'obsolete', 'yes')
         with ledger.written('shrinking to three'):
             play.scale(3)
+        forget(play, 4, 5)
         is_whole(play)
         with play.pods[2].conn() as c:
             equal(c('DEL', 'obsolete'), 1)
@@ -198,16 +214,34 @@ def another_cluster_gets_the_address_of_a_pod_that_was_scaled_away(t):
         other = Play(t.options.server, render('three-nodes'), FAST, dns_lag_s=0)
         other.reused[4] = play.pods[4].address
         play.scale(3)
+        forget(play, 4)
         with other:
             other.scale(4)
-            time.sleep(7)   # who has left is called every 5 s
+            time.sleep(7)   # a forgotten node is dialled every 5 s
             for pod in (*play.pods.values(), *other.pods.values()):
                 equal([x for name, x in pod.info('cluster').items() if name.startswith('trouble')], [], pod.name)
 
 
 @long_test
-def two_of_three_begin_though_a_name_had_led_to_the_wrong_one(t):
-    with Play(t.options.server, render('three-nodes'), FAST, dns_lag_s=75) as play:
+def an_empty_pod_does_not_serve_while_dns_lags(t):
+    """All start again with new addresses, and DNS takes longer than the server's default cluster-start-wait-ms."""
+    with Play(t.options.server, render('three-nodes'), FAST, dns_lag_s=0) as play:
+        ledger = Ledger(play)
+        play.settle()
+        with ledger.written('three nodes'):
+            pass
+        play.scale(0)
+        shutil.rmtree(play.claims_of(2))
+        play.dns_lag_s = 8 / FAST
+        play.spec['replicas'] = 3
+        play.wait(lambda: 2 in play.pods and play.pods[2].serves, 90, 'the empty pod is ready')
+        with play.pods[2].conn() as c:
+            equal(c('SCARD', 'numbers'), len(ledger.answered))
+
+
+@long_test
+def two_of_three_link_though_a_name_had_led_to_the_wrong_one(t):
+    with Play(t.options.server, render('three-nodes', WEFT_CLUSTER_START_WAIT_MS=10000), FAST, dns_lag_s=75) as play:
         play.settle()
         play.wait_for_lags()
         play.reused[1] = play.pods[2].address
@@ -216,6 +250,7 @@ def two_of_three_begin_though_a_name_had_led_to_the_wrong_one(t):
             play.kill(n)
         play.pending -= {1, 2}
         play.settle()
+        play.wait(lambda: 'link=up' in play.pods[1].info('cluster')['peer2'], 30, 'the two are linked')
 
 
 @long_test
@@ -246,15 +281,13 @@ def a_pod_that_was_dead_when_it_was_scaled_away_is_forgotten_by_hand(t):
         play.pending.add(4)
         play.kill(4)
         play.scale(3)
-        true('peer4' in play.pods[1].info('cluster'), 'it is waited for')
-        with play.pods[1].conn() as c:
-            c('CLUSTER', 'FORGET', 4)
+        forget(play, 4)
         is_whole(play)
 
 
 @long_test
 def full_nodes_stay_below_their_limit_of_memory(t):
-    """One is cut off while it takes more writes than it can remember. Then the others copy, and it starts anew."""
+    """One is cut off while it takes more writes than its backlog holds. Then the others repair, and it restarts."""
     def look():
         for pod in play.pods.values():
             with open('/proc/%d/status' % pod.process.pid) as f:
@@ -281,7 +314,7 @@ def full_nodes_stay_below_their_limit_of_memory(t):
 
 
 @long_test
-def no_cluster_begins_without_what_the_manifests_say_for_it(t):
+def pods_do_not_find_each_other_without_what_the_manifests_say_for_it(t):
     def without(kind, name, field):
         objects = copy.deepcopy(three)
         del find(objects, kind, name)['spec'][field]
@@ -289,7 +322,7 @@ def no_cluster_begins_without_what_the_manifests_say_for_it(t):
     three = render('three-nodes')
     with without('StatefulSet', 'weft', 'podManagementPolicy') as ordered, \
             without('Service', 'weft-pods', 'publishNotReadyAddresses') as unnamed:
-        time.sleep(13)      # longer than a node waits for all seeds
+        time.sleep(7)       # longer than the default cluster-start-wait-ms
         equal([[pod.is_ready for pod in play.pods.values()] for play in (ordered, unnamed)], [[False], [False] * 3])
 
 

@@ -126,11 +126,17 @@ def memory_and_disk_are_enough(t):
     for objects in PLAIN.values():
         settings, resources = find(objects, 'ConfigMap')['data'], container_of(objects)['resources']
         maxmemory, limit = size_of(settings['WEFT_MAXMEMORY']), size_of(resources['limits']['memory'])
-        backlog = size_of(settings['WEFT_CLUSTER_BACKLOG_SIZE']) if 'WEFT_CLUSTER_PORT' in settings else 0
-        true(maxmemory <= 0.75 * limit and maxmemory + 8 * backlog <= 0.85 * limit, 'below WeftMachineMemory')
+        backlog = maxmemory // 4 if 'WEFT_CLUSTER_PORT' in settings else 0
+        true(maxmemory <= 0.75 * limit and maxmemory + 2 * backlog <= 0.85 * limit, 'below WeftMachineMemory')
         equal(resources['requests']['memory'], resources['limits']['memory'])
         claim, = find(objects, 'StatefulSet')['spec']['volumeClaimTemplates']
         true(size_of(claim['spec']['resources']['requests']['storage']) >= 5 * maxmemory, 'above WeftDiskNearlyFull')
+
+
+@suite.test
+def an_empty_pod_waits_longer_than_dns_lags(t):
+    wait_ms = int(find(PLAIN['three-nodes'], 'ConfigMap')['data']['WEFT_CLUSTER_START_WAIT_MS'])
+    true(wait_ms >= 2 * 30000, 'twice as long')
 
 
 @suite.test

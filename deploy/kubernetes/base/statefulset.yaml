@@ -7,7 +7,7 @@ spec:
   serviceName: weft-pods
   ordinals:
     start: 1 # a pod's number is its cluster-node-id, and 0 means "no cluster"
-  podManagementPolicy: Parallel # no node of a cluster is ready before most of them run
+  podManagementPolicy: Parallel # a starting node waits for the others, so they must not wait for it
   template:
     metadata:
       annotations:

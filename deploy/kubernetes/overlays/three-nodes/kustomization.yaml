@@ -13,6 +13,6 @@ configMapGenerator:
       - WEFT_CLUSTER_PORT=16379
       # The same for any number of pods from three on, and in any namespace.
       - WEFT_CLUSTER_SEEDS=weft-1.weft-pods:16379,weft-2.weft-pods:16379,weft-3.weft-pods:16379
-      # A node that is cut off takes about eight times the backlog beside maxmemory.
-      - WEFT_CLUSTER_BACKLOG_SIZE=32mb
-      - WEFT_MAXMEMORY=512mb
+      # A pod that reaches nobody serves what it has after this long, even nothing. DNS can lag by 30 seconds.
+      - WEFT_CLUSTER_START_WAIT_MS=60000
+      - WEFT_MAXMEMORY=512mb # half of the limit: a pod whose peers are away needs room for their backlog
