@@ -45,7 +45,9 @@ static enum phase phase_of(const struct node *node, bool has_loaded)
     if (atomic_load(&node->last_image)) return SAVES;
     if (!has_loaded) return LOADS;
     if (!node->cluster || atomic_load(&node->cluster->serves)) return SERVES;
-    return atomic_load(&node->cluster->state) == MEMBERSHIP_JOINING ? COPIES : SEEKS;
+    if (atomic_load(&node->cluster->state) == MEMBERSHIP_JOINING) return COPIES;
+    /* An empty member that waits for its archive's writer repairs without leaving MEMBERSHIP_WAITING. */
+    return atomic_load(&node->cluster->partitions_lacking) ? COPIES : SEEKS;
 }
 
 static uint64_t describe_load(const struct node *node, int64_t now_us, char *status, size_t size)

@@ -8,7 +8,8 @@
  *   saves before it stops     yes       yes
  *   stops                     yes       yes                    STOPPING=1
  *
- * 1. A start that waits for other nodes ends: they may be started only when this one has been.
+ * 1. A start that waits for other nodes ends: they may be started only when this one has been. By default the
+ *    node serves before that, after cluster-start-wait-ms.
  * 2. STOPPING=1 is said when nothing can take it back, as systemd kills who stays after it. A save may fail.
  * 3. Nothing waits for systemd. A message is the whole state, so one that was not taken is made anew.
  *

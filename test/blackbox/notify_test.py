@@ -168,6 +168,15 @@ def a_start_that_stands_still_gets_no_more_time(t):
 
 
 @suite.test
+def a_member_that_reaches_nobody_is_ready_when_it_serves(t):
+    m = Manager(t, '--cluster-node-id', 1, '--cluster-port', servers.free_port(), '--cluster-secret', 'shared',
+                '--cluster-start-wait-ms', 300, '--cluster-seeds', '127.0.0.1:%d' % servers.free_port())
+    m.server.launch()
+    equal(m.until('READY')[-1]['STATUS'], SERVES)
+    equal(m.ping(), b'PONG')
+
+
+@suite.test
 def a_node_of_a_cluster(t):
     ports = [servers.free_port() for _ in range(3)]
     first, second, third = (
