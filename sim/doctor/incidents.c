@@ -429,9 +429,10 @@ static void keep_some_keys(struct ward *ward)
     for (int i = 0; i < 3; i++) caller_say(ward->admins[0], "SET kept:%d #20", ward->variant + i);
 }
 
+/* A difference is reported by the node whose copy is repaired. */
 static void lose_keys(struct ward *ward)
 {
-    struct caller *admin = ward->admins[ward_draw(ward, 0, ward->plan.nodes - 1)];
+    struct caller *admin = ward->admins[0];
     for (int i = ward_draw(ward, 0, 2); i >= 0; i--)
         caller_say(admin, "DEBUG LOSE kept:%d", ward->variant + i);
 }

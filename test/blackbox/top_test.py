@@ -327,7 +327,8 @@ def clients_by_traffic_buffer_and_age(t):
     equal(len(every), len(cs) + 1)
     equal(c('TOP', 'CLIENTS', 'BY', 'AGE', 'COUNT', 3)[0][b'age-s'] >= every[0][b'age-s'] >= 1, True)
     true(first('IDLE')[b'idle-s'] >= 1, 'who has said nothing')
-    cs['oldest']('PING')
+    for name in cs.keys() - {'idle0', 'deaf'}:      # shards read their clocks at different moments
+        cs[name]('PING')
     equal([first(by)[b'name'] for by in ('AGE', 'IDLE')], [b'oldest', b'idle0'])
 
 
