@@ -86,7 +86,8 @@ static void begin_check(struct cluster_thread *t, struct replog *log)
     check->report = vectors_retain(log->report);
     check->began_us = check->progress_us = t->now_us;
     log->checked_round = log->report->round;
-    if (t->repair.link && t->repair.link->log == log) t->repair.tried = (struct bitmap256){0};
+    if (t->repair.link && t->repair.link->log == log && !t->repair.is_anti_entropy)
+        t->repair.tried = (struct bitmap256){0};
     shared->report = check->report;
     atomic_store(&shared->is_abandoned, false);
     atomic_fetch_or(&t->shared->checking, node_id_bit(log->node));
