@@ -76,6 +76,15 @@ static enum relation relate(struct archive *a, const struct archive_standing *st
     return RELATION_COVERS;
 }
 
+/* This visits all partitions, so a standby does it only when the result matters. False: a->why. */
+static bool compare(struct archive *a, struct standby *standby, const struct archive_standing *standing,
+                    enum relation *relation)
+{
+    const struct member_vectors *vectors = member_read_vectors(a, standing);
+    if (vectors) *relation = relate(a, standing, vectors, &standby->lacking);
+    return vectors != NULL;
+}
+
 /* ---- messages ---- */
 
 static const char *write_nodes(uint64_t nodes, char text[NODES_TEXT])
@@ -157,22 +166,21 @@ static bool may_replace(struct archive *a, struct standby *standby, const struct
 static bool try_lease(struct archive *a, struct standby *standby, const struct archive_standing *standing)
 {
     const uint64_t number = a->stored.number;
-    const struct member_vectors *vectors = member_read_vectors(a, standing);
-    if (!vectors) return false;
+    enum relation relation = RELATION_UNKNOWN;
     /* Under a steady load, a member covers only a manifest that is older than its vectors. */
-    if (!a->was_up_to_date) relate(a, standing, vectors, &standby->lacking);
+    if (number && !a->was_up_to_date && !compare(a, standby, standing, &relation)) return false;
     if (!lead_look(a)) return false;
     if (a->stored.number != number) {
         a->report.covered_us = a->now_us;
         if (standing->is_cut_off || !(a->stored.head.flags & MANIFEST_CUT_OFF))
             standby->renewed_us = a->now_us;
     }
-    const enum relation relation = relate(a, standing, vectors, &standby->lacking);
     if (!is_lease_free(a, standby, standing->is_cut_off)) {
         standby->blocked_us = 0;
         a->report.state = ARCHIVE_STANDS_BY;
-        return true;
+        return a->was_up_to_date || a->stored.number == number || compare(a, standby, standing, &relation);
     }
+    if (!compare(a, standby, standing, &relation)) return false;
     if (relation != RELATION_COVERS && !may_replace(a, standby, standing, relation)) return true;
     a->lineage = standing->lineage;
     a->timeline = standing->timeline;
