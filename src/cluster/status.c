@@ -29,6 +29,11 @@ void status_publish_table(struct cluster_thread *t)
         struct cluster_member *member = &t->shared->nodes[node];
         uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
         if (!entry->version) continue;
+        if (!t->origins[node] && atomic_load(&member->origin) && node != t->shared->node)
+            cluster_notify(t, node, CONFIG_LOG_NOTICE,
+                           "Node %u is no longer a member: CLUSTER FORGET has removed it, or it has stopped "
+                           "without keeping data",
+                           node);
         memcpy(words, entry->address.host, sizeof words);
         for (size_t i = 0; i < ARRAY_LEN(words); i++)
             atomic_store_explicit(&member->host[i], words[i], memory_order_relaxed);

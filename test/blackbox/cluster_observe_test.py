@@ -144,6 +144,7 @@ def memory_that_is_kept_for_a_dead_member_is_accounted_for(t):
         true(b'Node 2: It confirms no changes' in s.log(), 'the server log says so')
         c('CLUSTER', 'FORGET', 2)
         becomes(lambda: [cluster.info(1)[x] for x in ('cluster_health', 'cluster_unsettled_keys')], ['ok', '0'])
+        wait_until(lambda: b'Node 2 is no longer a member' in s.log(), PATIENCE_S, 'the server log says so')
 
 
 @suite.test
