@@ -624,7 +624,8 @@ static __attribute__((noinline)) bool forward(struct shard *shard, struct sessio
                                               enum verdict *verdict)
 {
     const size_t before = reply_len(&session->out);
-    const enum service_forward result = hooks_forward(shard, session, request->command, argv, (int)request->argc);
+    const enum service_forward result =
+        hooks_forward(shard, session, request->command, argv, (int)request->argc);
     *verdict = result == SERVICE_FORWARD_WAITS ? WAIT : DONE;
     if (result == SERVICE_FORWARD_DONE) end_command(session, request->command, before, false);
     return result != SERVICE_RUNS_HERE;
@@ -680,7 +681,8 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
         session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
         return DONE;
     }
-    if (UNLIKELY(shard->gates) && !goes_on && forward(shard, session, request, argv, &verdict)) return verdict;
+    if (UNLIKELY(shard->gates) && !goes_on && forward(shard, session, request, argv, &verdict))
+        return verdict;
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY:
         return run_on_partition(shard, session, request, argv,

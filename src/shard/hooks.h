@@ -42,8 +42,8 @@ void hooks_start(struct shard *shard);
 unsigned hooks_bit(const struct node *node, const struct service *service) __attribute__((pure));
 void hooks_update(struct shard *shard); /* the set of active services has changed */
 bool hooks_delay_stop(const struct shard *shard);
-enum service_forward hooks_forward(struct shard *shard, struct session *session, const struct command *command,
-                                   const struct slice *argv, int argc);
+enum service_forward hooks_forward(struct shard *shard, struct session *session,
+                                   const struct command *command, const struct slice *argv, int argc);
 const char *hooks_refuse(const struct shard *shard, const struct session *session,
                          const struct command *command);
 const char *hooks_refuse_flags(const struct shard *shard, uint32_t flags);

@@ -134,8 +134,8 @@ const char *hooks_refuse(const struct shard *shard, const struct session *sessio
     return error;
 }
 
-enum service_forward hooks_forward(struct shard *shard, struct session *session, const struct command *command,
-                                   const struct slice *argv, int argc)
+enum service_forward hooks_forward(struct shard *shard, struct session *session,
+                                   const struct command *command, const struct slice *argv, int argc)
 {
     enum service_forward result = SERVICE_RUNS_HERE;
     for (const struct service *const *at = shard->node->services; *at && result == SERVICE_RUNS_HERE; at++)

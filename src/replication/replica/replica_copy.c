@@ -109,7 +109,7 @@ void replica_copy_cut(struct replica *r)
     struct replica_copy *c = r->copy;
     if (atomic_load(&shard_node(r->shard)->stop))
         c->phase = ENDS; /* the log rests for good */
-    else if (!c->has_arrived || (c->phase == KEEPS && !shard_config(r->shard)->master_host[0]))
+    else if (!c->has_arrived || (c->phase == KEEPS && !replica_primary(r->shard).host[0]))
         give_up(c); /* after REPLICAOF NO ONE clients write, unless they hear -LOADING already */
 }
 

@@ -148,12 +148,12 @@ static __attribute__((format(printf, 2, 0))) bool set_why(struct replica *r, con
 /* Another try may do. */
 static __attribute__((format(printf, 2, 3))) void fail(struct replica *r, const char *format, ...)
 {
-    const struct config *config = shard_config(r->shard);
+    const struct replica_source primary = replica_primary(r->shard);
     va_list args;
     va_start(args, format);
     if (set_why(r, format, args))
         replica_say(r, CONFIG_LOG_WARNING, "The link to the primary %s:%d is down: %s; retrying",
-                    config->master_host, (int)config->master_port, r->why);
+                    primary.host, primary.port, r->why);
     va_end(args);
     end_link(r, REPLICA_RESTS);
 }
@@ -191,8 +191,8 @@ void replica_leave_out(struct replica *r, uint64_t count)
 
 void replica_begin(struct shard *shard)
 {
-    const struct config *config = shard_config(shard);
-    bool follows = config->master_host[0];
+    const struct replica_source primary = replica_primary(shard);
+    bool follows = primary.host[0];
     struct replica *r = replica_state(shard)->link;
     if (!r && !follows) return;
     if (!r) {
@@ -211,8 +211,7 @@ void replica_begin(struct shard *shard)
     r->why[0] = 0;
     replica_set_role(shard, REPLICA_FOLLOWS | REPLICA_DOWN, follows);
     if (follows) {
-        replica_say(r, CONFIG_LOG_NOTICE, "This node is now a replica of %s:%d", config->master_host,
-                    (int)config->master_port);
+        replica_say(r, CONFIG_LOG_NOTICE, "This node is now a replica of %s:%d", primary.host, primary.port);
     } else {
         replica_say(r, CONFIG_LOG_NOTICE, "MASTER MODE enabled, at offset %" PRId64 " of the former primary",
                     r->place.offset);
@@ -224,19 +223,19 @@ static void dial(struct replica *r)
 {
     struct shard *shard = r->shard;
     const struct config *config = shard_config(shard);
+    const struct replica_source primary = replica_primary(shard);
     char why[TLS_ERROR_MAX] = "out of memory";
     int error = 0;
     r->dial_us = shard_monotonic_us(shard) + REDIAL_US;
     if (!r->session) r->session = r->player.session = session_create(shard, 0, shard_monotonic_us(shard));
-    struct tls_context *tls = config->tls_replication ? secure_to_master(shard, config, why) : NULL;
-    if (!r->session || (config->tls_replication && !tls)) {
+    struct tls_context *tls = primary.uses_tls ? secure_to_master(shard, config, why) : NULL;
+    if (!r->session || (primary.uses_tls && !tls)) {
         tls_context_release(tls);
         fail(r, "%s", why);
         return;
     }
-    uint16_t port = (uint16_t)config->master_port;
-    r->conn = tls ? io_tls_connect(shard_io(shard), tls, config->master_host, port, r, &error)
-                  : io_connect(shard_io(shard), config->master_host, port, r, &error);
+    r->conn = tls ? io_tls_connect(shard_io(shard), tls, primary.host, primary.port, r, &error)
+                  : io_connect(shard_io(shard), primary.host, primary.port, r, &error);
     tls_context_release(tls);
     r->is_paused = false;
     r->lost = -error;
@@ -250,13 +249,21 @@ static void dial(struct replica *r)
 
 enum greeting { ASK_PING, ASK_AUTH, ASK_PORT, ASK_ADDRESS, ASK_CAPA, ASK_VERSION, ASK_PSYNC };
 
-static void send_password(struct replica *r)
+int replica_credentials(const struct config *config, bool is_peer, struct slice words[3])
 {
-    const struct config *config = shard_config(r->shard);
-    reply_array(&r->out, config->masteruser.len ? 3 : 2);
-    reply_bulk_text(&r->out, "AUTH");
-    if (config->masteruser.len) reply_bulk_slice(&r->out, config_text_slice(&config->masteruser));
-    reply_bulk_slice(&r->out, config_text_slice(&config->masterauth));
+    const bool has_own = config->masterauth.len > 0;
+    int count = 0;
+    if (!has_own && !(is_peer && config->requirepass.len)) return 0;
+    words[count++] = SLICE("AUTH");
+    if (has_own && config->masteruser.len) words[count++] = config_text_slice(&config->masteruser);
+    words[count++] = config_text_slice(has_own ? &config->masterauth : &config->requirepass);
+    return count;
+}
+
+static void send_password(struct replica *r, const struct slice *words, int count)
+{
+    reply_array(&r->out, (uint64_t)count);
+    for (int i = 0; i < count; i++) reply_bulk_slice(&r->out, words[i]);
     send_out(r);
 }
 
@@ -271,11 +278,13 @@ static int64_t own_port(const struct shard *shard)
 static void ask(struct replica *r)
 {
     const struct config *config = shard_config(r->shard);
-    if (r->greeting == ASK_AUTH && !config->masterauth.len) r->greeting++;
+    struct slice words[3];
+    const int count = replica_credentials(config, replica_state(r->shard)->peer.host != NULL, words);
+    if (r->greeting == ASK_AUTH && !count) r->greeting++;
     if (r->greeting == ASK_ADDRESS && !config->replica_announce_ip.len) r->greeting++;
     switch ((enum greeting)r->greeting) {
     case ASK_PING: send_words(r, "PING"); break;
-    case ASK_AUTH: send_password(r); break;
+    case ASK_AUTH: send_password(r, words, count); break;
     case ASK_PORT: send_words(r, "REPLCONF listening-port %" PRId64, own_port(r->shard)); break;
     case ASK_ADDRESS: send_words(r, "REPLCONF ip-address %.255s", config->replica_announce_ip.ptr); break;
     case ASK_CAPA: send_words(r, "REPLCONF capa eof capa psync2"); break;
@@ -438,7 +447,7 @@ static enum replica_pace work(struct replica *r)
     if (r->copy) return replica_copy_step(r);
     switch (r->state) {
     case REPLICA_RESTS:
-        if (!shard_config(r->shard)->master_host[0] || atomic_load(&shard_node(r->shard)->stop))
+        if (!replica_primary(r->shard).host[0] || atomic_load(&shard_node(r->shard)->stop))
             return REPLICA_WAITS;
         if (r->conn || shard_has_mode(r->shard, SHARD_LOADING) || shard_monotonic_us(r->shard) < r->dial_us)
             return REPLICA_WAITS;
@@ -502,7 +511,7 @@ static void control_flow(struct replica *r, bool hungers)
 
 static bool has_ended(const struct replica *r)
 {
-    bool is_wanted = shard_config(r->shard)->master_host[0] && !atomic_load(&shard_node(r->shard)->stop);
+    bool is_wanted = replica_primary(r->shard).host[0] && !atomic_load(&shard_node(r->shard)->stop);
     return !is_wanted && !r->conn && !r->copy && !(r->session && r->session->flags & SESSION_READY);
 }
 
@@ -543,10 +552,9 @@ struct session *replica_session(struct shard *shard)
     return r && !(replica_role(shard) & REPLICA_DOWN) && r->state == REPLICA_PLAYS ? r->session : NULL;
 }
 
-void replica_report(const struct shard *shard, void *report)
+void replica_describe(const struct shard *shard, struct replica_report *out)
 {
     const struct replica *r = replica_state(shard)->link;
-    struct replica_report whole, *out = &whole;
     if (!r) return;
     *out = (struct replica_report){.offset = r->place.offset,
                                    .read_offset = r->place.offset,
@@ -566,6 +574,13 @@ void replica_report(const struct shard *shard, void *report)
         replica_copy_report(r->copy, out);
     else if (r->state == REPLICA_PLAYS)
         out->read_offset += (int64_t)(r->player.offset - r->player.played_offset + replica_input(r).len);
+}
+
+void replica_report(const struct shard *shard, void *report)
+{
+    struct replica_report whole;
+    if (!replica_state(shard)->link || shard_node(shard)->cluster) return;
+    replica_describe(shard, &whole);
     memcpy(report, &whole, sizeof whole);
 }
 
