@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "crdt/lattice/context.h"
 #include "crdt/partition/crdt.h"
 
 #define KIND_BITS      2
@@ -224,7 +225,8 @@ static bool check_batch(struct frame *frame, struct slice entries, const struct 
     for (; reader_has_more(&reader); frame->entry_count++) {
         struct frame_entry entry;
         const bool has_seen = read_entry(&reader, &entry);
-        if (reader.failed || (has_seen && !localize(sender, CRDT_VECTOR, entry.seen))) return false;
+        const enum crdt_message seen_kind = entry.kind == FRAME_CHANGE ? CRDT_CONTEXT : CRDT_VECTOR;
+        if (reader.failed || (has_seen && !localize(sender, seen_kind, entry.seen))) return false;
         if (entry.kind == FRAME_CHANGE)
             reader_require(&reader, (has_seen || has_vector) && localize(sender, CRDT_CHANGE, entry.bytes) &&
                                         dot_alias(crdt_change_dot(entry.bytes)) == frame->alias);
@@ -311,17 +313,20 @@ static void add_last_dot(struct frame_reader *reader)
         buffer_clear(vector);
         buffer_append(vector, reader->seen.ptr, reader->seen.len);
     }
-    size_t at = 0;
-    for (uint64_t dot; at < buffer_len(vector); at += sizeof dot) {
-        memcpy(&dot, vector->begin + at, sizeof dot);
-        if (dot_alias(dot) == dot_alias(reader->last_dot)) break;
-    }
-    if (at < buffer_len(vector))
-        memcpy(vector->begin + at, &reader->last_dot, sizeof reader->last_dot);
-    else
-        write_word(vector, reader->last_dot);
+    if (!context_update(vector, reader->last_dot)) write_word(vector, reader->last_dot);
     reader->bytes.failed |= vector->failed;
     reader->seen = buffer_contents(vector);
+}
+
+bool frame_next_change(struct reader *reader, struct slice *change)
+{
+    while (reader_has_more(reader)) {
+        struct frame_entry entry;
+        read_entry(reader, &entry);
+        *change = entry.bytes;
+        if (entry.kind == FRAME_CHANGE) return true;
+    }
+    return false;
 }
 
 bool frame_next(struct frame_reader *reader, struct frame_entry *entry)

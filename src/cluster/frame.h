@@ -7,7 +7,7 @@
  *
  * `after` is the position of the origin's previous frame. The causes are the frames of other origins that its
  * clients may have seen since then. A change without a vector was made on that of the change before it, plus
- * that change.
+ * that change. A change's vector may be folded (crdt/lattice/context.h).
  *
  * Pure. What is read comes from another machine, and is validated whole. Tests:
  * test/unit/cluster_frame_test.c. */
@@ -106,5 +106,7 @@ static inline struct frame_reader frame_reader_of(const struct frame_batch *batc
 
 /* The entry is valid until the next call. False: that was all, or `bytes.failed` for lack of memory. */
 bool frame_next(struct frame_reader *reader, struct frame_entry *entry);
+/* Only the changes of a batch's `entries`, without their vectors. */
+bool frame_next_change(struct reader *reader, struct slice *change);
 
 #endif

@@ -389,10 +389,11 @@ static void send_damaged_changes(struct node *to, struct node *from)
     for (size_t i = 0; i < change_count(from); i++) {
         struct slice seen, change = change_at(from, i, &seen);
         change = perhaps_damaged(&translation, CRDT_CHANGE, change, 3);
-        seen = perhaps_damaged(&translation, CRDT_VECTOR, seen, 20);
+        seen = perhaps_damaged(&translation, CRDT_CONTEXT, seen, 20);
         crdt_apply(to->crdt, change, seen);
         crdt_commit(to->crdt);
-        if (draw(10) == 0) crdt_hear(to->crdt, translation.local[from->shared->self], seen, now_of(from));
+        const struct slice listed = context_split(seen, &(struct context_fold){0});
+        if (draw(10) == 0) crdt_hear(to->crdt, translation.local[from->shared->self], listed, now_of(from));
         free_message(change);
         free_message(seen);
     }

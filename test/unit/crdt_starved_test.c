@@ -63,7 +63,7 @@ static void apply_starving(size_t first)
     for (size_t i = first; i < change_count(B); i++) {
         struct slice seen;
         struct slice change = localize(&translation, CRDT_CHANGE, change_at(B, i, &seen));
-        seen = localize(&translation, CRDT_VECTOR, seen);
+        seen = localize(&translation, CRDT_CONTEXT, seen);
         starve.in_turn = true;
         crdt_apply(A->crdt, change, seen);
         crdt_commit(A->crdt);

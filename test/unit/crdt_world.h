@@ -14,6 +14,7 @@
 
 #include <signal.h>
 
+#include "crdt/lattice/context.h"
 #include "crdt/partition/crdt.h"
 
 #define TAG         "{t}" /* put before every key, so that one partition has them all */
@@ -27,7 +28,8 @@ struct knowledge {
 };
 
 struct change {
-    size_t at, len, seen_len; /* in the node's `sent`; the vector follows the change */
+    size_t at, len, seen_len,
+        vector_len; /* in the node's `sent`: the change, its context, its whole vector */
 };
 
 struct batch {
@@ -209,11 +211,13 @@ static void keep_change(void *context, struct crdt *crdt, struct slice change, s
                         bool has_seen_more)
 {
     struct node *node = context;
-    struct change kept = {buffer_len(&node->sent), change.len, seen.len};
+    struct change kept = {buffer_len(&node->sent), change.len, seen.len, 0};
     expect(has_seen_more || !node->has_learned, "%c does not say that it has seen more", node->name);
     node->has_learned = false;
     buffer_append(&node->sent, change.ptr, change.len);
     buffer_append(&node->sent, seen.ptr, seen.len);
+    crdt_export_seen(crdt, &node->sent);
+    kept.vector_len = buffer_len(&node->sent) - kept.at - change.len - seen.len;
     buffer_append(&node->changes, &kept, sizeof kept);
 }
 
@@ -659,8 +663,15 @@ static enum crdt_result send_change(struct node *to, const struct node *from, si
     struct translation translation;
     struct slice seen, change = change_at(from, index, &seen);
     translate_from(to, from, &translation);
+    const size_t vector_len = ((const struct change *)from->changes.begin)[index].vector_len;
+    const struct slice vector = {seen.ptr + seen.len, vector_len};
     change = localize(&translation, CRDT_CHANGE, change);
-    seen = localize(&translation, CRDT_VECTOR, seen);
+    seen = localize(&translation, CRDT_CONTEXT, seen);
+    if (!crdt_can_unfold(to->crdt, NULL, seen)) { /* the whole vector stands in for a server's repair */
+        expect(crdt_apply(to->crdt, change, seen) != CRDT_DONE, "%c took what it cannot unfold", to->name);
+        free_message(seen);
+        seen = localize(&translation, CRDT_VECTOR, vector);
+    }
     enum crdt_result result = crdt_apply(to->crdt, change, seen);
     node_commit_nothing(to, "applying a change");
     to->has_learned |= result == CRDT_DONE;

@@ -201,6 +201,16 @@ static bool reserve(const struct shard *shard, const struct session *session,
     return true;
 }
 
+static void prefetch(const struct shard *shard, const struct request *batch, uint32_t count)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    for (const struct request *request = batch; request < batch + count; request++) {
+        if (!request->staged || !(request->command->flags & COMMAND_WRITE)) continue;
+        prefetch_to_write(&cluster->partitions[request->partition]);
+        crdt_prefetch(cluster->crdt.partitions[request->partition]);
+    }
+}
+
 static const char *refuse(const struct shard *shard, const struct session *session,
                           const struct command *command)
 {
@@ -314,6 +324,7 @@ const struct service peers_service = {
     .begin = begin,
     .background = peers_visit_some,
     .end = end,
+    .prefetch = prefetch,
     .reserve = reserve,
     .published = published,
     .refuse = refuse,

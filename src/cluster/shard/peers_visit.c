@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "crdt/repair/repair.h"
+#include "cluster/shard/peers_prefetch.h"
 #include "shard/take.h"
 #include "store/follow.h"
 
@@ -214,9 +215,11 @@ static void visit_all(struct peers_shard *own, struct bitmap256 todo)
 {
     struct io *io = shard_io(own->shard);
     const int64_t now_us = io_monotonic_us(io);
+    unsigned fetched = 0;
     for (unsigned visited = 1; !bitmap_is_empty(&todo); visited++) {
         int p = bitmap_next(&todo, own->cursor);
         if (p < 0) p = bitmap_next(&todo, 0);
+        if (visited > fetched) fetched += peers_prefetch_visits(own, &todo, (unsigned)p);
         bitmap_drop(&todo, (unsigned)p);
         own->cursor = (unsigned)p + 1;
         const enum peers_progress progress = lock_and_visit(own, (unsigned)p, now_us + SLICE_US);

@@ -327,25 +327,25 @@ static void follow_item(struct record *record, const struct item *old, size_t ol
     }
 }
 
-static void capture_in_open_key(struct crdt *crdt, struct entry *entry, struct record *record)
+static void capture_in_open_key(struct crdt *crdt, struct entry *entry, const struct record *record)
 {
     struct open_key k;
     CHECK(record->op != RECORD_SWAP && record->op != RECORD_HEARD);
-    const struct item *item = entry->item;
-    size_t size = item ? item_size(item) : 0;
     key_open_entry(&k, crdt, entry);
     if (UNLIKELY(crdt->has_failed))
         k.failed = true;
     else
         capture(&k, record);
     key_close(&k);
-    if (entry->item != item) follow_item(record, item, size, entry->item);
 }
 
 void crdt_capture(struct crdt *crdt, struct record *record)
 {
     struct entry *entry = (struct entry *)crdt->partition->env->changed;
     if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
+    const struct item *item = entry->item;
+    const size_t size = item ? item_size(item) : 0;
     if (crdt->has_failed || !short_capture(crdt, entry, record)) capture_in_open_key(crdt, entry, record);
+    if (UNLIKELY(entry->item != item)) follow_item(record, item, size, entry->item);
     crdt->stash.kind = STASH_NONE;
 }

@@ -61,9 +61,7 @@ void change_emit(struct crdt *crdt, uint64_t dot)
     struct crdt_node *node = crdt->node;
     durable_log(crdt, DOTTED_OWN_CHANGE, SLICE(""),
                 crdt->change.failed ? (struct slice){0} : buffer_contents(&crdt->change));
-    buffer_clear(&crdt->context);
-    vector_write(&crdt->seen, &crdt->context);
-    if (!crdt->change.failed && !crdt->context.failed) {
+    if (!crdt->change.failed && crdt_need_context(crdt)) {
         node->emit(node->context, crdt, buffer_contents(&crdt->change), buffer_contents(&crdt->context),
                    crdt->has_seen_more);
         crdt->has_seen_more = false;
@@ -71,7 +69,7 @@ void change_emit(struct crdt *crdt, uint64_t dot)
         node->emit(node->context, crdt, (struct slice){0}, SLICE(""), true);
         crdt->has_seen_more = true;
     }
-    vector_add(&crdt->seen, dot);
+    crdt_see(crdt, dot);
 }
 
 /* ---- one cell ---- */

@@ -18,6 +18,14 @@ static void check_vector(struct reader *reader, struct slice bytes)
     reader->failed |= within.failed;
 }
 
+static void check_context(struct reader *reader, struct slice bytes)
+{
+    struct context_fold fold;
+    const struct slice listed = context_split(bytes, &fold);
+    reader_require(reader, listed.len == bytes.len || (fold.newest && !dot_alias(fold.digest)));
+    check_vector(reader, listed);
+}
+
 /* ---- cells ---- */
 
 bool check_is_score(struct slice value)
@@ -158,6 +166,7 @@ bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint3
     struct reader reader = {.at = bytes, .end = bytes + len, .aliases = aliases, .last_alias = last_alias};
     switch (kind) {
     case CRDT_VECTOR: check_vector(&reader, read_rest(&reader)); break;
+    case CRDT_CONTEXT: check_context(&reader, read_rest(&reader)); break;
     case CRDT_CHANGE:
         if (short_is((struct slice){(const char *)bytes, len}))
             check_short_change(&reader, databases);

@@ -52,6 +52,7 @@ static void wake_hidden(struct crdt *crdt)
 void compact_update_stability(struct crdt *crdt)
 {
     const int64_t everywhere_ms = intersect_reports(crdt);
+    crdt->has_context = false; /* other entries may fold now */
     crdt->stability_updated_ms = crdt->partition->env->now_ms;
     if (!crdt->started_ms) crdt->started_ms = crdt->stability_updated_ms;
     if (everywhere_ms > crdt->everywhere_ms || crdt->present.clock_ms > crdt->kept_waits_ms)

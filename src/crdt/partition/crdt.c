@@ -28,9 +28,9 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
 
 static void free_scratch(struct crdt *crdt, size_t above_bytes)
 {
-    struct buffer *const all[SCRATCH_COUNT] = {&crdt->stash.bytes, &crdt->deferred,     &crdt->text,
-                                               &crdt->encoded,     &crdt->copy,         &crdt->change,
-                                               &crdt->context,     &crdt->changed_cells};
+    struct buffer *const all[SCRATCH_COUNT] = {&crdt->stash.bytes,   &crdt->deferred,     &crdt->text,
+                                               &crdt->encoded,       &crdt->copy,         &crdt->change,
+                                               &crdt->logged_vector, &crdt->changed_cells};
     for (size_t i = 0; i < SCRATCH_COUNT; i++)
         if ((size_t)(all[i]->end - all[i]->begin) > above_bytes) buffer_free(all[i]);
 }
@@ -83,6 +83,7 @@ void crdt_destroy(struct crdt *crdt)
     }
     free_scratch(crdt, 0);
     buffer_free(&crdt->side_name);
+    buffer_free(&crdt->context);
     free(crdt->history);
     partition_destroy(&crdt->side);
     crdt->node->partitions[crdt->partition->id] = NULL;
@@ -133,9 +134,46 @@ bool crdt_has_missing(const struct crdt *crdt)
 
 bool crdt_has_seen(const struct crdt *crdt, struct slice seen)
 {
-    for (struct reader reader = reader_of(seen); reader_has_more(&reader);)
-        if (!vector_covers(&crdt->seen, read_dot(&reader))) return false;
+    for (struct reader reader = reader_of(seen); reader_has_more(&reader);) {
+        const uint64_t dot = read_dot(&reader);
+        if (dot_alias(dot) && !vector_covers(&crdt->seen, dot)) return false;
+    }
     return true;
+}
+
+bool crdt_can_unfold(const struct crdt *crdt, const struct vector *gained, struct slice context)
+{
+    struct context_fold fold;
+    context_split(context, &fold);
+    if (!gained && crdt->their_context.is_valid && context_fold_equal(crdt->their_context.fold, fold))
+        return true;
+    return context_fold_matches(crdt->origins, &crdt->seen, gained ? gained : &(struct vector){0}, context);
+}
+
+/* The origin has ended, and all members in reach have reported the same entry for it. */
+static bool may_fold(const void *user, uint16_t alias)
+{
+    const struct crdt *crdt = user;
+    const unsigned node = dot_node(crdt->origins, alias);
+    const struct member_report *report = crdt->stability.reports[node];
+    if (vector_time(&crdt->present.seen, alias) != crdt->seen.times[alias]) return false;
+    if (node == dot_node(crdt->origins, crdt->node->self)) return alias != crdt->node->self;
+    return !(crdt->members >> node & 1) || (report && report->alias && report->alias != alias);
+}
+
+bool crdt_write_context(struct crdt *crdt)
+{
+    buffer_clear(&crdt->context);
+    context_write(crdt->origins, &crdt->seen, may_fold, crdt, &crdt->context);
+    crdt->has_context = !crdt->context.failed;
+    return crdt->has_context;
+}
+
+void crdt_prefetch(const struct crdt *crdt)
+{
+    for (size_t at = 0; at < offsetof(struct crdt, their_context.listed[8]); at += 64)
+        prefetch_to_write((const char *)crdt + at);
+    prefetch_to_write(&crdt->stash);
 }
 
 uint64_t crdt_side_bytes(const struct crdt *crdt)

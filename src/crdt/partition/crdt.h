@@ -19,12 +19,13 @@
 #include "store/partition.h"
 
 struct crdt;
+struct vector;
 
 /* What the partitions of a node have in common. It outlives them. */
 struct crdt_node {
     struct origins origins;
     uint16_t self; /* the alias of this start */
-    /* Takes a change that was made here. `seen` is the encoded vector that the change was made on; it differs
+    /* Takes a change that was made here. `seen` is its context (lattice/context.h); that differs
      * from that of the partition's previous change, apart from that change itself, only if `has_seen_more`.
      * The slices are valid during the call. `change.ptr` is NULL if there was no memory to encode it. */
     void (*emit)(void *context, struct crdt *crdt, struct slice change, struct slice seen,
@@ -65,7 +66,7 @@ void crdt_commit(struct crdt *crdt);
 
 /* ---- what other nodes send ---- */
 
-enum crdt_message { CRDT_VECTOR, CRDT_CHANGE, CRDT_KEY, CRDT_SUMMARY };
+enum crdt_message { CRDT_VECTOR, CRDT_CHANGE, CRDT_KEY, CRDT_SUMMARY, CRDT_CONTEXT };
 
 /* Validates a message, and rewrites its aliases in place: the sender's alias a is aliases[a] here, for a up
  * to `last_alias`. False: it is malformed, or names a database beyond `databases`. Any thread. */
@@ -75,13 +76,22 @@ bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint3
 enum crdt_result {
     CRDT_DONE,
     CRDT_KNOWN,     /* it has the change already */
-    CRDT_WAITS,     /* it lacks something that the change had seen: wait for that, or repair */
+    CRDT_WAITS,     /* it lacks what the change had seen, or cannot unfold that: wait, or repair */
     CRDT_NO_MEMORY, /* nothing has changed */
 };
 
-enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen);
+enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen); /* a CRDT_CONTEXT */
 uint64_t crdt_change_dot(struct slice change);
 bool crdt_has_seen(const struct crdt *crdt, struct slice seen); /* does its vector cover this one? */
+/* Of a context, crdt_has_seen() checks only the listed dots. This checks its fold. `gained`: what the
+ * partition will also have seen by then, or NULL. */
+bool crdt_can_unfold(const struct crdt *crdt, const struct vector *gained, struct slice context);
+
+/* ---- hints for the CPU's cache ---- */
+
+void crdt_prefetch(const struct crdt *crdt); /* any thread */
+/* Finds the key of a change for partition_prefetch_directory() and the like. False: it has none. */
+bool crdt_prefetch_change(const struct crdt *crdt, struct slice change, struct key *key);
 
 /* ---- repair ---- */
 

@@ -21,18 +21,35 @@ void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct
         node->journal(node->journal_context, crdt->partition, op, head, body);
 }
 
+static void write_lag_of(const struct crdt *crdt, uint16_t alias, struct buffer *lag)
+{
+    const uint64_t time = vector_time(&crdt->their_seen, alias);
+    if (time != crdt->seen.times[alias]) write_word(lag, dot_make(time, alias));
+}
+
+/* If both nodes fold the same entries, only the listed ones can differ. */
+static void write_lag(struct crdt *crdt, struct buffer *lag)
+{
+    struct context_fold fold;
+    if (crdt->their_context.is_valid && crdt->their_context.fold.newest && crdt_need_context(crdt)) {
+        struct reader listed = reader_of(context_split(buffer_contents(&crdt->context), &fold));
+        if (context_fold_equal(fold, crdt->their_context.fold)) {
+            while (reader_has_more(&listed)) write_lag_of(crdt, dot_alias(read_word(&listed)), lag);
+            return;
+        }
+    }
+    for (uint32_t alias = 1; alias < crdt->seen.len; alias++) write_lag_of(crdt, (uint16_t)alias, lag);
+}
+
 void durable_log_peer_change(struct crdt *crdt)
 {
     const struct slice change = crdt->unlogged;
-    struct buffer *lag = &crdt->context;
+    struct buffer *lag = &crdt->logged_vector;
     crdt->unlogged = (struct slice){0};
     if (!change.ptr || !crdt->node->journal || crdt->is_replaying) return;
     buffer_clear(lag);
     size_t mark = write_string_open(lag);
-    for (uint32_t alias = 1; alias < crdt->seen.len; alias++) {
-        uint64_t time = vector_time(&crdt->their_seen, (uint16_t)alias);
-        if (time != crdt->seen.times[alias]) write_word(lag, dot_make(time, (uint16_t)alias));
-    }
+    write_lag(crdt, lag);
     write_string_close(lag, mark);
     durable_log(crdt, DOTTED_PEER_CHANGE, buffer_contents(lag), lag->failed ? (struct slice){0} : change);
 }
@@ -177,7 +194,8 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
 
 static bool replay_change(struct crdt *crdt, struct slice lag, struct slice change)
 {
-    struct buffer *seen = &crdt->context;
+    struct buffer *seen = &crdt->logged_vector;
+    crdt->their_context.is_valid = false;
     vector_copy(&crdt->their_seen, &crdt->seen);
     for (struct reader reader = reader_of(lag); reader_has_more(&reader);) {
         uint64_t word = read_word(&reader);
@@ -222,6 +240,7 @@ static bool restore_state(struct crdt *crdt, struct reader *reader)
     }
     if (!vector_dominates(&crdt->their_seen, &crdt->seen)) return false;
     vector_copy(&crdt->seen, &crdt->their_seen);
+    crdt->has_context = false;
     vector_copy(&crdt->missing.all, &crdt->their_missing.all);
     vector_copy(&crdt->missing.settled, &crdt->their_missing.settled);
     crdt->missing.dbs = crdt->their_missing.dbs;

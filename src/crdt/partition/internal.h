@@ -19,6 +19,7 @@
 #include "base/bitmap.h"
 #include "base/number.h"
 #include "crdt/lattice/cell_codec.h"
+#include "crdt/lattice/context.h"
 #include "crdt/lattice/forget.h"
 #include "crdt/lattice/position.h"
 #include "crdt/lattice/show.h"
@@ -39,13 +40,13 @@ struct missing {
 /* What a mutator is about to destroy, kept for the record that follows. */
 struct stash {
     enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS } kind;
+    struct buffer bytes; /* the cell's value, or named cells */
     uint64_t key_hash, name_hash;
     uint8_t db;
     uint8_t meta_len;
     uint8_t meta[META_MAX];
     int64_t expires_at_ms;
     struct position first, last;
-    struct buffer bytes; /* the cell's value, or named cells */
 };
 
 /* The last conflicts of a partition, for DEBUG WHY. */
@@ -68,26 +69,34 @@ struct sweep_causes {
     bool is_forced;
 };
 
+/* What the usual change needs comes first, for crdt_prefetch(). */
 struct crdt {
-    struct partition side; /* first, for its alignment */
-    struct store_env side_env;
     struct crdt_node *node;
     const struct origins *origins;
     struct partition *partition;
     struct vector seen;
-    uint64_t clock;     /* the time of the newest dot that it has made or seen */
-    uint64_t forgotten; /* the highest rank among the expiry times that it no longer holds */
+    uint64_t clock;          /* the time of the newest dot that it has made or seen */
+    uint32_t reserved_alias; /* all vectors have room up to it */
     bool has_seen_more;
     bool is_applying;  /* the mutators that run are its own */
     bool has_lost_key; /* since the last repair ended: for lack of memory, or dropped in a repair */
     bool has_failed;   /* for lack of memory, in the operation under way */
+    bool is_replaying, has_replay_failed; /* durable.c */
+    bool has_context;                     /* `context` is `seen` */
     crdt_visit *watch;
-    void *watch_context;
-    /* durable.c */
     crdt_visit *snapshot_watch;
-    void *snapshot_context;
-    struct slice unlogged; /* the change of another node that is being applied, until it is in the WAL */
-    bool is_replaying, has_replay_failed;
+    struct buffer context;  /* for this node's next change */
+    struct buffer change;   /* the one that is being made */
+    struct buffer deferred; /* keys for crdt_commit() */
+    struct slice unlogged;  /* the change of another node that is being applied, until it is in the WAL */
+    uint64_t incoming;      /* the dot of the last change that came in */
+    struct vector their_seen;
+    struct context_cache their_context; /* of `their_seen` */
+    struct stash stash;
+    void *watch_context, *snapshot_context;
+    struct partition side;
+    struct store_env side_env;
+    uint64_t forgotten; /* the highest rank among the expiry times that it no longer holds */
     /* compaction */
     uint64_t members;
     struct stability stability;
@@ -115,15 +124,11 @@ struct crdt {
     struct bitmap256 lost_dbs; /* have keys with void metadata that `deferred` had no memory for */
     uint32_t missing_epoch;    /* what a note of an earlier one says is missing is not */
     /* the operation under way */
-    struct vector their_seen, key_behind, key_missing, known, their_known, their_behind;
+    struct vector key_behind, key_missing, known, their_known, their_behind;
     struct missing their_missing;
     uint64_t their_forgotten;
-    uint64_t incoming;       /* the dot of the last change that came in */
-    uint32_t reserved_alias; /* all vectors have room up to it */
-    struct stash stash;
-    struct buffer deferred;      /* keys for crdt_commit() */
     struct buffer changed_cells; /* names, for stream_refresh() */
-    struct buffer side_name, text, encoded, copy, change, context;
+    struct buffer side_name, text, encoded, copy, logged_vector;
 };
 
 /* ---- a key that is being changed ---- */
@@ -215,6 +220,16 @@ struct applying {
 struct applying crdt_enter(struct crdt *crdt);
 void crdt_leave(struct crdt *crdt, struct applying before);
 uint64_t crdt_next_dot(struct crdt *crdt);
+bool crdt_write_context(struct crdt *crdt); /* false: no memory */
+static inline bool crdt_need_context(struct crdt *crdt)
+{
+    return LIKELY(crdt->has_context) || crdt_write_context(crdt);
+}
+static inline void crdt_see(struct crdt *crdt, uint64_t dot) /* a change that it had not seen */
+{
+    vector_add(&crdt->seen, dot);
+    crdt->has_context = crdt->has_context && context_update(&crdt->context, dot);
+}
 static inline void crdt_tell_watch(const struct crdt *crdt, uint8_t db, struct slice key)
 {
     if (crdt->watch) crdt->watch(crdt->watch_context, db, key);

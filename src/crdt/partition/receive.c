@@ -133,8 +133,8 @@ void receive_key(struct open_key *k, const struct change *change, const struct v
 static enum crdt_result admit(struct crdt *crdt, uint64_t dot, struct slice seen)
 {
     if (vector_covers(&crdt->seen, dot)) return CRDT_KNOWN;
-    vector_read(&crdt->their_seen, seen);
-    if (!vector_dominates(&crdt->seen, &crdt->their_seen)) return CRDT_WAITS;
+    if (!context_read(crdt->origins, &crdt->seen, seen, &crdt->their_seen, &crdt->their_context))
+        return CRDT_WAITS;
     crdt->incoming = dot;
     return CRDT_DONE;
 }
@@ -223,6 +223,21 @@ uint64_t crdt_change_dot(struct slice change)
     return read_dot(&reader);
 }
 
+bool crdt_prefetch_change(const struct crdt *crdt, struct slice change, struct key *key)
+{
+    struct reader reader = reader_of(change);
+    read_bytes(&reader, (short_is(change) ? 3 : 2) + sizeof(uint64_t));
+    key->name = read_string(&reader);
+    if (reader.failed) return false; /* FLUSHDB */
+    key->db = (uint8_t)change.ptr[1];
+    key->hash = key_hash(crdt->partition->env, key->name);
+    const uint16_t alias = dot_alias(crdt_change_dot(change));
+    if (alias > crdt->reserved_alias) return true;
+    prefetch_to_write(&crdt->seen.times[alias]);
+    prefetch_to_write(&crdt->their_seen.times[alias]);
+    return true;
+}
+
 enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen)
 {
     struct reader reader = reader_of(change);
@@ -234,7 +249,7 @@ enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice
     crdt->unlogged = (struct slice){0};
     if (UNLIKELY(change.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
     if (result != CRDT_DONE) return result;
-    vector_add(&crdt->seen, crdt->incoming);
+    crdt_see(crdt, crdt->incoming);
     if (dot_time(crdt->incoming) > crdt->clock) crdt->clock = dot_time(crdt->incoming);
     crdt->has_seen_more = true;
     return CRDT_DONE;

@@ -142,6 +142,7 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     summary_read(&reader, &summary);
     CHECK(!reader.failed);
     vector_read(&crdt->their_seen, summary.seen);
+    crdt->their_context.is_valid = false;
     vector_read(&crdt->their_missing.all, summary.all_missing);
     vector_read(&crdt->their_missing.settled, summary.settled_missing);
     crdt->their_missing.dbs = summary.dbs;
@@ -270,6 +271,7 @@ void crdt_repair_end(struct crdt *crdt)
     crdt->has_lost_key = false;
     inherit_missing(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);
+    crdt->has_context = false;
     if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;
     crdt->has_seen_more = crdt->causes.is_forced = true;
     crdt_trim(crdt);

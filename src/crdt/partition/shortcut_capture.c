@@ -1,6 +1,7 @@
 /* The usual commands of this node become short changes. See shortcut.h. */
 #include "crdt/partition/shortcut.h"
 
+#include "store/mutate/mutate.h"
 #include "types/list.h"
 
 static bool capture_set(struct crdt *crdt, struct entry *entry, const struct record *record,
@@ -23,9 +24,9 @@ bool short_counts(const struct crdt *crdt, const struct item *item)
     return short_plain_key(item, &key) && short_find_sum(&key, 0, crdt->node->self, &sum);
 }
 
-/* Metadata of another length may move the item, and is left to the general way. */
-static bool capture_add(struct crdt *crdt, const struct plain_key *key, const struct record *record,
-                        struct short_change *change)
+/* Metadata of another length may move the item, into which the change points. */
+static bool capture_add(struct crdt *crdt, struct entry *entry, const struct plain_key *key,
+                        const struct record *record, struct short_change *change)
 {
     char bytes[META_MAX + 32];
     struct plain_sum sum;
@@ -34,9 +35,14 @@ static bool capture_add(struct crdt *crdt, const struct plain_key *key, const st
     change->dot = crdt_next_dot(crdt);
     change->run = sum.run;
     change->total = sum.total + (uint64_t)record_arg_int(record, 0);
-    struct slice meta = short_replace_sum(key, &sum, change, bytes);
-    if (meta.len != key->meta.len) return false;
-    memcpy((char *)key->meta.ptr, meta.ptr, meta.len);
+    const struct slice meta = short_replace_sum(key, &sum, change, bytes);
+    if (LIKELY(meta.len == key->meta.len)) {
+        memcpy((char *)key->meta.ptr, meta.ptr, meta.len);
+        return true;
+    }
+    if (!meta.len || entry_set_meta(entry, meta) != VALUE_OK) return false;
+    change->key = item_key(entry->item);
+    change->expiry.ptr = item_meta(entry->item).ptr + 1;
     return true;
 }
 
@@ -101,7 +107,7 @@ static bool capture_any(struct crdt *crdt, struct entry *entry, const struct rec
         return record->op == RECORD_LIST_REMOVE && crdt->stash.kind == STASH_RANGE &&
                capture_pop(crdt, change);
     switch (record->op) {
-    case RECORD_STRING_ADD: return capture_add(crdt, &key, record, change);
+    case RECORD_STRING_ADD: return capture_add(crdt, entry, &key, record, change);
     case RECORD_HASH_SET:
     case RECORD_SET_ADD:
     case RECORD_ZSET_SET: return capture_element(crdt, entry, record, change);
