@@ -9,7 +9,9 @@ queue    CPU of a node for RPUSH and LPOP on one queue: alone, with two peers, a
          has not heard of
 memory   bytes for a key of 14 + 8 bytes at rest, with a peer and alone; also with a TTL, counters and elements
 wire     bytes to each peer for a SET of a 20-byte key and 100 bytes
+origins  bytes and CPU for such a SET in a new cluster, and after its members have been started --starts times
 compress bytes and CPU for such a SET with cluster-compression and without: values of JSON, and random ones
+idle     CPU of a node of three without clients, for 5 seconds at a time: empty, and after --keys keys were written
 total    three nodes that take writes to their own keys at once, against three servers that know nothing of each other
 away     a node is out of reach while --keys keys change: what the others remember for it, and what its return takes
 restart  bytes that travel when a member with --keys keys restarts, and when 100 of them differ after a long absence
@@ -220,6 +222,57 @@ def wire(options):
             print('wire     to node %d    %.0f bytes a SET' % (peer, sent / 100000))
 
 
+def origins(options):
+    words = ['--mix', 'set:1', '--key-size', 20, '--value-size', 100, '--pipeline', 16, '--keys', 3000]
+    count = 100000
+
+    def spent(cluster):
+        cluster.wait_settled()
+        return cluster.network.bytes[1, 2], *(node.cpu_ns() for node in cluster.nodes[:2])
+
+    def cost(cluster):
+        before = spent(cluster)
+        cluster.nodes[0].load(*words, '--requests', count)
+        return [(now - then) / count for now, then in zip(spent(cluster), before)]
+
+    def show(cluster, starts):
+        time.sleep(2)  # for the members' reports
+        costs = [cost(cluster) for _ in range(options.rounds)]
+        print('origins  %4d starts %4.0f bytes a SET; CPU %5.0f ns where it is made, %5.0f at a peer' % (
+            starts, *map(statistics.median, zip(*costs))), flush=True)
+
+    def write_everywhere(node):
+        with Conn(node.port) as c:
+            c.pipeline([('SET', 'start:%d' % i, 1) for i in range(1500)] + [('WAIT', 2, 10000)])
+
+    with Cluster(3, network=True, args=['--cluster-compression', 'no']) as cluster:
+        last = cluster.nodes[2]
+        for node in cluster.nodes:
+            write_everywhere(node)
+        show(cluster, 3)
+        for _ in range(3, options.starts):
+            last.process.terminate()
+            last.process.wait()
+            last._start()
+            cluster.wait()
+            write_everywhere(last)
+        show(cluster, options.starts)
+
+
+def idle(options):
+    with Cluster(3) as cluster:
+        for keys in 0, options.keys:
+            if keys:
+                cluster.nodes[0].load('--mix', 'set:1', '--keys', keys, '--requests', 0, '--preload=string')
+            cluster.wait_settled()
+            shares = []
+            for _ in range(options.rounds):
+                before = sum(node.cpu_ns() for node in cluster.nodes)
+                time.sleep(5)
+                shares.append('%.2f' % ((sum(node.cpu_ns() for node in cluster.nodes) - before) / 3 / 5e7))
+            print('idle     %7d keys: %s %% of a core' % (keys, ', '.join(shares)), flush=True)
+
+
 def compress(options):
     rng, count = random.Random(1), 100000
 
@@ -353,7 +406,7 @@ def join(options):
                 print('join     %-11s  %s %5.0f us, %5.0f before: %.2f' % (who, name, busy, quiet, busy / quiet))
 
 
-SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, compress, total, away, restart, join)}
+SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, origins, compress, idle, total, away, restart, join)}
 
 
 def main():
@@ -362,6 +415,7 @@ def main():
     parser.add_argument('--seconds', type=float, default=1)
     parser.add_argument('--keys', type=int, default=1000000)
     parser.add_argument('--join-keys', type=int, default=5000000)
+    parser.add_argument('--starts', type=int, default=100)
     parser.add_argument('--idle-newcomer', action='store_true',
                         help='join: it takes no core from the node or the load, as if it had a machine of its own')
     parser.add_argument('section', nargs='*', choices=[[], *SECTIONS])
