@@ -50,6 +50,10 @@ void clocks_look_at(struct process *process)
     struct run *run = process->run;
     process->met_wrong_clock |= process->clock_error_us != 0;
     follow_start(process);
+    bool knows_others = false;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        knows_others |= node != process->node->cluster->node && process->node->cluster->thread->status->table.entries[node].version;
+    run->has_wrong_time |= process->clock_error_us && !knows_others;
     int64_t now_us = run_now_us(run);
     for (int i = 0; i < run->plan.nodes; i++) {
         const struct process *other = &run->processes[i];

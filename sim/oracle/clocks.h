@@ -3,7 +3,7 @@
  * Where clocks step, one node's is also wrong by an hour or up to a year, now and then, and stays so when the node starts anew.
  *
  *  - No node's time is ever later than any clock has been without that error, unless the node with the wrong clock
- *    has begun to serve before it met one that served.
+ *    has begun to serve before it met one that served, or has never heard of another member.
  *  - When faults have ended, each node's time is near what the clocks in the middle say. */
 #ifndef WEFT_SIM_ORACLE_CLOCKS_H
 #define WEFT_SIM_ORACLE_CLOCKS_H

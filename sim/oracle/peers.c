@@ -35,7 +35,9 @@ struct peers {
     struct watch watches[PLAN_NODES_MAX];
     struct fold_limits limits;
     struct bitmap256 changed; /* partitions, since they were compared */
+    struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
     unsigned compared;        /* the last one */
+    unsigned agreed;          /* so many of the first partitions */
     int64_t credit;           /* bytes that may be compared */
     bool is_over;             /* all was compared: what differs from now on is meant to */
 };
@@ -80,7 +82,8 @@ static int64_t dead_somewhere_ms(const struct run *run)
 bool peers_may_differ(const struct run *run)
 {
     const struct fold_limits *limits = &run->peers->limits;
-    return limits->had_away || limits->had_silent || limits->had_forgotten || limits->had_evictions;
+    return limits->had_away || limits->had_silent || limits->had_forgotten || limits->had_evictions ||
+           run->writes->had_regressed;
 }
 
 static bool have_same_writes(const struct process *one, const struct process *other, unsigned partition)
@@ -168,8 +171,9 @@ void peers_changed(struct process *process, const struct record *record, uint8_t
     writes_take_record(process, record, db);
     bitmap_add(&peers->changed, record->partition);
     peers->credit += RECORD_BYTES;
-    peers->limits.had_evictions |=
-        record->op == RECORD_KEY_DELETE && record_arg_int(record, 0) == RECORD_EVICTED;
+    if (record->op != RECORD_KEY_DELETE || record_arg_int(record, 0) != RECORD_EVICTED) return;
+    peers->limits.had_evictions = true;
+    bitmap_add(&peers->evicted, record->partition);
 }
 
 static void note_limits(const struct process *process)
@@ -216,7 +220,7 @@ static void check_bounds(struct process *process, struct watch *watch, int64_t p
                      "node %d: the side tables are larger than the backlog, and still wait for node %d",
                      process->index, node - 1);
     }
-    if (t->log_bytes - t->unapplied_bytes <= limit) return;
+    if (t->log_bytes - t->unapplied_bytes <= limit || t->cut_us == t->now_us) return;
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log->applied && replog_at(log, 0)->made_us < t->now_us - SLACK_US)
             run_fail(process->run, ORACLE_MEMORY, NULL,
@@ -268,7 +272,8 @@ static const char *find_unsettled(const struct process *process, unsigned p)
 {
     const struct cluster_partition *part = &process->node->cluster->partitions[p];
     if (part->queues) return "changes wait";
-    if (crdt_side_records(part->crdt) && !crdt_has_missing(part->crdt)) return "keys wait for compaction";
+    if (crdt_side_records(part->crdt) && !bitmap_has(&process->run->peers->evicted, p))
+        return "keys wait for compaction";
     return process->index && !have_same_writes(process, process - 1, p) ? "the node before has other writes"
                                                                         : NULL;
 }
@@ -330,17 +335,28 @@ static bool digests_differ(const struct process *one, const struct process *othe
     return d.differs;
 }
 
+static bool agree_in(struct run *run, unsigned p, char *what, size_t size)
+{
+    for (int i = 0; i < run->plan.nodes && run->writes->folds[p].count; i++) {
+        const struct process *process = &run->processes[i];
+        if (!peers_can_be_read(process, p)) {
+            (void)snprintf(what, size, "node %d keeps partition %u locked", i, p);
+            return false;
+        }
+        if (i && (nodes_differ(process - 1, process, p, what, size) ||
+                  digests_differ(process - 1, process, p, what, size)))
+            return false;
+    }
+    return true;
+}
+
+/* Some partition may be locked at any moment, so each has to be seen to agree only once. */
 bool peers_agree(struct run *run, char *what, size_t size)
 {
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        for (int i = 0; i < run->plan.nodes && run->writes->folds[p].count; i++) {
-            const struct process *process = &run->processes[i];
-            (void)snprintf(what, size, "node %d keeps partition %u locked", i, p);
-            if (!peers_can_be_read(process, p)) return false;
-            if (i && (nodes_differ(process - 1, process, p, what, size) ||
-                      digests_differ(process - 1, process, p, what, size)))
-                return false;
-        }
+    unsigned *agreed = &run->peers->agreed;
+    while (*agreed < PARTITION_COUNT && agree_in(run, *agreed, what, size)) ++*agreed;
+    if (*agreed < PARTITION_COUNT) return false;
+    *agreed = 0;
     return true;
 }
 

@@ -114,6 +114,7 @@ static void take_change(struct process *process, struct crdt *crdt, struct slice
     write.origin = origin_number(writes, write.origin_id);
     writes_read_version(process, partition, &write.seen);
     write.has_regressed = version_lacks(&write.seen, &writes->had[process->index][partition]) >= 0;
+    writes->had_regressed |= write.has_regressed;
     for (unsigned origin = 0; origin < write.seen.count; origin++)
         if (write.seen.times[origin] >= write.time)
             run_fail(process->run, ORACLE_PEERS, NULL,

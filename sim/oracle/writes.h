@@ -24,6 +24,7 @@ struct writes {
     struct fold_write *waiting;
     size_t waiting_first, waiting_count;
     uint64_t count;
+    bool had_regressed; /* any of them */
 };
 
 struct writes *writes_create(void);

@@ -618,7 +618,7 @@ static void draw_plots(struct plan *plan, const struct plan_options *options)
  * what does not merge is refused. */
 static void draw_cluster(struct plan *plan, const struct plan_options *options)
 {
-    static const int sizes[] = {2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 6, 7, 8, 9};
+    static const int sizes[] = {2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 0}; /* 0: 5 to 9 */
     struct prng prng;
     stream(&prng, plan, "cluster");
     plan->is_cluster = options->is_cluster;
@@ -627,6 +627,7 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     plan->theme = THEME_NONE;
     plan->is_crowd = plan->prelude = false;
     plan->nodes = options->nodes ? options->nodes : sizes[prng_below(&prng, ARRAY_LEN(sizes))];
+    if (!plan->nodes) plan->nodes = 5 + (int)prng_below(&prng, 5);
     plan->clients = options->clients ? options->clients : 1 + (int)prng_below(&prng, 4);
     plan->policy_name = "noeviction";
     plan->night_us = w->night_ms = 0;
@@ -670,7 +671,7 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     draw_churn(plan, options);
     draw_sites(plan, options);
     draw_plots(plan, options);
-    plan->rots = !evicts && prng_below(&merge, 3) == 0 && plan->look_cost_us <= 10; /* or summing up takes minutes */
+    plan->rots = !evicts && prng_below(&merge, 8) == 0;
     reconcile(plan);
     pace(plan);
 }

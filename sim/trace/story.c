@@ -7,7 +7,9 @@
 
 #include "base/crc.h"
 #include "cluster/internal.h"
-#include "shard/node.h"
+#include "crdt/partition/internal.h"
+#include "shard/inspect.h"
+#include "shard/take.h"
 #include "sim/oracle/fold.h"
 #include "sim/run/run.h"
 
@@ -59,6 +61,27 @@ void story_sentence(const struct process *process, const char *sentence)
     puts(sentence);
 }
 
+static void print_key(void *context, uint8_t db, struct slice key)
+{
+    struct buffer text = {0};
+    crdt_why(context, db, key, &text);
+    printf("    database %d, key %.*s:\n%.*s\n", db, (int)key.len, key.ptr, (int)buffer_len(&text), text.begin);
+    buffer_free(&text);
+}
+
+/* As DEBUG WHY shows them. */
+static void print_partition(const struct process *process, struct slice key)
+{
+    const uint16_t p = PARTITION_OF_SLOT(key_slot(key.ptr, key.len));
+    struct crdt *crdt = process->node->cluster->partitions[p].crdt;
+    struct partition *partition = crdt->partition;
+    struct store_env *holder = partition->env, env = *shard_env(process->node->shards[0]);
+    if (take_word(process->node, partition)) return;
+    partition_hold(partition, &env);
+    for (struct crdt_cursor cursor = {0}; crdt_scan(crdt, &cursor, print_key, crdt);) continue;
+    partition_hold(partition, holder);
+}
+
 void story_members(const struct process *process)
 {
     const struct cluster *c = process->up ? process->node->cluster : NULL;
@@ -72,4 +95,5 @@ void story_members(const struct process *process)
         for (int node = 1; node <= process->run->plan.nodes; node++) printf(" %" PRIu64, log->acked[node]);
         printf("; report %" PRIu64 ", counted %" PRIu64 "\n", log->report ? log->report->round : 0, log->counted_round);
     }
+    print_partition(process, (struct slice){process->run->options.follow, strlen(process->run->options.follow)});
 }

@@ -15,7 +15,7 @@ struct record;
 void story_record(const struct process *process, const struct record *record); /* of any key */
 void story_write(const struct process *process, unsigned partition, const struct fold_write *write); /* the same */
 void story_sentence(const struct process *process, const char *sentence);
-/* Whom it waits for. */
+/* Whom it waits for, what it has of each origin, and the keys of the followed key's partition. */
 void story_members(const struct process *process);
 
 #endif

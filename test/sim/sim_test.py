@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The simulator as a test: seeds that failed once, some of each kind, determinism, and that findings are reported.
+"""The simulator as a test: seeds that failed once, some of each kind, cluster scenarios, determinism and reports.
 
     test/sim/sim_test.py [--sim build/weft-sim] [--full] [--count N] [--first-seed 1] [--jobs 2]
 
@@ -17,7 +17,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 
 # Arguments, and how many seeds: by default, and with --full. --twice fails unless two runs have the same hash.
 KINDS = [
-    ('', 10, 60), ('--twice', 1, 3), ('--cluster', 2, 7),
+    ('', 10, 60), ('--twice', 1, 3), ('--cluster', 2, 7), ('--cluster --commands 1000 --minutes 0.1', 40, 400),
+    ('--cluster --commands 1000 --minutes 0.1 --twice', 2, 10),
     ('--archive', 24, 120), ('--archive --twice', 2, 5), ('--archive --cluster', 2, 4),
     ('--telemetry', 1, 6), ('--telemetry --theme reshard --twice', 1, 2), ('--telemetry --cluster', 1, 2),
     ('--telemetry --archive', 4, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
@@ -25,6 +26,10 @@ KINDS = [
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]
+# Each plot of sim/run/plot.c is a scripted scenario, and has to reach its last step. It runs without other faults.
+SCENARIO = ('--cluster --theme none --only cluster.plot --minutes 0.1 --commands 300 --workload count,string,hash,key '
+            '--nodes 4 --shards 1 --clients 1 --log always --plot')
+SCENARIO_SEEDS = 1, 5
 SEEDS_IN_TWO_PROCESSES = 2, 12
 
 
@@ -37,6 +42,13 @@ def kept_seeds():
     """Lines of sim/seeds.txt: the words of a command line, and behind # what the seed once found."""
     with open(os.path.join(ROOT, 'sim', 'seeds.txt')) as lines:
         return list(dict.fromkeys(filter(None, (tuple(line.split('#')[0].split()) for line in lines))))
+
+
+def plots():
+    with open(os.path.join(ROOT, 'sim', 'run', 'plot.c')) as source:
+        names = re.findall(r'^    \{"(\w+)", \d,', source.read(), re.M)
+    assert 'survivors' in names, names
+    return names
 
 
 # Each check returns whether it holds, and what the simulator printed.
@@ -70,6 +82,8 @@ def checks(options):
     for words, *counts in KINDS:
         count = options.count if options.count and not words else counts[options.full]
         yield passes, *words.split(), '--seed', 1 if '--doctor' in words else first, '--count', count
+    for name in plots():
+        yield passes, *SCENARIO.split(), name, '--seed', first, '--count', SCENARIO_SEEDS[options.full]
     for words in kept_seeds():
         yield passes, *words
     for seed in range(first, first + SEEDS_IN_TWO_PROCESSES[options.full]):
