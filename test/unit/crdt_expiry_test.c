@@ -136,25 +136,30 @@ static void test_only_keys_from_before_the_last_contact_are_kept(void **state)
     report_all();
     run(C, "PEXPIRE session 900000");
     crdt_set_away(A->crdt, BIT_OF(C));
-    pass(A, 2000);
+    pass(A, 5500);
+    run(A, "SET late 1 PX 1000"); /* the link still works in this direction */
+    deliver(C, A, UINT32_MAX);
+    run(C, "PEXPIRE late 900000");
+    pass(A, 2500);
     run(A, "SET new 1 PX 100");
     deliver(B, A, UINT32_MAX);
     pass(A, 4000);
-    assert_int_equal(items_of(A), 3); /* B may have extended any */
+    assert_int_equal(items_of(A), 4); /* B may have extended any */
     advance_clock(B, now_of(A));
     report(A, B);
     for (int i = 0; i < 3; i++) pass(A, 500);
-    assert_int_equal(items_of(A), 2);
+    assert_int_equal(items_of(A), 3);
     compact(A, BIT_OF(C));
     pass(A, 1000);
-    assert_int_equal(items_of(A), 2);
+    assert_int_equal(items_of(A), 3);
     assert_true(partition_next_expiry_ms(A->partition) > now_of(A) + 30000); /* they cost no time */
     crdt_set_away(A->crdt, 0);
     deliver_all();
     rest(5);
     FOR_EACH_MEMBER(node) {
         expect_reply(node, "GET session", "1");
-        assert_int_equal(items_of(node), 1);
+        expect_reply(node, "GET late", "1");
+        assert_int_equal(items_of(node), 2);
     }
     world_end();
 }

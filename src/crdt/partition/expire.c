@@ -12,8 +12,10 @@
 #include "store/hidden.h"
 #include "types/hash.h"
 
-#define FIELDS_HIDDEN_MAX 256  /* in one call */
-#define CONTACT_MARGIN_MS 1000 /* for which a member may have received changes after its last report */
+#define FIELDS_HIDDEN_MAX 256 /* in one call */
+/* For so long after its last report a member may have received changes: an idle node reports once a second,
+ * and a link that works in one direction only stays open for five more. */
+#define CONTACT_MARGIN_MS 7000
 
 /* Shards read the clock at different moments, and what has expired must not come back for that reason. */
 int64_t expire_now_ms(struct crdt *crdt)
