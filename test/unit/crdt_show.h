@@ -205,6 +205,8 @@ static void show_stream(const struct viewer *viewer)
         ask(viewer, "XINFO STREAM", "");
         BUFFER_APPEND_LITERAL(out, " last ");
         text_add_id(out, parse_id(word_after("last-generated-id", 0)));
+        BUFFER_APPEND_LITERAL(out, " of ");
+        text_add_bytes(out, word_after("entries-added", 0));
     }
     if (viewer->detail != SHOW_VALUES) show_groups(viewer, ids, count);
 }

@@ -269,6 +269,7 @@ static const struct story streams[] = {
     {"generated IDs differ",
      "A XADD k 9-1 f a; sync; A XADD k 9-* f b; B XADD k 9-* f c; sync; all XLEN k -> 3", NULL},
     {"XDEL and XADD", "A XADD k 5-1 f a; sync; A XDEL k 5-1; B XADD k 6-1 f b", "<6-1=b>"},
+    {"XDEL after concurrent XADDs", "A XADD k 5-1 f a; B XADD k 6-1 f b; sync; A XDEL k 5-1", "<6-1=b>"},
     {"XTRIM spares what it has not seen",
      "A XADD k 5-1 f a; sync; B XADD k 6-1 f c; A XADD k 8-1 f b; A XTRIM k MAXLEN 0", "<6-1=c>"},
     {"XTRIM ~ is exact", "A XADD k 5-1 f a; A XADD k 6-1 f b; sync; B XTRIM k MAXLEN ~ 1", "<6-1=b>"},

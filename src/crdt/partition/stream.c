@@ -27,7 +27,8 @@ static void raise_last(struct stream_state *state, struct stream_id id)
     if (stream_id_compare(id, state->last) > 0) state->last = id;
 }
 
-static void refresh_head(struct open_key *k)
+/* False: the stream does not exist. */
+static bool read_head(struct open_key *k, struct stream_state *shows)
 {
     struct stream_entry last;
     struct shown shown;
@@ -44,6 +45,14 @@ static void refresh_head(struct open_key *k)
         if (added > state.added) state.added = added;
     }
     cell_free(&head);
+    *shows = state;
+    return exists;
+}
+
+static void refresh_head(struct open_key *k)
+{
+    struct stream_state state;
+    const bool exists = read_head(k, &state);
     struct stream_state old = stream_state(&k->entry->value);
     if (!exists)
         mutate_key_delete(k->entry, k->reason);
@@ -150,6 +159,10 @@ static void remove_entry(struct open_key *k, struct stream_id id)
                             .name = stream_entry_name(id, name),
                             .cell = &left};
     capture_change(k, &change, NULL);
+    /* After concurrent additions the count of entries ever added may rest on the number that are there. */
+    struct stream_state state;
+    if (!k->failed && read_head(k, &state) && state.added != stream_state(&k->entry->value).added)
+        stream_set_state(&k->entry->value, &state);
 }
 
 void capture_stream(struct open_key *k, const struct record *record)
