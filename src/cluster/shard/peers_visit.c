@@ -109,7 +109,8 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
     follow_members(cluster, part);
     take_letters(own, part);
-    if (UNLIKELY(shared_has(&cluster->exchanging, p))) progress = peers_repair(own, p, until_us);
+    const bool is_exchanging = shared_has(&cluster->exchanging, p);
+    if (UNLIKELY(is_exchanging)) progress = peers_repair(own, p, until_us);
     const enum peers_progress applied = part->receiver ? PEERS_IDLE : peers_apply(own, p, until_us);
     if (UNLIKELY(drop_round != part->drop_round) && applied != PEERS_MORE) {
         part->drop_round = drop_round;
@@ -120,7 +121,7 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
     peers_serve_archive(cluster, p);
     if (!peers_repair_holds_writes(part)) progress = most(progress, compact(own, p, has_counted, until_us));
     atomic_store_explicit(&part->side_bytes, crdt_side_bytes(part->crdt), memory_order_relaxed);
-    if (part->tree)
+    if (part->tree && (is_exchanging || has_counted)) /* it grows only in exchanges */
         atomic_store_explicit(&part->tree_bytes, repair_tree_bytes(part->tree), memory_order_relaxed);
     atomic_store_explicit(&part->side_records, crdt_side_records(part->crdt), memory_order_relaxed);
     return most(progress, applied);

@@ -84,6 +84,7 @@ struct crdt {
     bool is_replaying, has_replay_failed; /* durable.c */
     bool has_context;                     /* `context` is `seen` */
     crdt_visit *watch;
+    void *watch_context;
     crdt_visit *snapshot_watch;
     struct buffer context;  /* for this node's next change */
     struct buffer change;   /* the one that is being made */
@@ -93,7 +94,7 @@ struct crdt {
     struct vector their_seen;
     struct context_cache their_context; /* of `their_seen` */
     struct stash stash;
-    void *watch_context, *snapshot_context;
+    void *snapshot_context;
     struct partition side;
     struct store_env side_env;
     uint64_t forgotten; /* the highest rank among the expiry times that it no longer holds */

@@ -232,6 +232,9 @@ bool crdt_prefetch_change(const struct crdt *crdt, struct slice change, struct k
     key->db = (uint8_t)change.ptr[1];
     key->hash = key_hash(crdt->partition->env, key->name);
     const uint16_t alias = dot_alias(crdt_change_dot(change));
+    if (crdt->watch) prefetch_to_write(crdt->watch_context);
+    __builtin_prefetch(&crdt->side.slab.used_bytes);
+    __builtin_prefetch(&crdt->unsettled_keys);
     if (alias > crdt->reserved_alias) return true;
     prefetch_to_write(&crdt->seen.times[alias]);
     prefetch_to_write(&crdt->their_seen.times[alias]);

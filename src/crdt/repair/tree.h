@@ -24,18 +24,20 @@ static inline uint64_t tree_digest(const struct tree_version *version, unsigned 
 void tree_release(struct tree_version *version); /* may be NULL */
 
 struct repair_tree {
+    /* what each write looks at, in one cache line */
+    struct dirty_set *dirty_sets; /* of exchanges */
+    bool is_all_stale;
+    struct ranges stale; /* since the last pass began */
+    /* the digests */
     struct crdt *crdt;
     struct partition *partition;
     struct tree_version *current; /* NULL before the first pass */
-    struct ranges stale;          /* since the last pass began */
-    bool is_all_stale;
     uint64_t passes_begun;
     /* the pass under way */
     struct tree_version *next; /* NULL: there is none. Until its end, sums[i + 1] is leaf i alone */
     struct ranges scanned;     /* without `bits`: all */
     struct key_scan scan;
     /* exchanges */
-    struct dirty_set *dirty_sets;
     size_t dirty_bytes;
     uint64_t joins_begun;
     bool has_receiver, is_joining;
