@@ -112,6 +112,7 @@ SUITES = [
     ('trace-page', 40, 'test/sim/trace_page_test.py firstsight failure escapes odd'),
     ('maelstrom', 40, 'test/maelstrom/run.py'),
     ('maelstrom-selftest', 10, 'test/maelstrom/run.py --selftest'),
+    ('cluster-causal', 10, 'test/blackbox/cluster_causal_test.py --server {server} --shards 2'),
     ('maelstrom-cluster', 40, 'test/maelstrom/cluster.py --short'),
     ('maelstrom-cluster-selftest', 10, 'test/maelstrom/cluster_selftest.py'),
     ('sim', 90, 'test/sim/sim_test.py'),

@@ -107,7 +107,10 @@ static void step(struct cluster_thread *t)
     publish_changes(t, t->stop_us || atomic_load(&cluster->ack_waiters));
     publish_report(t);
     catch_up_step(t);
-    replog_step(t);
+    if (cluster->is_causal)
+        causal_step(t);
+    else
+        replog_step(t);
     repair_pass_step(t);
     link_step_all(t);
     status_publish_lag(t);
@@ -152,7 +155,8 @@ static int64_t next_look_us(const struct cluster_thread *t)
 {
     if (t->cutting) return t->now_us + BUSY_US;
     if (t->now_us < t->active_us + ACTIVE_US) return t->now_us + POLL_US;
-    bool is_waiting = t->repair.link || t->crowded_us || t->stop_us || t->wants_round || owes_ack(t, false);
+    bool is_waiting = t->repair.link || t->crowded_us || t->stop_us || t->wants_round || owes_ack(t, false) ||
+                      causal_is_waiting(t);
     return is_waiting && t->now_us + SLOW_POLL_US < t->tick_us ? t->now_us + SLOW_POLL_US : t->tick_us;
 }
 
@@ -288,6 +292,7 @@ static void begin_shared(struct cluster *cluster, struct io *io, const struct co
     crdt_node_init(&cluster->crdt, origin_id(chance, cluster->node));
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&cluster->shards[i].since_ms, INT64_MAX);
     atomic_init(&cluster->epochs.now, 1);
+    atomic_init(&cluster->causal.joins, CAUSAL_MAY_JOIN);
     atomic_init(&cluster->members, UINT64_MAX);
     atomic_init(&cluster->backlog_limit, BACKLOG_MIN);
     shared_merge(&cluster->changed, bitmap_all());
@@ -359,6 +364,7 @@ void cluster_destroy(struct cluster *cluster)
     log_chunks_free(&cluster->epochs, &t->operations);
     log_epochs_free(&cluster->epochs);
     free_mail(cluster);
+    causal_free(t);
     replog_free_all(t);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) vectors_release(t->checks[node].report);
     frame_sorter_free(&t->sorter);

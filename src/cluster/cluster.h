@@ -26,6 +26,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/causal.h"
 #include "cluster/frame.h"
 #include "cluster/membership/membership.h"
 #include "cluster/parcel.h"
@@ -100,8 +101,8 @@ struct cluster_member {
 /* By an origin's alias. */
 struct cluster_position {
     _Atomic uint64_t complete;
-    _Atomic uint64_t
-        exposed; /* clients may have seen so much, and no frame of this node names it yet; or 0 */
+    _Atomic uint64_t exposed; /* clients may have seen so much */
+    _Atomic uint64_t listed;  /* ... and this node's frames name so much of that */
 };
 
 /* A problem that an operator should fix (trouble.c). */
@@ -169,6 +170,7 @@ struct cluster {
     _Atomic uint32_t drop_round;     /* rises when batches that wait have to be dropped */
     _Atomic uint64_t first_exchange; /* receivers with a lower number are cancelled */
     struct cluster_position positions[ORIGINS_MAX];
+    struct causal_shared causal;
 
     /* For the archive's thread (shard/peers_archive.c). */
     _Atomic uint64_t timeline; /* persist/archive/timeline.h */
@@ -244,6 +246,14 @@ static inline bool cluster_has_member(const struct cluster *cluster, unsigned no
 
 /* All that replication keeps beside the data. It is part of used_memory, and causes no eviction. */
 uint64_t cluster_memory_bytes(const struct cluster *cluster);
+/* Clients may see an origin's frames up to `position` from now on. */
+static inline void cluster_expose(struct cluster *cluster, uint16_t alias, uint64_t position)
+{
+    _Atomic uint64_t *exposed = &cluster->positions[alias].exposed;
+    for (uint64_t old = atomic_load(exposed); old < position;)
+        if (atomic_compare_exchange_weak(exposed, &old, position)) return;
+}
+
 void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX]);
 /* `index` is below CLUSTER_TROUBLES. False: there is none there now. */
 bool cluster_trouble(const struct cluster *cluster, int index, char sentence[TROUBLE_TEXT]);

@@ -92,7 +92,7 @@ static void report(struct cluster_thread *t, const struct membership_effect *eff
         cluster_complain(t, "%s", text);
 }
 
-static void serve(struct cluster_thread *t)
+static void say_serving(struct cluster_thread *t)
 {
     if (t->status->linked || !(member_table_nodes(&t->status->table) & ~node_id_bit(t->shared->node)))
         cluster_say(t, CONFIG_LOG_NOTICE, "Serving as node %u of the cluster", t->shared->node);
@@ -100,6 +100,11 @@ static void serve(struct cluster_thread *t)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "No other member can be reached. Node %u serves the data that it has, and merges later",
                     t->shared->node);
+}
+
+void cluster_serve(struct cluster_thread *t, bool is_first)
+{
+    if (is_first) say_serving(t);
     status_publish_table(t);
     atomic_store(&t->shared->serves, true);
     t->host.wake_shards(t->host.context, UINT64_MAX);
@@ -160,7 +165,9 @@ static void act(struct cluster_thread *t, const struct membership_effect *effect
         return;
     case DO_ADMIT: link_admit(t, effect); return;
     case DO_CANCEL_REPAIR: repair_pass_cancel(t); return;
-    case DO_SERVE: serve(t); return;
+    case DO_SERVE:
+        if (!t->shared->is_causal) cluster_serve(t, true); /* a causal node has more to wait for */
+        return;
     case DO_SET_MEMBERS: cluster_publish_members(t); return;
     case DO_SAVE: follow_table(t); return;
     case DO_REPORT: report(t, effect); return;

@@ -35,7 +35,8 @@ struct replog {
     size_t applied;               /* so many of the first frames */
     bool has_overflowed;          /* its last frame that went was one that a member lacked */
     uint64_t received;            /* no frame up to here will be taken any more */
-    uint64_t exposed, listed;     /* its last frame here; the same as far as this node's frames name it */
+    uint64_t exposed, listed;     /* as in struct cluster_position, at this node's last cut */
+    bool was_pending;             /* not all of `listed` had been applied when a frame named it */
     uint64_t complete;            /* see cluster.h */
     uint64_t complete_before[2];  /* a second ago, and two */
     uint64_t entries;             /* in all its frames so far */
@@ -44,6 +45,7 @@ struct replog {
     int64_t report_us;
     uint64_t checked_round, counted_round;
     struct subscriber_copy subscribers;
+    struct causal_origin causal;
 };
 
 /* ---- links ---- */
@@ -115,6 +117,7 @@ struct cluster_link {
     unsigned follow_count, follow_turn;
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
+    uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
 };
 
 /* ---- catching up ---- */
@@ -131,10 +134,11 @@ struct report_check {
 /* A repair from one peer: an exchange for each partition that needs it. */
 struct repair_pass {
     struct cluster_link *link; /* NULL: there is none */
-    bool is_anti_entropy, has_failed, has_progress;
+    bool is_anti_entropy, has_failed, has_progress, has_stalled;
     uint64_t round;                 /* it ends when a report of this round has been counted; 0: the next */
     struct bitmap256 todo, running; /* `todo` is for anti-entropy */
     struct bitmap256 tried;         /* for the report under check */
+    struct bitmap256 staged;        /* no longer running, and not joined yet (causal.h) */
     unsigned exchanges;             /* that have ended well */
     int64_t began_us;
 };
@@ -193,6 +197,7 @@ struct cluster_thread {
     struct report_check checks[ORIGIN_NODES];
     struct repair_pass repair;
     uint64_t exchanges;
+    struct causal_order causal;
     /* clock.c */
     struct cluster_clock clocks[ORIGIN_NODES];
     int64_t compared_us; /* 0: there is a new reading */
@@ -217,6 +222,7 @@ void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions); /* ha
 /* ---- effects.c ---- */
 /* Passes an event to the membership, and carries out its effects. These never cause an event at once. */
 void cluster_tell(struct cluster_thread *t, struct membership_event event);
+void cluster_serve(struct cluster_thread *t, bool is_first);
 void cluster_publish_members(struct cluster_thread *t); /* to the partitions, if anything has changed */
 void cluster_load_table(struct cluster_thread *t);      /* ON_LOADED */
 void cluster_save_table(struct cluster_thread *t);      /* if it is due */
@@ -253,6 +259,7 @@ void peer_gossip(struct cluster_link *link);
 void peer_follow(struct cluster_link *link, uint64_t origin, bool follows);
 void peer_send_parcel(struct cluster_link *link, const struct parcel *parcel);
 void peer_send_repaired(struct cluster_link *link);
+void peer_ask_round(struct cluster_link *link, uint64_t question);
 
 /* ---- subscribers.c ---- */
 void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
@@ -276,6 +283,7 @@ static inline struct frame *replog_at(const struct replog *log, size_t index)
 }
 /* Takes the reference. False: no memory, and the frame is released. */
 bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *frame);
+void replog_deliver(struct cluster_thread *t, struct frame *frame); /* to the partitions' inboxes */
 void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_t position);
 /* Up to here all members have it complete. */
 uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log);
@@ -298,8 +306,22 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
 /* ---- repair_pass.c ---- */
 void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy);
 void repair_pass_cancel(struct cluster_thread *t);
-void repair_pass_step(struct cluster_thread *t); /* also sends the shards' parcels */
+void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report */
+void repair_pass_step(struct cluster_thread *t);    /* also sends the shards' parcels */
 void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel);
+
+/* ---- causal.c, causal_frames.c ---- */
+void causal_step(struct cluster_thread *t); /* of a causal node, around replog_step() */
+bool causal_is_waiting(const struct cluster_thread *t);
+bool causal_stages(const struct cluster_thread *t); /* do repairs stop before their join? */
+void causal_free(struct cluster_thread *t);
+/* Passes the frames that can go to shard 0, if there are any. With the two reports, a staged repair too. */
+void causal_start_job(struct cluster_thread *t, struct vector_report *base, struct vector_report *target);
+void causal_end_job(struct cluster_thread *t, struct causal_job *job); /* frees it */
+void causal_free_job(struct causal_job *job);                          /* may be NULL */
+/* These two need there to be no job. */
+void causal_release_unordered(struct cluster_thread *t);
+void causal_drop_blocked(struct cluster_thread *t);
 
 /* ---- clock.c ---- */
 void clock_begin(struct cluster_thread *t);

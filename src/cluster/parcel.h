@@ -29,6 +29,8 @@ enum parcel_kind {
     PARCEL_DONE,    /* a partition to the cluster thread: one of these two has ended */
     PARCEL_SKIPPED,
     PARCEL_FAILED, /* the bytes say why */
+    PARCEL_STALE,  /* it was staged, and has to be made again */
+    PARCEL_STAGED, /* it waits before its join (causal.h); one of the four above follows */
 };
 
 struct parcel {

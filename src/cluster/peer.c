@@ -99,6 +99,13 @@ void peer_send_repaired(struct cluster_link *link)
     link_message_end(&link->out, begin(link, LINK_REPAIRED));
 }
 
+void peer_ask_round(struct cluster_link *link, uint64_t question)
+{
+    link->question = question;
+    link->fresh_round = 0;
+    send_position(link, LINK_ASK_ROUND, NULL, question);
+}
+
 static void acknowledge(struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
@@ -309,6 +316,23 @@ static void take_ack(struct cluster_link *link, struct reader *reader)
     if (link->span && position >= link->traced_position) link_end_span(link, NULL);
 }
 
+static void take_ask_round(struct cluster_link *link, struct reader *reader)
+{
+    const uint64_t question = read_varint(reader);
+    size_t begun = begin(link, LINK_ROUND);
+    write_varint(&link->out, question);
+    write_varint(&link->out, link->thread->round + 1);
+    link_message_end(&link->out, begun);
+    link->thread->wants_round = true;
+}
+
+static void take_round(struct cluster_link *link, struct reader *reader)
+{
+    const uint64_t question = read_varint(reader);
+    const uint64_t round = read_varint(reader);
+    if (question == link->question) link->fresh_round = round;
+}
+
 static void take_parcel(struct cluster_link *link, struct reader *reader)
 {
     const enum parcel_kind kind = read_byte(reader);
@@ -360,6 +384,8 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     case LINK_REPORT: take_report(link, &reader); break;
     case LINK_ASK: link->ack_wanted = read_varint(&reader); break;
     case LINK_ACK: take_ack(link, &reader); break;
+    case LINK_ASK_ROUND: take_ask_round(link, &reader); break;
+    case LINK_ROUND: take_round(link, &reader); break;
     case LINK_PARCEL: take_parcel(link, &reader); break;
     case LINK_REPAIRED: atomic_fetch_add(&link->thread->shared->repairs_given, 1); break;
     case LINK_SUBSCRIBERS: subscribers_take(link, read_log(link, &reader), &reader); break;

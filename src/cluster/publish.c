@@ -35,12 +35,14 @@ static bool has_unlisted_past(const struct cluster_thread *t)
     return false;
 }
 
+/* A report can make a frame complete on a peer without the causes that were still waiting here. So such a cause
+ * is named again, until a frame has named it after it was applied. */
 static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hole)
 {
     struct buffer *causes = &t->scratch;
     buffer_clear(causes);
     for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->exposed > log->listed) positions_add(causes, log->alias, log->exposed);
+        if (log->exposed > log->listed || log->was_pending) positions_add(causes, log->alias, log->exposed);
     struct frame *frame = has_hole || causes->failed
                               ? NULL
                               : frame_create(t->own->alias, t->own->received, position,
@@ -51,9 +53,11 @@ static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hol
     }
     replog_raise_complete(t, t->own, position); /* first: a token has either this or the causes */
     for (struct replog *log = t->all_logs; log; log = log->next) {
+        log->was_pending =
+            log->applied < log->count && replog_at(log, log->applied)->position <= log->exposed;
         if (log->exposed == log->listed) continue;
         log->listed = log->exposed;
-        atomic_store(&t->shared->positions[log->alias].exposed, 0);
+        atomic_store(&t->shared->positions[log->alias].listed, log->listed);
     }
     if (t->sorter.capacity > SORTER_KEPT) frame_sorter_free(&t->sorter);
 }
@@ -66,6 +70,8 @@ void publish_changes(struct cluster_thread *t, bool is_urgent)
         return;
     const uint64_t position = t->cutting;
     t->cutting = 0;
+    for (struct replog *log = t->all_logs; log; log = log->next)
+        log->exposed = atomic_load(&cluster->positions[log->alias].exposed);
     uint64_t newest = 0;
     for (unsigned i = 0; i < lane_count(cluster); i++) {
         uint64_t changed = atomic_load(&cluster->shards[i].position);

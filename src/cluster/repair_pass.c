@@ -45,8 +45,15 @@ void repair_pass_cancel(struct cluster_thread *t)
 {
     atomic_store(&t->shared->first_exchange, t->exchanges + 1);
     atomic_store(&t->shared->partitions_lacking, 0);
-    cluster_visit(t, t->repair.running);
+    cluster_visit(t, bitmap_or(t->repair.running, t->repair.staged));
     t->repair = (struct repair_pass){0};
+}
+
+void repair_pass_restart(struct cluster_thread *t)
+{
+    const struct repair_pass pass = t->repair;
+    repair_pass_cancel(t);
+    t->repair = (struct repair_pass){.link = pass.link, .has_stalled = true, .began_us = pass.began_us};
 }
 
 void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
@@ -67,6 +74,9 @@ static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
     struct repair_pass *pass = &t->repair;
     if (!pass->link || parcel->exchange < atomic_load(&t->shared->first_exchange)) return;
     bitmap_drop(&pass->running, parcel->partition);
+    bitmap_drop(&pass->staged, parcel->partition);
+    if (parcel->kind == PARCEL_STAGED) bitmap_add(&pass->staged, parcel->partition);
+    if (parcel->kind == PARCEL_STALE) bitmap_drop(&pass->tried, parcel->partition);
     pass->has_progress = true;
     pass->exchanges += parcel->kind == PARCEL_DONE;
     if (parcel->kind != PARCEL_FAILED) return;
@@ -104,7 +114,7 @@ static void start_exchanges(struct cluster_thread *t, struct bitmap256 wanted)
 {
     struct repair_pass *pass = &t->repair;
     const bool is_full = atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4;
-    wanted = bitmap_without(wanted, bitmap_or(pass->tried, pass->running));
+    wanted = bitmap_without(wanted, bitmap_or(pass->tried, bitmap_or(pass->running, pass->staged)));
     for (int p = bitmap_next(&wanted, 0); p >= 0 && count_of(&pass->running) < (is_full ? 1 : EXCHANGES_MAX);
          p = bitmap_next(&wanted, (unsigned)p + 1)) {
         struct parcel *parcel =
@@ -128,6 +138,18 @@ static bool compare(struct cluster_thread *t)
     return bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, pass->todo);
 }
 
+/* Frames have to lead on from the report for which a repair is staged, so it must not be an old one. */
+static bool awaits_newer_report(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    const unsigned node = pass->link->log->node;
+    struct cluster_check *shared = &t->shared->checks[node];
+    if (!causal_stages(t) || (pass->round && t->checks[node].report->round >= pass->round)) return false;
+    if (pass->round && !atomic_exchange(&shared->is_abandoned, true))
+        cluster_visit(t, shared_load(&shared->todo));
+    return true;
+}
+
 static bool catch_up(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
@@ -140,7 +162,10 @@ static bool catch_up(struct cluster_thread *t)
     const struct bitmap256 lacking = shared_load(&t->shared->checks[log->node].todo);
     atomic_store(&t->shared->partitions_lacking, count_of(&lacking));
     pass->has_progress |= check->progress_us == t->now_us;
-    if (!bitmap_is_empty(&pass->tried) || catch_up_is_stalled(t, pass->link)) start_exchanges(t, lacking);
+    const bool is_stalled = catch_up_is_stalled(t, pass->link);
+    pass->has_stalled |= is_stalled && causal_stages(t);
+    if (pass->has_stalled && awaits_newer_report(t)) return false;
+    if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
     /* The partitions that have failed wait for the next pass, and do not hold up the others. */
     return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
 }

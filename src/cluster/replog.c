@@ -62,7 +62,7 @@ static bool resize(struct replog *log, size_t capacity)
 
 /* ---- frames that arrive ---- */
 
-static void deliver(struct cluster_thread *t, struct frame *frame)
+void replog_deliver(struct cluster_thread *t, struct frame *frame)
 {
     struct cluster_partition *partitions = t->shared->partitions;
     struct bitmap256 touched = {0};
@@ -96,10 +96,9 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
         return true;
     }
     t->unapplied_bytes += frame_bytes(frame);
-    if (!frame->batch_count) return true;
-    log->exposed = frame->position;
-    atomic_store(&t->shared->positions[log->alias].exposed, log->exposed); /* before clients can see it */
-    deliver(t, frame);
+    if (!frame->batch_count || t->shared->is_causal) return true;
+    cluster_expose(t->shared, log->alias, frame->position); /* before clients can see it */
+    replog_deliver(t, frame);
     return true;
 }
 

@@ -62,12 +62,13 @@ static void published(struct command_context *ctx, enum topic_kind kind)
     struct peers_shard *own = peers_state(ctx->shard);
     const struct slice channel = ctx->argv[1];
     struct buffer bytes = {0};
-    if (!own->serves) return;
+    const unsigned partition = PARTITION_OF_SLOT(key_slot(channel.ptr, channel.len));
+    if (!own->has_served) return;
     write_string(&bytes, channel);
     buffer_append(&bytes, ctx->argv[2].ptr, ctx->argv[2].len);
     const struct frame_entry entry = {kind == TOPIC_SHARD_CHANNEL ? FRAME_SHARD_MESSAGE : FRAME_MESSAGE,
                                       SLICE(""), buffer_contents(&bytes)};
-    if (!bytes.failed) add_entry(own, PARTITION_OF_SLOT(key_slot(channel.ptr, channel.len)), &entry, false);
+    if (!bytes.failed) add_entry(own, partition, &entry, false);
     buffer_free(&bytes);
 }
 
@@ -215,6 +216,8 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
                           const struct command *command)
 {
     if (!service_needs_data(session, command)) return NULL;
+    if (peers_state(shard)->has_served)
+        return "LOADING This node is catching up with its cluster in causal order";
     return "LOADING This node is joining its cluster, and has not got all data yet";
 }
 
@@ -241,7 +244,9 @@ static void start(struct shard *shard)
 
 static void stop(struct shard *shard)
 {
-    buffer_free(&peers_state(shard)->scratch);
+    struct peers_shard *own = peers_state(shard);
+    if (own->serves && shard_node(shard)->cluster) peers_causal_follow_gate(own, false);
+    buffer_free(&own->scratch);
 }
 
 static void configure(struct shard *shard)
@@ -262,14 +267,23 @@ static void begin(struct shard *shard)
     if (UNLIKELY(own->awaits_acks || own->awaits_positions)) peers_answer_waiters(own);
     own->since_ms = cluster_iteration_begins(cluster, shard_index(shard), suspended_since_ms(own));
     shard_env(shard)->floor_ms = own->since_ms;
-    const bool serves = atomic_load(&cluster->serves);
+    bool serves = atomic_load(&cluster->serves);
     if (UNLIKELY(serves != own->serves)) {
+        if (cluster->is_causal) serves = peers_causal_follow_gate(own, serves);
         own->serves = serves;
+        own->has_served |= serves;
         service_set_gate(shard, &peers_service, !serves);
         shard_set_mode(shard, SHARD_INCOMPLETE, !serves);
     }
     /* Last: a shard that sees the node serve also sees the time that it has taken from its cluster. */
     shard_set_time(shard, cluster_time_us(cluster, shard_now_us(shard), shard_monotonic_us(shard)));
+}
+
+static void background(struct shard *shard)
+{
+    struct peers_shard *own = peers_state(shard);
+    peers_visit_some(shard);
+    if (UNLIKELY(own->cluster->is_causal) && shard_index(shard) == 0) peers_causal_run(own);
 }
 
 static void end(struct shard *shard)
@@ -322,7 +336,7 @@ const struct service peers_service = {
     .adjust_clock_us = adjust_clock_us,
     .due_us = due_us,
     .begin = begin,
-    .background = peers_visit_some,
+    .background = background,
     .end = end,
     .prefetch = prefetch,
     .reserve = reserve,

@@ -24,6 +24,7 @@ struct peers_shard {
     struct cluster *cluster;
     struct log_lane *lane;
     bool serves; /* as of this iteration */
+    bool has_served;
     /* the operation that runs */
     struct bitmap256 changed;
     bool is_dirty;
@@ -36,6 +37,9 @@ struct peers_shard {
     struct bitmap256 pinned; /* partitions that it keeps locked for a repair */
     struct buffer scratch;
     uint64_t joined_keys, joined_hash; /* that a join has changed visibly; the last one's */
+    /* peers_causal.c */
+    unsigned busy_tries;
+    bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */
     /* clients in WAIT and SESSION WAIT */
     bool awaits_acks, awaits_positions, has_new_waiter;
 };
@@ -86,6 +90,17 @@ bool peers_repair_holds_writes(const struct cluster_partition *part);
 bool peers_repair_may_hold(const struct peers_shard *own, const struct cluster_partition *part); /* longer */
 void peers_repair_give_up(struct peers_shard *own, unsigned partition, const char *why);
 void peers_repair_free(struct cluster_partition *part);
+/* Does an exchange with a number in this range wait before its join? `seen` is its source's vector. */
+bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first, uint64_t last,
+                            struct slice *seen);
+bool peers_repair_can_join(const struct cluster_partition *part);    /* one that is staged */
+bool peers_repair_join(struct peers_shard *own, unsigned partition); /* false: it has failed */
+
+/* ---- peers_causal.c ---- */
+void peers_causal_run(struct peers_shard *own); /* on shard 0, after its visits */
+/* `serves` of the cluster has changed. Returns whether this shard serves. */
+bool peers_causal_follow_gate(struct peers_shard *own, bool serves);
+bool peers_causal_may_join(struct cluster *cluster, unsigned source); /* by partition; it is counted */
 
 /* ---- peers_wait.c ---- */
 int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset);

@@ -26,7 +26,7 @@ struct cluster_exchange {
     struct letter *input, *input_last;
     size_t input_at;
     /* a receiver's */
-    bool has_opened;
+    bool has_opened, is_reported; /* the cluster thread knows that it is staged */
     struct buffer spool;
 };
 
@@ -259,6 +259,7 @@ static void open_receiver(struct peers_shard *own, struct cluster_partition *par
         send_result(own, parcel, PARCEL_FAILED, "there is no memory");
         return;
     }
+    if (own->cluster->is_causal) repair_receiver_stop_before_join(exchange->receiver);
     exchange->first = parcel;
     part->receiver = exchange;
 }
@@ -306,7 +307,7 @@ static void feed_receiver(struct peers_shard *own, struct cluster_partition *par
 static enum peers_progress step_receiver(struct peers_shard *own, struct cluster_exchange *exchange,
                                          int64_t until_us)
 {
-    while (exchange->status < REPAIR_DONE) {
+    while (exchange->status < REPAIR_STAGED) {
         if (is_congested(exchange)) return PEERS_LATER;
         exchange->status = repair_receiver_step(exchange->receiver, STEP_WORK, &exchange->out);
         if (exchange->status != REPAIR_WORKING) break;
@@ -314,6 +315,70 @@ static enum peers_progress step_receiver(struct peers_shard *own, struct cluster
         if (io_monotonic_us(shard_io(own->shard)) >= until_us) return PEERS_MORE;
     }
     return PEERS_IDLE;
+}
+
+static void end_receiver(struct peers_shard *own, struct cluster_partition *part, enum parcel_kind result)
+{
+    struct cluster_exchange *exchange = part->receiver;
+    send_result(own, exchange->first, result, NULL);
+    exchange->first = NULL;
+    destroy(exchange);
+    part->receiver = NULL;
+}
+
+/* False: it has failed. */
+static bool finish_receiver(struct peers_shard *own, unsigned p)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    const bool is_done = part->receiver->status == REPAIR_DONE;
+    const char *why = repair_receiver_error(part->receiver->receiver);
+    if (is_done)
+        end_receiver(own, part, PARCEL_DONE);
+    else
+        peers_repair_give_up(own, p, why ? why : "a message could not be sent or read");
+    return is_done;
+}
+
+bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first, uint64_t last,
+                            struct slice *seen)
+{
+    const struct cluster_exchange *exchange = part->receiver;
+    if (!exchange || exchange->status != REPAIR_STAGED) return false;
+    *seen = repair_receiver_source_seen(exchange->receiver);
+    return exchange->first->exchange >= first && exchange->first->exchange <= last;
+}
+
+bool peers_repair_can_join(const struct cluster_partition *part)
+{
+    return repair_receiver_can_join(part->receiver->receiver);
+}
+
+bool peers_repair_join(struct peers_shard *own, unsigned partition)
+{
+    struct cluster_partition *part = &own->cluster->partitions[partition];
+    struct cluster_exchange *exchange = part->receiver;
+    exchange->status = repair_receiver_resume(exchange->receiver, &exchange->out);
+    if (exchange->status == REPAIR_WORKING) join(own, part, exchange);
+    return finish_receiver(own, partition);
+}
+
+/* On a causal node. A join that brings no new change keeps the order as it is. Anti-entropy leaves any other
+ * to the frames. */
+static void run_staged(struct peers_shard *own, unsigned p)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    struct cluster_exchange *exchange = part->receiver;
+    const bool has_news = !crdt_has_seen(part->crdt, repair_receiver_source_seen(exchange->receiver));
+    if (has_news && exchange->first->kind == PARCEL_COMPARE) {
+        end_receiver(own, part, PARCEL_SKIPPED);
+    } else if (!has_news || peers_causal_may_join(own->cluster, exchange->first->route->node)) {
+        if (peers_repair_can_join(part))
+            peers_repair_join(own, p);
+        else
+            end_receiver(own, part, PARCEL_STALE);
+    } else if (!exchange->is_reported) {
+        exchange->is_reported = answer(own, exchange->first, PARCEL_STAGED, SLICE(""));
+    }
 }
 
 static enum peers_progress run_receiver(struct peers_shard *own, unsigned p, int64_t until_us)
@@ -331,17 +396,11 @@ static enum peers_progress run_receiver(struct peers_shard *own, unsigned p, int
         exchange->holds_since_us = 0;
     else if (!exchange->holds_since_us)
         exchange->holds_since_us = shard_monotonic_us(own->shard);
-    if (exchange->status < REPAIR_DONE) return progress;
-    if (exchange->status != REPAIR_DONE) {
-        const char *why = repair_receiver_error(exchange->receiver);
-        peers_repair_give_up(own, p, why ? why : "a message could not be sent or read");
-        return PEERS_IDLE;
-    }
-    send_result(own, exchange->first, PARCEL_DONE, NULL);
-    exchange->first = NULL;
-    destroy(exchange);
-    part->receiver = NULL;
-    return PEERS_IDLE;
+    if (exchange->status == REPAIR_STAGED)
+        run_staged(own, p);
+    else if (exchange->status >= REPAIR_DONE)
+        finish_receiver(own, p);
+    return progress;
 }
 
 bool peers_repair_holds_writes(const struct cluster_partition *part)
@@ -365,7 +424,7 @@ void peers_take_parcel(struct peers_shard *own, struct parcel *parcel)
     struct cluster_exchange *source = part->sources;
     atomic_fetch_sub(&own->cluster->parcel_bytes, (int64_t)(sizeof *parcel + parcel->len));
     while (source && !belongs_to(source, parcel)) source = source->next;
-    const bool is_for_receiver = belongs_to(part->receiver, parcel) && part->receiver->status < REPAIR_DONE;
+    const bool is_for_receiver = belongs_to(part->receiver, parcel) && part->receiver->status < REPAIR_STAGED;
     switch (parcel->kind) {
     case PARCEL_START:
     case PARCEL_COMPARE: open_receiver(own, part, parcel); return;

@@ -47,7 +47,8 @@ static void make_token(const struct cluster *cluster, struct token *token)
     for (uint32_t alias = origins_last_alias(origins); alias > 0 && token->count < TOKEN_ENTRIES_MAX - 1;
          alias--) {
         const uint64_t exposed = atomic_load(&cluster->positions[alias].exposed);
-        if (exposed) add_to_token(cluster, token, origins->ids[alias], exposed);
+        if (exposed > atomic_load(&cluster->positions[alias].listed))
+            add_to_token(cluster, token, origins->ids[alias], exposed);
     }
     uint64_t own = atomic_load(&cluster->positions[cluster->crdt.self].complete);
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) {

@@ -15,6 +15,7 @@ static bool is_at(const struct buffer *names, uint32_t offset, struct repair_key
 
 static bool try_add(struct dirty_set *set, struct repair_key key)
 {
+    if (!set->limit_bytes) return false;
     if (!set->recent) set->recent = calloc(1U << RECENT_DEPTH, sizeof *set->recent);
     if (!set->recent) return false;
     uint32_t *recent = &set->recent[repair_key_range(key, RECENT_DEPTH)];

@@ -110,6 +110,15 @@ struct repair_key message_key_name(struct slice crdt_key)
     return (struct repair_key){message.db, message.key};
 }
 
+struct slice message_summary_seen(struct slice crdt_summary)
+{
+    struct reader reader = reader_of(crdt_summary);
+    struct summary summary;
+    summary_read(&reader, &summary);
+    CHECK(!reader.failed);
+    return summary.seen;
+}
+
 bool message_summary_has_evictions(struct slice crdt_summary)
 {
     struct reader reader = reader_of(crdt_summary);

@@ -66,6 +66,7 @@ struct bitmap256 message_read_dbs(struct reader *body);
 
 /* Of messages that crdt_localize() has passed. */
 struct repair_key message_key_name(struct slice crdt_key);
+struct slice message_summary_seen(struct slice crdt_summary);
 bool message_summary_has_evictions(struct slice crdt_summary);
 
 #endif

@@ -11,6 +11,7 @@
  *        │                       ▼                             │
  *        └───────────────────── HELD ──────────────────────────┘
  *
+ * A receiver that stops before its join waits in STAGED on its way to JOINING.
  * Any state before JOINING may lead to FAILED, and JOINING to TORN. In FINISHED and HELD it sends nothing, so
  * the seal of the summary covers all its messages. */
 #include <stdlib.h>
@@ -31,6 +32,7 @@ enum receiver_state {
     RECEIVER_FINISHED,   /* waits for SUMMARY */
     RECEIVER_HOLDING,    /* takes no writes, and fetches the late keys */
     RECEIVER_HELD,       /* takes no writes, and waits for SUMMARY */
+    RECEIVER_STAGED,     /* has the summary in `local`, and waits for its caller */
     RECEIVER_JOINING,
     RECEIVER_DONE,
     RECEIVER_FAILED,
@@ -39,6 +41,7 @@ enum receiver_state {
 
 struct repair_receiver {
     enum receiver_state state;
+    bool stops_before_join;
     const char *error;
     struct repair_tree *tree;
     struct channel channel;
@@ -104,7 +107,8 @@ static void enter(struct repair_receiver *receiver, enum receiver_state state)
         [RECEIVER_FINISHED] = IN(DRAINING),
         [RECEIVER_HOLDING] = IN(FINISHED),
         [RECEIVER_HELD] = IN(HOLDING),
-        [RECEIVER_JOINING] = SUMMING,
+        [RECEIVER_STAGED] = SUMMING,
+        [RECEIVER_JOINING] = SUMMING | IN(STAGED),
         [RECEIVER_DONE] = IN(JOINING),
         [RECEIVER_FAILED] = ~(IN(JOINING) | ENDED),
         [RECEIVER_TORN] = IN(JOINING),
@@ -196,16 +200,37 @@ static void repeat_round(struct repair_receiver *receiver, struct bitmap256 dbs)
     enter(receiver, RECEIVER_STARTING);
 }
 
-static void begin_join(struct repair_receiver *receiver, struct slice summary)
+static void begin_join(struct repair_receiver *receiver)
 {
-    if (!check_spool(receiver, spool_rewind(&receiver->spool))) return;
-    message_send_empty(&receiver->channel, MESSAGE_DONE);
-    if (receiver->channel.out->failed || !crdt_repair_begin(receiver->tree->crdt, summary)) {
+    if (receiver->channel.out->failed ||
+        !crdt_repair_begin(receiver->tree->crdt, buffer_contents(&receiver->local))) {
         fail(receiver, NO_MEMORY);
         return;
     }
     receiver->tree->joins_begun++;
     enter(receiver, RECEIVER_JOINING);
+}
+
+/* From here on it only matters whether there are late keys, so their names take no more memory. */
+static void stage(struct repair_receiver *receiver)
+{
+    struct dirty_set *dirty = &receiver->dirty;
+    const bool has_late_keys = dirty_bytes(dirty) > 0 || !bitmap_is_empty(&dirty->lost_dbs);
+    struct dirty_set *next = dirty->next;
+    dirty_free(dirty);
+    *dirty = (struct dirty_set){.next = next};
+    if (has_late_keys) dirty->lost_dbs = bitmap_all();
+    enter(receiver, RECEIVER_STAGED);
+}
+
+static void accept_summary(struct repair_receiver *receiver)
+{
+    if (!check_spool(receiver, spool_rewind(&receiver->spool))) return;
+    message_send_empty(&receiver->channel, MESSAGE_DONE);
+    if (receiver->stops_before_join)
+        stage(receiver);
+    else
+        begin_join(receiver);
 }
 
 /* Without memory to find out, it may have. */
@@ -327,7 +352,7 @@ static bool on_summary(struct repair_receiver *receiver, struct reader *body)
     else if (needs_late)
         enter(receiver, RECEIVER_HOLDING);
     else
-        begin_join(receiver, summary);
+        accept_summary(receiver);
     return true;
 }
 
@@ -419,6 +444,7 @@ static enum repair_status end_call(struct repair_receiver *receiver)
     receiver->aliases = NULL;
     CHECK(is_in(receiver, ENDED) || (receiver->open_expands > 0) == (receiver->state == RECEIVER_DESCENDING));
     switch (receiver->state) {
+    case RECEIVER_STAGED: return REPAIR_STAGED;
     case RECEIVER_DONE: return REPAIR_DONE;
     case RECEIVER_FAILED: return REPAIR_FAILED;
     case RECEIVER_TORN: return REPAIR_TORN;
@@ -464,6 +490,34 @@ enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsign
     case RECEIVER_JOINING: join(receiver, work); break;
     default: break;
     }
+    return end_call(receiver);
+}
+
+void repair_receiver_stop_before_join(struct repair_receiver *receiver)
+{
+    receiver->stops_before_join = true;
+}
+
+struct slice repair_receiver_source_seen(const struct repair_receiver *receiver)
+{
+    CHECK(receiver->state == RECEIVER_STAGED);
+    return message_summary_seen(buffer_contents(&receiver->local));
+}
+
+/* The source cannot have learnt of a change that was made after its summary. */
+bool repair_receiver_can_join(const struct repair_receiver *receiver)
+{
+    CHECK(receiver->state == RECEIVER_STAGED);
+    return !needs_late_keys(receiver, buffer_contents(&receiver->local), false);
+}
+
+enum repair_status repair_receiver_resume(struct repair_receiver *receiver, struct buffer *out)
+{
+    receiver->channel.out = out;
+    if (repair_receiver_can_join(receiver))
+        begin_join(receiver);
+    else
+        fail(receiver, "keys were written or evicted while the repair was staged");
     return end_call(receiver);
 }
 

@@ -73,6 +73,7 @@ size_t repair_tree_bytes(const struct repair_tree *tree); /* without its exchang
 enum repair_status {
     REPAIR_WORKING, /* call `step` */
     REPAIR_WAITING, /* for a message; call `step` also after writes to the partition */
+    REPAIR_STAGED,  /* a receiver has stopped before its join, as it was told to */
     REPAIR_DONE,
     REPAIR_FAILED, /* the partition is unchanged; tell the other end */
     REPAIR_TORN,   /* the spool could not be read during the join: the partition has to be loaded anew */
@@ -135,6 +136,15 @@ void repair_receiver_destroy(struct repair_receiver *receiver);
 enum repair_status repair_receiver_receive(struct repair_receiver *receiver, struct slice message,
                                            const struct repair_aliases *aliases, struct buffer *out);
 enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsigned work, struct buffer *out);
+
+/* Has it stop at REPAIR_STAGED, with the source done and the partition unchanged. It still holds streams. */
+void repair_receiver_stop_before_join(struct repair_receiver *receiver);
+/* These three need REPAIR_STAGED. The vector is valid until the next call that takes `out`. */
+struct slice repair_receiver_source_seen(const struct repair_receiver *receiver);
+/* False: there are late keys that it would have to fetch (R3), so the exchange has to be made again. */
+bool repair_receiver_can_join(const struct repair_receiver *receiver);
+enum repair_status repair_receiver_resume(struct repair_receiver *receiver, struct buffer *out);
+
 enum repair_hold repair_receiver_hold(const struct repair_receiver *receiver);
 struct repair_counts repair_receiver_counts(const struct repair_receiver *receiver);
 const char *repair_receiver_error(const struct repair_receiver *receiver); /* NULL unless it has failed */

@@ -1,0 +1,238 @@
+/* When a causal node serves, and what it does with a repair. See causal.h. */
+#include "cluster/internal.h"
+
+#define GIVE_UP_US     5000000 /* so long it waits for causes that no repair brings */
+#define TARGET_WAIT_US 1000000 /* plus four round trips: for the frames that reach a target */
+#define RETRY_US       20000
+#define FAILURES_MAX   3 /* of staged repairs in a row */
+
+static void enter(struct cluster_thread *t, enum causal_state state)
+{
+    static const unsigned comes_from[] = {
+        [CAUSAL_CATCHING_UP] = 1U << CAUSAL_CLOSING,
+        [CAUSAL_SETTLING] = 1U << CAUSAL_CATCHING_UP,
+        [CAUSAL_ORDERED] = 1U << CAUSAL_SETTLING,
+        [CAUSAL_CLOSING] = 1U << CAUSAL_ORDERED | 1U << CAUSAL_SETTLING,
+    };
+    CHECK(comes_from[state] >> t->causal.state & 1);
+    t->causal.state = state;
+    t->causal.waits_since_us = 0;
+    t->causal.failures = 0;
+}
+
+static bool is_repairing(const struct cluster_thread *t)
+{
+    return t->repair.link && !t->repair.is_anti_entropy;
+}
+
+static bool has_waited_enough(struct cluster_thread *t)
+{
+    if (!t->causal.waits_since_us) t->causal.waits_since_us = t->now_us;
+    return t->now_us >= t->causal.waits_since_us + GIVE_UP_US;
+}
+
+/* Asks for one if that has not been done. True: `round` is of a report that began after the question. */
+static bool is_fresh(struct cluster_link *link, uint64_t round)
+{
+    const uint64_t question = link->thread->causal.question;
+    if (link->question != question) peer_ask_round(link, question);
+    return link->fresh_round && round >= link->fresh_round;
+}
+
+/* ---- without serving ---- */
+
+static void stop_serving(struct cluster_thread *t, const char *why)
+{
+    if (t->causal.state == CAUSAL_ORDERED)
+        cluster_say(
+            t, CONFIG_LOG_WARNING,
+            "A repair cannot be shown at once, because %s. To keep causal order, clients get -LOADING "
+            "until this node has caught up",
+            why);
+    enter(t, CAUSAL_CLOSING);
+    atomic_store(&t->shared->serves, false);
+    t->host.wake_shards(t->host.context, UINT64_MAX);
+}
+
+static void close_gate(struct cluster_thread *t)
+{
+    if (t->causal.has_job || atomic_load(&t->shared->causal.serving_shards)) return;
+    enter(t, CAUSAL_CATCHING_UP);
+    atomic_fetch_or(&t->shared->causal.joins, CAUSAL_MAY_JOIN);
+    cluster_visit(t, t->repair.staged);
+}
+
+/* A source may have been in the middle of a repair itself, so all linked peers are asked. */
+static uint64_t find_unconfirmed(struct cluster_thread *t)
+{
+    uint64_t unconfirmed = t->causal.sources & ~t->status->linked;
+    for (struct cluster_link *link = t->links; link && t->causal.sources; link = link->next)
+        if (link->state == LINK_OPEN && !is_fresh(link, link->log->counted_round))
+            unconfirmed |= node_id_bit(link->log->node);
+    return unconfirmed;
+}
+
+static void catch_up(struct cluster_thread *t)
+{
+    struct causal_shared *shared = &t->shared->causal;
+    struct causal_order *order = &t->causal;
+    uint64_t joins = atomic_load(&shared->joins);
+    causal_release_unordered(t);
+    if (joins / CAUSAL_ONE_JOIN != order->joins) {
+        order->joins = joins / CAUSAL_ONE_JOIN;
+        order->sources |= atomic_exchange(&shared->sources, 0);
+        order->question++;
+        order->waits_since_us = 0;
+    }
+    if (t->status->state != MEMBERSHIP_SERVING || is_repairing(t)) return;
+    const uint64_t unconfirmed = find_unconfirmed(t);
+    if (unconfirmed && !has_waited_enough(t)) return;
+    if (!atomic_compare_exchange_strong(&shared->joins, &joins, joins & ~(uint64_t)CAUSAL_MAY_JOIN)) return;
+    if (unconfirmed)
+        cluster_say(t, CONFIG_LOG_WARNING,
+                    "A repair could not be completed with node %u. Until it is, clients may see changes "
+                    "without their causes",
+                    (unsigned)__builtin_ctzll(unconfirmed));
+    order->sources = 0;
+    enter(t, CAUSAL_SETTLING);
+}
+
+static void settle(struct cluster_thread *t)
+{
+    const struct replog *incomplete = t->all_logs;
+    while (incomplete && incomplete->complete >= incomplete->causal.unordered) incomplete = incomplete->next;
+    if (incomplete && (is_repairing(t) || !has_waited_enough(t))) return;
+    if (incomplete) {
+        cluster_say(t, CONFIG_LOG_WARNING,
+                    "No peer has all causes of the last changes of node %u. Clients may see these changes "
+                    "without them",
+                    incomplete->node);
+        atomic_fetch_add(&t->shared->drop_round, 1); /* or the rest would appear by partition later */
+        cluster_visit(t, bitmap_all());
+    }
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        cluster_expose(t->shared, log->alias, log->causal.unordered);
+        log->causal.unordered = 0;
+    }
+    enter(t, CAUSAL_ORDERED);
+    if (t->causal.has_served) cluster_say(t, CONFIG_LOG_NOTICE, "This node has caught up, and serves again");
+    cluster_serve(t, !t->causal.has_served);
+    t->causal.has_served = true;
+}
+
+/* ---- staged repairs ---- */
+
+static void forget_target(struct causal_order *order)
+{
+    vectors_release(order->target);
+    order->target = NULL;
+    order->asked_after = 0;
+}
+
+/* The report under check, if every partition that lacks something of it is staged. */
+static struct vector_report *find_base(const struct cluster_thread *t)
+{
+    const struct repair_pass *pass = &t->repair;
+    if (bitmap_is_empty(&pass->staged) || !bitmap_is_empty(&pass->running)) return NULL;
+    const unsigned node = pass->link->log->node;
+    struct vector_report *report = t->checks[node].report;
+    if (!report || report->alias != pass->link->log->alias) return NULL;
+    return bitmap_covers(pass->tried, shared_load(&t->shared->checks[node].todo)) ? report : NULL;
+}
+
+/* The source has had changes that no frame brings, most likely by a repair of its own. */
+static void miss_target(struct cluster_thread *t)
+{
+    if (++t->causal.failures == FAILURES_MAX) {
+        stop_serving(t, "its source keeps getting changes that this node lacks");
+        return;
+    }
+    forget_target(&t->causal);
+    repair_pass_restart(t);
+}
+
+static void stage(struct cluster_thread *t)
+{
+    struct causal_order *order = &t->causal;
+    struct cluster_link *link = t->repair.link;
+    struct vector_report *base = find_base(t);
+    if (!base || order->asked_after != t->exchanges) forget_target(order);
+    if (!base || link->state != LINK_OPEN) return;
+    if (!order->asked_after) {
+        order->asked_after = t->exchanges;
+        order->question++;
+    }
+    if (!order->target) {
+        if (!is_fresh(link, link->log->report ? link->log->report->round : 0)) return;
+        order->target = vectors_retain(link->log->report);
+        order->target_us = t->now_us;
+        order->retry_us = 0;
+    }
+    if (t->now_us < order->retry_us) return;
+    if (order->retry_us > order->target_us + TARGET_WAIT_US + 4 * link->trip_us)
+        miss_target(t);
+    else
+        causal_start_job(t, base, order->target);
+}
+
+static void end_job(struct cluster_thread *t, struct causal_job *job)
+{
+    const enum causal_outcome outcome = job->outcome;
+    const bool is_repair = job->target != NULL;
+    causal_end_job(t, job);
+    if (!is_repair || t->causal.state == CAUSAL_CLOSING) return;
+    t->causal.retry_us = t->now_us + RETRY_US;
+    if (outcome == CAUSAL_DONE) t->causal.failures = 0;
+    if (outcome == CAUSAL_CANNOT_STAGE) stop_serving(t, "a node is short of memory or has evicted keys");
+}
+
+/* The links are paused while too much is held, so the missing causes could not arrive. */
+static void keep_bounds(struct cluster_thread *t)
+{
+    const uint32_t drop_round = atomic_load(&t->shared->drop_round);
+    const bool must_drop = drop_round != t->causal.drop_round && !t->causal.has_job;
+    const bool is_staging = is_repairing(t) && !bitmap_is_empty(&t->repair.tried);
+    if (must_drop) t->causal.drop_round = drop_round;
+    if (is_staging && atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4)
+        stop_serving(t, "it does not fit into its share of cluster-backlog-size");
+    else if (is_staging && must_drop && t->crowded_us)
+        stop_serving(t, "the changes that wait for it do not fit into their share of cluster-backlog-size");
+    else if (must_drop)
+        causal_drop_blocked(t);
+}
+
+static bool keeps_order(const struct cluster_thread *t)
+{
+    return t->causal.state == CAUSAL_ORDERED || t->causal.state == CAUSAL_SETTLING;
+}
+
+void causal_step(struct cluster_thread *t)
+{
+    struct causal_job *job = atomic_exchange(&t->shared->causal.done, NULL);
+    if (job) end_job(t, job);
+    replog_step(t);
+    if (t->stop_us) return;
+    if (keeps_order(t)) keep_bounds(t);
+    if (keeps_order(t) && !t->causal.has_job) stage(t);
+    if (t->causal.state == CAUSAL_CLOSING) close_gate(t);
+    if (t->causal.state == CAUSAL_CATCHING_UP) catch_up(t);
+    if (t->causal.state == CAUSAL_SETTLING) settle(t);
+    if (keeps_order(t) && !t->causal.has_job) causal_start_job(t, NULL, NULL);
+}
+
+bool causal_is_waiting(const struct cluster_thread *t)
+{
+    return t->shared->is_causal && (t->causal.state != CAUSAL_ORDERED || t->unapplied_bytes);
+}
+
+bool causal_stages(const struct cluster_thread *t)
+{
+    return t->shared->is_causal && keeps_order(t);
+}
+
+void causal_free(struct cluster_thread *t)
+{
+    causal_free_job(atomic_load(&t->shared->causal.todo));
+    causal_free_job(atomic_load(&t->shared->causal.done));
+    forget_target(&t->causal);
+}
