@@ -13,7 +13,7 @@ from resp import plain  # noqa: E402
 
 suite = Suite('cluster_causal')
 
-CAUSAL = ['--consistency', 'causal', '--cluster-backlog-size', '1mb']
+CAUSAL = ['--consistency', 'causal', '--cluster-backlog-size', '16mb']
 NOISE = random.Random(1).randbytes(100000)
 
 
@@ -55,7 +55,7 @@ class Witnesses:
                 self.written[node] += not is_loading(set_all(c, node, self.written[node] + 1))
                 for other in self.written.keys() - {node}:
                     self._read(c, node, other)
-                time.sleep(0.005)
+                time.sleep(0.01)
 
     def wait_seen(self):
         """Until each node shows writes of all others that are made from now on."""
@@ -87,11 +87,10 @@ def break_links(cluster):
 
 
 def overflow_backlog(cluster, node, names):
-    """Writes 2 MB to so many keys."""
+    """Writes 20 MB to so many keys."""
     with cluster.nodes[node].conn() as c:
-        for i in range(20):
+        for i in range(200):
             c('SET', 'noise%d-%d' % (node, i % names), NOISE)
-            time.sleep(0.003)   # a frame each
 
 
 def heal(cluster):
@@ -129,12 +128,12 @@ def a_large_repair_stops_service_and_wakes_blocked_clients(t):
             witnesses.wait_seen()
             break_links(cluster)
             for node in cluster.nodes:
-                overflow_backlog(cluster, node, 20)
+                overflow_backlog(cluster, node, 50)
             cluster.nodes[2].conn()('RPUSH', 'jobs', 'job')
             heal(cluster)
             witnesses.wait_seen()
         equal(plain(blocked.read()), [b'jobs', b'job'])
-        equal(len(cluster.wait_equal()), 160)
+        equal(len(cluster.wait_equal()), 220)
         for s in cluster.nodes.values():
             true(b'does not fit into its share of cluster-backlog-size' in s.log(), 'it says why')
             true(b'has caught up, and serves again' in s.log(), 'it says when')
