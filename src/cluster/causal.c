@@ -4,6 +4,7 @@
 #define GIVE_UP_US     5000000 /* so long it waits for causes that no repair brings */
 #define TARGET_WAIT_US 1000000 /* plus four round trips: for the frames that reach a target */
 #define RETRY_US       20000
+#define ASK_AGAIN_US   100000
 #define FAILURES_MAX   3 /* of staged repairs in a row */
 
 static void enter(struct cluster_thread *t, enum causal_state state)
@@ -151,24 +152,45 @@ static void miss_target(struct cluster_thread *t)
     repair_pass_restart(t);
 }
 
+/* The source may have changes without their causes. A node that serves waits for it to catch up; one that
+ * does not must never do so, or two could wait for each other. */
+static void await_source(struct cluster_thread *t)
+{
+    struct causal_order *order = &t->causal;
+    if (order->state == CAUSAL_SETTLING) {
+        stop_serving(t, "its source is catching up");
+    } else if (t->now_us > order->asked_us + TARGET_WAIT_US) {
+        repair_pass_fail(t);
+    } else {
+        order->question++;
+        order->retry_us = t->now_us + ASK_AGAIN_US;
+    }
+}
+
 static void stage(struct cluster_thread *t)
 {
     struct causal_order *order = &t->causal;
     struct cluster_link *link = t->repair.link;
     struct vector_report *base = find_base(t);
     if (!base || order->asked_after != t->exchanges) forget_target(order);
+    if (!is_repairing(t)) order->failures = 0;
     if (!base || link->state != LINK_OPEN) return;
     if (!order->asked_after) {
         order->asked_after = t->exchanges;
+        order->asked_us = t->now_us;
+        order->retry_us = 0;
         order->question++;
     }
+    if (t->now_us < order->retry_us) return;
     if (!order->target) {
         if (!is_fresh(link, link->log->report ? link->log->report->round : 0)) return;
+        if (link->was_catching_up) {
+            await_source(t);
+            return;
+        }
         order->target = vectors_retain(link->log->report);
         order->target_us = t->now_us;
-        order->retry_us = 0;
     }
-    if (t->now_us < order->retry_us) return;
     if (order->retry_us > order->target_us + TARGET_WAIT_US + 4 * link->trip_us)
         miss_target(t);
     else

@@ -74,7 +74,7 @@ struct causal_order {
     /* the repair that is being staged */
     uint64_t asked_after; /* the last exchange before the question; 0: it has not been asked */
     struct vector_report *target;
-    int64_t target_us, retry_us;
+    int64_t asked_us, target_us, retry_us;
     unsigned failures; /* in a row */
 };
 

@@ -118,6 +118,7 @@ struct cluster_link {
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
     uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
+    bool was_catching_up;
 };
 
 /* ---- catching up ---- */
@@ -307,6 +308,7 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
 void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy);
 void repair_pass_cancel(struct cluster_thread *t);
 void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report */
+void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, perhaps with another peer */
 void repair_pass_step(struct cluster_thread *t);    /* also sends the shards' parcels */
 void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel);
 

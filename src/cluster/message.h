@@ -27,7 +27,7 @@ enum link_message {
     LINK_REPAIRED,    /* the sender has ended a repair from the receiver */
     LINK_SUBSCRIBERS, /* subscribers.c */
     LINK_ASK_ROUND,   /* question: begin a report without delay */
-    LINK_ROUND,       /* question | round: the first report that begins after that question */
+    LINK_ROUND,       /* question | round | is catching up u8: the first report that begins after it */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -322,6 +322,7 @@ static void take_ask_round(struct cluster_link *link, struct reader *reader)
     size_t begun = begin(link, LINK_ROUND);
     write_varint(&link->out, question);
     write_varint(&link->out, link->thread->round + 1);
+    write_byte(&link->out, link->thread->shared->is_causal && !atomic_load(&link->thread->shared->serves));
     link_message_end(&link->out, begun);
     link->thread->wants_round = true;
 }
@@ -330,7 +331,10 @@ static void take_round(struct cluster_link *link, struct reader *reader)
 {
     const uint64_t question = read_varint(reader);
     const uint64_t round = read_varint(reader);
-    if (question == link->question) link->fresh_round = round;
+    const bool is_catching_up = read_byte(reader);
+    if (question != link->question) return;
+    link->fresh_round = round;
+    link->was_catching_up = is_catching_up;
 }
 
 static void take_parcel(struct cluster_link *link, struct reader *reader)

@@ -56,6 +56,13 @@ void repair_pass_restart(struct cluster_thread *t)
     t->repair = (struct repair_pass){.link = pass.link, .has_stalled = true, .began_us = pass.began_us};
 }
 
+void repair_pass_fail(struct cluster_thread *t)
+{
+    const uint64_t link = t->repair.link->id;
+    repair_pass_cancel(t);
+    cluster_tell(t, (struct membership_event){.kind = ON_REPAIR_FAILED, .link = link});
+}
+
 void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
 {
     struct bitmap256 partition = {0};
