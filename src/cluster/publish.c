@@ -35,8 +35,8 @@ static bool has_unlisted_past(const struct cluster_thread *t)
     return false;
 }
 
-/* A report can make a frame complete on a peer without the causes that were still waiting here. So such a cause
- * is named again, until a frame has named it after it was applied. */
+/* A report can make a frame complete on a peer without the causes that were still waiting here. So such a
+ * cause is named again, until a frame has named it after it was applied. */
 static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hole)
 {
     struct buffer *causes = &t->scratch;
