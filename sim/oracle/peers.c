@@ -189,14 +189,28 @@ static void note_limits(const struct process *process)
     limits->had_forgotten |= all & ~members || run->twins;
 }
 
+/* The exceptions of docs/consistency.md. The workload fits into a backlog of a megabyte. */
+static bool may_stop_serving(const struct process *process)
+{
+    const struct run *run = process->run;
+    switch (process->node->cluster->thread->causal.reason) {
+    case CAUSAL_MANY_KEYS:
+    case CAUSAL_MANY_FRAMES: return run->plan.backlog < 1 << 20;
+    case CAUSAL_OVERTAKEN: return run->plan.nodes > 2 || run->twins;
+    case CAUSAL_LACKS_MEMORY: return run->peers->limits.had_evictions || process->memory_faults;
+    default: return false;
+    }
+}
+
 static void check_serving(struct process *process, struct watch *watch, int64_t passed_us)
 {
     const struct cluster *cluster = process->node->cluster;
     const enum membership_state state = cluster->thread->status->state;
     const bool serves = atomic_load(&cluster->serves);
-    if (watch->has_served && !serves)
+    if (watch->has_served && !serves && !may_stop_serving(process))
         run_fail(process->run, ORACLE_LIVENESS, NULL, "node %d has stopped serving", process->index);
     watch->has_served |= serves;
+    if (serves) watch->waited_us = 0;
     if (serves || state == MEMBERSHIP_LOADING || state == MEMBERSHIP_WAITING) return;
     const int64_t late_us = watch->waited_us - process->run->plan.start_wait_ms * INT64_C(1000);
     watch->waited_us += passed_us;

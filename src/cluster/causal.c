@@ -42,14 +42,22 @@ static bool is_fresh(struct cluster_link *link, uint64_t round)
 
 /* ---- without serving ---- */
 
-static void stop_serving(struct cluster_thread *t, const char *why)
+static void stop_serving(struct cluster_thread *t, enum causal_reason reason)
 {
+    static const char *const texts[] = {
+        [CAUSAL_MANY_KEYS] = "it does not fit into its share of cluster-backlog-size",
+        [CAUSAL_MANY_FRAMES] =
+            "the changes that wait for it do not fit into their share of cluster-backlog-size",
+        [CAUSAL_OVERTAKEN] = "its source keeps getting changes that this node lacks",
+        [CAUSAL_LACKS_MEMORY] = "a node is short of memory or has evicted keys",
+    };
+    t->causal.reason = reason;
     if (t->causal.state == CAUSAL_ORDERED)
         cluster_say(
             t, CONFIG_LOG_WARNING,
             "A repair cannot be shown at once, because %s. To keep causal order, clients get -LOADING "
             "until this node has caught up",
-            why);
+            texts[reason]);
     enter(t, CAUSAL_CLOSING);
     atomic_store(&t->shared->serves, false);
     t->host.wake_shards(t->host.context, UINT64_MAX);
@@ -94,6 +102,7 @@ static void catch_up(struct cluster_thread *t)
                     "A repair could not be completed with node %u. Until it is, clients may see changes "
                     "without their causes",
                     (unsigned)__builtin_ctzll(unconfirmed));
+    order->has_given_up |= unconfirmed != 0;
     order->sources = 0;
     enter(t, CAUSAL_SETTLING);
 }
@@ -104,6 +113,7 @@ static void settle(struct cluster_thread *t)
     while (incomplete && incomplete->complete >= incomplete->causal.unordered) incomplete = incomplete->next;
     if (incomplete && (is_repairing(t) || !has_waited_enough(t))) return;
     if (incomplete) {
+        t->causal.has_given_up = true;
         cluster_say(t, CONFIG_LOG_WARNING,
                     "No peer has all causes of the last changes of node %u. Clients may see these changes "
                     "without them",
@@ -145,7 +155,7 @@ static struct vector_report *find_base(const struct cluster_thread *t)
 static void miss_target(struct cluster_thread *t)
 {
     if (++t->causal.failures == FAILURES_MAX) {
-        stop_serving(t, "its source keeps getting changes that this node lacks");
+        stop_serving(t, CAUSAL_OVERTAKEN);
         return;
     }
     forget_target(&t->causal);
@@ -158,7 +168,7 @@ static void await_source(struct cluster_thread *t)
 {
     struct causal_order *order = &t->causal;
     if (order->state == CAUSAL_SETTLING) {
-        stop_serving(t, "its source is catching up");
+        stop_serving(t, order->reason);
     } else if (t->now_us > order->asked_us + TARGET_WAIT_US) {
         repair_pass_fail(t);
     } else {
@@ -205,7 +215,7 @@ static void end_job(struct cluster_thread *t, struct causal_job *job)
     if (!is_repair || t->causal.state == CAUSAL_CLOSING) return;
     t->causal.retry_us = t->now_us + RETRY_US;
     if (outcome == CAUSAL_DONE) t->causal.failures = 0;
-    if (outcome == CAUSAL_CANNOT_STAGE) stop_serving(t, "a node is short of memory or has evicted keys");
+    if (outcome == CAUSAL_CANNOT_STAGE) stop_serving(t, CAUSAL_LACKS_MEMORY);
 }
 
 /* The links are paused while too much is held, so the missing causes could not arrive. */
@@ -216,9 +226,9 @@ static void keep_bounds(struct cluster_thread *t)
     const bool is_staging = is_repairing(t) && !bitmap_is_empty(&t->repair.tried);
     if (must_drop) t->causal.drop_round = drop_round;
     if (is_staging && atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4)
-        stop_serving(t, "it does not fit into its share of cluster-backlog-size");
+        stop_serving(t, CAUSAL_MANY_KEYS);
     else if (is_staging && must_drop && t->crowded_us)
-        stop_serving(t, "the changes that wait for it do not fit into their share of cluster-backlog-size");
+        stop_serving(t, CAUSAL_MANY_FRAMES);
     else if (must_drop)
         causal_drop_blocked(t);
 }

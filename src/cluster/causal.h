@@ -64,9 +64,20 @@ struct causal_shared {
 
 enum causal_state { CAUSAL_CATCHING_UP, CAUSAL_SETTLING, CAUSAL_ORDERED, CAUSAL_CLOSING };
 
+/* Why it has last stopped serving. */
+enum causal_reason {
+    CAUSAL_STARTS,
+    CAUSAL_MANY_KEYS,
+    CAUSAL_MANY_FRAMES,
+    CAUSAL_OVERTAKEN,
+    CAUSAL_LACKS_MEMORY,
+};
+
 struct causal_order {
     enum causal_state state;
+    enum causal_reason reason;
     bool has_job, has_served;
+    bool has_given_up; /* it has once begun to serve without all causes */
     uint32_t drop_round;
     uint64_t joins, sources; /* as last seen */
     uint64_t question;       /* numbers the requests for a new report */
