@@ -9,6 +9,7 @@
 #define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
 #define CROWDED_US     250000     /* so long links are paused before waiting batches are dropped */
 #define STUCK_US       30000000   /* ... or so long one frame may wait */
+#define ORPHAN_US      10000000   /* so long a frame of an origin that has ended may wait to become complete */
 #define PREFETCH_AHEAD 8
 
 struct replog *replog_of(struct cluster_thread *t, uint16_t alias)
@@ -176,6 +177,13 @@ static void remove_first(struct cluster_thread *t, struct replog *log, bool is_n
     if (log->capacity > 16 && log->count < log->capacity / 4) resize(log, log->capacity / 2);
 }
 
+/* Its causes, or an earlier frame, may have been lost with the origin. Then it never becomes complete. */
+static bool is_orphan(const struct cluster_thread *t, const struct replog *log, const struct frame *frame)
+{
+    return frame->position > log->complete && t->now_us > frame->made_us + ORPHAN_US &&
+           !cluster_is_current(t, log);
+}
+
 /* A message that was published is in no report, so a position can be complete before its frame was sent. */
 static void trim(struct cluster_thread *t, struct replog *log)
 {
@@ -184,7 +192,8 @@ static void trim(struct cluster_thread *t, struct replog *log)
         for (unsigned i = 0; i < link->follow_count; i++)
             if (link->follows[i].log == log && link->follows[i].position < until)
                 until = link->follows[i].position;
-    while (log->applied && replog_at(log, 0)->position <= until) remove_first(t, log, false);
+    while (log->applied && (replog_at(log, 0)->position <= until || is_orphan(t, log, replog_at(log, 0))))
+        remove_first(t, log, false);
 }
 
 /* Side tables and subscriber counts come first: losing a frame costs only a repair. A frame of any size gets its chance to be
