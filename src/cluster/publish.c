@@ -27,16 +27,24 @@ static bool has_lost_entry(const struct cluster_thread *t)
     return false;
 }
 
+/* Have shards still to apply some of what has been exposed? */
+static bool is_pending(const struct replog *log)
+{
+    return log->applied < log->count && replog_at(log, log->applied)->position <= log->exposed;
+}
+
 /* A session token names such an origin until a frame does, and it might never become complete elsewhere. */
 static bool has_unlisted_past(const struct cluster_thread *t)
 {
     for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->exposed > log->listed && !cluster_is_current(t, log)) return true;
+        if ((log->exposed > log->listed || (log->was_pending && !is_pending(log))) &&
+            !cluster_is_current(t, log))
+            return true;
     return false;
 }
 
 /* A report can make a frame complete on a peer without the causes that were still waiting here. So such a
- * cause is named again, until a frame has named it after it was applied. */
+ * cause is named again, also by session tokens, until a frame has named it after it was applied. */
 static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hole)
 {
     struct buffer *causes = &t->scratch;
@@ -53,11 +61,9 @@ static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hol
     }
     replog_raise_complete(t, t->own, position); /* first: a token has either this or the causes */
     for (struct replog *log = t->all_logs; log; log = log->next) {
-        log->was_pending =
-            log->applied < log->count && replog_at(log, log->applied)->position <= log->exposed;
-        if (log->exposed == log->listed) continue;
+        log->was_pending = is_pending(log);
         log->listed = log->exposed;
-        atomic_store(&t->shared->positions[log->alias].listed, log->listed);
+        if (!log->was_pending) atomic_store(&t->shared->positions[log->alias].listed, log->listed);
     }
     if (t->sorter.capacity > SORTER_KEPT) frame_sorter_free(&t->sorter);
 }
