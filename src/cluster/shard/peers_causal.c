@@ -62,6 +62,8 @@ static bool can_apply_batch(struct peers_shard *own, const struct outlook *outlo
         if (is_change && will_cover(cluster, outlook, p, reader.last_dot)) continue;
         if ((is_change && is_held) || !will_have_seen(cluster, outlook, p, entry.seen, *last_dot))
             return false;
+        if (!crdt_can_unfold(cluster->partitions[p].crdt, outlook ? &outlook->gained[p] : NULL, entry.seen))
+            return false;
         if (is_change) *last_dot = reader.last_dot;
     }
     return !reader.bytes.failed;
