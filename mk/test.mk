@@ -80,7 +80,7 @@ tcl: deps-test build/weft-server ; $(PY) test/tcl/run.py --seed $(SEED)
 network: deps-test build/weft-server
 	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/network_test.py --shards 2
 
-#: upgrade             test a cluster that mixes this version with an earlier one, which it builds once
+#: upgrade             test upgrades of a cluster of release 0.1.0, which it builds once
 upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2
 
 #: migration           migrate live from and to Redis 7.0, 8.0 and Valkey 9, with COMMANDS=500000 each, from SEED

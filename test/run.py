@@ -97,6 +97,7 @@ SUITES = [
     ('command-table', 10, 'test/counted.py test/blackbox/command_table_test.py'),
     ('bench', 10, 'test/counted.py test/bench_test.py'),
     ('containers', 10, 'test/counted.py test/containers_test.py'),
+    ('adoption', 10, 'test/blackbox/adoption_test.py --server {server} --shards 2'),
     ('released-names', 10, 'test/released/names_test.py --server {server}'),
     ('released-stored', 10, 'test/released/stored_test.py --server {server}'),
     ('lint', 10, 'test/counted.py test/lint_test.py'),

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "cluster/adopt/adoption.h"
 #include "cluster/seeds.h"
 #include "shard/pubsub/counts.h"
 
@@ -100,6 +101,7 @@ static void step(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
     clock_step(t);
+    adoption_step(t);
     take_commands(t);
     if (t->now_us >= t->tick_us) tick(t);
     atomic_store(&cluster->is_eager,
@@ -183,6 +185,10 @@ int64_t cluster_lie_down(struct cluster *cluster)
 static void accept_link(struct cluster_thread *t, io_socket socket)
 {
     if (socket == IO_SOCKET_NONE) return;
+    if (t->status->state == MEMBERSHIP_LOADING && !t->stop_us) {
+        adoption_accept(t, socket);
+        return;
+    }
     t->accepted = socket;
     if (!t->stop_us) cluster_tell(t, (struct membership_event){.kind = ON_ACCEPTED});
     if (t->accepted != IO_SOCKET_NONE) io_discard(t->io, t->accepted);
@@ -199,13 +205,13 @@ bool cluster_get_up(struct cluster *cluster, int64_t until_us)
     for (int i = 0; i < count; i++) {
         if (completions[i].op == IO_ACCEPT)
             accept_link(t, completions[i].socket);
-        else
+        else if (!adoption_complete(t, &completions[i]))
             link_complete(&completions[i]);
     }
     if (!t->is_over) step(t);
     if (!t->is_over && (!t->stop_us || !has_left(t))) return true;
     close_all(t);
-    return t->links != NULL;
+    return adoption_close(t) || t->links != NULL;
 }
 
 void cluster_run(void *cluster)
@@ -324,6 +330,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     clock_begin(t);
     const char *why = check_config(t, config);
     if (!why) why = begin_membership(t, config);
+    if (!why && !adoption_create(t, config)) why = "no memory for the cluster";
     if (!why) t->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
     if (why) snprintf(error, error_len, "%s", why);
     if (!why && t->secret.ptr && t->draft && t->own && cluster->subscribers &&
@@ -364,6 +371,7 @@ void cluster_destroy(struct cluster *cluster)
     log_chunks_free(&cluster->epochs, &t->operations);
     log_epochs_free(&cluster->epochs);
     free_mail(cluster);
+    adoption_destroy(cluster);
     causal_free(t);
     replog_free_all(t);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) vectors_release(t->checks[node].report);

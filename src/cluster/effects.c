@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "cluster/adopt/adoption.h"
+
 #define SAVE_RETRY_US 1000000
 
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log)
@@ -54,6 +56,7 @@ void cluster_load_table(struct cluster_thread *t)
                     t->table_path, strerror(-error));
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
                                               .table = {table, table ? len : 0},
+                                              .waited_ms = adoption_waited_ms(t->shared),
                                               .waits_for_data = atomic_load(&t->shared->waits_for_data)});
     free(table);
 }
@@ -104,6 +107,7 @@ static void say_serving(struct cluster_thread *t)
 
 void cluster_serve(struct cluster_thread *t, bool is_first)
 {
+    if (!adoption_lets_serve(t)) return;
     if (is_first) say_serving(t);
     status_publish_table(t);
     atomic_store(&t->shared->serves, true);

@@ -17,6 +17,7 @@
 
 #include "base/crc.h"
 #include "base/span.h"
+#include "cluster/adopt/adoption.h"
 #include "io/hmac.h"
 
 #define VERSION        9
@@ -258,6 +259,8 @@ static bool take_greeting(struct cluster_link *link, struct slice body)
 /* Anybody may connect, so this is reported only on the side that has dialled. */
 static void take_hello(struct cluster_link *link, struct slice body)
 {
+    if (!link->is_sending && !buffer_len(&link->out) && adoption_answer(link->thread, body, &link->out))
+        return; /* the other side hangs up */
     if (take_greeting(link, body)) {
         greet(link);
         link->state = LINK_PROVING;

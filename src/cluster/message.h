@@ -8,26 +8,27 @@
 
 /* The head, and the kinds up to REFUSAL, are the same in all versions. */
 enum link_message {
-    LINK_HELLO = 1,   /* greeting (link.c) */
-    LINK_CHALLENGE,   /* greeting | proof */
-    LINK_PROOF,       /* proof */
-    LINK_REFUSAL = 5, /* text */
-    LINK_BLOCK = 32,  /* other messages, compressed (base/squeeze.h); they may go on in the next block */
-    LINK_CLOCK,       /* a reading (clock.c) */
-    LINK_GOSSIP,      /* state u8 | member table */
-    LINK_ALIASES,     /* the origin u64 of each further alias */
-    LINK_FOLLOW,      /* alias | position: send the frames after it, and the origin's reports */
-    LINK_UNFOLLOW,    /* alias */
-    LINK_FRAME,       /* frame.h */
-    LINK_GAP,         /* alias | position: no frames up to it will come */
-    LINK_REPORT,      /* vectors.h */
-    LINK_ASK,         /* position: acknowledge the sender's frames up to it without delay */
-    LINK_ACK,         /* position: the receiver's frames up to it are complete */
-    LINK_PARCEL,      /* kind u8 | partition u8 | exchange | bytes (parcel.h) */
-    LINK_REPAIRED,    /* the sender has ended a repair from the receiver */
-    LINK_SUBSCRIBERS, /* subscribers.c */
-    LINK_ASK_ROUND,   /* question: begin a report without delay */
-    LINK_ROUND,       /* question | round | is catching up u8: the first report that begins after it */
+    LINK_HELLO = 1,      /* greeting (link.c) */
+    LINK_CHALLENGE,      /* greeting | proof */
+    LINK_PROOF,          /* proof */
+    LINK_REFUSAL = 5,    /* text */
+    LINK_STANDINGS = 31, /* the answer to a survey (adopt/survey.h) */
+    LINK_BLOCK = 32,     /* other messages, compressed (base/squeeze.h); they may go on in the next block */
+    LINK_CLOCK,          /* a reading (clock.c) */
+    LINK_GOSSIP,         /* state u8 | member table */
+    LINK_ALIASES,        /* the origin u64 of each further alias */
+    LINK_FOLLOW,         /* alias | position: send the frames after it, and the origin's reports */
+    LINK_UNFOLLOW,       /* alias */
+    LINK_FRAME,          /* frame.h */
+    LINK_GAP,            /* alias | position: no frames up to it will come */
+    LINK_REPORT,         /* vectors.h */
+    LINK_ASK,            /* position: acknowledge the sender's frames up to it without delay */
+    LINK_ACK,            /* position: the receiver's frames up to it are complete */
+    LINK_PARCEL,         /* kind u8 | partition u8 | exchange | bytes (parcel.h) */
+    LINK_REPAIRED,       /* the sender has ended a repair from the receiver */
+    LINK_SUBSCRIBERS,    /* subscribers.c */
+    LINK_ASK_ROUND,      /* question: begin a report without delay */
+    LINK_ROUND,          /* question | round | is catching up u8: the first report that begins after it */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -1,6 +1,7 @@
 /* See features.h. To add a feature, give it a `struct service` and list it here. */
 #include "server/features.h"
 
+#include "cluster/shard/adopt.h"
 #include "cluster/shard/peers.h"
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
@@ -11,5 +12,6 @@
  * - -LOADING at start-up comes before any other refusal, and a failed disk before a lack of replicas.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service, &replica_service, &persist_service, &peers_service, &followers_service, NULL,
+    &load_service, &replica_service, &persist_service, &peers_service, &adopt_service, &followers_service,
+    NULL,
 };

@@ -282,7 +282,7 @@ static void describe_process(const struct server *server, struct node *node)
 
 static bool is_joining(const struct node *node)
 {
-    return node->cluster && !atomic_load(&node->cluster->serves);
+    return node->cluster && !cluster_takes_clients(node->cluster);
 }
 
 static void end_loading(struct server *server, struct node *node, const struct config *config, struct io *io)

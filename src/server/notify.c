@@ -44,7 +44,7 @@ static enum phase phase_of(const struct node *node, bool has_loaded)
     if (atomic_load(&node->stop)) return STOPS;
     if (atomic_load(&node->last_image)) return SAVES;
     if (!has_loaded) return LOADS;
-    if (!node->cluster || atomic_load(&node->cluster->serves)) return SERVES;
+    if (!node->cluster || cluster_takes_clients(node->cluster)) return SERVES;
     if (atomic_load(&node->cluster->state) == MEMBERSHIP_JOINING) return COPIES;
     /* An empty member that waits for its archive's writer repairs without leaving MEMBERSHIP_WAITING. */
     return atomic_load(&node->cluster->partitions_lacking) ? COPIES : SEEKS;

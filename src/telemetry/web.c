@@ -99,8 +99,9 @@ static const char *why_unready(const struct telemetry *t)
     const struct node *node = t->node;
     uint32_t role = atomic_load(&node->role);
     if (atomic_load(&node->stop) || atomic_load(&node->last_image)) return "The node is shutting down.";
+    if (node->cluster && atomic_load(&node->cluster->forwards)) role = 0;
     if (load_is_under_way(node) || role & REPLICA_LOADS) return "The node is loading its data.";
-    if (node->cluster && !atomic_load(&node->cluster->serves)) return "The node is joining its cluster.";
+    if (node->cluster && !cluster_takes_clients(node->cluster)) return "The node is joining its cluster.";
     if (atomic_load(&node->script) & NODE_SCRIPT_BUSY)
         return "A script has been running for longer than busy-reply-threshold.";
     if (silence_us(t) > UNREADY_US) return "A shard has not responded for 5 seconds.";

@@ -1,71 +1,317 @@
 #!/usr/bin/python3
-"""A rolling upgrade: nodes of an earlier version become this one's, one after the other, under load, and one goes back
-meanwhile. The others go on, and nothing is lost.
+"""Upgrades of a cluster of real 0.1.0 processes: rolling under load, and after a full stop with unequal disks.
 
-    test/blackbox/upgrade_test.py [--server PATH]        make upgrade
+    test/blackbox/upgrade_test.py [--server PATH] [name ...]        make upgrade
 
-The earlier one is the last release, or while there is none, the first commit that speaks the oldest version of what
-nodes say which this one still speaks (VERSION_OLDEST in src/cluster/link.c). It is built once, into build/old/."""
+Release 0.1.0 is built once, into build/old/, unless WEFT_OLD_SERVER names its weft-server."""
+import collections
+import functools
 import os
-import re
 import shutil
 import subprocess
-import sys
+import tempfile
+import threading
+import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from cluster import Cluster  # noqa: E402
-from harness import Skip, Suite, equal  # noqa: E402
-from network_test import Clients, judge  # noqa: E402
-from server import ROOT  # noqa: E402
+import resp
+import tls_test
+from cluster import Cluster, at_once
+from harness import Skip, Suite, equal, true, wait_until
+from server import PATIENCE_S, ROOT, free_port
 
 suite = Suite('upgrade')
+RELEASE = '606ba13'
+DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 
 
-def git(*words):
-    done = subprocess.run(['git', *words], cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-    return done.stdout.split()
-
-
-def earlier_commit():
-    releases = git('tag', '--merged', 'HEAD~1', '--sort=-v:refname', 'v*')
-    if releases:
-        return git('rev-parse', releases[0] + '^{commit}')[0]
-    with open(os.path.join(ROOT, 'src', 'cluster', 'link.c')) as f:
-        version = re.search(r'#define VERSION_OLDEST +(\d+)', f.read()).group(1)
-    speaks = git('log', '--format=%H', '--reverse', '-G', '#define VERSION +' + version, '--', 'src/cluster/link.c')
-    if not speaks or speaks[0] == git('rev-parse', 'HEAD')[0]:
-        raise Skip('no earlier commit that speaks version %s is in this clone' % version)
-    return speaks[0]
-
-
+@functools.cache
 def old_server():
-    commit = earlier_commit()
-    folder = os.path.join(ROOT, 'build', 'old', commit)
+    if os.environ.get('WEFT_OLD_SERVER'):
+        return os.environ['WEFT_OLD_SERVER']
+    folder = os.path.join(ROOT, 'build', 'old', RELEASE)
     binary, source = os.path.join(folder, 'weft-server'), os.path.join(folder, 'source')
     if not os.path.exists(binary):
+        if subprocess.run(['git', 'cat-file', '-e', RELEASE], cwd=ROOT, stderr=subprocess.DEVNULL).returncode:
+            raise Skip('this clone lacks the commit of release 0.1.0')
         shutil.rmtree(source, ignore_errors=True)
         os.makedirs(source)
-        subprocess.run('git archive %s | tar -x -C %s' % (commit, source), shell=True, cwd=ROOT, check=True)
+        subprocess.run('git archive %s | tar -x -C %s' % (RELEASE, source), shell=True, cwd=ROOT, check=True)
         subprocess.run(['make', '-s', '-j2', '-C', source, 'build/weft-server'], check=True)
         shutil.copy(os.path.join(source, 'build', 'weft-server'), binary)
         shutil.rmtree(source)
-    print('    the earlier one: %s' % os.path.relpath(binary, ROOT), flush=True)
     return binary
 
 
+def end(s):
+    s.process.terminate()
+    equal(s.process.wait(PATIENCE_S), 0, s.log_tail())
+    s.kill()
+
+
+def begin(s, binary):
+    s.binary = os.path.abspath(binary)
+    os.replace(s.log_path, s.log_path + '.before')
+    s.start()
+
+
+def replace(s, binary):
+    end(s)
+    begin(s, binary)
+
+
+def run(s, *commands):
+    with s.conn() as c:
+        return [c(*command.split()) for command in commands]
+
+
+class Load:
+    """A client for each node, which pushes numbered items, counts them, and reads its own writes. It connects again
+    when it is closed, and never repeats an item."""
+
+    def __init__(self, nodes, connect=lambda s: s.conn()):
+        self.nodes, self.connect, self.running = nodes, connect, True
+        self.acknowledged = {node: [] for node in nodes}
+        self.unknown, self.faults = set(), []
+        self.threads = [threading.Thread(target=self._write, args=(node,)) for node in nodes]
+
+    def _write_one(self, c, node, item):
+        self.unknown.add(item)
+        replies = c.pipeline([('MULTI',), ('RPUSH', 'items', item), ('INCR', 'count'), ('SET', node, item), ('EXEC',)])
+        if replies[-1][0] == '-':
+            self.unknown.discard(item)
+            if not any(kind == '-' and b'LOADING' in text for kind, text in replies):
+                self.faults.append(replies)
+            return
+        self.acknowledged[node].append(item)
+        seen = c.call('GET', node)
+        if seen[0] != '-' and seen[1] != item:
+            self.faults.append((item, seen))
+
+    def _write(self, node):
+        number = 0
+        while self.running:
+            try:
+                with self.connect(self.nodes[node]) as c:
+                    while self.running:
+                        number += 1
+                        self._write_one(c, node, b'%d:%d' % (node, number))
+                        time.sleep(0.002)
+            except (OSError, resp.ConnectionClosed):
+                time.sleep(0.02)
+
+    def wait(self, count=30):
+        """Every node acknowledges so many more."""
+        wanted = {node: len(items) + count for node, items in self.acknowledged.items()}
+        wait_until(lambda: all(len(self.acknowledged[n]) >= wanted[n] for n in wanted), 60, 'every node takes writes')
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.running = False
+        for thread in self.threads:
+            thread.join()
+
+    def judge(self):
+        def read(s):
+            with self.connect(s) as c:
+                return c('LRANGE', 'items', 0, -1), int(c('GET', 'count'))
+        acknowledged = {item for items in self.acknowledged.values() for item in items}
+        wait_until(lambda: len({repr(read(s)) for s in self.nodes.values()}) == 1, 60, 'all nodes have the same')
+        items, count = read(self.nodes[1])
+        equal(self.faults, [])
+        equal(acknowledged - set(items), set(), 'lost')
+        equal([item for item, times in collections.Counter(items).items() if times > 1], [], 'twice')
+        equal(set(items) - self.unknown, set(), 'refused, and yet written')
+        equal(count, len(items))
+        print('    %d acknowledged, %d with an unknown outcome' % (len(acknowledged), len(self.unknown - acknowledged)))
+
+
+def is_upgraded(info):
+    return info['cluster_state'] == 'serving' and info['cluster_forwarding'] == '0'
+
+
+def roll(t, args, order):
+    with Cluster(t, 3, args, binary=old_server()) as cluster:
+        with Load(cluster.nodes) as load:
+            for node, binary in order:
+                load.wait()
+                replace(cluster.nodes[node], binary)
+            wait_until(lambda: all(is_upgraded(cluster.info(n)) for n in cluster.nodes), 60, 'the upgrade ends')
+            load.wait()
+        load.judge()
+        return load
+
+
 @suite.test
-def nodes_change_one_by_one(t):
-    old = old_server()
-    with Cluster(t, 3, ['--appendonly', 'yes', '--appendfsync', 'always'], binary=old) as cluster:
-        cluster.network.delay_s = 0.005     # who can, compresses
-        with Clients(cluster, 1) as clients:
-            for node, binary in [(1, t.options.server), (2, t.options.server), (2, old), (3, t.options.server),
-                                 (2, t.options.server)]:
-                cluster.nodes[node].binary = os.path.abspath(binary)
-                cluster.nodes[node].restart(without_data=binary == old)    # that cannot play a newer one's log
-                cluster.wait_joined()
-        judge(cluster, clients)
-        equal([s.binary for s in cluster.nodes.values()], [os.path.abspath(t.options.server)] * 3)
+def a_roll_loses_no_write_and_one_node_goes_back(t):
+    new = t.options.server
+    load = roll(t, DURABLE, [(1, new), (2, new), (2, old_server()), (3, new), (1, new), (2, new)])
+    for s in load.nodes.values():
+        s.kill()
+    at_once(lambda s: begin(s, new), load.nodes.values())
+    load.judge()
+
+
+@suite.test
+def a_cache_keeps_its_data_through_a_roll(t):
+    roll(t, [], [(node, t.options.server) for node in (3, 2, 1)])
+
+
+@suite.test
+def a_full_cache_takes_writes_through_a_roll(t):
+    def overfill(s):
+        with s.conn() as c:
+            replies = c.pipeline([('SET', '%d:%d' % (s.port, n), 'x' * 2000) for n in range(4000)])
+            equal({kind for kind, _ in replies}, {'+'}, repr(replies[-1]))
+
+    with Cluster(t, 2, ['--maxmemory', '8mb', '--maxmemory-policy', 'allkeys-lru'], binary=old_server()) as cluster:
+        overfill(cluster.nodes[1])
+        for node in 2, 1:
+            replace(cluster.nodes[node], t.options.server)
+            overfill(cluster.nodes[node])
+        true(run(cluster.nodes[2], 'DBSIZE')[0] > 500, 'it has kept keys')
+
+
+@suite.test
+def the_archive_goes_on_after_a_roll(t):
+    with tempfile.TemporaryDirectory() as bucket:
+        archive = ['--archive-url', 'file://' + bucket, '--archive-interval', '100ms']
+        load = roll(t, DURABLE + archive, [(node, t.options.server) for node in (3, 2, 1)])
+        wait_until(lambda: any(s.info()['archive_state'] == 'shipping' for s in load.nodes.values()), 60, 'a writer')
+        for s in sorted(load.nodes.values(), key=lambda s: s.info()['archive_state'] == 'shipping'):
+            end(s)
+        load.nodes = {1: t.start(archive + ['--archive-read-only', 'yes'])}
+        load.judge()
+        load.nodes[1].stop()
+
+
+@suite.test
+def a_roll_with_a_password_and_tls(t):
+    ports = {node: (free_port(), free_port()) for node in (1, 2)}
+    seeds = ','.join('127.0.0.1:%d' % link for link, _ in ports.values())
+    nodes = {node: t.start(tls_test.options(tls_cluster='yes', tls_port=str(port)) + [
+        '--bind', '127.0.0.1', '--cluster-node-id', node, '--cluster-port', link, '--cluster-seeds', seeds,
+        '--cluster-secret', 'shared', '--requirepass', 'word', '--cluster-announce-port', port],
+        binary=old_server(), start=False) for node, (link, port) in ports.items()}
+
+    def connect(s):
+        c = s.conn()
+        c('AUTH', 'word')
+        return c
+    at_once(lambda s: s.start(), nodes.values())
+    with Load(nodes, connect) as load:
+        for node in 2, 1:
+            load.wait()
+            replace(nodes[node], t.options.server)
+        load.wait()
+    load.judge()
+
+
+@suite.test
+def an_upgraded_node_serves_through_an_old_one(t):
+    with Cluster(t, 2, binary=old_server()) as cluster:
+        old, new = cluster.nodes[1], cluster.nodes[2]
+        replace(new, t.options.server)
+        info = new.info()
+        equal([info[name] for name in ('cluster_state', 'cluster_forwarding', 'role')], ['serving', '1', 'master'])
+        with new.conn() as c, new.conn() as other:
+            c('SELECT', 2)
+            c('HSET', 'hash', 'a', 1)
+            equal(run(old, 'SELECT 2', 'HGET hash a')[1], b'1')
+            c('HELLO', 3)
+            equal(c.call('HGETALL', 'hash')[0], '%')
+            c('HELLO', 2)
+            equal(c('EVALSHA', c('SCRIPT', 'LOAD', 'return redis.call("INCR", KEYS[1])'), 1, 'n'), 1)
+            big = os.urandom(3 << 20)
+            equal(c.pipeline([('SET', 'big', big), ('GET', 'big')])[1][1], big)
+            equal([c('MULTI'), c('SELECT', 0), c('SET', 'k', 1), c('EXEC'), c('GET', 'k')][3:], [[b'OK', b'OK'], b'1'])
+            for leaves, result in ((['PING'], None), (['UNWATCH'], [b'OK'])):
+                c('WATCH', 'k')
+                other('SET', 'k', 2)
+                c(*leaves)
+                equal([c('MULTI'), c('SET', 'k', 3), c('EXEC')][2], result)
+            c.send([('BLPOP', 'jobs', 0)])
+            wait_until(lambda: old.info('clients')['blocked_clients'] == '1', 30, 'it blocks there')
+            other('RPUSH', 'jobs', 'job')
+            equal(resp.plain(c.read()), [b'jobs', b'job'])
+            with new.conn() as leaving:
+                leaving.send([('BLPOP', 'jobs', 0)])
+                wait_until(lambda: old.info('clients')['blocked_clients'] == '1', 30, 'it blocks there')
+            wait_until(lambda: old.info('clients')['blocked_clients'] == '0', 30, 'a client that leaves pops nothing')
+            other('ACL', 'SETUSER', 'app', 'on', 'nopass', '~app:*', '+@all')
+            other('AUTH', 'app', 'any')
+            for command in ('SET', 'k', 4), ('EVAL', 'return redis.call("DEL", "k")', 0):
+                true(other.call(*command)[1].startswith(b'NOPERM'), 'permissions hold')
+            with new.conn() as listener:
+                listener('SUBSCRIBE', 'news')
+                c('PUBLISH', 'news', 'hello')
+                equal(resp.plain(listener.read()), [b'message', b'news', b'hello'])
+            c('WATCH', 'k')
+            end(old)
+            true(c.at_end(), 'a client whose keys are no longer watched is closed')
+        wait_until(lambda: is_upgraded(cluster.info(2)), 60, 'it goes on alone')
+        equal(run(new, 'GET k', 'SELECT 2', 'GET n', 'STRLEN big'), [b'3', b'OK', b'1', len(big)])
+        begin(old, t.options.server)
+
+
+def stop_with_unequal_disks(t, args, stop):
+    with Cluster(t, 3, args, binary=old_server()) as cluster:
+        one, two, three = (cluster.nodes[node] for node in (1, 2, 3))
+        run(one, 'RPUSH list a b c', 'SET counter 10', 'SET gone 1', 'SET dropped 1', 'HSET hash f 1 g 1', 'SET text a',
+            'ZADD zset 1 m', 'SADD set a b', 'XADD stream 1-1 a b', 'PFADD visitors a', 'SET ttl 1')
+        run(three, 'INCR counter', 'RPUSH list d')
+        wait_until(lambda: run(two, 'LLEN list', 'EXISTS ttl') == [4, 1], 30, 'all have it')
+        cluster.wait_equal()
+        cluster.wait_stable()
+        cluster.network.isolate(3)
+        run(three, 'INCRBY counter 100', 'RPUSH list from-3', 'SET both older', 'DEL dropped', 'HINCRBY hash f 5',
+            'HDEL hash g', 'APPEND text b', 'ZINCRBY zset 2 m', 'SREM set a', 'XADD stream 2-1 c d', 'PFADD visitors b',
+            'PEXPIREAT ttl 4102444800000', 'SETBIT bits 9 1', 'SELECT 1', 'SET elsewhere 3')
+        stop(three)
+        run(one, 'INCRBY counter 1000', 'SET both newer', 'DEL gone', 'HINCRBY hash f 50', 'XADD stream 3-1 e f',
+            'PFADD visitors c')
+        wait_until(lambda: run(two, 'PFCOUNT visitors') == [2], 30, 'node 2 has it')
+        wait_until(lambda: cluster.contents(1) == cluster.contents(2), 30, 'nodes 1 and 2 have the same')
+        stop(one)
+        run(two, 'INCRBY counter 10000', 'SADD set from-2')
+        stop(two)
+        cluster.network.close_cut_links()
+        cluster.network.heal()
+        at_once(lambda s: begin(s, t.options.server), cluster.nodes.values())
+        cluster.wait_equal()
+        equal(run(one, 'GET counter', 'LRANGE list 0 -1', 'GET both', 'EXISTS gone dropped', 'HGETALL hash', 'GET text',
+                  'ZSCORE zset m', 'SMISMEMBER set a b from-2', 'XLEN stream', 'PFCOUNT visitors', 'PEXPIRETIME ttl',
+                  'BITPOS bits 1', 'SELECT 1', 'GET elsewhere'),
+              [b'11111', [b'a', b'b', b'c', b'd', b'from-3'], b'newer', 0, [b'f', b'56'], b'ab', b'3', [0, 1, 1], 3, 3,
+               4102444800000, 9, b'OK', b'3'])
+
+
+@suite.test
+def a_crash_of_all_with_unequal_wals(t):
+    stop_with_unequal_disks(t, DURABLE, lambda s: s.kill())
+
+
+@suite.test
+def a_stop_of_all_with_unequal_snapshots(t):
+    stop_with_unequal_disks(t, ['--save', '3600 1'], end)
+
+
+@suite.test
+def an_export_is_the_way_back(t):
+    with Cluster(t, 1, DURABLE, binary=old_server()) as cluster:
+        s = cluster.nodes[1]
+        run(s, 'RPUSH list old')
+        replace(s, t.options.server)
+        run(s, 'RPUSH list new')
+        end(s)
+        subprocess.run([s.binary, '--dir', s.dir, '--export', s.dir + '/back.rdb'], check=True, capture_output=True)
+        os.rename(s.dir + '/weft-data', s.dir + '/aside')
+        s.args += ['--import', s.dir + '/back.rdb']
+        begin(s, old_server())
+        equal(run(s, 'LRANGE list 0 -1'), [[b'old', b'new']])
 
 
 if __name__ == '__main__':

@@ -111,7 +111,8 @@ struct membership_hello {
 enum membership_event_kind {
     ON_TICK,
     ON_ANNOUNCE,   /* address: this node's; at the start, and when it changes. The host may be empty */
-    ON_LOADED,     /* table: as saved, or empty; waits_for_data. Again if the archive is restored later */
+    ON_LOADED,     /* table: as saved, or empty; waits_for_data; waited_ms: of the start wait. Again if the
+                      archive is restored later */
     ON_MEET,       /* address */
     ON_FORGET,     /* node */
     ON_LEAVE,      /* this node stops for good: it forgets itself */
@@ -137,7 +138,7 @@ struct membership_event {
     enum membership_event_kind kind;
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
     uint64_t link, origin, position, bytes, backlog_bytes;
-    int64_t lag_ms;
+    int64_t lag_ms, waited_ms;
     unsigned node;
     bool waits_for_data;
     enum membership_state state;

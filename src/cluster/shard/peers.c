@@ -3,7 +3,7 @@
 
 #include "base/crc.h"
 #include "base/mutant.h"
-#include "persist/shard/load.h"
+#include "cluster/shard/adopt.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
 
@@ -215,7 +215,7 @@ static void prefetch(const struct shard *shard, const struct request *batch, uin
 static const char *refuse(const struct shard *shard, const struct session *session,
                           const struct command *command)
 {
-    if (!service_needs_data(session, command)) return NULL;
+    if (!service_needs_data(session, command) || adopt_lets_in(shard, command)) return NULL;
     if (peers_state(shard)->has_served)
         return "LOADING This node is catching up with its cluster in causal order";
     return "LOADING This node is joining its cluster, and has not got all data yet";
@@ -291,11 +291,6 @@ static void end(struct shard *shard)
     struct peers_shard *own = peers_state(shard);
     struct cluster *cluster = own->cluster;
     cluster_iteration_ends(cluster, shard_index(shard), suspended_since_ms(own));
-    if (UNLIKELY(!atomic_load_explicit(&cluster->is_loaded, memory_order_relaxed)) &&
-        shard_index(shard) == 0 && !load_is_under_way(shard_node(shard))) {
-        atomic_store(&cluster->is_loaded, true);
-        own->lane->wakes = true;
-    }
     own->lane->wakes |= counts_take_news(cluster->subscribers);
     if (LIKELY(!own->lane->wakes)) return;
     own->lane->wakes = false;

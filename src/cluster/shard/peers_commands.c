@@ -44,7 +44,7 @@ void cmd_cluster_info(struct command_context *ctx)
     unsigned nodes = 0;
     char text[512];
     if (!cluster) return;
-    bool serves = atomic_load(&cluster->serves);
+    bool serves = cluster_takes_clients(cluster);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) nodes += cluster_has_member(cluster, node);
     int len = snprintf(text, sizeof text,
                        "cluster_state:%s\r\ncluster_slots_assigned:16384\r\ncluster_slots_ok:%d\r\n"

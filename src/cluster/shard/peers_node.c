@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "cluster/shard/adopt.h"
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
 
@@ -114,7 +115,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
     node->subscribers = node->cluster->subscribers;
     peers_configure(node->cluster, config);
     snprintf(error, error_len, "no memory or address space for the cluster");
-    return create_crdts(node);
+    return create_crdts(node) && adopt_open(node->cluster);
 }
 
 void peers_stop(struct node *node)
@@ -135,6 +136,7 @@ void peers_close(struct node *node)
         buffer_free(&cluster->archive_vectors.seen[p]);
         crdt_destroy(cluster->partitions[p].crdt);
     }
+    adopt_close(cluster);
     cluster_destroy(cluster);
     node->cluster = NULL;
     node->subscribers = NULL;

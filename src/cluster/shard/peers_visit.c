@@ -103,6 +103,7 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
     enum peers_progress progress = PEERS_IDLE;
     if (UNLIKELY(!part->is_active)) {
         part->is_active = true;
+        shard_env(own->shard)->peers = &cluster->crdt.hooks; /* adopt_service.c may not have looked yet */
         crdt_set_passive(part->crdt, false);
         peers_add_barrier(own, p);
     }
@@ -243,7 +244,7 @@ void peers_visit_some(struct shard *shard)
     if (LIKELY(bitmap_is_empty(&todo) && bitmap_is_empty(&exchanging)) ||
         atomic_load(&shard_node(shard)->stop))
         return;
-    if (shard_has_mode(shard, SHARD_LOADING)) {
+    if (shard_has_mode(shard, SHARD_LOADING) || !atomic_load(&cluster->is_loaded)) {
         own->due_us = shard_monotonic_us(shard) + RETRY_US;
         return;
     }

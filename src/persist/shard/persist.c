@@ -41,6 +41,7 @@ struct persist_shard {
     bool is_full;                     /* SHARD_STALLS_WRITES */
     bool saves, saves_soon;           /* it writes a snapshot, and goes on at once, or in a moment */
     bool ends_dotted_run;             /* persist_may_end_load() has asked the WAL to rest */
+    bool is_held;                     /* persist_hold() */
     bool wakes_log;                   /* at the end of the iteration */
     bool awaits_log, awaits_log_anew; /* clients wait: WAITAOF, SAVE, SHUTDOWN */
 };
@@ -377,17 +378,40 @@ static bool is_about_to_resume(struct log *log)
 void persist_rest(struct shard *shard, bool rests)
 {
     struct log *log = shard_node(shard)->log;
-    if (!log) return;
+    if (!log || own_state(shard)->is_held) return;
     log_rest(log, rests);
     if (rests || !atomic_load(&log->wanted)) return;
     follow(shard, true); /* for the rest of this turn; other shards look before they serve again */
     hold_replies(shard, true);
 }
 
+bool persist_hold(struct shard *shard)
+{
+    struct log *log = shard_node(shard)->log;
+    persist_rest(shard, true);
+    own_state(shard)->is_held = true;
+    return !log || log_rests(log);
+}
+
+bool persist_is_held(const struct shard *shard)
+{
+    return own_state(shard)->is_held;
+}
+
+void persist_release(struct shard *shard)
+{
+    if (!own_state(shard)->is_held) return;
+    own_state(shard)->is_held = false;
+    persist_rest(shard, false);
+}
+
 bool persist_may_end_load(struct shard *shard)
 {
     struct persist_shard *own = own_state(shard);
     struct node *node = own->node;
+    if (shard_index(shard) == 0 && node->crdt && node->loading.total_bytes &&
+        !atomic_load(&node->loading.has_dots))
+        return persist_hold(shard);
     if (shard_index(shard) != 0 || !node->log || node->crdt || !atomic_load(&node->loading.has_dots))
         return true;
     if (!own->ends_dotted_run) log_rest(node->log, true);

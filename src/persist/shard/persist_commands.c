@@ -189,7 +189,8 @@ void persist_ask_stop(struct shard *shard, int flags)
     bool saves = flags & CONFIG_SHUTDOWN_SAVE || (!(flags & CONFIG_SHUTDOWN_NOSAVE) && persist_is_on(config));
     atomic_store(&node->stops_anyway, (flags & CONFIG_SHUTDOWN_FORCE) != 0);
     atomic_store(&node->stops_now, (flags & CONFIG_SHUTDOWN_NOW) != 0);
-    bool loads = load_is_under_way(node) || atomic_load(&node->replaces_data);
+    bool loads = load_is_under_way(node) || atomic_load(&node->replaces_data) ||
+                 (log && atomic_load(&log->rest_asked) % 2);
     if (!log || !saves || is_kept(log, config) || loads) {
         node_stop(node, 0);
         return;

@@ -1,0 +1,98 @@
+/* Adoption: how data without dots gets into a cluster. It comes from a former standalone server, an RDB or
+ * AOF file, or a member of release 0.1.0. If two nodes gave dots to the same data, a join would double every
+ * list. So such nodes take turns, the newest data first, and each copies the cluster before it writes.
+ *
+ *     LOADING ─▶ SURVEYS ─▶ STASHES ─▶ JOINS ─▶ WRITES ─▶ SAVES ─▶ SPREADS ─▶ MEMBER
+ *        │        ▲ │ └─────────────── it is empty ───────────────────────────▶ ▲
+ *        │        │ ▼                                                           │
+ *        │       FOLLOWS                                                        │
+ *        └─────────────────────────── its data has dots ────────────────────────┘
+ *
+ *     SURVEYS  asks its seeds what they are and have (survey.h), until it is its turn. It has no links.
+ *     FOLLOWS  a member of 0.1.0 serves. This node is its replica, and forwards its clients' commands to it.
+ *     STASHES  turns its data into commands, and empties the partitions.
+ *     JOINS    catches up as an empty node.
+ *     WRITES   runs the commands: the keys that the cluster lacks, or, if the cluster began with another
+ *              copy of the same 0.1.0 data, the changes that only this node had (basis.h).
+ *     SAVES    writes the first snapshot with dots.
+ *     SPREADS  waits until its peers have what it wrote, so that the next node finds it.
+ *
+ * The cluster thread leaves SURVEYS, JOINS and SPREADS (turn.c). Shard 0 leaves the others
+ * (shard/adopt_service.c).
+ *
+ * Invariants
+ *  A1 Before JOINS the partitions are passive, and no other node sees them.
+ *  A2 From loading data without dots until SAVES the WAL rests, so a restart finds the files unchanged.
+ *  A3 A key is written in one operation, and so are a partition's changes. A second attempt skips those that
+ *     the cluster has from the first.
+ *
+ * Tests: test/blackbox/adoption_test.py, upgrade_test.py, test/released/stored_test.py. */
+#ifndef WEFT_CLUSTER_ADOPT_ADOPTION_H
+#define WEFT_CLUSTER_ADOPT_ADOPTION_H
+
+#include "cluster/cluster.h"
+
+/* Both enums are sent in surveys. */
+enum adoption_phase {
+    ADOPTION_LOADING,
+    ADOPTION_SURVEYS,
+    ADOPTION_FOLLOWS,
+    ADOPTION_STASHES,
+    ADOPTION_JOINS,
+    ADOPTION_WRITES,
+    ADOPTION_SAVES,
+    ADOPTION_SPREADS,
+    ADOPTION_MEMBER,
+};
+
+enum adoption_data {
+    ADOPTION_EMPTY,
+    ADOPTION_PLAIN,  /* of a standalone server */
+    ADOPTION_OLD,    /* the files of a member of 0.1.0 */
+    ADOPTION_MIRROR, /* replicated from a member of 0.1.0 */
+};
+
+struct adoption {
+    _Atomic uint8_t phase;         /* enum adoption_phase */
+    _Atomic uint8_t data;          /* enum adoption_data */
+    _Atomic int64_t rank_ms;       /* how new the data is */
+    _Atomic uint32_t lineage;      /* names its cluster of 0.1.0; 0: unknown */
+    _Atomic uint64_t former_nodes; /* a bit for each member of that cluster */
+    _Atomic bool rests;            /* the WAL does, or will */
+    /* The member of 0.1.0 to follow: its client port, and above 16 bits its index in `seeds`. 0: none. */
+    _Atomic uint32_t source;
+    _Atomic uint32_t forwards_to;                      /* the same for clients' commands */
+    _Atomic int64_t source_ahead_ms;                   /* of this node's clock */
+    struct member_address seeds[MEMBERSHIP_SEEDS_MAX]; /* constant */
+    unsigned seed_count;
+    bool has_serving_peer; /* when its turn came */
+    /* Encoded, or empty. The cluster thread's in SURVEYS, FOLLOWS and MEMBER; else shard 0's. */
+    struct buffer basis;
+    struct adoption_turn *turn; /* the cluster thread's */
+    struct adoption_work *work; /* the shards' */
+};
+
+static inline enum adoption_phase adoption_phase(const struct cluster *cluster)
+{
+    return atomic_load(&cluster->adoption->phase);
+}
+
+/* ---- the cluster thread (turn.c) ---- */
+
+struct io_completion;
+
+bool adoption_create(struct cluster_thread *t, const struct config *config); /* false: no memory */
+void adoption_destroy(struct cluster *cluster);
+void adoption_step(struct cluster_thread *t);
+int64_t adoption_waited_ms(const struct cluster *cluster); /* of cluster-start-wait-ms */
+/* The membership has caught up. False: the node does not serve yet. */
+bool adoption_lets_serve(struct cluster_thread *t);
+/* While the node has no links: takes an incoming connection, which may be a survey. */
+void adoption_accept(struct cluster_thread *t, io_socket socket);
+bool adoption_complete(struct cluster_thread *t,
+                       const struct io_completion *completion); /* was it its own? */
+/* For the body of a LINK_HELLO. True: it was a survey, and the answer is appended to `out`. */
+bool adoption_answer(struct cluster_thread *t, struct slice hello, struct buffer *out);
+bool adoption_close(struct cluster_thread *t); /* true: connections are still closing */
+
+#endif

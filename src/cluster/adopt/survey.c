@@ -1,0 +1,389 @@
+/* See survey.h. */
+#include "cluster/adopt/survey.h"
+
+#include <errno.h>
+
+#include "base/crc.h"
+#include "cluster/adopt/basis.h"
+#include "cluster/internal.h"
+#include "io/hmac.h"
+
+#define ASK_US     100000 /* between two questions to a seed */
+#define TIMEOUT_US 2000000
+#define HELLO_MAX  512
+#define MARK_WORD  UINT64_C(0x3179657672757321)
+
+/* Protocol 8, of release 0.1.0. */
+#define OLD_VERSION     8
+#define OLD_TABLE       6 /* the kind of message */
+#define OLD_STATE_JOINS 1
+
+struct old_greeting {
+    uint16_t version, node;
+    uint64_t run;
+    uint8_t nonce[16];
+    uint16_t oldest_version, databases;
+} __attribute__((packed));
+
+struct old_table {
+    uint64_t cluster_id;
+    int64_t newest_ms;
+    uint16_t origin, candidate;
+} __attribute__((packed));
+
+struct old_member { /* its host follows, with a NUL */
+    uint16_t origin, port, client_port;
+    uint32_t round;
+    uint8_t state;
+    uint64_t birth;
+} __attribute__((packed));
+
+struct question {
+    struct old_greeting greeting;
+    uint64_t mark;
+    struct standing standing;
+    uint8_t wants_basis;
+    uint8_t proof[HMAC_BYTES];
+} __attribute__((packed));
+
+static void sign(const struct survey *survey, const void *bytes, size_t len, uint8_t proof[HMAC_BYTES])
+{
+    hmac_make(survey->thread->secret.ptr, survey->thread->secret.len, bytes, len, proof);
+}
+
+/* Does it end with the proof of the rest? */
+static bool is_signed(const struct survey *survey, struct slice body)
+{
+    uint8_t proof[HMAC_BYTES];
+    if (body.len < HMAC_BYTES) return false;
+    sign(survey, body.ptr, body.len - HMAC_BYTES, proof);
+    return hmac_equal(proof, (const uint8_t *)body.ptr + body.len - HMAC_BYTES);
+}
+
+/* ---- standings ---- */
+
+static struct standing own_standing(const struct survey *survey)
+{
+    const struct cluster *cluster = survey->thread->shared;
+    struct standing own = {.origin = cluster_origin(cluster), .phase = adoption_phase(cluster)};
+    own.data = atomic_load(&cluster->adoption->data); /* after the phase, which shard 0 sets last */
+    own.rank_ms = atomic_load(&cluster->adoption->rank_ms);
+    own.serves = atomic_load(&cluster->serves);
+    return own;
+}
+
+static void hear(struct survey *survey, const struct standing *standing)
+{
+    const unsigned node = origin_node(standing->origin);
+    const int64_t heard_us = survey->thread->now_us - (int64_t)standing->age_ms * 1000;
+    const struct standing *known = &survey->standings[node];
+    const bool is_same = known->origin == standing->origin;
+    if (is_same && standing->phase < known->phase && known->phase > ADOPTION_FOLLOWS) return;
+    if (node == survey->thread->shared->node ||
+        (heard_us < survey->heard_us[node] && !(is_same && standing->phase > known->phase)))
+        return;
+    survey->standings[node] = *standing;
+    survey->heard_us[node] = heard_us;
+}
+
+const struct standing *survey_standing(const struct survey *survey, unsigned node)
+{
+    const int64_t heard_us = survey->heard_us[node];
+    return heard_us && survey->thread->now_us < heard_us + SURVEY_FRESH_US ? &survey->standings[node] : NULL;
+}
+
+static void write_standings(const struct survey *survey, struct buffer *out)
+{
+    struct standing all[ORIGIN_NODES + 1] = {own_standing(survey)};
+    unsigned count = 1;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        if (!survey_standing(survey, node)) continue;
+        all[count] = survey->standings[node];
+        /* Older by a question's round trip at most, so that it cannot circle for ever. */
+        all[count++].age_ms = (uint32_t)((survey->thread->now_us - survey->heard_us[node] + ASK_US) / 1000);
+    }
+    write_byte(out, count);
+    buffer_append(out, all, count * sizeof *all);
+}
+
+bool survey_answer(struct survey *survey, struct slice hello, struct buffer *out)
+{
+    const struct cluster *cluster = survey->thread->shared;
+    struct question question = {0};
+    uint8_t proof[HMAC_BYTES];
+    memcpy(&question, hello.ptr, hello.len < sizeof question ? hello.len : sizeof question);
+    if (hello.len == sizeof question.greeting && question.greeting.version <= OLD_VERSION)
+        survey->old_dialled_us[question.greeting.node % ORIGIN_NODES] = survey->thread->now_us;
+    if (hello.len != sizeof question || question.mark != MARK_WORD) return false;
+    const size_t begun = link_message_begin(out, LINK_STANDINGS);
+    const size_t body = buffer_len(out);
+    if (is_signed(survey, hello)) { /* else the answer is empty, and the links report the wrong secret */
+        hear(survey, &question.standing);
+        buffer_append(out, question.greeting.nonce, sizeof question.greeting.nonce);
+        write_standings(survey, out);
+        if (question.wants_basis && adoption_phase(cluster) == ADOPTION_MEMBER &&
+            buffer_len(&cluster->adoption->basis))
+            buffer_append(out, cluster->adoption->basis.begin, buffer_len(&cluster->adoption->basis));
+        if (!out->failed) sign(survey, out->begin + body, buffer_len(out) - body, proof);
+        buffer_append(out, proof, sizeof proof);
+    }
+    link_message_end(out, begun);
+    return true;
+}
+
+static bool wants_basis(const struct survey *survey)
+{
+    const struct cluster *cluster = survey->thread->shared;
+    return adoption_phase(cluster) == ADOPTION_SURVEYS && !buffer_len(&cluster->adoption->basis);
+}
+
+static enum survey_result take_standings(struct survey *survey, struct survey_seed *seed, struct slice body)
+{
+    const struct survey_call *call = &seed->call;
+    struct buffer *kept = &survey->thread->shared->adoption->basis;
+    struct basis basis;
+    if (!is_signed(survey, body)) return SURVEY_SILENT;
+    struct reader reader = reader_of((struct slice){body.ptr, body.len - HMAC_BYTES});
+    const struct slice nonce = read_bytes(&reader, sizeof call->nonce);
+    const struct slice all = read_bytes(&reader, read_byte(&reader) * sizeof(struct standing));
+    const struct slice rest = read_rest(&reader);
+    if (reader.failed || memcmp(nonce.ptr, call->nonce, nonce.len) != 0) return SURVEY_SILENT;
+    if (wants_basis(survey) && basis_decode(rest, &basis)) {
+        buffer_clear(kept);
+        buffer_append(kept, rest.ptr, rest.len);
+        if (kept->failed) return SURVEY_SILENT;
+    }
+    for (size_t at = 0; at < all.len; at += sizeof(struct standing)) {
+        struct standing standing;
+        memcpy(&standing, all.ptr + at, sizeof standing);
+        hear(survey, &standing);
+        if (at == 0) seed->is_self = standing.origin == cluster_origin(survey->thread->shared);
+    }
+    return SURVEY_ANSWERED;
+}
+
+/* ---- connections ---- */
+
+static void hang_up(struct survey_call *call)
+{
+    if (call->conn && !call->is_closing) io_close(call->conn);
+    call->is_closing = call->conn != NULL;
+}
+
+static void send_out(struct survey_call *call)
+{
+    if (call->out.failed || !buffer_len(&call->out)) {
+        hang_up(call);
+        return;
+    }
+    call->is_sending = true;
+    io_send(call->conn, &(struct io_slice){call->out.begin, buffer_len(&call->out)}, 1);
+}
+
+static void send_message(struct survey_call *call, enum link_message kind, const void *body, size_t len)
+{
+    buffer_clear(&call->out);
+    const size_t begun = link_message_begin(&call->out, kind);
+    buffer_append(&call->out, body, len);
+    link_message_end(&call->out, begun);
+    send_out(call);
+}
+
+static void ask(struct survey *survey, struct survey_call *call)
+{
+    const struct cluster_thread *t = survey->thread;
+    struct question question = {.greeting = {.version = OLD_VERSION,
+                                             .node = (uint16_t)t->shared->node,
+                                             .run = cluster_origin(t->shared),
+                                             .oldest_version = OLD_VERSION,
+                                             .databases = t->databases},
+                                .mark = MARK_WORD,
+                                .standing = own_standing(survey),
+                                .wants_basis = wants_basis(survey)};
+    io_entropy(t->io, call->nonce, sizeof call->nonce);
+    memcpy(question.greeting.nonce, call->nonce, sizeof call->nonce);
+    sign(survey, &question, offsetof(struct question, proof), question.proof);
+    send_message(call, LINK_HELLO, &question, sizeof question);
+}
+
+/* ---- a member of 0.1.0 ---- */
+
+static enum survey_result take_challenge(struct survey *survey, struct survey_seed *seed, struct slice body)
+{
+    struct old_greeting theirs;
+    uint8_t proof[HMAC_BYTES];
+    if (body.len < sizeof theirs + HMAC_BYTES || seed->call.has_proved) return SURVEY_SILENT;
+    memcpy(&theirs, body.ptr, sizeof theirs);
+    struct {
+        uint8_t nonces[2][sizeof theirs.nonce];
+        uint64_t runs[2];
+        uint8_t by_dialler;
+    } __attribute__((packed)) text = {.runs = {cluster_origin(survey->thread->shared), theirs.run}};
+    memcpy(text.nonces[0], seed->call.nonce, sizeof theirs.nonce);
+    memcpy(text.nonces[1], theirs.nonce, sizeof theirs.nonce);
+    sign(survey, &text, sizeof text, proof);
+    if (!hmac_equal(proof, (const uint8_t *)body.ptr + body.len - HMAC_BYTES)) return SURVEY_OLD_REFUSES;
+    text.by_dialler = 1;
+    sign(survey, &text, sizeof text, proof);
+    seed->node = theirs.node;
+    seed->call.has_proved = true;
+    send_message(&seed->call, LINK_PROOF, proof, sizeof proof);
+    return SURVEY_PENDING;
+}
+
+static enum survey_result take_table(const struct survey *survey, struct survey_seed *seed, struct slice body)
+{
+    struct old_table table;
+    struct old_member member;
+    if (body.len < sizeof table) return SURVEY_OLD_REFUSES;
+    memcpy(&table, body.ptr, sizeof table);
+    for (size_t at = sizeof table; at + sizeof member < body.len;) {
+        memcpy(&member, body.ptr + at, sizeof member);
+        at += sizeof member;
+        at += strnlen(body.ptr + at, body.len - at) + 1;
+        if (member.origin != table.origin || member.state <= OLD_STATE_JOINS || !member.client_port) continue;
+        const int64_t ahead_ms = table.newest_ms - io_realtime_us(survey->thread->io) / 1000;
+        if (ahead_ms > seed->ahead_ms) seed->ahead_ms = ahead_ms;
+        seed->client_port = member.client_port;
+        seed->lineage = (uint32_t)(table.cluster_id >> 32) | 1;
+        return SURVEY_OLD_SERVES;
+    }
+    return SURVEY_OLD_STARTS;
+}
+
+/* ---- input ---- */
+
+static void end_question(struct survey_seed *seed, enum survey_result result)
+{
+    seed->result = result;
+    hang_up(&seed->call);
+}
+
+static enum survey_result take_answer(struct survey *survey, struct survey_seed *seed, unsigned kind,
+                                      struct slice body)
+{
+    if (kind == LINK_STANDINGS) return take_standings(survey, seed, body);
+    if (kind == LINK_CHALLENGE) return take_challenge(survey, seed, body);
+    if (!seed->call.has_proved) return SURVEY_SILENT;
+    if (kind == LINK_REFUSAL) return SURVEY_OLD_REFUSES;
+    return kind == OLD_TABLE ? take_table(survey, seed, body) : SURVEY_PENDING;
+}
+
+/* `seed` is NULL if the other side has dialled. */
+static void take_messages(struct survey *survey, struct survey_call *call, struct survey_seed *seed)
+{
+    struct message_head head;
+    while (!call->is_closing && !call->is_sending && buffer_len(&call->in) >= sizeof head) {
+        memcpy(&head, call->in.begin, sizeof head);
+        const struct slice body = {call->in.begin + sizeof head, head.len};
+        const size_t len = sizeof head + head.len;
+        const bool is_sound = link_message_head_is_sound(&head);
+        if (is_sound && buffer_len(&call->in) < len) return;
+        const bool is_whole = is_sound && crc32c(0, body.ptr, body.len) == head.body_sum;
+        if (seed) {
+            const enum survey_result result =
+                is_whole ? take_answer(survey, seed, head.kind, body) : SURVEY_SILENT;
+            if (result != SURVEY_PENDING) end_question(seed, result);
+        } else {
+            buffer_clear(&call->out);
+            if (is_whole && head.kind == LINK_HELLO) survey_answer(survey, body, &call->out);
+            send_out(call);
+        }
+        if (call->is_closing) return;
+        memmove(call->in.begin, call->in.begin + len, buffer_len(&call->in) - len);
+        buffer_truncate(&call->in, buffer_len(&call->in) - len);
+    }
+}
+
+static void complete(struct survey *survey, struct survey_call *call, struct survey_seed *seed,
+                     const struct io_completion *completion)
+{
+    if (completion->op == IO_CLOSED) {
+        buffer_free(&call->in);
+        buffer_free(&call->out);
+        *call = (struct survey_call){.began_us = call->began_us};
+        return;
+    }
+    if (call->is_closing) return;
+    if (completion->op == IO_SENT) call->is_sending = false;
+    if (completion->op == IO_RECV && completion->result > 0)
+        buffer_append(&call->in, completion->data, (size_t)completion->result);
+    const bool has_ended = completion->result < 0 || (completion->op == IO_RECV && completion->result == 0);
+    if (has_ended || call->in.failed || buffer_len(&call->in) > (seed ? BASIS_BYTES_MAX : HELLO_MAX)) {
+        if (seed) seed->result = completion->result == -ECONNREFUSED ? SURVEY_DOWN : SURVEY_SILENT;
+        hang_up(call);
+    } else if (completion->op == IO_CONNECT) {
+        ask(survey, call);
+    } else {
+        take_messages(survey, call, seed);
+    }
+}
+
+bool survey_complete(struct survey *survey, const struct io_completion *completion)
+{
+    const uintptr_t user = (uintptr_t)completion->user;
+    struct survey_call *call = completion->user;
+    if (user - (uintptr_t)survey->seeds < sizeof survey->seeds)
+        complete(survey, call, OWNER_OF(call, struct survey_seed, call), completion);
+    else if (user - (uintptr_t)survey->callers < sizeof survey->callers)
+        complete(survey, call, NULL, completion);
+    else
+        return false;
+    return true;
+}
+
+void survey_accept(struct survey *survey, io_socket socket)
+{
+    const struct cluster_thread *t = survey->thread;
+    struct survey_call *call = survey->callers;
+    while (call < survey->callers + SURVEY_CALLERS_MAX - 1 && call->conn) call++;
+    const io_socket secured = t->host.tls_in ? io_tls_accept(t->host.tls_in, socket) : socket;
+    if (!call->conn && secured != IO_SOCKET_NONE) {
+        call->began_us = t->now_us;
+        call->conn = io_attach(t->io, secured, call);
+        if (call->conn) return;
+    }
+    io_discard(t->io, secured == IO_SOCKET_NONE ? socket : secured);
+}
+
+static void dial(const struct survey *survey, struct survey_seed *seed, const struct member_address *address)
+{
+    const struct cluster_thread *t = survey->thread;
+    struct survey_call *call = &seed->call;
+    int error = 0;
+    call->began_us = t->now_us;
+    call->conn = t->host.tls_out
+                     ? io_tls_connect(t->io, t->host.tls_out, address->host, address->port, call, &error)
+                     : io_connect(t->io, address->host, address->port, call, &error);
+    if (!call->conn) seed->result = error == -ECONNREFUSED ? SURVEY_DOWN : SURVEY_SILENT;
+}
+
+void survey_step(struct survey *survey, bool asks)
+{
+    const struct adoption *adoption = survey->thread->shared->adoption;
+    const int64_t now_us = survey->thread->now_us;
+    for (unsigned i = 0; i < adoption->seed_count; i++) {
+        struct survey_seed *seed = &survey->seeds[i];
+        const struct survey_call *call = &seed->call;
+        if (call->conn && !call->is_closing && now_us > call->began_us + TIMEOUT_US)
+            end_question(seed, SURVEY_SILENT);
+        if (asks && !seed->is_self && !call->conn && (!call->began_us || now_us >= call->began_us + ASK_US))
+            dial(survey, seed, &adoption->seeds[i]);
+    }
+    for (struct survey_call *call = survey->callers; call < survey->callers + SURVEY_CALLERS_MAX; call++)
+        if (call->conn && now_us > call->began_us + TIMEOUT_US) hang_up(call);
+}
+
+bool survey_close(struct survey *survey)
+{
+    bool is_open = false;
+    for (struct survey_seed *seed = survey->seeds; seed < survey->seeds + MEMBERSHIP_SEEDS_MAX; seed++) {
+        hang_up(&seed->call);
+        is_open |= seed->call.conn != NULL;
+    }
+    for (struct survey_call *call = survey->callers; call < survey->callers + SURVEY_CALLERS_MAX; call++) {
+        hang_up(call);
+        is_open |= call->conn != NULL;
+    }
+    return is_open;
+}

@@ -1,0 +1,283 @@
+/* The cluster thread's part of an adoption: whom to follow, and when it is this node's turn. See
+ * adoption.h. */
+#include "cluster/adopt/survey.h"
+
+#include "cluster/internal.h"
+#include "cluster/seeds.h"
+
+#define MAJORITY_US 10000000 /* data of 0.1.0 waits so long for all seeds, as that release did */
+#define OLD_DIAL_US 1000000  /* a member of 0.1.0 dials a peer that it misses more often than this */
+#define SPREAD_US   5000000
+
+struct adoption_turn {
+    struct survey survey;
+    enum adoption_phase phase; /* at the last step */
+    int64_t since_us;          /* ... and since when */
+    int64_t start_wait_us;
+    bool is_source; /* cluster-upgrade-source */
+    int followed;   /* the seed that it followed last, or -1 */
+    int64_t waited_ms;
+};
+
+/* What the survey has found. */
+struct findings {
+    unsigned nodes, answered, down, pending; /* this node counts as one that has answered */
+    int old_serving;                         /* a seed, or -1 */
+    int old_refusing;
+    unsigned old_unlisted; /* a node ID, or 0 */
+    unsigned ahead;        /* a node whose turn it is, or 0 */
+    bool has_member, has_serving, has_loader, has_waiter;
+};
+
+static void count_seeds(const struct cluster_thread *t, struct findings *found)
+{
+    const struct adoption *adoption = t->shared->adoption;
+    const struct adoption_turn *turn = adoption->turn;
+    const struct survey_seed *seeds = turn->survey.seeds;
+    uint64_t listed = node_id_bit(t->shared->node);
+    for (int i = 0; i < (int)adoption->seed_count; i++) {
+        const enum survey_result result = seeds[i].result;
+        if (seeds[i].is_self) continue;
+        found->nodes++;
+        found->answered += result == SURVEY_ANSWERED;
+        found->pending += result == SURVEY_PENDING;
+        found->down += result != SURVEY_ANSWERED &&
+                       (result == SURVEY_DOWN || result == SURVEY_OLD_STARTS || i == turn->followed);
+        listed |= node_id_bit(seeds[i].node % ORIGIN_NODES);
+        if (result == SURVEY_OLD_REFUSES) found->old_refusing = i;
+        if (result != SURVEY_OLD_SERVES) continue;
+        /* A StatefulSet replaces the lowest ID last. */
+        if (found->old_serving < 0 || i == turn->followed ||
+            (found->old_serving != turn->followed && seeds[i].node < seeds[found->old_serving].node))
+            found->old_serving = i;
+    }
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const int64_t dialled_us = turn->survey.old_dialled_us[node];
+        if (dialled_us && t->now_us < dialled_us + SURVEY_FRESH_US && !(listed & node_id_bit(node)))
+            found->old_unlisted = node;
+    }
+}
+
+static struct findings find(const struct cluster_thread *t)
+{
+    const struct adoption *adoption = t->shared->adoption;
+    const bool is_empty = atomic_load(&adoption->data) == ADOPTION_EMPTY;
+    const int64_t rank_ms = atomic_load(&adoption->rank_ms);
+    struct findings found = {.nodes = 1, .answered = 1, .old_serving = -1, .old_refusing = -1};
+    count_seeds(t, &found);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const struct standing *other = survey_standing(&adoption->turn->survey, node);
+        if (!other) continue;
+        found.has_loader |= other->phase == ADOPTION_LOADING;
+        found.has_member |= other->phase >= ADOPTION_JOINS;
+        found.has_serving |= other->serves;
+        found.has_waiter |= other->phase == ADOPTION_SURVEYS;
+        if (other->phase == ADOPTION_LOADING || other->phase == ADOPTION_MEMBER) continue;
+        const bool is_newer =
+            other->rank_ms > rank_ms || (other->rank_ms == rank_ms && node < t->shared->node);
+        if (other->phase == ADOPTION_FOLLOWS ||
+            (other->data != ADOPTION_EMPTY && (is_empty || is_newer || other->phase > ADOPTION_FOLLOWS)))
+            found.ahead = node;
+    }
+    return found;
+}
+
+static void enter(struct cluster_thread *t, enum adoption_phase phase)
+{
+    atomic_store(&t->shared->adoption->phase, phase);
+    t->host.wake_shards(t->host.context, UINT64_MAX);
+}
+
+/* ---- members of 0.1.0 ---- */
+
+static void choose_source(struct cluster_thread *t, const struct findings *found)
+{
+    struct adoption *adoption = t->shared->adoption;
+    uint32_t source = 0;
+    if (found->old_serving >= 0) {
+        const struct survey_seed *seed = &adoption->turn->survey.seeds[found->old_serving];
+        source = (uint32_t)found->old_serving << 16 | seed->client_port;
+        adoption->turn->followed = found->old_serving;
+        atomic_store(&adoption->lineage, seed->lineage);
+        atomic_store(&adoption->source_ahead_ms, seed->ahead_ms);
+    }
+    if (atomic_exchange(&adoption->source, source) != source) t->host.wake_shards(t->host.context, 1);
+}
+
+/* True: a member of 0.1.0 keeps this node from going on. */
+static bool meets_old_member(struct cluster_thread *t, const struct findings *found)
+{
+    const struct adoption *adoption = t->shared->adoption;
+    if (found->old_serving >= 0 && atomic_load(&adoption->data) == ADOPTION_PLAIN) {
+        cluster_complain(
+            t, "This node has data of its own, and members of its cluster still run 0.1.0. It joins "
+               "when all of them have been upgraded (docs/upgrades.md)");
+    } else if (found->old_serving >= 0) {
+        choose_source(t, found);
+        atomic_store(&t->shared->adoption->rests, true);
+        enter(t, ADOPTION_FOLLOWS);
+    } else if (found->old_refusing >= 0) {
+        const struct member_address *seed = &adoption->seeds[found->old_refusing];
+        cluster_complain(t,
+                         "%.64s:%u runs 0.1.0 and refuses this node. Check that both have the same "
+                         "cluster-secret and databases, and different node IDs",
+                         seed->host, seed->port);
+    } else if (found->old_unlisted) {
+        cluster_complain(t,
+                         "Node %u runs 0.1.0, and this node does not reach it through cluster-seeds. During "
+                         "the upgrade cluster-seeds must name all members",
+                         found->old_unlisted);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* ---- this node's turn ---- */
+
+/* Could a node that has not answered have newer data of the same cluster of 0.1.0? */
+static bool awaits_former_peers(struct cluster_thread *t, const struct findings *found, int64_t waited_us)
+{
+    const struct adoption *adoption = t->shared->adoption;
+    const bool is_mirror = atomic_load(&adoption->data) == ADOPTION_MIRROR;
+    const unsigned known = found->answered + (is_mirror ? found->down : 0);
+    if (buffer_len(&adoption->basis)) return false;
+    if (found->has_loader && !is_mirror) return true;
+    if (known == found->nodes) /* its seeds may not name all former peers */
+        return !is_mirror && waited_us < OLD_DIAL_US &&
+               (unsigned)__builtin_popcountll(atomic_load(&adoption->former_nodes)) > found->nodes;
+    if (adoption->turn->is_source) return false;
+    if (waited_us < MAJORITY_US) return true;
+    if (2 * found->answered > found->nodes) return false;
+    cluster_complain(
+        t, "This node has data from 0.1.0, and most of its seeds do not answer, which may have newer "
+           "data. Start them, or start this node with cluster-upgrade-source yes");
+    return true;
+}
+
+static bool is_turn(struct cluster_thread *t, const struct findings *found)
+{
+    const struct adoption_turn *turn = t->shared->adoption->turn;
+    const int64_t waited_us = t->now_us - turn->since_us;
+    const bool is_late = waited_us >= turn->start_wait_us;
+    if (found->ahead && waited_us > MAJORITY_US)
+        cluster_complain(
+            t, "This node waits for node %u to bring its data into the cluster. See that node's log",
+            found->ahead);
+    if (found->ahead) return false;
+    switch ((enum adoption_data)atomic_load(&t->shared->adoption->data)) {
+    case ADOPTION_EMPTY: return found->has_member || is_late || (!found->pending && !found->has_loader);
+    case ADOPTION_PLAIN:
+        if (found->pending) return false;
+        return found->has_member || (!found->has_loader && (found->answered == found->nodes || is_late));
+    default: return !found->pending && !awaits_former_peers(t, found, waited_us);
+    }
+}
+
+static void take_turn(struct cluster_thread *t, const struct findings *found)
+{
+    struct adoption *adoption = t->shared->adoption;
+    const bool is_empty = atomic_load(&adoption->data) == ADOPTION_EMPTY;
+    /* Nodes that wait for their own turn do not link, so the membership would wait for them in vain. */
+    if (!is_empty && !found->has_member)
+        adoption->turn->waited_ms = adoption->turn->start_wait_us / 1000;
+    else
+        adoption->turn->waited_ms = is_empty ? (t->now_us - adoption->turn->since_us) / 1000 : 0;
+    adoption->has_serving_peer = found->has_serving;
+    if (!is_empty) atomic_store(&t->shared->waits_for_data, false);
+    const bool has_work = !is_empty || atomic_load(&adoption->rests) || buffer_len(&adoption->basis);
+    enter(t, has_work ? ADOPTION_STASHES : ADOPTION_MEMBER);
+}
+
+static bool has_spread(const struct cluster_thread *t)
+{
+    const uint64_t position = atomic_load(&t->shared->shards[0].position);
+    if (!find(t).has_waiter || t->now_us > t->shared->adoption->turn->since_us + SPREAD_US) return true;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && t->own->acked[link->log->node] < position) return false;
+    return true;
+}
+
+static void advance(struct cluster_thread *t, enum adoption_phase phase)
+{
+    if (phase == ADOPTION_SURVEYS || phase == ADOPTION_FOLLOWS) {
+        const struct findings found = find(t);
+        if (phase == ADOPTION_FOLLOWS)
+            choose_source(t, &found);
+        else if (!meets_old_member(t, &found) && is_turn(t, &found))
+            take_turn(t, &found);
+    } else if (phase == ADOPTION_SPREADS && has_spread(t)) {
+        enter(t, ADOPTION_MEMBER);
+        const bool catches_up = t->causal.state == CAUSAL_CLOSING || t->causal.state == CAUSAL_CATCHING_UP;
+        if (!t->shared->is_causal || !catches_up) cluster_serve(t, true);
+    }
+}
+
+void adoption_step(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    struct adoption_turn *turn = cluster->adoption->turn;
+    const enum adoption_phase phase = adoption_phase(cluster);
+    if (phase != turn->phase) turn->since_us = t->now_us;
+    turn->phase = phase;
+    survey_step(&turn->survey, phase != ADOPTION_LOADING && phase != ADOPTION_MEMBER && !t->stop_us);
+    if (t->stop_us) return;
+    advance(t, phase);
+    if (!atomic_load(&cluster->is_loaded) && adoption_phase(cluster) >= ADOPTION_JOINS)
+        atomic_store(&cluster->is_loaded, true);
+}
+
+int64_t adoption_waited_ms(const struct cluster *cluster)
+{
+    return cluster->adoption->turn->waited_ms;
+}
+
+bool adoption_lets_serve(struct cluster_thread *t)
+{
+    if (adoption_phase(t->shared) == ADOPTION_MEMBER) return true;
+    if (adoption_phase(t->shared) == ADOPTION_JOINS) enter(t, ADOPTION_WRITES);
+    return false;
+}
+
+/* ---- life, and the survey's connections ---- */
+
+bool adoption_create(struct cluster_thread *t, const struct config *config)
+{
+    struct adoption *adoption = t->shared->adoption = calloc(1, sizeof *adoption);
+    struct adoption_turn *turn = adoption ? calloc(1, sizeof *turn) : NULL;
+    if (!turn) return false;
+    adoption->turn = turn;
+    turn->survey.thread = t;
+    turn->start_wait_us = config->cluster_start_wait_ms * 1000;
+    turn->is_source = config->cluster_upgrade_source;
+    turn->followed = -1;
+    return seeds_parse(config->cluster_seeds.ptr, adoption->seeds, &adoption->seed_count);
+}
+
+void adoption_destroy(struct cluster *cluster)
+{
+    if (!cluster->adoption) return;
+    buffer_free(&cluster->adoption->basis);
+    free(cluster->adoption->turn);
+    free(cluster->adoption);
+}
+
+void adoption_accept(struct cluster_thread *t, io_socket socket)
+{
+    survey_accept(&t->shared->adoption->turn->survey, socket);
+}
+
+bool adoption_complete(struct cluster_thread *t, const struct io_completion *completion)
+{
+    return survey_complete(&t->shared->adoption->turn->survey, completion);
+}
+
+bool adoption_answer(struct cluster_thread *t, struct slice hello, struct buffer *out)
+{
+    return survey_answer(&t->shared->adoption->turn->survey, hello, out);
+}
+
+bool adoption_close(struct cluster_thread *t)
+{
+    return survey_close(&t->shared->adoption->turn->survey);
+}
