@@ -74,6 +74,7 @@ SUITES = [
     ('export', 60, 'test/blackbox/export_test.py --server {server} --shards 2'),
     ('otlp-delta', 15, 'test/blackbox/otlp_delta_test.py --server {server} --shards 2'),
     ('links', 50, 'test/blackbox/links_test.py --server {server} --shards 2'),
+    ('cluster-observe', 40, 'test/blackbox/cluster_observe_test.py --server {server} --shards 2'),
     ('member', 20, 'test/blackbox/member_test.py --server {server} --shards 2'),
     ('restart', 100, 'test/blackbox/restart_test.py --server {server} --shards 2'),
     ('network', 50, 'test/blackbox/network_test.py --server {server} --shards 2'),

@@ -8,8 +8,8 @@
 #include "cluster/cluster.h"
 
 #define LINK_NONCE_BYTES 16
-#define REPORT_FRESH_US  3000000 /* an origin whose last report is older is out of reach */
-#define LINK_OUT_MAX     (4U << 20) /* of unsent messages: above it, those that are repeated anyway are skipped */
+#define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
+#define LINK_OUT_MAX     (4U << 20) /* unsent bytes: above it, messages that are repeated are skipped */
 
 static inline uint64_t node_id_bit(unsigned node)
 {

@@ -9,7 +9,7 @@
 #define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
 #define CROWDED_US     250000     /* so long links are paused before waiting batches are dropped */
 #define STUCK_US       30000000   /* ... or so long one frame may wait */
-#define ORPHAN_US      10000000   /* so long a frame of an origin that has ended may wait to become complete */
+#define ORPHAN_US      10000000   /* so long a frame of an ended origin may wait to become complete */
 #define PREFETCH_AHEAD 8
 
 struct replog *replog_of(struct cluster_thread *t, uint16_t alias)
@@ -196,8 +196,8 @@ static void trim(struct cluster_thread *t, struct replog *log)
         remove_first(t, log, false);
 }
 
-/* Side tables and subscriber counts come first: losing a frame costs only a repair. A frame of any size gets its chance to be
- * sent. */
+/* Side tables and subscriber counts come first: losing a frame costs only a repair. A frame of any size gets
+ * its chance to be sent. */
 static void keep_bound(struct cluster_thread *t)
 {
     const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);

@@ -253,6 +253,7 @@ def divergence(t):
         cluster.nodes[2].conn()('DEBUG', 'LOSE', 'k')
         first(cluster.nodes[2], 'divergence')       # the node whose copy is repaired
         equal(cluster.nodes[2].conn()('GET', 'k'), b'1')
+        true(b'differ in database 0, key (named with' in cluster.nodes[2].log(), 'logged without its name')
 
 
 @incident

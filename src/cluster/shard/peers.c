@@ -80,6 +80,7 @@ static void count_joined_key(struct peers_shard *own, const struct record *recor
     const int reason = record->op == RECORD_KEY_DELETE ? 0 : record->op == RECORD_HASH_REMOVE ? 1 : -1;
     const struct entry *entry = shard_env(own->shard)->changed;
     if (reason >= 0 && entry && entry->item && item_is_expired(entry->item, shard_env(own->shard))) return;
+    if (!own->joined_keys) peers_note_joined_key(own, record);
     own->joined_keys += hash != own->joined_hash;
     own->joined_hash = hash;
 }

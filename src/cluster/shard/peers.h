@@ -18,6 +18,13 @@
 
 extern const struct service peers_service;
 
+/* The first key that a comparison has changed (peers_difference.c). */
+struct peers_difference {
+    char name[101]; /* printable */
+    uint8_t database;
+    int64_t full_us; /* monotonic: when the allowance of log lines will have been refilled */
+};
+
 /* The service's state on one shard. */
 struct peers_shard {
     struct shard *shard;
@@ -40,6 +47,7 @@ struct peers_shard {
     /* peers_causal.c */
     unsigned busy_tries;
     bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */
+    struct peers_difference difference;
     /* clients in WAIT and SESSION WAIT */
     bool awaits_acks, awaits_positions, has_new_waiter;
 };
@@ -101,6 +109,10 @@ void peers_causal_run(struct peers_shard *own); /* on shard 0, after its visits 
 /* `serves` of the cluster has changed. Returns whether this shard serves. */
 bool peers_causal_follow_gate(struct peers_shard *own, bool serves);
 bool peers_causal_may_join(struct cluster *cluster, unsigned source); /* by partition; it is counted */
+
+/* ---- peers_difference.c ---- */
+void peers_note_joined_key(struct peers_shard *own, const struct record *record);
+void peers_log_difference(struct peers_shard *own, unsigned peer); /* if the join has changed a key */
 
 /* ---- peers_wait.c ---- */
 int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset);

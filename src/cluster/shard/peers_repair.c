@@ -285,6 +285,7 @@ static void join(struct peers_shard *own, struct cluster_partition *part, struct
     if (exchange->first->kind != PARCEL_COMPARE) return;
     atomic_fetch_add(&cluster->compared_partitions, 1);
     if (!has_gained) atomic_fetch_add(&cluster->differing_keys, own->joined_keys);
+    if (!has_gained) peers_log_difference(own, exchange->first->route->node);
 }
 
 static void feed_receiver(struct peers_shard *own, struct cluster_partition *part,
