@@ -189,7 +189,7 @@ static int64_t count_uncaused(const struct run *run)
 void counts_check_causes(struct run *run)
 {
     int64_t v[CAUSES];
-    if (!run->plan.is_causal) return;
+    if (!run->plan.is_causal || peers_had_broken_repair(run)) return;
     int64_t uncaused = count_uncaused(run);
     for (const struct link *link = run->links; link; link = link->next)
         for (size_t i = 0; i < link->count; i++) {

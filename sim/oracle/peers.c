@@ -34,6 +34,8 @@ struct watch {
 struct peers {
     struct watch watches[PLAN_NODES_MAX];
     struct fold_limits limits;
+    bool is_half_repaired[PLAN_NODES_MAX]; /* it has joined by partition since it last served */
+    bool had_broken_repair;
     struct bitmap256 changed; /* partitions, since they were compared */
     struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
     unsigned compared;        /* the last one */
@@ -202,6 +204,25 @@ static bool may_stop_serving(const struct process *process)
     }
 }
 
+/* A causal node that catches up by partition may be left with a part of a repair (docs/consistency.md). */
+static void note_broken_repair(const struct process *process, const struct watch *watch)
+{
+    struct peers *peers = process->run->peers;
+    const struct cluster_thread *t = process->node->cluster->thread;
+    bool *is_half_repaired = &peers->is_half_repaired[process->index];
+    if (!process->run->plan.is_causal) return;
+    const bool serves = atomic_load(&t->shared->serves);
+    const bool restarts_alone = serves && !watch->has_served && !t->causal.joins && *is_half_repaired;
+    peers->had_broken_repair |= t->causal.has_given_up || t->causal.sources & ~t->status->linked ||
+                                (restarts_alone && atomic_load(&t->shared->is_stored) && !t->status->linked);
+    *is_half_repaired = !serves && (*is_half_repaired || t->causal.sources);
+}
+
+bool peers_had_broken_repair(const struct run *run)
+{
+    return run->peers->had_broken_repair;
+}
+
 static void check_serving(struct process *process, struct watch *watch, int64_t passed_us)
 {
     const struct cluster *cluster = process->node->cluster;
@@ -253,6 +274,7 @@ void peers_look_at(struct process *process)
         promises_loaded(process);
     }
     note_limits(process);
+    note_broken_repair(process, watch);
     if (process->stop_asked_us) return;
     check_serving(process, watch, passed_us < SECOND_US ? passed_us : SECOND_US);
     check_bounds(process, watch, passed_us < SECOND_US ? passed_us : SECOND_US);

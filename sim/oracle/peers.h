@@ -24,6 +24,8 @@ void peers_forget(struct run *run);
 void peers_process_starts(struct process *process);
 void peers_changed(struct process *process, const struct record *record, uint8_t db); /* each record */
 void peers_look_at(struct process *process); /* after each turn of its cluster thread */
+/* Has a causal node lost the source of a repair that it did not stage, or restarted alone with a part of one? */
+bool peers_had_broken_repair(const struct run *run);
 bool peers_can_be_read(const struct process *process,
                        unsigned partition); /* it serves, and no shard has it */
 
