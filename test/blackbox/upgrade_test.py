@@ -161,6 +161,11 @@ def a_cache_keeps_its_data_through_a_roll(t):
 
 
 @suite.test
+def a_causal_cluster_rolls(t):
+    roll(t, DURABLE + ['--consistency', 'causal'], [(node, t.options.server) for node in (3, 2, 1)])
+
+
+@suite.test
 def a_full_cache_takes_writes_through_a_roll(t):
     def overfill(s):
         with s.conn() as c:

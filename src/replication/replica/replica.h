@@ -61,8 +61,8 @@ struct replica_source {
 int replica_credentials(const struct config *config, bool is_peer, struct slice words[3]);
 
 /* ---- shard 0 of a cluster member ---- */
-/* Follows `source` in place of `replicaof`; NULL: no longer. Clients and INFO do not see a replica, and the caller
- * keeps their commands from the data. */
+/* Follows `source` in place of `replicaof`; NULL: no longer. Clients and INFO do not see a replica, and the
+ * caller keeps their commands from the data. */
 void replica_follow(struct shard *shard, const struct replica_source *source);
 void replica_describe(const struct shard *shard, struct replica_report *out); /* unchanged without a link */
 
