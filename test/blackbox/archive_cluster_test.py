@@ -6,11 +6,13 @@ import re
 import shutil
 import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [HERE, os.path.join(HERE, '..', 'released')]
 from archive_test import Bucket, field, lose, moment, refuses, shipped, shipped_by, writer_of  # noqa: E402
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
+import stored  # noqa: E402
 
 suite = Suite('archive in a cluster')
 LEASE = ('--archive-lease', '300ms')
@@ -202,6 +204,22 @@ def an_empty_member_without_the_archive_joins_a_restored_cluster_for_good(t):
     joined.start()
     wait_until(lambda: items(joined) == [b'first', b'second'], 60, 'it links again')
     true(b'not linked' not in joined.log() + restored.log(), 'nobody was refused')
+
+
+@suite.test
+def a_cluster_restores_an_archive_of_the_first_release(t):
+    bucket = Bucket(t, *LEASE)
+    stored.unpack('cluster-archive', os.path.dirname(bucket.path))
+    with Cluster(t, 2, args=[*bucket.args, '--durable']) as cluster:
+        for s in cluster.nodes.values():
+            stored.assert_holds(s, 'cluster-archive')
+        shipped_by(cluster)
+        for node in 1, 2:
+            lose(cluster, node)
+        at_once(cluster.add, (1, 2))   # these restore what the first two have archived
+        cluster.wait_linked()
+        for s in cluster.nodes.values():
+            stored.assert_holds(s, 'cluster-archive')
 
 
 if __name__ == '__main__':
