@@ -190,12 +190,24 @@ static void test_entries_are_held_back_until_they_are_stable_or_old(void **state
     world_end();
 }
 
+/* The sink of crdt_world.h checks the key. At 2 KB the item gets a longer header. */
+static void test_a_record_keeps_its_key_when_metadata_grows(void **state)
+{
+    world_begin("a growing hash", 1, 2, 0);
+    for (int width = 1; width <= 40; width++) {
+        run(A, "HSET h%d %0*d 1", width, width, 0);
+        for (int field = 0; field < 50; field++) run(A, "HINCRBY h%d %030d 1", width, field);
+    }
+    world_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {world_test(test_a_change_has_the_events_of_its_command),
                                        world_test(test_a_repair_has_an_event_where_it_changes_a_value),
                                        world_test(test_conflicts_are_counted_and_explained),
                                        world_test(test_a_repair_counts_conflicts_too),
+                                       world_test(test_a_record_keeps_its_key_when_metadata_grows),
                                        world_test(test_shared_counters_and_groups_settle),
                                        world_test(test_an_unchanged_side_table_is_not_scanned),
                                        world_test(test_entries_are_held_back_until_they_are_stable_or_old)};

@@ -316,15 +316,22 @@ static void capture(struct open_key *k, const struct record *record)
     }
 }
 
-/* Longer metadata moves the item, into which the record may point. Its bytes keep their offsets. */
-static void follow_item(struct record *record, const struct item *old, size_t old_size,
-                        const struct item *item)
+/* Longer metadata moves the item, into which the record may point, and may lengthen its header. The key and
+ * the value behind it stay together. */
+static void follow_item(struct record *record, struct slice old, const char *key)
 {
     for (int i = -1; i < record->args_count; i++) {
         struct slice *slice = i < 0 ? &record->key : &record->args[i];
-        uintptr_t offset = (uintptr_t)slice->ptr - (uintptr_t)old;
-        if (offset < old_size) slice->ptr = (const char *)item + offset;
+        uintptr_t offset = (uintptr_t)slice->ptr - (uintptr_t)old.ptr;
+        if (offset < old.len) slice->ptr = key + offset;
     }
+}
+
+/* From the key to the item's end. */
+static struct slice contents_of(const struct item *item)
+{
+    const char *key = item_key(item).ptr;
+    return (struct slice){key, item_size(item) - (size_t)(key - (const char *)item)};
 }
 
 static void capture_in_open_key(struct crdt *crdt, struct entry *entry, const struct record *record)
@@ -343,9 +350,9 @@ void crdt_capture(struct crdt *crdt, struct record *record)
 {
     struct entry *entry = (struct entry *)crdt->partition->env->changed;
     if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
-    const struct item *item = entry->item;
-    const size_t size = item ? item_size(item) : 0;
+    const struct slice old = entry->item ? contents_of(entry->item) : (struct slice){0};
     if (crdt->has_failed || !short_capture(crdt, entry, record)) capture_in_open_key(crdt, entry, record);
-    if (UNLIKELY(entry->item != item)) follow_item(record, item, size, entry->item);
+    if (entry->item && UNLIKELY(item_key(entry->item).ptr != old.ptr))
+        follow_item(record, old, item_key(entry->item).ptr);
     crdt->stash.kind = STASH_NONE;
 }
