@@ -669,6 +669,8 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     }
     if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
     draw_churn(plan, options);
+    int64_t share = plan->commands / (plan->nodes * plan->clients); /* a short run is more than one burst of each client */
+    if (plan->depth_max > share / 3) plan->depth_max = (int)(share / 3) + 1;
     draw_sites(plan, options);
     draw_plots(plan, options);
     plan->rots = !evicts && prng_below(&merge, 8) == 0;

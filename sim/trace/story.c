@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/crc.h"
 #include "cluster/internal.h"
@@ -21,11 +22,25 @@ static void print_who(const struct process *process)
     printf(": ");
 }
 
+#define FOLLOWED_MAX 1024
+
+/* Findings write bytes as \xNN. */
+static struct slice followed(const struct process *process, char bytes[FOLLOWED_MAX])
+{
+    size_t len = 0;
+    for (const char *at = process->run->options.follow; *at && len < FOLLOWED_MAX; at++) {
+        bool is_escape = at[0] == '\\' && at[1] == 'x' && isxdigit((uint8_t)at[2]) && isxdigit((uint8_t)at[3]);
+        bytes[len++] = is_escape ? (char)strtol((char[]){at[2], at[3], 0}, NULL, 16) : *at;
+        at += is_escape ? 3 : 0;
+    }
+    return (struct slice){bytes, len};
+}
+
 void story_record(const struct process *process, const struct record *record)
 {
-    const char *key = process->run->options.follow;
-    if (record->op == RECORD_FLUSH ? record->keyspace || record->partition != PARTITION_OF_SLOT(key_slot(key, strlen(key)))
-                                   : !slice_equal(record->key, (struct slice){key, strlen(key)}))
+    const struct slice key = followed(process, (char[FOLLOWED_MAX]){0});
+    if (record->op == RECORD_FLUSH ? record->keyspace || record->partition != PARTITION_OF_SLOT(key_slot(key.ptr, key.len))
+                                   : !slice_equal(record->key, key))
         return;
     print_who(process);
     printf("op %d, flags %d, keyspace %d:", record->op, record->flags, record->keyspace);
@@ -44,7 +59,7 @@ void story_record(const struct process *process, const struct record *record)
 void story_write(const struct process *process, unsigned partition, const struct fold_write *write)
 {
     static const char *const acts[] = {"touches", "writes", "adds to", "edits", "removes", "inserts", "deletes", "flushes"};
-    const struct slice key = {process->run->options.follow, strlen(process->run->options.follow)};
+    const struct slice key = followed(process, (char[FOLLOWED_MAX]){0});
     if (write->act == FOLD_FLUSH ? partition != PARTITION_OF_SLOT(key_slot(key.ptr, key.len)) : !slice_equal(write->key, key))
         return;
     print_who(process);
@@ -95,5 +110,5 @@ void story_members(const struct process *process)
         for (int node = 1; node <= process->run->plan.nodes; node++) printf(" %" PRIu64, log->acked[node]);
         printf("; report %" PRIu64 ", counted %" PRIu64 "\n", log->report ? log->report->round : 0, log->counted_round);
     }
-    print_partition(process, (struct slice){process->run->options.follow, strlen(process->run->options.follow)});
+    print_partition(process, followed(process, (char[FOLLOWED_MAX]){0}));
 }
