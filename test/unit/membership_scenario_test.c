@@ -75,8 +75,11 @@ static const struct scenario scenarios[] = {
     {"an empty member serves once its archive is restored", 2,
      "1 set waits; 1 start; run 9000; 1 state? waiting; 1 clear waits; 1 load; run 3000; 1 state? serving;"},
     {"memory is bounded before the first repair, too", 2,
-     "1 start; run 4000; 1 members? all; 1 silent? none; 1 side 1001; run 100; 1 silent? others;"
+     "1 start; run 6000; 1 members? all; 1 silent? none; 1 side 1001; run 100; 1 silent? others;"
      "1 reports:silent? 1;"},
+    {"a node that starts with a full side table gives its peers time to confirm", 3,
+     THREE_SERVE "1 kill; reset; 1 start; 1 side 2000; run 8000; 1 reports:silent? 0;"
+                 "123 kill; 1 start; 1 side 2000; run 4000; 1 silent? none; run 2000; 1 silent? others;"},
     {"a damaged member table is reported, and learned again", 3,
      THREE_SERVE "3 kill; 3 damage; 3 start; 3 reports:saved-table? 1; run 3000; 3 tables? 12;"},
 

@@ -52,6 +52,8 @@ static void load(struct membership *m, const struct membership_event *event)
     if (event->table.len && member_table_join(&m->status.table, event->table) == MEMBER_TABLE_INVALID)
         report(m, CAUSE_BAD_SAVED_TABLE, 0, NULL);
     for (unsigned i = 0; i < m->options.seed_count; i++) m->targets[FIRST_SEED + i].reached_ms = m->now_ms;
+    /* Replaying the WAL can fill the side table, and no member has had a chance to confirm anything yet. */
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) m->confirmed_ms[node] = m->now_ms;
     m->start_ends_ms = m->now_ms + m->options.start_wait_ms - event->waited_ms;
     enter(m, event->waits_for_data ? MEMBERSHIP_WAITING : MEMBERSHIP_SEEKING);
 }
