@@ -4,7 +4,9 @@
  * gets a repair as one atomic operation. */
 #include "cluster/shard/peers.h"
 
+#include <inttypes.h>
 #include <limits.h>
+#include <stdio.h>
 
 #include "crdt/repair/repair.h"
 
@@ -264,7 +266,20 @@ static void open_receiver(struct peers_shard *own, struct cluster_partition *par
     part->receiver = exchange;
 }
 
-/* Keys that change although the vector does not were different for no reason that replication knows of. */
+static void log_difference(const struct peers_shard *own, unsigned source)
+{
+    const struct node *node = shard_node(own->shard);
+    const bool names_keys = shard_config(own->shard)->telemetry_keys;
+    char line[300];
+    snprintf(line, sizeof line,
+             "Node %u and this one differ in database %u, key %s. Anti-entropy has repaired %" PRIu64
+             " of that partition's keys",
+             source, own->first_joined_db,
+             names_keys ? own->first_joined_key : "(hidden; set telemetry-keys yes)", own->joined_keys);
+    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
+}
+
+/* Keys that change although the vector does not were made different by forced compaction, or by a bug. */
 static void join(struct peers_shard *own, struct cluster_partition *part, struct cluster_exchange *exchange)
 {
     struct cluster *cluster = own->cluster;
@@ -284,7 +299,9 @@ static void join(struct peers_shard *own, struct cluster_partition *part, struct
     atomic_fetch_add(&cluster->repaired_keys, own->joined_keys);
     if (exchange->first->kind != PARCEL_COMPARE) return;
     atomic_fetch_add(&cluster->compared_partitions, 1);
-    if (!has_gained) atomic_fetch_add(&cluster->differing_keys, own->joined_keys);
+    if (has_gained || !own->joined_keys) return;
+    atomic_fetch_add(&cluster->differing_keys, own->joined_keys);
+    log_difference(own, exchange->first->route->node);
     if (!has_gained) peers_log_difference(own, exchange->first->route->node);
 }
 
