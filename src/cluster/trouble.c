@@ -140,8 +140,10 @@ void trouble_step(struct cluster_thread *t)
         cluster_complain(t, "This node has refused invalid changes from a peer, and may lack them until the "
                             "next repair. Check that all nodes run the same version");
     if (has_risen(&t->differing_seen, atomic_load(&cluster->differing_keys)))
-        cluster_complain(t, "Anti-entropy has repaired keys that differed although both nodes had the same "
-                            "changes. This indicates a bug or faulty memory: please send DOCTOR REPORT");
+        cluster_complain(t,
+                         "Anti-entropy has repaired keys that differed although both nodes had the same "
+                         "changes. Unless compaction has gone on without a member, this indicates a bug or "
+                         "faulty memory: please send DOCTOR REPORT");
     if (origins >= CLUSTER_ORIGINS_MANY)
         cluster_complain(t,
                          "This node knows of over %u starts of members, and cannot link with new ones beyond "

@@ -248,7 +248,10 @@ static void open_receiver(struct peers_shard *own, struct cluster_partition *par
 {
     const struct cluster_check *check = &own->cluster->checks[parcel->route->node];
     peers_repair_give_up(own, parcel->partition, "another has begun");
-    if (parcel->kind == PARCEL_START && !shared_has(&check->todo, parcel->partition)) {
+    /* A busy shard may not have looked at the report yet. `report` is valid while the bit is set. */
+    if (parcel->kind == PARCEL_START &&
+        (!shared_has(&check->todo, parcel->partition) ||
+         crdt_has_seen(part->crdt, check->report->parts[parcel->partition].seen))) {
         send_result(own, parcel, PARCEL_SKIPPED, NULL);
         return;
     }
