@@ -13,7 +13,7 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 from restart_test import end, heal, in_turn, restart_all, run, values, wait_for  # noqa: E402
 
-SMALL = ['--cluster-backlog-size', '1mb', '--cluster-start-wait-ms', 300]
+SMALL = ['--cluster-backlog-size', '1mb', '--cluster-start-wait-ms', 300, '--cluster-compression', 'no']
 DURABLE = [*SMALL, '--appendonly', 'yes', '--appendfsync', 'always']
 FILL = """local value = string.rep('v', ARGV[3])
 for i = 1, tonumber(ARGV[2]) do redis.call('SET', ARGV[1] .. i, value, unpack(ARGV, 4)) end"""

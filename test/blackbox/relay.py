@@ -135,7 +135,7 @@ class Network:
             ready = select.select(taken, [], [], wait)[0]
             for way in there, back:
                 if way.source in ready:
-                    data = way.source.recv(1 << 18)
+                    data = way.source.recv(int(min(1 << 18, self.rates.get(way.name, float('inf')) / 20)))
                     if not data:
                         return
                     way.reads_at = time.monotonic() + len(data) / self.rates.get(way.name, float('inf'))

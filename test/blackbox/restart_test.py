@@ -14,7 +14,7 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb',
-           '--cluster-start-wait-ms', 300]
+           '--cluster-start-wait-ms', 300, '--cluster-compression', 'no']
 
 KEYS = int(os.environ.get('WEFT_RESTART_KEYS', '60'))   # of each type, for random changes
 
