@@ -93,10 +93,11 @@ void peers_drop_waiting(struct peers_shard *own, unsigned partition);
 bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short);
 void peers_end_batch(struct peers_shard *own, struct frame_batch *batch); /* it is no longer valid then */
 
-/* ---- peers_repair.c; the partition is held ---- */
+/* ---- peers_repair.c, peers_receiver.c; the partition is held ---- */
 void peers_take_parcel(struct peers_shard *own, struct parcel *parcel);
 enum peers_progress peers_repair(struct peers_shard *own, unsigned partition, int64_t until_us);
 bool peers_repair_holds_writes(const struct cluster_partition *part);
+bool peers_repair_is_joining(const struct cluster_partition *part); /* then only peers_repair() may use it */
 bool peers_repair_may_hold(const struct peers_shard *own, const struct cluster_partition *part); /* longer */
 void peers_repair_give_up(struct peers_shard *own, unsigned partition, const char *why);
 void peers_repair_free(struct cluster_partition *part);

@@ -107,11 +107,14 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
         crdt_set_passive(part->crdt, false);
         peers_add_barrier(own, p);
     }
+    if (peers_repair_is_joining(part)) peers_repair(own, p, until_us);
+    if (peers_repair_is_joining(part)) return PEERS_MORE;
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
     follow_members(cluster, part);
     take_letters(own, part);
     const bool is_exchanging = shared_has(&cluster->exchanging, p);
     if (UNLIKELY(is_exchanging)) progress = peers_repair(own, p, until_us);
+    if (peers_repair_is_joining(part)) return PEERS_MORE;
     const enum peers_progress applied = part->receiver ? PEERS_IDLE : peers_apply(own, p, until_us);
     if (UNLIKELY(drop_round != part->drop_round) && applied != PEERS_MORE) {
         part->drop_round = drop_round;
@@ -190,7 +193,10 @@ static void release_pins(struct peers_shard *own)
     const struct node *node = shard_node(own->shard);
     const bool must_end = atomic_load(&node->stop) || atomic_load(&node->resharding);
     for (int p = bitmap_next(&own->pinned, 0); p >= 0; p = bitmap_next(&own->pinned, (unsigned)p + 1)) {
-        if (!must_end && peers_repair_may_hold(own, &own->cluster->partitions[p])) continue;
+        const struct cluster_partition *part = &own->cluster->partitions[p];
+        if (must_end && peers_repair_is_joining(part)) lock_and_visit(own, (unsigned)p, INT64_MAX);
+        if (peers_repair_is_joining(part) || !bitmap_has(&own->pinned, (unsigned)p)) continue;
+        if (!must_end && peers_repair_may_hold(own, part)) continue;
         peers_repair_give_up(own, (unsigned)p, "it has kept clients waiting for too long");
         take_unpin(own->shard, node->partitions[p]);
         bitmap_drop(&own->pinned, (unsigned)p);
