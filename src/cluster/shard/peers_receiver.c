@@ -7,7 +7,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define HOLD_US 500000 /* plus four round trips: so long clients may be kept from the partition */
+#define APPLY_US 500
+#define HOLD_US  500000 /* plus four round trips: so long clients may be kept from the partition */
 
 static bool spool_append(void *context, const void *bytes, size_t len)
 {
@@ -57,6 +58,12 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
 {
     const struct cluster_check *check = &own->cluster->checks[parcel->route->node];
     peers_repair_give_up(own, parcel->partition, "another has begun");
+    /* Changes that have arrived come first: a shard that is slow to apply them needs no repair. */
+    if (parcel->kind == PARCEL_START && !own->cluster->is_causal && !part->receiver &&
+        peers_apply(own, parcel->partition, io_monotonic_us(shard_io(own->shard)) + APPLY_US) == PEERS_MORE) {
+        send_result(own, parcel, PARCEL_STALE, NULL);
+        return;
+    }
     /* A busy shard may not have looked at the report yet. `report` is valid while the bit is set. */
     if (parcel->kind == PARCEL_START &&
         (!shared_has(&check->todo, parcel->partition) ||
