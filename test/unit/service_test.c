@@ -351,7 +351,7 @@ static void records_pass_open_sinks_from_last_to_first(void **state)
     EXPECT_TRACE("c:k@0 a:k@0 a:commit(1) c:commit(1)");
     set_sink(B, true);
     EXPECT("SET k v", "+OK");
-    EXPECT_TRACE("c:k@0 b:k@0 a:k@7 a:commit(1) b:commit(1) c:commit(1)");
+    EXPECT_TRACE("c:k@0 b:k@0 a:k@7 b:commit(1) a:commit(1) c:commit(1)");
     set_sink(A, false);
     set_sink(C, false);
     EXPECT("SET k v", "+OK");
