@@ -1,5 +1,5 @@
-/* A session token: what a client may have seen on one node, as a word that it takes to another (SESSION TOKEN,
- * SESSION WAIT).
+/* A session token: what a client may have seen on one node, as a word that it takes to another (SESSION
+ * TOKEN, SESSION WAIT).
  *
  *     token = base64url of: checksum | { origin u64 | version | position }*
  *

@@ -227,8 +227,7 @@ static void capture_record(void *context, const struct record *record)
     struct record copy = *record;
     crdt_capture(node->crdt, &copy);
     const struct entry *entry = node->partition->env->changed;
-    if (record->op != RECORD_FLUSH && entry->item)
-        assert_ptr_equal(copy.key.ptr, item_key(entry->item).ptr);
+    if (record->op != RECORD_FLUSH && entry->item) assert_ptr_equal(copy.key.ptr, item_key(entry->item).ptr);
 }
 
 static void add_key_name(void *context, uint8_t db, struct slice key)

@@ -74,17 +74,6 @@ static void published(struct command_context *ctx, enum topic_kind kind)
 
 /* ---- the sink ---- */
 
-static void note_first_joined_key(struct peers_shard *own, const struct record *record)
-{
-    size_t len = 0;
-    for (; len < record->key.len && len < sizeof own->first_joined_key - 1; len++) {
-        const char byte = record->key.ptr[len];
-        own->first_joined_key[len] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
-    }
-    own->first_joined_key[len] = 0;
-    own->first_joined_db = record->keyspace; /* a member has no SWAPDB */
-}
-
 static void count_joined_key(struct peers_shard *own, const struct record *record)
 {
     const uint64_t hash = key_hash(shard_env(own->shard), record->key);
@@ -92,7 +81,6 @@ static void count_joined_key(struct peers_shard *own, const struct record *recor
     const struct entry *entry = shard_env(own->shard)->changed;
     if (reason >= 0 && entry && entry->item && item_is_expired(entry->item, shard_env(own->shard))) return;
     if (!own->joined_keys) peers_note_joined_key(own, record);
-    if (!own->joined_keys) note_first_joined_key(own, record);
     own->joined_keys += hash != own->joined_hash;
     own->joined_hash = hash;
 }

@@ -44,8 +44,6 @@ struct peers_shard {
     struct bitmap256 pinned; /* partitions that it keeps locked for a repair */
     struct buffer scratch;
     uint64_t joined_keys, joined_hash; /* that a join has changed visibly; the last one's */
-    uint8_t first_joined_db;
-    char first_joined_key[101]; /* cut short, in printable ASCII */
     /* peers_causal.c */
     unsigned busy_tries;
     bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */

@@ -4,9 +4,6 @@
  * first slice to the last, and the WAL's replay ignores a join without its end. */
 #include "cluster/shard/peers_exchange.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #define APPLY_US 500
 #define HOLD_US  500000 /* plus four round trips: so long clients may be kept from the partition */
 
@@ -85,19 +82,6 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
     part->receiver = exchange;
 }
 
-static void log_difference(const struct peers_shard *own, unsigned source)
-{
-    const struct node *node = shard_node(own->shard);
-    const bool names_keys = shard_config(own->shard)->telemetry_keys;
-    char line[300];
-    snprintf(line, sizeof line,
-             "Node %u and this one differ in database %u, key %s. Anti-entropy has repaired %" PRIu64
-             " of that partition's keys",
-             source, own->first_joined_db,
-             names_keys ? own->first_joined_key : "(hidden; set telemetry-keys yes)", own->joined_keys);
-    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
-}
-
 void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part, const struct parcel *parcel)
 {
     struct cluster_exchange *exchange = part->receiver;
@@ -173,8 +157,7 @@ static void count_join(struct peers_shard *own, const struct cluster_exchange *e
     atomic_fetch_add(&cluster->compared_partitions, 1);
     if (exchange->has_news || !own->joined_keys) return;
     atomic_fetch_add(&cluster->differing_keys, own->joined_keys);
-    log_difference(own, exchange->first->route->node);
-    if (!exchange->has_news) peers_log_difference(own, exchange->first->route->node);
+    peers_log_difference(own, exchange->first->route->node);
 }
 
 static bool has_news(const struct cluster_partition *part)
