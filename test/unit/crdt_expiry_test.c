@@ -135,11 +135,11 @@ static void test_only_keys_from_before_the_last_contact_are_kept(void **state)
     deliver_all();
     report_all();
     run(C, "PEXPIRE session 900000");
-    crdt_set_away(A->crdt, BIT_OF(C));
     pass(A, 5500);
     run(A, "SET late 1 PX 1000"); /* the link still works in this direction */
     deliver(C, A, UINT32_MAX);
     run(C, "PEXPIRE late 900000");
+    crdt_set_away(A->crdt, BIT_OF(C));
     pass(A, 2500);
     run(A, "SET new 1 PX 100");
     deliver(B, A, UINT32_MAX);

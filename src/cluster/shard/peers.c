@@ -272,9 +272,15 @@ static void begin(struct shard *shard)
     if (UNLIKELY(serves != own->serves)) {
         if (cluster->is_causal) serves = peers_causal_follow_gate(own, serves);
         own->serves = serves;
+        if (serves && !own->has_served) shared_merge(&cluster->work, bitmap_all()); /* for their wheels */
         own->has_served |= serves;
         service_set_gate(shard, &peers_service, !serves);
         shard_set_mode(shard, SHARD_INCOMPLETE, !serves);
+    }
+    /* Until then its clock may be far off, and nothing must expire by that: see expire_now_ms(). */
+    if (UNLIKELY(!own->has_served)) {
+        shard_env(shard)->floor_ms = INT64_MIN;
+        shard_skip_expiry(shard);
     }
     /* Last: a shard that sees the node serve also sees the time that it has taken from its cluster. */
     shard_set_time(shard, cluster_time_us(cluster, shard_now_us(shard), shard_monotonic_us(shard)));

@@ -6,10 +6,12 @@
 #include "cluster/shard/peers_prefetch.h"
 #include "shard/take.h"
 #include "store/follow.h"
+#include "store/internal.h"
 
 #define SLICE_US       500  /* of one iteration */
 #define RETRY_US       1000 /* until a partition that was busy is tried again */
 #define POLL_US        5000 /* between two steps of an exchange that waits */
+#define WHEEL_AHEAD_MS 1000
 #define COMPACT_WORK   256
 #define COMPACT_GAP_US 50000
 #define REST_US_PER_RECORD                                                                                   \
@@ -37,6 +39,15 @@ static void follow_members(const struct cluster *cluster, struct cluster_partiti
     part->compacts_after_us = 0;
     crdt_set_away(part->crdt, atomic_load(&cluster->away));
     crdt_set_members(part->crdt, atomic_load(&cluster->members), atomic_load(&cluster->silent));
+}
+
+/* Keys may have been filed by a wrong clock, before the node took its cluster's time. */
+static void correct_wheel(struct partition *partition)
+{
+    const int64_t now_ms = partition->env->now_ms;
+    if (LIKELY(partition->wheel.now_ms <= now_ms + WHEEL_AHEAD_MS) || !partition->wheel.slots) return;
+    wheel_turn_back(&partition->wheel, &partition->slab, now_ms);
+    partition_look_at(partition, now_ms);
 }
 
 /* True: a report has been counted here. */
@@ -110,6 +121,7 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
     if (peers_repair_is_joining(part)) peers_repair(own, p, until_us);
     if (peers_repair_is_joining(part)) return PEERS_MORE;
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
+    correct_wheel(shard_node(own->shard)->partitions[p]);
     follow_members(cluster, part);
     take_letters(own, part);
     const bool is_exchanging = shared_has(&cluster->exchanging, p);

@@ -54,7 +54,8 @@ void compact_update_stability(struct crdt *crdt)
     const int64_t everywhere_ms = intersect_reports(crdt);
     crdt->has_context = false; /* other entries may fold now */
     crdt->stability_updated_ms = crdt->partition->env->now_ms;
-    if (!crdt->started_ms) crdt->started_ms = crdt->stability_updated_ms;
+    if (!crdt->started_ms || crdt->partition->env->floor_ms == INT64_MIN) /* it does not serve yet */
+        crdt->started_ms = crdt->stability_updated_ms;
     if (everywhere_ms > crdt->everywhere_ms || crdt->present.clock_ms > crdt->kept_waits_ms)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
@@ -80,6 +81,8 @@ void crdt_set_away(struct crdt *crdt, uint64_t away)
 {
     away = without_self(crdt, away);
     if (away == crdt->away) return;
+    if (away & ~crdt->away && crdt->partition->env->floor_ms != INT64_MIN)
+        crdt->away_since_ms = crdt->partition->env->now_ms;
     crdt->away = away;
     crdt->causes.is_forced = true;
     wake_hidden(crdt);

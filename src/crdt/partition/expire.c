@@ -12,14 +12,14 @@
 #include "store/hidden.h"
 #include "types/hash.h"
 
-#define FIELDS_HIDDEN_MAX 256 /* in one call */
-/* For so long after its last report a member may have received changes: an idle node reports once a second,
- * and a link that works in one direction only stays open for five more. */
-#define CONTACT_MARGIN_MS 7000
+#define FIELDS_HIDDEN_MAX 256  /* in one call */
+#define CONTACT_MARGIN_MS 1000 /* for changes that are still on their way to a member, and for skew */
 
-/* Shards read the clock at different moments, and what has expired must not come back for that reason. */
+/* Shards read the clock at different moments, and what has expired must not come back for that reason. So
+ * nothing expires on a starting node, which may still take another time from its cluster. */
 int64_t expire_now_ms(struct crdt *crdt)
 {
+    if (UNLIKELY(crdt->partition->env->floor_ms == INT64_MIN)) return crdt->expired_before_ms;
     if (crdt->partition->env->now_ms > crdt->expired_before_ms)
         crdt->expired_before_ms = crdt->partition->env->now_ms;
     return crdt->expired_before_ms;
@@ -101,16 +101,17 @@ static bool find_old_entry(void *context, enum item_type type, struct slice name
     return false;
 }
 
-/* Can a member that is away have the key, and have extended its TTL? */
+/* Can a member that is away have the key, and have extended its TTL? Its last report here says nothing of
+ * that: a quiet partition gets none, and a link may have worked in one direction since. */
 static bool may_be_renewed(struct open_key *k)
 {
     const struct crdt *crdt = k->crdt;
     struct age_search search = {.before_ms = INT64_MIN};
     for (uint64_t away = crdt->away & crdt->members; away; away &= away - 1) {
         const struct member_report *report = crdt->stability.reports[__builtin_ctzll(away)];
-        const int64_t heard_ms = report && report->alias ? report->clock_ms : crdt->started_ms;
-        if (report && heard_ms > k->expiry.at_ms && vector_covers(&report->seen, k->expiry.dot)) continue;
-        if (heard_ms + CONTACT_MARGIN_MS > search.before_ms) search.before_ms = heard_ms + CONTACT_MARGIN_MS;
+        if (report && report->clock_ms > k->expiry.at_ms && vector_covers(&report->seen, k->expiry.dot))
+            continue;
+        search.before_ms = (crdt->away_since_ms ? crdt->away_since_ms : crdt->started_ms) + CONTACT_MARGIN_MS;
     }
     if (search.before_ms == INT64_MIN) return false;
     if (dot_ms(k->expiry.dot) <= search.before_ms) return true;

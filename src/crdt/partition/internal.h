@@ -111,6 +111,7 @@ struct crdt {
     int64_t stability_updated_ms;
     /* expire.c */
     uint64_t away;
+    int64_t away_since_ms;        /* when the last of them went; 0: before this node served */
     struct member_report present; /* the least of the members that are neither away nor silent */
     int64_t everywhere_ms;        /* the least clock of all members */
     int64_t started_ms, expired_before_ms;
