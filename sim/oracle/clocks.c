@@ -12,15 +12,24 @@
 #define SLACK_US  (60 * SECOND_US) /* a round trip under faults, */
 #define NEAR_US   (2 * SECOND_US)  /* and without, with cluster-max-skew-ms */
 
+int clocks_faulty_node(const struct run *run)
+{
+    return (int)(run->plan.seed % (uint64_t)run->plan.nodes);
+}
+
+void clocks_set_error(struct process *process, int64_t error_us)
+{
+    io_sim_clock_step(process->world, error_us - process->clock_error_us);
+    process->clock_error_us = error_us;
+}
+
 void clocks_break(struct process *process)
 {
     struct run *run = process->run;
-    if ((uint64_t)process->index != run->plan.seed % (uint64_t)run->plan.nodes) return;
+    if (process->index != clocks_faulty_node(run)) return;
     static const int signs[] = {1, 1, -1, 0};
     int64_t error_us = HOUR_US << prng_below(&run->faults, 14);
-    error_us *= signs[prng_below(&run->faults, ARRAY_LEN(signs))];
-    io_sim_clock_step(process->world, error_us - process->clock_error_us);
-    process->clock_error_us = error_us;
+    clocks_set_error(process, error_us * signs[prng_below(&run->faults, ARRAY_LEN(signs))]);
 }
 
 /* Has it read the clock of a node that was serving all the time since this one's start? */

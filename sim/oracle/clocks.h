@@ -10,6 +10,8 @@
 
 #include "sim/run/run.h"
 
+int clocks_faulty_node(const struct run *run); /* the only one whose clock may have an error */
+void clocks_set_error(struct process *process, int64_t error_us);
 void clocks_break(struct process *process);   /* its clock has stepped */
 void clocks_look_at(struct process *process); /* after each turn of its cluster's actor */
 /* Otherwise `what` says who goes by another time. */

@@ -7,6 +7,7 @@
  * all nodes are started, and twins are gone.
  *
  * With --plot NAME --only cluster.plot it is a scripted scenario: the run lasts until it is over, and each step has to succeed. */
+#include "sim/oracle/clocks.h"
 #include "sim/oracle/evals.h"
 #include "sim/oracle/peers.h"
 #include "sim/oracle/writes.h"
@@ -26,6 +27,7 @@
 #define LOOK_US     1000
 #define RUSH_US     200
 #define PATIENCE_US 20000000 /* for what a step waits for */
+#define YEAR_US     INT64_C(31536000000000)
 #define STEPS_MAX   24
 #define HOT         .line = "INCRBY notches %d", .number = 50 /* of a partition that is copied early */
 
@@ -48,6 +50,7 @@ enum act {
     REPLACE, /* its disk is empty */
     BACK_UP, /* its disk is copied, */
     RESTORE, /* ... and it gets that copy */
+    HASTEN,  /* its clock is a year ahead from now on */
     START,
     STALL, /* its log, for so many ms */
     PAUSE, /* ... all of it */
@@ -60,7 +63,7 @@ enum act {
 static const struct plot_script {
     const char *name;
     int nodes; /* at least */
-    enum { NEEDS_LOG = 1, NEEDS_TIME, NEEDS_OWN_DISK /* and no archive */ } needs;
+    enum { NEEDS_LOG = 1, NEEDS_TIME, NEEDS_OWN_DISK /* and no archive */, NEEDS_FAULTY_CLOCK /* at A */ } needs;
     struct step {
         enum act act;
         uint8_t who, whom; /* sets of enum part */
@@ -105,6 +108,10 @@ static const struct plot_script {
      {{SAY, A, .line = "SET session%d user PX 3000"}, {WAIT, .number = 20}, {LEARNS, NOT_A, A}, {PART, A, NOT_A},
       {SAY, A, .line = "EXPIRE session%d 100000"}, {COUNT, ALL}, {WAIT, .number = 8000}, {BREAK, A, NOT_A}, {OPEN, A, NOT_A},
       {LEARNS, ALL, ALL}}},
+    /* A node starts with a clock that is a year ahead. Keys with a TTL must outlive that. */
+    {"early", 3, NEEDS_FAULTY_CLOCK,
+     {{SAY, A, .line = "SET {early}a%d 1 EX 100000"}, {WAIT, .number = 100}, {KILL, A}, {HASTEN, A},
+      {SAY, B, .line = "SET {early}b%d 1 EX 100000"}, {START, A}, {SERVES, A}, {WAIT, .number = 100}}},
     /* A node stays dead for long. */
     {"dead", 2, NEEDS_TIME,
      {{KILL, A}, {WAIT, .number = 8000}, {START, A}, {SERVES, A}, {LEARNS, A, NOT_A}}},
@@ -282,6 +289,7 @@ static bool act(const struct step *step, struct process *who)
         who->restart_at_us = INT64_MAX;
         return !who->up || step->act == HALT;
     case REPLACE: sites_wipe(who); return true;
+    case HASTEN: clocks_set_error(who, YEAR_US); return true;
     case BACK_UP: sites_back_up(who); return true;
     case RESTORE: sites_restore(who); return true;
     case START:
@@ -361,6 +369,7 @@ void plot_lay(struct run *run)
         if (!fits(&run->plan, script)) continue;
         *plot = (struct plot){.script = script, .has_finished = plot->has_finished, .step = -1, .since_us = run_now_us(run)};
         plot->a = (int)prng_below(&run->faults, (uint64_t)nodes);
+        if (script->needs == NEEDS_FAULTY_CLOCK) plot->a = clocks_faulty_node(run);
         plot->b = (plot->a + 1 + (int)prng_below(&run->faults, (uint64_t)nodes - 1)) % nodes;
     }
     if (!plot->script && plot_is_unfinished(run))

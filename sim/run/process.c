@@ -1327,7 +1327,9 @@ void process_check_partition(struct process *process, int number)
     struct store_env *env = partition->env;
     char complaint[300];
     if (take_word(process->node, partition)) return; /* perhaps in the middle of a change */
-    if (process->node->cluster && !atomic_load(&process->node->cluster->is_loaded)) return;
+    for (int i = 0; process->node->cluster && i < process->shards_end; i++) /* filed by a clock that may be wrong */
+        if (process->running[i] && !peers_state(process->node->shards[i])->has_served) return;
+    if (process->node->cluster && shared_has(&process->node->cluster->work, (unsigned)number)) return;
     struct store_env latest = *shard_env(process->node->shards[0]); /* it knows how keys are hashed */
     for (int i = 0; i < process->shards_end; i++)
         if (process->running[i] && shard_env(process->node->shards[i])->now_ms > latest.now_ms)
