@@ -6,7 +6,7 @@
 #include "cluster/shard/peers_prefetch.h"
 #include "shard/take.h"
 #include "store/follow.h"
-#include "store/internal.h"
+#include "store/hidden.h"
 
 #define SLICE_US       500  /* of one iteration */
 #define RETRY_US       1000 /* until a partition that was busy is tried again */
@@ -41,13 +41,30 @@ static void follow_members(const struct cluster *cluster, struct cluster_partiti
     crdt_set_members(part->crdt, atomic_load(&cluster->members), atomic_load(&cluster->silent));
 }
 
+/* A scan's entry is only for reading. */
+static void refile(void *context, struct entry *scanned)
+{
+    struct key key = scanned->key;
+    struct entry entry;
+    if (!item_has_expiry(scanned->item) || item_is_hidden(scanned->item)) return;
+    key.hash = key_hash(scanned->partition->env, key.name);
+    if (entry_find(&entry, scanned->partition, &key)) entry_refile(&entry);
+}
+
 /* Keys may have been filed by a wrong clock, before the node took its cluster's time. */
 static void correct_wheel(struct partition *partition)
 {
     const int64_t now_ms = partition->env->now_ms;
     if (LIKELY(partition->wheel.now_ms <= now_ms + WHEEL_AHEAD_MS) || !partition->wheel.slots) return;
     wheel_turn_back(&partition->wheel, &partition->slab, now_ms);
-    partition_look_at(partition, now_ms);
+    const bool was_paused = partition->env->expiry_paused;
+    partition->env->expiry_paused = true; /* nothing is removed during the scan */
+    for (unsigned db = 0; db < partition->databases; db++) {
+        uint64_t cursor = 0;
+        do cursor = partition_scan(partition, (uint8_t)db, cursor, refile, NULL);
+        while (cursor);
+    }
+    partition->env->expiry_paused = was_paused;
 }
 
 /* True: a report has been counted here. */
