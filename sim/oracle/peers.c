@@ -39,7 +39,7 @@ struct peers {
     struct bitmap256 changed; /* partitions, since they were compared */
     struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
     unsigned compared;        /* the last one */
-    unsigned agreed;          /* so many of the first partitions */
+    unsigned agreed, settled; /* so many of the first partitions */
     int64_t credit;           /* bytes that may be compared */
     bool is_over;             /* all was compared: what differs from now on is meant to */
 };
@@ -308,8 +308,9 @@ static const char *find_unsettled(const struct process *process, unsigned p)
 {
     const struct cluster_partition *part = &process->node->cluster->partitions[p];
     if (part->queues) return "changes wait";
-    if (crdt_side_records(part->crdt) && !bitmap_has(&process->run->peers->evicted, p))
-        return "keys wait for compaction";
+    /* What has expired on a node whose time is far ahead waits for the clocks of the others. */
+    const bool may_wait = process->run->has_wrong_time || bitmap_has(&process->run->peers->evicted, p);
+    if (crdt_side_records(part->crdt) && !may_wait) return "keys wait for compaction";
     return process->index && !have_same_writes(process, process - 1, p) ? "the node before has other writes"
                                                                         : NULL;
 }
@@ -322,13 +323,16 @@ bool peers_are_settled(struct run *run, char *what, size_t size)
         const size_t bytes = process->node->cluster->thread->log_bytes;
         (void)snprintf(what, size, "node %d keeps %zu bytes of frames", i, bytes);
         if (bytes) return false;
-        for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-            const char *why = find_unsettled(process, p);
+    }
+    /* Keys go on expiring, so each partition has to be seen settled only once. */
+    for (unsigned *p = &run->peers->settled; *p < PARTITION_COUNT; ++*p)
+        for (int i = 0; i < run->plan.nodes; i++) {
+            const char *why = find_unsettled(&run->processes[i], *p);
             if (!why) continue;
-            (void)snprintf(what, size, "node %d, partition %u: %s", i, p, why);
+            (void)snprintf(what, size, "node %d, partition %u: %s", i, *p, why);
             return false;
         }
-    }
+    run->peers->settled = 0;
     return true;
 }
 

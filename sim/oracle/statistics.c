@@ -40,7 +40,8 @@ bool statistics_knows(const struct statistics *statistics, unsigned id)
     if (!statistics->commands[id]) return false;
     const char *name = statistics->commands[id]->full_name;
     if (strcmp(name, "info") == 0 || strncmp(name, "config", 6) == 0) return false;
-    return strcmp(name, "save") != 0 && strcmp(name, "waitaof") != 0; /* answered without running again */
+    /* These are answered without running again. */
+    return strcmp(name, "save") != 0 && strncmp(name, "wait", 4) != 0 && strcmp(name, "session|wait") != 0;
 }
 
 static bool command_agrees(const struct statistics *statistics, unsigned id, struct slice info,

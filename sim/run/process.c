@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "persist/archive/archive.h"
+#include "persist/archive/coverage.h"
 #include "base/span.h"
 #include "cluster/cluster.h"
 #include "persist/wal/recover.h"
@@ -38,7 +39,7 @@
 /* Of heap, when there are no keys, and what clients take is left out: the fixed structures, and room for the rest. */
 #define HEAP_NODE  (135312 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
 #define HEAP_SHARD 20156 /* and shard_inspect_size() */
-#define HEAP_ARCHIVE 700000 /* and its objects */
+#define HEAP_ARCHIVE (700000 + 2 * (int64_t)sizeof(struct coverage)) /* and its objects */
 #define HEAP_REQUESTS  (3 << 20) /* that wait for a receiver */
 #define HEAP_TELEMETRY 200000 /* and the recorder */
 #define HEAP_SAMPLES   20000  /* of each shard */
@@ -1411,9 +1412,10 @@ void process_check_heap(struct process *process)
     if (process->node->archive) taken -= HEAP_ARCHIVE + 8 * (int64_t)process->run->plan.archive.object_bytes;
     if (process->node->spans) taken -= (int64_t)process->node->spans->bytes + HEAP_REQUESTS;
     if (process->node->telemetry) taken -= recorder_bytes() + HEAP_TELEMETRY + shards * HEAP_SAMPLES;
-    if (taken > HEAP_NODE + shards * (HEAP_SHARD + (int64_t)shard_inspect_size(process->node)))
+    int64_t allowed = HEAP_NODE + shards * (HEAP_SHARD + (int64_t)shard_inspect_size(process->node));
+    if (taken > allowed)
         run_fail(process->run, ORACLE_MEMORY, NULL,
                  "node %d: %" PRId64
-                 " bytes of heap are in use on %d shards when nothing is left that needs them",
-                 process->index, taken, (int)shards);
+                 " bytes of heap are in use on %d shards when nothing is left that needs them; %" PRId64 " are allowed",
+                 process->index, taken, (int)shards, allowed);
 }
