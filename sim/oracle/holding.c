@@ -385,6 +385,7 @@ static const char *shown(const struct holding *h, const struct held *held, size_
 static void describe(const struct holding *ours, const struct held *a, const struct holding *theirs,
                      const struct held *b, char *what, size_t size)
 {
+    CHECK(a || b);
     const struct holding *one = a ? ours : theirs;
     const struct held *held = a ? a : b;
     char key[200], first[400], second[400];

@@ -65,32 +65,32 @@ static void add(struct process *process, unsigned partition, const struct fold_w
 
 /* Of a flush, or of a value that is stored whole. */
 static void add_from_change(struct process *process, unsigned partition, const struct change *change,
-                            struct fold_write *write)
+                            struct fold_write write)
 {
     const struct cell_entry *entry = change->cell && change->cell->count ? change->cell->entries : NULL;
     const bool is_entry =
         change->type == ITEM_STREAM && change->name.len && change->name.ptr[0] == STREAM_TAG_ENTRY;
     uint64_t words[3];
-    write->db = change->db;
-    write->key = change->key;
-    write->type = fold_types[change->type];
-    write->clears = change->scope == CHANGE_KEY || change->scope == CHANGE_DB;
-    write->act = change->scope == CHANGE_DB ? FOLD_FLUSH : FOLD_TOUCH;
+    write.db = change->db;
+    write.key = change->key;
+    write.type = fold_types[change->type];
+    write.clears = change->scope == CHANGE_KEY || change->scope == CHANGE_DB;
+    write.act = change->scope == CHANGE_DB ? FOLD_FLUSH : FOLD_TOUCH;
     if (entry && (entry->kind == CELL_VALUE || entry->kind == CELL_ELEMENT)) {
-        write->act = change->type == ITEM_LIST ? FOLD_INSERT : FOLD_WRITE;
-        write->index = -1;
-        write->name = change->name;
-        write->value = entry->value;
-        write->has_field_ttl = change->cell->expiry.at_ms != EXPIRY_NONE;
+        write.act = change->type == ITEM_LIST ? FOLD_INSERT : FOLD_WRITE;
+        write.index = -1;
+        write.name = change->name;
+        write.value = entry->value;
+        write.has_field_ttl = change->cell->expiry.at_ms != EXPIRY_NONE;
     }
-    if (write->act == FOLD_WRITE && change->type == ITEM_STREAM) {
-        const struct stream_id id = stream_id_get(is_entry ? change->name.ptr + 1 : write->value.ptr);
+    if (write.act == FOLD_WRITE && change->type == ITEM_STREAM) {
+        const struct stream_id id = stream_id_get(is_entry ? change->name.ptr + 1 : write.value.ptr);
         memcpy(words, &id, sizeof id);
-        if (is_entry) write->name = (struct slice){(const char *)words, sizeof id};
-        if (!is_entry) memcpy(&words[2], write->value.ptr + sizeof id, sizeof words[2]);
-        if (!is_entry) write->value = (struct slice){(const char *)words, sizeof words};
+        if (is_entry) write.name = (struct slice){(const char *)words, sizeof id};
+        if (!is_entry) memcpy(&words[2], write.value.ptr + sizeof id, sizeof words[2]);
+        if (!is_entry) write.value = (struct slice){(const char *)words, sizeof words};
     }
-    add(process, partition, write);
+    add(process, partition, &write);
 }
 
 static void check_clock(struct process *process, const struct crdt *crdt)
@@ -125,7 +125,7 @@ static void take_change(struct process *process, struct crdt *crdt, struct slice
     write.sets_ttl = change.dot && change.expiry.dot == change.dot;
     write.expires_at_ms = change.expiry.at_ms;
     if (crdt->is_applying) {
-        add_from_change(process, partition, &change, &write);
+        add_from_change(process, partition, &change, write);
     } else {
         struct fold_write *waiting = realloc(writes->waiting, (writes->waiting_count + 1) * sizeof *waiting);
         CHECK(waiting);
