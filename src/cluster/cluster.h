@@ -239,6 +239,12 @@ static inline bool cluster_takes_clients(const struct cluster *cluster)
     return atomic_load(&cluster->serves) || atomic_load(&cluster->forwards);
 }
 
+/* A node that forwards has no membership yet, but is as healthy as the member that runs its commands. */
+static inline enum membership_health cluster_health(const struct cluster *cluster)
+{
+    return atomic_load(&cluster->forwards) ? MEMBERSHIP_HEALTHY : atomic_load(&cluster->health);
+}
+
 static inline bool cluster_has_member(const struct cluster *cluster, unsigned node)
 {
     return atomic_load_explicit(&cluster->nodes[node].state, memory_order_acquire) != CLUSTER_NO_MEMBER;

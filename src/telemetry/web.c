@@ -125,7 +125,7 @@ static void serve_ready(struct telemetry *t, struct http_call *call)
 static void serve_cluster(struct telemetry *t, struct http_call *call)
 {
     const struct cluster *cluster = t->node->cluster;
-    const enum membership_health health = cluster ? atomic_load(&cluster->health) : MEMBERSHIP_HEALTHY;
+    const enum membership_health health = cluster ? cluster_health(cluster) : MEMBERSHIP_HEALTHY;
     const char *trouble = why_unready(t);
     if (!trouble && health == MEMBERSHIP_STARTING) trouble = "The node is joining its cluster.";
     if (!trouble && health == MEMBERSHIP_CUT_OFF) trouble = "The node is cut off from all other members.";
