@@ -116,6 +116,8 @@ SUITES = [
     ('maelstrom', 40, 'test/maelstrom/run.py'),
     ('maelstrom-selftest', 10, 'test/maelstrom/run.py --selftest'),
     ('cluster-causal', 10, 'test/blackbox/cluster_causal_test.py --server {server} --shards 2'),
+    ('cluster-fold', 10, 'test/blackbox/cluster_fold_test.py --server {server} --shards 2'),
+    ('forward', 5, 'test/blackbox/forward_test.py --server {server} --shards 2'),
     ('cluster-large-join', 5, 'test/blackbox/cluster_large_join_test.py --server {server} --shards 2'),
     ('maelstrom-cluster', 40, 'test/maelstrom/cluster.py --short'),
     ('maelstrom-cluster-selftest', 10, 'test/maelstrom/cluster_selftest.py'),
