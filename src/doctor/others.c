@@ -104,7 +104,8 @@ void doctor_divergence(const struct doctor_case *c, struct doctor_finding *f)
     doctor_say(f, "Anti-entropy found %s differing key%s on nodes that had applied the same changes.",
                COUNT(differing), doctor_plural(differing));
     f->advice = "The nodes repair such keys automatically, and their server logs name them if telemetry-keys "
-                "is on. This indicates a bug in weft: please report it, with DOCTOR REPORT from each node.";
+                "is on. It can happen after a node has compacted without a silent or forgotten member. "
+                "Otherwise it indicates a bug in weft: please report it, with DOCTOR REPORT from each node.";
 }
 
 static enum doctor_severity grade_skew(const struct doctor_case *c, size_t i, const struct sign *sign)
