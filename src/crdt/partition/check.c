@@ -38,7 +38,7 @@ bool check_is_score(struct slice value)
 
 static bool is_stream_value(struct slice name, struct slice value)
 {
-    if (name.len == 0) return value.len == STREAM_HEAD_BYTES;
+    if (name.len == 0) return value.len == STREAM_HEAD_BYTES || value.len == STREAM_HEAD_MAX;
     return value.len <= STREAM_FIELDS_MAX && stream_fields_check(value);
 }
 

@@ -468,6 +468,7 @@ void expire_due(struct crdt *crdt, const struct entry *entry); /* store_peers.fr
 
 /* ---- stream.c ---- */
 #define STREAM_HEAD_BYTES 24U /* the last ID, and the number of entries ever added */
+#define STREAM_HEAD_MAX   40U /* ... and the highest ID deleted, if it came with imported data */
 #define STREAM_ENTRY_NAME 17U
 struct slice stream_entry_name(struct stream_id id, uint8_t name[STREAM_ENTRY_NAME]);
 void stream_write_head(struct open_key *k, uint64_t dot, struct buffer *named_cells);

@@ -43,6 +43,10 @@ static bool read_head(struct open_key *k, struct stream_state *shows)
         raise_last(&state, stream_id_get(read_bytes(&reader, STREAM_ID_BYTES).ptr));
         uint64_t added = read_word(&reader);
         if (added > state.added) state.added = added;
+        if (!reader_has_more(&reader)) continue;
+        const struct stream_id deleted = stream_id_get(read_bytes(&reader, STREAM_ID_BYTES).ptr);
+        if (stream_id_compare(deleted, state.max_deleted) > 0) state.max_deleted = deleted;
+        raise_last(&state, deleted);
     }
     cell_free(&head);
     *shows = state;
@@ -98,19 +102,20 @@ bool stream_holds_back(struct crdt *crdt, const struct entry *entry, struct stre
 
 /* ---- this node's changes ---- */
 
-static void make_head(struct open_key *k, uint64_t dot, uint8_t value[STREAM_HEAD_BYTES], struct cell *head)
+static void make_head(struct open_key *k, uint64_t dot, uint8_t value[STREAM_HEAD_MAX], struct cell *head)
 {
     struct stream_state state = stream_state(&k->entry->value);
     stream_id_put(value, state.last);
     memcpy(value + STREAM_ID_BYTES, &state.added, sizeof state.added);
+    stream_id_put(value + STREAM_HEAD_BYTES, state.max_deleted);
+    const size_t len = state.max_deleted.ms || state.max_deleted.seq ? STREAM_HEAD_MAX : STREAM_HEAD_BYTES;
     cell_init(head, k->crdt->origins);
-    cell_add(head, &(struct cell_entry){
-                       .kind = CELL_VALUE, .dot = dot, .value = {(const char *)value, STREAM_HEAD_BYTES}});
+    cell_add(head, &(struct cell_entry){.kind = CELL_VALUE, .dot = dot, .value = {(const char *)value, len}});
 }
 
 void stream_write_head(struct open_key *k, uint64_t dot, struct buffer *named_cells)
 {
-    uint8_t value[STREAM_HEAD_BYTES];
+    uint8_t value[STREAM_HEAD_MAX];
     struct cell head;
     make_head(k, dot, value, &head);
     named_cell_write(ITEM_STREAM, SLICE(""), &head, named_cells);
@@ -118,7 +123,7 @@ void stream_write_head(struct open_key *k, uint64_t dot, struct buffer *named_ce
 
 void capture_stream_head(struct open_key *k)
 {
-    uint8_t value[STREAM_HEAD_BYTES];
+    uint8_t value[STREAM_HEAD_MAX];
     struct cell head;
     struct change change = {.dot = crdt_next_dot(k->crdt),
                             .scope = CHANGE_CELLS,

@@ -107,8 +107,6 @@ void mutate_stream_share(struct entry *entry)
 {
     struct value *stream = &entry->value;
     for (uint32_t i = 0; i < stream_group_count(stream); i++) share_group(stream, stream_group_at(stream, i));
-    struct stream_state state = {.last = stream_last_id(stream), .added = stream_state(stream).added};
-    stream_set_state(stream, &state);
 }
 
 bool mutate_stream_shares(const struct entry *entry, enum record_op op)
