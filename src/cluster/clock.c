@@ -15,9 +15,10 @@
  * Tests: sim/oracle/clocks.h, test/blackbox/links_test.py. */
 #include "cluster/internal.h"
 
-#define HEARD_US    5000000 /* so long a reading counts */
-#define LOOK_US     100000
-#define READING_MAX (INT64_C(1) << 58) /* of each number: sums of some do not overflow */
+#define HEARD_US       5000000 /* so long a reading counts */
+#define QUICK_READINGS 8       /* are answered at once */
+#define LOOK_US        100000
+#define READING_MAX    (INT64_C(1) << 58) /* of each number: sums of some do not overflow */
 
 /* LINK_CLOCK. */
 struct reading {
@@ -74,6 +75,8 @@ bool clock_take(struct cluster_link *link, struct slice body)
     if (!link->has_reading || trip_us < link->trip_us) link->trip_us = trip_us;
     link->has_reading = true;
     link->ahead_us = reading.now_us - t->now_us;
+    /* The first round trip is often slow, and must not have a near link compressed for a second or more. */
+    if (link->readings++ < QUICK_READINGS && link_compresses(link)) clock_tell(link);
     int64_t wall_us = reading.wall_us + link->ahead_us, agreed_us = reading.agreed_us + link->ahead_us;
     t->clocks[link->log->node] = (struct cluster_clock){wall_us, wall_us + trip_us, t->now_us + HEARD_US};
     t->compared_us = 0;

@@ -107,6 +107,7 @@ struct cluster_link {
     /* clock.c */
     int64_t proved_us; /* no reading is older */
     bool has_reading;
+    uint64_t readings;
     int64_t ahead_us; /* the peer's monotonic clock, at least */
     int64_t trip_us;  /* the shortest round trip */
     /* peer.c, while it is open */

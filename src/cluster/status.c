@@ -175,8 +175,8 @@ void status_publish_rest(struct cluster_thread *t)
         if (t->origins[node]) publish_reach(t, node);
     for (const struct cluster_link *link = t->links; link; link = link->next) {
         if (link->state != LINK_OPEN) continue;
-        atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);
         atomic_store(&cluster->nodes[link->log->node].is_compressed, link_compresses(link));
+        atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);
     }
     publish_horizon(t);
     publish_final_versions(t);

@@ -95,6 +95,7 @@ def share_sent(cluster, source, target):
 def near_links_are_compressed_on_demand(t):
     with Cluster(t, 2, first=1) as cluster:
         cluster.add(2, '--cluster-compression', 'yes')
+        wait_until(lambda: int(cluster.peer(1, 2)['round_trip_us']) > 0, 60, 'a round trip is known')
         wait_until(lambda: cluster.peer(1, 2)['compressed'] == 'no', 60, 'one round trip was short')
         true(share_sent(cluster, 1, 2) > 1, 'auto')
         true(share_sent(cluster, 2, 1) < 0.5, 'yes')
