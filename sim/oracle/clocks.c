@@ -62,7 +62,7 @@ void clocks_look_at(struct process *process)
     bool knows_others = false;
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
         knows_others |= node != process->node->cluster->node && process->node->cluster->thread->status->table.entries[node].version;
-    run->has_wrong_time |= process->clock_error_us && !knows_others;
+    run->has_wrong_time |= process->served_us && process->clock_error_us && !knows_others; /* at first its table is empty */
     int64_t now_us = run_now_us(run);
     for (int i = 0; i < run->plan.nodes; i++) {
         const struct process *other = &run->processes[i];

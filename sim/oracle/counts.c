@@ -13,7 +13,7 @@
 #include "types/hash.h"
 #include "types/zset.h"
 
-#define TALLY "{bits}tally"
+#define TALLY COUNTS_TALLY
 
 /* ---- sums ---- */
 
@@ -156,6 +156,19 @@ void counts_check_sums(struct run *run)
 /* ---- causes ---- */
 
 enum { CAUSE_A, CAUSE_B, CAUSE_C, CAUSE_X, CAUSE_Y, CAUSES };
+
+bool counts_check_copy(struct process *process)
+{
+    const unsigned p = PARTITION_OF_SLOT(key_slot(COUNTS_TALLY_COPY, strlen(COUNTS_TALLY_COPY)));
+    CHECK(p != counts_tally_partition());
+    if (!peers_can_be_read(process, p) || !peers_can_be_read(process, counts_tally_partition())) return false;
+    const int64_t copy = read_number(process, COUNT_STRINGS, COUNTS_TALLY_COPY, 0);
+    if (copy & ~read_number(process, COUNT_STRINGS, TALLY, 0))
+        run_fail(process->run, ORACLE_PEERS, NULL,
+                 "an effect without its cause: node %d has a notch in the copy of " TALLY " only",
+                 process->index);
+    return copy != 0;
+}
 
 /* The answer of MGET; false: it is an error. */
 static bool read_causes(const struct op *op, int64_t values[CAUSES])

@@ -15,7 +15,10 @@ struct client;
 struct process;
 struct run;
 
-#define NOTCHES_MAX 31 /* digits of two bits */
+#define NOTCHES_MAX       31 /* digits of two bits */
+#define COUNTS_TALLY      "{bits}tally"
+#define COUNTS_TALLY_COPY "{effect}tally" /* in another partition */
+#define COUNTS_COPY_TALLY "COPY " COUNTS_TALLY " " COUNTS_TALLY_COPY " REPLACE"
 
 struct notches {
     struct notch {
@@ -29,6 +32,8 @@ struct notches {
 unsigned counts_tally_partition(void);
 bool counts_notch(struct client *client);     /* increments the tally. False: it cannot now */
 void counts_look_at(struct process *process); /* after each turn of its cluster thread */
+/* For a causal node, after a client has said COUNTS_COPY_TALLY on another. False: it does not show the copy yet. */
+bool counts_check_copy(struct process *process);
 void counts_check_sums(struct run *run);
 void counts_check_causes(struct run *run);
 

@@ -15,6 +15,7 @@
 
 #define PROBE          "probe:"
 #define PROBES_PER_RUN 60
+#define HANDED_WAIT_MS 10000
 #define SPARE          PLAN_NODES_MAX
 
 /* The vectors of all partitions. */
@@ -38,6 +39,8 @@ struct logged {
 
 struct promises {
     struct probe wait, token;
+    const struct process *target; /* of the token that a plot has asked for; NULL: any node */
+    bool has_target_answered;
     int64_t next_us;
     struct state disks[PLAN_NODES_MAX + 1];
     struct undurable {
@@ -138,6 +141,7 @@ void promises_ask(struct run *run)
     struct probe *probe = prng_below(&run->faults, 2) ? &promises->wait : &promises->token;
     if (is_open(probe) || !is_idle(process) || run->plot.script) return;
     probe->source = process;
+    promises->target = NULL;
     state_free(&probe->wanted);
     if (probe == &promises->token) {
         ask(probe, process, "SESSION TOKEN");
@@ -148,6 +152,22 @@ void promises_ask(struct run *run)
     (void)snprintf(line, sizeof line, "WAIT %d %d",
                    1 + (int)prng_below(&run->faults, (uint64_t)run->plan.nodes - 1), draw_timeout_ms(run));
     ask(probe, process, line);
+}
+
+bool promises_hand_token(const struct process *source, const struct process *target)
+{
+    struct promises *promises = source->run->promises;
+    if (is_open(&promises->token)) return false;
+    if (promises->target == target && promises->has_target_answered) {
+        promises->target = NULL;
+        return true;
+    }
+    if (!is_idle(source)) return false;
+    promises->target = target;
+    promises->has_target_answered = false;
+    promises->token.source = source;
+    ask(&promises->token, source, "SESSION TOKEN");
+    return false;
 }
 
 void promises_executed(struct process *process, const struct slice *argv, int argc)
@@ -184,12 +204,13 @@ static void check_wait(struct run *run, const struct probe *probe, long told)
 static void hand_token_on(struct run *run, struct probe *probe, struct slice reply)
 {
     char line[TOKEN_TEXT_MAX + 64];
-    const struct process *other = any_process(run);
+    const struct process *target = run->promises->target;
+    const struct process *other = target ? target : any_process(run);
     const char *token = (const char *)memchr(reply.ptr, '\n', reply.len) + 1;
     probe->op = NULL;
     if (reply.ptr[0] != '$' || run->healing || !is_idle(other)) return;
     (void)snprintf(line, sizeof line, "SESSION WAIT %.*s %d", (int)(reply.ptr + reply.len - 2 - token), token,
-                   draw_timeout_ms(run));
+                   target ? HANDED_WAIT_MS : draw_timeout_ms(run));
     ask(probe, other, line);
 }
 
@@ -207,6 +228,7 @@ void promises_answered(struct link *link, const struct op *op, struct slice repl
         check_wait(run, probe, told);
     } else if (told && is_open(probe)) {
         const int lacking = find_lack(link->process, &probe->wanted, false);
+        run->promises->has_target_answered = true;
         if (lacking >= 0)
             run_fail(run, ORACLE_PEERS, NULL,
                      "node %d answers SESSION WAIT with 1, but in partition %d it lacks what node %d had",

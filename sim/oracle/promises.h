@@ -14,6 +14,8 @@ struct promises *promises_create(void);
 void promises_free(struct promises *promises);
 
 void promises_ask(struct run *run); /* if it is time */
+/* Asks `source` for a token, and `target` to wait for it. To be called until it returns true: that has answered 1. */
+bool promises_hand_token(const struct process *source, const struct process *target);
 void promises_executed(struct process *process, const struct slice *argv, int argc);
 void promises_answered(struct link *link, const struct op *op, struct slice reply);
 

@@ -673,6 +673,7 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     if (plan->depth_max > share / 3) plan->depth_max = (int)(share / 3) + 1;
     draw_sites(plan, options);
     draw_plots(plan, options);
+    if (options->plot) plot_configure(plan, options->plot);
     plan->rots = !evicts && prng_below(&merge, 8) == 0;
     reconcile(plan);
     pace(plan);

@@ -171,6 +171,7 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
                    void *context);
 
 const char *plot_name(int i); /* NULL behind the last one */
+void plot_configure(struct plan *plan, const char *name); /* as that plot needs it */
 
 /* No fault touches its clocks. */
 bool plan_clock_is_true(const struct plan *plan);

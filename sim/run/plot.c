@@ -10,6 +10,7 @@
 #include "sim/oracle/clocks.h"
 #include "sim/oracle/evals.h"
 #include "sim/oracle/peers.h"
+#include "sim/oracle/promises.h"
 #include "sim/oracle/writes.h"
 #include "sim/run/run.h"
 #include "sim/run/sites.h"
@@ -54,10 +55,14 @@ enum act {
     START,
     STALL, /* its log, for so many ms */
     PAUSE, /* ... all of it */
+    FREEZE, /* a shard of A that takes a partition within so many ms stands still until they have passed */
     /* These wait: */
     REPAIRS,
     SERVES, /* meanwhile B gets the line so many times, with the next number for %d */
     LEARNS, /* all notches that `whom` has */
+    DROPS,  /* changes that wait for their causes */
+    HANDS,  /* a session token to the first of `whom`, until that has answered SESSION WAIT (sim/oracle/promises.h) */
+    SHOWS,  /* the copy of the tally (sim/oracle/counts.h) */
 };
 
 static const struct plot_script {
@@ -71,6 +76,9 @@ static const struct plot_script {
         const char *line;
     } steps[STEPS_MAX];
     int twins;
+    /* Only for `staged`: */
+    bool is_causal;
+    int64_t backlog; /* 0: as drawn */
 } scripts[] = {
     /* A node dies whose last write has reached only one peer. The others go on replicating without it. */
     {"survivors", 3, 0,
@@ -206,9 +214,56 @@ static const struct plot_script {
       {BREAK, A, REST}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
 };
 
+/* These need a certain configuration, so they run only by name. */
+static const struct plot_script staged[] = {
+    /* An effect arrives long before its cause, which is in another partition. */
+    {"effect", 3, 0,
+     {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {LEARNS, B, A}, {SAY, B, .line = COUNTS_COPY_TALLY}, {SHOWS, REST}},
+     .is_causal = true},
+    /* A token stands for a write that its node has loaded from disk, and that no frame brings. */
+    {"loaded", 2, NEEDS_LOG,
+     {{PART, A, NOT_A}, {COUNT, A}, {WAIT, .number = 100}, {KILL, A}, {BREAK, A, NOT_A}, {START, A}, {SERVES, A},
+      {SAY, A, .line = "SET later%d 1"}, {WAIT, .number = 20}, {OPEN, A, NOT_A}, {HANDS, A, B}}},
+    /* A token stands for changes that were dropped while they waited. Their cause arrives before the repair. */
+    {"dropped", 3, 0,
+     {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {LEARNS, B, A}, {SAY, B, .line = "SETRANGE {bits}big 20000 x"},
+      {SAY, B, .line = "COPY {bits}big {bits}copy REPLACE"}, {DROPS, REST}, {OPEN, A, REST}, {HANDS, B, REST}},
+     .backlog = 32 << 10},
+    /* A node starts with a clock that is a year ahead, and reaches too few members to be outvoted. */
+    {"outlier", 3, NEEDS_FAULTY_CLOCK,
+     {{KILL, A}, {HASTEN, A}, {PART, A, REST}, {BREAK, A, REST}, {START, A}, {SERVES, A}, {WAIT, .number = 100}}},
+    /* A write stands still after its shard has read the clock, while its quiet node goes on reporting. */
+    {"frozen", 2, NEEDS_TIME,
+     {{WAIT, .number = 8000}, {FREEZE, A, .number = 2500}, {SAY, A, .line = "SET frozen%d 1"}, {WAIT, .number = 3000}}},
+};
+
+static const struct plot_script *script_at(size_t i)
+{
+    if (i < ARRAY_LEN(scripts)) return &scripts[i];
+    return i - ARRAY_LEN(scripts) < ARRAY_LEN(staged) ? &staged[i - ARRAY_LEN(scripts)] : NULL;
+}
+
+static const struct plot_script *script_named(const char *name)
+{
+    size_t i = 0;
+    while (strcmp(name, script_at(i)->name) != 0) i++;
+    return script_at(i);
+}
+
 const char *plot_name(int i)
 {
-    return i < (int)ARRAY_LEN(scripts) ? scripts[i].name : NULL;
+    const struct plot_script *script = script_at((size_t)i);
+    return script ? script->name : NULL;
+}
+
+void plot_configure(struct plan *plan, const char *name)
+{
+    for (const struct plot_script *script = staged; script < staged + ARRAY_LEN(staged); script++) {
+        if (strcmp(name, script->name) != 0) continue;
+        plan->is_causal = script->is_causal;
+        plan->start_wait_ms = 5000;
+        if (script->backlog) plan->backlog = script->backlog;
+    }
 }
 
 static bool plays(const struct run *run, int node, uint8_t parts)
@@ -259,6 +314,7 @@ static bool has_learnt(const struct process *who, const struct process *whom)
 static bool act_between(const struct step *step, struct process *who, struct process *whom)
 {
     if (step->act == LEARNS) return has_learnt(who, whom);
+    if (step->act == HANDS) return promises_hand_token(who, whom);
     if (step->act == BREAK) io_sim_break(who->world, whom->world);
     if (step->act == CLOG || step->act == PART || step->act == OPEN) set_way(who, whom, step->act != OPEN);
     if (step->act == PART || step->act == OPEN) set_way(whom, who, step->act != OPEN);
@@ -301,15 +357,24 @@ static bool act(const struct step *step, struct process *who)
         *(step->act == PAUSE ? &who->paused_until_us : &who->starved_until_us[RUN_LOG]) = until_us;
         if (until_us > run->hindered_until_us) run->hindered_until_us = until_us;
         return true;
+    case FREEZE:
+        run->plot.frozen_until_us = until_us;
+        if (until_us > run->hindered_until_us) run->hindered_until_us = until_us;
+        return true;
     case REPAIRS: return cluster && (atomic_load(&cluster->partitions_lacking) || serves);
+    case DROPS: return cluster && atomic_load(&cluster->dropped_batches);
+    case SHOWS: return !plot_is_unfinished(run) || counts_check_copy(who); /* other faults may excuse the order */
     case SERVES:
         if (cluster && !serves && rushes(&run->plot, step))
             say(&run->processes[run->plot.b], step->line, ++run->plot.rushed);
         return serves;
     default: break;
     }
-    for (int i = 0; i < run->plan.nodes; i++)
-        if (i != who->index && plays(run, i, step->whom) && !act_between(step, who, &run->processes[i])) return false;
+    for (int i = 0; i < run->plan.nodes; i++) {
+        if (i == who->index || !plays(run, i, step->whom)) continue;
+        if (!act_between(step, who, &run->processes[i])) return false;
+        if (step->act == HANDS) break;
+    }
     return true;
 }
 
@@ -364,8 +429,7 @@ void plot_lay(struct run *run)
     int nodes = run->plan.nodes;
     const char *wanted = run->options.plan.plot;
     for (int tries = 0; tries < 200 && !plot->script; tries++) {
-        const struct plot_script *script = wanted ? scripts : &scripts[prng_below(&run->faults, ARRAY_LEN(scripts))];
-        while (wanted && strcmp(wanted, script->name) != 0) script++;
+        const struct plot_script *script = wanted ? script_named(wanted) : &scripts[prng_below(&run->faults, ARRAY_LEN(scripts))];
         if (!fits(&run->plan, script)) continue;
         *plot = (struct plot){.script = script, .has_finished = plot->has_finished, .step = -1, .since_us = run_now_us(run)};
         plot->a = (int)prng_below(&run->faults, (uint64_t)nodes);
@@ -411,6 +475,12 @@ static bool is_scenario(const struct run *run)
 {
     const struct plan_options *options = &run->options.plan;
     return options->plot && options->only_count == 1 && strcmp(options->only[0], process_fault_kinds[FAULT_PLOT].name) == 0;
+}
+
+bool plot_freezes(const struct process *process)
+{
+    const struct plot *plot = &process->run->plot;
+    return process->index == plot->a && run_now_us(process->run) < plot->frozen_until_us;
 }
 
 bool plot_is_unfinished(const struct run *run)

@@ -416,7 +416,9 @@ struct plot {
     bool has_finished;                /* any one */
     int rushed;                       /* lines */
     int64_t since_us, next_us;        /* when the step began; when it goes on */
+    int64_t frozen_until_us;          /* a shard of A that takes a partition stands still until then */
 };
+bool plot_freezes(const struct process *process);
 void plot_lay(struct run *run); /* unless one is */
 void plot_go_on(struct run *run);
 void plot_end(struct run *run);

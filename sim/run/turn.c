@@ -87,6 +87,16 @@ static void wait_for_others(struct turn *turn, int64_t most_us)
     stand_still(turn, 1 + (int64_t)prng_below(&turn->process->run->points, (uint64_t)most_us));
 }
 
+static void preempt(struct turn *turn, int point, int64_t length_us)
+{
+    struct process *process = turn->process;
+    turn->point = point;
+    turn->preempted_us += length_us;
+    if (turn->preempted_us > LONG_US) /* it keeps house when it ends */
+        process->quiet_since_ms = (io_sim_realtime_us(process->world) + length_us) / 1000;
+    stand_still(turn, length_us);
+}
+
 void turn_point(struct process *process, int shard, int point)
 {
     struct run *run = process->run;
@@ -98,6 +108,10 @@ void turn_point(struct process *process, int shard, int point)
     }
     if (!turn || turn->process != process || turn->shard != shard) return; /* a node that starts */
     if (point == NODE_TAKEN) units_check_taken(process, process->node->shards[shard]);
+    if (point == NODE_TAKEN && plot_freezes(process)) {
+        preempt(turn, point, run->plot.frozen_until_us - run_now_us(run));
+        return;
+    }
     uint32_t rate = run->plan.process_rate[FAULT_PREEMPT] ? run->plan.preempt[point] : 0;
     if (!rate || prng_below(&run->points, 1000) >= rate) return;
     int64_t length_us = (int64_t)prng_below(&run->points, (uint64_t)run->plan.preempt_us);
@@ -108,11 +122,7 @@ void turn_point(struct process *process, int shard, int point)
     }
     if (point == NODE_MARKS) run->held_us += length_us; /* one command may come here for each partition */
     run->result.process_fired[FAULT_PREEMPT]++;
-    turn->point = point;
-    turn->preempted_us += length_us;
-    if (turn->preempted_us > LONG_US) /* it keeps house when it ends */
-        process->quiet_since_ms = (io_sim_realtime_us(process->world) + length_us) / 1000;
-    stand_still(turn, length_us);
+    preempt(turn, point, length_us);
 }
 
 void turn_await_end(struct process *process, int shard)
