@@ -598,10 +598,19 @@ void link_executed(struct process *process, const struct execution *x)
         listen_forbid(process);
 }
 
-/* The argument that says how long it may wait, in s or, after BLOCK, in ms; 0: it does not wait. */
-static int patience_at(const struct op *op)
+/* Otherwise what a session token names arrives as promptly as any command is answered. */
+static bool may_delay_peers(const struct plan *plan)
+{
+    const uint32_t *rate = plan->process_rate;
+    return rate[FAULT_CUT] || rate[FAULT_CLOG] || rate[FAULT_PLOT] || rate[FAULT_CRASH] || rate[FAULT_STOP] ||
+           rate[FAULT_FORGET];
+}
+
+/* The argument that says how long it may wait; 0: it does not wait. */
+static int patience_at(const struct plan *plan, const struct op *op)
 {
     const struct command *command = command_lookup(op->argv[0].ptr, op->argv[0].len);
+    if (op->argc == 4 && slice_is_word(op->argv[0], "SESSION")) return may_delay_peers(plan) ? 3 : 0;
     if (op->kind != OP_PLAIN || !command || !(command->flags & COMMAND_BLOCKING) || op->argc < 3) return 0;
     if (slice_is_word(op->argv[0], "BLMPOP") || slice_is_word(op->argv[0], "BZMPOP")) return 1;
     if (op->argv[0].ptr[0] != 'X') return op->argc - 1;
@@ -610,13 +619,15 @@ static int patience_at(const struct op *op)
     return 0;
 }
 
-static int64_t patience_us(const struct op *op)
+static int64_t patience_us(const struct plan *plan, const struct op *op)
 {
-    int at = patience_at(op);
+    int at = patience_at(plan, op);
     char text[32] = "";
     if (!at) return 0;
     memcpy(text, op->argv[at].ptr, op->argv[at].len < sizeof text ? op->argv[at].len : sizeof text - 1);
-    double seconds = strtod(text, NULL) / (op->argv[0].ptr[0] == 'X' ? 1000 : 1);
+    const bool is_in_ms = op->argv[0].ptr[0] == 'X' || slice_is_word(op->argv[0], "WAIT") ||
+                          slice_is_word(op->argv[0], "SESSION");
+    double seconds = strtod(text, NULL) / (is_in_ms ? 1000 : 1);
     return seconds > 0 && seconds < 1000 ? (int64_t)(seconds * 1e6) : 0; /* else it is refused */
 }
 
@@ -649,7 +660,8 @@ void link_ended(struct process *process, uint64_t session_id, const char *addres
     if (limits_may_lose(link)) return;
     for (size_t i = 0; i < link->count;
          i++) /* who goes while he waits is not served, and nothing behind it */
-        if (link->ops[i]->kind == OP_HOSTILE || (!link->ops[i]->answered && patience_us(link->ops[i])))
+        if (link->ops[i]->kind == OP_HOSTILE ||
+            (!link->ops[i]->answered && patience_us(&process->run->plan, link->ops[i])))
             return;
     for (size_t i = link->count; i-- > 0 && !link->ops[i]->executed;)
         if (link->ops[i]->stream_end <= read_bytes && surely_runs(link, link->ops[i])) {
@@ -862,10 +874,10 @@ static void judge_fairness(struct run *run, struct link *link, const struct op *
 /* Without faults it is prompt; a command that waits is not, nor what stands behind it. */
 static void judge_time(struct run *run, struct link *link, const struct op *op, const struct value *value)
 {
-    int64_t patience = patience_us(op), since_us = op->sent_us, silent = 0;
+    int64_t patience = patience_us(&run->plan, op), since_us = op->sent_us, silent = 0;
     if (since_us < run->hindered_until_us) since_us = run->hindered_until_us;
     if (since_us < link->waited_until_us) since_us = link->waited_until_us;
-    for (; link->timed < op->index; link->timed++) silent += patience_us(link->ops[link->timed]);
+    for (; link->timed < op->index; link->timed++) silent += patience_us(&run->plan, link->ops[link->timed]);
     link->timed = op->index + 1;
     if (patience + silent)
         link->waited_until_us = op->answered_us;
