@@ -308,6 +308,8 @@ void depot_look_at(struct process *process)
     if (a->self.term) depot->takes_over = false;
     if (a->is_recent_cut) FAIL(run, "node %d finds the archive damaged: %s", process->index, a->why);
     if (a->main.fiber || (state != ARCHIVE_FENCED && state != ARCHIVE_FAILED) || depot->acts_at_us) return;
+    /* A member that lacks archived writes stands by in this state, and may be stopped in it. */
+    if (run->plan.is_cluster && state == ARCHIVE_FENCED && atomic_load(&a->stop)) return;
     bool is_disk = strncmp(a->why, a->folder, strlen(a->folder)) == 0 && run->plan.log_fails;
     bool is_rival = false;
     for (int i = 0; i < depot->rivals; i++) is_rival |= depot->rival_lives[i] == archived_newest(depot->archived)->head.life;
