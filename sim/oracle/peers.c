@@ -416,25 +416,45 @@ void peers_compare(struct run *run)
     }
 }
 
+static bool differs_from_fold(const struct process *process, unsigned partition,
+                              const struct version *version, struct fold_limits limits, char *what,
+                              size_t size)
+{
+    struct run *run = process->run;
+    limits.now_ms = dead_somewhere_ms(run);
+    return differ(run, holding_of_node(process, partition, limits.now_ms, false),
+                  holding_of_fold(&run->writes->folds[partition], version, &limits), what, size);
+}
+
+/* A replay does not repeat compaction. Where that went on without a member, a restore may therefore undo its
+ * cost, and only has to give what the writes allow. */
 void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t most_ms)
 {
     const int64_t dead_ms = dead_somewhere_ms(run) + most_ms;
     const bool was_off = run->options.oracle_off[ORACLE_PEERS];
+    const struct fold_limits limits = run->peers->limits;
+    const bool is_exact = !limits.had_silent && !limits.had_forgotten;
     struct holding *before[PARTITION_COUNT];
+    struct version versions[PARTITION_COUNT] = {0};
     char what[COMPLAINT];
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         before[p] = holding_of_node(&run->processes[0], p, dead_ms, true);
+        writes_read_version(&run->processes[0], p, &versions[p]);
+    }
     run->options.oracle_off[ORACLE_PEERS] = true;
     end_all(run);
     run->options.oracle_off[ORACLE_PEERS] = was_off;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         for (int i = 0; i < run->plan.nodes && !run->result.finding.found; i++) {
             struct holding *after = holding_of_node(&run->processes[i], p, dead_ms, true);
-            if (holding_differs(before[p], after, what, sizeof what))
+            if (holding_differs(before[p], after, what, sizeof what) &&
+                (is_exact ||
+                 differs_from_fold(&run->processes[i], p, &versions[p], limits, what, sizeof what)))
                 run_fail(run, ORACLE_PEERS, NULL, "before and after all disks were lost, %s", what);
             holding_free(after);
         }
         holding_free(before[p]);
+        version_free(&versions[p]);
     }
     run->options.oracle_off[ORACLE_PEERS] = true;
 }
