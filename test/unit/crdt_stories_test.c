@@ -57,6 +57,12 @@ static const struct story strings[] = {
     {"PFADD, later SET", "A PFADD k a; sync; A PFADD k b; B SET k 1", "1"},
     {"PFADDs on both sides of a long split",
      "A PFADD k a; sync; A PFADD k b; B PFADD k c; A hurries; B hurries; sync; all PFCOUNT k -> 3", NULL},
+    {"PFADDs in a long split, of which one got across",
+     "A PFADD k a; B PFADD k b; A gets B; B PFADD k c; A hurries; B hurries; sync; all PFCOUNT k -> 3", NULL},
+    {"PFADDs in a long split, on top of shared ones",
+     "A PFADD k a; B PFADD k b; A gets B; B gets A; A PFADD k c; B PFADD k d; A gets B; B PFADD k e; "
+     "A hurries; B hurries; sync; all PFCOUNT k -> 5",
+     NULL},
 };
 
 static const struct story counters[] = {

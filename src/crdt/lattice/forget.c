@@ -45,17 +45,22 @@ static bool is_only_unions(const struct cell *cell, uint32_t end)
     return true;
 }
 
-/* The newest stable edit becomes a write of the text so far. A HyperLogLog stays a union instead, so that two
+/* Returns the index behind the newest stable edit that no write follows, or 0. */
+static uint32_t find_stable_edit(const struct cell *cell, const struct stability *stability)
+{
+    for (uint32_t at = cell->count; at > 0; at--) {
+        const struct cell_entry *entry = &cell->entries[at - 1];
+        if (entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) return 0;
+        if (entry->kind == CELL_EDIT && vector_covers(&stability->stable, entry->dot)) return at;
+    }
+    return 0;
+}
+
+/* The edit before `at` becomes a write of the text so far. A HyperLogLog stays a union instead, so that two
  * sides that have each folded their own additions lose none. Returns the index of that entry, or the
  * count. */
-static uint32_t fold(struct cell *cell, const struct stability *stability, bool *has_changed)
+static uint32_t fold(struct cell *cell, uint32_t at, bool *has_changed)
 {
-    uint32_t at = cell->count;
-    for (; at > 0; at--) {
-        const struct cell_entry *entry = &cell->entries[at - 1];
-        if (entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) return cell->count;
-        if (entry->kind == CELL_EDIT && vector_covers(&stability->stable, entry->dot)) break;
-    }
     if (at == 0) return cell->count;
     struct cell_entry *edit = &cell->entries[at - 1];
     struct buffer scratch = {0};
@@ -76,6 +81,33 @@ static uint32_t fold(struct cell *cell, const struct stability *stability, bool 
     buffer_free(&scratch);
     buffer_free(&payload);
     return is_union ? at - 1 : cell->count;
+}
+
+static bool is_earlier_edit(const struct cell *cell, const struct cell_entry *entry, const void *context)
+{
+    const uint64_t dot = *(const uint64_t *)context;
+    return entry->kind == CELL_EDIT && dot_alias(entry->dot) == dot_alias(dot) &&
+           dot_time(entry->dot) < dot_time(dot);
+}
+
+/* A silent member may replace a union that it has seen by a later one, without the additions that were folded
+ * into it here. So a union replaces only those of its own origin, which whoever has seen it has seen too. */
+static bool fold_by_origin(struct cell *cell, uint32_t end, const struct stability *stability)
+{
+    bool has_changed = false;
+    for (uint32_t at = end; at > 0; at--) {
+        const struct cell_entry *entry = &cell->entries[at - 1];
+        const uint64_t dot = entry->dot;
+        uint32_t earlier = 0;
+        if (entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) break;
+        if (entry->kind != CELL_EDIT || !vector_covers(&stability->stable, dot)) continue;
+        for (uint32_t i = 0; i < at; i++) earlier += is_earlier_edit(cell, &cell->entries[i], &dot);
+        if (!earlier) continue;
+        if (fold(cell, at, &has_changed) == cell->count) break;
+        has_changed |= drop(cell, is_earlier_edit, &dot);
+        at -= earlier;
+    }
+    return has_changed;
 }
 
 /* ---- losers ---- */
@@ -169,7 +201,11 @@ static bool drop_counted(struct cell *cell, const struct stability *stability)
 bool forget_superseded(struct cell *cell, const struct stability *stability, bool is_string)
 {
     bool has_changed = false;
-    uint32_t union_at = fold(cell, stability, &has_changed);
+    const uint32_t end = find_stable_edit(cell, stability);
+    const bool is_by_origin = stability->silent && end && is_only_unions(cell, end);
+    if (is_by_origin && are_all_covered(cell, end, &stability->stable))
+        has_changed = fold_by_origin(cell, end, stability);
+    const uint32_t union_at = is_by_origin ? cell->count : fold(cell, end, &has_changed);
     /* A union hides nothing, so it replaces the entries before it only all at once. */
     if (union_at < cell->count && are_all_covered(cell, union_at, &stability->stable))
         has_changed |=
