@@ -178,6 +178,31 @@ void peers_changed(struct process *process, const struct record *record, uint8_t
     bitmap_add(&peers->evicted, record->partition);
 }
 
+static const struct replog *find_log(const struct process *process, uint64_t origin)
+{
+    const struct replog *log = process->up ? process->node->cluster->thread->all_logs : NULL;
+    while (log && log->origin != origin) log = log->next;
+    return log;
+}
+
+/* Has a frame just arrived that no other node has, from a start whose successor's report has counted here? */
+static bool has_late_frame(const struct process *process)
+{
+    const struct cluster_thread *t = process->node->cluster->thread;
+    for (const struct replog *log = t->all_logs; log; log = log->next) {
+        if (log == t->own || !log->count || log->origin == t->origins[log->node]) continue;
+        const struct replog *successor = find_log(process, t->origins[log->node]);
+        bool is_late =
+            successor && successor->counted_round && replog_at(log, log->count - 1)->made_us == t->now_us;
+        for (int i = 0; is_late && i < process->run->plan.nodes; i++) {
+            const struct replog *other = find_log(&process->run->processes[i], log->origin);
+            is_late = i == process->index || !other || other->received < log->received;
+        }
+        if (is_late) return true;
+    }
+    return false;
+}
+
 static void note_limits(const struct process *process)
 {
     const struct run *run = process->run;
@@ -187,7 +212,7 @@ static void note_limits(const struct process *process)
     const uint64_t members = atomic_load(&cluster->members);
     if (!run->writes->count) return;
     limits->had_away |= members != UINT64_MAX && atomic_load(&cluster->away);
-    limits->had_silent |= atomic_load(&cluster->silent) != 0;
+    limits->had_silent |= atomic_load(&cluster->silent) != 0 || has_late_frame(process);
     limits->had_forgotten |= all & ~members || run->twins;
 }
 
