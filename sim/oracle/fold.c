@@ -413,6 +413,19 @@ static bool meets_limit(const struct folding *f)
            (is_renewed || has_unseen_by_del || (has_expired && is_concurrent));
 }
 
+/* A change of a consumer group may leave an entry, and so decide for the stream. Groups are not followed. */
+static bool has_newer_group_change(const struct folding *f, write_ref newest)
+{
+    if (newest->type == FOLD_STREAM || !f->cells[FOLD_STREAM].newest) return false;
+    for (size_t i = f->first; i < f->count; i++) {
+        write_ref write = f->all[i];
+        if (write->type == FOLD_STREAM && write->act == FOLD_TOUCH && !write->sets_ttl &&
+            is_older(newest, write))
+            return true;
+    }
+    return false;
+}
+
 static void fold_key(struct folding *f, struct fold_key *key)
 {
     f->first = f->count - 1;
@@ -432,6 +445,7 @@ static void fold_key(struct folding *f, struct fold_key *key)
         if (cells->newest && (!shown || is_older(shown->newest, cells->newest))) shown = cells;
     }
     if (!shown) return;
+    key->is_open |= has_newer_group_change(f, shown->newest);
     key->type = shown->newest->type;
     key->cells = shown->items;
     key->count = shown->count;
