@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "cluster/internal.h"
+#include "persist/wal/log.h"
 #include "shard/inspect.h"
 #include "shard/take.h"
 #include "sim/oracle/holding.h"
@@ -27,14 +28,15 @@
 struct watch {
     int64_t looked_us, waited_us;
     int64_t held_us
-        [ORIGIN_NODES]; /* for how long that member has been away while the side tables were too large */
+        [ORIGIN_NODES];    /* for how long that member has been away while the side tables were too large */
+    uint64_t repair_epoch; /* of the WAL, when it began to serve after joins by partition; else 0 */
     bool has_loaded, has_served;
 };
 
 struct peers {
     struct watch watches[PLAN_NODES_MAX];
     struct fold_limits limits;
-    bool is_half_repaired[PLAN_NODES_MAX]; /* it has joined by partition since it last served */
+    bool is_half_repaired[PLAN_NODES_MAX]; /* its files may end between joins by partition */
     bool had_broken_repair;
     struct bitmap256 changed; /* partitions, since they were compared */
     struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
@@ -230,7 +232,7 @@ static bool may_stop_serving(const struct process *process)
 }
 
 /* A causal node that catches up by partition may be left with a part of a repair (docs/consistency.md). */
-static void note_broken_repair(const struct process *process, const struct watch *watch)
+static void note_broken_repair(const struct process *process, struct watch *watch)
 {
     struct peers *peers = process->run->peers;
     const struct cluster_thread *t = process->node->cluster->thread;
@@ -240,7 +242,14 @@ static void note_broken_repair(const struct process *process, const struct watch
     const bool restarts_alone = serves && !watch->has_served && !t->causal.joins && *is_half_repaired;
     peers->had_broken_repair |= t->causal.has_given_up || t->causal.sources & ~t->status->linked ||
                                 (restarts_alone && atomic_load(&t->shared->is_stored) && !t->status->linked);
-    *is_half_repaired = !serves && (*is_half_repaired || t->causal.sources);
+    const struct log *log = process->node->log;
+    if (!serves) {
+        *is_half_repaired |= t->causal.sources != 0;
+        watch->repair_epoch = 0;
+    } else if (*is_half_repaired) {
+        if (log && !watch->repair_epoch) watch->repair_epoch = atomic_load(&log->epochs.now);
+        *is_half_repaired = log && atomic_load(&log->durable) < watch->repair_epoch;
+    }
 }
 
 bool peers_had_broken_repair(const struct run *run)
