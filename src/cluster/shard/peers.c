@@ -203,6 +203,19 @@ static bool reserve(const struct shard *shard, const struct session *session,
     return true;
 }
 
+/* Before the partition's first visit an eviction would leave no note, and look like a removal.
+ * Data without dots may go: it can wait for that visit throughout an upgrade. */
+static bool may_evict(const struct shard *shard, const struct partition *partition)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    if (!cluster || LIKELY(cluster->partitions[partition->id].is_active)) return true;
+    struct buffer seen = {0};
+    crdt_export_seen(cluster->partitions[partition->id].crdt, &seen);
+    const bool has_dots = seen.failed || buffer_len(&seen);
+    buffer_free(&seen);
+    return !has_dots;
+}
+
 static void prefetch(const struct shard *shard, const struct request *batch, uint32_t count)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
@@ -342,6 +355,7 @@ const struct service peers_service = {
     .end = end,
     .prefetch = prefetch,
     .reserve = reserve,
+    .may_evict = may_evict,
     .published = published,
     .refuse = refuse,
 };
