@@ -99,7 +99,7 @@ enum record_op {
                                 change, and in no log: only for other nodes */
     RECORD_HEARD,            /* all changes up to `stamp` and `seen` are in what came before. In place
                                 of a key: which of them others may lack. With arguments: what one
-                                change was (cluster/shard/peers_return.c) */
+                                change was (cluster/shard/adopt_history.c) */
     RECORD_STRING_APPEND,    /* as STRING_WRITE, but where the string ended; told where peers merge it */
     RECORD_STRING_BITS,      /* as STRING_WRITE, and which bits of the bytes were meant: the same */
     RECORD_STRING_JOIN,      /* a HyperLogLog, to whose registers the value's are raised: the same */
@@ -122,7 +122,6 @@ struct record {
     struct slice args[RECORD_ARGS_MAX];
     uint16_t partition;
     uint8_t op, flags, keyspace, args_count;
-    bool is_no_return; /* in frames only: it is no old change that is made anew (cluster/rejoin/returns.h) */
 };
 
 /* An integer argument: storage that lives as long as the record is used. */

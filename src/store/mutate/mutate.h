@@ -64,9 +64,6 @@ void mutate_key_touch(const struct entry *entry);
 int entry_set_meta(struct entry *entry, struct slice meta);
 /* Everything of a database in this partition. */
 int mutate_flush(struct partition *partition, uint8_t db);
-/* No change: a note for the log. */
-void mutate_tell_heard(struct partition *partition, uint8_t db, struct slice note, const struct slice *args,
-                       int args_count);
 int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b);
 /* All keys have perhaps changed, and nobody was told. */
 void mutate_touch_all(struct partition *partition);

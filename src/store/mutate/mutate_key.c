@@ -195,12 +195,6 @@ int mutate_flush(struct partition *partition, uint8_t db)
     return VALUE_OK;
 }
 
-void mutate_tell_heard(struct partition *partition, uint8_t db, struct slice note, const struct slice *args,
-                       int args_count)
-{
-    emit_keyspace(partition, db, RECORD_HEARD, note, args, args_count);
-}
-
 int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b)
 {
     if (a == b) return VALUE_OK;
