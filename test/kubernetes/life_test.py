@@ -117,11 +117,11 @@ def forget(play, *ordinals):
     play.wait(lambda: not any(map(unreachable, play.pods.values())), 30, 'the alert ends')
 
 
-def links_to(pod):
-    """Connections with its cluster-port, each by the port of its other end."""
-    here = '%08X:%04X' % (int.from_bytes(socket.inet_aton(pod.address), sys.byteorder), 16379)
+def links_among(pods):
+    """Connections with the cluster-port of any of them, by both ends: either node of a link may have dialled it."""
+    ends = {'%08X:%04X' % (int.from_bytes(socket.inet_aton(pod.address), sys.byteorder), 16379) for pod in pods}
     with open('/proc/net/tcp') as f:
-        return {words[2] for words in map(str.split, f) if words[1] == here and words[3] == '01'}
+        return {(words[1], words[2]) for words in map(str.split, f) if words[1] in ends and words[3] == '01'}
 
 
 @suite.test
@@ -199,9 +199,9 @@ def a_pod_gets_the_address_of_one_that_has_ended(t):
         equal(play.pods[2].address, address)
 
         def a_link_lasts():
-            before = links_to(play.pods[2])
+            before = links_among(play.pods.values())
             time.sleep(1)
-            return before & links_to(play.pods[2])
+            return before & links_among(play.pods.values())
         play.wait(a_link_lasts, 30, "weft-1's link with weft-2 lasts")
         for pod in play.pods.values():
             equal([x for name, x in pod.info('cluster').items() if name.startswith('trouble')], [], pod.name)
