@@ -3,7 +3,6 @@
 to a point in time. archive_test.py has the usual life of a cluster's archive."""
 import os
 import re
-import shutil
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -56,8 +55,9 @@ def with_old_disk(t, bucket):
     s, old = (member(t, 1, *bucket.args, start=start) for start in (True, False))
     call(s, 'RPUSH', 'list', 'first')
     shipped(s)
-    shutil.copytree(os.path.join(s.dir, 'weft-data'), os.path.join(old.dir, 'weft-data'))
+    s.copy_data(old.dir)
     call(s, 'RPUSH', 'list', 'second')
+    shipped(s)
     s.stop()
     return old
 

@@ -272,8 +272,7 @@ def other_data_and_stale_data_do_not_start(t):
     write(s)
     shipped(s)
     for copy in stale, clone:
-        shutil.copytree(os.path.join(s.dir, 'weft-data'), os.path.join(copy.dir, 'weft-data'),
-                        ignore=shutil.ignore_patterns('pid'))
+        s.copy_data(copy.dir, without=['pid'])
     write(s)
     shipped(s)
     other = t.start(args=['--durable'])

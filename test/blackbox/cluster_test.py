@@ -5,7 +5,6 @@ import contextlib
 import hmac
 import os
 import resource
-import shutil
 import socket
 import struct
 import subprocess
@@ -520,7 +519,7 @@ def a_server_with_data_joins(t):
             c('XREADGROUP', 'GROUP', 'g', 'own', 'STREAMS', 'x', '>')
             c('SAVE')
         with Cluster(t, 2, first=1) as cluster, tempfile.TemporaryDirectory(prefix='weft-test-') as data:
-            shutil.copytree(os.path.join(alone.dir, 'weft-data'), os.path.join(data, 'weft-data'))
+            alone.copy_data(data)
             with cluster.nodes[1].conn() as c:
                 c('SET', 'both', 'theirs')
             cluster.add(2, '--dir', data, '--cluster-join', join)

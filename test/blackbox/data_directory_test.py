@@ -235,7 +235,8 @@ def unreadable_data_names_the_remedy(t):
 def a_copy_of_a_running_server_is_a_directory_of_its_own(t):
     node, copy, link = Directory(t).play('rules; +a; SAVE; settle'), Directory(t), Directory(t)
     node.server.settle()
-    subprocess.run(['cp', '-a', os.path.join(node.dir, 'weft-data'), copy.dir], check=True)
+    with node.server.suspended():
+        subprocess.run(['cp', '-a', os.path.join(node.dir, 'weft-data'), copy.dir], check=True)
     equal(copy.play('wal; +b; SHUTDOWN; wal').keys(), 'ab')
     os.symlink(os.path.join(node.dir, 'weft-data'), os.path.join(link.dir, 'weft-data'))
     equal(link.play('off').conn.call('SAVE')[0], '-')

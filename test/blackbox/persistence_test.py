@@ -47,6 +47,12 @@ def files(s, kind):
     return sorted(glob.glob(os.path.join(s.dir, 'weft-data', '*.' + kind)))
 
 
+def stats(s, kind):
+    """os.stat() of these files, which the server may rename or remove at any time."""
+    with s.suspended():
+        return [os.stat(path) for path in files(s, kind)]
+
+
 def fill(c, count=2000):
     """Something of every type, in two databases, with deadlines, groups and large collections."""
     for db in (0, 3):
@@ -355,7 +361,7 @@ def old_segments_go(t):
         return s.info()['aof_rewrites'] == images
     for _ in range(20):
         c.pipeline([('SET', 'k%d' % i, 'x' * 1000) for i in range(1000)])
-    wait_until(lambda: sum(os.path.getsize(f) for f in files(s, 'log')) < 5000000, 10, 'the log is written anew')
+    wait_until(lambda: sum(x.st_size for x in stats(s, 'log')) < 5000000, 10, 'the log is written anew')
     wait_until(lambda: rests() and len(files(s, 'image')) == 1 and s.info()['aof_rewrite_in_progress'] == '0', 60,
                'while nothing changes there is one image, and no further one')
     digest, size = c('DEBUG', 'DIGEST'), s.info()['aof_current_size']
@@ -378,7 +384,7 @@ def segments_are_used_again(t):
         equal(c('WAITAOF', 1, 0, 0), [1, 0])
 
     def inodes(kind):
-        return {os.stat(f).st_ino for f in files(s, kind)}
+        return {x.st_ino for x in stats(s, kind)}
 
     wait_until(lambda: files(s, 'image'), 10, 'the first image')
     fill_segment('old')

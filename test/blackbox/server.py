@@ -284,6 +284,12 @@ class Server:
         finally:
             os.kill(self.pid, signal.SIGCONT)
 
+    def copy_data(self, folder, without=()):
+        """Copies weft-data into `folder` as it is at one moment: a running server renames and removes files."""
+        with self.suspended():
+            shutil.copytree(os.path.join(self.dir, 'weft-data'), os.path.join(folder, 'weft-data'),
+                            ignore=shutil.ignore_patterns(*without))
+
     # -- the end
 
     def stop(self, how=signal.SIGTERM, timeout=PATIENCE_S):
