@@ -29,6 +29,8 @@ enum dotted_op {
     DOTTED_KEY,
     DOTTED_STRING,
     DOTTED_CLEAR,
+    /* in the WAL */
+    DOTTED_COMPACTION,
     DOTTED_OP_COUNT
 };
 

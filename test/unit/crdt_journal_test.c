@@ -344,7 +344,7 @@ static void play_history(uint64_t seed)
 static void test_files_load_as_the_node_was(void **state)
 {
     play_seeds(play_history, 200);
-    if (!getenv("SEED")) assert_int_equal(ops_seen, (1U << DOTTED_OP_COUNT) - 2);
+    if (!getenv("SEED")) assert_int_equal(ops_seen | 1U << DOTTED_COMPACTION, (1U << DOTTED_OP_COUNT) - 2);
 }
 
 /* Peers that never evict must not lose a key because A has evicted it, or had no memory for it, and has then
@@ -434,6 +434,98 @@ static void test_a_repair_without_its_end_is_dropped(void **state)
     run(KEEPER, "GET theirs");
     assert_true(word_is(answer.words[0], "2"));
     end();
+}
+
+static void compact_without_peers(void)
+{
+    for (int round = 0; round < 3; round++) compact(KEEPER, member_bits());
+}
+
+static void expect_before_and_after_restart(const char *value)
+{
+    for (int round = 0; round < 2; round++) {
+        run(KEEPER, "GET k");
+        assert_true(word_is(answer.words[0], value));
+        restart_keeper();
+    }
+}
+
+static void test_a_write_that_outlived_a_dropped_tombstone_outlives_a_restart(void **state)
+{
+    for (int counts = 0; counts < 2; counts++) {
+        begin("a dropped tombstone", 1, 0);
+        run(PEER, "SET k 10");
+        advance_clock(KEEPER, now_of(PEER) + 10);
+        run(KEEPER, "DEL k");
+        if (counts) run(KEEPER, "INCR k");
+        compact_without_peers();
+        deliver(KEEPER, PEER, UINT32_MAX);
+        expect_before_and_after_restart(counts ? "11" : "10");
+        end();
+    }
+}
+
+/* B has dropped the tombstone early and shows the write. A has waited, and has dropped both. */
+static void test_a_compacted_write_stays_away_after_a_repair_and_a_restart(void **state)
+{
+    begin("a repair with a compacted write", 1, 0);
+    run(&world.nodes[2], "SET k 10");
+    advance_clock(PEER, now_of(PEER) + 10);
+    run(PEER, "DEL k");
+    for (int round = 0; round < 3; round++) compact(PEER, member_bits());
+    deliver_all();
+    for (int round = 0; round < 3; round++) {
+        report(KEEPER, PEER);
+        report(KEEPER, &world.nodes[2]);
+        compact(KEEPER, 0);
+    }
+    repair(KEEPER, PEER);
+    expect_before_and_after_restart("nil");
+    end();
+}
+
+static void test_a_key_that_was_freed_early_stays_away_after_a_restart(void **state)
+{
+    begin("a key that was freed early", 1, 0);
+    run(KEEPER, "SET k 1 PX 100");
+    deliver(PEER, KEEPER, UINT32_MAX);
+    run(PEER, "PERSIST k");
+    advance_clock(KEEPER, now_of(KEEPER) + 1000);
+    compact_without_peers();
+    deliver(KEEPER, PEER, UINT32_MAX);
+    expect_before_and_after_restart("nil");
+    end();
+}
+
+/* A's files must not differ from its memory in what they make of its peers' late changes. */
+static void play_isolation(uint64_t seed)
+{
+    static const char *const commands[] = {"SET k%u 5",    "DEL k%u",          "INCR k%u",
+                                           "APPEND k%u 1", "SET k%u 7 PX 200", "PEXPIRE k%u 300",
+                                           "PERSIST k%u"};
+    begin("compaction without members", seed, 0);
+    for (int step = 0; step < 100; step++) {
+        FOR_EACH_MEMBER(each) advance_clock(each, now_of(each) + 20);
+        struct node *other = &world.nodes[1 + draw(MEMBERS - 1)];
+        run(draw(2) ? KEEPER : other, commands[draw(ARRAY_LEN(commands))], (unsigned)draw(3));
+        if (draw(4) == 0) compact(seed % 2 ? KEEPER : other, member_bits());
+        if (draw(4) == 0) compact(KEEPER, 0);
+        if (draw(2) == 0) report(KEEPER, other);
+        if (draw(6) == 0) deliver(&world.nodes[3 - (other - world.nodes)], other, UINT32_MAX);
+        if (draw(6) == 0) deliver(other, KEEPER, UINT32_MAX);
+        if (draw(8) == 0) deliver(KEEPER, other, UINT32_MAX);
+        if (draw(20) == 0) repair(KEEPER, other);
+        if (draw(10) == 0) expect_same_values(load_reader());
+        if (draw(40) == 0) restart_keeper();
+    }
+    expect_convergence();
+    end();
+}
+
+static void test_compaction_without_members_survives_a_restart(void **state)
+{
+    play_seeds(play_isolation, 100);
+    if (!getenv("SEED")) assert_true(ops_seen >> DOTTED_COMPACTION & 1);
 }
 
 static void test_a_node_alone_frees_expired_keys_that_came_by_repair(void **state)
@@ -529,6 +621,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(test_files_load_as_the_node_was, teardown),
+        cmocka_unit_test_teardown(test_a_write_that_outlived_a_dropped_tombstone_outlives_a_restart,
+                                  teardown),
+        cmocka_unit_test_teardown(test_a_compacted_write_stays_away_after_a_repair_and_a_restart, teardown),
+        cmocka_unit_test_teardown(test_a_key_that_was_freed_early_stays_away_after_a_restart, teardown),
+        cmocka_unit_test_teardown(test_compaction_without_members_survives_a_restart, teardown),
         cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),
         cmocka_unit_test_teardown(test_a_repair_without_its_end_is_dropped, teardown),

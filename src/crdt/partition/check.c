@@ -212,9 +212,9 @@ static bool covers_named_cells(const struct crdt *crdt, const struct bound *boun
     return is_covered;
 }
 
-bool key_message_is_covered(struct crdt *crdt, const struct key_message *message)
+bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen)
 {
-    const struct bound bound = {&crdt->their_seen, 0};
+    const struct bound bound = {seen, 0};
     return covers(&bound, message->expiry.dot) && covers_named_cells(crdt, &bound, message->cells);
 }
 

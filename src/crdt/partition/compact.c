@@ -254,6 +254,7 @@ static void compact_named(struct crdt *crdt, uint8_t db, struct slice name)
     key_mute_if_hidden(&k);
     compact_key(&k);
     key_close(&k);
+    if (crdt->stability.silent && !k.is_unchanged) durable_log_compaction(&k);
     crdt->causes.is_forced |= k.is_unsettled && !k.is_unchanged; /* one step may allow the next */
 }
 

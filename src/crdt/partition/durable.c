@@ -4,6 +4,8 @@
 #include "crdt/partition/shortcut.h"
 #include "store/mutate/mutate.h"
 
+#define COMPACTED_STRING_MAX 1024 /* bytes: a string that is being edited is compacted again and again */
+
 enum {
     EVICTION_OF_ANY_KEY = 1, /* keys without a TTL may be missing from now on */
     EVICTION_ESTIMATES = 2,  /* a large key's entries were not looked at */
@@ -79,6 +81,25 @@ void durable_log_lost_db(struct crdt *crdt, uint8_t db)
 {
     crdt->has_replay_failed = true;
     log_eviction(crdt, &(struct key){.db = db}, EVICTION_OF_DB);
+}
+
+static bool is_small(const struct open_key *k)
+{
+    char digits[NUMBER_I64_MAX + 1];
+    return !k->entry->item ||
+           (key_shows(k, ITEM_STRING) && entry_string(k->entry, digits).len <= COMPACTED_STRING_MAX);
+}
+
+void durable_log_compaction(const struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    if (!crdt->node->journal || crdt->is_replaying) return;
+    /* What a key's note says of evictions may have moved to the summary, which this record lacks. */
+    if (evicted_any(&crdt->missing, k->key.db) || !is_small(k)) return;
+    struct buffer key = {0};
+    crdt_export_key(crdt, k->key.db, k->key.name, &key);
+    if (!key.failed) durable_log(crdt, DOTTED_COMPACTION, SLICE(""), buffer_contents(&key));
+    buffer_free(&key);
 }
 
 /* ---- writing a snapshot ---- */
@@ -183,6 +204,7 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
     case DOTTED_STATE:
     case DOTTED_REPAIR_BEGIN: kind = CRDT_SUMMARY; break;
     case DOTTED_KEY:
+    case DOTTED_COMPACTION:
     case DOTTED_REPAIR_KEY: kind = CRDT_KEY; break;
     default: return false;
     }
@@ -229,7 +251,6 @@ static void replay_eviction(struct crdt *crdt, struct reader *reader)
 
 /* ---- loading a snapshot ---- */
 
-/* Leaves the vector in `their_seen` too, where the checks of the keys that follow look for it. */
 static bool restore_state(struct crdt *crdt, struct reader *reader)
 {
     crdt->has_lost_key = read_byte(reader);
@@ -256,15 +277,15 @@ static void open_empty(struct open_key *k, struct crdt *crdt, uint8_t db, struct
     k->note = (struct key_note){.generation = crdt->generation};
 }
 
-static bool restore_key(struct crdt *crdt, struct reader *reader)
+static bool restore_key(struct crdt *crdt, struct reader *reader, const struct vector *seen)
 {
     struct key_message message;
     struct open_key k;
     key_message_read(reader, &message);
-    if (!key_message_is_covered(crdt, &message)) return false;
+    if (!key_message_is_covered(crdt, &message, seen)) return false;
     open_empty(&k, crdt, message.db, message.key);
     k.expiry = message.expiry;
-    change_join_key(&k, &(struct vector){0}, message.cells, &crdt->seen, CELL_SCOPE_STATE);
+    change_join_key(&k, &(struct vector){0}, message.cells, seen, CELL_SCOPE_STATE);
     k.checks_all_groups = k.has_stream_changed;
     if (k.has_stream_changed) stream_refresh(&k);
     k.note.is_emptied = message.flags & KEY_EMPTIED;
@@ -274,6 +295,20 @@ static bool restore_key(struct crdt *crdt, struct reader *reader)
     vector_read(&crdt->key_missing, message.missing);
     key_close(&k);
     return true;
+}
+
+static bool replay_compaction(struct crdt *crdt, struct reader *reader)
+{
+    struct key_message message;
+    struct reader again = *reader;
+    struct open_key k;
+    key_message_read(reader, &message);
+    key_open(&k, crdt, message.db, message.key);
+    if (k.expiry.dot && !message.expiry.dot && k.expiry.rank > crdt->forgotten)
+        crdt->forgotten = k.expiry.rank;
+    vector_copy(&crdt->known, &crdt->seen);
+    vector_merge(&crdt->known, &crdt->their_seen); /* of the repair that it may be a part of */
+    return restore_key(crdt, &again, &crdt->known);
 }
 
 static bool restore_string(struct crdt *crdt, struct reader *reader)
@@ -317,8 +352,9 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
         crdt->has_lost_key |= read_byte(&reader) != 0;
         crdt_repair_end(crdt);
         return true;
+    case DOTTED_COMPACTION: return replay_compaction(crdt, &reader);
     case DOTTED_STATE: return restore_state(crdt, &reader);
-    case DOTTED_KEY: return restore_key(crdt, &reader);
+    case DOTTED_KEY: return restore_key(crdt, &reader, &crdt->seen);
     case DOTTED_STRING: return restore_string(crdt, &reader);
     case DOTTED_CLEAR: clear(crdt, read_byte(&reader)); return true;
     default: return false;

@@ -7,6 +7,7 @@
  *     REPAIR_BEGIN   | summary |
  *     REPAIR_KEY     | key |
  *     REPAIR_END     | has it lost a key? |
+ *     COMPACTION     | key |                        what is left of it
  *
  *     STATE          | has it lost a key? | epoch of what is missing | summary |
  *     KEY            | key |                        replaces all that an earlier record said of the key
@@ -16,8 +17,11 @@
  * The lag is the part of the change's vector that is behind the partition's, one word for each origin, in the
  * form of a dot whose time may be 0. So a record does not grow with the number of origins.
  *
- * Compaction and the freeing of expired keys are not recorded: a replay arrives at the state of a peer that
- * has not compacted yet. Every eviction is recorded, behind the change or key that caused it, and a replay
+ * While compaction waits for all members, no client can tell whether it has run, so it is not recorded.
+ * Without a member it decides what that member's late changes do: a dropped tombstone lets an older SET show.
+ * Then it is recorded, so that a restart does not decide otherwise.
+ *
+ * Every eviction is recorded, behind the change or key that caused it, and a replay
  * evicts nothing by itself. So its result does not depend on the eviction policy in force. */
 #ifndef WEFT_CRDT_PARTITION_DURABLE_H
 #define WEFT_CRDT_PARTITION_DURABLE_H

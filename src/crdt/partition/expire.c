@@ -153,6 +153,7 @@ static void look_at_key(struct crdt *crdt, uint8_t db, struct slice name)
     else
         expire_free_key(&k);
     key_close(&k);
+    if (crdt->stability.silent && k.was_hidden && !k.is_unchanged) durable_log_compaction(&k);
     if (refiles && k.entry->item) entry_refile(k.entry);
 }
 

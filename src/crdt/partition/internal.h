@@ -244,6 +244,7 @@ void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, 
 void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body);
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
 void durable_log_eviction(const struct open_key *k);
+void durable_log_compaction(const struct open_key *k); /* after key_close() */
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
@@ -442,8 +443,8 @@ void key_message_read(struct reader *reader, struct key_message *message);
 
 /* ---- check.c ---- */
 bool check_is_score(struct slice value);
-/* Does the summary of the repair under way cover all of the key? If not, its sender is faulty. */
-bool key_message_is_covered(struct crdt *crdt, const struct key_message *message);
+/* Does its sender's vector cover all of the key? If not, the sender is faulty. */
+bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen);
 /* Does the change name only what its sender had seen, and itself? */
 bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen);
 

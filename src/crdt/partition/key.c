@@ -295,6 +295,6 @@ void key_close(struct open_key *k)
     if (k->failed) give_up(k);
     if (UNLIKELY(k->was_hidden || k->arrives) && !k->store_leads) expire_hide_or_revive(k);
     k->crdt->partition->env->is_muted = false;
-    if (!k->is_unchanged || k->failed || k->expiry.dot != expiry_dot)
-        crdt_tell_watch(k->crdt, k->key.db, k->key.name);
+    k->is_unchanged &= k->expiry.dot == expiry_dot;
+    if (!k->is_unchanged || k->failed) crdt_tell_watch(k->crdt, k->key.db, k->key.name);
 }

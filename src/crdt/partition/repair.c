@@ -224,7 +224,7 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
     struct open_key k;
     key_message_read(&reader, &theirs);
     CHECK(!reader.failed);
-    if (!key_message_is_covered(crdt, &theirs)) return;
+    if (!key_message_is_covered(crdt, &theirs, &crdt->their_seen)) return;
     durable_log(crdt, DOTTED_REPAIR_KEY, SLICE(""), bytes);
     const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
@@ -244,6 +244,10 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
         join_key(&k, &theirs, &crdt->seen, &crdt->their_seen);
     conflicts_of_repair(&k, old, theirs.expiry);
     key_close(&k);
+    /* A replay may still hold an entry that was compacted here, and would keep it if the peer has it too. */
+    if (crdt->node->journal && (!k.entry->item || key_shows(&k, ITEM_STRING)) &&
+        evicted_covers_any(crdt, &crdt->seen, theirs.cells))
+        durable_log_compaction(&k);
     if (has_events) events_of_repair(crdt, theirs.db, theirs.key, &events);
     crdt_leave(crdt, before);
 }
