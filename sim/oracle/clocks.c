@@ -49,7 +49,8 @@ static void follow_start(struct process *process)
     struct run *run = process->run;
     if (process->served_us) return;
     process->has_met_cluster |= has_met_cluster(process);
-    if (!atomic_load(&process->node->cluster->serves)) return;
+    /* From here on it keeps its time, although a causal node may still answer -LOADING. */
+    if (process->node->cluster->thread->status->state != MEMBERSHIP_SERVING) return;
     process->served_us = run_now_us(run);
     run->has_wrong_time |= process->met_wrong_clock && !process->has_met_cluster;
 }
