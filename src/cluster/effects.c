@@ -134,9 +134,27 @@ static void log_link_opened(struct cluster_thread *t, unsigned node)
     t->logged_links |= node_id_bit(node);
 }
 
-static void log_link_closed(struct cluster_thread *t, unsigned node, enum membership_cause cause)
+/* Whether another link with the same node is in that state. */
+static bool has_other_link(const struct cluster_link *link, enum link_state state)
 {
-    if (cause == CAUSE_DUPLICATE_LINK) return;
+    const unsigned node = origin_node(link->theirs.origin);
+    for (const struct cluster_link *other = link->thread->links; other; other = other->next)
+        if (other != link && other->state == state && origin_node(other->theirs.origin) == node) return true;
+    return false;
+}
+
+/* When two nodes dial each other at once, the peer's close of the spare link may overtake its proof on the
+ * link that stays. So the loss of a link during such a handshake is logged only if the handshake fails. */
+static bool is_loss(const struct cluster_link *link, enum membership_cause cause)
+{
+    if (cause == CAUSE_DUPLICATE_LINK) return false;
+    if (link->state == LINK_OPEN) return cause != CAUSE_NETWORK || !has_other_link(link, LINK_PROVING);
+    return link->state == LINK_PROVING && !has_other_link(link, LINK_OPEN) &&
+           link->thread->logged_links & node_id_bit(origin_node(link->theirs.origin));
+}
+
+static void log_link_lost(struct cluster_thread *t, unsigned node, enum membership_cause cause)
+{
     t->logged_links &= ~node_id_bit(node);
     if (t->status->table.entries[node].flags & MEMBER_IS_FORGOTTEN)
         cluster_notify(t, node, CONFIG_LOG_NOTICE, "Node %u has left the cluster", node);
@@ -149,7 +167,8 @@ static void act_on_link(struct cluster_thread *t, struct cluster_link *link,
                         const struct membership_effect *effect)
 {
     const bool is_open = link->state == LINK_OPEN;
-    if (effect->kind == DO_CLOSE && is_open) log_link_closed(t, link->log->node, effect->cause);
+    if (effect->kind == DO_CLOSE && is_loss(link, effect->cause))
+        log_link_lost(t, origin_node(link->theirs.origin), is_open ? effect->cause : CAUSE_NETWORK);
     if (effect->kind == DO_CLOSE) link_close(link);
     if (effect->kind == DO_OPEN) peer_open(link, effect->origin);
     if (effect->kind == DO_OPEN && link->state == LINK_OPEN) log_link_opened(t, link->log->node);

@@ -852,6 +852,40 @@ def greetings_that_end_leave_room_for_others(t):
 
 
 @suite.test
+def a_link_that_ends_while_the_next_one_greets_is_lost_only_if_that_fails(t):
+    """As when two nodes dial each other at once, and the end of the spare link overtakes the proof on the other."""
+    def greet():
+        s = socket.create_connection(('127.0.0.1', cluster.links[1]), servers.PATIENCE_S)
+        s.sendall(hello())
+        theirs = next_message(s)[1][:len(greeting())]
+        return s, message(3, hmac.digest(b'shared', greeting() + theirs + b'\1', 'sha256'))
+
+    def prove(s, proof):
+        s.sendall(proof)
+        true(s.recv(1), 'the link is open')
+        return s
+
+    def end(s):
+        with s:
+            s.shutdown(socket.SHUT_WR)
+            while s.recv(1 << 16):
+                pass
+
+    def counts():
+        return [cluster.nodes[1].log().count(line) for line in (b'Linked with node 9', b'Lost the link to node 9')]
+
+    with Cluster(t, 1) as cluster:
+        second, failing = greet(), greet()[0]
+        end(prove(*greet()))
+        end(prove(*second))
+        equal(counts(), [1, 0])
+        end(failing)
+        wait_until(lambda: counts() == [1, 1], 10, 'the loss is logged')
+        end(prove(*greet()))
+        wait_until(lambda: counts() == [2, 2], 10, 'a loss without a handshake is logged')
+
+
+@suite.test
 def people_see_the_nodes(t):
     with Cluster(t, 3) as cluster:
         with cluster.nodes[1].conn() as c:
