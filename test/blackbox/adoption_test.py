@@ -16,6 +16,8 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('data without dots')
 DURABLE = ['--appendonly', 'yes']
+HASTY = ['--cluster-start-wait-ms', 200]  # only for a node whose seeds are down: it may serve before it has linked
+PATIENT = ['--cluster-start-wait-ms', 60000]
 
 
 class Members:
@@ -23,7 +25,8 @@ class Members:
 
     def __init__(self, t, size, *args):
         ports = [servers.free_port() for _ in range(size)]
-        seeds = ','.join('127.0.0.1:%d' % port for port in ports)
+        self.addresses = ['127.0.0.1:%d' % port for port in ports]
+        seeds = ','.join(self.addresses)
         self.nodes = [t.start(['--bind', '127.0.0.1', '--cluster-node-id', number, '--cluster-port', port,
                                '--cluster-seeds', seeds, '--cluster-secret', 'shared', *args], start=False)
                       for number, port in enumerate(ports, 1)]
@@ -85,12 +88,13 @@ def nodes_that_start_with_one_rdb_file_hold_it_once(t):
 
 @suite.test
 def a_server_adds_the_keys_that_its_cluster_lacks(t):
-    first, second, third = Members(t, 3, *DURABLE, '--cluster-start-wait-ms', 200).nodes
+    members = Members(t, 3, *DURABLE, *PATIENT)
+    first, second, third = members.nodes
     fill_alone(t, first, 'RPUSH both first', 'SET one 1')
     fill_alone(t, second, 'RPUSH both second', 'SADD two a b')
     fill_alone(t, third, 'SET three 3')
-    start(first, '--cluster-join', 'discard')  # the first node keeps everything
-    start(second)
+    start(first, *HASTY, '--cluster-join', 'discard')  # the first node keeps everything
+    start(second, '--cluster-seeds', ','.join(members.addresses[:2]))
     start(third, '--cluster-join', 'discard')
     for s in first, second, third:
         wait_for(s, 'SCARD two', 2)
@@ -127,14 +131,14 @@ def a_stop_before_its_turn_changes_no_file(t):
 
 @suite.test
 def a_former_member_that_comes_late_reapplies_its_own_changes_once(t):
-    first, late = Members(t, 2, *DURABLE, '--cluster-start-wait-ms', 200).nodes
+    first, late = Members(t, 2, *DURABLE, *PATIENT).nodes
     stored.unpack('member-1', first.dir)
     stored.unpack('member-2', late.dir)
-    start(first, '--cluster-upgrade-source', 'yes')
+    start(first, *HASTY, '--cluster-upgrade-source', 'yes')
     counter = int(run(first, 'GET string:int')[0])
     run(first, 'DEL list:large', 'HSET hash:small from-2 newer')
     end(first)
-    start(first)  # it still knows what its copy had covered
+    start(first, *HASTY)  # it still knows what its copy had covered
     start(late)
     equal([late.info('cluster')['cluster_%s_changes' % name] for name in ('returned', 'outdated')], ['5', '1'])
     wait_for(first, 'GET only-on-2', b'b')

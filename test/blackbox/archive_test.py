@@ -738,7 +738,8 @@ def a_cluster_leaves_other_data_alone(t):
     member.args += bucket.args
     member.restart()
     wait_until(lambda: b'data that is not from this cluster' in member.log(), 10, 'it says so')
-    equal((field(member, 'state'), bucket.contents()), ('fenced', before))
+    wait_until(lambda: field(member, 'state') == 'fenced', 10, 'INFO says so, too')
+    equal(bucket.contents(), before)
 
 
 if __name__ == '__main__':

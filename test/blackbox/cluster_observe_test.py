@@ -94,7 +94,7 @@ def a_relayed_peer_and_a_node_that_is_cut_off(t):
     with Watched(t, 3) as cluster:
         one, third = cluster.nodes[1], cluster.nodes[3]
         c = one.conn()
-        equal(health(third), [200, 200, 200])
+        becomes(lambda: health(third), [200, 200, 200])
         cluster.network.cut(1, 3)
         with subscribe(third, 'SUBSCRIBE', 'a'):
             becomes(lambda: [cluster.peer(1, 3)[field] for field in ('link', 'relayed')], ['down', 'yes'])

@@ -65,7 +65,7 @@ def one_wrong_clock_stops_nobody(t):
             wait_until(lambda: round(int(cluster.peer(2, 1)['skew_ms']) / 1000 / HOUR) == hours, 20, 'it is seen')
             equal(hours_ahead(cluster), {0})
         true(b'session' in cluster.wait_equal(), 'it lives')
-        true('The clock of node 1 is ahead' in str(cluster.info(2)), 'a trouble')
+        wait_until(lambda: 'The clock of node 1 is ahead' in str(cluster.info(2)), 20, 'a trouble')
         for node in 2, 3:
             cluster.network.set(node, 24)
         wait_until(lambda: hours_ahead(cluster) == {24}, 20, 'all clocks together are right')
@@ -77,7 +77,7 @@ def one_of_two_clocks_moves_nothing(t):
         cluster.add(2)
         cluster.wait_joined()
         equal(hours_ahead(cluster), {0})
-        equal(round(int(cluster.info(2)['cluster_skew_ms']) / 1000 / HOUR), 5)
+        wait_until(lambda: round(int(cluster.info(2)['cluster_skew_ms']) / 1000 / HOUR) == 5, 20, 'INFO has the skew')
 
 
 def share_sent(cluster, source, target):

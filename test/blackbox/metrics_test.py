@@ -103,11 +103,8 @@ def names_and_errors(t):
 
 @suite.test
 def switched_off_there_is_no_thread(t):
-    def threads(server):
-        folder = '/proc/%d/task' % server.pid
-        return [open('%s/%s/comm' % (folder, task)).read().strip() for task in os.listdir(folder)]
     server = t.start(['--flight-recorder', 'no'])
-    true('telemetry' in threads(t.server) and 'telemetry' not in threads(server), 'only one has the thread')
+    equal(['telemetry' in s.threads().values() for s in (t.server, server)], [True, False], 'who has the thread')
     true(b'flight-recorder no' in server.conn().call('METRICS', 'HISTORY', 'SECONDS', 0, 'keys')[1], 'it says why')
 
 
@@ -204,8 +201,7 @@ def questions_are_answered_while_the_actor_hangs(t):
     c, libc = server.conn(), ctypes.CDLL(None)
     seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
     wait_until(lambda: history(c, 'keys')['keys'], 10, 'a second is recorded')
-    threads = pathlib.Path('/proc/%d/task' % server.pid).iterdir()
-    actor, = (int(thread.name) for thread in threads if (thread / 'comm').read_text() == 'telemetry\n')
+    actor, = (thread for thread, name in server.threads().items() if name == 'telemetry')
     if libc.ptrace(seize, actor, None, None):
         raise Skip('ptrace is not allowed here')
     libc.ptrace(interrupt, actor, None, None)

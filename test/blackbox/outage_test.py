@@ -338,6 +338,8 @@ def the_number_of_shards_changes_during_a_repair(t):
             wait_until(lambda: cluster.network.bytes_to(2) > before + 5e3, 20, 'the repair goes on')
         cluster.network.rates = {}
         wait_until(lambda: all(run(cluster, node, 'DBSIZE') == [4001] for node in cluster.nodes), 30, 'both have all')
+        for node in cluster.nodes:      # until then both may have counted 3, and look equal
+            equal(run(cluster, node, 'SET synced 1', 'WAIT 1 %d' % WAIT_MS)[1], 1)
         equal(values(cluster)[b'n'], b'6')
 
 

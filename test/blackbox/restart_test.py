@@ -170,7 +170,7 @@ def in_turn(cluster, *steps):
 def both_sides_change(t, meet_again):
     """Node 3 is cut off, and both sides change the same keys. However they meet again, it ends as merging does."""
     with Cluster(t, 3, DURABLE) as cluster:
-        run(cluster, 1, *BEFORE, 'SELECT 1', *IN_ONE)
+        run(cluster, 1, *BEFORE, 'SELECT 1', *IN_ONE, 'WAIT 2 25000')
         cluster.wait_equal()
         settle_and_save(cluster, 1, 2, 3)
         cluster.network.isolate(3)
@@ -308,6 +308,7 @@ def what_all_had_does_not_return(t):
         in_turn(cluster, (3, [x % 57 for x in changes]), (1, [x % 58 for x in changes]))
         cluster.network.heal()
         run(cluster, 3, 'INCR last', 'WAIT 2 25000')
+        cluster.wait_equal()
         cluster.wait_stable()
         for node in cluster.nodes:
             run(cluster, node, 'SAVE')
@@ -330,6 +331,8 @@ def increments_are_taken_once_and_only_by_who_saw_them(t):
                 (3, ['DEL unseen']))
         two_meet_first(cluster)
         restart_all(cluster)
+        for node in cluster.nodes:      # wait_equal() compares only database 0
+            equal(run(cluster, node, 'SET synced 1', 'WAIT 2 25000')[1], 2)
         cluster.wait_equal()
         cluster.wait_stable()
         equal(run(cluster, 1, 'MGET set deleted unseen', 'SELECT 1', 'GET flushed')[::2],

@@ -253,6 +253,15 @@ class Server:
         with open('/proc/%d/maps' % self.pid) as maps:
             return 'san.so' in maps.read()
 
+    def threads(self):
+        """Their names by their IDs, without those that end meanwhile."""
+        names = {}
+        for thread in os.listdir('/proc/%d/task' % self.pid):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError), \
+                    open('/proc/%d/task/%s/comm' % (self.pid, thread)) as f:
+                names[int(thread)] = f.read().strip()
+        return names
+
     def is_idle(self):
         """Whether all its threads sleep."""
         states = set()

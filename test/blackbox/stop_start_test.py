@@ -140,8 +140,9 @@ class Node:
             wait_until(lambda: not self.has_open_segment(), PATIENCE_S, 'the WAL is closed')
 
     def has_open_segment(self):
-        return any(os.path.realpath(fd).endswith('.log') and 'weft-data' in os.path.realpath(fd)
-                   for fd in glob.glob('/proc/%d/fd/*' % self.server.pid))
+        with self.server.suspended():   # or it may close a file between the listing and the look at it
+            paths = [os.path.realpath(fd) for fd in glob.glob('/proc/%d/fd/*' % self.server.pid)]
+        return any(path.endswith('.log') and 'weft-data' in path for path in paths)
 
     def put(self, name):
         path = os.path.join(self.dir, name)
