@@ -55,6 +55,8 @@ static const struct story strings[] = {
     {"DEL, later PFADD", "A PFADD k a b; sync; B DEL k; A PFADD k a; sync; all PFCOUNT k -> 1", NULL},
     {"PFADD, later DEL", "A PFADD k a; sync; A PFADD k b; B DEL k", "-"},
     {"PFADD, later SET", "A PFADD k a; sync; A PFADD k b; B SET k 1", "1"},
+    {"a corrupt HyperLogLog, later PFADD",
+     "A PFADD j a; A APPEND j xy; A COPY j k; B PFADD k b; sync; reports; reports; all STRLEN k -> 23", NULL},
     {"PFADDs on both sides of a long split",
      "A PFADD k a; sync; A PFADD k b; B PFADD k c; A hurries; B hurries; sync; all PFCOUNT k -> 3", NULL},
     {"PFADDs in a long split, of which one got across",

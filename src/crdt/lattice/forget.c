@@ -33,13 +33,20 @@ bool forget_expired(struct cell *cell, const struct stability *stability)
 
 /* ---- edits ---- */
 
+/* A union does nothing to a corrupt HyperLogLog, and a corrupt union shows as an empty string. */
+static bool is_sound_hll(struct slice text)
+{
+    uint8_t registers[HLL_REGISTERS] = {0};
+    return hll_is(text) && hll_merge(registers, text);
+}
+
 /* Is the text up to `end` a HyperLogLog that only unions have changed? */
 static bool is_only_unions(const struct cell *cell, uint32_t end)
 {
     for (uint32_t i = end; i-- > 0;) {
         const struct cell_entry *entry = &cell->entries[i];
         if (entry->kind == CELL_TOMBSTONE) return true;
-        if (entry->kind == CELL_VALUE) return hll_is(entry->value);
+        if (entry->kind == CELL_VALUE) return is_sound_hll(entry->value);
         if (entry->kind == CELL_EDIT && !edit_is_union(entry->value)) return false;
     }
     return true;
