@@ -386,6 +386,27 @@ static int64_t find_expiry_ms(const struct folding *f, bool *is_open)
     return f->all[at - 1]->expires_at_ms;
 }
 
+/* Has a write outlived the removal of a key, without having seen the key's last change of TTL? If the key was
+ * compacted before the write arrived, that TTL is gone, and the write keeps its own. */
+static bool may_miss_ttl(const struct folding *f)
+{
+    size_t at = f->count;
+    while (at > f->first && !f->all[at - 1]->sets_ttl) at--;
+    if (at == f->first) return false;
+    write_ref ttl = f->all[at - 1];
+    for (size_t i = at; i < f->count; i++) {
+        write_ref removal = f->all[i];
+        const bool removes = removal->act == FOLD_REMOVE || removal->clears;
+        for (size_t k = f->first; removes && covers(&removal->seen, ttl) && k < f->count; k++) {
+            write_ref late = f->all[k];
+            if (k != i && late->act != FOLD_FLUSH && !covers(&removal->seen, late) &&
+                !covers(&late->seen, ttl))
+                return true;
+        }
+    }
+    return false;
+}
+
 static bool meets_limit(const struct folding *f)
 {
     const struct fold_limits *limits = f->limits;
@@ -410,7 +431,7 @@ static bool meets_limit(const struct folding *f)
     if (is_concurrent && (was_not_awaited || (has_expired && limits->had_away))) return true;
     if (limits->had_evictions && has_sum) return true;
     return (limits->had_silent || was_not_awaited) &&
-           (is_renewed || has_unseen_by_del || (has_expired && is_concurrent));
+           (is_renewed || has_unseen_by_del || (is_concurrent && (has_expired || may_miss_ttl(f))));
 }
 
 /* A change of a consumer group may leave an entry, and so decide for the stream. Groups are not followed. */
