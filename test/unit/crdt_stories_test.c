@@ -577,12 +577,34 @@ STORIES_TEST(streams)
 STORIES_TEST(groups)
 STORIES_TEST(eviction)
 
+/* What a removed field leaves would make the key differ for good from a copy that a repair has made. */
+static void test_an_outdated_key_forgets_removed_fields(void **state)
+{
+    struct node *keeper = &world.nodes[0];
+    struct node *cache = &world.nodes[1];
+    world_begin("an outdated key with a removed field", 1, 2, 2);
+    run(keeper, "HSET k f 1 g 2");
+    run(keeper, "HDEL k g");
+    deliver_all();
+    run(cache, "HSET k h 3");
+    evict(cache, 0, "k");
+    repair(keeper, cache);
+    assert_int_equal(crdt_side_records(keeper->crdt), 1);
+    rest(4);
+    assert_int_equal(crdt_side_records(keeper->crdt), 0);
+    run(keeper, "HGET k f");
+    assert_true(word_is(answer.words[0], "1"));
+    world_end();
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        world_test(test_strings), world_test(test_counters), world_test(test_collections),
-        world_test(test_lists),   world_test(test_expiry),   world_test(test_whole_keys),
-        world_test(test_streams), world_test(test_groups),   world_test(test_eviction),
+        world_test(test_strings),     world_test(test_counters),
+        world_test(test_collections), world_test(test_lists),
+        world_test(test_expiry),      world_test(test_whole_keys),
+        world_test(test_streams),     world_test(test_groups),
+        world_test(test_eviction),    world_test(test_an_outdated_key_forgets_removed_fields),
     };
     if (argc > 1) cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);

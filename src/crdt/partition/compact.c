@@ -148,6 +148,13 @@ static bool drop_hidden_type(struct cell *cell)
     return cell->count != count;
 }
 
+/* Of a removed field only its expiry time is left, which cells_put() drops once it is stable. */
+static bool is_spent(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    const struct compaction_pass *pass = context;
+    return cell->count == 0 && vector_covers(&pass->k->crdt->stability.stable, cell->expiry.dot);
+}
+
 static bool compact_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     const struct compaction_pass *pass = context;
@@ -158,7 +165,7 @@ static bool compact_cell(void *context, enum item_type type, struct slice name, 
     compact_note_expiry(crdt, cell->expiry);
     if (type != ITEM_LIST && !(type == ITEM_STREAM && name.len == 0))
         has_changed |= forget_superseded(cell, &crdt->stability, type == ITEM_STRING);
-    return has_changed || (cell->count == 0 && vector_covers(&crdt->stability.stable, cell->expiry.dot));
+    return has_changed || is_spent(context, type, name, cell);
 }
 
 static bool find_rival(void *context, enum item_type type, struct slice name, struct cell *cell)
@@ -202,6 +209,7 @@ static void compact_key(struct open_key *k)
     ripen_note(k);
     if (k->note.is_behind) {
         compact_behind(k);
+        if (k->note.unfinished) cells_edit(k, CELLS_HIDDEN, is_spent, &(struct compaction_pass){.k = k});
         return;
     }
     if (k->expiry.at_ms != EXPIRY_NONE) expire_free_key(k);
