@@ -137,6 +137,8 @@ struct report_check {
 struct repair_pass {
     struct cluster_link *link; /* NULL: there is none */
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
+    bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
+    uint64_t received_before;       /* bytes, on all links */
     uint64_t round;                 /* it ends when a report of this round has been counted; 0: the next */
     struct bitmap256 todo, running; /* `todo` is for anti-entropy */
     struct bitmap256 tried;         /* for the report under check */
@@ -198,6 +200,9 @@ struct cluster_thread {
     /* others' reports, and repairs */
     struct report_check checks[ORIGIN_NODES];
     struct repair_pass repair;
+    /* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
+    uint8_t cache_turns[ORIGIN_NODES];
+    int64_t caches_rest_until_us[ORIGIN_NODES];
     uint64_t exchanges;
     struct causal_order causal;
     /* clock.c */

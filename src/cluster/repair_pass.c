@@ -10,8 +10,11 @@
 
 #include "crdt/lattice/vector.h"
 
-#define EXCHANGES_MAX 16 /* at a time; only one while much is staged */
-#define IDLE_ROUNDS   3
+#define EXCHANGES_MAX     16 /* at a time; only one while much is staged */
+#define IDLE_ROUNDS       3
+#define CACHE_KEYS_MOST   2000 /* in one turn, */
+#define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
+#define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
 
 static bool is_idle(const struct vector_report *report, unsigned partition)
 {
@@ -19,26 +22,43 @@ static bool is_idle(const struct vector_report *report, unsigned partition)
     return part->seen.len && part->round + IDLE_ROUNDS <= report->round;
 }
 
-/* Caches differ by what each has evicted, and must not refill each other. */
-static struct bitmap256 find_comparable(const struct cluster_thread *t, const struct vector_report *theirs)
+static bool is_comparable(const struct cluster_thread *t, const struct vector_report *theirs, unsigned p)
 {
     const struct origins *origins = &t->shared->crdt.origins;
     const struct vector_report *own = t->own->report;
+    return is_idle(own, p) && is_idle(theirs, p) &&
+           vector_digest(origins, own->parts[p].seen) == vector_digest(origins, theirs->parts[p].seen);
+}
+
+/* Caches differ by what each has evicted, and to compare them is never cheap. So their partitions take turns,
+ * a few at a time, and the next turn waits until the bytes of this one are paid for. */
+static void choose_comparable(struct cluster_thread *t, const struct vector_report *theirs, unsigned node)
+{
     const bool evicts = atomic_load(&t->shared->evicts);
-    struct bitmap256 partitions = {0};
-    for (unsigned p = 0; theirs && p < PARTITION_COUNT; p++)
-        if (is_idle(own, p) && is_idle(theirs, p) && !theirs->parts[p].has_missing &&
-            !(evicts && own->parts[p].has_missing) &&
-            vector_digest(origins, own->parts[p].seen) == vector_digest(origins, theirs->parts[p].seen))
-            bitmap_add(&partitions, p);
-    return partitions;
+    const unsigned first = t->cache_turns[node];
+    bool has_room = t->now_us >= t->caches_rest_until_us[node];
+    uint64_t keys = 0;
+    for (unsigned i = 0; i < PARTITION_COUNT; i++) {
+        const unsigned p = (first + i) % PARTITION_COUNT;
+        if (!is_comparable(t, theirs, p)) continue;
+        if (theirs->parts[p].has_missing || (evicts && t->own->report->parts[p].has_missing)) {
+            if (!has_room) continue;
+            keys +=
+                CACHE_KEYS_LEAST + partition_count_hint(crdt_partition(t->shared->partitions[p].crdt), false);
+            has_room = keys < CACHE_KEYS_MOST;
+            t->cache_turns[node] = (uint8_t)(p + 1);
+            t->repair.has_caches = true;
+        }
+        bitmap_add(&t->repair.todo, p);
+    }
 }
 
 void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy)
 {
     CHECK(!t->repair.link);
     t->repair = (struct repair_pass){.link = link, .is_anti_entropy = is_anti_entropy, .began_us = t->now_us};
-    if (is_anti_entropy) t->repair.todo = find_comparable(t, link->log->report);
+    t->repair.received_before = atomic_load(&t->shared->received_bytes);
+    if (is_anti_entropy && link->log->report) choose_comparable(t, link->log->report, link->log->node);
 }
 
 void repair_pass_cancel(struct cluster_thread *t)
@@ -182,6 +202,9 @@ static void finish(struct cluster_thread *t)
     const struct repair_pass pass = t->repair;
     const bool has_failed =
         pass.has_failed && !pass.is_anti_entropy && pass.link->log->counted_round < pass.round;
+    const int64_t received = (int64_t)(atomic_load(&t->shared->received_bytes) - pass.received_before);
+    if (pass.has_caches)
+        t->caches_rest_until_us[pass.link->log->node] = t->now_us + received * CACHE_US_PER_BYTE;
     repair_pass_cancel(t);
     if (!pass.is_anti_entropy && pass.exchanges && !has_failed) {
         atomic_fetch_add(&t->shared->repairs_taken, 1);

@@ -286,6 +286,28 @@ def caches_that_repair_keep_keys_whole_and_current(t):
 
 
 @suite.test
+def anti_entropy_compares_caches_and_refills_neither(t):
+    def counts():
+        return [(run(cluster, node, 'DBSIZE')[0], s.info('stats')['evicted_keys']) for node, s in cluster.nodes.items()]
+
+    def compared():
+        return [int(cluster.info(node)['cluster_compared_partitions']) for node in cluster.nodes]
+
+    with Cluster(t, 2, SMALL) as cluster:
+        fill(cluster, 1, '{one partition}', 200, 200, 'EX', 3600)
+        cluster.wait_equal()
+        with cluster.nodes[2].conn() as c:
+            c('CONFIG', 'SET', 'maxmemory-policy', 'volatile-random', 'maxmemory', 1)
+            wait_until(lambda: c('DBSIZE') == 0, 20, 'node 2 evicts')
+            c('CONFIG', 'SET', 'maxmemory', '1gb')
+        before, compared_before = counts(), compared()
+        wait_until(lambda: all(now > then for now, then in zip(compared(), compared_before)), 30, 'both compare')
+        equal(counts(), before)
+        equal(before[0][0], 200)
+        equal([cluster.info(node)['cluster_differing_keys'] for node in cluster.nodes], ['0'] * 2)
+
+
+@suite.test
 def a_redis_replica_follows_a_member_through_a_repair(t):
     with Cluster(t, 2, SMALL) as cluster:
         member = cluster.nodes[1]

@@ -4,8 +4,9 @@
  * first slice to the last, and the WAL's replay ignores a join without its end. */
 #include "cluster/shard/peers_exchange.h"
 
-#define APPLY_US 500
-#define HOLD_US  500000 /* plus four round trips: so long clients may be kept from the partition */
+#define COMPARED_MAX_BYTES (64U << 20)
+#define APPLY_US           500
+#define HOLD_US            500000 /* plus four round trips: so long clients may be kept from the partition */
 
 static bool spool_append(void *context, const void *bytes, size_t len)
 {
@@ -146,7 +147,8 @@ bool peers_repair_can_join(const struct cluster_partition *part)
     return repair_receiver_can_join(part->receiver->receiver);
 }
 
-/* Keys that change although the vector does not were made different by forced compaction, or by a bug. */
+/* Keys that change although the vector does not were made different by eviction, forced compaction, or a
+ * bug. */
 static void count_join(struct peers_shard *own, const struct cluster_exchange *exchange)
 {
     struct cluster *cluster = own->cluster;
@@ -155,7 +157,7 @@ static void count_join(struct peers_shard *own, const struct cluster_exchange *e
     atomic_fetch_add(&cluster->repaired_keys, exchange->joined_keys);
     if (exchange->first->kind != PARCEL_COMPARE) return;
     atomic_fetch_add(&cluster->compared_partitions, 1);
-    if (exchange->has_news || !own->joined_keys) return;
+    if (exchange->has_news || exchange->has_missing || !own->joined_keys) return;
     atomic_fetch_add(&cluster->differing_keys, own->joined_keys);
     peers_log_difference(own, exchange->first->route->node);
 }
@@ -174,7 +176,10 @@ static void join(struct peers_shard *own, unsigned p, int64_t until_us)
     const bool may_pause = exchange->first->kind == PARCEL_START && !crdt_partition(part->crdt)->follows;
     if (exchange->status == REPAIR_STAGED) {
         exchange->has_news = has_news(part);
+        exchange->has_missing = crdt_has_missing(part->crdt);
         exchange->status = repair_receiver_resume(exchange->receiver, &exchange->out);
+        if (exchange->first->kind == PARCEL_COMPARE) crdt_repair_keep_evicted(part->crdt);
+        exchange->has_missing |= crdt_repair_source_has_missing(part->crdt);
     }
     own->joined_keys = own->joined_hash = 0;
     while (exchange->status == REPAIR_WORKING) {
@@ -218,6 +223,11 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
     const bool is_cancelled = exchange->first->exchange < atomic_load(&own->cluster->first_exchange);
     if (exchange->status < REPAIR_DONE && (is_cancelled || exchange_is_abandoned(own, exchange))) {
         peers_repair_give_up(own, p, "the source does not answer");
+        return PEERS_IDLE;
+    }
+    if (exchange->first->kind == PARCEL_COMPARE && buffer_len(&exchange->spool) > COMPARED_MAX_BYTES &&
+        crdt_has_missing(part->crdt)) {
+        peers_repair_give_up(own, p, "eviction has made more of it differ than anti-entropy takes at once");
         return PEERS_IDLE;
     }
     const enum peers_progress progress = step_receiver(own, exchange, until_us);

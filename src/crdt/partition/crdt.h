@@ -124,6 +124,10 @@ void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buf
 bool crdt_repair_begin(struct crdt *crdt, struct slice bytes); /* a CRDT_SUMMARY */
 void crdt_repair_key(struct crdt *crdt, struct slice bytes);   /* a CRDT_KEY */
 void crdt_repair_end(struct crdt *crdt);
+/* For anti-entropy, before the first key: if the source has no new changes, what this node's policy has
+ * evicted stays away. Otherwise caches would refill each other for ever. */
+void crdt_repair_keep_evicted(struct crdt *crdt);
+bool crdt_repair_source_has_missing(const struct crdt *crdt); /* of the last repair that has begun */
 
 /* ---- compaction ---- */
 

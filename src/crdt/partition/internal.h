@@ -129,6 +129,7 @@ struct crdt {
     struct vector key_behind, key_missing, known, their_known, their_behind;
     struct missing their_missing;
     uint64_t their_forgotten;
+    bool keeps_evicted;          /* crdt_repair_keep_evicted() */
     struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy, logged_vector;
 };

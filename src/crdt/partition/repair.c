@@ -148,6 +148,7 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->their_missing.dbs = summary.dbs;
     crdt->their_missing.is_any_key = summary.is_any_key_missing;
     crdt->their_forgotten = summary.forgotten;
+    crdt->keeps_evicted = false;
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
     durable_log(crdt, DOTTED_REPAIR_BEGIN, SLICE(""), bytes);
@@ -217,6 +218,29 @@ static void join_where_missing(struct open_key *k, const struct key_message *the
     crdt->has_lost_key |= key_is_absent(k) && k->note.is_missing;
 }
 
+void crdt_repair_keep_evicted(struct crdt *crdt)
+{
+    crdt->keeps_evicted = vector_dominates(&crdt->seen, &crdt->their_seen);
+}
+
+static bool stays_evicted(struct crdt *crdt, const struct key_message *theirs)
+{
+    struct open_key k;
+    if (!crdt->keeps_evicted || !evicted_any(&crdt->missing, theirs->db)) return false;
+    struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, theirs->db, theirs->key);
+    k.expiry = theirs->expiry;
+    const bool stays = key_is_absent(&k) && evicted_is_allowed(&k);
+    crdt_leave(crdt, before);
+    crdt->has_lost_key |= stays;
+    return stays;
+}
+
+bool crdt_repair_source_has_missing(const struct crdt *crdt)
+{
+    return !bitmap_is_empty(&crdt->their_missing.dbs);
+}
+
 void crdt_repair_key(struct crdt *crdt, struct slice bytes)
 {
     struct reader reader = reader_of(bytes);
@@ -224,7 +248,7 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
     struct open_key k;
     key_message_read(&reader, &theirs);
     CHECK(!reader.failed);
-    if (!key_message_is_covered(crdt, &theirs, &crdt->their_seen)) return;
+    if (!key_message_is_covered(crdt, &theirs, &crdt->their_seen) || stays_evicted(crdt, &theirs)) return;
     durable_log(crdt, DOTTED_REPAIR_KEY, SLICE(""), bytes);
     const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
