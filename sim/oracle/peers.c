@@ -180,6 +180,15 @@ void peers_changed(struct process *process, const struct record *record, uint8_t
     bitmap_add(&peers->evicted, record->partition);
 }
 
+unsigned peers_starve(struct run *run, unsigned partition)
+{
+    for (unsigned left = PARTITION_COUNT; left && !run->writes->folds[partition].count; left--)
+        partition = (partition + 1) % PARTITION_COUNT;
+    run->peers->limits.had_evictions = true;
+    bitmap_add(&run->peers->evicted, partition);
+    return partition;
+}
+
 static const struct replog *find_log(const struct process *process, uint64_t origin)
 {
     const struct replog *log = process->up ? process->node->cluster->thread->all_logs : NULL;

@@ -23,6 +23,8 @@ void peers_forget(struct run *run);
 
 void peers_process_starts(struct process *process);
 void peers_changed(struct process *process, const struct record *record, uint8_t db); /* each record */
+/* Returns the next partition that has had writes, for allocations to fail in. It may lack keys from now on. */
+unsigned peers_starve(struct run *run, unsigned partition);
 void peers_look_at(struct process *process); /* after each turn of its cluster thread */
 /* Has a causal node lost the source of a repair that it did not stage, or restarted alone with a part of one? */
 bool peers_had_broken_repair(const struct run *run);

@@ -668,6 +668,9 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
         plan->process_rate[ends[i]] = may == 2 && !rate ? 1 : may ? rate : 0;
     }
     if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
+    const struct process_fault_kind *allocation = &process_fault_kinds[FAULT_ALLOCATION];
+    if (evicts && allowed(options, allocation->name, allocation->group) > (int)prng_below(&memory, 2))
+        plan->process_rate[FAULT_ALLOCATION] = 60; /* a key that there is no memory for counts as evicted */
     draw_churn(plan, options);
     int64_t share = plan->commands / (plan->nodes * plan->clients); /* a short run is more than one burst of each client */
     if (plan->depth_max > share / 3) plan->depth_max = (int)(share / 3) + 1;

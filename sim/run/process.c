@@ -313,6 +313,7 @@ static void judge_eviction(struct process *process, struct slice key)
     bool had_need = turn && turn->may_evict;
     if (turn) turn->may_evict = false;
     if (had_need || process_may_evict(process)) return;
+    if (process->run->plan.is_cluster && process->failing) return; /* a member drops a key that it cannot keep whole */
     struct trace_place place = {.client = -1, .node = process->index, .shard = -1, .key = key};
     run_fail(process->run, ORACLE_MEMORY, &place,
              "node %d evicts a key, but of %" PRId64 " bytes only %" PRId64 " are in use", process->index,
@@ -801,7 +802,9 @@ static void make_allocation_fail(struct run *run, struct process *process)
 {
     heal_allocation(process);
     if (load_is_under_way(process->node)) return; /* that would be its end */
-    process->failing = process->node->partitions[prng_below(&run->faults, PARTITION_COUNT)];
+    unsigned partition = (unsigned)prng_below(&run->faults, PARTITION_COUNT);
+    if (run->plan.is_cluster) partition = peers_starve(run, partition);
+    process->failing = process->node->partitions[partition];
     process->memory_faults = true;
     bool forever = prng_below(&run->faults, 2);
     slab_inject_failure(&process->failing->slab, 1 + prng_below(&run->faults, 20), forever);
