@@ -163,8 +163,20 @@ static void compare_some(const struct process *process)
 
 /* ---- while the run goes on ---- */
 
+/* A node that catches up from an earlier start of this one may never see that link go down. */
+static bool was_source(const struct process *process)
+{
+    const struct run *run = process->run;
+    for (const struct process *other = run->processes; other < run->processes + run->plan.nodes; other++)
+        if (other != process && other->up &&
+            other->node->cluster->thread->causal.sources >> (process->index + 1) & 1)
+            return true;
+    return false;
+}
+
 void peers_process_starts(struct process *process)
 {
+    process->run->peers->had_broken_repair |= was_source(process);
     process->run->peers->watches[process->index] = (struct watch){.looked_us = run_now_us(process->run)};
     writes_process_starts(process);
 }
