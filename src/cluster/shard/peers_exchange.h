@@ -24,7 +24,7 @@ struct cluster_exchange {
     bool has_opened, is_reported; /* the cluster thread knows that it is staged */
     struct buffer spool;
     bool has_news;        /* the source has seen changes that this node has not */
-    bool has_missing;     /* either side may lack evicted keys */
+    bool has_missing;     /* the source may lack keys, or this node by its eviction policy */
     uint64_t joined_keys; /* that have changed visibly */
 };
 

@@ -176,7 +176,7 @@ static void join(struct peers_shard *own, unsigned p, int64_t until_us)
     const bool may_pause = exchange->first->kind == PARCEL_START && !crdt_partition(part->crdt)->follows;
     if (exchange->status == REPAIR_STAGED) {
         exchange->has_news = has_news(part);
-        exchange->has_missing = crdt_has_missing(part->crdt);
+        exchange->has_missing = atomic_load(&own->cluster->evicts) && crdt_has_missing(part->crdt);
         exchange->status = repair_receiver_resume(exchange->receiver, &exchange->out);
         if (exchange->first->kind == PARCEL_COMPARE) crdt_repair_keep_evicted(part->crdt);
         exchange->has_missing |= crdt_repair_source_has_missing(part->crdt);
