@@ -748,7 +748,7 @@ void process_end(struct process *process)
     /* This stop is SHUTDOWN NOSAVE: unlike SIGTERM it does not wait for the log's first image. */
     bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) && atomic_load(&process->node->log->durable)
                            : run->plan.log > PLAN_SAVES;
-    note_durable(process, logs && !atomic_load(&process->node->log->error));
+    note_durable(process, logs && !atomic_load(&process->node->log->error) && atomic_load(&process->node->log->has_base));
     if (run->depot) depot_stopped(process);
     if (process->kept && logs && !atomic_load(&process->node->log->error)) /* an orderly stop loses nothing */
         process->durable = kept_last(process->kept);
