@@ -308,6 +308,15 @@ def anti_entropy_compares_caches_and_refills_neither(t):
 
 
 @suite.test
+def a_key_that_only_one_node_has_freed_after_its_expiry_is_no_difference(t):
+    with Cluster(t, 2, SMALL) as cluster:
+        run(cluster, 2, 'DEBUG SET-ACTIVE-EXPIRE 0')
+        equal(run(cluster, 1, 'SET k 1 PX 500', 'WAIT 1 %d' % WAIT_MS)[1], 1)
+        wait_until(lambda: cluster.info(2)['cluster_compared_partitions'] != '0', 30, 'node 2 compares')
+        equal(cluster.info(2)['cluster_differing_keys'], '0')
+
+
+@suite.test
 def a_redis_replica_follows_a_member_through_a_repair(t):
     with Cluster(t, 2, SMALL) as cluster:
         member = cluster.nodes[1]

@@ -74,12 +74,18 @@ static void published(struct command_context *ctx, enum topic_kind kind)
 
 /* ---- the sink ---- */
 
+/* Not item_is_expired(), which is false during a join. */
+static bool is_past_expiry(const struct item *item, const struct store_env *env)
+{
+    return item && item_deadline(item) != ITEM_NO_DEADLINE && item_deadline(item) < env->now_ms;
+}
+
 static void count_joined_key(struct peers_shard *own, const struct record *record)
 {
     const uint64_t hash = key_hash(shard_env(own->shard), record->key);
     const int reason = record->op == RECORD_KEY_DELETE ? 0 : record->op == RECORD_HASH_REMOVE ? 1 : -1;
     const struct entry *entry = shard_env(own->shard)->changed;
-    if (reason >= 0 && entry && entry->item && item_is_expired(entry->item, shard_env(own->shard))) return;
+    if (reason >= 0 && entry && is_past_expiry(entry->item, shard_env(own->shard))) return;
     if (!own->joined_keys) peers_note_joined_key(own, record);
     own->joined_keys += hash != own->joined_hash;
     own->joined_hash = hash;

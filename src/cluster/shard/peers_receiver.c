@@ -158,6 +158,7 @@ static void count_join(struct peers_shard *own, const struct cluster_exchange *e
     if (exchange->first->kind != PARCEL_COMPARE) return;
     atomic_fetch_add(&cluster->compared_partitions, 1);
     if (exchange->has_news || exchange->has_missing || !own->joined_keys) return;
+    if (!own->has_served) return; /* it still shows the expired hash fields that its peers have freed */
     atomic_fetch_add(&cluster->differing_keys, own->joined_keys);
     peers_log_difference(own, exchange->first->route->node);
 }
