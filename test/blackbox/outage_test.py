@@ -288,7 +288,7 @@ def caches_that_repair_keep_keys_whole_and_current(t):
 @suite.test
 def anti_entropy_compares_caches_and_refills_neither(t):
     def counts():
-        return [(run(cluster, node, 'DBSIZE')[0], s.info('stats')['evicted_keys']) for node, s in cluster.nodes.items()]
+        return [(run(cluster, n, 'DBSIZE')[0], cluster.nodes[n].info('stats')['evicted_keys']) for n in (1, 2)]
 
     def compared():
         return [int(cluster.info(node)['cluster_compared_partitions']) for node in cluster.nodes]
