@@ -75,7 +75,11 @@ static int64_t dead_somewhere_ms(const struct run *run)
         if (!process->up) continue;
         const int64_t its_ms = (io_sim_realtime_us(process->world) - process->clock_error_us) / 1000;
         const int64_t floor_ms = atomic_load(&process->node->cluster->floor_ms);
+        const int64_t shown_ms = /* its shards go by this before the floor has followed */
+            cluster_time_us(process->node->cluster, io_sim_realtime_us(process->world), run_now_us(run)) /
+            1000;
         if (its_ms > now_ms) now_ms = its_ms;
+        if (shown_ms > now_ms && process->run->has_wrong_time) now_ms = shown_ms;
         if (floor_ms > now_ms) now_ms = floor_ms; /* some clock was ahead */
     }
     return run->peers->limits.now_ms = now_ms + MOMENT_MS;

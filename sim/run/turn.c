@@ -244,8 +244,8 @@ void turn_cluster(struct process *process)
     atomic_store(&process->node->cluster->backlog_limit, process->run->plan.backlog); /* CONFIG SET puts it back */
     turn_whole(process, RUN_CLUSTER, process->node->cluster->io);
     if (process->twin_of) return;
-    peers_look_at(process);
     clocks_look_at(process);
+    peers_look_at(process);
 }
 
 void turn_telemetry(struct process *process)
