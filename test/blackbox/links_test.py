@@ -117,6 +117,7 @@ def a_large_value_makes_nobody_start_over(t):
         cluster.network.rates[1, 2] = 2e6       # it takes longer than a link may be silent
         c('SET', 'large', random.Random(1).randbytes(13 * 10**6))
         wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'it has arrived')
+        wait_until(lambda: int(cluster.info(1)['cluster_horizon_age_ms']) < 2000, 60, 'node 2 has confirmed it')
         for _ in range(20):
             c('APPEND', 'large', 'x')           # remembers all of it for a moment
             time.sleep(0.01)
