@@ -107,12 +107,16 @@ void counts_look_at(struct process *process)
     if (sequence == tally->tallied[process->index] || !peers_can_be_read(process, p)) return;
     tally->tallied[process->index] = sequence;
     int64_t digits = read_number(process, COUNT_STRINGS, TALLY, 0);
+    struct shown_notches *shown = &tally->shown[process->index];
+    const int64_t kept =
+        shown->life == process->life && peers_count_exactly(process->run) ? shown->digits : 0;
+    *shown = (struct shown_notches){digits, process->life};
     for (int i = 0; i < tally->notch_count; i++) {
         const struct link *link = tally->notches[i].link;
         bool is_made = has_counted(tally->notches[i].op);
         bool is_own = is_made && link->process == process && link->life == process->life;
         int times = digits >> 2 * i & 3;
-        if (times > is_made || times < is_own)
+        if (times > is_made || times < is_own || times < (kept >> 2 * i & 3))
             run_fail(process->run, ORACLE_PEERS, NULL,
                      "node %d has notch %d of " TALLY ", which node %d has made, %d times", process->index, i,
                      link->process->index, times);

@@ -2,7 +2,7 @@
  *
  *  - Increments that nothing takes back (FAMILY_COUNT) add up to what clients were told.
  *  - So does the tally, where each increment is a digit of its own. That holds all the time: no node that serves
- *    has one twice, or lacks one that its process has made.
+ *    has one twice, or lacks one that its process has made or shown.
  *  - With `consistency causal` nobody has seen an effect without its cause, or half a transaction (FAMILY_CAUSE).
  *
  * Findings count as those of the oracle `peers`. */
@@ -27,6 +27,10 @@ struct notches {
     } notches[NOTCHES_MAX];
     int notch_count;
     uint64_t tallied[PLAN_NODES_MAX]; /* the sequence of its partition, when it was last looked at */
+    struct shown_notches {
+        int64_t digits;
+        uint32_t life; /* of the process that has shown them */
+    } shown[PLAN_NODES_MAX];
 };
 
 unsigned counts_tally_partition(void);

@@ -37,7 +37,7 @@ struct peers {
     struct watch watches[PLAN_NODES_MAX];
     struct fold_limits limits;
     bool is_half_repaired[PLAN_NODES_MAX]; /* its files may end between joins by partition */
-    bool had_broken_repair;
+    bool had_broken_repair, had_late_frame;
     struct bitmap256 changed; /* partitions, since they were compared */
     struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
     unsigned compared;        /* the last one */
@@ -239,8 +239,14 @@ static void note_limits(const struct process *process)
     const uint64_t members = atomic_load(&cluster->members);
     if (!run->writes->count) return;
     limits->had_away |= members != UINT64_MAX && atomic_load(&cluster->away);
-    limits->had_silent |= atomic_load(&cluster->silent) != 0 || has_late_frame(process);
+    run->peers->had_late_frame |= has_late_frame(process);
+    limits->had_silent |= atomic_load(&cluster->silent) != 0 || run->peers->had_late_frame;
     limits->had_forgotten |= all & ~members || run->twins;
+}
+
+bool peers_count_exactly(const struct run *run)
+{
+    return !run->peers->limits.had_forgotten && !run->peers->had_late_frame;
 }
 
 /* The exceptions of docs/consistency.md. The workload fits into a backlog of a megabyte. */

@@ -100,6 +100,11 @@ static const struct plot_script {
     {"witness", 3, 0,
      {{CLOG, A, B}, {COUNT, A}, {WAIT, .number = 20}, {PART, REST, A | B}, {KILL, A}, {BREAK, A, NOT_A}, {OPEN, A, B}, {START, A},
       {SERVES, A}, {COUNT, A}, {WAIT, .number = 50}}},
+    /* The same, and a third node passes on an old report of the absent one, which lacks those changes. */
+    {"hearsay", 3, NEEDS_OWN_DISK,
+     {{COUNT, A}, {WAIT, .number = 250}, {LEARNS, NOT_A, A}, {CLOG, A | REST, B}, {COUNT, A}, {WAIT, .number = 20},
+      {PART, REST, A | B}, {KILL, A}, {REPLACE, A}, {BREAK, A, NOT_A}, {OPEN, A, B}, {START, A}, {SERVES, A}, {WAIT, .number = 100},
+      {COUNT, A}, {WAIT, .number = 50}}},
     /* Two nodes that cannot reach each other get each other's writes through a third. */
     {"relay", 3, 0,
      {{PART, A, B}, {BREAK, A, B}, {COUNT, A | B}, {WAIT, .number = 20}, {LEARNS, A | B, A | B}}},

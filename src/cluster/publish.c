@@ -126,7 +126,8 @@ static void begin_round(struct cluster_thread *t)
     t->round_clock_ms = clock_promise_ms(t);
     buffer_clear(&t->round_positions);
     for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->complete) positions_add(&t->round_positions, log->alias, log->complete);
+        if (log->complete || cluster_is_current(t, log))
+            positions_add(&t->round_positions, log->alias, log->complete);
     t->collected = shared_take(&cluster->changed); /* after the clock and the positions */
     const struct bitmap256 unsettled = publish_unsettled(t);
     shared_merge(&cluster->collect, t->collected);

@@ -6,7 +6,7 @@
  *
  * A message has only the parts that have changed after round `base`. The vectors are read after the clock and
  * the positions, so a node that has seen all of them has these positions complete, and every change that the
- * origin has made before that time.
+ * origin has made before that time. The positions name each running origin that it knows, even at 0.
  *
  * A report is immutable; only the cluster thread counts its references. Pure. Tests:
  * test/unit/cluster_frame_test.c. */

@@ -814,6 +814,7 @@ static inline void report(struct node *to, struct node *from)
     struct slice seen = localize(&translation, CRDT_VECTOR, slice_of(&vector));
     bool counts = crdt_hear(to->crdt, translation.local[from->shared->self], seen, now_of(from));
     if (counts) note("%c counts a report of %c", to->name, from->name);
+    if (counts) atomic_fetch_or(&to->shared->caught_up_with, UINT64_C(1) << from->id);
     expect(world.splits_batches || counts == knows_all(&to->known, &from->known),
            "%c is wrong about whether the report of %c counts", to->name, from->name);
     free_message(seen);

@@ -122,11 +122,7 @@ static bool may_continue(const struct crdt *crdt, const struct cell_entry *sum)
     unsigned self = dot_node(crdt->origins, crdt->node->self);
     if (dot_alias(sum->dot) == crdt->node->self) return true;
     if (dot_node(crdt->origins, sum->run) != self) return false;
-    for (uint64_t others = crdt->members & ~(UINT64_C(1) << self); others; others &= others - 1) {
-        const struct member_report *report = crdt->stability.reports[__builtin_ctzll(others)];
-        if (!report || !report->alias) return false;
-    }
-    return true;
+    return !(crdt->members & ~(UINT64_C(1) << self) & ~atomic_load(&crdt->node->caught_up_with));
 }
 
 static const struct cell_entry *find_own_sum(const struct writing *w)

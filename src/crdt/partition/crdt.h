@@ -25,6 +25,9 @@ struct vector;
 struct crdt_node {
     struct origins origins;
     uint16_t self; /* the alias of this start */
+    /* A bit for each member of which all partitions have what it had after it learnt of this start. That
+     * includes whatever this node's earlier starts had sent to that member alone. */
+    _Atomic uint64_t caught_up_with;
     /* Takes a change that was made here. `seen` is its context (lattice/context.h); that differs
      * from that of the partition's previous change, apart from that change itself, only if `has_seen_more`.
      * The slices are valid during the call. `change.ptr` is NULL if there was no memory to encode it. */
