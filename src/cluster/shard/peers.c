@@ -80,12 +80,19 @@ static bool is_past_expiry(const struct item *item, const struct store_env *env)
     return item && item_deadline(item) != ITEM_NO_DEADLINE && item_deadline(item) < env->now_ms;
 }
 
+/* A collection that becomes empty has been counted by its elements. */
+static bool is_difference(const struct record *record, const struct store_env *env)
+{
+    if (record->op != RECORD_KEY_DELETE && record->op != RECORD_HASH_REMOVE) return true;
+    if (env->changed && is_past_expiry(env->changed->item, env)) return false;
+    return record->op == RECORD_KEY_DELETE ? record_arg_int(record, 0) != RECORD_EMPTIED
+                                           : record_arg_int(record, 1) != RECORD_EXPIRED;
+}
+
 static void count_joined_key(struct peers_shard *own, const struct record *record)
 {
     const uint64_t hash = key_hash(shard_env(own->shard), record->key);
-    const int reason = record->op == RECORD_KEY_DELETE ? 0 : record->op == RECORD_HASH_REMOVE ? 1 : -1;
-    const struct entry *entry = shard_env(own->shard)->changed;
-    if (reason >= 0 && entry && is_past_expiry(entry->item, shard_env(own->shard))) return;
+    if (!is_difference(record, shard_env(own->shard))) return;
     if (!own->joined_keys) peers_note_joined_key(own, record);
     own->joined_keys += hash != own->joined_hash;
     own->joined_hash = hash;

@@ -285,13 +285,24 @@ void shown_set(struct open_key *k, enum item_type type, struct slice name, struc
     k->failed |= result != VALUE_OK;
 }
 
+/* An expired field may still be in its hash, when a peer has freed it already. */
+static void remove_field(struct open_key *k, struct slice name)
+{
+    struct hash_field field;
+    const bool has_expired = !k->hides_fields && hash_earliest(&k->entry->value, &field) &&
+                             hash_find(&k->entry->value, name, &field) &&
+                             expire_has_passed(k->crdt, (struct expiry){.at_ms = field.deadline_ms});
+    k->crdt->partition->env->stats.expired_fields += has_expired;
+    mutate_hash_remove(k->entry, name, has_expired ? RECORD_EXPIRED : k->reason);
+}
+
 void shown_remove(struct open_key *k, enum item_type type, struct slice name)
 {
     struct entry *entry = k->entry;
     struct shown shown;
     switch (type) {
     case ITEM_STRING: mutate_key_delete(entry, k->reason); break;
-    case ITEM_HASH: mutate_hash_remove(entry, name, k->reason); break;
+    case ITEM_HASH: remove_field(k, name); break;
     case ITEM_SET: mutate_set_remove(entry, name); break;
     case ITEM_ZSET: mutate_zset_remove(entry, name); break;
     case ITEM_STREAM: mutate_stream_remove(entry, entry_id(name), false); break;
