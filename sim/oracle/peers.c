@@ -212,15 +212,28 @@ static const struct replog *find_log(const struct process *process, uint64_t ori
     return log;
 }
 
-/* Has a frame just arrived that no other node has, from a start whose successor's report has counted here? */
+/* Has any node counted a report of a start that has replaced this one? */
+static bool is_replaced(const struct process *process, const struct replog *log)
+{
+    const struct run *run = process->run;
+    const struct process *maker = &run->processes[log->node - 1];
+    const uint64_t running = maker->up ? maker->node->cluster->thread->own->origin : 0;
+    const struct replog *successor = find_log(process, process->node->cluster->thread->origins[log->node]);
+    if (successor && successor != log && successor->counted_round) return true;
+    for (int i = 0; running && running != log->origin && i < run->plan.nodes; i++) {
+        successor = find_log(&run->processes[i], running);
+        if (successor && successor->counted_round) return true;
+    }
+    return false;
+}
+
+/* Has a frame of such a start just arrived that no other node has? */
 static bool has_late_frame(const struct process *process)
 {
     const struct cluster_thread *t = process->node->cluster->thread;
     for (const struct replog *log = t->all_logs; log; log = log->next) {
-        if (log == t->own || !log->count || log->origin == t->origins[log->node]) continue;
-        const struct replog *successor = find_log(process, t->origins[log->node]);
-        bool is_late =
-            successor && successor->counted_round && replog_at(log, log->count - 1)->made_us == t->now_us;
+        if (log == t->own || !log->count) continue;
+        bool is_late = replog_at(log, log->count - 1)->made_us == t->now_us && is_replaced(process, log);
         for (int i = 0; is_late && i < process->run->plan.nodes; i++) {
             const struct replog *other = find_log(&process->run->processes[i], log->origin);
             is_late = i == process->index || !other || other->received < log->received;
