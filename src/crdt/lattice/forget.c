@@ -134,21 +134,25 @@ static bool has_lost(const struct cell *cell, const struct cell_entry *entry, co
            vector_covers(winner->ripe, entry->dot);
 }
 
-static bool drop_losers(struct cell *cell, const struct vector *ripe)
-{
-    for (uint32_t i = cell->count; i-- > 0;) {
-        const struct cell_entry *entry = &cell->entries[i];
-        if ((entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) && vector_covers(ripe, entry->dot))
-            return drop(cell, has_lost, &(struct winner){ripe, entry->dot, false});
-    }
-    return false;
-}
-
 static bool are_all_covered(const struct cell *cell, uint32_t end, const struct vector *vector)
 {
     for (uint32_t i = 0; i < end; i++)
         if (!vector_covers(vector, cell->entries[i].dot)) return false;
     return true;
+}
+
+/* A node that lacks an older write may still flush the winner. A tombstone between the two hides that write
+ * then. */
+static bool drop_losers(struct cell *cell, const struct vector *ripe)
+{
+    for (uint32_t i = cell->count; i-- > 0;) {
+        const struct cell_entry *entry = &cell->entries[i];
+        if ((entry->kind != CELL_VALUE && entry->kind != CELL_TOMBSTONE) || !vector_covers(ripe, entry->dot))
+            continue;
+        const bool spares_tombstones = entry->kind == CELL_VALUE && !are_all_covered(cell, i, ripe);
+        return drop(cell, has_lost, &(struct winner){ripe, entry->dot, spares_tombstones});
+    }
+    return false;
 }
 
 static bool is_tombstone(const struct cell *cell, const struct cell_entry *entry, const void *context)
