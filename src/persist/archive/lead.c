@@ -14,7 +14,8 @@
 #include "base/mutant.h"
 #include "persist/archive/timeline.h"
 
-#define DAMAGED_MAX 8 /* newest manifests in a row that cannot be read */
+#define SINGLE_PROBES 8
+#define DAMAGED_MAX   8 /* newest manifests in a row that cannot be read */
 
 /* ---- looking ---- */
 
@@ -42,6 +43,22 @@ static bool probe_manifest(struct archive *a, uint64_t number, bool *exists)
     return task_probe(&a->main, name, exists);
 }
 
+/* Raises `newest` to a manifest whose successor was missing at some time during the call. The steps grow
+ * after the first few, because a writer may add manifests faster than they can be probed one by one. */
+static bool probe_beyond(struct archive *a, uint64_t *newest)
+{
+    uint64_t missing = UINT64_MAX;
+    uint64_t step = 1;
+    for (int probes = 1; missing > *newest + 1; probes++) {
+        const uint64_t number = *newest + (missing == UINT64_MAX ? step : (missing - *newest) / 2);
+        bool exists;
+        if (!probe_manifest(a, number, &exists)) return false;
+        *(exists ? newest : &missing) = number;
+        if (probes >= SINGLE_PROBES) step *= 2;
+    }
+    return true;
+}
+
 /* `known`, if there is no later one. A listing says where to begin, gets prove. */
 static bool find_newest(struct archive *a, uint64_t known, uint64_t *newest)
 {
@@ -50,9 +67,7 @@ static bool find_newest(struct archive *a, uint64_t known, uint64_t *newest)
         if (!list_highest(a, known, *newest, newest)) return false;
         if (*newest != known && !probe_manifest(a, *newest, &exists)) return false;
     }
-    for (exists = !MUTANT(listing_is_believed); exists; *newest += exists)
-        if (!probe_manifest(a, *newest + 1, &exists)) return false;
-    return true;
+    return MUTANT(listing_is_believed) || probe_beyond(a, newest);
 }
 
 /* There is no manifest: somebody may have deleted them. */
