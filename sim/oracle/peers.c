@@ -289,6 +289,8 @@ static void note_broken_repair(const struct process *process, struct watch *watc
     const struct log *log = process->node->log;
     if (!serves) {
         *is_half_repaired |= t->causal.sources != 0;
+        for (const struct replog *origin = t->all_logs; origin; origin = origin->next)
+            *is_half_repaired |= origin->causal.unordered != 0; /* its frames, too, go by partition */
         watch->repair_epoch = 0;
     } else if (*is_half_repaired) {
         if (log && !watch->repair_epoch) watch->repair_epoch = atomic_load(&log->epochs.now);
