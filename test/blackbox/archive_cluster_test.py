@@ -10,6 +10,7 @@ sys.path[:0] = [HERE, os.path.join(HERE, '..', 'released')]
 from archive_test import Bucket, field, lose, moment, refuses, shipped, shipped_by, writer_of  # noqa: E402
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from mock_store import MockStore  # noqa: E402
 import server as servers  # noqa: E402
 import stored  # noqa: E402
 
@@ -205,6 +206,21 @@ def an_empty_member_without_the_archive_joins_a_restored_cluster_for_good(t):
     joined.start()
     wait_until(lambda: items(joined) == [b'first', b'second'], 60, 'it links again')
     true(b'not linked' not in joined.log() + restored.log(), 'nobody was refused')
+
+
+@suite.test
+def a_member_far_from_the_bucket_starts_beside_a_busy_writer(t):
+    with MockStore() as near, MockStore() as far:
+        far.objects, far.lock, far.delay_s = near.objects, near.lock, 0.15
+        args = '--archive-interval', '10ms', *LEASE
+        writer = member(t, 1, '--archive-url', near.url, *args, env=near.env)
+        call(writer, 'RPUSH', 'list', 'first')
+        shipped(writer)
+        late = member(t, 2, '--archive-url', far.url, *args, seeds=[writer], env=far.env, start=False)
+        late.launch()
+        with writer.conn() as c:
+            wait_until(lambda: c('INCR', 'busy') and b'Not restoring' in late.log(), 60, 'it has found the writer')
+        wait_until(lambda: items(late) == [b'first'], 60, 'it has the data')
 
 
 @suite.test

@@ -6,6 +6,7 @@ import hmac
 import http.server
 import re
 import threading
+import time
 import urllib.parse
 
 import server as servers
@@ -124,6 +125,7 @@ class StoreHandler(MockHandler):
 
     def serve(self):
         store, request = self.server, self.read_body()
+        time.sleep(store.delay_s)
         with store.lock:
             status, headers, body = self.answer(request)
         if store.google:
@@ -146,6 +148,7 @@ class MockStore(MockServer):
         self.google, self.conditions, self.locked, self.versioned = google, conditions, locked, versioned
         self.region, self.bucket, self.secret = region, bucket, secret
         self.objects = {}
+        self.delay_s = 0
         self.flows = threading.Event()
         self.flows.set()
         self.url = 's3://%s/weft?region=us-east-1&endpoint=%s' % (BUCKET, self.endpoint)
