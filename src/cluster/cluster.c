@@ -125,10 +125,20 @@ static bool has_left(struct cluster_thread *t)
 {
     bool is_acked = !t->cutting;
     bool is_sent = true;
-    if (t->now_us > t->stop_us + LEAVE_US) return true;
-    for (const struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN && t->origins[link->log->node] == link->log->origin)
-            is_acked &= t->own->acked[link->log->node] >= t->own->received;
+    const bool is_late = t->now_us > t->stop_us + LEAVE_US;
+    for (const struct cluster_link *link = t->links; link; link = link->next) {
+        if (link->state != LINK_OPEN || t->origins[link->log->node] != link->log->origin) continue;
+        if (t->own->acked[link->log->node] >= t->own->received) continue;
+        is_acked = false;
+        if (is_late)
+            cluster_say(
+                t, CONFIG_LOG_WARNING,
+                "Stopping before node %u has confirmed all writes of this node. Those that no peer has "
+                "%s",
+                link->log->node,
+                atomic_load(&t->shared->is_stored) ? "are replicated after the next start" : "are lost");
+    }
+    if (is_late) return true;
     if (!is_acked && t->now_us < t->stop_us + LEAVE_US / 2) return false;
     if (!atomic_load(&t->shared->is_stored) && t->origins[t->shared->node] == t->own->origin) {
         cluster_tell(t, (struct membership_event){.kind = ON_LEAVE});

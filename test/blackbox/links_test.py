@@ -291,6 +291,21 @@ def nodes_with_other_databases_are_not_linked(t):
         equal(cluster.info(1)['cluster_peers'], '0')
 
 
+@suite.test
+def seeds_without_a_node_id_are_warned_of(t):
+    s = t.start(args=['--cluster-seeds', '127.0.0.1:%d' % free_port()])
+    true(b'cluster-node-id is not, so this server runs alone' in s.log(), s.log())
+
+
+@suite.test
+def a_stop_names_the_peer_that_lacks_its_writes(t):
+    with Cluster(t, 2) as cluster:
+        cluster.network.cut(1, 2, both=False)
+        run(cluster, 1, 'SET k 1')
+        cluster.nodes[1].stop()
+        true(b'Stopping before node 2 has confirmed all writes' in cluster.nodes[1].log(), cluster.nodes[1].log())
+
+
 def count_in_a_new_life(cluster, node, times=1):
     """It starts without its data, and counts; a member has that."""
     cluster.nodes[node].kill()

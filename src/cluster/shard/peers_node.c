@@ -96,6 +96,11 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .wake_shards = wake_shards,
                                 .say = say};
     int code = 0;
+    if (!config->cluster_node_id && config->cluster_seeds.len)
+        say(node, CONFIG_LOG_WARNING,
+            "cluster-seeds is set but cluster-node-id is not, so this server runs alone. To join the "
+            "cluster, "
+            "give it an ID from 1 to 63 that no other node has");
     if (!config->cluster_node_id) return true;
     if (config->master_host[0]) {
         snprintf(error, error_len, "replicaof directive not allowed in cluster mode");
