@@ -302,8 +302,10 @@ def a_stop_names_the_peer_that_lacks_its_writes(t):
     with Cluster(t, 2) as cluster:
         cluster.network.cut(1, 2, both=False)
         run(cluster, 1, 'SET k 1')
-        cluster.nodes[1].stop()
-        true(b'Stopping before node 2 has confirmed all writes' in cluster.nodes[1].log(), cluster.nodes[1].log())
+        with open(cluster.nodes[1].log_path, 'rb') as log:      # the stop removes it
+            cluster.nodes[1].stop()
+            said = log.read()
+        true(b'Stopping before node 2 has confirmed all writes' in said, said)
 
 
 def count_in_a_new_life(cluster, node, times=1):
