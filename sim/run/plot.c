@@ -225,6 +225,12 @@ static const struct plot_script staged[] = {
     {"effect", 3, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {LEARNS, B, A}, {SAY, B, .line = COUNTS_COPY_TALLY}, {SHOWS, REST}},
      .is_causal = true},
+    /* A node's last increment waits for its cause on one peer, while the node returns without it and counts on. */
+    {"held", 3, NEEDS_OWN_DISK,
+     {{COUNT, A}, {WAIT, .number = 250}, {LEARNS, NOT_A, A}, {CLOG, REST, B}, {CLOG, A, REST}, {SAY, REST, .line = "SET cause%d 1"},
+      {WAIT, .number = 5}, {COUNT, A}, {WAIT, .number = 5}, {KILL, A}, {REPLACE, A}, {BREAK, A, NOT_A}, {OPEN, A, REST}, {START, A},
+      {SERVES, A}, {WAIT, .number = 50}, {COUNT, A}, {WAIT, .number = 20}},
+     .is_causal = true},
     /* A token stands for a write that its node has loaded from disk, and that no frame brings. */
     {"loaded", 2, NEEDS_LOG,
      {{PART, A, NOT_A}, {COUNT, A}, {WAIT, .number = 100}, {KILL, A}, {BREAK, A, NOT_A}, {START, A}, {SERVES, A},

@@ -111,10 +111,9 @@ static void count_report(struct cluster_thread *t, struct report_check *check)
     for (struct reader reader = reader_of(check->report->positions);
          positions_next(&reader, &alias, &position);) {
         struct replog *log = replog_of(t, alias);
-        if (log == t->own)
+        if (log && log != t->own) replog_raise_complete(t, log, position);
+        if (log == t->own && !check->report->holds_back)
             atomic_fetch_or(&t->shared->crdt.caught_up_with, node_id_bit(sender->node));
-        else if (log)
-            replog_raise_complete(t, log, position);
     }
     sender->counted_round = check->report->round;
     check->counted_began_us = check->began_us;

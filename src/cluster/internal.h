@@ -192,7 +192,7 @@ struct cluster_thread {
     struct buffer scratch;
     /* this node's reports */
     struct vector_report *draft; /* scratch memory */
-    bool is_collecting, wants_round;
+    bool is_collecting, wants_round, round_holds_back;
     uint64_t round;
     int64_t round_us, round_clock_ms, changed_us;
     struct buffer round_positions;

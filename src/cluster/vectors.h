@@ -25,6 +25,7 @@ struct vector_part {
 struct vector_report {
     uint32_t references;
     uint16_t alias;
+    bool holds_back; /* frames of an ended origin, which its vectors lack. Sent as bit 0 of `heard` */
     uint64_t round;
     int64_t clock_ms; /* the origin's later commands see no earlier time */
     uint64_t heard;   /* the IDs of the nodes whose reports reach it */

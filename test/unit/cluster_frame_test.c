@@ -246,7 +246,7 @@ static void test_a_report_is_sent_as_a_difference(void **state)
     struct buffer message = {0};
     struct prng prng;
     prng_seed(&prng, 3);
-    theirs = (struct vector_report){.alias = SELF, .heard = 6, .positions = SLICE("")};
+    theirs = (struct vector_report){.alias = SELF, .holds_back = true, .heard = 6, .positions = SLICE("")};
     for (theirs.round = 1; theirs.round < 300; theirs.round++) {
         const unsigned changed = (unsigned)prng_below(&prng, PARTITION_COUNT);
         uint64_t base = mine ? mine->round : 0;
@@ -264,6 +264,7 @@ static void test_a_report_is_sent_as_a_difference(void **state)
         vectors_release(mine);
         mine = next;
         assert_true(mine->alias == aliases[SELF] && mine->clock_ms == theirs.clock_ms && mine->heard == 6);
+        assert_true(mine->holds_back);
         for (unsigned p = 0; p < PARTITION_COUNT; p++) {
             assert_int_equal(time_in(mine->parts[p].seen, aliases[OTHER]), dot_time(dots[p]));
             assert_int_equal(mine->parts[p].round, theirs.parts[p].round);
