@@ -251,7 +251,9 @@ static void note_limits(const struct process *process)
     const uint64_t all = ((UINT64_C(1) << run->plan.nodes) - 1) << 1;
     const uint64_t members = atomic_load(&cluster->members);
     if (!run->writes->count) return;
-    limits->had_away |= members != UINT64_MAX && atomic_load(&cluster->away);
+    /* Before its first repair every node ID is away, but nothing expires until it serves. */
+    limits->had_away |=
+        (members != UINT64_MAX || atomic_load(&cluster->serves)) && atomic_load(&cluster->away);
     run->peers->had_late_frame |= has_late_frame(process);
     limits->had_silent |= atomic_load(&cluster->silent) != 0 || run->peers->had_late_frame;
     limits->had_forgotten |= all & ~members || run->twins;
