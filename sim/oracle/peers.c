@@ -254,6 +254,7 @@ static void note_limits(const struct process *process)
     /* Before its first repair every node ID is away, but nothing expires until it serves. */
     limits->had_away |=
         (members != UINT64_MAX || atomic_load(&cluster->serves)) && atomic_load(&cluster->away);
+    if (run->has_wrong_time) dead_somewhere_ms(run); /* the time may be right again at the next comparison */
     run->peers->had_late_frame |= has_late_frame(process);
     limits->had_silent |= atomic_load(&cluster->silent) != 0 || run->peers->had_late_frame;
     limits->had_forgotten |= all & ~members || run->twins;
