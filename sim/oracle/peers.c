@@ -301,6 +301,11 @@ static void note_broken_repair(const struct process *process, struct watch *watc
     }
 }
 
+bool peers_are_linked(const struct process *who, const struct process *whom)
+{
+    return who->up && who->node->cluster->thread->status->linked & node_id_bit((unsigned)whom->index + 1);
+}
+
 bool peers_had_broken_repair(const struct run *run)
 {
     return run->peers->had_broken_repair;

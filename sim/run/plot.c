@@ -56,6 +56,7 @@ enum act {
     STALL, /* its log, for so many ms */
     PAUSE, /* ... all of it */
     FREEZE, /* a shard of A that takes a partition within so many ms stands still until they have passed */
+    LOST,   /* it must have given up its link to `whom` by now */
     /* These wait: */
     REPAIRS,
     SERVES, /* meanwhile B gets the line so many times, with the next number for %d */
@@ -246,6 +247,11 @@ static const struct plot_script staged[] = {
     /* A write stands still after its shard has read the clock, while its quiet node goes on reporting. */
     {"frozen", 2, NEEDS_TIME,
      {{WAIT, .number = 8000}, {FREEZE, A, .number = 2500}, {SAY, A, .line = "SET frozen%d 1"}, {WAIT, .number = 3000}}},
+    /* A link is dead while waiting changes make its node pause all links again and again. */
+    {"crowded", 3, NEEDS_TIME,
+     {{CLOG, A, B}, {COUNT, A}, {WAIT, .number = 20}, {LEARNS, REST, A}, {SAY, REST, .line = "SETRANGE {bits}big 20000 x"},
+      {SAY, REST, .line = "COPY {bits}big {bits}copy REPLACE"}, {WAIT, .number = 1000}, {AGAIN, .number = 12}, {LOST, B, A}},
+     .backlog = 32 << 10},
 };
 
 static const struct plot_script *script_at(size_t i)
@@ -324,6 +330,8 @@ static bool has_learnt(const struct process *who, const struct process *whom)
 /* False: it has to be tried again. */
 static bool act_between(const struct step *step, struct process *who, struct process *whom)
 {
+    if (step->act == LOST && plot_is_unfinished(who->run) && peers_are_linked(who, whom))
+        run_fail(who->run, ORACLE_LIVENESS, NULL, "node %d keeps a dead link to node %d", who->index, whom->index);
     if (step->act == LEARNS) return has_learnt(who, whom);
     if (step->act == HANDS) return promises_hand_token(who, whom);
     if (step->act == BREAK) io_sim_break(who->world, whom->world);

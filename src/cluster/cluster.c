@@ -70,6 +70,7 @@ static void tick(struct cluster_thread *t)
         if (link->state == LINK_OPEN && (link->has_heard || link->is_paused))
             cluster_tell(t, (struct membership_event){.kind = ON_HEARD, .link = link->id});
         link->has_heard = false;
+        link->quiet_ticks++;
     }
     if (t->repair.link && t->repair.has_progress) {
         t->repair.has_progress = false;

@@ -94,6 +94,7 @@ struct cluster_link {
     struct link_input outer, inner; /* inner: out of compressed blocks */
     struct squeeze_reader decompressor;
     bool is_paused, has_heard;
+    uint32_t quiet_ticks; /* since bytes last arrived */
     /* output */
     struct buffer out, sending;
     struct frame *sending_frames[IO_SEND_SLICES_MAX];

@@ -24,7 +24,8 @@
 #define VERSION_OLDEST 9
 #define FAR_US         5000 /* a round trip from which `auto` compresses */
 #define GREETING_MAX   512
-#define KEPT_BYTES     (256U << 10) /* of an output buffer between two sends */
+#define QUIET_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
+#define KEPT_BYTES     (256U << 10)                /* of an output buffer between two sends */
 
 void link_end_span(struct cluster_link *link, const char *failure)
 {
@@ -388,6 +389,7 @@ static void receive(struct cluster_link *link, struct slice data)
 {
     const struct message_head *head = &link->outer.head;
     link->has_heard = true;
+    link->quiet_ticks = 0;
     atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
     for (uint8_t *message; (message = next_message(link, &link->outer, &data));) {
         const struct slice body = {(const char *)message + sizeof *head, head->len};
@@ -409,9 +411,10 @@ bool link_awaits_frame(const struct cluster_link *link)
            (link->inner.message && link->inner.head.kind == LINK_FRAME);
 }
 
+/* A paused link cannot time out. So one that may be dead is left to read until something arrives. */
 void link_pause(struct cluster_link *link, bool is_paused)
 {
-    if (is_paused == link->is_paused) return;
+    if (is_paused == link->is_paused || (is_paused && link->quiet_ticks > QUIET_TICKS)) return;
     link->is_paused = is_paused;
     (is_paused ? io_recv_pause : io_recv_resume)(link->conn);
 }

@@ -104,7 +104,7 @@ static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
     bitmap_drop(&pass->staged, parcel->partition);
     if (parcel->kind == PARCEL_STAGED) bitmap_add(&pass->staged, parcel->partition);
     if (parcel->kind == PARCEL_STALE) bitmap_drop(&pass->tried, parcel->partition);
-    pass->has_progress = true;
+    pass->has_progress |= parcel->kind != PARCEL_FAILED; /* or time-outs would keep the pass alive */
     pass->exchanges += parcel->kind == PARCEL_DONE;
     if (parcel->kind != PARCEL_FAILED) return;
     pass->has_failed = true;
