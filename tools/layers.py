@@ -29,6 +29,7 @@ ROWS = (
     'replication/forward',
     'replication/primary',
     'cluster/membership',
+    'cluster/placement',
     'cluster cluster/adopt',
     'cluster/shard',
     'doctor',

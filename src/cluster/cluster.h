@@ -30,6 +30,7 @@
 #include "cluster/frame.h"
 #include "cluster/membership/membership.h"
 #include "cluster/parcel.h"
+#include "cluster/placement/map.h"
 #include "cluster/shared_bitmap.h"
 #include "cluster/vectors.h"
 #include "config/config.h"

@@ -174,13 +174,14 @@ struct config {
     bool aof_load_truncated;
     struct config_text appendfilename, appenddirname;
     int64_t cluster_node_id, cluster_port, cluster_announce_port, cluster_announce_bus_port,
-        cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms;
-    bool cluster_upgrade_source;
+        cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_grace_ms;
+    int64_t cluster_replication_factor; /* 0: all */
+    bool cluster_upgrade_source, cluster_enabled;
     enum config_join cluster_join;
     enum config_compression cluster_compression;
     enum config_consistency consistency;
     bool tls_cluster;
-    struct config_text cluster_seeds, cluster_secret, cluster_announce_ip;
+    struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone;
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
     enum config_log loglevel;
     enum config_log_format log_format;

@@ -328,6 +328,29 @@ static bool share_set(double *share, const struct slice *words, size_t count, ch
     return true;
 }
 
+/* ---- cluster-replication-factor ---- */
+
+static bool factor_set(int64_t *factor, const struct slice *words, size_t count, char *reason)
+{
+    int64_t fresh = 0;
+    bool is_all = count == 1 && config_name_equal(words[0], SLICE("all"));
+    if (!is_all &&
+        (count != 1 || !number_parse_i64(words[0].ptr, words[0].len, &fresh) || fresh < 1 || fresh > 63)) {
+        REASON("argument must be 'all' or a number between 1 and 63");
+        return false;
+    }
+    *factor = fresh;
+    return true;
+}
+
+static void factor_get(int64_t factor, struct config_text *out)
+{
+    if (factor)
+        config_text_format(out, "%" PRId64, factor);
+    else
+        config_text_append(out, SLICE("all"));
+}
+
 /* ---- by name ---- */
 
 bool config_special_set(struct config *config, const struct config_row *row, const struct slice *words,
@@ -343,6 +366,8 @@ bool config_special_set(struct config *config, const struct config_row *row, con
     case CONFIG_SPECIAL_REPLICAOF: return replicaof_set(config, words, count, reason);
     case CONFIG_SPECIAL_SAVE: return save_set(config, words, count, reason);
     case CONFIG_SPECIAL_TRACE_SAMPLE: return share_set(&config->trace_sample, words, count, reason);
+    case CONFIG_SPECIAL_CLUSTER_REPLICATION_FACTOR:
+        return factor_set(&config->cluster_replication_factor, words, count, reason);
     case CONFIG_SPECIAL_NONE: break;
     }
     CHECK(false);
@@ -362,6 +387,9 @@ void config_special_get(const struct config *config, const struct config_row *ro
     case CONFIG_SPECIAL_REPLICAOF: replicaof_get(config, out); return;
     case CONFIG_SPECIAL_SAVE: save_get(config, out); return;
     case CONFIG_SPECIAL_TRACE_SAMPLE: config_text_format(out, "%.9g", config->trace_sample); return;
+    case CONFIG_SPECIAL_CLUSTER_REPLICATION_FACTOR:
+        factor_get(config->cluster_replication_factor, out);
+        return;
     case CONFIG_SPECIAL_NONE: break;
     }
     CHECK(false);
@@ -392,6 +420,7 @@ void config_special_copy(struct config *to, const struct config *from, const str
         COPY(save_count);
         return;
     case CONFIG_SPECIAL_TRACE_SAMPLE: COPY(trace_sample); return;
+    case CONFIG_SPECIAL_CLUSTER_REPLICATION_FACTOR: COPY(cluster_replication_factor); return;
     case CONFIG_SPECIAL_NONE: break;
     }
     CHECK(false);

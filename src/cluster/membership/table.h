@@ -14,7 +14,8 @@
 #include "crdt/lattice/dot.h"
 
 #define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
-#define MEMBER_TABLE_BYTES_MAX  (16 + ORIGIN_NODES * (40 + MEMBER_ADDRESS_HOST_MAX))
+#define MEMBER_ZONE_MAX         64  /* with the NUL */
+#define MEMBER_TABLE_BYTES_MAX  (32 + ORIGIN_NODES * (42 + MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
 
 struct member_address {
     uint16_t port, client_port; /* `port` is for links */

@@ -32,6 +32,7 @@ struct peers_shard {
     struct log_lane *lane;
     bool serves; /* as of this iteration */
     bool has_served;
+    struct placement_map *map; /* as of this iteration; a reference. Never NULL on a member */
     /* the operation that runs */
     struct bitmap256 changed;
     bool is_dirty;
