@@ -279,6 +279,7 @@ static int populate_one(struct command_context *ctx, struct slice prefix, int64_
     int prefix_len = prefix.len < 200 ? (int)prefix.len : 200;
     int len = snprintf(name, sizeof name, "%.*s:%lld", prefix_len, prefix.ptr, (long long)n);
     struct entry entry;
+    if (!command_serves(ctx, (struct slice){name, (size_t)len})) return VALUE_OK;
     if (command_open_in_db(ctx, (struct slice){name, (size_t)len}, ctx->db, &entry)) return VALUE_OK;
     char text[32];
     size_t text_len = (size_t)snprintf(text, sizeof text, "value:%lld", (long long)n);

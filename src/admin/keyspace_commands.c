@@ -8,7 +8,8 @@
 static uint64_t keys_of(const struct command_context *ctx, uint8_t db)
 {
     uint64_t keys = 0;
-    for (int p = 0; p < PARTITION_COUNT; p++) keys += partition_keys(ctx->partitions[p], db);
+    for (int p = 0; p < PARTITION_COUNT; p++)
+        if (command_sees(ctx, (unsigned)p)) keys += partition_keys(ctx->partitions[p], db);
     return keys;
 }
 
@@ -47,7 +48,7 @@ void cmd_flushall(struct command_context *ctx)
     for (uint16_t db = 0; db < ctx->config->databases; db++) count_flushed(ctx, (uint8_t)db);
     followers_begin_all(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
-        for (uint16_t db = 0; db < ctx->partitions[p]->databases; db++)
+        for (uint16_t db = 0; db < ctx->partitions[p]->databases && command_sees(ctx, (unsigned)p); db++)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
     repeat_flush(ctx, SLICE("FLUSHALL"));
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
@@ -60,7 +61,8 @@ void cmd_flushdb(struct command_context *ctx)
     if (!flush_arguments_are_good(ctx)) return;
     count_flushed(ctx, ctx->db);
     followers_begin_all(ctx->shard);
-    for (int p = 0; p < PARTITION_COUNT; p++) mutate_flush(ctx->partitions[p], ctx->db);
+    for (int p = 0; p < PARTITION_COUNT; p++)
+        if (command_sees(ctx, (unsigned)p)) mutate_flush(ctx->partitions[p], ctx->db);
     repeat_flush(ctx, SLICE("FLUSHDB"));
     reply_ok(ctx->reply);
 }

@@ -79,7 +79,16 @@ struct command_context {
     const struct command_wait *resumes;
     const struct bitmap256 *held;
     uint16_t scan_partitions; /* route "scan": how many, from the cursor's on, may be walked */
+    /* The partitions that this node serves; NULL: all. No command may use another (command_serves()). */
+    const struct bitmap256 *served;
+    /* Routes "all" and "scan": those that the command covers, none outside `served`; NULL: all. */
+    const struct bitmap256 *visible;
 };
+
+static inline bool command_sees(const struct command_context *ctx, unsigned partition)
+{
+    return !ctx->visible || bitmap_has(ctx->visible, partition);
+}
 
 /* ---- keys ---- */
 /* Prepares argv[index] (or any name) as a key of the context's database. */
@@ -184,6 +193,9 @@ bool command_reads_all_keys(const struct command_context *ctx);
 /* ---- a cluster ---- */
 /* The error for what does not merge yet between nodes that all take writes (COMMAND_UNMERGED). */
 extern const char command_unmerged[];
+/* For keys that a command finds only as it runs. The error is command_not_served. */
+bool command_serves(const struct command_context *ctx, struct slice name);
+extern const char command_not_served[];
 
 /* ---- replies that need more than reply.h ---- */
 const char *command_type_name(enum item_type type);     /* as TYPE says it */

@@ -20,7 +20,7 @@ struct slice client_flags(const struct session *s, char text[CLIENT_FLAGS_MAX])
     if (s->flags & SESSION_FOLLOWER) text[n++] = 'S';
     if (s->flags & SESSION_LISTENS) text[n++] = 'P';
     if (s->in_multi) text[n++] = 'x';
-    if (s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS) text[n++] = 'b';
+    if (session_is_blocked(s)) text[n++] = 'b';
     for (size_t i = 0; i < sizeof letters / sizeof letters[0]; i++)
         if (s->flags & letters[i].flag) text[n++] = letters[i].letter;
     if (!n) text[n++] = 'N';

@@ -3,6 +3,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "session/relay.h"
 #include "session/waiter.h"
 #include <stdlib.h>
 
@@ -58,6 +59,12 @@ bool session_is_local(const struct session *s)
 {
     return s->flags & SESSION_UNIX || strncmp(s->address, "127.", 4) == 0 ||
            strncmp(s->address, "[::1]", 5) == 0;
+}
+
+bool session_is_blocked(const struct session *s)
+{
+    return s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS ||
+           (s->relay && s->relay->is_blocked);
 }
 
 /* ---- input ---- */
@@ -146,7 +153,7 @@ bool session_keep_input(struct session *s)
 uint64_t session_output_bytes(const struct session *s)
 {
     return s->sending_len - s->sending_at + reply_len(&s->out) + reply_len(&s->multi.aside) +
-           reply_len(&s->multi.later);
+           reply_len(&s->multi.later) + (s->relay ? s->relay->reply_bytes : 0);
 }
 
 uint64_t session_memory(const struct session *s)
@@ -154,6 +161,7 @@ uint64_t session_memory(const struct session *s)
     uint64_t bytes = sizeof *s + s->tail_capacity + s->sending_capacity + resp_parser_bytes(&s->parser);
     bytes += (size_t)(s->out.end - s->out.begin) + reply_len(&s->multi.aside);
     if (s->waiter) bytes += s->waiter->bytes;
+    if (s->relay) bytes += s->relay->request_bytes + s->relay->reply_bytes;
     bytes += s->name.len + s->library_name.len + s->library_version.len;
     bytes += reply_len(&s->multi.later) + s->subscribed.bytes;
     return bytes + s->multi.bytes + s->watch_capacity * sizeof *s->watches + s->watch_bytes;

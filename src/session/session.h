@@ -36,7 +36,7 @@ enum session_block {
     SESSION_WAITS_SCRIPT,    /* its own script has run for long enough: others first */
     SESSION_WAITS_TURN,      /* its command goes on in the next one (store/mutate/carry.h) */
     SESSION_WAITS_LOG,       /* which has too much to write already */
-    SESSION_WAITS_FORWARD,   /* another server runs its command (replication/forward/forward.h) */
+    SESSION_WAITS_FORWARD,   /* another server runs its command (replication/forward/, cluster/forward/) */
 };
 
 enum session_flag {
@@ -68,6 +68,9 @@ enum session_flag {
     SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/clients/console.h) */
     SESSION_TRACED = 1 << 26,       /* `trace_parent` is for its next command */
     SESSION_FORWARDED = 1 << 27,    /* the command at the head of its input has gone to another server */
+    SESSION_PROXY = 1 << 28,  /* has no socket: it runs commands for a client of another node (relay.h) */
+    SESSION_OWED = 1 << 29,   /* its output is held until other nodes' replies have been inserted */
+    SESSION_PARKED = 1 << 30, /* the command at the head of its input runs on another node */
 };
 
 /* A queued command of MULTI; arguments are packed behind it. */
@@ -132,6 +135,7 @@ struct session_subscribed {
 };
 
 struct scatter;
+struct session_relay;
 struct waiter;
 
 struct session {
@@ -209,6 +213,11 @@ struct session {
     uint64_t weight;          /* what its shard has counted for it */
     uint64_t load;            /* ... and client_eviction.c */
     const struct command *last_command;
+    /* in a cluster whose nodes hold different partitions */
+    struct session_relay *relay;     /* relay.h; or NULL */
+    const struct bitmap256 *visible; /* narrows command_context.visible outside scripts; or NULL */
+    struct bitmap256 written;        /* the partitions that it has changed, up to `told` */
+    uint64_t awaited_nodes;          /* WAIT counts these nodes; 0: the holders of `written` */
 };
 
 struct session *session_create(struct shard *shard, uint64_t id, int64_t now_us);
@@ -218,6 +227,8 @@ static inline bool session_is_quiet(const struct session *s)
     return bitmap_is_empty(&s->held) && !s->scatter && !s->waiter && !s->carry && !s->watch_count &&
            !s->subscribed.all.count;
 }
+
+bool session_is_blocked(const struct session *session); /* as CLIENT LIST and INFO show it */
 
 /* ---- input ---- */
 /* Copies what is not executed yet into the tail. False: no memory. */

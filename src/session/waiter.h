@@ -38,6 +38,7 @@ struct waiter {
     _Atomic uint16_t shard;      /* where its session waits, else WAITER_NOWHERE */
     _Atomic uint8_t state;       /* enum waiter_state */
     bool with_error;             /* given up by CLIENT UNBLOCK … ERROR */
+    bool restarts;               /* given up by wait_restart() */
     bool is_guest;               /* its session has not logged in: SESSION_GUEST */
     enum acl_verdict refused;    /* served with an error: its rights were taken away while it waited, */
     size_t refused_at;           /* ... by this argument */

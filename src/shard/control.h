@@ -27,6 +27,8 @@ void reshard_overruled(struct shard *shard);
 
 uint64_t clients_next_id(struct shard *shard);                  /* shard 0 */
 struct session *clients_find(struct shard *shard, uint64_t id); /* NULL: it is not on this shard */
+/* A session with SESSION_PROXY, whose relay the caller attaches. It retains `user`. NULL: no memory. */
+struct session *clients_open_proxy(struct shard *shard, struct acl_user *user);
 void clients_close(struct shard *shard, struct session *session);
 void clients_move(struct shard *shard, struct session *session, uint16_t target);
 /* CLIENT UNBLOCK. False: the client is not blocked, or is being served. */

@@ -15,6 +15,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "session/relay.h"
 #include <stdio.h>
 #include "store/mutate/carry.h"
 
@@ -87,6 +88,18 @@ void dispatch_partitions(const struct shard *shard, const struct session *sessio
     }
 }
 
+bool dispatch_is_served(const struct command_context *ctx)
+{
+    struct command_keys keys;
+    if (!ctx->served || ctx->obeys) return true;
+    if (ctx->command->route != COMMAND_ROUTE_KEY && ctx->command->route != COMMAND_ROUTE_KEYS) return true;
+    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    for (uint32_t r = 0; r < keys.range_count; r++)
+        for (uint32_t k = 0; k < keys.range[r].count; k++)
+            if (!command_serves(ctx, ctx->argv[keys.range[r].first + k * keys.range[r].step])) return false;
+    return true;
+}
+
 /* ---- running one command here ---- */
 
 void dispatch_context(struct shard *shard, struct session *session, const struct command *command,
@@ -105,8 +118,9 @@ void dispatch_context(struct shard *shard, struct session *session, const struct
     ctx->reply->limit = command->flags & COMMAND_WRITE ? 0 : shard->reply_limit;
     ctx->session = session;
     ctx->partition = NULL;
-    if (UNLIKELY(command->route == COMMAND_ROUTE_SCAN))
-        ctx->scan_partitions = dispatch_scannable(&session->held, argv);
+    if (LIKELY(command->route != COMMAND_ROUTE_ALL && command->route != COMMAND_ROUTE_SCAN)) return;
+    ctx->visible = session->visible ? session->visible : ctx->served;
+    if (command->route == COMMAND_ROUTE_SCAN) ctx->scan_partitions = dispatch_scannable(&session->held, argv);
 }
 
 static inline bool moved_much(const struct command_context *ctx, size_t reply_before, uint64_t memory_before)
@@ -127,7 +141,10 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     size_t reply_start = reply_len(ctx->reply);
     if (UNLIKELY(shard->hooked.reserve) && command->flags & COMMAND_WRITE &&
         !hooks_reserve(shard, session, ctx)) {
-        command_out_of_memory(ctx);
+        if (dispatch_is_served(ctx))
+            command_out_of_memory(ctx);
+        else
+            reply_error(ctx->reply, "TRYAGAIN The key has just moved to another node. Nothing was written");
         stats->rejected++;
         meter_error(shard, ctx->reply);
         return;
@@ -237,6 +254,13 @@ static void refuse(struct shard *shard, struct session *session, const char *err
     if (session->in_multi && !MUTANT(multi_error_runs)) session->multi.dirty = true;
 }
 
+static void end_transaction(struct session *session)
+{
+    session_multi_reset(session);
+    session->watch_void = session->watch_count;
+    if (session->relay) session->relay->ends_watch = true;
+}
+
 /* A refused EXEC ends its transaction and its watches. They are given up at the next EXEC, DISCARD or
  * UNWATCH, since that needs their partitions; until then they are void. */
 static void refuse_exec(struct shard *shard, struct session *session, const char *reason)
@@ -245,8 +269,7 @@ static void refuse_exec(struct shard *shard, struct session *session, const char
     const char *without_code = strncmp(reason, "ERR ", 4) == 0 ? reason + 4 : reason;
     snprintf(text, sizeof text, "EXECABORT Transaction discarded because of: %s", without_code);
     refuse(shard, session, text);
-    session_multi_reset(session);
-    session->watch_void = session->watch_count;
+    end_transaction(session);
 }
 
 #define ATTACKS_LOGGED_EVERY_US 60000000
@@ -299,6 +322,15 @@ static void refuse_unknown(struct shard *shard, struct session *session, const s
 static bool is_exec(const struct command *command)
 {
     return command->flags & COMMAND_RUNS_QUEUE;
+}
+
+void dispatch_reject(struct shard *shard, struct session *session, const struct command *command,
+                     const char *error)
+{
+    reply_error(&session->out, error);
+    meter_error(shard, &session->out);
+    shard->command_stats[command->id].rejected++;
+    if (is_exec(command)) end_transaction(session);
 }
 
 /* DEBUG is the one protected command that there is. */
@@ -631,13 +663,22 @@ static __attribute__((noinline)) bool forward(struct shard *shard, struct sessio
     return result != SERVICE_RUNS_HERE;
 }
 
+static enum verdict resume_parked(struct session *session, const struct command *command)
+{
+    const size_t before = reply_len(&session->out);
+    if (!session->relay->calls->resume(session)) return WAIT;
+    end_command(session, command, before, false);
+    return DONE;
+}
+
 static enum verdict run(struct shard *shard, struct session *session, const struct request *request,
                         const struct slice *argv)
 {
     const struct command *command = request->command;
     char buf[USERS_REASON_MAX];
     enum verdict verdict;
-    if (UNLIKELY(session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_FORWARDED))) {
+    if (UNLIKELY(session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED))) {
+        if (session->flags & SESSION_PARKED) return resume_parked(session, command);
         if (session->flags & SESSION_RESHARDS) return await_reshard(shard, session);
         if (session->flags & SESSION_WAITED) return wait_answer(shard, session) ? DONE : WAIT;
         if (!forward(shard, session, request, argv, &verdict)) clients_close(shard, session);
@@ -837,8 +878,12 @@ static bool parse_session(struct shard *shard, struct session *session)
             return true;
         }
         request->argc = shard->args.count - args_at;
-        request->command = command_resolve_renamed(&shard->config, shard->args.items + args_at, request->argc,
-                                                   &request->container);
+        const struct slice *argv = shard->args.items + args_at;
+        /* Between nodes, commands have their original names. */
+        request->command =
+            LIKELY(!shard->config.rename_count) || session->flags & SESSION_PROXY
+                ? command_resolve(argv, request->argc, &request->container)
+                : command_resolve_renamed(&shard->config, argv, request->argc, &request->container);
         stage(shard, request);
     }
     return true;

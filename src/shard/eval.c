@@ -98,6 +98,18 @@ static void note_write(struct shard *shard)
 
 static const char out_of_memory[] = "OOM command not allowed when used memory > 'maxmemory'.";
 
+/* With cluster-enabled, commands on the whole keyspace cover this node's part, as in Redis Cluster. */
+static bool is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
+                      int argc)
+{
+    const struct command_context ctx = {
+        .command = command, .argv = argv, .argc = argc, .served = shard->ctx.served};
+    const bool spans = (command->route == COMMAND_ROUTE_ALL || command->route == COMMAND_ROUTE_SCAN) &&
+                       command->categories & COMMAND_CATEGORY_KEYSPACE;
+    if (spans) return shard->config.cluster_enabled || bitmap_covers(*ctx.served, bitmap_all());
+    return dispatch_is_served(&ctx);
+}
+
 static const char *reason_to_refuse(struct shard *shard, const struct command *command,
                                     const struct slice *argv, int argc, char text[USERS_REASON_MAX])
 {
@@ -115,6 +127,8 @@ static const char *reason_to_refuse(struct shard *shard, const struct command *c
     }
     if (command->flags & eval->forbidden) return "ERR Write commands are not allowed from read-only scripts.";
     if (UNLIKELY(command->flags & COMMAND_UNMERGED) && shard->env.peers) return command_unmerged;
+    if (UNLIKELY(shard->ctx.served != NULL) && !is_served(shard, command, argv, argc))
+        return command_not_served;
     if (eval->memory_is_full && (!eval->wrote || MUTANT(script_refused_midway)) &&
         command->flags & COMMAND_DENYOOM)
         return out_of_memory;
@@ -166,6 +180,7 @@ static void find_keys(struct shard *shard, struct command_context *ctx)
         ctx->partition->env = &shard->env; /* it may have them all, marking none */
         return;
     }
+    ctx->visible = ctx->served;
     if (command->route == COMMAND_ROUTE_SCAN) {
         eval->touched = bitmap_all(); /* it may walk further than dispatch_partitions estimates */
         ctx->scan_partitions = dispatch_scannable(&eval->touched, ctx->argv);
@@ -618,6 +633,35 @@ void eval_free(struct shard *shard)
     fibers_destroy(shard->eval->fibers);
     free(shard->eval);
     shard->eval = NULL;
+}
+
+/* ---- scripts that run on another node ---- */
+
+enum eval_lookup eval_copy_text(struct shard *shard, struct slice name, struct buffer *out)
+{
+    if (!take_everything(shard)) return EVAL_LOCKED;
+    struct script *script = script_cache_find(&shard->node->scripts, name);
+    if (script) {
+        script_cache_use(&shard->node->scripts, script, false);
+        buffer_append(out, script->text, script->len);
+    }
+    take_leave_everything(shard, &(struct bitmap256){0});
+    return script ? EVAL_KNOWN : EVAL_UNKNOWN;
+}
+
+enum eval_lookup eval_remember(struct shard *shard, struct slice text)
+{
+    const struct slice argv[] = {SLICE("EVAL"), text};
+    struct reply ignored;
+    struct command_context ctx = {.argv = argv, .argc = 2, .reply = &ignored, .shard = shard};
+    if (!take_everything(shard)) return EVAL_LOCKED;
+    reply_init(&ignored, 2);
+    const bool is_ready = make_ready(shard);
+    const bool is_known = is_ready && find_script(&ctx, false);
+    if (is_ready) count_engine(shard);
+    reply_free(&ignored);
+    take_leave_everything(shard, &(struct bitmap256){0});
+    return is_known ? EVAL_KNOWN : EVAL_UNKNOWN;
 }
 
 /* ---- SCRIPT: every partition is held, and with them the cache ---- */

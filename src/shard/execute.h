@@ -33,6 +33,16 @@ void dispatch_replay(struct shard *shard, const struct session *session);
 /* True: writes have to wait now (CLIENT PAUSE, SHARD_STALLS_WRITES), and the session is put to wait. */
 bool dispatch_delay_write(struct shard *shard, struct session *session);
 struct session *dispatch_current_session(const struct shard *shard); /* NULL between commands */
+/* Are all keys of this command in ctx->served? `ctx` need not be ready to run. */
+bool dispatch_is_served(const struct command_context *ctx);
+/* For service.forward: answers the command with an error. An EXEC ends its transaction and its watches. */
+void dispatch_reject(struct shard *shard, struct session *session, const struct command *command,
+                     const char *error);
+/* Waiting sessions are linked, the newest first; each knows who points to it, so that leaving costs
+ * nothing. */
+void shard_wait_in(struct session **list, struct session *session, enum session_block why);
+void shard_wake_list(struct shard *shard, struct session **list);   /* puts a whole list into ready */
+void shard_set_ready(struct shard *shard, struct session *session); /* it has input */
 /* Takes a session out of the list that it waits in, if any. */
 void shard_wait_end(struct session *session);
 void shard_wake(struct shard *shard, struct session *session);        /* one that is in no list any more */
@@ -50,8 +60,17 @@ bool wait_take(struct shard *shard, struct session *session, struct bitmap256 *w
 bool wait_unit_ends(struct shard *shard, const struct bitmap256 *held);
 /* Answers a client that waits for something other than keys. `text` is RESP. */
 void wait_answer_now(struct shard *shard, struct waiter *waiter, const char *text);
+/* A blocked command stops waiting and is dispatched anew, unless it is served first. */
+void wait_restart(struct shard *shard, struct session *session);
 /* For WAIT: the sum of all services' count_copies. */
 int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset);
+
+/* ---- scripts that run on another node; the shard holds no partition ---- */
+
+enum eval_lookup { EVAL_KNOWN, EVAL_UNKNOWN, EVAL_LOCKED /* the cache is in use: try again later */ };
+enum eval_lookup eval_copy_text(struct shard *shard, struct slice name, struct buffer *out); /* appends */
+/* Caches a script as EVAL does. EVAL_UNKNOWN: it does not compile, or there is no memory. */
+enum eval_lookup eval_remember(struct shard *shard, struct slice text);
 
 /* ---- pub/sub ---- */
 

@@ -200,11 +200,6 @@ struct shard {
 };
 
 /* ---- shard.c ---- */
-void shard_set_ready(struct shard *shard, struct session *session);
-void shard_wake_list(struct shard *shard, struct session **list); /* puts a whole list into ready */
-/* Waiting sessions are linked, the newest first; each knows who points to it, so that leaving costs
- * nothing. */
-void shard_wait_in(struct session **list, struct session *session, enum session_block why);
 struct session *shard_take_list(struct session **list); /* empties it: the oldest first, by wait_next */
 
 /* ---- dispatch.c ---- */

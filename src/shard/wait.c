@@ -22,6 +22,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/relax.h"
+#include "session/relay.h"
 #include "session/waiter.h"
 #include <stdlib.h>
 
@@ -151,6 +152,7 @@ static bool begin(struct shard *shard, struct command_context *ctx)
     MARK("wait.begins");
     if (w->wants.timeout_ms && w->wants.timeout_ms < FOR_EVER_MS)
         w->deadline.key = shard->now_monotonic_us + w->wants.timeout_ms * 1000;
+    if (session->relay && session->relay->timeout_us) w->deadline.key = session->relay->timeout_us;
     session->waiter = w;
     session->flags |= SESSION_WAITED;
     wait_here(shard, session);
@@ -257,6 +259,7 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     ctx.in_multi = ctx.waits = false;
     ctx.resumes = &w->wants;
     ctx.held = held;
+    if (UNLIKELY(ctx.served != NULL) && !dispatch_is_served(&ctx)) return false; /* its shard restarts it */
     if (w->command->flags & COMMAND_WRITE && !hooks_reserve(shard, NULL, &ctx)) {
         command_out_of_memory(&ctx);
         return true;
@@ -429,11 +432,25 @@ static void answer(struct shard *shard, struct session *session, const struct wa
     session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
 }
 
+static void restart(struct shard *shard, struct session *session)
+{
+    const int64_t timeout_us = session->waiter->deadline.key;
+    if (session->relay) {
+        session->relay->timeout_us = timeout_us == INT64_MAX ? 0 : timeout_us;
+        session->relay->is_restarted = true;
+    }
+    end(session);
+    shard_wait_in(&shard->turn_waiters, session, SESSION_WAITS_TURN);
+}
+
 bool wait_answer(struct shard *shard, struct session *session)
 {
     if (!leave(shard, session)) return false;
     bool over = is_over(session->waiter);
-    if (over) {
+    if (over && session->waiter->restarts && atomic_load(&session->waiter->state) == WAITER_GIVEN_UP) {
+        restart(shard, session);
+        over = false;
+    } else if (over) {
         answer(shard, session, session->waiter);
         end(session);
     } else {
@@ -471,14 +488,27 @@ void wait_interrupt(struct shard *shard, struct session *session)
 
 bool wait_unblock(struct shard *shard, struct session *session, bool with_error)
 {
+    if (session->relay && session->relay->is_blocked) {
+        session->relay->calls->unblock(session, with_error);
+        return true;
+    }
     if (session->block != SESSION_WAITS_KEYS) return false;
     session->waiter->with_error = with_error; /* if it is not served */
+    session->waiter->restarts = false;
     enum outcome outcome = give_up(session->waiter);
     if (outcome == GIVEN_UP) wake(shard, session);
     return outcome != SERVED;
 }
 
+void wait_restart(struct shard *shard, struct session *session)
+{
+    if (!session->waiter || is_over(session->waiter)) return;
+    session->waiter->restarts = true;
+    if (give_up(session->waiter) == GIVEN_UP && session->block == SESSION_WAITS_KEYS) wake(shard, session);
+}
+
 bool wait_ends_with_client(const struct session *session)
 {
+    if (session->relay && session->relay->is_blocked) return true;
     return session->block == SESSION_WAITS_KEYS && !session->waiter->wants.image;
 }

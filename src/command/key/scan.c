@@ -5,6 +5,12 @@
  *     45                                8 7         0
  *     | top 38 bits of the position      | partition |
  *
+ * Each node has its own hash order. So where calls of one walk may reach different nodes (ctx->visible), a
+ * position says whose it is, and any other node begins that partition again:
+ *
+ *     46    43                  29 28                     8 7         0
+ *     | 1 | | node and hash seed | top 21 bits of position | partition |
+ *
  * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
  * by test/differential; test/unit/command_scan_test.c.
  */
@@ -16,8 +22,10 @@
 #include "base/mutant.h"
 #include "command/key/scan_cursor.h"
 
-#define POSITION_BITS (SCAN_CURSOR_BITS - 8)
-#define EXPIRE_STEPS  64
+#define POSITION_BITS        (SCAN_CURSOR_BITS - 8)
+#define EXPIRE_STEPS         64
+#define SIGNED_POSITION_BITS 21U
+#define SIGNED_CURSOR        (UINT64_C(1) << SCAN_CURSOR_BITS) /* with its 44 bits, still below 10^14 */
 
 struct scan_options {
     struct slice pattern; /* ptr NULL: any */
@@ -87,26 +95,48 @@ static void bury_dead(struct command_context *ctx, struct partition *partition)
         partition_expire(partition, EXPIRE_STEPS);
 }
 
+/* The bits of a signed cursor above its position. */
+static uint64_t signature(const struct store_env *env)
+{
+    const uint64_t node = env->replica / 8 % 64;
+    const uint64_t seed = env->hash_seed * UINT64_C(0x9e3779b97f4a7c15) >> 55;
+    return SIGNED_CURSOR | (node << 9 | seed) << (SIGNED_POSITION_BITS + 8);
+}
+
+static uint64_t position_of(const struct command_context *ctx, uint64_t cursor)
+{
+    if (ctx->visible) {
+        const bool is_own = (cursor ^ signature(ctx->env)) >> (SIGNED_POSITION_BITS + 8) == 0;
+        return is_own ? scan_cursor_position(cursor / PARTITION_COUNT, SIGNED_POSITION_BITS) : 0;
+    }
+    if (ctx->env->peers && cursor & SIGNED_CURSOR) return 0;
+    return scan_cursor_position(cursor / PARTITION_COUNT, POSITION_BITS);
+}
+
 /* Shows keys from `cursor` on until enough were seen; returns the next cursor. At most `limit` partitions are
  * entered: others are not held. */
 static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned limit,
                           struct scan_walk *walk)
 {
     unsigned partition = cursor & (PARTITION_COUNT - 1), end = partition + limit;
-    uint64_t from = scan_cursor_position(cursor / PARTITION_COUNT, POSITION_BITS), at = from;
+    const unsigned bits = ctx->visible ? SIGNED_POSITION_BITS : POSITION_BITS;
+    uint64_t from = position_of(ctx, cursor), at = from;
     bool advanced = false;
     uint64_t wanted = (uint64_t)walk->options->count;
     uint64_t turns_left =
         wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + PARTITION_COUNT; /* of empty buckets */
     if (end > PARTITION_COUNT) end = PARTITION_COUNT;
     while (partition < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
-        bury_dead(ctx, ctx->partitions[partition]);
-        at = partition_scan(ctx->partitions[partition], ctx->db, at, show_key, walk);
+        const bool is_visible = command_sees(ctx, partition);
+        if (is_visible) bury_dead(ctx, ctx->partitions[partition]);
+        at = is_visible ? partition_scan(ctx->partitions[partition], ctx->db, at, show_key, walk) : 0;
         if (at == 0) partition++;
-        advanced |= at == 0 || scan_cursor_advances(from, at, POSITION_BITS);
+        advanced |= at == 0 || scan_cursor_advances(from, at, bits);
     }
+    while (partition < PARTITION_COUNT && !command_sees(ctx, partition)) partition++;
     if (partition == (MUTANT(scan_ends_with_shard) ? end : PARTITION_COUNT)) return 0;
-    return scan_cursor_of(at, POSITION_BITS) * PARTITION_COUNT + partition;
+    cursor = scan_cursor_of(at, bits) * PARTITION_COUNT + partition;
+    return ctx->visible && at ? cursor | signature(ctx->env) : cursor;
 }
 
 /* The cursor and the count of keys come first in the reply but are known last: moves the keys, written from
@@ -139,16 +169,22 @@ void cmd_scan(struct command_context *ctx)
     put_before(ctx->reply, start, cursor, walk.shown);
 }
 
+static uint64_t visible_keys(const struct command_context *ctx, int partition)
+{
+    return command_sees(ctx, (unsigned)partition) ? partition_keys(ctx->partitions[partition], ctx->db) : 0;
+}
+
 void cmd_keys(struct command_context *ctx)
 {
     struct scan_options options = {.type = -1, .pattern = ctx->argv[1]};
     struct scan_walk walk = {.reply = ctx->reply, .options = &options};
     if (slice_equal(options.pattern, SLICE("*"))) options.pattern.ptr = NULL;
     uint64_t all = 0;
-    for (int p = 0; p < PARTITION_COUNT; p++) all += partition_keys(ctx->partitions[p], ctx->db);
+    for (int p = 0; p < PARTITION_COUNT; p++) all += visible_keys(ctx, p);
     size_t mark = reply_defer(ctx->reply, all);
     for (int p = 0; p < PARTITION_COUNT; p++) {
         uint64_t at = 0;
+        if (!command_sees(ctx, (unsigned)p)) continue;
         bury_dead(ctx, ctx->partitions[p]);
         do at = partition_scan(ctx->partitions[p], ctx->db, at, show_key, &walk);
         while (at);
@@ -176,7 +212,7 @@ static void reply_live_key(struct command_context *ctx, int first)
     for (int i = 0; i < PARTITION_COUNT && !drawing.seen; i++) {
         struct partition *partition = ctx->partitions[(first + i) % PARTITION_COUNT];
         uint64_t at = 0;
-        if (!partition_keys(partition, ctx->db)) continue;
+        if (!visible_keys(ctx, partition->id)) continue;
         do at = partition_scan(partition, ctx->db, at, draw_key, &drawing);
         while (at);
     }
@@ -192,15 +228,14 @@ void cmd_randomkey(struct command_context *ctx)
     struct entry entry;
     for (int tries = 0;; tries++) {
         uint64_t keys = 0;
-        for (int p = 0; p < PARTITION_COUNT; p++) keys += partition_keys(ctx->partitions[p], ctx->db);
+        for (int p = 0; p < PARTITION_COUNT; p++) keys += visible_keys(ctx, p);
         if (!keys) {
             reply_null(ctx->reply);
             return;
         }
         uint64_t pick = prng_below(ctx->env->prng, keys);
         int p = 0;
-        while (pick >= partition_keys(ctx->partitions[p], ctx->db))
-            pick -= partition_keys(ctx->partitions[p++], ctx->db);
+        while (pick >= visible_keys(ctx, p)) pick -= visible_keys(ctx, p++);
         bool dead;
         if (!partition_random(ctx->partitions[p], ctx->db, &entry, &dead)) continue; /* all has expired now */
         if (dead && ctx->env->peers) {

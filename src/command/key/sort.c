@@ -55,6 +55,7 @@ struct sort {
     char *buffer; /* for a key's name or a number's text */
     size_t buffer_len;
     bool failed; /* out of memory */
+    bool strays; /* a pattern names a key that this node does not serve */
 };
 
 /* ---- memory for the time of the command ---- */
@@ -185,8 +186,12 @@ static bool look_up(struct sort *sort, struct slice pattern, struct slice elemen
     memcpy(name + prefix_len + element.len, behind, postfix_len);
     struct command_context *ctx = sort->ctx;
     struct entry entry;
-    bool found = command_open_in_db(ctx, (struct slice){name, prefix_len + element.len + postfix_len},
-                                    ctx->db, &entry);
+    const struct slice key = {name, prefix_len + element.len + postfix_len};
+    if (!command_serves(ctx, key)) {
+        sort->strays = true;
+        return false;
+    }
+    bool found = command_open_in_db(ctx, key, ctx->db, &entry);
     ctx->env->stats.keyspace_hits += found;
     ctx->env->stats.keyspace_misses += !found;
     if (!found) return false;
@@ -512,7 +517,7 @@ static void store(struct sort *sort, uint64_t result_len)
         return;
     }
     build_begin(&build, target.partition, ITEM_LIST, LIST_EMPTY_AREA, list_free);
-    bool built = each_value(sort, put_list, &build.value) && !sort->failed;
+    bool built = each_value(sort, put_list, &build.value) && !sort->failed && !sort->strays;
     if (built) list_encoding_settle(&build.value, (int)ctx->config->list_max_listpack_size);
     command_open(ctx, sort->store_at, &target); /* the look-ups may have met expired keys */
     if (built && build_store(&build, &target) == VALUE_OK) {
@@ -521,7 +526,7 @@ static void store(struct sort *sort, uint64_t result_len)
         return;
     }
     build_drop(&build);
-    command_out_of_memory(ctx);
+    if (!sort->strays) command_out_of_memory(ctx);
 }
 
 static void run(struct sort *sort)
@@ -530,6 +535,11 @@ static void run(struct sort *sort)
     if (!parse_options(sort) || !load(sort)) return;
     if (!sort->invalid && !sort->unsorted) put_in_order(sort);
     uint64_t result_len = sort->shown * (uint64_t)(sort->gets ? sort->gets : 1);
+    const size_t start = reply_len(ctx->reply);
+    if (sort->strays) {
+        reply_error(ctx->reply, command_not_served);
+        return;
+    }
     if (sort->failed) {
         command_out_of_memory(ctx);
     } else if (sort->invalid) {
@@ -541,6 +551,9 @@ static void run(struct sort *sort)
         each_value(sort, put_reply, ctx->reply);
         ctx->reply->failed |= sort->failed;
     }
+    if (!sort->strays) return;
+    reply_truncate(ctx->reply, start);
+    reply_error(ctx->reply, command_not_served);
 }
 
 void cmd_sort(struct command_context *ctx)

@@ -10,6 +10,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "session/relay.h"
 #include "types/limits.h"
 #include <errno.h>
 #include <stdio.h>
@@ -227,6 +228,18 @@ struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id
     return s;
 }
 
+struct session *clients_open_proxy(struct shard *shard, struct acl_user *user)
+{
+    struct session *s = session_create(shard, 0, shard->now_monotonic_us);
+    if (!s) return NULL;
+    s->flags = SESSION_PROXY | SESSION_AUTHENTICATED | SESSION_NO_EVICT;
+    if (!user->may_everything) s->flags |= SESSION_RESTRICTED;
+    s->user = acl_user_retain(user);
+    s->fd = -1;
+    link_session(shard, s);
+    return s;
+}
+
 /* A closing session waits for nothing any more. */
 static void stop_waiting(struct shard *shard, struct session *s)
 {
@@ -245,6 +258,10 @@ void clients_close(struct shard *shard, struct session *s)
     if (s->block != SESSION_WAITS_SCATTER && s->block != SESSION_WAITS_SCRIPT) stop_waiting(shard, s);
     if (s->conn && !s->detaching && !(s->flags & SESSION_MUTE))
         io_close(s->conn); /* a detached one is discarded when its socket is in hand */
+    if (s->flags & SESSION_PROXY) {
+        s->flags |= SESSION_CLOSED;
+        shard_want_output(shard, s); /* it is released there */
+    }
 }
 
 /* What was copied for it goes while those partitions are held. Keys that it watches or waits for, and its
@@ -311,6 +328,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
 {
     /* A tail that is left then is half a command: the rest will not come. */
     bool idle = !s->block && !s->input && !(s->flags & SESSION_READY) && !s->detaching;
+    if (UNLIKELY(s->flags & SESSION_OWED) && !(s->flags & SESSION_CLOSING)) return;
     if (s->flags & SESSION_PEER_END && idle && !(s->flags & SESSION_CLOSING) && session_output_bytes(s) == 0)
         clients_close(shard, s);
     if (!(s->flags & SESSION_CLOSED) || !idle || s->flags & SESSION_OUTPUT || s == shard->executing) return;
@@ -319,6 +337,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     scatter_free(s); /* it was closed before it could look */
     if (!give_up_all(shard, s)) return;
     if (UNLIKELY(s->flags & SESSION_FOLLOWER)) HOOKS_CALL_ALL(shard->node, session_ends, s);
+    if (s->relay) s->relay->calls->end(s);
     if (UNLIKELY(s->flags & SESSION_CONSOLE)) atomic_fetch_sub(&shard->node->console.count, 1);
     unlink_session(shard, s);
     bool counted = s->id != 0;
@@ -511,8 +530,12 @@ static void send_output(struct shard *shard, struct session *s)
 {
     if (s->flags & SESSION_MUTE) reply_clear(&s->out);
     if (!judge_output(shard, s)) return;
+    if (UNLIKELY(s->flags & SESSION_OWED)) return;
     if (UNLIKELY(s->way.open || s->way.held_us)) way_released(shard, s);
-    if (!s->sending && reply_len(&s->out)) {
+    if (UNLIKELY(s->flags & SESSION_PROXY)) {
+        s->relay->calls->deliver(s);
+        if (s->way.open) way_sent(shard, s);
+    } else if (!s->sending && reply_len(&s->out)) {
         s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
         s->sending_since_us = shard->now_monotonic_us;
         s->bytes_out += s->sending_len;
@@ -607,11 +630,12 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
 
 void clients_detach_if_quiet(struct shard *shard, struct session *s)
 {
-    if (s->flags &
-        (SESSION_CLOSING | SESSION_READY | SESSION_OUTPUT | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE))
+    if (s->flags & (SESSION_CLOSING | SESSION_READY | SESSION_OUTPUT | SESSION_CLOSE_AFTER_REPLY |
+                    SESSION_MUTE | SESSION_OWED | SESSION_PARKED | SESSION_FORWARDED))
         return;
     if (s->detaching || s->scatter || s->sending || s->input || reply_len(&s->out) ||
-        (s->block && s->block != SESSION_WAITS_RESHARD && s->block != SESSION_WAITS_KEYS))
+        (s->block && s->block != SESSION_WAITS_RESHARD && s->block != SESSION_WAITS_KEYS &&
+         s->block != SESSION_WAITS_FORWARD))
         return;
     if (!io_tls_is_quiet(s->conn)) return; /* cron tries again */
     stop_waiting(shard, s);                /* goes on waiting where it arrives */
@@ -730,9 +754,9 @@ void clients_move(struct shard *shard, struct session *s, uint16_t target)
  * that waits for the log. */
 static bool is_idle(const struct session *s)
 {
-    bool is_due = s->flags & (SESSION_READY | SESSION_OUTPUT);
+    bool is_due = s->flags & (SESSION_READY | SESSION_OUTPUT | SESSION_OWED);
     bool waits = s->block && s->block != SESSION_WAITS_OUTPUT;
-    return !waits && !(s->flags & (SESSION_MONITOR | SESSION_LISTENS | SESSION_FOLLOWER)) &&
+    return !waits && !(s->flags & (SESSION_MONITOR | SESSION_LISTENS | SESSION_FOLLOWER | SESSION_PROXY)) &&
            (!is_due || MUTANT(idle_though_answered));
 }
 

@@ -24,7 +24,7 @@ struct question {
 void report_count_session(struct stats_census *census, const struct session *s)
 {
     uint64_t input = s->input ? s->input_len : s->tail_len, output = session_output_bytes(s);
-    census->blocked += s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS;
+    census->blocked += session_is_blocked(s);
     census->watching += s->watch_count > s->watch_void;
     census->listening += s->subscribed.all.count > 0;
     if (input > census->input_bytes) census->input_bytes = input;

@@ -1,0 +1,29 @@
+/* What the shard's core knows of a session whose commands run on several nodes (cluster/forward/forward.h).
+ *
+ * The service that forwards attaches this to a session, as the first member of its own state. It moves
+ * between shards with the session, but not while the session has SESSION_OWED or SESSION_PARKED. */
+#ifndef WEFT_SESSION_RELAY_H
+#define WEFT_SESSION_RELAY_H
+
+#include "session/session.h"
+
+struct relay_calls {
+    /* SESSION_PROXY: `out` may be sent, and may be empty. */
+    void (*deliver)(struct session *session);
+    /* SESSION_PARKED: the command is parsed again. True: it has its reply. False: the session is blocked. */
+    bool (*resume)(struct session *session);
+    void (*unblock)(struct session *session, bool with_error); /* CLIENT UNBLOCK, while `is_blocked` */
+    void (*end)(struct session *session);                      /* the session is destroyed next */
+};
+
+struct session_relay {
+    const struct relay_calls *calls;
+    uint64_t request_bytes, reply_bytes; /* held for the session */
+    /* Monotonic, or 0: the command has blocked before it was restarted, and its timeout ends then. */
+    int64_t timeout_us;
+    bool is_restarted; /* by wait_restart() */
+    bool is_blocked;   /* its parked command blocks on the other node */
+    bool ends_watch;   /* an EXEC was refused, so keys that it watches on another node count no more */
+};
+
+#endif
