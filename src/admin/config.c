@@ -69,6 +69,8 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             part->numbers[PART_RESHARD_FAILED] = !reshard_begin(shard, (uint16_t)config->shards);
         else if (change->reshards && !MUTANT(reshard_overruled))
             reshard_overruled(shard);
+        if (config_update_sets(&change->update, &old, SLICE("cluster-replication-factor")))
+            peers_set_factor(shard, config->cluster_replication_factor);
         if (shard_node(shard)->host.configured)
             shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
     } else {
@@ -124,6 +126,11 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
     if (*name) {
         snprintf(reason, CONFIG_ERROR_MAX,
                  "cannot be changed at runtime on a cluster node; restart the node with the new value");
+        return false;
+    }
+    if (node->cluster && next->cluster_replication_factor && next->consistency == CONFIG_CONSISTENCY_CAUSAL) {
+        *name = "cluster-replication-factor";
+        snprintf(reason, CONFIG_ERROR_MAX, "must be 'all' with consistency causal");
         return false;
     }
     if (node->archive && strcmp(next->dir.ptr, old->dir.ptr) != 0) {

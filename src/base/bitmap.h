@@ -60,6 +60,13 @@ static inline int bitmap_next(const struct bitmap256 *b, unsigned from)
     return -1;
 }
 
+static inline unsigned bitmap_count(const struct bitmap256 *b)
+{
+    unsigned count = 0;
+    for (int i = 0; i < 4; i++) count += (unsigned)__builtin_popcountll(b->words[i]);
+    return count;
+}
+
 /* The one element of a set of one; else -1. */
 static inline int bitmap_only(const struct bitmap256 *b)
 {

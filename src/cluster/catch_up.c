@@ -31,13 +31,15 @@ static bool has_link(const struct cluster_thread *t, const struct replog *log)
     return false;
 }
 
-/* An origin is followed for its reports too, even if it writes nothing. */
+/* An origin is followed for its reports too, even if it writes nothing. In a partial cluster a peer's positions
+ * stand for other partitions than this node's, and ask for nothing. */
 static void ask_for_relays(struct cluster_link *link, const struct vector_report *report)
 {
     struct cluster_thread *t = link->thread;
     uint16_t alias;
     uint64_t position;
-    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);) {
+    const struct slice positions = t->spread.is_partial ? SLICE("") : report->positions;
+    for (struct reader reader = reader_of(positions); positions_next(&reader, &alias, &position);) {
         const struct replog *log = replog_of(t, alias);
         if (log && log != t->own && position > furthest(log) && !has_link(t, log)) tell_lack(link, log, 0);
     }
@@ -68,6 +70,7 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
     log->report = report;
     log->report_us = t->now_us;
     note_acks(t, log);
+    spread_take_report(t, log);
     if (log != link->log) return;
     vectors_retain(report); /* the effects of an event may drop it */
     ask_for_relays(link, report);
@@ -81,8 +84,15 @@ static void begin_check(struct cluster_thread *t, struct replog *log)
     struct report_check *check = &t->checks[log->node];
     struct cluster_check *shared = &t->shared->checks[log->node];
     struct bitmap256 todo = publish_unsettled(t);
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        if (log->report->parts[p].round > log->counted_round) bitmap_add(&todo, p);
+    check->covered = t->spread.takes;
+    check->gains = t->spread.gains;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        const struct vector_part *part = &log->report->parts[p];
+        if (part->round > (bitmap_has(&log->spread.verified, p) ? log->counted_round : 0))
+            bitmap_add(&todo, p);
+        if (part->holding == HOLDING_NONE) bitmap_drop(&check->covered, p);
+    }
+    todo = bitmap_and(todo, check->covered);
     check->report = vectors_retain(log->report);
     check->began_us = check->progress_us = t->now_us;
     log->checked_round = log->report->round;
@@ -99,22 +109,37 @@ static void begin_check(struct cluster_thread *t, struct replog *log)
 static bool covers_recent(const struct cluster_thread *t, const struct replog *sender)
 {
     for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log != sender && log->acked[sender->node] < log->complete_before[1]) return false;
+        if (log != sender && (log == t->own || !t->spread.is_partial) &&
+            log->acked[sender->node] < log->complete_before[1])
+            return false;
     return true;
 }
 
+static void note_verified(struct cluster_thread *t, unsigned node)
+{
+    const struct report_check *check = &t->checks[node];
+    struct bitmap256 *verified = &t->logs[check->report->alias]->spread.verified;
+    const struct bitmap256 done = bitmap_without(check->covered, shared_load(&t->shared->checks[node].todo));
+    if (bitmap_covers(*verified, done) || atomic_load(&t->shared->checks[node].is_abandoned)) return;
+    *verified = bitmap_or(*verified, done);
+    t->spread.is_due |= t->spread.is_partial;
+}
+
+/* A node that holds only some partitions has only a part of other origins' changes. */
 static void count_report(struct cluster_thread *t, struct report_check *check)
 {
     struct replog *sender = t->logs[check->report->alias];
+    const bool is_whole = !t->spread.is_partial && bitmap_covers(check->covered, bitmap_all());
     uint16_t alias;
     uint64_t position;
     for (struct reader reader = reader_of(check->report->positions);
          positions_next(&reader, &alias, &position);) {
         struct replog *log = replog_of(t, alias);
-        if (log && log != t->own) replog_raise_complete(t, log, position);
-        if (log == t->own && !check->report->holds_back)
+        if (log && log != t->own && (is_whole || log == sender)) replog_raise_complete(t, log, position);
+        if (log == t->own && !check->report->holds_back && check->gains == t->spread.gains)
             atomic_fetch_or(&t->shared->crdt.caught_up_with, node_id_bit(sender->node));
     }
+    if (!is_whole) handover_count_report(t, sender, check);
     sender->counted_round = check->report->round;
     check->counted_began_us = check->began_us;
     if (!covers_recent(t, sender)) return;
@@ -126,6 +151,7 @@ static void end_check(struct cluster_thread *t, unsigned node)
 {
     struct report_check *check = &t->checks[node];
     atomic_fetch_and(&t->shared->checking, ~node_id_bit(node));
+    note_verified(t, node);
     if (!atomic_load(&t->shared->checks[node].is_abandoned)) count_report(t, check);
     vectors_release(check->report);
     check->report = NULL;
@@ -159,6 +185,7 @@ static void watch_check(struct cluster_thread *t, unsigned node)
     const uint64_t progress = measure_progress(t, node);
     if (progress != check->progress) check->progress_us = t->now_us;
     check->progress = progress;
+    note_verified(t, node);
     /* An origin that has ended may have named changes that died with it. */
     bool is_in_the_way =
         !cluster_is_current(t, sender) || (source && source->node == node && source != sender);

@@ -60,6 +60,7 @@ static bool is_ready(const struct cluster_thread *t, const struct replog *log, c
     if (frame->position <= log->causal.planned) return true;
     if (frame->after > log->causal.planned) return false;
     if (MUTANT(effects_first)) return true;
+    if (t->spread.is_partial) return true;
     for (struct reader reader = reader_of(frame->causes); positions_next(&reader, &alias, &position);)
         if (!t->logs[alias] || t->logs[alias]->causal.planned < position) return false;
     return true;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/adopt/adoption.h"
+#include "config/config_text.h"
 #include "cluster/seeds.h"
 #include "shard/pubsub/counts.h"
 
@@ -82,6 +83,7 @@ static void tick(struct cluster_thread *t)
                                      .bytes = atomic_load(&t->shared->side_bytes),
                                      .backlog_bytes = (uint64_t)atomic_load(&t->shared->backlog_limit)});
     catch_up_tick(t);
+    spread_tick(t);
     if (t->status->state != MEMBERSHIP_LOADING) cluster_publish_members(t);
     cluster_save_table(t);
     subscribers_tick(t);
@@ -110,6 +112,7 @@ static void step(struct cluster_thread *t)
     publish_changes(t, t->stop_us || atomic_load(&cluster->ack_waiters));
     publish_report(t);
     catch_up_step(t);
+    spread_step(t);
     if (cluster->is_causal)
         causal_step(t);
     else
@@ -121,7 +124,7 @@ static void step(struct cluster_thread *t)
 
 /* ---- the stop ---- */
 
-/* Its peers have all its changes, or are too slow. A node that keeps no data ceases to be a member. */
+/* Its peers have all its changes, or are too slow. A node that keeps no data, or is drained, ceases to be a member. */
 static bool has_left(struct cluster_thread *t)
 {
     bool is_acked = !t->cutting;
@@ -141,7 +144,8 @@ static bool has_left(struct cluster_thread *t)
     }
     if (is_late) return true;
     if (!is_acked && t->now_us < t->stop_us + LEAVE_US / 2) return false;
-    if (!atomic_load(&t->shared->is_stored) && t->origins[t->shared->node] == t->own->origin) {
+    const bool leaves = !atomic_load(&t->shared->is_stored) || spread_is_drained(t);
+    if (leaves && t->origins[t->shared->node] == t->own->origin) {
         cluster_tell(t, (struct membership_event){.kind = ON_LEAVE});
         for (struct cluster_link *link = t->links; link; link = link->next)
             if (link->state == LINK_OPEN) peer_gossip(link);
@@ -169,7 +173,7 @@ static int64_t next_look_us(const struct cluster_thread *t)
     if (t->cutting) return t->now_us + BUSY_US;
     if (t->now_us < t->active_us + ACTIVE_US) return t->now_us + POLL_US;
     bool is_waiting = t->repair.link || t->crowded_us || t->stop_us || t->wants_round || owes_ack(t, false) ||
-                      causal_is_waiting(t);
+                      causal_is_waiting(t) || t->spread.is_due;
     return is_waiting && t->now_us + SLOW_POLL_US < t->tick_us ? t->now_us + SLOW_POLL_US : t->tick_us;
 }
 
@@ -245,6 +249,10 @@ static const char *check_config(struct cluster_thread *t, const struct config *c
     if (config->cluster_announce_ip.len >= MEMBER_ADDRESS_HOST_MAX) return "cluster-announce-ip is too long";
     if (config->cluster_backlog_size && config->cluster_backlog_size < BACKLOG_MIN)
         return "cluster-backlog-size must be at least 1mb, or 0 to choose it by maxmemory";
+    if (!member_zone_is_valid(config_text_slice(&config->cluster_zone)))
+        return "cluster-zone must have at most 63 ASCII characters, and no space, comma or equals sign";
+    if (config->cluster_replication_factor && t->shared->is_causal)
+        return "consistency causal needs cluster-replication-factor all";
     if (config->cluster_secret.len < SECRET_LEAST)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "cluster-secret is short: whoever reaches the cluster-port can try guesses without a "
@@ -264,7 +272,9 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
                                              (uint64_t)io_realtime_us(t->io) / 1000 << 20 | chance << 1 | 1,
                                          .databases = t->databases,
                                          .start_wait_ms = config->cluster_start_wait_ms,
-                                         .seeds = seeds};
+                                         .seeds = seeds,
+                                         .factor = (uint8_t)config->cluster_replication_factor};
+    if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
     if (seeds && are_valid) t->membership = membership_create(&options);
     free(seeds);
@@ -341,7 +351,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     clock_begin(t);
     const char *why = check_config(t, config);
     if (!why) why = begin_membership(t, config);
-    if (!why && !adoption_create(t, config)) why = "no memory for the cluster";
+    if (!why && (!adoption_create(t, config) || !spread_create(t, config))) why = "no memory for the cluster";
     if (!why) t->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
     if (why) snprintf(error, error_len, "%s", why);
     if (!why && t->secret.ptr && t->draft && t->own && cluster->subscribers &&
@@ -384,6 +394,7 @@ void cluster_destroy(struct cluster *cluster)
     free_mail(cluster);
     adoption_destroy(cluster);
     causal_free(t);
+    spread_free(t);
     replog_free_all(t);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) vectors_release(t->checks[node].report);
     frame_sorter_free(&t->sorter);

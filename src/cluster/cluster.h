@@ -12,6 +12,7 @@
  *    partition; it counts once this node has all that it names. Compaction goes by counted reports.
  *  - A report that frames do not satisfy starts a repair of the partitions that fall short (catch_up.c).
  *  - Whom to link with, follow and wait for is decided by membership/membership.h.
+ *  - Which partitions a node holds is decided by spread.h.
  *
  * A position is *complete* on a node that has all the origin's frames up to it, and their causes. That is
  * learnt from frames, or from a counted report. WAIT and session tokens go by complete positions. They are
@@ -30,8 +31,8 @@
 #include "cluster/frame.h"
 #include "cluster/membership/membership.h"
 #include "cluster/parcel.h"
-#include "cluster/placement/map.h"
 #include "cluster/shared_bitmap.h"
+#include "cluster/spread.h"
 #include "cluster/vectors.h"
 #include "config/config.h"
 #include "crdt/partition/crdt.h"
@@ -49,6 +50,8 @@ enum cluster_letter { CLUSTER_BATCH, CLUSTER_PARCEL }; /* struct frame_batch, st
 struct cluster_partition {
     _Alignas(64) struct inbox inbox;                       /* from the cluster thread */
     _Atomic uint64_t side_bytes, side_records, tree_bytes; /* as of the last visit */
+    _Atomic uint64_t outsiders;                            /* the members that do not have it */
+    uint64_t handed_over_time; /* of this origin's newest write. Set before its bit in `drops` */
     /* The rest is the holder's. */
     struct crdt *crdt;
     uint32_t sequence;          /* of its last entry in a lane */
@@ -79,6 +82,8 @@ struct cluster_shard {
     int64_t floor_ms;                      /* the shard's own copy */
     _Atomic uint64_t position;             /* of its last operation that has changed anything */
     _Atomic uint64_t lost_position;        /* ... that it had no memory to put into its lane */
+    _Atomic(struct placement_map *) map;   /* one that it has not taken yet; a reference */
+    _Atomic uint64_t map_version;          /* of the one that it uses; UINT64_MAX: the shard does not exist */
 };
 
 enum cluster_member_state { CLUSTER_NO_MEMBER, CLUSTER_MEMBER_JOINS, CLUSTER_MEMBER_SERVES };
@@ -147,6 +152,7 @@ struct cluster {
     _Atomic uint64_t ack_waiters, position_waiters; /* shards with clients in WAIT; in SESSION WAIT */
     _Atomic int64_t backlog_limit;                  /* bytes */
     _Atomic bool evicts;                            /* this node's policy may evict keys */
+    _Atomic bool is_logged;                         /* it has a WAL */
     _Atomic bool is_stored;                         /* its data outlives the process */
     _Atomic(char *) table_path; /* malloc'ed: where to save the member table from now on */
     _Atomic bool is_loaded;
@@ -172,6 +178,7 @@ struct cluster {
     _Atomic uint64_t first_exchange; /* receivers with a lower number are cancelled */
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
+    struct spread_shared spread;
 
     /* For the archive's thread (shard/peers_archive.c). */
     _Atomic uint64_t timeline; /* persist/archive/timeline.h */
@@ -200,6 +207,8 @@ struct cluster {
     struct cluster_trouble troubles[CLUSTER_TROUBLES];
 };
 
+enum cluster_storing { CLUSTER_STORES, CLUSTER_HAS_STORED, CLUSTER_CANNOT_STORE };
+
 struct cluster_host {
     void *context;
     struct spans *spans;                  /* NULL: nobody takes them */
@@ -208,6 +217,9 @@ struct cluster_host {
     void (*wake_keepers)(void *context, const struct bitmap256 *partitions);
     void (*wake_shards)(void *context, uint64_t shards);
     void (*say)(void *context, enum config_log level, const char *sentence);
+    /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */
+    uint64_t (*ask_to_store)(void *context);
+    enum cluster_storing (*look_at_storing)(void *context, uint64_t ticket);
 };
 
 /* Before any shard runs. The caller makes the partitions' CRDTs. NULL: `error`. */

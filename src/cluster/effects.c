@@ -31,6 +31,7 @@ static void follow_table(struct cluster_thread *t)
         atomic_store(&t->shared->nodes[node].acked, 0);
     }
     t->has_unsaved_table = true;
+    t->spread.is_due = true;
     status_publish_table(t);
 }
 
@@ -107,7 +108,10 @@ static void say_serving(struct cluster_thread *t)
 
 void cluster_serve(struct cluster_thread *t, bool is_first)
 {
-    if (!adoption_lets_serve(t)) return;
+    spread_decide(t);
+    t->spread.owes_serve =
+        adoption_phase(t->shared) == ADOPTION_JOINS && !bitmap_covers(t->spread.serves, bitmap_all());
+    if (t->spread.owes_serve || !adoption_lets_serve(t)) return;
     if (is_first) say_serving(t);
     status_publish_table(t);
     atomic_store(&t->shared->serves, true);
@@ -169,6 +173,7 @@ static void act_on_link(struct cluster_thread *t, struct cluster_link *link,
     const bool is_open = link->state == LINK_OPEN;
     if (effect->kind == DO_CLOSE && is_loss(link, effect->cause))
         log_link_lost(t, origin_node(link->theirs.origin), is_open ? effect->cause : CAUSE_NETWORK);
+    t->spread.is_due |= effect->kind == DO_CLOSE ? is_open : effect->kind == DO_OPEN;
     if (effect->kind == DO_CLOSE) link_close(link);
     if (effect->kind == DO_OPEN) peer_open(link, effect->origin);
     if (effect->kind == DO_OPEN && link->state == LINK_OPEN) log_link_opened(t, link->log->node);

@@ -99,7 +99,7 @@ static void order_batch(struct frame_item *items, struct frame_item *spare, size
 
 /* `ends`: where each partition's items end in sorter->sorted. `bytes` grows by the most that they take. */
 static bool sort(struct frame_sorter *sorter, const struct log_chunks *operations,
-                 size_t ends[PARTITION_COUNT], size_t *bytes)
+                 size_t ends[PARTITION_COUNT], size_t *bytes, bool *has_messages)
 {
     size_t count = 0;
     memset(ends, 0, PARTITION_COUNT * sizeof *ends);
@@ -110,6 +110,7 @@ static bool sort(struct frame_sorter *sorter, const struct log_chunks *operation
             __builtin_prefetch((const char *)entry + 1024); /* another core has written it */
             sorter->items[count] = (struct frame_item){entry, entry->sequence, entry->partition};
             ends[entry->partition]++;
+            *has_messages |= entry->kind >> 1 >= FRAME_MESSAGE;
             offset += sizeof *entry + entry->seen_len + entry->len;
         }
         *bytes += chunk->len; /* an entry's head is shorter in a frame than in a lane */
@@ -152,7 +153,8 @@ struct frame *frame_create(uint16_t alias, uint64_t after, uint64_t position, st
 {
     size_t ends[PARTITION_COUNT];
     size_t most = sizeof(struct message_head) + sizeof alias + 3 * (size_t)VARINT_MAX + causes.len;
-    if (!sort(sorter, operations, ends, &most) || most > UINT32_MAX) return NULL;
+    bool has_messages = false;
+    if (!sort(sorter, operations, ends, &most, &has_messages) || most > UINT32_MAX) return NULL;
     struct frame *frame = malloc(sizeof *frame);
     uint8_t *message = frame ? malloc(most) : NULL;
     if (!message) {
@@ -180,6 +182,7 @@ struct frame *frame_create(uint16_t alias, uint64_t after, uint64_t position, st
                             .message = message,
                             .len = len,
                             .entry_count = (uint32_t)count,
+                            .has_messages = has_messages,
                             .references = 1};
     return frame;
 }
@@ -235,6 +238,7 @@ static bool check_batch(struct frame *frame, struct slice entries, const struct 
         else
             reader_require(&reader, !has_seen && is_message(entry.bytes));
         if (entry.kind <= FRAME_BARRIER) has_vector = entry.kind == FRAME_CHANGE;
+        frame->has_messages |= entry.kind >= FRAME_MESSAGE;
     }
     return !reader.failed;
 }
@@ -242,6 +246,8 @@ static bool check_batch(struct frame *frame, struct slice entries, const struct 
 /* Leaves `reader` at the first batch. */
 static bool check_frame(struct frame *frame, struct reader *reader, const struct frame_sender *sender)
 {
+    frame->is_part = sender->sends_part;
+    if (frame->is_part) read_bytes(reader, sizeof(struct bitmap256));
     frame->alias = read_alias(reader);
     frame->after = read_varint(reader);
     frame->position = read_varint(reader);
@@ -301,6 +307,57 @@ void frame_release(struct frame *frame)
 size_t frame_bytes(const struct frame *frame)
 {
     return sizeof *frame + frame->len + (frame->batches ? frame->batch_count * sizeof *frame->batches : 0);
+}
+
+/* ---- parts ---- */
+
+struct bitmap256 frame_left_out(const struct frame *frame)
+{
+    struct bitmap256 left_out = {0};
+    if (frame->is_part) memcpy(&left_out, frame->message + sizeof(struct message_head), sizeof left_out);
+    return left_out;
+}
+
+/* True: the batch has other entries too. */
+static bool write_messages(const struct frame_batch *batch, struct buffer *out)
+{
+    const size_t begun = buffer_len(out);
+    bool has_others = false;
+    for (struct reader reader = reader_of(batch->entries); reader_has_more(&reader);) {
+        const uint8_t *start = reader.at;
+        struct frame_entry entry;
+        read_entry(&reader, &entry);
+        has_others |= entry.kind < FRAME_MESSAGE;
+        if (entry.kind < FRAME_MESSAGE) continue;
+        if (buffer_len(out) == begun) buffer_append(out, batch->entries.ptr - BATCH_HEAD, BATCH_HEAD);
+        buffer_append(out, start, (size_t)(reader.at - start));
+    }
+    const uint32_t len = (uint32_t)(buffer_len(out) - begun - BATCH_HEAD);
+    if (!out->failed && buffer_len(out) > begun) memcpy(out->begin + begun + 1, &len, sizeof len);
+    return has_others;
+}
+
+void frame_write_part(const struct frame *frame, struct bitmap256 ignored, struct buffer *out)
+{
+    struct bitmap256 left_out = frame_left_out(frame);
+    const char *head =
+        (const char *)frame->message + sizeof(struct message_head) + (frame->is_part ? sizeof left_out : 0);
+    const char *batches = frame->causes.ptr + frame->causes.len;
+    const size_t begun = link_message_begin(out, LINK_PART_FRAME);
+    const size_t left_out_at = buffer_len(out);
+    buffer_append(out, &left_out, sizeof left_out);
+    buffer_append(out, head, (size_t)(batches - head));
+    struct reader reader =
+        reader_of((struct slice){batches, (size_t)((const char *)frame->message + frame->len - batches)});
+    while (reader_has_more(&reader)) {
+        const struct frame_batch batch = read_batch(&reader);
+        if (!bitmap_has(&ignored, batch.partition))
+            buffer_append(out, batch.entries.ptr - BATCH_HEAD, BATCH_HEAD + batch.entries.len);
+        else if (!frame->has_messages || write_messages(&batch, out))
+            bitmap_add(&left_out, batch.partition);
+    }
+    if (!out->failed) memcpy(out->begin + left_out_at, &left_out, sizeof left_out);
+    link_message_end(out, begun);
 }
 
 /* ---- reading ---- */

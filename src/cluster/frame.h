@@ -14,6 +14,7 @@
 #ifndef WEFT_CLUSTER_FRAME_H
 #define WEFT_CLUSTER_FRAME_H
 
+#include "base/bitmap.h"
 #include "cluster/message.h"
 #include "record/lane.h"
 
@@ -55,6 +56,8 @@ struct frame {
     uint8_t *message; /* with room for its head, and with this node's aliases */
     size_t len;
     uint32_t entry_count, batch_count;
+    bool is_part; /* it came as a LINK_PART_FRAME */
+    bool has_messages;
     struct frame_batch *batches; /* NULL once it has been applied, and in this node's own */
     _Atomic uint32_t pending;    /* batches that shards still have */
     _Atomic bool is_damaged;     /* a batch was dropped */
@@ -82,11 +85,16 @@ struct frame_sender {
     const uint16_t *aliases;
     uint32_t last_alias;
     unsigned databases;
+    bool sends_part; /* the message is a LINK_PART_FRAME */
 };
 /* Validates and localizes a malloc'ed message, which is the frame's from then on. NULL: it is malformed, or
  * there is no memory; the message is freed. */
 struct frame *frame_parse(uint8_t *message, size_t len, const struct frame_sender *sender,
                           bool *is_malformed);
+/* The partitions whose changes were left out on its way here. */
+struct bitmap256 frame_left_out(const struct frame *frame);
+/* Appends a message of the frame without its changes to the `ignored` partitions. Pub/sub messages stay. */
+void frame_write_part(const struct frame *frame, struct bitmap256 ignored, struct buffer *out);
 void frame_release(struct frame *frame);
 size_t frame_bytes(const struct frame *frame); /* of memory */
 

@@ -46,6 +46,7 @@ struct replog {
     uint64_t checked_round, counted_round;
     struct subscriber_copy subscribers;
     struct causal_origin causal;
+    struct spread_peer spread;
 };
 
 /* ---- links ---- */
@@ -132,6 +133,8 @@ struct report_check {
     uint64_t progress;        /* any number that changes while frames bring it nearer */
     int64_t counted_began_us; /* of the last one that was counted */
     int64_t confirmed_ms;     /* the clock of the last one that also covered this node's data */
+    struct bitmap256 covered; /* the partitions that have taken changes since it began */
+    uint64_t gains;           /* spread.gains when it began */
 };
 
 /* A repair from one peer: an exchange for each partition that needs it. */
@@ -206,6 +209,7 @@ struct cluster_thread {
     int64_t caches_rest_until_us[ORIGIN_NODES];
     uint64_t exchanges;
     struct causal_order causal;
+    struct spread spread;
     /* clock.c */
     struct cluster_clock clocks[ORIGIN_NODES];
     int64_t compared_us; /* 0: there is a new reading */
@@ -331,6 +335,24 @@ void causal_free_job(struct causal_job *job);                          /* may be
 /* These two need there to be no job. */
 void causal_release_unordered(struct cluster_thread *t);
 void causal_drop_blocked(struct cluster_thread *t);
+
+/* ---- spread.c, spread_map.c, handover.c ---- */
+struct spread_counts {
+    unsigned assigned, held, moving; /* partitions */
+    uint64_t shards_version;         /* spread_map_oldest() */
+};
+bool spread_create(struct cluster_thread *t, const struct config *config); /* false: no memory */
+void spread_free(struct cluster_thread *t);
+void spread_step(struct cluster_thread *t);
+void spread_tick(struct cluster_thread *t);
+void spread_decide(struct cluster_thread *t); /* at once */
+void spread_take_report(struct cluster_thread *t, struct replog *log);
+bool spread_is_drained(const struct cluster_thread *t);
+void spread_map_publish(struct cluster_thread *t, const struct spread_counts *counts); /* the draft */
+uint64_t spread_map_oldest(const struct cluster_thread *t); /* the oldest version that a shard may use */
+void handover_count_report(struct cluster_thread *t, struct replog *log, const struct report_check *check);
+void handover_step(struct cluster_thread *t);
+void handover_take(struct cluster_link *link, struct reader *reader);
 
 /* ---- clock.c ---- */
 void clock_begin(struct cluster_thread *t);

@@ -405,10 +405,14 @@ static void receive(struct cluster_link *link, struct slice data)
     }
 }
 
+static bool is_frame(const struct link_input *in)
+{
+    return in->message && (in->head.kind == LINK_FRAME || in->head.kind == LINK_PART_FRAME);
+}
+
 bool link_awaits_frame(const struct cluster_link *link)
 {
-    return (link->outer.message && link->outer.head.kind == LINK_FRAME) ||
-           (link->inner.message && link->inner.head.kind == LINK_FRAME);
+    return is_frame(&link->outer) || is_frame(&link->inner);
 }
 
 /* A paused link cannot time out. So one that may be dead is left to read until something arrives. */

@@ -160,6 +160,25 @@ static void trace_frames(struct cluster_link *link, int count, size_t bytes)
     span_number(link->span, SLICE("weft.bytes"), (int64_t)bytes);
 }
 
+/* False: it has to wait for the next send. */
+static bool send_frame(struct cluster_link *link, struct frame *frame)
+{
+    const bool may_copy = !link->sending_count && buffer_len(&link->out) < COPIED_BYTES;
+    if (frame->is_part || !bitmap_is_empty(&link->log->spread.ignored)) {
+        if (may_copy) frame_write_part(frame, link->log->spread.ignored, &link->out);
+        return may_copy;
+    }
+    if (!frame->is_sealed) link_message_seal(frame->message, frame->len, LINK_FRAME);
+    frame->is_sealed = true;
+    if (may_copy && frame->len <= COPY_MAX) {
+        buffer_append(&link->out, frame->message, frame->len);
+    } else {
+        frame->references++;
+        link->sending_frames[link->sending_count++] = frame;
+    }
+    return true;
+}
+
 static void send_frames(struct cluster_link *link, struct link_follow *follow)
 {
     const struct replog *log = follow->log;
@@ -169,14 +188,7 @@ static void send_frames(struct cluster_link *link, struct link_follow *follow)
     for (size_t i = replog_find(log, follow->position);
          i < log->count && link->sending_count < IO_SEND_SLICES_MAX - 1; i++, count++) {
         struct frame *frame = replog_at(log, i);
-        if (!frame->is_sealed) link_message_seal(frame->message, frame->len, LINK_FRAME);
-        frame->is_sealed = true;
-        if (!link->sending_count && frame->len <= COPY_MAX && buffer_len(&link->out) < COPIED_BYTES) {
-            buffer_append(&link->out, frame->message, frame->len);
-        } else {
-            frame->references++;
-            link->sending_frames[link->sending_count++] = frame;
-        }
+        if (!send_frame(link, frame)) break;
         follow->position = frame->position;
         bytes += frame->len;
     }
@@ -354,16 +366,21 @@ static void take_parcel(struct cluster_link *link, struct reader *reader)
     repair_pass_deliver(link->thread, parcel);
 }
 
-static void take_frame(struct cluster_link *link, uint8_t *message, size_t len)
+/* A frame that lacks changes which this node takes never becomes complete by itself. */
+static void take_frame(struct cluster_link *link, uint8_t *message, size_t len, bool is_part)
 {
     struct cluster_thread *t = link->thread;
     const struct frame_sender sender = {&t->shared->crdt.origins, link->route->aliases, link->last_alias,
-                                        t->databases};
+                                        t->databases, is_part};
     bool is_malformed;
     struct frame *frame = frame_parse(message, len, &sender, &is_malformed);
     struct replog *log = frame ? replog_of(t, frame->alias) : NULL;
     is_malformed |= log == t->own;
     bool is_news = log && !is_malformed && frame->position > log->received && !t->stop_us;
+    if (is_news && is_part) {
+        const struct bitmap256 lacking = bitmap_and(frame_left_out(frame), t->spread.takes);
+        atomic_store(&frame->is_damaged, !bitmap_is_empty(&lacking));
+    }
     if (frame && !is_news) frame_release(frame);
     if (is_malformed) atomic_fetch_add(&t->shared->refused_changes, 1);
     if (is_malformed || !log || (is_news && !replog_append(t, log, frame)))
@@ -378,7 +395,9 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
                             .aliases = link->route->aliases,
                             .last_alias = link->last_alias};
     switch (kind) {
-    case LINK_FRAME: take_frame(link, message, len); return;
+    case LINK_FRAME:
+    case LINK_PART_FRAME: take_frame(link, message, len, kind == LINK_PART_FRAME); return;
+    case LINK_TAKEN: handover_take(link, &reader); break;
     case LINK_CLOCK: reader_require(&reader, clock_take(link, read_rest(&reader))); break;
     case LINK_GOSSIP: take_gossip(link, &reader); break;
     case LINK_ALIASES: take_aliases(link, &reader); break;

@@ -174,7 +174,12 @@ static struct vector_report *make_report(struct cluster_thread *t)
         has_failed |= partition->collected.failed;
         if (part->has_missing != partition->has_missing || part->seen.len != seen.len ||
             (seen.len && !slice_equal(part->seen, seen)))
-            *part = (struct vector_part){t->round, seen, partition->has_missing};
+            *part = (struct vector_part){t->round, seen, partition->has_missing, part->holding};
+    }
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        const enum holding holding = holding_as_reported(t->spread.partitions[p].state);
+        if (draft->parts[p].holding != holding) draft->parts[p].round = t->round;
+        draft->parts[p].holding = holding;
     }
     return has_failed ? NULL : vectors_create(draft);
 }
@@ -190,6 +195,7 @@ static void end_round(struct cluster_thread *t)
     }
     vectors_release(t->own->report);
     t->own->report = report;
+    t->spread.is_due |= t->spread.is_partial || is_first;
     if (is_first) cluster_load_table(t); /* every partition has been visited, and takes changes now */
 }
 

@@ -26,7 +26,8 @@ static bool is_comparable(const struct cluster_thread *t, const struct vector_re
 {
     const struct origins *origins = &t->shared->crdt.origins;
     const struct vector_report *own = t->own->report;
-    return is_idle(own, p) && is_idle(theirs, p) &&
+    return bitmap_has(&t->spread.serves, p) && theirs->parts[p].holding == HOLDING_SERVES &&
+           is_idle(own, p) && is_idle(theirs, p) &&
            vector_digest(origins, own->parts[p].seen) == vector_digest(origins, theirs->parts[p].seen);
 }
 
@@ -130,19 +131,13 @@ static void take_parcels(struct cluster_thread *t)
 
 /* ---- the pass ---- */
 
-static unsigned count_of(const struct bitmap256 *set)
-{
-    unsigned count = 0;
-    for (int i = 0; i < 4; i++) count += (unsigned)__builtin_popcountll(set->words[i]);
-    return count;
-}
-
 static void start_exchanges(struct cluster_thread *t, struct bitmap256 wanted)
 {
     struct repair_pass *pass = &t->repair;
     const bool is_full = atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4;
     wanted = bitmap_without(wanted, bitmap_or(pass->tried, bitmap_or(pass->running, pass->staged)));
-    for (int p = bitmap_next(&wanted, 0); p >= 0 && count_of(&pass->running) < (is_full ? 1 : EXCHANGES_MAX);
+    for (int p = bitmap_next(&wanted, 0);
+         p >= 0 && bitmap_count(&pass->running) < (is_full ? 1 : EXCHANGES_MAX);
          p = bitmap_next(&wanted, (unsigned)p + 1)) {
         struct parcel *parcel =
             parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START,
@@ -187,7 +182,7 @@ static bool catch_up(struct cluster_thread *t)
     if (pass->round && log->counted_round >= pass->round) return bitmap_is_empty(&pass->running);
     if (!check->report || check->report->alias != log->alias) return false;
     const struct bitmap256 lacking = shared_load(&t->shared->checks[log->node].todo);
-    atomic_store(&t->shared->partitions_lacking, count_of(&lacking));
+    atomic_store(&t->shared->partitions_lacking, bitmap_count(&lacking));
     pass->has_progress |= check->progress_us == t->now_us;
     const bool is_stalled = catch_up_is_stalled(t, pass->link);
     pass->has_stalled |= is_stalled && causal_stages(t);

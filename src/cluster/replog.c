@@ -129,10 +129,12 @@ void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_
     if (waiters) t->host.wake_shards(t->host.context, waiters);
 }
 
+/* In a partial cluster only causes in the same partition count, and a change waits for those anyway. */
 static bool has_causes(const struct cluster_thread *t, const struct frame *frame)
 {
     uint16_t alias;
     uint64_t position;
+    if (t->spread.is_partial) return true;
     for (struct reader reader = reader_of(frame->causes); positions_next(&reader, &alias, &position);)
         if (!t->logs[alias] || t->logs[alias]->complete < position) return false;
     return true;
@@ -180,8 +182,8 @@ static void remove_first(struct cluster_thread *t, struct replog *log, bool is_n
 /* Its causes, or an earlier frame, may have been lost with the origin. Then it never becomes complete. */
 static bool is_orphan(const struct cluster_thread *t, const struct replog *log, const struct frame *frame)
 {
-    return frame->position > log->complete && t->now_us > frame->made_us + ORPHAN_US &&
-           !cluster_is_current(t, log);
+    return (frame->position > log->complete || t->spread.is_partial) &&
+           t->now_us > frame->made_us + ORPHAN_US && !cluster_is_current(t, log);
 }
 
 /* A message that was published is in no report, so a position can be complete before its frame was sent. */

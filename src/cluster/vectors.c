@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "cluster/placement/holding.h"
+
 static struct slice keep(char **at, struct slice bytes)
 {
     const struct slice kept = {*at, bytes.len};
@@ -50,7 +52,7 @@ void vectors_write(const struct vector_report *report, uint64_t base, struct buf
         if (part->round <= base) continue;
         write_byte(out, p);
         write_varint(out, report->round - part->round);
-        write_byte(out, part->has_missing);
+        write_byte(out, 2U * part->holding + part->has_missing);
         write_string(out, part->seen);
     }
 }
@@ -76,7 +78,10 @@ bool vectors_read(struct reader *reader, struct vector_report *draft, uint64_t *
         const uint64_t age = read_varint(reader);
         reader_require(reader, !part->round && age < draft->round - *base);
         part->round = draft->round - age;
-        part->has_missing = read_byte(reader);
+        const uint8_t flags = read_byte(reader);
+        part->has_missing = flags & 1;
+        part->holding = flags / 2;
+        reader_require(reader, part->holding <= HOLDING_SEALED);
         part->seen = read_string(reader);
         for (within = reader_within(reader, part->seen); reader_has_more(&within);) read_dot(&within);
         reader->failed |= within.failed;

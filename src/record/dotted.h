@@ -31,6 +31,7 @@ enum dotted_op {
     DOTTED_CLEAR,
     /* in the WAL */
     DOTTED_COMPACTION,
+    DOTTED_DROP,
     DOTTED_OP_COUNT
 };
 

@@ -93,6 +93,7 @@ struct membership {
     uint64_t link_serial;
     unsigned lost_claims; /* how often in a row another origin has overwritten its entry */
     bool has_repaired, has_left, is_over_backlog;
+    bool has_compared_factor; /* with that of its last start */
     struct repair repair;
     unsigned repair_turn, anti_entropy_turn; /* the index of the link that was chosen last */
     unsigned link_end, route_count, effect_count;

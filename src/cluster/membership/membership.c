@@ -92,11 +92,35 @@ static void hear_gossip(struct membership *m, struct link *link, const struct me
     link->peer_state = event->state;
 }
 
+static void set_factor(struct membership *m, uint8_t factor)
+{
+    struct member_table *table = &m->status.table;
+    CHECK(factor < ORIGIN_NODES);
+    table->factor_version += table->factor_version < INT64_MAX;
+    table->factor = factor;
+    m->generation++;
+}
+
+/* A configured factor counts if the cluster has none, or if it has been edited since this node's last start. So a
+ * restart does not undo a CONFIG SET, and a new node takes the cluster's factor. */
+static void propose_factor(struct membership *m)
+{
+    const struct member_entry *known = &m->status.table.entries[own_node(m)];
+    const bool has_started_before = known->version && known->origin != m->status.origin;
+    const bool is_edited =
+        has_started_before && !m->has_compared_factor && known->factor != m->options.factor;
+    m->has_compared_factor |= has_started_before;
+    if (is_edited || (m->options.factor && !m->status.table.factor_version)) set_factor(m, m->options.factor);
+}
+
 /* Two processes with one ID overwrite each other's entry for as long as both live, so that is paced. */
 static void claim_entry(struct membership *m)
 {
     struct member_entry *known = &m->status.table.entries[own_node(m)];
-    struct member_entry own = {known->version, m->status.origin, known->replaces, 0, m->announced};
+    struct member_entry own = {
+        known->version, m->status.origin, known->replaces, 0, m->announced, m->options.factor, ""};
+    memcpy(own.zone, m->options.zone, sizeof own.zone);
+    if (m->status.drains) own.flags |= MEMBER_IS_DRAINING;
     if (!own.address.host[0]) memcpy(own.address.host, m->observed_host, sizeof own.address.host);
     if (m->status.state == MEMBERSHIP_SERVING) own.flags |= MEMBER_IS_SERVING;
     if (m->options.has_automatic_id) own.flags |= MEMBER_HAS_AUTOMATIC_ID;
@@ -254,6 +278,8 @@ static void handle(struct membership *m, const struct membership_event *event)
         break;
     case ON_LOADED: load(m, event); break;
     case ON_FORGET: forget(m, event->node); break;
+    case ON_FACTOR: set_factor(m, (uint8_t)event->factor); break;
+    case ON_DRAIN: m->status.drains = event->drains; break;
     case ON_LEAVE:
         m->has_left = true;
         forget(m, own_node(m));
@@ -308,6 +334,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
         links_expire(m);
         advance_start(m);
         routes_advance(m);
+        propose_factor(m);
         if (!m->has_left) claim_entry(m);
         links_dial(m);
         links_gossip(m);

@@ -97,6 +97,8 @@ struct membership_options {
     int64_t start_wait_ms;
     const struct member_address *seeds; /* copied */
     unsigned seed_count;
+    uint8_t factor; /* as configured; 0: all */
+    char zone[MEMBER_ZONE_MAX];
 };
 
 /* What the two ends of a link exchange while they prove the secret. */
@@ -115,6 +117,8 @@ enum membership_event_kind {
                       archive is restored later */
     ON_MEET,       /* address */
     ON_FORGET,     /* node */
+    ON_FACTOR,     /* factor: an operator sets the cluster's replication factor */
+    ON_DRAIN,      /* drains */
     ON_LEAVE,      /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */
@@ -139,8 +143,8 @@ struct membership_event {
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
     uint64_t link, origin, position, bytes, backlog_bytes;
     int64_t lag_ms, waited_ms;
-    unsigned node;
-    bool waits_for_data;
+    unsigned node, factor;
+    bool waits_for_data, drains;
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;
@@ -186,6 +190,7 @@ struct membership_status {
     enum membership_health health;
     uint64_t origin;
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
+    bool drains;
     struct member_table table;
 };
 

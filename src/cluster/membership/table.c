@@ -4,15 +4,27 @@
 #include "base/crc.h"
 #include "crdt/lattice/codec.h"
 
-#define FORMAT    1
-#define ALL_FLAGS (MEMBER_IS_SERVING | MEMBER_HAS_AUTOMATIC_ID | MEMBER_IS_FORGOTTEN)
+#define ALL_FLAGS     (MEMBER_IS_SERVING | MEMBER_HAS_AUTOMATIC_ID | MEMBER_IS_FORGOTTEN | MEMBER_IS_DRAINING)
+#define HAS_PLACEMENT 8 /* a flag of the encoding only */
+
+enum { FORMAT_PLAIN = 1, FORMAT_WITH_FACTOR };
+
+static bool is_word(const char *text, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        if (text[i] <= ' ' || text[i] > '~' || text[i] == ',' || text[i] == '=') return false;
+    return true;
+}
 
 bool member_host_is_valid(const char host[MEMBER_ADDRESS_HOST_MAX])
 {
     size_t len = strnlen(host, MEMBER_ADDRESS_HOST_MAX);
-    for (size_t i = 0; i < len; i++)
-        if (host[i] <= ' ' || host[i] > '~' || host[i] == ',' || host[i] == '=') return false;
-    return len < MEMBER_ADDRESS_HOST_MAX;
+    return len < MEMBER_ADDRESS_HOST_MAX && is_word(host, len);
+}
+
+bool member_zone_is_valid(struct slice zone)
+{
+    return zone.len < MEMBER_ZONE_MAX && is_word(zone.ptr, zone.len);
 }
 
 int member_entry_compare(const struct member_entry *a, const struct member_entry *b)
@@ -24,10 +36,12 @@ int member_entry_compare(const struct member_entry *a, const struct member_entry
         {a->replaces, b->replaces},
         {a->address.port, b->address.port},
         {a->address.client_port, b->address.client_port},
+        {a->factor, b->factor},
     };
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
         if (fields[i][0] != fields[i][1]) return fields[i][0] < fields[i][1] ? -1 : 1;
-    return strcmp(a->address.host, b->address.host);
+    const int order = strcmp(a->address.host, b->address.host);
+    return order ? order : strcmp(a->zone, b->zone);
 }
 
 static uint8_t *put(uint8_t *at, const void *bytes, size_t len)
@@ -38,18 +52,22 @@ static uint8_t *put(uint8_t *at, const void *bytes, size_t len)
 
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX])
 {
-    out[0] = FORMAT;
+    out[0] = table->factor_version ? FORMAT_WITH_FACTOR : FORMAT_PLAIN;
     uint8_t *at = put(out + 1, &table->cluster_id, sizeof table->cluster_id);
+    if (table->factor_version) at = put(varint_put(at, table->factor_version), &table->factor, 1);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct member_entry *entry = &table->entries[node];
         if (!entry->version) continue;
         size_t host_len = strlen(entry->address.host);
+        const size_t zone_len = strlen(entry->zone);
+        const bool has_placement = entry->factor || zone_len;
         at = put(at, &entry->origin, sizeof entry->origin);
         at = put(at, &entry->replaces, sizeof entry->replaces);
         at = varint_put(at, entry->version);
-        *at++ = entry->flags;
+        *at++ = entry->flags | (has_placement ? HAS_PLACEMENT : 0);
         at = varint_put(varint_put(at, entry->address.port), entry->address.client_port);
         at = put(varint_put(at, host_len), entry->address.host, host_len);
+        if (has_placement) at = put(varint_put(put(at, &entry->factor, 1), zone_len), entry->zone, zone_len);
     }
     uint32_t checksum = crc32c(0, out, (size_t)(at - out));
     return (size_t)(put(at, &checksum, sizeof checksum) - out);
@@ -60,6 +78,22 @@ static uint16_t read_port(struct reader *reader)
     uint64_t port = read_varint(reader);
     reader_require(reader, port <= UINT16_MAX);
     return (uint16_t)port;
+}
+
+static uint8_t read_factor(struct reader *reader)
+{
+    const uint8_t factor = read_byte(reader);
+    reader_require(reader, factor < ORIGIN_NODES);
+    return factor;
+}
+
+static void read_placement(struct reader *reader, struct member_entry *entry)
+{
+    entry->flags &= (uint8_t)~HAS_PLACEMENT;
+    entry->factor = read_factor(reader);
+    const struct slice zone = read_string(reader);
+    reader_require(reader, member_zone_is_valid(zone));
+    if (!reader->failed && zone.len) memcpy(entry->zone, zone.ptr, zone.len);
 }
 
 static void read_entry(struct reader *reader, struct member_entry *entry)
@@ -73,6 +107,7 @@ static void read_entry(struct reader *reader, struct member_entry *entry)
     struct slice host = read_string(reader);
     reader_require(reader, host.len < MEMBER_ADDRESS_HOST_MAX && !memchr(host.ptr, 0, host.len));
     if (!reader->failed) memcpy(entry->address.host, host.ptr, host.len);
+    if (entry->flags & HAS_PLACEMENT) read_placement(reader, entry);
     reader_require(reader, member_host_is_valid(entry->address.host) && !(entry->flags & ~ALL_FLAGS));
     reader_require(reader, entry->version > 0 && entry->version <= INT64_MAX);
 }
@@ -87,6 +122,15 @@ static bool are_entries_valid(struct reader reader)
     return !reader.failed;
 }
 
+static bool join_factor(struct member_table *table, uint64_t version, uint8_t factor)
+{
+    const bool is_larger = table->factor && (!factor || factor > table->factor);
+    if (version < table->factor_version || (version == table->factor_version && !is_larger)) return false;
+    table->factor_version = version;
+    table->factor = factor;
+    return true;
+}
+
 enum member_join member_table_join(struct member_table *table, struct slice encoded)
 {
     uint32_t checksum;
@@ -94,12 +138,17 @@ enum member_join member_table_join(struct member_table *table, struct slice enco
     encoded.len -= sizeof checksum;
     memcpy(&checksum, encoded.ptr + encoded.len, sizeof checksum);
     struct reader reader = reader_of(encoded);
-    reader_require(&reader, checksum == crc32c(0, encoded.ptr, encoded.len) && read_byte(&reader) == FORMAT);
+    const uint8_t format = read_byte(&reader);
+    reader_require(&reader, checksum == crc32c(0, encoded.ptr, encoded.len));
     uint64_t cluster_id = read_word(&reader);
+    const uint64_t factor_version = format == FORMAT_WITH_FACTOR ? read_varint(&reader) : 0;
+    const uint8_t factor = format == FORMAT_WITH_FACTOR ? read_factor(&reader) : 0;
+    reader_require(&reader, format == FORMAT_PLAIN || (factor_version > 0 && factor_version <= INT64_MAX));
     if (!are_entries_valid(reader)) return MEMBER_TABLE_INVALID;
 
     bool has_changed = cluster_id && (!table->cluster_id || cluster_id < table->cluster_id);
     if (has_changed) table->cluster_id = cluster_id;
+    has_changed |= join_factor(table, factor_version, factor);
     while (reader_has_more(&reader)) {
         struct member_entry entry;
         read_entry(&reader, &entry);

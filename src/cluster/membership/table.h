@@ -3,9 +3,12 @@
  * Entries are totally ordered, by version first, and a join keeps the greater one. So tables may arrive in
  * any order and any number of times. Versions are logical: no clock is involved.
  *
- *     table   format u8 | cluster ID u64 | entries, by ascending node ID | CRC32C u32 of all that
- *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host
+ *     table   format u8 | cluster ID u64 | [ factor's version | factor u8 ] | entries, by ascending node ID |
+ *             CRC32C u32 of all that
+ *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host |
+ *             [ factor u8 | zone length | zone ]
  *
+ * A table has format 2, and the factor, once one has been set. An entry has its last part if flag 8 is set.
  * Numbers without a width are varints. Pure. Tests: test/unit/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
@@ -26,6 +29,7 @@ enum member_flag {
     MEMBER_IS_SERVING = 1,
     MEMBER_HAS_AUTOMATIC_ID = 2,
     MEMBER_IS_FORGOTTEN = 4,
+    MEMBER_IS_DRAINING = 16,
 };
 
 struct member_entry {
@@ -34,11 +38,15 @@ struct member_entry {
     uint64_t replaces; /* the other origin whose entry that process overwrote last, or 0 */
     uint8_t flags;
     struct member_address address; /* the host is empty until the node knows it */
+    uint8_t factor;                /* in the configuration that the process started with; 0: all */
+    char zone[MEMBER_ZONE_MAX];
 };
 
 /* All zeros is an empty table. */
 struct member_table {
-    uint64_t cluster_id; /* for CLUSTER MYID and CLUSTER NODES; the lowest wins. 0: none yet */
+    uint64_t cluster_id;     /* for CLUSTER MYID and CLUSTER NODES; the lowest wins. 0: none yet */
+    uint64_t factor_version; /* the highest wins, and of equal ones the larger factor. 0: never set */
+    uint8_t factor;          /* the replication factor; 0: all */
     struct member_entry entries[ORIGIN_NODES];
 };
 
@@ -51,6 +59,7 @@ static inline unsigned origin_node(uint64_t origin)
 
 /* It ends within its array, and can stand in an INFO line. It may be empty. */
 bool member_host_is_valid(const char host[MEMBER_ADDRESS_HOST_MAX]);
+bool member_zone_is_valid(struct slice zone); /* by the same rules */
 int member_entry_compare(const struct member_entry *a, const struct member_entry *b);
 
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX]);

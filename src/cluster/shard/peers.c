@@ -258,6 +258,7 @@ static void start(struct shard *shard)
     own->shard = shard;
     own->cluster = cluster;
     own->lane = &cluster->lanes[shard_index(shard)];
+    peers_take_map(own);
     atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard_index(shard));
     shard_env(shard)->peers = &cluster->crdt.hooks;
     shard_env(shard)->replica = (uint16_t)(cluster->node * STREAM_ID_STARTS +
@@ -273,6 +274,7 @@ static void stop(struct shard *shard)
 {
     struct peers_shard *own = peers_state(shard);
     if (own->serves && shard_node(shard)->cluster) peers_causal_follow_gate(own, false);
+    if (own->map) peers_return_map(own);
     buffer_free(&own->scratch);
 }
 
@@ -294,7 +296,8 @@ static void begin(struct shard *shard)
     if (UNLIKELY(own->awaits_acks || own->awaits_positions)) peers_answer_waiters(own);
     own->since_ms = cluster_iteration_begins(cluster, shard_index(shard), suspended_since_ms(own));
     shard_env(shard)->floor_ms = own->since_ms;
-    bool serves = atomic_load(&cluster->serves);
+    bool serves = atomic_load(&cluster->serves); /* first: the map with which it serves is there by then */
+    if (UNLIKELY(atomic_load(&cluster->shards[shard_index(shard)].map) != NULL)) peers_take_map(own);
     if (UNLIKELY(serves != own->serves)) {
         if (cluster->is_causal) serves = peers_causal_follow_gate(own, serves);
         own->serves = serves;

@@ -76,6 +76,11 @@ void peers_emit(void *context, struct crdt *crdt, struct slice change, struct sl
 /* The partition has gained state that no frame carries: this node's later frames say so. It is held. */
 void peers_add_barrier(struct peers_shard *own, unsigned partition);
 
+/* ---- peers_spread.c ---- */
+void peers_take_map(struct peers_shard *own);               /* if there is a new one */
+void peers_return_map(struct peers_shard *own);             /* the shard ends */
+void peers_set_factor(struct shard *shard, int64_t factor); /* CONFIG SET: for the whole cluster */
+
 /* ---- peers_visit.c ---- */
 void peers_visit_some(struct shard *shard);
 
@@ -87,6 +92,7 @@ enum peers_progress {
     PEERS_MORE,  /* its time is up */
 };
 enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us);
+enum peers_progress peers_drop(struct peers_shard *own, unsigned partition); /* all of it: peers_spread.c */
 void peers_drop_waiting(struct peers_shard *own, unsigned partition);
 /* From the first entry that is not done. False: it has to wait; *is_short says that it is for memory. */
 bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short);
@@ -99,6 +105,7 @@ bool peers_repair_holds_writes(const struct cluster_partition *part);
 bool peers_repair_is_joining(const struct cluster_partition *part); /* then only peers_repair() may use it */
 bool peers_repair_may_hold(const struct peers_shard *own, const struct cluster_partition *part); /* longer */
 void peers_repair_give_up(struct peers_shard *own, unsigned partition, const char *why);
+void peers_repair_end_all(struct peers_shard *own, unsigned partition); /* unless it is joining */
 void peers_repair_free(struct cluster_partition *part);
 /* Does an exchange with a number in this range wait before its join? `seen` is its source's vector. */
 bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first, uint64_t last,

@@ -55,9 +55,12 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
     struct frame_entry entry;
     enum crdt_result result = CRDT_DONE;
     uint64_t merged = 0;
+    const bool is_ignored = shared_has(&own->cluster->spread.ignored, batch->partition);
     for (uint32_t index = 0; frame_next(&reader, &entry); index++) {
         if (index < batch->done) continue;
-        if (entry.kind == FRAME_CHANGE)
+        if (is_ignored && entry.kind <= FRAME_BARRIER)
+            result = CRDT_KNOWN;
+        else if (entry.kind == FRAME_CHANGE)
             result = crdt_apply(crdt, entry.bytes, entry.seen);
         else if (entry.kind == FRAME_BARRIER)
             result = crdt_has_seen(crdt, entry.seen) || MUTANT(barrier_is_ignored) ? CRDT_KNOWN : CRDT_WAITS;

@@ -45,7 +45,8 @@ struct archive_standing peers_standing(void *context)
 {
     const struct node *node = context;
     const struct cluster *cluster = node->cluster;
-    const bool serves = atomic_load(&cluster->serves);
+    const bool serves =
+        atomic_load(&cluster->serves) && atomic_load(&cluster->spread.served) == PARTITION_COUNT;
     const uint64_t id = atomic_load(&cluster->id);
     unsigned members = 0;
     unsigned linked = 0;

@@ -6,6 +6,7 @@
 #include "cluster/shard/adopt.h"
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
+#include "persist/wal/log.h"
 
 #define BACKLOG_DEFAULT (INT64_C(256) << 20)
 #define BACKLOG_LEAST   (INT64_C(1) << 20)
@@ -38,6 +39,30 @@ static void say(void *context, enum config_log level, const char *sentence)
     if (node->host.log) node->host.log(node->host.context, level, sentence);
 }
 
+/* A ticket is twice an epoch of the WAL, or twice a snapshot's number plus one. 0: nothing is stored. */
+static uint64_t ask_to_store(void *context)
+{
+    const struct node *node = context;
+    if (!atomic_load(&node->cluster->is_stored)) return 0;
+    if (!atomic_load(&node->cluster->is_logged)) return 2 * (uint64_t)log_ask_image(node->log) + 1;
+    const uint64_t epoch = log_await(node->log);
+    log_wake(node->log);
+    return 2 * epoch;
+}
+
+static enum cluster_storing look_at_storing(void *context, uint64_t ticket)
+{
+    const struct node *node = context;
+    const struct log *log = node->log;
+    if (ticket % 2) {
+        if ((int32_t)(atomic_load(&log->image_done) - (uint32_t)(ticket / 2)) < 0) return CLUSTER_STORES;
+        return atomic_load(&log->report.image_failed) ? CLUSTER_CANNOT_STORE : CLUSTER_HAS_STORED;
+    }
+    if (!ticket || (atomic_load(&log->durable) >= ticket / 2 && atomic_load(&log->has_base)))
+        return CLUSTER_HAS_STORED;
+    return atomic_load(&node->cluster->is_logged) ? CLUSTER_STORES : CLUSTER_CANNOT_STORE;
+}
+
 /* ---- settings ---- */
 
 static int64_t backlog_limit(const struct config *config)
@@ -54,6 +79,8 @@ void peers_configure(struct cluster *cluster, const struct config *config)
     atomic_store(&cluster->backlog_limit, backlog_limit(config));
     atomic_store(&cluster->evicts,
                  config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
+    atomic_store(&cluster->spread.grace_ms, config->cluster_grace_ms);
+    atomic_store(&cluster->is_logged, persist_logs(config));
     atomic_store(&cluster->is_stored, persist_is_on(config));
     snprintf(path, sizeof path, "%s/" LOG_FOLDER "/members", config->dir.len ? config->dir.ptr : ".");
     char *copy = strdup(path);
@@ -94,7 +121,9 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .expiry_ms = node->expiry_ms,
                                 .wake_keepers = wake_keepers,
                                 .wake_shards = wake_shards,
-                                .say = say};
+                                .say = say,
+                                .ask_to_store = ask_to_store,
+                                .look_at_storing = look_at_storing};
     int code = 0;
     if (!config->cluster_node_id && config->cluster_seeds.len)
         say(node, CONFIG_LOG_WARNING,

@@ -56,6 +56,10 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
 {
     const struct cluster_check *check = &own->cluster->checks[parcel->route->node];
     peers_repair_give_up(own, parcel->partition, "another has begun");
+    if (shared_has(&own->cluster->spread.ignored, parcel->partition)) {
+        send_result(own, parcel, PARCEL_SKIPPED, NULL);
+        return;
+    }
     /* Changes that have arrived come first: a shard that is slow to apply them needs no repair. */
     if (parcel->kind == PARCEL_START && !own->cluster->is_causal && !part->receiver &&
         peers_apply(own, parcel->partition, io_monotonic_us(shard_io(own->shard)) + APPLY_US) == PEERS_MORE) {

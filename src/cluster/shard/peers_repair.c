@@ -209,6 +209,15 @@ enum peers_progress peers_repair(struct peers_shard *own, unsigned partition, in
     return received > given ? received : given;
 }
 
+void peers_repair_end_all(struct peers_shard *own, unsigned partition)
+{
+    struct cluster_partition *part = &own->cluster->partitions[partition];
+    peers_repair_give_up(own, partition, "this node no longer holds it");
+    for (struct cluster_exchange *exchange = part->sources; exchange; exchange = exchange->next)
+        exchange->status = REPAIR_FAILED;
+    run_sources(own, part, INT64_MAX);
+}
+
 void peers_repair_free(struct cluster_partition *part)
 {
     if (part->receiver) exchange_destroy(part->receiver);

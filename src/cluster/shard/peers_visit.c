@@ -37,8 +37,10 @@ static void follow_members(const struct cluster *cluster, struct cluster_partiti
     if (LIKELY(round == part->members_round)) return;
     part->members_round = round;
     part->compacts_after_us = 0;
-    crdt_set_away(part->crdt, atomic_load(&cluster->away));
-    crdt_set_members(part->crdt, atomic_load(&cluster->members), atomic_load(&cluster->silent));
+    const uint64_t holders = ~atomic_load(&part->outsiders);
+    crdt_set_away(part->crdt, atomic_load(&cluster->away) & holders);
+    crdt_set_members(part->crdt, atomic_load(&cluster->members) & holders,
+                     atomic_load(&cluster->silent) & holders);
 }
 
 /* A scan's entry is only for reading. */
@@ -76,7 +78,7 @@ static bool check_reports(struct peers_shard *own, unsigned p)
     for (uint64_t nodes = atomic_load(&cluster->checking); nodes; nodes &= nodes - 1) {
         struct cluster_check *check = &cluster->checks[__builtin_ctzll(nodes)];
         if (!shared_has(&check->todo, p)) continue;
-        if (!atomic_load(&check->is_abandoned)) {
+        if (!atomic_load(&check->is_abandoned) && !shared_has(&cluster->spread.ignored, p)) {
             const struct vector_report *report = check->report;
             if (!crdt_has_seen(crdt, report->parts[p].seen) && !MUTANT(report_counts_early)) continue;
             has_counted |= crdt_hear(crdt, report->alias, report->parts[p].seen, report->clock_ms);
@@ -144,6 +146,7 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
     const bool is_exchanging = shared_has(&cluster->exchanging, p);
     if (UNLIKELY(is_exchanging)) progress = peers_repair(own, p, until_us);
     if (peers_repair_is_joining(part)) return PEERS_MORE;
+    if (UNLIKELY(shared_has(&cluster->spread.drops, p))) progress = peers_drop(own, p);
     const enum peers_progress applied = part->receiver ? PEERS_IDLE : peers_apply(own, p, until_us);
     if (UNLIKELY(drop_round != part->drop_round) && applied != PEERS_MORE) {
         part->drop_round = drop_round;

@@ -132,6 +132,11 @@ bool crdt_has_missing(const struct crdt *crdt)
     return !bitmap_is_empty(&crdt->missing.dbs);
 }
 
+uint64_t crdt_own_time(const struct crdt *crdt)
+{
+    return vector_time(&crdt->seen, crdt->node->self);
+}
+
 bool crdt_has_seen(const struct crdt *crdt, struct slice seen)
 {
     for (struct reader reader = reader_of(seen); reader_has_more(&reader);) {

@@ -52,7 +52,11 @@ void crdt_destroy(struct crdt *crdt);
 /* While it is passive, mutators make no changes and leave no metadata. For loading data that has none. */
 void crdt_set_passive(struct crdt *crdt, bool is_passive);
 struct partition *crdt_partition(const struct crdt *crdt);
-bool crdt_has_missing(const struct crdt *crdt); /* may keys be absent because of eviction? */
+bool crdt_has_missing(const struct crdt *crdt);  /* may keys be absent because of eviction? */
+uint64_t crdt_own_time(const struct crdt *crdt); /* of this start's newest change that it has; 0: none */
+/* Forgets all keys and the vector, which is no removal for other nodes. No repair may be under way. False: a
+ * snapshot is reading the partition, so try again later. */
+bool crdt_drop(struct crdt *crdt);
 uint64_t crdt_side_bytes(const struct crdt *crdt);
 uint64_t crdt_side_entries(const struct crdt *crdt); /* up to three for a key */
 /* The keys that compaction has still to look at: 0 in an idle, healthy cluster. Any thread. */

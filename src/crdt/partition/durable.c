@@ -192,6 +192,7 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
     switch (op) {
     case DOTTED_EVICTION: return len >= 2 && payload[0] <= EVICTION_FLAGS && payload[1] < databases;
     case DOTTED_REPAIR_END: return len == 1 && payload[0] <= 1;
+    case DOTTED_DROP: return len == 0;
     case DOTTED_CLEAR: return len == 1 && payload[0] < databases;
     case DOTTED_PEER_CHANGE:
         reader = reader_of(whole);
@@ -336,6 +337,41 @@ static void clear(struct crdt *crdt, uint8_t db)
     side_drop_db(crdt, db);
 }
 
+/* ---- dropping a partition ---- */
+
+/* The clock stays, so that no dot is made twice. */
+static void forget_all(struct crdt *crdt)
+{
+    for (unsigned db = 0; db < crdt->partition->databases; db++) {
+        clear(crdt, (uint8_t)db);
+        crdt_tell_watch(crdt, (uint8_t)db, (struct slice){0});
+    }
+    evicted_forget(crdt);
+    vector_clear(&crdt->seen);
+    vector_clear(&crdt->checkpoint);
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) {
+        struct member_report *report = crdt->stability.reports[node];
+        if (!report) continue;
+        vector_clear(&report->seen);
+        report->clock_ms = INT64_MIN;
+    }
+    crdt->forgotten = 0;
+    crdt->sweep = (struct crdt_cursor){0};
+    crdt->has_seen_more = true;
+    crdt->has_lost_key = crdt->their_context.is_valid = false;
+    compact_update_stability(crdt);
+}
+
+bool crdt_drop(struct crdt *crdt)
+{
+    if (crdt->snapshot_watch || !crdt_reserve(crdt)) return false;
+    struct applying before = crdt_enter(crdt);
+    forget_all(crdt);
+    durable_log(crdt, DOTTED_DROP, SLICE(""), SLICE(""));
+    crdt_leave(crdt, before);
+    return true;
+}
+
 /* ---- one payload ---- */
 
 static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
@@ -353,6 +389,7 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
         crdt_repair_end(crdt);
         return true;
     case DOTTED_COMPACTION: return replay_compaction(crdt, &reader);
+    case DOTTED_DROP: forget_all(crdt); return true;
     case DOTTED_STATE: return restore_state(crdt, &reader);
     case DOTTED_KEY: return restore_key(crdt, &reader, &crdt->seen);
     case DOTTED_STRING: return restore_string(crdt, &reader);

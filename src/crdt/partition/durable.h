@@ -8,6 +8,7 @@
  *     REPAIR_KEY     | key |
  *     REPAIR_END     | has it lost a key? |
  *     COMPACTION     | key |                        what is left of it
+ *     DROP           |                              the partition is as if it had never seen anything
  *
  *     STATE          | has it lost a key? | epoch of what is missing | summary |
  *     KEY            | key |                        replaces all that an earlier record said of the key

@@ -1,0 +1,320 @@
+/* Decides what this node does with each partition, and carries that out. See spread.h. */
+#include "cluster/internal.h"
+
+#include "cluster/adopt/adoption.h"
+
+#define STEP_GAP_US 10000
+
+/* The members, as this step sees them. Only `members` and `eligible` include this node. */
+struct view {
+    uint64_t members, draining, eligible;
+    uint64_t linked, heard, started;
+    bool holds_all;
+    const struct replog *logs[ORIGIN_NODES]; /* of their present origins; NULL: it has not reported */
+};
+
+/* ---- the members ---- */
+
+static uint64_t nodes_with(const struct member_table *table, enum member_flag flag)
+{
+    uint64_t nodes = 0;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (table->entries[node].flags & flag) nodes |= node_id_bit(node);
+    return nodes;
+}
+
+static void find_absent(struct cluster_thread *t, const struct view *view)
+{
+    const int64_t grace_us = atomic_load(&t->shared->spread.grace_ms) * 1000;
+    uint64_t absent = 0;
+    for (uint64_t nodes = view->members & ~view->heard; nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        if (node == t->shared->node || !t->heard_us[node] || t->now_us <= t->heard_us[node] + grace_us)
+            continue;
+        absent |= node_id_bit(node);
+        if (t->status->table.factor && !(t->spread.absent & node_id_bit(node)))
+            cluster_notify(
+                t, node, CONFIG_LOG_WARNING,
+                "Node %u has been unreachable for longer than cluster-grace-ms, so other nodes take "
+                "its partitions",
+                node);
+    }
+    t->spread.absent = absent;
+}
+
+static void look_at_members(struct cluster_thread *t, struct view *view)
+{
+    const struct member_table *table = &t->status->table;
+    const uint64_t self = node_id_bit(t->shared->node);
+    *view = (struct view){.members = member_table_nodes(table)};
+    view->draining = nodes_with(table, MEMBER_IS_DRAINING) & view->members;
+    view->started = nodes_with(table, MEMBER_IS_SERVING) & view->members & ~self;
+    view->holds_all = t->shared->spread.holds_all_for || adoption_phase(t->shared) != ADOPTION_MEMBER;
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log != t->own && log->report && log->origin == t->origins[log->node]) view->logs[log->node] = log;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && link->log->origin == t->origins[link->log->node])
+            view->linked |= node_id_bit(link->log->node) & ~self;
+    view->heard = (publish_heard_nodes(t) | view->linked) & view->members & ~self;
+    find_absent(t, view);
+    view->eligible = view->members & ~t->spread.absent;
+    if (view->eligible & ~view->draining) view->eligible &= ~view->draining;
+}
+
+static bool is_partial(const struct cluster_thread *t, const struct view *view)
+{
+    for (uint64_t nodes = view->heard; nodes; nodes &= nodes - 1) {
+        const struct replog *log = view->logs[__builtin_ctzll(nodes)];
+        if (log && !bitmap_is_empty(&log->spread.unserved)) return true;
+    }
+    return t->status->table.factor || view->draining & ~t->spread.absent ||
+           !bitmap_covers(t->spread.serves, bitmap_all());
+}
+
+/* ---- one partition ---- */
+
+static uint64_t own_time(const struct cluster_thread *t, unsigned p)
+{
+    for (struct reader reader = reader_of(t->own->report->parts[p].seen); reader_has_more(&reader);) {
+        const uint64_t dot = read_dot(&reader);
+        if (dot_alias(dot) == t->own->alias) return dot_time(dot);
+    }
+    return 0;
+}
+
+/* What the others have of it. Returns those that have reported to have nothing. */
+static uint64_t read_reports(const struct cluster_thread *t, const struct view *view, unsigned p,
+                             struct holding_facts *facts, struct placement_partition *place)
+{
+    uint64_t outsiders = 0;
+    for (uint64_t nodes = view->members & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
+        const uint64_t bit = nodes & -nodes;
+        const struct replog *log = view->logs[__builtin_ctzll(nodes)];
+        const enum holding state = log ? log->report->parts[p].holding : HOLDING_GAINS;
+        if (state == HOLDING_NONE) outsiders |= bit;
+        if (state != HOLDING_NONE) facts->having |= bit & ~t->spread.absent;
+        if (state == HOLDING_SERVES) facts->serving |= bit & view->linked & view->started;
+        if (state == HOLDING_GAINS) place->gaining |= bit & view->heard;
+        if (log && state != HOLDING_NONE && bitmap_has(&log->spread.verified, p)) facts->verified |= bit;
+    }
+    return outsiders;
+}
+
+/* Writes that no member has are lost, and cannot be waited for. */
+static bool lacks_own_writes(struct cluster_thread *t, const struct view *view, unsigned p,
+                             const struct holding_facts *facts)
+{
+    struct spread_partition *own = &t->spread.partitions[p];
+    const uint64_t unlinked = view->members & ~view->linked & ~node_id_bit(t->shared->node);
+    if (own->state != HOLDING_GAINS || own_time(t, p) >= own->dropped_time) return false;
+    if (!unlinked && !(facts->having & ~facts->verified) && !facts->is_patient) own->dropped_time = 0;
+    if (unlinked && !facts->is_patient && !facts->serving)
+        cluster_complain(t,
+                         "This node cannot take partitions back that it had handed to nodes which are "
+                         "unreachable, such as node %u. Start these, or remove them with CLUSTER FORGET",
+                         (unsigned)__builtin_ctzll(unlinked));
+    return own->dropped_time != 0;
+}
+
+static bool is_final(struct cluster_thread *t, struct spread_partition *own, uint64_t shards_version)
+{
+    if (own->state != HOLDING_SEALED) return false;
+    if (!own->final_round && shards_version >= own->sealed_in) {
+        own->final_round = t->round + 1;
+        t->wants_round = true;
+    }
+    return own->final_round && t->own->report->round >= own->final_round;
+}
+
+/* What was checked or about to be confirmed says nothing once the partition has missed changes. */
+static void forget_checks(struct cluster_thread *t, unsigned p)
+{
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) bitmap_drop(&t->checks[node].covered, p);
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        bitmap_drop(&log->spread.verified, p);
+        bitmap_drop(&log->spread.confirms, p);
+        bitmap_drop(&log->spread.stored, p);
+    }
+}
+
+static void begin_drop(struct cluster_thread *t, unsigned p)
+{
+    struct spread_partition *own = &t->spread.partitions[p];
+    struct bitmap256 partition = {0};
+    const uint64_t time = own_time(t, p);
+    if (time > own->dropped_time) own->dropped_time = time;
+    t->shared->partitions[p].handed_over_time = time;
+    shared_add(&t->shared->spread.drops, p);
+    bitmap_add(&partition, p);
+    cluster_visit(t, partition);
+}
+
+static void enter(struct cluster_thread *t, unsigned p, enum holding state)
+{
+    struct spread *spread = &t->spread;
+    struct spread_partition *own = &spread->partitions[p];
+    own->state = state;
+    own->since_us = t->now_us;
+    t->wants_round = true;
+    (state == HOLDING_SERVES ? bitmap_add : bitmap_drop)(&spread->serves, p);
+    if (state == HOLDING_GAINS) {
+        forget_checks(t, p);
+        bitmap_add(&spread->takes, p);
+        shared_drop(&t->shared->spread.ignored, p);
+        atomic_store(&t->shared->crdt.caught_up_with, 0);
+        spread->gains++;
+    } else if (state == HOLDING_SEALED) {
+        forget_checks(t, p);
+        bitmap_drop(&spread->takes, p);
+        shared_add(&t->shared->spread.ignored, p);
+        own->sealed_in = spread->map->version + !!bitmap_has(&spread->map->served, p);
+        own->final_round = own->confirmed = 0;
+    } else if (state == HOLDING_DROPS) {
+        begin_drop(t, p);
+    }
+}
+
+/* True: compaction has to wait for other nodes than before. */
+static bool step_partition(struct cluster_thread *t, const struct view *view, unsigned p,
+                           struct spread_counts *counts)
+{
+    struct spread *spread = &t->spread;
+    struct spread_partition *own = &spread->partitions[p];
+    struct placement_partition *place = &spread->draft.partitions[p];
+    const uint64_t self = node_id_bit(t->shared->node);
+    place->assigned = ranking_holders(&spread->ranking, p, view->eligible, t->status->table.factor);
+    if (view->holds_all) place->assigned |= self;
+    struct holding_facts facts = {.is_assigned = place->assigned & self,
+                                  .has_started = t->status->state == MEMBERSHIP_SERVING,
+                                  .has_data = t->own->report->parts[p].seen.len != 0,
+                                  .is_patient = t->now_us < own->since_us + spread->patience_us,
+                                  .is_final = is_final(t, own, counts->shards_version),
+                                  .assigned = place->assigned & ~self,
+                                  .linked = view->linked,
+                                  .heard = view->heard,
+                                  .confirmed = own->confirmed};
+    const uint64_t outsiders = read_reports(t, view, p, &facts, place);
+    facts.lacks_own_writes = lacks_own_writes(t, view, p, &facts);
+    const enum holding next = holding_next(own->state, &facts);
+    if (next != own->state) enter(t, p, next);
+
+    const uint64_t having = (facts.having & view->heard) | (own->state != HOLDING_NONE ? self : 0);
+    place->serving = facts.serving | (own->state == HOLDING_SERVES ? self : 0);
+    if (own->state == HOLDING_GAINS) place->gaining |= self;
+    counts->assigned += facts.is_assigned;
+    counts->held += own->state != HOLDING_NONE;
+    counts->moving += place->gaining || having != (place->assigned & (view->heard | self));
+    return atomic_exchange(&t->shared->partitions[p].outsiders, outsiders) != outsiders;
+}
+
+/* ---- a step ---- */
+
+/* A starting node has not caught up with anything yet. */
+static void begin_partial(struct cluster_thread *t)
+{
+    for (unsigned p = 0; p < PARTITION_COUNT && !t->spread.has_started; p++)
+        if (t->spread.partitions[p].state == HOLDING_SERVES) enter(t, p, HOLDING_GAINS);
+}
+
+static bool step_partial(struct cluster_thread *t, const struct view *view, struct spread_counts *counts)
+{
+    bool has_new_outsiders = false;
+    counts->shards_version = spread_map_oldest(t);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) has_new_outsiders |= step_partition(t, view, p, counts);
+    if (t->shared->is_causal)
+        cluster_complain(t, "Causal order needs every node to hold all partitions, and is not kept now. Set "
+                            "cluster-replication-factor to all, and drain no node");
+    return has_new_outsiders;
+}
+
+static bool step_whole(struct cluster_thread *t, const struct view *view, struct spread_counts *counts)
+{
+    bool has_new_outsiders = false;
+    const uint64_t serving = (view->linked & view->started) | node_id_bit(t->shared->node);
+    counts->assigned = counts->held = PARTITION_COUNT;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        t->spread.draft.partitions[p] =
+            (struct placement_partition){.assigned = view->eligible, .serving = serving};
+        has_new_outsiders |= atomic_exchange(&t->shared->partitions[p].outsiders, 0) != 0;
+    }
+    return has_new_outsiders;
+}
+
+static void take_wishes(struct cluster_thread *t)
+{
+    struct spread_shared *shared = &t->shared->spread;
+    const bool drains = atomic_load(&shared->drains);
+    if (atomic_load(&shared->wanted_factor) != SPREAD_NO_FACTOR) {
+        const int factor = atomic_exchange(&shared->wanted_factor, SPREAD_NO_FACTOR);
+        cluster_tell(t, (struct membership_event){.kind = ON_FACTOR, .factor = (unsigned)factor});
+    }
+    if (drains != t->status->drains)
+        cluster_tell(t, (struct membership_event){.kind = ON_DRAIN, .drains = drains});
+}
+
+void spread_decide(struct cluster_thread *t)
+{
+    struct spread *spread = &t->spread;
+    struct spread_counts counts = {0};
+    struct view view;
+    spread->is_due = false;
+    spread->stepped_us = t->now_us;
+    look_at_members(t, &view);
+    if (!(view.members & node_id_bit(t->shared->node))) return; /* it is about to write its entry again */
+    const bool was_partial = spread->is_partial;
+    spread->is_partial = is_partial(t, &view);
+    if (spread->is_partial && !was_partial) begin_partial(t);
+    spread->has_started = t->status->state == MEMBERSHIP_SERVING;
+    ranking_follow(&spread->ranking, &t->status->table);
+    memset(&spread->draft, 0, sizeof spread->draft);
+    if (spread->is_partial ? step_partial(t, &view, &counts) : step_whole(t, &view, &counts)) {
+        atomic_fetch_add(&t->shared->members_round, 1);
+        cluster_visit(t, bitmap_all());
+    }
+    spread->draft.members = view.members;
+    spread->draft.linked = view.linked | node_id_bit(t->shared->node);
+    spread->draft.draining = view.draining;
+    spread_map_publish(t, &counts);
+}
+
+void spread_step(struct cluster_thread *t)
+{
+    struct spread *spread = &t->spread;
+    if (t->status->state == MEMBERSHIP_LOADING || t->stop_us) return;
+    take_wishes(t);
+    if (spread->is_partial) handover_step(t);
+    if (spread->is_due && t->now_us >= spread->stepped_us + STEP_GAP_US) spread_decide(t);
+    if (spread->owes_serve && bitmap_covers(spread->serves, bitmap_all())) cluster_serve(t, true);
+}
+
+/* While all hold everything, only the links change the map without a change of the member table. */
+void spread_tick(struct cluster_thread *t)
+{
+    struct spread *spread = &t->spread;
+    const uint64_t unlinked = spread->map->members & ~spread->map->linked;
+    spread->is_due |= spread->is_partial || unlinked & ~spread->absent ||
+                      spread->map->linked != (t->status->linked | node_id_bit(t->shared->node));
+}
+
+/* A peer that begins to serve a partition may have got much more of it than was checked. */
+void spread_take_report(struct cluster_thread *t, struct replog *log)
+{
+    struct spread_peer *peer = &log->spread;
+    struct report_check *check = &t->checks[log->node];
+    const struct bitmap256 was_unserved = peer->unserved;
+    peer->ignored = peer->unserved = (struct bitmap256){0};
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        const enum holding state = log->report->parts[p].holding;
+        if (state != HOLDING_SERVES) bitmap_add(&peer->unserved, p);
+        if (!holding_takes_changes(state)) bitmap_add(&peer->ignored, p);
+    }
+    const struct bitmap256 begun = bitmap_without(was_unserved, peer->unserved);
+    peer->verified = bitmap_without(peer->verified, begun);
+    check->covered = bitmap_without(check->covered, begun);
+    t->spread.is_due |= t->spread.is_partial || !bitmap_is_empty(&peer->unserved);
+}
+
+bool spread_is_drained(const struct cluster_thread *t)
+{
+    return t->status->drains && !atomic_load(&t->shared->spread.held);
+}

@@ -1,0 +1,122 @@
+/* What other threads see of placement: the shards' map, and the counts for INFO. See spread.h. */
+#include "cluster/internal.h"
+
+#define COMPARED_AT       offsetof(struct placement_map, factor)
+#define UNSERVED_AFTER_US 3000000 /* until then a partition may just be changing hands */
+
+/* Each shard's slot gets a reference. False: no memory. */
+static bool replace_map(struct cluster_thread *t)
+{
+    struct spread *spread = &t->spread;
+    struct placement_map *map = malloc(sizeof *map);
+    if (!map) return false;
+    memcpy(map, &spread->draft, sizeof *map);
+    atomic_init(&map->references, LOG_LANES_MAX + 1);
+    map->version = spread->map ? spread->map->version + 1 : 1;
+    const bool concerns_commands = map->is_partial || (spread->map && spread->map->is_partial);
+    placement_map_release(spread->map);
+    spread->map = map;
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++)
+        placement_map_release(atomic_exchange(&t->shared->shards[i].map, map));
+    if (concerns_commands) t->host.wake_shards(t->host.context, UINT64_MAX);
+    return true;
+}
+
+bool spread_create(struct cluster_thread *t, const struct config *config)
+{
+    struct spread *spread = &t->spread;
+    struct spread_shared *shared = &t->shared->spread;
+    const unsigned node = t->shared->node;
+    spread->takes = spread->serves = spread->draft.served = bitmap_all();
+    spread->patience_us = config->cluster_start_wait_ms * 1000;
+    spread->draft.members = spread->draft.linked = node_id_bit(node);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        spread->draft.partitions[p] = (struct placement_partition){node_id_bit(node), node_id_bit(node), 0,
+                                                                   (uint8_t)node, (uint8_t)node};
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&t->shared->shards[i].map_version, UINT64_MAX);
+    atomic_init(&shared->wanted_factor, SPREAD_NO_FACTOR);
+    if (config->archive_url.len) shared->holds_all_for = "archive-url";
+    if (t->shared->is_causal) shared->holds_all_for = "consistency causal";
+    return replace_map(t);
+}
+
+void spread_free(struct cluster_thread *t)
+{
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++)
+        placement_map_release(atomic_load(&t->shared->shards[i].map));
+    placement_map_release(t->spread.map);
+}
+
+uint64_t spread_map_oldest(const struct cluster_thread *t)
+{
+    uint64_t oldest = t->spread.map->version;
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
+        const uint64_t version = atomic_load(&t->shared->shards[i].map_version);
+        if (version < oldest) oldest = version;
+    }
+    return oldest;
+}
+
+/* Returns the partitions that nobody in reach serves. */
+static unsigned finish_draft(struct cluster_thread *t)
+{
+    struct spread *spread = &t->spread;
+    struct placement_map *draft = &spread->draft;
+    const unsigned self = t->shared->node;
+    const uint64_t neighbours = ranking_neighbours(&spread->ranking, self, draft->members);
+    unsigned unserved = 0;
+    draft->factor = t->status->table.factor;
+    draft->is_partial = spread->is_partial;
+    draft->absent = spread->absent;
+    draft->served = spread->serves;
+    for (uint64_t nodes = draft->members; nodes; nodes &= nodes - 1)
+        memcpy(draft->zones[__builtin_ctzll(nodes)], t->status->table.entries[__builtin_ctzll(nodes)].zone,
+               MEMBER_ZONE_MAX);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        struct placement_partition *place = &draft->partitions[p];
+        const uint64_t staying =
+            place->serving & place->assigned ? place->serving & place->assigned : place->serving;
+        place->first =
+            (uint8_t)ranking_best(&spread->ranking, p, staying & neighbours ? staying & neighbours : staying);
+        place->nearest = bitmap_has(&draft->served, p) ? (uint8_t)self : place->first;
+        unserved += !place->serving;
+    }
+    return unserved;
+}
+
+static void say_changes(struct cluster_thread *t, const struct spread_counts *counts, unsigned unserved)
+{
+    struct spread *spread = &t->spread;
+    const struct spread_shared *shared = &t->shared->spread;
+    const unsigned factor = t->status->table.factor;
+    if (factor != atomic_load(&shared->factor) && factor)
+        cluster_say(t, CONFIG_LOG_NOTICE, "The cluster's replication factor is %u", factor);
+    if (factor != atomic_load(&shared->factor) && !factor)
+        cluster_say(t, CONFIG_LOG_NOTICE, "The cluster's replication factor is all");
+    if (t->status->drains && !counts->held && atomic_load(&shared->held))
+        cluster_say(t, CONFIG_LOG_NOTICE, "This node is drained. When it stops, it leaves the cluster");
+    if (!unserved || !spread->has_started || !spread->unserved_since_us)
+        spread->unserved_since_us = unserved && spread->has_started ? t->now_us : 0;
+    else if (t->now_us > spread->unserved_since_us + UNSERVED_AFTER_US)
+        cluster_complain(t,
+                         "Some partitions have no holder that this node can reach, so commands on their keys "
+                         "fail. Start the missing nodes, or check the network");
+}
+
+void spread_map_publish(struct cluster_thread *t, const struct spread_counts *counts)
+{
+    struct spread *spread = &t->spread;
+    struct spread_shared *shared = &t->shared->spread;
+    const unsigned unserved = finish_draft(t);
+    const bool has_changed =
+        memcmp((const char *)spread->map + COMPARED_AT, (const char *)&spread->draft + COMPARED_AT,
+               sizeof spread->draft - COMPARED_AT) != 0;
+    if (has_changed && !replace_map(t)) spread->is_due = true;
+    say_changes(t, counts, unserved);
+    atomic_store(&shared->factor, t->status->table.factor);
+    atomic_store(&shared->assigned, counts->assigned);
+    atomic_store(&shared->served, bitmap_count(&spread->serves));
+    atomic_store(&shared->held, counts->held);
+    atomic_store(&shared->moving, counts->moving);
+    atomic_store(&shared->unserved, unserved);
+}
