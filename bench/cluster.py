@@ -17,6 +17,7 @@ away     a node is out of reach while --keys keys change: what the others rememb
 restart  bytes that travel when a member with --keys keys restarts, and when 100 of them differ after a long absence
 join     a node joins --join-keys keys under load: how long it takes, what clients and memory feel; and clients of a
          bystander, a server alone that only shares the machine
+spread   --keys keys on six nodes with a replication factor of 2: the fullest node, and what a seventh one moves
 """
 import argparse
 import concurrent.futures
@@ -406,7 +407,29 @@ def join(options):
                 print('join     %-11s  %s %5.0f us, %5.0f before: %.2f' % (who, name, busy, quiet, busy / quiet))
 
 
-SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, origins, compress, idle, total, away, restart, join)}
+def spread(options):
+    def place():
+        while (sum(field(node, 'cluster_partitions_held') for node in cluster.nodes) != 2 * 256 or
+               any(field(node, 'cluster_partitions_moving') for node in cluster.nodes)):
+            time.sleep(0.2)
+        return [int(re.search(r'keys=(\d+)', node.ask('INFO', 'keyspace')).group(1)) for node in cluster.nodes]
+
+    def copied():
+        return sum(field(node, 'cluster_repaired_keys') for node in cluster.nodes)
+
+    with Cluster(7, first=1, args=['--cluster-replication-factor', '2']) as cluster:
+        cluster.nodes[0].load('--keys', options.keys, '--requests', 0, '--preload=string')
+        for _ in range(5):
+            cluster.seconds_to_join()
+        print('spread   the fullest of 6 nodes has %.2f times a third of the keys' % (max(place()) / options.keys * 3))
+        before = copied()
+        cluster.seconds_to_join()
+        place()
+        print('spread   a seventh moves %.2f times its share' % ((copied() - before) / (options.keys * 2 / 7)))
+
+
+SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, origins, compress, idle, total, away, restart, join,
+                                    spread)}
 
 
 def main():

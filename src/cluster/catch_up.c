@@ -31,8 +31,8 @@ static bool has_link(const struct cluster_thread *t, const struct replog *log)
     return false;
 }
 
-/* An origin is followed for its reports too, even if it writes nothing. In a partial cluster a peer's positions
- * stand for other partitions than this node's, and ask for nothing. */
+/* An origin is followed for its reports too, even if it writes nothing. In a partial cluster a peer's
+ * positions stand for other partitions than this node's, and ask for nothing. */
 static void ask_for_relays(struct cluster_link *link, const struct vector_report *report)
 {
     struct cluster_thread *t = link->thread;

@@ -124,7 +124,8 @@ static void step(struct cluster_thread *t)
 
 /* ---- the stop ---- */
 
-/* Its peers have all its changes, or are too slow. A node that keeps no data, or is drained, ceases to be a member. */
+/* Its peers have all its changes, or are too slow. A node that keeps no data, or is drained, ceases to be a
+ * member. */
 static bool has_left(struct cluster_thread *t)
 {
     bool is_acked = !t->cutting;

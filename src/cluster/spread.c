@@ -111,7 +111,7 @@ static bool lacks_own_writes(struct cluster_thread *t, const struct view *view, 
     if (unlinked && !facts->is_patient && !facts->serving)
         cluster_complain(t,
                          "This node cannot take partitions back that it had handed to nodes which are "
-                         "unreachable, such as node %u. Start these, or remove them with CLUSTER FORGET",
+                         "unreachable, such as node %u. Start these, or restart this node",
                          (unsigned)__builtin_ctzll(unlinked));
     return own->dropped_time != 0;
 }

@@ -2,7 +2,8 @@
  *
  *     report    alias u16 | round | base | clock | heard u64 | length of positions | positions | parts
  *     position  alias u16 | position
- *     part      partition u8 | rounds since it changed | 2 * holding + has missing keys u8 | vector, with its length
+ *     part      partition u8 | rounds since it changed | 2 * holding + has missing keys u8 |
+ *               vector, with its length
  *
  * A message has only the parts that have changed after round `base`. The vectors are read after the clock and
  * the positions, so a node that has seen all of them has these positions complete, and every change that the

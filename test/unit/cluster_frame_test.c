@@ -23,7 +23,7 @@
 static const char text[] = "keys, values and messages are taken from these bytes";
 static const uint16_t aliases[] = {0, 3, 1};
 static struct origins origins;
-static const struct frame_sender sender = {&origins, aliases, OTHER, 16};
+static const struct frame_sender sender = {&origins, aliases, OTHER, 16, false};
 
 /* An entry, with the receiver's aliases. */
 struct expected {
@@ -153,13 +153,14 @@ static uint64_t time_in(struct slice seen, uint16_t alias)
     return time;
 }
 
-static void check_batch(const struct story *s, const struct frame_batch *batch)
+static void check_batch(const struct story *s, const struct frame_batch *batch, bool has_only_messages)
 {
     struct buffer scratch = {0};
     struct frame_reader reader = frame_reader_of(batch, &scratch);
     struct frame_entry entry;
     for (const struct expected *expected = s->entries; expected < s->entries + ENTRIES; expected++) {
         if (expected->partition != batch->partition) continue;
+        if (has_only_messages && expected->kind <= FRAME_BARRIER) continue;
         assert_true(frame_next(&reader, &entry));
         assert_int_equal(entry.kind, expected->kind);
         assert_true(slice_equal(entry.bytes, buffer_contents(&expected->bytes)));
@@ -183,11 +184,49 @@ static void test_entries_arrive_in_order_with_their_vectors(void **state)
         assert_true(frame->alias == aliases[SELF] && frame->after == 7 && frame->position == 9);
         assert_true(positions_next(&causes, &alias, &position) && alias == aliases[OTHER] && position == 300);
         assert_true(frame->entry_count == ENTRIES && frame->batch_count == PARTITIONS);
-        for (uint32_t i = 0; i < frame->batch_count; i++) check_batch(&story, &frame->batches[i]);
+        for (uint32_t i = 0; i < frame->batch_count; i++) check_batch(&story, &frame->batches[i], false);
         frame_release(frame);
         frame_release(sent);
         end_story(&story);
     }
+}
+
+static struct frame *receive_part(const struct frame *sent, struct bitmap256 ignored, const uint16_t *sent_as)
+{
+    struct buffer out = {0};
+    bool is_malformed;
+    frame_write_part(sent, ignored, &out);
+    uint8_t *message = memcpy(malloc(buffer_len(&out)), out.begin, buffer_len(&out));
+    struct frame *frame = frame_parse(message, buffer_len(&out),
+                                      &(struct frame_sender){&origins, sent_as, 3, 16, true}, &is_malformed);
+    assert_non_null(frame);
+    buffer_free(&out);
+    return frame;
+}
+
+/* Partition 60 is left out by the origin, and 180 by a relay. */
+static void test_a_part_keeps_all_messages_and_names_what_it_lacks(void **state)
+{
+    static struct story story;
+    static const uint16_t by_origin[] = {0, 3, 1, 2};
+    static const uint16_t by_relay[] = {0, 1, 2, 3};
+    struct bitmap256 first = {0};
+    struct bitmap256 second = {0};
+    bitmap_add(&first, 60);
+    bitmap_add(&second, 180);
+    bitmap_add(&second, 7); /* it has no changes */
+    struct frame *sent = tell_story(&story, 1, ENTRIES);
+    struct frame *relayed = receive_part(sent, first, by_origin);
+    struct frame *frame = receive_part(relayed, second, by_relay);
+    const struct bitmap256 left_out = frame_left_out(frame);
+    assert_true(bitmap_count(&left_out) == 2 && bitmap_has(&left_out, 60) && bitmap_has(&left_out, 180));
+    assert_true(frame->after == 7 && frame->position == 9 && frame->batch_count == PARTITIONS);
+    for (uint32_t i = 0; i < frame->batch_count; i++)
+        check_batch(&story, &frame->batches[i], bitmap_has(&left_out, frame->batches[i].partition));
+    frame_release(frame);
+    frame_release(relayed);
+    frame_release(sent);
+    end_story(&story);
 }
 
 static void read_all(struct frame *frame)
@@ -251,8 +290,8 @@ static void test_a_report_is_sent_as_a_difference(void **state)
         const unsigned changed = (unsigned)prng_below(&prng, PARTITION_COUNT);
         uint64_t base = mine ? mine->round : 0;
         dots[changed] = dot_make(theirs.round, OTHER);
-        theirs.parts[changed] =
-            (struct vector_part){theirs.round, {(const char *)&dots[changed], 8}, theirs.round % 2};
+        theirs.parts[changed] = (struct vector_part){
+            theirs.round, {(const char *)&dots[changed], 8}, theirs.round % 2, theirs.round / 2 % 4};
         theirs.clock_ms = (int64_t)theirs.round * 200;
         if (prng_below(&prng, 3) == 0) continue; /* the link is busy */
         buffer_clear(&message);
@@ -269,6 +308,7 @@ static void test_a_report_is_sent_as_a_difference(void **state)
             assert_int_equal(time_in(mine->parts[p].seen, aliases[OTHER]), dot_time(dots[p]));
             assert_int_equal(mine->parts[p].round, theirs.parts[p].round);
             assert_int_equal(mine->parts[p].has_missing, theirs.parts[p].has_missing);
+            assert_int_equal(mine->parts[p].holding, theirs.parts[p].holding);
         }
     }
     vectors_release(mine);
@@ -282,10 +322,11 @@ static void test_a_malformed_report_is_refused(void **state)
     uint64_t dot = dot_make(5, OTHER);
     uint64_t base;
     struct buffer message = {0};
-    for (int fault = 0; fault <= 4; fault++) {
+    for (int fault = 0; fault <= 5; fault++) {
         theirs = (struct vector_report){.alias = fault == 1 ? 3 : SELF, .round = 2, .positions = SLICE("")};
         dot = dot_make(5, fault == 2 ? 3 : OTHER); /* aliases that were never introduced */
-        theirs.parts[9] = (struct vector_part){2, {(const char *)&dot, fault == 3 ? 7 : 8}, false};
+        theirs.parts[9] =
+            (struct vector_part){2, {(const char *)&dot, fault == 3 ? 7 : 8}, false, fault == 5 ? 4 : 0};
         buffer_clear(&message);
         vectors_write(&theirs, 0, &message);
         assert_int_equal(read_report(&message, buffer_len(&message) - (fault == 4), &draft, &base),
@@ -298,6 +339,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_entries_arrive_in_order_with_their_vectors),
+        cmocka_unit_test(test_a_part_keeps_all_messages_and_names_what_it_lacks),
         cmocka_unit_test(test_damaged_frames_are_refused_or_readable),
         cmocka_unit_test(test_a_report_is_sent_as_a_difference),
         cmocka_unit_test(test_a_malformed_report_is_refused),

@@ -344,7 +344,8 @@ static void play_history(uint64_t seed)
 static void test_files_load_as_the_node_was(void **state)
 {
     play_seeds(play_history, 200);
-    if (!getenv("SEED")) assert_int_equal(ops_seen | 1U << DOTTED_COMPACTION, (1U << DOTTED_OP_COUNT) - 2);
+    if (!getenv("SEED"))
+        assert_int_equal(ops_seen | 1U << DOTTED_COMPACTION | 1U << DOTTED_DROP, (1U << DOTTED_OP_COUNT) - 2);
 }
 
 /* Peers that never evict must not lose a key because A has evicted it, or had no memory for it, and has then
@@ -376,6 +377,45 @@ static void play_shortage(uint64_t seed)
 static void test_evictions_survive_a_restart(void **state)
 {
     play_seeds(play_shortage, 100);
+}
+
+static void play_handover(uint64_t seed)
+{
+    struct buffer seen = {0};
+    begin("a partition is dropped and taken again", seed, 0);
+    for (int step = 0; step < 60; step++) random_step(false);
+    expect_convergence();
+    if (seed % 2) save();
+    assert_true(crdt_drop(KEEPER->crdt));
+    KEEPER->known = (struct knowledge){0};
+    if (seed / 2 % 2) restart_keeper();
+    crdt_export_seen(KEEPER->crdt, &seen);
+    assert_int_equal(buffer_len(&seen) + partition_count_hint(KEEPER->partition, false) +
+                         crdt_side_records(KEEPER->crdt),
+                     0);
+    expect_exact_copy(load_reader());
+    repair(PEER, KEEPER);
+    expect_both_show(PEER, &world.nodes[2]); /* a drop is no removal */
+    repair(KEEPER, PEER);
+    for (int step = 0; step < 60; step++) random_step(false);
+    expect_same_state(load_reader());
+    expect_convergence();
+    end();
+}
+
+static void test_a_dropped_partition_is_as_if_it_had_never_been_held(void **state)
+{
+    play_seeds(play_handover, 60);
+}
+
+static void test_a_partition_is_not_dropped_under_a_snapshot(void **state)
+{
+    begin("a drop under a snapshot", 1, 0);
+    run(KEEPER, "MSET a 1 b 2 c 3");
+    assert_false(save_some(1));
+    assert_false(crdt_drop(KEEPER->crdt));
+    assert_int_equal(partition_count_hint(KEEPER->partition, false), 3);
+    end();
 }
 
 static void play_leaving(uint64_t seed)
@@ -627,6 +667,8 @@ int main(void)
         cmocka_unit_test_teardown(test_a_key_that_was_freed_early_stays_away_after_a_restart, teardown),
         cmocka_unit_test_teardown(test_compaction_without_members_survives_a_restart, teardown),
         cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
+        cmocka_unit_test_teardown(test_a_dropped_partition_is_as_if_it_had_never_been_held, teardown),
+        cmocka_unit_test_teardown(test_a_partition_is_not_dropped_under_a_snapshot, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),
         cmocka_unit_test_teardown(test_a_repair_without_its_end_is_dropped, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_frees_expired_keys_that_came_by_repair, teardown),

@@ -202,7 +202,7 @@ static void gossip_entry(uint64_t link, struct member_entry entry)
 static void a_new_entry_ends_the_back_off(void **state)
 {
     uint64_t link = greet(0x202, 1);
-    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}});
+    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}, 0, ""});
     for (int dials = 0; dials < 6; dials++) {
         STEP(.kind = ON_CLOSED, .link = only(DO_DIAL)->link);
         while (dials < 5 && !count(DO_DIAL)) {
@@ -211,7 +211,7 @@ static void a_new_entry_ends_the_back_off(void **state)
         }
     }
     now_ms += MEMBERSHIP_TICK_MS;
-    gossip_entry(link, (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}});
+    gossip_entry(link, (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, ""});
     assert_string_equal(only(DO_DIAL)->address->host, "new");
 }
 
@@ -222,12 +222,42 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
         .origin = SELF, .cluster_id = 1, .has_automatic_id = true, .databases = 16});
     STEP(.kind = ON_LOADED);
     uint64_t link = greet(0x202, 1);
-    gossip_entry(link, (struct member_entry){10, SELF - ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}});
+    gossip_entry(link,
+                 (struct member_entry){10, SELF - ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, ""});
     assert_int_equal(only(DO_REPORT)->cause, CAUSE_DUPLICATE_ID);
     assert_int_equal(count(DO_RENUMBER), 0);
     now_ms += 1000;
-    gossip_entry(link, (struct member_entry){20, SELF + ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}});
+    gossip_entry(link,
+                 (struct member_entry){20, SELF + ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, ""});
     assert_in_range(only(DO_RENUMBER)->node, 2, 63);
+}
+
+/* The cluster's factor was set to 3. `earlier` was configured at this node's last start; -1: it is new. */
+static unsigned factor_after_start(int earlier, uint8_t configured)
+{
+    struct member_table table = {.factor_version = 5, .factor = 3};
+    uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+    if (earlier >= 0)
+        table.entries[1] =
+            (struct member_entry){.version = 9, .origin = SELF + ORIGIN_NODES, .factor = (uint8_t)earlier};
+    const struct slice encoded = {(const char *)bytes, member_table_encode(&table, bytes)};
+    membership_destroy(m);
+    m = membership_create(
+        &(struct membership_options){.origin = SELF, .cluster_id = 1, .databases = 16, .factor = configured});
+    STEP(.kind = ON_LOADED);
+    assert_int_equal(membership_status(m)->table.factor, configured);
+    const uint64_t link = greet(0x202, 1);
+    STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = encoded);
+    return membership_status(m)->table.factor;
+}
+
+static void only_an_edited_factor_overrides_the_clusters(void **state)
+{
+    assert_int_equal(factor_after_start(-1, 0), 3);
+    assert_int_equal(factor_after_start(-1, 2), 3);
+    assert_int_equal(factor_after_start(2, 2), 3);
+    assert_int_equal(factor_after_start(2, 1), 1);
+    assert_int_equal(factor_after_start(2, 0), 0);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -271,6 +301,7 @@ int main(void)
         TEST(a_new_entry_ends_the_back_off),
         TEST(a_node_that_leaves_does_not_claim_its_entry_again),
         TEST(only_a_repair_that_nothing_calls_for_is_anti_entropy),
+        TEST(only_an_edited_factor_overrides_the_clusters),
         TEST(of_two_automatic_ids_only_the_lower_origin_yields),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -15,7 +15,8 @@ static uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
 /* Few values for each field, so that entries often differ in the last one only. */
 static struct member_table draw_table(struct prng *prng)
 {
-    struct member_table table = {.cluster_id = prng_below(prng, 3)};
+    struct member_table table = {.cluster_id = prng_below(prng, 3), .factor_version = prng_below(prng, 3)};
+    if (table.factor_version) table.factor = (uint8_t)prng_below(prng, 3);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         struct member_entry *entry = &table.entries[node];
         entry->version = prng_below(prng, 3);
@@ -26,6 +27,8 @@ static struct member_table draw_table(struct prng *prng)
         entry->address.port = (uint16_t)prng_below(prng, 2);
         entry->address.client_port = (uint16_t)prng_below(prng, 2);
         memset(entry->address.host, 'h', prng_below(prng, 2));
+        entry->factor = (uint8_t)prng_below(prng, 2);
+        memset(entry->zone, 'z', prng_below(prng, 2));
     }
     return table;
 }
@@ -40,10 +43,11 @@ static bool are_equal(const struct member_table *a, const struct member_table *b
     for (unsigned node = 0; node < ORIGIN_NODES; node++) {
         const struct member_entry *x = &a->entries[node], *y = &b->entries[node];
         if (x->version != y->version || x->origin != y->origin || x->replaces != y->replaces ||
-            x->flags != y->flags || memcmp(&x->address, &y->address, sizeof x->address))
+            x->flags != y->flags || memcmp(&x->address, &y->address, sizeof x->address) ||
+            x->factor != y->factor || strcmp(x->zone, y->zone) != 0)
             return false;
     }
-    return a->cluster_id == b->cluster_id;
+    return a->cluster_id == b->cluster_id && a->factor_version == b->factor_version && a->factor == b->factor;
 }
 
 static struct member_table join(const struct member_table *a, const struct member_table *b)
@@ -93,11 +97,30 @@ static size_t seal(size_t len)
 static void the_encoding_is_fixed(void **state)
 {
     struct member_table expected = {.cluster_id = 9}, table = {0};
-    expected.entries[2] = (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}};
+    expected.entries[2] =
+        (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, ""};
     assert_int_equal(member_table_encode(&expected, bytes), SAMPLE_LEN + 4);
     assert_memory_equal(bytes, sample, SAMPLE_LEN);
     assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
+}
+
+static void the_encoding_of_a_factor_and_a_zone_is_fixed(void **state)
+{
+    static const char placed[] = "\x02\x09\0\0\0\0\0\0\0"
+                                 "\x04\x03" /* the factor's version, the factor */
+                                 "\x42\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
+                                 "\x05\x18\x01\x02\0" /* version, flags, ports, host */
+                                 "\x02\x04west";
+    struct member_table expected = {.cluster_id = 9, .factor_version = 4, .factor = 3};
+    struct member_table table = {0};
+    expected.entries[2] = (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west"};
+    assert_int_equal(member_table_encode(&expected, bytes), sizeof placed - 1 + 4);
+    assert_memory_equal(bytes, placed, sizeof placed - 1);
+    assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_CHANGED);
+    assert_true(are_equal(&table, &expected));
+    bytes[sizeof placed - 2] = ',';
+    assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_INVALID);
 }
 
 static void assert_refused(size_t len)
@@ -112,8 +135,8 @@ static void invalid_tables_change_nothing(void **state)
     static const struct {
         size_t at;
         uint8_t value;
-    } faults[] = {{0, 2},  {9, 0x40},  {25, 0},   {26, 8}, {28, 0xff},
-                  {31, 4}, {32, '\n'}, {32, ','}, {33, 0}, {34, 200}};
+    } faults[] = {{0, 2},     {0, 3},  {9, 0x40},  {25, 0},   {26, 8}, {26, 32},
+                  {28, 0xff}, {31, 4}, {32, '\n'}, {32, ','}, {33, 0}, {34, 200}};
     for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
         memcpy(bytes, sample, SAMPLE_LEN);
         bytes[faults[i].at] = faults[i].value;
@@ -138,9 +161,11 @@ static void invalid_tables_change_nothing(void **state)
 
 static void the_largest_table_fits(void **state)
 {
-    struct member_table table = {.cluster_id = UINT64_MAX}, empty = {0};
+    struct member_table table = {.cluster_id = UINT64_MAX, .factor_version = INT64_MAX}, empty = {0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        table.entries[node] = (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}};
+        table.entries[node] =
+            (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, ""};
+        memset(table.entries[node].zone, 'z', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
     }
     assert_true(member_table_encode(&table, bytes) <= MEMBER_TABLE_BYTES_MAX);
@@ -166,6 +191,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(join_obeys_the_lattice_laws),
         cmocka_unit_test(the_encoding_is_fixed),
+        cmocka_unit_test(the_encoding_of_a_factor_and_a_zone_is_fixed),
         cmocka_unit_test(invalid_tables_change_nothing),
         cmocka_unit_test(the_largest_table_fits),
         cmocka_unit_test(unused_ids_are_chosen_before_forgotten_ones),

@@ -101,8 +101,8 @@ static void set_factor(struct membership *m, uint8_t factor)
     m->generation++;
 }
 
-/* A configured factor counts if the cluster has none, or if it has been edited since this node's last start. So a
- * restart does not undo a CONFIG SET, and a new node takes the cluster's factor. */
+/* A configured factor counts if the cluster has none, or if it has been edited since this node's last start.
+ * So a restart does not undo a CONFIG SET, and a new node takes the cluster's factor. */
 static void propose_factor(struct membership *m)
 {
     const struct member_entry *known = &m->status.table.entries[own_node(m)];
