@@ -42,7 +42,7 @@ struct held {
     bool is_open; /* fold_key */
 };
 
-struct holding {
+struct holdings {
     struct text text, elements;
     struct held *items;
     size_t count, room;
@@ -166,7 +166,7 @@ static void read_elements(const struct entry *entry, int64_t dead_ms, bool with_
 }
 
 /* False: it counts no more. */
-static bool begin_key(struct holding *h, struct slice name, int64_t deadline_ms, const char *type)
+static bool begin_key(struct holdings *h, struct slice name, int64_t deadline_ms, const char *type)
 {
     char text[40];
     if (deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= h->dead_ms) return false;
@@ -183,19 +183,19 @@ static bool begin_key(struct holding *h, struct slice name, int64_t deadline_ms,
     return true;
 }
 
-static void end_key(struct holding *h)
+static void end_key(struct holdings *h)
 {
     struct held *held = &h->items[h->count - 1];
     held->len = h->text.len - held->at;
 }
 
-static void add_open_key(struct holding *h, struct slice name)
+static void add_open_key(struct holdings *h, struct slice name)
 {
     CHECK(begin_key(h, name, ITEM_NO_DEADLINE, ""));
     h->items[h->count - 1].is_open = true;
 }
 
-static struct elements begin_elements(struct holding *h, size_t most)
+static struct elements begin_elements(struct holdings *h, size_t most)
 {
     struct elements all = {calloc(most, sizeof *all.items), 0, &h->elements};
     CHECK(all.items);
@@ -203,7 +203,7 @@ static struct elements begin_elements(struct holding *h, size_t most)
     return all;
 }
 
-static void end_elements(struct holding *h, struct elements *all)
+static void end_elements(struct holdings *h, struct elements *all)
 {
     qsort_r(all->items, all->count, sizeof *all->items, compare_slices, h->elements.bytes);
     for (size_t i = 0; i < all->count; i++)
@@ -214,7 +214,7 @@ static void end_elements(struct holding *h, struct elements *all)
 static const char *const type_words[] = {" is the string ",    " is the hash", " is the set",
                                          " is the sorted set", " is the list", " is the stream"};
 
-static void put_element(struct holding *h, struct slice element)
+static void put_element(struct holdings *h, struct slice element)
 {
     put_word(&h->text, " ");
     put(&h->text, element.ptr, element.len);
@@ -233,7 +233,7 @@ static void read_entry(void *context, struct entry *entry)
     static const enum fold_type types[ITEM_TYPE_COUNT] = {
         [ITEM_STRING] = FOLD_STRING, [ITEM_HASH] = FOLD_HASH, [ITEM_SET] = FOLD_SET,
         [ITEM_ZSET] = FOLD_ZSET,     [ITEM_LIST] = FOLD_LIST, [ITEM_STREAM] = FOLD_STREAM};
-    struct holding *h = context;
+    struct holdings *h = context;
     enum item_type type = item_type(entry->item);
     char scratch[NUMBER_LONG_DOUBLE_MAX];
     if (is_behind(h->crdt, entry)) {
@@ -274,18 +274,18 @@ static int compare_held(const void *a, const void *b, void *bytes)
     return compare_keys(bytes, a, bytes, b);
 }
 
-static struct holding *create(int64_t dead_ms)
+static struct holdings *create(int64_t dead_ms)
 {
-    struct holding *h = calloc(1, sizeof *h);
+    struct holdings *h = calloc(1, sizeof *h);
     CHECK(h);
     h->dead_ms = dead_ms;
     return h;
 }
 
-struct holding *holding_of_node(const struct process *process, unsigned partition, int64_t dead_ms,
-                                bool with_groups)
+struct holdings *holding_of_node(const struct process *process, unsigned partition, int64_t dead_ms,
+                                 bool with_groups)
 {
-    struct holding *h = create(dead_ms);
+    struct holdings *h = create(dead_ms);
     struct partition *keys = process->node->partitions[partition];
     struct store_env *holder = keys->env;
     struct store_env env = *shard_env(process->node->shards[0]); /* it knows how keys are hashed */
@@ -326,7 +326,7 @@ static void add_folded_cell(struct elements *all, const struct fold_key *key, co
 
 static void take_folded(void *context, const struct fold_key *key)
 {
-    struct holding *h = context;
+    struct holdings *h = context;
     h->db = key->db;
     if (key->is_open) {
         add_open_key(h, key->name);
@@ -345,16 +345,16 @@ static void take_folded(void *context, const struct fold_key *key)
     end_key(h);
 }
 
-struct holding *holding_of_fold(struct fold *fold, const struct version *version,
-                                const struct fold_limits *limits)
+struct holdings *holding_of_fold(struct fold *fold, const struct version *version,
+                                 const struct fold_limits *limits)
 {
-    struct holding *h = create(limits->now_ms);
+    struct holdings *h = create(limits->now_ms);
     (void)snprintf(h->who, sizeof h->who, "its writes together make");
     fold_each(fold, version, limits, take_folded, h);
     return h;
 }
 
-void holding_free(struct holding *h)
+void holding_free(struct holdings *h)
 {
     free(h->text.bytes);
     free(h->elements.bytes);
@@ -362,7 +362,7 @@ void holding_free(struct holding *h)
     free(h);
 }
 
-size_t holding_bytes(const struct holding *h)
+size_t holding_bytes(const struct holdings *h)
 {
     return h->text.len;
 }
@@ -370,7 +370,7 @@ size_t holding_bytes(const struct holding *h)
 /* ---- comparing ---- */
 
 /* From a little before the place where both begin to differ. */
-static const char *shown(const struct holding *h, const struct held *held, size_t from, char *out,
+static const char *shown(const struct holdings *h, const struct held *held, size_t from, char *out,
                          size_t size)
 {
     size_t n = 0;
@@ -382,11 +382,11 @@ static const char *shown(const struct holding *h, const struct held *held, size_
     return out;
 }
 
-static void describe(const struct holding *ours, const struct held *a, const struct holding *theirs,
+static void describe(const struct holdings *ours, const struct held *a, const struct holdings *theirs,
                      const struct held *b, char *what, size_t size)
 {
     CHECK(a || b);
-    const struct holding *one = a ? ours : theirs;
+    const struct holdings *one = a ? ours : theirs;
     const struct held *held = a ? a : b;
     char key[200], first[400], second[400];
     size_t same = 0;
@@ -401,7 +401,7 @@ static void describe(const struct holding *ours, const struct held *a, const str
                    shown(theirs, b, from, second, sizeof second));
 }
 
-bool holding_differs(const struct holding *ours, const struct holding *theirs, char *what, size_t size)
+bool holding_differs(const struct holdings *ours, const struct holdings *theirs, char *what, size_t size)
 {
     for (size_t i = 0, j = 0; i < ours->count || j < theirs->count;) {
         int order = i == ours->count ? 1 : -1;

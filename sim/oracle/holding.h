@@ -6,18 +6,18 @@
 #include "sim/oracle/fold.h"
 #include "sim/run/run.h"
 
-struct holding;
+struct holdings;
 
 /* Keys and fields that expire by `dead_ms` are left out. The fold knows no consumer groups. */
-struct holding *holding_of_node(const struct process *process, unsigned partition, int64_t dead_ms,
-                                bool with_groups);
-struct holding *holding_of_fold(struct fold *fold, const struct version *version,
-                                const struct fold_limits *limits);
-void holding_free(struct holding *h);
-size_t holding_bytes(const struct holding *h);
+struct holdings *holding_of_node(const struct process *process, unsigned partition, int64_t dead_ms,
+                                 bool with_groups);
+struct holdings *holding_of_fold(struct fold *fold, const struct version *version,
+                                 const struct fold_limits *limits);
+void holding_free(struct holdings *h);
+size_t holding_bytes(const struct holdings *h);
 
 /* An open key is not compared. Nor is one that a node may lack, or have only a part of, because of eviction.
  * True: they differ, and `what` says how. */
-bool holding_differs(const struct holding *ours, const struct holding *theirs, char *what, size_t size);
+bool holding_differs(const struct holdings *ours, const struct holdings *theirs, char *what, size_t size);
 
 #endif

@@ -107,7 +107,7 @@ static bool have_same_writes(const struct process *one, const struct process *ot
 }
 
 /* Frees both. */
-static bool differ(struct run *run, struct holding *ours, struct holding *theirs, char *what, size_t size)
+static bool differ(struct run *run, struct holdings *ours, struct holdings *theirs, char *what, size_t size)
 {
     const bool differs = holding_differs(ours, theirs, what, size);
     run->peers->credit -= (int64_t)(LOOK_BYTES + holding_bytes(ours) + holding_bytes(theirs));
@@ -522,7 +522,7 @@ void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t mo
     const bool was_off = run->options.oracle_off[ORACLE_PEERS];
     const struct fold_limits limits = run->peers->limits;
     const bool is_exact = !limits.had_silent && !limits.had_forgotten;
-    struct holding *before[PARTITION_COUNT];
+    struct holdings *before[PARTITION_COUNT];
     struct version versions[PARTITION_COUNT] = {0};
     char what[COMPLAINT];
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
@@ -534,7 +534,7 @@ void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t mo
     run->options.oracle_off[ORACLE_PEERS] = was_off;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         for (int i = 0; i < run->plan.nodes && !run->result.finding.found; i++) {
-            struct holding *after = holding_of_node(&run->processes[i], p, dead_ms, true);
+            struct holdings *after = holding_of_node(&run->processes[i], p, dead_ms, true);
             if (holding_differs(before[p], after, what, sizeof what) &&
                 (is_exact ||
                  differs_from_fold(&run->processes[i], p, &versions[p], limits, what, sizeof what)))
