@@ -43,7 +43,7 @@ $(LIB) $(SIMLIB) $(SIMIO):
 	$(Q)rm -f $@ && ar rcs $@ $^
 
 $(OUT)/weft-server: $(OUT)/src/server/main.o $(LIB)
-	$(call LINK)
+	$(call LINK,-ljansson)
 $(OUT)/weft-bench: $(patsubst %.c,$(OUT)/%.o,$(wildcard bench/*.c)) $(LIB)
 	$(call LINK)
 $(OUT)/weft-maelstrom: $(OUT)/src/maelstrom/main.o $(LIB)

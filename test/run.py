@@ -96,6 +96,7 @@ SUITES = [
     ('install', 30, 'test/counted.py test/install_test.py'),
     ('kubernetes-manifests', 10, 'test/kubernetes/manifests_test.py --server {server}'),
     ('kubernetes-spreading', 1, 'test/kubernetes/spreading_test.py --server {server}'),
+    ('kubernetes-pre-stop', 15, 'test/kubernetes/pre_stop_test.py --server {server} --shards 1'),
     ('kubernetes-life', 60, 'test/kubernetes/life_test.py --server {server}'),
     ('command-table', 10, 'test/counted.py test/blackbox/command_table_test.py'),
     ('bench', 10, 'test/counted.py test/bench_test.py'),

@@ -171,14 +171,16 @@ char *config_help_text(void)
     config_text_init(&out);
     config_text_append(&out, SLICE("weft-server: a multi-threaded, Redis-compatible cache server\n\n"
                                    "Usage: weft-server [FILE] [-] [--DIRECTIVE VALUE...]...\n"
-                                   "       weft-server --help | --version | --health [ready|live]\n\n"));
+                                   "       weft-server --help | --version | --health [ready|live]\n"
+                                   "       weft-server --pre-stop STATEFULSET FIRST-ORDINAL SECONDS\n\n"));
     help_common(&out);
     config_text_append(
         &out, SLICE("\nAn option may also be written --port=7000.\n"
                     "FILE is a configuration file in redis.conf's format; '-' reads more directives from\n"
                     "standard input. Environment variables override both (WEFT_MAXMEMORY_POLICY sets\n"
                     "maxmemory-policy), and command-line options override everything. --health checks\n"
-                    "the server that listens on $WEFT_HEALTH_SOCKET.\n"
+                    "the server that listens on $WEFT_HEALTH_SOCKET. --pre-stop is the hook that drains\n"
+                    "a Kubernetes pod before a scale-in.\n"
                     "\n"
                     "Examples:\n"
                     "  weft-server                              serves on port 6379\n"

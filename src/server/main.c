@@ -17,6 +17,7 @@
 #include "server/health.h"
 #include "server/import.h"
 #include "server/notify.h"
+#include "server/pre_stop.h"
 #include "server/server.h"
 #include "server/start.h"
 #include "server/verify.h"
@@ -485,6 +486,7 @@ int main(int argc, char **argv, char **environment)
     struct config_arguments arguments;
     if (argc > 1 && config_in_container(environment) && names_a_server(argv[1])) argc--, argv++;
     if (argc > 1 && strcmp(argv[1], "--health") == 0) return health_ask(argv + 2, environment);
+    if (argc > 1 && strcmp(argv[1], "--pre-stop") == 0) return pre_stop_run(argv + 2, environment);
     config_arguments_parse(&arguments, argc, argv);
     arguments.environment = environment;
     config_arguments_hide(argc, argv);

@@ -100,15 +100,26 @@ def selectors_and_ports_lead_to_the_pods(t):
 
 @suite.test
 def pods_are_confined_and_no_secret_is_a_default(t):
-    for objects in PLAIN.values():
+    for overlay, objects in PLAIN.items():
         pod, container = pod_of(objects)['spec'], container_of(objects)
+        rules = [(x['kind'], x['rules']) for x in objects if 'rules' in x]
+        reads_scale = {'apiGroups': ['apps'], 'resources': ['statefulsets/scale'], 'verbs': ['get']}
+        equal(rules, [('Role', [reads_scale])] if overlay == 'partitioned' else [])
         equal(container['securityContext'], {'allowPrivilegeEscalation': False, 'readOnlyRootFilesystem': True,
                                              'capabilities': {'drop': ['ALL']}})
         equal((pod['securityContext']['runAsNonRoot'], pod['securityContext']['seccompProfile']['type'],
-               pod['automountServiceAccountToken']), (True, 'RuntimeDefault', False))
+               pod['automountServiceAccountToken']), (True, 'RuntimeDefault', bool(rules)))
         names = [*find(objects, 'ConfigMap')['data'], *(x['name'] for x in container['env'])]
         equal([x for x in names if re.search('PASS|SECRET', x) and not x.endswith('_FILE')], [])
         equal([x for x in objects if x['kind'] == 'Secret'], [])
+
+
+@suite.test
+def the_drain_hook_names_its_statefulset_and_first_ordinal(t):
+    objects = PLAIN['partitioned']
+    first = find(objects, 'StatefulSet')['spec']['ordinals']['start']
+    equal(container_of(objects)['lifecycle']['preStop'],
+          {'exec': {'command': ['weft-server', '--pre-stop', 'weft', str(first), '5']}})
 
 
 @suite.test

@@ -1,0 +1,144 @@
+#!/usr/bin/python3
+"""`weft-server --pre-stop` with real nodes and a mock of the Kubernetes API server. real_test.py has a real one."""
+import contextlib
+import http.server
+import json
+import os
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'blackbox'))
+import server as servers  # noqa: E402
+from cluster import Cluster  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from placement_test import KEYS, fill, local_keys, set_factor, wait_placed  # noqa: E402
+
+PASSWORD = 'a "quoted" pass word'
+suite = Suite('the preStop hook')
+
+
+def statefulset(replicas):
+    """Its scale. As from a real API server, a 0 is left out, and the status has another number."""
+    return 200, json.dumps({'kind': 'Scale', 'status': {'replicas': 9},
+                            'spec': {'replicas': replicas} if replicas else {}})
+
+
+class Api(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.server.requests.append((self.path, self.headers['Authorization']))
+        status, body = self.server.response
+        self.send_response(status)
+        self.send_header('Content-Length', str(len(body)))
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+    def log_message(self, *_):
+        pass
+
+
+class Pod:
+    """Node 3 of a cluster, with what Kubernetes gives its container."""
+
+    def __init__(self, t, cluster, account, api):
+        self.cluster, self.account, self.api, self.binary = cluster, account, api, t.options.server
+        self.variables = {'KUBERNETES_SERVICE_HOST': '127.0.0.1', 'KUBERNETES_SERVICE_PORT': str(api.server_port),
+                          'WEFT_CLUSTER_NODE_ID': '3', 'WEFT_UNIXSOCKET': account + '/socket'}
+        self.put('namespace', 'shop')
+        self.put('token', 'the-token\n')
+
+    def put(self, name, text):
+        with open(os.path.join(self.account, name), 'w') as f:
+            f.write(text)
+
+    def begin(self, response, first=1, pause_s=0, **variables):
+        self.api.response = response
+        return subprocess.Popen([self.binary, '--pre-stop', 'cache', str(first), str(pause_s), self.account],
+                                text=True, stdout=subprocess.PIPE, env={**self.variables, **variables})
+
+    def expect(self, hook, status, *phrases):
+        try:
+            output = hook.communicate(timeout=servers.PATIENCE_S)[0]
+        finally:
+            hook.kill()
+        equal(hook.returncode, status, output)
+        for phrase in phrases:
+            true(phrase in output, '%r in %r' % (phrase, output))
+
+    def is_draining(self):
+        return self.cluster.info(3)['cluster_draining'] == '1'
+
+
+@contextlib.contextmanager
+def pod_of_three(t):
+    with tempfile.TemporaryDirectory() as account, http.server.HTTPServer(('127.0.0.1', 0), Api) as api:
+        subprocess.run([os.path.join(servers.ROOT, 'test', 'certificates.sh'), account, 'api'], check=True)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(account + '/api.crt', account + '/api.key')
+        api.socket, api.requests = tls.wrap_socket(api.socket, server_side=True), []
+        threading.Thread(target=api.serve_forever, args=(0.05,), daemon=True).start()
+        with Cluster(t, 3, ['--cluster-start-wait-ms', 500], first=2) as cluster:
+            cluster.add(3, '--unixsocket', account + '/socket')
+            cluster.wait_linked()
+            fill(cluster, 1)
+            cluster.wait_equal()
+            set_factor(cluster, 1, 2)
+            wait_placed(cluster, 2)
+            yield Pod(t, cluster, account, api)
+        api.shutdown()
+
+
+@suite.test
+def only_a_pod_that_is_removed_drains(t):
+    with pod_of_three(t) as pod:
+        for response in statefulset(3), statefulset(5), statefulset(0), (404, '{}'):
+            pod.expect(pod.begin(response), 0, 'Node 3 is not drained')
+            true(not pod.is_draining(), response)
+        equal(set(pod.api.requests), {('/apis/apps/v1/namespaces/shop/statefulsets/cache/scale', 'Bearer the-token')})
+        began = time.monotonic()
+        pod.expect(pod.begin(statefulset(2), first=2, pause_s=1), 0, 'Node 3 is not drained')
+        true(time.monotonic() - began >= 1, 'it pauses')
+        pod.put('password', PASSWORD + '\n')
+        with pod.cluster.nodes[3].conn() as c:
+            c('CONFIG', 'SET', 'requirepass', PASSWORD)
+            pod.expect(pod.begin(statefulset(2), WEFT_REQUIREPASS='old'), 1, 'WRONGPASS', 'Node 3 is not drained')
+            pod.expect(pod.begin(statefulset(2), WEFT_REQUIREPASS_FILE=pod.account + '/password'), 0, '3 is drained')
+            c('CONFIG', 'SET', 'requirepass', '')
+        equal([local_keys(pod.cluster, node) for node in (1, 2, 3)], [KEYS, KEYS, 0])
+
+
+@suite.test
+def a_drain_that_cannot_finish_ends_when_all_pods_stop(t):
+    with pod_of_three(t) as pod:
+        pod.cluster.network.isolate(1)
+        hook = pod.begin(statefulset(2))
+        wait_until(pod.is_draining, 0, 'it drains')
+        pod.api.response = statefulset(0)
+        pod.expect(hook, 0, 'Node 3 is not drained')
+        true(not pod.is_draining(), 'the drain is cancelled')
+        pod.cluster.network.heal()
+
+
+@suite.test
+def a_failure_names_its_cause(t):
+    with pod_of_three(t) as pod:
+        removed = statefulset(2)
+        pod.expect(pod.begin((403, '{}')), 1, 'status 403', 'statefulsets/scale')
+        pod.expect(pod.begin(removed, KUBERNETES_SERVICE_PORT=''), 1, 'KUBERNETES_SERVICE_PORT')
+        pod.expect(pod.begin(removed, WEFT_UNIXSOCKET=''), 1, 'WEFT_UNIXSOCKET')
+        pod.expect(pod.begin(removed, WEFT_UNIXSOCKET=pod.account + '/none'), 1, '/none failed: No such file')
+        pod.expect(pod.begin(removed, pause_s='soon'), 1, 'Usage:')
+        os.remove(pod.account + '/token')
+        pod.expect(pod.begin(removed), 1, '/token: No such file', 'automountServiceAccountToken')
+        true(not pod.is_draining(), 'none of these drains')
+        pod.put('token', 'the-token')
+        pod.expect(pod.begin((503, '')), 1, 'status 503', 'Node 3 is drained')
+        equal(local_keys(pod.cluster, 3), 0)
+        pod.expect(pod.begin((200, '<html>')), 1, 'not the scale of a StatefulSet')
+
+
+if __name__ == '__main__':
+    suite.main()
