@@ -42,6 +42,8 @@ SUITES = [
     ('client-redis-cli', 10, 'test/clients/redis_cli_test.py --server {server} --shards 2'),
     ('client-redis-py', 10, 'test/clients/redis_py_test.py --server {server} --shards 2'),
     ('client-node', 10, 'test/clients/node_test.py --server {server} --shards 2'),
+    ('client-cluster', 20, 'test/clients/cluster_test.py --server {server} --shards 2'),
+    ('slots', 10, 'test/blackbox/slots_test.py --server {server} --shards 2'),
     ('apps', 30, 'test/apps/run.py --server {server} --shards 4'),
     ('client-benchmark', 10, 'test/clients/benchmark_test.py --server {server}'),
     ('wire', 10, 'test/blackbox/wire_test.py --server {server} --shards 2'),

@@ -306,7 +306,7 @@ def page(rows):
                reason to the server log.''' % count['idle']),
            pages.item('''
                **%d are refused** unless they have their default value. They ask for a feature that weft lacks, such as
-               Redis Cluster, modules or RDMA, and ignoring them would hide that.''' % count['pending']), '',
+               modules or RDMA, and ignoring them would hide that.''' % count['pending']), '',
            pages.paragraph('''
                The *change* column says whether `CONFIG SET` can change a directive: yes, no, or guarded (only if
                `enable-protected-configs` allows it). Sizes accept the units `k`, `m`, `g` (powers of 1000) and `kb`,

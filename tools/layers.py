@@ -32,6 +32,7 @@ ROWS = (
     'cluster/placement',
     'cluster cluster/adopt',
     'cluster/shard',
+    'cluster/slots',
     'doctor',
     'console',
     'telemetry telemetry/export',

@@ -262,6 +262,26 @@ static const char *check_config(struct cluster_thread *t, const struct config *c
     return NULL;
 }
 
+uint16_t cluster_client_port(const struct config *config)
+{
+    if (config->cluster_announce_port) return (uint16_t)config->cluster_announce_port;
+    return (uint16_t)(config->port ? config->port : config->tls_port);
+}
+
+uint16_t cluster_tls_port(const struct config *config)
+{
+    if (config->cluster_announce_tls_port) return (uint16_t)config->cluster_announce_tls_port;
+    return config->port ? (uint16_t)config->tls_port : cluster_client_port(config);
+}
+
+static struct member_endpoint own_endpoint(const struct config *config)
+{
+    const struct config_text *hostname = &config->cluster_announce_hostname;
+    struct member_endpoint endpoint = {.tls_port = cluster_tls_port(config)};
+    if (hostname->len) snprintf(endpoint.hostname, sizeof endpoint.hostname, "%s", hostname->ptr);
+    return endpoint;
+}
+
 /* NULL, or what is wrong. The cluster's ID grows with the clock, so that a new node takes the older one. */
 static const char *begin_membership(struct cluster_thread *t, const struct config *config)
 {
@@ -276,6 +296,7 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
                                          .seeds = seeds,
                                          .factor = (uint8_t)config->cluster_replication_factor};
     if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
+    if (config->cluster_enabled) options.endpoint = own_endpoint(config);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
     if (seeds && are_valid) t->membership = membership_create(&options);
     free(seeds);
@@ -301,8 +322,7 @@ static bool begin_listening(struct cluster_thread *t, const struct config *confi
                  (long long)config->cluster_port, strerror(-result));
         return false;
     }
-    const int64_t client_port = config->port ? config->port : config->tls_port;
-    own.client_port = (uint16_t)(config->cluster_announce_port ? config->cluster_announce_port : client_port);
+    own.client_port = cluster_client_port(config);
     own.port = config->cluster_announce_bus_port ? (uint16_t)config->cluster_announce_bus_port
                                                  : io_listener_port(t->listener);
     cluster_tell(t, (struct membership_event){.kind = ON_ANNOUNCE, .address = &own});

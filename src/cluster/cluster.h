@@ -94,8 +94,8 @@ struct cluster_member {
     _Atomic bool is_linked, is_compressed, is_silent;
     _Atomic bool is_relayed;     /* it has no link, and its changes come through another peer */
     _Atomic uint64_t unheard_ms; /* for so long it has been neither linked nor relayed */
-    _Atomic uint16_t port, client_port;
-    _Atomic uint64_t host[MEMBER_ADDRESS_HOST_MAX / 8];
+    _Atomic uint16_t port, client_port, tls_port;
+    _Atomic uint64_t host[MEMBER_ADDRESS_HOST_MAX / 8], hostname[MEMBER_ADDRESS_HOST_MAX / 8];
     _Atomic uint64_t origin,
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */
     _Atomic uint64_t final_version; /* all that peers have of origins that had ended by then is here */
@@ -274,6 +274,10 @@ static inline void cluster_expose(struct cluster *cluster, uint16_t alias, uint6
 }
 
 void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX]);
+void cluster_member_hostname(const struct cluster_member *member, char hostname[MEMBER_ADDRESS_HOST_MAX]);
+/* The ports that a node announces to clients. The first is its TLS port if it has no other. */
+uint16_t cluster_client_port(const struct config *config);
+uint16_t cluster_tls_port(const struct config *config); /* 0: it has none */
 /* `index` is below CLUSTER_TROUBLES. False: there is none there now. */
 bool cluster_trouble(const struct cluster *cluster, int index, char sentence[TROUBLE_TEXT]);
 

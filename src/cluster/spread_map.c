@@ -31,8 +31,8 @@ bool spread_create(struct cluster_thread *t, const struct config *config)
     spread->patience_us = config->cluster_start_wait_ms * 1000;
     spread->draft.members = spread->draft.linked = node_id_bit(node);
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        spread->draft.partitions[p] = (struct placement_partition){node_id_bit(node), node_id_bit(node), 0,
-                                                                   (uint8_t)node, (uint8_t)node};
+        spread->draft.partitions[p] = (struct placement_partition){
+            node_id_bit(node), node_id_bit(node), 0, (uint8_t)node, (uint8_t)node, (uint8_t)node};
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&t->shared->shards[i].map_version, UINT64_MAX);
     atomic_init(&shared->wanted_factor, SPREAD_NO_FACTOR);
     if (config->archive_url.len) shared->holds_all_for = "archive-url";
@@ -78,6 +78,7 @@ static unsigned finish_draft(struct cluster_thread *t)
             place->serving & place->assigned ? place->serving & place->assigned : place->serving;
         place->first =
             (uint8_t)ranking_best(&spread->ranking, p, staying & neighbours ? staying & neighbours : staying);
+        place->best = (uint8_t)ranking_best(&spread->ranking, p, staying);
         place->nearest = bitmap_has(&draft->served, p) ? (uint8_t)self : place->first;
         unserved += !place->serving;
     }

@@ -5,13 +5,31 @@
 
 #define FINAL_AFTER_US 1500000 /* peers' reports of then have all that an origin had sent before it ended */
 
-void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX])
+static void load_host(const _Atomic uint64_t *shared, char host[MEMBER_ADDRESS_HOST_MAX])
 {
     uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
-        words[i] = atomic_load_explicit(&member->host[i], memory_order_relaxed);
+        words[i] = atomic_load_explicit(&shared[i], memory_order_relaxed);
     memcpy(host, words, sizeof words);
     host[MEMBER_ADDRESS_HOST_MAX - 1] = 0;
+}
+
+static void store_host(_Atomic uint64_t *shared, const char host[MEMBER_ADDRESS_HOST_MAX])
+{
+    uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
+    memcpy(words, host, sizeof words);
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        atomic_store_explicit(&shared[i], words[i], memory_order_relaxed);
+}
+
+void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX])
+{
+    load_host(member->host, host);
+}
+
+void cluster_member_hostname(const struct cluster_member *member, char hostname[MEMBER_ADDRESS_HOST_MAX])
+{
+    load_host(member->hostname, hostname);
 }
 
 uint64_t cluster_memory_bytes(const struct cluster *cluster)
@@ -27,16 +45,15 @@ void status_publish_table(struct cluster_thread *t)
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct member_entry *entry = &t->status->table.entries[node];
         struct cluster_member *member = &t->shared->nodes[node];
-        uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
         if (!entry->version) continue;
         if (!t->origins[node] && atomic_load(&member->origin) && node != t->shared->node)
             cluster_notify(t, node, CONFIG_LOG_NOTICE,
                            "Node %u is no longer a member: CLUSTER FORGET has removed it, or it has stopped "
                            "without keeping data",
                            node);
-        memcpy(words, entry->address.host, sizeof words);
-        for (size_t i = 0; i < ARRAY_LEN(words); i++)
-            atomic_store_explicit(&member->host[i], words[i], memory_order_relaxed);
+        store_host(member->host, entry->address.host);
+        store_host(member->hostname, entry->endpoint.hostname);
+        atomic_store(&member->tls_port, entry->endpoint.tls_port);
         atomic_store(&member->port, entry->address.port);
         atomic_store(&member->client_port, entry->address.client_port);
         atomic_store(&member->origin, t->origins[node]);

@@ -52,6 +52,7 @@ enum config_policy {
     CONFIG_POLICY_NOEVICTION,
 };
 enum config_join { CONFIG_JOIN_MERGE, CONFIG_JOIN_DISCARD };
+enum config_endpoint { CONFIG_ENDPOINT_IP, CONFIG_ENDPOINT_HOSTNAME, CONFIG_ENDPOINT_UNKNOWN_ENDPOINT };
 enum config_compression { CONFIG_COMPRESSION_NO, CONFIG_COMPRESSION_YES, CONFIG_COMPRESSION_AUTO };
 enum config_consistency { CONFIG_CONSISTENCY_EVENTUAL, CONFIG_CONSISTENCY_CAUSAL };
 enum config_fsync { CONFIG_FSYNC_EVERYSEC, CONFIG_FSYNC_ALWAYS, CONFIG_FSYNC_NO };
@@ -176,7 +177,10 @@ struct config {
     int64_t cluster_node_id, cluster_port, cluster_announce_port, cluster_announce_bus_port,
         cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_grace_ms;
     int64_t cluster_replication_factor; /* 0: all */
-    bool cluster_upgrade_source, cluster_enabled;
+    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone;
+    int64_t cluster_announce_tls_port;
+    struct config_text cluster_announce_hostname;
+    enum config_endpoint cluster_preferred_endpoint_type;
     enum config_join cluster_join;
     enum config_compression cluster_compression;
     enum config_consistency consistency;

@@ -3,6 +3,7 @@
 
 #include "cluster/shard/adopt.h"
 #include "cluster/shard/peers.h"
+#include "cluster/slots/redirect.h"
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
 #include "replication/primary/followers.h"
@@ -10,8 +11,9 @@
 
 /* The order matters:
  * - -LOADING at start-up comes before any other refusal, and a failed disk before a lack of replicas.
+ * - Redirects go by the placement map that the peers have taken.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service, &replica_service, &persist_service, &peers_service, &adopt_service, &followers_service,
-    NULL,
+    &load_service,  &replica_service,  &persist_service,   &peers_service,
+    &adopt_service, &redirect_service, &followers_service, NULL,
 };

@@ -3,7 +3,7 @@
 texts and the value afterwards must be equal; and what only a sharded server can get wrong: all shards answer
 alike, whoever set what at the same time. Needs a real Redis 8.0 (WEFT_REFERENCE, tools/peers.sh) for the comparison.
 
-What differs on purpose is listed in WEFT_REFUSES and EXCUSED, with the reason.
+What differs on purpose is listed in EXCUSED, with the reason.
 """
 import json
 import os
@@ -30,8 +30,6 @@ VALUES = VALUES.replace('\n', '|').split('|') + [' 5', 'x' * 255, 'x' * 256, 'a\
 SKIPPED = set('''dir port bind unixsocket requirepass masterauth maxclients dbfilename locale-collate crash-log-enabled
                  watchdog-period proc-title-template maxmemory timeout latency-monitor-threshold
                  enable-debug-command'''.split())
-# weft refuses values that promise what it cannot keep yet (state "pending" in src/config/directives.json).
-WEFT_REFUSES = ('Redis Cluster is not supported',)
 # Redis applies a floor of its own to the size of a backlog that weft does not have. Both refuse TLS between nodes, each
 # with a reason of its own.
 EXCUSED = {'repl-backlog-size', 'tls-cluster'}
@@ -67,16 +65,12 @@ def same_directives(t):
 def same_answers_to_every_value(t):
     a, b = real(), t.server.conn()
     names = sorted(set(pairs(a, '*')) - SKIPPED)
-    compared = refused = 0
+    compared = 0
     problems = []
     for name in names:
         for value in VALUES:
             wanted, got = a.call('CONFIG', 'SET', name, value), b.call('CONFIG', 'SET', name, value)
             compared += 1
-            if got[0] == '-' and any(why.encode() in got[1] for why in WEFT_REFUSES):
-                refused += 1
-                a.call('CONFIG', 'SET', name, pairs(b, name)[name])  # so that both go on from the same value
-                continue
             if wanted[0] == '-' and b'modified Jemalloc' in wanted[1]:  # Debian's build lacks what Redis's own has
                 equal(got, ('+', b'OK'), name)
                 b('CONFIG', 'SET', name, 'no')
@@ -90,7 +84,7 @@ def same_answers_to_every_value(t):
     for c in (a, b):
         c('CONFIG', 'SET', 'min-replicas-to-write', 0)  # the next tests write
     true(not problems, '%d of %d differ:\n' % (len(problems), compared) + '\n'.join(problems[:40]))
-    true(refused < compared // 20 and compared > 10000, '%d compared, %d refused' % (compared, refused))
+    true(compared > 10000, '%d compared' % compared)
 
 
 @suite.test

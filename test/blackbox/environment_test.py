@@ -100,7 +100,7 @@ def a_rewrite_leaves_variables_out(t):
 @suite.test
 def what_is_wrong_stops_the_start(t):
     for env, why in (({'WEFT_PORT': 'hidden'}, 'WEFT_PORT\nargument couldn\'t be parsed'),
-                     ({'WEFT_CLUSTER_ENABLED': 'yes'}, 'Redis Cluster is not supported'),
+                     ({'WEFT_RDMA_PORT': '6380'}, 'RDMA is not supported'),
                      ({'WEFT_USER': 'ada >hidden bogus'}, "declaration 'ada'"),
                      ({'WEFT_INCLUDE': '/no/such'}, '/no/such'),
                      ({'WEFT_REQUIREPASS_FILE': 'hidden'}, 'No such file'),

@@ -27,6 +27,8 @@ static struct member_table draw_table(struct prng *prng)
         entry->address.port = (uint16_t)prng_below(prng, 2);
         entry->address.client_port = (uint16_t)prng_below(prng, 2);
         memset(entry->address.host, 'h', prng_below(prng, 2));
+        entry->endpoint.tls_port = (uint16_t)prng_below(prng, 2);
+        memset(entry->endpoint.hostname, 'n', prng_below(prng, 2));
         entry->factor = (uint8_t)prng_below(prng, 2);
         memset(entry->zone, 'z', prng_below(prng, 2));
     }
@@ -44,7 +46,8 @@ static bool are_equal(const struct member_table *a, const struct member_table *b
         const struct member_entry *x = &a->entries[node], *y = &b->entries[node];
         if (x->version != y->version || x->origin != y->origin || x->replaces != y->replaces ||
             x->flags != y->flags || memcmp(&x->address, &y->address, sizeof x->address) ||
-            x->factor != y->factor || strcmp(x->zone, y->zone) != 0)
+            memcmp(&x->endpoint, &y->endpoint, sizeof x->endpoint) || x->factor != y->factor ||
+            strcmp(x->zone, y->zone) != 0)
             return false;
     }
     return a->cluster_id == b->cluster_id && a->factor_version == b->factor_version && a->factor == b->factor;
@@ -98,7 +101,7 @@ static void the_encoding_is_fixed(void **state)
 {
     struct member_table expected = {.cluster_id = 9}, table = {0};
     expected.entries[2] =
-        (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, ""};
+        (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}};
     assert_int_equal(member_table_encode(&expected, bytes), SAMPLE_LEN + 4);
     assert_memory_equal(bytes, sample, SAMPLE_LEN);
     assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
@@ -114,7 +117,7 @@ static void the_encoding_of_a_factor_and_a_zone_is_fixed(void **state)
                                  "\x02\x04west";
     struct member_table expected = {.cluster_id = 9, .factor_version = 4, .factor = 3};
     struct member_table table = {0};
-    expected.entries[2] = (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west"};
+    expected.entries[2] = (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}};
     assert_int_equal(member_table_encode(&expected, bytes), sizeof placed - 1 + 4);
     assert_memory_equal(bytes, placed, sizeof placed - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_CHANGED);
@@ -135,7 +138,7 @@ static void invalid_tables_change_nothing(void **state)
     static const struct {
         size_t at;
         uint8_t value;
-    } faults[] = {{0, 2},     {0, 3},  {9, 0x40},  {25, 0},   {26, 8}, {26, 32},
+    } faults[] = {{0, 2},     {0, 3},  {9, 0x40},  {25, 0},   {26, 8}, {26, 32}, {26, 32},
                   {28, 0xff}, {31, 4}, {32, '\n'}, {32, ','}, {33, 0}, {34, 200}};
     for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
         memcpy(bytes, sample, SAMPLE_LEN);
@@ -164,9 +167,11 @@ static void the_largest_table_fits(void **state)
     struct member_table table = {.cluster_id = UINT64_MAX, .factor_version = INT64_MAX}, empty = {0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         table.entries[node] =
-            (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, ""};
+            (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}};
         memset(table.entries[node].zone, 'z', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
+        table.entries[node].endpoint.tls_port = UINT16_MAX;
+        memset(table.entries[node].endpoint.hostname, 'n', MEMBER_ADDRESS_HOST_MAX - 1);
     }
     assert_true(member_table_encode(&table, bytes) <= MEMBER_TABLE_BYTES_MAX);
     struct member_table copy = join(&empty, &table);

@@ -118,7 +118,8 @@ static void claim_entry(struct membership *m)
 {
     struct member_entry *known = &m->status.table.entries[own_node(m)];
     struct member_entry own = {
-        known->version, m->status.origin, known->replaces, 0, m->announced, m->options.factor, ""};
+        known->version,     m->status.origin, known->replaces, 0, m->announced, m->options.factor, "",
+        m->options.endpoint};
     memcpy(own.zone, m->options.zone, sizeof own.zone);
     if (m->status.drains) own.flags |= MEMBER_IS_DRAINING;
     if (!own.address.host[0]) memcpy(own.address.host, m->observed_host, sizeof own.address.host);

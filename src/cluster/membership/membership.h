@@ -99,6 +99,7 @@ struct membership_options {
     unsigned seed_count;
     uint8_t factor; /* as configured; 0: all */
     char zone[MEMBER_ZONE_MAX];
+    struct member_endpoint endpoint;
 };
 
 /* What the two ends of a link exchange while they prove the secret. */

@@ -5,7 +5,8 @@
 #include "crdt/lattice/codec.h"
 
 #define ALL_FLAGS     (MEMBER_IS_SERVING | MEMBER_HAS_AUTOMATIC_ID | MEMBER_IS_FORGOTTEN | MEMBER_IS_DRAINING)
-#define HAS_PLACEMENT 8 /* a flag of the encoding only */
+#define HAS_PLACEMENT 8 /* flags of the encoding only */
+#define HAS_ENDPOINT  32
 
 enum { FORMAT_PLAIN = 1, FORMAT_WITH_FACTOR };
 
@@ -37,11 +38,13 @@ int member_entry_compare(const struct member_entry *a, const struct member_entry
         {a->address.port, b->address.port},
         {a->address.client_port, b->address.client_port},
         {a->factor, b->factor},
+        {a->endpoint.tls_port, b->endpoint.tls_port},
     };
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
         if (fields[i][0] != fields[i][1]) return fields[i][0] < fields[i][1] ? -1 : 1;
-    const int order = strcmp(a->address.host, b->address.host);
-    return order ? order : strcmp(a->zone, b->zone);
+    int order = strcmp(a->address.host, b->address.host);
+    if (!order) order = strcmp(a->zone, b->zone);
+    return order ? order : strcmp(a->endpoint.hostname, b->endpoint.hostname);
 }
 
 static uint8_t *put(uint8_t *at, const void *bytes, size_t len)
@@ -61,13 +64,18 @@ size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_
         size_t host_len = strlen(entry->address.host);
         const size_t zone_len = strlen(entry->zone);
         const bool has_placement = entry->factor || zone_len;
+        const size_t hostname_len = strlen(entry->endpoint.hostname);
+        const bool has_endpoint = entry->endpoint.tls_port || hostname_len;
         at = put(at, &entry->origin, sizeof entry->origin);
         at = put(at, &entry->replaces, sizeof entry->replaces);
         at = varint_put(at, entry->version);
-        *at++ = entry->flags | (has_placement ? HAS_PLACEMENT : 0);
+        *at++ = entry->flags | (has_placement ? HAS_PLACEMENT : 0) | (has_endpoint ? HAS_ENDPOINT : 0);
         at = varint_put(varint_put(at, entry->address.port), entry->address.client_port);
         at = put(varint_put(at, host_len), entry->address.host, host_len);
         if (has_placement) at = put(varint_put(put(at, &entry->factor, 1), zone_len), entry->zone, zone_len);
+        if (!has_endpoint) continue;
+        at = varint_put(varint_put(at, entry->endpoint.tls_port), hostname_len);
+        at = put(at, entry->endpoint.hostname, hostname_len);
     }
     uint32_t checksum = crc32c(0, out, (size_t)(at - out));
     return (size_t)(put(at, &checksum, sizeof checksum) - out);
@@ -96,6 +104,21 @@ static void read_placement(struct reader *reader, struct member_entry *entry)
     if (!reader->failed && zone.len) memcpy(entry->zone, zone.ptr, zone.len);
 }
 
+/* `host` is all zeros. */
+static void read_host(struct reader *reader, char host[MEMBER_ADDRESS_HOST_MAX])
+{
+    const struct slice text = read_string(reader);
+    reader_require(reader, text.len < MEMBER_ADDRESS_HOST_MAX && is_word(text.ptr, text.len));
+    if (!reader->failed && text.len) memcpy(host, text.ptr, text.len);
+}
+
+static void read_endpoint(struct reader *reader, struct member_entry *entry)
+{
+    entry->flags &= (uint8_t)~HAS_ENDPOINT;
+    entry->endpoint.tls_port = read_port(reader);
+    read_host(reader, entry->endpoint.hostname);
+}
+
 static void read_entry(struct reader *reader, struct member_entry *entry)
 {
     *entry = (struct member_entry){.origin = read_word(reader)};
@@ -104,11 +127,10 @@ static void read_entry(struct reader *reader, struct member_entry *entry)
     entry->flags = read_byte(reader);
     entry->address.port = read_port(reader);
     entry->address.client_port = read_port(reader);
-    struct slice host = read_string(reader);
-    reader_require(reader, host.len < MEMBER_ADDRESS_HOST_MAX && !memchr(host.ptr, 0, host.len));
-    if (!reader->failed) memcpy(entry->address.host, host.ptr, host.len);
+    read_host(reader, entry->address.host);
     if (entry->flags & HAS_PLACEMENT) read_placement(reader, entry);
-    reader_require(reader, member_host_is_valid(entry->address.host) && !(entry->flags & ~ALL_FLAGS));
+    if (entry->flags & HAS_ENDPOINT) read_endpoint(reader, entry);
+    reader_require(reader, !(entry->flags & ~ALL_FLAGS));
     reader_require(reader, entry->version > 0 && entry->version <= INT64_MAX);
 }
 

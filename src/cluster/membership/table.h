@@ -6,10 +6,10 @@
  *     table   format u8 | cluster ID u64 | [ factor's version | factor u8 ] | entries, by ascending node ID |
  *             CRC32C u32 of all that
  *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host |
- *             [ factor u8 | zone length | zone ]
+ *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ]
  *
- * A table has format 2, and the factor, once one has been set. An entry has its last part if flag 8 is set.
- * Numbers without a width are varints. Pure. Tests: test/unit/membership_table_test.c. */
+ * A table has format 2, and the factor, once one has been set. An entry has its optional parts if flags 8 and
+ * 32 are set. Numbers without a width are varints. Pure. Tests: test/unit/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 
@@ -18,11 +18,17 @@
 
 #define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
 #define MEMBER_ZONE_MAX         64  /* with the NUL */
-#define MEMBER_TABLE_BYTES_MAX  (32 + ORIGIN_NODES * (42 + MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
+#define MEMBER_TABLE_BYTES_MAX  (32 + ORIGIN_NODES * (48 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
 
 struct member_address {
     uint16_t port, client_port; /* `port` is for links */
     char host[MEMBER_ADDRESS_HOST_MAX];
+};
+
+/* What Redis Cluster clients are told beside the address. All zeros without `cluster-enabled`. */
+struct member_endpoint {
+    uint16_t tls_port;
+    char hostname[MEMBER_ADDRESS_HOST_MAX];
 };
 
 enum member_flag {
@@ -40,6 +46,7 @@ struct member_entry {
     struct member_address address; /* the host is empty until the node knows it */
     uint8_t factor;                /* in the configuration that the process started with; 0: all */
     char zone[MEMBER_ZONE_MAX];
+    struct member_endpoint endpoint;
 };
 
 /* All zeros is an empty table. */

@@ -25,6 +25,7 @@ struct placement_partition {
     uint64_t gaining;  /* those that are still copying it */
     uint8_t first;     /* the best of `serving`, from this node's zone if possible; 0: there is none */
     uint8_t nearest;   /* this node if it serves the partition, and otherwise `first` */
+    uint8_t best;      /* like `first`, but from any zone, so that all nodes choose alike */
 };
 
 struct placement_map {

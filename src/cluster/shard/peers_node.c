@@ -93,8 +93,12 @@ const char *peers_find_fixed(const struct node *node, const struct config *old, 
     if (!node->cluster) return NULL;
     if (!slice_equal(ip, config_text_slice(&next->cluster_announce_ip))) return "cluster-announce-ip";
     if (old->cluster_announce_port != next->cluster_announce_port) return "cluster-announce-port";
-    return old->cluster_announce_bus_port != next->cluster_announce_bus_port ? "cluster-announce-bus-port"
-                                                                             : NULL;
+    if (old->cluster_announce_bus_port != next->cluster_announce_bus_port) return "cluster-announce-bus-port";
+    if (!old->cluster_enabled) return NULL;
+    if (old->cluster_announce_tls_port != next->cluster_announce_tls_port) return "cluster-announce-tls-port";
+    struct slice hostname = config_text_slice(&old->cluster_announce_hostname);
+    if (slice_equal(hostname, config_text_slice(&next->cluster_announce_hostname))) return NULL;
+    return "cluster-announce-hostname";
 }
 
 /* ---- life ---- */

@@ -1,0 +1,157 @@
+/* MOVED, and the partitions that commands on the whole keyspace cover. See redirect.h. */
+#include "cluster/slots/redirect.h"
+
+#include <stdio.h>
+
+#include "base/crc.h"
+#include "cluster/slots/topology.h"
+
+/* Sessions point to the two sets, so a command that has waited for locks sees those of the current map. */
+struct redirect_shard {
+    uint64_t map_version; /* 0: the service is not in use */
+    struct bitmap256 served, primary;
+};
+
+static struct redirect_shard *own_state(const struct shard *shard)
+{
+    return service_state(shard, &redirect_service);
+}
+
+/* ---- the keys of a command or transaction ---- */
+
+struct key_survey {
+    const struct bitmap256 *served;
+    int slot; /* of the last key; -1: there is none */
+    bool has_several_slots, lacks_key;
+};
+
+static void survey_key(struct key_survey *survey, struct slice name)
+{
+    const int slot = key_slot(name.ptr, name.len);
+    survey->has_several_slots |= survey->slot >= 0 && survey->slot != slot;
+    survey->lacks_key |= !bitmap_has(survey->served, PARTITION_OF_SLOT(slot));
+    survey->slot = slot;
+}
+
+static void survey_command(struct key_survey *survey, const struct command *command, const struct slice *argv,
+                           int argc)
+{
+    struct command_keys keys;
+    if (command->route == COMMAND_ROUTE_KEY) {
+        if (command->key_first < argc) survey_key(survey, argv[command->key_first]);
+        return;
+    }
+    command_keys(command, argv, (size_t)argc, &keys);
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
+        for (uint32_t k = 0; k < range->count && !(range->flags & COMMAND_KEY_NOT_KEY); k++)
+            survey_key(survey, argv[range->first + k * range->step]);
+}
+
+static void survey_transaction(struct key_survey *survey, const struct session *session)
+{
+    for (uint32_t i = 0; i < session->multi.count; i++) {
+        const struct session_queued *queued = &session->multi.items[i];
+        survey_command(survey, queued->command, queued->argv, queued->argc);
+    }
+    for (uint32_t i = session->watch_void; i < session->watch_count; i++)
+        survey_key(survey, session->watches[i].name);
+}
+
+/* ---- commands ---- */
+
+static void redirect(struct shard *shard, struct session *session, const struct command *command,
+                     const struct key_survey *survey)
+{
+    const unsigned primary = topology_primary(shard, PARTITION_OF_SLOT(survey->slot));
+    char text[MEMBER_ADDRESS_HOST_MAX + 32];
+    const char *error = text;
+    struct endpoint endpoint;
+    if (survey->has_several_slots) {
+        error = "CROSSSLOT Keys in request don't hash to the same slot";
+    } else if (!primary) {
+        error = "CLUSTERDOWN Hash slot not served";
+    } else {
+        topology_endpoint(session, primary, &endpoint);
+        snprintf(text, sizeof text, "MOVED %d %s:%u", survey->slot,
+                 topology_preferred_host(shard_config(shard), &endpoint), endpoint.port);
+    }
+    dispatch_reject(shard, session, command, error);
+}
+
+static bool writes_everywhere(const struct command *command)
+{
+    return command->route == COMMAND_ROUTE_ALL && command->flags & COMMAND_WRITE;
+}
+
+static bool queue_writes_everywhere(const struct session_multi *multi)
+{
+    for (uint32_t i = 0; i < multi->count; i++)
+        if (writes_everywhere(multi->items[i].command)) return true;
+    return false;
+}
+
+static enum service_forward forward(struct shard *shard, struct session *session,
+                                    const struct command *command, const struct slice *argv, int argc)
+{
+    const struct redirect_shard *own = own_state(shard);
+    if (!own->map_version || session->flags & SESSION_PROXY) return SERVICE_RUNS_HERE;
+    const bool runs_queue = command->flags & COMMAND_RUNS_QUEUE && session->in_multi && !session->multi.dirty;
+    const bool flushes = runs_queue ? queue_writes_everywhere(&session->multi) : writes_everywhere(command);
+    session->visible = flushes ? &own->served : &own->primary;
+    if (!peers_state(shard)->map->is_partial) return SERVICE_RUNS_HERE;
+
+    struct key_survey survey = {.served = &own->served, .slot = -1};
+    if (runs_queue)
+        survey_transaction(&survey, session);
+    else
+        survey_command(&survey, command, argv, argc);
+    if (!survey.lacks_key) return SERVICE_RUNS_HERE;
+    redirect(shard, session, command, &survey);
+    return SERVICE_FORWARD_DONE;
+}
+
+/* The gate is closed only so that `forward` is called. */
+static const char *refuse(const struct shard *shard, const struct session *session,
+                          const struct command *command)
+{
+    return NULL;
+}
+
+/* ---- the event loop ---- */
+
+static void follow_map(struct shard *shard)
+{
+    struct redirect_shard *own = own_state(shard);
+    const struct placement_map *map = peers_state(shard)->map;
+    *own = (struct redirect_shard){.map_version = map->version, .served = map->served};
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (topology_primary(shard, p) == shard_node(shard)->cluster->node) bitmap_add(&own->primary, p);
+    own->primary = bitmap_and(own->primary, own->served);
+}
+
+static void start(struct shard *shard)
+{
+    if (!shard_node(shard)->cluster || !shard_config(shard)->cluster_enabled) return;
+    follow_map(shard);
+    service_set_active(shard, &redirect_service, true);
+    service_set_gate(shard, &redirect_service, true);
+}
+
+static void configure(struct shard *shard)
+{
+    if (own_state(shard)->map_version) follow_map(shard);
+}
+
+static void begin(struct shard *shard)
+{
+    if (own_state(shard)->map_version != peers_state(shard)->map->version) follow_map(shard);
+}
+
+const struct service redirect_service = {
+    .state_bytes = sizeof(struct redirect_shard),
+    .start = start,
+    .configure = configure,
+    .begin = begin,
+    .refuse = refuse,
+    .forward = forward,
+};

@@ -1,0 +1,68 @@
+/* The commands of cluster mode that concern a slot or a connection. See topology.h. */
+#include "cluster/slots/topology.h"
+
+#include "base/crc.h"
+
+/* ASKING, READONLY and READWRITE change nothing: every holder takes reads and writes, and a node serves a
+ * partition only once it has all of it. */
+void cmd_cluster_connection_mode(struct command_context *ctx)
+{
+    if (topology_is_shown(ctx)) reply_ok(ctx->reply);
+}
+
+void cmd_cluster_keyslot(struct command_context *ctx)
+{
+    if (topology_is_shown(ctx)) reply_integer(ctx->reply, key_slot(ctx->argv[2].ptr, ctx->argv[2].len));
+}
+
+struct slot_walk {
+    int64_t slot, found, wanted;
+    struct reply *names; /* or NULL */
+};
+
+static void visit_key(void *context, struct entry *entry)
+{
+    struct slot_walk *walk = context;
+    const struct slice name = item_key(entry->item);
+    if (walk->found == walk->wanted || key_slot(name.ptr, name.len) != walk->slot) return;
+    if (walk->names) reply_bulk_slice(walk->names, name);
+    walk->found++;
+}
+
+/* As in Redis, a slot that this node does not serve has no keys here. */
+static void walk_slot(const struct command_context *ctx, struct slot_walk *walk)
+{
+    const unsigned partition = PARTITION_OF_SLOT(walk->slot);
+    uint64_t cursor = 0;
+    if (shard_node(ctx->shard)->cluster && !bitmap_has(&peers_state(ctx->shard)->map->served, partition))
+        return;
+    do cursor = partition_scan(ctx->partitions[partition], ctx->db, cursor, visit_key, walk);
+    while (cursor && walk->found < walk->wanted);
+}
+
+void cmd_cluster_countkeysinslot(struct command_context *ctx)
+{
+    struct slot_walk walk = {.wanted = INT64_MAX};
+    if (!topology_is_shown(ctx) || !command_arg_int(ctx, 2, &walk.slot)) return;
+    if (walk.slot < 0 || walk.slot >= KEY_SLOTS) {
+        reply_error(ctx->reply, "ERR Invalid slot");
+        return;
+    }
+    walk_slot(ctx, &walk);
+    reply_integer(ctx->reply, walk.found);
+}
+
+void cmd_cluster_getkeysinslot(struct command_context *ctx)
+{
+    struct slot_walk walk = {.names = ctx->reply};
+    if (!topology_is_shown(ctx) || !command_arg_int(ctx, 2, &walk.slot) ||
+        !command_arg_int(ctx, 3, &walk.wanted))
+        return;
+    if (walk.slot < 0 || walk.slot >= KEY_SLOTS || walk.wanted < 0) {
+        reply_error(ctx->reply, "ERR Invalid slot or number of keys");
+        return;
+    }
+    const size_t mark = reply_defer(ctx->reply, 0);
+    walk_slot(ctx, &walk);
+    reply_close_array(ctx->reply, mark, (uint64_t)walk.found);
+}
