@@ -33,6 +33,7 @@ ROWS = (
     'cluster cluster/adopt',
     'cluster/shard',
     'cluster/slots',
+    'cluster/forward',
     'doctor',
     'console',
     'telemetry telemetry/export',

@@ -118,6 +118,7 @@ static void step(struct cluster_thread *t)
     else
         replog_step(t);
     repair_pass_step(t);
+    transit_step(t);
     link_step_all(t);
     status_publish_lag(t);
 }
@@ -413,6 +414,7 @@ void cluster_destroy(struct cluster *cluster)
     log_chunks_free(&cluster->epochs, &t->operations);
     log_epochs_free(&cluster->epochs);
     free_mail(cluster);
+    transit_free(&cluster->transit);
     adoption_destroy(cluster);
     causal_free(t);
     spread_free(t);

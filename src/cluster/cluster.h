@@ -33,6 +33,7 @@
 #include "cluster/parcel.h"
 #include "cluster/shared_bitmap.h"
 #include "cluster/spread.h"
+#include "cluster/transit.h"
 #include "cluster/vectors.h"
 #include "config/config.h"
 #include "crdt/partition/crdt.h"
@@ -179,6 +180,7 @@ struct cluster {
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
     struct spread_shared spread;
+    struct transit transit;
 
     /* For the archive's thread (shard/peers_archive.c). */
     _Atomic uint64_t timeline; /* persist/archive/timeline.h */

@@ -31,6 +31,8 @@ enum link_message {
     LINK_ROUND,          /* question | round | is catching up u8: the first report that begins after it */
     LINK_PART_FRAME,     /* the partitions whose changes are left out, 32 bytes | frame */
     LINK_TAKEN,          /* round | partitions, 32 bytes: the sender has stored what that report has sealed */
+    LINK_REQUESTS,       /* lane u8 | forwarded commands (transit.h, forward/internal.h) */
+    LINK_REPLIES,        /* lane u8 | their replies */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

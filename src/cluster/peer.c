@@ -19,10 +19,12 @@ void peer_open(struct cluster_link *link, uint64_t origin)
     }
     link->state = LINK_OPEN;
     link->opened_us = t->now_us;
+    transit_open(link);
 }
 
 void peer_close(struct cluster_link *link)
 {
+    transit_close(link);
     if (link->route) atomic_store(&link->route->is_closed, true);
     if (link->route) cluster_visit(link->thread, bitmap_all()); /* its exchanges end */
     parcel_route_release(link->route);
@@ -200,6 +202,7 @@ static void send_frames(struct cluster_link *link, struct link_follow *follow)
 void peer_fill(struct cluster_link *link)
 {
     tell_aliases(link);
+    transit_fill(link);
     acknowledge(link);
     ask_for_ack(link);
     for (unsigned i = 0; i < link->follow_count; i++) skip_gap(link, &link->follows[i]);
@@ -397,6 +400,8 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     switch (kind) {
     case LINK_FRAME:
     case LINK_PART_FRAME: take_frame(link, message, len, kind == LINK_PART_FRAME); return;
+    case LINK_REQUESTS:
+    case LINK_REPLIES: transit_receive(link, message, len); return;
     case LINK_TAKEN: handover_take(link, &reader); break;
     case LINK_CLOCK: reader_require(&reader, clock_take(link, read_rest(&reader))); break;
     case LINK_GOSSIP: take_gossip(link, &reader); break;

@@ -1,6 +1,7 @@
 /* See features.h. To add a feature, give it a `struct service` and list it here. */
 #include "server/features.h"
 
+#include "cluster/forward/forward.h"
 #include "cluster/shard/adopt.h"
 #include "cluster/shard/peers.h"
 #include "cluster/slots/redirect.h"
@@ -11,9 +12,9 @@
 
 /* The order matters:
  * - -LOADING at start-up comes before any other refusal, and a failed disk before a lack of replicas.
- * - Redirects go by the placement map that the peers have taken.
+ * - Redirects and forwarding go by the placement map that the peers have taken.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service,  &replica_service,  &persist_service,   &peers_service,
-    &adopt_service, &redirect_service, &followers_service, NULL,
+    &load_service,     &replica_service,    &persist_service,   &peers_service, &adopt_service,
+    &redirect_service, &forwarding_service, &followers_service, NULL,
 };

@@ -19,6 +19,7 @@ struct relay_calls {
 struct session_relay {
     const struct relay_calls *calls;
     uint64_t request_bytes, reply_bytes; /* held for the session */
+    size_t held_at;                      /* SESSION_OWED: so many bytes of `out` may be sent */
     /* Monotonic, or 0: the command has blocked before it was restarted, and its timeout ends then. */
     int64_t timeout_us;
     bool is_restarted; /* by wait_restart() */

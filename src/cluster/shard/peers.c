@@ -132,6 +132,8 @@ static void end_lane(struct peers_shard *own)
 static void commit(struct shard *shard, void *state)
 {
     struct peers_shard *own = state;
+    struct session *session = dispatch_current_session(shard);
+    if (session) session->written = bitmap_or(session->written, own->changed);
     for (unsigned word = 0; word < 4; word++) {
         for (uint64_t bits = own->changed.words[word]; bits; bits &= bits - 1) {
             const unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
@@ -208,6 +210,7 @@ static bool reserve(const struct shard *shard, const struct session *session,
 {
     struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 partitions = {0};
+    if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(ctx)) return false; /* M1 of placement/map.h */
     if (ctx->command->flags & COMMAND_CLAIMS) note_claim(cluster, ctx);
     if (ctx->partition) return crdt_reserve(cluster->partitions[ctx->partition->id].crdt);
     dispatch_partitions(shard, session, ctx->command, ctx->argv, ctx->argc, &partitions);

@@ -15,17 +15,34 @@ enum token_state {
     TOKEN_GONE, /* an origin has ended, and all that peers have of it is here, but perhaps not all it had */
 };
 
+/* The least, over the partitions that the session has written, of their holders among `nodes`. If this node
+ * no longer serves one, the first other holder takes its place and is not counted. */
+static int64_t count_holders(const struct placement_map *map, const struct session *session, uint64_t nodes)
+{
+    const struct bitmap256 written = bitmap_is_empty(&session->written) ? bitmap_all() : session->written;
+    int64_t least = INT64_MAX;
+    for (int p = bitmap_next(&written, 0); p >= 0; p = bitmap_next(&written, (unsigned)p + 1)) {
+        const int64_t count =
+            __builtin_popcountll(map->partitions[p].serving & nodes) - !bitmap_has(&map->served, (unsigned)p);
+        if (count < least) least = count;
+    }
+    return least > 0 ? least : 0;
+}
+
 int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset)
 {
     const struct cluster *cluster = node->cluster;
-    int64_t count = 0;
-    for (unsigned id = 1; cluster && id < ORIGIN_NODES; id++) {
+    uint64_t nodes = 0;
+    if (!cluster) return 0;
+    for (unsigned id = 1; id < ORIGIN_NODES; id++) {
         const struct cluster_member *member = &cluster->nodes[id];
         if (id == cluster->node || atomic_load(&member->state) != CLUSTER_MEMBER_SERVES) continue;
-        count +=
-            session->told ? atomic_load(&member->acked) >= session->told : atomic_load(&member->is_linked);
+        if (session->told ? atomic_load(&member->acked) >= session->told : atomic_load(&member->is_linked))
+            nodes |= UINT64_C(1) << id;
     }
-    return count;
+    const struct placement_map *map = peers_state(session->shard)->map;
+    if (session->awaited_nodes) return __builtin_popcountll(nodes & session->awaited_nodes);
+    return map->is_partial ? count_holders(map, session, nodes) : __builtin_popcountll(nodes);
 }
 
 /* ---- tokens ---- */

@@ -526,17 +526,27 @@ static inline void send_piece(struct session *s)
     io_send(s->conn, &slice, 1);
 }
 
+/* What stands behind a reply that another node owes goes back to `out`. */
+static void keep_held_output(struct session *s)
+{
+    reply_raw(&s->out, s->sending + s->relay->held_at, s->sending_len - s->relay->held_at);
+    s->sending_len = s->relay->held_at;
+    s->relay->held_at = 0;
+}
+
 static void send_output(struct shard *shard, struct session *s)
 {
     if (s->flags & SESSION_MUTE) reply_clear(&s->out);
     if (!judge_output(shard, s)) return;
-    if (UNLIKELY(s->flags & SESSION_OWED)) return;
+    if (UNLIKELY(s->flags & SESSION_OWED) && (s->sending || !s->relay->held_at || s->flags & SESSION_PROXY))
+        return;
     if (UNLIKELY(s->way.open || s->way.held_us)) way_released(shard, s);
     if (UNLIKELY(s->flags & SESSION_PROXY)) {
         s->relay->calls->deliver(s);
         if (s->way.open) way_sent(shard, s);
     } else if (!s->sending && reply_len(&s->out)) {
         s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
+        if (UNLIKELY(s->flags & SESSION_OWED)) keep_held_output(s);
         s->sending_since_us = shard->now_monotonic_us;
         s->bytes_out += s->sending_len;
         shard->stats.bytes_out += s->sending_len;

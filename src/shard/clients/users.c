@@ -165,6 +165,8 @@ const char *users_refuse(struct shard *shard, const struct session *s, const str
                          char text[USERS_REASON_MAX])
 {
     size_t at;
+    /* The client's own node has checked it, and may have turned an EVALSHA into EVAL. */
+    if (s->flags & SESSION_PROXY && command->route == COMMAND_ROUTE_SCRIPT) return NULL;
     enum acl_verdict verdict = acl_check(s->user, command, argv, (size_t)argc, &at);
     if (LIKELY(verdict == ACL_ALLOWED)) return NULL;
     note_refusal(shard, s, command, place, verdict, s->user->name, object_of(verdict, command, argv, at));

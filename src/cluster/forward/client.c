@@ -1,0 +1,146 @@
+/* A session's forwarding state: its life, its waiting, and its user. */
+#include "cluster/forward/internal.h"
+
+#define PATIENCE_US  3000000 /* holders change hands within a second or two */
+#define UNSTUCK_US   1000000 /* without a failure for so long, patience begins anew */
+#define FIRST_WINDOW 16      /* commands */
+
+/* ---- life ---- */
+
+static void unblock(struct session *session, bool with_error)
+{
+    window_tell(forward_state(session->shard), forward_client_of(session),
+                with_error ? REQUEST_UNBLOCK_ERROR : REQUEST_UNBLOCK);
+}
+
+static const struct relay_calls calls = {
+    .deliver = proxy_deliver, .resume = window_resume, .unblock = unblock, .end = forward_detach};
+
+struct forward_client *forward_attach(struct forward_shard *own, struct session *session)
+{
+    if (session->relay) return forward_client_of(session);
+    struct forward_client *client = calloc(1, sizeof *client);
+    if (!client) return NULL;
+    client->relay.calls = &calls;
+    client->session = session;
+    client->window_limit = FIRST_WINDOW;
+    session->relay = &client->relay;
+    if (session->flags & SESSION_PROXY)
+        own->proxy_count++;
+    else
+        atomic_fetch_add(&own->transit->clients, 1);
+    return client;
+}
+
+void forward_detach(struct session *session)
+{
+    struct forward_shard *own = forward_state(session->shard);
+    struct forward_client *client = forward_client_of(session);
+    if (session->flags & SESSION_PROXY) {
+        proxy_end(own, client);
+        own->proxy_count--;
+    } else {
+        atomic_fetch_sub(&own->transit->clients, 1);
+    }
+    if (client->window) window_cancel(own, client);
+    forward_end_watch(own, client);
+    acl_user_release(client->user);
+    buffer_free(&client->rules);
+    free(client->writes);
+    free(client);
+    session->relay = NULL;
+}
+
+void forward_end_watch(struct forward_shard *own, struct forward_client *client)
+{
+    if (!client->watch.node) return;
+    batch_add(own, LINK_REQUESTS, &client->watch, REQUEST_CANCEL);
+    client->watch.node = 0;
+    client->watched = (struct bitmap256){0};
+    if (!client->window) client->id = 0; /* a later request, perhaps in another lane, must not be cancelled */
+}
+
+/* ---- waiting ---- */
+
+enum service_forward forward_retry(struct forward_shard *own, struct session *session, int64_t after_us)
+{
+    const int64_t at_us = shard_monotonic_us(own->shard) + after_us;
+    if (at_us < own->retry_us) own->retry_us = at_us;
+    shard_wait_in(&own->retrying, session, SESSION_WAITS_FORWARD);
+    return SERVICE_FORWARD_WAITS;
+}
+
+/* A pipeline waits once, not once for each command. */
+bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client)
+{
+    const int64_t now_us = shard_monotonic_us(own->shard);
+    if (!client->stuck_last_us || now_us > client->stuck_last_us + UNSTUCK_US)
+        client->stuck_since_us = now_us;
+    client->stuck_last_us = now_us;
+    return now_us > client->stuck_since_us + PATIENCE_US;
+}
+
+/* ---- users: they are not replicated, so a request carries its user's name and rules ---- */
+
+static void describe(const struct acl_user *user, struct buffer *out)
+{
+    struct acl_user *copy = acl_user_copy(user);
+    out->failed |= !copy || acl_user_set(copy, SLICE("resetpass"), false) != ACL_RULE_OK;
+    write_string(out, user->name);
+    if (!out->failed) acl_user_describe(copy, out);
+    acl_user_release(copy);
+}
+
+struct slice forward_rules(struct forward_client *client)
+{
+    struct acl_user *user = client->session->user;
+    if (user != client->user || client->rules.failed) {
+        acl_user_release(client->user);
+        client->user = acl_user_retain(user);
+        buffer_clear(&client->rules);
+        if (!user->may_everything) describe(user, &client->rules);
+    }
+    return client->rules.failed ? (struct slice){0} : buffer_contents(&client->rules);
+}
+
+static bool apply_rules(struct acl_user *user, struct slice text)
+{
+    struct buffer words = {0};
+    struct buffer why = {0};
+    for (const char *at = text.ptr, *end = at + text.len; at < end;) {
+        const char *space = memchr(at, ' ', (size_t)(end - at));
+        const struct slice word = {at, (size_t)((space ? space : end) - at)};
+        if (word.len) buffer_append(&words, &word, sizeof word);
+        at = space ? space + 1 : end;
+    }
+    const bool works =
+        !words.failed && acl_user_set_all(user, (const struct slice *)(void *)words.begin,
+                                          buffer_len(&words) / sizeof(struct slice), false, &why);
+    buffer_free(&words);
+    buffer_free(&why);
+    return works;
+}
+
+static struct acl_user *create_user(struct slice rules)
+{
+    struct reader reader = reader_of(rules);
+    struct acl_user *user = acl_user_create(rules.len ? read_string(&reader) : SLICE("default"), false);
+    const struct slice text = rules.len ? read_rest(&reader) : SLICE("on ~* &* +@all");
+    if (!user || reader.failed || !apply_rules(user, text)) {
+        acl_user_release(user);
+        return NULL;
+    }
+    user->stamp = UINT64_MAX; /* newer than any of this node's users, so acl_now() leaves it alone */
+    return user;
+}
+
+struct acl_user *forward_find_user(struct forward_shard *own, struct slice rules)
+{
+    struct forward_user *known = &own->users[crc32c(0, rules.ptr, rules.len) % FORWARD_USERS];
+    if (known->user && slice_equal(rules, buffer_contents(&known->rules))) return known->user;
+    acl_user_release(known->user);
+    buffer_clear(&known->rules);
+    buffer_append(&known->rules, rules.ptr, rules.len);
+    known->user = known->rules.failed ? NULL : create_user(rules);
+    return known->user;
+}

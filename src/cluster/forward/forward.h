@@ -1,0 +1,32 @@
+/* Forwarding: any client can use any node, even if that holds only some partitions (placement/map.h).
+ *
+ *              entry node                                     holder
+ *     client ─▶ route.c ─▶ window.c ── one request ──▶ proxy.c ─▶ a session without a socket
+ *                  │ runs here          for each holder              │
+ *     client ◀─ output with holes ◀─ splice.c ◀────── replies ◀──────┘
+ *
+ * The commands that a client sends in one iteration form a *window*. Those on served partitions run at once,
+ * and each of the others leaves a hole in the client's output. When all holders have replied, the holes are
+ * filled and the next window begins. A *proxy* lives for one request, or for as long as it watches keys. It
+ * is routed like any client, so it passes on what its node no longer serves.
+ *
+ * A command that may block is *parked*: it has a window of its own and stays at the head of the client's
+ * input. Its holder can then hand it back unexecuted, and it is routed again.
+ *
+ * Invariants
+ *  F1 Nothing is sent twice, unless its holder has said that it did not run.
+ *  F2 Within a window, all commands on one partition go to one node, in order.
+ *  F3 Before a client uses a partition on another node than the one it last wrote it on, it waits, for a
+ *     limited time, until that write has been replicated (writes.c).
+ *  F4 A client has one window, which is bounded in commands and bytes. No window begins, and no proxy
+ *     replies, on a congested link.
+ *
+ * Tests: test/blackbox/forwarding_test.py. */
+#ifndef WEFT_CLUSTER_FORWARD_FORWARD_H
+#define WEFT_CLUSTER_FORWARD_FORWARD_H
+
+#include "shard/service.h"
+
+extern const struct service forwarding_service; /* after peers_service, whose map it reads */
+
+#endif

@@ -1,0 +1,337 @@
+/* What the files of this directory share. Everything runs on a shard's thread. See forward.h. */
+#ifndef WEFT_CLUSTER_FORWARD_INTERNAL_H
+#define WEFT_CLUSTER_FORWARD_INTERNAL_H
+
+#include "base/crc.h"
+#include "cluster/forward/forward.h"
+#include "cluster/shard/peers.h"
+#include "session/relay.h"
+
+#define FORWARD_BUCKETS    4096
+#define FORWARD_USERS      16
+#define FORWARD_RECORD_MAX (1U << 31) /* bytes */
+#define FORWARD_SOON_US    1000       /* until the next look at a congested link or a locked cache */
+#define FORWARD_LATER_US   20000      /* ... at a partition without a holder */
+
+/* ---- records of a batch (cluster/transit.h). Numbers without a width are varints ----
+ *
+ * LINK_REQUESTS: client ID | request_kind u8, and for REQUEST_RUN:
+ *     request_flag u8 | database u8 | hops u8 | timeout in us | address | user's rules |
+ *     [partitions, 32 bytes] | [writes | awaited nodes u64] | commands in RESP
+ * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
+ *     database u8 | timeout in us | count u8 | writes ...
+ * writes: origin u64 | position | partitions, 32 bytes */
+
+enum request_kind { REQUEST_RUN, REQUEST_CANCEL, REQUEST_INTERRUPT, REQUEST_UNBLOCK, REQUEST_UNBLOCK_ERROR };
+
+enum request_flag {
+    REQUEST_RESP3 = 1 << 0,
+    REQUEST_NO_TOUCH = 1 << 1,
+    REQUEST_WATCHES = 1 << 2, /* an earlier request has left a proxy that watches keys */
+    REQUEST_SPANS = 1 << 3,   /* it has the partitions that its one command covers */
+    REQUEST_COUNTS = 1 << 4,  /* it has the writes that its WAIT concerns */
+};
+
+enum reply_state {
+    REPLY_MORE,
+    REPLY_BLOCKED,
+    REPLY_DONE,
+    REPLY_AGAIN,   /* the parked command has not run, and has to be routed again */
+    REPLY_REFUSED, /* nothing has run */
+    REPLY_LOST,    /* commands without a reply may have run */
+};
+
+/* A client's writes on one start of one node. */
+struct forward_writes {
+    uint64_t origin, position;
+    struct bitmap256 partitions;
+};
+
+/* ---- the entry node ---- */
+
+/* How the replies of a command's nodes become one. */
+enum hole_kind {
+    HOLE_ONE,
+    HOLE_EXEC, /* `number` replies come before its own */
+    HOLE_MGET, /* of `number` keys */
+    HOLE_SCAN, /* `number` is the cursor that follows the holder's partitions */
+    HOLE_SUM,
+    HOLE_LEAST,
+    HOLE_CONCATENATION,
+    HOLE_RANDOM,
+};
+
+struct forward_hole {
+    size_t offset; /* in the session's output, from the window's first hole */
+    uint64_t nodes;
+    uint32_t number;
+    uint8_t kind;
+    bool is_silent, writes;
+};
+
+/* A window's part for one node. */
+struct forward_stream {
+    uint64_t link;
+    enum reply_state state;
+    struct reply bytes; /* its commands until the window is sealed; then their replies */
+    size_t read_at;
+    struct bitmap256 partitions; /* REQUEST_SPANS */
+    uint64_t awaited_nodes;      /* REQUEST_COUNTS */
+};
+
+struct forward_window {
+    struct forward_client *next_unsealed;
+    bool is_sealed, is_parked, is_interrupted;
+    bool is_closed; /* it takes no more commands */
+    bool selects;   /* its transaction may change the database */
+    uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
+    uint8_t watch_node;
+    uint64_t nodes, awaited;
+    struct buffer holes;     /* of struct forward_hole */
+    struct buffer key_nodes; /* a byte for each key of each HOLE_MGET */
+    struct forward_stream *streams[ORIGIN_NODES];
+};
+
+/* Where a request has come from. */
+struct forward_source {
+    unsigned node, lane;
+    uint64_t link, id;
+};
+
+/* ---- the holder ---- */
+
+struct forward_proxy {
+    struct forward_client *next; /* in its bucket */
+    struct forward_source source;
+    bool is_listed, is_running; /* it can be found; it owes a last reply */
+    bool is_interrupted, is_handed_back, is_stalled, has_said_blocked;
+    uint8_t flags, hops;
+    int64_t began_us;
+    struct bitmap256 partitions; /* REQUEST_SPANS */
+};
+
+/* ---- a session, which may be a proxy too ---- */
+
+struct forward_client {
+    struct session_relay relay;
+    struct session *session;
+    uint64_t id;                 /* by which holders know it; 0: none yet */
+    struct forward_client *next; /* in its bucket, while it has a window */
+    struct forward_window *window;
+    uint32_t window_limit; /* commands */
+    struct acl_user *user; /* a reference, or NULL: the one whose rules it last sent */
+    struct buffer rules;
+    int64_t stuck_since_us, stuck_last_us;
+    /* keys that it watches on another node */
+    struct forward_source watch; /* node 0: there are none */
+    struct bitmap256 watched;
+    bool has_lost_watch; /* here or there: its EXEC must fail */
+    /* writes.c */
+    struct forward_writes *writes; /* on other nodes */
+    unsigned write_count;
+    bool has_orphans, has_reported_orphans; /* writes on a start of a node that has ended */
+    int64_t wrote_us;
+    uint8_t writers[PARTITION_COUNT]; /* the node of its last write, until that is known to be replicated */
+    struct forward_proxy proxy;
+};
+
+struct forward_outbox {
+    struct forward_outbox *next;
+    enum link_message kind;
+    struct forward_source to; /* without an ID */
+    struct buffer bytes;
+};
+
+struct forward_shard {
+    struct shard *shard;
+    struct cluster *cluster;
+    struct transit *transit;
+    const struct placement_map *map; /* as of this iteration */
+    unsigned self, lane;
+    bool is_partial, is_engaged; /* the latter: its gate is closed */
+    bool wakes_cluster, sweeps, has_new_map, has_stalled;
+    uint64_t map_version;
+    uint64_t own_link; /* stands for a link to this shard itself */
+    uint32_t link_changes, takers;
+    int64_t sweep_us, retry_us, stop_us;        /* monotonic */
+    struct session *retrying;                   /* they are woken at retry_us */
+    struct forward_client **windows, **proxies; /* FORWARD_BUCKETS each, by ID; NULL before the first */
+    size_t window_count, proxy_count;
+    struct forward_client *unsealed;
+    struct forward_outbox *outboxes;
+    struct forward_user {
+        struct buffer rules;
+        struct acl_user *user;
+    } users[FORWARD_USERS]; /* a cache, by the hash of the rules */
+    struct reply scratch;
+    uint64_t sent, served, failed; /* commands in this iteration */
+};
+
+static inline struct forward_shard *forward_state(const struct shard *shard)
+{
+    return service_state(shard, &forwarding_service);
+}
+
+static inline struct forward_client *forward_client_of(const struct session *session)
+{
+    return (struct forward_client *)session->relay;
+}
+
+static inline uint64_t forward_bit(unsigned node)
+{
+    return UINT64_C(1) << node;
+}
+
+/* for (uint64_t left = nodes; left; left &= left - 1) ... forward_first(left) */
+static inline unsigned forward_first(uint64_t nodes)
+{
+    return (unsigned)__builtin_ctzll(nodes);
+}
+
+static inline size_t forward_bucket(uint64_t id)
+{
+    return id % FORWARD_BUCKETS;
+}
+
+static inline uint64_t forward_link(const struct forward_shard *own, unsigned node) /* 0: there is none */
+{
+    return node == own->self ? own->own_link : atomic_load(&own->transit->links[node]);
+}
+
+static inline bool forward_serves_all(const struct forward_shard *own)
+{
+    return bitmap_covers(own->map->served, bitmap_all());
+}
+
+static inline uint64_t forward_holders(const struct forward_shard *own, unsigned partition)
+{
+    const uint64_t others = own->map->partitions[partition].serving & ~forward_bit(own->self);
+    return bitmap_has(&own->map->served, partition) ? others | forward_bit(own->self) : others;
+}
+
+/* ---- client.c ---- */
+struct forward_client *forward_attach(struct forward_shard *own,
+                                      struct session *session); /* NULL: no memory */
+void forward_detach(struct session *session);
+/* Blocks the session, and has its command dispatched again after a while, or with the next map. */
+enum service_forward forward_retry(struct forward_shard *own, struct session *session, int64_t after_us);
+/* Its command has no holder now. True: that has lasted too long. */
+bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client);
+void forward_end_watch(struct forward_shard *own, struct forward_client *client); /* on another node */
+struct slice forward_rules(struct forward_client *client); /* of its user; ptr NULL: no memory */
+struct acl_user *forward_find_user(struct forward_shard *own, struct slice rules); /* borrowed; or NULL */
+
+/* ---- batch.c ---- */
+/* Begins a record, and returns where its rest goes. NULL: no memory, and the link will close. */
+struct buffer *batch_add(struct forward_shard *own, enum link_message kind, const struct forward_source *to,
+                         unsigned first_byte);
+bool batch_is_congested(const struct forward_shard *own, unsigned node);
+void batch_send_all(struct forward_shard *own);
+void batch_receive_all(struct forward_shard *own, struct inbox *inbox);
+void batch_write_partitions(struct buffer *out, const struct bitmap256 *partitions);
+struct bitmap256 batch_read_partitions(struct reader *reader);
+void batch_write_timeout(const struct forward_shard *own, struct buffer *out, int64_t timeout_us);
+int64_t batch_read_timeout(const struct forward_shard *own, struct reader *reader);
+
+/* ---- plan.c ---- */
+
+enum plan_kind {
+    PLAN_ANY,   /* it uses no keys */
+    PLAN_WHOLE, /* it runs on `node` */
+    PLAN_SPLIT, /* each key goes to its holder */
+    PLAN_SPAN,  /* each holder runs it on its share of `partitions` */
+};
+
+enum plan_problem { PLAN_FINE, PLAN_NO_HOLDER, PLAN_NO_COMMON_HOLDER, PLAN_ONLY_HERE, PLAN_ODD_MSET };
+
+struct forward_call {
+    const struct command *command;
+    const struct slice *argv;
+    int argc;
+};
+
+struct forward_plan {
+    enum plan_kind kind;
+    enum plan_problem problem;
+    struct bitmap256 partitions;
+    uint64_t nodes;
+    unsigned node;
+    struct forward_hole hole;
+    bool is_alone;    /* it needs a window of its own */
+    bool needs_proxy; /* even on this node */
+    bool selects;
+};
+
+bool plan_uses_keys(const struct session *session, const struct command *command);
+unsigned plan_holder(const struct forward_shard *own, const struct forward_client *client,
+                     unsigned partition);
+void plan_make(const struct forward_shard *own, const struct forward_client *client,
+               const struct forward_call *call, struct forward_plan *plan);
+
+static inline unsigned plan_partition(struct slice key)
+{
+    return PARTITION_OF_SLOT(key_slot(key.ptr, key.len));
+}
+
+static inline unsigned plan_node(const struct forward_shard *own, const struct forward_client *client,
+                                 const struct forward_plan *plan, unsigned partition)
+{
+    return plan->kind == PLAN_WHOLE ? plan->node : plan_holder(own, client, partition);
+}
+
+/* ---- route.c ---- */
+enum service_forward route_command(struct shard *shard, struct session *session,
+                                   const struct command *command, const struct slice *argv, int argc);
+
+/* ---- request.c: RESP for the holders ---- */
+void request_write(struct reply *out, const struct forward_call *call);
+/* A script or a transaction, to own->scratch. False: the script cache is locked. */
+bool request_prepare(struct forward_shard *own, const struct session *session,
+                     const struct forward_call *call);
+void request_split(const struct forward_shard *own, struct forward_client *client,
+                   const struct forward_call *call);
+
+/* ---- window.c ---- */
+/* Gives the client a window with streams to these nodes. False: no memory, and the client is closed. */
+bool window_open(struct forward_shard *own, struct forward_client *client, uint64_t nodes);
+/* After the command has been written to the streams. Returns what the dispatcher is to be told. */
+enum service_forward window_add(struct forward_client *client, struct forward_hole hole, bool parks);
+bool window_is_full(const struct forward_client *client);
+void window_seal_all(struct forward_shard *own);
+void window_take_reply(struct forward_shard *own, const struct forward_source *source, struct reader *reader);
+void window_check_links(struct forward_shard *own, struct forward_client *client);
+void window_tell(struct forward_shard *own, const struct forward_client *client, enum request_kind kind);
+bool window_resume(struct session *session);
+void window_cancel(struct forward_shard *own, struct forward_client *client);
+
+/* ---- splice.c ---- */
+void splice_replies(struct forward_shard *own, struct forward_client *client); /* all streams have ended */
+
+/* ---- writes.c ---- */
+void writes_note(const struct forward_shard *own, struct forward_client *client,
+                 const struct forward_plan *plan);
+/* F3. The partitions whose last write has to be replicated before the plan runs. */
+struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct forward_client *client,
+                                  const struct forward_plan *plan);
+/* The client has no window. True: it has one now, or is closed. */
+bool writes_settle(struct forward_shard *own, struct forward_client *client,
+                   const struct bitmap256 *partitions);
+enum service_forward writes_wait(struct forward_shard *own, struct forward_client *client,
+                                 const struct forward_call *call); /* WAIT */
+void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,
+                   struct buffer *out);
+void writes_encode_all(const struct forward_shard *own, const struct forward_client *client,
+                       struct buffer *out);
+struct forward_writes writes_decode(struct reader *reader);
+/* From a reply of node `from`. False: no memory. */
+bool writes_add(const struct forward_shard *own, struct forward_client *client, unsigned from,
+                const struct forward_writes *writes);
+
+/* ---- proxy.c ---- */
+void proxy_take_request(struct forward_shard *own, const struct forward_source *source,
+                        struct reader *reader);
+void proxy_deliver(struct session *session);
+void proxy_check(struct forward_shard *own, struct forward_client *client); /* its link, and its shard */
+void proxy_end(struct forward_shard *own, struct forward_client *client);
+
+#endif

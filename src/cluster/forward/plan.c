@@ -1,0 +1,215 @@
+/* Plans: on which nodes a command runs, by the map of this iteration. Nothing here changes anything. */
+#include "cluster/forward/internal.h"
+
+static bool spans_keyspace(const struct command *command)
+{
+    return command->route == COMMAND_ROUTE_SCAN ||
+           (command->route == COMMAND_ROUTE_ALL && command->categories & COMMAND_CATEGORY_KEYSPACE);
+}
+
+static bool names_keys(const struct command *command)
+{
+    return command->route == COMMAND_ROUTE_KEY || command->route == COMMAND_ROUTE_KEYS ||
+           command->route == COMMAND_ROUTE_SCRIPT;
+}
+
+static bool may_write(const struct command *command)
+{
+    return command->flags & COMMAND_WRITE ||
+           (command->route == COMMAND_ROUTE_SCRIPT && !(command->flags & COMMAND_READONLY));
+}
+
+bool plan_uses_keys(const struct session *session, const struct command *command)
+{
+    if (session->in_multi) return command->flags & COMMAND_RUNS_QUEUE && !session->multi.dirty;
+    return names_keys(command) || spans_keyspace(command);
+}
+
+/* Watched keys are read where they are watched: a lagging replica would hide a change from both. */
+unsigned plan_holder(const struct forward_shard *own, const struct forward_client *client, unsigned partition)
+{
+    if (UNLIKELY(client->watch.node != 0) && bitmap_has(&client->watched, partition))
+        return client->watch.node;
+    return own->map->partitions[partition].nearest;
+}
+
+static void add_keys(const struct forward_call *call, struct bitmap256 *out)
+{
+    struct command_keys keys;
+    command_keys(call->command, call->argv, (size_t)call->argc, &keys);
+    for (uint32_t r = 0; r < keys.range_count; r++)
+        for (uint32_t k = 0; k < keys.range[r].count; k++)
+            bitmap_add(out, plan_partition(call->argv[keys.range[r].first + k * keys.range[r].step]));
+}
+
+/* The holders of the plan's partitions. Bit 0: one has none. */
+static uint64_t find_holders(const struct forward_shard *own, const struct forward_client *client,
+                             struct forward_plan *plan)
+{
+    const struct bitmap256 *wanted = &plan->partitions;
+    uint64_t nodes = 0;
+    for (int p = bitmap_next(wanted, 0); p >= 0; p = bitmap_next(wanted, (unsigned)p + 1))
+        nodes |= forward_bit(plan_holder(own, client, (unsigned)p));
+    if (nodes & 1) plan->problem = PLAN_NO_HOLDER;
+    return nodes;
+}
+
+/* `allowed`: the nodes on which it may run. */
+static void plan_whole(const struct forward_shard *own, const struct forward_client *client, uint64_t allowed,
+                       struct forward_plan *plan)
+{
+    const struct bitmap256 *wanted = &plan->partitions;
+    const uint64_t usual = find_holders(own, client, plan);
+    if (plan->problem) return;
+    for (int p = bitmap_next(wanted, 0); p >= 0; p = bitmap_next(wanted, (unsigned)p + 1))
+        allowed &= forward_holders(own, (unsigned)p);
+    if (!allowed) {
+        plan->problem = PLAN_NO_COMMON_HOLDER;
+        return;
+    }
+    if (allowed & usual) allowed &= usual;
+    if (client->watch.node && allowed & forward_bit(client->watch.node))
+        plan->node = client->watch.node;
+    else
+        plan->node = allowed & forward_bit(own->self) ? own->self : forward_first(allowed);
+    plan->kind = PLAN_WHOLE;
+    plan->nodes = forward_bit(plan->node);
+    plan->is_alone |= (usual & ~plan->nodes) != 0; /* F2 */
+}
+
+/* ---- transactions ---- */
+
+/* All watched keys and the transaction have to be on one node. */
+static uint64_t watching_nodes(const struct forward_shard *own, const struct forward_client *client)
+{
+    if (client->watch.node) return forward_bit(client->watch.node);
+    return client->session->watch_count > client->session->watch_void ? forward_bit(own->self) : UINT64_MAX;
+}
+
+static bool runs_anywhere(const struct command *command)
+{
+    command_handler *const handlers[] = {cmd_ping, cmd_echo, cmd_time, cmd_select, cmd_unwatch, cmd_wait};
+    for (size_t i = 0; i < ARRAY_LEN(handlers); i++)
+        if (command->handler == handlers[i]) return true;
+    return command->route == COMMAND_ROUTE_CHANNEL;
+}
+
+static void plan_transaction(const struct forward_shard *own, const struct forward_client *client,
+                             struct forward_plan *plan)
+{
+    const struct session_multi *multi = &client->session->multi;
+    const uint64_t allowed = watching_nodes(own, client);
+    bool stays = false;
+    plan->hole = (struct forward_hole){.kind = HOLE_EXEC, .number = multi->count + 1};
+    for (const struct session_queued *q = multi->items; q < multi->items + multi->count; q++) {
+        if (names_keys(q->command))
+            add_keys(&(struct forward_call){q->command, q->argv, q->argc}, &plan->partitions);
+        else if (spans_keyspace(q->command))
+            plan->partitions = bitmap_all();
+        else
+            stays |= !runs_anywhere(q->command);
+        plan->hole.writes |= may_write(q->command) || q->command->route == COMMAND_ROUTE_CHANNEL;
+        plan->selects |= q->command->handler == cmd_select;
+    }
+    const bool has_no_keys = bitmap_is_empty(&plan->partitions);
+    plan->is_alone = stays || plan->selects || allowed != UINT64_MAX || has_no_keys;
+    plan_whole(own, client, allowed, plan);
+    if (plan->problem || !stays || plan->node == own->self) return;
+    plan_whole(own, client, allowed & forward_bit(own->self), plan);
+    if (plan->problem) plan->problem = PLAN_ONLY_HERE;
+}
+
+/* ---- commands on the whole keyspace ---- */
+
+/* One call covers consecutive partitions with the same holder. */
+static void plan_scan(const struct forward_shard *own, const struct forward_client *client,
+                      const struct forward_call *call, struct forward_plan *plan)
+{
+    const struct bitmap256 all = plan->partitions;
+    uint64_t cursor;
+    int next =
+        command_parse_cursor(call->argv[1], &cursor) ? bitmap_next(&all, cursor % PARTITION_COUNT) : -1;
+    plan->partitions = (struct bitmap256){0};
+    if (next < 0) {
+        plan->kind = PLAN_ANY;
+        return;
+    }
+    const unsigned node = plan_holder(own, client, (unsigned)next);
+    for (; next >= 0 && plan_holder(own, client, (unsigned)next) == node;
+         next = bitmap_next(&all, (unsigned)next + 1))
+        bitmap_add(&plan->partitions, (unsigned)next);
+    plan->hole.kind = HOLE_SCAN;
+    plan->hole.number = next < 0 ? 0 : (uint32_t)next;
+    plan->needs_proxy = next >= 0;
+}
+
+static void plan_span(const struct forward_shard *own, const struct forward_client *client,
+                      const struct forward_call *call, struct forward_plan *plan)
+{
+    command_handler *const handler = call->command->handler;
+    plan->kind = PLAN_SPAN;
+    plan->is_alone = true;
+    plan->partitions = client->proxy.flags & REQUEST_SPANS ? client->proxy.partitions : bitmap_all();
+    if (handler == cmd_dbsize) plan->hole.kind = HOLE_SUM;
+    if (handler == cmd_keys) plan->hole.kind = HOLE_CONCATENATION;
+    if (handler == cmd_randomkey) plan->hole.kind = HOLE_RANDOM;
+    if (handler == cmd_scan) plan_scan(own, client, call, plan);
+    plan->nodes = find_holders(own, client, plan);
+}
+
+/* ---- commands with keys ---- */
+
+static bool can_split(const struct forward_call *call, struct forward_hole *hole)
+{
+    command_handler *const handler = call->command->handler;
+    if (handler == cmd_mget) {
+        hole->kind = HOLE_MGET;
+        hole->number = (uint32_t)call->argc - 1;
+    }
+    if (handler == cmd_del || handler == cmd_unlink || handler == cmd_exists || handler == cmd_touch)
+        hole->kind = HOLE_SUM;
+    return hole->kind != HOLE_ONE || handler == cmd_mset;
+}
+
+static void plan_keys(const struct forward_shard *own, const struct forward_client *client,
+                      const struct forward_call *call, struct forward_plan *plan)
+{
+    struct forward_hole hole = plan->hole;
+    const bool watches = call->command->handler == cmd_watch;
+    if (call->command->handler == cmd_mset && call->argc % 2 == 0) {
+        plan->problem = PLAN_ODD_MSET;
+        return;
+    }
+    add_keys(call, &plan->partitions);
+    if (bitmap_is_empty(&plan->partitions)) return;
+    plan->is_alone |= watches;
+    plan->nodes = find_holders(own, client, plan);
+    if (plan->nodes & (plan->nodes - 1) && can_split(call, &hole)) {
+        plan->kind = PLAN_SPLIT;
+        plan->hole = hole;
+    } else {
+        plan_whole(own, client, watches ? watching_nodes(own, client) : UINT64_MAX, plan);
+    }
+}
+
+void plan_make(const struct forward_shard *own, const struct forward_client *client,
+               const struct forward_call *call, struct forward_plan *plan)
+{
+    const struct command *command = call->command;
+    *plan = (struct forward_plan){.hole.writes = may_write(command),
+                                  .is_alone = command->flags & COMMAND_BLOCKING};
+    if (LIKELY(command->route == COMMAND_ROUTE_KEY && command->key_first < call->argc)) {
+        const unsigned partition = plan_partition(call->argv[command->key_first]);
+        bitmap_add(&plan->partitions, partition);
+        plan->kind = PLAN_WHOLE;
+        plan->node = plan_holder(own, client, partition);
+        plan->nodes = forward_bit(plan->node);
+        if (!plan->node) plan->problem = PLAN_NO_HOLDER;
+    } else if (command->flags & COMMAND_RUNS_QUEUE) {
+        plan_transaction(own, client, plan);
+    } else if (spans_keyspace(command)) {
+        plan_span(own, client, call, plan);
+    } else {
+        plan_keys(own, client, call, plan);
+    }
+}

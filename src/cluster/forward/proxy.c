@@ -1,0 +1,266 @@
+/* Proxies: sessions without a socket, which run the requests of other nodes' clients. See forward.h. */
+#include "cluster/forward/internal.h"
+
+#include <stdio.h>
+
+struct proxy_request {
+    uint8_t flags, db, hops;
+    int64_t timeout_us;
+    struct slice address, rules, commands;
+    struct bitmap256 partitions;
+    struct forward_writes writes;
+    uint64_t awaited_nodes;
+};
+
+/* ---- the table ---- */
+
+static struct forward_client **find(const struct forward_shard *own, const struct forward_source *source)
+{
+    struct forward_client **at = &own->proxies[forward_bucket(source->id)];
+    for (; *at; at = &(*at)->proxy.next) {
+        const struct forward_source *known = &(*at)->proxy.source;
+        if (known->id == source->id && known->node == source->node && known->link == source->link) break;
+    }
+    return at;
+}
+
+static void unlist(const struct forward_shard *own, struct forward_client *client)
+{
+    if (client->proxy.is_listed) *find(own, &client->proxy.source) = client->proxy.next;
+    client->proxy.is_listed = false;
+}
+
+/* Nobody hears of it any more. */
+static void dismiss(const struct forward_shard *own, struct forward_client *client)
+{
+    unlist(own, client);
+    client->proxy.is_running = false;
+    clients_close(own->shard, client->session);
+}
+
+static struct forward_client *create(struct forward_shard *own, const struct forward_source *source,
+                                     struct acl_user *user)
+{
+    struct session *session = clients_open_proxy(own->shard, user);
+    struct forward_client *client = session ? forward_attach(own, session) : NULL;
+    if (!client) {
+        if (session) clients_close(own->shard, session);
+        return NULL;
+    }
+    client->proxy.next = own->proxies[forward_bucket(source->id)];
+    client->proxy.is_listed = true;
+    own->proxies[forward_bucket(source->id)] = client;
+    if (!own->is_engaged) service_set_gate(own->shard, &forwarding_service, true);
+    own->is_engaged = true;
+    return client;
+}
+
+/* ---- replies ---- */
+
+static void refuse(struct forward_shard *own, const struct forward_source *source, uint8_t db)
+{
+    struct buffer *out = batch_add(own, LINK_REPLIES, source, REPLY_REFUSED);
+    if (!out) return;
+    write_string(out, SLICE(""));
+    write_byte(out, db);
+    batch_write_timeout(own, out, 0);
+    write_byte(out, 0);
+}
+
+static void send_reply(struct forward_shard *own, struct forward_client *client, enum reply_state state)
+{
+    struct session *session = client->session;
+    struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, state);
+    if (out) write_string(out, (struct slice){session->out.begin, reply_len(&session->out)});
+    reply_clear(&session->out);
+    if (state < REPLY_DONE) return;
+    client->proxy.is_running = false;
+    if (client->proxy.source.node != own->self && state != REPLY_AGAIN && !session->awaited_nodes)
+        own->served += session->commands;
+    if (!out) return;
+    write_byte(out, session->db);
+    batch_write_timeout(own, out, client->relay.timeout_us);
+    writes_encode_all(own, client, out);
+}
+
+static bool watches(const struct forward_client *client)
+{
+    if (client->relay.ends_watch) return false;
+    return client->session->watch_count > client->session->watch_void || client->watch.node ||
+           client->has_lost_watch;
+}
+
+static enum reply_state state_of(const struct forward_client *client)
+{
+    const struct session *session = client->session;
+    if (session->block == SESSION_WAITS_KEYS && !client->proxy.has_said_blocked) return REPLY_BLOCKED;
+    if (session->block || session->tail_len || session->flags & SESSION_READY) return REPLY_MORE;
+    return client->proxy.is_handed_back ? REPLY_AGAIN : REPLY_DONE;
+}
+
+void proxy_deliver(struct session *session)
+{
+    struct forward_shard *own = forward_state(session->shard);
+    struct forward_client *client = forward_client_of(session);
+    struct forward_proxy *proxy = &client->proxy;
+    if (!proxy->is_running) return;
+    proxy->is_stalled = batch_is_congested(own, proxy->source.node);
+    if (proxy->is_stalled) {
+        const int64_t at_us = shard_monotonic_us(own->shard) + FORWARD_SOON_US;
+        if (at_us < own->retry_us) own->retry_us = at_us;
+        own->has_stalled = true;
+        return;
+    }
+    if (reply_len(&session->out) >= FORWARD_RECORD_MAX) {
+        clients_close(own->shard, session);
+        return;
+    }
+    const enum reply_state state = state_of(client);
+    proxy->has_said_blocked |= state == REPLY_BLOCKED;
+    if (state != REPLY_MORE || reply_len(&session->out)) send_reply(own, client, state);
+    if (session->block == SESSION_WAITS_OUTPUT) shard_wake(own->shard, session);
+    if (session->flags & SESSION_CLOSE_AFTER_REPLY) clients_close(own->shard, session); /* a protocol error */
+    if (!proxy->is_running && !watches(client)) dismiss(own, client);
+}
+
+/* What it had not delivered may not be durable, so that is dropped. */
+void proxy_end(struct forward_shard *own, struct forward_client *client)
+{
+    unlist(own, client);
+    reply_clear(&client->session->out);
+    if (client->proxy.is_running) send_reply(own, client, REPLY_LOST);
+}
+
+/* ---- requests ---- */
+
+static void read_request(const struct forward_shard *own, struct reader *reader,
+                         struct proxy_request *request)
+{
+    *request = (struct proxy_request){0};
+    request->flags = read_byte(reader);
+    request->db = read_byte(reader);
+    request->hops = read_byte(reader);
+    request->timeout_us = batch_read_timeout(own, reader);
+    request->address = read_string(reader);
+    request->rules = read_string(reader);
+    if (request->flags & REQUEST_SPANS) request->partitions = batch_read_partitions(reader);
+    if (request->flags & REQUEST_COUNTS) {
+        request->writes = writes_decode(reader);
+        request->awaited_nodes = read_word(reader);
+    }
+    request->commands = read_string(reader);
+    reader_require(reader, request->db < shard_config(own->shard)->databases &&
+                               request->address.len < IO_ADDRESS_MAX && request->commands.len > 0);
+}
+
+static void set_flag(struct session *session, uint32_t flag, bool is_set)
+{
+    session->flags = is_set ? session->flags | flag : session->flags & ~flag;
+}
+
+static void become_client(const struct forward_shard *own, struct session *session,
+                          const struct proxy_request *request, struct acl_user *user)
+{
+    const bool is_own = !request->writes.origin || request->writes.origin == cluster_origin(own->cluster);
+    if (session->user != user) {
+        acl_user_release(session->user);
+        session->user = acl_user_retain(user);
+        set_flag(session, SESSION_RESTRICTED, !user->may_everything);
+    }
+    set_flag(session, SESSION_NO_TOUCH, request->flags & REQUEST_NO_TOUCH);
+    session->db = request->db;
+    session->resp = request->flags & REQUEST_RESP3 ? 3 : 2;
+    memcpy(session->address, request->address.ptr, request->address.len);
+    session->address[request->address.len] = 0;
+    session->told = is_own ? request->writes.position : UINT64_MAX; /* never confirmed */
+    session->written = request->writes.partitions;
+    session->awaited_nodes = request->awaited_nodes;
+    session->visible = NULL;
+    session->commands = 0;
+    session->last_active_us = session->way.received_us = shard_monotonic_us(own->shard);
+}
+
+static void begin_request(const struct forward_shard *own, struct forward_client *client,
+                          const struct forward_source *source, const struct proxy_request *request)
+{
+    client->proxy = (struct forward_proxy){.next = client->proxy.next,
+                                           .source = *source,
+                                           .is_listed = true,
+                                           .is_running = true,
+                                           .flags = request->flags,
+                                           .hops = request->hops,
+                                           .began_us = shard_monotonic_us(own->shard),
+                                           .partitions = request->partitions};
+    client->relay.timeout_us = request->timeout_us;
+    client->relay.is_restarted = true;
+    if (client->write_count || client->session->told) memset(client->writers, 0, sizeof client->writers);
+    client->write_count = 0; /* the entry node keeps them */
+}
+
+/* `client`: the proxy that an earlier request has left, or NULL. */
+static void run(struct forward_shard *own, const struct forward_source *source, struct forward_client *client,
+                struct reader *reader)
+{
+    struct proxy_request request;
+    read_request(own, reader, &request);
+    reader_require(reader, !client || !client->proxy.is_running);
+    if (reader->failed) return;
+    if (client && (!(request.flags & REQUEST_WATCHES) || client->session->flags & SESSION_CLOSING)) {
+        dismiss(own, client);
+        client = NULL;
+    }
+    const bool is_taken = own->proxies && !atomic_load(&shard_node(own->shard)->stop);
+    struct acl_user *user = is_taken ? forward_find_user(own, request.rules) : NULL;
+    if (user && !client) {
+        client = create(own, source, user);
+        if (client) client->has_lost_watch = request.flags & REQUEST_WATCHES;
+    }
+    if (!user || !client) {
+        refuse(own, source, request.db);
+        return;
+    }
+    begin_request(own, client, source, &request);
+    become_client(own, client->session, &request, user);
+    if (session_append_tail(client->session, request.commands.ptr, request.commands.len))
+        shard_set_ready(own->shard, client->session);
+    else
+        clients_close(own->shard, client->session);
+}
+
+/* The WAIT by which a client reads its own writes ends soon by itself. */
+static void interrupt(const struct forward_shard *own, struct forward_client *client)
+{
+    if (client->session->awaited_nodes) return;
+    client->proxy.is_interrupted = true;
+    wait_restart(own->shard, client->session);
+}
+
+void proxy_take_request(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
+{
+    const enum request_kind kind = read_byte(reader);
+    if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
+    struct forward_client *client = own->proxies ? *find(own, source) : NULL;
+    reader_require(reader, kind <= REQUEST_UNBLOCK_ERROR);
+    if (reader->failed || (!client && kind != REQUEST_RUN)) return;
+    switch (kind) {
+    case REQUEST_RUN: run(own, source, client, reader); break;
+    case REQUEST_CANCEL: dismiss(own, client); break;
+    case REQUEST_INTERRUPT: interrupt(own, client); break;
+    case REQUEST_UNBLOCK:
+    case REQUEST_UNBLOCK_ERROR:
+        wait_unblock(own->shard, client->session, kind == REQUEST_UNBLOCK_ERROR);
+        break;
+    }
+}
+
+void proxy_check(struct forward_shard *own, struct forward_client *client)
+{
+    const struct forward_source *source = &client->proxy.source;
+    const bool is_misplaced =
+        source->node != own->self && transit_taker(own->transit, source->node, source->lane) != own->lane;
+    const bool has_to_go = is_misplaced || atomic_load(&shard_node(own->shard)->stop);
+    if (source->link != forward_link(own, source->node) || (has_to_go && !client->proxy.is_running))
+        dismiss(own, client);
+    else if (has_to_go)
+        interrupt(own, client);
+}

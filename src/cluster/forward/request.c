@@ -1,0 +1,90 @@
+/* Commands as holders get them: in RESP, under their original names, and scripts with their text. */
+#include "cluster/forward/internal.h"
+
+static struct slice name_of(const struct command *command)
+{
+    if (command->container) command = command->container;
+    return (struct slice){command->name, command->name_len};
+}
+
+static void write_arguments(struct reply *out, const struct forward_call *call, int first)
+{
+    for (int i = first; i < call->argc; i++) reply_bulk_slice(out, call->argv[i]);
+}
+
+void request_write(struct reply *out, const struct forward_call *call)
+{
+    reply_array(out, (uint64_t)call->argc);
+    reply_bulk_slice(out, name_of(call->command));
+    write_arguments(out, call, 1);
+}
+
+/* ---- scripts and transactions ---- */
+
+/* This node's cache decides. An unknown script gets an empty name, which the holder answers with NOSCRIPT. */
+static bool write_cached_script(struct shard *shard, struct reply *out, const struct forward_call *call)
+{
+    struct buffer text = {0};
+    const enum eval_lookup found = eval_copy_text(shard, call->argv[1], &text);
+    const struct slice with_text = call->command->flags & COMMAND_READONLY ? SLICE("eval_ro") : SLICE("eval");
+    reply_array(out, (uint64_t)call->argc);
+    reply_bulk_slice(out, found == EVAL_KNOWN ? with_text : name_of(call->command));
+    reply_bulk_slice(out, buffer_contents(&text));
+    write_arguments(out, call, 2);
+    out->failed |= text.failed;
+    buffer_free(&text);
+    return found != EVAL_LOCKED;
+}
+
+static bool write_any(struct forward_shard *own, const struct session *session,
+                      const struct forward_call *call)
+{
+    const bool has_script = call->command->route == COMMAND_ROUTE_SCRIPT && !(session->flags & SESSION_PROXY);
+    if (has_script && call->command->handler == cmd_evalsha)
+        return write_cached_script(own->shard, &own->scratch, call);
+    if (has_script && eval_remember(own->shard, call->argv[1]) == EVAL_LOCKED) return false;
+    request_write(&own->scratch, call);
+    return true;
+}
+
+bool request_prepare(struct forward_shard *own, const struct session *session,
+                     const struct forward_call *call)
+{
+    const struct session_multi *multi = &session->multi;
+    reply_clear(&own->scratch);
+    if (session->in_multi) REPLY_RAW_LITERAL(&own->scratch, "*1\r\n$5\r\nmulti\r\n");
+    for (uint32_t i = 0; session->in_multi && i < multi->count; i++) {
+        const struct session_queued *queued = &multi->items[i];
+        if (!write_any(own, session, &(struct forward_call){queued->command, queued->argv, queued->argc}))
+            return false;
+    }
+    return write_any(own, session, call);
+}
+
+/* ---- commands that are split by key ---- */
+
+void request_split(const struct forward_shard *own, struct forward_client *client,
+                   const struct forward_call *call)
+{
+    struct forward_window *window = client->window;
+    const int step = call->command->key_step;
+    const size_t first = buffer_len(&window->key_nodes);
+    uint32_t counts[ORIGIN_NODES] = {0};
+    for (int i = 1; i < call->argc; i += step) {
+        const unsigned node = plan_holder(own, client, plan_partition(call->argv[i]));
+        write_byte(&window->key_nodes, node);
+        counts[node] += (uint32_t)step;
+    }
+    if (window->key_nodes.failed) return;
+    const uint8_t *node = (const uint8_t *)window->key_nodes.begin + first;
+    for (int i = 1; i < call->argc; i += step, node++) {
+        struct reply *out = &window->streams[*node]->bytes;
+        if (counts[*node]) {
+            reply_array(out, counts[*node] + 1);
+            reply_bulk_slice(out, name_of(call->command));
+            counts[*node] = 0;
+        }
+        for (int k = 0; k < step; k++) reply_bulk_slice(out, call->argv[i + k]);
+    }
+    if (call->command->handler != cmd_mget) buffer_truncate(&window->key_nodes, first);
+}

@@ -1,0 +1,258 @@
+/* The dispatcher's question for each command: does it run here, go elsewhere, or wait? See forward.h. */
+#include "cluster/forward/internal.h"
+
+#include <stdio.h>
+
+#define HOPS_MAX 8
+#define HOP_US   50000 /* while maps disagree, each further hop waits so much longer */
+
+static enum service_forward await_window(struct session *session)
+{
+    session->block = SESSION_WAITS_FORWARD;
+    return SERVICE_FORWARD_WAITS;
+}
+
+/* May it run before earlier commands have been answered? */
+static bool joins_window(const struct forward_client *client, const struct command *command)
+{
+    if (window_is_full(client)) return false;
+    return plan_uses_keys(client->session, command) || command->handler == cmd_ping ||
+           command->handler == cmd_echo || command->handler == cmd_multi;
+}
+
+static enum service_forward reject(struct forward_shard *own, struct session *session,
+                                   const struct forward_call *call, const char *error)
+{
+    dispatch_reject(own->shard, session, call->command, error);
+    return SERVICE_FORWARD_DONE;
+}
+
+/* ---- watched keys ---- */
+
+static bool keeps_watch(const struct forward_shard *own, const struct forward_client *client)
+{
+    const struct forward_source *watch = &client->watch;
+    for (int p = bitmap_next(&client->watched, 0); p >= 0; p = bitmap_next(&client->watched, (unsigned)p + 1))
+        if (!(forward_holders(own, (unsigned)p) & forward_bit(watch->node))) return false;
+    return watch->lane == own->lane && watch->link == forward_link(own, watch->node);
+}
+
+static void check_watches(struct forward_shard *own, struct forward_client *client,
+                          const struct command *command)
+{
+    struct session *session = client->session;
+    if (client->relay.ends_watch) {
+        forward_end_watch(own, client);
+        client->relay.ends_watch = client->has_lost_watch = false;
+    }
+    if (client->watch.node && !client->window && !keeps_watch(own, client)) {
+        forward_end_watch(own, client);
+        client->has_lost_watch = true;
+    }
+    if (!(command->flags & COMMAND_RUNS_QUEUE) && command->handler != cmd_watch) return;
+    for (uint32_t i = session->watch_void; i < session->watch_count; i++)
+        client->has_lost_watch |= !bitmap_has(&own->map->served, session->watches[i].partition);
+    if (client->has_lost_watch) session->watch_void = session->watch_count;
+}
+
+static void note_watch(const struct forward_shard *own, struct forward_client *client,
+                       const struct forward_plan *plan)
+{
+    client->watch =
+        (struct forward_source){plan->node, own->lane, client->window->streams[plan->node]->link, client->id};
+    client->watched = bitmap_or(client->watched, plan->partitions);
+}
+
+/* ---- commands without keys ---- */
+
+static enum service_forward hand_back(struct forward_client *client)
+{
+    client->proxy.is_handed_back = true;
+    return SERVICE_FORWARD_DONE;
+}
+
+static enum service_forward route_keyless(struct forward_shard *own, struct forward_client *client,
+                                          const struct forward_call *call)
+{
+    command_handler *const handler = call->command->handler;
+    const bool needs_multi = handler == cmd_exec || handler == cmd_discard;
+    if (handler == cmd_wait && client->proxy.is_interrupted) return hand_back(client);
+    if (handler == cmd_wait && client->write_count) return writes_wait(own, client, call);
+    if (handler == cmd_waitaof && client->write_count)
+        return reject(
+            own, client->session, call,
+            "ERR WAITAOF cannot cover writes that other nodes have run for this connection. Use WAIT, or "
+            "appendfsync always");
+    if (call->command->flags & COMMAND_ENDS_WATCH && (client->session->in_multi || !needs_multi)) {
+        forward_end_watch(own, client);
+        client->has_lost_watch = false;
+    }
+    return SERVICE_RUNS_HERE;
+}
+
+/* ---- commands with keys ---- */
+
+static enum service_forward lack_holder(struct forward_shard *own, struct forward_client *client,
+                                        const struct forward_call *call, const char *cause)
+{
+    char error[200];
+    if (!forward_is_stuck(own, client)) return forward_retry(own, client->session, FORWARD_LATER_US);
+    snprintf(error, sizeof error, "CLUSTERDOWN Node %u %s. The command was not run", own->self, cause);
+    own->failed++;
+    return reject(own, client->session, call, error);
+}
+
+static enum service_forward refuse_plan(struct forward_shard *own, struct forward_client *client,
+                                        const struct forward_call *call, enum plan_problem problem)
+{
+    if (problem == PLAN_NO_HOLDER)
+        return lack_holder(own, client, call, "cannot reach any holder of the keys");
+    if (problem == PLAN_ODD_MSET)
+        return reject(own, client->session, call, "ERR wrong number of arguments for 'mset' command");
+    if (problem == PLAN_ONLY_HERE)
+        return reject(own, client->session, call,
+                      "CROSSSLOT The transaction has keys on another node, and commands that concern this "
+                      "connection or this node. Send those outside MULTI");
+    return reject(
+        own, client->session, call,
+        "CROSSSLOT No node serves all keys of the request, watched ones included. Give them the same {tag}");
+}
+
+/* SERVICE_RUNS_HERE: nothing stands in the way. */
+static enum service_forward check_way(struct forward_shard *own, struct forward_client *client,
+                                      const struct forward_call *call, uint64_t nodes)
+{
+    struct session *session = client->session;
+    const struct forward_proxy *proxy = &client->proxy;
+    if (client->window) nodes &= ~client->window->nodes;
+    if (!client->window && (session->flags & (SESSION_MOVING | SESSION_MUTE)) == SESSION_MOVING)
+        return forward_retry(own, session, FORWARD_LATER_US); /* a session with a window cannot move */
+    for (nodes &= ~forward_bit(own->self); nodes; nodes &= nodes - 1) {
+        if (!forward_link(own, forward_first(nodes)))
+            return lack_holder(own, client, call, "has no link to the holder of the keys");
+        if (proxy->hops >= HOPS_MAX)
+            return lack_holder(own, client, call, "and its peers disagree on who holds the keys");
+        if (proxy->hops > 1 &&
+            shard_monotonic_us(own->shard) < proxy->began_us + (int64_t)proxy->hops * HOP_US)
+            return forward_retry(own, session, FORWARD_LATER_US);
+        if (batch_is_congested(own, forward_first(nodes)))
+            return forward_retry(own, session, FORWARD_SOON_US);
+    }
+    return SERVICE_RUNS_HERE;
+}
+
+static void write_span(const struct forward_shard *own, struct forward_client *client,
+                       const struct forward_call *call, const struct forward_plan *plan)
+{
+    struct forward_window *window = client->window;
+    window->flags = REQUEST_SPANS;
+    for (int p = bitmap_next(&plan->partitions, 0); p >= 0;
+         p = bitmap_next(&plan->partitions, (unsigned)p + 1))
+        bitmap_add(&window->streams[plan_holder(own, client, (unsigned)p)]->partitions, (unsigned)p);
+    for (uint64_t left = plan->nodes; left; left &= left - 1)
+        request_write(&window->streams[forward_first(left)]->bytes, call);
+}
+
+static void write_prepared(struct forward_shard *own, struct forward_client *client,
+                           const struct forward_plan *plan)
+{
+    struct reply *out = &client->window->streams[plan->node]->bytes;
+    reply_raw(out, own->scratch.begin, reply_len(&own->scratch));
+    out->failed |= own->scratch.failed;
+    if (!client->session->in_multi) return;
+    session_multi_reset(client->session);
+    client->window->selects = plan->selects;
+    client->watch.node = 0; /* the holder's EXEC ends it */
+    client->watched = (struct bitmap256){0};
+}
+
+static enum service_forward send_away(struct forward_shard *own, struct forward_client *client,
+                                      const struct forward_call *call, struct forward_plan *plan)
+{
+    struct session *session = client->session;
+    const bool is_prepared = session->in_multi || call->command->route == COMMAND_ROUTE_SCRIPT;
+    const enum service_forward obstacle = check_way(own, client, call, plan->nodes);
+    if (obstacle != SERVICE_RUNS_HERE) return obstacle;
+    if (is_prepared && !request_prepare(own, session, call))
+        return forward_retry(own, session, FORWARD_SOON_US);
+    if (!window_open(own, client, plan->nodes)) return SERVICE_FORWARD_DONE;
+    if (plan->hole.writes) writes_note(own, client, plan);
+    if (is_prepared)
+        write_prepared(own, client, plan);
+    else if (plan->kind == PLAN_WHOLE)
+        request_write(&client->window->streams[plan->node]->bytes, call);
+    else if (plan->kind == PLAN_SPLIT)
+        request_split(own, client, call);
+    else
+        write_span(own, client, call, plan);
+    if (call->command->handler == cmd_watch) note_watch(own, client, plan);
+    own->sent += plan->nodes != forward_bit(own->self);
+    client->window->is_closed = plan->is_alone;
+    plan->hole.nodes = plan->nodes;
+    return window_add(client, plan->hole, call->command->flags & COMMAND_BLOCKING);
+}
+
+static enum service_forward run_here(const struct forward_shard *own, struct forward_client *client,
+                                     const struct forward_plan *plan)
+{
+    /* A Redis replica is told to flush everything, so its primary has to do the same. */
+    const bool flushes_all = plan->hole.writes && forward_serves_all(own);
+    if (plan->hole.writes) writes_note(own, client, plan);
+    if (client->proxy.flags & REQUEST_SPANS)
+        client->session->visible = flushes_all ? NULL : &client->proxy.partitions;
+    return SERVICE_RUNS_HERE;
+}
+
+static enum service_forward fail_transaction(struct forward_shard *own, struct forward_client *client)
+{
+    reply_null_array(&client->session->out);
+    session_multi_reset(client->session);
+    forward_end_watch(own, client);
+    client->has_lost_watch = false;
+    return SERVICE_FORWARD_DONE;
+}
+
+static enum service_forward route_keyed(struct forward_shard *own, struct forward_client *client,
+                                        const struct forward_call *call)
+{
+    struct session *session = client->session;
+    const struct forward_window *window = client->window;
+    struct forward_plan plan;
+    if (UNLIKELY(client->has_lost_watch) && session->in_multi)
+        return window ? await_window(session) : fail_transaction(own, client);
+    plan_make(own, client, call, &plan);
+    if (window && (plan.is_alone || (plan.kind == PLAN_ANY && !plan.problem))) return await_window(session);
+    if (plan.kind == PLAN_ANY && !plan.problem) return run_here(own, client, &plan);
+    /* Once a proxy on this node has a part of the window, later commands must not overtake it. */
+    const bool is_here = !plan.problem && plan.nodes == forward_bit(own->self) && !plan.needs_proxy &&
+                         !(window && window->nodes & plan.nodes);
+    if (session->flags & SESSION_PROXY && call->command->flags & COMMAND_BLOCKING &&
+        (!is_here || client->proxy.is_interrupted))
+        return hand_back(client);
+    if (plan.problem) return refuse_plan(own, client, call, plan.problem);
+    const struct bitmap256 unsettled = writes_unsettled(own, client, &plan);
+    if (!bitmap_is_empty(&unsettled) && (window || writes_settle(own, client, &unsettled)))
+        return session->flags & SESSION_CLOSING ? SERVICE_FORWARD_DONE : await_window(session);
+    return is_here ? run_here(own, client, &plan) : send_away(own, client, call, &plan);
+}
+
+enum service_forward route_command(struct shard *shard, struct session *session,
+                                   const struct command *command, const struct slice *argv, int argc)
+{
+    struct forward_shard *own = forward_state(shard);
+    const struct forward_call call = {command, argv, argc};
+    const bool uses_keys = plan_uses_keys(session, command);
+    /* With cluster-enabled, clients are redirected instead. */
+    if (!session->relay && (!own->is_partial || !uses_keys || shard_config(shard)->cluster_enabled))
+        return SERVICE_RUNS_HERE;
+    struct forward_client *client = forward_attach(own, session);
+    session->out.resp = session->resp;
+    if (!client) return reject(own, session, &call, "OOM There is no memory to route the command");
+    if (client->window && !joins_window(client, command)) return await_window(session);
+    if (!client->relay.is_restarted) client->relay.timeout_us = 0;
+    check_watches(own, client, command);
+    const enum service_forward result =
+        uses_keys ? route_keyed(own, client, &call) : route_keyless(own, client, &call);
+    if (result != SERVICE_FORWARD_WAITS) client->relay.is_restarted = false;
+    return result;
+}

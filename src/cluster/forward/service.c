@@ -1,0 +1,236 @@
+/* The service: follows the map and the links, and sends and receives batches. See forward.h. */
+#include "cluster/forward/internal.h"
+
+#include "session/waiter.h"
+#include "shard/take.h"
+
+#define SWEEP_US       1000000  /* also catches sessions that were between two shards */
+#define STOP_US        1000000  /* a node that stops lets proxies finish for so long */
+#define KEEP_WRITES_US 60000000 /* for WAIT, after the map has ceased to be partial */
+
+/* ---- sweeps: a look at every session, after a change ---- */
+
+/* M1 of placement/map.h, for what was admitted by an older map. */
+static void follow_map(const struct forward_shard *own, struct session *session, bool is_new)
+{
+    const struct bitmap256 *served = &own->map->served;
+    const struct waiter *waiter = session->waiter;
+    if (is_new && take_gathers(own->shard, session)) take_give_up(own->shard, session);
+    if (waiter) {
+        const struct command_context ctx = {
+            .command = waiter->command, .argv = waiter->argv, .argc = waiter->argc, .served = served};
+        if (!dispatch_is_served(&ctx)) wait_restart(own->shard, session);
+    }
+    for (uint32_t i = 0; i < session->watch_count; i++)
+        if (!bitmap_has(served, session->watches[i].partition)) session->watches[i].token = UINT64_MAX;
+    if (session->flags & SESSION_FOLLOWER && !forward_serves_all(own)) clients_close(own->shard, session);
+}
+
+/* A parked command is routed again when its client has to move to another shard, or has new permissions. */
+static void check_window(struct forward_shard *own, struct forward_client *client)
+{
+    struct forward_window *window = client->window;
+    const struct session *session = client->session;
+    if (window->is_parked && !window->is_interrupted &&
+        (session->flags & SESSION_MOVING || session->user != client->user)) {
+        window->is_interrupted = true;
+        window_tell(own, client, REQUEST_INTERRUPT);
+    }
+    window_check_links(own, client);
+}
+
+static bool is_needed(const struct forward_shard *own, const struct forward_client *client)
+{
+    return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
+           client->session->block == SESSION_WAITS_FORWARD ||
+           (client->write_count && shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
+}
+
+static void sweep(struct forward_shard *own, bool has_new_map)
+{
+    own->sweeps = false;
+    own->sweep_us = shard_monotonic_us(own->shard) + SWEEP_US;
+    for (struct session *session = shard_sessions(own->shard); session; session = session->all_next) {
+        if (session->flags & SESSION_CLOSING) continue;
+        const bool is_blocked = session->waiter && !shard_config(own->shard)->cluster_enabled;
+        if (own->is_partial && is_blocked) forward_attach(own, session); /* to keep its timeout */
+        if (own->is_partial) follow_map(own, session, has_new_map);
+        struct forward_client *client = forward_client_of(session);
+        if (!client) continue;
+        if (client->window) check_window(own, client);
+        if (session->flags & SESSION_PROXY)
+            proxy_check(own, client);
+        else if (!is_needed(own, client))
+            forward_detach(session);
+    }
+}
+
+static void retry(struct forward_shard *own)
+{
+    own->retry_us = INT64_MAX;
+    shard_wake_list(own->shard, &own->retrying);
+    for (struct session *s = own->has_stalled ? shard_sessions(own->shard) : NULL; s; s = s->all_next)
+        if (s->relay && forward_client_of(s)->proxy.is_stalled) shard_want_output(own->shard, s);
+    own->has_stalled = false;
+}
+
+/* ---- the event loop ---- */
+
+static void start(struct shard *shard)
+{
+    struct forward_shard *own = forward_state(shard);
+    struct cluster *cluster = shard_node(shard)->cluster;
+    if (!cluster) return;
+    *own = (struct forward_shard){.shard = shard,
+                                  .cluster = cluster,
+                                  .transit = &cluster->transit,
+                                  .self = cluster->node,
+                                  .lane = shard_index(shard),
+                                  .own_link = 1,
+                                  .retry_us = INT64_MAX};
+    reply_init(&own->scratch, 2);
+    service_set_active(shard, &forwarding_service, true);
+}
+
+static void stop(struct shard *shard)
+{
+    struct forward_shard *own = forward_state(shard);
+    for (struct forward_outbox *outbox = own->outboxes, *next; outbox; outbox = next) {
+        next = outbox->next;
+        buffer_free(&outbox->bytes);
+        free(outbox);
+    }
+    for (struct forward_user *known = own->users; known < own->users + FORWARD_USERS; known++) {
+        buffer_free(&known->rules);
+        acl_user_release(known->user);
+    }
+    reply_free(&own->scratch);
+    free((void *)own->windows);
+    free((void *)own->proxies);
+}
+
+/* While shards come or go, shard 0 takes all requests. */
+static void publish_takers(const struct forward_shard *own)
+{
+    const uint32_t takers =
+        atomic_load(&shard_node(own->shard)->resharding) ? 1 : shard_count_serving(own->shard);
+    if (takers != atomic_load(&own->transit->takers)) atomic_store(&own->transit->takers, takers);
+}
+
+static void begin(struct shard *shard)
+{
+    struct forward_shard *own = forward_state(shard);
+    const struct peers_shard *peers = peers_state(shard);
+    const bool is_partial = peers->map->is_partial && peers->has_served;
+    const bool has_new_map = is_partial != own->is_partial || peers->map->version != own->map_version;
+    const bool is_engaged = is_partial || own->proxy_count || atomic_load(&own->transit->clients);
+    if (own->lane == 0) publish_takers(own);
+    own->map = peers->map;
+    own->map_version = peers->map->version;
+    own->is_partial = is_partial;
+    if (is_engaged != own->is_engaged) service_set_gate(shard, &forwarding_service, is_engaged);
+    own->is_engaged = is_engaged;
+    if (!has_new_map) return;
+    shard_context(shard)->served = is_partial ? &own->map->served : NULL;
+    own->has_new_map = is_engaged;
+}
+
+/* Replies that came before their link closed still count, so the links are looked at around the inbox. */
+static void before_commands(struct shard *shard)
+{
+    struct forward_shard *own = forward_state(shard);
+    const uint32_t link_changes = atomic_load(&own->transit->link_changes);
+    const uint32_t takers = atomic_load(&own->transit->takers);
+    batch_receive_all(own, &own->transit->shards[own->lane].inbox);
+    if (LIKELY(!own->is_engaged)) return;
+    own->sweeps |=
+        own->has_new_map || link_changes != own->link_changes || takers != own->takers || own->stop_us;
+    own->link_changes = link_changes;
+    own->takers = takers;
+    if (own->sweeps) sweep(own, own->has_new_map);
+    if (own->has_new_map || shard_monotonic_us(shard) >= own->retry_us) retry(own);
+    own->has_new_map = false;
+}
+
+static void after_commands(struct shard *shard)
+{
+    struct forward_shard *own = forward_state(shard);
+    if (LIKELY(!own->unsealed)) return;
+    window_seal_all(own);
+    batch_send_all(own);
+}
+
+static void tick(struct shard *shard)
+{
+    struct forward_shard *own = forward_state(shard);
+    const bool is_due =
+        shard_monotonic_us(shard) >= own->sweep_us || atomic_load(&shard_node(shard)->resharding);
+    own->sweeps |= own->is_engaged && is_due;
+    for (unsigned lane = shard_count_running(shard); own->lane == 0 && lane < TRANSIT_LANES; lane++)
+        if (!shard_node(shard)->shards[lane]) batch_receive_all(own, &own->transit->shards[lane].inbox);
+}
+
+static void add_count(_Atomic uint64_t *total, uint64_t *count)
+{
+    if (*count) atomic_fetch_add_explicit(total, *count, memory_order_relaxed);
+    *count = 0;
+}
+
+static void end(struct shard *shard)
+{
+    struct forward_shard *own = forward_state(shard);
+    if (own->outboxes || own->wakes_cluster) batch_send_all(own);
+    if (LIKELY(!own->is_engaged)) return;
+    add_count(&own->transit->sent_commands, &own->sent);
+    add_count(&own->transit->served_commands, &own->served);
+    add_count(&own->transit->failed_commands, &own->failed);
+}
+
+/* The cluster thread does not wake a shard that is leaving. */
+static int64_t due_us(const struct shard *shard)
+{
+    const struct forward_shard *own = forward_state(shard);
+    if (LIKELY(!own->is_engaged)) return INT64_MAX;
+    if (own->sweeps || !inbox_is_empty(&own->transit->shards[own->lane].inbox)) return SERVICE_AT_ONCE;
+    const bool polls = own->stop_us || (own->window_count && own->lane >= shard_count_serving(shard));
+    return polls ? shard_monotonic_us(shard) + FORWARD_SOON_US : own->retry_us;
+}
+
+/* ---- sessions and commands ---- */
+
+static bool session_outlives_stop(const struct session *session)
+{
+    if (!(session->flags & SESSION_PROXY) || !session->relay) return false;
+    struct forward_shard *own = forward_state(session->shard);
+    const int64_t now_us = shard_monotonic_us(session->shard);
+    if (!own->stop_us) own->stop_us = now_us;
+    return forward_client_of(session)->proxy.is_running && now_us < own->stop_us + STOP_US;
+}
+
+static const char *refuse(const struct shard *shard, const struct session *session,
+                          const struct command *command)
+{
+    const struct forward_shard *own = forward_state(shard);
+    if (LIKELY(command->route != COMMAND_ROUTE_SESSION) || !own->is_partial) return NULL;
+    if (command->handler == cmd_session_token || command->handler == cmd_session_wait)
+        return "ERR Session tokens need every node to hold all data. Use WAIT, or set "
+               "cluster-replication-factor to all";
+    if ((command->handler == cmd_psync || command->handler == cmd_sync) && !forward_serves_all(own))
+        return "ERR This node holds only a part of the cluster's data, so it cannot have a replica";
+    return NULL;
+}
+
+const struct service forwarding_service = {
+    .state_bytes = sizeof(struct forward_shard),
+    .start = start,
+    .stop = stop,
+    .session_outlives_stop = session_outlives_stop,
+    .due_us = due_us,
+    .begin = begin,
+    .before_commands = before_commands,
+    .after_commands = after_commands,
+    .tick = tick,
+    .end = end,
+    .refuse = refuse,
+    .forward = route_command,
+};

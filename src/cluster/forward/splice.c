@@ -1,0 +1,224 @@
+/* Fills the holes in a client's output with the holders' replies, and combines those of split commands. */
+#include "cluster/forward/internal.h"
+
+#define SCRATCH_KEPT (64 << 10)
+#define SCAN_ENDED   "*2\r\n$1\r\n0\r\n"
+
+/* ---- RESP ---- */
+
+/* Removes the first line from *bytes. *number is what follows its type. False: there is none. */
+static bool take_line(struct slice *bytes, int64_t *number)
+{
+    const char *end = bytes->len ? memchr(bytes->ptr, '\n', bytes->len) : NULL;
+    const size_t len = end ? (size_t)(end - bytes->ptr) + 1 : 0;
+    if (len < 3) return false;
+    if (!number_parse_i64(bytes->ptr + 1, len - 3, number)) *number = 0;
+    *bytes = (struct slice){end + 1, bytes->len - len};
+    return true;
+}
+
+/* Removes the first value from *bytes, and returns it. Empty: there is no whole one, and nothing is left. */
+static struct slice take_value(struct slice *bytes)
+{
+    const struct slice all = *bytes;
+    for (uint64_t left = 1; left; left--) {
+        const int type = bytes->len ? *bytes->ptr : 0;
+        const bool is_string = type == '$' || type == '=' || type == '!';
+        const bool is_aggregate = type == '*' || type == '~' || type == '%' || type == '>';
+        int64_t count = 0;
+        const bool has_line = take_line(bytes, &count);
+        if (!has_line || ((is_string || is_aggregate) && count >= 0 &&
+                          (uint64_t)count + (is_string ? 2 : 0) > bytes->len)) {
+            *bytes = SLICE("");
+            return SLICE("");
+        }
+        if (is_string && count >= 0)
+            *bytes = (struct slice){bytes->ptr + count + 2, bytes->len - (size_t)count - 2};
+        if (is_aggregate && count > 0) left += (uint64_t)count * (type == '%' ? 2 : 1);
+    }
+    return (struct slice){all.ptr, all.len - bytes->len};
+}
+
+static struct slice next_reply(struct forward_stream *stream)
+{
+    const size_t len = reply_len(&stream->bytes);
+    if (stream->read_at == len) return SLICE("");
+    struct slice rest = {stream->bytes.begin + stream->read_at, len - stream->read_at};
+    const struct slice value = take_value(&rest);
+    stream->read_at = len - rest.len;
+    return value;
+}
+
+static bool is_error(struct slice reply)
+{
+    return reply.len && *reply.ptr == '-';
+}
+
+/* ---- combining ---- */
+
+struct splice {
+    struct forward_shard *own;
+    struct forward_window *window;
+    struct reply *out;
+    size_t key_at;                    /* in the window's key_nodes */
+    struct slice parts[ORIGIN_NODES]; /* of the hole at hand, by node */
+};
+
+static void put(const struct splice *splice, struct slice bytes)
+{
+    reply_raw(splice->out, bytes.ptr, bytes.len);
+}
+
+static void put_number(struct splice *splice, const struct forward_hole *hole)
+{
+    int64_t result = hole->kind == HOLE_SUM ? 0 : INT64_MAX;
+    for (uint64_t left = hole->nodes; left; left &= left - 1) {
+        int64_t number = 0;
+        take_line(&splice->parts[forward_first(left)], &number);
+        if (hole->kind == HOLE_SUM) result += number;
+        if (hole->kind == HOLE_LEAST && number < result) result = number;
+    }
+    reply_integer(splice->out, result);
+}
+
+static void put_array(struct splice *splice, const struct forward_hole *hole)
+{
+    uint64_t total = 0;
+    for (uint64_t left = hole->nodes; left; left &= left - 1) {
+        int64_t count = 0;
+        take_line(&splice->parts[forward_first(left)], &count);
+        total += (uint64_t)count;
+    }
+    reply_array(splice->out, total);
+    if (hole->kind == HOLE_CONCATENATION) {
+        for (uint64_t left = hole->nodes; left; left &= left - 1)
+            put(splice, splice->parts[forward_first(left)]);
+        return;
+    }
+    const uint8_t *nodes = (const uint8_t *)splice->window->key_nodes.begin + splice->key_at;
+    for (uint32_t i = 0; i < hole->number; i++) put(splice, take_value(&splice->parts[nodes[i]]));
+}
+
+static void put_random(const struct splice *splice, const struct forward_hole *hole)
+{
+    struct slice chosen = splice->parts[forward_first(hole->nodes)];
+    uint64_t seen = 0;
+    for (uint64_t left = hole->nodes; left; left &= left - 1) {
+        const struct slice part = splice->parts[forward_first(left)];
+        const bool is_key = part.ptr[0] == '$' && part.ptr[1] != '-';
+        if (is_key && prng_below(shard_prng(splice->own->shard), ++seen) == 0) chosen = part;
+    }
+    put(splice, chosen);
+}
+
+/* The end of the holder's partitions is not the end of the walk. */
+static void put_scan(const struct splice *splice, const struct forward_hole *hole, struct slice reply)
+{
+    const size_t len = sizeof SCAN_ENDED - 1;
+    if (reply.len > len && memcmp(reply.ptr, SCAN_ENDED, len) == 0) {
+        reply_array(splice->out, 2);
+        reply_bulk_i64(splice->out, hole->number);
+        reply = (struct slice){reply.ptr + len, reply.len - len};
+    }
+    put(splice, reply);
+}
+
+/* Clients retry TRYAGAIN by themselves, so a write that may have run must not get that. */
+static void put_loss(const struct splice *splice, const struct forward_hole *hole, unsigned node)
+{
+    const enum reply_state state = splice->window->streams[node]->state;
+    if (state == REPLY_AGAIN || state == REPLY_REFUSED)
+        reply_errorf(splice->out,
+                     "TRYAGAIN Node %u, which holds the keys, could not take the command, and did not run it",
+                     node);
+    else if (hole->writes)
+        reply_errorf(
+            splice->out,
+            "UNCERTAIN Contact with node %u, which holds the keys, ended before it replied. The command "
+            "may or may not have run",
+            node);
+    else
+        reply_errorf(splice->out,
+                     "TRYAGAIN Contact with node %u, which holds the keys, ended before it replied", node);
+}
+
+/* The client was told that all commands were queued, so it needs the cause if the holder refused one. */
+static struct slice skip_queued(struct forward_stream *stream, uint32_t count)
+{
+    struct slice cause = SLICE("");
+    for (uint32_t i = 0; i < count; i++) {
+        const struct slice reply = next_reply(stream);
+        if (!cause.len && is_error(reply)) cause = reply;
+    }
+    return cause;
+}
+
+static void put_parts(struct splice *splice, const struct forward_hole *hole)
+{
+    const struct slice first = splice->parts[forward_first(hole->nodes)];
+    switch ((enum hole_kind)hole->kind) {
+    case HOLE_ONE:
+    case HOLE_EXEC: put(splice, first); break;
+    case HOLE_SUM:
+    case HOLE_LEAST: put_number(splice, hole); break;
+    case HOLE_MGET:
+    case HOLE_CONCATENATION: put_array(splice, hole); break;
+    case HOLE_RANDOM: put_random(splice, hole); break;
+    case HOLE_SCAN: put_scan(splice, hole, first); break;
+    }
+}
+
+static void fill(struct splice *splice, const struct forward_hole *hole)
+{
+    struct forward_stream *const *streams = splice->window->streams;
+    const struct slice cause =
+        skip_queued(streams[forward_first(hole->nodes)], hole->kind == HOLE_EXEC ? hole->number : 0);
+    struct slice error = SLICE("");
+    unsigned lost = 0;
+    for (uint64_t left = hole->nodes; left; left &= left - 1) {
+        const unsigned node = forward_first(left);
+        splice->parts[node] = next_reply(streams[node]);
+        if (!splice->parts[node].len && (!lost || streams[node]->state == REPLY_LOST)) lost = node;
+        if (is_error(splice->parts[node])) error = splice->parts[node];
+    }
+    splice->own->failed += lost != 0;
+    if (hole->is_silent) return;
+    if (lost) {
+        put_loss(splice, hole, lost);
+    } else if (error.len && cause.len) {
+        REPLY_RAW_LITERAL(splice->out, "-EXECABORT Transaction discarded because of: ");
+        put(splice, (struct slice){cause.ptr + 1, cause.len - 1});
+    } else if (error.len) {
+        put(splice, error);
+    } else {
+        put_parts(splice, hole);
+    }
+}
+
+void splice_replies(struct forward_shard *own, struct forward_client *client)
+{
+    struct session *session = client->session;
+    const struct forward_hole *hole = (const struct forward_hole *)(void *)client->window->holes.begin;
+    const struct forward_hole *end = (const struct forward_hole *)(void *)client->window->holes.at;
+    struct reply *local = &own->scratch; /* the replies that stand behind the first hole */
+    struct splice splice;
+    if (session->flags & (SESSION_CLOSING | SESSION_MUTE) || session->out.failed) return;
+    splice.own = own;
+    splice.window = client->window;
+    splice.out = &session->out;
+    splice.key_at = 0;
+    const size_t start = client->relay.held_at;
+    const size_t len = reply_len(&session->out) - start;
+    reply_clear(local);
+    if (len) reply_raw(local, session->out.begin + start, len);
+    session->out.failed = local->failed;
+    session->out.limit = 0;
+    reply_truncate(&session->out, start);
+    for (; hole < end && !local->failed; hole++) {
+        const size_t next = hole + 1 < end ? hole[1].offset : len;
+        fill(&splice, hole);
+        if (hole->kind == HOLE_MGET) splice.key_at += hole->number;
+        if (next > hole->offset) reply_raw(&session->out, local->begin + hole->offset, next - hole->offset);
+    }
+    if (reply_len(local) > SCRATCH_KEPT) reply_free(local);
+}

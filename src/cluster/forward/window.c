@@ -1,0 +1,326 @@
+/* Windows: a client's commands that are under way on other nodes. See forward.h.
+ *
+ *     open ── the iteration ends ──▶ sealed ── every stream has ended ──▶ spliced, and freed */
+#include "cluster/forward/internal.h"
+
+#define WINDOW_COMMANDS    1024
+#define WINDOW_BYTES       (256 << 10) /* of commands; the last one may go beyond */
+#define WINDOW_REPLY_BYTES (1 << 20)   /* aimed at, by the size of earlier replies */
+
+static size_t hole_count(const struct forward_window *window)
+{
+    return buffer_len(&window->holes) / sizeof(struct forward_hole);
+}
+
+static struct forward_source address_of(const struct forward_shard *own, const struct forward_client *client,
+                                        unsigned node)
+{
+    return (struct forward_source){node, own->lane, client->window->streams[node]->link, client->id};
+}
+
+/* ---- life ---- */
+
+static bool create(struct forward_shard *own, struct forward_client *client)
+{
+    if (!own->windows) own->windows = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
+    client->window = own->windows ? calloc(1, sizeof *client->window) : NULL;
+    if (!client->window) return false;
+    if (!client->id) client->id = atomic_fetch_add(&own->transit->last_client_id, 1) + 1;
+    client->next = own->windows[forward_bucket(client->id)];
+    own->windows[forward_bucket(client->id)] = client;
+    own->window_count++;
+    client->window->watch_node = (uint8_t)client->watch.node;
+    client->window->next_unsealed = own->unsealed;
+    own->unsealed = client;
+    return true;
+}
+
+static bool add_stream(const struct forward_shard *own, struct forward_window *window, unsigned node)
+{
+    struct forward_stream *stream = malloc(sizeof *stream);
+    if (!stream) return false;
+    *stream = (struct forward_stream){.link = forward_link(own, node)};
+    reply_init(&stream->bytes, 2);
+    window->streams[node] = stream;
+    window->nodes |= forward_bit(node);
+    return true;
+}
+
+bool window_open(struct forward_shard *own, struct forward_client *client, uint64_t nodes)
+{
+    bool works = client->window || create(own, client);
+    for (uint64_t left = works ? nodes & ~client->window->nodes : 0; left && works; left &= left - 1)
+        works = add_stream(own, client->window, forward_first(left));
+    if (!works) clients_close(own->shard, client->session);
+    return works;
+}
+
+static void destroy(struct forward_shard *own, struct forward_client *client)
+{
+    struct forward_window *window = client->window;
+    struct forward_client **at = &own->windows[forward_bucket(client->id)];
+    while (*at != client) at = &(*at)->next;
+    *at = client->next;
+    own->window_count--;
+    for (uint64_t left = window->nodes; left; left &= left - 1) {
+        reply_free(&window->streams[forward_first(left)]->bytes);
+        free(window->streams[forward_first(left)]);
+    }
+    buffer_free(&window->holes);
+    buffer_free(&window->key_nodes);
+    free(window);
+    client->window = NULL;
+    client->relay.request_bytes = client->relay.reply_bytes = 0;
+    client->relay.is_blocked = false;
+    client->session->flags &= ~(uint32_t)(SESSION_OWED | SESSION_PARKED);
+}
+
+void window_cancel(struct forward_shard *own, struct forward_client *client)
+{
+    struct forward_client **at = &own->unsealed;
+    if (!client->window->is_sealed) {
+        while (*at != client) at = &(*at)->window->next_unsealed;
+        *at = client->window->next_unsealed;
+    }
+    if (!client->watch.node && client->window->watch_node &&
+        client->window->streams[client->window->watch_node]) {
+        const struct forward_source watch = address_of(own, client, client->window->watch_node);
+        batch_add(own, LINK_REQUESTS, &watch, REQUEST_CANCEL); /* its EXEC may not have been sent */
+    }
+    window_tell(own, client, REQUEST_CANCEL);
+    destroy(own, client);
+}
+
+/* ---- commands ---- */
+
+enum service_forward window_add(struct forward_client *client, struct forward_hole hole, bool parks)
+{
+    struct session *session = client->session;
+    struct forward_window *window = client->window;
+    if (!hole_count(window)) client->relay.held_at = reply_len(&session->out);
+    hole.offset = reply_len(&session->out) - client->relay.held_at;
+    hole.is_silent |= (session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) != 0;
+    buffer_append(&window->holes, &hole, sizeof hole);
+    client->relay.request_bytes = 0;
+    for (uint64_t left = window->nodes; left; left &= left - 1)
+        client->relay.request_bytes += reply_len(&window->streams[forward_first(left)]->bytes);
+    if (window->holes.failed || window->key_nodes.failed) {
+        clients_close(session->shard, session);
+        return SERVICE_FORWARD_DONE;
+    }
+    window->is_parked = parks;
+    session->flags |= parks ? SESSION_PARKED : SESSION_OWED;
+    if (!parks) return SERVICE_FORWARD_DONE;
+    session->block = SESSION_WAITS_FORWARD;
+    return SERVICE_FORWARD_WAITS;
+}
+
+bool window_is_full(const struct forward_client *client)
+{
+    const struct forward_window *window = client->window;
+    return window->is_sealed || window->is_closed || hole_count(window) >= client->window_limit ||
+           client->relay.request_bytes >= WINDOW_BYTES;
+}
+
+void window_tell(struct forward_shard *own, const struct forward_client *client, enum request_kind kind)
+{
+    for (uint64_t left = client->window->awaited; left; left &= left - 1) {
+        const struct forward_source to = address_of(own, client, forward_first(left));
+        batch_add(own, LINK_REQUESTS, &to, kind);
+    }
+}
+
+/* ---- the end ---- */
+
+static void adapt_limit(struct forward_client *client)
+{
+    const uint64_t fitting =
+        hole_count(client->window) * WINDOW_REPLY_BYTES / (client->relay.reply_bytes + 1);
+    uint64_t limit = client->window_limit;
+    if (hole_count(client->window) >= limit && limit < WINDOW_COMMANDS) limit *= 2;
+    client->window_limit = (uint32_t)(fitting < limit ? fitting + 1 : limit);
+}
+
+static void finish(struct forward_shard *own, struct forward_client *client)
+{
+    struct session *session = client->session;
+    client->relay.is_blocked = false;
+    if (!client->window->is_parked) {
+        splice_replies(own, client);
+        adapt_limit(client);
+        destroy(own, client);
+        shard_want_output(own->shard, session);
+    }
+    if (session->block != SESSION_WAITS_FORWARD) return;
+    shard_wait_end(session);
+    shard_wake(own->shard, session);
+}
+
+static bool is_handed_back(const struct forward_window *window)
+{
+    for (uint64_t left = window->nodes; left; left &= left - 1) {
+        const enum reply_state state = window->streams[forward_first(left)]->state;
+        if (state == REPLY_AGAIN || state == REPLY_REFUSED) return true;
+    }
+    return false;
+}
+
+bool window_resume(struct session *session)
+{
+    struct forward_shard *own = forward_state(session->shard);
+    struct forward_client *client = forward_client_of(session);
+    struct forward_window *window = client->window;
+    if (window->awaited || !window->is_sealed) {
+        session->block = SESSION_WAITS_FORWARD;
+        return false;
+    }
+    client->relay.is_restarted = is_handed_back(window) && !forward_is_stuck(own, client);
+    if (client->relay.is_restarted) {
+        forward_retry(own, session, FORWARD_LATER_US);
+    } else {
+        client->relay.held_at = reply_len(&session->out);
+        splice_replies(own, client);
+    }
+    destroy(own, client);
+    return !client->relay.is_restarted;
+}
+
+/* ---- requests ---- */
+
+static unsigned flags_of(const struct forward_client *client, unsigned node)
+{
+    const struct session *session = client->session;
+    return client->window->flags | (session->resp == 3 ? REQUEST_RESP3 : 0) |
+           (session->flags & SESSION_NO_TOUCH ? REQUEST_NO_TOUCH : 0) |
+           (node == client->window->watch_node ? REQUEST_WATCHES : 0);
+}
+
+/* Returns the stream's state. */
+static enum reply_state send_request(struct forward_shard *own, struct forward_client *client, unsigned node)
+{
+    const struct forward_stream *stream = client->window->streams[node];
+    const struct session *session = client->session;
+    const struct forward_source to = address_of(own, client, node);
+    const unsigned flags = flags_of(client, node);
+    const struct slice rules = forward_rules(client);
+    const bool fits = !stream->bytes.failed && rules.ptr && reply_len(&stream->bytes) < FORWARD_RECORD_MAX;
+    const bool is_linked = stream->link && stream->link == forward_link(own, node);
+    struct buffer *out = fits && is_linked ? batch_add(own, LINK_REQUESTS, &to, REQUEST_RUN) : NULL;
+    if (!out) return REPLY_REFUSED;
+    write_byte(out, flags);
+    write_byte(out, session->db);
+    write_byte(out, client->proxy.hops + (node != own->self));
+    batch_write_timeout(own, out, client->window->is_parked ? client->relay.timeout_us : 0);
+    write_string(out, (struct slice){session->address, strlen(session->address)});
+    write_string(out, flags & REQUEST_COUNTS ? SLICE("") : rules); /* the WAIT may be this node's own */
+    if (flags & REQUEST_SPANS) batch_write_partitions(out, &stream->partitions);
+    if (flags & REQUEST_COUNTS) {
+        writes_encode(own, client, node, out);
+        write_word(out, stream->awaited_nodes);
+    }
+    write_string(out, (struct slice){stream->bytes.begin, reply_len(&stream->bytes)});
+    return REPLY_MORE;
+}
+
+static void seal(struct forward_shard *own, struct forward_client *client)
+{
+    struct forward_window *window = client->window;
+    window->is_sealed = true;
+    for (uint64_t left = window->nodes; left; left &= left - 1) {
+        const unsigned node = forward_first(left);
+        struct forward_stream *stream = window->streams[node];
+        stream->state = send_request(own, client, node);
+        if (stream->state == REPLY_MORE) window->awaited |= forward_bit(node);
+        if (reply_len(&stream->bytes) > WINDOW_BYTES) reply_free(&stream->bytes);
+        reply_clear(&stream->bytes);
+    }
+    client->relay.request_bytes = 0;
+    if (!window->awaited) finish(own, client);
+}
+
+void window_seal_all(struct forward_shard *own)
+{
+    while (own->unsealed) {
+        struct forward_client *client = own->unsealed;
+        if (client->session->flags & SESSION_CLOSING) {
+            window_cancel(own, client);
+            continue;
+        }
+        own->unsealed = client->window->next_unsealed;
+        seal(own, client);
+    }
+}
+
+/* ---- replies ---- */
+
+static void end_stream(struct forward_shard *own, struct forward_client *client, unsigned node,
+                       enum reply_state state)
+{
+    client->window->streams[node]->state = state;
+    client->window->awaited &= ~forward_bit(node);
+    if (!client->window->awaited) finish(own, client);
+}
+
+void window_check_links(struct forward_shard *own, struct forward_client *client)
+{
+    for (uint64_t left = client->window->awaited; left; left &= left - 1)
+        if (client->window->streams[forward_first(left)]->link != forward_link(own, forward_first(left)))
+            end_stream(own, client, forward_first(left), REPLY_LOST); /* only the last can free the window */
+}
+
+/* NULL: nobody waits for it any more. */
+static struct forward_client *find(const struct forward_shard *own, const struct forward_source *source)
+{
+    struct forward_client *client = own->windows ? own->windows[forward_bucket(source->id)] : NULL;
+    while (client && client->id != source->id) client = client->next;
+    const bool is_awaited = client && client->window->awaited & forward_bit(source->node);
+    return is_awaited && client->window->streams[source->node]->link == source->link ? client : NULL;
+}
+
+static void add_bytes(const struct forward_shard *own, struct forward_client *client, unsigned node,
+                      struct slice bytes)
+{
+    struct reply *replies = &client->window->streams[node]->bytes;
+    if (client->session->flags & SESSION_CLOSING) return;
+    reply_raw(replies, bytes.ptr, bytes.len);
+    client->relay.reply_bytes += bytes.len;
+    if (replies->failed ||
+        client->relay.reply_bytes > (uint64_t)shard_config(own->shard)->client_query_buffer_limit_bytes) {
+        shard_stats(own->shard)->output_limit_closed++;
+        clients_close(own->shard, client->session);
+    }
+    shard_want_output(own->shard, client->session); /* for its limits */
+}
+
+/* `client` may be NULL. */
+static void take_summary(const struct forward_shard *own, struct forward_client *client, unsigned node,
+                         struct reader *reader)
+{
+    const uint8_t db = read_byte(reader);
+    const int64_t timeout_us = batch_read_timeout(own, reader);
+    reader_require(reader, db < shard_config(own->shard)->databases);
+    for (unsigned count = read_byte(reader); count; count--) {
+        const struct forward_writes writes = writes_decode(reader);
+        if (client && !reader->failed && !writes_add(own, client, node, &writes))
+            clients_close(own->shard, client->session);
+    }
+    if (!client || reader->failed) return;
+    if (client->window->selects) client->session->db = db;
+    if (timeout_us) client->relay.timeout_us = timeout_us;
+}
+
+void window_take_reply(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
+{
+    struct forward_client *client = find(own, source);
+    const enum reply_state state = read_byte(reader);
+    const struct slice bytes = read_string(reader);
+    reader_require(reader, state <= REPLY_LOST);
+    if (state >= REPLY_DONE) take_summary(own, client, source->node, reader);
+    if (!client || reader->failed) return;
+    add_bytes(own, client, source->node, bytes);
+    if (state == REPLY_BLOCKED && client->window->is_parked) {
+        client->relay.is_blocked = true;
+        if (client->session->flags & SESSION_PEER_END) clients_close(own->shard, client->session);
+    }
+    if (state >= REPLY_DONE) end_stream(own, client, source->node, state);
+}

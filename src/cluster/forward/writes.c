@@ -1,0 +1,183 @@
+/* Where a client has written, for WAIT and so that it reads its own writes (F3 of forward.h).
+ *
+ * A proxy's last reply has the position of its last write in its node's stream. The entry node keeps that,
+ * and gives it to a later proxy on the same node, which can then run WAIT as if it had written itself. */
+#include "cluster/forward/internal.h"
+
+#define SETTLE_MS "1000"
+
+/* ---- positions ---- */
+
+static struct forward_writes *find(const struct forward_client *client, unsigned node)
+{
+    for (unsigned i = 0; i < client->write_count; i++)
+        if (origin_node(client->writes[i].origin) == node) return &client->writes[i];
+    return NULL;
+}
+
+static struct forward_writes writes_on(const struct forward_shard *own, const struct forward_client *client,
+                                       unsigned node)
+{
+    const struct session *session = client->session;
+    if (node == own->self)
+        return (struct forward_writes){cluster_origin(own->cluster), session->told, session->written};
+    const struct forward_writes *writes = find(client, node);
+    return writes ? *writes : (struct forward_writes){0};
+}
+
+static bool can_ask(const struct forward_shard *own, const struct forward_writes *writes)
+{
+    const unsigned node = origin_node(writes->origin);
+    return node == own->self ||
+           (forward_link(own, node) && atomic_load(&own->cluster->nodes[node].origin) == writes->origin);
+}
+
+void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,
+                   struct buffer *out)
+{
+    const struct forward_writes writes = writes_on(own, client, node);
+    write_word(out, writes.origin);
+    write_varint(out, writes.position);
+    batch_write_partitions(out, &writes.partitions);
+}
+
+void writes_encode_all(const struct forward_shard *own, const struct forward_client *client,
+                       struct buffer *out)
+{
+    const bool has_own = client->session->told && !(client->proxy.flags & REQUEST_COUNTS);
+    write_byte(out, client->write_count + has_own);
+    if (has_own) writes_encode(own, client, own->self, out);
+    for (unsigned i = 0; i < client->write_count; i++)
+        writes_encode(own, client, origin_node(client->writes[i].origin), out);
+}
+
+struct forward_writes writes_decode(struct reader *reader)
+{
+    struct forward_writes writes;
+    writes.origin = read_word(reader);
+    writes.position = read_varint(reader);
+    writes.partitions = batch_read_partitions(reader);
+    reader_require(reader, origin_node(writes.origin) != 0);
+    return writes;
+}
+
+bool writes_add(const struct forward_shard *own, struct forward_client *client, unsigned from,
+                const struct forward_writes *writes)
+{
+    struct session *session = client->session;
+    const unsigned node = origin_node(writes->origin);
+    const struct bitmap256 *partitions = &writes->partitions;
+    for (int p = node != from ? bitmap_next(partitions, 0) : -1; p >= 0;
+         p = bitmap_next(partitions, (unsigned)p + 1))
+        client->writers[p] = (uint8_t)node; /* the holder has passed them on */
+    if (node == own->self) {
+        if (writes->position > session->told) session->told = writes->position;
+        session->written = bitmap_or(session->written, *partitions);
+        return true;
+    }
+    client->wrote_us = shard_monotonic_us(own->shard);
+    struct forward_writes *known = find(client, node);
+    if (!known) {
+        struct forward_writes *all = realloc(client->writes, (client->write_count + 1) * sizeof *all);
+        if (!all) return false;
+        client->writes = all;
+        all[client->write_count++] = *writes;
+        return true;
+    }
+    client->has_orphans |= known->origin != writes->origin;
+    if (known->origin != writes->origin) *known = *writes;
+    if (writes->position > known->position) known->position = writes->position;
+    known->partitions = bitmap_or(known->partitions, *partitions);
+    return true;
+}
+
+/* Writes on a node that has gone can never be confirmed. They spoil WAIT until it has said so and the client
+ * writes again, not for the life of the connection. */
+static void forget_orphans(const struct forward_shard *own, struct forward_client *client)
+{
+    unsigned kept = 0;
+    for (unsigned i = 0; i < client->write_count; i++)
+        if (can_ask(own, &client->writes[i])) client->writes[kept++] = client->writes[i];
+    client->write_count = kept;
+    client->has_orphans = client->has_reported_orphans = false;
+}
+
+void writes_note(const struct forward_shard *own, struct forward_client *client,
+                 const struct forward_plan *plan)
+{
+    if (UNLIKELY(client->has_reported_orphans)) forget_orphans(own, client);
+    for (int p = bitmap_next(&plan->partitions, 0); p >= 0;
+         p = bitmap_next(&plan->partitions, (unsigned)p + 1))
+        client->writers[p] = (uint8_t)plan_node(own, client, plan, (unsigned)p);
+}
+
+/* ---- reading its own writes ---- */
+
+struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct forward_client *client,
+                                  const struct forward_plan *plan)
+{
+    struct bitmap256 unsettled = {0};
+    for (int p = bitmap_next(&plan->partitions, 0); p >= 0;
+         p = bitmap_next(&plan->partitions, (unsigned)p + 1))
+        if (client->writers[p] && client->writers[p] != plan_node(own, client, plan, (unsigned)p))
+            bitmap_add(&unsettled, (unsigned)p);
+    return unsettled;
+}
+
+static void ask_to_wait(struct forward_stream *stream, uint64_t awaited_nodes)
+{
+    stream->awaited_nodes = awaited_nodes;
+    reply_array(&stream->bytes, 3);
+    reply_bulk_text(&stream->bytes, "wait");
+    reply_bulk_i64(&stream->bytes, __builtin_popcountll(awaited_nodes));
+    reply_bulk_text(&stream->bytes, SETTLE_MS);
+}
+
+bool writes_settle(struct forward_shard *own, struct forward_client *client,
+                   const struct bitmap256 *partitions)
+{
+    uint64_t awaited[ORIGIN_NODES] = {0};
+    uint64_t nodes = 0;
+    for (int p = bitmap_next(partitions, 0); p >= 0; p = bitmap_next(partitions, (unsigned)p + 1)) {
+        const unsigned node = client->writers[p];
+        const struct forward_writes writes = writes_on(own, client, node);
+        client->writers[p] = 0;
+        awaited[node] |= forward_holders(own, (unsigned)p) & ~forward_bit(node);
+        if (awaited[node] && writes.position && can_ask(own, &writes)) nodes |= forward_bit(node);
+    }
+    if (!nodes) return false;
+    if (!window_open(own, client, nodes)) return true;
+    client->window->flags = REQUEST_COUNTS;
+    client->window->is_closed = true;
+    for (uint64_t left = nodes; left; left &= left - 1)
+        ask_to_wait(client->window->streams[forward_first(left)], awaited[forward_first(left)]);
+    window_add(client, (struct forward_hole){.kind = HOLE_LEAST, .nodes = nodes, .is_silent = true}, false);
+    return true;
+}
+
+/* ---- WAIT ---- */
+
+enum service_forward writes_wait(struct forward_shard *own, struct forward_client *client,
+                                 const struct forward_call *call)
+{
+    struct session *session = client->session;
+    uint64_t nodes = session->told ? forward_bit(own->self) : 0;
+    bool has_orphans = client->has_orphans;
+    for (unsigned i = 0; i < client->write_count; i++) {
+        has_orphans |= !can_ask(own, &client->writes[i]);
+        nodes |= forward_bit(origin_node(client->writes[i].origin));
+    }
+    if (has_orphans) {
+        client->has_reported_orphans = true;
+        reply_integer(&session->out, 0);
+        return SERVICE_FORWARD_DONE;
+    }
+    if (session->flags & SESSION_MOVING && !(session->flags & SESSION_MUTE))
+        return forward_retry(own, session, FORWARD_LATER_US);
+    if (!window_open(own, client, nodes)) return SERVICE_FORWARD_DONE;
+    client->window->flags = REQUEST_COUNTS;
+    for (uint64_t left = nodes; left; left &= left - 1)
+        request_write(&client->window->streams[forward_first(left)]->bytes, call);
+    own->sent++;
+    return window_add(client, (struct forward_hole){.kind = HOLE_LEAST, .nodes = nodes}, true);
+}

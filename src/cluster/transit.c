@@ -1,0 +1,128 @@
+/* See transit.h. */
+#include "cluster/internal.h"
+
+_Static_assert(TRANSIT_LANES == LOG_LANES_MAX, "a lane for each shard");
+
+static struct transit_batch *batch_of(struct letter *letter)
+{
+    return OWNER_OF(letter, struct transit_batch, letter);
+}
+
+static bool is_chosen(const struct cluster_link *link)
+{
+    return link->state == LINK_OPEN &&
+           atomic_load(&link->thread->shared->transit.links[link->log->node]) == link->id;
+}
+
+static void end_batch(struct transit *transit, struct transit_batch *batch)
+{
+    atomic_fetch_sub(&transit->unsent_bytes[batch->node], (int64_t)batch->len);
+    transit_batch_free(batch);
+}
+
+/* `out` may be NULL. */
+static void empty_queue(struct transit *transit, unsigned node, struct buffer *out)
+{
+    for (struct letter *letter = transit->queues[node].first, *next; letter; letter = next) {
+        next = letter->next;
+        if (out) buffer_append(out, batch_of(letter)->message, batch_of(letter)->len);
+        end_batch(transit, batch_of(letter));
+    }
+    transit->queues[node] = (struct transit_queue){0};
+}
+
+void transit_open(struct cluster_link *link)
+{
+    _Atomic uint64_t *chosen = &link->thread->shared->transit.links[link->log->node];
+    if (!atomic_load(chosen)) atomic_store(chosen, link->id);
+}
+
+void transit_close(struct cluster_link *link)
+{
+    struct cluster_thread *t = link->thread;
+    struct transit *transit = &t->shared->transit;
+    if (!is_chosen(link)) return;
+    const unsigned node = link->log->node;
+    empty_queue(transit, node, NULL);
+    atomic_store(&transit->links[node], 0);
+    for (struct cluster_link *other = t->links; other; other = other->next)
+        if (other != link && other->state == LINK_OPEN && other->log->node == node) transit_open(other);
+    atomic_fetch_add(&transit->link_changes, 1);
+    if (transit->is_used && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
+}
+
+static void enqueue(struct transit *transit, struct transit_batch *batch)
+{
+    struct transit_queue *queue = &transit->queues[batch->node];
+    transit->is_used = true;
+    if (batch->link != atomic_load(&transit->links[batch->node])) {
+        transit->shards_to_wake = UINT64_MAX;
+        end_batch(transit, batch);
+        return;
+    }
+    batch->letter.next = NULL;
+    *(queue->last ? &queue->last->next : &queue->first) = &batch->letter;
+    queue->last = &batch->letter;
+}
+
+void transit_step(struct cluster_thread *t)
+{
+    struct transit *transit = &t->shared->transit;
+    const uint64_t broken = atomic_load(&transit->broken) ? atomic_exchange(&transit->broken, 0) : 0;
+    for (struct cluster_link *link = t->links; broken && link; link = link->next)
+        if (is_chosen(link) && broken & node_id_bit(link->log->node)) link_fail(link, CAUSE_NETWORK);
+    struct letter *letter = inbox_is_empty(&transit->outgoing) ? NULL : inbox_take(&transit->outgoing);
+    for (struct letter *next; letter; letter = next) {
+        next = letter->next;
+        enqueue(transit, batch_of(letter));
+    }
+    if (transit->shards_to_wake && !t->stop_us) t->host.wake_shards(t->host.context, transit->shards_to_wake);
+    transit->shards_to_wake = 0;
+}
+
+void transit_fill(struct cluster_link *link)
+{
+    if (is_chosen(link)) empty_queue(&link->thread->shared->transit, link->log->node, &link->out);
+}
+
+/* Replies could not go back by a second link to the same node, so that has to close. */
+void transit_receive(struct cluster_link *link, uint8_t *message, size_t len)
+{
+    struct transit *transit = &link->thread->shared->transit;
+    const bool has_lane =
+        len > sizeof(struct message_head) && message[sizeof(struct message_head)] < TRANSIT_LANES;
+    const bool is_taken = has_lane && is_chosen(link);
+    if (link->thread->stop_us) {
+        free(message);
+        return;
+    }
+    struct transit_batch *batch = is_taken ? malloc(sizeof *batch) : NULL;
+    if (!batch) {
+        link_fail(link, has_lane ? CAUSE_NETWORK : CAUSE_MALFORMED);
+        free(message);
+        return;
+    }
+    *batch =
+        (struct transit_batch){.node = link->log->node, .link = link->id, .message = message, .len = len};
+    const unsigned lane = transit_batch_lane(batch);
+    const unsigned shard =
+        transit_batch_kind(batch) == LINK_REPLIES ? lane : transit_taker(transit, batch->node, lane);
+    inbox_push(&transit->shards[shard].inbox, &batch->letter);
+    transit->shards_to_wake |= UINT64_C(1) << shard;
+    transit->is_used = true;
+}
+
+static void free_inbox(struct inbox *inbox)
+{
+    for (struct letter *letter = inbox_take(inbox), *next; letter; letter = next) {
+        next = letter->next;
+        transit_batch_free(batch_of(letter));
+    }
+}
+
+void transit_free(struct transit *transit)
+{
+    free_inbox(&transit->outgoing);
+    for (unsigned i = 0; i < TRANSIT_LANES; i++) free_inbox(&transit->shards[i].inbox);
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) empty_queue(transit, node, NULL);
+}

@@ -1,0 +1,86 @@
+/* How batches of forwarded commands and of their replies (forward/forward.h) use the links.
+ *
+ *     shard ─▶ `outgoing` ─▶ cluster thread ─▶ link ─▶ cluster thread ─▶ a shard's inbox
+ *
+ * A batch names the link that it is for, and is dropped if that has closed. So between two shards, batches
+ * arrive in order and at most once, and `links` tells of every loss.
+ *
+ * The first byte of a batch is its *lane*: the index of the shard whose clients it concerns. */
+#ifndef WEFT_CLUSTER_TRANSIT_H
+#define WEFT_CLUSTER_TRANSIT_H
+
+#include <stdlib.h>
+
+#include "base/inbox.h"
+#include "cluster/message.h"
+
+#define TRANSIT_LANES           64
+#define TRANSIT_CONGESTED_BYTES (4 << 20)
+
+struct transit_batch {
+    struct letter letter;
+    unsigned node; /* at the other end */
+    uint64_t link;
+    uint8_t *message; /* malloc'ed: LINK_REQUESTS or LINK_REPLIES, with its head */
+    size_t len;
+};
+
+struct transit {
+    /* From the shards. */
+    _Alignas(64) struct inbox outgoing;
+    _Atomic int64_t unsent_bytes[ORIGIN_NODES];
+    _Atomic uint64_t broken; /* node IDs: a batch was malformed or is lost, so the link has to close */
+    _Atomic uint64_t last_client_id;
+    _Atomic uint64_t sent_commands, served_commands, failed_commands;
+    /* Read in every iteration, and seldom written. */
+    _Alignas(64) _Atomic uint32_t link_changes;
+    _Atomic uint32_t takers;              /* the first so many shards take requests */
+    _Atomic uint32_t clients;             /* that have forwarding state, without proxies */
+    _Atomic uint64_t links[ORIGIN_NODES]; /* 0: there is none */
+    struct {
+        _Alignas(64) struct inbox inbox;
+    } shards[TRANSIT_LANES];
+    /* The cluster thread's own. */
+    struct transit_queue {
+        struct letter *first, *last;
+    } queues[ORIGIN_NODES];
+    uint64_t shards_to_wake;
+    bool is_used;
+};
+
+/* The shard that runs the requests of one lane of a node. */
+static inline unsigned transit_taker(const struct transit *transit, unsigned node, unsigned lane)
+{
+    const uint32_t takers = atomic_load(&transit->takers);
+    return takers ? (node + lane) % takers : 0;
+}
+
+static inline enum link_message transit_batch_kind(const struct transit_batch *batch)
+{
+    return batch->message[offsetof(struct message_head, kind)];
+}
+
+static inline unsigned transit_batch_lane(const struct transit_batch *batch)
+{
+    return batch->message[sizeof(struct message_head)];
+}
+
+static inline void transit_batch_free(struct transit_batch *batch)
+{
+    free(batch->message);
+    free(batch);
+}
+
+/* ---- the cluster thread ---- */
+
+struct cluster_link;
+struct cluster_thread;
+
+void transit_open(struct cluster_link *link);
+void transit_close(struct cluster_link *link);
+void transit_step(struct cluster_thread *t); /* before the links send */
+void transit_fill(struct cluster_link *link);
+void transit_receive(struct cluster_link *link, uint8_t *message, size_t len); /* takes the message */
+void transit_free(struct transit *transit);
+
+#endif
