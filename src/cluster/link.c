@@ -275,6 +275,16 @@ static void take_hello(struct cluster_link *link, struct slice body)
     link_fail(link, CAUSE_NETWORK);
 }
 
+/* The membership may prefer a second link to the one that works, and forwarded commands would be lost with
+ * that. So the side that has dialled hangs up before its proof, and the other never opens the link. */
+static bool is_spare(const struct cluster_link *link)
+{
+    if (!link->is_dialled || !link->thread->spread.is_partial) return false;
+    for (const struct cluster_link *other = link->thread->links; other; other = other->next)
+        if (other->state == LINK_OPEN && other->log->origin == link->theirs.origin) return true;
+    return false;
+}
+
 static void take_proof(struct cluster_link *link, struct slice given)
 {
     uint8_t proof[HMAC_BYTES];
@@ -283,6 +293,13 @@ static void take_proof(struct cluster_link *link, struct slice given)
     prove(link, !link->is_dialled, proof);
     if (given.len != sizeof proof || !hmac_equal(proof, (const uint8_t *)given.ptr)) {
         link_fail(link, link->is_dialled ? CAUSE_SECRET : CAUSE_NETWORK);
+        return;
+    }
+    if (is_spare(link)) {
+        cluster_tell(link->thread, (struct membership_event){.kind = ON_CLOSED,
+                                                             .link = link->id,
+                                                             .cause = CAUSE_DUPLICATE_LINK,
+                                                             .origin = theirs->origin});
         return;
     }
     if (link->is_dialled) {

@@ -249,6 +249,9 @@ static void handle_link(struct membership *m, const struct membership_event *eve
     struct link *link = links_find(m, event->link);
     if (!link) return;
     if (event->kind == ON_CLOSED) {
+        /* A dial that was given up as spare has still shown who is at that address. */
+        if (link->phase == LINK_GREETING && event->cause == CAUSE_DUPLICATE_LINK)
+            link->origin = event->origin;
         links_close(m, link, event->cause);
     } else if (link->phase == LINK_OPEN) {
         handle_open_link(m, link, event);
