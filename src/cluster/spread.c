@@ -82,7 +82,8 @@ static uint64_t own_time(const struct cluster_thread *t, unsigned p)
     return 0;
 }
 
-/* What the others have of it. Returns those that have reported to have nothing. */
+/* What the others have of it. Returns those that are known to have nothing. An old report does not tell
+ * that: its sender may have copied the partition since, and compaction has to wait for it then. */
 static uint64_t read_reports(const struct cluster_thread *t, const struct view *view, unsigned p,
                              struct holding_facts *facts, struct placement_partition *place)
 {
@@ -91,7 +92,7 @@ static uint64_t read_reports(const struct cluster_thread *t, const struct view *
         const uint64_t bit = nodes & -nodes;
         const struct replog *log = view->logs[__builtin_ctzll(nodes)];
         const enum holding state = log ? log->report->parts[p].holding : HOLDING_GAINS;
-        if (state == HOLDING_NONE) outsiders |= bit;
+        if (state == HOLDING_NONE && replog_is_heard(t, log)) outsiders |= bit;
         if (state != HOLDING_NONE) facts->having |= bit & ~t->spread.absent;
         if (state == HOLDING_SERVES) facts->serving |= bit & view->linked & view->started;
         if (state == HOLDING_GAINS) place->gaining |= bit & view->heard;
@@ -191,9 +192,10 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
                                   .is_final = is_final(t, own, counts->shards_version),
                                   .assigned = place->assigned & ~self,
                                   .linked = view->linked,
-                                  .heard = view->heard,
-                                  .confirmed = own->confirmed};
+                                  .heard = view->heard};
     const uint64_t outsiders = read_reports(t, view, p, &facts, place);
+    own->confirmed &= facts.serving; /* whoever has stopped serving may have lost it since */
+    facts.confirmed = own->confirmed;
     facts.lacks_own_writes = lacks_own_writes(t, view, p, &facts);
     const enum holding next = holding_next(own->state, &facts);
     if (next != own->state) enter(t, p, next);
