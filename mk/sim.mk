@@ -1,12 +1,18 @@
 # Targets that run the deterministic simulator. mk/build.mk builds it.
 
 #= Simulate
-.PHONY: sim hunt sim-determinism coverage doctor trace-page mutants mutants-mechanical
+.PHONY: sim hunt spread sim-determinism coverage doctor trace-page mutants mutants-mechanical
 #: sim                 run the regression seeds, and more seeds of each kind than `make test`, from SEED
 sim: build/weft-sim ; $(PY) test/sim/sim_test.py --full --first-seed $(SEED)
 
 #: hunt                look for failing seeds for MINUTES=10 with JOBS=2 processes, from SEED
 hunt: build/weft-sim ; build/weft-sim --seed $(SEED) --hunt $(MINUTES) --jobs $(JOBS)
+
+#: spread              test placement on COUNT=10000 short seeds and a twentieth as many full ones, from SEED
+spread: COUNT ?= 10000
+spread: build/weft-sim
+	build/weft-sim --spread --seed $(SEED) --count $(COUNT) --jobs $(JOBS)
+	build/weft-sim --spread --full --seed $(SEED) --count $$((($(COUNT) + 19) / 20)) --jobs $(JOBS)
 
 #: sim-determinism     check that COUNT=100 seeds give the same hashes twice, with gcc and clang, -O0 and -O2
 sim-determinism: COUNT ?= 100

@@ -20,6 +20,7 @@
 #include "base/mutant.h"
 #include "sim/doctor/judge.h"
 #include "sim/hunt.h"
+#include "sim/spread/play.h"
 
 static const char usage[] =
     "Usage: weft-sim [--seed S] [options]\n"
@@ -34,9 +35,13 @@ static const char usage[] =
     "  --twice              run each seed twice and fail if the hashes differ\n"
     "  --doctor WHAT        test DOCTOR on a workload: healthy, incident, or one cause such as hot-key;\n"
     "                       --count also applies\n"
+    "  --spread             test placement: a cluster with a replication factor, whose members come and go;\n"
+    "                       --count, --jobs, --twice, --nodes, --plot, --follow and --quiet also apply\n"
+    "  --full               with --spread, run the long form of each seed\n"
+    "  --cost               with --spread, measure the traffic of a calm cluster of --nodes nodes\n"
     "\n"
     "Setup:\n"
-    "  --nodes N            number of nodes (at most 9)\n"
+    "  --nodes N            number of nodes (at most 9; with --spread 12, with --cost 63)\n"
     "  --shards N           shards per node (at most 64)\n"
     "  --clients N          clients per node (at most 100)\n"
     "  --cluster            make the nodes one active-active cluster\n"
@@ -60,7 +65,8 @@ static const char usage[] =
     "  --only FAULT         inject only this fault or group; repeatable. The groups are network, disk,\n"
     "                       store, clock, process, memory, client, cluster and archive\n"
     "  --no-faults FAULT    disable this fault or group, or \"all\"; repeatable\n"
-    "  --plot NAME          with --cluster, use only this scripted fault sequence (see sim/run/plot.c)\n"
+    "  --plot NAME          with --cluster, use only this scripted fault sequence (see sim/run/plot.c);\n"
+    "                       with --spread, play this scenario (see sim/spread/scenarios.c)\n"
     "\n"
     "Checkers (oracles):\n"
     "  --no-oracle NAME     disable a checker: model, linear, transactions, order, memory, wire, ttl,\n"
@@ -117,6 +123,9 @@ enum option_key {
     OPTION_TUNED,
     OPTION_PLOT,
     OPTION_DOCTOR,
+    OPTION_SPREAD,
+    OPTION_FULL,
+    OPTION_COST,
     OPTION_HELP,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -152,6 +161,9 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"tuned", 0, 0, OPTION_TUNED},
                                              {"plot", 1, 0, OPTION_PLOT},
                                              {"doctor", 1, 0, OPTION_DOCTOR},
+                                             {"spread", 0, 0, OPTION_SPREAD},
+                                             {"full", 0, 0, OPTION_FULL},
+                                             {"cost", 0, 0, OPTION_COST},
                                              {"help", 0, 0, OPTION_HELP},
                                              {0}};
 
@@ -175,10 +187,10 @@ static uint32_t families_of(const char *text)
     return set;
 }
 
-static const char *known_plot(const char *name)
+static void check_plot(const char *name)
 {
     for (int i = 0; plot_name(i); i++)
-        if (strcmp(plot_name(i), name) == 0) return name;
+        if (strcmp(plot_name(i), name) == 0) return;
     refuse("unknown plot:", name);
 }
 
@@ -261,8 +273,11 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_SHRINK: hunt->shrink = true; break;
     case OPTION_FOLLOW: run->follow = optarg; break;
     case OPTION_CANARY: run->canary = true; break;
-    case OPTION_PLOT: plan->plot = known_plot(optarg); break;
+    case OPTION_PLOT: plan->plot = optarg; break;
     case OPTION_DOCTOR: hunt->doctor = optarg; break;
+    case OPTION_SPREAD: hunt->spreads = true; break;
+    case OPTION_FULL: hunt->is_full = true; break;
+    case OPTION_COST: hunt->measures_cost = true; break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
     case OPTION_TUNED: plan->is_tuned = true; break;
@@ -300,6 +315,13 @@ int main(int argc, char **argv)
         take_option(&hunt, key);
     }
     if (optind < argc) refuse("unexpected argument:", argv[optind]);
+    if (hunt.spreads) {
+        const char *problem = spread_check_options(&hunt);
+        if (problem) refuse("with --spread,", problem);
+        return spread_play(&hunt);
+    }
+    if (hunt.is_full || hunt.measures_cost) refuse("--full and --cost need", "--spread");
+    if (hunt.run.plan.plot) check_plot(hunt.run.plan.plot);
     check_limits(&hunt.run.plan);
     if (hunt.doctor) {
         int status = judge_doctor(hunt.doctor, hunt.run.plan.seed, hunt.count, hunt.quiet);

@@ -192,26 +192,21 @@ int64_t ward_used_bytes(const struct ward *ward)
     return atomic_load(&ward->nodes[0].node->budget.used_bytes);
 }
 
-/* ---- time ---- */
+/* ---- connections ---- */
 
-/* Returns until when it sleeps. */
-static int64_t take_turn(struct ward_actor *a)
+struct caller *caller_open(struct ward *ward, int node)
 {
-    switch (a->kind) {
-    case ACTOR_SHARD:
-        CHECK(!a->lies || shard_get_up(a->self, INT64_MAX));
-        return shard_lie_down(a->self, SECOND_US);
-    case ACTOR_LOG: CHECK(!a->lies || log_get_up(a->self, INT64_MAX)); return log_lie_down(a->self);
-    case ACTOR_CLUSTER:
-        CHECK(!a->lies || cluster_get_up(a->self, INT64_MAX));
-        return cluster_lie_down(a->self);
-    case ACTOR_ARCHIVE:
-        CHECK(!a->lies || archive_get_up(a->self, INT64_MAX));
-        return archive_lie_down(a->self);
-    case ACTOR_TELEMETRY: CHECK(!a->lies || telemetry_get_up(a->self, INT64_MAX)); break;
-    }
-    return telemetry_lie_down(a->self);
+    return caller_connect(ward->io, node);
 }
+
+void caller_visit(struct ward *ward)
+{
+    struct caller *caller = caller_open(ward, 0);
+    caller->leaves = true;
+    caller_say(caller, "GET key:%d", ward_draw(ward, 0, ward->plan.keys - 1));
+}
+
+/* ---- time ---- */
 
 /* False: it has nothing to do, or cannot before *next_us. */
 static bool give_turn(struct ward_node *node, struct ward_actor *a, int64_t now_us, int64_t *next_us)
@@ -228,7 +223,8 @@ static bool give_turn(struct ward_node *node, struct ward_actor *a, int64_t now_
     int64_t wait_us = a->kind == ACTOR_SHARD ? stolen_us(node, now_us) : 0;
     io_sim_spend(a->io, 0, wait_us);
     if (!wait_us) {
-        a->until_us = take_turn(a);
+        CHECK(!a->lies || actor_work(a->kind, a->self));
+        a->until_us = actor_rest(a->kind, a->self);
         a->lies = a->is_sending = true;
         io_sim_spend(a->io, TURN_US, 0);
     }
@@ -241,7 +237,7 @@ void ward_run(struct ward *ward, int64_t until_us)
     for (int64_t now_us; (now_us = ward_now_us(ward)) < until_us;) {
         int64_t next_us = until_us;
         bool has_moved = io_sim_ready(ward->io);
-        if (has_moved) callers_turn(ward);
+        if (has_moved) callers_turn(ward->io);
         if (ward->store && io_sim_ready(object_store_io(ward->store))) {
             object_store_turn(ward->store);
             has_moved = true;

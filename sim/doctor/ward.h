@@ -5,15 +5,16 @@
  * as much. Here turns are whole, replies are not judged, and commands cost virtual time, so that a few hundred a
  * second are a load. Node 0 is the one that is asked.
  *
- * Files: ward.c (nodes, time), callers.c (connections), life.c (what is healthy), incidents.c (what is not).
+ * Files: ward.c (nodes, connections, time), life.c (what is healthy), incidents.c (what is not).
  * Nothing is freed: a ward has a process to itself. */
 #ifndef WEFT_SIM_DOCTOR_WARD_H
 #define WEFT_SIM_DOCTOR_WARD_H
 
 #include "base/prng.h"
+#include "sim/host/actor.h"
+#include "sim/host/caller.h"
 #include "sim/io/sim_fault.h"
 #include "sim/io/world.h"
-#include "resp/reply.h"
 
 #define SECOND_US          INT64_C(1000000)
 #define WARD_NODES_MAX     3
@@ -40,20 +41,12 @@ struct ward_plan {
     bool reads_ranges; /* by GETRANGE, which is timed by itself as GET is not */
 };
 
-struct caller {
-    struct io_conn *conn; /* NULL: it is closed */
-    bool is_open, is_sending;
-    bool leaves; /* at its first reply, and is freed */
-    bool keeps;  /* its replies, in `in`; others drop them */
-    struct reply out, sending, in;
-};
-
 struct ward_node {
     struct ward *ward;
     struct io_world *world;
     struct node *node;
     struct ward_actor {
-        enum { ACTOR_SHARD, ACTOR_LOG, ACTOR_CLUSTER, ACTOR_ARCHIVE, ACTOR_TELEMETRY } kind;
+        enum actor_kind kind;
         void *self;
         struct io *io;
         bool lies, is_sending;        /* it has had a turn; ... that is not over */
@@ -104,14 +97,8 @@ int64_t ward_used_bytes(const struct ward *ward); /* of node 0 */
 int ward_draw(struct ward *ward, int least, int most);
 int ward_draw_scale(struct ward *ward, int least, int most); /* each doubling is as likely */
 int ward_times(struct ward *ward, double rate); /* in this tick, of what has that rate a second */
-
-/* ---- callers.c ---- */
 struct caller *caller_open(struct ward *ward, int node);
-/* A command of words with blanks between them. "#N" stands for a word of N bytes, "_" for a blank within one. */
-void caller_say(struct caller *caller, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void caller_flush(struct caller *caller);
 void caller_visit(struct ward *ward); /* connects to node 0, asks one thing, and leaves */
-void callers_turn(struct ward *ward);
 
 /* ---- life.c ---- */
 void life_draw(struct ward *ward);   /* the plan */

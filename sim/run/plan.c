@@ -82,7 +82,7 @@ static int allowed(const struct plan_options *options, const char *name, const c
 /* ---- faults ---- */
 
 /* Rates at which a run of a minute meets a fault some times without drowning in it. */
-static uint32_t world_rate(enum io_sim_fault fault, struct prng *prng)
+uint32_t plan_draw_rate(enum io_sim_fault fault, struct prng *prng)
 {
     const char *unit = io_sim_fault_row(fault)->unit;
     uint32_t most = 2000;
@@ -130,7 +130,7 @@ static void draw_faults(struct plan *plan, const struct plan_options *options)
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++) {
         const struct io_sim_fault_row *row = io_sim_fault_row((enum io_sim_fault)i);
         bool drawn = (int)prng_below(&prng, 100) < percent;
-        uint32_t rate = world_rate((enum io_sim_fault)i, &prng);
+        uint32_t rate = plan_draw_rate((enum io_sim_fault)i, &prng);
         int may = concerns_us((enum io_sim_fault)i)
                       ? allowed(options, row->name, io_sim_group_name(row->group))
                       : 0;

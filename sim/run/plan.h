@@ -175,5 +175,7 @@ void plot_configure(struct plan *plan, const char *name); /* as that plot needs 
 
 /* No fault touches its clocks. */
 bool plan_clock_is_true(const struct plan *plan);
+/* A rate for a fault of the network or of a clock, at which a run still makes progress. */
+uint32_t plan_draw_rate(enum io_sim_fault fault, struct prng *prng);
 
 #endif

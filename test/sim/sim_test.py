@@ -23,6 +23,7 @@ KINDS = [
     ('--telemetry', 1, 6), ('--telemetry --theme reshard --twice', 1, 2), ('--telemetry --cluster', 1, 2),
     ('--telemetry --archive', 4, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
     ('--tuned', 3, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
+    ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]
@@ -30,6 +31,7 @@ KINDS = [
 SCENARIO = ('--cluster --theme none --only cluster.plot --minutes 0.1 --commands 300 --workload count,string,hash,key '
             '--nodes 4 --shards 1 --clients 1 --log always --plot')
 SCENARIO_SEEDS = 1, 5
+SPREAD_SCENARIO_SEEDS = 3, 10
 SEEDS_IN_TWO_PROCESSES = 2, 12
 
 
@@ -48,6 +50,13 @@ def plots():
     with open(os.path.join(ROOT, 'sim', 'run', 'plot.c')) as source:
         names = re.findall(r'^    \{"(\w+)", \d,', source.read(), re.M)
     assert 'survivors' in names, names
+    return names
+
+
+def spread_scenarios():
+    with open(os.path.join(ROOT, 'sim', 'spread', 'scenarios.c')) as source:
+        names = re.findall(r'^    \{"(\w+)", \d+,', source.read(), re.M)
+    assert 'rolling_restart' in names, names
     return names
 
 
@@ -84,6 +93,8 @@ def checks(options):
         yield passes, *words.split(), '--seed', 1 if '--doctor' in words else first, '--count', count
     for name in plots():
         yield passes, *SCENARIO.split(), name, '--seed', first, '--count', SCENARIO_SEEDS[options.full]
+    for name in spread_scenarios():
+        yield passes, '--spread', '--plot', name, '--seed', first, '--count', SPREAD_SCENARIO_SEEDS[options.full]
     for words in kept_seeds():
         yield passes, *words
     for seed in range(first, first + SEEDS_IN_TWO_PROCESSES[options.full]):

@@ -1,10 +1,14 @@
-/* The application's connections; see ward.h. They do not wait for replies before they send more. */
-#include "sim/doctor/ward.h"
+/* See caller.h. */
+#include "sim/host/caller.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-struct caller *caller_open(struct ward *ward, int node)
+#include "base/check.h"
+#include "sim/io/world.h"
+
+struct caller *caller_connect(struct io *io, int node)
 {
     char name[24];
     int error;
@@ -14,7 +18,7 @@ struct caller *caller_open(struct ward *ward, int node)
     reply_init(&caller->sending, 2);
     reply_init(&caller->in, 2);
     snprintf(name, sizeof name, "node-%d", node);
-    caller->conn = io_connect(ward->io, name, 6379, caller, &error);
+    caller->conn = io_connect(io, name, 6379, caller, &error);
     CHECK(caller->conn);
     return caller;
 }
@@ -50,13 +54,6 @@ void caller_flush(struct caller *caller)
     io_send(caller->conn, &(struct io_slice){caller->sending.begin, reply_len(&caller->sending)}, 1);
 }
 
-void caller_visit(struct ward *ward)
-{
-    struct caller *caller = caller_open(ward, 0);
-    caller->leaves = true;
-    caller_say(caller, "GET key:%d", ward_draw(ward, 0, ward->plan.keys - 1));
-}
-
 static void take(struct caller *caller, const struct io_completion *done)
 {
     bool ends = done->result < 0 || (done->op == IO_RECV && (!done->result || caller->leaves));
@@ -78,10 +75,10 @@ static void take(struct caller *caller, const struct io_completion *done)
     caller_flush(caller);
 }
 
-void callers_turn(struct ward *ward)
+void callers_turn(struct io *io)
 {
     struct io_completion done[64];
-    int count = io_wait(ward->io, INT64_MAX, done, ARRAY_LEN(done));
+    int count = io_wait(io, INT64_MAX, done, ARRAY_LEN(done));
     for (int i = 0; i < count; i++) take(done[i].user, &done[i]);
-    io_sim_sleep(ward->io, INT64_MAX);
+    io_sim_sleep(io, INT64_MAX);
 }

@@ -1,0 +1,109 @@
+/* weft-sim --spread --cost: what the links of a calm cluster carry. See fleet.h. */
+#include "sim/spread/fleet.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/crc.h"
+#include "cluster/internal.h"
+
+#define WRITES_PER_S 200 /* in the whole cluster */
+#define IDLE_S       2
+#define LOAD_S       3
+
+struct partition_keys {
+    int numbers[PARTITION_COUNT]; /* "key:N" is in that partition */
+};
+
+static void find_keys(struct partition_keys *keys)
+{
+    struct bitmap256 found = {0};
+    for (int number = 0; bitmap_count(&found) < PARTITION_COUNT; number++) {
+        char name[24];
+        const int len = snprintf(name, sizeof name, "key:%d", number);
+        const unsigned p = PARTITION_OF_SLOT(key_slot(name, (size_t)len));
+        keys->numbers[p] = number;
+        bitmap_add(&found, p);
+    }
+}
+
+static void set_key(struct machine *m, int number)
+{
+    machine_command(m, "SET key:%d #100", number);
+}
+
+/* Vectors are as large as they get without restarts: each holder has written to each of its partitions. */
+static void fill(struct fleet *fleet, const struct partition_keys *keys)
+{
+    FOR_MACHINES(m, fleet) {
+        for (unsigned p = 0; p < PARTITION_COUNT; p++)
+            if (bitmap_has(&machine_map(m)->served, p)) set_key(m, keys->numbers[p]);
+        fleet_wait(fleet, 5);
+    }
+    rest_await(fleet, true);
+}
+
+/* Each write goes straight to a holder, so nothing is forwarded. */
+static void load(struct fleet *fleet, const struct partition_keys *keys, int seconds)
+{
+    for (int i = 0; i < seconds * WRITES_PER_S; i++) {
+        const unsigned p = (unsigned)draw_between(&fleet->workload, 0, PARTITION_COUNT - 1);
+        struct machine *m;
+        do m = &fleet->machines[draw_between(&fleet->workload, 1, fleet->plan.nodes)];
+        while (!bitmap_has(&machine_map(m)->served, p));
+        set_key(m, keys->numbers[p]);
+        fleet_wait(fleet, 1000 / WRITES_PER_S);
+    }
+}
+
+static double mean_sent_kb(struct fleet *fleet)
+{
+    uint64_t bytes = 0;
+    FOR_MACHINES(m, fleet) bytes += atomic_load(&m->node->cluster->sent_bytes);
+    return (double)bytes / 1000 / fleet->plan.nodes;
+}
+
+static void print_sizes(struct fleet *fleet)
+{
+    size_t report_bytes = 0;
+    size_t vector_bytes = 0;
+    FOR_MACHINES(m, fleet) {
+        const struct vector_report *report = m->node->cluster->thread->own->report;
+        struct buffer whole = {0};
+        vectors_write(report, 0, &whole);
+        if (buffer_len(&whole) > report_bytes) report_bytes = buffer_len(&whole);
+        for (unsigned p = 0; p < PARTITION_COUNT; p++)
+            if (report->parts[p].seen.len > vector_bytes) vector_bytes = report->parts[p].seen.len;
+        buffer_free(&whole);
+    }
+    printf(" %.1f | %zu |\n", (double)report_bytes / 1000, vector_bytes);
+}
+
+void cost_measure(uint64_t seed, int nodes, int factor)
+{
+    struct fleet *fleet = fleet_create(seed);
+    struct partition_keys keys = {0};
+    int link_ends = 0;
+    fleet->plan = (struct fleet_plan){.nodes = nodes,
+                                      .first_nodes = nodes,
+                                      .shards = 1,
+                                      .factor = factor,
+                                      .grace_ms = 60000,
+                                      .start_wait_ms = 5000};
+    find_keys(&keys);
+    fleet_begin(fleet);
+    rest_await(fleet, true);
+    fill(fleet, &keys);
+    fleet_wait(fleet, 1500); /* reports are more frequent for a second after a write */
+    const double before_idle_kb = mean_sent_kb(fleet);
+    fleet_wait(fleet, IDLE_S * 1000);
+    const double idle_kb = mean_sent_kb(fleet) - before_idle_kb;
+    load(fleet, &keys, 1);
+    const double before_load_kb = mean_sent_kb(fleet);
+    load(fleet, &keys, LOAD_S);
+    FOR_MACHINES(m, fleet) link_ends += __builtin_popcountll(machine_map(m)->linked) - 1;
+    printf(factor ? "| %d | %d |" : "| %d | all |", nodes, factor);
+    printf(" %d | %.1f | %.1f |", link_ends / 2, idle_kb / IDLE_S,
+           (mean_sent_kb(fleet) - before_load_kb) / LOAD_S);
+    print_sizes(fleet);
+}

@@ -1,0 +1,277 @@
+/* The ledger of all writes, by which each read is checked on the node that executes it. See fleet.h.
+ *
+ * A write adds an ID that is unique in the run: as an increment, member, field or element, or as the value of
+ * a register. A removal takes away the additions that its node had seen. So a key holds exactly the additions
+ * in its partition's vector that no removal in that vector has taken away.
+ *
+ * The oracles:
+ *  - `contents`: each read shows just that. So nothing is counted twice, and nothing deleted returns.
+ *  - `once`: no write is executed twice.
+ *  - `served`: no command runs on a partition that its shard's map does not serve.
+ *  - `loss`: a node does not write without its own earlier writes while a copy of these exists. */
+#include "sim/spread/fleet.h"
+
+#include <inttypes.h>
+
+#include "cluster/shard/peers.h"
+#include "sim/spread/answer.h"
+
+struct ledger_entry {
+    uint32_t write, added; /* IDs; they differ for a removal */
+    uint32_t key;          /* enum ledger_key; KEY_REGISTERS plus the number of a connection */
+};
+
+enum presence { ABSENT, PRESENT, EITHER };
+
+/* A key as one node has to show it. */
+struct view {
+    struct machine *machine;
+    int tag;
+    uint32_t key;
+    struct seen seen;
+    uint8_t *presence; /* by ID */
+    bool has_void, has_late;
+};
+
+static uint32_t id_count(const struct fleet *fleet)
+{
+    return (uint32_t)(buffer_len(&fleet->writes) / sizeof(struct ledger_write));
+}
+
+uint32_t ledger_new_id(struct fleet *fleet)
+{
+    buffer_append(&fleet->writes, &(struct ledger_write){.start = -1}, sizeof(struct ledger_write));
+    return id_count(fleet) - 1;
+}
+
+struct ledger_write *ledger_write(const struct fleet *fleet, uint32_t id)
+{
+    CHECK(id < id_count(fleet));
+    return (struct ledger_write *)(void *)fleet->writes.begin + id;
+}
+
+bool ledger_is_newer(const struct fleet *fleet, uint32_t id, uint32_t other)
+{
+    const struct ledger_write *first = ledger_write(fleet, id);
+    const struct ledger_write *second = ledger_write(fleet, other);
+    if (first->time != second->time) return first->time > second->time;
+    return id != other && fleet->starts[first->start].origin > fleet->starts[second->start].origin;
+}
+
+static const struct ledger_entry *entries_of(const struct fleet *fleet, int tag, size_t *count)
+{
+    *count = buffer_len(&fleet->tags[tag].ledger) / sizeof(struct ledger_entry);
+    return (const struct ledger_entry *)(void *)fleet->tags[tag].ledger.begin;
+}
+
+uint32_t ledger_pick(struct fleet *fleet, int tag, enum ledger_key key)
+{
+    size_t count;
+    const struct ledger_entry *entries = entries_of(fleet, tag, &count);
+    for (size_t i = count - (count ? (size_t)draw_length(&fleet->workload, (int)count) - 1 : 0); i-- > 0;)
+        if (entries[i].key == key && entries[i].write == entries[i].added) return entries[i].added;
+    return 0;
+}
+
+void ledger_note_start(struct machine *m, int tag)
+{
+    const struct fleet *fleet = m->fleet;
+    size_t count;
+    const struct ledger_entry *entries = entries_of(fleet, tag, &count);
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+        struct ledger_write *write = ledger_write(fleet, entry->write);
+        write->is_late |= fleet->starts[write->start].node == m->id &&
+                          write->time > fleet->tags[tag].owed.times[write->start];
+    }
+}
+
+/* ---- what a key has to hold ---- */
+
+static void fill_view(struct view *view)
+{
+    const struct fleet *fleet = view->machine->fleet;
+    size_t count;
+    const struct ledger_entry *entries = entries_of(fleet, view->tag, &count);
+    copies_read(view->machine, view->tag, &view->seen);
+    view->presence = calloc(id_count(fleet), 1);
+    CHECK(view->presence);
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+        const struct ledger_write *write = ledger_write(fleet, entry->write);
+        uint8_t *presence = &view->presence[entry->added];
+        if (entry->key != view->key || write->time > view->seen.times[write->start]) continue;
+        view->has_void |= write->is_void;
+        view->has_late |= write->is_late;
+        if (entry->write == entry->added)
+            *presence = write->is_void ? EITHER : PRESENT;
+        else if (*presence != ABSENT)
+            *presence = write->is_void ? EITHER : ABSENT;
+    }
+}
+
+static _Noreturn void fail_view(const struct view *view, const char *what, uint64_t number)
+{
+    const struct fleet *fleet = view->machine->fleet;
+    fleet_fail(fleet, "contents", "on node %d, {%s}%u %s %" PRIu64, view->machine->id,
+               fleet->tags[view->tag].name, view->key, what, number);
+}
+
+static void check_elements(const struct view *view, const struct answer *answer)
+{
+    const uint32_t count = id_count(view->machine->fleet);
+    for (size_t i = 0; i < answer->count; i++) {
+        const uint64_t id = answer->numbers[i];
+        if (id >= count || view->presence[id] == ABSENT) fail_view(view, "should not have", id);
+        view->presence[id] = ABSENT;
+    }
+    for (uint32_t id = 0; id < count; id++)
+        if (view->presence[id] == PRESENT) fail_view(view, "lacks", id);
+}
+
+/* docs/replication.md exempts counters after a forgotten member's return, and with late increments. */
+static void check_counter(const struct view *view, uint64_t shown)
+{
+    const struct fleet *fleet = view->machine->fleet;
+    uint64_t sum = 0;
+    for (uint32_t id = 0; id < id_count(fleet); id++) sum += view->presence[id] == ABSENT ? 0 : id;
+    if (shown == sum || view->has_void || view->has_late || fleet->has_forgotten_living) return;
+    fleet_note(fleet, "the counter is %" PRIu64, shown);
+    fail_view(view, "should be", sum);
+}
+
+static void check_register(const struct view *view, uint64_t shown)
+{
+    struct fleet *fleet = view->machine->fleet;
+    uint32_t newest = 0;
+    for (uint32_t id = 1; id < id_count(fleet); id++)
+        if (view->presence[id] != ABSENT && (!newest || ledger_is_newer(fleet, id, newest))) newest = id;
+    if (shown != newest && !view->has_void) fail_view(view, "should be", newest);
+    FOR_MACHINES(m, fleet) {
+        if (KEY_REGISTERS + m->client.number == view->key)
+            m->client.read_at[view->tag] = view->machine->start;
+    }
+}
+
+static void check_read(struct view *view, const struct answer *answer)
+{
+    view->machine->fleet->counts.reads++;
+    fill_view(view);
+    if (view->key == KEY_COUNTER)
+        check_counter(view, answer->numbers[0]);
+    else if (view->key >= KEY_REGISTERS)
+        check_register(view, answer->numbers[0]);
+    else if (view->key != KEY_EXPIRING)
+        check_elements(view, answer);
+    free(view->presence);
+}
+
+/* ---- writes ---- */
+
+/* The node had dropped these writes, and has made a new one without them. */
+static void make_void(struct view *view, uint64_t after, uint64_t before)
+{
+    const struct machine *m = view->machine;
+    struct fleet *fleet = m->fleet;
+    size_t count;
+    const struct ledger_entry *entries = entries_of(fleet, view->tag, &count);
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+        struct ledger_write *write = ledger_write(fleet, entry->write);
+        if (write->start != m->start || write->time <= after || write->time >= before) continue;
+        if (write->time <= fleet->tags[view->tag].owed.times[m->start] && !fleet->has_forgotten_living)
+            fleet_fail(fleet, "loss", "node %d writes to {%s} without its write %u, which another node has",
+                       m->id, fleet->tags[view->tag].name, entry->write);
+        write->is_void = true;
+    }
+}
+
+/* False: the command has changed nothing. */
+static bool note_write(struct view *view, uint32_t id)
+{
+    struct machine *m = view->machine;
+    struct fleet *fleet = m->fleet;
+    struct copy *copy = &m->copies[view->tag];
+    struct ledger_write *write = ledger_write(fleet, id);
+    const uint64_t time = crdt_own_time(machine_crdt(m, fleet->tags[view->tag].partition));
+    const uint64_t before =
+        copy->own_time > copy->live.times[m->start] ? copy->own_time : copy->live.times[m->start];
+    if (time == before) return false;
+    if (write->start >= 0) fleet_fail(fleet, "once", "node %d executes write %u again", m->id, id);
+    make_void(view, before, time);
+    *write = (struct ledger_write){.start = m->start, .time = copy->own_time = time};
+    fleet->counts.writes++;
+    fleet_note_tag(fleet, view->tag, "  node %d makes write %u to key %u", m->id, id, view->key);
+    return true;
+}
+
+static void add_entry(const struct view *view, uint32_t write, uint32_t added)
+{
+    buffer_append(&view->machine->fleet->tags[view->tag].ledger,
+                  &(struct ledger_entry){write, added, view->key}, sizeof(struct ledger_entry));
+}
+
+static void note_addition(struct view *view, uint32_t id)
+{
+    CHECK(note_write(view, id));
+    add_entry(view, id, id);
+}
+
+/* `only` 0: all that the key has. */
+static void note_removal(struct view *view, uint32_t only)
+{
+    struct fleet *fleet = view->machine->fleet;
+    const uint32_t removal = ledger_new_id(fleet);
+    if (!note_write(view, removal)) return;
+    fill_view(view);
+    add_entry(view, removal, 0);
+    for (uint32_t id = 1; id < removal; id++) {
+        if (view->presence[id] == ABSENT || (only && id != only)) continue;
+        add_entry(view, removal, id);
+        fleet_note_tag(fleet, view->tag, "    which removes %u", id);
+    }
+    free(view->presence);
+}
+
+/* ---- commands ---- */
+
+/* A key's name is "{tag}number". False: it is none of ours. */
+static bool open_view(struct view *view, struct machine *m, const struct command_context *ctx, int index)
+{
+    const struct fleet *fleet = m->fleet;
+    const struct slice name = ctx->argv[index];
+    for (int tag = 0; tag < fleet->plan.tags && name.len > 5; tag++) {
+        if (memcmp(name.ptr + 1, fleet->tags[tag].name, 3) != 0) continue;
+        *view = (struct view){.machine = m,
+                              .tag = tag,
+                              .key = (uint32_t)answer_number((struct slice){name.ptr + 5, name.len - 5})};
+        if (!bitmap_has(&peers_state(ctx->shard)->map->served, fleet->tags[tag].partition))
+            fleet_fail(fleet, "served", "node %d runs %s on {%s}, which it does not serve", m->id,
+                       ctx->command->name, fleet->tags[tag].name);
+        return true;
+    }
+    return false;
+}
+
+static bool is_one_of(const struct command_context *ctx, const char *names)
+{
+    const char *found = strstr(names, ctx->command->name);
+    return found && found[-1] == ' ' && found[strlen(ctx->command->name)] == ' ';
+}
+
+void ledger_executed(struct machine *m, const struct command_context *ctx, struct slice reply)
+{
+    struct view view;
+    if (ctx->argc < 2 || !reply.len || reply.ptr[0] == '-' || !open_view(&view, m, ctx, 1)) return;
+    const uint32_t last = (uint32_t)answer_number(ctx->argv[ctx->argc - 1]);
+    if (is_one_of(ctx, " set mset incrby sadd hset rpush ")) {
+        const int step = is_one_of(ctx, " mset ") ? 2 : ctx->argc;
+        for (int i = 1; i < ctx->argc && open_view(&view, m, ctx, i); i += step)
+            note_addition(&view, (uint32_t)answer_number(ctx->argv[i + 1]));
+    } else if (is_one_of(ctx, " del srem hdel lrem ")) {
+        note_removal(&view, ctx->argc == 2 ? 0 : last);
+    } else if (is_one_of(ctx, " get mget smembers hkeys lrange ")) {
+        const struct answer answer = answer_parse(reply);
+        if (!is_one_of(ctx, " mget ")) check_read(&view, &answer);
+        for (int i = 1; is_one_of(ctx, " mget ") && i < ctx->argc && open_view(&view, m, ctx, i); i++)
+            check_read(&view, &(struct answer){.count = 1, .numbers = &answer.numbers[i - 1]});
+        free(answer.numbers);
+    }
+}

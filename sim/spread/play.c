@@ -1,0 +1,166 @@
+/* One run from start to verdict, and many of them, each in a child process. See play.h. */
+#include "sim/spread/play.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "sim/spread/fleet.h"
+
+#define JOBS_MAX  16
+#define CPU_MAX_S 120 /* for one seed: more is a hang */
+
+/* ---- one ---- */
+
+static void put_data(struct fleet *fleet)
+{
+    rest_await(fleet, false);
+    for (int tag = 0; tag < fleet->plan.tags; tag++) {
+        FOR_MACHINES(m, fleet)
+            if (fleet->tags[tag].holders & machine_bit(m)) clients_write(m, tag);
+    }
+}
+
+static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose, struct fleet_counts *counts)
+{
+    const struct fleet_scenario *scenario = hunt->run.plan.plot ? scenario_find(hunt->run.plan.plot) : NULL;
+    struct fleet *fleet = fleet_create(seed);
+    if (scenario)
+        scenario_plan(fleet, scenario);
+    else
+        fleet_draw_plan(fleet, hunt->run.plan.nodes, hunt->is_full);
+    fleet_begin(fleet);
+    fleet->is_verbose = is_verbose;
+    fleet->followed = hunt->run.follow;
+    if (is_verbose) fleet_print_plan(fleet);
+    if (scenario || fleet->plan.theme != FLEET_FAULTS || !draw_one_in(&fleet->faults, 4)) put_data(fleet);
+    fleet->has_clients = !scenario;
+    if (scenario)
+        scenario->play(fleet);
+    else
+        faults_play(fleet);
+    faults_heal(fleet);
+    rest_await(fleet, false);
+    fleet->has_clients = false;
+    rest_await(fleet, true);
+    rest_check(fleet);
+    clients_audit(fleet);
+    *counts = fleet->counts;
+    counts->hash = io_sim_trace_hash(fleet->world);
+}
+
+static void print_counts(const struct fleet_counts *counts)
+{
+    printf("%" PRIu64 " faults and changes; %" PRIu64 " commands, %" PRIu64 " with an error; %" PRIu64
+           " writes and %" PRIu64 " reads checked; %" PRIu64 " partitions with data dropped\n",
+           counts->faults, counts->commands, counts->errors, counts->writes, counts->reads, counts->drops);
+}
+
+/* ---- many ---- */
+
+/* In memory that is shared with the child. */
+struct job {
+    pid_t pid; /* 0: the slot is free */
+    uint64_t seed;
+    struct fleet_counts counts;
+};
+
+struct hunt_totals {
+    uint64_t failed, last_hash;
+    struct fleet_counts counts;
+};
+
+static void start_job(const struct hunt_options *hunt, struct job *job, uint64_t seed)
+{
+    fflush(stdout);
+    *job = (struct job){.seed = seed};
+    const pid_t pid = fork();
+    CHECK(pid >= 0);
+    if (pid) {
+        job->pid = pid;
+        return;
+    }
+    CHECK(setrlimit(RLIMIT_CPU, &(struct rlimit){CPU_MAX_S, CPU_MAX_S + 1}) == 0);
+    play(hunt, seed, false, &job->counts);
+    fflush(stdout);
+    _exit(0);
+}
+
+static void end_job(const struct hunt_options *hunt, struct job *job, bool is_repeat,
+                    struct hunt_totals *totals)
+{
+    char replay[1000];
+    int status = 0;
+    if (!job->pid) return;
+    CHECK(waitpid(job->pid, &status, 0) == job->pid);
+    job->pid = 0;
+    const bool differs = is_repeat && job->counts.hash != totals->last_hash;
+    totals->last_hash = job->counts.hash;
+    if (WIFSIGNALED(status)) printf("FAILED\noracle: crash or hang (signal %d)\n", WTERMSIG(status));
+    if (!status && differs) printf("FAILED\noracle: determinism\n");
+    if (status || differs) printf("replay: %s\n", hunt_replay(hunt, job->seed, replay, sizeof replay));
+    totals->failed += status || differs;
+    totals->counts.faults += job->counts.faults;
+    totals->counts.commands += job->counts.commands;
+    totals->counts.errors += job->counts.errors;
+    totals->counts.writes += job->counts.writes;
+    totals->counts.reads += job->counts.reads;
+    totals->counts.drops += job->counts.drops;
+}
+
+static int play_many(const struct hunt_options *hunt)
+{
+    const uint64_t width = hunt->jobs < 1 ? 1 : hunt->jobs > JOBS_MAX ? JOBS_MAX : (uint64_t)hunt->jobs;
+    const uint64_t seeds = hunt->count ? hunt->count : 1;
+    const uint64_t repeats = hunt->twice ? 2 : 1;
+    struct job *jobs =
+        mmap(NULL, width * sizeof *jobs, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    struct hunt_totals totals = {0};
+    struct rusage usage;
+    CHECK(jobs != MAP_FAILED);
+    for (uint64_t i = 0; i < seeds * repeats + width; i++) {
+        end_job(hunt, &jobs[i % width], (i - width) % repeats, &totals);
+        if (i < seeds * repeats) start_job(hunt, &jobs[i % width], hunt->run.plan.seed + i / repeats);
+    }
+    getrusage(RUSAGE_CHILDREN, &usage);
+    printf("%" PRIu64 " seeds, %" PRIu64 " failed; %.2f CPU-seconds for each run\n", seeds, totals.failed,
+           ((double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
+            (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6) /
+               (double)(seeds * repeats));
+    print_counts(&totals.counts);
+    return totals.failed != 0;
+}
+
+/* ---- the command line ---- */
+
+const char *spread_check_options(const struct hunt_options *hunt)
+{
+    const int nodes = hunt->run.plan.nodes;
+    if (hunt->measures_cost)
+        return nodes < 3 || nodes >= (int)ORIGIN_NODES ? "--cost needs 3 to 63 --nodes" : NULL;
+    if (nodes && (nodes < 3 || nodes > FLEET_NODES_MAX)) return "--nodes must be between 3 and 12";
+    if (hunt->run.plan.plot && !scenario_find(hunt->run.plan.plot))
+        return "--plot must name a scenario of sim/spread/scenarios.c";
+    return hunt->minutes > 0 || hunt->shrink ? "--hunt and --shrink are not supported; use --count" : NULL;
+}
+
+int spread_play(const struct hunt_options *hunt)
+{
+    struct fleet_counts counts;
+    setvbuf(stdout, NULL, _IOLBF, 0); /* a failed CHECK must not swallow what led to it */
+    if (hunt->measures_cost) {
+        printf("| nodes | factor | links | idle, KB/s | 200 writes/s, KB/s | whole report, KB | vector, "
+               "bytes |\n");
+        cost_measure(hunt->run.plan.seed, hunt->run.plan.nodes, 2);
+        cost_measure(hunt->run.plan.seed, hunt->run.plan.nodes, 0);
+        return 0;
+    }
+    if (hunt->count || hunt->twice) return play_many(hunt);
+    play(hunt, hunt->run.plan.seed, !hunt->quiet, &counts);
+    if (!hunt->quiet) print_counts(&counts);
+    printf("verdict: every oracle held\nhash: %016" PRIx64 "\n", counts.hash);
+    return 0;
+}

@@ -1,0 +1,150 @@
+/* Scripted sequences of faults. Each concerns the partition of the first tag, and fails if it does not reach
+ * the state that it is about. See fleet.h. */
+#include "sim/spread/fleet.h"
+
+#include "cluster/internal.h"
+
+#define FOR_GOOD_MS 1000000 /* until it is healed */
+#define STEP_MS     10000
+
+/* The node with this place in the partition's ranking, from 0 on. */
+static struct machine *ranked(struct fleet *fleet, int place)
+{
+    const struct machine *first = &fleet->machines[1];
+    const struct ranking *ranking = &first->node->cluster->thread->spread.ranking;
+    uint64_t nodes = machine_map(first)->members;
+    for (; place; place--) nodes &= ~(UINT64_C(1) << ranking_best(ranking, fleet->tags[0].partition, nodes));
+    return &fleet->machines[ranking_best(ranking, fleet->tags[0].partition, nodes)];
+}
+
+static void await(struct machine *m, enum holding state)
+{
+    const struct fleet_move move = {.machine = m, .state = state};
+    if (m->copies[0].state != state && !fleet_await(m->fleet, move, STEP_MS))
+        fleet_fail(m->fleet, "scenario", "node %d does not reach state %d", m->id, state);
+}
+
+static void separate(struct machine *first, struct machine *second, int ms)
+{
+    fleet_note(first->fleet, "cut %d from %d for %d ms", first->id, second->id, ms);
+    faults_cut(first, second, ms);
+    faults_cut(second, first, ms);
+    io_sim_break(first->world, second->world);
+}
+
+static void kill_for(struct machine *m, int ms)
+{
+    machine_crash(m, IO_SIM_POWER_LOSS, false);
+    m->restarts_at_us = fleet_now_us(m->fleet) + (int64_t)ms * 1000;
+}
+
+/* ---- the scenarios ---- */
+
+static void rolling_restart(struct fleet *fleet)
+{
+    fleet->is_frozen = true;
+    FOR_MACHINES(m, fleet) {
+        kill_for(m, 300);
+        rest_await(fleet, false);
+    }
+}
+
+/* A node hands its writes over, and is assigned the partition again while their only holder is down. */
+static void own_writes_are_away(struct fleet *fleet)
+{
+    struct machine *writer = ranked(fleet, 0);
+    struct machine *heir = ranked(fleet, 1);
+    machine_command(writer, "CLUSTER DRAIN");
+    await(writer, HOLDING_NONE);
+    kill_for(heir, FOR_GOOD_MS);
+    machine_command(writer, "CLUSTER DRAIN CANCEL");
+    await(writer, HOLDING_GAINS);
+    fleet_wait(fleet, 3000);
+    clients_write(writer, 0);
+}
+
+/* One of two new holders confirms a handover and loses its disk. Then it becomes the only holder. */
+static void stale_confirmation(struct fleet *fleet)
+{
+    struct machine *confirmer = ranked(fleet, 0);
+    struct machine *laggard = ranked(fleet, 1);
+    struct machine *leaver = ranked(fleet, 2);
+    faults_cut(leaver, laggard, FOR_GOOD_MS);
+    clients_write(leaver, 0);
+    machine_command(leaver, "CLUSTER DRAIN");
+    await(leaver, HOLDING_FINAL);
+    fleet_wait(fleet, 300);
+    if (leaver->node->cluster->thread->spread.partitions[fleet->tags[0].partition].confirmed !=
+        machine_bit(confirmer))
+        fleet_fail(fleet, "scenario", "node %d is not the only one that has confirmed", confirmer->id);
+    kill_for(confirmer, 0);
+    machine_wipe(confirmer);
+    machine_start(confirmer);
+    fleet_wait(fleet, 8);
+    confirmer->paused_until_us = INT64_MAX;
+    machine_command(leaver, "CONFIG SET cluster-replication-factor 1");
+    fleet_wait(fleet, 100);
+}
+
+/* A holder that is cut off deletes a counter, which the other holder increments. That one hands the partition
+ * to a third node, whose last report to the first had said that it has nothing. */
+static void stale_outsider(struct fleet *fleet)
+{
+    struct machine *deleter = ranked(fleet, 0);
+    struct machine *writer = ranked(fleet, 1);
+    struct machine *heir = ranked(fleet, 2);
+    rest_await(fleet, true);
+    separate(deleter, writer, 6000);
+    separate(deleter, heir, FOR_GOOD_MS);
+    clients_delete(deleter, 0);
+    clients_write(writer, 0);
+    machine_command(writer, "CLUSTER DRAIN");
+    await(writer, HOLDING_NONE);
+    kill_for(heir, FOR_GOOD_MS);
+    kill_for(writer, 0); /* or it would still have the increment in its backlog */
+    while (!machine_serves(writer) || !(machine_map(writer)->linked & machine_bit(deleter)))
+        fleet_wait(fleet, 20);
+    fleet_wait(fleet, 3000);
+}
+
+/* A node restarts and dials the holder, which goes on dialling it as a seed. A blocked client must not
+ * notice. */
+static void second_link(struct fleet *fleet)
+{
+    struct machine *holder = ranked(fleet, 0);
+    FOR_MACHINES(m, fleet) {
+        if (m == holder) continue;
+        kill_for(m, 2000);
+        rest_await(fleet, false);
+        fleet->is_strict = true;
+        clients_block(m, 0, 3);
+        fleet->is_strict = false;
+    }
+}
+
+static const struct fleet_scenario scenarios[] = {
+    {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
+    {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
+    {"stale_confirmation", 3, 3, STORES_ALWAYS, stale_confirmation},
+    {"stale_outsider", 3, 2, STORES_ALWAYS, stale_outsider},
+    {"second_link", 5, 1, STORES_ALWAYS, second_link},
+};
+
+const struct fleet_scenario *scenario_find(const char *name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(scenarios); i++)
+        if (!strcmp(scenarios[i].name, name)) return &scenarios[i];
+    return NULL;
+}
+
+void scenario_plan(struct fleet *fleet, const struct fleet_scenario *scenario)
+{
+    fleet->plan = (struct fleet_plan){.nodes = scenario->nodes,
+                                      .first_nodes = scenario->nodes,
+                                      .shards = 1,
+                                      .tags = 3,
+                                      .factor = scenario->factor,
+                                      .grace_ms = 2500,
+                                      .start_wait_ms = 500};
+    for (int id = 1; id <= scenario->nodes; id++) fleet->plan.storage[id] = scenario->storage;
+}
