@@ -92,8 +92,14 @@ static bool is_compact(const struct machine *m, struct unrest *why)
 {
     const struct cluster *cluster = m->node->cluster;
     const struct fleet *fleet = m->fleet;
-    if (atomic_load(&cluster->backlog_bytes) || atomic_load(&cluster->staged_bytes))
-        return explain(why, "node %d has frames in its logs, or a staged repair", m->id);
+    if (atomic_load(&cluster->staged_bytes)) return explain(why, "node %d has a staged repair", m->id);
+    for (const struct replog *log = cluster->thread->all_logs; log; log = log->next)
+        if (log->count)
+            return explain(why,
+                           "node %d keeps %zu frames of node %u up to position %" PRIu64 "; %" PRIu64
+                           " is complete there, and %" PRIu64 " everywhere",
+                           m->id, log->count, log->node, log->received, log->complete,
+                           replog_everywhere(cluster->thread, log));
     for (int tag = 0; tag < fleet->plan.tags; tag++) {
         const struct fleet_tag *of = &fleet->tags[tag];
         const struct partition *partition = m->node->partitions[of->partition];
