@@ -14,8 +14,9 @@
 #include "cluster/internal.h"
 #include "shard/shard.h"
 
-#define REST_MS 90000
-#define LOOK_MS 100
+#define PLACED_MS    20000
+#define COMPACTED_MS 90000 /* keys that were written by a wrong clock may expire late */
+#define LOOK_MS      100
 
 struct unrest {
     char text[200];
@@ -134,9 +135,10 @@ static bool is_at_rest(struct fleet *fleet, bool is_compacted, struct unrest *wh
 
 void rest_await(struct fleet *fleet, bool is_compacted)
 {
+    const int most_ms = is_compacted ? COMPACTED_MS : PLACED_MS;
     struct unrest why;
     for (int waited_ms = 0; !is_at_rest(fleet, is_compacted, &why); waited_ms += LOOK_MS) {
-        if (waited_ms >= REST_MS) fleet_fail(fleet, "settles", "after %d s, %s", REST_MS / 1000, why.text);
+        if (waited_ms >= most_ms) fleet_fail(fleet, "settles", "after %d s, %s", most_ms / 1000, why.text);
         fleet_wait(fleet, LOOK_MS);
     }
     fleet_note(fleet, "at rest");

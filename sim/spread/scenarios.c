@@ -43,8 +43,11 @@ static void kill_for(struct machine *m, int ms)
 static void rolling_restart(struct fleet *fleet)
 {
     fleet->is_frozen = true;
+    fleet->plan.grace_ms = 5000;
+    FOR_MACHINES(m, fleet) machine_command(m, "CONFIG SET cluster-grace-ms %d", fleet->plan.grace_ms);
+    fleet_wait(fleet, 10);
     FOR_MACHINES(m, fleet) {
-        kill_for(m, 300);
+        kill_for(m, 4000);
         rest_await(fleet, false);
     }
 }
@@ -122,12 +125,35 @@ static void second_link(struct fleet *fleet)
     }
 }
 
+/* A holder is cut off while it checks a report that names a write which it lacks. The report's sender hands
+ * the partition to a node that then loses it, so nothing can ever satisfy that check. */
+static void checked_report_is_dropped(struct fleet *fleet)
+{
+    struct machine *checker = ranked(fleet, 0);
+    struct machine *writer = ranked(fleet, 1);
+    struct machine *heir = ranked(fleet, 2);
+    const struct cluster_check *check = &checker->node->cluster->checks[writer->id];
+    separate(checker, heir, FOR_GOOD_MS);
+    separate(checker, writer, 100);
+    clients_write(writer, 0);
+    kill_for(writer, 200); /* so no frame brings the write */
+    fleet_wait(fleet, 400);
+    if (!shared_has(&check->todo, fleet->tags[0].partition))
+        fleet_fail(fleet, "scenario", "node %d does not check the partition", checker->id);
+    separate(checker, writer, FOR_GOOD_MS);
+    machine_command(writer, "CLUSTER DRAIN");
+    await(writer, HOLDING_NONE);
+    kill_for(heir, 0);
+    machine_wipe(heir);
+}
+
 static const struct fleet_scenario scenarios[] = {
     {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
     {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
     {"stale_confirmation", 3, 3, STORES_ALWAYS, stale_confirmation},
     {"stale_outsider", 3, 2, STORES_ALWAYS, stale_outsider},
     {"second_link", 5, 1, STORES_ALWAYS, second_link},
+    {"checked_report_is_dropped", 3, 2, STORES_ALWAYS, checked_report_is_dropped},
 };
 
 const struct fleet_scenario *scenario_find(const char *name)

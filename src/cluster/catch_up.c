@@ -63,6 +63,37 @@ static void note_acks(struct cluster_thread *t, const struct replog *sender)
     }
 }
 
+static void abandon_check(struct cluster_thread *t, unsigned node)
+{
+    struct cluster_check *shared = &t->shared->checks[node];
+    if (!atomic_exchange(&shared->is_abandoned, true)) cluster_visit(t, shared_load(&shared->todo));
+}
+
+/* Both are from one origin, so their dots are in the same order. */
+static bool has_shrunk(struct slice earlier, struct slice later)
+{
+    struct reader rest = reader_of(later);
+    for (struct reader reader = reader_of(earlier); reader_has_more(&reader);) {
+        const uint64_t wanted = read_dot(&reader);
+        uint64_t dot = 0;
+        while (dot_alias(dot) != dot_alias(wanted) && reader_has_more(&rest)) dot = read_dot(&rest);
+        if (dot_alias(dot) != dot_alias(wanted) || dot < wanted) return true;
+    }
+    return false;
+}
+
+/* The sender has dropped a partition that a check waits for. No repair from it can end that check any
+ * more. */
+static bool outdates_check(const struct cluster_thread *t, const struct replog *sender)
+{
+    const struct vector_report *checked = t->checks[sender->node].report;
+    if (!checked || checked->alias != sender->alias) return false;
+    const struct bitmap256 todo = shared_load(&t->shared->checks[sender->node].todo);
+    for (int p = bitmap_next(&todo, 0); p >= 0; p = bitmap_next(&todo, (unsigned)p + 1))
+        if (has_shrunk(checked->parts[p].seen, sender->report->parts[p].seen)) return true;
+    return false;
+}
+
 void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report)
 {
     struct cluster_thread *t = link->thread;
@@ -71,6 +102,7 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
     log->report_us = t->now_us;
     note_acks(t, log);
     spread_take_report(t, log);
+    if (outdates_check(t, log)) abandon_check(t, log->node);
     if (log != link->log) return;
     vectors_retain(report); /* the effects of an event may drop it */
     ask_for_relays(link, report);
@@ -179,7 +211,6 @@ static uint64_t measure_progress(const struct cluster_thread *t, unsigned node)
 static void watch_check(struct cluster_thread *t, unsigned node)
 {
     struct report_check *check = &t->checks[node];
-    struct cluster_check *shared = &t->shared->checks[node];
     const struct replog *sender = t->logs[check->report->alias];
     const struct replog *source = t->repair.link ? t->repair.link->log : NULL;
     const uint64_t progress = measure_progress(t, node);
@@ -189,8 +220,7 @@ static void watch_check(struct cluster_thread *t, unsigned node)
     /* An origin that has ended may have named changes that died with it. */
     bool is_in_the_way =
         !cluster_is_current(t, sender) || (source && source->node == node && source != sender);
-    if (is_in_the_way && !atomic_exchange(&shared->is_abandoned, true))
-        cluster_visit(t, shared_load(&shared->todo));
+    if (is_in_the_way) abandon_check(t, node);
 }
 
 void catch_up_step(struct cluster_thread *t)
