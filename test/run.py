@@ -81,6 +81,7 @@ SUITES = [
     ('restart', 100, 'test/blackbox/restart_test.py --server {server} --shards 2'),
     ('outage', 40, 'test/blackbox/outage_test.py --server {server} --shards 2'),
     ('forwarding', 20, 'test/blackbox/forwarding_test.py --server {server} --shards 2'),
+    ('hot-replicas', 10, 'test/blackbox/hot_replicas_test.py --server {server} --shards 2'),
     ('placement', 30, 'test/blackbox/placement_test.py --server {server} --shards 2'),
     ('network', 20, 'test/blackbox/network_test.py --server {server} --shards 2'),
     ('dump', 10, 'test/blackbox/dump_test.py --server {server} --shards 2'),

@@ -30,7 +30,7 @@ ROWS = (
     'replication/primary',
     'cluster/membership',
     'cluster/placement',
-    'cluster cluster/adopt',
+    'cluster cluster/adopt cluster/hot',
     'cluster/shard',
     'cluster/slots',
     'cluster/forward',

@@ -2,6 +2,7 @@
  * test/blackbox/top_test.py. */
 #include <stdlib.h>
 
+#include "cluster/cluster.h"
 #include "shard/rows.h"
 #include "admin/top.h"
 
@@ -56,6 +57,44 @@ static void put_sums(struct reply *out, const uint64_t sums[TALLY_MEASURES])
     row_integer(out, "net-bytes", shown_sum(sums, HOT_BYTES));
 }
 
+/* The hot replicas that have saved the most forwards, in that order. */
+struct replica_list {
+    const struct command_context *ctx;
+    size_t count, max;
+    struct tally_item items[HOTKEYS_MAX + 1];
+};
+
+enum { REPLICA_HITS, REPLICA_BYTES, REPLICA_HOLDER }; /* an item's sums */
+
+static void add_replica(void *context, const struct hot_row *row)
+{
+    struct replica_list *list = context;
+    size_t at = list->count;
+    if (at == list->max && list->items[at - 1].sums[REPLICA_HITS] >= row->hits) return;
+    struct tally_item item = {.db = row->db, .sums = {row->hits, row->bytes, row->holder}};
+    tally_set_name(&item, row->key);
+    if (!top_keep_readable(list->ctx, &item, 1, 1, false)) return;
+    for (; at > 0 && list->items[at - 1].sums[REPLICA_HITS] < row->hits; at--)
+        list->items[at] = list->items[at - 1];
+    list->items[at] = item;
+    list->count += list->count < list->max;
+}
+
+static void put_replicas(struct command_context *ctx, struct cluster *cluster, size_t max)
+{
+    struct replica_list list = {.ctx = ctx, .max = max};
+    hot_list(&cluster->hot_copies, add_replica, &list);
+    reply_bulk_text(ctx->reply, "replicas");
+    reply_array(ctx->reply, list.count);
+    for (const struct tally_item *item = list.items; item < list.items + list.count; item++) {
+        reply_map(ctx->reply, 6);
+        top_put_key(ctx->reply, item);
+        row_integer(ctx->reply, "holder", (int64_t)item->sums[REPLICA_HOLDER]);
+        row_integer(ctx->reply, "forwards-saved", (int64_t)item->sums[REPLICA_HITS]);
+        row_integer(ctx->reply, "bytes", (int64_t)item->sums[REPLICA_BYTES]);
+    }
+}
+
 void cmd_top_hotkeys(struct command_context *ctx)
 {
     static const char *const orders[] = {
@@ -69,7 +108,7 @@ void cmd_top_hotkeys(struct command_context *ctx)
     add_up(parts, shards, &all);
     tally_sort(all.items, all.count, question.by);
     size_t count = top_keep_readable(ctx, all.items, all.count, (size_t)question.count, false);
-    reply_map(ctx->reply, 6);
+    reply_map(ctx->reply, ctx->served ? 7 : 6);
     row_integer(ctx->reply, "since-unix-ms", unix_ms(ctx->shard, all.since_us));
     row_integer(ctx->reply, "duration-ms", (all.until_us - all.since_us) / 1000);
     put_sums(ctx->reply, all.totals);
@@ -80,6 +119,7 @@ void cmd_top_hotkeys(struct command_context *ctx)
         top_put_key(ctx->reply, &all.items[i]);
         put_sums(ctx->reply, all.items[i].sums);
     }
+    if (ctx->served) put_replicas(ctx, shard_node(ctx->shard)->cluster, (size_t)question.count);
 }
 
 /* ---- HOTKEYS: shard 0 hears it first, and leaves the order as it is then for the others ---- */

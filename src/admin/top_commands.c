@@ -319,7 +319,9 @@ static void rank_client(struct scatter_part *part, const struct session *s,
     struct ranking *ranking = ranking_of(part);
     int64_t rank = (int64_t)rank_of(s, question);
     bool is_full = part->kept_count == (size_t)question->count;
-    if (s->flags & (SESSION_CLOSED | SESSION_CLOSING) || (is_full && rank <= ranking->least->key)) return;
+    if (s->flags & (SESSION_CLOSED | SESSION_CLOSING | SESSION_PROXY) ||
+        (is_full && rank <= ranking->least->key))
+        return;
     struct heap_node *node = is_full ? ranking->least : &ranking->nodes[part->kept_count++];
     if (is_full) heap_remove(&ranking->least, node);
     part->kept[node - ranking->nodes] = s;

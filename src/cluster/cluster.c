@@ -415,6 +415,7 @@ void cluster_destroy(struct cluster *cluster)
     log_epochs_free(&cluster->epochs);
     free_mail(cluster);
     transit_free(&cluster->transit);
+    hot_free(cluster);
     adoption_destroy(cluster);
     causal_free(t);
     spread_free(t);

@@ -29,6 +29,7 @@
 
 #include "cluster/causal.h"
 #include "cluster/frame.h"
+#include "cluster/hot/subscriptions.h"
 #include "cluster/membership/membership.h"
 #include "cluster/parcel.h"
 #include "cluster/shared_bitmap.h"
@@ -55,10 +56,11 @@ struct cluster_partition {
     uint64_t handed_over_time; /* of this origin's newest write. Set before its bit in `drops` */
     /* The rest is the holder's. */
     struct crdt *crdt;
-    uint32_t sequence;          /* of its last entry in a lane */
-    bool is_active;             /* loading has ended */
-    bool is_compacting;         /* a pass is under way */
-    struct frame_batch *queues; /* the batches that wait, in one queue for each origin */
+    struct hot_table *hot_table; /* its keys of which other nodes have copies; or NULL */
+    uint32_t sequence;           /* of its last entry in a lane */
+    bool is_active;              /* loading has ended */
+    bool is_compacting;          /* a pass is under way */
+    struct frame_batch *queues;  /* the batches that wait, in one queue for each origin */
     uint32_t drop_round, members_round;
     uint64_t records_at_pass;
     int64_t compacts_after_us;
@@ -181,6 +183,8 @@ struct cluster {
     struct causal_shared causal;
     struct spread_shared spread;
     struct transit transit;
+    struct hot_copies hot_copies;
+    struct hot_subscribers hot_subscribers;
 
     /* For the archive's thread (shard/peers_archive.c). */
     _Atomic uint64_t timeline; /* persist/archive/timeline.h */

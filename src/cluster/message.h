@@ -33,6 +33,7 @@ enum link_message {
     LINK_TAKEN,          /* round | partitions, 32 bytes: the sender has stored what that report has sealed */
     LINK_REQUESTS,       /* lane u8 | forwarded commands (transit.h, forward/internal.h) */
     LINK_REPLIES,        /* lane u8 | their replies */
+    LINK_HOT,            /* hot/subscriptions.h */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -8,6 +8,27 @@ static struct transit_batch *batch_of(struct letter *letter)
     return OWNER_OF(letter, struct transit_batch, letter);
 }
 
+struct transit_batch *transit_batch_create(unsigned node, uint64_t link, struct buffer *message)
+{
+    struct transit_batch *batch = message->failed ? NULL : malloc(sizeof *batch);
+    if (batch)
+        *batch = (struct transit_batch){
+            .node = node, .link = link, .message = (uint8_t *)message->begin, .len = buffer_len(message)};
+    else
+        buffer_free(message);
+    buffer_init(message);
+    return batch;
+}
+
+bool transit_send(struct transit *transit, unsigned node, uint64_t link, struct buffer *message)
+{
+    struct transit_batch *batch = transit_batch_create(node, link, message);
+    if (!batch) return false;
+    atomic_fetch_add(&transit->unsent_bytes[node], (int64_t)batch->len);
+    inbox_push(&transit->outgoing, &batch->letter);
+    return true;
+}
+
 static bool is_chosen(const struct cluster_link *link)
 {
     return link->state == LINK_OPEN &&
@@ -55,7 +76,7 @@ static void enqueue(struct transit *transit, struct transit_batch *batch)
 {
     struct transit_queue *queue = &transit->queues[batch->node];
     transit->is_used = true;
-    if (batch->link != atomic_load(&transit->links[batch->node])) {
+    if (!batch->link || batch->link != atomic_load(&transit->links[batch->node])) {
         transit->shards_to_wake = UINT64_MAX;
         end_batch(transit, batch);
         return;
@@ -82,7 +103,9 @@ void transit_step(struct cluster_thread *t)
 
 void transit_fill(struct cluster_link *link)
 {
-    if (is_chosen(link)) empty_queue(&link->thread->shared->transit, link->log->node, &link->out);
+    if (!is_chosen(link)) return;
+    hot_tell(link);
+    empty_queue(&link->thread->shared->transit, link->log->node, &link->out);
 }
 
 /* Replies could not go back by a second link to the same node, so that has to close. */

@@ -21,7 +21,7 @@ struct transit_batch {
     struct letter letter;
     unsigned node; /* at the other end */
     uint64_t link;
-    uint8_t *message; /* malloc'ed: LINK_REQUESTS or LINK_REPLIES, with its head */
+    uint8_t *message; /* malloc'ed: LINK_REQUESTS, LINK_REPLIES or LINK_HOT, with its head */
     size_t len;
 };
 
@@ -70,6 +70,11 @@ static inline void transit_batch_free(struct transit_batch *batch)
     free(batch->message);
     free(batch);
 }
+
+/* Both take the memory of a whole message. NULL or false: it has failed, or there is no memory. */
+struct transit_batch *transit_batch_create(unsigned node, uint64_t link, struct buffer *message);
+bool transit_send(struct transit *transit, unsigned node, uint64_t link,
+                  struct buffer *message); /* wakes nobody */
 
 /* ---- the cluster thread ---- */
 

@@ -311,6 +311,35 @@ def a_holder_dies(t):
         equal(number(cluster, 1, 'forward_failures'), 6)
 
 
+@suite.test
+def a_blocked_client_outlasts_a_holder_that_stops(t):
+    with placed(t, 3, 2) as cluster:
+        key = key_on(cluster, 2, 3)
+        c = cluster.nodes[1].conn()
+        c('TYPE', key)
+        holder = 2 if number(cluster, 2, 'forwards_served') else 3
+        c.send([('BLPOP', key, 0)])
+        wait_blocked(cluster, 1)
+        cluster.nodes.pop(holder).stop()
+        cluster.nodes[5 - holder].conn()('RPUSH', key, 'x')
+        equal(plain(c.read()), [key.encode(), b'x'])
+
+
+@suite.test
+def clients_wait_for_a_congested_link(t):
+    with placed(t, 2, 1, '--cluster-hot-replicas-percent', 0) as cluster:
+        far, value = key_on(cluster, 2), b'v' * (1 << 20)
+        conns = [cluster.nodes[1].conn() for _ in range(40)]
+        cluster.network.rates[1, 2] = 200e3
+        for i, c in enumerate(conns):
+            c.send([('SET', far + str(i), value), ('GET', far + str(i))])
+        cluster.nodes[1].settle(cpu_s=0.1)
+        true(number(cluster, 1, 'forwarded_commands') < len(conns), 'not all commands are queued on the link')
+        cluster.network.rates.clear()
+        for c in conns:
+            true([c.read(), c.read()] == [OK, ('$', value)], 'each is answered in the end')
+
+
 def count_up(server, name, goes_on):
     """Each reply has to show all earlier increments, once. Returns how many rounds were answered."""
     keys = ['%s:%d' % (name, i) for i in range(40)]

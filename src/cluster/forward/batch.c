@@ -19,25 +19,18 @@ static void break_link(struct forward_shard *own, unsigned node)
 
 static void send_outbox(struct forward_shard *own, struct forward_outbox *outbox)
 {
-    const unsigned node = outbox->to.node;
+    const struct forward_source *to = &outbox->to;
     link_message_end(&outbox->bytes, 0);
-    struct transit_batch *batch = outbox->bytes.failed ? NULL : malloc(sizeof *batch);
-    if (!batch) {
-        buffer_free(&outbox->bytes);
-        break_link(own, node);
+    if (to->node != own->self) {
+        if (!transit_send(own->transit, to->node, to->link, &outbox->bytes)) break_link(own, to->node);
+        own->wakes_cluster = true;
         return;
     }
-    *batch = (struct transit_batch){.node = node,
-                                    .link = outbox->to.link,
-                                    .message = (uint8_t *)outbox->bytes.begin,
-                                    .len = buffer_len(&outbox->bytes)};
-    if (node == own->self) {
+    struct transit_batch *batch = transit_batch_create(to->node, to->link, &outbox->bytes);
+    if (batch)
         inbox_push(&own->transit->shards[own->lane].inbox, &batch->letter);
-        return;
-    }
-    atomic_fetch_add(&own->transit->unsent_bytes[node], (int64_t)batch->len);
-    inbox_push(&own->transit->outgoing, &batch->letter);
-    own->wakes_cluster = true;
+    else
+        break_link(own, to->node);
 }
 
 static void begin_message(struct forward_outbox *outbox)

@@ -46,6 +46,7 @@ void forward_detach(struct session *session)
     forward_end_watch(own, client);
     acl_user_release(client->user);
     buffer_free(&client->rules);
+    buffer_free(&client->grants);
     free(client->writes);
     free(client);
     session->relay = NULL;
@@ -56,6 +57,7 @@ void forward_end_watch(struct forward_shard *own, struct forward_client *client)
     if (!client->watch.node) return;
     batch_add(own, LINK_REQUESTS, &client->watch, REQUEST_CANCEL);
     client->watch.node = 0;
+    if (client->window) client->window->watch_node = 0;
     client->watched = (struct bitmap256){0};
     if (!client->window) client->id = 0; /* a later request, perhaps in another lane, must not be cancelled */
 }

@@ -17,9 +17,9 @@
  *
  * LINK_REQUESTS: client ID | request_kind u8, and for REQUEST_RUN:
  *     request_flag u8 | database u8 | hops u8 | timeout in us | address | user's rules |
- *     [partitions, 32 bytes] | [writes | awaited nodes u64] | commands in RESP
+ *     [partitions, 32 bytes] | [writes | awaited nodes u64] | keys to subscribe to | commands in RESP
  * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
- *     database u8 | timeout in us | count u8 | writes ...
+ *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
  * writes: origin u64 | position | partitions, 32 bytes */
 
 enum request_kind { REQUEST_RUN, REQUEST_CANCEL, REQUEST_INTERRUPT, REQUEST_UNBLOCK, REQUEST_UNBLOCK_ERROR };
@@ -64,6 +64,7 @@ enum hole_kind {
 struct forward_hole {
     size_t offset; /* in the session's output, from the window's first hole */
     uint64_t nodes;
+    struct hot_ticket fetch; /* its reply becomes a hot replica */
     uint32_t number;
     uint8_t kind;
     bool is_silent, writes;
@@ -74,7 +75,8 @@ struct forward_stream {
     uint64_t link;
     enum reply_state state;
     struct reply bytes; /* its commands until the window is sealed; then their replies */
-    size_t read_at;
+    struct buffer hot;  /* likewise: the keys that it fetches; their grants */
+    size_t read_at, hot_at;
     struct bitmap256 partitions; /* REQUEST_SPANS */
     uint64_t awaited_nodes;      /* REQUEST_COUNTS */
 };
@@ -87,8 +89,9 @@ struct forward_window {
     uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
     uint8_t watch_node;
     uint64_t nodes, awaited;
-    struct buffer holes;     /* of struct forward_hole */
-    struct buffer key_nodes; /* a byte for each key of each HOLE_MGET */
+    struct bitmap256 partitions; /* of its commands */
+    struct buffer holes;         /* of struct forward_hole */
+    struct buffer key_nodes;     /* a byte for each key of each HOLE_MGET */
     struct forward_stream *streams[ORIGIN_NODES];
 };
 
@@ -133,6 +136,7 @@ struct forward_client {
     int64_t wrote_us;
     uint8_t writers[PARTITION_COUNT]; /* the node of its last write, until that is known to be replicated */
     struct forward_proxy proxy;
+    struct buffer grants; /* for the last reply to the proxy's request */
 };
 
 struct forward_outbox {
@@ -164,7 +168,9 @@ struct forward_shard {
         struct acl_user *user;
     } users[FORWARD_USERS]; /* a cache, by the hash of the rules */
     struct reply scratch;
-    uint64_t sent, served, failed; /* commands in this iteration */
+    struct forward_sketch *sketch; /* NULL before it has forwarded a read */
+    int64_t hot_sweep_us;
+    uint64_t sent, served, failed, hits; /* commands in this iteration */
 };
 
 static inline struct forward_shard *forward_state(const struct shard *shard)
@@ -326,6 +332,16 @@ struct forward_writes writes_decode(struct reader *reader);
 /* From a reply of node `from`. False: no memory. */
 bool writes_add(const struct forward_shard *own, struct forward_client *client, unsigned from,
                 const struct forward_writes *writes);
+
+/* ---- hot_reads.c ---- */
+/* A read for one other node. True: a copy has answered it. Else the plan's hole may have become a fetch. */
+bool hot_reads_answer(struct forward_shard *own, struct forward_client *client,
+                      const struct forward_call *call, struct forward_plan *plan);
+void hot_reads_take(const struct forward_shard *own, struct forward_stream *stream, struct hot_ticket ticket,
+                    struct slice reply);
+void hot_reads_grant(const struct forward_shard *own, unsigned node, uint8_t db, struct slice keys,
+                     struct buffer *out);
+void hot_reads_tick(struct forward_shard *own);
 
 /* ---- proxy.c ---- */
 void proxy_take_request(struct forward_shard *own, const struct forward_source *source,

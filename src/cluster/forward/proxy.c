@@ -6,7 +6,7 @@
 struct proxy_request {
     uint8_t flags, db, hops;
     int64_t timeout_us;
-    struct slice address, rules, commands;
+    struct slice address, rules, hot_keys, commands;
     struct bitmap256 partitions;
     struct forward_writes writes;
     uint64_t awaited_nodes;
@@ -64,6 +64,7 @@ static void refuse(struct forward_shard *own, const struct forward_source *sourc
     write_string(out, SLICE(""));
     write_byte(out, db);
     batch_write_timeout(own, out, 0);
+    write_string(out, SLICE(""));
     write_byte(out, 0);
 }
 
@@ -80,6 +81,7 @@ static void send_reply(struct forward_shard *own, struct forward_client *client,
     if (!out) return;
     write_byte(out, session->db);
     batch_write_timeout(own, out, client->relay.timeout_us);
+    write_string(out, client->grants.failed ? SLICE("") : buffer_contents(&client->grants));
     writes_encode_all(own, client, out);
 }
 
@@ -148,6 +150,7 @@ static void read_request(const struct forward_shard *own, struct reader *reader,
         request->writes = writes_decode(reader);
         request->awaited_nodes = read_word(reader);
     }
+    request->hot_keys = read_string(reader);
     request->commands = read_string(reader);
     reader_require(reader, request->db < shard_config(own->shard)->databases &&
                                request->address.len < IO_ADDRESS_MAX && request->commands.len > 0);
@@ -221,6 +224,8 @@ static void run(struct forward_shard *own, const struct forward_source *source, 
     }
     begin_request(own, client, source, &request);
     become_client(own, client->session, &request, user);
+    buffer_clear(&client->grants);
+    hot_reads_grant(own, source->node, request.db, request.hot_keys, &client->grants);
     if (session_append_tail(client->session, request.commands.ptr, request.commands.len))
         shard_set_ready(own->shard, client->session);
     else

@@ -186,6 +186,8 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     else
         write_span(own, client, call, plan);
     if (call->command->handler == cmd_watch) note_watch(own, client, plan);
+    if (plan->hole.fetch.number) write_string(&client->window->streams[plan->node]->hot, call->argv[1]);
+    client->window->partitions = bitmap_or(client->window->partitions, plan->partitions);
     own->sent += plan->nodes != forward_bit(own->self);
     client->window->is_closed = plan->is_alone;
     plan->hole.nodes = plan->nodes;
@@ -233,7 +235,27 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     const struct bitmap256 unsettled = writes_unsettled(own, client, &plan);
     if (!bitmap_is_empty(&unsettled) && (window || writes_settle(own, client, &unsettled)))
         return session->flags & SESSION_CLOSING ? SERVICE_FORWARD_DONE : await_window(session);
-    return is_here ? run_here(own, client, &plan) : send_away(own, client, call, &plan);
+    if (is_here) return run_here(own, client, &plan);
+    const bool reads_elsewhere = plan.kind == PLAN_WHOLE && plan.node != own->self && !plan.hole.writes;
+    if (reads_elsewhere && hot_reads_answer(own, client, call, &plan)) return SERVICE_FORWARD_DONE;
+    return send_away(own, client, call, &plan);
+}
+
+/* The usual case, without a plan: one key that is served here, and nothing under way elsewhere. */
+static bool runs_at_once(const struct forward_shard *own, struct forward_client *client,
+                         const struct forward_call *call)
+{
+    const struct command *command = call->command;
+    if (command->route != COMMAND_ROUTE_KEY || command->flags & COMMAND_BLOCKING ||
+        command->key_first >= call->argc || client->window || client->watch.node ||
+        client->has_reported_orphans)
+        return false;
+    const unsigned partition = plan_partition(call->argv[command->key_first]);
+    uint8_t *writer = &client->writers[partition];
+    if (!bitmap_has(&own->map->served, partition) || (*writer && *writer != own->self)) return false;
+    if (command->flags & COMMAND_WRITE) *writer = (uint8_t)own->self;
+    client->relay.is_restarted = false;
+    return true;
 }
 
 enum service_forward route_command(struct shard *shard, struct session *session,
@@ -248,6 +270,7 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     struct forward_client *client = forward_attach(own, session);
     session->out.resp = session->resp;
     if (!client) return reject(own, session, &call, "OOM There is no memory to route the command");
+    if (runs_at_once(own, client, &call)) return SERVICE_RUNS_HERE;
     if (client->window && !joins_window(client, command)) return await_window(session);
     if (!client->relay.is_restarted) client->relay.timeout_us = 0;
     check_watches(own, client, command);

@@ -105,6 +105,7 @@ static void stop(struct shard *shard)
         acl_user_release(known->user);
     }
     reply_free(&own->scratch);
+    free(own->sketch);
     free((void *)own->windows);
     free((void *)own->proxies);
 }
@@ -166,6 +167,7 @@ static void tick(struct shard *shard)
     const bool is_due =
         shard_monotonic_us(shard) >= own->sweep_us || atomic_load(&shard_node(shard)->resharding);
     own->sweeps |= own->is_engaged && is_due;
+    hot_reads_tick(own);
     for (unsigned lane = shard_count_running(shard); own->lane == 0 && lane < TRANSIT_LANES; lane++)
         if (!shard_node(shard)->shards[lane]) batch_receive_all(own, &own->transit->shards[lane].inbox);
 }
@@ -184,6 +186,7 @@ static void end(struct shard *shard)
     add_count(&own->transit->sent_commands, &own->sent);
     add_count(&own->transit->served_commands, &own->served);
     add_count(&own->transit->failed_commands, &own->failed);
+    add_count(&own->cluster->hot_copies.hits, &own->hits);
 }
 
 /* The cluster thread does not wake a shard that is leaving. */
@@ -220,10 +223,18 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
     return NULL;
 }
 
+static int64_t buffered_bytes(const struct node *node)
+{
+    const struct cluster *cluster = node->cluster;
+    return cluster ? atomic_load(&cluster->hot_copies.bytes) + atomic_load(&cluster->hot_subscribers.bytes)
+                   : 0;
+}
+
 const struct service forwarding_service = {
     .state_bytes = sizeof(struct forward_shard),
     .start = start,
     .stop = stop,
+    .buffered_bytes = buffered_bytes,
     .session_outlives_stop = session_outlives_stop,
     .due_us = due_us,
     .begin = begin,

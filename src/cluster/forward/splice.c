@@ -181,6 +181,9 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
         if (!splice->parts[node].len && (!lost || streams[node]->state == REPLY_LOST)) lost = node;
         if (is_error(splice->parts[node])) error = splice->parts[node];
     }
+    if (hole->fetch.number)
+        hot_reads_take(splice->own, streams[forward_first(hole->nodes)], hole->fetch,
+                       splice->parts[forward_first(hole->nodes)]);
     splice->own->failed += lost != 0;
     if (hole->is_silent) return;
     if (lost) {

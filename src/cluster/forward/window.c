@@ -64,6 +64,7 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     own->window_count--;
     for (uint64_t left = window->nodes; left; left &= left - 1) {
         reply_free(&window->streams[forward_first(left)]->bytes);
+        buffer_free(&window->streams[forward_first(left)]->hot);
         free(window->streams[forward_first(left)]);
     }
     buffer_free(&window->holes);
@@ -141,10 +142,18 @@ static void adapt_limit(struct forward_client *client)
     client->window_limit = (uint32_t)(fitting < limit ? fitting + 1 : limit);
 }
 
+/* The client's writes have reached the other holders, but what those report of it may still be on its way. */
+static void void_copies(const struct forward_shard *own, const struct bitmap256 *partitions)
+{
+    for (int p = bitmap_next(partitions, 0); p >= 0; p = bitmap_next(partitions, (unsigned)p + 1))
+        hot_void_partition(&own->cluster->hot_copies, (unsigned)p);
+}
+
 static void finish(struct forward_shard *own, struct forward_client *client)
 {
     struct session *session = client->session;
     client->relay.is_blocked = false;
+    if (client->window->flags & REQUEST_COUNTS) void_copies(own, &client->window->partitions);
     if (!client->window->is_parked) {
         splice_replies(own, client);
         adapt_limit(client);
@@ -203,7 +212,8 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
     const struct forward_source to = address_of(own, client, node);
     const unsigned flags = flags_of(client, node);
     const struct slice rules = forward_rules(client);
-    const bool fits = !stream->bytes.failed && rules.ptr && reply_len(&stream->bytes) < FORWARD_RECORD_MAX;
+    const bool fits = !stream->bytes.failed && !stream->hot.failed && rules.ptr &&
+                      reply_len(&stream->bytes) < FORWARD_RECORD_MAX;
     const bool is_linked = stream->link && stream->link == forward_link(own, node);
     struct buffer *out = fits && is_linked ? batch_add(own, LINK_REQUESTS, &to, REQUEST_RUN) : NULL;
     if (!out) return REPLY_REFUSED;
@@ -218,6 +228,7 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
         writes_encode(own, client, node, out);
         write_word(out, stream->awaited_nodes);
     }
+    write_string(out, buffer_contents(&stream->hot));
     write_string(out, (struct slice){stream->bytes.begin, reply_len(&stream->bytes)});
     return REPLY_MORE;
 }
@@ -233,6 +244,7 @@ static void seal(struct forward_shard *own, struct forward_client *client)
         if (stream->state == REPLY_MORE) window->awaited |= forward_bit(node);
         if (reply_len(&stream->bytes) > WINDOW_BYTES) reply_free(&stream->bytes);
         reply_clear(&stream->bytes);
+        buffer_clear(&stream->hot);
     }
     client->relay.request_bytes = 0;
     if (!window->awaited) finish(own, client);
@@ -298,6 +310,7 @@ static void take_summary(const struct forward_shard *own, struct forward_client 
 {
     const uint8_t db = read_byte(reader);
     const int64_t timeout_us = batch_read_timeout(own, reader);
+    const struct slice grants = read_string(reader);
     reader_require(reader, db < shard_config(own->shard)->databases);
     for (unsigned count = read_byte(reader); count; count--) {
         const struct forward_writes writes = writes_decode(reader);
@@ -305,6 +318,7 @@ static void take_summary(const struct forward_shard *own, struct forward_client 
             clients_close(own->shard, client->session);
     }
     if (!client || reader->failed) return;
+    buffer_append(&client->window->streams[node]->hot, grants.ptr, grants.len);
     if (client->window->selects) client->session->db = db;
     if (timeout_us) client->relay.timeout_us = timeout_us;
 }

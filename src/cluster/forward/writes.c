@@ -149,6 +149,7 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
     if (!window_open(own, client, nodes)) return true;
     client->window->flags = REQUEST_COUNTS;
     client->window->is_closed = true;
+    client->window->partitions = *partitions;
     for (uint64_t left = nodes; left; left &= left - 1)
         ask_to_wait(client->window->streams[forward_first(left)], awaited[forward_first(left)]);
     window_add(client, (struct forward_hole){.kind = HOLE_LEAST, .nodes = nodes, .is_silent = true}, false);

@@ -104,6 +104,8 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
     const struct cluster_partition *part = &own->cluster->partitions[record->partition];
     if (UNLIKELY(!part->is_active)) return false;
     if (UNLIKELY(own->is_visiting && part->receiver)) count_joined_key(own, record);
+    if (UNLIKELY(part->hot_table != NULL))
+        own->lane->wakes |= hot_note_change(own->cluster, record, shard_monotonic_us(shard));
     bitmap_add(&own->changed, record->partition);
     own->is_dirty = true;
     crdt_capture(part->crdt, record);

@@ -12,10 +12,14 @@ const freshness = (top) => note(top.passes ? `Measured by a background scan. The
 async function hot(page) {
     const by = page.option('by', MEASURES), field = { CALLS: 'calls', CPU: 'cpu-us', NET: 'net-bytes' }[by];
     const top = await call('TOP', 'HOTKEYS', 'BY', by, 'LAST', parseInt(page.option('last', SPANS)), 'COUNT', 10), s = top['duration-ms'] / 1000;
-    return table('Hot keys', [
+    const keys = table('Hot keys', [
         ['Key', name, 'name'], ['Share', (k) => bar(k[field] / top[field], percent(k[field] / top[field])), 'wide'],
         ['Calls', (k) => perSecond(count)(k.calls / s), 'number'], ['CPU', (k) => percent(k['cpu-us'] / 1e6 / s), 'number'],
         ['Bytes', (k) => perSecond(size)(k['net-bytes'] / s), 'number']], top.keys, 'No keys were accessed in this time range.');
+    if (!top.replicas?.length) return keys;
+    return [keys, note('Other nodes hold the following keys. They are read so often that this node answers from a copy.'), table('Hot replicas', [
+        ['Key', name, 'name'], ['Forwards saved', (k) => count(k['forwards-saved']), 'number'],
+        ['Holder', (k) => `node ${k.holder}`], ['Memory', (k) => size(k.bytes), 'number']], top.replicas, '')];
 }
 
 async function big() {
