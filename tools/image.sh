@@ -4,6 +4,7 @@
 #   tools/image.sh [amd64|arm64 ...]     ${IMAGE:-weft}:VERSION-ARCH for each; this machine's also :VERSION, :latest
 #   tools/image.sh --root [ARCH]         only the files of the image, in build/image/ARCH/root (for the Dockerfile)
 #
+# IMAGE_SERVER names a server that is already built for this machine, to be used instead of compiling one.
 # For another architecture than this machine's the server is cross-compiled, against libraries that tools/peers.sh
 # unpacks under build/image. Test: test/image_test.py.
 set -eu
@@ -17,7 +18,9 @@ die() { echo "image.sh: $*" >&2; exit 1; }
 # Sets $program, and $system: the root that has its libraries, and dpkg's records of them.
 compile() {
     case ${MAKEFLAGS-} in *-j*) jobs= ;; *) jobs=-j${JOBS:-$(nproc)} ;; esac
-    if [ "$arch" = "$native" ]; then
+    if [ "$arch" = "$native" ] && [ -n "${IMAGE_SERVER-}" ]; then
+        system='' program=$IMAGE_SERVER
+    elif [ "$arch" = "$native" ]; then
         system='' program=build/release/weft-server
         make $jobs $program
     else

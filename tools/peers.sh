@@ -5,6 +5,10 @@
 #                                            sentence on stderr if it is not to be had
 #   tools/peers.sh victoria-metrics          the same for a program of Debian forky that tests talk to (PROGRAMS)
 #   tools/peers.sh qemu-user                 prints the folder that has qemu-aarch64 and qemu-x86_64
+#   tools/peers.sh containerd                prints a root with containerd, runc, the CNI plugins and busybox, and
+#                                            writes <cache>/bin/nft
+#   tools/peers.sh kubernetes                prints the directory that has Kubernetes, etcd and CoreDNS. They come
+#                                            from conda-forge, through micromamba, mamba or conda
 #   tools/peers.sh sysroot-arm64|-amd64      prints a root with the libraries that weft is built against, for that
 #                                            architecture and this machine's release of Debian
 #   tools/peers.sh                           the three servers, one "name path" line each (those to be had)
@@ -128,7 +132,8 @@ download() {
     # Of all that an installation would bring, the libraries are what the programs need.
     private_apt "$into/apt" apt-get -s --no-install-recommends install "$@" \
         >"$into/resolve.log" 2>&1 || { say "cannot resolve $1: $(tail -n 1 "$into/resolve.log")"; return 1; }
-    packages=$(sed -n "s/^Inst \(lib[^ ]*\|zlib1g\|$1\|${2-$1}\) (\([^ ]*\) .*/\1=\2/p" "$into/resolve.log" | sort -u)
+    named=$(printf '\\|%s' "$@")
+    packages=$(sed -n "s/^Inst \(lib[^ ]*\|zlib1g$named\) (\([^ ]*\) .*/\1=\2/p" "$into/resolve.log" | sort -u)
     (cd "$into/debs" && private_apt "$into/apt" apt-get -qq download $packages) >"$into/download.log" 2>&1 ||
         { say "cannot download $1: $(tail -n 1 "$into/download.log")"; return 1; }
     for deb in "$into"/debs/*.deb; do
@@ -251,6 +256,40 @@ provide_qemu() {
     echo "$cache/qemu-user/root/usr/bin"
 }
 
+# Of this machine's release: runc executes itself, so it cannot run through another loader.
+provide_containerd() {
+    command -v apt-get >/dev/null || die "no apt-get here: containerd comes from Debian's packages"
+    mkdir -p "$bin" || die "cannot write to $cache"
+    (
+        flock 9
+        [ ! -e "$cache/containerd/done" ] || exit 0
+        release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+        prepare containerd "$release" "$release-security" &&
+            download "$top" containerd runc containernetworking-plugins busybox-static nftables &&
+            write_wrapper "$bin/nft" "$top/root" ../sbin/nft nft && : >"$top/done"
+    ) 9>"$cache/containerd.lock" || return 1
+    echo "$cache/containerd/root"
+}
+
+# Debian has no Kubernetes servers.
+provide_kubernetes() {
+    version=1.34
+    top=$cache/kubernetes-$version
+    mkdir -p "$bin" || die "cannot write to $cache"
+    (
+        flock 9
+        [ ! -e "$top/done" ] || exit 0
+        conda=$(command -v micromamba || command -v mamba || command -v conda) ||
+            die "Kubernetes comes from conda-forge, and none of micromamba, mamba and conda is in PATH"
+        rm -rf "$top"
+        "$conda" create -y -q -p "$top" --override-channels -c conda-forge "kubernetes-server=$version" \
+            "kubernetes-node=$version" "kubernetes-client=$version" etcd coredns >&2 ||
+            die "cannot install Kubernetes $version from conda-forge"
+        : >"$top/done"
+    ) 9>"$cache/kubernetes.lock" || return 1
+    echo "$top/bin"
+}
+
 # Starts one peer on a socket of its own, asks it for a PING and its version, stops it.
 check() {
     dir=$(mktemp -d)
@@ -272,7 +311,8 @@ check() {
 }
 
 if [ $# -gt 1 ]; then
-    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|sysroot-ARCH|qemu-user|one of: $PROGRAMS]"
+    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|sysroot-ARCH|qemu-user|containerd|kubernetes|one of:" \
+        "$PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
@@ -283,6 +323,8 @@ elif [ "${1-}" = sysroot-amd64 ] || [ "${1-}" = sysroot-arm64 ]; then
     provide_sysroot "${1#sysroot-}"
 elif [ "${1-}" = qemu-user ]; then
     provide_qemu
+elif [ "${1-}" = containerd ] || [ "${1-}" = kubernetes ]; then
+    "provide_$1"
 elif [ $# -eq 1 ]; then
     case " $PROGRAMS " in
         *" $1 "*) provide_program "$1" ;;

@@ -4,8 +4,7 @@ Pod Security level `restricted` enforced. There is no kubelet, so no pod runs: t
 
     test/kubernetes/api_test.py [name ...]
 
-The programs are looked for in PATH, then in build/kubernetes-test/control-plane/bin. With micromamba they are
-installed there from conda-forge. Without them all tests are skipped.
+The programs are looked for in PATH. Otherwise tools/peers.sh installs them. Without them all tests are skipped.
 """
 import atexit
 import base64
@@ -28,19 +27,17 @@ from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 from manifests import DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
 
 PROGRAMS = 'etcd', 'kube-apiserver', 'kube-controller-manager'
-PREFIX = os.path.join(ROOT, 'build', 'kubernetes-test', 'control-plane')
 CONTROLLERS = 'statefulset,serviceaccount,endpointslice,disruption'
 QUICK_START = manual.block('docs/kubernetes.md', 'PASSWORD=').text
 suite = Suite('a real control plane')
 
 
 def find_programs():
-    os.environ['PATH'] += os.pathsep + PREFIX + '/bin'
-    if not all(map(shutil.which, PROGRAMS)) and shutil.which('micromamba'):
-        subprocess.run(['micromamba', 'create', '-y', '-q', '-p', PREFIX, '-c', 'conda-forge', 'kubernetes-server',
-                        'etcd'], check=True)
     if not all(map(shutil.which, PROGRAMS)):
-        raise Skip('needs %s, or micromamba' % ', '.join(PROGRAMS))
+        done = subprocess.run([ROOT + '/tools/peers.sh', 'kubernetes'], capture_output=True, text=True)
+        if done.returncode:
+            raise Skip(done.stderr.strip())
+        os.environ['PATH'] += os.pathsep + done.stdout.strip()
 
 
 @functools.cache

@@ -171,5 +171,14 @@ def the_overlay_of_the_docs_does_what_they_say(t):
           ('registry.example.com/weft:0.1.0', {'cpu': '4', 'memory': '4Gi'}, 5, '2560mb', 'weft'))
 
 
+@suite.test
+def the_test_in_a_real_cluster_fails_where_it_cannot_run(t):
+    done = subprocess.run([sys.executable, os.path.join(HERE, 'real_test.py')], env={'PATH': '/nonexistent'},
+                          capture_output=True, text=True)
+    equal((done.returncode, done.stdout), (2, ''), done.stderr)
+    true(done.stderr.startswith('NOT TESTED') and ('unshare' if os.geteuid() == 0 else 'root') in done.stderr,
+         done.stderr)
+
+
 if __name__ == '__main__':
     suite.main()
