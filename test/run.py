@@ -44,6 +44,7 @@ SUITES = [
     ('client-node', 10, 'test/clients/node_test.py --server {server} --shards 2'),
     ('client-cluster', 20, 'test/clients/cluster_test.py --server {server} --shards 2'),
     ('slots', 10, 'test/blackbox/slots_test.py --server {server} --shards 2'),
+    ('cluster-map', 5, 'test/blackbox/cluster_map_test.py --server {server} --shards 2'),
     ('apps', 30, 'test/apps/run.py --server {server} --shards 4'),
     ('client-benchmark', 10, 'test/clients/benchmark_test.py --server {server}'),
     ('wire', 10, 'test/blackbox/wire_test.py --server {server} --shards 2'),

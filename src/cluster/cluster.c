@@ -278,7 +278,11 @@ uint16_t cluster_tls_port(const struct config *config)
 static struct member_endpoint own_endpoint(const struct config *config)
 {
     const struct config_text *hostname = &config->cluster_announce_hostname;
-    struct member_endpoint endpoint = {.tls_port = cluster_tls_port(config)};
+    struct member_endpoint endpoint = {.console_port =
+                                           config->http_console ? (uint16_t)config->http_port : 0};
+    endpoint.console_has_tls = endpoint.console_port && config->http_tls;
+    if (!config->cluster_enabled) return endpoint;
+    endpoint.tls_port = cluster_tls_port(config);
     if (hostname->len) snprintf(endpoint.hostname, sizeof endpoint.hostname, "%s", hostname->ptr);
     return endpoint;
 }
@@ -297,7 +301,7 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
                                          .seeds = seeds,
                                          .factor = (uint8_t)config->cluster_replication_factor};
     if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
-    if (config->cluster_enabled) options.endpoint = own_endpoint(config);
+    options.endpoint = own_endpoint(config);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
     if (seeds && are_valid) t->membership = membership_create(&options);
     free(seeds);

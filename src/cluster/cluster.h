@@ -97,7 +97,8 @@ struct cluster_member {
     _Atomic bool is_linked, is_compressed, is_silent;
     _Atomic bool is_relayed;     /* it has no link, and its changes come through another peer */
     _Atomic uint64_t unheard_ms; /* for so long it has been neither linked nor relayed */
-    _Atomic uint16_t port, client_port, tls_port;
+    _Atomic uint16_t port, client_port, tls_port, console_port;
+    _Atomic bool console_has_tls;
     _Atomic uint64_t host[MEMBER_ADDRESS_HOST_MAX / 8], hostname[MEMBER_ADDRESS_HOST_MAX / 8];
     _Atomic uint64_t origin,
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */

@@ -54,6 +54,8 @@ void status_publish_table(struct cluster_thread *t)
         store_host(member->host, entry->address.host);
         store_host(member->hostname, entry->endpoint.hostname);
         atomic_store(&member->tls_port, entry->endpoint.tls_port);
+        atomic_store(&member->console_port, entry->endpoint.console_port);
+        atomic_store(&member->console_has_tls, entry->endpoint.console_has_tls);
         atomic_store(&member->port, entry->address.port);
         atomic_store(&member->client_port, entry->address.client_port);
         atomic_store(&member->origin, t->origins[node]);

@@ -79,6 +79,7 @@ enum doctor_figure {
 
 #define DOCTOR_SECONDS_MAX 900
 #define DOCTOR_SLOW_US     10000
+#define DOCTOR_DEAD_US     15000000 /* a member that has not been heard for so long is called dead */
 #define DOCTOR_NAME_MAX    120
 
 /* Of a key, or a client's address. */
@@ -168,7 +169,10 @@ struct doctor_case {
     bool late_node_is_relayed;
     unsigned silent_node, unheard_node; /* 0: none is */
     int64_t unheard_us;                 /* of that node: the longest */
-    int64_t origins_many, origins_max;  /* when to warn, and the limit; 0: it has no cluster */
+    unsigned peers, dead_peers;
+    unsigned unserved_partitions;
+    bool has_factor;
+    int64_t origins_many, origins_max; /* when to warn, and the limit; 0: it has no cluster */
 };
 
 /* ---- findings ---- */
@@ -181,6 +185,8 @@ enum doctor_cause {
     DOCTOR_LOADING,
     DOCTOR_PAUSED,
     DOCTOR_STARVED_CPU,
+    DOCTOR_ORIGIN_LIMIT,
+    DOCTOR_DEAD_MEMBER,
     DOCTOR_SLOW_DISK,
     DOCTOR_DIVERGENCE,
     DOCTOR_CLOCK_JUMP,
@@ -197,10 +203,8 @@ enum doctor_cause {
     DOCTOR_EVICTION_WAVE,
     DOCTOR_EXPIRY_WAVE,
     DOCTOR_DUPLICATE_ID,
-    DOCTOR_ORIGIN_LIMIT,
     DOCTOR_PEER_LAG,
     DOCTOR_CUT_OFF,
-    DOCTOR_DEAD_MEMBER,
     DOCTOR_SILENT_MEMBER,
     DOCTOR_FAR_BEHIND,
     DOCTOR_MASTER_LINK,

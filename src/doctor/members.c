@@ -1,7 +1,7 @@
 /* Rules about this node's place in its cluster. Those about a single peer's link are in others.c. */
 #include "doctor/internal.h"
 
-#define DEAD_US (300 * SECOND_US)
+#define ALL_DEAD_US (300 * SECOND_US) /* until then it is more likely that this node is cut off */
 
 static enum doctor_severity grade_flag(const struct doctor_case *c, size_t second, const struct sign *sign)
 {
@@ -50,16 +50,26 @@ void doctor_far_behind(const struct doctor_case *c, struct doctor_finding *f)
 
 void doctor_dead_member(const struct doctor_case *c, struct doctor_finding *f)
 {
-    if (c->unheard_us < DEAD_US) return;
-    f->severity = DOCTOR_WARNING;
+    const bool hears_nobody = c->peers > 1 && c->dead_peers == c->peers;
+    if (c->unheard_us < (hears_nobody ? ALL_DEAD_US : DOCTOR_DEAD_US)) return;
+    f->severity = c->unserved_partitions ? DOCTOR_CRITICAL : DOCTOR_WARNING;
     f->since_us = c->now_us - c->unheard_us;
-    f->explains = CAUSE(SILENT_MEMBER);
+    f->explains = CAUSE(PEER_LAG) | CAUSE(CUT_OFF) | CAUSE(SILENT_MEMBER);
     doctor_set_subject(f, ABOUT_PEER, &(struct doctor_name){.number = c->unheard_node});
-    doctor_say(f, "Node %u has not been heard for %s, directly or through another node.", c->unheard_node,
-               TIME(c->unheard_us));
+    doctor_say(f,
+               "Node %u is dead, or cut off: it has not been heard for %s, directly or through another node.",
+               c->unheard_node, TIME(c->unheard_us));
+    if (c->dead_peers > 1) doctor_say(f, " In total, %u members are dead.", c->dead_peers);
+    if (c->unserved_partitions)
+        doctor_say(f, " Commands fail on %u partition%s without a reachable holder.", c->unserved_partitions,
+                   doctor_plural(c->unserved_partitions));
     f->advice =
         "The other nodes keep changes and metadata for it. Start it again, or, if it is gone for good, "
         "run CLUSTER FORGET with its ID on any member.";
+    if (c->has_factor)
+        f->advice =
+            "Other nodes take its partitions after cluster-grace-ms, and need memory for them. Start it "
+            "again, or, if it is gone for good, run CLUSTER FORGET with its ID on any member.";
 }
 
 void doctor_silent_member(const struct doctor_case *c, struct doctor_finding *f)

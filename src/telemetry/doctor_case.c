@@ -323,6 +323,9 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     int64_t skew_ms = 0;
     c->origins_many = CLUSTER_ORIGINS_MANY;
     c->origins_max = ORIGINS_MAX - 1;
+    c->unserved_partitions = atomic_load(&cluster->spread.unserved);
+    c->has_factor = atomic_load(&cluster->spread.factor) != 0;
+    const bool serves = atomic_load(&cluster->serves); /* until then it may not have tried to link */
     for (uint16_t r = 1; r < ORIGIN_NODES; r++) {
         const struct cluster_member *report = &cluster->nodes[r];
         if (!cluster_has_member(cluster, r)) continue;
@@ -331,7 +334,9 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
             skew_ms = its_skew_ms;
             c->skewed_node = r;
         }
-        const int64_t unheard_us = (int64_t)atomic_load(&report->unheard_ms) * 1000;
+        const int64_t unheard_us = serves ? (int64_t)atomic_load(&report->unheard_ms) * 1000 : 0;
+        c->peers += r != cluster->node;
+        c->dead_peers += unheard_us >= DOCTOR_DEAD_US;
         if (unheard_us > c->unheard_us) {
             c->unheard_us = unheard_us;
             c->unheard_node = r;

@@ -237,11 +237,21 @@ def archive_lag(t):
 
 @incident
 def peer_lag(t):
-    with Cluster(t, 2) as cluster:
+    with Cluster(t, 3) as cluster:
         c = cluster.nodes[1].conn()
-        cluster.network.isolate(2)
+        cluster.network.cut(1, 2)
         first(cluster.nodes[1], 'peer-lag', lambda: c('INCR', 'n'), about='peer', number=2)
         cluster.network.heal()
+
+
+@incident
+def dead_member(t):
+    with Cluster(t, 3) as cluster:
+        cluster.nodes[2].kill()
+        found = first(cluster.nodes[1], 'dead-member', about='peer', number=2)
+        true(found['summary'].startswith('Node 2 is dead'), found)
+        states = [dict(zip(row[::2], row[1::2]))[b'state'] for row in cluster.nodes[1].conn()('CLUSTER', 'PLACEMENT')]
+        equal(states, [b'serving', b'dead', b'serving'])
 
 
 @incident

@@ -138,6 +138,7 @@ def other_nodes_redirect(t):
         equal(resp.plain(c.pipeline([('MULTI',), ('INCR', here), ('INCR', near), ('EXEC',)])[3]), [2, 3])
         equal(cluster.nodes[1].info()['errorstat_MOVED'], 'count=10')
         equal(cluster.call(2, 'EXISTS', there), 0)
+        true(b'does not serve' in c.call('EVAL', 'return redis.call("GET", ARGV[1])', 0, there)[1], 'an undeclared key')
 
         listener = cluster.nodes[3].conn()
         equal(listener('SSUBSCRIBE', there), [b'ssubscribe', there.encode(), 1])
@@ -184,6 +185,27 @@ def every_format_shows_the_same_primaries(t):
         equal([conns[1]('FLUSHALL'), conns[2]('FLUSHDB')], [b'OK'] * 2)
         equal([c('INFO', 'keyspace').split() for c in conns], [[b'#', b'Keyspace']] * 3)
         cluster.network.heal()
+
+
+@suite.test
+def a_blocked_client_follows_its_key(t):
+    with SlotCluster(t, 2, 1) as cluster:
+        key = key_of(cluster.wait_agreed(), 1)
+        c = cluster.nodes[1].conn()
+        c.send([('BLPOP', key, 0)])
+        wait_until(lambda: cluster.nodes[1].info()['blocked_clients'] == '1', 10, 'the client is blocked')
+        cluster.call(1, 'CLUSTER', 'DRAIN')
+        equal(c.read(), moved(cluster, [2] * SLOTS, key))
+        wait_until(lambda: set(cluster.primaries(1)) == {2}, 30, 'the drained node has no slots')
+
+
+@suite.test
+def a_node_without_cluster_mode_forwards_to_one_with_it(t):
+    with SlotCluster(t, 2, 1, each=lambda node: ['--cluster-enabled', 'yes' if node == 1 else 'no']) as cluster:
+        c = cluster.nodes[2].conn()
+        equal(c('MSET', *(word for key in KEYS for word in (key, key))), b'OK')
+        equal([c('DBSIZE'), len(scan(c)), c('MGET', *KEYS)], [len(KEYS), len(KEYS), [key.encode() for key in KEYS]])
+        equal(c.call('CLUSTER', 'SLOTS'), ('-', b'ERR This instance has cluster support disabled'))
 
 
 @suite.test

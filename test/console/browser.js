@@ -545,6 +545,32 @@ const PARTS = {
         await until('node 2 has forgotten it, too', () => !/peer3/.test(cli('INFO cluster', given.other)));
     },
 
+    async placement() { // nodes 1 and 3 are in zone a, and all have cluster-enabled
+        const column = (n) => page.locator(`[aria-label=Partitions] td:nth-child(${n})`).allInnerTexts();
+        await go('browse');
+        await until('the keys of all nodes are listed', async () => {
+            await page.evaluate(() => document.querySelector('.pager button')?.click());
+            await sleep(1600);
+            return /40 keys in total/.test(await text());
+        }, 120);
+        for (const i of [1, 2, 3, 4]) await openKey(`key${i}`).then(() => shows(new RegExp(`value${i}`)));
+        await visit('nodes');
+        await shows(/4 of 4\s+reachable, in 2 zones[^]*Keys in the cluster\s+40\s[^]*256 of 256\s+with all their copies/);
+        assert.deepEqual([await column(1), await column(2)], [['a', 'a', 'b', 'b'], ['1', '3', '2', '4']]);
+        const served = (await column(5)).map(Number);
+        assert.equal(served[0], Number(/partitions_served:(\d+)/.exec(cli('INFO cluster'))[1]));
+        assert.deepEqual([served[0] + served[1], served[2] + served[3]], [256, 256]);
+        assert.equal(await page.getByRole('link', { name: 'Console of node 2' }).getAttribute('href'), `http://127.0.0.1:${given.second}/#/nodes`);
+        process.kill(given.third, 'SIGKILL');
+        await shows(new RegExp(`3 of 4[^]*${served[1]} with too few copies`));
+        cli('CLUSTER DRAIN', given.fourth); // a holder is missing, so some moves cannot end
+        await shows(/draining[^]*\d+ to hand over/);
+        await shows(/^Node 3 is dead/, '.trouble');
+        await audit('cluster-placement');
+        await go('overview');
+        await shows(/^Dead member[^]*Node 3 is dead/, '.findings li');
+    },
+
     async encrypted() {
         const { protocol, subjectName } = await (await page.goto(given.url)).securityDetails();
         assert.deepEqual([protocol, subjectName], ['TLS 1.3', 'server']);

@@ -29,6 +29,7 @@ import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from slots import SlotCluster  # noqa: E402
 
 OUT = os.path.join(servers.ROOT, 'build', 'console-test')
 IS_FULL = os.environ.get('WEFT_CONSOLE') == 'full'
@@ -146,6 +147,19 @@ def three_nodes(t):
         cluster.nodes[3].kill()
 
 
+def four_nodes_in_two_zones(t):
+    ports = {n: servers.free_port() for n in (1, 2, 3, 4)}
+    with SlotCluster(t, 4, 2, each=lambda n: ['--http-port', ports[n], '--cluster-zone', 'ba'[n % 2]]) as cluster:
+        cluster.wait_agreed()
+        subprocess.run(['redis-cli', '-c', '-p', str(cluster.nodes[1].port)], check=True, stdout=subprocess.DEVNULL,
+                       input=b''.join(b'SET key%d value%d\n' % (i, i) for i in range(40)))
+        cluster.wait_stable()
+        cluster.nodes[1].http_port = ports[1]
+        browse('placement', cluster.nodes[1], second=ports[2], third=cluster.nodes[3].pid,
+               fourth=cluster.nodes[4].port)
+        cluster.nodes[3].kill()
+
+
 def large(t):
     keys, clients, beats = (int(os.environ.get('WEFT_CONSOLE_' + name, default))
                             for name, default in (('KEYS', 10000000), ('CLIENTS', 10000), ('BEATS', 1800)))
@@ -184,6 +198,6 @@ def pictures(t):
 
 
 if __name__ == '__main__':
-    suite.tests += [f for f in (three_nodes, large) if IS_FULL or f.__name__ in sys.argv]
+    suite.tests += [f for f in (three_nodes, four_nodes_in_two_zones, large) if IS_FULL or f.__name__ in sys.argv]
     suite.tests += [f for f in (hour, pictures) if f.__name__ in sys.argv]
     suite.main()

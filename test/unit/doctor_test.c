@@ -191,18 +191,43 @@ static void keys_that_make_way_for_loaded_ones_are_not_lost(void **state)
     expect_one(chart, DOCTOR_LOADING, DOCTOR_CRITICAL, "INFO persistence");
 }
 
-static void a_member_is_dead_after_five_minutes(void **state)
+static void a_member_is_dead_after_15_seconds(void **state)
 {
     struct chart *chart = *state;
     chart->c.unheard_node = 3;
-    chart->c.unheard_us = 299 * SECOND_US;
+    chart->c.unheard_us = 14 * SECOND_US;
     assert_int_equal(doctor_examine(&chart->c, chart->f), 0);
-    chart->c.unheard_us = 300 * SECOND_US;
+    chart->c.unheard_us = 15 * SECOND_US;
     assert_int_equal(doctor_examine(&chart->c, chart->f), 1);
     assert_string_equal(doctor_cause_name(chart->f->cause), "dead-member");
     assert_int_equal(chart->f->subject.number, 3);
-    assert_int_equal(chart->f->since_us, 600 * SECOND_US);
+    assert_int_equal(chart->f->since_us, 885 * SECOND_US);
+    assert_non_null(strstr(chart->f->summary, "Node 3 is dead"));
     assert_non_null(strstr(chart->f->advice, "CLUSTER FORGET"));
+}
+
+static void a_dead_member_comes_first(void **state)
+{
+    struct chart *chart = *state;
+    chart->c.unheard_node = 3;
+    chart->c.unheard_us = 20 * SECOND_US;
+    chart->c.peers = 2;
+    chart->c.dead_peers = 1;
+    set(chart, FIGURE_LINKS_DOWN, 880, 899, 1);
+    set(chart, FIGURE_CONNECTIONS, 895, 895, 1500);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 3);
+    assert_int_equal(chart->f->cause, DOCTOR_DEAD_MEMBER);
+    assert_int_equal(chart->f->severity, DOCTOR_WARNING);
+    chart->c.unserved_partitions = 85;
+    doctor_examine(&chart->c, chart->f);
+    assert_int_equal(chart->f->severity, DOCTOR_CRITICAL);
+    assert_non_null(strstr(chart->f->summary, "85 partitions"));
+
+    chart->c.dead_peers = 2; /* this node is the one that is cut off */
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 2);
+    chart->c.unheard_us = 300 * SECOND_US;
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 3);
+    assert_non_null(strstr(chart->f->summary, "2 members are dead"));
 }
 
 static void cluster_states_are_found_and_end(void **state)
@@ -301,7 +326,8 @@ int main(void)
         TEST(connections_that_stay_are_a_notice),
         TEST(advice_on_memory_fits_what_has_filled_it),
         TEST(keys_that_make_way_for_loaded_ones_are_not_lost),
-        TEST(a_member_is_dead_after_five_minutes),
+        TEST(a_member_is_dead_after_15_seconds),
+        TEST(a_dead_member_comes_first),
         TEST(cluster_states_are_found_and_end),
         TEST(origins_are_a_notice_until_the_limit),
         TEST(figures_in_words),

@@ -28,6 +28,8 @@ static struct member_table draw_table(struct prng *prng)
         entry->address.client_port = (uint16_t)prng_below(prng, 2);
         memset(entry->address.host, 'h', prng_below(prng, 2));
         entry->endpoint.tls_port = (uint16_t)prng_below(prng, 2);
+        entry->endpoint.console_port = (uint16_t)prng_below(prng, 2);
+        entry->endpoint.console_has_tls = entry->endpoint.console_port && prng_below(prng, 2);
         memset(entry->endpoint.hostname, 'n', prng_below(prng, 2));
         entry->factor = (uint8_t)prng_below(prng, 2);
         memset(entry->zone, 'z', prng_below(prng, 2));
@@ -138,8 +140,8 @@ static void invalid_tables_change_nothing(void **state)
     static const struct {
         size_t at;
         uint8_t value;
-    } faults[] = {{0, 2},     {0, 3},  {9, 0x40},  {25, 0},   {26, 8}, {26, 32}, {26, 32},
-                  {28, 0xff}, {31, 4}, {32, '\n'}, {32, ','}, {33, 0}, {34, 200}};
+    } faults[] = {{0, 2},   {0, 3},     {9, 0x40}, {25, 0},    {26, 8},   {26, 32}, {26, 64},
+                  {26, 32}, {28, 0xff}, {31, 4},   {32, '\n'}, {32, ','}, {33, 0},  {34, 200}};
     for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
         memcpy(bytes, sample, SAMPLE_LEN);
         bytes[faults[i].at] = faults[i].value;
@@ -170,7 +172,7 @@ static void the_largest_table_fits(void **state)
             (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}};
         memset(table.entries[node].zone, 'z', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
-        table.entries[node].endpoint.tls_port = UINT16_MAX;
+        table.entries[node].endpoint = (struct member_endpoint){UINT16_MAX, UINT16_MAX, 1, ""};
         memset(table.entries[node].endpoint.hostname, 'n', MEMBER_ADDRESS_HOST_MAX - 1);
     }
     assert_true(member_table_encode(&table, bytes) <= MEMBER_TABLE_BYTES_MAX);

@@ -264,8 +264,7 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     struct forward_shard *own = forward_state(shard);
     const struct forward_call call = {command, argv, argc};
     const bool uses_keys = plan_uses_keys(session, command);
-    /* With cluster-enabled, clients are redirected instead. */
-    if (!session->relay && (!own->is_partial || !uses_keys || shard_config(shard)->cluster_enabled))
+    if (!session->relay && (!own->is_partial || !uses_keys || peers_redirects(session)))
         return SERVICE_RUNS_HERE;
     struct forward_client *client = forward_attach(own, session);
     session->out.resp = session->resp;

@@ -52,7 +52,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
     own->sweep_us = shard_monotonic_us(own->shard) + SWEEP_US;
     for (struct session *session = shard_sessions(own->shard); session; session = session->all_next) {
         if (session->flags & SESSION_CLOSING) continue;
-        const bool is_blocked = session->waiter && !shard_config(own->shard)->cluster_enabled;
+        const bool is_blocked = session->waiter && !peers_redirects(session);
         if (own->is_partial && is_blocked) forward_attach(own, session); /* to keep its timeout */
         if (own->is_partial) follow_map(own, session, has_new_map);
         struct forward_client *client = forward_client_of(session);

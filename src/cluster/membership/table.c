@@ -7,6 +7,7 @@
 #define ALL_FLAGS     (MEMBER_IS_SERVING | MEMBER_HAS_AUTOMATIC_ID | MEMBER_IS_FORGOTTEN | MEMBER_IS_DRAINING)
 #define HAS_PLACEMENT 8 /* flags of the encoding only */
 #define HAS_ENDPOINT  32
+#define HAS_CONSOLE   64
 
 enum { FORMAT_PLAIN = 1, FORMAT_WITH_FACTOR };
 
@@ -39,6 +40,8 @@ int member_entry_compare(const struct member_entry *a, const struct member_entry
         {a->address.client_port, b->address.client_port},
         {a->factor, b->factor},
         {a->endpoint.tls_port, b->endpoint.tls_port},
+        {a->endpoint.console_port, b->endpoint.console_port},
+        {a->endpoint.console_has_tls, b->endpoint.console_has_tls},
     };
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
         if (fields[i][0] != fields[i][1]) return fields[i][0] < fields[i][1] ? -1 : 1;
@@ -53,6 +56,12 @@ static uint8_t *put(uint8_t *at, const void *bytes, size_t len)
     return at + len;
 }
 
+static uint8_t *put_endpoint(uint8_t *at, const struct member_endpoint *endpoint)
+{
+    const size_t len = strlen(endpoint->hostname);
+    return put(varint_put(varint_put(at, endpoint->tls_port), len), endpoint->hostname, len);
+}
+
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX])
 {
     out[0] = table->factor_version ? FORMAT_WITH_FACTOR : FORMAT_PLAIN;
@@ -64,18 +73,20 @@ size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_
         size_t host_len = strlen(entry->address.host);
         const size_t zone_len = strlen(entry->zone);
         const bool has_placement = entry->factor || zone_len;
-        const size_t hostname_len = strlen(entry->endpoint.hostname);
-        const bool has_endpoint = entry->endpoint.tls_port || hostname_len;
+        const struct member_endpoint *endpoint = &entry->endpoint;
+        const bool has_endpoint = endpoint->tls_port || endpoint->hostname[0];
         at = put(at, &entry->origin, sizeof entry->origin);
         at = put(at, &entry->replaces, sizeof entry->replaces);
         at = varint_put(at, entry->version);
-        *at++ = entry->flags | (has_placement ? HAS_PLACEMENT : 0) | (has_endpoint ? HAS_ENDPOINT : 0);
+        *at++ = entry->flags | (has_placement ? HAS_PLACEMENT : 0) | (has_endpoint ? HAS_ENDPOINT : 0) |
+                (endpoint->console_port ? HAS_CONSOLE : 0);
         at = varint_put(varint_put(at, entry->address.port), entry->address.client_port);
         at = put(varint_put(at, host_len), entry->address.host, host_len);
         if (has_placement) at = put(varint_put(put(at, &entry->factor, 1), zone_len), entry->zone, zone_len);
-        if (!has_endpoint) continue;
-        at = varint_put(varint_put(at, entry->endpoint.tls_port), hostname_len);
-        at = put(at, entry->endpoint.hostname, hostname_len);
+        if (has_endpoint) at = put_endpoint(at, endpoint);
+        if (!endpoint->console_port) continue;
+        at = varint_put(at, endpoint->console_port);
+        *at++ = (uint8_t)endpoint->console_has_tls;
     }
     uint32_t checksum = crc32c(0, out, (size_t)(at - out));
     return (size_t)(put(at, &checksum, sizeof checksum) - out);
@@ -119,6 +130,14 @@ static void read_endpoint(struct reader *reader, struct member_entry *entry)
     read_host(reader, entry->endpoint.hostname);
 }
 
+static void read_console(struct reader *reader, struct member_entry *entry)
+{
+    entry->flags &= (uint8_t)~HAS_CONSOLE;
+    entry->endpoint.console_port = read_port(reader);
+    entry->endpoint.console_has_tls = read_byte(reader);
+    reader_require(reader, entry->endpoint.console_port && entry->endpoint.console_has_tls <= 1);
+}
+
 static void read_entry(struct reader *reader, struct member_entry *entry)
 {
     *entry = (struct member_entry){.origin = read_word(reader)};
@@ -130,6 +149,7 @@ static void read_entry(struct reader *reader, struct member_entry *entry)
     read_host(reader, entry->address.host);
     if (entry->flags & HAS_PLACEMENT) read_placement(reader, entry);
     if (entry->flags & HAS_ENDPOINT) read_endpoint(reader, entry);
+    if (entry->flags & HAS_CONSOLE) read_console(reader, entry);
     reader_require(reader, !(entry->flags & ~ALL_FLAGS));
     reader_require(reader, entry->version > 0 && entry->version <= INT64_MAX);
 }

@@ -6,10 +6,11 @@
  *     table   format u8 | cluster ID u64 | [ factor's version | factor u8 ] | entries, by ascending node ID |
  *             CRC32C u32 of all that
  *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host |
- *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ]
+ *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ] |
+ *             [ console port | console has TLS u8 ]
  *
- * A table has format 2, and the factor, once one has been set. An entry has its optional parts if flags 8 and
- * 32 are set. Numbers without a width are varints. Pure. Tests: test/unit/membership_table_test.c. */
+ * A table has format 2, and the factor, once one has been set. An entry has its optional parts if flags 8, 32
+ * and 64 are set. Numbers without a width are varints. Pure. Tests: test/unit/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 
@@ -18,16 +19,18 @@
 
 #define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
 #define MEMBER_ZONE_MAX         64  /* with the NUL */
-#define MEMBER_TABLE_BYTES_MAX  (32 + ORIGIN_NODES * (48 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
+#define MEMBER_TABLE_BYTES_MAX  (32 + ORIGIN_NODES * (52 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
 
 struct member_address {
     uint16_t port, client_port; /* `port` is for links */
     char host[MEMBER_ADDRESS_HOST_MAX];
 };
 
-/* What Redis Cluster clients are told beside the address. All zeros without `cluster-enabled`. */
+/* Further ways to reach a node. */
 struct member_endpoint {
-    uint16_t tls_port;
+    uint16_t tls_port;     /* this and the host name: only with `cluster-enabled` */
+    uint16_t console_port; /* 0: it has no web console */
+    uint16_t console_has_tls;
     char hostname[MEMBER_ADDRESS_HOST_MAX];
 };
 

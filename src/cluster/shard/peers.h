@@ -58,6 +58,13 @@ static inline struct peers_shard *peers_state(const struct shard *shard)
     return service_state(shard, &peers_service);
 }
 
+/* Is the session a Redis Cluster client's (slots/redirect.h)? Otherwise its commands are forwarded. */
+static inline bool peers_redirects(const struct session *session)
+{
+    return shard_config(session->shard)->cluster_enabled &&
+           !(session->flags & (SESSION_CONSOLE | SESSION_PROXY));
+}
+
 /* ---- peers_node.c ---- */
 /* Start-up, before there are shards. False: `error`. Nothing happens without cluster-node-id. */
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len);

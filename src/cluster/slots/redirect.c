@@ -94,7 +94,7 @@ static enum service_forward forward(struct shard *shard, struct session *session
                                     const struct command *command, const struct slice *argv, int argc)
 {
     const struct redirect_shard *own = own_state(shard);
-    if (!own->map_version || session->flags & SESSION_PROXY) return SERVICE_RUNS_HERE;
+    if (!own->map_version || !peers_redirects(session)) return SERVICE_RUNS_HERE;
     const bool runs_queue = command->flags & COMMAND_RUNS_QUEUE && session->in_multi && !session->multi.dirty;
     const bool flushes = runs_queue ? queue_writes_everywhere(&session->multi) : writes_everywhere(command);
     session->visible = flushes ? &own->served : &own->primary;

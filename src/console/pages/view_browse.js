@@ -17,10 +17,12 @@ export default function (page) {
     const databases = select({ 'aria-label': 'Database', onchange() { location.hash = `#/browse?db=${databases.value}`; } }, [[db, `db ${db}`]], db);
     const list = h('.body'), detail = h('section.card.detail');
     let scan, chosen = null;
+    let isPartial = false; // other nodes have further keys, and a SCAN may stop well short of its COUNT
 
     const countKeys = () => info().then((i) => {
+        isPartial = Number(i.cluster_partitions_served) < 256;
         const sizes = new Map([[0, 0], [db, 0], ...infoRows(i, 'db').map((row) => [row.id, row.keys])]);
-        databases.replaceChildren(...select({}, [...sizes].sort(([a], [b]) => a - b).map(([id, keys]) => [id, `db ${id} · ${count(keys)} keys`]), db).children);
+        databases.replaceChildren(...select({}, [...sizes].sort(([a], [b]) => a - b).map(([id, keys]) => [id, `db ${id} · ${count(keys)} keys${isPartial ? ' on this node' : ''}`]), db).children);
         databases.value = db;
     }, () => {});
 
@@ -52,7 +54,7 @@ export default function (page) {
         const rows = [...scan.found].map(([key, name]) => h('li', h('button', { type: 'button', 'aria-current': key === chosen && 'true', onclick: () => choose(key, true) },
             bytes(key), name && badge(name))));
         return [rows.length ? h('ul.names', rows) : empty(scan.cursor === '0' ? 'No matching keys.' : 'No matches so far.'),
-            h('.tools.pager', note(scan.cursor === '0' ? `${counted(scan.total, 'key')} in total.` : `${counted(scan.total, 'key')} so far${scan.seen > 2 * scan.total ? `, of about ${count(scan.seen)} scanned` : ''}.`),
+            h('.tools.pager', note(scan.cursor === '0' ? `${counted(scan.total, 'key')} in total.` : `${counted(scan.total, 'key')} so far${!isPartial && scan.seen > 2 * scan.total ? `, of about ${count(scan.seen)} scanned` : ''}.`),
                 scan.cursor !== '0' && button('More', () => more(), '.small'))];
     }
 

@@ -2,6 +2,7 @@
 import { change, info } from './api.js';
 import { Recording, lines } from './chart.js';
 import { ask, badge, button, empty, facts, h, note, table, tiles } from './dom.js';
+import { keyCounter, map, totals } from './placement.js';
 import { infoRows } from './resp.js';
 import { count, counted, micros, millis, readable, seconds, size, whole } from './text.js';
 
@@ -74,7 +75,9 @@ export default async function (page) {
             h('a', { href: '#/config?find=cluster-' }, 'cluster-node-id, cluster-seeds and cluster-secret'), '.')), replicas];
     }
     const recording = new Recording(page, ['cluster_lag_ms', 'cluster_backlog_bytes', 'cluster_unsettled_bytes']);
-    return [page.part(summary), page.card('Peers', peers, { tools: button('Add a node', meet, '.small') }),
+    const keys = keyCounter();
+    return [page.part(() => totals(keys)), page.card('Partitions', map),
+        page.part(summary), page.card('Peers', peers, { tools: button('Add a node', meet, '.small') }),
         lines(page, recording, 'Maximum lag', millis, { lag: (row) => row.cluster_lag_ms }),
         lines(page, recording, 'Backlog for peers', size, { changes: (row) => row.cluster_backlog_bytes, metadata: (row) => row.cluster_unsettled_bytes }),
         page.card('Repair and divergence', divergence, { narrow: true }), page.card('Conflicts', conflicts, { narrow: true }), replicas];
