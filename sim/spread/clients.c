@@ -180,6 +180,13 @@ void clients_block(struct machine *m, int tag, int seconds)
     await_replies(m);
 }
 
+void clients_use_register(struct machine *m, int tag, bool writes)
+{
+    CHECK(begin_batch(m));
+    use_registers(m, tag, -1, writes);
+    await_replies(m);
+}
+
 static void send_batch(struct fleet *fleet)
 {
     struct prng *prng = &fleet->workload;

@@ -257,10 +257,11 @@ void cost_measure(uint64_t seed, int nodes, int factor); /* prints a row of a ta
 /* ---- clients.c ---- */
 void clients_tick(struct fleet *fleet);
 void clients_hear(struct machine *m);
-/* These three wait for the replies. */
+/* These four wait for the replies. */
 void clients_write(struct machine *m, int tag);  /* to each of its keys */
 void clients_delete(struct machine *m, int tag); /* all of these */
 void clients_block(struct machine *m, int tag, int seconds);
+void clients_use_register(struct machine *m, int tag, bool writes);
 bool clients_are_idle(const struct fleet *fleet);
 void clients_audit(struct fleet *fleet); /* of a cluster at rest: reads every key */
 

@@ -147,6 +147,22 @@ static void checked_report_is_dropped(struct fleet *fleet)
     machine_wipe(heir);
 }
 
+/* A client's next read goes to another holder, which its last write is slow to reach. */
+static void holder_changes(struct fleet *fleet)
+{
+    struct machine *old = ranked(fleet, 0);
+    struct machine *next = ranked(fleet, 1);
+    struct machine *entry = ranked(fleet, 2);
+    fleet->is_strict = true;
+    faults_cut(old, next, 300);
+    clients_use_register(entry, 0, true);
+    machine_command(old, "CLUSTER DRAIN");
+    while (machine_map(entry)->partitions[fleet->tags[0].partition].nearest == old->id) fleet_wait(fleet, 1);
+    if (machine_map(entry)->partitions[fleet->tags[0].partition].nearest != next->id)
+        fleet_fail(fleet, "scenario", "node %d does not forward to node %d", entry->id, next->id);
+    clients_use_register(entry, 0, false);
+}
+
 static const struct fleet_scenario scenarios[] = {
     {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
     {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
@@ -154,6 +170,7 @@ static const struct fleet_scenario scenarios[] = {
     {"stale_outsider", 3, 2, STORES_ALWAYS, stale_outsider},
     {"second_link", 5, 1, STORES_ALWAYS, second_link},
     {"checked_report_is_dropped", 3, 2, STORES_ALWAYS, checked_report_is_dropped},
+    {"holder_changes", 3, 2, STORES_NOTHING, holder_changes},
 };
 
 const struct fleet_scenario *scenario_find(const char *name)
