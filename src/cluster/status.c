@@ -49,7 +49,7 @@ void status_publish_table(struct cluster_thread *t)
         if (!t->origins[node] && atomic_load(&member->origin) && node != t->shared->node)
             cluster_notify(t, node, CONFIG_LOG_NOTICE,
                            "Node %u is no longer a member: CLUSTER FORGET has removed it, or it has stopped "
-                           "without keeping data",
+                           "after a drain or without keeping data",
                            node);
         store_host(member->host, entry->address.host);
         store_host(member->hostname, entry->endpoint.hostname);

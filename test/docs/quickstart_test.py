@@ -237,6 +237,18 @@ def replication_set_it_up(t, reader, start):
     wait_until(lambda: reader.ask(ports[2], 'GET', 'greeting') == b'hello', 10, 'the key replicates')
 
 
+@follows('docs/placement.md', 'redis-cli CONFIG SET')
+def placement(t, reader, story):
+    _, ports = start_cluster(reader)
+    reader.names = {'redis-cli': 'redis-cli -p %d' % ports[0]}
+    reader.ask(ports[0], 'SET', 'greeting', 'hello')
+    set_factor, look = story.commands
+    reader.run(set_factor)
+    wait_until(lambda: sum(int(reader.info(x)['cluster_partitions_held']) for x in ports) == 2 * 256, 30, 'they move')
+    wait_until(lambda: 'cluster_partitions_moving:0' in reader.run(look), 10, 'nothing moves any more')
+    equal([reader.ask(x, 'GET', 'greeting') for x in ports], [b'hello'] * 3)
+
+
 @follows('docs/consistency.md', 'node1>')
 def consistency(t, reader, transcript):
     _, ports = start_cluster(reader)
