@@ -175,6 +175,17 @@ static void enter(struct cluster_thread *t, unsigned p, enum holding state)
     }
 }
 
+/* The absent members that have last reported any data of it. */
+static uint64_t find_absent_holders(const struct cluster_thread *t, const struct view *view, unsigned p)
+{
+    uint64_t holders = 0;
+    for (uint64_t nodes = t->spread.absent; nodes; nodes &= nodes - 1) {
+        const struct replog *log = view->logs[__builtin_ctzll(nodes)];
+        if (log && log->report->parts[p].seen.len) holders |= nodes & -nodes;
+    }
+    return holders;
+}
+
 /* True: compaction has to wait for other nodes than before. */
 static bool step_partition(struct cluster_thread *t, const struct view *view, unsigned p,
                            struct spread_counts *counts)
@@ -198,7 +209,13 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     facts.confirmed = own->confirmed;
     facts.lacks_own_writes = lacks_own_writes(t, view, p, &facts);
     const enum holding next = holding_next(own->state, &facts);
+    if (own->state == HOLDING_GAINS && !facts.has_data)
+        own->left_with = find_absent_holders(t, view, p);
+    else if (own->state != HOLDING_SERVES)
+        own->left_with = 0;
     if (next != own->state) enter(t, p, next);
+    own->left_with &= spread->absent;
+    if (own->state == HOLDING_SERVES) counts->left_with |= own->left_with;
 
     const uint64_t having = (facts.having & view->heard) | (own->state != HOLDING_NONE ? self : 0);
     place->serving = facts.serving | (own->state == HOLDING_SERVES ? self : 0);
@@ -223,6 +240,12 @@ static bool step_partial(struct cluster_thread *t, const struct view *view, stru
     bool has_new_outsiders = false;
     counts->shards_version = spread_map_oldest(t);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) has_new_outsiders |= step_partition(t, view, p, counts);
+    if (counts->left_with)
+        cluster_complain(
+            t,
+            "KEYS ARE MISSING: all holders of some partitions are away, such as node %u, and this node "
+            "serves these without their data. Start one of the holders with its data directory",
+            (unsigned)__builtin_ctzll(counts->left_with));
     if (t->shared->is_causal)
         cluster_complain(t, "Causal order needs every node to hold all partitions, and is not kept now. Set "
                             "cluster-replication-factor to all, and drain no node");

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster  # noqa: E402
@@ -140,6 +141,26 @@ def a_restart_moves_nothing_and_a_long_absence_does(t):
         cluster.wait_linked()
         wait_placed(cluster, 2)
         expect_whole(cluster, data)
+
+
+@suite.test
+def partitions_that_are_served_without_their_data_are_reported(t):
+    def says_so():
+        return any('KEYS ARE MISSING' in text and 'node 2' in text for text in cluster.info(1).values())
+
+    with Cluster(t, 2, [*DURABLE, '--cluster-replication-factor', 1, '--cluster-grace-ms', 200]) as cluster:
+        wait_placed(cluster, 1)
+        fill(cluster, 1)
+        filled = time.monotonic()
+        wait_until(lambda: number(cluster, 1, 'horizon_age_ms') < (time.monotonic() - filled) * 1000, 30, 'a report')
+        true(not says_so(), 'nothing is missing yet')
+        end(cluster.nodes[2], in_order=True)
+        wait_until(says_so, 30, 'INFO says that keys are missing')
+        true(call(cluster, 1, 'DBSIZE') < KEYS and b'KEYS ARE MISSING' in cluster.nodes[1].log(), 'so does the log')
+        cluster.nodes[2].start()
+        cluster.wait_linked()
+        wait_placed(cluster, 1)
+        equal(call(cluster, 1, 'DBSIZE'), KEYS)
 
 
 @suite.test
