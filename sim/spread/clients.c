@@ -4,7 +4,8 @@
  *  - `answer`: each command is answered in bounded time. Without faults, the answer is no error.
  *  - `once`: an acknowledged write has been executed.
  *  - `own writes`: a client reads its last write, or a newer one, if the same holder has run both. Without
- *    faults it always does. */
+ *    faults it always does.
+ *  - `hot`: a holder has had the value that a read of the hot key shows, within the documented time. */
 #include "sim/spread/fleet.h"
 
 #include <inttypes.h>
@@ -13,6 +14,7 @@
 
 #define ANSWER_US 20000000
 #define MOVE_US   30000
+#define DELAY_US  200000 /* of a message, and of suspended shards, while the network has no faults */
 
 static const char *const additions[] = {"INCRBY", "SADD", "HSET", "RPUSH"};
 
@@ -76,6 +78,15 @@ static void use_registers(struct machine *m, int tag, int other, bool writes)
                    command->ids[1]);
     if (!writes && other < 0) caller_say(client->caller, "GET {%s}%u", name, key);
     if (!writes && other >= 0) caller_say(client->caller, "MGET {%s}%u {%s}%u", name, key, second, key);
+}
+
+static void use_hot_key(struct machine *m, bool writes)
+{
+    const char *name = m->fleet->tags[0].name;
+    struct client_command *command = expect(&m->client, writes ? EXPECTS_WRITE : EXPECTS_HOT, 0);
+    if (writes) command->ids[0] = ledger_new_id(m->fleet);
+    if (writes) caller_say(m->client.caller, "SET {%s}%d %u", name, KEY_HOT, command->ids[0]);
+    if (!writes) caller_say(m->client.caller, "GET {%s}%d", name, KEY_HOT);
 }
 
 static void say(struct machine *m, const char *command)
@@ -187,6 +198,13 @@ void clients_use_register(struct machine *m, int tag, bool writes)
     await_replies(m);
 }
 
+void clients_use_hot_key(struct machine *m, bool writes)
+{
+    CHECK(begin_batch(m));
+    use_hot_key(m, writes);
+    await_replies(m);
+}
+
 static void send_batch(struct fleet *fleet)
 {
     struct prng *prng = &fleet->workload;
@@ -196,6 +214,7 @@ static void send_batch(struct fleet *fleet)
                             : &fleet->machines[draw_between(prng, 1, fleet->plan.nodes)];
     const int tag = aims ? fleet->move.tag : draw_between(prng, 0, fleet->plan.tags - 1);
     if (!begin_batch(m)) return;
+    for (int i = 0; i < 2 && fleet->plan.has_hot_key; i++) use_hot_key(m, draw_one_in(prng, 40));
     for (int count = draw_between(prng, 1, CLIENT_BATCH_MAX - 1); count; count--) draw_command(m, tag);
     if (draw_one_in(prng, 2)) use_registers(m, tag, draw_other_tag(fleet, tag), false);
     end_batch(m);
@@ -209,6 +228,10 @@ void clients_tick(struct fleet *fleet)
             now_us - ANSWER_US > fleet->hindered_until_us)
             fleet_fail(fleet, "answer", "the client of node %d has waited for %d s for reply %d of %d", m->id,
                        ANSWER_US / 1000000, m->client.answered + 1, m->client.count);
+    }
+    if (fleet->plan.has_hot_key && now_us >= fleet->hot_look_us) {
+        fleet->hot_look_us = now_us + DELAY_US / 4;
+        ledger_look_at_hot_key(fleet);
     }
     if (!fleet->has_clients) return;
     if (now_us < fleet->move.at_us + MOVE_US)
@@ -230,6 +253,19 @@ static void check_own_write(const struct machine *m, int tag, uint64_t shown)
         fleet_fail(fleet, "own writes",
                    "the client of node %d has written %u to {%s}, and then reads %" PRIu64, m->id, written,
                    fleet->tags[tag].name, shown);
+}
+
+/* A slow link delays a holder's signs of life along with its news, and then only the lease limits the age. */
+static void check_hot_read(const struct machine *m, uint64_t shown)
+{
+    const struct fleet *fleet = m->fleet;
+    const int64_t age_us = m->client.sent_us - ledger_write(fleet, (uint32_t)shown)->shown_us;
+    const int64_t bound_us = fleet->plan.has_world_faults ? HOT_LEASE_US
+                             : fleet->is_strict           ? 0
+                                                          : HOT_SILENCE_US;
+    if (age_us > bound_us + DELAY_US && !fleet->has_void_write)
+        fleet_fail(fleet, "hot", "node %d shows %" PRIu64 ", which no holder has had for %" PRId64 " ms",
+                   m->id, shown, age_us / 1000);
 }
 
 static uint64_t count_keys(const struct fleet *fleet)
@@ -254,6 +290,7 @@ static void check_reply(struct machine *m, const struct client_command *command,
     if (command->expects == EXPECTS_KEY_COUNT && answer->numbers[0] != count_keys(fleet))
         fleet_fail(fleet, "contents", "node %d answers DBSIZE with %" PRIu64 " instead of %" PRIu64, m->id,
                    answer->numbers[0], count_keys(fleet));
+    if (command->expects == EXPECTS_HOT) check_hot_read(m, answer->numbers[0]);
     for (int i = 0; i < 2; i++) {
         if (command->expects == EXPECTS_WRITE && command->ids[i] &&
             ledger_write(fleet, command->ids[i])->start < 0)

@@ -47,6 +47,7 @@ struct fleet_plan {
     enum fleet_storage storage[ORIGIN_NODES]; /* by node ID */
     int64_t backlog_bytes;                    /* 0: the default */
     int preempt_permille;                     /* of the points at which a shard can lose its CPU */
+    bool has_hot_key;                         /* with the first tag */
     bool forgets_living;                      /* CLUSTER FORGET also hits nodes that return */
     bool has_world_faults;                    /* some of `rates` are not 0 */
     uint32_t rates[IO_SIM_FAULT_COUNT];
@@ -91,7 +92,7 @@ enum { THREAD_LOG = FLEET_SHARDS_MAX, THREAD_CLUSTER, THREAD_COUNT };
 
 /* A command that waits for its reply. */
 struct client_command {
-    enum { EXPECTS_ANY, EXPECTS_WRITE, EXPECTS_REGISTER, EXPECTS_KEY_COUNT } expects;
+    enum { EXPECTS_ANY, EXPECTS_WRITE, EXPECTS_REGISTER, EXPECTS_HOT, EXPECTS_KEY_COUNT } expects;
     int tags[2];     /* the second is -1 unless it has two keys */
     uint32_t ids[2]; /* of its writes */
     bool sets_register;
@@ -138,7 +139,7 @@ struct fleet_tag {
 };
 
 struct fleet_counts {
-    uint64_t commands, errors, writes, reads, drops, faults;
+    uint64_t commands, errors, writes, reads, hot_reads, drops, faults;
     uint64_t hash;
 };
 
@@ -158,10 +159,12 @@ struct fleet {
     struct buffer scratch;
     uint32_t connections;
     bool has_clients;
-    bool is_strict;            /* no command may fail, and none may miss its client's writes */
-    bool is_frozen;            /* no partition may move */
+    bool is_strict; /* no command may fail, and none may miss its client's writes */
+    bool is_frozen; /* no partition may move */
+    bool has_void_write;
     bool forgets_gone;         /* operators forget the nodes that are gone */
     bool has_forgotten_living; /* so the limits of docs/replication.md apply */
+    int64_t hot_look_us;       /* when the holders' values of the hot key are next noted */
     int64_t hindered_until_us; /* replies may be late until then */
     int64_t cut_until_us[FLEET_NODES_MAX + 1][FLEET_NODES_MAX + 1];
     /* The latest step of a move, at which clients and faults aim. */
@@ -257,26 +260,29 @@ void cost_measure(uint64_t seed, int nodes, int factor); /* prints a row of a ta
 /* ---- clients.c ---- */
 void clients_tick(struct fleet *fleet);
 void clients_hear(struct machine *m);
-/* These four wait for the replies. */
+/* These five wait for the replies. */
 void clients_write(struct machine *m, int tag);  /* to each of its keys */
 void clients_delete(struct machine *m, int tag); /* all of these */
 void clients_block(struct machine *m, int tag, int seconds);
 void clients_use_register(struct machine *m, int tag, bool writes);
+void clients_use_hot_key(struct machine *m, bool writes);
 bool clients_are_idle(const struct fleet *fleet);
 void clients_audit(struct fleet *fleet); /* of a cluster at rest: reads every key */
 
 /* ---- ledger.c ---- */
-enum ledger_key { KEY_COUNTER, KEY_SET, KEY_HASH, KEY_LIST, KEY_EXPIRING, KEY_REGISTERS };
+enum ledger_key { KEY_COUNTER, KEY_SET, KEY_HASH, KEY_LIST, KEY_EXPIRING, KEY_HOT, KEY_REGISTERS };
 struct ledger_write {
     int start; /* on which it has run; -1: it has not */
     uint64_t time;
-    bool is_void; /* it was lost, and its origin's later writes make it look deleted */
-    bool is_late; /* no node had it when its own node started again */
+    bool is_void;     /* it was lost, and its origin's later writes make it look deleted */
+    int64_t shown_us; /* of the hot key: when a holder last had it as the value */
+    bool is_late;     /* no node had it when its own node started again */
 };
 uint32_t ledger_new_id(struct fleet *fleet);
 struct ledger_write *ledger_write(const struct fleet *fleet, uint32_t id);
 bool ledger_is_newer(const struct fleet *fleet, uint32_t id, uint32_t other); /* by last-write-wins */
 void ledger_executed(struct machine *m, const struct command_context *ctx, struct slice reply);
+void ledger_look_at_hot_key(struct fleet *fleet);
 void ledger_note_start(struct machine *m, int tag);                      /* it has loaded its data */
 uint32_t ledger_pick(struct fleet *fleet, int tag, enum ledger_key key); /* an ID that was added; 0: none */
 

@@ -138,12 +138,31 @@ static void check_counter(const struct view *view, uint64_t shown)
     fail_view(view, "should be", sum);
 }
 
-static void check_register(const struct view *view, uint64_t shown)
+static uint32_t find_newest(const struct view *view)
 {
-    struct fleet *fleet = view->machine->fleet;
+    const struct fleet *fleet = view->machine->fleet;
     uint32_t newest = 0;
     for (uint32_t id = 1; id < id_count(fleet); id++)
         if (view->presence[id] != ABSENT && (!newest || ledger_is_newer(fleet, id, newest))) newest = id;
+    if (view->key == KEY_HOT) ledger_write(fleet, newest)->shown_us = fleet_now_us(fleet);
+    return newest;
+}
+
+void ledger_look_at_hot_key(struct fleet *fleet)
+{
+    FOR_MACHINES(m, fleet) {
+        struct view view = {.machine = m, .key = KEY_HOT};
+        if (!machine_serves(m) || m->copies[0].state != HOLDING_SERVES) continue;
+        fill_view(&view);
+        find_newest(&view);
+        free(view.presence);
+    }
+}
+
+static void check_register(const struct view *view, uint64_t shown)
+{
+    struct fleet *fleet = view->machine->fleet;
+    const uint32_t newest = find_newest(view);
     if (shown != newest && !view->has_void) fail_view(view, "should be", newest);
     FOR_MACHINES(m, fleet) {
         if (KEY_REGISTERS + m->client.number == view->key)
@@ -157,7 +176,7 @@ static void check_read(struct view *view, const struct answer *answer)
     fill_view(view);
     if (view->key == KEY_COUNTER)
         check_counter(view, answer->numbers[0]);
-    else if (view->key >= KEY_REGISTERS)
+    else if (view->key >= KEY_HOT)
         check_register(view, answer->numbers[0]);
     else if (view->key != KEY_EXPIRING)
         check_elements(view, answer);
@@ -179,7 +198,7 @@ static void make_void(struct view *view, uint64_t after, uint64_t before)
         if (write->time <= fleet->tags[view->tag].owed.times[m->start] && !fleet->has_forgotten_living)
             fleet_fail(fleet, "loss", "node %d writes to {%s} without its write %u, which another node has",
                        m->id, fleet->tags[view->tag].name, entry->write);
-        write->is_void = true;
+        write->is_void = fleet->has_void_write = true;
     }
 }
 

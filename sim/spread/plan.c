@@ -63,6 +63,7 @@ void fleet_draw_plan(struct fleet *fleet, int nodes, bool is_full)
     plan->gap_ms = draw_between(prng, 500, 4000);
     plan->backlog_bytes = draw_one_in(prng, 3) ? INT64_C(4096) << draw_between(prng, 0, 6) : 0;
     plan->preempt_permille = draw_one_in(prng, 2) ? draw_between(prng, 1, 10) : 0;
+    plan->has_hot_key = draw_one_in(&fleet->schedule, 2);
     draw_storage(plan, prng);
     if (plan->theme != FLEET_FAULTS) return;
     plan->forgets_living = draw_one_in(prng, 6);

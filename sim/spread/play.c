@@ -49,14 +49,17 @@ static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose
     rest_check(fleet);
     clients_audit(fleet);
     *counts = fleet->counts;
+    FOR_MACHINES(m, fleet) counts->hot_reads += m->node ? atomic_load(&m->node->cluster->hot_copies.hits) : 0;
     counts->hash = io_sim_trace_hash(fleet->world);
 }
 
 static void print_counts(const struct fleet_counts *counts)
 {
     printf("%" PRIu64 " faults and changes; %" PRIu64 " commands, %" PRIu64 " with an error; %" PRIu64
-           " writes and %" PRIu64 " reads checked; %" PRIu64 " partitions with data dropped\n",
-           counts->faults, counts->commands, counts->errors, counts->writes, counts->reads, counts->drops);
+           " writes and %" PRIu64 " reads checked; at least %" PRIu64 " from hot replicas; %" PRIu64
+           " partitions with data dropped\n",
+           counts->faults, counts->commands, counts->errors, counts->writes, counts->reads, counts->hot_reads,
+           counts->drops);
 }
 
 /* ---- many ---- */
@@ -108,6 +111,7 @@ static void end_job(const struct hunt_options *hunt, struct job *job, bool is_re
     totals->counts.errors += job->counts.errors;
     totals->counts.writes += job->counts.writes;
     totals->counts.reads += job->counts.reads;
+    totals->counts.hot_reads += job->counts.hot_reads;
     totals->counts.drops += job->counts.drops;
 }
 

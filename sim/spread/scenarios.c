@@ -163,6 +163,24 @@ static void holder_changes(struct fleet *fleet)
     clients_use_register(entry, 0, false);
 }
 
+/* A hot key changes, and its holder's messages no longer reach a node with a replica. */
+static void silent_holder(struct fleet *fleet)
+{
+    struct machine *holder = ranked(fleet, 0);
+    struct machine *reader = ranked(fleet, 1);
+    fleet->plan.has_hot_key = true;
+    clients_use_hot_key(holder, true);
+    for (int i = 0; i < 200; i++) clients_use_hot_key(reader, false);
+    if (!atomic_load(&reader->node->cluster->hot_copies.hits))
+        fleet_fail(fleet, "scenario", "node %d has no hot replica", reader->id);
+    faults_cut(holder, reader, 3000);
+    clients_use_hot_key(holder, true);
+    for (int i = 0; i < 20; i++) {
+        fleet_wait(fleet, 100);
+        clients_use_hot_key(reader, false);
+    }
+}
+
 static const struct fleet_scenario scenarios[] = {
     {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
     {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
@@ -171,6 +189,7 @@ static const struct fleet_scenario scenarios[] = {
     {"second_link", 5, 1, STORES_ALWAYS, second_link},
     {"checked_report_is_dropped", 3, 2, STORES_ALWAYS, checked_report_is_dropped},
     {"holder_changes", 3, 2, STORES_NOTHING, holder_changes},
+    {"silent_holder", 3, 1, STORES_NOTHING, silent_holder},
 };
 
 const struct fleet_scenario *scenario_find(const char *name)
