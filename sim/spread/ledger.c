@@ -163,6 +163,8 @@ static void check_register(const struct view *view, uint64_t shown)
 {
     struct fleet *fleet = view->machine->fleet;
     const uint32_t newest = find_newest(view);
+    fleet_note_tag(fleet, view->tag, "  node %d reads %" PRIu64 " from key %u", view->machine->id, shown,
+                   view->key);
     if (shown != newest && !view->has_void) fail_view(view, "should be", newest);
     FOR_MACHINES(m, fleet) {
         if (KEY_REGISTERS + m->client.number == view->key)
