@@ -181,6 +181,30 @@ static void silent_holder(struct fleet *fleet)
     }
 }
 
+/* A holder restarts. A relay gives it the other holder's last report, which is older than that one's last
+ * write. It must not serve without the write. */
+static void old_report(struct fleet *fleet)
+{
+    struct machine *writer = ranked(fleet, 0);
+    struct machine *returner = ranked(fleet, 1);
+    rest_await(fleet, true);
+    fleet_wait(fleet, 1500);
+    clients_write(writer, 0);
+    for (const uint64_t round = writer->node->cluster->thread->round;
+         writer->node->cluster->thread->round == round ||
+         !seen_covers(&returner->copies[0].durable, &writer->copies[0].live);)
+        fleet_wait(fleet, 1);
+    kill_for(returner, 0);
+    io_sim_clog(writer->world, returner->world, true);
+    clients_write(writer, 0);
+    fleet_wait(fleet, 100);
+    io_sim_clog(writer->world, returner->world, false);
+    await(returner, HOLDING_SERVES);
+    if (!seen_covers(&returner->copies[0].live, &writer->copies[0].live))
+        fleet_fail(fleet, "scenario", "node %d serves without a write that is older than its start",
+                   returner->id);
+}
+
 static const struct fleet_scenario scenarios[] = {
     {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
     {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
@@ -190,6 +214,7 @@ static const struct fleet_scenario scenarios[] = {
     {"checked_report_is_dropped", 3, 2, STORES_ALWAYS, checked_report_is_dropped},
     {"holder_changes", 3, 2, STORES_NOTHING, holder_changes},
     {"silent_holder", 3, 1, STORES_NOTHING, silent_holder},
+    {"old_report", 3, 2, STORES_ALWAYS, old_report},
 };
 
 const struct fleet_scenario *scenario_find(const char *name)

@@ -100,6 +100,7 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
     vectors_release(log->report);
     log->report = report;
     log->report_us = t->now_us;
+    log->is_report_relayed = log != link->log;
     note_acks(t, log);
     spread_take_report(t, log);
     if (outdates_check(t, log)) abandon_check(t, log->node);
@@ -111,13 +112,26 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
 
 /* ---- checks ---- */
 
+/* The partitions of which its report may lack writes that were made before this node began to gain them. No
+ * frame brings those, so the report must not count as the holder's state. */
+static struct bitmap256 find_too_old(const struct cluster_thread *t, const struct replog *log)
+{
+    struct bitmap256 gaining = bitmap_without(t->spread.takes, t->spread.serves);
+    for (int p = bitmap_next(&gaining, 0); p >= 0; p = bitmap_next(&gaining, (unsigned)p + 1))
+        if (!log->is_report_relayed && log->report_us > t->spread.partitions[p].since_us)
+            bitmap_drop(&gaining, (unsigned)p);
+    return gaining;
+}
+
 static void begin_check(struct cluster_thread *t, struct replog *log)
 {
     struct report_check *check = &t->checks[log->node];
     struct cluster_check *shared = &t->shared->checks[log->node];
     struct bitmap256 todo = publish_unsettled(t);
-    check->covered = t->spread.takes;
-    check->gains = t->spread.gains;
+    const struct bitmap256 too_old = find_too_old(t, log);
+    check->covered = bitmap_without(t->spread.takes, too_old);
+    log->spread.verified = bitmap_without(log->spread.verified, too_old); /* so the next check has them */
+    check->gains = bitmap_is_empty(&too_old) ? t->spread.gains : UINT64_MAX;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct vector_part *part = &log->report->parts[p];
         if (part->round > (bitmap_has(&log->spread.verified, p) ? log->counted_round : 0))

@@ -43,6 +43,7 @@ struct replog {
     uint64_t acked[ORIGIN_NODES]; /* complete on that node, as far as is known */
     struct vector_report *report; /* the newest, or NULL */
     int64_t report_us;
+    bool is_report_relayed;
     uint64_t checked_round, counted_round;
     struct subscriber_copy subscribers;
     struct causal_origin causal;
@@ -134,7 +135,7 @@ struct report_check {
     int64_t counted_began_us; /* of the last one that was counted */
     int64_t confirmed_ms;     /* the clock of the last one that also covered this node's data */
     struct bitmap256 covered; /* the partitions that have taken changes since it began */
-    uint64_t gains;           /* spread.gains when it began */
+    uint64_t gains;           /* spread.gains when it began; UINT64_MAX: it leaves some of those out */
 };
 
 /* A repair from one peer: an exchange for each partition that needs it. */
