@@ -43,6 +43,12 @@ static void go_on_retiring(struct machine *m)
         machine_command(m, "SHUTDOWN");
 }
 
+static void send_forget(struct machine *m, const struct machine *other)
+{
+    ledger_note_forgetting(other);
+    machine_command(m, "CLUSTER FORGET %d", other->id);
+}
+
 static void repeat_commands(struct machine *m)
 {
     m->commands_at_us = fleet_now_us(m->fleet) + REPEAT_US;
@@ -52,7 +58,7 @@ static void repeat_commands(struct machine *m)
             other->retires && !(machine_map(m)->members & ~machine_map(m)->draining & ~machine_bit(other));
         if (is_refused && !m->retires) machine_command(m, "CLUSTER DRAIN CANCEL");
         if (m->fleet->forgets_gone && other->is_gone && machine_map(m)->members & machine_bit(other))
-            machine_command(m, "CLUSTER FORGET %d", other->id);
+            send_forget(m, other);
     }
 }
 
@@ -182,7 +188,7 @@ static void forget(struct machine *m)
         if (other == m || !(machine_map(m)->members & machine_bit(other))) continue;
         if (!other->is_gone && !(fleet->plan.forgets_living && draw_one_in(&fleet->faults, 4))) continue;
         fleet->has_forgotten_living |= !other->is_gone;
-        machine_command(m, "CLUSTER FORGET %d", other->id);
+        send_forget(m, other);
     }
 }
 

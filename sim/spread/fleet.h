@@ -276,13 +276,14 @@ struct ledger_write {
     uint64_t time;
     bool is_void;     /* it was lost, and its origin's later writes make it look deleted */
     int64_t shown_us; /* of the hot key: when a holder last had it as the value */
-    bool is_late;     /* no node had it when its own node started again */
+    bool is_late;     /* it was still on its way when its node restarted or was forgotten */
 };
 uint32_t ledger_new_id(struct fleet *fleet);
 struct ledger_write *ledger_write(const struct fleet *fleet, uint32_t id);
 bool ledger_is_newer(const struct fleet *fleet, uint32_t id, uint32_t other); /* by last-write-wins */
 void ledger_executed(struct machine *m, const struct command_context *ctx, struct slice reply);
 void ledger_look_at_hot_key(struct fleet *fleet);
+void ledger_note_forgetting(const struct machine *gone);
 void ledger_note_start(struct machine *m, int tag);                      /* it has loaded its data */
 uint32_t ledger_pick(struct fleet *fleet, int tag, enum ledger_key key); /* an ID that was added; 0: none */
 

@@ -85,6 +85,29 @@ void ledger_note_start(struct machine *m, int tag)
     }
 }
 
+static bool is_lacked(struct fleet *fleet, int tag, const struct ledger_write *write)
+{
+    FOR_MACHINES(m, fleet) {
+        const struct seen *seen = m->node ? &m->copies[tag].live : &m->copies[tag].durable;
+        if (seen->times[write->start] < write->time && !seen_covers(&(struct seen){0}, seen)) return true;
+    }
+    return false;
+}
+
+void ledger_note_forgetting(const struct machine *gone)
+{
+    struct fleet *fleet = gone->fleet;
+    for (int tag = 0; tag < fleet->plan.tags; tag++) {
+        size_t count;
+        const struct ledger_entry *entries = entries_of(fleet, tag, &count);
+        for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+            struct ledger_write *write = ledger_write(fleet, entry->write);
+            if (entry->key == KEY_COUNTER && fleet->starts[write->start].node == gone->id)
+                write->is_late |= is_lacked(fleet, tag, write);
+        }
+    }
+}
+
 /* ---- what a key has to hold ---- */
 
 static void fill_view(struct view *view)
@@ -127,7 +150,7 @@ static void check_elements(const struct view *view, const struct answer *answer)
         if (view->presence[id] == PRESENT) fail_view(view, "lacks", id);
 }
 
-/* docs/replication.md exempts counters after a forgotten member's return, and with late increments. */
+/* docs/replication.md exempts counters with increments that arrive after a restart or CLUSTER FORGET. */
 static void check_counter(const struct view *view, uint64_t shown)
 {
     const struct fleet *fleet = view->machine->fleet;
