@@ -88,10 +88,10 @@ static uint64_t watching_nodes(const struct forward_shard *own, const struct for
 
 static bool runs_anywhere(const struct command *command)
 {
-    command_handler *const handlers[] = {cmd_ping, cmd_echo, cmd_time, cmd_select, cmd_unwatch, cmd_wait};
+    command_handler *const handlers[] = {cmd_ping, cmd_echo, cmd_select, cmd_unwatch, cmd_wait};
     for (size_t i = 0; i < ARRAY_LEN(handlers); i++)
         if (command->handler == handlers[i]) return true;
-    return command->route == COMMAND_ROUTE_CHANNEL;
+    return command->route == COMMAND_ROUTE_CHANNEL || strcmp(command->full_name, "time") == 0;
 }
 
 static void plan_transaction(const struct forward_shard *own, const struct forward_client *client,
@@ -150,7 +150,7 @@ static void plan_span(const struct forward_shard *own, const struct forward_clie
     plan->kind = PLAN_SPAN;
     plan->is_alone = true;
     plan->partitions = client->proxy.flags & REQUEST_SPANS ? client->proxy.partitions : bitmap_all();
-    if (handler == cmd_dbsize) plan->hole.kind = HOLE_SUM;
+    if (strcmp(call->command->full_name, "dbsize") == 0) plan->hole.kind = HOLE_SUM;
     if (handler == cmd_keys) plan->hole.kind = HOLE_CONCATENATION;
     if (handler == cmd_randomkey) plan->hole.kind = HOLE_RANDOM;
     if (handler == cmd_scan) plan_scan(own, client, call, plan);
