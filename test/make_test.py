@@ -174,10 +174,12 @@ class Make(unittest.TestCase):
 
     def test_count_defaults_are_those_in_the_help(self):
         stated = dict(re.findall(r'make (\S+) .*COUNT=(\d+)', self.make('help')))
-        self.assertEqual(stated, {'sim-determinism': '100', 'coverage': '100', 'mutants-mechanical': '300'})
+        self.assertEqual(stated, {'sim-determinism': '100', 'coverage': '100', 'mutants-mechanical': '300',
+                                  'spread': '10000'})
         for target, count in stated.items():
             for words, wanted in ([], count), (['COUNT=7'], '7'):
-                command = self.make('-n', 'MAKE=true', target, *words).splitlines()[-1]
+                lines = self.make('-n', 'MAKE=true', target, *words).splitlines()
+                command = lines[-2 if target == 'spread' else -1]   # its last line runs a twentieth as many
                 self.assertEqual(re.search(r'--(?:count|seeds) (\d+)', command)[1], wanted, command)
 
 
