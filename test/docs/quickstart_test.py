@@ -252,6 +252,8 @@ def placement(t, reader, story):
 @follows('docs/consistency.md', 'node1>')
 def consistency(t, reader, transcript):
     _, ports = start_cluster(reader)
+    # Nodes that found a cluster together agree on its ID a moment after they serve, and a token names that ID.
+    wait_until(lambda: len({reader.ask(x, 'CLUSTER', 'MYID')[:16] for x in ports}) == 1, 10, 'one cluster ID')
     first, rest = prompted(reader, transcript.commands, 'node1> ')
     second, (token, reply) = prompted(reader, rest, 'node2> ')
     said = reader.session(first, 'redis-cli -p %d' % ports[0]).splitlines()
