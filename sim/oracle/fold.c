@@ -407,6 +407,28 @@ static bool may_miss_ttl(const struct folding *f)
     return false;
 }
 
+/* A counter, hash, set or sorted set that has had no TTL and no other type. It stays exact even if a node writes
+ * to it after losing changes that it had reported. */
+static bool is_plain(const struct folding *f)
+{
+    write_ref last = NULL;
+    for (size_t i = 0; i < f->count; i++) {
+        write_ref write = f->all[i];
+        if (write->sets_ttl && write->expires_at_ms != FOLD_NO_TTL) return false;
+        if (write->act == FOLD_DELETE || write->act == FOLD_FLUSH) continue;
+        if (write->type == FOLD_LIST || write->type == FOLD_STREAM || (last && last->type != write->type))
+            return false;
+        if (write->type == FOLD_STRING && write->act != FOLD_ADD) return false;
+        last = write;
+    }
+    return true;
+}
+
+static bool is_string_value(write_ref write)
+{
+    return write->type == FOLD_STRING && (write->act == FOLD_WRITE || write->act == FOLD_EDIT);
+}
+
 static bool meets_limit(const struct folding *f)
 {
     const struct fold_limits *limits = f->limits;
@@ -425,9 +447,10 @@ static bool meets_limit(const struct folding *f)
         has_regressed |= write->has_regressed;
         has_sum |= write->act == FOLD_ADD;
         for (size_t k = f->first; write->act == FOLD_DELETE && is_concurrent && k < i; k++)
-            has_unseen_by_del |= f->all[k]->type == FOLD_STRING && !covers(&write->seen, f->all[k]);
+            has_unseen_by_del |= is_string_value(f->all[k]) && !covers(&write->seen, f->all[k]);
     }
-    const bool was_not_awaited = limits->had_forgotten || limits->had_evictions || has_regressed;
+    const bool was_not_awaited =
+        limits->had_forgotten || limits->had_evictions || (has_regressed && !is_plain(f));
     if (is_concurrent && (was_not_awaited || (has_expired && limits->had_away))) return true;
     if (limits->had_evictions && has_sum) return true;
     return (limits->had_silent || was_not_awaited) &&
