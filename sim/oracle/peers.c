@@ -37,7 +37,7 @@ struct peers {
     struct watch watches[PLAN_NODES_MAX];
     struct fold_limits limits;
     bool is_half_repaired[PLAN_NODES_MAX]; /* its files may end between joins by partition */
-    bool had_broken_repair, had_late_frame;
+    bool had_broken_repair;
     struct bitmap256 changed; /* partitions, since they were compared */
     struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
     unsigned compared;        /* the last one */
@@ -205,44 +205,6 @@ unsigned peers_starve(struct run *run, unsigned partition)
     return partition;
 }
 
-static const struct replog *find_log(const struct process *process, uint64_t origin)
-{
-    const struct replog *log = process->up ? process->node->cluster->thread->all_logs : NULL;
-    while (log && log->origin != origin) log = log->next;
-    return log;
-}
-
-/* Has any node counted a report of a start that has replaced this one? */
-static bool is_replaced(const struct process *process, const struct replog *log)
-{
-    const struct run *run = process->run;
-    const struct process *maker = &run->processes[log->node - 1];
-    const uint64_t running = maker->up ? maker->node->cluster->thread->own->origin : 0;
-    const struct replog *successor = find_log(process, process->node->cluster->thread->origins[log->node]);
-    if (successor && successor != log && successor->counted_round) return true;
-    for (int i = 0; running && running != log->origin && i < run->plan.nodes; i++) {
-        successor = find_log(&run->processes[i], running);
-        if (successor && successor->counted_round) return true;
-    }
-    return false;
-}
-
-/* Has a frame of such a start just arrived that no other node has? */
-static bool has_late_frame(const struct process *process)
-{
-    const struct cluster_thread *t = process->node->cluster->thread;
-    for (const struct replog *log = t->all_logs; log; log = log->next) {
-        if (log == t->own || !log->count) continue;
-        bool is_late = replog_at(log, log->count - 1)->made_us == t->now_us && is_replaced(process, log);
-        for (int i = 0; is_late && i < process->run->plan.nodes; i++) {
-            const struct replog *other = find_log(&process->run->processes[i], log->origin);
-            is_late = i == process->index || !other || other->received < log->received;
-        }
-        if (is_late) return true;
-    }
-    return false;
-}
-
 static void note_limits(const struct process *process)
 {
     const struct run *run = process->run;
@@ -255,14 +217,13 @@ static void note_limits(const struct process *process)
     limits->had_away |=
         (members != UINT64_MAX || atomic_load(&cluster->serves)) && atomic_load(&cluster->away);
     if (run->has_wrong_time) dead_somewhere_ms(run); /* the time may be right again at the next comparison */
-    run->peers->had_late_frame |= has_late_frame(process);
-    limits->had_silent |= atomic_load(&cluster->silent) != 0 || run->peers->had_late_frame;
+    limits->had_silent |= atomic_load(&cluster->silent) != 0;
     limits->had_forgotten |= all & ~members || run->twins;
 }
 
 bool peers_count_exactly(const struct run *run)
 {
-    return !run->peers->limits.had_forgotten && !run->peers->had_late_frame;
+    return !run->peers->limits.had_forgotten;
 }
 
 /* The exceptions of docs/consistency.md. The workload fits into a backlog of a megabyte. */

@@ -29,7 +29,7 @@ void peers_look_at(struct process *process); /* after each turn of its cluster t
 /* Has a causal node lost the source of a repair that it did not stage, or restarted alone with a part of one? */
 bool peers_had_broken_repair(const struct run *run);
 bool peers_are_linked(const struct process *who, const struct process *whom); /* as `who` sees it */
-/* False once a member was forgotten or cloned, or a write that its node had lost has arrived late. */
+/* False once a member was forgotten or cloned. */
 bool peers_count_exactly(const struct run *run);
 bool peers_can_be_read(const struct process *process,
                        unsigned partition); /* it serves, and no shard has it */

@@ -106,6 +106,11 @@ static const struct plot_script {
      {{COUNT, A}, {WAIT, .number = 250}, {LEARNS, NOT_A, A}, {CLOG, A | REST, B}, {COUNT, A}, {WAIT, .number = 20},
       {PART, REST, A | B}, {KILL, A}, {REPLACE, A}, {BREAK, A, NOT_A}, {OPEN, A, B}, {START, A}, {SERVES, A}, {WAIT, .number = 100},
       {COUNT, A}, {WAIT, .number = 50}}},
+    /* A node's last increment is still on its way to one peer, while the node returns without it and counts on. */
+    {"straggler", 3, NEEDS_OWN_DISK,
+     {{COUNT, A}, {WAIT, .number = 250}, {LEARNS, NOT_A, A}, {CLOG, A, NOT_A}, {COUNT, A}, {WAIT, .number = 20}, {KILL, A},
+      {REPLACE, A}, {BREAK, A, REST}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {WAIT, .number = 1200}, {CLOG, REST, B},
+      {COUNT, A}, {WAIT, .number = 20}, {OPEN, A, B}, {WAIT, .number = 100}}},
     /* Two nodes that cannot reach each other get each other's writes through a third. */
     {"relay", 3, 0,
      {{PART, A, B}, {BREAK, A, B}, {COUNT, A | B}, {WAIT, .number = 20}, {LEARNS, A | B, A | B}}},

@@ -129,13 +129,13 @@ static void begin_check(struct cluster_thread *t, struct replog *log)
     struct cluster_check *shared = &t->shared->checks[log->node];
     struct bitmap256 todo = publish_unsettled(t);
     const struct bitmap256 too_old = find_too_old(t, log);
+    const uint64_t known_round = log->report->roster == log->counted_roster ? log->counted_round : 0;
     check->covered = bitmap_without(t->spread.takes, too_old);
     log->spread.verified = bitmap_without(log->spread.verified, too_old); /* so the next check has them */
     check->gains = bitmap_is_empty(&too_old) ? t->spread.gains : UINT64_MAX;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct vector_part *part = &log->report->parts[p];
-        if (part->round > (bitmap_has(&log->spread.verified, p) ? log->counted_round : 0))
-            bitmap_add(&todo, p);
+        if (part->round > (bitmap_has(&log->spread.verified, p) ? known_round : 0)) bitmap_add(&todo, p);
         if (part->holding == HOLDING_NONE) bitmap_drop(&check->covered, p);
     }
     todo = bitmap_and(todo, check->covered);
@@ -182,11 +182,13 @@ static void count_report(struct cluster_thread *t, struct report_check *check)
          positions_next(&reader, &alias, &position);) {
         struct replog *log = replog_of(t, alias);
         if (log && log != t->own && (is_whole || log == sender)) replog_raise_complete(t, log, position);
-        if (log == t->own && !check->report->holds_back && check->gains == t->spread.gains)
-            atomic_fetch_or(&t->shared->crdt.caught_up_with, node_id_bit(sender->node));
     }
+    if (t->roster.stated != CRDT_NO_ROSTER && check->report->roster == t->roster.stated &&
+        check->gains == t->spread.gains)
+        atomic_fetch_or(&t->shared->crdt.caught_up_with, node_id_bit(sender->node));
     if (!is_whole) handover_count_report(t, sender, check);
     sender->counted_round = check->report->round;
+    sender->counted_roster = check->report->roster;
     check->counted_began_us = check->began_us;
     if (!covers_recent(t, sender)) return;
     check->confirmed_ms = check->report->clock_ms;

@@ -26,6 +26,7 @@ static void follow_table(struct cluster_thread *t)
         if (origin == t->origins[node]) continue;
         t->origins[node] = origin;
         t->table_changed_us = t->now_us;
+        t->wants_round = true; /* for the new roster */
         t->entries_acked[node] = 0;
         for (struct replog *log = t->all_logs; log; log = log->next) log->acked[node] = 0;
         atomic_store(&t->shared->nodes[node].acked, 0);

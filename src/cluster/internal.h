@@ -44,7 +44,7 @@ struct replog {
     struct vector_report *report; /* the newest, or NULL */
     int64_t report_us;
     bool is_report_relayed;
-    uint64_t checked_round, counted_round;
+    uint64_t checked_round, counted_round, counted_roster;
     struct subscriber_copy subscribers;
     struct causal_origin causal;
     struct spread_peer spread;
@@ -127,6 +127,13 @@ struct cluster_link {
 
 /* ---- catching up ---- */
 
+/* See roster.c. */
+struct roster {
+    uint64_t stated;          /* in this round; may be CRDT_NO_ROSTER */
+    uint64_t last;            /* that was stated */
+    uint32_t disputed_rounds; /* in a row */
+};
+
 /* The cluster thread's side of a struct cluster_check. */
 struct report_check {
     struct vector_report *report; /* NULL: there is none */
@@ -197,10 +204,11 @@ struct cluster_thread {
     struct buffer scratch;
     /* this node's reports */
     struct vector_report *draft; /* scratch memory */
-    bool is_collecting, wants_round, round_holds_back;
+    bool is_collecting, wants_round;
     uint64_t round;
     int64_t round_us, round_clock_ms, changed_us;
     struct buffer round_positions;
+    struct roster roster;
     struct bitmap256 collected;
     /* others' reports, and repairs */
     struct report_check checks[ORIGIN_NODES];
@@ -307,6 +315,7 @@ void replog_free_all(struct cluster_thread *t);
 void publish_changes(struct cluster_thread *t, bool is_urgent);
 void publish_report(struct cluster_thread *t); /* begins or ends a round, if that is due */
 /* The partitions that have something to compact or to expire, so that they need every report. */
+void roster_begin_round(struct cluster_thread *t);
 struct bitmap256 publish_unsettled(const struct cluster_thread *t);
 uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or heard through a relay */
 

@@ -116,15 +116,6 @@ static bool is_round_due(struct cluster_thread *t)
            (t->now_us < t->changed_us + BUSY_FOR_US && since_us >= bytes * 1000000 / REPORT_BYTES_PER_S);
 }
 
-static bool holds_back_ended_origin(const struct cluster_thread *t)
-{
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log != t->own && log->origin != t->origins[log->node] && log->count &&
-            replog_at(log, log->count - 1)->position > log->complete)
-            return true;
-    return false;
-}
-
 static void begin_round(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
@@ -133,7 +124,7 @@ static void begin_round(struct cluster_thread *t)
     t->round++;
     t->round_us = t->now_us;
     t->round_clock_ms = clock_promise_ms(t);
-    t->round_holds_back = holds_back_ended_origin(t);
+    roster_begin_round(t);
     buffer_clear(&t->round_positions);
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log->complete || cluster_is_current(t, log))
@@ -165,7 +156,7 @@ static struct vector_report *make_report(struct cluster_thread *t)
     draft->round = t->round;
     draft->clock_ms = t->round_clock_ms;
     draft->heard = publish_heard_nodes(t);
-    draft->holds_back = t->round_holds_back;
+    draft->roster = t->roster.stated;
     draft->positions = buffer_contents(&t->round_positions);
     for (int p = bitmap_next(&t->collected, 0); p >= 0; p = bitmap_next(&t->collected, (unsigned)p + 1)) {
         const struct cluster_partition *partition = &t->shared->partitions[p];

@@ -45,7 +45,8 @@ void vectors_write(const struct vector_report *report, uint64_t base, struct buf
     write_varint(out, report->round);
     write_varint(out, base);
     write_signed(out, report->clock_ms);
-    write_word(out, report->heard | report->holds_back);
+    write_word(out, report->heard);
+    write_word(out, report->roster);
     write_string(out, report->positions);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct vector_part *part = &report->parts[p];
@@ -66,9 +67,8 @@ bool vectors_read(struct reader *reader, struct vector_report *draft, uint64_t *
     draft->round = read_varint(reader);
     *base = read_varint(reader);
     draft->clock_ms = read_signed(reader);
-    const uint64_t heard = read_word(reader);
-    draft->heard = heard & ~UINT64_C(1);
-    draft->holds_back = heard & 1;
+    draft->heard = read_word(reader) & ~UINT64_C(1);
+    draft->roster = read_word(reader);
     draft->positions = read_string(reader);
     struct reader within = reader_within(reader, draft->positions);
     while (positions_next(&within, &alias, &position)) continue;

@@ -1,6 +1,7 @@
 /* A vector report: what one origin has seen in each partition. Origins number their reports in rounds.
  *
- *     report    alias u16 | round | base | clock | heard u64 | length of positions | positions | parts
+ *     report    alias u16 | round | base | clock | heard u64 | roster u64 | length of positions |
+ *               positions | parts
  *     position  alias u16 | position
  *     part      partition u8 | rounds since it changed | 2 * holding + has missing keys u8 |
  *               vector, with its length
@@ -27,10 +28,10 @@ struct vector_part {
 struct vector_report {
     uint32_t references;
     uint16_t alias;
-    bool holds_back; /* frames of an ended origin, which its vectors lack. Sent as bit 0 of `heard` */
     uint64_t round;
     int64_t clock_ms; /* the origin's later commands see no earlier time */
     uint64_t heard;   /* the IDs of the nodes whose reports reach it */
+    uint64_t roster;  /* see crdt/partition/crdt.h */
     struct slice positions;
     struct vector_part parts[PARTITION_COUNT];
     size_t bytes; /* of `data` */

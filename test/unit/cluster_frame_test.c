@@ -285,7 +285,7 @@ static void test_a_report_is_sent_as_a_difference(void **state)
     struct buffer message = {0};
     struct prng prng;
     prng_seed(&prng, 3);
-    theirs = (struct vector_report){.alias = SELF, .holds_back = true, .heard = 6, .positions = SLICE("")};
+    theirs = (struct vector_report){.alias = SELF, .roster = 77, .heard = 6, .positions = SLICE("")};
     for (theirs.round = 1; theirs.round < 300; theirs.round++) {
         const unsigned changed = (unsigned)prng_below(&prng, PARTITION_COUNT);
         uint64_t base = mine ? mine->round : 0;
@@ -296,14 +296,14 @@ static void test_a_report_is_sent_as_a_difference(void **state)
         if (prng_below(&prng, 3) == 0) continue; /* the link is busy */
         buffer_clear(&message);
         vectors_write(&theirs, base, &message);
-        assert_true(buffer_len(&message) <= 20 + 12 * (theirs.round - base));
+        assert_true(buffer_len(&message) <= 28 + 12 * (theirs.round - base));
         assert_true(read_report(&message, buffer_len(&message), &draft, &base));
         if (mine) vectors_complete(&draft, mine);
         struct vector_report *next = vectors_create(&draft);
         vectors_release(mine);
         mine = next;
         assert_true(mine->alias == aliases[SELF] && mine->clock_ms == theirs.clock_ms && mine->heard == 6);
-        assert_true(mine->holds_back);
+        assert_int_equal(mine->roster, 77);
         for (unsigned p = 0; p < PARTITION_COUNT; p++) {
             assert_int_equal(time_in(mine->parts[p].seen, aliases[OTHER]), dot_time(dots[p]));
             assert_int_equal(mine->parts[p].round, theirs.parts[p].round);

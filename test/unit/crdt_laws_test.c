@@ -393,7 +393,9 @@ static void send_damaged_changes(struct node *to, struct node *from)
         crdt_apply(to->crdt, change, seen);
         crdt_commit(to->crdt);
         const struct slice listed = context_split(seen, &(struct context_fold){0});
-        if (draw(10) == 0) crdt_hear(to->crdt, translation.local[from->shared->self], listed, now_of(from));
+        if (draw(10) == 0)
+            crdt_hear(to->crdt, translation.local[from->shared->self], listed, now_of(from),
+                      to->shared->roster);
         free_message(change);
         free_message(seen);
     }

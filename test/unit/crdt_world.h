@@ -812,7 +812,9 @@ static inline void report(struct node *to, struct node *from)
     crdt_export_seen(from->crdt, &vector);
     translate_from(to, from, &translation);
     struct slice seen = localize(&translation, CRDT_VECTOR, slice_of(&vector));
-    bool counts = crdt_hear(to->crdt, translation.local[from->shared->self], seen, now_of(from));
+    const uint64_t roster = CRDT_ANY_ROSTER + (uint64_t)world.starts;
+    atomic_store(&to->shared->roster, roster);
+    bool counts = crdt_hear(to->crdt, translation.local[from->shared->self], seen, now_of(from), roster);
     if (counts) note("%c counts a report of %c", to->name, from->name);
     if (counts) atomic_fetch_or(&to->shared->caught_up_with, UINT64_C(1) << from->id);
     expect(world.splits_batches || counts == knows_all(&to->known, &from->known),

@@ -81,7 +81,8 @@ static bool check_reports(struct peers_shard *own, unsigned p)
         if (!atomic_load(&check->is_abandoned) && !shared_has(&cluster->spread.ignored, p)) {
             const struct vector_report *report = check->report;
             if (!crdt_has_seen(crdt, report->parts[p].seen) && !MUTANT(report_counts_early)) continue;
-            has_counted |= crdt_hear(crdt, report->alias, report->parts[p].seen, report->clock_ms);
+            has_counted |=
+                crdt_hear(crdt, report->alias, report->parts[p].seen, report->clock_ms, report->roster);
         }
         if (shared_drop(&check->todo, p)) own->lane->wakes |= !shared_count(&check->todo);
     }

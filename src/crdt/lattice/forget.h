@@ -9,7 +9,8 @@
 struct member_report {
     struct vector seen;
     int64_t clock_ms;
-    uint16_t alias; /* of its origin; 0: it has not reported to this start of ours */
+    uint64_t roster; /* see crdt/partition/crdt.h */
+    uint16_t alias;  /* of its origin; 0: it has not reported to this start of ours */
 };
 
 struct stability {

@@ -17,10 +17,18 @@ static uint64_t without_self(const struct crdt *crdt, uint64_t nodes)
     return nodes & ~(UINT64_C(1) << dot_node(crdt->origins, crdt->node->self));
 }
 
+static const struct member_report *find_report(const struct crdt *crdt, unsigned node, uint64_t roster)
+{
+    static const struct member_report no_report = {.clock_ms = INT64_MIN};
+    const struct member_report *report = crdt->stability.reports[node];
+    if (!report || roster == CRDT_NO_ROSTER) return &no_report;
+    return report->roster == roster || roster == CRDT_ANY_ROSTER ? report : &no_report;
+}
+
 /* Returns the least clock of all members. */
 static int64_t intersect_reports(struct crdt *crdt)
 {
-    static const struct member_report no_report = {.clock_ms = INT64_MIN};
+    const uint64_t roster = atomic_load(&crdt->node->roster);
     struct stability *stability = &crdt->stability;
     uint64_t others = without_self(crdt, crdt->members);
     int64_t everywhere_ms = crdt->partition->env->now_ms;
@@ -30,7 +38,7 @@ static int64_t intersect_reports(struct crdt *crdt)
     stability->clock_ms = crdt->present.clock_ms = everywhere_ms;
     for (; others; others &= others - 1) {
         unsigned node = (unsigned)__builtin_ctzll(others);
-        const struct member_report *report = stability->reports[node] ? stability->reports[node] : &no_report;
+        const struct member_report *report = find_report(crdt, node, roster);
         vector_intersect(&stability->everywhere, &report->seen);
         if (report->clock_ms < everywhere_ms) everywhere_ms = report->clock_ms;
         if (stability->silent >> node & 1) continue;
@@ -89,20 +97,7 @@ void crdt_set_away(struct crdt *crdt, uint64_t away)
     compact_update_stability(crdt);
 }
 
-/* A node's earlier start may have sent its last changes to some members only, and it no longer has them. So
- * when it reports under a new origin, what the others had reported before does not count any more. */
-static void await_new_reports(struct crdt *crdt, uint16_t alias)
-{
-    const unsigned node = dot_node(crdt->origins, alias);
-    bool has_earlier_start = false;
-    for (uint32_t other = 1; other < crdt->seen.len; other++)
-        has_earlier_start |=
-            other != alias && crdt->seen.times[other] && dot_node(crdt->origins, other) == node;
-    for (unsigned member = 0; has_earlier_start && member < ORIGIN_NODES; member++)
-        if (crdt->stability.reports[member]) vector_clear(&crdt->stability.reports[member]->seen);
-}
-
-bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms)
+bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms, uint64_t roster)
 {
     struct member_report **report = &crdt->stability.reports[dot_node(crdt->origins, alias)];
     if (!crdt_reserve(crdt)) return false;
@@ -110,14 +105,14 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     if (!vector_dominates(&crdt->seen, &crdt->known)) return false;
     if (!*report) *report = calloc(1, sizeof **report);
     if (!*report || !vector_reserve(&(*report)->seen, crdt->reserved_alias)) return false;
-    if ((*report)->alias != alias) await_new_reports(crdt, alias);
-    if (!vector_dominates(&(*report)->seen, &crdt->known)) {
+    if ((*report)->roster != roster || !vector_dominates(&(*report)->seen, &crdt->known)) {
         crdt->causes.hints++;
         if (crdt->holds_back) partition_wake_readers_at(crdt->partition, crdt->partition->env->now_ms);
         crdt->holds_back = false;
     }
     vector_copy(&(*report)->seen, &crdt->known);
     (*report)->clock_ms = clock_ms;
+    (*report)->roster = roster;
     (*report)->alias = alias;
     compact_update_stability(crdt);
     return true;

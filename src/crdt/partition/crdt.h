@@ -21,12 +21,20 @@
 struct crdt;
 struct vector;
 
+/* A roster is a digest of the origins that the members run as. An ended origin's last changes may be in a
+ * socket or a queue of any member, and in no vector. A node therefore states a roster only while it has
+ * nothing left to receive from other origins. If all members state the same roster, their vectors name every
+ * change that an ended origin can still contribute. */
+#define CRDT_NO_ROSTER  0
+#define CRDT_ANY_ROSTER 1 /* of this node: reports count whatever their roster is */
+
 /* What the partitions of a node have in common. It outlives them. */
 struct crdt_node {
     struct origins origins;
-    uint16_t self; /* the alias of this start */
-    /* A bit for each member of which all partitions have what it had after it learnt of this start. That
-     * includes whatever this node's earlier starts had sent to that member alone. */
+    uint16_t self;           /* the alias of this start */
+    _Atomic uint64_t roster; /* compaction counts only the reports that have this one */
+    /* A bit for each member of which all partitions have a report with the present roster. That includes
+     * whatever this node's earlier starts had sent to that member alone. */
     _Atomic uint64_t caught_up_with;
     /* Takes a change that was made here. `seen` is its context (lattice/context.h); that differs
      * from that of the partition's previous change, apart from that change itself, only if `has_seen_more`.
@@ -145,7 +153,7 @@ void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent);
 void crdt_set_away(struct crdt *crdt, uint64_t away);
 /* A member reports its vector and its clock. False: the report does not count, because this node lacks
  * changes that it names, or for lack of memory. `alias` is of the member's present origin. */
-bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms);
+bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms, uint64_t roster);
 /* Drops what the reports allow, in about `work` keys. True: the pass goes on with the next call. No pass
  * begins while nothing has changed since the last one. Expired keys are freed by partition_expire(). */
 bool crdt_compact(struct crdt *crdt, unsigned work);

@@ -1,0 +1,61 @@
+/* Which roster this node states in its reports, and which it asks of the others' (crdt/partition/crdt.h).
+ *
+ * A write that a node has lost in a crash may reach a peer after that node has rejoined. Until that can no
+ * longer happen, nothing is compacted that the write might conflict with, and the node does not continue the
+ * running sums of its earlier starts. Tests: the simulator's scenarios "straggler" and "held". */
+#include "cluster/internal.h"
+
+#include "base/hash.h"
+
+/* Two processes with one ID dispute the roster for as long as both run, and compaction must not wait for
+ * that. Rounds are counted, not seconds, so that a process that was paused still waits afterwards. */
+#define DISPUTED_ROUNDS_MAX 100
+
+static bool has_ended(const struct cluster_thread *t, const struct replog *log)
+{
+    return log->origin != t->origins[log->node];
+}
+
+static bool may_get_late_changes(const struct cluster_thread *t)
+{
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && has_ended(t, link->log)) return true;
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (has_ended(t, log) && log->count && replog_at(log, log->count - 1)->position > log->complete)
+            return true;
+    return false;
+}
+
+static uint64_t find_roster(const struct cluster_thread *t)
+{
+    if (has_ended(t, t->own) || may_get_late_changes(t)) return CRDT_NO_ROSTER;
+    const uint64_t digest = hash_bytes(t->origins, sizeof t->origins, 0);
+    return digest > CRDT_ANY_ROSTER ? digest : ~digest;
+}
+
+/* Members that are away dispute nothing. Compaction has its own rules for them. */
+static bool is_disputed(const struct cluster_thread *t)
+{
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log != t->own && log->report && replog_is_heard(t, log) &&
+            log->report->roster != t->roster.stated)
+            return true;
+    return t->roster.stated == CRDT_NO_ROSTER;
+}
+
+void roster_begin_round(struct cluster_thread *t)
+{
+    struct roster *roster = &t->roster;
+    struct crdt_node *node = &t->shared->crdt;
+    roster->stated = find_roster(t);
+    if (roster->stated != CRDT_NO_ROSTER && roster->stated != roster->last) {
+        roster->last = roster->stated;
+        atomic_store(&node->caught_up_with, 0);
+    }
+    if (!is_disputed(t))
+        roster->disputed_rounds = 0;
+    else if (roster->disputed_rounds < DISPUTED_ROUNDS_MAX)
+        roster->disputed_rounds++;
+    atomic_store(&node->roster,
+                 roster->disputed_rounds < DISPUTED_ROUNDS_MAX ? roster->stated : CRDT_ANY_ROSTER);
+}
