@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "cluster/internal.h"
+#include "persist/archive/archive.h"
 #include "persist/wal/log.h"
 #include "shard/inspect.h"
 #include "shard/take.h"
@@ -332,6 +333,15 @@ void peers_look_at(struct process *process)
 }
 
 /* ---- the end ---- */
+
+bool peers_await_bucket(const struct run *run)
+{
+    for (int i = 0; i < run->plan.nodes; i++) {
+        const struct archive *archive = run->processes[i].up ? run->processes[i].node->archive : NULL;
+        if (archive && archive_start(archive) == ARCHIVE_START_WAITS) return true;
+    }
+    return false;
+}
 
 bool peers_serve(struct run *run, char *what, size_t size)
 {

@@ -34,6 +34,9 @@ bool peers_count_exactly(const struct run *run);
 bool peers_can_be_read(const struct process *process,
                        unsigned partition); /* it serves, and no shard has it */
 
+/* An empty node cannot start before its bucket has answered, and the network's faults may delay that. */
+bool peers_await_bucket(const struct run *run);
+
 /* Conditions to wait for. While one is false, `what` says why. */
 bool peers_serve(struct run *run, char *what, size_t size); /* and each knows all as members */
 bool peers_are_settled(struct run *run, char *what, size_t size);

@@ -489,15 +489,20 @@ static void stop(struct run *run)
              (long long)(STOP_US / SECOND_US));
 }
 
-/* Lets time pass until the oracle finds nothing left to wait for. */
+/* Lets time pass until the oracle finds nothing left to wait for. Faults that keep a node from its bucket all
+ * that time end, and it gets as long again. */
 static void await_peers(struct run *run, bool (*are_done)(struct run *run, char *what, size_t size), const char *when)
 {
     char what[1200] = "";
     int64_t end = run_now_us(run) + HEAL_US;
-    bool done = false;
+    bool done = false, may_calm = !run->healing;
     while (goes_on(run) && !done && run_now_us(run) < end) {
         for (int64_t next = run_now_us(run) + LOOK_US; goes_on(run) && run_now_us(run) < next;) schedule_step(run, next);
         done = are_done(run, what, sizeof what);
+        if (done || !may_calm || run_now_us(run) < end || !peers_await_bucket(run)) continue;
+        io_sim_faults_freeze(run->world);
+        may_calm = false;
+        end += HEAL_US;
     }
     if (!done)
         run_fail(run, ORACLE_PEERS, NULL, "%s: %s after %lld s", when, what, (long long)(HEAL_US / SECOND_US));
