@@ -288,6 +288,27 @@ static void test_a_late_write_to_a_key_that_the_source_has_evicted(void **state)
     assert_int_equal(word_number(answer.words[0]), 2);
 }
 
+/* The key is empty on both sides, so their digests are equal. */
+static void test_an_emptied_key_that_the_source_has_refilled_and_evicted(void **state)
+{
+    begin_equal(10, 2, REPAIR_DIRTY_BYTES);
+    run(RECEIVER, "HSET h first 1");
+    link_repair(SOURCE, RECEIVER);
+    link_repair(THIRD, RECEIVER);
+    report(RECEIVER, SOURCE);
+    report(RECEIVER, THIRD);
+    run(RECEIVER, "HDEL h first");
+    link_repair(SOURCE, RECEIVER);
+    run(SOURCE, "HSET h second 1");
+    link_repair(THIRD, SOURCE);
+    assert_true(evict(SOURCE, 0, "h"));
+    link_repair(RECEIVER, SOURCE);
+    link_repair(THIRD, RECEIVER);
+    assert_true(exists(THIRD, "h"));
+    link_repair(RECEIVER, THIRD);
+    assert_true(exists(RECEIVER, "h"));
+}
+
 static void test_a_write_during_the_hold_fails_it(void **state)
 {
     begin_equal(10, 1, REPAIR_DIRTY_BYTES);
@@ -320,6 +341,7 @@ int main(void)
         link_test(test_a_late_eviction_is_no_removal),
         link_test(test_more_late_evictions_than_the_dirty_set_holds),
         link_test(test_a_late_write_to_a_key_that_the_source_has_evicted),
+        link_test(test_an_emptied_key_that_the_source_has_refilled_and_evicted),
         link_test(test_a_write_during_the_hold_fails_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -134,6 +134,40 @@ void key_message_read(struct reader *reader, struct key_message *message)
 
 /* ---- the repair ---- */
 
+struct emptied_scan {
+    struct crdt *crdt;
+    struct scan scan;
+};
+
+static void visit_if_emptied(void *context, uint8_t db, struct slice name)
+{
+    const struct emptied_scan *emptied = context;
+    struct open_key k;
+    key_open(&k, emptied->crdt, db, name);
+    if (k.note.is_emptied && crdt_digest(emptied->crdt, db, name) == 0)
+        emptied->scan.visit(emptied->scan.context, db, name);
+}
+
+void crdt_repair_find_emptied(struct crdt *crdt, struct slice bytes, crdt_visit *visit, void *context)
+{
+    struct reader reader = reader_of(bytes);
+    struct summary summary;
+    bool has_unseen = false;
+    summary_read(&reader, &summary);
+    for (reader = reader_of(summary.all_missing); reader_has_more(&reader);)
+        has_unseen |= !vector_covers(&crdt->seen, read_word(&reader));
+    if (!has_unseen) return;
+    struct emptied_scan emptied = {crdt, {visit, context}};
+    struct applying before = crdt_enter(crdt);
+    for (unsigned db = 0; db < crdt->partition->databases; db++) {
+        if (!bitmap_has(&summary.dbs, db)) continue;
+        uint64_t cursor = 0;
+        do cursor = side_scan_notes(crdt, (uint8_t)db, cursor, visit_if_emptied, &emptied);
+        while (cursor);
+    }
+    crdt_leave(crdt, before);
+}
+
 bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
 {
     struct reader reader = reader_of(bytes);

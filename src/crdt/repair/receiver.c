@@ -252,6 +252,21 @@ static bool needs_late_keys(const struct repair_receiver *receiver, struct slice
            may_have_evictions(receiver->tree->crdt);
 }
 
+static void fetch_emptied(void *context, uint8_t db, struct slice name)
+{
+    struct repair_receiver *receiver = context;
+    message_send_name(&receiver->channel, MESSAGE_FETCH, (struct repair_key){db, name});
+    if (receiver->state != RECEIVER_HOLDING) enter(receiver, RECEIVER_HOLDING);
+}
+
+/* R6. True: it has asked for some, and waits for another summary. */
+static bool fetches_emptied_keys(struct repair_receiver *receiver, struct slice summary)
+{
+    if (receiver->state != RECEIVER_FINISHED) return false;
+    crdt_repair_find_emptied(receiver->tree->crdt, summary, fetch_emptied, receiver);
+    return receiver->state == RECEIVER_HOLDING;
+}
+
 /* ---- messages: each handler returns false for a malformed one ---- */
 
 static bool on_accept(struct repair_receiver *receiver, struct reader *body)
@@ -345,6 +360,7 @@ static bool on_summary(struct repair_receiver *receiver, struct reader *body)
     summary = buffer_contents(&receiver->local);
     bool needs_late = needs_late_keys(receiver, summary, source_has_joined);
     if (needs_late || !bitmap_is_empty(&lost_dbs)) lost_dbs = bitmap_or(lost_dbs, receiver->dirty.lost_dbs);
+    if (bitmap_is_empty(&lost_dbs) && fetches_emptied_keys(receiver, summary)) return true;
     if (!bitmap_is_empty(&lost_dbs))
         repeat_round(receiver, lost_dbs);
     else if (needs_late && receiver->state == RECEIVER_HELD)

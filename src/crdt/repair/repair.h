@@ -35,6 +35,9 @@
  *  R4 A side that loses track of a database (by FLUSHDB, or because its dirty set is full) has another round
  *     compare it. What the spool has of that database no longer counts.
  *  R5 SUMMARY has checksums of all messages in both directions, and nothing changes before they match.
+ *  R6 An emptied key has the digest of an absent one. If the source has evicted changes that the receiver has
+ *     not seen, the receiver FETCHes its emptied keys like late ones. Otherwise it would take them for whole,
+ *     and remove the evicted entries from other nodes.
  *
  * One compaction counts as made after the join, so that it may differ in what that would have dropped: the
  * receiver's forgetting the expiry time of a late key.
@@ -45,7 +48,8 @@
  * sent whole, however large it is.
  *
  * Flow control. While the link is congested, call neither function of a source, and no `step` of a receiver.
- * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX and by the size of the tree.
+ * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX, by the size of the tree, and
+ * by the side table (R6).
  *
  * Threading: whoever holds the partition, between atomic operations. Tests: test/unit/crdt_repair*_test.c. */
 #ifndef WEFT_CRDT_REPAIR_REPAIR_H
