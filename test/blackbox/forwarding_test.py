@@ -54,6 +54,11 @@ def wait_blocked(cluster, node, count=1):
                'node %d has %d blocked clients' % (node, count), 0.005)
 
 
+def wait_awaited(cluster, holder, count):
+    wait_until(lambda: int(cluster.nodes[holder].info('clients')['total_blocking_keys']) == count, 10,
+               'clients wait for %d keys of node %d' % (count, holder), 0.005)
+
+
 def scan(c, *options, between=lambda: None):
     keys, cursor = [], b'0'
     while True:
@@ -246,11 +251,13 @@ def blocked_clients_and_connections(t):
             gone_id = gone('CLIENT', 'ID')
             gone.send([('BLPOP', far, 0)])
             wait_blocked(cluster, 1)
+            wait_awaited(cluster, 2, 1)
             if end == 'kill':
                 admin('CLIENT', 'KILL', 'ID', gone_id)
             else:
                 gone.sock.shutdown(socket.SHUT_WR if end == 'half-close' else socket.SHUT_RDWR)
             wait_blocked(cluster, 1, 0)
+            wait_awaited(cluster, 2, 0)  # another client's push may overtake the news
             equal(admin.pipeline([('RPUSH', far, end), ('LPOP', far)]), [(':', 1), ('$', end.encode())])
 
         c.send([('CLIENT', 'REPLY', 'OFF'), ('INCR', far), ('INCR', here), ('MGET', far, here),
