@@ -242,12 +242,20 @@ void clients_tick(struct fleet *fleet)
 
 /* ---- replies ---- */
 
+/* Its node has handed the write over, and all who took it have lost it. */
+static bool is_lost_elsewhere(const struct fleet *fleet, int tag, const struct ledger_write *write)
+{
+    const struct machine *writer = &fleet->machines[fleet->starts[write->start].node];
+    return writer->start == write->start && write->time <= writer->copies[tag].dropped_time &&
+           write->time > fleet->tags[tag].owed.times[write->start];
+}
+
 static void check_own_write(const struct machine *m, int tag, uint64_t shown)
 {
     const struct fleet *fleet = m->fleet;
     const uint32_t written = m->client.written[tag];
     const struct ledger_write *write = ledger_write(fleet, written);
-    if (!written || shown == written || write->is_void) return;
+    if (!written || shown == written || write->is_void || is_lost_elsewhere(fleet, tag, write)) return;
     if (shown && ledger_is_newer(fleet, (uint32_t)shown, written)) return;
     if (fleet->is_strict || m->client.read_at[tag] == write->start)
         fleet_fail(fleet, "own writes",

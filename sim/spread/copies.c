@@ -133,7 +133,6 @@ static void look_at_copy(struct machine *m, int tag, struct buffer *scratch)
     copy->live = now;
     if (copy->state == HOLDING_DROPS) return;
     merge(&fleet->tags[tag].owed, &now);
-    if (!m->has_loaded) ledger_note_start(m, tag);
     if (stores(m)) add_unsynced(m, copy);
 }
 
@@ -165,7 +164,7 @@ void copies_process_ends(struct machine *m)
         struct copy *copy = &m->copies[tag];
         if (!stores(m)) destroy(m, tag, &copy->live);
         copy->live = (struct seen){0};
-        copy->own_time = 0;
+        copy->own_time = copy->dropped_time = 0;
         copy->state = HOLDING_SERVES;
         buffer_clear(&copy->unsynced);
         lower_owed(m->fleet, tag);
@@ -233,6 +232,7 @@ void copies_look_at_placement(struct machine *m)
         copy->state = state;
         note_move(m, tag);
         if (state == HOLDING_SEALED) copy->sealed_us = fleet_now_us(fleet);
+        if (state == HOLDING_DROPS && copy->own_time) copy->dropped_time = copy->own_time;
         if (state == HOLDING_DROPS) check_drop(m, tag);
         if (fleet->is_frozen && (state == HOLDING_SERVES || state == HOLDING_DROPS) &&
             (state == HOLDING_DROPS || !(fleet->tags[tag].holders & machine_bit(m))))

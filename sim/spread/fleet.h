@@ -74,6 +74,7 @@ struct copy {
     struct buffer encoded;  /* `live`, as the node exports it */
     struct buffer unsynced; /* of struct unsynced_vector, oldest first */
     uint64_t own_time;      /* of the newest write that this start has made, and has not dropped */
+    uint64_t dropped_time;  /* of its newest write that it has handed over and dropped */
     enum holding state;
     int64_t sealed_us;
 };
@@ -276,7 +277,7 @@ struct ledger_write {
     uint64_t time;
     bool is_void;     /* it was lost, and its origin's later writes make it look deleted */
     int64_t shown_us; /* of the hot key: when a holder last had it as the value */
-    bool is_late;     /* it was still on its way when its node restarted or was forgotten */
+    bool is_late;     /* it was still on its way when its node was forgotten */
 };
 uint32_t ledger_new_id(struct fleet *fleet);
 struct ledger_write *ledger_write(const struct fleet *fleet, uint32_t id);
@@ -284,7 +285,6 @@ bool ledger_is_newer(const struct fleet *fleet, uint32_t id, uint32_t other); /*
 void ledger_executed(struct machine *m, const struct command_context *ctx, struct slice reply);
 void ledger_look_at_hot_key(struct fleet *fleet);
 void ledger_note_forgetting(const struct machine *gone);
-void ledger_note_start(struct machine *m, int tag);                      /* it has loaded its data */
 uint32_t ledger_pick(struct fleet *fleet, int tag, enum ledger_key key); /* an ID that was added; 0: none */
 
 /* ---- copies.c ---- */

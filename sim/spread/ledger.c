@@ -73,18 +73,6 @@ uint32_t ledger_pick(struct fleet *fleet, int tag, enum ledger_key key)
     return 0;
 }
 
-void ledger_note_start(struct machine *m, int tag)
-{
-    const struct fleet *fleet = m->fleet;
-    size_t count;
-    const struct ledger_entry *entries = entries_of(fleet, tag, &count);
-    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
-        struct ledger_write *write = ledger_write(fleet, entry->write);
-        write->is_late |= fleet->starts[write->start].node == m->id &&
-                          write->time > fleet->tags[tag].owed.times[write->start];
-    }
-}
-
 static bool is_lacked(struct fleet *fleet, int tag, const struct ledger_write *write)
 {
     FOR_MACHINES(m, fleet) {
@@ -150,7 +138,7 @@ static void check_elements(const struct view *view, const struct answer *answer)
         if (view->presence[id] == PRESENT) fail_view(view, "lacks", id);
 }
 
-/* docs/replication.md exempts counters with increments that arrive after a restart or CLUSTER FORGET. */
+/* docs/replication.md exempts counters with increments that arrive after CLUSTER FORGET. */
 static void check_counter(const struct view *view, uint64_t shown)
 {
     const struct fleet *fleet = view->machine->fleet;
