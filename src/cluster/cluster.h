@@ -9,7 +9,8 @@
  *  - Frames (frame.h) carry changes. Each origin's frames have rising positions, and every node keeps recent
  *    ones of all origins, to resume a link or to relay around a broken one (replog.c).
  *  - Vector reports (vectors.h) say what a node has seen in each partition. A report is checked against each
- *    partition; it counts once this node has all that it names. Compaction goes by counted reports.
+ *    partition; it counts once this node has all that it names. Compaction goes by counted reports that agree
+ *    on the running origins (roster.c).
  *  - A report that frames do not satisfy starts a repair of the partitions that fall short (catch_up.c).
  *  - Whom to link with, follow and wait for is decided by membership/membership.h.
  *  - Which partitions a node holds is decided by spread.h.
