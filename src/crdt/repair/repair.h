@@ -48,8 +48,8 @@
  * sent whole, however large it is.
  *
  * Flow control. While the link is congested, call neither function of a source, and no `step` of a receiver.
- * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX, by the size of the tree, and
- * by the side table (R6).
+ * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX, by the size of the tree,
+ * and by the side table (R6).
  *
  * Threading: whoever holds the partition, between atomic operations. Tests: test/unit/crdt_repair*_test.c. */
 #ifndef WEFT_CRDT_REPAIR_REPAIR_H
