@@ -143,9 +143,9 @@ void crdt_repair_end(struct crdt *crdt);
  * evicted stays away. Otherwise caches would refill each other for ever. */
 void crdt_repair_keep_evicted(struct crdt *crdt);
 bool crdt_repair_source_has_missing(const struct crdt *crdt); /* of the last repair that has begun */
-/* Before the repair with this summary: visits the keys that it needs although their digests may be equal. A
+/* Before the repair whose summary is `bytes`: visits the keys that it needs although digests may be equal. A
  * key that a removal has emptied here looks like one that the source has filled again and evicted. */
-void crdt_repair_find_emptied(struct crdt *crdt, struct slice summary, crdt_visit *visit, void *context);
+void crdt_repair_find_emptied(struct crdt *crdt, struct slice bytes, crdt_visit *visit, void *context);
 
 /* ---- compaction ---- */
 
