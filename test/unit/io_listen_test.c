@@ -134,8 +134,12 @@ static void speaks_ipv6(void **state)
     uint16_t port = io_listener_port(d.listener);
     if (backend != SUITE_SIM) { /* "::" takes no IPv4, so both can be bound, as in `bind * ::*` */
         struct door six = {.kind = USER_DOOR};
-        assert_int_equal(io_listen_tcp(s->ios[0], "::*", 0, 16, &six, &six.listener), 0);
-        error = io_listen_tcp(s->ios[0], "*", io_listener_port(six.listener), 16, &four, &four.listener);
+        error = -EADDRINUSE; /* another program may have the IPv4 port of the number that the kernel picks */
+        for (int tries = 0; tries < 20 && error == -EADDRINUSE; tries++) {
+            if (tries) io_unlisten(six.listener);
+            assert_int_equal(io_listen_tcp(s->ios[0], "::*", 0, 16, &six, &six.listener), 0);
+            error = io_listen_tcp(s->ios[0], "*", io_listener_port(six.listener), 16, &four, &four.listener);
+        }
         assert_int_equal(error, 0);
         io_unlisten(four.listener);
         io_unlisten(six.listener);
