@@ -23,7 +23,7 @@ struct vector;
 
 /* A roster is a digest of the origins that the members run as. An ended origin's last changes may be in a
  * socket or a queue of any member, and in no vector. A node therefore states a roster only while it has
- * nothing left to receive from other origins. If all members state the same roster, their vectors name every
+ * nothing left to receive from ended origins. If all members state the same roster, their vectors name every
  * change that an ended origin can still contribute. */
 #define CRDT_NO_ROSTER  0
 #define CRDT_ANY_ROSTER 1 /* of this node: reports count whatever their roster is */
