@@ -34,8 +34,12 @@ class Skip(Exception):
 
 
 def equal(got, want, what=''):
-    if got != want:
-        raise AssertionError('%sgot %.500r, wanted %.500r' % (what + ': ' if what else '', got, want))
+    if got == want:
+        return
+    if isinstance(got, set) and isinstance(want, set):
+        raise AssertionError('%sthe set lacks %.500r, and should not have %.500r' % (
+            what + ': ' if what else '', want - got or None, got - want or None))
+    raise AssertionError('%sgot %.500r, wanted %.500r' % (what + ': ' if what else '', got, want))
 
 
 def true(condition, what):
@@ -144,6 +148,7 @@ class Suite:
         random.seed(function.__name__)
         if self._shared is not None and self._shared.alive():
             with self._shared.conn() as c:
+                c('CLIENT', 'KILL', 'TYPE', 'normal')       # commands of the last test may still be waiting to run
                 c('FLUSHALL')
         try:
             function(context)
