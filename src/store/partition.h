@@ -119,7 +119,7 @@ struct store_env {
     /* While the sink runs: the key that the record speaks of. It has changed already, unless it is told of
      * something that goes (a key, a group, a consumer, a field that expires). */
     const struct entry *changed;
-    bool is_late; /* ... and its stream had given out this entry's ID before, or a higher one */
+    bool is_late; /* ... and its stream had given out this entry's ID or a higher one, or goes back */
     struct store_likeness *like; /* of all records that are made now; NULL: there is none */
     /* Units (record.h): with this, records of a unit that is open carry RECORD_MORE, and when it ends this is
      * called if it had any: the last one that the sink got closes the unit and loses its flag. NULL: no

@@ -29,6 +29,7 @@ LARGE = 3000    # elements: more than one change record tells
 MEGABYTE = b'x' * (1 << 20)
 # When a consumer was seen is each server's own matter, and versions reckon a group's lag differently.
 OWN_MATTERS = (b'seen-time', b'active-time', b'lag', b'radix-tree-keys', b'radix-tree-nodes')
+STREAM_COUNTS = (b'max-deleted-entry-id', b'entries-added', b'entries-read')    # a member does not track them
 
 
 def follower(t, peer, master, *args):
@@ -377,7 +378,6 @@ def redis_cli_gets_a_snapshot_of_one_moment(t):
 @suite.test
 def a_member_of_a_cluster_is_followed(t):
     """Entries of streams come late from the other node; what that empties makes the follower copy anew."""
-    counts = (b'max-deleted-entry-id', b'entries-added', b'entries-read')
     with clusters.Cluster(t, 2) as cluster:
         master = cluster.nodes[1]
         followers = [follower(t, peer, master) for peer in ('redis8', 'valkey9')]
@@ -396,12 +396,35 @@ def a_member_of_a_cluster_is_followed(t):
         for count in (0, 5, -5):    # runs of them, all over a list
             conns[1].pipeline([('RPUSH', count, *'abbcbabbbcabbba'), ('WAIT', 1, 0), ('LREM', count, count, 'b')])
         cluster.wait_equal()
-        same(master, *followers, left_out=counts)
+        same(master, *followers, left_out=STREAM_COUNTS)
         true('cmdstat_xsetid' in followers[0].info('commandstats'), 'some came late')
         equal(stats(master, 'sync_full'), [2])
         conns[1]('FLUSHALL')
         equal(cluster.wait_equal(), {})
         equal(same(master, *followers), 0)
+
+
+@suite.test
+def a_merge_lowers_the_last_id_of_a_stream(t):
+    """The replica has deleted the peer's entry by then, and Redis sets no last ID below one that it has deleted."""
+    with clusters.Cluster(t, 2) as cluster:
+        master = cluster.nodes[1]
+        followers = [follower(t, peer, master) for peer in ('redis8', 'valkey9')]
+        catch_up(master, *followers)
+        c, peer = master.conn(), cluster.nodes[2].conn()
+        cluster.network.isolate(2)
+        c('XADD', 'one entry', '5-1', 'f', 'kept')
+        c('XADD', 'lowest entry', '0-1', 'f', 'kept')
+        c('XGROUP', 'CREATE', 'no entry', 'g', 0, 'MKSTREAM')
+        keys = 'one entry', 'lowest entry', 'no entry'
+        for key in keys:
+            peer('XADD', key, '9-1', 'f', 'deleted')
+        peer('DEL', *keys)
+        cluster.network.heal()
+        equal(peer('WAIT', 1, 0), 1)
+        equal([c('XADD', key, '6-1', 'f', 'later') for key in keys], [b'6-1'] * 3)
+        equal(same(master, *followers, left_out=STREAM_COUNTS), 3)
+        equal(stats(master, 'sync_full'), [2])
 
 
 # ---------------------------------------------------------------- the protocol

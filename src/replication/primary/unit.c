@@ -366,23 +366,43 @@ static void set_stream(const struct change *c)
     id_word(c->unit, state.max_deleted);
 }
 
+static const struct stream_id lowest_id = {0, 1};
+
+/* Redis sets no last ID below one that was deleted, and it remembers deletions that a member does not. This
+ * makes it forget all but lowest_id: to XSETID, a MAXDELETEDID of 0-0 means no change. */
+static void forget_deleted(const struct change *c)
+{
+    id_word(begin(c, "XSETID"), STREAM_ID_MAX);
+    word(c->unit, SLICE("MAXDELETEDID"));
+    id_word(c->unit, lowest_id);
+}
+
+/* A peer's DEL has removed the newest entries, and a concurrent write keeps the stream. */
+static void set_stream_back(const struct change *c)
+{
+    if (stream_id_compare(stream_last_id(&c->entry->value), lowest_id) < 0) {
+        store(c);
+        return;
+    }
+    forget_deleted(c);
+    set_stream(c);
+}
+
 static enum feed_loss add_late_entry(const struct change *c)
 {
     const struct value *stream = &c->entry->value;
-    const struct stream_id lowest = {0, 1}, id = id_of(c->record);
+    const struct stream_id id = id_of(c->record);
     struct stream_id before = id;
     struct stream_iter iter;
     struct stream_entry each;
     if (stream_count_behind(stream, id) > FEED_LATE_MAX) return FEED_TOO_LATE;
-    if (stream_id_compare(id, lowest) == 0) {
+    if (stream_id_compare(id, lowest_id) == 0) {
         store(c);
         return FEED_WHOLE;
     }
     for (stream_iter_seek(stream, id, true, &iter); stream_iter_next(&iter, &each);)
         id_word(go_on(c, "XDEL"), each.id);
-    id_word(begin(c, "XSETID"), STREAM_ID_MAX); /* the last ID cannot be set below one that was deleted */
-    word(c->unit, SLICE("MAXDELETEDID"));
-    id_word(c->unit, lowest);
+    forget_deleted(c);
     stream_id_previous(&before);
     id_word(begin(c, "XSETID"), before);
     for (stream_iter_seek(stream, id, false, &iter); stream_iter_next(&iter, &each);)
@@ -543,7 +563,12 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
         break;
     case RECORD_STREAM_REMOVE: id_word(go_on(c, "XDEL"), id_of(record)); break;
     case RECORD_STREAM_TRIM: trim_stream(c); break;
-    case RECORD_STREAM_SET: (record->flags & RECORD_CREATES ? store : set_stream)(c); break;
+    case RECORD_STREAM_SET:
+        if (record->flags & RECORD_CREATES)
+            store(c);
+        else
+            (env->is_late ? set_stream_back : set_stream)(c);
+        break;
     case RECORD_GROUP_SET: set_group(c, removed_group == hash_group(c)); break;
     case RECORD_GROUP_REMOVE:
         begin_group(c, SLICE("DESTROY"));

@@ -118,10 +118,14 @@ int mutate_stream_set(struct entry *entry, const struct stream_state *state)
 {
     bool fresh = entry->item == NULL;
     if (!prepare(entry)) return VALUE_NO_MEMORY;
+    struct store_env *env = entry->partition->env;
+    const bool goes_back = stream_id_compare(state->last, stream_last_id(&entry->value)) < 0;
     stream_set_state(&entry->value, state);
     struct slice args[1] = {{(const char *)state, sizeof *state}};
     if (fresh) mutate_key_touch(entry);
+    env->is_late = goes_back && env->peers;
     entry_emit(entry, RECORD_STREAM_SET, args, 1);
+    env->is_late = false;
     return VALUE_OK;
 }
 
