@@ -503,9 +503,8 @@ def monitor_sees_all_shards(t):
         c.call('CONFIG', 'GET', 'port'), c.call('NOSUCH'), c.call('GET')        # none of these is shown
         c.call('SELECT', '3'), c.call('PING')
         mine += [b'"SELECT" "3"', b'"PING"']
-    cs[0].call('ECHO', 'that was all')
-    for m in monitors:
-        lines = read_until(m, b'"ECHO" "that was all"')[:-1]
+    for m in monitors:      # only the lines of one client keep their order, so it takes the last line of each
+        lines = [line for _ in cs for line in read_until(m, b'"PING"')]
         for address, want in sent.items():
             got = [line for _, _, a, line in lines if a == address and b'CLIENT' not in line]
             equal(got, want, 'what %s sent' % address.decode())
