@@ -373,8 +373,17 @@ def write_large_rdb(path):
 
 
 def check_that_a_write_waits_for_the_import(node, what):
-    node.play('+b; SIGKILL; wal')
+    """A crash just after the reply finds the import. Without `appendfsync always` it may lose the write itself, which
+    is certain to be there only after WAITAOF."""
+    crashed = node.directory('crashed')
+    node.play('+b')
+    with node.server.suspended():
+        shutil.copytree(os.path.join(node.dir, 'weft-data'), os.path.join(crashed, 'weft-data'))
+    node.play('WAITAOF 1 0 0; SIGKILL; wal')
     equal((node.conn('DBSIZE'), node.conn('GET', 'b')), (MANY + 1, b'1'), what)
+    node.dir = crashed
+    node.play('SIGKILL; wal; DEL b')
+    equal((node.conn('DBSIZE'), node.conn('GET', 'a')), (MANY, None), what + ', a crash at the reply')
     node.kill()
 
 
