@@ -309,9 +309,9 @@ void command_reply_help(struct command_context *ctx, const char *const *help)
     reply_status(ctx->reply, "    Print this help.");
 }
 
-const char command_not_served[] =
-    "ERR The command needs a key that this node does not serve. A script must declare its keys, and the "
-    "patterns of SORT need the {tag} of the sorted key";
+const char command_not_served[] = "ERR The command needs a key that this node does not serve. A script must "
+                                  "declare its keys and cannot use KEYS, SCAN, DBSIZE or FLUSHDB, and the "
+                                  "patterns of SORT need the {tag} of the sorted key";
 
 bool command_serves(const struct command_context *ctx, struct slice name)
 {

@@ -248,7 +248,14 @@ enum plan_kind {
     PLAN_SPAN,  /* each holder runs it on its share of `partitions` */
 };
 
-enum plan_problem { PLAN_FINE, PLAN_NO_HOLDER, PLAN_NO_COMMON_HOLDER, PLAN_ONLY_HERE, PLAN_ODD_MSET };
+enum plan_problem {
+    PLAN_FINE,
+    PLAN_NO_HOLDER,
+    PLAN_NO_COMMON_HOLDER,
+    PLAN_ONLY_HERE,
+    PLAN_NEEDS_ALL, /* a transaction with a command on the whole keyspace */
+    PLAN_ODD_MSET,
+};
 
 struct forward_call {
     const struct command *command;

@@ -100,20 +100,23 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
     const struct session_multi *multi = &client->session->multi;
     const uint64_t allowed = watching_nodes(own, client);
     bool stays = false;
+    bool spans = false;
     plan->hole = (struct forward_hole){.kind = HOLE_EXEC, .number = multi->count + 1};
     for (const struct session_queued *q = multi->items; q < multi->items + multi->count; q++) {
         if (names_keys(q->command))
             add_keys(&(struct forward_call){q->command, q->argv, q->argc}, &plan->partitions);
         else if (spans_keyspace(q->command))
-            plan->partitions = bitmap_all();
+            spans = true;
         else
             stays |= !runs_anywhere(q->command);
         plan->hole.writes |= may_write(q->command) || q->command->route == COMMAND_ROUTE_CHANNEL;
         plan->selects |= q->command->handler == cmd_select;
     }
+    if (spans) plan->partitions = bitmap_all();
     const bool has_no_keys = bitmap_is_empty(&plan->partitions);
     plan->is_alone = stays || plan->selects || allowed != UINT64_MAX || has_no_keys;
     plan_whole(own, client, allowed, plan);
+    if (spans && plan->problem == PLAN_NO_COMMON_HOLDER) plan->problem = PLAN_NEEDS_ALL;
     if (plan->problem || !stays || plan->node == own->self) return;
     plan_whole(own, client, allowed & forward_bit(own->self), plan);
     if (plan->problem) plan->problem = PLAN_ONLY_HERE;

@@ -109,6 +109,11 @@ static enum service_forward refuse_plan(struct forward_shard *own, struct forwar
         return lack_holder(own, client, call, "cannot reach any holder of the keys");
     if (problem == PLAN_ODD_MSET)
         return reject(own, client->session, call, "ERR wrong number of arguments for 'mset' command");
+    if (problem == PLAN_NEEDS_ALL)
+        return reject(
+            own, client->session, call,
+            "CROSSSLOT The transaction has a command on all keys, such as DBSIZE, SCAN or FLUSHDB, but "
+            "they are on several nodes. Send it outside MULTI");
     if (problem == PLAN_ONLY_HERE)
         return reject(own, client->session, call,
                       "CROSSSLOT The transaction has keys on another node, and commands that concern this "

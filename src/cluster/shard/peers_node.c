@@ -8,6 +8,9 @@
 #include "persist/shard/persist.h"
 #include "persist/wal/log.h"
 
+#define RUNS_ALONE                                                                                           \
+    " is set but cluster-node-id is not, so this server runs alone. To join the cluster, give it an ID "     \
+    "from 1 to 63 that no other node has"
 #define BACKLOG_DEFAULT (INT64_C(256) << 20)
 #define BACKLOG_LEAST   (INT64_C(1) << 20)
 
@@ -130,10 +133,9 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .look_at_storing = look_at_storing};
     int code = 0;
     if (!config->cluster_node_id && config->cluster_seeds.len)
-        say(node, CONFIG_LOG_WARNING,
-            "cluster-seeds is set but cluster-node-id is not, so this server runs alone. To join the "
-            "cluster, "
-            "give it an ID from 1 to 63 that no other node has");
+        say(node, CONFIG_LOG_WARNING, "cluster-seeds" RUNS_ALONE);
+    else if (!config->cluster_node_id && config->cluster_replication_factor)
+        say(node, CONFIG_LOG_WARNING, "cluster-replication-factor" RUNS_ALONE);
     if (!config->cluster_node_id) return true;
     if (config->master_host[0]) {
         snprintf(error, error_len, "replicaof directive not allowed in cluster mode");

@@ -10,9 +10,12 @@ void cmd_cluster_connection_mode(struct command_context *ctx)
     if (topology_is_shown(ctx)) reply_ok(ctx->reply);
 }
 
+/* With a replication factor, this is how an operator finds a key in CLUSTER PLACEMENT. */
 void cmd_cluster_keyslot(struct command_context *ctx)
 {
-    if (topology_is_shown(ctx)) reply_integer(ctx->reply, key_slot(ctx->argv[2].ptr, ctx->argv[2].len));
+    const bool has_factor = shard_node(ctx->shard)->cluster && peers_state(ctx->shard)->map->factor;
+    if (has_factor || topology_is_shown(ctx))
+        reply_integer(ctx->reply, key_slot(ctx->argv[2].ptr, ctx->argv[2].len));
 }
 
 struct slot_walk {
