@@ -125,6 +125,21 @@ static void step(struct cluster_thread *t)
 
 /* ---- the stop ---- */
 
+static void begin_stop(struct cluster_thread *t)
+{
+    const struct placement_map *map = t->spread.map;
+    unsigned only_here = 0;
+    t->stop_us = t->now_us;
+    if (!map->is_partial || atomic_load(&t->shared->is_stored)) return;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        only_here += map->partitions[p].serving == node_id_bit(t->shared->node);
+    if (only_here)
+        cluster_say(t, CONFIG_LOG_WARNING,
+                    "This node stops without persistence, and no other node in reach serves %u of its "
+                    "partitions, so their keys may be lost. To keep them, run CLUSTER DRAIN before a stop",
+                    only_here);
+}
+
 /* Its peers have all its changes, or are too slow. A node that keeps no data, or is drained, ceases to be a
  * member. */
 static bool has_left(struct cluster_thread *t)
@@ -218,7 +233,7 @@ bool cluster_get_up(struct cluster *cluster, int64_t until_us)
     int count = io_wait(t->io, until_us, completions, ARRAY_LEN(completions));
     atomic_store(&cluster->epochs.asleep, false);
     t->now_us = io_monotonic_us(t->io);
-    if (!t->stop_us && atomic_load(&cluster->stop)) t->stop_us = t->now_us;
+    if (!t->stop_us && atomic_load(&cluster->stop)) begin_stop(t);
     for (int i = 0; i < count; i++) {
         if (completions[i].op == IO_ACCEPT)
             accept_link(t, completions[i].socket);

@@ -349,6 +349,7 @@ void causal_drop_blocked(struct cluster_thread *t);
 /* ---- spread.c, spread_map.c, handover.c ---- */
 struct spread_counts {
     unsigned assigned, held, moving; /* partitions */
+    unsigned awaited, missing;       /* assigned and not served yet; served without their data */
     uint64_t left_with;              /* of all served partitions */
     uint64_t shards_version;         /* spread_map_oldest() */
 };

@@ -175,11 +175,11 @@ static void enter(struct cluster_thread *t, unsigned p, enum holding state)
     }
 }
 
-/* The absent members that have last reported any data of it. */
-static uint64_t find_absent_holders(const struct cluster_thread *t, const struct view *view, unsigned p)
+/* Those of `nodes` that have last reported any data of it. */
+static uint64_t with_data(const struct view *view, uint64_t nodes, unsigned p)
 {
     uint64_t holders = 0;
-    for (uint64_t nodes = t->spread.absent; nodes; nodes &= nodes - 1) {
+    for (; nodes; nodes &= nodes - 1) {
         const struct replog *log = view->logs[__builtin_ctzll(nodes)];
         if (log && log->report->parts[p].seen.len) holders |= nodes & -nodes;
     }
@@ -209,13 +209,16 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     facts.confirmed = own->confirmed;
     facts.lacks_own_writes = lacks_own_writes(t, view, p, &facts);
     const enum holding next = holding_next(own->state, &facts);
-    if (own->state == HOLDING_GAINS && !facts.has_data)
-        own->left_with = find_absent_holders(t, view, p);
+    /* This node's own report may not show a copy yet that has just been made. */
+    if (own->state == HOLDING_GAINS && !facts.has_data && !with_data(view, facts.verified, p))
+        own->left_with = with_data(view, spread->absent, p);
     else if (own->state != HOLDING_SERVES)
         own->left_with = 0;
     if (next != own->state) enter(t, p, next);
     own->left_with &= spread->absent;
     if (own->state == HOLDING_SERVES) counts->left_with |= own->left_with;
+    counts->missing += own->state == HOLDING_SERVES && own->left_with;
+    counts->awaited += own->state != HOLDING_SERVES && facts.is_assigned;
 
     const uint64_t having = (facts.having & view->heard) | (own->state != HOLDING_NONE ? self : 0);
     place->serving = facts.serving | (own->state == HOLDING_SERVES ? self : 0);

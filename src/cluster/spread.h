@@ -32,8 +32,9 @@ struct spread_shared {
     struct shared_bitmap drops;
     const char *holds_all_for; /* constant: the directive that makes this node hold everything, or NULL */
     /* For INFO; the counts are of partitions. */
-    _Atomic unsigned factor, assigned, served, held, moving, unserved;
+    _Atomic unsigned factor, assigned, served, held, moving, unserved, missing;
     _Atomic uint64_t dropped;
+    _Atomic bool awaits_share; /* it takes clients, but has never served all that it is assigned */
 };
 
 /* ---- the cluster thread's own ---- */
@@ -66,7 +67,7 @@ struct spread_peer {
 };
 
 struct spread {
-    bool is_partial, has_started;
+    bool is_partial, has_started, has_had_share;
     bool is_due;     /* something has happened that may move a partition */
     bool owes_serve; /* the node waits for all partitions before it adds data of its own */
     int64_t stepped_us, patience_us, unserved_since_us;

@@ -120,4 +120,7 @@ void spread_map_publish(struct cluster_thread *t, const struct spread_counts *co
     atomic_store(&shared->held, counts->held);
     atomic_store(&shared->moving, counts->moving);
     atomic_store(&shared->unserved, unserved);
+    atomic_store(&shared->missing, counts->missing);
+    spread->has_had_share |= spread->has_started && !counts->awaited;
+    atomic_store(&shared->awaits_share, spread->has_started && !spread->has_had_share);
 }

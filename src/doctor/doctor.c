@@ -81,6 +81,8 @@ static const struct {
     [DOCTOR_STARVED_CPU] = {"starved-cpu", doctor_starved_cpu},
     [DOCTOR_ORIGIN_LIMIT] = {"origin-limit", doctor_origin_limit},
     [DOCTOR_DEAD_MEMBER] = {"dead-member", doctor_dead_member},
+    [DOCTOR_MISSING_KEYS] = {"missing-keys", doctor_missing_keys},
+    [DOCTOR_NO_HOLDER] = {"no-holder", doctor_no_holder},
     [DOCTOR_SLOW_DISK] = {"slow-disk", doctor_slow_disk},
     [DOCTOR_DIVERGENCE] = {"divergence", doctor_divergence},
     [DOCTOR_CLOCK_JUMP] = {"clock-jump", doctor_clock_jump},

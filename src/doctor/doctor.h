@@ -74,6 +74,9 @@ enum doctor_figure {
     FIGURE_SILENT_MEMBERS,
     FIGURE_DUPLICATE_ID,
     FIGURE_ORIGINS,
+    FIGURE_UNSERVED, /* partitions without a reachable holder */
+    FIGURE_MISSING,  /* ... that are served without their data */
+    FIGURE_DROPPED,  /* ... that were handed over */
     DOCTOR_FIGURES
 };
 
@@ -187,6 +190,8 @@ enum doctor_cause {
     DOCTOR_STARVED_CPU,
     DOCTOR_ORIGIN_LIMIT,
     DOCTOR_DEAD_MEMBER,
+    DOCTOR_MISSING_KEYS,
+    DOCTOR_NO_HOLDER,
     DOCTOR_SLOW_DISK,
     DOCTOR_DIVERGENCE,
     DOCTOR_CLOCK_JUMP,

@@ -272,6 +272,8 @@ static enum doctor_severity grade_losses(const struct doctor_case *c, size_t i, 
 {
     const int64_t *s = c->seconds[i];
     if (!i || i + 1 == c->second_count || s[FIGURE_LOADS] || !s[FIGURE_SERVES]) return DOCTOR_FINE;
+    for (size_t k = i - 1; k <= i + 1; k++)
+        if (c->seconds[k][FIGURE_DROPPED]) return DOCTOR_FINE; /* the keys have moved to other nodes */
     int64_t before = c->seconds[i - 1][FIGURE_KEYS], lost = before - s[FIGURE_KEYS];
     for (size_t k = i; k <= i + 1; k++) /* see keys_before() */
         lost -= c->seconds[k][FIGURE_EXPIRED] + c->seconds[k][FIGURE_EVICTED];

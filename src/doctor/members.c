@@ -54,7 +54,8 @@ void doctor_dead_member(const struct doctor_case *c, struct doctor_finding *f)
     if (c->unheard_us < (hears_nobody ? ALL_DEAD_US : DOCTOR_DEAD_US)) return;
     f->severity = c->unserved_partitions ? DOCTOR_CRITICAL : DOCTOR_WARNING;
     f->since_us = c->now_us - c->unheard_us;
-    f->explains = CAUSE(PEER_LAG) | CAUSE(CUT_OFF) | CAUSE(SILENT_MEMBER);
+    f->explains =
+        CAUSE(MISSING_KEYS) | CAUSE(NO_HOLDER) | CAUSE(PEER_LAG) | CAUSE(CUT_OFF) | CAUSE(SILENT_MEMBER);
     doctor_set_subject(f, ABOUT_PEER, &(struct doctor_name){.number = c->unheard_node});
     doctor_say(f,
                "Node %u is dead, or cut off: it has not been heard for %s, directly or through another node.",
@@ -70,6 +71,48 @@ void doctor_dead_member(const struct doctor_case *c, struct doctor_finding *f)
         f->advice =
             "Other nodes take its partitions after cluster-grace-ms, and need memory for them. Start it "
             "again, or, if it is gone for good, run CLUSTER FORGET with its ID on any member.";
+}
+
+/* A node that is still starting has no holder for any partition. */
+static enum doctor_severity grade_partitions(const struct doctor_case *c, size_t second,
+                                             const struct sign *sign)
+{
+    const int64_t *figures = c->seconds[second];
+    return figures[sign->figure] && figures[FIGURE_SERVES] ? DOCTOR_CRITICAL : DOCTOR_FINE;
+}
+
+/* Returns how many there are in the episode's last second; 0: there is no episode. */
+static int64_t find_partitions(const struct doctor_case *c, enum doctor_figure figure, size_t seconds,
+                               struct doctor_finding *f)
+{
+    const struct sign sign = {.grade = grade_partitions, .figure = figure, .seconds = seconds, .lasts_s = 2};
+    struct episode e;
+    return doctor_find(c, &sign, &e, f) ? c->seconds[e.last][figure] : 0;
+}
+
+void doctor_missing_keys(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const int64_t count = find_partitions(c, FIGURE_MISSING, 1, f);
+    if (!count) return;
+    doctor_say(f, "Keys %s missing: this node %s %s partition%s of 256 without the data of absent holders.",
+               f->until_us ? "were" : "are", f->until_us ? "served" : "serves", COUNT(count),
+               doctor_plural(count));
+    f->advice =
+        "A trouble line of INFO cluster names one of the holders. Start it with its data directory, and "
+        "its keys are merged with what was written meanwhile. CLUSTER FORGET gives its data up.";
+}
+
+void doctor_no_holder(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const int64_t count = find_partitions(c, FIGURE_UNSERVED, 3, f);
+    if (!count) return;
+    f->explains = CAUSE(ERROR_WAVE);
+    doctor_say(
+        f, "This node %s no holder of %s partition%s of 256, so commands on those keys %s CLUSTERDOWN.",
+        f->until_us ? "reached" : "reaches", COUNT(count), doctor_plural(count), f->until_us ? "got" : "get");
+    f->advice =
+        "CLUSTER PLACEMENT shows which members are unreachable. Start them, or check the network. After "
+        "cluster-grace-ms, other nodes serve their partitions empty.";
 }
 
 void doctor_silent_member(const struct doctor_case *c, struct doctor_finding *f)

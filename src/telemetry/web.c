@@ -102,6 +102,9 @@ static const char *why_unready(const struct telemetry *t)
     if (node->cluster && atomic_load(&node->cluster->forwards)) role = 0;
     if (load_is_under_way(node) || role & REPLICA_LOADS) return "The node is loading its data.";
     if (node->cluster && !cluster_takes_clients(node->cluster)) return "The node is joining its cluster.";
+    /* Otherwise a rolling restart would go on to the only node that has them. */
+    if (node->cluster && atomic_load(&node->cluster->spread.awaits_share))
+        return "The node is copying its partitions.";
     if (atomic_load(&node->script) & NODE_SCRIPT_BUSY)
         return "A script has been running for longer than busy-reply-threshold.";
     if (silence_us(t) > UNREADY_US) return "A shard has not responded for 5 seconds.";

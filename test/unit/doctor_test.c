@@ -230,6 +230,43 @@ static void a_dead_member_comes_first(void **state)
     assert_non_null(strstr(chart->f->summary, "2 members are dead"));
 }
 
+static void missing_keys_are_critical_and_follow_their_dead_holder(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_MISSING, 890, 899, 40);
+    expect_one(chart, DOCTOR_MISSING_KEYS, DOCTOR_CRITICAL, "data directory");
+    assert_non_null(strstr(chart->f->summary, "serves 40 partitions"));
+    chart->c.unheard_node = 3;
+    chart->c.unheard_us = 70 * SECOND_US;
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 2);
+    assert_int_equal(chart->f->cause, DOCTOR_DEAD_MEMBER);
+    assert_int_equal(chart->f->severity, DOCTOR_CRITICAL);
+}
+
+static void partitions_may_lack_a_holder_at_the_start_and_in_a_move(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_SERVES, 0, 3, 0);
+    set(chart, FIGURE_SERVES, 4, 899, 1);
+    set(chart, FIGURE_UNSERVED, 0, 3, 256);
+    set(chart, FIGURE_UNSERVED, 898, 899, 7);
+    assert_int_equal(doctor_examine(&chart->c, chart->f), 0);
+    set(chart, FIGURE_UNSERVED, 897, 897, 9);
+    expect_one(chart, DOCTOR_NO_HOLDER, DOCTOR_CRITICAL, "CLUSTER PLACEMENT");
+    assert_non_null(strstr(chart->f->summary, "7 partitions"));
+}
+
+static void keys_that_were_handed_over_are_not_lost(void **state)
+{
+    struct chart *chart = *state;
+    set(chart, FIGURE_KEYS, 890, 899, 0);
+    for (int second = 888; second <= 892; second++) {
+        set(chart, FIGURE_DROPPED, second, second, 100);
+        assert_int_equal(doctor_examine(&chart->c, chart->f), second == 888 || second == 892);
+        set(chart, FIGURE_DROPPED, second, second, 0);
+    }
+}
+
 static void cluster_states_are_found_and_end(void **state)
 {
     static const struct {
@@ -237,6 +274,8 @@ static void cluster_states_are_found_and_end(void **state)
         const char *cause;
     } states[] = {{FIGURE_CUT_OFF, "cut-off"},
                   {FIGURE_FAR_BEHIND, "far-behind"},
+                  {FIGURE_MISSING, "missing-keys"},
+                  {FIGURE_UNSERVED, "no-holder"},
                   {FIGURE_SILENT_MEMBERS, "silent-member"},
                   {FIGURE_DUPLICATE_ID, "duplicate-id"}};
     struct chart *chart = *state;
@@ -328,6 +367,9 @@ int main(void)
         TEST(keys_that_make_way_for_loaded_ones_are_not_lost),
         TEST(a_member_is_dead_after_15_seconds),
         TEST(a_dead_member_comes_first),
+        TEST(missing_keys_are_critical_and_follow_their_dead_holder),
+        TEST(partitions_may_lack_a_holder_at_the_start_and_in_a_move),
+        TEST(keys_that_were_handed_over_are_not_lost),
         TEST(cluster_states_are_found_and_end),
         TEST(origins_are_a_notice_until_the_limit),
         TEST(figures_in_words),

@@ -7,6 +7,7 @@ import { clock, count, counted, escaped, micros, perSecond, percent, readable, s
 
 const NAME_KEPT = 120; // bytes: a longer name may have been cut
 const PLACES = [ // where to look on, by a finding's cause
+    [/missing-keys|no-holder/, 'nodes', 'View nodes'],
     [/key|memory|evict/, 'keys', 'View keys'], [/slow-command/, 'slow', 'View slow commands'], [/output|connection/, 'clients', 'View clients'],
     [/disk|archive/, 'storage', 'View persistence'], [/peer|diverg|replica|member|cut-off|far-behind|duplicate-id|origin/, 'nodes', 'View nodes'], [/cpu|overload/, 'shards', 'View shards']];
 

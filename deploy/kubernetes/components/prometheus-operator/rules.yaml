@@ -161,6 +161,22 @@ spec:
           annotations:
             summary: "The node has no link to any other member."
             runbook: "docs/runbook.md#weftcutoff"
+        - alert: WeftPartitionsUnserved
+          expr: "weft_cluster_partitions_unserved > 0 and weft_cluster_serving == 1"
+          for: 1m
+          labels:
+            severity: critical
+          annotations:
+            summary: "The node reaches no holder of some partitions."
+            runbook: "docs/runbook.md#weftpartitionsunserved"
+        - alert: WeftKeysMissing
+          expr: "weft_cluster_partitions_missing > 0"
+          for: 0m
+          labels:
+            severity: critical
+          annotations:
+            summary: "The node serves partitions without their data."
+            runbook: "docs/runbook.md#weftkeysmissing"
         - alert: WeftMemberDead
           expr: "weft_peer_unheard_seconds > 300"
           for: 0m
