@@ -91,7 +91,9 @@ migration: deps-test build/weft-server
 	    $(PY) test/blackbox/followers_test.py --shards $$shards || exit 1; done
 
 #: archive             run the archive tests at full size: restore after 100 machines are lost under load
-archive: deps-test build/weft-server ; WEFT_KILLS=100 $(PY) test/blackbox/archive_test.py --shards 2
+archive: deps-test build/weft-server
+	WEFT_KILLS=100 $(PY) test/blackbox/archive_test.py --shards 2
+	WEFT_SHARES_ROUNDS=100 $(PY) test/blackbox/archive_shares_test.py --shards 2
 
 #: s3                  test the archive against Ceph's S3 gateway, killing and pausing its daemons ROUNDS=5 times
 ROUNDS ?= 5

@@ -69,6 +69,7 @@ SUITES = [
     ('stop-start', 20, 'test/blackbox/stop_start_test.py --server {server} --shards 2'),
     ('data-directory', 10, 'test/blackbox/data_directory_test.py --server {server} --shards 2'),
     ('archive-cluster', 30, 'test/blackbox/archive_cluster_test.py --server {server} --shards 2'),
+    ('archive-shares', 60, 'test/blackbox/archive_shares_test.py --server {server} --shards 2'),
     ('archive', 60, 'test/blackbox/archive_test.py --server {server} --shards 2'),
     ('cluster-1', 15, 'test/blackbox/cluster_test.py --server {server} --shards 1 a_partition_heals '
      'a_newcomer_joins_under_load a_lost_node_gives_back removals_and_deadlines_return_from_the_log wait_counts_nodes '

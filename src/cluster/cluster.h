@@ -161,6 +161,7 @@ struct cluster {
     _Atomic bool is_stored;                         /* its data outlives the process */
     _Atomic(char *) table_path; /* malloc'ed: where to save the member table from now on */
     _Atomic bool is_loaded;
+    _Atomic uint64_t restorers;  /* node IDs: they restore other parts of the archive than this node */
     _Atomic bool waits_for_data; /* it is empty, and its archive says that another member is not */
     _Atomic bool stop;
     const char *_Atomic claim; /* the first command with COMMAND_CLAIMS that has run */

@@ -59,6 +59,7 @@ void cluster_load_table(struct cluster_thread *t)
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
                                               .table = {table, table ? len : 0},
                                               .waited_ms = adoption_waited_ms(t->shared),
+                                              .restorers = atomic_load(&t->shared->restorers),
                                               .waits_for_data = atomic_load(&t->shared->waits_for_data)});
     free(table);
 }

@@ -49,7 +49,7 @@ static void look_at_members(struct cluster_thread *t, struct view *view)
     *view = (struct view){.members = member_table_nodes(table)};
     view->draining = nodes_with(table, MEMBER_IS_DRAINING) & view->members;
     view->started = nodes_with(table, MEMBER_IS_SERVING) & view->members & ~self;
-    view->holds_all = t->shared->spread.holds_all_for || adoption_phase(t->shared) != ADOPTION_MEMBER;
+    view->holds_all = t->shared->is_causal || adoption_phase(t->shared) != ADOPTION_MEMBER;
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log != t->own && log->report && log->origin == t->origins[log->node]) view->logs[log->node] = log;
     for (const struct cluster_link *link = t->links; link; link = link->next)
@@ -158,8 +158,10 @@ static void enter(struct cluster_thread *t, unsigned p, enum holding state)
     own->since_us = t->now_us;
     t->wants_round = true;
     (state == HOLDING_SERVES ? bitmap_add : bitmap_drop)(&spread->serves, p);
+    if (state == HOLDING_NONE || state == HOLDING_DROPS) shared_add(&t->shared->spread.released, p);
     if (state == HOLDING_GAINS) {
         forget_checks(t, p);
+        shared_drop(&t->shared->spread.released, p);
         bitmap_add(&spread->takes, p);
         shared_drop(&t->shared->spread.ignored, p);
         atomic_store(&t->shared->crdt.caught_up_with, 0);

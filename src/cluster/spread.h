@@ -30,7 +30,8 @@ struct spread_shared {
     /* To the shards. */
     struct shared_bitmap ignored; /* partitions that take no changes, repairs or reports */
     struct shared_bitmap drops;
-    const char *holds_all_for; /* constant: the directive that makes this node hold everything, or NULL */
+    /* For the archive: partitions without data, or whose data other nodes have confirmed. */
+    struct shared_bitmap released;
     /* For INFO; the counts are of partitions. */
     _Atomic unsigned factor, assigned, served, held, moving, unserved, missing;
     _Atomic uint64_t dropped;

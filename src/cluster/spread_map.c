@@ -35,8 +35,6 @@ bool spread_create(struct cluster_thread *t, const struct config *config)
             node_id_bit(node), node_id_bit(node), 0, (uint8_t)node, (uint8_t)node, (uint8_t)node};
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&t->shared->shards[i].map_version, UINT64_MAX);
     atomic_init(&shared->wanted_factor, SPREAD_NO_FACTOR);
-    if (config->archive_url.len) shared->holds_all_for = "archive-url";
-    if (t->shared->is_causal) shared->holds_all_for = "consistency causal";
     return replace_map(t);
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "persist/archive/archive.h"
+#include "persist/shard/persist.h"
 #include "persist/wal/recover.h"
 #include "server/server.h"
 #include "shard/shard.h"
@@ -51,8 +52,11 @@ int verify_archive(struct node *node, const struct config *config)
                                        .end = PARTITION_COUNT,
                                        .crdt = node->crdt,
                                        .memory = node->memory}};
-    const struct archive_host host = {
-        .context = &player, .environment = node->host.environment, .say = say, .play = play};
+    const struct archive_host host = {.context = &player,
+                                      .environment = node->host.environment,
+                                      .partitions = persist_merge_options(node),
+                                      .say = say,
+                                      .play = play};
     char error[ARCHIVE_SENTENCE_MAX] = "verify-archive requires archive-url";
     struct archive *archive =
         config->archive_url.len ? archive_create(&host, io, config, NULL, NULL, error) : NULL;
@@ -70,8 +74,11 @@ int verify_archive(struct node *node, const struct config *config)
     for (int p = 0; p < PARTITION_COUNT; p++) partition_hold(node->partitions[p], &env);
     archive_run(archive);
     bool is_sound = archive_start(archive) == ARCHIVE_START_GOES_ON;
+    struct archive_report report;
+    archive_report(archive, &report);
     if (is_sound)
-        server_log(CONFIG_LOG_NOTICE, "The archive can be restored: %" PRIu64 " keys", count_keys(node));
+        server_log(CONFIG_LOG_NOTICE, "The archive can be restored: %s%" PRIu64 " keys",
+                   report.share_keys ? "about " : "", report.share_keys + count_keys(node));
     for (int p = 0; p < PARTITION_COUNT; p++) partition_hold(node->partitions[p], NULL);
     log_replay_free(&player.replay);
     archive_destroy(archive);

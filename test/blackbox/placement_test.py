@@ -188,18 +188,6 @@ def copies_go_to_different_zones(t):
 
 
 @suite.test
-def a_node_with_an_archive_holds_everything(t):
-    with Cluster(t, 3, DURABLE, first=2) as cluster, tempfile.TemporaryDirectory() as bucket:
-        spread(cluster, 1)
-        cluster.add(3, '--archive-url', 'file://' + bucket, '--archive-lease', '3s')
-        cluster.wait_linked()
-        wait_until(lambda: number(cluster, 3, 'partitions_served') == 256, 30, 'it has all partitions')
-        equal(local_keys(cluster, 3), KEYS)
-        true('archive-url' in error_of(cluster, 3, 'CLUSTER', 'DRAIN'), 'it cannot be drained')
-        cluster.nodes.pop(3).stop()
-
-
-@suite.test
 def a_standalone_server_adds_only_the_keys_that_the_cluster_lacks(t):
     with Cluster(t, 3, DURABLE, first=2) as cluster:
         data = spread(cluster, 1)

@@ -149,7 +149,7 @@ static void an_object_is_sound_under_its_name_only(void **state)
     uint8_t object[1000];
     size_t len = manifest_bytes(m);
     manifest_write(m, object);
-    manifest_seal("a", object, len);
+    manifest_seal("a", MANIFEST_VERSION_PLAIN, object, len);
     assert_int_equal(manifest_unseal("b", object, len, &body), MANIFEST_DAMAGED);
     for (size_t at = 0; at < len; at++) {
         assert_int_equal(manifest_unseal("a", object, at, &body), MANIFEST_DAMAGED);
@@ -193,14 +193,54 @@ static void retention_keeps_the_log_of_its_images(void **state)
     free(m);
 }
 
+static void a_generation_is_kept_like_a_snapshot_and_needs_version_2(void **state)
+{
+    struct manifest *m = make_manifest(), *again = calloc(1, sizeof *again);
+    struct share_id share;
+    char name[BUCKET_NAME_MAX];
+    uint8_t object[1400];
+    assert_int_equal(manifest_version(m), MANIFEST_VERSION_PLAIN);
+    m->generation = (struct manifest_generation){.id = 40, .members = 6, .restorers = 2};
+    m->cluster.writer_timeline = 9;
+    assert_true(manifest_needs_generation(m, 40) && !manifest_is_generation_complete(m));
+    manifest_complete_generation(m, 5000);
+    assert_true(manifest_is_generation_complete(m) && m->cluster.timeline == 9);
+
+    const size_t len = manifest_bytes(m);
+    manifest_write(m, object);
+    manifest_seal("a", manifest_version(m), object, len);
+    struct slice body;
+    assert_int_equal(manifest_unseal("a", object, len, &body), MANIFEST_SOUND);
+    assert_true(manifest_read(&body, again) && body.len == 0);
+    assert_memory_equal(m, again, sizeof *m);
+    manifest_seal("a", MANIFEST_VERSION_SHARES + 1, object, len);
+    assert_int_equal(manifest_unseal("a", object, len, &body), MANIFEST_TOO_NEW);
+
+    m->generation = (struct manifest_generation){.id = 50};
+    manifest_complete_generation(m, 6000);
+    manifest_forget_cluster(m);
+    assert_true(manifest_needs_generation(m, 40) && manifest_version(m) == MANIFEST_VERSION_SHARES);
+    manifest_retain(m, 1);
+    assert_true(!manifest_needs_generation(m, 40) && manifest_needs_generation(m, 50));
+
+    manifest_marker_name((struct share_id){50, 63}, name);
+    assert_true(manifest_read_marker_name(name, &share) && share.generation == 50 && share.node == 63);
+    assert_false(
+        manifest_read_marker_name("members/000000000000000-01", &share)); /* that would be the root */
+    free(m);
+    free(again);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(moments_are_read_and_written),
-                                       cmocka_unit_test(pieces_may_end_anywhere),
-                                       cmocka_unit_test(no_wrong_byte_passes),
-                                       cmocka_unit_test(only_the_next_segment_follows),
-                                       cmocka_unit_test(a_cut_leaves_what_an_image_needs),
-                                       cmocka_unit_test(an_object_is_sound_under_its_name_only),
-                                       cmocka_unit_test(retention_keeps_the_log_of_its_images)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(moments_are_read_and_written),
+        cmocka_unit_test(pieces_may_end_anywhere),
+        cmocka_unit_test(no_wrong_byte_passes),
+        cmocka_unit_test(only_the_next_segment_follows),
+        cmocka_unit_test(a_cut_leaves_what_an_image_needs),
+        cmocka_unit_test(an_object_is_sound_under_its_name_only),
+        cmocka_unit_test(retention_keeps_the_log_of_its_images),
+        cmocka_unit_test(a_generation_is_kept_like_a_snapshot_and_needs_version_2)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -85,6 +85,7 @@ struct membership {
     struct membership_status status;
     struct membership_options options;
     int64_t now_ms, caller_ms; /* its own time, which never leaps and is never 0, and the caller's */
+    uint64_t restorers;        /* those of ON_LOADED that it has not been linked with yet */
     int64_t start_ends_ms, claim_after_ms, report_after_ms, behind_until_ms, anti_entropy_ms;
     int64_t confirmed_ms[ORIGIN_NODES];
     struct member_address announced;

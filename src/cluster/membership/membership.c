@@ -55,6 +55,7 @@ static void load(struct membership *m, const struct membership_event *event)
     /* Replaying the WAL can fill the side table, and no member has had a chance to confirm anything yet. */
     for (unsigned node = 0; node < ORIGIN_NODES; node++) m->confirmed_ms[node] = m->now_ms;
     m->start_ends_ms = m->now_ms + m->options.start_wait_ms - event->waited_ms;
+    m->restorers = event->restorers & ~node_bit(own_node(m));
     enter(m, event->waits_for_data ? MEMBERSHIP_WAITING : MEMBERSHIP_SEEKING);
 }
 
@@ -62,7 +63,8 @@ static void advance_start(struct membership *m)
 {
     if (m->status.state != MEMBERSHIP_SEEKING && m->status.state != MEMBERSHIP_JOINING) return;
     bool is_late = m->now_ms >= m->start_ends_ms;
-    bool is_ready = !m->repair.link && (is_late || links_reach_all(m));
+    m->restorers &= ~m->status.linked;
+    bool is_ready = !m->repair.link && !m->restorers && (is_late || links_reach_all(m));
     for (const struct link *link = m->links; link < m->links + m->link_end; link++)
         if (link->phase == LINK_OPEN)
             is_ready &= link->sync == SYNC_DONE || (link->sync == SYNC_FAILED && is_late);
@@ -212,6 +214,8 @@ static void update_status(struct membership *m)
         if (silent & nodes & node_bit(node)) report(m, CAUSE_SILENT_MEMBER, node, NULL);
     if (status->state == MEMBERSHIP_WAITING && !m->repair.link && m->now_ms >= m->start_ends_ms)
         report(m, CAUSE_WAITS_FOR_DATA, 0, NULL);
+    if (status->state != MEMBERSHIP_SERVING && m->restorers && m->now_ms >= m->start_ends_ms)
+        report(m, CAUSE_WAITS_FOR_RESTORER, (unsigned)__builtin_ctzll(m->restorers), NULL);
 }
 
 /* ---- the step ---- */

@@ -84,6 +84,7 @@ enum membership_cause {
     CAUSE_BAD_SAVED_TABLE,
     CAUSE_DUPLICATE_ID,
     CAUSE_WAITS_FOR_DATA,
+    CAUSE_WAITS_FOR_RESTORER,
     CAUSE_SILENT_MEMBER,
     CAUSE_COUNT,
 };
@@ -113,14 +114,14 @@ struct membership_hello {
 /* Each names the fields that it uses. An event for a link that has been closed is ignored. */
 enum membership_event_kind {
     ON_TICK,
-    ON_ANNOUNCE,   /* address: this node's; at the start, and when it changes. The host may be empty */
-    ON_LOADED,     /* table: as saved, or empty; waits_for_data; waited_ms: of the start wait. Again if the
-                      archive is restored later */
-    ON_MEET,       /* address */
-    ON_FORGET,     /* node */
-    ON_FACTOR,     /* factor: an operator sets the cluster's replication factor */
-    ON_DRAIN,      /* drains */
-    ON_LEAVE,      /* this node stops for good: it forgets itself */
+    ON_ANNOUNCE, /* address: this node's; at the start, and when it changes. The host may be empty */
+    ON_LOADED,   /* table: as saved, or empty; waits_for_data; waited_ms: of the start wait; restorers. Again
+                      if the archive is restored later */
+    ON_MEET,     /* address */
+    ON_FORGET,   /* node */
+    ON_FACTOR,   /* factor: an operator sets the cluster's replication factor */
+    ON_DRAIN,    /* drains */
+    ON_LEAVE,    /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */
     ON_HELLO,      /* link, hello; address, if known: the host that the peer sees this node at */
@@ -143,6 +144,7 @@ struct membership_event {
     enum membership_event_kind kind;
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
     uint64_t link, origin, position, bytes, backlog_bytes;
+    uint64_t restorers; /* node IDs: it does not serve before it has had a link to each */
     int64_t lag_ms, waited_ms;
     unsigned node, factor;
     bool waits_for_data, drains;

@@ -42,6 +42,16 @@ unsigned ranking_best(const struct ranking *ranking, unsigned partition, uint64_
     return best;
 }
 
+struct bitmap256 ranking_find_first(unsigned node, uint64_t nodes)
+{
+    struct ranking ranking = {0};
+    struct bitmap256 partitions = {0};
+    for (uint64_t rest = nodes; rest; rest &= rest - 1) score(&ranking, (unsigned)__builtin_ctzll(rest));
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (ranking_best(&ranking, p, nodes) == node) bitmap_add(&partitions, p);
+    return partitions;
+}
+
 uint64_t ranking_neighbours(const struct ranking *ranking, unsigned node, uint64_t nodes)
 {
     uint64_t neighbours = 0;

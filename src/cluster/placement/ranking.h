@@ -9,6 +9,7 @@
 #ifndef WEFT_CLUSTER_PLACEMENT_RANKING_H
 #define WEFT_CLUSTER_PLACEMENT_RANKING_H
 
+#include "base/bitmap.h"
 #include "cluster/membership/table.h"
 #include "store/partition.h"
 
@@ -28,6 +29,9 @@ void ranking_follow(struct ranking *ranking, const struct member_table *table);
 unsigned ranking_best(const struct ranking *ranking, unsigned partition, uint64_t nodes);
 /* The best `factor` of `nodes`, or all for 0. No zone gets a further holder while another has fewer. */
 uint64_t ranking_holders(const struct ranking *ranking, unsigned partition, uint64_t nodes, unsigned factor);
+/* The partitions for which `node` is the best of `nodes`, and so a holder whatever the factor and zones are.
+ * This one needs no table. */
+struct bitmap256 ranking_find_first(unsigned node, uint64_t nodes);
 /* Those of `nodes` that are in the zone of `node`. */
 uint64_t ranking_neighbours(const struct ranking *ranking, unsigned node, uint64_t nodes);
 

@@ -248,6 +248,8 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
                           const struct command *command)
 {
     if (!service_needs_data(session, command) || adopt_lets_in(shard, command)) return NULL;
+    if (command->handler == cmd_cluster_meet)
+        return NULL; /* it may be waiting for the node that this names */
     if (peers_state(shard)->has_served)
         return "LOADING This node is catching up with its cluster in causal order";
     return "LOADING This node is joining its cluster, and has not got all data yet";

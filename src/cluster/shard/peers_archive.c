@@ -45,19 +45,26 @@ struct archive_standing peers_standing(void *context)
 {
     const struct node *node = context;
     const struct cluster *cluster = node->cluster;
-    const bool serves =
-        atomic_load(&cluster->serves) && atomic_load(&cluster->spread.served) == PARTITION_COUNT;
+    const struct spread_shared *spread = &cluster->spread;
+    struct archive_standing standing = {.node = cluster->node,
+                                        .find_first_ranked = ranking_find_first,
+                                        .is_ready = atomic_load(&cluster->serves),
+                                        .poll_vectors = poll_vectors};
     const uint64_t id = atomic_load(&cluster->id);
-    unsigned members = 0;
-    unsigned linked = 0;
+    standing.lineage = (uint32_t)(id ^ id >> 32) | 1;
+    standing.timeline = atomic_load(&cluster->timeline);
+    standing.held = bitmap_without(bitmap_all(), shared_load(&spread->released));
+    standing.has_factor = atomic_load(&spread->factor) != 0;
+    standing.serves_all = atomic_load(&spread->served) == PARTITION_COUNT && !atomic_load(&spread->drains);
+    standing.members = standing.linked = UINT64_C(1) << cluster->node;
     for (unsigned member = 1; member < ORIGIN_NODES; member++) {
-        if (!cluster_has_member(cluster, member)) continue;
-        members++;
-        linked += member == cluster->node || atomic_load(&cluster->nodes[member].is_linked);
+        const uint64_t bit = UINT64_C(1) << member;
+        if (member == cluster->node || !cluster_has_member(cluster, member)) continue;
+        standing.members |= bit;
+        if (atomic_load(&cluster->nodes[member].is_linked)) standing.linked |= bit;
+        if ((int64_t)atomic_load(&cluster->nodes[member].unheard_ms) > atomic_load(&spread->grace_ms))
+            standing.absent |= bit;
     }
-    return (struct archive_standing){.is_ready = serves,
-                                     .is_cut_off = 2 * linked < members,
-                                     .lineage = (uint32_t)(id ^ id >> 32) | 1,
-                                     .timeline = atomic_load(&cluster->timeline),
-                                     .poll_vectors = poll_vectors};
+    standing.is_cut_off = 2 * __builtin_popcountll(standing.linked) < __builtin_popcountll(standing.members);
+    return standing;
 }

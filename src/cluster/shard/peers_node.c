@@ -61,6 +61,8 @@ static enum cluster_storing look_at_storing(void *context, uint64_t ticket)
         if ((int32_t)(atomic_load(&log->image_done) - (uint32_t)(ticket / 2)) < 0) return CLUSTER_STORES;
         return atomic_load(&log->report.image_failed) ? CLUSTER_CANNOT_STORE : CLUSTER_HAS_STORED;
     }
+    const bool has_factor = atomic_load(&node->cluster->spread.factor) != 0;
+    if (node->archive && !archive_has_secured(node->archive, ticket / 2, has_factor)) return CLUSTER_STORES;
     if (!ticket || (atomic_load(&log->durable) >= ticket / 2 && atomic_load(&log->has_base)))
         return CLUSTER_HAS_STORED;
     return atomic_load(&node->cluster->is_logged) ? CLUSTER_STORES : CLUSTER_CANNOT_STORE;

@@ -66,9 +66,9 @@ void cmd_cluster_drain(struct command_context *ctx)
     const uint64_t takers = map->linked & ~map->draining & ~(UINT64_C(1) << cluster->node);
     if (!drains && (ctx->argc > 3 || !command_arg_is(ctx, 2, "CANCEL"))) {
         command_error_syntax(ctx);
-    } else if (drains && cluster->spread.holds_all_for) {
-        reply_errorf(ctx->reply, "ERR A node with %s holds all partitions, and cannot be drained",
-                     cluster->spread.holds_all_for);
+    } else if (drains && cluster->is_causal) {
+        reply_error(ctx->reply,
+                    "ERR A node with consistency causal holds all partitions, and cannot be drained");
     } else if (drains && !takers) {
         reply_error(ctx->reply, "ERR No other node can take the partitions: all are unreachable or draining");
     } else {

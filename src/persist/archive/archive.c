@@ -4,7 +4,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <zstd.h>
 
 #include "base/check.h"
 #include "base/span.h"
@@ -17,6 +16,7 @@
 #define WATCH_US    250000
 #define COMPLAIN_US 60000000 /* between two lines about the same trouble */
 #define PATIENCE_US 30000000
+#define FAMILY_MAX  3
 
 static int64_t sooner(int64_t a, int64_t b)
 {
@@ -46,7 +46,7 @@ bool archive_fail(struct archive *a, const char *format, ...)
 
 static void show_error(struct archive *a)
 {
-    struct bucket_stats *shown = &a->report.bucket;
+    struct bucket_stats *shown = &a->root->report.bucket;
     snprintf(shown->error, sizeof shown->error, "%.*s", (int)sizeof shown->error - 1, a->why);
     shown->error_ms = archive_time_ms(a);
 }
@@ -67,14 +67,44 @@ static bool has_given_up(const struct archive *a)
     return !a->main.fiber && (a->report.state == ARCHIVE_FENCED || a->report.state == ARCHIVE_FAILED);
 }
 
+/* The root or the child whose state operators see. */
+static struct archive *front(struct archive *a)
+{
+    struct archive *share = a->sharing.share, *visitor = a->sharing.visitor;
+    if (has_given_up(a)) return a;
+    if (visitor && visitor->report.state == ARCHIVE_RESTORES) return visitor;
+    return share && !share->awaits_cluster && !share->quits ? share : a;
+}
+
+/* The children first. Returns how many there are, with the root. */
+static size_t list_family(struct archive *a, struct archive *family[FAMILY_MAX])
+{
+    size_t count = 0;
+    if (a->sharing.share) family[count++] = a->sharing.share;
+    if (a->sharing.visitor) family[count++] = a->sharing.visitor;
+    family[count++] = a;
+    return count;
+}
+
+static bool awaits_bucket(const struct archive *a)
+{
+    return a && (a->main.awaits_bucket || a->imager.awaits_bucket);
+}
+
+bool archive_awaits_bucket(const struct archive *a)
+{
+    return awaits_bucket(a) || awaits_bucket(a->sharing.share) || awaits_bucket(a->sharing.visitor);
+}
+
 static void complain(struct archive *a)
 {
     const struct bucket_stats *stats = bucket_stats(a->bucket);
-    bool is_failing = stats->failures != a->failures && a->now_us >= a->answered_us + START_US &&
-                      (a->main.awaits_bucket || a->imager.awaits_bucket);
+    const enum archive_start start = archive_start(a);
+    bool is_failing =
+        stats->failures != a->failures && a->now_us >= a->answered_us + START_US && archive_awaits_bucket(a);
     if (a->complained_us && a->now_us < a->complained_us + COMPLAIN_US) return;
-    if (has_given_up(a) && archive_start(a) != ARCHIVE_START_REFUSED)
-        archive_say(a, CONFIG_LOG_WARNING, "THIS NODE HAS STOPPED ARCHIVING: %s", a->why);
+    if (has_given_up(front(a)) && start != ARCHIVE_START_REFUSED && start != ARCHIVE_START_WAITS)
+        archive_say(a, CONFIG_LOG_WARNING, "THIS NODE HAS STOPPED ARCHIVING: %s", front(a)->why);
     else if (is_failing)
         archive_say(a, CONFIG_LOG_WARNING, "Requests to the archive's bucket are failing (%s): %s",
                     archive_start(a) == ARCHIVE_START_WAITS ? "retrying"
@@ -106,10 +136,25 @@ static void publish(struct archive *a)
 {
     struct bucket_stats *shown = &a->report.bucket;
     const struct bucket_stats *stats = bucket_stats(a->bucket);
-    bool has_failed = stats->failures != shown->failures && !has_given_up(a) && !a->quits;
+    struct archive *child = front(a);
+    bool has_failed = stats->failures != shown->failures && !has_given_up(child) && !a->quits;
     memcpy(shown, stats, has_failed ? sizeof *shown : offsetof(struct bucket_stats, error_ms));
     if (a->report.manifest != a->stored.number) count_objects(a);
-    notice_write(a->notice, &a->report, sizeof a->report);
+    if (child == a) {
+        notice_write(a->notice, &a->report, sizeof a->report);
+        return;
+    }
+    if (child->report.manifest != child->stored.number) count_objects(child);
+    struct archive_report report = child->report;
+    report.failing_since_us = a->report.failing_since_us;
+    report.refusal_status = a->report.refusal_status;
+    report.bucket = *shown;
+    if (!manifest_is_generation_complete(&a->stored)) { /* a restore would not read the share yet */
+        report.covered_ms = a->report.covered_ms;
+        report.covered_us = a->report.covered_us;
+        report.oldest_ms = a->report.oldest_ms;
+    }
+    notice_write(a->notice, &report, sizeof report);
 }
 
 const char *archive_state_name(enum archive_state state)
@@ -141,16 +186,21 @@ void archive_decide(struct archive *a, enum archive_start start)
     if (a->host.decided) a->host.decided(a->host.context);
 }
 
+void archive_give_up(struct archive *a)
+{
+    if (a->report.state != ARCHIVE_FENCED) a->report.state = ARCHIVE_FAILED;
+    a->self.term = 0;
+    a->root->complained_us = 0;
+    show_error(a);
+    if (a->log && !a->sharing.share) atomic_store(&a->log->kept_from, LOG_KEEPS_NOTHING);
+}
+
 static void run_main(struct archive *a)
 {
     bool is_good = a->log ? lead_run(a) : verify_run(a);
     if (is_good) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (is_good || a->quits) return;
-    if (a->report.state != ARCHIVE_FENCED) a->report.state = ARCHIVE_FAILED;
-    a->self.term = 0;
-    a->complained_us = 0;
-    show_error(a);
-    if (a->log) atomic_store(&a->log->kept_from, LOG_KEEPS_NOTHING);
+    archive_give_up(a);
     if (archive_start(a) != ARCHIVE_START_WAITS) return;
     archive_say(a, CONFIG_LOG_WARNING, "Cannot %s the archive: %s",
                 !a->log       ? "verify"
@@ -174,19 +224,25 @@ void archive_stop(struct archive *archive, bool is_loaded)
 
 bool archive_is_last(const struct archive *a)
 {
-    return atomic_load(&a->stop) && atomic_load(&a->log->has_ended);
+    return atomic_load(&a->root->stop) && atomic_load(&a->log->has_ended);
 }
 
 static void quit(struct archive *a)
 {
-    enum archive_state state = a->report.state;
+    const struct archive *shipper = front(a);
+    const bool stands_by = a->report.state == ARCHIVE_STANDS_BY && !a->stored.generation.id;
+    struct archive *family[FAMILY_MAX];
     struct log_view view = {0};
     if (a->log) log_view(a->log, &view);
-    a->quits = a->looks_again = true;
+    for (size_t i = list_family(a, family); i-- > 0;) family[i]->quits = true;
+    a->looks_again = true;
     bucket_stop(a->bucket);
-    if (a->is_shipped && !a->main.fiber)
-        archive_say(a, CONFIG_LOG_NOTICE, "All changes have been archived");
-    else if (view.number && state != ARCHIVE_STANDS_BY && state != ARCHIVE_READ_ONLY)
+    if (shipper->is_shipped && !shipper->main.fiber)
+        archive_say(a, CONFIG_LOG_NOTICE, "All changes have been archived%s",
+                    shipper == a || manifest_is_generation_complete(&a->stored)
+                        ? ""
+                        : " in this member's share, which counts if all other members have theirs");
+    else if (view.number && !stands_by && a->report.state != ARCHIVE_READ_ONLY)
         archive_say(a, CONFIG_LOG_WARNING,
                     "The latest changes were not archived: they exist only in %s. Keep that directory",
                     a->folder);
@@ -202,7 +258,10 @@ static bool is_time_to_quit(struct archive *a)
     if (!a->stopped_us) a->stopped_us = a->now_us;
     log_view(a->log, &view);
     int64_t waits_us = a->now_us - (a->answered_us > a->stopped_us ? a->answered_us : a->stopped_us);
-    return !a->main.fiber || !view.number || a->report.state == ARCHIVE_STANDS_BY || waits_us >= STOP_US;
+    const struct archive *share = a->sharing.share;
+    const bool is_done = (!a->main.fiber || a->report.state == ARCHIVE_STANDS_BY) &&
+                         (!share || !share->main.fiber || share->awaits_cluster);
+    return is_done || !view.number || waits_us >= STOP_US;
 }
 
 /* ---- the turn ---- */
@@ -211,18 +270,21 @@ static void watch(struct archive *a)
 {
     a->watched_us = a->now_us;
     if (a->has_data && a->now_us >= a->began_us + START_US) archive_decide(a, ARCHIVE_START_GOES_ON);
-    if (a->log) ship_watch(a);
+    if (a->log) ship_watch(a->sharing.share ? a->sharing.share : a);
     complain(a);
-    status_watch(a);
+    status_watch(front(a));
 }
 
 int64_t archive_lie_down(struct archive *a)
 {
-    const struct task *tasks[] = {&a->main, &a->imager, &a->sweeper};
+    struct archive *family[FAMILY_MAX];
     if (a->looks_again) return a->now_us;
     int64_t at = sooner(bucket_deadline_us(a->bucket), a->watched_us + WATCH_US);
-    for (size_t i = 0; i < ARRAY_LEN(tasks); i++)
-        if (tasks[i]->fiber) at = sooner(at, tasks[i]->until_us);
+    for (size_t k = list_family(a, family); k-- > 0;) {
+        const struct task *tasks[] = {&family[k]->main, &family[k]->imager, &family[k]->sweeper};
+        for (size_t i = 0; i < ARRAY_LEN(tasks); i++)
+            if (tasks[i]->fiber) at = sooner(at, tasks[i]->until_us);
+    }
     return at;
 }
 
@@ -245,9 +307,10 @@ static void take_answers(struct archive *a)
 {
     for (struct bucket_request *request; (request = bucket_next(a->bucket)) != NULL;) {
         bool is_clear = request->outcome != BUCKET_UNKNOWN && request->outcome != BUCKET_REFUSED;
-        ((struct call *)request->user)->is_out = false;
+        struct call *call = request->user;
+        call->is_out = false;
         if (request->verb == BUCKET_PUT && spans_are_on(a->host.spans)) trace_upload(a, request->user);
-        if (is_clear && request->user != &a->mark.deletion && request->user != &a->sweeper.call) {
+        if (is_clear && call != &call->archive->mark.deletion && call != &call->archive->sweeper.call) {
             if (a->has_complained)
                 archive_say(a, CONFIG_LOG_NOTICE, "Requests to the archive's bucket succeed again");
             a->has_complained = false;
@@ -263,6 +326,7 @@ static void take_answers(struct archive *a)
 bool archive_get_up(struct archive *a, int64_t until_us)
 {
     struct io_completion completions[32];
+    struct archive *family[FAMILY_MAX];
     int count = io_wait(a->io, until_us, completions, ARRAY_LEN(completions));
     a->now_us = io_monotonic_us(a->io);
     for (int i = 0; i < count; i++) {
@@ -275,14 +339,21 @@ bool archive_get_up(struct archive *a, int64_t until_us)
     take_answers(a);
     if (!a->quits && atomic_load(&a->abandons)) quit(a);
     a->looks_again = false;
-    task_go_on(&a->imager);
-    task_go_on(&a->main);
-    task_go_on(&a->sweeper);
+    const size_t members = list_family(a, family);
+    for (size_t i = 0; i < members; i++) { /* only the root, which is last, starts and destroys children */
+        family[i]->now_us = a->now_us;
+        task_go_on(&family[i]->imager);
+        task_go_on(&family[i]->main);
+        task_go_on(&family[i]->sweeper);
+    }
     take_answers(a); /* what they have submitted begins */
-    if (a->now_us >= a->watched_us + WATCH_US || a->report.manifest != a->stored.number) watch(a);
+    const struct archive *shown = front(a);
+    if (a->now_us >= a->watched_us + WATCH_US || shown->report.manifest != shown->stored.number) watch(a);
     if (!a->quits && is_time_to_quit(a)) quit(a);
     publish(a);
-    return !a->quits || a->main.fiber || a->imager.fiber || a->sweeper.fiber || !bucket_is_stopped(a->bucket);
+    for (size_t i = list_family(a, family); i-- > 0;)
+        if (!child_has_ended(family[i])) return true;
+    return !a->quits || !bucket_is_stopped(a->bucket);
 }
 
 void archive_run(void *archive)
@@ -347,12 +418,7 @@ static bool equip(struct archive *a, const struct config *config, char error[ARC
         return false;
     }
     a->fibers = fibers_create(STACK_BYTES);
-    a->main.packer = ZSTD_createCCtx();
-    a->imager.packer = ZSTD_createCCtx();
-    a->unpacker = ZSTD_createDCtx();
-    a->main.archive = a->imager.archive = a->sweeper.archive = a;
-    return a->fibers && a->main.packer && a->imager.packer && a->unpacker && task_start(&a->main, run_main) &&
-           task_start(&a->sweeper, sweep_run);
+    return a->fibers && task_start(&a->main, run_main) && task_start(&a->sweeper, sweep_run);
 }
 
 struct archive *archive_create(const struct archive_host *host, struct io *io, const struct config *config,
@@ -362,15 +428,15 @@ struct archive *archive_create(const struct archive_host *host, struct io *io, c
     struct archive *a = calloc(1, sizeof *a);
     snprintf(error, ARCHIVE_SENTENCE_MAX, "Cannot start the archive: out of memory");
     if (!a) return NULL;
+    a->root = a;
     a->host = *host;
     a->io = io;
     a->log = log;
     a->has_data = found != NULL;
     a->found_number = found ? found->number : 0;
     a->now_us = a->began_us = a->progress_us = a->answered_us = a->report.covered_us = io_monotonic_us(io);
-    io_entropy(io, &a->self.life, sizeof a->self.life);
     if (log) memcpy(a->folder, log->folder, sizeof a->folder);
-    if (!read_settings(a, config, error) || !equip(a, config, error)) {
+    if (!child_equip(a) || !read_settings(a, config, error) || !equip(a, config, error)) {
         archive_destroy(a);
         return NULL;
     }
@@ -388,15 +454,8 @@ void archive_destroy(struct archive *a)
 {
     if (a->bucket) bucket_close(a->bucket);
     if (a->fibers) fibers_destroy(a->fibers);
-    task_free(&a->main);
-    task_free(&a->imager);
-    task_free(&a->sweeper);
-    for (int i = 0; i < ARCHIVE_WINDOW; i++) call_prepare(&a->fetch.calls[i], BUCKET_GET, "");
-    ZSTD_freeDCtx(a->unpacker);
-    free(a->recent.bytes);
-    free(a->object.bytes);
-    free(a->blocks.bytes);
-    free(a->mark.entries);
-    free(a->upload.object.bytes);
+    child_destroy(&a->sharing.share);
+    child_destroy(&a->sharing.visitor);
+    child_unequip(a);
     free(a);
 }

@@ -15,6 +15,7 @@
  *     archive that is empty, or was written last from its own folder (in a cluster: member.c).
  *  A5 A restore names its image last, and without one a folder holds no data.
  *  A6 An object goes when it has been of no use for archive-grace, by a writer of its term or a later one.
+ *  A7 While members write shares (manifest.h), a node drops a partition only after another's share has it.
  *
  * Memory: three objects (archive-object-size) while it ships, ARCHIVE_WINDOW more while it reads.
  * Threading: what is declared here says who may call it; the rest is the actor's.
@@ -24,6 +25,7 @@
 
 #include "bucket/bucket.h"
 #include "config/config.h"
+#include "persist/archive/merge.h"
 #include "persist/wal/log.h"
 
 #define ARCHIVE_SENTENCE_MAX 768
@@ -32,10 +34,18 @@ struct member_vectors;
 
 /* What the archive needs to know of a cluster member (member.c). */
 struct archive_standing {
-    bool is_ready;     /* it serves; that is final. Until then nothing else here counts */
-    bool is_cut_off;   /* it reaches fewer than half of the members, so another should be the writer */
-    uint32_t lineage;  /* a hash of the cluster's ID, which changes when clusters merge; not 0 */
-    uint64_t timeline; /* timeline.h */
+    unsigned node;
+    struct bitmap256 held; /* the partitions of which it may have data */
+    /* The partitions for which `node` comes first among `nodes`, a set with a bit for each ID. */
+    struct bitmap256 (*find_first_ranked)(unsigned node, uint64_t nodes);
+    bool is_ready;            /* it serves; that is final. Until then nothing below counts */
+    bool has_factor;          /* the cluster has a replication factor */
+    bool serves_all;          /* all partitions, and it is not draining */
+    uint64_t members, linked; /* both include this node */
+    uint64_t absent;          /* members that have been out of reach for longer than their grace */
+    bool is_cut_off;          /* it reaches fewer than half of the members, so another should be the writer */
+    uint32_t lineage;         /* a hash of the cluster's ID, which changes when clusters merge; not 0 */
+    uint64_t timeline;        /* timeline.h */
     /* Call it with the host's context until it is not NULL. The vectors are newer than the first of these
      * calls, and valid until the next. */
     const struct member_vectors *(*poll_vectors)(void *context, bool have_shards_ended);
@@ -45,6 +55,7 @@ struct archive_host {
     void *context;
     struct spans *spans;      /* NULL: nobody takes them (base/span.h) */
     char *const *environment; /* bucket_settings */
+    struct merge_options partitions;
     void (*say)(void *context, enum config_log level, const char *sentence);
     void (*decided)(void *context); /* archive_start() has changed */
     /* NULL: the node is alone. */
@@ -81,6 +92,10 @@ enum archive_start {
     ARCHIVE_START_REFUSED   /* it has said why */
 };
 enum archive_start archive_start(const struct archive *archive);
+/* After that, for a member: the nodes that restore other parts of the data, and that it has to wait for. */
+uint64_t archive_restorers(const struct archive *archive);
+/* A7: may a peer drop data that this node had by that epoch of its WAL? */
+bool archive_has_secured(const struct archive *archive, uint64_t epoch, bool has_factor);
 /* The log has changed something that it shows. */
 void archive_hear(struct archive *archive);
 /* It ships what is left when the log has ended, unless the bucket keeps it waiting, and ends.
@@ -111,8 +126,9 @@ struct archive_report {
     uint64_t lag_bytes, held_bytes; /* of the disk, not shipped; of these, kept only for that */
     /* What the newest manifest says. */
     uint64_t manifest, images, objects, bytes;
-    int64_t oldest_ms;          /* that can be restored; 0: nothing */
-    uint64_t shipped_bytes;     /* by this process, before they were compressed */
+    int64_t oldest_ms;      /* that can be restored; 0: nothing */
+    uint64_t share_keys;    /* --verify-archive: about how many keys the shares have, if it has played any */
+    uint64_t shipped_bytes; /* by this process, before they were compressed */
     int64_t failing_since_us;   /* monotonic: every request has failed since; 0: the last one succeeded */
     int refusal_status;         /* bucket_stats.refusal_status of the last of these */
     struct bucket_stats bucket; /* `error`: also the archive's own */

@@ -3,7 +3,11 @@
  * The actor runs three *tasks*, each on a stack of its own (io/fiber.h), so that what they do reads from top
  * to bottom: one looks, restores and ships the log, and alone writes manifests; one ships an image; one
  * deletes. A task stands still in the functions of task.c only. When the actor `quits` these return false at
- * once. What a task has taken belongs to struct archive, since a crash in the simulator drops its stack. */
+ * once. What a task has taken belongs to struct archive, since a crash in the simulator drops its stack.
+ *
+ * A struct archive works on one prefix of the bucket: the root's, or a share's (manifest.h). The root has up
+ * to two *children*, with tasks of their own. One writes this member's share, as a node alone writes the
+ * root. The other, the *visitor*, only reads, and goes from share to share. */
 #ifndef WEFT_PERSIST_ARCHIVE_INTERNAL_H
 #define WEFT_PERSIST_ARCHIVE_INTERNAL_H
 
@@ -16,6 +20,7 @@
 
 struct call {
     struct bucket_request request;
+    struct archive *archive;
     bool is_out;
     int64_t out_us; /* since then */
 };
@@ -69,10 +74,42 @@ struct sweep_mark {
     unsigned refused;
 };
 
+/* The shares of one generation, by node ID. */
+struct survey {
+    uint64_t found;      /* a bit for each that has a snapshot */
+    int64_t complete_ms; /* when the last of them got its first one */
+    struct survey_entry {
+        uint64_t manifest;
+        struct bitmap256 held;
+    } shares[ORIGIN_NODES];
+};
+
+/* The root's state while there are shares. */
+struct sharing {
+    _Atomic bool has_generation;
+    _Atomic uint64_t secured_epoch, restorers; /* archive_has_secured(), archive_restorers() */
+    struct archive *share, *visitor;
+    /* What the visitor is to work on, and what it finds. */
+    uint64_t generation, nodes;
+    struct survey survey, earlier;
+    bool plays;
+    struct log_name snapshot;        /* that a restore has written, and not named yet */
+    int64_t audited_us, surveyed_us; /* generation.c */
+    int64_t renewed_us;              /* regroup.c: then the root got a new manifest */
+};
+
 struct archive {
+    /* The root's alone. */
     _Atomic int start; /* enum archive_start */
     _Atomic bool stop, abandons, listens;
     _Atomic uint64_t notice[NOTICE_WORDS(struct archive_report)];
+    struct sharing sharing;
+
+    struct archive *root; /* may be itself */
+    struct share_id id;
+    bool (*job)(struct archive *a); /* of a child's main task. False: a->why */
+    bool has_succeeded;
+    bool awaits_cluster; /* it would open a share, but the archive may be another cluster's */
 
     struct io *io;
     struct archive_host host;
@@ -86,7 +123,7 @@ struct archive {
         uint64_t image_after, backlog_bytes, object_bytes;
         bool is_read_only, takes_over, repairs, imports;
     } settings;
-    bool has_data;
+    bool has_data, has_restored;
     uint64_t found_number; /* of the last block in the folder, at the start */
 
     /* archive.c */
@@ -110,7 +147,7 @@ struct archive {
     struct manifest next;        /* of a writer: what it will say */
     struct manifest_source self; /* term 0: it is not the writer */
     uint64_t ticket;             /* this process's */
-    struct tickets tickets;      /* its folder's */
+    struct tickets tickets;      /* its folder's; the root's alone */
     uint64_t witness;            /* a manifest of its own that it has not deleted: lead_is_witnessed() */
     uint32_t lineage;            /* of its cluster; 0: none, or not known yet */
     uint64_t timeline;           /* of a member's data */
@@ -132,6 +169,8 @@ struct archive {
     struct log_name opened;    /* main.file */
     struct task_buffer blocks; /* that have not been played: */
     uint64_t played;           /* their file's bytes from here on */
+    struct merge *merge;       /* gets them in place of the host; NULL: none */
+    struct buffer exported;    /* by that, and not written yet */
 
     /* ship.c */
     uint64_t covered_number;   /* the last block of the view that `coverage` is of; 0: there is none */
@@ -168,7 +207,8 @@ int64_t task_await_file(struct task *task);
 int64_t task_open(struct task *task, const struct log_name *name, int flags);
 int64_t task_close(struct task *task); /* if one is open */
 
-/* Frees what the call's last request has brought, and makes a new one. */
+/* Frees what the call's last request has brought, and makes a new one. Like all names in these files, `name`
+ * lacks the prefix of the archive's share, unless it is a marker's. */
 struct bucket_request *call_prepare(struct call *call, enum bucket_verb verb, const char *name);
 void call_submit(struct archive *a, struct call *call);
 /* Until the outcome is clear, however long that takes; --verify-archive does not try for ever. */
@@ -188,10 +228,68 @@ bool archive_fail(struct archive *a, const char *format, ...) __attribute__((for
 void archive_warn(struct archive *a);
 void archive_decide(struct archive *a, enum archive_start start); /* unless that has been done */
 int64_t archive_time_ms(const struct archive *a);
-bool archive_is_last(const struct archive *a); /* it is to stop, and the log has ended */
+bool archive_awaits_bucket(const struct archive *a); /* the root or a child, and not only to delete */
+void archive_give_up(struct archive *a);             /* its main task has failed for a->why */
+bool archive_is_last(const struct archive *a);       /* it is to stop, and the log has ended */
+
+/* ---- child.c ---- */
+/* Gives the archive its calls, and what compresses. False: no memory. */
+bool child_equip(struct archive *a);
+void child_unequip(struct archive *a);
+/* The root starts a child, which runs `job` and then ends. NULL: no memory. */
+struct archive *child_start(struct archive *a, struct share_id id, bool (*job)(struct archive *a));
+bool child_has_ended(const struct archive *child);
+void child_destroy(struct archive **child); /* it has ended, or never runs again. May point to NULL */
+/* A child that is no writer goes to another share, of which it knows nothing yet. */
+void child_move(struct archive *child, struct share_id id);
+/* The root runs `job` in its visitor, and keeps its lease meanwhile. False: a->why. */
+bool child_visit(struct archive *a, bool (*job)(struct archive *a));
+
+/* ---- share.c ---- */
+/* The root, after each look at the bucket: starts or ends this member's share as the manifest says. `epoch`
+ * is share_covered_epoch() from before that look. */
+void share_follow(struct archive *a, const struct archive_standing *standing, uint64_t epoch);
+uint64_t share_covered_epoch(const struct archive *a);
+bool share_end(struct archive *a); /* the root waits for that. False: the actor quits */
+/* Does the generation that the root's manifest names belong to this member's cluster? */
+bool share_is_of_cluster(const struct archive *a, const struct archive_standing *standing);
+/* A child, on its own share. False: a->why. */
+bool share_mark(struct archive *a);
+bool share_claim(struct archive *a, bool restores);
+void share_note_held(struct archive *a); /* after a view of the WAL */
+
+/* ---- survey.c: in a child. False: a->why ---- */
+/* Fills root->sharing.survey with the shares of these nodes. */
+bool survey_take(struct archive *a, uint64_t generation, uint64_t nodes);
+/* The same for all nodes, at manifests that fit together. None that the root needs may be missing. */
+bool survey_take_whole(struct archive *a, uint64_t generation);
+/* Goes to a share, at its manifest in the survey. `image` is the snapshot for settings.restore_ms; NULL: the
+ * share is younger. */
+bool survey_open(struct archive *a, struct share_id id, const struct manifest_image **image);
+bool survey_blame_share(struct archive *a); /* puts its share in front of a->why, and returns false */
+
+/* ---- generation.c: the root's. False: a->why ---- */
+/* With the lease, until the node stops, or is to archive everything alone. */
+bool generation_run(struct archive *a);
+/* For a reader: if the members stopped before the manifest called their generation complete, and it is, then
+ * a->stored says so. */
+bool generation_settle(struct archive *a);
+void generation_open(struct archive *a); /* in a->next */
+void generation_end_gathering(struct manifest_generation *generation);
+
+/* ---- regroup.c: restoring from shares. The root's; false: a->why ---- */
+/* An empty member, when nobody writes the archive. False, and ARCHIVE_FENCED: somebody was quicker. */
+bool regroup_propose(struct archive *a, uint64_t source);
+/* An empty member, when there is a generation. Decides the start, with `otherwise` if it has nothing to
+ * restore. */
+bool regroup_join(struct archive *a, enum archive_start otherwise);
+/* Writes all shares as one snapshot, root->sharing.snapshot. */
+bool regroup_fetch_all(struct archive *a, uint64_t generation);
+/* A member that has no lease shows that the archive is not deserted. One look, and perhaps one manifest. */
+bool regroup_show_life(struct archive *a);
 
 /* ---- status.c ---- */
-void status_begin_restore(struct archive *a, uint64_t download_bytes);
+void status_begin_restore(struct archive *a);                        /* the report has its totals */
 void status_note_answer(struct archive *a, const struct call *call); /* a clear one, and not the sweeper's */
 void status_note_failures(struct archive *a);                        /* after each batch of answers */
 void status_watch(struct archive *a);                                /* several times a second */
@@ -212,10 +310,18 @@ bool lead_outlive(struct archive *a);
 /* Right after a look. One that `restores` leaves the ticket to the last writer's folder until it has loaded.
  * False, and ARCHIVE_FENCED: somebody was quicker. */
 bool lead_claim(struct archive *a, bool restores);
-bool lead_store_timeline(struct archive *a); /* a member's, before its folder has data */
+bool lead_store_timeline(struct archive *a);        /* a member's, before its folder has data */
+bool lead_read(struct archive *a, uint64_t number); /* a->stored becomes that manifest */
+/* Has the last writer run in this node's directory, which therefore has all that it archived (A3)? */
+bool lead_has_writers_directory(const struct archive *a);
+bool lead_start_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why);
 
 /* ---- member.c ---- */
+#define MEMBER_NODES_TEXT 256
 bool member_run(struct archive *a); /* stands by or ships, until the node stops. False: a->why */
+struct archive_standing member_standing(const struct archive *a); /* also for a child */
+bool member_pause(struct archive *a, int64_t pause_us);           /* false: the node stops */
+const char *member_write_nodes(uint64_t nodes, char text[MEMBER_NODES_TEXT]);
 /* A writer keeps its lease while it waits for them. NULL: a->why. */
 const struct member_vectors *member_read_vectors(struct archive *a, const struct archive_standing *standing);
 
@@ -233,11 +339,26 @@ enum read_result read_log(struct archive *a, const struct manifest_image *image,
 /* ---- restore.c, verify.c: false, NULL: a->why ---- */
 const struct manifest_image *restore_choose(struct archive *a);
 bool restore_run(struct archive *a);
+/* The steps of a restore: an empty directory, its files, and the name of the snapshot, which ends it. */
+bool restore_clear(struct archive *a);
+bool restore_write(struct archive *a, struct log_name name, uint64_t at, const uint8_t *bytes, size_t len);
+bool restore_fetch(struct archive *a, const struct manifest_image *image,
+                   archive_sink *sink); /* NULL: files */
+bool restore_end_file(struct archive *a);
+bool restore_commit(struct archive *a, struct log_name snapshot);
+void restore_add_to_total(const struct archive *a, const struct manifest_image *image,
+                          struct archive_report *to);
 bool verify_run(struct archive *a);
+archive_sink verify_play; /* whole blocks go to a->merge, or else to the host */
 
 /* ---- ship.c ---- */
-/* As the writer, until all is shipped. False: a->why. */
+/* As the writer, until all is shipped, or a member no longer has all partitions. False: a->why. */
 bool ship_run(struct archive *a);
+/* For a writer that ships no WAL: once, and then in each interval. The latter writes a->next if it is
+ * news. */
+void ship_begin(struct archive *a);
+bool ship_idle(struct archive *a);
+void ship_note_standing(struct archive *a, const struct archive_standing *standing);
 void ship_watch(struct archive *a); /* outside of tasks, now and then: what the log has to keep */
 void sweep_run(struct archive *a);
 

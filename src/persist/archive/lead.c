@@ -102,13 +102,18 @@ static bool read_newest(struct archive *a, uint64_t newest, int tries)
     return archive_fail(a, "manifest %" PRIu64 " and the manifests before it are missing or damaged", newest);
 }
 
+bool lead_read(struct archive *a, uint64_t number)
+{
+    return read_newest(a, number, 3);
+}
+
 bool lead_look(struct archive *a)
 {
     uint64_t newest;
     for (int looks = 1;; looks++) {
         a->looked_us = a->now_us;
         if (!find_newest(a, a->stored.number, &newest)) return false;
-        if (newest) return newest == a->stored.number || read_newest(a, newest, 3);
+        if (newest) return newest == a->stored.number || lead_read(a, newest);
         if (is_empty(a)) return true;
         if (looks == 3 || !task_sleep(&a->main, a->settings.interval_us)) return false; /* listings lag */
     }
@@ -176,7 +181,8 @@ bool lead_is_witnessed(struct task *task, bool *is_witnessed)
     call_prepare(&task->call, BUCKET_GET, name);
     if (!task_call(task)) return false;
     *is_witnessed = request->outcome == BUCKET_DONE;
-    if (*is_witnessed && manifest_unseal(name, request->data, request->data_len, &body) == MANIFEST_SOUND &&
+    if (*is_witnessed &&
+        manifest_unseal(request->name, request->data, request->data_len, &body) == MANIFEST_SOUND &&
         body.len >= sizeof head) {
         memcpy(&head, body.ptr, sizeof head);
         *is_witnessed = head.life == a->self.life;
@@ -197,7 +203,7 @@ bool lead_store_ticket(struct archive *a)
 {
     int error;
     for (bool is_news = true;
-         (error = tickets_add(a->io, a->folder, &a->tickets, a->ticket, a->stored.head.ticket)) != 0;
+         (error = tickets_add(a->io, a->folder, &a->root->tickets, a->ticket, a->stored.head.ticket)) != 0;
          is_news = false) {
         archive_fail(a, "Archiving is paused until %.500s/" LOG_TICKETS " can be written: %s", a->folder,
                      strerror(-error));
@@ -209,7 +215,7 @@ bool lead_store_ticket(struct archive *a)
 
 bool lead_store_timeline(struct archive *a)
 {
-    int error = a->host.standing ? timeline_store(a->io, a->folder, a->timeline) : 0;
+    int error = a->root->host.standing ? timeline_store(a->io, a->folder, a->root->timeline) : 0;
     return !error || archive_fail(a, "%.500s/timeline: %s", a->folder, strerror(-error));
 }
 
@@ -226,12 +232,19 @@ bool lead_claim(struct archive *a, bool restores)
     head->flags = 0;
     if (a->lineage || !a->host.standing) head->lineage = a->lineage;
     if (!a->host.standing) manifest_forget_cluster(&a->next);
+    if (restores) a->next.generation = (struct manifest_generation){0};
     if (a->host.standing) a->next.cluster.writer_timeline = a->timeline;
     if (!a->stored.number) head->recent = 1;
     a->told = a->recent.len;
     if (!lead_commit(a)) return false;
     a->self.term = a->witness = head->term;
     return read_recent(a);
+}
+
+bool lead_has_writers_directory(const struct archive *a)
+{
+    const struct ticket *ticket = tickets_find(&a->root->tickets, a->stored.head.ticket);
+    return ticket && a->stored.head.reached <= ticket->end;
 }
 
 /* ---- a node that is alone ---- */
@@ -242,8 +255,16 @@ static bool may_write(struct archive *a)
     const struct manifest_head *head = &a->stored.head;
     char text[MOMENT_TEXT_MAX];
     const struct ticket *own = tickets_find(&a->tickets, head->ticket);
-    if (!a->stored.number || a->settings.takes_over || (own && head->reached <= own->end)) return true;
+    if (!a->stored.number || a->settings.takes_over) return true;
+    if (lead_has_writers_directory(a) && !a->stored.generation.id) return true;
     a->report.state = ARCHIVE_FENCED;
+    if (a->stored.generation.id)
+        return archive_fail(
+            a,
+            "it holds the data of all members of a cluster with a replication factor. To restore "
+            "from it, move %.300s away; to make this node's data its newest state, start with "
+            "`--archive-take-over yes`",
+            a->folder);
     if (a->settings.imports)
         return archive_fail(a, "the archive already has data. To make the imported data its newest state, "
                                "add `--archive-take-over yes`");
@@ -273,7 +294,7 @@ static bool has_nothing(const struct archive *a)
     return !a->stored.head.image_count && !a->settings.restore_ms;
 }
 
-static bool go_on_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why)
+bool lead_start_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why)
 {
     if (!lead_store_timeline(a) || (!a->settings.is_read_only && !lead_store_ticket(a))) return false;
     archive_say(a, level, "Not restoring from the archive: %s", why);
@@ -310,15 +331,20 @@ static bool join_writer(struct archive *a)
                                "Stop all members, empty their data directories, and start all with the same "
                                "restore-at. To look at the old state, start a node without cluster-node-id "
                                "and with `--archive-read-only yes`");
-    return go_on_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
-                       "another member is writing it, so this node will sync from the cluster");
+    if (a->stored.generation.id) return regroup_join(a, ARCHIVE_START_JOINS);
+    return lead_start_empty(a, ARCHIVE_START_JOINS, CONFIG_LOG_NOTICE,
+                            "another member is writing it, so this node will sync from the cluster");
 }
 
 static bool fill_folder(struct archive *a)
 {
     bool is_member = a->host.standing != NULL, deserted = true;
     for (;;) {
-        if (!lead_look(a)) return false;
+        if (!lead_look(a) || !generation_settle(a)) return false;
+        if (has_nothing(a) && is_member && a->stored.generation.id) {
+            a->timeline = a->stored.cluster.writer_timeline;
+            return regroup_join(a, ARCHIVE_START_GOES_ON);
+        }
         if (has_nothing(a) && (is_member || a->settings.is_read_only)) break;
         if (!has_nothing(a) && !(is_member && is_restored_already(a)) && !restore_choose(a)) return false;
         if (is_member && !is_deserted(a, &deserted)) return false;
@@ -326,16 +352,20 @@ static bool fill_folder(struct archive *a)
         if (!has_nothing(a) && !restore_choose(a)) return false;
         a->timeline = a->settings.restore_ms ? timeline_make(a->settings.restore_ms, a->stored.head.chain)
                                              : a->stored.cluster.timeline;
-        if (a->settings.is_read_only ? read_recent(a) : lead_claim(a, !has_nothing(a))) break;
+        const uint64_t source = has_nothing(a) ? 0 : manifest_image_generation(restore_choose(a));
+        if (source && is_member && !a->settings.is_read_only) {
+            if (regroup_propose(a, source)) return regroup_join(a, ARCHIVE_START_JOINS);
+        } else if (a->settings.is_read_only ? read_recent(a) : lead_claim(a, !has_nothing(a))) {
+            break;
+        }
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
     if (has_nothing(a) && a->stored.head.chain)
-        return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_WARNING,
-                           "its first snapshot was never completely uploaded");
+        return lead_start_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_WARNING,
+                                "its first snapshot was never completely uploaded");
     if (has_nothing(a))
-        return go_on_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_NOTICE, "the archive is empty");
+        return lead_start_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_NOTICE, "the archive is empty");
     if (!restore_run(a)) return false;
-    a->found_number = a->walk.whole.number;
     archive_decide(a, ARCHIVE_START_RESTORED);
     return true;
 }

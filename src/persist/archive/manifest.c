@@ -8,13 +8,16 @@
 #include "base/check.h"
 #include "base/crc.h"
 
-#define MAGIC   0x72616677u /* "wfar" */
-#define VERSION 1
+#define MAGIC 0x72616677u /* "wfar" */
+
+/* The numbers of the parts of chain 0. */
+enum { PART_CLUSTER, PART_SHARES };
+#define SHARES_BYTES (sizeof(struct manifest_generation) + sizeof(struct manifest_share))
 
 _Static_assert(sizeof(struct manifest_envelope) == 16 && sizeof(struct manifest_part) == 48 &&
                    sizeof(struct manifest_image) == 112 && sizeof(struct manifest_span) == 24 &&
                    sizeof(struct manifest_head) == 152 && sizeof(struct manifest_cluster) == 24 &&
-                   sizeof(struct coverage_entry) == 24,
+                   sizeof(struct coverage_entry) == 24 && SHARES_BYTES == 96,
                "no padding: they are written as they are");
 
 /* ---- any object ---- */
@@ -25,9 +28,9 @@ static uint32_t checksum(const char *name, const uint8_t *object, size_t len)
     return crc32c(crc32c(0, name, strlen(name)), object + from, len - from);
 }
 
-void manifest_seal(const char *name, uint8_t *object, size_t len)
+void manifest_seal(const char *name, enum manifest_version version, uint8_t *object, size_t len)
 {
-    struct manifest_envelope envelope = {.magic = MAGIC, .version = VERSION, .bytes = (uint32_t)len};
+    struct manifest_envelope envelope = {.magic = MAGIC, .version = version, .bytes = (uint32_t)len};
     CHECK(len >= sizeof envelope && len <= MANIFEST_OBJECT_MAX);
     memcpy(object, &envelope, sizeof envelope);
     envelope.crc = checksum(name, object, len);
@@ -49,7 +52,10 @@ enum manifest_seal manifest_unseal(const char *name, const uint8_t *object, size
     *body = (struct slice){(const char *)object, len};
     bool is_sound = take(body, &envelope, sizeof envelope) && envelope.magic == MAGIC &&
                     envelope.bytes == len && envelope.crc == checksum(name, object, len);
-    return !is_sound ? MANIFEST_DAMAGED : envelope.version != VERSION ? MANIFEST_TOO_NEW : MANIFEST_SOUND;
+    if (!is_sound) return MANIFEST_DAMAGED;
+    const bool is_known =
+        envelope.version == MANIFEST_VERSION_PLAIN || envelope.version == MANIFEST_VERSION_SHARES;
+    return is_known ? MANIFEST_SOUND : MANIFEST_TOO_NEW;
 }
 
 bool manifest_next_part(struct slice *parts, struct manifest_part *part, struct slice *packed)
@@ -92,6 +98,29 @@ bool manifest_read_data_name(const char *name, struct manifest_source *source, u
     return strcmp(name, again) == 0;
 }
 
+void manifest_prefix(struct share_id share, char prefix[MANIFEST_PREFIX_MAX])
+{
+    prefix[0] = '\0';
+    if (share.generation)
+        snprintf(prefix, MANIFEST_PREFIX_MAX, "shares/%015" PRIu64 "-%02u/", share.generation,
+                 share.node % ORIGIN_NODES);
+}
+
+void manifest_marker_name(struct share_id share, char name[BUCKET_NAME_MAX])
+{
+    snprintf(name, BUCKET_NAME_MAX, MANIFEST_MARKER_FOLDER "%015" PRIu64 "-%02u", share.generation,
+             share.node);
+}
+
+bool manifest_read_marker_name(const char *name, struct share_id *share)
+{
+    char again[BUCKET_NAME_MAX];
+    if (sscanf(name, MANIFEST_MARKER_FOLDER "%15" SCNu64 "-%2u", &share->generation, &share->node) != 2)
+        return false;
+    manifest_marker_name(*share, again);
+    return share->generation && share->node < ORIGIN_NODES && strcmp(name, again) == 0;
+}
+
 /* ---- a manifest ---- */
 
 static size_t images_bytes(const struct manifest_head *head)
@@ -122,19 +151,51 @@ static void write_cluster(const struct manifest *manifest, uint8_t *at)
            bytes - sizeof manifest->cluster);
 }
 
-/* Takes the cluster's part off `parts`; `data` is empty if there is none. False: it is malformed. */
-static bool take_cluster(struct slice *parts, struct slice *data)
+/* Of the part that speaks of shares, with its header. 0: it is left out. */
+static size_t shares_bytes(const struct manifest *manifest)
+{
+    const bool is_needed =
+        manifest->generation.id || manifest->share.born_ms || !bitmap_is_empty(&manifest->share.held);
+    return is_needed ? sizeof(struct manifest_part) + SHARES_BYTES : 0;
+}
+
+static void write_shares(const struct manifest *manifest, uint8_t *at)
+{
+    const struct manifest_part part = {.number = PART_SHARES, .bytes = SHARES_BYTES, .packed = SHARES_BYTES};
+    if (!shares_bytes(manifest)) return;
+    memcpy(at, &part, sizeof part);
+    memcpy(at + sizeof part, &manifest->generation, sizeof manifest->generation);
+    memcpy(at + sizeof part + sizeof manifest->generation, &manifest->share, sizeof manifest->share);
+}
+
+/* Takes the part of chain 0 with this number off `parts`. False: it is not there, and `data` is empty. */
+static bool take_special(struct slice *parts, uint64_t number, struct slice *data)
 {
     struct manifest_part part;
     struct slice rest = *parts;
-    if (!manifest_next_part(&rest, &part, data) || part.chain) {
+    const bool is_there = manifest_next_part(&rest, &part, data) && !part.chain && part.number == number;
+    if (is_there)
+        *parts = rest;
+    else
         *data = (struct slice){0};
-        return true;
-    }
-    *parts = rest;
+    return is_there;
+}
+
+/* Takes the cluster's part off `parts`; `data` is empty if there is none. False: it is malformed. */
+static bool take_cluster(struct slice *parts, struct slice *data)
+{
+    if (!take_special(parts, PART_CLUSTER, data)) return true;
     const size_t entries = data->len - sizeof(struct manifest_cluster);
     return data->len >= sizeof(struct manifest_cluster) && entries % sizeof(struct coverage_entry) == 0 &&
            entries / sizeof(struct coverage_entry) < ORIGINS_MAX;
+}
+
+enum manifest_version manifest_version(const struct manifest *manifest)
+{
+    bool has_shares = shares_bytes(manifest) != 0;
+    for (unsigned i = 0; i < manifest->head.image_count; i++)
+        has_shares |= manifest_image_generation(&manifest->images[i]) != 0;
+    return has_shares ? MANIFEST_VERSION_SHARES : MANIFEST_VERSION_PLAIN;
 }
 
 size_t manifest_bytes(const struct manifest *manifest)
@@ -142,7 +203,7 @@ size_t manifest_bytes(const struct manifest *manifest)
     const struct manifest_head *head = &manifest->head;
     const size_t cluster = cluster_bytes(manifest);
     return sizeof(struct manifest_envelope) + sizeof *head + images_bytes(head) + spans_bytes(head) +
-           (cluster ? sizeof(struct manifest_part) + cluster : 0);
+           shares_bytes(manifest) + (cluster ? sizeof(struct manifest_part) + cluster : 0);
 }
 
 void manifest_write(const struct manifest *manifest, uint8_t *object)
@@ -152,7 +213,9 @@ void manifest_write(const struct manifest *manifest, uint8_t *object)
     memcpy(at, head, sizeof *head);
     memcpy(at + sizeof *head, manifest->images, images_bytes(head));
     memcpy(at + sizeof *head + images_bytes(head), manifest->spans, spans_bytes(head));
-    write_cluster(manifest, at + sizeof *head + images_bytes(head) + spans_bytes(head));
+    at += sizeof *head + images_bytes(head) + spans_bytes(head);
+    write_shares(manifest, at);
+    write_cluster(manifest, at + shares_bytes(manifest));
 }
 
 bool manifest_read(struct slice *body, struct manifest *manifest)
@@ -162,14 +225,18 @@ bool manifest_read(struct slice *body, struct manifest *manifest)
         head.span_count > MANIFEST_SPANS_MAX || (head.packs && !head.span_count) ||
         body->len < images_bytes(&head) + spans_bytes(&head))
         return false;
-    struct slice tables = *body, cluster;
+    struct slice tables = *body, shares, cluster;
     take(body, NULL, images_bytes(&head) + spans_bytes(&head));
+    if (take_special(body, PART_SHARES, &shares) && shares.len != SHARES_BYTES) return false;
     if (!take_cluster(body, &cluster)) return false;
     if (!manifest) return true;
     manifest->head = head;
     take(&tables, manifest->images, images_bytes(&head));
     take(&tables, manifest->spans, spans_bytes(&head));
     manifest_forget_cluster(manifest);
+    manifest->share = (struct manifest_share){0};
+    take(&shares, &manifest->generation, sizeof manifest->generation);
+    take(&shares, &manifest->share, sizeof manifest->share);
     if (!take(&cluster, &manifest->cluster, sizeof manifest->cluster)) return true;
     manifest->coverage.count = (uint32_t)(cluster.len / sizeof(struct coverage_entry));
     return take(&cluster, manifest->coverage.entries, cluster.len);
@@ -182,13 +249,47 @@ void manifest_copy(struct manifest *to, const struct manifest *from)
     memcpy(to->images, from->images, images_bytes(&from->head));
     memcpy(to->spans, from->spans, spans_bytes(&from->head));
     to->cluster = from->cluster;
+    to->generation = from->generation;
+    to->share = from->share;
     coverage_copy(&to->coverage, &from->coverage);
 }
 
 void manifest_forget_cluster(struct manifest *manifest)
 {
     manifest->cluster = (struct manifest_cluster){0};
+    manifest->generation = (struct manifest_generation){0};
     manifest->coverage.count = 0;
+}
+
+bool manifest_is_generation_complete(const struct manifest *manifest)
+{
+    const uint64_t id = manifest->generation.id;
+    return id && manifest_image_generation(manifest_last_image(manifest)) == id;
+}
+
+void manifest_complete_generation(struct manifest *manifest, int64_t from_ms)
+{
+    struct manifest_head *head = &manifest->head;
+    CHECK(manifest->generation.id && head->image_count < MANIFEST_IMAGES_MAX);
+    manifest_next_chain(manifest);
+    manifest->images[head->image_count++] =
+        (struct manifest_image){.source = {.term = manifest->generation.id},
+                                .chain = head->chain,
+                                .pack = head->packs,
+                                .log_bytes = head->log_bytes,
+                                .log_packed = head->log_packed,
+                                .from_ms = from_ms};
+    manifest_retain(manifest, MANIFEST_IMAGES_MAX - 1);
+    manifest->cluster.timeline = manifest->cluster.writer_timeline;
+    manifest->cluster.has_coverage = 0;
+    manifest->coverage.count = 0;
+}
+
+bool manifest_needs_generation(const struct manifest *manifest, uint64_t generation)
+{
+    for (unsigned i = 0; i < manifest->head.image_count; i++)
+        if (manifest_image_generation(&manifest->images[i]) == generation) return true;
+    return generation == manifest->generation.id;
 }
 
 bool manifest_is_based(const struct manifest *manifest)

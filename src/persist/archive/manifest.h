@@ -13,6 +13,16 @@
  * A cluster's manifests have one more part before the others: struct manifest_cluster and the coverage's
  * entries, not compressed. Its chain is 0, so release 0.1.0 passes over it.
  *
+ * A cluster with a replication factor has no node with all the data. Each member then writes a *share*, which
+ * is an archive of its own under a prefix, and the shares of one *generation* belong together:
+ *
+ *   members/GENERATION-NODE         | envelope |              that share may exist
+ *   shares/GENERATION-NODE/...      manifests and data objects, as above
+ *
+ * The manifests outside of shares are the *root's*. They name the generation that is being written. Once
+ * each member's share has a snapshot it is *complete*, and stands among the root's images as one without
+ * objects. Manifests that speak of shares have version 2, and one more part of chain 0, with the number 1.
+ *
  * A *term* is the number of the manifest by which a process has become the writer.
  *
  * All integers little endian; times are milliseconds of the writer's wall clock. Pure.
@@ -22,15 +32,18 @@
 
 #include "persist/archive/coverage.h"
 #include "persist/archive/walk.h"
+#include "base/bitmap.h"
 #include "base/slice.h"
 #include "bucket/bucket.h"
 
-#define MANIFEST_FOLDER      "manifest/"
-#define MANIFEST_DATA_FOLDER "data/"
-#define MANIFEST_IMAGES_MAX  1024
-#define MANIFEST_SPANS_MAX   1024
-#define MANIFEST_PART_MAX    (1u << 20)   /* bytes, before it is compressed */
-#define MANIFEST_OBJECT_MAX  (128u << 20) /* twice the largest archive-object-size */
+#define MANIFEST_FOLDER        "manifest/"
+#define MANIFEST_DATA_FOLDER   "data/"
+#define MANIFEST_MARKER_FOLDER "members/"
+#define MANIFEST_PREFIX_MAX    40
+#define MANIFEST_IMAGES_MAX    1024
+#define MANIFEST_SPANS_MAX     1024
+#define MANIFEST_PART_MAX      (1u << 20)   /* bytes, before it is compressed */
+#define MANIFEST_OBJECT_MAX    (128u << 20) /* twice the largest archive-object-size */
 
 /* ---- any object ---- */
 
@@ -39,8 +52,9 @@ struct manifest_envelope {
     uint32_t magic, crc; /* CRC32C of the object's name, and of all behind this field */
     uint32_t version, bytes;
 };
+enum manifest_version { MANIFEST_VERSION_PLAIN = 1, MANIFEST_VERSION_SHARES };
 /* Fills in the envelope that `object` begins with. */
-void manifest_seal(const char *name, uint8_t *object, size_t len);
+void manifest_seal(const char *name, enum manifest_version version, uint8_t *object, size_t len);
 enum manifest_seal { MANIFEST_SOUND, MANIFEST_DAMAGED, MANIFEST_TOO_NEW };
 /* `body`: what is behind the envelope. */
 enum manifest_seal manifest_unseal(const char *name, const uint8_t *object, size_t len, struct slice *body);
@@ -66,6 +80,14 @@ void manifest_name(uint64_t number, char name[BUCKET_NAME_MAX]);
 void manifest_data_name(const struct manifest_source *source, uint64_t index, char name[BUCKET_NAME_MAX]);
 uint64_t manifest_read_name(const char *name); /* 0: it is none */
 bool manifest_read_data_name(const char *name, struct manifest_source *source, uint64_t *index);
+
+struct share_id {
+    uint64_t generation; /* the number of the root's manifest that has opened it; 0: the root itself */
+    unsigned node;
+};
+void manifest_prefix(struct share_id share, char prefix[MANIFEST_PREFIX_MAX]);
+void manifest_marker_name(struct share_id share, char name[BUCKET_NAME_MAX]);
+bool manifest_read_marker_name(const char *name, struct share_id *share);
 
 /* ---- a manifest ---- */
 
@@ -112,15 +134,36 @@ struct manifest_cluster {
     uint64_t has_coverage;    /* 0 or 1 */
 };
 
+/* Of the root; all zeros while one node archives everything. Sets of nodes have a bit for each ID. */
+struct manifest_generation {
+    uint64_t id;      /* of the one that members write */
+    uint64_t members; /* it is complete when these have shares with snapshots */
+    /* If it began with a restore: */
+    uint64_t source;       /* the generation that is restored, */
+    int64_t restore_ms;    /* to this time; 0: to its newest state */
+    uint64_t restorers;    /* the nodes that divide it among them */
+    uint64_t unseen;       /* those of them that have not become members yet */
+    uint64_t is_gathering; /* 1: more restorers may still add themselves */
+};
+
+/* Of a share. */
+struct manifest_share {
+    struct bitmap256 held; /* the partitions of which its newest state may have data */
+    int64_t born_ms;       /* the time of its first snapshot; 0: there is none */
+};
+
 struct manifest {
     uint64_t number; /* 0: there is none */
     struct manifest_head head;
     struct manifest_image images[MANIFEST_IMAGES_MAX]; /* the oldest first */
     struct manifest_span spans[MANIFEST_SPANS_MAX];
     struct manifest_cluster cluster;
+    struct manifest_generation generation;
+    struct manifest_share share;
     struct coverage coverage; /* no less than the newest state that can be restored */
 };
 
+enum manifest_version manifest_version(const struct manifest *manifest);
 /* Of the envelope and all that stands before the parts. */
 size_t manifest_bytes(const struct manifest *manifest);
 void manifest_write(const struct manifest *manifest, uint8_t *object);
@@ -135,6 +178,17 @@ static inline const struct manifest_image *manifest_last_image(const struct mani
 {
     return manifest->head.image_count ? &manifest->images[manifest->head.image_count - 1] : NULL;
 }
+/* The generation that an image stands for; 0: it is a snapshot. `image` may be NULL. A generation's `needs`
+ * has a bit for each node whose share must be there. */
+static inline uint64_t manifest_image_generation(const struct manifest_image *image)
+{
+    return image && !image->objects ? image->source.term : 0;
+}
+/* Members write a generation, and it is the archive's newest state. */
+bool manifest_is_generation_complete(const struct manifest *manifest);
+/* The generation that members write becomes the newest state, which can be restored from that time on. */
+void manifest_complete_generation(struct manifest *manifest, int64_t from_ms);
+bool manifest_needs_generation(const struct manifest *manifest, uint64_t generation);
 /* The newest chain has an image: the archive restores the log's end. */
 bool manifest_is_based(const struct manifest *manifest);
 uint64_t manifest_first_pack(const struct manifest *manifest);

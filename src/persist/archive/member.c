@@ -12,6 +12,9 @@
  * any peer has them. A member that was up to date with this cluster's archive, and is not cut off, then takes
  * over with a warning that says how to restore them.
  *
+ * With a replication factor no member has all the data, and the writer only looks after shares
+ * (generation.c).
+ *
  * Tests: test/blackbox/archive_cluster_test.py, the simulator. */
 #include "persist/archive/internal.h"
 
@@ -23,7 +26,6 @@
 #define FIRST_POLL_US 500
 #define LAST_POLL_US  50000
 #define WARN_AGAIN_US 60000000
-#define NODES_TEXT    256
 
 /* How this member's data relates to the archive's newest state. */
 enum relation {
@@ -38,9 +40,15 @@ struct standby {
     int64_t blocked_us; /* since when the lease is free, and it does not cover the archive; or 0 */
     int64_t warned_us;
     uint64_t lacking; /* node IDs */
+    bool has_looked;
 };
 
 /* ---- this member's data ---- */
+
+struct archive_standing member_standing(const struct archive *a)
+{
+    return a->root->host.standing(a->root->host.context);
+}
 
 const struct member_vectors *member_read_vectors(struct archive *a, const struct archive_standing *standing)
 {
@@ -52,19 +60,13 @@ const struct member_vectors *member_read_vectors(struct archive *a, const struct
     }
 }
 
-/* A3: the last writer's directory has all that was archived, though its coverage may have been ahead. */
-static bool has_writers_directory(const struct archive *a)
-{
-    const struct ticket *ticket = tickets_find(&a->tickets, a->stored.head.ticket);
-    return ticket && a->stored.head.reached <= ticket->end;
-}
-
 static enum relation relate(struct archive *a, const struct archive_standing *standing,
                             const struct member_vectors *vectors, uint64_t *lacking)
 {
     const struct manifest_cluster *archived = &a->stored.cluster;
     *lacking = 0;
-    if (!a->stored.head.image_count || has_writers_directory(a)) return RELATION_COVERS;
+    /* The last writer's directory has all that was archived, though its coverage may have been ahead. */
+    if (!a->stored.head.image_count || lead_has_writers_directory(a)) return RELATION_COVERS;
     /* A restore to a point in time drops writes on purpose, also if its writer has stopped early. */
     if (standing->timeline != archived->timeline && standing->timeline == archived->writer_timeline)
         return RELATION_COVERS;
@@ -76,10 +78,23 @@ static enum relation relate(struct archive *a, const struct archive_standing *st
     return RELATION_COVERS;
 }
 
+/* The lease of a generation replaces no data. Each share guards its own (share.c). */
+static enum relation relate_to_generation(const struct archive *a, const struct archive_standing *standing)
+{
+    if (standing->timeline != a->stored.cluster.writer_timeline) return RELATION_OTHER_TIMELINE;
+    return !a->stored.head.image_count || share_is_of_cluster(a, standing) ? RELATION_COVERS
+                                                                           : RELATION_UNKNOWN;
+}
+
 /* This visits all partitions, so a standby does it only when the result matters. False: a->why. */
 static bool compare(struct archive *a, struct standby *standby, const struct archive_standing *standing,
                     enum relation *relation)
 {
+    if (a->stored.generation.id) {
+        *relation = relate_to_generation(a, standing);
+        standby->lacking = 0;
+        return true;
+    }
     const struct member_vectors *vectors = member_read_vectors(a, standing);
     if (vectors) *relation = relate(a, standing, vectors, &standby->lacking);
     return vectors != NULL;
@@ -87,11 +102,11 @@ static bool compare(struct archive *a, struct standby *standby, const struct arc
 
 /* ---- messages ---- */
 
-static const char *write_nodes(uint64_t nodes, char text[NODES_TEXT])
+const char *member_write_nodes(uint64_t nodes, char text[MEMBER_NODES_TEXT])
 {
-    int len = snprintf(text, NODES_TEXT, "%s", nodes & (nodes - 1) ? "nodes" : "node");
-    for (const char *gap = " "; nodes && len < NODES_TEXT; nodes &= nodes - 1, gap = ", ")
-        len += snprintf(text + len, NODES_TEXT - (size_t)len, "%s%d", gap, __builtin_ctzll(nodes));
+    int len = snprintf(text, MEMBER_NODES_TEXT, "%s", nodes & (nodes - 1) ? "nodes" : "node");
+    for (const char *gap = " "; nodes && len < MEMBER_NODES_TEXT; nodes &= nodes - 1, gap = ", ")
+        len += snprintf(text + len, MEMBER_NODES_TEXT - (size_t)len, "%s%d", gap, __builtin_ctzll(nodes));
     return text;
 }
 
@@ -100,14 +115,16 @@ static void explain_refusal(struct archive *a, enum relation relation, uint64_t 
     static const char force[] = "To make this member's data the archive's newest state instead, start it "
                                 "with `--archive-take-over yes`";
     char time[MOMENT_TEXT_MAX];
-    char nodes[NODES_TEXT];
-    const uint64_t timeline = a->stored.cluster.timeline;
+    char nodes[MEMBER_NODES_TEXT];
+    const uint64_t timeline =
+        a->stored.generation.id ? a->stored.cluster.writer_timeline : a->stored.cluster.timeline;
     if (relation == RELATION_LACKS)
         archive_fail(a,
                      "Not archiving: this member has OLDER DATA than the archive, whose last change is from "
                      "%s. It lacks writes of %s. Start a member that has them, or one with an empty data "
                      "directory, which restores and merges them. %s",
-                     moment_write(a->stored.head.changed_ms, time), write_nodes(lacking, nodes), force);
+                     moment_write(a->stored.head.changed_ms, time), member_write_nodes(lacking, nodes),
+                     force);
     else if (relation == RELATION_OTHER_TIMELINE && timeline)
         archive_fail(a,
                      "Not archiving: the archive's cluster was restored to %s with `--restore-at`, and this "
@@ -124,14 +141,15 @@ static void explain_refusal(struct archive *a, enum relation relation, uint64_t 
 static void warn_of_replacement(struct archive *a, const struct manifest_image *last, uint64_t lacking)
 {
     char time[MOMENT_TEXT_MAX];
-    char nodes[NODES_TEXT];
-    const int64_t end_ms = last->last ? last->until_ms : a->stored.head.end.time_ms;
+    char nodes[MEMBER_NODES_TEXT];
+    int64_t end_ms = last->last ? last->until_ms : a->stored.head.end.time_ms;
+    if (manifest_image_generation(last)) end_ms = a->stored.head.time_ms;
     moment_write(end_ms > last->from_ms ? end_ms : last->from_ms, time);
     archive_fail(a,
                  "Taking over the archive without %s%s that it holds. They are archived again if a member "
                  "that has them rejoins. Otherwise `--restore-at %s` restores the state that has them",
-                 lacking ? "some writes of " : "the writes", lacking ? write_nodes(lacking, nodes) : "",
-                 time);
+                 lacking ? "some writes of " : "the writes",
+                 lacking ? member_write_nodes(lacking, nodes) : "", time);
     archive_warn(a);
 }
 
@@ -141,7 +159,7 @@ static void warn_of_replacement(struct archive *a, const struct manifest_image *
 static bool is_lease_free(const struct archive *a, const struct standby *standby, bool is_cut_off)
 {
     const int64_t lease_us = a->settings.lease_us;
-    return !a->stored.number || has_writers_directory(a) || a->stored.head.flags & MANIFEST_RELEASED ||
+    return !a->stored.number || lead_has_writers_directory(a) || a->stored.head.flags & MANIFEST_RELEASED ||
            a->now_us >= standby->renewed_us + lease_us + (is_cut_off ? lease_us / 2 : 0);
 }
 
@@ -169,13 +187,16 @@ static bool try_lease(struct archive *a, struct standby *standby, const struct a
     enum relation relation = RELATION_UNKNOWN;
     /* Under a steady load, a member covers only a manifest that is older than its vectors. */
     if (number && !a->was_up_to_date && !compare(a, standby, standing, &relation)) return false;
+    const uint64_t epoch = share_covered_epoch(a);
     if (!lead_look(a)) return false;
+    share_follow(a, standing, epoch);
     if (a->stored.number != number) {
-        a->report.covered_us = a->now_us;
+        if (!a->stored.generation.id) a->report.covered_us = a->now_us;
         if (standing->is_cut_off || !(a->stored.head.flags & MANIFEST_CUT_OFF))
             standby->renewed_us = a->now_us;
     }
-    if (!is_lease_free(a, standby, standing->is_cut_off)) {
+    const bool could_write = a->stored.generation.id || standing->has_factor || standing->serves_all;
+    if (!could_write || !is_lease_free(a, standby, standing->is_cut_off)) {
         standby->blocked_us = 0;
         a->report.state = ARCHIVE_STANDS_BY;
         return a->was_up_to_date || a->stored.number == number || compare(a, standby, standing, &relation);
@@ -186,18 +207,34 @@ static bool try_lease(struct archive *a, struct standby *standby, const struct a
     a->timeline = standing->timeline;
     const bool has_claimed = lead_claim(a, false);
     if (!has_claimed && a->report.state != ARCHIVE_FENCED) return false;
-    if (has_claimed && relation != RELATION_COVERS)
-        warn_of_replacement(a, manifest_last_image(&a->stored), standby->lacking);
+    if (has_claimed && relation != RELATION_COVERS) {
+        if (a->stored.head.image_count)
+            warn_of_replacement(a, manifest_last_image(&a->stored), standby->lacking);
+        a->next.generation = (struct manifest_generation){0};
+    }
     a->report.state = ARCHIVE_STANDS_BY;
     return true;
 }
 
-/* False: the node stops. */
-static bool pause_for(struct archive *a, int64_t pause_us)
+bool member_pause(struct archive *a, int64_t pause_us)
 {
     const int64_t until_us = a->now_us + pause_us;
     while (a->now_us < until_us && !atomic_load(&a->stop) && task_wait(&a->main, until_us)) continue;
     return !a->quits && !atomic_load(&a->stop);
+}
+
+/* Empty members restore all shares of an archive that seems deserted, so one that is loading data speaks
+ * up. */
+static bool wait_until_ready(struct archive *a, struct standby *standby)
+{
+    const uint64_t number = a->stored.number;
+    const bool is_due = !standby->has_looked ||
+                        (a->stored.generation.id && a->now_us >= a->looked_us + a->settings.lease_us / 4);
+    if (!is_due || !(a->has_data || a->has_restored)) return true;
+    standby->has_looked = true;
+    if (!regroup_show_life(a)) return false;
+    if (a->stored.number != number) standby->renewed_us = a->now_us;
+    return true;
 }
 
 /* Until it is the writer, or the node stops. False: a->why. */
@@ -205,12 +242,29 @@ static bool stand_by(struct archive *a)
 {
     struct standby standby = {.renewed_us = a->now_us};
     a->report.state = ARCHIVE_STANDS_BY;
-    for (int64_t pause_us = 0; !a->self.term && pause_for(a, pause_us);) {
-        const struct archive_standing standing = a->host.standing(a->host.context);
+    for (int64_t pause_us = 0; !a->self.term && member_pause(a, pause_us);) {
+        const struct archive_standing standing = member_standing(a);
         pause_us = standing.is_ready ? a->settings.lease_us / 3 : a->settings.interval_us / 4;
-        if (standing.is_ready && !try_lease(a, &standby, &standing)) return false;
+        if (!(standing.is_ready ? try_lease(a, &standby, &standing) : wait_until_ready(a, &standby)))
+            return false;
     }
     return true;
+}
+
+/* With the lease, which it releases when the node stops or is no longer fit to have it. False: a->why. */
+static bool lead(struct archive *a)
+{
+    for (bool goes_on = true; goes_on;) {
+        const struct archive_standing standing = member_standing(a);
+        if (a->next.generation.id || (standing.is_ready && standing.has_factor)) {
+            if (!generation_run(a)) return false;
+            if (atomic_load(&a->stop)) break;
+        }
+        if (!share_end(a) || !ship_run(a)) return false;
+        goes_on = !atomic_load(&a->stop) && (a->next.generation.id || member_standing(a).has_factor);
+    }
+    a->next.head.flags = MANIFEST_RELEASED;
+    return lead_commit(a);
 }
 
 bool member_run(struct archive *a)
@@ -219,8 +273,13 @@ bool member_run(struct archive *a)
         if (!a->self.term && !stand_by(a)) return false;
         if (!a->self.term) return true;
         archive_say(a, CONFIG_LOG_NOTICE, "This member is now the archive's writer");
-        if (ship_run(a)) return true;
-        if (a->report.state != ARCHIVE_FENCED) return false;
+        if (lead(a)) {
+            if (atomic_load(&a->stop)) return true;
+            archive_fail(a, "it does not keep all partitions");
+            a->self.term = 0;
+        } else if (a->report.state != ARCHIVE_FENCED) {
+            return false;
+        }
         archive_say(a, CONFIG_LOG_NOTICE, "This member is no longer the archive's writer: %s", a->why);
     }
 }

@@ -12,7 +12,7 @@ static bool disk_fails(struct archive *a, int64_t error)
 }
 
 /* What a restore has left that did not come to its end. */
-static bool clear_folder(struct archive *a)
+bool restore_clear(struct archive *a)
 {
     struct io_dir_entry *entries;
     struct log_name name;
@@ -28,7 +28,7 @@ static bool clear_folder(struct archive *a)
     return !error || disk_fails(a, error);
 }
 
-static bool end_file(struct archive *a)
+bool restore_end_file(struct archive *a)
 {
     if (!a->main.file) return true;
     io_file_sync(a->main.file, &a->main);
@@ -36,13 +36,11 @@ static bool end_file(struct archive *a)
     return (!synced && !closed) || disk_fails(a, synced ? synced : closed);
 }
 
-static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
-                        size_t len)
+bool restore_write(struct archive *a, struct log_name name, uint64_t at, const uint8_t *bytes, size_t len)
 {
-    struct log_name name = walk->file;
     name.is_new = name.is_image; /* A5 */
     if (!a->main.file || !log_name_same(&name, &a->opened)) {
-        if (!end_file(a)) return false;
+        if (!restore_end_file(a)) return false;
         a->opened = name;
         int64_t error = task_open(&a->main, &name, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE);
         if (error) return disk_fails(a, error);
@@ -52,10 +50,15 @@ static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at,
     return result >= 0 || disk_fails(a, result);
 }
 
-static bool name_image(struct archive *a, const struct manifest_image *image)
+static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
+                        size_t len)
+{
+    return restore_write(a, walk->file, at, bytes, len);
+}
+
+static bool name_image(struct archive *a, struct log_name name)
 {
     char from[LOG_PATH_MAX], to[LOG_PATH_MAX];
-    struct log_name name = {.number = image->number, .run = image->run, .is_image = true};
     log_name_write(&name, a->folder, to);
     name.is_new = true;
     log_name_write(&name, a->folder, from);
@@ -74,13 +77,13 @@ static bool add_advice(struct archive *a, const char *advice)
     return false;
 }
 
-static bool fetch_files(struct archive *a, const struct manifest_image *image)
+bool restore_fetch(struct archive *a, const struct manifest_image *image, archive_sink *sink)
 {
     static const char earlier[] =
         "Try `--restore-at` with an earlier time, which may not need the damaged data";
-    enum read_result result = read_image(a, image, write_bytes);
+    enum read_result result = read_image(a, image, sink ? sink : write_bytes);
     if (result != READ_SOUND) return result == READ_DAMAGED && add_advice(a, earlier);
-    result = read_log(a, image, a->settings.restore_ms, UINT64_MAX, write_bytes);
+    result = read_log(a, image, a->settings.restore_ms, UINT64_MAX, sink ? sink : write_bytes);
     if (result != READ_DAMAGED) return result == READ_SOUND;
     if (a->walk.whole.number < image->needs) return add_advice(a, earlier);
     if (!a->settings.repairs)
@@ -94,8 +97,18 @@ static bool fetch_files(struct archive *a, const struct manifest_image *image)
 static bool store_tickets(struct archive *a)
 {
     if (a->settings.is_read_only) return true;
-    a->tickets = (struct tickets){1, {{a->stored.head.ticket, a->stored.head.reached}}};
+    const struct ticket last = {a->stored.head.ticket, a->stored.head.reached};
+    a->root->tickets = (struct tickets){last.id != a->ticket, {last}};
     return lead_store_ticket(a);
+}
+
+bool restore_commit(struct archive *a, struct log_name snapshot)
+{
+    if (!store_tickets(a) || !lead_store_timeline(a) || !name_image(a, snapshot)) return false;
+    a->report.restore_bytes = a->report.restored_bytes;
+    a->report.downloaded_bytes = a->report.download_bytes;
+    a->has_restored = a->root->has_restored = true;
+    return true;
 }
 
 /* Between the end of a chain and the next one's image. */
@@ -126,28 +139,37 @@ const struct manifest_image *restore_choose(struct archive *a)
     return image && !is_in_gap(a, image) ? image : NULL;
 }
 
+void restore_add_to_total(const struct archive *a, const struct manifest_image *image,
+                          struct archive_report *to)
+{
+    const struct manifest_head *head = &a->stored.head;
+    const bool is_last = image == manifest_last_image(&a->stored);
+    to->restore_bytes += image->bytes + (is_last ? head->log_bytes : image[1].log_bytes) - image->log_bytes;
+    to->download_bytes +=
+        image->packed + (is_last ? head->log_packed : image[1].log_packed) - image->log_packed;
+}
+
 bool restore_run(struct archive *a)
 {
     char text[MOMENT_TEXT_MAX];
     const struct manifest_image *chosen = restore_choose(a);
     if (!chosen) return false;
     const struct manifest_image image = *chosen;
-    bool is_last = chosen == manifest_last_image(&a->stored);
-    a->report.state = ARCHIVE_RESTORES;
-    a->report.restore_bytes =
-        image.bytes + (is_last ? a->stored.head.log_bytes : chosen[1].log_bytes) - image.log_bytes;
-    a->report.restores_us = a->now_us;
-    status_begin_restore(a, image.packed + (is_last ? a->stored.head.log_packed : chosen[1].log_packed) -
-                                image.log_packed);
+    if (manifest_image_generation(&image))
+        return regroup_fetch_all(a, manifest_image_generation(&image)) &&
+               restore_commit(a, a->sharing.snapshot);
+    restore_add_to_total(a, chosen, &a->report);
+    status_begin_restore(a);
     archive_say(a, CONFIG_LOG_NOTICE,
                 "Restoring from the archive: %.1f MB (%.1f MB to download), with the snapshot of %s",
                 (double)a->report.restore_bytes / 1e6, (double)a->report.download_bytes / 1e6,
                 moment_write(image.from_ms, text));
-    bool is_here = clear_folder(a) && fetch_files(a, &image) && end_file(a);
+    bool is_here = restore_clear(a) && restore_fetch(a, &image, NULL) && restore_end_file(a);
     task_close(&a->main);
-    if (!is_here || !store_tickets(a) || !lead_store_timeline(a) || !name_image(a, &image)) return false;
-    a->report.restore_bytes = a->report.restored_bytes;
-    a->report.downloaded_bytes = a->report.download_bytes;
+    if (!is_here ||
+        !restore_commit(a, (struct log_name){.number = image.number, .run = image.run, .is_image = true}))
+        return false;
+    a->found_number = a->walk.whole.number;
     archive_say(a, CONFIG_LOG_NOTICE, "Restored in %.3f seconds: the WAL ends at %s",
                 (double)(a->now_us - a->report.restores_us) / 1e6, moment_write(a->walk.whole.time_ms, text));
     return true;

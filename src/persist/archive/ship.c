@@ -170,6 +170,7 @@ static bool find_segment(struct archive *a, uint32_t run, uint64_t number, struc
 
 static void keep_from(struct archive *a, uint64_t segment)
 {
+    if (a->sharing.share) return; /* that has the say */
     if (atomic_exchange(&a->log->kept_from, segment) != segment) log_wake(a->log);
 }
 
@@ -293,12 +294,18 @@ static bool commit(struct archive *a)
     if (has_image) {
         next->images[next->head.image_count++] = upload->image;
         upload->state = UPLOAD_NONE;
+        next->generation = (struct manifest_generation){0};
+        atomic_store(&a->sharing.has_generation, false);
+        if (a != a->root && !next->share.born_ms) next->share.born_ms = upload->image.from_ms;
     }
     update_coverage(a);
     retain(a);
     /* What a damage has left of the recent parts must not pass for the whole of their chain. */
-    if (is_merge_due(a) && (!a->is_recent_cut || a->follows) && !merge(a)) return false;
-    bool is_news = has_image || memcmp(&next->head, &a->stored.head, sizeof next->head) != 0;
+    if (is_merge_due(a) && (!a->is_recent_cut || a->follows || next->generation.id) && !merge(a))
+        return false;
+    bool is_news = has_image || memcmp(&next->head, &a->stored.head, sizeof next->head) != 0 ||
+                   memcmp(&next->generation, &a->stored.generation, sizeof next->generation) != 0 ||
+                   memcmp(&next->share, &a->stored.share, sizeof next->share) != 0;
     if (!(is_news ? lead_commit(a) : lead_keep(a))) return false;
     if (a->follows && !a->is_overrun && next->head.end.segment) keep_from(a, next->head.end.segment);
     return true;
@@ -360,10 +367,10 @@ static uint64_t await_sync(struct archive *a)
     if (archive_is_last(a)) return atomic_load(&log->error) ? 0 : atomic_load(&log->durable);
     uint64_t epoch = log_await(log);
     log_wake(log);
-    do atomic_store(&a->listens, true);
+    do atomic_store(&a->root->listens, true);
     while (atomic_load(&log->durable) < epoch && a->now_us < until_us && !archive_is_last(a) &&
            task_wait(&a->main, until_us));
-    atomic_store(&a->listens, false);
+    atomic_store(&a->root->listens, false);
     return atomic_load(&log->durable) >= epoch ? epoch : 0;
 }
 
@@ -377,7 +384,7 @@ static bool follow(struct archive *a, const struct log_view *view)
     if (upload->state == UPLOAD_FAILED) upload->state = UPLOAD_NONE;
     if (!a->follows) begin_chain(a, view);
     if (!a->follows) return true;
-    if (upload->state == UPLOAD_NONE && is_image_due(a) && !atomic_load(&a->stop))
+    if (upload->state == UPLOAD_NONE && is_image_due(a) && !atomic_load(&a->root->stop))
         mark_image(a, a->walk.file.number + 1);
     if (upload->state == UPLOAD_AWAITS_IMAGE) begin_upload(a, view);
     return take_log(a, view);
@@ -396,7 +403,10 @@ static bool check_bucket(struct archive *a)
     a->checked_us = a->now_us;
     if (!lead_is_witnessed(&a->main, &is_witnessed) || (!is_witnessed && !lead_outlive(a))) return false;
     a->witness = a->stored.number;
+    if (a != a->root && !share_mark(a)) return false;
     while (!has_image) {
+        has_image = manifest_image_generation(&next->images[0]) != 0; /* each share checks itself */
+        if (has_image) break;
         manifest_data_name(&next->images[0].source, 0, name);
         if (!task_probe(&a->main, name, &has_image)) return false;
         if (has_image || next->head.image_count == 1) break;
@@ -415,16 +425,29 @@ static bool check_bucket(struct archive *a)
     return true;
 }
 
-/* A member ships nothing before it serves. Its vectors are read after the view, so they cover all in it. */
-static bool view_as_member(struct archive *a, const struct archive_standing *standing, struct log_view *view)
+void ship_note_standing(struct archive *a, const struct archive_standing *standing)
 {
-    if (!standing->is_ready) {
-        view->number = 0;
-        return true;
-    }
     a->next.head.lineage = standing->lineage;
     a->next.head.flags = standing->is_cut_off ? MANIFEST_CUT_OFF : 0;
     a->next.cluster.writer_timeline = standing->timeline;
+}
+
+static bool is_no_longer_whole(const struct archive *a)
+{
+    if (!a->host.standing) return false;
+    const struct archive_standing standing = member_standing(a);
+    return standing.is_ready && (standing.has_factor || !standing.serves_all);
+}
+
+/* A member ships nothing before it serves. Its vectors are read after the view, so they cover all in it. So
+ * are its partitions, or the view could have a drop. */
+static bool view_as_member(struct archive *a, const struct archive_standing *standing, struct log_view *view)
+{
+    if (!standing->is_ready || !member_standing(a).serves_all || (standing->has_factor && !a->follows)) {
+        view->number = 0;
+        return true;
+    }
+    ship_note_standing(a, standing);
     if (!view->number || view->number == a->covered_number) return true;
     const struct member_vectors *vectors = member_read_vectors(a, standing);
     if (!vectors) return false;
@@ -451,7 +474,8 @@ static bool ship_round(struct archive *a, bool *is_first)
     a->log_error = error;
     log_view(a->log, &view);
     if (a->host.standing && !view_as_member(a, &standing, &view)) return false;
-    if (*is_first && a->host.standing && !epoch) view.number = 0;
+    if (a != a->root) share_note_held(a);
+    if (*is_first && a->root->host.standing && !epoch) view.number = 0;
     if (view.number && *is_first) {
         if (a->next.head.ticket != a->ticket) a->next.head.reached = 0;
         a->next.head.ticket = a->ticket; /* what it has restored is loaded */
@@ -474,28 +498,37 @@ static bool ship_rounds(struct archive *a)
     for (bool is_first = true, was_overrun = false;;) {
         bool is_last = archive_is_last(a);
         int64_t next_us = a->now_us + a->settings.interval_us;
+        const bool has_to_end = is_no_longer_whole(a);
         if (!ship_round(a, &is_first)) return false;
+        if (has_to_end) return true;
         bool awaits_base = a->follows && !manifest_is_based(&a->stored) && a->upload.state != UPLOAD_FAILED;
         if (a->is_overrun && !a->follows && is_last && !was_overrun) {
             was_overrun = true; /* there is no next interval for the new chain */
             continue;
         }
-        if (is_last && !awaits_base) break;
+        if (is_last && !awaits_base) return true;
         /* A chain is of use as soon as its image is there. */
         while (a->now_us < next_us && archive_is_last(a) == is_last &&
                !(awaits_base && a->upload.state == UPLOAD_DONE))
             if (!task_wait(&a->main, next_us)) return false;
     }
-    if (!a->host.standing) return true;
-    a->next.head.flags = MANIFEST_RELEASED;
-    return lead_commit(a);
 }
 
-bool ship_run(struct archive *a)
+void ship_begin(struct archive *a)
 {
     a->report.state = ARCHIVE_SHIPS;
     a->merged_us = a->checked_us = a->aged_us = a->now_us;
     a->covered_number = 0;
+}
+
+bool ship_idle(struct archive *a)
+{
+    return check_bucket(a) && commit(a);
+}
+
+bool ship_run(struct archive *a)
+{
+    ship_begin(a);
     bool has_ended = ship_rounds(a);
     a->is_shipped &= has_ended && archive_is_last(a);
     end_chain(a, 0, NULL);

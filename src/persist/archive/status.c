@@ -12,9 +12,10 @@
 
 /* ---- progress ---- */
 
-void status_begin_restore(struct archive *a, uint64_t download_bytes)
+void status_begin_restore(struct archive *a)
 {
-    a->report.download_bytes = download_bytes;
+    a->report.state = ARCHIVE_RESTORES;
+    a->report.restores_us = a->now_us;
     a->fetch.received_bytes = a->recent.len; /* the end of the WAL came with the manifests */
     a->progress_us = a->now_us;
 }
@@ -51,7 +52,8 @@ static void report_progress(struct archive *a)
 void status_note_answer(struct archive *a, const struct call *call)
 {
     for (int i = 0; i < ARCHIVE_WINDOW; i++)
-        if (call == &a->fetch.calls[i]) a->fetch.received_bytes += call->request.data_len;
+        if (call == &call->archive->fetch.calls[i])
+            call->archive->fetch.received_bytes += call->request.data_len;
     a->report.failing_since_us = 0;
     a->checked_outage_failures = bucket_stats(a->bucket)->failures;
 }
@@ -62,7 +64,7 @@ void status_note_failures(struct archive *a)
     const struct bucket_stats *stats = bucket_stats(a->bucket);
     if (stats->failures == a->checked_outage_failures) return;
     a->checked_outage_failures = stats->failures;
-    if (stats->error_verb == BUCKET_DELETE || !(a->main.awaits_bucket || a->imager.awaits_bucket)) return;
+    if (stats->error_verb == BUCKET_DELETE || !archive_awaits_bucket(a)) return;
     if (!a->report.failing_since_us) a->report.failing_since_us = a->now_us;
     a->report.refusal_status = stats->refusal_status;
 }
@@ -91,6 +93,6 @@ static void warn_of_store(struct archive *a)
 
 void status_watch(struct archive *a)
 {
-    warn_of_store(a);
-    if (a->log && !a->has_data && archive_start(a) == ARCHIVE_START_WAITS) report_progress(a);
+    warn_of_store(a->root);
+    if (a->log && !a->has_data && archive_start(a->root) == ARCHIVE_START_WAITS) report_progress(a);
 }

@@ -26,18 +26,54 @@ static bool is_garbage(const struct sweep_mark *mark, const char *name)
                          : index < manifest->head.packs;
 }
 
-/* Each is tried once. False: the rest has to wait for the next sweep. */
+/* It is tried once. False: the rest has to wait for the next sweep. */
+static bool delete_object(struct archive *a, const char *name)
+{
+    struct call *call = &a->mark.deletion;
+    call_prepare(call, BUCKET_DELETE, name);
+    call_submit(a, call);
+    while (call->is_out) task_stand_still(&a->sweeper, INT64_MAX);
+    if (call->request.outcome == BUCKET_UNKNOWN) return false;
+    return call->request.outcome != BUCKET_REFUSED || ++a->mark.refused < REFUSED_MAX;
+}
+
+static bool empty_folder(struct archive *a, struct share_id share, const char *folder)
+{
+    const struct bucket_request *page = &a->sweeper.call.request;
+    char path[BUCKET_NAME_MAX];
+    char after[BUCKET_NAME_MAX] = "";
+    manifest_prefix(share, path);
+    strcat(path, folder);
+    do {
+        if (!task_list(&a->sweeper, path, after)) return false;
+        for (size_t i = 0; i < page->entry_count; i++)
+            if (strncmp(page->entries[i].name, path, strlen(path)) == 0 &&
+                !delete_object(a, page->entries[i].name))
+                return false;
+    } while (page->more);
+    return true;
+}
+
+/* A share of a generation that was over a grace ago goes whole, and its marker last. */
+static bool sweep_share(struct archive *a, struct share_id share, const char *marker)
+{
+    const struct manifest *manifest = &a->mark.manifest;
+    const unsigned refused = a->mark.refused;
+    if (share.generation > manifest->number || manifest_needs_generation(manifest, share.generation))
+        return true;
+    return empty_folder(a, share, MANIFEST_DATA_FOLDER) && empty_folder(a, share, MANIFEST_FOLDER) &&
+           (a->mark.refused != refused || delete_object(a, marker));
+}
+
+/* False: the rest has to wait for the next sweep. */
 static bool sweep_page(struct archive *a, const struct bucket_entry *entries, size_t count)
 {
-    struct sweep_mark *mark = &a->mark;
-    struct call *call = &mark->deletion;
+    struct share_id share;
     for (size_t i = 0; i < count; i++) {
-        if (!is_garbage(mark, entries[i].name) || manifest_read_name(entries[i].name) >= a->witness) continue;
-        call_prepare(call, BUCKET_DELETE, entries[i].name);
-        call_submit(a, call);
-        while (call->is_out) task_stand_still(&a->sweeper, INT64_MAX);
-        if (call->request.outcome == BUCKET_UNKNOWN) return false;
-        if (call->request.outcome == BUCKET_REFUSED && ++mark->refused == REFUSED_MAX) return false;
+        const char *name = entries[i].name;
+        if (manifest_read_marker_name(name, &share) && !sweep_share(a, share, name)) return false;
+        if (is_garbage(&a->mark, name) && manifest_read_name(name) < a->witness && !delete_object(a, name))
+            return false;
     }
     return true;
 }
@@ -79,5 +115,6 @@ void sweep_run(struct archive *a)
         if (!task_sleep(&a->sweeper, a->settings.grace_us >> 4 * MUTANT(deletes_without_grace))) return;
         sweep_folder(a, MANIFEST_FOLDER);
         sweep_folder(a, MANIFEST_DATA_FOLDER);
+        if (a == a->root) sweep_folder(a, MANIFEST_MARKER_FOLDER);
     }
 }

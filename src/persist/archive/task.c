@@ -22,7 +22,7 @@ bool task_start(struct task *task, void (*run)(struct archive *a))
     CHECK(!task->fiber);
     task->run = run;
     task->fiber = fiber_begin(task->archive->fibers, enter, task);
-    task->archive->looks_again = true;
+    task->archive->root->looks_again = true;
     return task->fiber != NULL;
 }
 
@@ -31,7 +31,7 @@ void task_go_on(struct task *task)
     if (!task->fiber || !fiber_go_on(task->fiber)) return;
     CHECK(!task->file && !task->call.is_out);
     task->fiber = NULL;
-    task->archive->looks_again = true; /* another one may wait for that */
+    task->archive->root->looks_again = true; /* another one may wait for that */
 }
 
 void task_free(struct task *task)
@@ -111,12 +111,24 @@ static void forget_answer(struct bucket_request *request)
     request->entries = NULL;
 }
 
+/* Returns the length of the prefix. */
+static size_t write_whole_name(const struct archive *a, const char *name, char whole[BUCKET_NAME_MAX])
+{
+    char prefix[MANIFEST_PREFIX_MAX] = "";
+    if (name[0] && strncmp(name, MANIFEST_MARKER_FOLDER, strlen(MANIFEST_MARKER_FOLDER)) != 0)
+        manifest_prefix(a->id, prefix);
+    const size_t len = strlen(prefix);
+    memcpy(whole, prefix, len);
+    snprintf(whole + len, BUCKET_NAME_MAX - len, "%s", name);
+    return len;
+}
+
 struct bucket_request *call_prepare(struct call *call, enum bucket_verb verb, const char *name)
 {
     struct bucket_request *request = &call->request;
     forget_answer(request);
     *request = (struct bucket_request){.verb = verb, .user = call, .limit = MANIFEST_OBJECT_MAX};
-    snprintf(request->name, sizeof request->name, "%s", name);
+    write_whole_name(call->archive, name, request->name);
     return request;
 }
 
@@ -161,7 +173,10 @@ bool task_call(struct task *task)
 bool task_put(struct task *task, const char *name, struct task_buffer *object, bool if_absent)
 {
     struct bucket_request *request = call_prepare(&task->call, BUCKET_PUT, name);
-    manifest_seal(name, object->bytes, object->len);
+    const bool is_manifest = manifest_read_name(name) != 0;
+    manifest_seal(request->name,
+                  is_manifest ? manifest_version(&task->archive->next) : MANIFEST_VERSION_PLAIN,
+                  object->bytes, object->len);
     request->body = object->bytes;
     request->body_len = object->len;
     request->if_absent = if_absent;
@@ -181,9 +196,15 @@ bool task_probe(struct task *task, const char *name, bool *exists)
 bool task_list(struct task *task, const char *folder, char after[BUCKET_NAME_MAX])
 {
     struct bucket_request *request = call_prepare(&task->call, BUCKET_LIST, folder);
+    const size_t prefix_len = write_whole_name(task->archive, folder, request->name);
     request->limit = PAGE_NAMES;
-    memcpy(request->after, after, BUCKET_NAME_MAX);
+    write_whole_name(task->archive, after, request->after);
     if (!task_call(task)) return false;
+    for (size_t i = 0; prefix_len && i < request->entry_count; i++) {
+        char *name = request->entries[i].name;
+        const size_t cut = strnlen(name, prefix_len); /* a listing may be garbled */
+        memmove(name, name + cut, strlen(name + cut) + 1);
+    }
     const char *last = request->entry_count ? request->entries[request->entry_count - 1].name : after;
     if (strcmp(last, after) > 0)
         memcpy(after, last, BUCKET_NAME_MAX);

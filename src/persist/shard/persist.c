@@ -614,12 +614,20 @@ static void decided(void *context)
     node_knock_at(context, 0);
 }
 
+struct merge_options persist_merge_options(const struct node *node)
+{
+    const struct partition *partition = node->partitions[0];
+    return (struct merge_options){node->memory, partition->limit_bytes, node->hash_seed,
+                                  partition->databases};
+}
+
 static bool open_archive(struct node *node, const struct config *config, persist_standing *standing,
                          char reason[LOG_REASON_MAX])
 {
     const struct archive_host host = {.context = node,
                                       .spans = node->spans,
                                       .environment = node->host.environment,
+                                      .partitions = persist_merge_options(node),
                                       .say = say,
                                       .decided = decided,
                                       .standing = config->cluster_node_id ? standing : NULL};

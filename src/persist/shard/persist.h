@@ -28,6 +28,7 @@ typedef struct archive_standing persist_standing(void *node);
 /* Start-up, before there are shards: looks what the folder has, and makes node->log. False: `reason`. */
 bool persist_open(struct node *node, const struct config *config, struct io *io, persist_standing *standing,
                   char reason[LOG_REASON_MAX]);
+struct merge_options persist_merge_options(const struct node *node); /* persist/archive/merge.h */
 /* The archive has restored the folder: looks again. The log does not run yet. False: `reason`. */
 bool persist_find_restored(struct node *node, const struct config *config, char reason[LOG_REASON_MAX]);
 void persist_stop(struct node *node);  /* the shards have ended: what they have changed becomes durable */

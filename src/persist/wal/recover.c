@@ -421,10 +421,15 @@ static const char *apply_early(struct log_replay *replay)
     return why;
 }
 
+static bool is_wanted(const struct log_replay *replay, unsigned partition)
+{
+    return partition >= replay->first && partition < replay->end && !bitmap_has(&replay->skipped, partition);
+}
+
 static const char *play(struct log_replay *replay, const struct log_block *block, const uint8_t *records)
 {
     bool is_image = block->kind != LOG_BLOCK_UNITS;
-    if (is_image && (block->partition < replay->first || block->partition >= replay->end)) return NULL;
+    if (is_image && !is_wanted(replay, block->partition)) return NULL;
     uint64_t len = block->bytes;
     if (block->kind == LOG_BLOCK_IMAGED) {
         if (len < 8) return "it is too short";
@@ -436,7 +441,7 @@ static const char *play(struct log_replay *replay, const struct log_block *block
         if (n == 0) return "a change record cannot be decoded";
         const uint8_t *bytes = records + at;
         at += n;
-        if (record.place.partition < replay->first || record.place.partition >= replay->end) continue;
+        if (!is_wanted(replay, record.place.partition)) continue;
         const char *why = apply_any(replay, is_image ? &replay->images : &replay->units, &record);
         if (why == gap && !is_image && !MUTANT(early_is_damage)) why = keep(replay, &record.place, bytes, n);
         if (why) return why;

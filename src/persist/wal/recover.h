@@ -69,7 +69,8 @@ struct log_early {
 
 struct log_replay {
     struct partition *const *partitions;
-    unsigned first, end; /* those that are wanted */
+    unsigned first, end;      /* those that are wanted, */
+    struct bitmap256 skipped; /* apart from these */
     /* For dotted files: the node's replicated state or NULL, and where partitions get their memory. */
     struct crdt_node *crdt;
     const struct slab_memory *memory;
