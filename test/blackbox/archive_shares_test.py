@@ -18,6 +18,7 @@ from archive_cluster_test import member, says  # noqa: E402
 from archive_test import Bucket, field, flip, lose, moment, refuses, spawn  # noqa: E402
 from cluster import Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from mock_store import MockStore  # noqa: E402
 from placement_test import call, local_keys, number, set_factor, wait_placed  # noqa: E402
 from restart_test import end  # noqa: E402
 
@@ -305,6 +306,47 @@ def a_cluster_of_another_size_goes_back_in_time(t):
         lose_all(cluster)
     equal(restored_alone(bucket), data, 'the share of node 3 does not bring the mistake back')
     equal(restored_alone(bucket, '--restore-at', after), mistaken)
+
+
+@suite.test
+def a_cluster_goes_back_to_before_it_had_a_factor(t):
+    bucket = new_bucket(t)
+    with new_cluster(t, bucket, 2, 'all', first=1) as cluster:
+        fill(cluster)
+        data = settle(cluster, 1)
+        before = moment(cluster.nodes[1])
+        fill(cluster)
+        archived(cluster)
+        cluster.add(2)
+        cluster.wait_linked()
+        set_factor(cluster, 1, 1)
+        fill(cluster, 'later:')
+        settle(cluster, 1)
+        lose_all(cluster)
+    with new_cluster(t, bucket, 2, 1, '--restore-at', before) as cluster:
+        equal(settle(cluster, 1), data)
+        lose_all(cluster)
+    equal(restored_alone(bucket), data)
+
+
+@suite.test
+def shares_work_in_an_s3_bucket(t):
+    with MockStore() as store:
+        args = ['--archive-url', store.url, '--archive-interval', '50ms', '--archive-lease', '400ms',
+                '--cluster-replication-factor', 1]
+        nodes = {1: member(t, 1, *args, env=store.env)}
+        nodes[2] = member(t, 2, *args, seeds=[nodes[1]], env=store.env)
+        cluster = types.SimpleNamespace(nodes=nodes, info=lambda node: nodes[node].info('cluster'))
+        wait_placed(cluster, 1)
+        fill(cluster)
+        data = contents(nodes[1])
+        archived(cluster)
+        lose_all(cluster)
+        other = member(t, 9, *args, env=store.env)
+        wait_until(lambda: other.info('cluster')['cluster_partitions_served'] == '256' and
+                   other.conn().call('DBSIZE')[0] == ':', 60, 'it serves')
+        equal(contents(other), data)
+        other.kill()
 
 
 @suite.test
