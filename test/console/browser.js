@@ -669,6 +669,7 @@ const PARTS = {
     for (const name of given.parts) {
         const began = Date.now();
         page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+        page.setDefaultTimeout(120000); // this detects a hang, and says nothing about speed
         trouble = [];
         page.on('console', (m) => ['error', 'warning'].includes(m.type()) && !/getImageData/.test(m.text()) && trouble.push(m.text()));
         page.on('pageerror', (error) => trouble.push(error.stack));

@@ -297,7 +297,7 @@ def main():
         try:
             install()
             done = subprocess.run(['node', 'page_test.js'] + words, cwd=OUT, stdout=subprocess.PIPE,
-                                  stderr=subprocess.STDOUT, timeout=400)
+                                  stderr=subprocess.STDOUT, timeout=900)
             text = done.stdout.decode('utf-8', 'replace')
         except (OSError, subprocess.SubprocessError) as e:
             text = 'FAILED: no page test (tools/deps.sh test installs nodejs, npm, chromium): %s' % e

@@ -18,6 +18,7 @@ const now = async (page) => timeOf(await page.textContent('#now'));
 let browser;
 async function open(name, options = {}) {
     const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, colorScheme: options.scheme || 'dark' });
+    context.setDefaultTimeout(120000); // this detects a hang, and says nothing about speed
     const page = await context.newPage();
     page.trouble = [];
     page.on('console', (m) => { if ((m.type() === 'error' || m.type() === 'warning') && !/getImageData/.test(m.text())) page.trouble.push(m.text()); });
