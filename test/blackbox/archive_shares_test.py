@@ -367,6 +367,19 @@ def shares_count_even_if_no_manifest_has_called_them_complete(t):
 
 
 @suite.test
+def a_member_without_an_archive_is_named(t):
+    bucket = new_bucket(t, '--archive-grace', '1s')
+    one = member(t, 1, *bucket.args, '--cluster-replication-factor', 1)
+    archived(types.SimpleNamespace(nodes={1: one}))
+    member(t, 2, seeds=[one])
+    says(one, b'The archive has no snapshot of the share of node 2')
+    wait_until(lambda: one.info('cluster')['cluster_partitions_held'] != '256', 60, 'it hands partitions over')
+    archived(types.SimpleNamespace(nodes={1: one}))
+    one.kill()
+    true(b'No share in the archive has' in bucket.node('--archive-read-only', 'yes').log(), 'a restore warns, too')
+
+
+@suite.test
 def damage_and_old_disks_are_named(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 2, 1) as cluster:
