@@ -12,7 +12,7 @@
  *     or one of two, moves nothing.
  *  C2 A node that starts takes the time of the cluster that it finds, before it gives any stamp.
  *
- * Tests: sim/oracle/clocks.h, test/blackbox/links_test.py. */
+ * Tests: sim/oracle/clocks.h, test/unit/cluster_clock_test.c, test/blackbox/links_test.py. */
 #include "cluster/internal.h"
 
 #define HEARD_US       5000000 /* so long a reading counts */
@@ -126,12 +126,15 @@ static int64_t agreed_step_us(const struct cluster_thread *t, int64_t zero_us)
 }
 
 /* A clock that is set back does not make the floor stand: it goes on, a little slower than time, until the
- * clock has caught up. */
+ * clock has caught up. The monotonic clock is read after the wall clock: a pause of this thread that only
+ * the wall clock had seen would count again at the next step, and put the floor into the future. */
 static void raise_floor(struct cluster_thread *t)
 {
     int64_t floor_ms = atomic_load(&t->shared->floor_ms);
-    int64_t wall_ms = cluster_time_us(t->shared, io_realtime_us(t->io), io_monotonic_us(t->io)) / 1000;
-    int64_t passed_ms = (t->now_us - t->raised_us) * 15 / 16000;
+    int64_t wall_us = io_realtime_us(t->io);
+    int64_t now_us = io_monotonic_us(t->io);
+    int64_t wall_ms = cluster_time_us(t->shared, wall_us, now_us) / 1000;
+    int64_t passed_ms = (now_us - t->raised_us) * 15 / 16000;
     t->raised_us += passed_ms * 16000 / 15;
     if (floor_ms) floor_ms += passed_ms;
     atomic_store(&t->shared->floor_ms, wall_ms > floor_ms ? wall_ms : floor_ms);
