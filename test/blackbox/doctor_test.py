@@ -41,18 +41,23 @@ def of_the_test(rows, wanted=None):
 
 def first(server, cause, meanwhile=lambda: None, **fields):
     """Waits until that is the first finding, and returns it."""
-    began_ms, last = time.time() * 1000, []
+    began_ms, found, text = time.time() * 1000, None, None
     with server.conn() as c:
+        def look():
+            rows = of_the_test(findings(c), cause)
+            return rows and all(rows[0][k] == v for k, v in dict(fields, cause=cause, until=0).items()) and rows[0]
+
         def is_first():
+            """Both before and after the text is read, since a finding may go at any time."""
+            nonlocal found, text
             meanwhile()
-            last[:] = of_the_test(findings(c), cause)
-            return last and all(last[0][k] == v for k, v in dict(fields, cause=cause, until=0).items())
+            found = look()
+            text = found and c('DOCTOR').decode('ascii')
+            return found and look()
         try:
             wait_until(is_first, PATIENCE_S, cause, pause_s=0.2)
         except AssertionError as error:
             raise AssertionError('%s, but:\n%s' % (error, c('DOCTOR').decode())) from None
-        text = c('DOCTOR').decode('ascii')
-    found = last[0]
     true(re.search(r'\d\. %s, \w+.*UTC.*\n   .+\.\n(.*\n)?   Next: .+\.\n' % cause, text), text)
     true(cause == 'clock-jump' or began_ms - 60000 < found['since'] < time.time() * 1000 + 1000, 'since: %r' % found)
     return found
@@ -354,7 +359,8 @@ def flush_by_mistake(t):
 def node_that_finds_no_cluster(t):
     ports = [servers.free_port() for _ in range(3)]
     s = t.start(args=['--cluster-node-id', 1, '--cluster-port', ports[0], '--cluster-secret', 'x' * 32,
-                      '--cluster-seeds', ','.join('127.0.0.1:%d' % port for port in ports)], awaits_data=False)
+                      '--cluster-seeds', ','.join('127.0.0.1:%d' % port for port in ports),
+                      '--cluster-start-wait-ms', 600000], awaits_data=False)
     true('joined its cluster' in first(s, 'loading', severity='critical')['summary'], 'why')
 
 
