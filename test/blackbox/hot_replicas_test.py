@@ -13,8 +13,8 @@ from resp import plain  # noqa: E402
 suite = Suite('hot replicas')
 
 
-def heat(cluster, c, *words):
-    """Reads through node 1 until a copy answers. Returns that reply."""
+def heat(cluster, c, *words, unless=None):
+    """Reads through node 1 until a copy answers, or the reply is `unless`. Returns that reply."""
     reply = None
 
     def is_answered_by_copy():
@@ -22,7 +22,7 @@ def heat(cluster, c, *words):
         before = number(cluster, 1, 'forwarded_commands')
         reply = c.call(*words)
         c('PING')   # the counters are up to date after the read's iteration
-        return number(cluster, 1, 'forwarded_commands') == before
+        return reply == unless or number(cluster, 1, 'forwarded_commands') == before
     wait_until(is_answered_by_copy, 10, 'a copy answers %r' % (words,), 0.001)
     return reply
 
@@ -91,12 +91,15 @@ def a_copy_follows_other_nodes_and_expiry(t):
             cluster.nodes[node].conn().pipeline([('SET', key, node), ('WAIT', 1, 0)])
             c('STRLEN', key + 'behind the news of the change')
             equal(c('GET', key), b'%d' % node)
-        c.pipeline([('HSET', key + 'h', 'f', 1), ('HPEXPIRE', key + 'h', 400, 'FIELDS', 1, 'f'), ('PEXPIRE', key, 400)])
         for s in cluster.nodes.values():
             s.conn()('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
         reads = ('GET', key), ('HGET', key + 'h', 'f')
-        for words in reads:
-            heat(cluster, c, *words)
+
+        def are_copied_before_they_expire(ttl_ms):
+            """False: this machine was too slow for that TTL."""
+            c.pipeline([('SET', key, 1, 'PX', ttl_ms), ('HSETEX', key + 'h', 'PX', ttl_ms, 'FIELDS', 1, 'f', 1)])
+            return all(heat(cluster, c, *words, unless=('$', None)) == ('$', b'1') for words in reads)
+        true(any(are_copied_before_they_expire(400 << i) for i in range(8)), 'both have a copy')
         wait_until(lambda: c('PTTL', key) == -2 and c('HPTTL', key + 'h', 'FIELDS', 1, 'f') == [-2], 10, 'both expire')
         equal([c(*words) for words in reads], [None, None])
 
