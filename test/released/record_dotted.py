@@ -1,10 +1,14 @@
 #!/usr/bin/python3
-"""Writes version-3/: a cluster member's files with dotted records. This was run once, when the format was made.
+"""Writes version-3/: a cluster member's files with dotted records, and an archive with shares. Each was written
+once, when its format was made.
 
-    test/released/record_dotted.py --server build/weft-server
+    test/released/record_dotted.py --server build/weft-server member
 """
+import os
+
 import history
 import stored
+from archive_shares_test import archived, new_bucket, new_cluster, wait_placed
 from cluster import Cluster
 from harness import Suite
 from record import DURABLE, pack, play, save, write_expected
@@ -34,6 +38,27 @@ def member(t):
         write_expected(NAME + '.jsonl', stored.contents(two))
         two.kill()
         pack(NAME, two.dir, 'weft-data')
+
+
+@suite.test
+def shares(t):
+    """Two holders are archived while they cannot reach each other. A restore must give what they merge to later."""
+    bucket = new_bucket(t, '--archive-interval', '300ms', '--archive-lease', '3s')
+    with new_cluster(t, bucket, 2, 2, '--shards', 2) as members:
+        wait_placed(members, 2)
+        play(members.nodes[1], history.CREATE)
+        members.wait_equal()
+        play(members.nodes[2], history.CHANGE)
+        members.wait_equal()
+        members.network.cut(1, 2)
+        for number, s in members.nodes.items():
+            play(s, history.APART[number])
+        archived(members)
+        with members.nodes[1].suspended(), members.nodes[2].suspended():
+            pack('../version-3/shares', os.path.dirname(bucket.path), 'bucket')
+        members.network.heal()
+        members.wait_equal()
+        write_expected('../version-3/shares.jsonl', stored.contents(members.nodes[1]))
 
 
 if __name__ == '__main__':

@@ -12,6 +12,8 @@ import server as servers
 from cluster import Cluster
 from harness import Suite, equal, wait_until
 
+SHARES = '../version-3/shares'  # written by record_dotted.py, not by 0.1.0
+
 suite = Suite('data of release 0.1.0')
 DURABLE = ['--appendonly', 'yes']
 
@@ -65,7 +67,7 @@ def snapshot_and_wal(t):
 
 @suite.test
 def archives_are_restored(t):
-    for fixture, name in (('node-archive', 'node'), ('cluster-archive', 'cluster-archive')):
+    for fixture, name in (('node-archive', 'node'), ('cluster-archive', 'cluster-archive'), (SHARES, SHARES)):
         with tempfile.TemporaryDirectory() as directory:
             s = t.start(archive_flags(fixture, directory), shards=2)
             stored.assert_holds(s, name)
@@ -96,7 +98,7 @@ def an_earlier_time_is_restored(t):
 
 @suite.test
 def archives_are_verified(t):
-    for fixture in ('node-archive', 'cluster-archive'):
+    for fixture in ('node-archive', 'cluster-archive', SHARES):
         with tempfile.TemporaryDirectory() as directory:
             done = subprocess.run([os.path.abspath(t.options.server), *archive_flags(fixture, directory),
                                    '--verify-archive'], cwd=directory, capture_output=True, text=True,
