@@ -108,6 +108,8 @@ def a_restart_sends_no_data_that_the_node_has(t):
         fill(cluster, 1, 'k', 20000, 100)
         equal(run(cluster, 1, 'SET last 1', 'WAIT 2 %d' % WAIT_MS)[1], 2)
         cluster.wait_stable()
+        wait_until(lambda: all(cluster.info(node)['cluster_backlog_bytes'] == '0' for node in (1, 2)), 30,
+                   'both know that node 3 has all, so neither keeps anything to relay')
         end(cluster.nodes[3], in_order=True)
         before = cluster.network.bytes_to(3)
         cluster.nodes[3].start()
