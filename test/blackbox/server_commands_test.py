@@ -438,16 +438,19 @@ def a_large_reply_is_slow(t):
 
 @suite.test
 def latency_monitor(t):
+    def be_slow(conn, seconds):
+        """The monitor is off otherwise, since on a busy machine any command can be slow."""
+        conn.pipeline([('CONFIG', 'SET', 'latency-monitor-threshold', 30), ('DEBUG', 'SLEEP', seconds),
+                       ('CONFIG', 'SET', 'latency-monitor-threshold', 0)])
     c = t.server.conn()
-    c('CONFIG', 'SET', 'latency-monitor-threshold', 30)
     try:
         c('LATENCY', 'RESET')
         equal(c.call('LATENCY', 'LATEST'), ('*', ()))
         equal(c.call('LATENCY', 'GRAPH', 'command')[1], b"ERR No samples available for event 'command'")
         began = time.monotonic()
-        c.call('DEBUG', 'SLEEP', '0.04')
+        be_slow(c, '0.04')
         time.sleep(1.1)
-        t.server.conn().call('DEBUG', 'SLEEP', '0.08')
+        be_slow(t.server.conn(), '0.08')
         history = c('LATENCY', 'HISTORY', 'command')
         slept_ms = (time.monotonic() - began - 1.1) * 1000
         equal(len(history), 2, 'samples')
