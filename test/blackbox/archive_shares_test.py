@@ -11,11 +11,10 @@ import signal
 import struct
 import sys
 import time
-import types
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from archive_cluster_test import member, says  # noqa: E402
-from archive_test import Bucket, field, flip, lose, moment, refuses, spawn  # noqa: E402
+from archive_test import Bucket, field, flip, lose, moment, refuses, shipped_by, spawn  # noqa: E402
 from cluster import Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
@@ -39,6 +38,35 @@ def new_cluster(t, bucket, size, factor, *args, **how):
                              *args], **how)
 
 
+class Members(Cluster):
+    """Servers that were started one by one, with the IDs 1, 2 and so on."""
+
+    def __init__(self, *servers):
+        self.nodes = dict(enumerate(servers, 1))
+
+
+def start_two_restorers(t, bucket, *args):
+    """They have no seeds. If one comes too late to take part, both begin again with a longer lease."""
+    for lease_ms in 400, 2000, 10000:
+        nodes = [member(t, node, *bucket.args, '--cluster-replication-factor', 1, '--archive-lease', '%dms' % lease_ms,
+                        *args, start=False) for node in (1, 2)]
+        at_once(spawn, nodes)
+        wait_until(lambda: all(b'Done loading' in s.log() for s in nodes), 90, 'both have loaded')
+        if all(b'is restored by nodes 1, 2' in s.log() for s in nodes):
+            return nodes
+        for s in nodes:
+            s.kill()
+    raise AssertionError('the two never restore together')
+
+
+def meet(one, two):
+    wait_until(lambda: one.conn().call('CLUSTER', 'MEET', '127.0.0.1', two.port, two.cluster_port)[0] == '+', 60,
+               'it has loaded, and takes the command')
+    members = Members(one, two)
+    members.wait_linked()
+    return members
+
+
 def fill(cluster, prefix=''):
     with cluster.nodes[min(cluster.nodes)].conn() as c:
         replies = c.pipeline([words for i in range(KEYS // 3) for words in (
@@ -48,7 +76,7 @@ def fill(cluster, prefix=''):
 
 
 def contents(server):
-    return Cluster.contents(types.SimpleNamespace(nodes={0: server}), 0)
+    return Members(server).contents(1)
 
 
 def archived(cluster, nodes=None):
@@ -113,20 +141,6 @@ def smaller_and_larger_clusters_restore_what_no_node_held(t):
     equal(bucket.verify()[0], 0)
 
 
-def start_two_restorers(t, bucket):
-    """They have no seeds. If one comes too late to take part, both begin again with a longer lease."""
-    for lease_ms in 400, 2000, 10000:
-        nodes = [member(t, node, *bucket.args, '--cluster-replication-factor', 1, '--archive-lease', '%dms' % lease_ms,
-                        start=False) for node in (1, 2)]
-        at_once(spawn, nodes)
-        wait_until(lambda: all(b'Done loading' in s.log() for s in nodes), 90, 'both have loaded')
-        if all(b'is restored by nodes 1, 2' in s.log() for s in nodes):
-            return nodes
-        for s in nodes:
-            s.kill()
-    raise AssertionError('the two never restore together')
-
-
 @suite.test
 def no_restorer_serves_before_it_is_linked_with_the_others(t):
     bucket = new_bucket(t)
@@ -138,11 +152,7 @@ def no_restorer_serves_before_it_is_linked_with_the_others(t):
     one, two = start_two_restorers(t, bucket)
     says(one, b'Node 2: it restores another part of the archive')
     true(one.conn().call('GET', 'n1')[1].startswith(b'LOADING'), 'it does not serve its part alone')
-    one.conn()('CLUSTER', 'MEET', '127.0.0.1', two.port, two.cluster_port)
-    wait_until(lambda: all(s.info('cluster')['cluster_state'] == 'serving' and
-                           s.info('cluster')['cluster_partitions_unserved'] == '0' and
-                           s.info('cluster')['cluster_partitions_moving'] == '0' for s in (one, two)), 60, 'they serve')
-    equal(contents(one), data)
+    equal(settle(meet(one, two), 1), data)
 
 
 @suite.test
@@ -226,16 +236,17 @@ def a_partition_is_dropped_only_when_another_share_has_it(t):
         data = settle(cluster, 1)
         keys = local_keys(cluster, 1)
         share = shares(bucket, 2)[-1]
-        os.rename(share, share + '.away')
-        with open(share, 'w'):  # node 2 cannot upload
-            pass
+        with cluster.nodes[2].suspended():
+            os.rename(share, share + '.away')
+            open(share, 'w').close()  # node 2 cannot upload
         call(cluster, 1, 'CLUSTER', 'DRAIN')
         wait_until(lambda: number(cluster, 1, 'partitions_served') == 0, 60, 'node 2 serves everything')
         manifest = int(bucket.objects('manifest')[-1][-15:])
         wait_until(lambda: int(bucket.objects('manifest')[-1][-15:]) > manifest + 10, 60, 'the cluster goes on')
         equal(local_keys(cluster, 1), keys)
-        os.remove(share)
-        os.rename(share + '.away', share)
+        with cluster.nodes[2].suspended():
+            os.remove(share)
+            os.rename(share + '.away', share)
         wait_until(lambda: number(cluster, 1, 'partitions_held') == 0, 60, 'node 1 is drained')
         archived(cluster, [1])
         lose_all(cluster)
@@ -282,6 +293,7 @@ def the_archive_follows_the_factor_there_and_back(t):
         data = cluster.wait_equal()
         wait_until(lambda: not bucket.objects('members') and not glob.glob(bucket.path + '/shares/*/*/*'), 60,
                    'the shares are deleted')
+        shipped_by(cluster)
         for s in cluster.nodes.values():
             s.stop()
     equal(read_manifest(bucket.objects('manifest')[-1], '<I', 8), 1)
@@ -301,9 +313,9 @@ def a_cluster_of_another_size_goes_back_in_time(t):
         mistaken = settle(cluster, 2)
         after = [moment(s) for s in cluster.nodes.values()][-1]
         lose_all(cluster)
-    with new_cluster(t, bucket, 2, 1, '--restore-at', before) as cluster:
-        equal(settle(cluster, 1), data)
-        lose_all(cluster)
+    cluster = meet(*start_two_restorers(t, bucket, '--restore-at', before))
+    equal(settle(cluster, 1), data)
+    lose_all(cluster)
     equal(restored_alone(bucket), data, 'the share of node 3 does not bring the mistake back')
     equal(restored_alone(bucket, '--restore-at', after), mistaken)
 
@@ -320,10 +332,13 @@ def a_cluster_goes_back_to_before_it_had_a_factor(t):
         cluster.add(2)
         cluster.wait_linked()
         set_factor(cluster, 1, 1)
+        wait_placed(cluster, 1)
         fill(cluster, 'later:')
         settle(cluster, 1)
         lose_all(cluster)
-    with new_cluster(t, bucket, 2, 1, '--restore-at', before) as cluster:
+    with new_cluster(t, bucket, 2, 1, '--restore-at', before, first=1) as cluster:
+        cluster.add(2, '--archive-lease', '8s')  # no pause of node 1 may look as if the archive were deserted
+        cluster.wait_linked()
         equal(settle(cluster, 1), data)
         lose_all(cluster)
     equal(restored_alone(bucket), data)
@@ -334,12 +349,12 @@ def shares_work_in_an_s3_bucket(t):
     with MockStore() as store:
         args = ['--archive-url', store.url, '--archive-interval', '50ms', '--archive-lease', '400ms',
                 '--cluster-replication-factor', 1]
-        nodes = {1: member(t, 1, *args, env=store.env)}
-        nodes[2] = member(t, 2, *args, seeds=[nodes[1]], env=store.env)
-        cluster = types.SimpleNamespace(nodes=nodes, info=lambda node: nodes[node].info('cluster'))
+        one = member(t, 1, *args, env=store.env)
+        cluster = Members(one, member(t, 2, *args, seeds=[one], env=store.env))
+        cluster.wait_linked()
         wait_placed(cluster, 1)
         fill(cluster)
-        data = contents(nodes[1])
+        data = contents(one)
         archived(cluster)
         lose_all(cluster)
         other = member(t, 9, *args, env=store.env)
@@ -370,11 +385,11 @@ def shares_count_even_if_no_manifest_has_called_them_complete(t):
 def a_member_without_an_archive_is_named(t):
     bucket = new_bucket(t, '--archive-grace', '1s')
     one = member(t, 1, *bucket.args, '--cluster-replication-factor', 1)
-    archived(types.SimpleNamespace(nodes={1: one}))
+    archived(Members(one))
     member(t, 2, seeds=[one])
     says(one, b'The archive has no snapshot of the share of node 2')
     wait_until(lambda: one.info('cluster')['cluster_partitions_held'] != '256', 60, 'it hands partitions over')
-    archived(types.SimpleNamespace(nodes={1: one}))
+    archived(Members(one))
     one.kill()
     true(b'No share in the archive has' in bucket.node('--archive-read-only', 'yes').log(), 'a restore warns, too')
 

@@ -401,9 +401,9 @@ static bool check_bucket(struct archive *a)
     if (a->now_us < a->checked_us + a->settings.grace_us / 2 && failures == a->checked_failures) return true;
     a->checked_failures = failures;
     a->checked_us = a->now_us;
+    if (a != a->root && !share_mark(a)) return false;
     if (!lead_is_witnessed(&a->main, &is_witnessed) || (!is_witnessed && !lead_outlive(a))) return false;
     a->witness = a->stored.number;
-    if (a != a->root && !share_mark(a)) return false;
     while (!has_image) {
         has_image = manifest_image_generation(&next->images[0]) != 0; /* each share checks itself */
         if (has_image) break;
