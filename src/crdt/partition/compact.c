@@ -32,6 +32,7 @@ static int64_t intersect_reports(struct crdt *crdt)
     struct stability *stability = &crdt->stability;
     uint64_t others = without_self(crdt, crdt->members);
     int64_t everywhere_ms = crdt->partition->env->now_ms;
+    const bool has_writes = vector_newest_time(&crdt->seen) != 0;
     vector_copy(&crdt->present.seen, &crdt->seen);
     vector_copy(&stability->stable, &crdt->seen);
     vector_copy(&stability->everywhere, &crdt->seen);
@@ -39,14 +40,15 @@ static int64_t intersect_reports(struct crdt *crdt)
     for (; others; others &= others - 1) {
         unsigned node = (unsigned)__builtin_ctzll(others);
         const struct member_report *report = find_report(crdt, node, roster);
-        vector_intersect(&stability->everywhere, &report->seen);
+        if (has_writes) vector_intersect(&stability->everywhere, &report->seen);
         if (report->clock_ms < everywhere_ms) everywhere_ms = report->clock_ms;
         if (stability->silent >> node & 1) continue;
-        vector_intersect(&stability->stable, &report->seen);
+        if (has_writes) vector_intersect(&stability->stable, &report->seen);
         if (report->clock_ms < stability->clock_ms) stability->clock_ms = report->clock_ms;
         if (crdt->away >> node & 1) continue;
-        vector_intersect(&crdt->present.seen, &report->seen);
+        if (has_writes) vector_intersect(&crdt->present.seen, &report->seen);
         if (report->clock_ms < crdt->present.clock_ms) crdt->present.clock_ms = report->clock_ms;
+        if (report->clock_ms == INT64_MIN && !report->seen.len) break; /* nothing is left to lower */
     }
     return everywhere_ms;
 }
