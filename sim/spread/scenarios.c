@@ -205,6 +205,54 @@ static void old_report(struct fleet *fleet)
                    returner->id);
 }
 
+/* A node starts without a member table, so at first it is assigned everything. It must not take the changes
+ * that the holders stream to it before they know better. */
+static void blank_start(struct fleet *fleet)
+{
+    struct machine *outsider = ranked(fleet, 2);
+    struct machine *holder = ranked(fleet, 0);
+    kill_for(outsider, 1000);
+    machine_wipe(outsider);
+    kill_for(holder, 0);
+    machine_wipe(holder); /* so its backlog has the partition's whole history */
+    while (!machine_serves(holder) || holder->copies[0].state != HOLDING_SERVES) fleet_wait(fleet, 20);
+    clients_write(holder, 0);
+    while (!outsider->has_loaded || !outsider->node) fleet_wait(fleet, 1);
+    for (int ms = 0; ms < 200; ms++) {
+        fleet_wait(fleet, 1);
+        if (buffer_len(&outsider->copies[0].encoded))
+            fleet_fail(fleet, "scenario", "node %d copies a partition that is not its own", outsider->id);
+    }
+}
+
+/* A node without a WAL loses power before its first snapshot, and then reaches nobody. It has to remember the
+ * members, or it would serve their partitions empty. */
+static void no_snapshot_yet(struct fleet *fleet)
+{
+    struct machine *outsider = ranked(fleet, 2);
+    fleet->is_frozen = true;
+    FOR_MACHINES(m, fleet)
+        if (m != outsider) separate(outsider, m, 1500);
+    kill_for(outsider, 0);
+    fleet_wait(fleet, 1500);
+}
+
+/* A node returns with the only copy of some writes to a partition that it is no longer assigned. No backlog
+ * has them, so the holder has to repair. */
+static void last_copy_returns(struct fleet *fleet)
+{
+    struct machine *holder = ranked(fleet, 0);
+    struct machine *writer = ranked(fleet, 1);
+    FOR_MACHINES(m, fleet)
+        if (m != writer) separate(writer, m, 300);
+    clients_write(writer, 0);
+    kill_for(writer, 500);
+    if (seen_covers(&holder->copies[0].live, &writer->copies[0].durable))
+        fleet_fail(fleet, "scenario", "node %d does not have the only copy", writer->id);
+    machine_command(holder, "CONFIG SET cluster-replication-factor 1");
+    await(writer, HOLDING_NONE);
+}
+
 static const struct fleet_scenario scenarios[] = {
     {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
     {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
@@ -215,6 +263,9 @@ static const struct fleet_scenario scenarios[] = {
     {"holder_changes", 3, 2, STORES_NOTHING, holder_changes},
     {"silent_holder", 3, 1, STORES_NOTHING, silent_holder},
     {"old_report", 3, 2, STORES_ALWAYS, old_report},
+    {"blank_start", 3, 1, STORES_ALWAYS, blank_start},
+    {"no_snapshot_yet", 3, 2, STORES_SNAPSHOTS, no_snapshot_yet},
+    {"last_copy_returns", 3, 2, STORES_ALWAYS, last_copy_returns},
 };
 
 const struct fleet_scenario *scenario_find(const char *name)

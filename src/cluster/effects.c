@@ -33,6 +33,8 @@ static void follow_table(struct cluster_thread *t)
     }
     t->has_unsaved_table = true;
     t->spread.is_due = true;
+    /* A starting node takes all partitions until it knows the members, and changes follow their table. */
+    if (!t->spread.has_started && !t->stop_us) spread_decide(t);
     status_publish_table(t);
 }
 
@@ -64,13 +66,23 @@ void cluster_load_table(struct cluster_thread *t)
     free(table);
 }
 
-/* The data directory may not exist yet. Without the table a start waits only for its seeds. */
+/* Without a WAL nothing else makes the directory before the first snapshot. */
+static void make_table_directory(struct cluster_thread *t)
+{
+    char *name = strrchr(t->table_path, '/');
+    *name = '\0';
+    io_dir_make(t->io, t->table_path); /* a failure shows when the table is stored */
+    *name = '/';
+}
+
+/* A start without the table waits only for its seeds, and if it reaches none, serves all partitions. */
 void cluster_save_table(struct cluster_thread *t)
 {
     uint8_t table[MEMBER_TABLE_BYTES_MAX];
     take_table_path(t);
     if (!t->has_unsaved_table || !t->table_path || !atomic_load(&t->shared->is_stored)) return;
     if (t->status->state == MEMBERSHIP_LOADING || (t->now_us < t->saves_after_us && !t->stop_us)) return;
+    if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
     size_t len = member_table_encode(&t->status->table, table);
     t->has_unsaved_table =
         !cluster_save_timeline(t) || io_file_store_atomic(t->io, t->table_path, table, len) != 0;
