@@ -65,8 +65,8 @@ static bool stores(const struct machine *m)
     return m->fleet->plan.storage[m->id] != STORES_NOTHING;
 }
 
-/* After a fault, only what is left somewhere is still owed. */
-static void lower_owed(struct fleet *fleet, int tag)
+/* A fault has destroyed `lost`. Of that, only what is left somewhere is still owed. */
+static void lower_owed(struct fleet *fleet, int tag, const struct seen *lost)
 {
     struct seen *owed = &fleet->tags[tag].owed;
     struct seen left = {0};
@@ -76,7 +76,8 @@ static void lower_owed(struct fleet *fleet, int tag)
         merge(&left, &m->copies[tag].durable);
     }
     for (int start = 0; start < FLEET_STARTS_MAX; start++)
-        if (owed->times[start] > left.times[start]) owed->times[start] = left.times[start];
+        if (owed->times[start] > left.times[start] && owed->times[start] <= lost->times[start])
+            owed->times[start] = left.times[start];
 }
 
 /* ---- memory and disks ---- */
@@ -162,20 +163,22 @@ void copies_process_ends(struct machine *m)
 {
     for (int tag = 0; tag < m->fleet->plan.tags; tag++) {
         struct copy *copy = &m->copies[tag];
+        const struct seen lost = copy->live;
         if (!stores(m)) destroy(m, tag, &copy->live);
         copy->live = (struct seen){0};
         copy->own_time = copy->dropped_time = 0;
         copy->state = HOLDING_SERVES;
         buffer_clear(&copy->unsynced);
-        lower_owed(m->fleet, tag);
+        lower_owed(m->fleet, tag, &lost);
     }
 }
 
 void copies_disk_is_wiped(struct machine *m)
 {
     for (int tag = 0; tag < m->fleet->plan.tags && stores(m); tag++) {
+        const struct seen lost = m->copies[tag].durable;
         destroy(m, tag, &m->copies[tag].durable);
-        lower_owed(m->fleet, tag);
+        lower_owed(m->fleet, tag, &lost);
     }
 }
 
@@ -186,6 +189,7 @@ static void check_drop(struct machine *m, int tag)
     struct fleet *fleet = m->fleet;
     struct copy *copy = &m->copies[tag];
     struct seen kept = {0};
+    struct seen lost = {0};
     FOR_MACHINES(other, fleet) {
         const struct copy *theirs = &other->copies[tag];
         if (other != m && theirs->state != HOLDING_DROPS)
@@ -195,8 +199,9 @@ static void check_drop(struct machine *m, int tag)
         const struct fleet_start *start = &fleet->starts[index];
         const int known = start_of(fleet, m->node->cluster->thread->origins[start->node]);
         if (start->destroyed_us >= copy->sealed_us && known >= 0 && known <= index)
-            merge(&kept, &start->destroyed[tag]);
+            merge(&lost, &start->destroyed[tag]);
     }
+    merge(&kept, &lost);
     const int lacking = find_lack(&kept, &copy->live);
     if (lacking >= 0)
         fleet_fail(fleet, "drop", "node %d drops {%s}, but no other node keeps all its writes from node %d",
@@ -205,7 +210,7 @@ static void check_drop(struct machine *m, int tag)
     copy->own_time = 0;
     copy->durable = (struct seen){0};
     buffer_clear(&copy->unsynced);
-    lower_owed(fleet, tag);
+    lower_owed(fleet, tag, &lost);
 }
 
 static void note_move(struct machine *m, int tag)

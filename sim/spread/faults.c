@@ -187,7 +187,7 @@ static void forget(struct machine *m)
     FOR_MACHINES(other, fleet) {
         if (other == m || !(machine_map(m)->members & machine_bit(other))) continue;
         if (!other->is_gone && !(fleet->plan.forgets_living && draw_one_in(&fleet->faults, 4))) continue;
-        fleet->has_forgotten_living |= !other->is_gone;
+        if (!other->is_gone) fleet->forgotten_living |= machine_bit(other);
         send_forget(m, other);
     }
 }

@@ -164,7 +164,7 @@ struct fleet {
     bool is_frozen; /* no partition may move */
     bool has_void_write;
     bool forgets_gone;         /* operators forget the nodes that are gone */
-    bool has_forgotten_living; /* so the limits of docs/replication.md apply */
+    uint64_t forgotten_living; /* node IDs; the limits of docs/replication.md apply to them */
     int64_t hot_look_us;       /* when the holders' values of the hot key are next noted */
     int64_t hindered_until_us; /* replies may be late until then */
     int64_t cut_until_us[FLEET_NODES_MAX + 1][FLEET_NODES_MAX + 1];

@@ -30,6 +30,7 @@ struct view {
     uint32_t key;
     struct seen seen;
     uint8_t *presence; /* by ID */
+    uint64_t added;    /* the sum of all IDs in `seen`, removed or not */
     bool has_void, has_late;
 };
 
@@ -112,6 +113,7 @@ static void fill_view(struct view *view)
         if (entry->key != view->key || write->time > view->seen.times[write->start]) continue;
         view->has_void |= write->is_void;
         view->has_late |= write->is_late;
+        view->added += entry->write == entry->added ? entry->added : 0;
         if (entry->write == entry->added)
             *presence = write->is_void ? EITHER : PRESENT;
         else if (*presence != ABSENT)
@@ -138,15 +140,18 @@ static void check_elements(const struct view *view, const struct answer *answer)
         if (view->presence[id] == PRESENT) fail_view(view, "lacks", id);
 }
 
-/* docs/replication.md exempts counters with increments that arrive after CLUSTER FORGET. */
+/* docs/replication.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has not seen.
+ * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
 static void check_counter(const struct view *view, uint64_t shown)
 {
     const struct fleet *fleet = view->machine->fleet;
-    uint64_t sum = 0;
-    for (uint32_t id = 0; id < id_count(fleet); id++) sum += view->presence[id] == ABSENT ? 0 : id;
-    if (shown == sum || view->has_void || view->has_late || fleet->has_forgotten_living) return;
+    uint64_t least = 0;
+    for (uint32_t id = 0; id < id_count(fleet); id++) least += view->presence[id] == PRESENT ? id : 0;
+    const bool may_revive = view->has_void || view->has_late || fleet->forgotten_living;
+    const uint64_t most = may_revive ? view->added : least;
+    if (shown >= least && shown <= most) return;
     fleet_note(fleet, "the counter is %" PRIu64, shown);
-    fail_view(view, "should be", sum);
+    fail_view(view, shown < least ? "should be at least" : "should be at most", shown < least ? least : most);
 }
 
 static uint32_t find_newest(const struct view *view)
@@ -198,6 +203,19 @@ static void check_read(struct view *view, const struct answer *answer)
 
 /* ---- writes ---- */
 
+/* docs/placement.md: a node does not wait for writes that it has handed to a forgotten member. */
+static bool is_only_on_forgotten(struct fleet *fleet, int tag, const struct ledger_write *write)
+{
+    uint64_t keepers = 0;
+    FOR_MACHINES(m, fleet) {
+        const struct copy *copy = &m->copies[tag];
+        const struct seen *seen = m->node && m->has_loaded ? &copy->live : &copy->durable;
+        if (copy->state != HOLDING_DROPS && seen->times[write->start] >= write->time)
+            keepers |= machine_bit(m);
+    }
+    return keepers && !(keepers & ~fleet->forgotten_living);
+}
+
 /* The node had dropped these writes, and has made a new one without them. */
 static void make_void(struct view *view, uint64_t after, uint64_t before)
 {
@@ -208,7 +226,8 @@ static void make_void(struct view *view, uint64_t after, uint64_t before)
     for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
         struct ledger_write *write = ledger_write(fleet, entry->write);
         if (write->start != m->start || write->time <= after || write->time >= before) continue;
-        if (write->time <= fleet->tags[view->tag].owed.times[m->start] && !fleet->has_forgotten_living)
+        if (write->time <= fleet->tags[view->tag].owed.times[m->start] &&
+            !is_only_on_forgotten(fleet, view->tag, write))
             fleet_fail(fleet, "loss", "node %d writes to {%s} without its write %u, which another node has",
                        m->id, fleet->tags[view->tag].name, entry->write);
         write->is_void = fleet->has_void_write = true;

@@ -178,9 +178,16 @@ static void check_partition(struct machine *m, int tag)
     for (struct crdt_cursor cursor = {0}; crdt_scan(crdt, &cursor, compare_key, &comparison);) continue;
     if (!(of->holders & machine_bit(m)) && buffer_len(&m->copies[tag].encoded))
         fleet_fail(fleet, "settles", "node %d has a vector of {%s}, which it does not hold", m->id, of->name);
-    if (of->holders & machine_bit(m) && !seen_covers(&m->copies[tag].live, &of->owed))
-        fleet_fail(fleet, "loss", "node %d lacks writes to {%s} that no fault has destroyed", m->id,
-                   of->name);
+}
+
+static void check_loss(const struct machine *m)
+{
+    for (int tag = 0; tag < m->fleet->plan.tags; tag++) {
+        const struct fleet_tag *of = &m->fleet->tags[tag];
+        if (of->holders & machine_bit(m) && !seen_covers(&m->copies[tag].live, &of->owed))
+            fleet_fail(m->fleet, "loss", "node %d lacks writes to {%s} that no fault has destroyed", m->id,
+                       of->name);
+    }
 }
 
 static bool has_suspended_shard(struct fleet *fleet)
@@ -196,6 +203,7 @@ void rest_check(struct fleet *fleet)
 {
     fleet->plan.preempt_permille = 0;
     while (has_suspended_shard(fleet)) fleet_wait(fleet, 1);
+    FOR_MACHINES(m, fleet) check_loss(m);
     for (int tag = 0; tag < fleet->plan.tags; tag++) {
         struct store_env *envs[ORIGIN_NODES] = {0};
         const unsigned p = fleet->tags[tag].partition;

@@ -2,6 +2,7 @@
 #include "cluster/placement/holding.h"
 
 #include "base/check.h"
+#include "base/mutant.h"
 
 static bool includes_all_assigned(uint64_t nodes, const struct holding_facts *facts)
 {
@@ -19,7 +20,9 @@ static bool has_caught_up(const struct holding_facts *facts)
 {
     const bool has_copied_a_holder = facts->verified & facts->serving;
     const uint64_t unlinked = facts->having & ~facts->linked;
-    if (!facts->has_started || facts->lacks_own_writes) return false;
+    if (!facts->has_started) return false;
+    if (MUTANT(serves_without_own_writes) && facts->lacks_own_writes) return !facts->is_patient;
+    if (facts->lacks_own_writes) return false;
     if (facts->having & facts->linked & ~facts->verified) return has_copied_a_holder && !facts->is_patient;
     if (has_copied_a_holder || !unlinked) return true;
     return !facts->is_patient && (facts->has_data || !(unlinked & facts->heard));
@@ -35,6 +38,8 @@ static enum holding after_final(const struct holding_facts *facts)
 {
     if (facts->is_assigned) return HOLDING_GAINS;
     if (!facts->has_data) return HOLDING_NONE;
+    if (MUTANT(drops_unconfirmed) && is_replaced(facts)) return HOLDING_DROPS;
+    if (MUTANT(keeps_without_handover) && is_replaced(facts)) return HOLDING_NONE;
     if (includes_all_assigned(facts->confirmed, facts)) return HOLDING_DROPS;
     return facts->serving ? HOLDING_FINAL : HOLDING_GAINS;
 }
@@ -42,6 +47,7 @@ static enum holding after_final(const struct holding_facts *facts)
 enum holding holding_next(enum holding state, const struct holding_facts *facts)
 {
     CHECK(!(facts->serving & ~facts->linked) && !(facts->linked & ~facts->heard));
+    if (MUTANT(keeps_without_handover) && state == HOLDING_NONE && !facts->is_assigned) return state;
     switch (state) {
     case HOLDING_NONE: return facts->is_assigned || facts->has_data ? HOLDING_GAINS : state;
     case HOLDING_GAINS: return after_gains(facts);
