@@ -253,6 +253,34 @@ static void last_copy_returns(struct fleet *fleet)
     await(writer, HOLDING_NONE);
 }
 
+/* A node that has left the cluster starts again, and is cut off as soon as it serves. The others must not
+ * compact a deletion without it. */
+static void leave_and_return(struct machine *returner, struct machine *holder)
+{
+    struct fleet *fleet = returner->fleet;
+    returner->restarts_at_us = fleet_now_us(fleet) + 1000000;
+    machine_command(returner, "SHUTDOWN");
+    while (returner->node) fleet_wait(fleet, 20);
+    fleet_wait(fleet, 200);
+    if (machine_map(holder)->members & machine_bit(returner))
+        fleet_fail(fleet, "scenario", "node %d has not left", returner->id);
+    while (!machine_serves(returner)) fleet_wait(fleet, 1);
+    FOR_MACHINES(m, fleet)
+        if (m != returner) separate(returner, m, 2000);
+    clients_write(returner, 0);
+    clients_delete(holder, 0);
+    fleet_wait(fleet, 100);
+    if (!(machine_map(holder)->members & machine_bit(returner)))
+        fleet_fail(fleet, "scenario", "node %d serves, but is no member for node %d", returner->id,
+                   holder->id);
+    rest_await(fleet, true);
+}
+
+static void leaver_returns(struct fleet *fleet)
+{
+    FOR_MACHINES(m, fleet) leave_and_return(m, &fleet->machines[m->id % fleet->plan.nodes + 1]);
+}
+
 static const struct fleet_scenario scenarios[] = {
     {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
     {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
@@ -266,6 +294,7 @@ static const struct fleet_scenario scenarios[] = {
     {"blank_start", 3, 1, STORES_ALWAYS, blank_start},
     {"no_snapshot_yet", 3, 2, STORES_SNAPSHOTS, no_snapshot_yet},
     {"last_copy_returns", 3, 2, STORES_ALWAYS, last_copy_returns},
+    {"leaver_returns", 3, 0, STORES_NOTHING, leaver_returns},
 };
 
 const struct fleet_scenario *scenario_find(const char *name)

@@ -145,6 +145,9 @@ static void claim_entry(struct membership *m)
             return;
         }
     }
+    /* Peers compact without a forgotten node, so tell them of its return before it repairs from them. */
+    for (unsigned i = 0; i < m->link_end && known->flags & MEMBER_IS_FORGOTTEN; i++)
+        m->links[i].gossiped_ms = 0;
     own.version += own.version < INT64_MAX;
     *known = own;
     m->generation++;
