@@ -5,6 +5,8 @@
  * the report nearer, whatever the reason, this node repairs from its sender. */
 #include "cluster/internal.h"
 
+#include "base/mutant.h"
+
 #define PATIENCE_US       500000 /* plus four round trips */
 #define START_PATIENCE_US 30000  /* while the node does not serve yet */
 #define LAG_US            1000000
@@ -137,6 +139,8 @@ static void begin_check(struct cluster_thread *t, struct replog *log)
         const struct vector_part *part = &log->report->parts[p];
         if (part->round > (bitmap_has(&log->spread.verified, p) ? known_round : 0)) bitmap_add(&todo, p);
         if (part->holding == HOLDING_NONE) bitmap_drop(&check->covered, p);
+        if (MUTANT(keeps_without_handover) && part->holding != HOLDING_SERVES && part->seen.len)
+            bitmap_drop(&check->covered, p);
     }
     todo = bitmap_and(todo, check->covered);
     check->report = vectors_retain(log->report);
