@@ -228,13 +228,30 @@ static uint64_t measure_progress(const struct cluster_thread *t, unsigned node)
     return sum;
 }
 
+/* A frame that the report names is arriving from its sender. If that link stands still, a repair over it
+ * would be no faster, and would send the same value again. */
+static bool is_mid_frame(const struct cluster_thread *t, const struct vector_report *report)
+{
+    uint16_t alias;
+    uint64_t position;
+    const struct replog *sender = t->logs[report->alias];
+    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);) {
+        if (alias != report->alias || sender->received >= position) continue;
+        for (const struct cluster_link *link = t->links; link; link = link->next)
+            if (link->state == LINK_OPEN && link->log == sender && !link->is_paused &&
+                link_awaits_frame(link))
+                return true;
+    }
+    return false;
+}
+
 static void watch_check(struct cluster_thread *t, unsigned node)
 {
     struct report_check *check = &t->checks[node];
     const struct replog *sender = t->logs[check->report->alias];
     const struct replog *source = t->repair.link ? t->repair.link->log : NULL;
     const uint64_t progress = measure_progress(t, node);
-    if (progress != check->progress) check->progress_us = t->now_us;
+    if (progress != check->progress || is_mid_frame(t, check->report)) check->progress_us = t->now_us;
     check->progress = progress;
     note_verified(t, node);
     /* An origin that has ended may have named changes that died with it. */

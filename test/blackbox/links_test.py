@@ -116,6 +116,10 @@ def a_large_value_makes_nobody_start_over(t):
     with Cluster(t, 2, ['--cluster-backlog-size', '1mb']) as cluster, cluster.nodes[1].conn() as c:
         cluster.network.rates[1, 2] = 2e6       # it takes longer than a link may be silent
         c('SET', 'large', random.Random(1).randbytes(13 * 10**6))
+        wait_until(lambda: cluster.network.bytes[1, 2] > 4e6, 60, 'it is on its way')
+        cluster.network.cut(1, 2, both=False)
+        time.sleep(1)                           # after half a second without a frame, a node would repair
+        cluster.network.heal()
         wait_until(lambda: c('WAIT', 1, 100) == 1, 60, 'it has arrived')
         wait_until(lambda: int(cluster.info(1)['cluster_horizon_age_ms']) < 2000, 60, 'node 2 has confirmed it')
         for _ in range(20):
