@@ -281,6 +281,19 @@ static void leaver_returns(struct fleet *fleet)
     FOR_MACHINES(m, fleet) leave_and_return(m, &fleet->machines[m->id % fleet->plan.nodes + 1]);
 }
 
+/* A node loses power and is back before its peers have given up its old links. Commands must travel on the new
+ * ones, in both directions. */
+static void half_open_link(struct fleet *fleet)
+{
+    struct machine *holder = ranked(fleet, 0);
+    machine_crash(holder, IO_SIM_POWER_LOSS, true);
+    rest_await(fleet, false);
+    fleet->is_strict = true;
+    for (int tag = 0; tag < fleet->plan.tags; tag++) {
+        FOR_MACHINES(m, fleet) clients_write(m, tag);
+    }
+}
+
 static const struct fleet_scenario scenarios[] = {
     {"rolling_restart", 4, 2, STORES_ALWAYS, rolling_restart},
     {"own_writes_are_away", 3, 1, STORES_ALWAYS, own_writes_are_away},
@@ -295,6 +308,7 @@ static const struct fleet_scenario scenarios[] = {
     {"no_snapshot_yet", 3, 2, STORES_SNAPSHOTS, no_snapshot_yet},
     {"last_copy_returns", 3, 2, STORES_ALWAYS, last_copy_returns},
     {"leaver_returns", 3, 0, STORES_NOTHING, leaver_returns},
+    {"half_open_link", 3, 1, STORES_ALWAYS, half_open_link},
 };
 
 const struct fleet_scenario *scenario_find(const char *name)

@@ -52,24 +52,42 @@ static void empty_queue(struct transit *transit, unsigned node, struct buffer *o
     transit->queues[node] = (struct transit_queue){0};
 }
 
-void transit_open(struct cluster_link *link)
+/* Commands that are under way on the link that was chosen fail. `next` 0: there is no link. */
+static void change_link(struct cluster_thread *t, unsigned node, uint64_t next)
 {
-    _Atomic uint64_t *chosen = &link->thread->shared->transit.links[link->log->node];
-    if (!atomic_load(chosen)) atomic_store(chosen, link->id);
+    struct transit *transit = &t->shared->transit;
+    empty_queue(transit, node, NULL);
+    atomic_store(&transit->links[node], next);
+    atomic_fetch_add(&transit->link_changes, 1);
+    if (transit->is_used && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
 }
 
+/* After a power loss, the link to a node's old process stays open until it has been silent for seconds. */
+void transit_open(struct cluster_link *link)
+{
+    struct cluster_thread *t = link->thread;
+    _Atomic uint64_t *chosen = &t->shared->transit.links[link->log->node];
+    const struct cluster_link *old = atomic_load(chosen) ? link_find(t, atomic_load(chosen)) : NULL;
+    if (!old)
+        atomic_store(chosen, link->id);
+    else if (old->log != link->log)
+        change_link(t, link->log->node, link->id);
+}
+
+/* A link that has been replaced may have missed batches, so it has to close instead of being chosen again. */
 void transit_close(struct cluster_link *link)
 {
     struct cluster_thread *t = link->thread;
-    struct transit *transit = &t->shared->transit;
+    uint64_t next = 0;
     if (!is_chosen(link)) return;
-    const unsigned node = link->log->node;
-    empty_queue(transit, node, NULL);
-    atomic_store(&transit->links[node], 0);
-    for (struct cluster_link *other = t->links; other; other = other->next)
-        if (other != link && other->state == LINK_OPEN && other->log->node == node) transit_open(other);
-    atomic_fetch_add(&transit->link_changes, 1);
-    if (transit->is_used && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
+    for (struct cluster_link *other = t->links; other; other = other->next) {
+        if (other == link || other->state != LINK_OPEN || other->log->node != link->log->node) continue;
+        if (other->log != link->log && t->shared->transit.is_used)
+            link_fail(other, CAUSE_NETWORK);
+        else if (!next || other->log == link->log)
+            next = other->id;
+    }
+    change_link(t, link->log->node, next);
 }
 
 static void enqueue(struct transit *transit, struct transit_batch *batch)

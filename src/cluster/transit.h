@@ -2,8 +2,9 @@
  *
  *     shard ─▶ `outgoing` ─▶ cluster thread ─▶ link ─▶ cluster thread ─▶ a shard's inbox
  *
- * A batch names the link that it is for, and is dropped if that has closed. So between two shards, batches
- * arrive in order and at most once, and `links` tells of every loss.
+ * A batch names the link that it is for, and is dropped if that has closed, or if the node has linked again
+ * after a restart. So between two shards, batches arrive in order and at most once, and `links` tells of
+ * every loss.
  *
  * The first byte of a batch is its *lane*: the index of the shard whose clients it concerns. */
 #ifndef WEFT_CLUSTER_TRANSIT_H
