@@ -188,6 +188,19 @@ static uint64_t with_data(const struct view *view, uint64_t nodes, unsigned p)
     return holders;
 }
 
+/* Of nodes that have been away since this one started, it knows only what they were assigned. */
+static uint64_t find_absent_holders(const struct cluster_thread *t, const struct view *view, unsigned p,
+                                    const struct holding_facts *facts)
+{
+    const uint64_t absent = t->spread.absent;
+    uint64_t holders = with_data(view, absent, p);
+    if (!absent || facts->serving) return holders;
+    const uint64_t assigned = ranking_holders(&t->spread.ranking, p, view->members, t->status->table.factor);
+    for (uint64_t nodes = assigned & ~absent ? 0 : assigned; nodes; nodes &= nodes - 1)
+        if (!view->logs[__builtin_ctzll(nodes)]) holders |= nodes & -nodes;
+    return holders;
+}
+
 /* True: compaction has to wait for other nodes than before. */
 static bool step_partition(struct cluster_thread *t, const struct view *view, unsigned p,
                            struct spread_counts *counts)
@@ -213,7 +226,7 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     const enum holding next = holding_next(own->state, &facts);
     /* This node's own report may not show a copy yet that has just been made. */
     if (own->state == HOLDING_GAINS && !facts.has_data && !with_data(view, facts.verified, p))
-        own->left_with = with_data(view, spread->absent, p);
+        own->left_with = find_absent_holders(t, view, p, &facts);
     else if (own->state != HOLDING_SERVES)
         own->left_with = 0;
     if (next != own->state) enter(t, p, next);

@@ -86,6 +86,21 @@ def doctor_finds_partitions_without_a_holder_and_without_their_data(t):
 
 
 @suite.test
+def keys_are_missing_also_if_their_holder_was_away_since_the_start(t):
+    with placed(t, 2, 1, *DURABLE) as cluster:
+        fill(cluster, 1)
+        held = number(cluster, 2, 'partitions_held')
+        end(cluster.nodes[2], in_order=False)
+        end(cluster.nodes[1], in_order=True)
+        cluster.nodes[1].start()
+        call(cluster, 1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
+        wait_placed(cluster, 1, nodes=[1])
+        equal(number(cluster, 1, 'partitions_missing'), held)
+        cluster.nodes[2].start()
+        wait_until(lambda: number(cluster, 1, 'partitions_missing') == 0, 60, 'the holder is back')
+
+
+@suite.test
 def a_stop_that_loses_the_only_copy_is_logged(t):
     with placed(t, 3, 2) as cluster:
         true(b'may be lost' not in stop_and_read_log(cluster, 3), 'each partition has another holder')
