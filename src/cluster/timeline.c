@@ -20,7 +20,8 @@ void cluster_load_timeline(struct cluster_thread *t)
 {
     char directory[LOG_PATH_MAX];
     uint64_t timeline = 0;
-    const int error = find_directory(t, directory) ? timeline_load(t->io, directory, &timeline) : 0;
+    const int error =
+        find_directory(t, directory) ? word_file_load(t->io, directory, WORD_FILE_TIMELINE, &timeline) : 0;
     if (error)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "Cannot read %.300s/timeline: %s. Members that were restored with restore-at will refuse "
@@ -33,7 +34,8 @@ bool cluster_save_timeline(struct cluster_thread *t)
 {
     char directory[LOG_PATH_MAX];
     const uint64_t timeline = atomic_load(&t->shared->timeline);
-    return !timeline || !find_directory(t, directory) || timeline_store(t->io, directory, timeline) == 0;
+    return !timeline || !find_directory(t, directory) ||
+           word_file_store(t->io, directory, WORD_FILE_TIMELINE, timeline) == 0;
 }
 
 /* Its report is a moment old, so it must not have received anything either. */

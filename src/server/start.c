@@ -262,9 +262,11 @@ static bool go_on(struct node *node, const struct config *config, char *error, s
     char reason[LOG_REASON_MAX];
     enum archive_start start = archive_start(node->archive);
     if (start == ARCHIVE_START_REFUSED) return false;
-    if (start == ARCHIVE_START_JOINS) atomic_store(&node->cluster->waits_for_data, true);
+    if (start == ARCHIVE_START_JOINS || start == ARCHIVE_START_REJOINS)
+        atomic_store(&node->cluster->waits_for_data, true);
     if (node->cluster) atomic_store(&node->cluster->restorers, archive_restorers(node->archive));
-    if (start == ARCHIVE_START_RESTORED && !persist_find_restored(node, config, reason)) {
+    if ((start == ARCHIVE_START_RESTORED || start == ARCHIVE_START_REJOINS) &&
+        !persist_find_restored(node, config, reason)) {
         snprintf(error, error_len, "%s", reason);
         return false;
     }

@@ -24,7 +24,8 @@ from restart_test import end  # noqa: E402
 KEYS = 600
 ROUNDS = int(os.environ.get('WEFT_SHARES_ROUNDS', '1'))
 SEED = int(os.environ.get('WEFT_SHARES_SEED', '1'))
-IMAGE_COUNT_AT = 16 + 144  # in a manifest
+# Offsets in a manifest; the last two are of its first image.
+IMAGE_COUNT_AT, LEFT_AT, NEEDED_AT = 16 + 144, 16 + 152 + 24, 16 + 152 + 80
 
 suite = Suite('archive with a replication factor')
 
@@ -45,11 +46,18 @@ class Members(Cluster):
         self.nodes = dict(enumerate(servers, 1))
 
 
-def start_two_restorers(t, bucket, *args):
-    """They have no seeds. If one comes too late to take part, both begin again with a longer lease."""
+def start_two_restorers(t, bucket, *args, uploads=(1, 2)):
+    """They have no seeds, and only those in `uploads` can upload a snapshot.
+
+    If one comes too late to take part, both begin again with a longer lease."""
     for lease_ms in 400, 2000, 10000:
         nodes = [member(t, node, *bucket.args, '--cluster-replication-factor', 1, '--archive-lease', '%dms' % lease_ms,
                         *args, start=False) for node in (1, 2)]
+        generation = int(bucket.objects('manifest')[-1][-15:]) + 1
+        for node in {1, 2} - set(uploads):
+            share = os.path.join(bucket.path, 'shares', '%015d-%02d' % (generation, node))
+            os.makedirs(share)
+            os.symlink('nowhere', share + '/data')
         at_once(spawn, nodes)
         wait_until(lambda: all(b'Done loading' in s.log() for s in nodes), 90, 'both have loaded')
         if all(b'is restored by nodes 1, 2' in s.log() for s in nodes):
@@ -151,8 +159,72 @@ def no_restorer_serves_before_it_is_linked_with_the_others(t):
         lose_all(cluster)
     one, two = start_two_restorers(t, bucket)
     says(one, b'Node 2: it restores another part of the archive')
+    one.kill()
+    before = len(one.log())
+    spawn(one)
+    wait_until(lambda: b'Node 2: it restores another part' in one.log()[before:], 60, 'it waits after a restart, too')
     true(one.conn().call('GET', 'n1')[1].startswith(b'LOADING'), 'it does not serve its part alone')
     equal(settle(meet(one, two), 1), data)
+    wait_until(lambda: 'restorers' not in os.listdir(one.dir + '/weft-data'), 60, 'no later start waits')
+
+
+@suite.test
+def empty_nodes_of_another_cluster_leave_a_live_archive_alone(t):
+    bucket = new_bucket(t)
+    one = member(t, 1, *bucket.args, '--cluster-replication-factor', 1)
+    cluster = Members(one)
+    fill(cluster)
+    archived(cluster)
+    stranger = spawn(member(t, 1, *bucket.args, '--archive-lease', '8s', start=False))
+    wait_until(lambda: stranger.info('cluster')['cluster_troubles'] != '0', 60, 'it says that it waits')
+    true(stranger.conn().call('FLUSHALL')[1].startswith(b'LOADING'), 'it does not serve')
+    fill(cluster, 'later:')
+    data = settle(cluster, 1)
+    equal(restored_alone(bucket), data)
+
+
+@suite.test
+def a_forgotten_node_does_not_undo_later_deletions(t):
+    bucket = new_bucket(t)
+    with new_cluster(t, bucket, 2, 1) as cluster:
+        wait_placed(cluster, 1)
+        fill(cluster)
+        data = settle(cluster, 1)
+        before = [moment(s) for s in cluster.nodes.values()][-1]
+        lose(cluster, 2)
+        wait_until(lambda: 'link=down' in cluster.info(1)['peer2'], 60, 'node 1 has noticed')
+        call(cluster, 1, 'CLUSTER', 'FORGET', 2)
+        wait_placed(cluster, 1)
+        call(cluster, 1, 'FLUSHALL')
+        archived(cluster)
+        wait_until(lambda: read_manifest(bucket.objects('manifest')[-1], '<Q', LEFT_AT) == 0b100, 60,
+                   'the archive knows that it has left')
+        lose_all(cluster)
+    equal(restored_alone(bucket), {})
+    equal(restored_alone(bucket, '--restore-at', before), data)
+    shutil.rmtree(shares(bucket, 2)[-1])
+    refuses(bucket.node('--archive-read-only', 'yes', '--restore-at', before, start=False), 'node 2 was deleted')
+
+
+@suite.test
+def a_restorer_that_has_uploaded_nothing_keeps_the_old_state_in_force(t):
+    bucket = new_bucket(t)
+    with new_cluster(t, bucket, 2, 1) as cluster:
+        wait_placed(cluster, 1)
+        fill(cluster)
+        data = settle(cluster, 1)
+        lose_all(cluster)
+    one, two = start_two_restorers(t, bucket, '--archive-grace', '1s', uploads=[1])
+    meet(one, two)
+    two.kill()
+    wait_until(lambda: 'link=down' in one.info('cluster')['peer2'], 60, 'node 1 has noticed')
+    one.conn()('CLUSTER', 'FORGET', 2)
+    wait_placed(Members(one), 1)
+    manifest = int(bucket.objects('manifest')[-1][-15:])
+    wait_until(lambda: int(bucket.objects('manifest')[-1][-15:]) > manifest + 10, 60, 'node 1 goes on')
+    true(b'has the shares of all members' not in one.log(), 'the restore is not complete')
+    one.kill()
+    equal(restored_alone(bucket), data)
 
 
 @suite.test
@@ -406,7 +478,7 @@ def damage_and_old_disks_are_named(t):
         fill(cluster)
         data = settle(cluster, 1)
         keys_of_1 = local_keys(cluster, 1)
-        wait_until(lambda: read_manifest(bucket.objects('manifest')[-1], '<Q', 16 + 152 + 80) == 0b110, 60,
+        wait_until(lambda: read_manifest(bucket.objects('manifest')[-1], '<Q', NEEDED_AT) == 0b110, 60,
                    'the archive needs both shares')
         lose(cluster, 2)
         stale = cluster.add(2, start=False)

@@ -59,7 +59,12 @@ struct archive_standing peers_standing(void *context)
     standing.members = standing.linked = UINT64_C(1) << cluster->node;
     for (unsigned member = 1; member < ORIGIN_NODES; member++) {
         const uint64_t bit = UINT64_C(1) << member;
-        if (member == cluster->node || !cluster_has_member(cluster, member)) continue;
+        if (member == cluster->node) continue;
+        if (!cluster_has_member(cluster, member)) {
+            if (atomic_load(&cluster->nodes[member].version) && !atomic_load(&cluster->nodes[member].origin))
+                standing.removed |= bit;
+            continue;
+        }
         standing.members |= bit;
         if (atomic_load(&cluster->nodes[member].is_linked)) standing.linked |= bit;
         if ((int64_t)atomic_load(&cluster->nodes[member].unheard_ms) > atomic_load(&spread->grace_ms))

@@ -440,6 +440,7 @@ struct archive *archive_create(const struct archive_host *host, struct io *io, c
         archive_destroy(a);
         return NULL;
     }
+    if (host->standing && a->has_data) regroup_recall(a);
     if (log && !host->standing && !a->settings.is_read_only) atomic_store(&log->kept_from, 0);
     publish(a);
     return a;

@@ -42,6 +42,7 @@ struct archive_standing {
     bool has_factor;          /* the cluster has a replication factor */
     bool serves_all;          /* all partitions, and it is not draining */
     uint64_t members, linked; /* both include this node */
+    uint64_t removed;         /* nodes that were members: forgotten, or drained and stopped */
     uint64_t absent;          /* members that have been out of reach for longer than their grace */
     bool is_cut_off;          /* it reaches fewer than half of the members, so another should be the writer */
     uint32_t lineage;         /* a hash of the cluster's ID, which changes when clusters merge; not 0 */
@@ -89,6 +90,7 @@ enum archive_start {
     ARCHIVE_START_GOES_ON,  /* with the folder as it was; --verify-archive: all is well */
     ARCHIVE_START_JOINS,    /* the same, but another member has the data: this one waits for it */
     ARCHIVE_START_RESTORED, /* it has the archive's data now */
+    ARCHIVE_START_REJOINS,  /* it has its share of that, and waits for another member too */
     ARCHIVE_START_REFUSED   /* it has said why */
 };
 enum archive_start archive_start(const struct archive *archive);

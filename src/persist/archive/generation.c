@@ -23,7 +23,7 @@ void generation_open(struct archive *a)
 void generation_end_gathering(struct manifest_generation *generation)
 {
     generation->is_gathering = 0;
-    generation->members = generation->unseen = generation->restorers;
+    generation->members = generation->restorers;
 }
 
 /* ---- becoming complete ---- */
@@ -66,13 +66,20 @@ bool generation_settle(struct archive *a)
     return true;
 }
 
-/* Other nodes take an absent member's partitions, but a restorer has data that no other node has seen. */
+/* Other nodes take an absent member's partitions, but a restorer has archived data that no other node has. */
 static void note_awaited_members(struct archive *a, const struct archive_standing *standing)
 {
     struct manifest_generation *generation = &a->next.generation;
-    generation->unseen &= a->settings.takes_over ? 0 : ~standing->members;
     generation->members =
-        (standing->members & ~(standing->absent & ~generation->restorers)) | generation->unseen;
+        (standing->members & ~standing->absent) | (a->settings.takes_over ? 0 : generation->restorers);
+}
+
+/* This node's member table may lack nodes, so only those that it knows to have left stop counting. */
+static void note_removed_nodes(struct manifest *manifest, const struct archive_standing *standing)
+{
+    uint64_t *removed = &manifest->images[manifest->head.image_count - 1].number;
+    *removed = (*removed | standing->removed) & ~standing->members;
+    note_needed_shares(manifest, manifest->generation.members & ~*removed);
 }
 
 static void warn_of_missing_shares(struct archive *a, uint64_t missing, bool is_complete)
@@ -97,16 +104,19 @@ static bool audit(struct archive *a, const struct archive_standing *standing)
     const int64_t period_us =
         was_complete || a->settings.grace_us / 2 < WARN_OPEN_US ? a->settings.grace_us / 2 : WARN_OPEN_US;
     const bool is_overdue = a->now_us >= sharing->audited_us + period_us;
-    if (!was_complete) note_awaited_members(a, standing);
+    if (was_complete)
+        note_removed_nodes(next, standing);
+    else
+        note_awaited_members(a, standing);
     if (next->generation.id != a->stored.generation.id ||
         a->now_us < sharing->surveyed_us + a->settings.lease_us / 3 ||
-        (was_complete && !is_overdue && next->generation.members == standing->members))
+        (was_complete && !is_overdue && !(standing->members & ~next->generation.members)))
         return true;
     const uint64_t nodes = was_complete ? standing->members : next->generation.members;
     if (!find_shares(a, nodes)) return false;
     const uint64_t found = sharing->survey.found;
     sharing->surveyed_us = a->now_us;
-    if (was_complete) note_needed_shares(next, nodes & (found | next->generation.members));
+    if (was_complete) note_needed_shares(next, found | next->generation.members);
     if (!was_complete && try_to_complete(next, &sharing->survey))
         archive_say(a, CONFIG_LOG_NOTICE, "The archive now has the shares of all members");
     if (is_overdue && nodes & ~found) warn_of_missing_shares(a, nodes & ~found, was_complete);
@@ -122,7 +132,7 @@ static bool can_archive_all(const struct archive *a, const struct archive_standi
 {
     const struct archive *share = a->sharing.share;
     return !standing->has_factor && standing->serves_all && standing->linked == standing->members &&
-           !a->next.generation.unseen && share && share->self.term && share->is_shipped;
+           manifest_is_generation_complete(&a->next) && share && share->self.term && share->is_shipped;
 }
 
 static void update_generation(struct archive *a, const struct archive_standing *standing)

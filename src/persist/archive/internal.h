@@ -77,6 +77,7 @@ struct sweep_mark {
 /* The shares of one generation, by node ID. */
 struct survey {
     uint64_t found;      /* a bit for each that has a snapshot */
+    uint64_t emptied;    /* ... that has a marker, and no manifest */
     int64_t complete_ms; /* when the last of them got its first one */
     struct survey_entry {
         uint64_t manifest;
@@ -89,6 +90,7 @@ struct sharing {
     _Atomic bool has_generation;
     _Atomic uint64_t secured_epoch, restorers; /* archive_has_secured(), archive_restorers() */
     struct archive *share, *visitor;
+    enum archive_start start; /* of an empty member that has nothing to restore */
     /* What the visitor is to work on, and what it finds. */
     uint64_t generation, nodes;
     struct survey survey, earlier;
@@ -109,7 +111,8 @@ struct archive {
     struct share_id id;
     bool (*job)(struct archive *a); /* of a child's main task. False: a->why */
     bool has_succeeded;
-    bool awaits_cluster; /* it would open a share, but the archive may be another cluster's */
+    bool owns_share;     /* this node's directory has all that it holds */
+    bool awaits_cluster; /* it would write the share, but the archive may be another cluster's */
 
     struct io *io;
     struct archive_host host;
@@ -255,7 +258,8 @@ bool share_end(struct archive *a); /* the root waits for that. False: the actor 
 bool share_is_of_cluster(const struct archive *a, const struct archive_standing *standing);
 /* A child, on its own share. False: a->why. */
 bool share_mark(struct archive *a);
-bool share_claim(struct archive *a, bool restores);
+bool share_claim(struct archive *a);
+bool share_write(struct archive *a);     /* once that is allowed, and until the node stops */
 void share_note_held(struct archive *a); /* after a view of the WAL */
 
 /* ---- survey.c: in a child. False: a->why ---- */
@@ -285,6 +289,9 @@ bool regroup_propose(struct archive *a, uint64_t source);
 bool regroup_join(struct archive *a, enum archive_start otherwise);
 /* Writes all shares as one snapshot, root->sharing.snapshot. */
 bool regroup_fetch_all(struct archive *a, uint64_t generation);
+/* A member with data, at its start: whom it has still to wait for. And once it serves: nobody. */
+void regroup_recall(struct archive *a);
+void regroup_forget(struct archive *a);
 /* A member that has no lease shows that the archive is not deserted. One look, and perhaps one manifest. */
 bool regroup_show_life(struct archive *a);
 
@@ -310,7 +317,7 @@ bool lead_outlive(struct archive *a);
 /* Right after a look. One that `restores` leaves the ticket to the last writer's folder until it has loaded.
  * False, and ARCHIVE_FENCED: somebody was quicker. */
 bool lead_claim(struct archive *a, bool restores);
-bool lead_store_timeline(struct archive *a);        /* a member's, before its folder has data */
+bool lead_store_timeline(struct archive *a); /* and its restorers: a member's, before its folder has data */
 bool lead_read(struct archive *a, uint64_t number); /* a->stored becomes that manifest */
 /* Has the last writer run in this node's directory, which therefore has all that it archived (A3)? */
 bool lead_has_writers_directory(const struct archive *a);

@@ -213,10 +213,16 @@ bool lead_store_ticket(struct archive *a)
     return true;
 }
 
+static bool store_word(struct archive *a, const char *name, uint64_t word)
+{
+    const int error = word_file_store(a->io, a->folder, name, word);
+    return !error || archive_fail(a, "%.500s/%s: %s", a->folder, name, strerror(-error));
+}
+
 bool lead_store_timeline(struct archive *a)
 {
-    int error = a->root->host.standing ? timeline_store(a->io, a->folder, a->root->timeline) : 0;
-    return !error || archive_fail(a, "%.500s/timeline: %s", a->folder, strerror(-error));
+    return !a->root->host.standing || (store_word(a, WORD_FILE_TIMELINE, a->root->timeline) &&
+                                       store_word(a, WORD_FILE_RESTORERS, archive_restorers(a->root)));
 }
 
 bool lead_claim(struct archive *a, bool restores)

@@ -17,7 +17,7 @@ enum { PART_CLUSTER, PART_SHARES };
 _Static_assert(sizeof(struct manifest_envelope) == 16 && sizeof(struct manifest_part) == 48 &&
                    sizeof(struct manifest_image) == 112 && sizeof(struct manifest_span) == 24 &&
                    sizeof(struct manifest_head) == 152 && sizeof(struct manifest_cluster) == 24 &&
-                   sizeof(struct coverage_entry) == 24 && SHARES_BYTES == 96,
+                   sizeof(struct coverage_entry) == 24 && SHARES_BYTES == 88,
                "no padding: they are written as they are");
 
 /* ---- any object ---- */

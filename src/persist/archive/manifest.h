@@ -142,7 +142,6 @@ struct manifest_generation {
     uint64_t source;       /* the generation that is restored, */
     int64_t restore_ms;    /* to this time; 0: to its newest state */
     uint64_t restorers;    /* the nodes that divide it among them */
-    uint64_t unseen;       /* those of them that have not become members yet */
     uint64_t is_gathering; /* 1: more restorers may still add themselves */
 };
 
@@ -178,8 +177,9 @@ static inline const struct manifest_image *manifest_last_image(const struct mani
 {
     return manifest->head.image_count ? &manifest->images[manifest->head.image_count - 1] : NULL;
 }
-/* The generation that an image stands for; 0: it is a snapshot. `image` may be NULL. A generation's `needs`
- * has a bit for each node whose share must be there. */
+/* The generation that an image stands for; 0: it is a snapshot. `image` may be NULL. A generation has two
+ * sets of node IDs: in `needs` the members whose shares must be there, and in `number` the nodes that have
+ * left. */
 static inline uint64_t manifest_image_generation(const struct manifest_image *image)
 {
     return image && !image->objects ? image->source.term : 0;

@@ -230,7 +230,7 @@ static bool wait_until_ready(struct archive *a, struct standby *standby)
     const uint64_t number = a->stored.number;
     const bool is_due = !standby->has_looked ||
                         (a->stored.generation.id && a->now_us >= a->looked_us + a->settings.lease_us / 4);
-    if (!is_due || !(a->has_data || a->has_restored)) return true;
+    if (!is_due || !(a->has_data || archive_start(a) == ARCHIVE_START_RESTORED)) return true;
     standby->has_looked = true;
     if (!regroup_show_life(a)) return false;
     if (a->stored.number != number) standby->renewed_us = a->now_us;
@@ -245,6 +245,7 @@ static bool stand_by(struct archive *a)
     for (int64_t pause_us = 0; !a->self.term && member_pause(a, pause_us);) {
         const struct archive_standing standing = member_standing(a);
         pause_us = standing.is_ready ? a->settings.lease_us / 3 : a->settings.interval_us / 4;
+        if (standing.is_ready) regroup_forget(a);
         if (!(standing.is_ready ? try_lease(a, &standby, &standing) : wait_until_ready(a, &standby)))
             return false;
     }

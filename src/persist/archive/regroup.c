@@ -16,6 +16,7 @@
 
 #include "base/moment.h"
 #include "crdt/lattice/codec.h"
+#include "persist/archive/word_file.h"
 
 static uint64_t node_bit(unsigned node)
 {
@@ -154,13 +155,6 @@ bool regroup_fetch_all(struct archive *a, uint64_t generation)
 
 /* ---- an empty member's share, in its child ---- */
 
-static bool claim_share(struct archive *a, bool restores)
-{
-    while (!share_claim(a, restores))
-        if (a->report.state != ARCHIVE_FENCED || !lead_look(a)) return false;
-    return true;
-}
-
 /* The share is claimed before the directory has data, so that a restart knows it for its own. */
 static bool restore_portion(struct archive *a, const struct manifest_generation *plan)
 {
@@ -168,26 +162,35 @@ static bool restore_portion(struct archive *a, const struct manifest_generation 
     a->settings.restore_ms = plan->restore_ms;
     if (!fetch_portion(a, plan->source, plan->restorers)) return false;
     child_move(a, own);
-    return lead_look(a) && claim_share(a, false) && restore_commit(a, a->root->sharing.snapshot);
+    do {
+        if (!lead_look(a)) return false;
+    } while (!share_claim(a) && a->report.state == ARCHIVE_FENCED);
+    a->owns_share = a->self.term != 0;
+    return a->owns_share && restore_commit(a, a->root->sharing.snapshot);
 }
 
-/* Ends at once, and without an error, if there is nothing to restore. */
+/* Beside a running cluster it only reads the share, and does not serve on its own: this node may be meant for
+ * another cluster, and the share's writer may be alive. Ends at once, and without an error, if there is
+ * nothing to restore. */
 static bool restore_and_write_share(struct archive *a)
 {
     struct archive *root = a->root;
     const struct manifest_generation plan = root->stored.generation;
     const bool is_restorer = plan.restorers & node_bit(a->id.node);
-    if (is_restorer && !manifest_is_generation_complete(&root->stored))
-        atomic_store(&root->sharing.restorers, plan.restorers);
+    const bool is_pending = is_restorer && !manifest_is_generation_complete(&root->stored);
+    if (is_pending) atomic_store(&root->sharing.restorers, plan.restorers);
     a->settings.restore_ms = 0;
     if (!lead_look(a)) return false;
-    if (a->stored.head.image_count) {
-        if (!claim_share(a, true) || !restore_run(a)) return survey_blame_share(a);
-    } else if (!is_restorer || !restore_portion(a, &plan)) {
-        return !is_restorer;
+    if (!a->stored.head.image_count) {
+        if (!is_restorer || !restore_portion(a, &plan)) return !is_restorer;
+        archive_decide(root, ARCHIVE_START_RESTORED);
+        return ship_run(a);
     }
-    archive_decide(root, ARCHIVE_START_RESTORED);
-    return ship_run(a);
+    if (!read_recent(a) || !restore_run(a)) return survey_blame_share(a);
+    const bool joins = root->sharing.start == ARCHIVE_START_JOINS && !is_pending;
+    archive_decide(root, joins ? ARCHIVE_START_REJOINS : ARCHIVE_START_RESTORED);
+    a->has_data = true;
+    return share_write(a);
 }
 
 /* ---- the root, without the lease ---- */
@@ -264,7 +267,7 @@ static bool await_share(struct archive *a, const struct archive *share)
     while (share->main.fiber && archive_start(a) == ARCHIVE_START_WAITS) {
         if (!task_wait(&a->main, look_us)) return false;
         if (a->now_us < look_us) continue;
-        if (!regroup_show_life(a)) return false;
+        if (archive_restorers(a) && !regroup_show_life(a)) return false;
         look_us = a->now_us + a->settings.lease_us / 4;
     }
     return share->has_restored || share->has_succeeded || archive_fail(a, "%s", share->why);
@@ -277,15 +280,34 @@ bool regroup_join(struct archive *a, enum archive_start otherwise)
     if (!a->settings.is_read_only && !gather(a, node)) return false;
     a->timeline = a->stored.cluster.writer_timeline;
     if (!a->settings.is_read_only && a->stored.generation.id) {
+        a->sharing.start = otherwise;
         a->sharing.share =
             child_start(a, (struct share_id){a->stored.generation.id, node}, restore_and_write_share);
         if (!a->sharing.share) return archive_fail(a, "out of memory");
         if (!await_share(a, a->sharing.share)) return false;
-        if (a->has_restored) return true;
+        if (a->sharing.share->has_restored) return true;
         child_destroy(&a->sharing.share);
     }
     return lead_start_empty(a, otherwise, CONFIG_LOG_NOTICE,
                             "it has no share of this node, which will sync from the cluster");
+}
+
+void regroup_recall(struct archive *a)
+{
+    uint64_t restorers = 0;
+    if (word_file_load(a->io, a->folder, WORD_FILE_RESTORERS, &restorers) != 0)
+        archive_say(a, CONFIG_LOG_WARNING,
+                    "Cannot read %s/" WORD_FILE_RESTORERS ". This node may serve before the other parts of a "
+                    "restore are there",
+                    a->folder);
+    atomic_store(&a->sharing.restorers, restorers);
+}
+
+/* If the file stays, the next start waits for nodes that have been members. */
+void regroup_forget(struct archive *a)
+{
+    if (archive_restorers(a) && word_file_store(a->io, a->folder, WORD_FILE_RESTORERS, 0) == 0)
+        atomic_store(&a->sharing.restorers, 0);
 }
 
 uint64_t archive_restorers(const struct archive *archive)

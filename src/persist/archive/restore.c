@@ -107,7 +107,7 @@ bool restore_commit(struct archive *a, struct log_name snapshot)
     if (!store_tickets(a) || !lead_store_timeline(a) || !name_image(a, snapshot)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
     a->report.downloaded_bytes = a->report.download_bytes;
-    a->has_restored = a->root->has_restored = true;
+    a->has_restored = true;
     return true;
 }
 

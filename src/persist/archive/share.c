@@ -24,10 +24,10 @@ bool share_mark(struct archive *a)
     return task_put(&a->main, name, &a->object, false);
 }
 
-bool share_claim(struct archive *a, bool restores)
+bool share_claim(struct archive *a)
 {
     if (!a->sweeper.fiber && !task_start(&a->sweeper, sweep_run)) return archive_fail(a, "out of memory");
-    return share_mark(a) && lead_claim(a, restores);
+    return share_mark(a) && lead_claim(a, false);
 }
 
 void share_note_held(struct archive *a)
@@ -49,24 +49,27 @@ static bool may_write(struct archive *a)
         a->id.node, moment_write(a->stored.head.time_ms, time), a->folder);
 }
 
-/* The member with the lease says why it does not take over another cluster's archive. */
+/* Until the root's manifests are of this member's cluster. If they are another's, the root says so. */
 static bool await_cluster(struct archive *a)
 {
-    for (a->awaits_cluster = !lead_has_writers_directory(a); a->awaits_cluster;) {
+    for (;;) {
         const struct archive_standing standing = member_standing(a);
-        a->awaits_cluster = !share_is_of_cluster(a->root, &standing);
-        if (a->awaits_cluster && !task_sleep(&a->main, a->settings.interval_us)) return false;
+        a->awaits_cluster = !standing.is_ready || a->root->stored.head.lineage != standing.lineage;
+        if (!a->awaits_cluster) return true;
+        if (!task_sleep(&a->main, a->settings.interval_us)) return false;
     }
-    return true;
 }
 
-static bool write_share(struct archive *a)
+bool share_write(struct archive *a)
 {
     for (;;) {
-        if (!lead_look(a) || !may_write(a) || !await_cluster(a)) return false;
-        if (share_claim(a, false)) break;
+        if (!lead_look(a) || !may_write(a)) return false;
+        a->owns_share = lead_has_writers_directory(a);
+        if (!await_cluster(a)) return false;
+        if (share_claim(a)) break;
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
+    a->owns_share = true;
     archive_say(a, CONFIG_LOG_NOTICE, "This member now archives its own share of the data");
     return ship_run(a);
 }
@@ -77,7 +80,7 @@ bool share_is_of_cluster(const struct archive *a, const struct archive_standing 
 {
     const struct archive *share = a->sharing.share;
     return a->stored.head.lineage == standing->lineage || lead_has_writers_directory(a) ||
-           (share && share->self.term && share->id.generation == a->stored.generation.id);
+           (share && share->owns_share && share->id.generation == a->stored.generation.id);
 }
 
 uint64_t share_covered_epoch(const struct archive *a)
@@ -98,7 +101,7 @@ void share_follow(struct archive *a, const struct archive_standing *standing, ui
     if (sharing->share && !sharing->share->quits && epoch) atomic_store(&sharing->secured_epoch, epoch);
     if (sharing->share && sharing->share->quits && child_has_ended(sharing->share))
         child_destroy(&sharing->share);
-    if (!sharing->share && wanted.generation) sharing->share = child_start(a, wanted, write_share);
+    if (!sharing->share && wanted.generation) sharing->share = child_start(a, wanted, share_write);
 }
 
 bool share_end(struct archive *a)

@@ -31,6 +31,7 @@ bool survey_take(struct archive *a, uint64_t generation, uint64_t nodes)
         manifest_marker_name(id, marker);
         if (!task_probe(&a->main, marker, &exists)) return false;
         if (exists && !lead_look(a)) return survey_blame_share(a);
+        if (exists && !a->stored.number) survey->emptied |= nodes & -nodes;
         if (!a->stored.head.image_count) continue;
         survey->found |= nodes & -nodes;
         survey->shares[id.node] = (struct survey_entry){a->stored.number, a->stored.share.held};
@@ -46,18 +47,38 @@ static bool is_steady(const struct survey *earlier, const struct survey *later)
     return earlier->found == later->found;
 }
 
-static uint64_t find_needed_nodes(const struct manifest *root, uint64_t generation)
+static struct manifest_image find_entry(const struct manifest *root, uint64_t generation)
 {
     for (unsigned i = 0; i < root->head.image_count; i++)
-        if (manifest_image_generation(&root->images[i]) == generation) return root->images[i].needs;
-    return 0;
+        if (manifest_image_generation(&root->images[i]) == generation) return root->images[i];
+    return (struct manifest_image){0};
 }
 
-static bool check_whole(struct archive *a, const struct survey *survey, uint64_t generation)
+/* The cluster has given up their data, and may have deleted keys without them since. */
+static void leave_out(struct archive *a, struct survey *survey, uint64_t removed)
 {
-    const uint64_t missing = find_needed_nodes(&a->root->stored, generation) & ~survey->found;
+    char nodes[MEMBER_NODES_TEXT];
+    uint64_t with_data = 0;
+    survey->found &= ~removed;
+    for (; removed; removed &= removed - 1) {
+        struct survey_entry *entry = &survey->shares[__builtin_ctzll(removed)];
+        if (!bitmap_is_empty(&entry->held)) with_data |= removed & -removed;
+        *entry = (struct survey_entry){0};
+    }
+    if (with_data)
+        archive_say(
+            a, CONFIG_LOG_WARNING,
+            "Leaving out the share of %s, which CLUSTER FORGET has removed. `--restore-at` includes it",
+            member_write_nodes(with_data, nodes));
+}
+
+static bool check_whole(struct archive *a, struct survey *survey, uint64_t generation)
+{
+    const struct manifest_image entry = find_entry(&a->root->stored, generation);
+    const uint64_t missing = (entry.needs & ~survey->found) | (a->settings.restore_ms ? survey->emptied : 0);
     struct bitmap256 held = {0};
     char nodes[MEMBER_NODES_TEXT];
+    if (!a->settings.restore_ms) leave_out(a, survey, entry.number);
     if (!survey->found)
         return archive_fail(a, "all shares of the cluster's members were deleted from the bucket");
     if (missing && !a->settings.repairs)

@@ -4,12 +4,12 @@
  * `--restore-at` therefore starts a timeline, and only members of the same one link (cluster/timeline.c) or
  * write its archive (member.c). Timeline 0 is that of data which was never restored to a point in time.
  *
- * A member keeps the ID in the file `timeline` of its data directory, in hexadecimal; 0 needs no file.
+ * A member keeps the ID in its data directory (word_file.h).
  * Tests: test/blackbox/archive_cluster_test.py. */
 #ifndef WEFT_PERSIST_ARCHIVE_TIMELINE_H
 #define WEFT_PERSIST_ARCHIVE_TIMELINE_H
 
-#include "io/io.h"
+#include "persist/archive/word_file.h"
 
 #define TIMELINE_CHAIN_BITS 20
 
@@ -28,9 +28,5 @@ static inline bool timeline_is_later(uint64_t timeline, uint64_t other)
 {
     return timeline % (1U << TIMELINE_CHAIN_BITS) > other % (1U << TIMELINE_CHAIN_BITS);
 }
-
-/* Both return 0 or -errno. A file that cannot be read gives timeline 0. */
-int timeline_load(struct io *io, const char *directory, uint64_t *timeline);
-int timeline_store(struct io *io, const char *directory, uint64_t timeline);
 
 #endif

@@ -1,5 +1,5 @@
-/* See timeline.h. */
-#include "persist/archive/timeline.h"
+/* See word_file.h. */
+#include "persist/archive/word_file.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -11,35 +11,35 @@
 #define DIGITS   16
 #define TEXT_MAX 32
 
-static void write_path(const char *directory, char path[LOG_PATH_MAX])
+static void write_path(const char *directory, const char *name, char path[LOG_PATH_MAX])
 {
-    snprintf(path, LOG_PATH_MAX, "%s/timeline", directory);
+    snprintf(path, LOG_PATH_MAX, "%s/%s", directory, name);
 }
 
-int timeline_load(struct io *io, const char *directory, uint64_t *timeline)
+int word_file_load(struct io *io, const char *directory, const char *name, uint64_t *word)
 {
     char path[LOG_PATH_MAX];
     char *end = NULL;
     size_t len = 0;
     int error = 0;
-    *timeline = 0;
-    write_path(directory, path);
+    *word = 0;
+    write_path(directory, name, path);
     char *text = io_file_load(io, path, TEXT_MAX, &len, &error);
     if (!text) return error == -ENOENT ? 0 : error;
     const uint64_t id = strtoull(text, &end, 16);
     const bool is_valid = end == text + DIGITS;
     free(text);
-    if (is_valid) *timeline = id;
+    if (is_valid) *word = id;
     return is_valid ? 0 : -EBADMSG;
 }
 
-int timeline_store(struct io *io, const char *directory, uint64_t timeline)
+int word_file_store(struct io *io, const char *directory, const char *name, uint64_t word)
 {
     char path[LOG_PATH_MAX];
     char text[TEXT_MAX];
-    write_path(directory, path);
-    snprintf(text, sizeof text, "%016" PRIx64 "\n", timeline);
-    if (timeline) return io_file_store_atomic(io, path, text, DIGITS + 1);
+    write_path(directory, name, path);
+    snprintf(text, sizeof text, "%016" PRIx64 "\n", word);
+    if (word) return io_file_store_atomic(io, path, text, DIGITS + 1);
     const int error = io_file_remove(io, path);
     return error == -ENOENT ? 0 : error;
 }
