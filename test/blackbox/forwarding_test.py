@@ -24,10 +24,17 @@ TOUCH_UNDECLARED = "return redis.call('EXISTS', ARGV[1])"
 INCR_AND_READ = "redis.call('INCRBY', KEYS[1], ARGV[1]) return {redis.call('GET', KEYS[1]), KEYS[1]}"
 
 
+def copies_seen(server):
+    with server.conn() as c:
+        return sum(row[row.index(b'partitions') + 1].count(b'S') for row in c('CLUSTER', 'PLACEMENT'))
+
+
 @contextlib.contextmanager
 def placed(t, size, factor, *args):
     with Cluster(t, size, ['--cluster-replication-factor', factor, '--cluster-start-wait-ms', 500, *args]) as cluster:
         wait_placed(cluster, factor)
+        wait_until(lambda: all(copies_seen(s) == factor * 256 for s in cluster.nodes.values()), 60,
+                   'each node knows all holders')
         yield cluster
 
 
