@@ -184,6 +184,13 @@ void clients_delete(struct machine *m, int tag)
     await_replies(m);
 }
 
+void clients_read(struct machine *m, int tag)
+{
+    CHECK(begin_batch(m));
+    for (enum ledger_key key = KEY_COUNTER; key <= KEY_LIST; key++) read_key(m, tag, key);
+    await_replies(m);
+}
+
 void clients_block(struct machine *m, int tag, int seconds)
 {
     CHECK(begin_batch(m));

@@ -182,6 +182,22 @@ void copies_disk_is_wiped(struct machine *m)
     }
 }
 
+static bool has_data(const struct machine *m)
+{
+    for (const struct copy *copy = m->copies; copy < m->copies + m->fleet->plan.tags; copy++)
+        if (!seen_covers(&(struct seen){0}, machine_serves(m) ? &copy->live : &copy->durable)) return true;
+    return false;
+}
+
+void copies_look_at_members(struct fleet *fleet)
+{
+    uint64_t known = UINT64_MAX;
+    if (fleet->has_overlooked_node) return;
+    FOR_MACHINES(m, fleet) known &= m->node ? atomic_load(&m->node->cluster->members) : UINT64_MAX;
+    FOR_MACHINES(m, fleet)
+        fleet->has_overlooked_node |= !(known & machine_bit(m)) && !m->is_gone && !m->retires && has_data(m);
+}
+
 /* ---- moves ---- */
 
 static void check_drop(struct machine *m, int tag)

@@ -97,6 +97,7 @@ void fleet_wait(struct fleet *fleet, int ms)
         const bool is_moving = fleet->has_clients && now_us < fleet->move.at_us + MOVE_US;
         const int64_t tick_us = now_us + (is_moving ? MOVE_TICK_US : TICK_US);
         faults_tick(fleet);
+        copies_look_at_members(fleet);
         clients_tick(fleet);
         machines_run(fleet, tick_us < until_us ? tick_us : until_us);
     }

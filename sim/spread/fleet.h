@@ -163,6 +163,7 @@ struct fleet {
     bool is_strict; /* no command may fail, and none may miss its client's writes */
     bool is_frozen; /* no partition may move */
     bool has_void_write;
+    bool has_overlooked_node;  /* a node has not counted another one that has data as a member */
     bool forgets_gone;         /* operators forget the nodes that are gone */
     uint64_t forgotten_living; /* node IDs; the limits of docs/replication.md apply to them */
     int64_t hot_look_us;       /* when the holders' values of the hot key are next noted */
@@ -261,9 +262,10 @@ void cost_measure(uint64_t seed, int nodes, int factor); /* prints a row of a ta
 /* ---- clients.c ---- */
 void clients_tick(struct fleet *fleet);
 void clients_hear(struct machine *m);
-/* These five wait for the replies. */
+/* These six wait for the replies. */
 void clients_write(struct machine *m, int tag);  /* to each of its keys */
 void clients_delete(struct machine *m, int tag); /* all of these */
+void clients_read(struct machine *m, int tag);   /* all of these */
 void clients_block(struct machine *m, int tag, int seconds);
 void clients_use_register(struct machine *m, int tag, bool writes);
 void clients_use_hot_key(struct machine *m, bool writes);
@@ -293,6 +295,7 @@ void copies_read(const struct machine *m, int tag, struct seen *seen);
 void copies_look_at_shards(struct machine *m);
 void copies_look_at_log(struct machine *m);
 void copies_look_at_placement(struct machine *m);
+void copies_look_at_members(struct fleet *fleet);
 void copies_process_ends(struct machine *m);
 void copies_disk_is_wiped(struct machine *m);
 

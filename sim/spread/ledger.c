@@ -203,17 +203,21 @@ static void check_read(struct view *view, const struct answer *answer)
 
 /* ---- writes ---- */
 
-/* docs/placement.md: a node does not wait for writes that it has handed to a forgotten member. */
+/* docs/placement.md: a node does not wait for writes that it has handed to a forgotten member. One that stops
+ * without persistence forgets itself, up to a second before its process ends. */
 static bool is_only_on_forgotten(struct fleet *fleet, int tag, const struct ledger_write *write)
 {
     uint64_t keepers = 0;
+    uint64_t forgotten = fleet->forgotten_living;
     FOR_MACHINES(m, fleet) {
         const struct copy *copy = &m->copies[tag];
         const struct seen *seen = m->node && m->has_loaded ? &copy->live : &copy->durable;
         if (copy->state != HOLDING_DROPS && seen->times[write->start] >= write->time)
             keepers |= machine_bit(m);
+        if (m->node && atomic_load(&m->node->stop) && fleet->plan.storage[m->id] == STORES_NOTHING)
+            forgotten |= machine_bit(m);
     }
-    return keepers && !(keepers & ~fleet->forgotten_living);
+    return keepers && !(keepers & ~forgotten);
 }
 
 /* The node had dropped these writes, and has made a new one without them. */

@@ -3,7 +3,8 @@
  * The oracles:
  *  - `settles`: all nodes agree on the holders, which are as many and in as many zones as the factor asks.
  *    These serve the partition, nobody else has anything of it, and side tables and replication logs are empty.
- *  - `equal`: holders have the same vectors and digests, and valid metadata.
+ *  - `equal`: holders have the same vectors and digests, and valid metadata. After compaction without a
+ *    member, digests may differ until anti-entropy has run (docs/replication.md), but contents may not.
  *  - `loss`: they have every write of which a copy was left after each fault. */
 #include "sim/spread/fleet.h"
 
@@ -17,6 +18,7 @@
 #define PLACED_MS    20000
 #define COMPACTED_MS 90000 /* keys that were written by a wrong clock may expire late */
 #define LOOK_MS      100
+#define COMPARED_MS  10000 /* for each node: anti-entropy turns to another peer every five seconds */
 
 struct unrest {
     char text[200];
@@ -150,25 +152,29 @@ struct comparison {
     struct fleet *fleet;
     struct machine *machine;
     const struct fleet_tag *tag;
+    bool may_differ, differs;
 };
 
 static void compare_key(void *context, uint8_t db, struct slice key)
 {
-    const struct comparison *c = context;
+    struct comparison *c = context;
     struct machine *holder = first_of(c->fleet, c->tag->holders);
     const uint64_t digest = crdt_digest(machine_crdt(holder, c->tag->partition), db, key);
     FOR_MACHINES(m, c->fleet) {
         const uint64_t wanted = c->tag->holders & machine_bit(m) ? digest : 0;
-        if (m->node && crdt_digest(machine_crdt(m, c->tag->partition), db, key) != wanted)
+        if (!m->node || crdt_digest(machine_crdt(m, c->tag->partition), db, key) == wanted) continue;
+        c->differs = true;
+        if (!c->may_differ || !(c->tag->holders & machine_bit(m)))
             fleet_fail(c->fleet, "equal", "nodes %d and %d differ in %.*s", holder->id, m->id, (int)key.len,
                        key.ptr);
     }
 }
 
-static void check_partition(struct machine *m, int tag)
+/* False: a key differs between holders, which `may_differ` allows. */
+static bool check_partition(struct machine *m, int tag, bool may_differ)
 {
     struct fleet *fleet = m->fleet;
-    struct comparison comparison = {fleet, m, &fleet->tags[tag]};
+    struct comparison comparison = {fleet, m, &fleet->tags[tag], may_differ, false};
     const struct fleet_tag *of = comparison.tag;
     struct crdt *crdt = machine_crdt(m, of->partition);
     char complaint[300];
@@ -178,6 +184,7 @@ static void check_partition(struct machine *m, int tag)
     for (struct crdt_cursor cursor = {0}; crdt_scan(crdt, &cursor, compare_key, &comparison);) continue;
     if (!(of->holders & machine_bit(m)) && buffer_len(&m->copies[tag].encoded))
         fleet_fail(fleet, "settles", "node %d has a vector of {%s}, which it does not hold", m->id, of->name);
+    return !comparison.differs;
 }
 
 static void check_loss(const struct machine *m)
@@ -199,9 +206,9 @@ static bool has_suspended_shard(struct fleet *fleet)
     return false;
 }
 
-void rest_check(struct fleet *fleet)
+static bool check_holders(struct fleet *fleet, bool may_differ)
 {
-    fleet->plan.preempt_permille = 0;
+    bool are_equal = true;
     while (has_suspended_shard(fleet)) fleet_wait(fleet, 1);
     FOR_MACHINES(m, fleet) check_loss(m);
     for (int tag = 0; tag < fleet->plan.tags; tag++) {
@@ -213,8 +220,22 @@ void rest_check(struct fleet *fleet)
             partition_hold(m->node->partitions[p], shard_env(m->node->shards[0]));
         }
         FOR_MACHINES(m, fleet)
-            if (m->node) check_partition(m, tag);
+            if (m->node) are_equal &= check_partition(m, tag, may_differ);
         FOR_MACHINES(m, fleet)
             if (m->node) partition_hold(m->node->partitions[p], envs[m->id]);
     }
+    return are_equal;
+}
+
+void rest_check(struct fleet *fleet)
+{
+    fleet->plan.preempt_permille = 0;
+    if (check_holders(fleet, fleet->has_overlooked_node)) return;
+    fleet_note(fleet, "digests differ, so anti-entropy gets time");
+    for (int tag = 0; tag < fleet->plan.tags; tag++) {
+        FOR_MACHINES(m, fleet)
+            if (fleet->tags[tag].holders & machine_bit(m)) clients_read(m, tag);
+    }
+    fleet_wait(fleet, COMPARED_MS * fleet->plan.nodes);
+    check_holders(fleet, false);
 }
