@@ -132,11 +132,13 @@ def members_merge_what_only_their_own_wal_has(t):
             stored.unpack(f'member-{node}', s.dir)
             return s.start()
 
-    with Restarted(t, 2, DURABLE + ['--shards', 2]) as cluster:
-        wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20, 'the rejoin')
-        cluster.wait_equal()
-        for s in cluster.nodes.values():
-            stored.assert_holds(s, 'members-merged')
+    for _ in range(5):  # how the second member learns that the first has finished differs from run to run
+        with Restarted(t, 2, DURABLE + ['--shards', 2]) as cluster:
+            wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20, 'the rejoin')
+            cluster.wait_equal()
+            for s in cluster.nodes.values():
+                stored.assert_holds(s, 'members-merged')
+        t.stop_all()
 
 
 if __name__ == '__main__':

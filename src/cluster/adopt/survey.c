@@ -106,6 +106,14 @@ static void write_standings(const struct survey *survey, struct buffer *out)
     buffer_append(out, all, count * sizeof *all);
 }
 
+/* A node that is still waiting passes on what it has heard of members, and so their basis too. In other
+ * phases shard 0 may be writing it. */
+static bool can_give_basis(const struct cluster *cluster)
+{
+    const enum adoption_phase phase = adoption_phase(cluster);
+    return (phase == ADOPTION_MEMBER || phase == ADOPTION_SURVEYS) && buffer_len(&cluster->adoption->basis);
+}
+
 bool survey_answer(struct survey *survey, struct slice hello, struct buffer *out)
 {
     const struct cluster *cluster = survey->thread->shared;
@@ -121,8 +129,7 @@ bool survey_answer(struct survey *survey, struct slice hello, struct buffer *out
         hear(survey, &question.standing);
         buffer_append(out, question.greeting.nonce, sizeof question.greeting.nonce);
         write_standings(survey, out);
-        if (question.wants_basis && adoption_phase(cluster) == ADOPTION_MEMBER &&
-            buffer_len(&cluster->adoption->basis))
+        if (question.wants_basis && can_give_basis(cluster))
             buffer_append(out, cluster->adoption->basis.begin, buffer_len(&cluster->adoption->basis));
         if (!out->failed) sign(survey, out->begin + body, buffer_len(out) - body, proof);
         buffer_append(out, proof, sizeof proof);
@@ -200,6 +207,9 @@ static void ask(struct survey *survey, struct survey_call *call)
                                 .mark = MARK_WORD,
                                 .standing = own_standing(survey),
                                 .wants_basis = wants_basis(survey)};
+    /* It may have become a member while it dialled. Only an answer may say so, which brings the basis
+     * along. */
+    if (question.standing.phase == ADOPTION_MEMBER) question.standing.phase = ADOPTION_SPREADS;
     io_entropy(t->io, call->nonce, sizeof call->nonce);
     memcpy(question.greeting.nonce, call->nonce, sizeof call->nonce);
     sign(survey, &question, offsetof(struct question, proof), question.proof);
