@@ -110,6 +110,11 @@ static bool is_compact(const struct machine *m, struct unrest *why)
         if (crdt_side_records(machine_crdt(m, of->partition)) || partition_expires(partition, 0) ||
             partition->first.hidden)
             return explain(why, "node %d has not compacted {%s}", m->id, of->name);
+        /* A repair may end after its partition was given up. The next report starts a handover. */
+        if (!(of->holders & machine_bit(m)) && buffer_len(&m->copies[tag].encoded) &&
+            (shared_has(&cluster->changed, of->partition) || cluster->thread->is_collecting ||
+             cluster->thread->spread.is_due))
+            return explain(why, "node %d has yet to report its copy of {%s}", m->id, of->name);
         if (of->holders & machine_bit(m) && !(seen_covers(&m->copies[tag].live, &holder->copies[tag].live) &&
                                               seen_covers(&holder->copies[tag].live, &m->copies[tag].live)))
             return explain(why, "nodes %d and %d have different vectors of {%s}", m->id, holder->id,
