@@ -21,9 +21,9 @@ static const char *const texts[CAUSE_COUNT] = {
         "An invalid address was ignored. Check cluster-announce-ip, or the CLUSTER MEET command",
     [CAUSE_BAD_SAVED_TABLE] = "The saved member table cannot be read. Members will be learned from peers",
     [CAUSE_DUPLICATE_ID] = "Another running process has this cluster-node-id. Give one of them its own",
-    [CAUSE_WAITS_FOR_RESTORER] = "it restores another part of the archive, and this node does not serve "
-                                 "before it is linked with it. If "
-                                 "it has stopped, start it again. Otherwise check cluster-seeds",
+    [CAUSE_WAITS_FOR_RESTORER] =
+        ("It restores another part of the archive, and this node does not serve before it is linked "
+         "with it. If it has stopped, start it again. Otherwise check cluster-seeds"),
     [CAUSE_WAITS_FOR_DATA] =
         ("No node with data is found, though one was writing the archive. If it is gone for "
          "good, start this node again: it restores the archive then"),
