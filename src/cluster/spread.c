@@ -101,14 +101,26 @@ static uint64_t read_reports(const struct cluster_thread *t, const struct view *
     return outsiders;
 }
 
-/* Writes that no member has are lost, and cannot be waited for. */
+/* A member that has not acknowledged the frames with the dropped writes may still get these from a stream. */
+static bool may_receive_dropped(const struct cluster_thread *t, const struct view *view,
+                                const struct spread_partition *own)
+{
+    for (uint64_t nodes = view->members & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1)
+        if (t->own->acked[__builtin_ctzll(nodes)] < own->dropped_position) return true;
+    return false;
+}
+
+/* Writes that no member has are lost, and cannot be waited for. After the last acknowledgement, the members
+ * get one more start wait to report them. */
 static bool lacks_own_writes(struct cluster_thread *t, const struct view *view, unsigned p,
                              const struct holding_facts *facts)
 {
     struct spread_partition *own = &t->spread.partitions[p];
     const uint64_t unlinked = view->members & ~view->linked & ~node_id_bit(t->shared->node);
     if (own->state != HOLDING_GAINS || own_time(t, p) >= own->dropped_time) return false;
-    if (!unlinked && !(facts->having & ~facts->verified) && !facts->is_patient) own->dropped_time = 0;
+    if (may_receive_dropped(t, view, own)) own->unacked_us = t->now_us;
+    const bool is_patient = facts->is_patient || t->now_us <= own->unacked_us + t->spread.patience_us;
+    if (!unlinked && !(facts->having & ~facts->verified) && !is_patient) own->dropped_time = 0;
     if (unlinked && !facts->is_patient && !facts->serving)
         cluster_complain(t,
                          "This node cannot take partitions back that it had handed to nodes which are "
@@ -144,6 +156,7 @@ static void begin_drop(struct cluster_thread *t, unsigned p)
     struct bitmap256 partition = {0};
     const uint64_t time = own_time(t, p);
     if (time > own->dropped_time) own->dropped_time = time;
+    own->dropped_position = t->own->received;
     t->shared->partitions[p].handed_over_time = time;
     shared_add(&t->shared->spread.drops, p);
     bitmap_add(&partition, p);

@@ -48,6 +48,13 @@ static void publish(struct shard *shard, const struct frame_entry *entry)
     if (pubsub_publish(shard, kind, channel, read_rest(&reader)) < 0) pubsub_lose(shard);
 }
 
+/* A report has made its position complete, so this node has the changes, or their origin had dropped them. If
+ * all copies were lost since, the origin writes on without them, and they must not turn up again. */
+static bool is_outdated(const struct cluster *cluster, const struct frame *frame)
+{
+    return frame->position <= atomic_load(&cluster->positions[frame->alias].complete);
+}
+
 bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short)
 {
     struct crdt *crdt = own->cluster->partitions[batch->partition].crdt;
@@ -55,7 +62,8 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
     struct frame_entry entry;
     enum crdt_result result = CRDT_DONE;
     uint64_t merged = 0;
-    const bool is_ignored = shared_has(&own->cluster->spread.ignored, batch->partition);
+    const bool is_ignored = shared_has(&own->cluster->spread.ignored, batch->partition) ||
+                            is_outdated(own->cluster, batch->frame);
     for (uint32_t index = 0; frame_next(&reader, &entry); index++) {
         if (index < batch->done) continue;
         if (is_ignored && entry.kind <= FRAME_BARRIER)
