@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import termios
 import unittest
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -141,6 +142,9 @@ class Make(unittest.TestCase):
         if pid == 0:
             signal.signal(signal.SIGINT, signal.SIG_DFL)
             signal.alarm(TIMEOUT_S)
+            modes = termios.tcgetattr(0)
+            modes[3] |= termios.NOFLSH    # else Ctrl-C discards output, even a quick answer to it
+            termios.tcsetattr(0, termios.TCSANOW, modes)
             os.chdir(self.tree)
             os.execvpe('make', ['make', 'run', 'ARGS=wait'], self.env)
         self.addCleanup(os.waitpid, pid, 0)
