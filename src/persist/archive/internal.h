@@ -236,7 +236,7 @@ void archive_give_up(struct archive *a);             /* its main task has failed
 bool archive_is_last(const struct archive *a);       /* it is to stop, and the log has ended */
 
 /* ---- child.c ---- */
-/* Gives the archive its calls, and what compresses. False: no memory. */
+/* Sets up the tasks and zstd contexts of the root or a child. False: no memory. */
 bool child_equip(struct archive *a);
 void child_unequip(struct archive *a);
 /* The root starts a child, which runs `job` and then ends. NULL: no memory. */
@@ -289,7 +289,7 @@ bool regroup_propose(struct archive *a, uint64_t source);
 bool regroup_join(struct archive *a, enum archive_start otherwise);
 /* Writes all shares as one snapshot, root->sharing.snapshot. */
 bool regroup_fetch_all(struct archive *a, uint64_t generation);
-/* A member with data, at its start: whom it has still to wait for. And once it serves: nobody. */
+/* Load the stored set of restorers at a start with data, and remove it once the member serves. */
 void regroup_recall(struct archive *a);
 void regroup_forget(struct archive *a);
 /* A member that has no lease shows that the archive is not deserted. One look, and perhaps one manifest. */

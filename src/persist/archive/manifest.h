@@ -21,7 +21,7 @@
  *
  * The manifests outside of shares are the *root's*. They name the generation that is being written. Once
  * each member's share has a snapshot it is *complete*, and stands among the root's images as one without
- * objects. Manifests that speak of shares have version 2, and one more part of chain 0, with the number 1.
+ * objects. Manifests that refer to shares have version 2, and one more part of chain 0, with the number 1.
  *
  * A *term* is the number of the manifest by which a process has become the writer.
  *

@@ -78,7 +78,7 @@ static enum relation relate(struct archive *a, const struct archive_standing *st
     return RELATION_COVERS;
 }
 
-/* The lease of a generation replaces no data. Each share guards its own (share.c). */
+/* While members write shares, taking the lease replaces no data, so no vectors are compared. */
 static enum relation relate_to_generation(const struct archive *a, const struct archive_standing *standing)
 {
     if (standing->timeline != a->stored.cluster.writer_timeline) return RELATION_OTHER_TIMELINE;
@@ -223,8 +223,8 @@ bool member_pause(struct archive *a, int64_t pause_us)
     return !a->quits && !atomic_load(&a->stop);
 }
 
-/* Empty members restore all shares of an archive that seems deserted, so one that is loading data speaks
- * up. */
+/* Empty members restore all shares if no new manifest appears. A member that is still loading its data
+ * therefore writes one now and then. */
 static bool wait_until_ready(struct archive *a, struct standby *standby)
 {
     const uint64_t number = a->stored.number;

@@ -155,7 +155,7 @@ bool regroup_fetch_all(struct archive *a, uint64_t generation)
 
 /* ---- an empty member's share, in its child ---- */
 
-/* The share is claimed before the directory has data, so that a restart knows it for its own. */
+/* The share is claimed before the snapshot gets its name, so that the node owns it after a restart. */
 static bool restore_portion(struct archive *a, const struct manifest_generation *plan)
 {
     const struct share_id own = a->id;
@@ -195,7 +195,7 @@ static bool restore_and_write_share(struct archive *a)
 
 /* ---- the root, without the lease ---- */
 
-/* Writes a->next. False, and ARCHIVE_FENCED: somebody was quicker. */
+/* Writes a->next. False, and ARCHIVE_FENCED: another node has written that manifest first. */
 static bool commit_as_guest(struct archive *a)
 {
     a->next.head.flags = a->next.generation.is_gathering ? 0 : MANIFEST_RELEASED;
@@ -203,7 +203,7 @@ static bool commit_as_guest(struct archive *a)
     return lead_commit(a);
 }
 
-/* The same, but it is no error if somebody was quicker. */
+/* The same, but losing that race is no error. */
 static bool try_to_commit(struct archive *a)
 {
     const enum archive_state state = a->report.state;

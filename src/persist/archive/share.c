@@ -4,8 +4,9 @@
  * wrote it last goes on with it, and an empty node with that ID restores it. So the share of a dead node
  * keeps partitions that no other node had.
  *
- * A7 needs more than an upload, because a restore that begins reads the generation that is complete then. An
- * epoch is therefore *secured* when the share has it, and a later look at the root finds the same generation.
+ * A peer may drop a partition once this share has it (A7 in archive.h). An upload is not enough, since a
+ * restore may have read the share before. A WAL epoch is therefore *secured* only when the share has it, and
+ * the root still names the same generation afterwards.
  *
  * Tests: test/blackbox/archive_shares_test.py. */
 #include "persist/archive/internal.h"
@@ -49,7 +50,7 @@ static bool may_write(struct archive *a)
         a->id.node, moment_write(a->stored.head.time_ms, time), a->folder);
 }
 
-/* Until the root's manifests are of this member's cluster. If they are another's, the root says so. */
+/* Waits until the root's manifest names this member's cluster. member.c warns if it names another. */
 static bool await_cluster(struct archive *a)
 {
     for (;;) {

@@ -170,7 +170,7 @@ static bool find_segment(struct archive *a, uint32_t run, uint64_t number, struc
 
 static void keep_from(struct archive *a, uint64_t segment)
 {
-    if (a->sharing.share) return; /* that has the say */
+    if (a->sharing.share) return; /* the share decides which segments stay */
     if (atomic_exchange(&a->log->kept_from, segment) != segment) log_wake(a->log);
 }
 
@@ -439,8 +439,8 @@ static bool is_no_longer_whole(const struct archive *a)
     return standing.is_ready && (standing.has_factor || !standing.serves_all);
 }
 
-/* A member ships nothing before it serves. Its vectors are read after the view, so they cover all in it. So
- * are its partitions, or the view could have a drop. */
+/* A member ships nothing before it serves. Its vectors are read after the view, so they cover all in it. Only
+ * if it still serves all partitions after the view is that certain to contain no DROP record. */
 static bool view_as_member(struct archive *a, const struct archive_standing *standing, struct log_view *view)
 {
     if (!standing->is_ready || !member_standing(a).serves_all || (standing->has_factor && !a->follows)) {
