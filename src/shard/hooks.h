@@ -1,6 +1,6 @@
 /* The core's side of services (service.h) and sinks (sink.h). Private to shard/.
  *
- * A set of services is a byte, with a bit for each place in node->services. */
+ * A set of services is a 16-bit word, with a bit for each place in node->services. */
 #ifndef WEFT_SHARD_HOOKS_H
 #define WEFT_SHARD_HOOKS_H
 

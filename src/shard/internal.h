@@ -63,7 +63,7 @@ struct scatter {
 
 /* For each of them, the set of active services that have it (hooks.h). */
 struct shard_hooked {
-#define SHARD_HOOK_SET(hook) uint8_t hook;
+#define SHARD_HOOK_SET(hook) uint16_t hook;
     SHARD_ACTIVE_HOOKS(SHARD_HOOK_SET)
 #undef SHARD_HOOK_SET
 };
@@ -164,10 +164,10 @@ struct shard {
     bool moving_asked, leaving, dismissed;
     uint32_t move_left, move_cursor;
     /* services: sets of them (hooks.h), and what they have asked for */
-    uint8_t active_services, open_sinks, dirty_sinks, early_sinks;
-    uint8_t gates; /* that are closed */
-    uint8_t modes; /* enum shard_mode */
-    bool traces;   /* the request that runs is traced (trace.h) */
+    uint16_t active_services, open_sinks, dirty_sinks, early_sinks;
+    uint16_t gates; /* that are closed */
+    uint8_t modes;  /* enum shard_mode */
+    bool traces;    /* the request that runs is traced (trace.h) */
     struct shard_hooked hooked;
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
     const char *misconf;                  /* the first write_error; NULL: writes are accepted */

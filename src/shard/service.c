@@ -20,9 +20,9 @@ unsigned hooks_bit(const struct node *node, const struct service *service)
     return 1U << place_of(node, service);
 }
 
-static uint8_t with_bits(uint8_t set, unsigned bits, bool are_set)
+static uint16_t with_bits(uint16_t set, unsigned bits, bool are_set)
 {
-    return (uint8_t)(are_set ? set | bits : set & ~bits);
+    return (uint16_t)(are_set ? set | bits : set & ~bits);
 }
 
 /* ---- state ---- */
@@ -79,7 +79,7 @@ void service_set_active(struct shard *shard, const struct service *service, bool
 
 void service_activate_everywhere(struct node *node, const struct service *service)
 {
-    atomic_fetch_or(&node->active_services, (uint8_t)hooks_bit(node, service));
+    atomic_fetch_or(&node->active_services, (uint16_t)hooks_bit(node, service));
 }
 
 void service_set_gate(struct shard *shard, const struct service *service, bool is_closed)
@@ -96,7 +96,7 @@ void service_review_writes(struct shard *shard)
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on)
 {
-    shard->modes = with_bits(shard->modes, mode, is_on);
+    shard->modes = (uint8_t)with_bits(shard->modes, mode, is_on);
     if (mode == SHARD_HOLDS_REPLIES) shard->shown = 0;
     if (mode == SHARD_STALLS_WRITES && !is_on) shard_wake_list(shard, &shard->stalled_writers);
 }

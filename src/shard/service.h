@@ -14,7 +14,7 @@
 #include "session/session.h"
 #include "shard/shard.h"
 
-#define SERVICES_MAX    8
+#define SERVICES_MAX    16
 #define SERVICE_AT_ONCE INT64_MIN /* from due_us: do not sleep */
 /* Room for the report_bytes of all services together, in 8-byte words. If they need more, a CHECK in
  * hooks_start() stops the start: raise this number. No file or protocol depends on it. */

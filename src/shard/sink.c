@@ -32,7 +32,7 @@ static void pass_record(void *context, const struct record *record)
             record = &annotated;
             is_dirty = sink->annotate(shard, hooks_state(shard, place), &annotated);
         }
-        if (is_dirty) shard->dirty_sinks |= (uint8_t)(1U << place);
+        if (is_dirty) shard->dirty_sinks |= (uint16_t)(1U << place);
     }
     const struct node_host *host = &shard->node->host;
     if (UNLIKELY(host->record != NULL)) host->record(host->context, record);
@@ -67,7 +67,7 @@ void sinks_start(struct shard *shard)
 {
     for (unsigned place = 0; shard->node->services[place]; place++)
         if (sink_at(shard, place) && sink_at(shard, place)->annotate)
-            shard->early_sinks |= (uint8_t)(1U << place);
+            shard->early_sinks |= (uint16_t)(1U << place);
     shard->env.record_sink_context = shard;
     shard->env.record_unit_end = shard->node->host.record_unit_end ? end_record_unit : NULL;
     connect_mutators(shard);
@@ -77,13 +77,13 @@ void sink_set_open(struct shard *shard, const struct service *service, bool is_o
 {
     unsigned bit = hooks_bit(shard->node, service);
     CHECK(service->sink);
-    shard->open_sinks = (uint8_t)(is_open ? shard->open_sinks | bit : shard->open_sinks & ~bit);
+    shard->open_sinks = (uint16_t)(is_open ? shard->open_sinks | bit : shard->open_sinks & ~bit);
     connect_mutators(shard);
 }
 
 void sink_set_dirty(struct shard *shard, const struct service *service)
 {
-    shard->dirty_sinks |= (uint8_t)hooks_bit(shard->node, service);
+    shard->dirty_sinks |= (uint16_t)hooks_bit(shard->node, service);
 }
 
 bool sink_is_dirty(const struct shard *shard, const struct service *service)
@@ -116,7 +116,7 @@ void sinks_commit(struct shard *shard)
 
 static void suspend_each(struct shard *shard, unsigned set, struct session_unit *unit)
 {
-    shard->dirty_sinks &= (uint8_t)~set;
+    shard->dirty_sinks &= (uint16_t)~set;
     for (; set; set &= set - 1)
         sink_at(shard, first_place(set))->suspend(shard, hooks_state(shard, first_place(set)), unit);
 }
@@ -134,7 +134,7 @@ void sinks_resume(struct shard *shard, struct session_unit *unit)
         const struct change_sink *sink = sink_at(shard, place);
         if (!sink || !sink->resume(shard, hooks_state(shard, place), unit)) continue;
         CHECK(!(shard->dirty_sinks & 1U << place));
-        shard->dirty_sinks |= (uint8_t)(1U << place);
+        shard->dirty_sinks |= (uint16_t)(1U << place);
     }
 }
 
