@@ -21,7 +21,7 @@ ROWS = (
     'session',
     'http',
     'bucket',
-    'shard shard/clients shard/pubsub shard/meter',
+    'shard shard/clients shard/pubsub shard/meter shard/tracking',
     'persist/wal',
     'persist/archive',
     'persist/shard',

@@ -222,23 +222,3 @@ void cmd_client_no_touch(struct command_context *ctx)
 {
     set_mode(ctx, SESSION_NO_TOUCH);
 }
-
-/* ---- tracking: nobody can switch it on yet, so these tell that it is off ---- */
-
-void cmd_client_getredir(struct command_context *ctx)
-{
-    reply_integer(ctx->reply, -1);
-}
-
-void cmd_client_trackinginfo(struct command_context *ctx)
-{
-    struct reply *r = ctx->reply;
-    reply_map(r, 3);
-    reply_bulk_text(r, "flags");
-    reply_set(r, 1);
-    reply_bulk_text(r, "off");
-    reply_bulk_text(r, "redirect");
-    reply_integer(r, -1);
-    reply_bulk_text(r, "prefixes");
-    reply_empty_array(r);
-}
