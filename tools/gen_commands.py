@@ -24,6 +24,8 @@ such commands. A row (also of "subcommands"):
     route       where it runs: session, key, keys, channel, channels, all, scan, scatter, script
                 (see enum command_route)
     own         true: a subcommand that Redis's container does not have
+    valkey      true: only Valkey has it, and `since` is Valkey's version. Also for an argument
+    newer       true: Redis 8.8 describes it otherwise than 8.0, though the row names no version after 8.0
     stub        true: it answers, but its feature is missing. The page counts it as not supported yet
     note        shown in the compatibility page: why not, or what differs. Names of pages become links
     summary, complexity       in our own words
@@ -78,8 +80,8 @@ FILES = ("string bitmap generic hash list set sorted_set transactions connection
          "scripting hyperloglog geo cluster replication weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
-                 "args history deprecated_since replaced_by syscmd subcommands own stub".split())
-ARG_FIELDS = set("name type spec token display since deprecated_since args".split()) | set(ARG_FLAGS)
+                 "args history deprecated_since replaced_by syscmd subcommands own valkey newer stub".split())
+ARG_FIELDS = set("name type spec token display since deprecated_since args valkey".split()) | set(ARG_FLAGS)
 
 HASH_BUCKETS, HASH_SLOTS = 128, 512
 COUNT_MAX, NAME_LEN_MAX, RANGES_MAX = 512, 24, 4
@@ -106,6 +108,7 @@ class Row:
     def __init__(self, data, group, container=None, is_own=False):
         self.data = data
         self.is_own = data.get("own", is_own)
+        self.is_valkey = data.get("valkey", False)
         self.container = container
         self.name = data["name"]
         self.full_name = f"{container.name}|{self.name}" if container else self.name
@@ -516,7 +519,7 @@ def write_page(groups):
         for top in sorted(rows, key=lambda row: row.name):
             for row in ([top] if top.callable else []) + sorted(top.subs, key=lambda sub: sub.name):
                 name = row.full_name.upper().replace("|", " ")
-                since = "weft" if row.is_own else row.data["since"]
+                since = "weft" if row.is_own else "Valkey " * row.is_valkey + row.data["since"]
                 lines.append(f"| {name} | {since} | {mark[shown_status(row)]} | {row.data['summary']} | "
                              f"{pages.link_pages(row.data.get('note', ''))} |")
     return "\n".join(lines) + "\n"

@@ -3,6 +3,7 @@
 #
 #   tools/peers.sh redis8|valkey9|redis7     prints the path of that server's start script; exit 1 and a
 #                                            sentence on stderr if it is not to be had
+#   tools/peers.sh redis88                   the same for Redis 8.8, which comes from conda-forge (see kubernetes)
 #   tools/peers.sh victoria-metrics          the same for a program of Debian forky that tests talk to (PROGRAMS)
 #   tools/peers.sh qemu-user                 prints the folder that has qemu-aarch64 and qemu-x86_64
 #   tools/peers.sh containerd                prints a root with containerd, runc, the CNI plugins and busybox, and
@@ -271,23 +272,34 @@ provide_containerd() {
     echo "$cache/containerd/root"
 }
 
-# Debian has no Kubernetes servers.
-provide_kubernetes() {
-    version=1.34
-    top=$cache/kubernetes-$version
+# from_conda <directory> <what it is> <package>...: installs the packages in <cache>/<directory>, which becomes $top.
+from_conda() {
+    top=$cache/$1
+    what=$2
+    shift 2
     mkdir -p "$bin" || die "cannot write to $cache"
     (
         flock 9
         [ ! -e "$top/done" ] || exit 0
         conda=$(command -v micromamba || command -v mamba || command -v conda) ||
-            die "Kubernetes comes from conda-forge, and none of micromamba, mamba and conda is in PATH"
+            die "$what comes from conda-forge, and none of micromamba, mamba and conda is in PATH"
         rm -rf "$top"
-        "$conda" create -y -q -p "$top" --override-channels -c conda-forge "kubernetes-server=$version" \
-            "kubernetes-node=$version" "kubernetes-client=$version" etcd coredns >&2 ||
-            die "cannot install Kubernetes $version from conda-forge"
+        "$conda" create -y -q -p "$top" --override-channels -c conda-forge "$@" >&2 ||
+            die "cannot install $what from conda-forge"
         : >"$top/done"
-    ) 9>"$cache/kubernetes.lock" || return 1
-    echo "$top/bin"
+    ) 9>"$top.lock"
+}
+
+# Debian has no Kubernetes servers.
+provide_kubernetes() {
+    version=1.34
+    from_conda "kubernetes-$version" "Kubernetes $version" "kubernetes-server=$version" "kubernetes-node=$version" \
+        "kubernetes-client=$version" etcd coredns && echo "$top/bin"
+}
+
+# Debian has no Redis after 8.0.
+provide_redis88() {
+    from_conda redis-8.8 "Redis 8.8" redis-server=8.8 && echo "$top/bin/redis-server"
 }
 
 # Starts one peer on a socket of its own, asks it for a PING and its version, stops it.
@@ -311,8 +323,8 @@ check() {
 }
 
 if [ $# -gt 1 ]; then
-    die "usage: tools/peers.sh [redis7|redis8|valkey9|check|sysroot-ARCH|qemu-user|containerd|kubernetes|one of:" \
-        "$PROGRAMS]"
+    die "usage: tools/peers.sh [redis7|redis8|redis88|valkey9|check|sysroot-ARCH|qemu-user|containerd|kubernetes|" \
+        "one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
@@ -323,7 +335,7 @@ elif [ "${1-}" = sysroot-amd64 ] || [ "${1-}" = sysroot-arm64 ]; then
     provide_sysroot "${1#sysroot-}"
 elif [ "${1-}" = qemu-user ]; then
     provide_qemu
-elif [ "${1-}" = containerd ] || [ "${1-}" = kubernetes ]; then
+elif [ "${1-}" = containerd ] || [ "${1-}" = kubernetes ] || [ "${1-}" = redis88 ]; then
     "provide_$1"
 elif [ $# -eq 1 ]; then
     case " $PROGRAMS " in

@@ -3,7 +3,8 @@
 
 TableFacts compares every row of src/command/table/ and what tools/gen_commands.py derives from it (flags, ACL
 categories, first and last key, movablekeys) with COMMAND INFO and COMMAND DOCS of Redis 8.0: no command
-missing, none too many, nothing different but the sentences. It needs no weft.
+missing, none too many, nothing different but the sentences. A row that names a later version is compared with
+Redis 8.8, and one that only Valkey has with Valkey 9.1. It needs no weft.
 
 Introspection runs COMMAND and its subcommands on weft and on Redis 8.0, in RESP2 and RESP3, and compares the
 replies with their types on the wire, for everything that weft supports: only the sentences and the order of
@@ -13,6 +14,7 @@ commands may differ. GETKEYS and GETKEYSANDFLAGS are compared over random comman
 
 Another reference than Redis 8 knows other facts: then all is skipped, and says so.
 """
+import itertools
 import os
 import random
 import sys
@@ -29,6 +31,7 @@ SENTENCES = {b'summary', b'complexity', b'replaced_by', b'notes'}
 RANDOM_LINES = 10000
 
 reference = None
+peers = {}  # the running servers, by their names in tools/peers.sh
 
 
 def setUpModule():
@@ -42,11 +45,35 @@ def setUpModule():
         reference.stop()
         reference = None
         raise unittest.SkipTest('the reference is not Redis 8.0 but ' + version)
+    peers['redis8'] = reference
+    peers.update({name: servers.Server(servers.find_peer(name)) for name in ('redis88', 'valkey9')
+                  if servers.find_peer(name)})
 
 
 def tearDownModule():
-    if reference is not None:
-        reference.stop()
+    for server in peers.values():
+        server.stop()
+
+
+def redis_args(args):
+    """Without those that only Valkey has."""
+    return [dict(arg, args=redis_args(arg['args'])) if 'args' in arg else arg for arg in args if not arg.get('valkey')]
+
+
+def peer_of(row):
+    """The server that describes a command as the row does: Redis 8.0, unless the row has something newer."""
+    def versions(args):
+        return [version for arg in args for version in [arg.get('since', '0.0')] + versions(arg.get('args', []))]
+    if row.is_valkey:
+        return 'valkey9'
+    named = [row.data['since'], *(version for version, _ in row.data.get('history', [])),
+             *versions(redis_args(row.args))]
+    is_newer = row.data.get('newer') or any(tuple(map(int, version.split('.')[:2])) > (8, 0) for version in named)
+    return 'redis88' if is_newer else 'redis8'
+
+
+def has_valkey_args(row):
+    return not row.is_valkey and redis_args(row.args) != row.args
 
 
 # ---------------------------------------------------------------- replies without what may differ
@@ -115,26 +142,44 @@ class TableFacts(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.rows = {row.full_name: row for row in rows_of(gen_commands.read_table())}
-        cls.infos, cls.docs = {}, {}
-        with reference.conn() as conn:
-            conn('HELLO', 3)
-            docs = conn('COMMAND', 'DOCS')
-            for info in conn('COMMAND'):
-                doc = docs[info[0]]
-                if not is_module_command(doc):
-                    cls.add(info, doc)
+        cls.all_rows = {row.full_name: row for row in rows_of(gen_commands.read_table())}
+        cls.rows = {name: row for name, row in cls.all_rows.items() if peer_of(row) in peers}
+        cls.infos, cls.docs, cls.names = {}, {}, {peer: set() for peer in peers}
+        for peer, server in peers.items():
+            with server.conn() as conn:
+                conn('HELLO', 3)
+                docs = conn('COMMAND', 'DOCS')
+                for info in conn('COMMAND'):
+                    doc = docs[info[0]]
+                    if not is_module_command(doc):
+                        cls.add(peer, info, doc)
 
     @classmethod
-    def add(cls, info, doc):
+    def add(cls, peer, info, doc):
         name = info[0].decode()
-        cls.infos[name], cls.docs[name] = info, doc
+        cls.names[peer].add(name)
+        if name in cls.rows and peer_of(cls.rows[name]) == peer:
+            cls.infos[name], cls.docs[name] = info, doc
         for sub in info[9]:
-            cls.add(sub, doc[b'subcommands'][sub[0]])
+            cls.add(peer, sub, doc[b'subcommands'][sub[0]])
+
+    def test_arguments_of_valkey(self):
+        def tokens(args, keys, only_marked):
+            return {token for arg in args for marked in [not only_marked or arg.get('valkey')]
+                    for token in [marked and arg.get(keys[0]), *tokens(arg.get(keys[1], []), keys, not marked)]
+                    if token}
+        with peers['valkey9'].conn() as conn:
+            conn('HELLO', 3)
+            for name, row in self.all_rows.items():
+                if has_valkey_args(row):
+                    doc, = conn('COMMAND', 'DOCS', name).values()
+                    self.assertEqual({token.encode() for token in tokens(row.args, ('token', 'args'), True)} -
+                                     tokens(doc[b'arguments'], (b'token', b'arguments'), False), set(), name)
 
     def test_same_commands(self):
         self.assertGreater(len(self.rows), 350)
         self.assertEqual(sorted(self.rows), sorted(self.infos))
+        self.assertEqual(self.names['redis8'] - set(self.all_rows), set())
 
     def test_info(self):
         def names(bits, order):
@@ -159,6 +204,8 @@ class TableFacts(unittest.TestCase):
                 hidden = gen_commands.FLAGS[gen_commands.FLAGS.index('may_replicate'):]
                 flags = [flag for flag in names(row.flags, gen_commands.FLAGS) if flag.decode() not in hidden]
                 categories = [b'@' + category for category in names(row.categories, gen_commands.CATEGORIES)]
+                if row.is_valkey:  # it lists categories in another order
+                    categories, info[6] = sorted(categories), sorted(info[6])
                 tips = [tip.encode() for tip in row.data.get('tips', [])]
                 self.assertEqual([row.data['arity'], flags, row.key_first, row.key_last, row.key_step, categories,
                                   tips], info[1:8])
@@ -194,7 +241,8 @@ class TableFacts(unittest.TestCase):
                                   doc[b'deprecated_since'].decode() if b'deprecated_since' in doc else None,
                                   [version.decode() for version, _ in doc.get(b'history', [])]])
                 self.assertEqual('replaced_by' in data, b'replaced_by' in doc)
-                self.assertEqual([arg(inner) for inner in row.args], doc.get(b'arguments', []))
+                args = row.args if row.is_valkey else redis_args(row.args)
+                self.assertEqual([arg(inner) for inner in args], doc.get(b'arguments', []))
 
     def test_sentences_are_our_own(self):
         for name, row in self.rows.items():
@@ -213,7 +261,9 @@ class Introspection:
         for conn in (cls.weft, cls.real):
             conn('HELLO', cls.protocol)
         cls.supported = set(cls.weft('COMMAND', 'LIST'))
-        theirs = {row.full_name.encode() for row in rows_of(gen_commands.read_table())}
+        # TableFacts checks the rows that Redis 8.0 does not describe. Here they count as weft's own.
+        theirs = {row.full_name.encode() for row in rows_of(gen_commands.read_table())
+                  if peer_of(row) == 'redis8' and not has_valkey_args(row)}
         cls.own = {name for name in cls.supported if name not in theirs}
         cls.supported -= cls.own
 
@@ -281,13 +331,18 @@ class Introspection:
         seed = int(os.environ.get('WEFT_SEED', random.randrange(1 << 32)))
         print('WEFT_SEED=%d' % seed)
         rng = random.Random(seed)
-        rows = [row for row in rows_of(gen_commands.read_table()) if row.full_name.encode() in self.supported
-                and row.specs]
+        listed = self.supported | self.own
+        rows = [row for row in rows_of(gen_commands.read_table()) if row.full_name.encode() in listed and row.specs
+                and peer_of(row) in peers]
+        conns = {peer: server.conn() for peer, server in peers.items()}
+        for conn in conns.values():
+            self.addCleanup(conn.close)
+            conn('HELLO', self.protocol)
         tricky = [row for row in rows if row.full_name in gen_commands.SPECIAL_KEYS or
                   any('index' not in spec['begin'] or 'keynum' in spec['find'] for spec in row.specs)]
         options = ['STORE', 'store', 'StoreDist', 'GET', 'BY', 'LIMIT', 'KEYS', 'STREAMS', 'AUTH', 'AUTH2', 'COPY',
                    'OVERFLOW', 'INCRBY', 'SET', 'NX', '', '0', '1', '2', '3', '-1', '12', 'a', 'b', 'c*', '#']
-        lines = []
+        lines = {peer: [] for peer in peers}
         for _ in range(RANDOM_LINES):
             row = rng.choice(tricky if tricky and rng.random() < 0.7 else rows)
             arity = row.data['arity']
@@ -298,12 +353,12 @@ class Introspection:
             for place, word in {'georadius': {5: 'km'}, 'migrate': {3: rng.choice(['', 'a']), 5: '1'},
                                 'xreadgroup': {1: 'GROUP'}}.get(line[0], {}).items():
                 line[place] = word
-            lines.append(line)
+            lines[peer_of(row)].append(line)
         answered = 0
-        for sub in ('GETKEYS', 'GETKEYSANDFLAGS'):
-            for start in range(0, len(lines), 500):
-                batch = [['COMMAND', sub] + line for line in lines[start:start + 500]]
-                for line, mine, theirs in zip(batch, self.weft.pipeline(batch), self.real.pipeline(batch)):
+        for sub, peer in itertools.product(('GETKEYS', 'GETKEYSANDFLAGS'), peers):
+            for start in range(0, len(lines[peer]), 500):
+                batch = [['COMMAND', sub] + line for line in lines[peer][start:start + 500]]
+                for line, mine, theirs in zip(batch, self.weft.pipeline(batch), conns[peer].pipeline(batch)):
                     self.assertEqual(mine, theirs, line)
                     answered += mine[0] == '*'
         self.assertGreater(answered, RANDOM_LINES // 2)

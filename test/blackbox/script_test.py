@@ -6,6 +6,7 @@ virtual time.
     test/blackbox/script_test.py [--server PATH] [--shards N] [--timed] [file ...]
     test/blackbox/script_test.py --record FILE        writes the real server's answers where the file has a ?
 
+A file whose first line is `peer redis88` or `peer valkey9` is played to that server instead of Redis 8.0.
 A section marked [timed] holds only if its commands follow each other quickly. Here it is played with --timed only.
 """
 import argparse
@@ -103,6 +104,13 @@ def read_file(path):
             elif line and not line.startswith('# ') and sections:
                 sections[-1].lines.append([number, number, line])
     return sections
+
+
+def find_peer(path):
+    """The real server whose replies the file holds, or None."""
+    with open(path, encoding='utf-8') as file:
+        named = re.match(r'peer (\w+)', file.readline())
+    return servers.find_peer(named[1] if named else 'redis8')
 
 
 class Player:
@@ -262,12 +270,12 @@ def main():
     parser.add_argument('--record', metavar='FILE')
     parser.add_argument('files', nargs='*')
     options = parser.parse_args()
-    reference = servers.find_reference()
     if options.record:
-        record(options.record, reference)
+        record(options.record, find_peer(options.record))
         return 0
     passed = failed = 0
     for path in options.files or sorted(glob.glob(os.path.join(SCRIPTS, '*.script'))):
+        reference = find_peer(path)
         for section in read_file(path):
             if '[timed]' in section.title and not options.timed:
                 continue

@@ -129,6 +129,24 @@ def find_reference():
     return shutil.which('redis-server')
 
 
+@functools.cache
+def find_peer(name):
+    """The real server that tools/peers.sh calls `name`; for redis8, the reference.
+
+    Redis 8.8 needs a conda program, which a machine may lack: the result is then None, after a line that says so. Any
+    other failure to get a server is an error.
+    """
+    if name == 'redis8':
+        return find_reference()
+    if name == 'redis88' and not any(map(shutil.which, ('micromamba', 'mamba', 'conda'))):
+        print('NOT COMPARED with Redis 8.8: it comes from conda-forge, and no micromamba, mamba or conda is in PATH')
+        return None
+    got = subprocess.run(['sh', os.path.join(ROOT, 'tools', 'peers.sh'), name], capture_output=True, text=True)
+    if got.returncode:
+        raise ServerFailed('cannot get %s: %s' % (name, got.stderr.strip()))
+    return got.stdout.strip().split('\n')[-1]
+
+
 class Server:
     """One server process. args: further command line words; shards is passed on to weft only. host: where clients reach
     it."""

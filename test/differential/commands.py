@@ -14,6 +14,9 @@ Every choice comes from one seeded generator (class Draw), so a seed always give
 A *step* is (connection, words). Words that start with '@' are directions to the runner (see runner.py), e.g. @soon.
 """
 import functools
+import glob
+import importlib
+import os
 import random
 import re
 
@@ -589,15 +592,27 @@ def compile_template(text):
     return lambda g: [w for node in alternatives[0] for w in node(g)]
 
 
-class Language:
-    """The commands to draw from: all of TABLE but `without` (names), or only some families."""
+NEWER_WEIGHT = 3             # the templates that only a newer peer has are what such a run is about
 
-    def __init__(self, without=(), families=None):
+
+def newer_lines(peer):
+    """The further lines of TABLE for a peer. Each newer_*.py has them in TABLES, by peer, and adds its generators."""
+    paths = sorted(glob.glob(os.path.join(os.path.dirname(os.path.abspath(__file__)), 'newer_*.py')))
+    modules = [importlib.import_module(os.path.basename(path)[:-3]) for path in paths]
+    return [line for module in modules for line in module.TABLES.get(peer, '').split('\n') if line]
+
+
+class Language:
+    """The commands to draw from: all of TABLE but `without` (names), or only some families. A newer peer adds more."""
+
+    def __init__(self, without=(), families=None, peer='redis8'):
         self.names = set()
         self.left_out = set()
         self.templates = []
-        for line in TABLE.strip().split('\n'):
+        newer = newer_lines(peer)
+        for line in TABLE.strip().split('\n') + newer:
             family, weight, text = line.split(None, 2)
+            weight = int(weight) * (NEWER_WEIGHT if line in newer else 1)
             name = text.split()[0]
             if families and family not in families:
                 continue
@@ -605,7 +620,7 @@ class Language:
                 self.left_out.add(name)
                 continue
             self.names.add(name)
-            self.templates.append((family, int(weight), compile_template(text)))
+            self.templates.append((family, weight, compile_template(text)))
         self.fills, self.lifetimes, self.field_lifetimes, self.changes = (
             [compile_template(t) for t in text.strip().split('\n') if t.split()[0] not in without]
             for text in (FILLS, LIFETIMES, FIELD_LIFETIMES, CHANGES))

@@ -3,6 +3,7 @@
  * (sections with "[weft]" behind their title aside) and to weft-server, so what is written there is what
  * Redis says. The form:
  *
+ *     peer redis88                    as the first line: the server whose replies these are
  *     # a comment
  *     == title [weft]                 a section; [weft]: weft alone; [simulated]: not weft-server either;
  *                                     [timed]: real servers only on request, since it needs them to be quick
