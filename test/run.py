@@ -96,6 +96,7 @@ SUITES = [
      'redis_8_and_valkey_9_follow'),
     ('followers-4', 60, 'test/blackbox/followers_test.py --server {server} --shards 4'),
     ('script', 25, 'test/blackbox/script_test.py --server {server}'),
+    ('functions', 3, 'test/blackbox/functions_test.py --server {server} --shards 4'),
     ('eval-1', 10, 'test/blackbox/eval_test.py --server {server} --shards 1'),
     ('eval-4', 10, 'test/blackbox/eval_test.py --server {server} --shards 4'),
     ('stream', 10, 'test/blackbox/stream_test.py --server {server}'),

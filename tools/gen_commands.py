@@ -466,7 +466,7 @@ DIFFERENCES = (
     "Replicas receive the effects of commands, not the original commands. `redis.set_repl` does not filter them.",
     "On an active-active cluster concurrent writes are merged, and a few commands are refused (docs/consistency.md).",
     "While a long script runs, PING is answered instead of failing with `BUSY`.",
-    "CLIENT PAUSE WRITE delays every EVAL, including scripts flagged `no-writes`.",
+    "FUNCTION KILL resets the local variables of all libraries (docs/clients.md).",
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",

@@ -21,7 +21,7 @@ ROWS = (
     'session',
     'http',
     'bucket',
-    'shard shard/clients shard/pubsub shard/meter shard/tracking',
+    'shard shard/clients shard/pubsub shard/meter shard/script shard/tracking',
     'persist/wal',
     'persist/archive',
     'persist/shard',
@@ -43,7 +43,8 @@ ROWS = (
 )
 RANK = {directory: rank for rank, row in enumerate(ROWS) for directory in row.split()}
 # Headers that only their own top-level directory includes. The simulator and the tests use shard/inspect.h.
-PRIVATE = ('shard/internal.h', 'shard/hooks.h', 'shard/take_inline.h', 'shard/meter/trace.h', 'shard/pubsub/pubsub.h')
+PRIVATE = ('shard/internal.h', 'shard/hooks.h', 'shard/take_inline.h', 'shard/meter/trace.h', 'shard/pubsub/pubsub.h',
+           'shard/script/run.h')
 C_FILES_MAX = 30  # in one directory
 
 

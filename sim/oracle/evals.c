@@ -14,11 +14,15 @@
 struct known {
     char name[41];
     struct program_shape shape;
-    bool loaded;
+    bool loaded, is_function;
     uint64_t used;
 };
 
+/* What a node has from before its start is learnt from its answers. */
+enum presence { PRESENCE_UNKNOWN, PRESENCE_NO, PRESENCE_YES };
+
 struct evals {
+    enum presence functions[2 * PROGRAM_LIBRARIES]; /* by version */
     struct known *known;
     size_t count, capacity;
     uint64_t uses;
@@ -58,7 +62,7 @@ static bool is_word(struct slice s, const char *word)
 
 static bool runs_script(const struct op *op)
 {
-    static const char *const names[] = {"EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO"};
+    static const char *const names[] = {"EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"};
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (is_word(op->argv[0], names[i])) return true;
     return false;
@@ -66,7 +70,39 @@ static bool runs_script(const struct op *op)
 
 bool evals_is_about(const struct op *op)
 {
-    return runs_script(op) || is_word(op->argv[0], "SCRIPT");
+    return runs_script(op) || is_word(op->argv[0], "SCRIPT") || is_word(op->argv[0], "FUNCTION");
+}
+
+static bool runs_function(const struct op *op)
+{
+    return is_word(op->argv[0], "FCALL") || is_word(op->argv[0], "FCALL_RO");
+}
+
+/* The digit of a name like f3 or l1, if it is below `end`; else -1. */
+static int digit_of(struct slice name, char letter, int end)
+{
+    bool fits = name.len == 2 && name.ptr[0] == letter && name.ptr[1] >= '0' && name.ptr[1] < '0' + end;
+    return fits ? name.ptr[1] - '0' : -1;
+}
+
+/* Its shape is no program if the workload has no such function. */
+static struct known function_named(struct slice name)
+{
+    char text[PROGRAM_TEXT_MAX];
+    struct known function = {.is_function = true};
+    int version = digit_of(name, 'f', 2 * PROGRAM_LIBRARIES);
+    if (version < 0) return function;
+    function.shape = program_shape(program_library(version, text));
+    memcpy(function.name, name.ptr, name.len);
+    return function;
+}
+
+bool evals_takes_memory(const struct op *op)
+{
+    if (!runs_script(op) || op->argc < 3) return false;
+    if (!runs_function(op) && op->argv[1].len == 40) return true; /* it may name any script */
+    struct program_shape shape = runs_function(op) ? function_named(op->argv[1]).shape : program_shape(op->argv[1]);
+    return shape.has_flags && !shape.no_writes && !shape.allow_oom;
 }
 
 /* ---- what a script has called ---- */
@@ -297,8 +333,8 @@ static void raise(struct course *c, struct slice error, int line)
 {
     size_t size = error.len + 100;
     char *text = value_alloc(c->arena, size);
-    int len = snprintf(text, size, "%.*s script: %s, on @user_script:%d.", (int)error.len, error.ptr,
-                       c->script->name, line);
+    int len = snprintf(text, size, "%.*s script: %s, on @user_%s:%d.", (int)error.len, error.ptr,
+                       c->script->name, c->script->is_function ? "function" : "script", line);
     struct value *value = value_alloc(c->arena, sizeof *value);
     *value = (struct value){.kind = VALUE_ERROR, .text = {text, (size_t)len}};
     c->result = value;
@@ -426,13 +462,60 @@ static const char *judge_command(const struct run *run, struct evals *node, cons
     return node->wrote ? "a script was killed that has written" : NULL;
 }
 
-/* ---- the whole ---- */
+/* ---- the functions that a node has ---- */
 
 static bool begins_with(const struct value *reply, const char *text)
 {
     return value_is_error(reply) && reply->text.len >= strlen(text) &&
            memcmp(reply->text.ptr, text, strlen(text)) == 0;
 }
+
+/* A reply has said whether the library exists. */
+static const char *judge_library(const struct evals *node, int library, bool exists)
+{
+    const enum presence *pair = &node->functions[2 * library];
+    if (exists && pair[0] == PRESENCE_NO && pair[1] == PRESENCE_NO) return "there is no such library";
+    if (!exists && (pair[0] == PRESENCE_YES || pair[1] == PRESENCE_YES)) return "the library exists";
+    return NULL;
+}
+
+static const char *judge_load(struct evals *node, const struct op *op, const struct value *reply)
+{
+    struct program_shape shape = program_shape(op->argv[op->argc - 1]);
+    if (!shape.is_program || op->argc > 4 || (op->argc == 4 && !is_word(op->argv[2], "REPLACE"))) return NULL;
+    if (op->argc == 3 && begins_with(reply, "ERR Library")) return judge_library(node, shape.version / 2, true);
+    if (value_is_error(reply)) return "a good library was refused";
+    const char *wrong = op->argc == 3 ? judge_library(node, shape.version / 2, false) : NULL;
+    node->functions[shape.version] = PRESENCE_YES;
+    node->functions[shape.version ^ 1] = PRESENCE_NO;
+    return wrong;
+}
+
+/* FUNCTION LOAD, DELETE, FLUSH */
+static const char *judge_function_command(struct evals *node, const struct op *op, const struct value *reply)
+{
+    if (begins_with(reply, "OOM")) return NULL;
+    if (is_word(op->argv[1], "LOAD")) return judge_load(node, op, reply);
+    if (is_word(op->argv[1], "FLUSH") && !value_is_error(reply))
+        for (size_t i = 0; i < ARRAY_LEN(node->functions); i++) node->functions[i] = PRESENCE_NO;
+    int library = op->argc == 3 ? digit_of(op->argv[2], 'l', PROGRAM_LIBRARIES) : -1;
+    if (!is_word(op->argv[1], "DELETE") || library < 0) return NULL;
+    const char *wrong = judge_library(node, library, !value_is_error(reply));
+    node->functions[2 * library] = node->functions[2 * library + 1] = PRESENCE_NO;
+    return wrong;
+}
+
+static const char *judge_lookup(struct evals *node, const struct known *function, bool is_found)
+{
+    if (!function->shape.is_program) return is_found ? "there is no such function" : NULL;
+    enum presence *presence = &node->functions[function->shape.version];
+    if (*presence == (is_found ? PRESENCE_NO : PRESENCE_YES))
+        return is_found ? "this function was replaced or deleted" : "this function was loaded";
+    *presence = is_found ? PRESENCE_YES : PRESENCE_NO;
+    return NULL;
+}
+
+/* ---- the whole ---- */
 
 static struct course begin_course(struct run *run, const struct link *link, const struct op *op,
                                   const struct known *script, char *out, size_t size)
@@ -450,6 +533,9 @@ static struct course begin_course(struct run *run, const struct link *link, cons
 static const struct value no_script = {.kind = VALUE_ERROR, .text = SLICE("NOSCRIPT No matching script. Please use EVAL.")};
 static const struct value no_memory = {
     .kind = VALUE_ERROR, .text = SLICE("OOM command not allowed when used memory > 'maxmemory'.")};
+static const struct value no_memory_in_exec = {
+    .kind = VALUE_ERROR,
+    .text = SLICE("OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'")};
 static const struct value may_write = {
     .kind = VALUE_ERROR, .text = SLICE("ERR Can not execute a script with write flag using *_ro command.")};
 
@@ -458,8 +544,10 @@ static const struct value *refusal(const struct course *c, const struct value *r
 {
     const struct program_shape *shape = &c->script->shape;
     if (!shape->has_flags || shape->no_writes) return NULL;
-    if (c->reads_only) return &may_write;
-    return !shape->allow_oom && c->process->memory_faults && model_matches(&no_memory, reply) ? &no_memory : NULL;
+    bool may_lack = !shape->allow_oom && c->process->memory_faults;
+    if (may_lack && model_matches(&no_memory, reply)) return &no_memory;
+    if (may_lack && model_matches(&no_memory_in_exec, reply)) return &no_memory_in_exec;
+    return c->reads_only ? &may_write : NULL;
 }
 
 static const char *judge_script(struct run *run, struct link *link, const struct op *op, int resp,
@@ -468,7 +556,14 @@ static const char *judge_script(struct run *run, struct link *link, const struct
     struct process *process = link->process;
     struct evals *node = process->evals;
     bool by_name = toupper((unsigned char)op->argv[0].ptr[4]) == 'S';
-    struct known *script = by_name ? find_word(node, op->argv[1]) : learn(run, node, op->argv[1], false);
+    struct known function = function_named(op->argv[1]), *script = &function;
+    if (runs_function(op)) {
+        bool is_found = !begins_with(reply, "ERR Function not found");
+        const char *wrong = judge_lookup(node, &function, is_found);
+        if (wrong || !is_found) return wrong;
+    } else {
+        script = by_name ? find_word(node, op->argv[1]) : learn(run, node, op->argv[1], false);
+    }
     if (!script) return model_matches(&no_script, reply) ? NULL : "no script of this name is known";
     script->used = ++node->uses;
     bool is_killed = begins_with(reply, "ERR Script killed by user"), stops = process->stop_asked_us != 0;
@@ -494,6 +589,8 @@ const char *evals_executed(struct run *run, struct link *link, const struct op *
                            const struct value *reply, char *out, size_t size)
 {
     struct evals *node = link->process->evals;
+    if (is_word(op->argv[0], "FUNCTION") && op->argc > 1 && !is_word(op->argv[1], "KILL"))
+        return judge_function_command(node, op, reply);
     if (!runs_script(op)) return judge_command(run, node, op, reply);
     const char *wrong = op->argc < 3 ? NULL : judge_script(run, link, op, resp, reply, out, size);
     close_calls(link);
@@ -509,6 +606,7 @@ bool evals_fits(struct run *run, const struct link *link, const struct op *op)
     struct known script = {.shape = program_shape(op->argv[1])};
     const struct known *known = find_word(node, op->argv[1]);
     if (known) script = *known;
+    if (runs_function(op)) script = function_named(op->argv[1]);
     if (op->argv[1].len == 40 && !known) return !evals_is_open(link);
     if (!script.shape.is_program) return true;
     struct course c = begin_course(run, link, op, &script, out, sizeof out);

@@ -5,7 +5,8 @@
  * its order and the selected database, or have been refused for a reason that it gives; and the answer is what Lua
  * makes of the replies. Scripts that are no such program are judged by their calls only.
  *
- * Also: which texts a node knows by their SHA1 (EVALSHA, SCRIPT EXISTS), and whom SCRIPT KILL may end.
+ * Also: which texts a node knows by their SHA1 (EVALSHA, SCRIPT EXISTS), which functions it has, and whom SCRIPT KILL
+ * and FUNCTION KILL may end.
  *
  * Files that see shards do not see the model, so what is known of a node is in a struct of its own. */
 #ifndef WEFT_SIM_ORACLE_EVALS_H
@@ -29,6 +30,8 @@ void evals_free(struct evals *evals);
 
 /* EVAL, SCRIPT LOAD and the like? The model does not know them. */
 bool evals_is_about(const struct op *op);
+/* Does it run a script or function whose flags have it refused while memory is full? */
+bool evals_takes_memory(const struct op *op);
 /* Is a script of this client under way, as far as is known: has it called something? */
 bool evals_is_open(const struct link *link);
 /* These give a complaint or NULL. A script has called a command. */

@@ -788,7 +788,7 @@ static void pass_execution_on(struct link *link, struct op *op)
 static bool takes_memory(const struct op *op)
 {
     const struct command *command = command_lookup(op->argv[0].ptr, op->argv[0].len);
-    return !command || command->subcommand_count || command->flags & COMMAND_DENYOOM;
+    return !command || command->subcommand_count || command->flags & COMMAND_DENYOOM || evals_takes_memory(op);
 }
 
 /* Refused for want of memory, though none of what it would have run takes any? */

@@ -1115,7 +1115,7 @@ static void kill_script(struct process *process)
     struct client *client = any_client(run);
     if (client->process == process && client->state == CLIENT_OPEN && client->conn && !client->is_cut &&
         !client->finished && !link_outstanding(client->link))
-        client_say(client, "SCRIPT KILL");
+        client_say(client, state & NODE_SCRIPT_FUNCTION ? "FUNCTION KILL" : "SCRIPT KILL");
 }
 
 /* Who is done, and only waits for the others, may sleep until they are. */
@@ -1296,7 +1296,9 @@ bool process_reclaims(const struct process *process)
 /* Of Lua, and of the texts that it knows. */
 static int64_t script_bytes(const struct process *process)
 {
-    int64_t sum = (int64_t)atomic_load(&process->node->script_bytes);
+    const struct node_functions *functions = &process->node->functions;
+    int64_t sum = (int64_t)(atomic_load(&process->node->script_bytes) + atomic_load(&functions->library_bytes) +
+                            atomic_load(&functions->engine_bytes));
     for (int i = 0; i < process->shards_end; i++)
         if (process->node->shards[i]) sum += (int64_t)eval_bytes(process->node->shards[i]);
     return sum;

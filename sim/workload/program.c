@@ -43,6 +43,17 @@ struct slice program_text(int version, char *out)
     return (struct slice){out, (size_t)len};
 }
 
+struct slice program_library(int version, char *out)
+{
+    static const char *const flags[] = {"", "'no-writes'", "", "'allow-oom'", "'no-writes', 'allow-oom'"};
+    int len = snprintf(out, PROGRAM_TEXT_MAX,
+                       "#!lua name=l%d\nlocal version = %d\nlocal function run(KEYS, ARGV)\n%send\n"
+                       "redis.register_function{function_name = 'f%d', callback = run, flags = {%s}}",
+                       version / 2, version, body, version, flags[version % (int)ARRAY_LEN(flags)]);
+    CHECK(len < PROGRAM_TEXT_MAX);
+    return (struct slice){out, (size_t)len};
+}
+
 struct slice program_name(struct slice text, char *out)
 {
     uint8_t digest[SHA1_BYTES];

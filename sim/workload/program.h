@@ -17,12 +17,16 @@
 
 #include "base/slice.h"
 
-#define PROGRAM_TEXT_MAX 1024
+#define PROGRAM_TEXT_MAX 1280
 
 /* Text number `version`: they do the same, but for their flags. Written to `out`, of PROGRAM_TEXT_MAX bytes. */
 struct slice program_text(int version, char *out);
 /* What EVALSHA calls it; `out` has room for 41 bytes. */
 struct slice program_name(struct slice text, char *out);
+
+/* The same programs as functions: library l<version / 2> registers f<version>, so each replaces another. */
+#define PROGRAM_LIBRARIES 4
+struct slice program_library(int version, char *out);
 
 struct program_shape {
     bool is_program; /* one of these texts */

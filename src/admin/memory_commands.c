@@ -55,8 +55,8 @@ static void reply_stats(struct reply *r, const struct memory_figures *m, const s
     number(r, "cluster.links", m->cluster_links);
     number(r, "aof.buffer", 0);
     number(r, "lua.caches", m->scripts);
-    number(r, "functions.caches", 0);
-    number(r, "script.VMs", report->total.script_bytes);
+    number(r, "functions.caches", m->functions);
+    number(r, "script.VMs", report->total.script_bytes + m->function_engine);
     for (int db = 0; db < report->database_count; db++) {
         if (!report->databases[db].keys) continue;
         char name[16];

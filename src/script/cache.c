@@ -12,14 +12,12 @@
 
 /* ---- the first line ---- */
 
-static const struct {
-    const char *name;
-    uint32_t flag;
-} flag_names[] = {{"no-writes", SCRIPT_NO_WRITES},
-                  {"allow-oom", SCRIPT_ALLOW_OOM},
-                  {"allow-stale", SCRIPT_ALLOW_STALE},
-                  {"no-cluster", SCRIPT_NO_CLUSTER},
-                  {"allow-cross-slot-keys", SCRIPT_ALLOW_CROSS_SLOT}};
+const char *script_flag_name(int bit)
+{
+    static const char *const names[SCRIPT_NAMED_FLAGS] = {"no-writes", "allow-oom", "allow-stale",
+                                                          "no-cluster", "allow-cross-slot-keys"};
+    return names[bit];
+}
 
 static int shown(struct slice s)
 {
@@ -38,9 +36,9 @@ static struct slice cut(struct slice *from, char end)
 
 static bool read_flag(struct slice name, uint32_t *flags, char *error)
 {
-    for (size_t i = 0; i < sizeof flag_names / sizeof flag_names[0]; i++)
-        if (slice_equal(name, (struct slice){flag_names[i].name, strlen(flag_names[i].name)})) {
-            *flags |= flag_names[i].flag;
+    for (int bit = 0; bit < SCRIPT_NAMED_FLAGS; bit++)
+        if (slice_equal(name, (struct slice){script_flag_name(bit), strlen(script_flag_name(bit))})) {
+            *flags |= 1U << bit;
             return true;
         }
     snprintf(error, SCRIPT_ERROR_MAX, "ERR Unexpected flag in script shebang: %.*s", shown(name), name.ptr);

@@ -32,6 +32,9 @@ enum script_flag {
     SCRIPT_HAS_FLAGS = 1 << 5, /* it begins with "#!lua": else each command is judged when it comes */
 };
 
+#define SCRIPT_NAMED_FLAGS 5 /* the lowest bits */
+const char *script_flag_name(int bit);
+
 struct script {
     char name[SCRIPT_NAME_LEN + 1]; /* its SHA1, in small letters */
     uint32_t flags;

@@ -5,12 +5,14 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "script/function.h"
 #include "script/intern.h"
 #include "types/limits.h"
 
-#define KEPT_BYTES    65536      /* of buffers, from one script to the next */
-#define COLLECT_BYTES (4u << 20) /* of garbage, at least */
-#define GC_PAUSE      400        /* percent of what lives: there is little of it, and much garbage */
+#define KEPT_BYTES         65536      /* of buffers, from one script to the next */
+#define COLLECT_BYTES      (4u << 20) /* of garbage, at least */
+#define GC_PAUSE           400        /* percent of what lives: there is little of it, and much garbage */
+#define GC_PAUSE_FUNCTIONS 150        /* libraries may be much */
 
 struct script_engine *script_engine_of(lua_State *L)
 {
@@ -37,6 +39,13 @@ static void release(struct script_engine *engine, void *old, size_t bytes)
     }
 }
 
+static bool may_grow(struct script_engine *engine, size_t bytes)
+{
+    if (LIKELY(engine->bytes + bytes <= engine->limit_bytes)) return true;
+    engine->met_limit = true;
+    return false;
+}
+
 /* NULL: no memory, or too much. */
 static void *take(struct script_engine *engine, size_t bytes)
 {
@@ -45,7 +54,7 @@ static void *take(struct script_engine *engine, size_t bytes)
         if (LIKELY(!pool_is_dry(&engine->pool, bytes))) return pool_take(&engine->pool, bytes);
         more = POOL_CHUNK;
     }
-    if (engine->bytes + more > engine->limit_bytes) return NULL;
+    if (!may_grow(engine, more)) return NULL;
     void *block = is_small(bytes) ? pool_take(&engine->pool, bytes) : malloc(bytes);
     if (block) engine->bytes += more;
     return block;
@@ -53,7 +62,7 @@ static void *take(struct script_engine *engine, size_t bytes)
 
 static void *resize(struct script_engine *engine, void *old, size_t old_bytes, size_t bytes)
 {
-    if (bytes > old_bytes && engine->bytes + (bytes - old_bytes) > engine->limit_bytes) return NULL;
+    if (bytes > old_bytes && !may_grow(engine, bytes - old_bytes)) return NULL;
     void *block = realloc(old, bytes);
     if (!block) return bytes <= old_bytes ? old : NULL;
     engine->bytes += bytes - old_bytes;
@@ -109,7 +118,10 @@ void script_look(lua_State *L)
 {
     struct script_engine *engine = script_engine_of(L);
     engine->running = L;
-    engine->host.look(engine->host.context);
+    if (UNLIKELY(engine->loading != NULL))
+        script_check_load_time(L);
+    else
+        engine->host.look(engine->host.context);
 }
 
 static void hook(lua_State *L, lua_Debug *ar)
@@ -157,8 +169,15 @@ static int open_state(lua_State *L)
         libraries[i].open(L);
         lua_setglobal(L, libraries[i].name);
     }
-    lua_pushcfunction(L, script_on_error);
-    lua_setglobal(L, "__redis__err__handler");
+    if (script_engine_of(L)->is_for_functions) {
+        script_open_load_globals(L);
+        /* The head of luaL_ref's free list. Once it exists, luaL_unref allocates nothing. */
+        lua_pushinteger(L, 0);
+        lua_rawseti(L, LUA_REGISTRYINDEX, 0);
+    } else {
+        lua_pushcfunction(L, script_on_error);
+        lua_setglobal(L, "__redis__err__handler");
+    }
     lua_pushcfunction(L, script_on_error);
     lua_rawseti(L, LUA_REGISTRYINDEX, STACK_ON_ERROR);
     push_runner(L);
@@ -167,13 +186,14 @@ static int open_state(lua_State *L)
     lua_rawseti(L, LUA_REGISTRYINDEX, STACK_FAILURE);
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     script_close_sandbox(L);
-    lua_gc(L, LUA_GCSETPAUSE, GC_PAUSE);
+    lua_gc(L, LUA_GCSETPAUSE, script_engine_of(L)->is_for_functions ? GC_PAUSE_FUNCTIONS : GC_PAUSE);
     return 0;
 }
 
 static void close_state(struct script_engine *engine)
 {
     if (engine->L) lua_close(engine->L);
+    engine->generation++;
     engine->L = engine->running = NULL;
     engine->collect_at = COLLECT_BYTES;
     pool_free(&engine->pool);
@@ -207,6 +227,23 @@ struct script_engine *script_engine_create(const struct script_host *host, size_
     reply_init(&engine->reply, 2);
     buffer_init(&engine->text);
     return engine;
+}
+
+struct script_engine *script_engine_create_for_functions(const struct script_host *host, size_t limit_bytes)
+{
+    struct script_engine *engine = script_engine_create(host, limit_bytes);
+    if (engine) engine->is_for_functions = true;
+    return engine;
+}
+
+void script_engine_set_context(struct script_engine *engine, void *context)
+{
+    engine->host.context = context;
+}
+
+uint64_t script_engine_generation(const struct script_engine *engine)
+{
+    return engine->generation;
 }
 
 void script_engine_reset(struct script_engine *engine)
@@ -247,12 +284,16 @@ static void collect_all(struct script_engine *engine)
 {
     size_t limit = engine->limit_bytes;
     engine->limit_bytes = SIZE_MAX;
-    if (lua_cpcall(engine->L, collect_garbage, NULL)) close_state(engine);
+    if (lua_cpcall(engine->L, collect_garbage, NULL)) {
+        lua_settop(engine->L, STACK_COUNT);
+        if (!engine->is_for_functions) close_state(engine);
+    }
     engine->limit_bytes = limit;
 }
 
 /* What a script leaves behind is collected bit by bit while others run; much of it at once. If that leaves
- * little but free blocks, the state begins anew: nothing in it outlives a script (L1). */
+ * little but free blocks, the state begins anew: nothing in it outlives a script (L1).
+ * Functions keep theirs. */
 static void collect(struct script_engine *engine)
 {
     if (LIKELY(engine->bytes < engine->collect_at)) return;
@@ -260,7 +301,29 @@ static void collect(struct script_engine *engine)
     if (!engine->L) return;
     size_t used = (size_t)lua_gc(engine->L, LUA_GCCOUNT, 0) * 1024;
     engine->collect_at = 2 * engine->bytes + COLLECT_BYTES;
-    if (engine->bytes > 2 * used + COLLECT_BYTES) close_state(engine);
+    if (engine->bytes > 2 * used + COLLECT_BYTES && !engine->is_for_functions) close_state(engine);
+}
+
+void script_engine_tidy(struct script_engine *engine)
+{
+    if (UNLIKELY(engine->met_limit) && engine->is_for_functions) engine->collect_at = 0;
+    engine->met_limit = false;
+    if (engine->L) collect(engine);
+    trim(engine);
+}
+
+static void mark_stack_end(struct script_engine *engine)
+{
+    engine->stack_end = (const char *)__builtin_frame_address(0) - SCRIPT_STACK_BYTES + 65536;
+}
+
+void script_engine_protect(struct script_engine *engine, lua_CFunction function)
+{
+    mark_stack_end(engine);
+    if (!come_to_life(engine)) return;
+    lua_sethook(engine->L, hook, LUA_MASKCOUNT, (int)LIMIT(script_look));
+    lua_cpcall(engine->L, function, NULL);
+    lua_settop(engine->L, STACK_COUNT);
 }
 
 /* ---- compiled scripts ---- */
@@ -297,16 +360,18 @@ static bool push_compiled(lua_State *L, struct script_engine *engine, const stru
     return true;
 }
 
-static void reply_no_memory(struct script_engine *engine, const struct script *script, struct reply *reply)
+static void reply_no_memory(struct script_engine *engine, const char *name, struct reply *reply)
 {
-    reply_errorf(reply, "ERR Error running script %s, not enough memory", script->name);
+    reply_errorf(reply, "ERR Error running script %s, not enough memory", name);
     if (engine->L) collect_all(engine);
 }
 
 /* ---- a run ---- */
 
 struct run {
-    const struct script *script;
+    const struct script *script; /* NULL: a function runs */
+    const struct script_function *function;
+    const char *name;
     const struct slice *argv;
     int key_count, argc;
     enum { PREPARES, RUNS, REPLIES } phase;
@@ -339,6 +404,21 @@ static bool is_array(lua_State *L, int count)
     return seen == count;
 }
 
+static void fill_array(lua_State *L, const struct slice *items, int count)
+{
+    for (int i = 0; i < count; i++) {
+        lua_pushlstring(L, items[i].ptr, items[i].len);
+        lua_rawseti(L, -2, i + 1);
+    }
+}
+
+/* A function may keep its arguments, so each call gets new tables. */
+static void push_array(lua_State *L, const struct slice *items, int count)
+{
+    lua_createtable(L, count, 0);
+    fill_array(L, items, count);
+}
+
 /* Sets the global whose table `at` keeps. A script seldom changes it: then it serves the next one, too. */
 static void set_array(lua_State *L, enum script_upvalue at, const struct slice *items, int count)
 {
@@ -353,10 +433,7 @@ static void set_array(lua_State *L, enum script_upvalue at, const struct slice *
         lua_rawset(L, lua_upvalueindex(UPVALUE_GLOBALS));
         lua_pushvalue(L, index);
     }
-    for (int i = 0; i < count; i++) {
-        lua_pushlstring(L, items[i].ptr, items[i].len);
-        lua_rawseti(L, -2, i + 1);
-    }
+    fill_array(L, items, count);
     lua_pop(L, 1);
 }
 
@@ -365,17 +442,24 @@ static int run(lua_State *L)
 {
     struct run *r = lua_touserdata(L, 1);
     struct script_engine *engine = script_engine_of(L);
-    if (!push_compiled(L, engine, r->script)) {
+    if (r->function) {
+        lua_rawgeti(L, LUA_REGISTRYINDEX, r->function->callback);
+    } else if (!push_compiled(L, engine, r->script)) {
         reply_errorf(r->reply, "ERR Error compiling script (new function): %s", lua_tostring(L, -1));
         r->is_refused = true;
         return 0;
     }
     if (r->compiles_only) return 0;
     if (UNLIKELY(engine->json_changed)) script_reset_json(engine);
-    set_array(L, UPVALUE_KEYS, r->argv, r->key_count);
-    set_array(L, UPVALUE_ARGV, r->argv + r->key_count, r->argc - r->key_count);
+    if (r->function) {
+        push_array(L, r->argv, r->key_count);
+        push_array(L, r->argv + r->key_count, r->argc - r->key_count);
+    } else {
+        set_array(L, UPVALUE_KEYS, r->argv, r->key_count);
+        set_array(L, UPVALUE_ARGV, r->argv + r->key_count, r->argc - r->key_count);
+    }
     r->phase = RUNS;
-    lua_call(L, 0, 1);
+    lua_call(L, r->function ? 2 : 0, 1);
     r->phase = REPLIES;
     note_reply(r);
     script_reply_value(L, r->reply);
@@ -387,7 +471,7 @@ static int reply_failure(lua_State *L)
 {
     struct run *r = lua_touserdata(L, 2);
     lua_settop(L, 1);
-    script_reply_error(L, r->script, r->reply);
+    script_reply_error(L, r->name, r->reply);
     return 0;
 }
 
@@ -412,27 +496,45 @@ static bool protect(struct script_engine *engine, struct run *r)
 {
     bool had_failed = r->reply->failed;
     note_reply(r);
-    engine->stack_end = (const char *)__builtin_frame_address(0) - SCRIPT_STACK_BYTES + 65536;
+    mark_stack_end(engine);
     engine->resp = 2;
     if (LIKELY(come_to_life(engine) && run_protected(engine->L, r))) return true;
     reply_truncate(r->reply, r->reply_start);
     r->reply->errors = r->errors;
     r->reply->failed = had_failed;
-    reply_no_memory(engine, r->script, r->reply);
+    reply_no_memory(engine, r->name, r->reply);
     return false;
 }
 
 bool script_compile(struct script_engine *engine, const struct script *script, struct reply *reply)
 {
-    struct run r = {.script = script, .reply = reply, .compiles_only = true};
+    struct run r = {.script = script, .name = script->name, .reply = reply, .compiles_only = true};
     return protect(engine, &r) && !r.is_refused;
 }
 
 void script_run(struct script_engine *engine, const struct script *script, const struct slice *argv,
                 int key_count, int argc, struct reply *reply)
 {
-    struct run r = {.script = script, .argv = argv, .key_count = key_count, .argc = argc, .reply = reply};
+    struct run r = {.script = script,
+                    .name = script->name,
+                    .argv = argv,
+                    .key_count = key_count,
+                    .argc = argc,
+                    .reply = reply};
     protect(engine, &r);
-    collect(engine);
-    trim(engine);
+    script_engine_tidy(engine);
+}
+
+void script_call_function(struct script_engine *engine, const struct script_function *function,
+                          const struct slice *argv, int key_count, int argc, struct reply *reply)
+{
+    struct run r = {.function = function,
+                    .name = function->text,
+                    .argv = argv,
+                    .key_count = key_count,
+                    .argc = argc,
+                    .reply = reply};
+    DCHECK(function->generation == engine->generation);
+    protect(engine, &r);
+    script_engine_tidy(engine);
 }

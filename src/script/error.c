@@ -19,6 +19,12 @@ void script_push_error(lua_State *L, const char *text, size_t len)
     lua_setfield(L, -2, "err");
 }
 
+int script_raise(lua_State *L, const char *text)
+{
+    script_push_error(L, text, strlen(text));
+    return lua_error(L);
+}
+
 /* Where the script is: the function at `level`, or its caller if it is written in C. */
 static bool find_place(lua_State *L, int level, lua_Debug *place)
 {
@@ -74,17 +80,17 @@ static const char *field(lua_State *L, const char *name)
     return lua_tostring(L, -1);
 }
 
-void script_reply_error(lua_State *L, const struct script *script, struct reply *reply)
+void script_reply_error(lua_State *L, const char *name, struct reply *reply)
 {
     if (!lua_istable(L, 1)) { /* memory ran out */
         const char *text = lua_isstring(L, 1) ? lua_tostring(L, 1) : "execution failure";
-        reply_errorf(reply, "ERR Error running script %s, %.100s", script->name, text);
+        reply_errorf(reply, "ERR Error running script %s, %.100s", name, text);
         return;
     }
     const char *text = field(L, "err"), *source = field(L, "source"), *line = field(L, "line");
     if (!text) text = "ERR unknown error";
     if (source && line)
-        reply_errorf(reply, "%s script: %s, on %s:%s.", text, script->name, source, line);
+        reply_errorf(reply, "%s script: %s, on %s:%s.", text, name, source, line);
     else
         reply_error(reply, text);
     lua_pushliteral(L, "ignore_error_stats_update");
@@ -92,12 +98,12 @@ void script_reply_error(lua_State *L, const struct script *script, struct reply 
     if (lua_toboolean(L, -1)) reply->errors--;
 }
 
-void script_reply_killed(struct script_engine *engine, const struct script *script, struct reply *reply)
+void script_reply_killed(struct script_engine *engine, const char *name, struct reply *reply)
 {
     lua_Debug place;
     static const char text[] = "ERR Script killed by user with SCRIPT KILL...";
     if (engine->running && find_place(engine->running, 0, &place))
-        reply_errorf(reply, "%s script: %s, on %s:%d.", text, script->name, place.source, place.currentline);
+        reply_errorf(reply, "%s script: %s, on %s:%d.", text, name, place.source, place.currentline);
     else
         reply_error(reply, text);
 }

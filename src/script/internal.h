@@ -56,6 +56,10 @@ struct script_engine {
     lua_CFunction stock[STOCK_COUNT];
     struct script_json *json; /* cjson's settings; Lua has them */
     bool json_changed;        /* … by the last script */
+    bool is_for_functions;
+    bool met_limit; /* limit_bytes has refused an allocation since the last script_engine_tidy() */
+    uint64_t generation;
+    struct script_loading *loading; /* NULL: no library is being loaded (function.c) */
     /* of the script that runs */
     const char *stack_end; /* the lowest address that it may use */
     lua_State *running;    /* the coroutine that was interrupted, or calls a command */
@@ -71,6 +75,14 @@ struct script_engine {
 struct script_engine *script_engine_of(lua_State *L);
 /* Lets the host look, perhaps for long: what the hook does after some instructions (LIMIT(script_look)). */
 void script_look(lua_State *L);
+/* Calls `function` in protected mode, with a fresh count of instructions. If memory runs out, it is cut short
+ * or not called. */
+void script_engine_protect(struct script_engine *engine, lua_CFunction function);
+void script_engine_tidy(struct script_engine *engine); /* after any Lua has run: frees what it has left */
+
+/* ---- function.c ---- */
+void script_open_load_globals(lua_State *L); /* keeps them in the registry */
+void script_check_load_time(lua_State *L);   /* instead of the host's look(); may raise an error */
 
 /* ---- library.c ---- */
 /* Raises "stack overflow" when less than `bytes` is left of the C stack. */
@@ -86,19 +98,25 @@ void script_open_library(lua_State *L); /* the functions of Lua itself, as globa
 void script_close_sandbox(lua_State *L);
 /* If there is a read-only view at `index`, puts the table behind it there. */
 bool script_look_behind(lua_State *L, int index);
-int script_refuse_change(lua_State *L); /* raises the error */
+int script_refuse_change(lua_State *L);          /* raises the error */
+void script_make_view(lua_State *L);             /* replaces the table on top by a read-only view */
+void script_refuse_unknown_fields(lua_State *L); /* the table on top then raises an error for them */
+/* Exchanges the table behind the view of the globals with the one at `index`. Allocates nothing. */
+void script_swap_globals(lua_State *L, int index);
 
 /* ---- redis.c, convert.c, error.c ---- */
-void script_open_redis(lua_State *L); /* pushes the table `redis` */
+void script_open_redis(lua_State *L);           /* pushes the table `redis` */
+void script_open_log_and_version(lua_State *L); /* ... or the part of it that a loading library sees */
 /* Pushes what a command has replied. */
 void script_push_reply(lua_State *L, const struct reply *reply);
 /* Replies the value on top, and pops it. For the function that runs scripts. */
 void script_reply_value(lua_State *L, struct reply *reply);
 /* Pushes {err = text}; a text without a code gets "ERR". */
 void script_push_error(lua_State *L, const char *text, size_t len);
+int script_raise(lua_State *L, const char *text); /* raises that; never returns */
 int script_on_error(lua_State *L);
 /* Replies the error, which is alone on the stack, as the end of a script. */
-void script_reply_error(lua_State *L, const struct script *script, struct reply *reply);
+void script_reply_error(lua_State *L, const char *name, struct reply *reply);
 
 /* ---- libraries: each pushes its table ---- */
 void script_open_json(lua_State *L);

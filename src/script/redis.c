@@ -90,17 +90,11 @@ static int redis_pcall(lua_State *L)
 
 /* ---- the rest ---- */
 
-static int raise(lua_State *L, const char *text)
-{
-    script_push_error(L, text, strlen(text));
-    return lua_error(L);
-}
-
 static int redis_sha1hex(lua_State *L)
 {
     char name[SCRIPT_NAME_LEN];
     size_t len;
-    if (lua_gettop(L) != 1) return raise(L, "ERR wrong number of arguments");
+    if (lua_gettop(L) != 1) return script_raise(L, "ERR wrong number of arguments");
     const char *data = lua_tolstring(L, 1, &len);
     script_name((struct slice){data, data ? len : 0}, name);
     lua_pushlstring(L, name, sizeof name);
@@ -136,10 +130,10 @@ static int redis_status_reply(lua_State *L)
 static int redis_log(lua_State *L)
 {
     int count = lua_gettop(L);
-    if (count < 2) return raise(L, "ERR redis.log() requires two arguments or more.");
-    if (!lua_isnumber(L, 1)) return raise(L, "ERR First argument must be a number (log level).");
+    if (count < 2) return script_raise(L, "ERR redis.log() requires two arguments or more.");
+    if (!lua_isnumber(L, 1)) return script_raise(L, "ERR First argument must be a number (log level).");
     int level = (int)lua_tointeger(L, 1);
-    if (level < 0 || level > 3) return raise(L, "ERR Invalid log level.");
+    if (level < 0 || level > 3) return script_raise(L, "ERR Invalid log level.");
     struct script_engine *engine = script_engine_of(L);
     struct buffer *text = script_text(L);
     for (int i = 2; i <= count; i++) {
@@ -156,9 +150,9 @@ static int redis_log(lua_State *L)
 
 static int redis_setresp(lua_State *L)
 {
-    if (lua_gettop(L) != 1) return raise(L, "ERR redis.setresp() requires one argument.");
+    if (lua_gettop(L) != 1) return script_raise(L, "ERR redis.setresp() requires one argument.");
     lua_Number version = lua_tonumber(L, 1);
-    if ((int)version != 2 && (int)version != 3) return raise(L, "ERR RESP version must be 2 or 3.");
+    if ((int)version != 2 && (int)version != 3) return script_raise(L, "ERR RESP version must be 2 or 3.");
     script_engine_of(L)->resp = (uint8_t)version;
     return 0;
 }
@@ -166,9 +160,10 @@ static int redis_setresp(lua_State *L)
 /* Changes travel as records of what they did (store/), whatever a script wishes. */
 static int redis_set_repl(lua_State *L)
 {
-    if (lua_gettop(L) != 1) return raise(L, "ERR redis.set_repl() requires one argument.");
+    if (lua_gettop(L) != 1) return script_raise(L, "ERR redis.set_repl() requires one argument.");
     if ((int)lua_tonumber(L, 1) & ~3)
-        return raise(L, "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
+        return script_raise(
+            L, "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
     return 0;
 }
 
@@ -179,8 +174,10 @@ static int redis_acl_check_cmd(lua_State *L)
     const struct slice *argv = read_arguments(L, script_engine_of(L), count);
     if (!argv) return lua_error(L);
     enum script_may may = host->may(host->context, argv, count);
-    if (may == SCRIPT_NO_COMMAND) return raise(L, "ERR Invalid command passed to redis.acl_check_cmd()");
-    if (may == SCRIPT_WRONG_ARITY) return raise(L, "ERR Wrong number of args for redis.acl_check_cmd()");
+    if (may == SCRIPT_NO_COMMAND)
+        return script_raise(L, "ERR Invalid command passed to redis.acl_check_cmd()");
+    if (may == SCRIPT_WRONG_ARITY)
+        return script_raise(L, "ERR Wrong number of args for redis.acl_check_cmd()");
     lua_pushboolean(L, may == SCRIPT_MAY);
     return 1;
 }
@@ -201,6 +198,34 @@ static int return_nothing(lua_State *L)
     return 0;
 }
 
+static void set_integer(lua_State *L, const char *name, int value)
+{
+    lua_pushinteger(L, value);
+    lua_setfield(L, -2, name);
+}
+
+static void set_version(lua_State *L, const char *name, const char *number_name, const char *version)
+{
+    int major = 0, minor = 0, patch = 0;
+    sscanf(version, "%d.%d.%d", &major, &minor, &patch);
+    lua_pushstring(L, version);
+    lua_setfield(L, -2, name);
+    set_integer(L, number_name, major << 16 | minor << 8 | patch);
+}
+
+void script_open_log_and_version(lua_State *L)
+{
+    static const char *const levels[] = {"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"};
+    lua_newtable(L);
+    lua_pushcfunction(L, redis_log);
+    lua_setfield(L, -2, "log");
+    for (int level = 0; level < (int)ARRAY_LEN(levels); level++) set_integer(L, levels[level], level);
+    set_version(L, "REDIS_VERSION", "REDIS_VERSION_NUM", COMMAND_REDIS_VERSION);
+    set_version(L, "WEFT_VERSION", "WEFT_VERSION_NUM", COMMAND_WEFT_VERSION);
+    lua_pushliteral(L, "weft");
+    lua_setfield(L, -2, "SERVER_NAME");
+}
+
 void script_open_redis(lua_State *L)
 {
     static const luaL_Reg functions[] = {{"call", redis_call},
@@ -208,30 +233,21 @@ void script_open_redis(lua_State *L)
                                          {"sha1hex", redis_sha1hex},
                                          {"error_reply", redis_error_reply},
                                          {"status_reply", redis_status_reply},
-                                         {"log", redis_log},
                                          {"setresp", redis_setresp},
                                          {"set_repl", redis_set_repl},
                                          {"acl_check_cmd", redis_acl_check_cmd},
-                                         {"replicate_commands", return_true},
-                                         {"breakpoint", return_false},
-                                         {"debug", return_nothing},
                                          {NULL, NULL}};
+    static const luaL_Reg only_in_eval[] = {{"replicate_commands", return_true},
+                                            {"breakpoint", return_false},
+                                            {"debug", return_nothing},
+                                            {NULL, NULL}};
     static const struct {
         const char *name;
         int value;
-    } constants[] = {{"LOG_DEBUG", 0},   {"LOG_VERBOSE", 1},  {"LOG_NOTICE", 2},
-                     {"LOG_WARNING", 3}, {"REPL_NONE", 0},    {"REPL_AOF", 1},
-                     {"REPL_SLAVE", 2},  {"REPL_REPLICA", 2}, {"REPL_ALL", 3}};
-    int major = 0, minor = 0, patch = 0;
-    lua_newtable(L);
+    } constants[] = {
+        {"REPL_NONE", 0}, {"REPL_AOF", 1}, {"REPL_SLAVE", 2}, {"REPL_REPLICA", 2}, {"REPL_ALL", 3}};
+    script_open_log_and_version(L);
     luaL_register(L, NULL, functions);
-    for (size_t i = 0; i < sizeof constants / sizeof constants[0]; i++) {
-        lua_pushinteger(L, constants[i].value);
-        lua_setfield(L, -2, constants[i].name);
-    }
-    sscanf(COMMAND_REDIS_VERSION, "%d.%d.%d", &major, &minor, &patch);
-    lua_pushliteral(L, COMMAND_REDIS_VERSION);
-    lua_setfield(L, -2, "REDIS_VERSION");
-    lua_pushinteger(L, major << 16 | minor << 8 | patch);
-    lua_setfield(L, -2, "REDIS_VERSION_NUM");
+    if (!script_engine_of(L)->is_for_functions) luaL_register(L, NULL, only_in_eval);
+    for (size_t i = 0; i < ARRAY_LEN(constants); i++) set_integer(L, constants[i].name, constants[i].value);
 }

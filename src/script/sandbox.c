@@ -65,11 +65,34 @@ static void make_view(lua_State *L)
 }
 
 /* The table on top becomes a view that seems to have no metatable. */
-static void make_plain_view(lua_State *L)
+void script_make_view(lua_State *L)
 {
     lua_pushboolean(L, 0);
     lua_insert(L, -2);
     make_view(L);
+}
+
+static void push_refusing_metatable(lua_State *L)
+{
+    lua_newtable(L);
+    lua_pushcfunction(L, refuse_unknown);
+    lua_setfield(L, -2, "__index");
+}
+
+void script_refuse_unknown_fields(lua_State *L)
+{
+    push_refusing_metatable(L);
+    lua_setmetatable(L, -2);
+}
+
+void script_swap_globals(lua_State *L, int index)
+{
+    lua_getmetatable(L, LUA_GLOBALSINDEX);
+    lua_getfield(L, -1, "__index");
+    lua_pushvalue(L, index);
+    lua_setfield(L, -3, "__index");
+    lua_replace(L, index);
+    lua_pop(L, 1);
 }
 
 /* Strings find their methods in the table `string`; what getmetatable('') returns is a view of a copy. */
@@ -80,7 +103,7 @@ static void protect_strings(lua_State *L, int globals)
     lua_newtable(L);
     lua_getfield(L, globals, LUA_STRLIBNAME);
     lua_setfield(L, -2, "__index");
-    make_plain_view(L);
+    script_make_view(L);
     lua_setfield(L, -2, "__metatable");
     lua_pop(L, 2);
 }
@@ -95,17 +118,17 @@ void script_close_sandbox(lua_State *L)
             lua_pop(L, 1);
             continue;
         }
-        make_plain_view(L);
+        script_make_view(L);
         lua_pushvalue(L, -2);
         lua_insert(L, -2);
         lua_rawset(L, globals);
     }
+    lua_getfield(L, globals, "redis");
+    lua_setfield(L, globals, "server"); /* Valkey's name for it */
     protect_strings(L, globals);
-    lua_newtable(L);
-    lua_pushcfunction(L, refuse_unknown);
-    lua_setfield(L, -2, "__index");
+    push_refusing_metatable(L);
     lua_pushvalue(L, -1);
-    make_plain_view(L);
+    script_make_view(L);
     lua_pushvalue(L, globals);
     make_view(L); /* stack: globals, their metatable, their view */
     lua_pushvalue(L, -1);

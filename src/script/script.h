@@ -1,16 +1,16 @@
 /* script: Lua scripts as Redis 8.0 runs them. An engine is one Lua state with what it has compiled; each
- * shard has one, which comes to life with its first script.
+ * shard has one, which comes to life with its first script. One more serves all functions (function.h).
  *
  *     EVAL ──▶ cache.h: which script? ──▶ script_run ──▶ Lua ──▶ redis.call ──▶ host->call ──▶ commands
  *                                             │            └──▶ after some instructions: host->look
  *                                             └──▶ one reply
  *
- * This layer knows no sockets, threads and clocks: its host (shard/eval.c) runs the commands, and may let
+ * This layer knows no sockets, threads and clocks: its host (shard/script/) runs the commands, and may let
  * the stack on which script_run() works stand still in `call` and `look`, to go on or be dropped later.
  *
  * Invariants
  *  L1 A script reaches only tables that are its own or read-only (sandbox.c): nothing that it does is seen
- *     by the next one.
+ *     by the next one. Only functions share something: the local variables of their library.
  *  L2 Whatever a script does, the process lives: memory is bounded (limit_bytes), so is the stack
  *     (SCRIPT_STACK_BYTES, script_need_stack), and the functions of Lua 5.1 that extreme arguments break are
  *     replaced (library.c, bits.c).
@@ -47,6 +47,10 @@ struct script_host {
 #define SCRIPT_RANDOM_FIRST 0x1234abcd330e /* as the C library's generators begin */
 
 struct script_engine *script_engine_create(const struct script_host *host, size_t limit_bytes);
+/* For function.h only. It keeps its Lua state for as long as it can. */
+struct script_engine *script_engine_create_for_functions(const struct script_host *host, size_t limit_bytes);
+void script_engine_set_context(struct script_engine *engine, void *context); /* replaces the host's */
+uint64_t script_engine_generation(const struct script_engine *engine); /* rises when a state is given up */
 void script_engine_destroy(struct script_engine *engine);
 size_t script_engine_bytes(const struct script_engine *engine); /* that it takes now */
 
@@ -58,7 +62,7 @@ void script_run(struct script_engine *engine, const struct script *script, const
                 int key_count, int argc, struct reply *reply);
 
 /* While script_run() stands still: the error reply of a script that is ended there. */
-void script_reply_killed(struct script_engine *engine, const struct script *script, struct reply *reply);
+void script_reply_killed(struct script_engine *engine, const char *name, struct reply *reply);
 /* Forgets everything, also a script that stands still (whose stack must never go on). */
 void script_engine_reset(struct script_engine *engine);
 

@@ -22,7 +22,8 @@ struct slice *session_copy_arguments(const struct slice *argv, int argc, uint64_
     return copy;
 }
 
-bool session_queue(struct session *s, const struct command *command, const struct slice *argv, int argc)
+bool session_queue(struct session *s, const struct command *command, uint32_t flags, const struct slice *argv,
+                   int argc)
 {
     struct session_multi *multi = &s->multi;
     if (multi->count == multi->capacity) {
@@ -37,8 +38,8 @@ bool session_queue(struct session *s, const struct command *command, const struc
     if (!copy) return false;
     multi->items[multi->count++] = (struct session_queued){command, copy, argc};
     multi->bytes += bytes + sizeof *multi->items;
-    multi->any_flags |= command->flags;
-    multi->lacked_flags |= ~command->flags;
+    multi->any_flags |= flags;
+    multi->lacked_flags |= ~flags;
     return true;
 }
 

@@ -250,8 +250,9 @@ uint64_t session_memory(const struct session *session);
 /* ---- transaction ---- */
 /* In one piece, malloc'ed, *bytes long. NULL: no memory. */
 struct slice *session_copy_arguments(const struct slice *argv, int argc, uint64_t *bytes);
-bool session_queue(struct session *session, const struct command *command, const struct slice *argv,
-                   int argc);
+/* `flags`: the command's, or for a script those that follow from its own. */
+bool session_queue(struct session *session, const struct command *command, uint32_t flags,
+                   const struct slice *argv, int argc);
 void session_multi_reset(struct session *session); /* back to no transaction; watches stay */
 /* Adds the partitions of watched keys. */
 void session_watch_partitions(const struct session *session, struct bitmap256 *out);

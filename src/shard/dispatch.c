@@ -409,9 +409,8 @@ static enum verdict wait_for(struct session *session, struct session **list, enu
 /* Makes room before any command. WAIT: for a partition that may have something to evict. Else *refuse says
  * whether this command needs room and there is none. */
 static enum verdict make_room(struct shard *shard, struct session *session, const struct command *command,
-                              bool *refuse)
+                              uint32_t flags, bool *refuse)
 {
-    unsigned flags = command->flags;
     if (LIKELY(!shard->config.maxmemory_bytes) || shard->modes & SHARD_LOADING) return DONE;
     if (is_exec(command) && !MUTANT(exec_ignores_oom)) flags |= session->multi.any_flags;
     if (is_exec(command) && MUTANT(exec_read_only_oom)) flags |= COMMAND_DENYOOM;
@@ -634,20 +633,20 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
     return DONE;
 }
 
-static bool is_paused(struct shard *shard, const struct session *session, const struct command *command)
+static bool is_paused(struct shard *shard, const struct session *session, const struct command *command,
+                      uint32_t flags)
 {
     if (LIKELY(!shard->pause_until_us)) return false;
     if (command->flags & COMMAND_UNPAUSED) return false; /* Redis lets this wait, too */
     if (session->flags & SESSION_FOLLOWER) return false;
     if (shard->pause_until_us <= shard->now_monotonic_us) return false;
-    unsigned flags = command->flags;
     if (is_exec(command)) flags |= session->multi.any_flags;
     return !shard->pause_writes_only || flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE);
 }
 
-static bool writes(const struct session *session, const struct command *command)
+static bool writes(const struct session *session, const struct command *command, uint32_t flags)
 {
-    return (is_exec(command) ? session->multi.any_flags : command->flags) & COMMAND_WRITE;
+    return (is_exec(command) ? session->multi.any_flags : flags) & COMMAND_WRITE;
 }
 
 /* False: the command runs here. */
@@ -691,12 +690,18 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
     bool goes_on = (session->gathers_since_us || session->scatter || session->carry) &&
                    !MUTANT(let_in_twice); /* it was let in before it waited */
     const char *reason = goes_on ? NULL : reason_to_refuse(shard, session, request, buf);
+    uint32_t flags = command->flags;
     if (!goes_on && !reason) {
         bool is_full = false;
-        if (UNLIKELY(make_room(shard, session, command, &is_full) == WAIT)) return WAIT;
+        if (UNLIKELY(command->route == COMMAND_ROUTE_SCRIPT) &&
+            (session->in_multi || shard->pause_until_us)) {
+            if (!eval_command_flags(shard, session, command, argv, &flags)) return WAIT;
+            reason = hooks_refuse_flags(shard, flags);
+        }
+        if (UNLIKELY(make_room(shard, session, command, flags, &is_full) == WAIT)) return WAIT;
         if (UNLIKELY(is_full)) reason = out_of_memory;
         if (UNLIKELY(shard->misconf != NULL || shard->modes & SHARD_STALLS_WRITES) &&
-            writes(session, command)) {
+            writes(session, command, flags)) {
             if (!shard->misconf) return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
             reason = shard->misconf;
         }
@@ -709,11 +714,12 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
             refuse(shard, session, reason);
         return DONE;
     }
-    if (UNLIKELY(!goes_on && is_paused(shard, session, command)))
+    if (UNLIKELY(!goes_on && is_paused(shard, session, command, flags)))
         return wait_for(session, &shard->pause_waiters, SESSION_WAITS_PAUSE);
     if (UNLIKELY(session->in_multi) && !(command->flags & COMMAND_UNQUEUED)) {
         uint64_t limit = (uint64_t)shard->config.client_query_buffer_limit_bytes;
-        if (!session_queue(session, command, argv, (int)request->argc) || session->multi.bytes > limit) {
+        if (!session_queue(session, command, flags, argv, (int)request->argc) ||
+            session->multi.bytes > limit) {
             clients_close(shard, session);
             return DONE;
         }
@@ -746,7 +752,8 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
  * more. Only who gives up what it watches is served later, since that cannot fail. */
 static bool refuse_busy(struct shard *shard, struct session *session, const struct command *command)
 {
-    if (session->block != SESSION_WAITS_PARTITION || !eval_is_busy(shard)) return false;
+    const char *busy = session->block == SESSION_WAITS_PARTITION ? eval_busy_error(shard) : NULL;
+    if (!busy) return false;
     bool cannot_fail = command->flags & COMMAND_ALLOW_BUSY && command->flags & COMMAND_ENDS_WATCH;
     if (cannot_fail || session->flags & SESSION_WAITED) return false;
     shard_wait_end(session);
@@ -755,9 +762,9 @@ static bool refuse_busy(struct shard *shard, struct session *session, const stru
     take_give_up(shard, session);
     shard->command_stats[command->id].rejected++;
     if (is_exec(command))
-        refuse_exec(shard, session, EVAL_BUSY);
+        refuse_exec(shard, session, busy);
     else
-        refuse(shard, session, EVAL_BUSY);
+        refuse(shard, session, busy);
     return true;
 }
 

@@ -119,7 +119,7 @@ struct shard {
     bool no_touch;     /* the command that runs now is of a client in CLIENT NO-TOUCH mode; set before
                       dispatch_call */
     struct session *executing;
-    struct eval *eval;                   /* eval.c; NULL: no script has run here */
+    struct eval *eval;                   /* script/run.h; NULL: no script has run here */
     int64_t script_told_us;              /* what TIME says in the script; 0: nothing yet */
     int64_t attack_us, accept_warned_us; /* when somebody's HTTP, a lack of descriptors was logged last */
     char *reply_pool[REPLY_POOL_MAX];
@@ -232,9 +232,7 @@ bool wait_ends_with_client(const struct session *session);
 /* How many of these partitions a SCAN may walk from its cursor on. */
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv);
 
-/* ---- eval.c ---- */
-#define EVAL_BUSY "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-
+/* ---- script/ ---- */
 #define EVAL_FIRST_KEY 3 /* in its arguments */
 
 /* Runs EVAL or one of its sisters, or goes on with it: all partitions are held, or this shard is alone and
@@ -250,6 +248,13 @@ bool eval_finish(struct shard *shard, struct session *session);
 void eval_step(struct shard *shard);   /* once per turn, after the first script */
 void eval_forget(struct shard *shard); /* what SCRIPT FLUSH has emptied */
 void eval_free(struct shard *shard);
+/* Brings the counts of functions up to date, if their sources have changed and all partitions are free. */
+void functions_refresh(struct shard *shard);
+void functions_free(struct node *node);
+/* The command flags that follow from the flags of the script or function. False: the session waits. */
+bool eval_command_flags(struct shard *shard, struct session *session, const struct command *command,
+                        const struct slice *argv, uint32_t *flags);
+const char *eval_busy_error(const struct shard *shard); /* NULL unless eval_is_busy() */
 /* Does a script keep everybody for longer than busy-reply-threshold? */
 static inline bool eval_is_busy(const struct shard *shard)
 {

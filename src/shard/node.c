@@ -90,6 +90,7 @@ void node_destroy(struct node *node)
         if (node->partitions[p]) partition_destroy(node->partitions[p]);
     free(node->partition_array);
     script_cache_free(&node->scripts);
+    functions_free(node);
     acl_release(node->acl);
     for (int i = 0; i < SHARDS_MAX; i++) acl_release(atomic_load(&node->doors[i].acl));
     for (int from = 0; from < SHARDS_MAX; from++)

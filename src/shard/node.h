@@ -17,6 +17,7 @@
 #include "base/ring.h"
 #include "config/config.h"
 #include "script/cache.h"
+#include "script/sources.h"
 #include "store/partition.h"
 #include "store/rdb/rdb.h"
 
@@ -148,9 +149,19 @@ struct node_door {
 /* Of the script that stands still somewhere: there is one at most, as each holds all partitions. */
 enum node_script {
     NODE_SCRIPT_RUNS = 1 << 0,
-    NODE_SCRIPT_WROTE = 1 << 1,  /* it cannot be killed any more */
-    NODE_SCRIPT_KILLED = 1 << 2, /* it never goes on */
-    NODE_SCRIPT_BUSY = 1 << 3,   /* longer than busy-reply-threshold */
+    NODE_SCRIPT_WROTE = 1 << 1,    /* it cannot be killed any more */
+    NODE_SCRIPT_KILLED = 1 << 2,   /* it never goes on */
+    NODE_SCRIPT_BUSY = 1 << 3,     /* longer than busy-reply-threshold */
+    NODE_SCRIPT_FUNCTION = 1 << 4, /* it was called by FCALL */
+};
+
+/* The libraries of functions (shard/script/functions.c). */
+struct node_functions {
+    struct script_sources sources;
+    struct functions *loaded; /* of whoever holds all partitions; may be NULL */
+    _Atomic uint64_t version; /* of the sources, that `loaded` and the counts reflect */
+    _Atomic uint64_t library_count, function_count;
+    _Atomic uint64_t library_bytes, engine_bytes;
 };
 
 /* What is loaded at the start (load.h), and what INFO tells of it later. */
@@ -210,6 +221,8 @@ struct node {
     uint64_t script_random;        /* the same: script.h */
     _Atomic uint64_t script_count, script_bytes, evicted_scripts; /* of the cache, for INFO */
     _Atomic uint64_t script_flushes;
+    _Atomic bool has_flagged_scripts; /* false: no cached script begins with "#!lua" */
+    struct node_functions functions;
     _Atomic uint32_t script; /* enum node_script; 0: none stands still */
     _Atomic uint64_t slowlog_next_ids[4], acl_log_next_id, refusals;
     _Atomic int64_t time_told_us;                                   /* by TIME, last */

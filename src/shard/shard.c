@@ -241,6 +241,7 @@ static void cron(struct shard *shard)
     memory_decay(shard);
     meter_cron(shard);
     eval_forget(shard);
+    functions_refresh(shard);
     HOOKS_CALL(shard, tick, shard);
     if (shard->tls && shard->now_monotonic_us >= shard->tls_warn_at_us) secure_warn(shard);
     shard->span.start_us = io_monotonic_us(shard->io); /* what is read last counts as the turn's end */

@@ -27,6 +27,8 @@ void memory_figures_take(struct memory_figures *m, const struct node *node, cons
     m->cluster_links = node->cluster ? atomic_load(&node->cluster->link_bytes) : 0;
     m->clients = total->client_bytes;
     m->scripts = atomic_load(&node->script_bytes);
+    m->functions = atomic_load(&node->functions.library_bytes);
+    m->function_engine = atomic_load(&node->functions.engine_bytes);
     m->tables = 0;
     for (int db = 0; db < report->database_count; db++) m->tables += report->databases[db].table_bytes;
     m->dataset = above(total->data_bytes, m->tables);

@@ -5,19 +5,20 @@
 #include "shard/meter/report.h"
 
 struct memory_figures {
-    uint64_t used;                   /* data, clients, startup, log */
-    uint64_t log;                    /* waits to be written: `maxmemory` is compared with the rest */
-    uint64_t backlog;                /* kept for followers: the same */
-    uint64_t cluster, cluster_links; /* all of active-active replication: the same; its links' part */
-    uint64_t startup;                /* the node's own */
-    uint64_t clients;                /* buffers of sessions */
-    uint64_t scripts;                /* the cache of them */
-    uint64_t tables;                 /* of `used`: the tables that find keys */
-    uint64_t overhead;               /* startup, clients, tables */
-    uint64_t dataset;                /* used - overhead */
-    uint64_t active;                 /* used, with what the slabs hold beyond it */
-    uint64_t resident;               /* of the process, as the system counts it */
-    uint64_t peak;                   /* most that was used */
+    uint64_t used;                       /* data, clients, startup, log */
+    uint64_t log;                        /* waits to be written: `maxmemory` is compared with the rest */
+    uint64_t backlog;                    /* kept for followers: the same */
+    uint64_t cluster, cluster_links;     /* all of active-active replication: the same; its links' part */
+    uint64_t startup;                    /* the node's own */
+    uint64_t clients;                    /* buffers of sessions */
+    uint64_t functions, function_engine; /* the libraries; their Lua state */
+    uint64_t scripts;                    /* the cache of them */
+    uint64_t tables;                     /* of `used`: the tables that find keys */
+    uint64_t overhead;                   /* startup, clients, tables */
+    uint64_t dataset;                    /* used - overhead */
+    uint64_t active;                     /* used, with what the slabs hold beyond it */
+    uint64_t resident;                   /* of the process, as the system counts it */
+    uint64_t peak;                       /* most that was used */
     double dataset_percent, peak_percent;
 };
 

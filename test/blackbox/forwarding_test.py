@@ -214,6 +214,13 @@ def transactions_scripts_and_users(t):
         equal(c('EVALSHA', sha, 1, a, 1), [b'7', a.encode()])
         fails(c.call('EVAL', TOUCH_UNDECLARED, 1, a, b), 'ERR', 'does not serve')
         fails(c.call('EVAL', 'not lua', 1, a), 'ERR', 'compiling')
+        library = "#!lua name=l\nredis.register_function('get', function(k) return redis.call('GET', k[1]) end)"
+        for node in cluster.nodes.values():
+            with node.conn() as loader:
+                loader('FUNCTION', 'LOAD', 'REPLACE', library)
+        equal(c('FCALL', 'get', 1, a), b'7')
+        equal(plain(c.pipeline([('MULTI',), ('FCALL', 'get', 1, a), ('EXEC',)])[2]), [b'7'])
+        fails(c.call('FCALL', 'get', 2, a, here), 'CROSSSLOT')
         c.pipeline([('RPUSH', a + 'list', 2, 1), ('MSET', a + '1', 'one', a + '2', 'two')])
         equal(c('SORT', a + 'list', 'GET', a + '*'), [b'one', b'two'])
         for options in ('GET', b + '*'), ('BY', b + '*'), ('GET', b + '*', 'STORE', a + 'sorted'):

@@ -323,7 +323,7 @@ def clients_of_a_replica(t):
     listener('SUBSCRIBE', 'news')
     watcher.pipeline([('WATCH', 'k'), ('MULTI',)])
     wait_for(node, blocked_clients=1)
-    play(puppet, 'PING', 'XADD s 1-1 a b', 'PUBLISH news hello', 'APPEND k w', 'FUNCTION LOAD whatever')
+    play(puppet, 'PING', 'XADD s 1-1 a b', 'PUBLISH news hello', 'APPEND k w', 'SCRIPT LOAD whatever')
     equal(resp.plain(reader.read()), [[b's', [[b'1-1', [b'a', b'b']]]]])
     equal(resp.plain(listener.read()), [b'message', b'news', b'hello'])
     equal(watcher('EXEC'), None)

@@ -835,6 +835,8 @@ def info_fields_move_or_are_constant(t):
     c('DEBUG', 'CHANGE-REPL-ID')
     for i in range(600):
         c('EVAL', 'return %d' % i, '0')
+    c('CONFIG', 'SET', 'maxmemory', 0)
+    c('FUNCTION', 'LOAD', "#!lua name=lib\nredis.register_function('f', function() end)")
     look()
     master = masters.Puppet()
     c('REPLICAOF', '127.0.0.1', master.port)

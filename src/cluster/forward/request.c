@@ -42,7 +42,9 @@ static bool write_any(struct forward_shard *own, const struct session *session,
     const bool has_script = call->command->route == COMMAND_ROUTE_SCRIPT && !(session->flags & SESSION_PROXY);
     if (has_script && call->command->handler == cmd_evalsha)
         return write_cached_script(own->shard, &own->scratch, call);
-    if (has_script && eval_remember(own->shard, call->argv[1]) == EVAL_LOCKED) return false;
+    if (has_script && call->command->handler == cmd_eval &&
+        eval_remember(own->shard, call->argv[1]) == EVAL_LOCKED)
+        return false;
     request_write(&own->scratch, call);
     return true;
 }

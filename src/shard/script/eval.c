@@ -1,0 +1,378 @@
+/* Scripts on a shard: EVAL and FCALL run on a stack of their own, so that a long one can stand still.
+ *
+ *     dispatch, exec ──▶ eval_run ──▶ fiber: cmd_eval ──▶ script_run ──▶ redis.call ──▶ eval_call
+ *                           ▲            │ stands still: it has taken EVAL_SLICE_US, or asks other shards
+ *                           └────────────┘ the session goes on with it in a later turn (eval_step)
+ *
+ * A script holds every partition from its first command to its last; in between others are served who need
+ * none, on this shard, too. When it has taken longer than busy-reply-threshold, who needs one is refused
+ * with BUSY and SCRIPT KILL ends it, whatever it is doing: its stack is dropped and its Lua state given up.
+ *
+ * No partition is marked for a script that ends within its slice, if nobody keeps one (take.h): nobody
+ * else runs meanwhile. It does before the script stands still.
+ *
+ * What other shards know of the one script that may stand still on a node is in node->script. Time stands
+ * still for a script's commands, as in EXEC. Tests: test/scripts/eval*.script, test/blackbox/eval_test.py.
+ * */
+#include "shard/pubsub/pubsub.h"
+#include "shard/script/run.h"
+#include "shard/take_inline.h"
+#include "shard/meter/trace.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/mark.h"
+#include "base/mutant.h"
+#include "io/fiber.h"
+
+#define MEMORY_MAX (1ll << 30) /* of a Lua state; never more than half of the machine's */
+
+/* ---- standing still ---- */
+
+/* It pauses for the first time, and its arguments are about to go. */
+static void announce(struct shard *shard)
+{
+    struct eval *eval = shard->eval;
+    uint32_t state = NODE_SCRIPT_RUNS | (eval->wrote ? NODE_SCRIPT_WROTE : 0);
+    if (eval->function_engine) {
+        uint64_t bytes;
+        state |= NODE_SCRIPT_FUNCTION;
+        eval->arguments = session_copy_arguments(eval->ctx.argv, eval->ctx.argc, &bytes);
+        eval->argument_count = eval->arguments ? eval->ctx.argc : 0;
+    }
+    atomic_store(&shard->node->script, state);
+}
+
+void eval_stand_still(struct shard *shard, enum session_block why)
+{
+    struct eval *eval = shard->eval;
+    struct bitmap256 all = bitmap_all();
+    if (shard->excludes) take_mark_all(shard, eval->session);
+    bool has_all =
+        MUTANT(script_marks_none) || take_several(shard, eval->session, &all); /* the unmarked ones */
+    CHECK(has_all);
+    if (!atomic_load(&shard->node->script)) announce(shard);
+    eval->block = (uint8_t)why;
+    fiber_stop(eval->fiber);
+    eval->looks = 0;
+}
+
+void eval_look(void *context)
+{
+    struct shard *shard = context;
+    struct eval *eval = shard->eval;
+    int64_t took_us = io_monotonic_us(shard->io) - eval->slice_us;
+    if (++eval->looks < LIMIT(script_looks) && took_us < EVAL_SLICE_US) return;
+    MARK("eval.gives_way");
+    eval_stand_still(shard, SESSION_WAITS_SCRIPT);
+}
+
+/* Before its first write a script can be killed; after it, never. */
+void eval_note_first_write(struct shard *shard)
+{
+    struct eval *eval = shard->eval;
+    _Atomic uint32_t *state = &shard->node->script;
+    for (uint32_t seen = atomic_load(state); seen;) {
+        if (seen & NODE_SCRIPT_KILLED) {
+            eval_stand_still(shard, SESSION_WAITS_SCRIPT); /* and never goes on */
+        } else if (atomic_compare_exchange_weak(state, &seen, seen | NODE_SCRIPT_WROTE)) {
+            break;
+        }
+    }
+    eval->wrote = true;
+}
+
+void eval_log(void *context, int level, const char *text)
+{
+    struct shard *shard = context;
+    const struct node_host *host = &shard->node->host;
+    if (host->log) host->log(host->context, (enum config_log)level, text);
+}
+
+static int64_t clock_us(void *context)
+{
+    return io_monotonic_us(((struct shard *)context)->io);
+}
+
+/* ---- memory ---- */
+
+void eval_count_engine(struct shard *shard)
+{
+    struct eval *eval = shard->eval;
+    size_t bytes = script_engine_bytes(eval->engine);
+    memory_change(shard, (int64_t)(bytes - eval->counted_bytes));
+    eval->counted_bytes = bytes;
+}
+
+size_t eval_bytes(const struct shard *shard)
+{
+    return shard->eval ? shard->eval->counted_bytes : 0;
+}
+
+static void run_on_fiber(void *argument)
+{
+    struct eval *eval = argument;
+    eval->ctx.command->handler(&eval->ctx);
+}
+
+/* ---- a run ---- */
+
+struct script_engine *eval_create_engine(struct shard *shard, bool is_for_functions)
+{
+    const struct script_host host = {.context = shard,
+                                     .call = eval_call,
+                                     .may = eval_may_call,
+                                     .look = eval_look,
+                                     .log = eval_log,
+                                     .clock_us = clock_us,
+                                     .random = &shard->node->script_random};
+    const int64_t most = shard->node->memory_total / 2;
+    const size_t limit_bytes = (size_t)(most && most < MEMORY_MAX ? most : MEMORY_MAX);
+    return is_for_functions ? script_engine_create_for_functions(&host, limit_bytes)
+                            : script_engine_create(&host, limit_bytes);
+}
+
+bool eval_make_ready(struct shard *shard)
+{
+    struct eval *eval = shard->eval;
+    if (!eval) eval = shard->eval = calloc(1, sizeof *eval);
+    if (!eval) return false;
+    if (!eval->fibers) eval->fibers = fibers_create(SCRIPT_STACK_BYTES);
+    if (!eval->engine) eval->engine = eval_create_engine(shard, false);
+    eval_forget(shard);
+    return eval->fibers && eval->engine;
+}
+
+bool eval_on_stack(struct shard *shard, void (*work)(void *argument), void *argument)
+{
+    struct fiber *fiber = eval_make_ready(shard) ? fiber_begin(shard->eval->fibers, work, argument) : NULL;
+    if (shard->eval) eval_count_engine(shard);
+    if (!fiber) return false;
+    DCHECK(!shard->eval->session);
+    const bool has_returned = fiber_go_on(fiber);
+    CHECK(has_returned);
+    return true;
+}
+
+/* False: no memory, which is replied. */
+static bool begin(struct shard *shard, struct session *session, const struct command *command,
+                  const struct slice *argv, int argc)
+{
+    bool is_ready = eval_make_ready(shard);
+    struct eval *eval = shard->eval;
+    struct fiber *fiber = is_ready ? fiber_begin(eval->fibers, run_on_fiber, eval) : NULL;
+    if (!fiber) {
+        dispatch_context(shard, session, command, argv, argc);
+        command_out_of_memory(&shard->ctx);
+        return false;
+    }
+    DCHECK(!eval->session);
+    eval->session = session;
+    eval->fiber = fiber;
+    eval->name = NULL;
+    eval->function_engine = NULL;
+    eval->ctx = shard->ctx;
+    eval->ctx.command = command;
+    eval->ctx.argv = argv;
+    eval->ctx.argc = argc;
+    eval->ctx.db = eval->db = session->db;
+    eval->ctx.in_multi = session->multi.running;
+    eval->ctx.session = session;
+    eval->ctx.reply = &session->out;
+    eval->touched = (struct bitmap256){0};
+    eval->memory_is_full = shard->config.maxmemory_bytes && shard->memory_is_full;
+    eval->wrote = false;
+    eval->looks = 0;
+    eval->now_us = shard->now_us;
+    shard->script_told_us = 0;
+    eval->began_us = shard->span.start_us;
+    if (UNLIKELY(shard->monitor_shards)) monitor_any_command(shard, session, &eval->ctx);
+    return true;
+}
+
+/* It has replied. */
+static void end(struct shard *shard, size_t reply_start, uint32_t errors)
+{
+    struct eval *eval = shard->eval;
+    struct session *session = eval->session;
+    struct command_context *ctx = &eval->ctx;
+    if (!MUTANT(script_selects_on)) session->db = eval->db;
+    eval->session = NULL;
+    pubsub_send(shard); /* what has been published weighs nothing on the partitions */
+    if (bitmap_is_empty(&session->held))
+        for (int p = bitmap_next(&eval->touched, 0); p >= 0; p = bitmap_next(&eval->touched, (unsigned)p + 1))
+            take_account(shard, shard->node->partitions[p]);
+    else if (!MUTANT(busy_for_good))
+        atomic_store(&shard->node->script, 0);
+    eval_count_engine(shard);
+    if (eval->function_engine) {
+        functions_count_engine(shard);
+        free(eval->arguments);
+        eval->arguments = NULL;
+    }
+    meter_script(shard, ctx, reply_start, eval->began_us,
+                 eval->looks > 0 || !bitmap_is_empty(&session->held));
+    /* What a command of it has said counts as its error only once. */
+    if (reply_len(ctx->reply) > reply_start && ctx->reply->begin[reply_start] == '-')
+        shard->command_stats[ctx->command->id].failed++;
+    if (ctx->reply->errors != errors) meter_error(shard, ctx->reply);
+    const struct node_host *host = &shard->node->host;
+    if (UNLIKELY(host->executed != NULL)) host->executed(host->context, shard, session, ctx, reply_start);
+    users_unit_ends(shard, session);
+}
+
+/* Its stack never goes on. */
+static void drop(struct shard *shard)
+{
+    struct eval *eval = shard->eval;
+    MARK("eval.killed");
+    fiber_drop(eval->fiber);
+    scatter_free(eval->session);
+    struct script_engine *engine = eval->function_engine ? eval->function_engine : eval->engine;
+    script_reply_killed(engine, eval->name, eval->ctx.reply);
+    script_engine_reset(engine);
+    if (atomic_load(&shard->node->stop)) sinks_abandon(shard); /* it has written, and is not done */
+}
+
+/* Others learn that there is nothing to wait for. */
+static void tell_busy(struct shard *shard)
+{
+    int64_t threshold_ms = shard->config.busy_reply_threshold_ms,
+            took_us = shard->span.start_us - shard->eval->began_us;
+    uint32_t state = atomic_load(&shard->node->script);
+    if (state & NODE_SCRIPT_BUSY || threshold_ms <= 0 || took_us / 1000 < threshold_ms) return;
+    char line[300];
+    snprintf(
+        line, sizeof line,
+        "Slow script detected: still in execution after %lld milliseconds. You can try killing the script "
+        "using the %s KILL command. Script name is: %.128s.",
+        (long long)(took_us / 1000), state & NODE_SCRIPT_FUNCTION ? "FUNCTION" : "SCRIPT", shard->eval->name);
+    eval_log(shard, CONFIG_LOG_WARNING, line);
+    atomic_fetch_or(&shard->node->script, NODE_SCRIPT_BUSY);
+    node_knock(shard->node, shard->actors < 64 ? (UINT64_C(1) << shard->actors) - 1 : UINT64_MAX);
+}
+
+/* Who waits for what it has changed is served when its unit ends. */
+static void suspend(struct shard *shard, struct session *session)
+{
+    struct eval *eval = shard->eval;
+    if (!MUTANT(script_wakes_nobody)) eval->ready = shard->env.ready;
+    sinks_suspend(shard, &eval->unit);
+    shard->env.ready = (struct follow_ready){0};
+    shard->env.has_effects = false;
+    if (UNLIKELY(shard->unsent != NULL)) pubsub_send(shard);
+    session->block = eval->block;
+    session->gathers_since_us = shard->now_monotonic_us; /* it is not let in again */
+    shard->script_waits = eval->block == SESSION_WAITS_SCRIPT;
+}
+
+static void resume(struct shard *shard)
+{
+    shard->env.ready = shard->eval->ready;
+    shard->env.has_effects = shard->env.ready.first != NULL;
+    sinks_resume(shard, &shard->eval->unit);
+}
+
+bool eval_run(struct shard *shard, struct session *session, const struct command *command,
+              const struct slice *argv, int argc, const struct request *request)
+{
+    bool goes_on = eval_is_under_way(shard, session), is_unit = shard->env.record_unit_end != NULL;
+    clients_provide_buffer(shard, session);
+    session->out.resp = session->resp;
+    session->out.limit = 0;
+    size_t reply_start = reply_len(&session->out);
+    uint32_t errors = session->out.errors;
+    if (!goes_on && !begin(shard, session, command, argv, argc)) return true;
+    struct eval *eval = shard->eval;
+    int64_t turn_us = shard->now_us;
+    shard->script_waits = false;
+    if (goes_on) resume(shard);
+    eval->ctx.argv = argv; /* as it was parsed now */
+    eval->ctx.argc = argc;
+    eval->request = request && request->staged ? request : NULL;
+    eval->slice_us = shard->span.start_us;
+    if (!MUTANT(script_time_goes_on)) shard_set_time(shard, eval->now_us);
+    if (UNLIKELY(is_unit)) mutate_unit_begin(&shard->env);
+    bool is_over = true;
+    if (UNLIKELY(goes_on &&
+                 (atomic_load(&shard->node->script) & NODE_SCRIPT_KILLED || atomic_load(&shard->node->stop))))
+        drop(shard);
+    else
+        is_over = fiber_go_on(eval->fiber);
+    shard->ctx.in_script = false;
+    if (UNLIKELY(is_unit)) mutate_unit_end(&shard->env);
+    shard_set_time(shard, turn_us);
+    if (LIKELY(is_over)) {
+        end(shard, reply_start, errors);
+        return true;
+    }
+    suspend(shard, session);
+    return false;
+}
+
+struct bitmap256 eval_touched(const struct shard *shard)
+{
+    return shard->eval ? shard->eval->touched : (struct bitmap256){0};
+}
+
+const struct command *eval_command(const struct shard *shard)
+{
+    return shard->eval->ctx.command;
+}
+
+int64_t eval_began_us(const struct shard *shard)
+{
+    return shard->eval && shard->eval->session ? shard->eval->began_us : 0;
+}
+
+bool eval_is_under_way(const struct shard *shard, const struct session *session)
+{
+    return shard->eval && shard->eval->session == session;
+}
+
+bool eval_finish(struct shard *shard, struct session *session)
+{
+    const struct slice argv = {shard->eval->ctx.command->name, shard->eval->ctx.command->name_len};
+    MARK("eval.client_gone");
+    shard->executing = session; /* not released while it runs */
+    bool is_done = eval_run(shard, session, shard->eval->ctx.command, &argv, 1, NULL);
+    shard->executing = NULL;
+    if (is_done && shard->env.has_effects) wait_unit_ends(shard, &session->held);
+    if (is_done) take_end(shard, session);
+    return is_done;
+}
+
+void eval_step(struct shard *shard)
+{
+    struct session *session = shard->eval->session;
+    if (!session) return;
+    tell_busy(shard);
+    if (session->flags & SESSION_CLOSING) {
+        if (session->block == SESSION_WAITS_SCRIPT) session->block = SESSION_RUNNING;
+        clients_release_if_done(shard, session);
+    } else if (session->block == SESSION_WAITS_SCRIPT) {
+        shard_wake(shard, session);
+    }
+}
+
+void eval_forget(struct shard *shard)
+{
+    struct eval *eval = shard->eval;
+    uint64_t flushes = atomic_load_explicit(&shard->node->script_flushes, memory_order_relaxed);
+    if (LIKELY(!eval || eval->flushes == flushes || eval->session)) return;
+    script_engine_reset(eval->engine);
+    eval->flushes = flushes;
+    eval_count_engine(shard);
+}
+
+void eval_free(struct shard *shard)
+{
+    if (!shard->eval) return;
+    memory_change(shard, -(int64_t)shard->eval->counted_bytes);
+    script_engine_destroy(shard->eval->engine);
+    fibers_destroy(shard->eval->fibers);
+    free(shard->eval->arguments);
+    free(shard->eval);
+    shard->eval = NULL;
+}
