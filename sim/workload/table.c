@@ -283,6 +283,10 @@ const struct workload_template workload_templates[] = {
     {FAMILY_SCRIPT, 1, "SCRIPT EXISTS { $C }"},
     {FAMILY_SCRIPT, 1, "SCRIPT FLUSH [ ( ASYNC | SYNC ) ]"},
     {FAMILY_SCRIPT, 1, "SCRIPT KILL"},
+    {FAMILY_SCRIPT, 14, "FCALL ( f0 | f1 | f2 | f3 | f4 | f5 | f6 | f7 ) $P"},
+    {FAMILY_SCRIPT, 2, "FCALL_RO ( f0 | f1 | f4 | f6 ) $P"},
+    {FAMILY_SCRIPT, 4, "FUNCTION LOAD [ REPLACE ] $Y"},
+    {FAMILY_SCRIPT, 1, "FUNCTION ( KILL | KILL | DELETE l0 | DELETE l3 | FLUSH )"},
 
     {FAMILY_NODE, 4, "INFO [ ( server | clients | memory | stats | keyspace | everything | none ) ]"},
     {FAMILY_NODE, 2, "CLIENT LIST [ ( TYPE normal | TYPE none | ID $u $u ) ]"},

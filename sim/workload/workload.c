@@ -261,6 +261,13 @@ static void put_script(struct draw *d, bool by_name)
     put(d, script.ptr, script.len);
 }
 
+static void put_library(struct draw *d)
+{
+    char text[PROGRAM_TEXT_MAX];
+    struct slice code = program_library((int)below(d, 2 * PROGRAM_LIBRARIES), text);
+    put(d, code.ptr, code.len);
+}
+
 static void put_variable(struct draw *d, char what)
 {
     static const char *const patterns[] = {"*", "s*", "?1", "*1*", "[sh]*", "field-1*", "nothing"};
@@ -313,6 +320,7 @@ static void put_variable(struct draw *d, char what)
     case 'j': put_stream_id(d); break;
     case 'c': put_script(d, false); break;
     case 'C': put_script(d, true); break;
+    case 'Y': put_library(d); break;
     case 'P': put_program(d); break;
     case 'w': {
         char sign = chance(d, 50) ? 'u' : 'i';
