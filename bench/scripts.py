@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""What a script costs: server CPU for each EVALSHA, 50 connections, 16 in flight each, 64-byte values. And how long
-others wait beside scripts, which take everything: p99.9 of 10,000 GETs a second by 20 connections, while nobody runs
-scripts, while others run 10,000 short ones a second, and while they run 100 of a thousand commands each. There weft
-has one shard and two, and all servers may use all cores.
+"""What a script costs: server CPU for each EVALSHA and FCALL, 50 connections, 16 in flight each, 64-byte values.
+And how long others wait beside scripts, which take everything: p99.9 of 10,000 GETs a second by 20 connections,
+while nobody runs scripts, while others run 10,000 short ones a second, and while they run 100 of a thousand
+commands each. There weft has one shard and two, and all servers may use all cores.
 
     bench/scripts.py [--peers redis8,valkey9] [--rounds 5] [--seconds 1] [--shards 1] [name ... | waiting]
 
@@ -27,6 +27,7 @@ SCRIPTS = {
     'three commands': "local n = redis.call('INCR', KEYS[1]) redis.call('PEXPIRE', KEYS[1], 60000) "
                       "return redis.call('PTTL', KEYS[1])",
 }
+AS_FUNCTION = 'FCALL '  # before a script's name
 
 
 LONG = "for i = 1, 1000 do redis.call('INCR', KEYS[1]) end"
@@ -38,10 +39,20 @@ def load_script(server, text):
     return server.ask('SCRIPT', 'LOAD', text).split('\r\n')[1]
 
 
+def load_function(server: Server, text: str) -> str:
+    server.ask('FUNCTION', 'LOAD', 'REPLACE',
+               "#!lua name=bench\nredis.register_function('bench', function(KEYS) %s end)" % text)
+    if not server.ask('FUNCTION', 'LIST').startswith('*1'):
+        raise RuntimeError('%s has not loaded the function' % server.name)
+    return 'bench'
+
+
 def price(server, name, seconds):
     prefix = 'key:' if 'GET' in name else 'limit:'
-    run = server.slice(*LOAD, '--duration', seconds, '--command', 'EVALSHA %s 1 %s__key__' % (
-        load_script(server, SCRIPTS[name]), prefix))
+    text = SCRIPTS[name.removeprefix(AS_FUNCTION)]
+    call = 'FCALL ' + load_function(server, text) if name.startswith(AS_FUNCTION) else \
+        'EVALSHA ' + load_script(server, text)
+    run = server.slice(*LOAD, '--duration', seconds, '--command', '%s 1 %s__key__' % (call, prefix))
     return run['server_cpu_ns_per_request'] / 1000
 
 
@@ -79,7 +90,7 @@ def main():
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--seconds', type=float, default=1)
     parser.add_argument('--shards', type=int, default=1)
-    parser.add_argument('names', nargs='*', default=[*SCRIPTS, 'waiting'])
+    parser.add_argument('names', nargs='*', default=[*SCRIPTS, *(AS_FUNCTION + name for name in SCRIPTS), 'waiting'])
     options = parser.parse_args()
     peers = find_peers(options.peers.split(','))
     names = [name for name in options.names if name != 'waiting']
@@ -87,7 +98,7 @@ def main():
         servers = [stack.enter_context(Server(spec)) for spec in [weft_spec('weft', options.shards), *peers]]
         for name, medians in measure(servers, names, options.rounds, lambda s, n: price(s, n, options.seconds)):
             best = min((median for who, median in medians.items() if who != 'weft'), default=None)
-            print('%-16s %s%s' % (name, '   '.join('%s %.2f us' % pair for pair in medians.items()),
+            print('%-20s %s%s' % (name, '   '.join('%s %.2f us' % pair for pair in medians.items()),
                                   '   weft / best peer: %.2f' % (medians['weft'] / best) if best else ''), flush=True)
     if 'waiting' not in options.names:
         return
