@@ -81,6 +81,10 @@ static inline void entry_removes(const struct entry *entry, struct slice element
     const struct store_peers *peers = entry->partition->env->peers;
     if (UNLIKELY(peers != NULL) && peers->removes) peers->removes(peers->context, entry, element);
 }
+static inline bool partition_is_tracked(const struct partition *partition)
+{
+    return UNLIKELY(atomic_load_explicit(&partition->is_tracked, memory_order_relaxed));
+}
 #define OUTLIVES_MS 100 /* when to look again at an expired key or field that has to stay hidden */
 /* partition.c: a new item takes the place of one that is hidden. */
 void partition_bury(const struct entry *entry);

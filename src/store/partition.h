@@ -48,6 +48,7 @@ struct store_stats {
 };
 
 struct entry;
+struct key;
 
 /* What has to be known before it happens where other nodes take writes, too (crdt/partition/crdt.h). */
 struct reply;
@@ -131,6 +132,9 @@ struct store_env {
      * K nor E is on. */
     uint32_t event_classes;
     void (*notify)(struct store_env *env, const char *event, struct slice key, uint8_t db);
+    /* For client-side caching: a key of a partition that `is_tracked` has changed, or with NULL any of them.
+     * The last argument says that it has expired or was evicted. */
+    void (*tracked_change)(struct partition *partition, const struct key *key, bool is_removal_by_server);
     /* Of the unit that is under way: has it effects beyond its data, which follow when it ends? And of these:
      * keys that it has changed and clients wait for. */
     bool has_effects;
@@ -179,6 +183,7 @@ struct partition {
     struct follow_table *follows; /* NULL when nobody follows a key */
     struct keyspace *others;      /* keyspaces 1 … databases - 1 */
     uint16_t id, databases;
+    _Atomic bool is_tracked;                         /* clients may cache its keys; set by any shard */
     uint8_t keyspace_of_db[PARTITION_DATABASES_MAX]; /* SWAPDB exchanges two of these */
     _Alignas(64) _Atomic uint64_t holder; /* who has it now, and who waits (shard/take.h); 0: free */
     struct store_env *env;                /* the holder's; NULL while nobody holds it */

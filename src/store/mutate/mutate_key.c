@@ -176,6 +176,14 @@ void mutate_key_touch(const struct entry *entry)
 {
     const struct key *key = &entry->key;
     follow_touch(entry->partition->follows, NULL, key->name, key->hash, key->db);
+    if (partition_is_tracked(entry->partition))
+        entry->partition->env->tracked_change(entry->partition, key, false);
+}
+
+static void invalidate_tracked(struct partition *partition, uint8_t db)
+{
+    if (partition_is_tracked(partition) && table_count(&partition_keyspace(partition, db)->table))
+        partition->env->tracked_change(partition, NULL, false);
 }
 
 int mutate_flush(struct partition *partition, uint8_t db)
@@ -188,6 +196,7 @@ int mutate_flush(struct partition *partition, uint8_t db)
     }
     const struct store_peers *peers = partition->env->peers;
     touch_followed(partition, db, db);
+    invalidate_tracked(partition, db);
     if (UNLIKELY(peers != NULL) && peers->flushes) peers->flushes(peers->context, partition, db);
     remove_all(partition, db);
     wheel_release_if_empty(&partition->wheel, &partition->slab);
@@ -203,6 +212,8 @@ int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b)
         touch_followed(partition, i ? a : b, a);
         touch_followed(partition, i ? a : b, b);
     }
+    invalidate_tracked(partition, a);
+    invalidate_tracked(partition, b);
     int64_t other = partition->keyspace_of_db[b];
     struct slice args[1] = {record_int(&other)};
     emit_keyspace(partition, a, RECORD_SWAP, SLICE(""), args, 1);
