@@ -3,6 +3,7 @@
  * test/blackbox/server_commands_test.py. */
 #include "replication/primary/followers.h"
 #include "shard/control.h"
+#include "shard/tracking/tracking.h"
 #include "persist/shard/persist.h"
 
 static uint64_t keys_of(const struct command_context *ctx, uint8_t db)
@@ -47,9 +48,11 @@ void cmd_flushall(struct command_context *ctx)
     if (!flush_arguments_are_good(ctx)) return;
     for (uint16_t db = 0; db < ctx->config->databases; db++) count_flushed(ctx, (uint8_t)db);
     followers_begin_all(ctx->shard);
+    tracking_begin_flush(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < ctx->partitions[p]->databases && command_sees(ctx, (unsigned)p); db++)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
+    tracking_end_flush(ctx->shard);
     repeat_flush(ctx, SLICE("FLUSHALL"));
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
     if (ctx->shard && persist_has_files(shard_node(ctx->shard))) persist_save_before_reply(ctx);
@@ -61,8 +64,10 @@ void cmd_flushdb(struct command_context *ctx)
     if (!flush_arguments_are_good(ctx)) return;
     count_flushed(ctx, ctx->db);
     followers_begin_all(ctx->shard);
+    tracking_begin_flush(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (command_sees(ctx, (unsigned)p)) mutate_flush(ctx->partitions[p], ctx->db);
+    tracking_end_flush(ctx->shard);
     repeat_flush(ctx, SLICE("FLUSHDB"));
     reply_ok(ctx->reply);
 }
@@ -87,8 +92,10 @@ void cmd_swapdb(struct command_context *ctx)
         return;
     }
     followers_begin_all(ctx->shard);
+    tracking_begin_flush(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         mutate_swap_databases(ctx->partitions[p], (uint8_t)a, (uint8_t)b);
+    tracking_end_flush(ctx->shard);
     followers_repeat(ctx, (const struct slice[]){SLICE("SWAPDB"), ctx->argv[1], ctx->argv[2]}, 3);
     ctx->env->stats.dirty++;
     reply_ok(ctx->reply);

@@ -164,6 +164,7 @@ struct config {
     bool protected_mode;
     /* clients */
     int64_t maxclients;
+    int64_t tracking_table_max_keys;
     int64_t client_query_buffer_limit_bytes;
     int64_t proto_max_bulk_len;
     struct config_output_limit output_limit[CONFIG_CLIENT_CLASSES];

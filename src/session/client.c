@@ -21,6 +21,9 @@ struct slice client_flags(const struct session *s, char text[CLIENT_FLAGS_MAX])
     if (s->flags & SESSION_LISTENS) text[n++] = 'P';
     if (s->in_multi) text[n++] = 'x';
     if (session_is_blocked(s)) text[n++] = 'b';
+    if (s->tracking_mode) text[n++] = 't';
+    if (s->tracking.is_broken) text[n++] = 'R';
+    if (s->tracking_mode & TRACKING_BCAST) text[n++] = 'B';
     for (size_t i = 0; i < sizeof letters / sizeof letters[0]; i++)
         if (s->flags & letters[i].flag) text[n++] = letters[i].letter;
     if (!n) text[n++] = 'N';
@@ -89,7 +92,7 @@ void client_describe(struct reply *out, const struct session *s, const struct co
     put_cstring(out, " events=", s->sending ? "rw" : "r");
     put_cstring(out, " cmd=", last ? last->full_name : "NULL");
     put_text(out, " user=", s->user ? s->user->name : SLICE("(superuser)"));
-    put_cstring(out, " redir=-1", "");
+    put_number(out, " redir=", session_redirect(s));
     put_number(out, " resp=", s->resp);
     put_text(out, " lib-name=", s->library_name);
     put_text(out, " lib-ver=", s->library_version);

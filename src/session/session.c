@@ -31,6 +31,7 @@ void session_destroy(struct session *s)
     free(s->multi.items);
     free(s->watches);
     free(s->wish);
+    buffer_free(&s->tracking.prefixes);
     resp_parser_reset(&s->parser);
     reply_free(&s->out);
     free(s->sending);
@@ -163,6 +164,6 @@ uint64_t session_memory(const struct session *s)
     if (s->waiter) bytes += s->waiter->bytes;
     if (s->relay) bytes += s->relay->request_bytes + s->relay->reply_bytes;
     bytes += s->name.len + s->library_name.len + s->library_version.len;
-    bytes += reply_len(&s->multi.later) + s->subscribed.bytes;
+    bytes += reply_len(&s->multi.later) + s->subscribed.bytes + s->tracking.prefix_bytes;
     return bytes + s->multi.bytes + s->watch_capacity * sizeof *s->watches + s->watch_bytes;
 }

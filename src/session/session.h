@@ -24,6 +24,7 @@
 #include "io/io.h"
 #include "resp/parser.h"
 #include "base/bitmap.h"
+#include "session/tracking.h"
 
 enum session_block {
     SESSION_RUNNING,
@@ -150,7 +151,8 @@ struct session {
     uint8_t db;
     bool in_multi;
     uint8_t resp;
-    uint16_t waits_for; /* a partition */
+    uint16_t waits_for;    /* a partition */
+    uint8_t tracking_mode; /* enum tracking_mode */
     /* Monotonic: since when its unit is under way: it needs several partitions and has not got them yet, or
      * its script stands still. 0: it is not. */
     int64_t gathers_since_us;
@@ -184,6 +186,7 @@ struct session {
     uint64_t watch_bytes; /* of names */
     uint32_t watch_void; /* the first so many count no more: given up, when their partitions are held again */
     struct session_subscribed subscribed;
+    struct session_tracking tracking;
     struct follower_wish *wish; /* what it has said by REPLCONF and PSYNC; malloc'ed, or NULL */
     /* identity and statistics */
     /* on its way to another shard */
@@ -265,6 +268,11 @@ bool session_watch_is_dirty(const struct session *session, struct partition *con
 static inline bool session_only_listens(const struct session *s)
 {
     return s->flags & SESSION_LISTENS && s->resp == 2;
+}
+/* As CLIENT GETREDIR reports it: -1 without tracking, 0 without REDIRECT. */
+static inline int64_t session_redirect(const struct session *s)
+{
+    return s->tracking_mode ? (int64_t)s->tracking.redirect : -1;
 }
 /* Back to what a new connection is; its subscriptions have ended. */
 void session_reset(struct command_context *ctx);

@@ -132,7 +132,8 @@ static inline bool moved_much(const struct command_context *ctx, size_t reply_be
            partition_memory(ctx->partition) + METER_MUCH_BYTES - memory_before > 2 * METER_MUCH_BYTES;
 }
 
-void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx)
+static __attribute__((noinline)) void call_handler(struct shard *shard, const struct session *session,
+                                                   struct command_context *ctx)
 {
     const struct command *command = ctx->command;
     struct command_stats *stats = &shard->command_stats[command->id];
@@ -176,6 +177,22 @@ void dispatch_call(struct shard *shard, const struct session *session, struct co
     }
     if (UNLIKELY(shard->node->host.executed != NULL) && !ctx->waits)
         shard->node->host.executed(shard->node->host.context, shard, session, ctx, reply_start);
+}
+
+static __attribute__((noinline)) void call_tracked(struct shard *shard, const struct session *session,
+                                                   struct command_context *ctx)
+{
+    tracking_before_handler(shard, session);
+    call_handler(shard, session, ctx);
+    tracking_after_handler(shard, session, ctx);
+}
+
+void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx)
+{
+    if (UNLIKELY(session->tracking_mode))
+        call_tracked(shard, session, ctx);
+    else
+        call_handler(shard, session, ctx);
 }
 
 void dispatch_replay(struct shard *shard, const struct session *session)
@@ -418,6 +435,7 @@ static enum verdict make_room(struct shard *shard, struct session *session, cons
         uint16_t busy;
         enum memory_room room = memory_make_room(shard, &busy);
         shard->memory_is_full = room == MEMORY_FULL;
+        if (UNLIKELY(session->tracking_mode)) tracking_deliver(shard, session); /* of evicted keys */
         if (!(flags & COMMAND_DENYOOM)) return DONE;
         *refuse = room == MEMORY_FULL;
         if (room != MEMORY_BUSY) return DONE;
@@ -808,7 +826,7 @@ static void execute(struct shard *shard, struct request *request)
         refuse_stream(shard, session);
     } else {
         enum verdict verdict = WAIT;
-        bool waited = session->flags & SESSION_WAITED;
+        const uint32_t flags_before = session->flags;
         if (UNLIKELY(shard->gates) && take_gathers(shard, session) &&
             (shard->modes & SHARD_INCOMPLETE || hooks_refuse(shard, session, request->command)))
             take_give_up(shard, session);
@@ -823,8 +841,12 @@ static void execute(struct shard *shard, struct request *request)
         shard->executing = NULL;
         if (UNLIKELY((shard->modes & SHARD_HOLDS_REPLIES) | shard->traces)) {
             if (shard->traces) trace_after(shard, request, verdict == DONE);
-            if (shard->modes & SHARD_HOLDS_REPLIES) note_shown(shard, session, request->command, waited);
+            if (shard->modes & SHARD_HOLDS_REPLIES)
+                note_shown(shard, session, request->command, flags_before & SESSION_WAITED);
         }
+        if (UNLIKELY(session->tracking_mode) && verdict == DONE)
+            tracking_after_command(shard, session, request->command, argv, (int)request->argc,
+                                   flags_before & (SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED));
         if (LIKELY(verdict == DONE)) session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
         if (UNLIKELY(verdict == WAIT && !refuse_busy(shard, session, request->command))) {

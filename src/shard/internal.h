@@ -9,6 +9,7 @@
 #include "shard/execute.h"
 #include "shard/inspect.h"
 #include "shard/service.h"
+#include "shard/tracking/tracking.h"
 #include "store/evict.h"
 
 #define COMPLETIONS_MAX 256
@@ -136,6 +137,7 @@ struct shard {
     struct session *monitors; /* of this shard */
     /* published messages (pubsub.h) */
     struct publication *unsent, **unsent_last; /* of the unit that runs now */
+    struct tracking_shard tracking;
     /* CLIENT PAUSE, as read from the node */
     int64_t pause_until_us; /* 0: none */
     bool pause_writes_only;

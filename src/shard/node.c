@@ -28,7 +28,7 @@ struct node *node_create(const struct node_host *host, const struct service *con
     node->partition_array = aligned_alloc(64, PARTITION_COUNT * sizeof *node->partition_array);
     for (int i = 0; i < SHARDS_MAX; i++) atomic_init(&node->doors[i].next_expiry_ms, INT64_MAX);
     node->acl = acl_create((struct slice){config->requirepass.ptr, config->requirepass.len});
-    if (!node->acl) {
+    if (!node->acl || !tracking_create(node)) {
         node_destroy(node);
         return NULL;
     }
@@ -89,6 +89,7 @@ void node_destroy(struct node *node)
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (node->partitions[p]) partition_destroy(node->partitions[p]);
     free(node->partition_array);
+    tracking_destroy(node);
     script_cache_free(&node->scripts);
     functions_free(node);
     acl_release(node->acl);

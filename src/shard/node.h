@@ -38,6 +38,7 @@ struct session;
 struct command_context;
 struct io;
 struct telemetry;
+struct tracking;
 
 /* Where an actor may stop while others go on. Threads stop anywhere; the simulator runs each actor on a stack
  * of its own and stops it here (NODE_POINT, below). */
@@ -206,7 +207,14 @@ struct node {
     _Atomic uint64_t topic_counts[3];      /* by enum topic_kind */
     struct subscriber_counts *subscribers; /* of the whole cluster (counts.h); NULL: it has none */
     _Atomic int64_t listening_bytes; /* of all this and of messages on their way; part of the budget's use */
-    int64_t expiry_ms
+    struct tracking *tracking;       /* client-side caching (tracking/tracking.h) */
+    struct node_tracking_counts {
+        _Alignas(64) _Atomic uint64_t keys;
+        _Atomic uint64_t items;
+        _Alignas(64) _Atomic uint64_t clients;
+        _Atomic uint64_t prefixes;
+    } tracking_counts;
+    _Alignas(64) int64_t expiry_ms
         [PARTITION_COUNT];        /* each one's next deadline; written by its holder, read by all (atomic) */
     _Atomic uint16_t shard_count; /* that serve clients and keep house */
     _Atomic bool stop, resharding;

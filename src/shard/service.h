@@ -51,6 +51,9 @@ struct service {
     void (*session_arrived)(struct shard *shard); /* one has moved to this shard */
     void (*session_ends)(struct session *session);
     bool (*session_outlives_stop)(const struct session *session); /* do not close it with the clients */
+    /* tracking_invalidate() for a client of another node. It must only buffer: locks are held. */
+    void (*invalidate_remote)(struct shard *shard, unsigned node, uint64_t client_id,
+                              const struct slice *key);
 
     /* ---- the event loop, while the service is active ---- */
     int64_t (*due_us)(const struct shard *shard); /* monotonic; INT64_MAX: nothing is due */

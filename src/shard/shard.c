@@ -47,6 +47,7 @@ void shard_update_config(struct shard *shard, const struct config_update *update
 void shard_configure(struct shard *shard)
 {
     configure_core(shard);
+    tracking_configure(shard);
     HOOKS_CALL_ALL(shard->node, configure, shard);
 }
 
@@ -79,6 +80,7 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
         .env = &shard->env, .config = &shard->config, .partitions = node->partitions, .shard = shard};
     configure_core(shard);
     users_begin(shard);
+    tracking_start(shard);
     hooks_start(shard);
     node_count_memory(node, fixed_bytes(shard));
     take_set_alone(shard, index == 0 && shard->actors == 1);
@@ -93,6 +95,7 @@ void shard_destroy(struct shard *shard)
     DCHECK(!shard->dirty_sinks);
     HOOKS_CALL_ALL(shard->node, stop, shard);
     eval_free(shard);
+    tracking_stop(shard);
     while (shard->reply_pool_count) free(shard->reply_pool[--shard->reply_pool_count]);
     memory_count_clients(shard, 0);
     if (!MUTANT(leaver_bytes_untold)) memory_count(shard);
@@ -317,7 +320,8 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
 {
     int64_t now = shard->now_monotonic_us;
     if (shard->ready || shard->output || shard->turn_waiters || shard->more_to_expire || shard->env.pending ||
-        shard->evicts_more || shard->script_waits || now < shard->spins_until_us || shard->answering)
+        shard->evicts_more || shard->script_waits || now < shard->spins_until_us || shard->answering ||
+        shard->tracking.is_due)
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
@@ -405,15 +409,18 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->wait_deadlines != NULL)) wait_step(shard);
     if (UNLIKELY(shard->eval != NULL)) eval_step(shard);
     if (UNLIKELY(shard->turn_waiters != NULL)) shard_wake_list(shard, &shard->turn_waiters);
+    if (UNLIKELY(tracking_has_work(&shard->tracking))) tracking_step(shard);
     if (shard->ready) dispatch_ready(shard);
     HOOKS_CALL(shard, after_commands, shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard);
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);
     if (UNLIKELY(shard->monitor_shards | shard->fed_by) || UNLIKELY(shard->monitors != NULL))
         monitor_step(shard);
+    if (UNLIKELY(tracking_has_work(&shard->tracking))) tracking_step(shard);
     HOOKS_CALL(shard, before_replies, shard);
     clients_flush_output(shard);
     if (!shard->is_new || MUTANT(newcomer_keeps_house)) keep_house(shard);
+    if (UNLIKELY(shard->tracking.is_due)) tracking_step(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
     cron(shard);
     meter_turn_end(shard);

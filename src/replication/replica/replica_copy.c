@@ -12,6 +12,7 @@
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
 #include "shard/take.h"
+#include "shard/tracking/tracking.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -268,9 +269,11 @@ static enum replica_pace load(struct replica_copy *c)
 static void clear(struct replica_copy *c)
 {
     struct node *node = shard_node(c->replica->shard);
+    tracking_begin_flush(c->replica->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < node->partitions[p]->databases; db++)
             mutate_flush(node->partitions[p], (uint8_t)db);
+    tracking_end_flush(c->replica->shard);
     c->replica->place = (struct replica_place){0};
 }
 

@@ -147,6 +147,7 @@ static void link_session(struct shard *shard, struct session *s)
     shard->sessions = s;
     s->id_next = NULL;
     if (s->id) *link_of_id(shard, s->id) = s;
+    if (s->id) tracking_session_arrives(shard, s);
     shard->session_count++;
 }
 
@@ -174,6 +175,7 @@ static void unlink_session(struct shard *shard, struct session *s)
         return; /* a refused one was never linked */
     if (s->all_next) s->all_next->all_previous = s->all_previous;
     if (s->id) *link_of_id(shard, s->id) = s->id_next;
+    if (s->id) tracking_session_leaves(shard, s);
     shard->session_count--;
     forget_weight(shard, s);
     monitor_remove(s);
@@ -339,6 +341,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     if (UNLIKELY(s->flags & SESSION_FOLLOWER)) HOOKS_CALL_ALL(shard->node, session_ends, s);
     if (s->relay) s->relay->calls->end(s);
     if (UNLIKELY(s->flags & SESSION_CONSOLE)) atomic_fetch_sub(&shard->node->console.count, 1);
+    if (s->id) tracking_session_ends(shard, s);
     unlink_session(shard, s);
     bool counted = s->id != 0;
     if (s->out.begin) {

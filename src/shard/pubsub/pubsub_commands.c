@@ -163,6 +163,7 @@ void cmd_sunsubscribe(struct command_context *ctx)
 void cmd_reset(struct command_context *ctx)
 {
     pubsub_leave_all(ctx->shard, ctx->session);
+    tracking_turn_off(ctx->shard, ctx->session);
     session_reset(ctx);
     reply_status(ctx->reply, "RESET");
 }

@@ -123,6 +123,20 @@ test('reconnects after its connection was killed', async ({ r, other }) => {
     assert.notEqual(await r.clientId(), id);
 });
 
+if (RESP === 3) {
+    test('client-side caching', async ({ other }) => {
+        const cached = await make({ clientSideCache: { ttl: 0, maxEntries: 0 } });
+        await other.set('k', 'old');
+        for (let i = 0; i < 3; i++) assert.equal(await cached.get('k'), 'old');
+        assert.equal(cached.clientSideCache.stats().hitCount, 2);
+        await other.set('k', 'new');
+        await until(async () => (await cached.get('k')) === 'new', 30000, 'the invalidation');
+        await other.flushAll();
+        await until(async () => (await cached.get('k')) === null, 30000, 'the flush');
+        await cached.close();
+    });
+}
+
 run(`node-redis ${require('redis/package.json').version}, RESP${RESP}`, async () => {
     const r = await make();
     const other = await make();

@@ -1,0 +1,203 @@
+/* Where client-side caching meets the store, the dispatcher and the event loop. See tracking.h. */
+#include "shard/tracking/internal.h"
+
+#include <stdlib.h>
+
+#define TRIM_WORK 512 /* keys in one step */
+
+/* ---- invalidations ---- */
+
+void tracking_invalidate(struct shard *shard, uint64_t reader, const struct slice *key)
+{
+    const unsigned node = (unsigned)(reader >> TRACKING_NODE_SHIFT);
+    if (node)
+        HOOKS_CALL_ALL(shard->node, invalidate_remote, shard, node, reader & TRACKING_ID_MAX, key);
+    else if (reader == TRACKING_EVERYONE)
+        queue_post_to_everyone(shard);
+    else
+        queue_post(shard, reader, key ? INVALIDATE_KEY : INVALIDATE_ALL, key ? *key : SLICE(""));
+}
+
+static bool has_prefixes(const struct shard *shard)
+{
+    return atomic_load(&shard->node->tracking_counts.prefixes) != 0;
+}
+
+void tracking_invalidate_partition(struct shard *shard, unsigned partition)
+{
+    tracking_table_invalidate_all(shard, partition);
+    if (has_prefixes(shard)) shard->tracking.has_changed_all = shard->tracking.is_due = true;
+}
+
+void tracking_begin_flush(struct shard *shard)
+{
+    if (shard) shard->tracking.is_flushing = true;
+}
+
+void tracking_end_flush(struct shard *shard)
+{
+    if (!shard) return;
+    shard->tracking.is_flushing = false;
+    tracking_table_discard(shard);
+    tracking_invalidate(shard, TRACKING_EVERYONE, NULL);
+    if (MUTANT(tracking_flush_stays_local)) return;
+    for (uint64_t left = atomic_load(&shard->node->tracking->remote_nodes); left; left &= left - 1)
+        tracking_invalidate(shard, tracking_reader((unsigned)__builtin_ctzll(left), TRACKING_EVERYONE), NULL);
+}
+
+/* ---- changes ---- */
+
+/* A subscriber raises the count and then sets the flag, so one of the two leaves it set. */
+static void untrack_if_unused(const struct shard *shard, struct partition *partition)
+{
+    atomic_store(&partition->is_tracked, false);
+    if (has_prefixes(shard)) atomic_store(&partition->is_tracked, true);
+}
+
+static void key_changed(struct partition *partition, const struct key *key, bool is_removal_by_server)
+{
+    struct shard *shard = OWNER_OF(partition->env, struct shard, env);
+    const uint64_t silent_reader = is_removal_by_server ? 0 : shard->tracking.silent_reader;
+    if (UNLIKELY(shard->tracking.is_flushing)) return;
+    if (MUTANT(tracking_misses_expiry) && is_removal_by_server) return;
+    if (MUTANT(tracking_misses_peers) && !shard->executing && !is_removal_by_server) return;
+    if (!key) {
+        tracking_invalidate_partition(shard, partition->id);
+        return;
+    }
+    const bool has_readers =
+        atomic_load_explicit(&shard->node->tracking->tables[partition->id].count, memory_order_relaxed);
+    if (has_readers) tracking_table_invalidate(shard, partition->id, key->name, key->hash, silent_reader);
+    if (has_prefixes(shard))
+        broadcast_note(shard, key->name, silent_reader);
+    else if (!has_readers)
+        untrack_if_unused(shard, partition);
+}
+
+/* ---- commands ---- */
+
+/* A transaction may go on reading a partition that the node has ceased to serve, and hears no more of. */
+static void note_read(struct shard *shard, uint64_t reader, struct slice name)
+{
+    const unsigned p = PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
+    struct partition *partition = shard->node->partitions[p];
+    const bool is_served = !shard->ctx.served || bitmap_has(shard->ctx.served, p);
+    if (!atomic_load_explicit(&partition->is_tracked, memory_order_relaxed))
+        atomic_store(&partition->is_tracked, true);
+    if (!is_served || !tracking_table_add(shard, p, name, reader)) tracking_invalidate(shard, reader, &name);
+}
+
+static void invalidate_read(struct shard *shard, uint64_t reader, struct slice name)
+{
+    tracking_invalidate(shard, reader, &name);
+}
+
+static void visit_keys(struct shard *shard, uint64_t reader, const struct command *command,
+                       const struct slice *argv, int argc,
+                       void (*visit)(struct shard *shard, uint64_t reader, struct slice name))
+{
+    struct command_keys keys;
+    if (command->route != COMMAND_ROUTE_KEY && command->route != COMMAND_ROUTE_KEYS) return;
+    command_keys(command, argv, (size_t)argc, &keys);
+    for (uint32_t r = 0; r < keys.range_count; r++)
+        for (uint32_t k = 0; k < keys.range[r].count; k++)
+            visit(shard, reader, argv[keys.range[r].first + k * keys.range[r].step]);
+}
+
+void tracking_before_handler(struct shard *shard, const struct session *session)
+{
+    if (session->tracking_mode & TRACKING_NOLOOP) shard->tracking.silent_reader = session->tracking.reader;
+}
+
+void tracking_after_handler(struct shard *shard, const struct session *session,
+                            const struct command_context *ctx)
+{
+    const uint64_t reader = session->tracking.reader;
+    const uint64_t node_bit = UINT64_C(1) << (reader >> TRACKING_NODE_SHIFT) & ~UINT64_C(1);
+    _Atomic uint64_t *remote_nodes = &shard->node->tracking->remote_nodes;
+    shard->tracking.silent_reader = 0;
+    if (!(ctx->command->flags & COMMAND_READONLY) || ctx->waits || !tracking_notes_reads(session)) return;
+    if (node_bit & ~atomic_load_explicit(remote_nodes, memory_order_relaxed))
+        atomic_fetch_or(remote_nodes, node_bit);
+    visit_keys(shard, reader, ctx->command, ctx->argv, ctx->argc, note_read);
+}
+
+/* As in Redis, CLIENT CACHING outlasts other subcommands of CLIENT, and a whole transaction. */
+static bool keeps_caching(const struct session *session, const struct command *command)
+{
+    const struct command *container = command ? command->container : NULL;
+    return session->in_multi || (container && strcmp(container->full_name, "client") == 0);
+}
+
+void tracking_after_command(struct shard *shard, struct session *session, const struct command *command,
+                            const struct slice *argv, int argc, bool is_late)
+{
+    if (is_late && command && tracking_notes_reads(session)) {
+        if (command->flags & COMMAND_RUNS_QUEUE || command->route == COMMAND_ROUTE_SCRIPT)
+            tracking_invalidate(shard, session->tracking.reader, NULL);
+        else if (command->flags & COMMAND_READONLY)
+            visit_keys(shard, session->tracking.reader, command, argv, argc, invalidate_read);
+    }
+    if (session->tracking.has_caching && !keeps_caching(session, command))
+        session->tracking.has_caching = false;
+    tracking_deliver(shard, session);
+}
+
+void tracking_turn_off(struct shard *shard, struct session *session)
+{
+    if (!session->tracking_mode) return;
+    if (session->tracking_mode & TRACKING_BCAST) broadcast_unsubscribe(shard, session);
+    queue_set_mode(shard, session, 0, 0);
+    session->tracking.has_caching = session->tracking.is_broken = false;
+}
+
+/* ---- the event loop ---- */
+
+void tracking_configure(struct shard *shard)
+{
+    if (tracking_table_trim(shard, TRIM_WORK)) shard->tracking.is_due = true;
+}
+
+void tracking_step(struct shard *shard)
+{
+    const bool has_more = tracking_table_trim(shard, TRIM_WORK);
+    broadcast_send(shard);
+    shard->tracking.is_due = has_more;
+    queue_deliver_pending(shard);
+    if (shard->posted) mail_wake_readers(shard);
+}
+
+/* ---- life ---- */
+
+void tracking_start(struct shard *shard)
+{
+    shard->tracking.pending = &shard->node->tracking->pending[shard->index];
+    shard->env.tracked_change = key_changed;
+}
+
+void tracking_stop(struct shard *shard)
+{
+    tracking_table_free_discarded(shard, UINT64_MAX);
+    buffer_free(&shard->tracking.changes);
+}
+
+bool tracking_create(struct node *node)
+{
+    struct tracking *tracking = calloc(1, sizeof *tracking);
+    if (!tracking) return false;
+    for (int i = 0; i < PARTITION_COUNT; i++) io_mutex_init(&tracking->tables[i].lock);
+    for (int i = 0; i < DIRECTORY_LOCKS; i++) io_mutex_init(&tracking->directory_locks[i]);
+    for (int i = 0; i < SHARDS_MAX; i++) io_mutex_init(&tracking->pending[i].lock);
+    io_mutex_init(&tracking->prefix_lock);
+    node->tracking = tracking;
+    node_count_memory(node, sizeof *tracking);
+    return true;
+}
+
+void tracking_destroy(struct node *node)
+{
+    if (!node->tracking) return;
+    for (int i = 0; i < PARTITION_COUNT; i++) tracking_table_free(&node->tracking->tables[i]);
+    buffer_free(&node->tracking->prefixes);
+    free(node->tracking);
+}
