@@ -85,6 +85,7 @@ SUITES = [
     ('forwarding', 20, 'test/blackbox/forwarding_test.py --server {server} --shards 2'),
     ('forwarding-moves', 10, 'test/blackbox/forwarding_moves_test.py --server {server} --shards 2'),
     ('hot-replicas', 10, 'test/blackbox/hot_replicas_test.py --server {server} --shards 2'),
+    ('tracking', 10, 'test/blackbox/tracking_test.py --server {server} --shards 2'),
     ('placement', 30, 'test/blackbox/placement_test.py --server {server} --shards 2'),
     ('placement-observe', 20, 'test/blackbox/placement_observe_test.py --server {server} --shards 2'),
     ('network', 20, 'test/blackbox/network_test.py --server {server} --shards 2'),

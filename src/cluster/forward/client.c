@@ -48,6 +48,7 @@ void forward_detach(struct session *session)
     buffer_free(&client->rules);
     buffer_free(&client->grants);
     free(client->writes);
+    free(client->tracked_links);
     free(client);
     session->relay = NULL;
 }

@@ -4,7 +4,9 @@
  * HOTKEYS has too few places for the thousands of keys that a skewed load makes worth copying. */
 #include "cluster/forward/internal.h"
 
+#include "base/mutant.h"
 #include "shard/take.h"
+#include "shard/tracking/tracking.h"
 #include "types/hash.h"
 
 #define COUNTERS     32768 /* of a byte; they are halved after as many reads */
@@ -102,12 +104,14 @@ static size_t write_request(const struct forward_call *call, uint8_t resp, char 
 }
 
 /* A transaction must not build on a read that is older than its WATCH, nor a read overtake a command on its
- * partition (F2). */
+ * partition (F2). A read that the client caches has to be noted by the holder. */
 static bool may_use_copy(struct forward_shard *own, const struct forward_client *client,
                          const struct forward_call *call, unsigned partition)
 {
     if (!shard_config(own->shard)->cluster_hot_replicas_percent || client->session->flags & SESSION_PROXY)
         return false;
+    const bool is_cached = tracking_notes_reads(client->session);
+    if (is_cached && !MUTANT(tracking_uses_hot_copy)) return false;
     if (client->watch.node || (client->window && bitmap_has(&client->window->partitions, partition)))
         return false;
     return has_sketch(own) && own->sketch->is_cacheable[call->command->id] &&

@@ -17,12 +17,22 @@
  *
  * LINK_REQUESTS: client ID | request_kind u8, and for REQUEST_RUN:
  *     request_flag u8 | database u8 | hops u8 | timeout in us | address | user's rules |
- *     [partitions, 32 bytes] | [writes | awaited nodes u64] | keys to subscribe to | commands in RESP
+ *     [partitions, 32 bytes] | [writes | awaited nodes u64] | [tracking client ID] | keys to subscribe to |
+ *     commands in RESP
+ *   For REQUEST_INVALIDATE, which a holder sends: the key. Its client ID is one of CLIENT ID, or 0 for all
  * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
  *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
  * writes: origin u64 | position | partitions, 32 bytes */
 
-enum request_kind { REQUEST_RUN, REQUEST_CANCEL, REQUEST_INTERRUPT, REQUEST_UNBLOCK, REQUEST_UNBLOCK_ERROR };
+enum request_kind {
+    REQUEST_RUN,
+    REQUEST_CANCEL,
+    REQUEST_INTERRUPT,
+    REQUEST_UNBLOCK,
+    REQUEST_UNBLOCK_ERROR,
+    REQUEST_INVALIDATE,
+    REQUEST_INVALIDATE_ALL,
+};
 
 enum request_flag {
     REQUEST_RESP3 = 1 << 0,
@@ -30,6 +40,8 @@ enum request_flag {
     REQUEST_WATCHES = 1 << 2, /* an earlier request has left a proxy that watches keys */
     REQUEST_SPANS = 1 << 3,   /* it has the partitions that its one command covers */
     REQUEST_COUNTS = 1 << 4,  /* it has the writes that its WAIT concerns */
+    REQUEST_TRACKS = 1 << 5,  /* its reads are tracked; with this or the next, it has its client's ID */
+    REQUEST_NOLOOP = 1 << 6,
 };
 
 enum reply_state {
@@ -86,6 +98,7 @@ struct forward_window {
     bool is_sealed, is_parked, is_interrupted;
     bool is_closed; /* it takes no more commands */
     bool selects;   /* its transaction may change the database */
+    bool tracks;    /* its reads are tracked for client-side caching */
     uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
     uint8_t watch_node;
     uint64_t nodes, awaited;
@@ -135,6 +148,7 @@ struct forward_client {
     bool has_orphans, has_reported_orphans; /* writes on a start of a node that has ended */
     int64_t wrote_us;
     uint8_t writers[PARTITION_COUNT]; /* the node of its last write, until that is known to be replicated */
+    uint64_t *tracked_links; /* by node: those that its cached replies came over; malloc'ed, or NULL */
     struct forward_proxy proxy;
     struct buffer grants; /* for the last reply to the proxy's request */
 };
@@ -155,7 +169,8 @@ struct forward_shard {
     bool is_partial, is_engaged; /* the latter: its gate is closed */
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
-    uint64_t own_link; /* stands for a link to this shard itself */
+    struct bitmap256 unserved; /* partitions whose tracked keys it has invalidated */
+    uint64_t own_link;         /* stands for a link to this shard itself */
     uint32_t link_changes, takers;
     int64_t sweep_us, retry_us, stop_us;        /* monotonic */
     struct session *retrying;                   /* they are woken at retry_us */
@@ -349,6 +364,23 @@ void hot_reads_take(const struct forward_shard *own, struct forward_stream *stre
 void hot_reads_grant(const struct forward_shard *own, unsigned node, uint8_t db, struct slice keys,
                      struct buffer *out);
 void hot_reads_tick(struct forward_shard *own);
+
+/* ---- tracked_reads.c ---- */
+/* A command has been written to the window's streams to these nodes. */
+void tracked_reads_note(const struct forward_shard *own, struct forward_client *client,
+                        const struct command *command, uint64_t nodes);
+unsigned tracked_reads_flags(const struct forward_client *client); /* for the requests of its window */
+void tracked_reads_check(const struct forward_shard *own, struct forward_client *client); /* its links */
+void tracked_reads_take(const struct forward_shard *own, uint64_t client_id, enum request_kind kind,
+                        struct reader *reader);
+/* The proxy runs a request of this client of `node`. ID 0: it does not track. */
+void tracked_reads_adopt(const struct forward_shard *own, struct session *proxy, unsigned node,
+                         uint64_t client_id, unsigned flags);
+void tracked_reads_invalidate(struct shard *shard, unsigned node, uint64_t client_id,
+                              const struct slice *key);
+void tracked_reads_follow_map(struct forward_shard *own);
+/* Closes a BCAST client that can read keys of whose changes this node does not hear. */
+void tracked_reads_end_broadcast(const struct forward_shard *own, struct session *session);
 
 /* ---- proxy.c ---- */
 void proxy_take_request(struct forward_shard *own, const struct forward_source *source,

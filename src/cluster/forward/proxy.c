@@ -3,13 +3,15 @@
 
 #include <stdio.h>
 
+#include "shard/tracking/tracking.h"
+
 struct proxy_request {
     uint8_t flags, db, hops;
     int64_t timeout_us;
     struct slice address, rules, hot_keys, commands;
     struct bitmap256 partitions;
     struct forward_writes writes;
-    uint64_t awaited_nodes;
+    uint64_t awaited_nodes, tracking_id;
 };
 
 /* ---- the table ---- */
@@ -150,6 +152,8 @@ static void read_request(const struct forward_shard *own, struct reader *reader,
         request->writes = writes_decode(reader);
         request->awaited_nodes = read_word(reader);
     }
+    if (request->flags & (REQUEST_TRACKS | REQUEST_NOLOOP)) request->tracking_id = read_varint(reader);
+    reader_require(reader, request->tracking_id <= TRACKING_ID_MAX);
     request->hot_keys = read_string(reader);
     request->commands = read_string(reader);
     reader_require(reader, request->db < shard_config(own->shard)->databases &&
@@ -224,6 +228,7 @@ static void run(struct forward_shard *own, const struct forward_source *source, 
     }
     begin_request(own, client, source, &request);
     become_client(own, client->session, &request, user);
+    tracked_reads_adopt(own, client->session, source->node, request.tracking_id, request.flags);
     buffer_clear(&client->grants);
     hot_reads_grant(own, source->node, request.db, request.hot_keys, &client->grants);
     if (session_append_tail(client->session, request.commands.ptr, request.commands.len))
@@ -243,6 +248,10 @@ static void interrupt(const struct forward_shard *own, struct forward_client *cl
 void proxy_take_request(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
 {
     const enum request_kind kind = read_byte(reader);
+    if (kind == REQUEST_INVALIDATE || kind == REQUEST_INVALIDATE_ALL) {
+        tracked_reads_take(own, source->id, kind, reader);
+        return;
+    }
     if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
     struct forward_client *client = own->proxies ? *find(own, source) : NULL;
     reader_require(reader, kind <= REQUEST_UNBLOCK_ERROR);
@@ -255,6 +264,8 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     case REQUEST_UNBLOCK_ERROR:
         wait_unblock(own->shard, client->session, kind == REQUEST_UNBLOCK_ERROR);
         break;
+    case REQUEST_INVALIDATE:
+    case REQUEST_INVALIDATE_ALL: break;
     }
 }
 

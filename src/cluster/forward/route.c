@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "shard/tracking/tracking.h"
+
 #define HOPS_MAX 8
 #define HOP_US   50000 /* while maps disagree, each further hop waits so much longer */
 
@@ -16,8 +18,10 @@ static enum service_forward await_window(struct session *session)
 static bool joins_window(const struct forward_client *client, const struct command *command)
 {
     if (window_is_full(client)) return false;
-    return plan_uses_keys(client->session, command) || command->handler == cmd_ping ||
-           command->handler == cmd_echo || command->handler == cmd_multi;
+    if (plan_uses_keys(client->session, command))
+        return client->window->tracks == tracking_notes_reads(client->session);
+    return command->handler == cmd_ping || command->handler == cmd_echo || command->handler == cmd_multi ||
+           command->handler == cmd_client_caching;
 }
 
 static enum service_forward reject(struct forward_shard *own, struct session *session,
@@ -190,6 +194,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
         request_split(own, client, call);
     else
         write_span(own, client, call, plan);
+    if (UNLIKELY(session->tracking_mode)) tracked_reads_note(own, client, call->command, plan->nodes);
     if (call->command->handler == cmd_watch) note_watch(own, client, plan);
     if (plan->hole.fetch.number) write_string(&client->window->streams[plan->node]->hot, call->argv[1]);
     client->window->partitions = bitmap_or(client->window->partitions, plan->partitions);

@@ -24,6 +24,7 @@ static void follow_map(const struct forward_shard *own, struct session *session,
     for (uint32_t i = 0; i < session->watch_count; i++)
         if (!bitmap_has(served, session->watches[i].partition)) session->watches[i].token = UINT64_MAX;
     if (session->flags & SESSION_FOLLOWER && !forward_serves_all(own)) clients_close(own->shard, session);
+    tracked_reads_end_broadcast(own, session);
 }
 
 /* A parked command is routed again when its client has to move to another shard, or has new permissions. */
@@ -43,6 +44,7 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
 {
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
            client->session->block == SESSION_WAITS_FORWARD ||
+           (client->tracked_links && client->session->tracking_mode) ||
            (client->write_count && shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
 }
 
@@ -58,6 +60,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
         struct forward_client *client = forward_client_of(session);
         if (!client) continue;
         if (client->window) check_window(own, client);
+        tracked_reads_check(own, client);
         if (session->flags & SESSION_PROXY)
             proxy_check(own, client);
         else if (!is_needed(own, client))
@@ -134,6 +137,7 @@ static void begin(struct shard *shard)
     if (!has_new_map) return;
     shard_context(shard)->served = is_partial ? &own->map->served : NULL;
     own->has_new_map = is_engaged;
+    tracked_reads_follow_map(own);
 }
 
 /* Replies that came before their link closed still count, so the links are looked at around the inbox. */
@@ -236,6 +240,7 @@ const struct service forwarding_service = {
     .stop = stop,
     .buffered_bytes = buffered_bytes,
     .session_outlives_stop = session_outlives_stop,
+    .invalidate_remote = tracked_reads_invalidate,
     .due_us = due_us,
     .begin = begin,
     .before_commands = before_commands,

@@ -199,7 +199,7 @@ bool window_resume(struct session *session)
 static unsigned flags_of(const struct forward_client *client, unsigned node)
 {
     const struct session *session = client->session;
-    return client->window->flags | (session->resp == 3 ? REQUEST_RESP3 : 0) |
+    return client->window->flags | tracked_reads_flags(client) | (session->resp == 3 ? REQUEST_RESP3 : 0) |
            (session->flags & SESSION_NO_TOUCH ? REQUEST_NO_TOUCH : 0) |
            (node == client->window->watch_node ? REQUEST_WATCHES : 0);
 }
@@ -228,6 +228,7 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
         writes_encode(own, client, node, out);
         write_word(out, stream->awaited_nodes);
     }
+    if (flags & (REQUEST_TRACKS | REQUEST_NOLOOP)) write_varint(out, session->id);
     write_string(out, buffer_contents(&stream->hot));
     write_string(out, (struct slice){stream->bytes.begin, reply_len(&stream->bytes)});
     return REPLY_MORE;
