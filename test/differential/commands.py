@@ -20,6 +20,8 @@ import os
 import random
 import re
 
+import versions
+
 CONNECTIONS = 2
 
 
@@ -261,7 +263,7 @@ bit 2 BITCOUNT <b> [<idx> <idx>|<idx> <idx> BYTE|<idx> <idx> BIT]
 bit 2 BITPOS <b> <bit> [<idx>|<idx> <idx>|<idx> <idx> BYTE|<idx> <idx> BIT]
 bit 3 BITFIELD <b> (GET <bft> <bfo>|[OVERFLOW (WRAP|SAT|FAIL)] (SET|INCRBY) <bft> <bfo> <n>)+
 bit 1 BITFIELD_RO <b> (GET <bft> <bfo>)+
-bit 2 BITOP (AND|OR|XOR|NOT|ANDOR) <b> <b> [<b>] [<s>]
+bit 2 BITOP (AND|OR|XOR|NOT|NAND) <b> <b> [<b>] [<s>]
 key 2 COPY <k> <k> [DB <db>] [REPLACE]
 key 3 DEL <k>+
 key 2 UNLINK <k>+
@@ -606,6 +608,7 @@ class Language:
     """The commands to draw from: all of TABLE but `without` (names), or only some families. A newer peer adds more."""
 
     def __init__(self, without=(), families=None, peer='redis8'):
+        self.peer = peer
         self.names = set()
         self.left_out = set()
         self.templates = []
@@ -664,7 +667,11 @@ class Language:
         words = g.pick(self.wheel)(g)
         if g.int(0, 6) == 6 and not words[0].startswith(b'@'):
             words = mutate(g, words)
-        return tame(words)
+        return self.comparable(tame(words))
+
+    def comparable(self, words):
+        """A command that this peer is known to run differently becomes a PING, which leaves later draws unchanged."""
+        return [b'PING'] if versions.runs_differently(self.peer, words) else words
 
     def transaction(self, g, watch=False):
         conn = g.int(0, CONNECTIONS - 1)
@@ -675,7 +682,7 @@ class Language:
             n = g.int(0, 3)
             if n:
                 change = self.command(g) if n == 1 else [key if w == b'KEY' else w for w in g.pick(self.changes)(g)]
-                steps.append((g.int(0, CONNECTIONS - 1), change))
+                steps.append((g.int(0, CONNECTIONS - 1), self.comparable(change)))
         steps.append((conn, [b'MULTI']))
         for _ in range(g.int(0, 6)):
             steps.append((conn, self.command(g)))
@@ -690,7 +697,8 @@ class Language:
             return []
         names = {b'KEY': g.pick(KEYS['h'] if of_fields else KEYS['s'] + ALL_KEYS), b'FIELD': g.pick(MEMBERS[:8])}
         first = [b'HSET', names[b'KEY'], names[b'FIELD'], b'1'] if of_fields else [b'SETNX', names[b'KEY'], b'1']
-        return [(0, first)] + [(0, [names.get(w, w) for w in tame(g.pick(templates)(g))]) for _ in range(g.int(3, 8))]
+        return [(0, first)] + [(0, self.comparable([names.get(w, w) for w in tame(g.pick(templates)(g))]))
+                               for _ in range(g.int(3, 8))]
 
     def sequence(self, g, length_max):
         """A flat list of (connection, words): some values to work on, then at most so many draws of step()."""
@@ -777,7 +785,7 @@ def relative_deadline(words, i):
         return 1000 if i == 2 else None
     if name in (b'PEXPIRE', b'HPEXPIRE', b'PSETEX', b'RESTORE'):
         return 1 if i == 2 else None
-    if name in (b'SET', b'GETEX', b'HGETEX', b'HSETEX') and i > 1:
+    if name in (b'SET', b'GETEX', b'HGETEX', b'HSETEX', b'MSETEX', b'INCREX') and i > 1:
         return {b'EX': 1000, b'PX': 1}.get(before)
     return None
 

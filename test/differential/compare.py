@@ -11,6 +11,8 @@ import collections
 import re
 import sys
 
+import versions
+
 sys.path.insert(0, __file__.rsplit('/', 2)[0] + '/blackbox')
 from resp import show  # noqa: E402
 
@@ -125,7 +127,7 @@ HISTORY_ENCODINGS = {frozenset(p) for p in ((b'raw', b'embstr'), (b'raw', b'int'
                                             (b'hashtable', b'intset'), (b'listpack', b'intset'),
                                             (b'quicklist', b'listpack'), (b'listpackex', b'listpack'),
                                             (b'listpackex', b'hashtable'))}
-options = {'lenient_encodings': False}
+options = {'lenient_encodings': False, 'peer': 'redis8'}
 
 RULES = {
     b'SMEMBERS': _multiset, b'SINTER': _multiset, b'SUNION': _multiset, b'SDIFF': _multiset, b'KEYS': _multiset,
@@ -155,6 +157,8 @@ def reply_difference(command, ref, dut, queued=(), skew_ms=0):
             if difference:
                 return 'inside EXEC: %s %s' % (name_of(inner).decode('latin-1'), difference), None
         return None, None
+    if versions.replies_differently(options['peer'], command, ref, dut):
+        return None, 'weft answers like another server version'
     if is_error(ref) or is_error(dut):
         return 'differs', None
     if name == b'OBJECT' and len(command) > 1 and command[1].upper() == b'IDLETIME' and ref[0] == dut[0] == ':':

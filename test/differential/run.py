@@ -200,7 +200,7 @@ def main():
     if not options.reference and options.peer == 'redis88':
         print('0 passed, 0 failed')
         return 0
-    compare.options['lenient_encodings'] = options.lenient_encodings
+    compare.options.update(lenient_encodings=options.lenient_encodings, peer=options.peer)
 
     both = options.both.split() + (['--notify-keyspace-events', events.CLASSES] if options.events else [])
     dut, ref = runner.start_pair(options.server, options.reference, options.shards, options.arg, both)

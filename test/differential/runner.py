@@ -25,6 +25,7 @@ import time
 
 import compare
 import server as servers
+import versions
 from compare import flat, is_error, name_of, reply_difference
 from resp import Conn, ConnectionClosed, ProtocolError, show
 
@@ -368,6 +369,8 @@ class Pair:
         a, b = self.ref.conns[conn], self.dut.conns[conn]
         from_weft = a.call(b'RESTORE', b'restored', b'0', y[1], b'REPLACE')
         from_ref = b.call(b'RESTORE', b'restored', b'0', x[1], b'REPLACE')
+        if versions.refuses_payload(compare.options['peer'], y[1]) and not is_error(from_ref):
+            from_weft = a.call(b'RESTORE', b'restored', b'0', x[1], b'REPLACE')
         if from_weft != from_ref or is_error(from_ref):
             text = ('RESTORE of %s\n  weft\'s payload %r in the reference: %s\n'
                     '  the reference\'s payload %r in weft: %s')
@@ -401,7 +404,7 @@ class Pair:
                 reply = side.conns[conn].call(*(words[:where] + [cursor] + words[where + 1:]))
             if turns > 5000:
                 raise Mismatch('%s\n  does not end' % words_text(words), (name.decode(), 'endless'), words)
-            if name == b'ZSCAN' or (name == b'HSCAN' and b'NOVALUES' not in [w.upper() for w in words]):
+            if name in (b'ZSCAN', b'HSCAN') and not {b'NOVALUES', b'NOSCORES'} & {w.upper() for w in words}:
                 items = list(zip(items[0::2], items[1::2]))
             seen.append(set(items))
         if seen[0] != seen[1]:
@@ -556,7 +559,7 @@ class Pair:
         difference, reason = reply_difference(command, x, y, (), self.skew_ms)
         if reason and command[0] == b'OBJECT':
             x, y = self.fresh_encodings(command[2], kind)
-            if x != y:
+            if x != y and not versions.replies_differently(compare.options['peer'], command, x, y):
                 difference = 'differs in a fresh copy'
         if reason and self.counting:
             self.not_compared['at the end', reason] += 1
