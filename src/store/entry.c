@@ -435,6 +435,7 @@ void entry_emit(struct entry *entry, enum record_op op, const struct slice *args
     struct store_env *env = partition->env;
     partition->sequence++;
     env->stats.dirty++;
+    usage_note_change(entry);
     if (LIKELY(!partition->follows && !env->record_sink && !partition_is_tracked(partition)) ||
         UNLIKELY(env->is_muted))
         return;
@@ -463,6 +464,7 @@ bool entry_emit_unseen(struct entry *entry, uint32_t count)
     if (partition->env->record_sink) return false;
     partition->sequence += count;
     partition->env->stats.dirty += count;
+    usage_note_change(entry);
     mutate_key_touch(entry);
     return true;
 }

@@ -14,8 +14,7 @@
 
 static bool is_volatile_only(int policy)
 {
-    return policy == CONFIG_POLICY_VOLATILE_TTL || policy == CONFIG_POLICY_VOLATILE_LRU ||
-           policy == CONFIG_POLICY_VOLATILE_LFU || policy == CONFIG_POLICY_VOLATILE_RANDOM;
+    return policy != CONFIG_POLICY_NOEVICTION && !config_policy_evicts_any_key(policy);
 }
 
 static bool is_random(int policy)
@@ -36,6 +35,7 @@ static uint64_t rank_of(const struct item *item, const struct store_env *env)
     int policy = env->config->maxmemory_policy;
     if (is_random(policy)) return 0;
     if (policy == CONFIG_POLICY_VOLATILE_TTL) return (uint64_t)INT64_MAX - (uint64_t)item_deadline(item);
+    if (usage_times_changes(env->config)) return (uint64_t)usage_idle_ms(item, env);
     return usage_counts_accesses(env->config) ? usage_lfu_rank(item, env) : usage_lru_rank(item, env);
 }
 

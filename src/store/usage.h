@@ -8,6 +8,8 @@
  *       1  ... in ticks of 17 minutes              2 years; idle time stops growing at about 600 days
  *       0  under an LFU policy: a counter (9 bits) and the decay clock at its last update (7 bits)
  *
+ * Under an LRM policy the time is that of the last change, and accesses leave it alone.
+ *
  * The counter is Redis's logarithmic one (lfu-log-factor) in half steps. It falls by one for each tick of the
  * decay clock, which advances with time (lfu-decay-time) and when new keys push into a full cache.
  *
@@ -27,10 +29,17 @@
 #define USAGE_FINEST      (3u << USAGE_SCALE_SHIFT)
 _Static_assert((USAGE_REUSED | USAGE_FINEST) == ITEM_USAGE_BITS, "the item's header reserves these bits");
 
+#define USAGE_LFU_POLICIES (1u << CONFIG_POLICY_ALLKEYS_LFU | 1u << CONFIG_POLICY_VOLATILE_LFU)
+#define USAGE_LRM_POLICIES (1u << CONFIG_POLICY_ALLKEYS_LRM | 1u << CONFIG_POLICY_VOLATILE_LRM)
+
 static inline bool usage_counts_accesses(const struct config *config)
 {
-    return config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LFU ||
-           config->maxmemory_policy == CONFIG_POLICY_VOLATILE_LFU;
+    return USAGE_LFU_POLICIES >> config->maxmemory_policy & 1;
+}
+
+static inline bool usage_times_changes(const struct config *config)
+{
+    return USAGE_LRM_POLICIES >> config->maxmemory_policy & 1;
 }
 
 /* `uptime_ms` is monotonic, so a step of the wall clock changes no idle time. */
@@ -57,12 +66,19 @@ static inline void usage_init(struct item *item, const struct store_env *env)
 
 static inline void usage_touch(struct item *item, struct store_env *env)
 {
-    if (UNLIKELY(usage_counts_accesses(env->config))) {
-        usage_count_access(item, env);
+    if (UNLIKELY((USAGE_LFU_POLICIES | USAGE_LRM_POLICIES) >> env->config->maxmemory_policy & 1)) {
+        if (usage_counts_accesses(env->config)) usage_count_access(item, env);
         return;
     }
     item->header |= USAGE_REUSED | USAGE_FINEST;
     item->usage = env->usage_tick;
+}
+
+/* The key's value or TTL has changed. */
+static inline void usage_note_change(const struct entry *entry)
+{
+    const struct store_env *env = entry->partition->env;
+    if (UNLIKELY(usage_times_changes(env->config)) && entry->item) usage_set_idle_ms(entry->item, env, 0);
 }
 
 static inline void usage_copy(struct item *to, const struct item *from)

@@ -377,9 +377,7 @@ static void look_at_config(struct doctor_case *c, const struct config *config, b
     if (has_archive) CHECK(moment_read_duration(config->archive_interval.ptr, &c->archive_interval_us));
     c->skew_max_ms = config->cluster_max_skew_ms;
     c->evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
-    c->evicts_any_key = config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LRU ||
-                        config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LFU ||
-                        config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_RANDOM;
+    c->evicts_any_key = config_policy_evicts_any_key(config->maxmemory_policy);
     c->logs = config->appendonly;
     c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
 }

@@ -47,6 +47,29 @@ def a_small_hot_database_outlives_an_idle_one(t):
 
 
 @suite.test
+def lrm_keeps_what_was_changed_not_what_was_read(t):
+    for policy in ('allkeys-lrm', 'volatile-lrm'):
+        server = t.start(['--maxmemory-policy', policy])
+        c, lasting = server.conn(), database(server, 1)
+        changes = [('APPEND', 'x'), ('EXPIRE', 9001), ('SET', VALUE, 'KEEPTTL'), ('RENAME',)]
+        fill(lasting, 'lasting', 500)
+        fill(c, 'changed', 200, 'EX', 9000)
+        fill(c, 'read', 10000, 'EX', 9000)
+        # A read, or a write that changes nothing, must not keep the idle time from growing.
+        wait_until(lambda: c('GET', 'read9999') and not c('SETNX', 'read9999', 1) and
+                   c('OBJECT', 'IDLETIME', 'read9999') >= 1, 30, 'the keys have aged')
+        for i in range(200):
+            name, *words = changes[i % len(changes)]
+            c(name, 'changed%d' % i, *(['changed-to%d' % i] if name == 'RENAME' else words))
+        read(c, 'read', 10000)
+        limit_to_what_is_used(server)
+        fill(c, 'new', 3000, 'EX', 9000)
+        true(len(c('KEYS', 'read*')) < 9000, 'keys that were only read are evicted')
+        equal(len(c('KEYS', 'changed*')), 200, policy)
+        equal(lasting('DBSIZE') == 500, policy == 'volatile-lrm', 'keys without a TTL')
+
+
+@suite.test
 def lfu_resists_a_scan(t):
     server = t.start(['--maxmemory-policy', 'allkeys-lfu', '--lfu-decay-time', 60])
     c = server.conn()

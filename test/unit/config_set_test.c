@@ -119,7 +119,8 @@ static void words(void **state)
     expect(&config, "maxmemory-policy", "allkeys-lru");
     expect_refused(&config, "maxmemory-policy", "lru",
                    "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, "
-                   "volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction");
+                   "volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, "
+                   "noeviction");
     assert_string_equal(set(&config, "oom-score-adj", "relative"), "OK");
     expect(&config, "oom-score-adj", "yes");
     assert_string_equal(set(&config, "shutdown-on-sigint", "force nosave"), "OK");

@@ -231,10 +231,10 @@ void cmd_object_encoding(struct command_context *ctx)
         reply_null(ctx->reply);
 }
 
-static bool policy_is_lru(const struct command_context *ctx)
+static bool policy_needs_times(const struct command_context *ctx)
 {
     return ctx->config->maxmemory_policy == CONFIG_POLICY_ALLKEYS_LRU ||
-           ctx->config->maxmemory_policy == CONFIG_POLICY_VOLATILE_LRU;
+           ctx->config->maxmemory_policy == CONFIG_POLICY_VOLATILE_LRU || usage_times_changes(ctx->config);
 }
 
 /* Redis shares the integers below 10,000 unless it needs an access time in each; clients see that in the
@@ -248,7 +248,7 @@ void cmd_object_refcount(struct command_context *ctx)
         return;
     }
     bool shares =
-        !ctx->config->maxmemory_bytes || !(usage_counts_accesses(ctx->config) || policy_is_lru(ctx));
+        !ctx->config->maxmemory_bytes || !(usage_counts_accesses(ctx->config) || policy_needs_times(ctx));
     bool shared = shares && item_type(entry.item) == ITEM_STRING &&
                   item_representation(entry.item) == ITEM_INT && entry_integer(&entry, &number) &&
                   number >= 0 && number < 10000;

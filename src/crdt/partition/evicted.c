@@ -18,9 +18,7 @@
 
 static bool evicts_any_key(const struct config *config)
 {
-    const int policy = config->maxmemory_policy;
-    return policy == CONFIG_POLICY_ALLKEYS_LRU || policy == CONFIG_POLICY_ALLKEYS_LFU ||
-           policy == CONFIG_POLICY_ALLKEYS_RANDOM;
+    return config_policy_evicts_any_key(config->maxmemory_policy);
 }
 
 bool evicted_is_allowed(const struct open_key *k)

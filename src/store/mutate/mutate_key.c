@@ -121,6 +121,7 @@ int mutate_key_rename(struct entry *from, struct entry *to)
     if (shares) entry_disown_value(from);
     result = mutate_key_delete(from, RECORD_DELETED);
     if (entry_find(to, to_partition, &to_key)) usage_copy(to->item, &usage);
+    usage_note_change(to);
     return result;
 }
 
