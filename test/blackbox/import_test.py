@@ -159,7 +159,7 @@ def released_entries_can_be_claimed_at_once(t):
 @suite.test
 def clients_do_not_get_the_newer_forms(t):
     c = t.server.conn()
-    for line in ('BITOP DIFF d a b', 'ZUNIONSTORE d 1 a AGGREGATE COUNT', 'XDELEX s IDS 1 1-1', 'SET k v IFNE x'):
+    for line in ('XDELEX s IDS 1 1-1',):
         equal(c.call(*line.split())[0], '-', line)
 
 

@@ -210,7 +210,7 @@ enum operation {
     OPERATION_OR,
     OPERATION_XOR,
     OPERATION_NOT,
-    /* Those of Redis 8.2, which are only taken from a master or an append-only file. Of X, Y1, Y2...: */
+    /* For the sources X, Y1, Y2..., the bits that are: */
     OPERATION_DIFF,  /* in X and in no Y */
     OPERATION_DIFF1, /* in some Y and not in X */
     OPERATION_ANDOR, /* in X and in some Y */
@@ -218,12 +218,13 @@ enum operation {
     OPERATION_NONE
 };
 
+static const char *const operation_names[] = {"AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"};
+
 static enum operation parse_operation(const struct command_context *ctx)
 {
-    static const char *const names[] = {"AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"};
     int i = 0;
-    while (i < OPERATION_NONE && !command_arg_is(ctx, 1, names[i])) i++;
-    return i > OPERATION_NOT && !ctx->obeys ? OPERATION_NONE : (enum operation)i;
+    while (i < OPERATION_NONE && !command_arg_is(ctx, 1, operation_names[i])) i++;
+    return (enum operation)i;
 }
 
 /* Shorter sources count as filled up with zeros. */
@@ -312,6 +313,11 @@ void cmd_bitop(struct command_context *ctx)
     }
     if (operation == OPERATION_NOT && ctx->argc != 4) {
         reply_error(ctx->reply, "ERR BITOP NOT must be called with a single source key.");
+        return;
+    }
+    if (operation >= OPERATION_DIFF && operation <= OPERATION_ANDOR && ctx->argc < 5) {
+        reply_errorf(ctx->reply, "ERR BITOP %s must be called with at least two source keys.",
+                     operation_names[operation]);
         return;
     }
     for (int i = 3; i < ctx->argc; i++) {

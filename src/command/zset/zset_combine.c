@@ -15,8 +15,7 @@
 #include "types/set.h"
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
-/* COUNT is Redis 8.8's: a sum in which every score is 1. It is only taken from a master or an append-only
- * file. */
+/* COUNT is a sum in which every score is 1. */
 enum aggregate { SUM, MIN, MAX, COUNT };
 
 struct source {
@@ -113,7 +112,7 @@ static int parse_option(struct command_context *ctx, int i, bool store, struct c
     if (weighs && remaining >= 2 && command_arg_is(ctx, i, "AGGREGATE")) {
         static const char *const words[] = {[SUM] = "SUM", [MIN] = "MIN", [MAX] = "MAX", [COUNT] = "COUNT"};
         for (size_t k = 0; k < ARRAY_LEN(words); k++) {
-            if (!command_arg_is(ctx, i + 1, words[k]) || (k == COUNT && !ctx->obeys)) continue;
+            if (!command_arg_is(ctx, i + 1, words[k])) continue;
             c->aggregate = (enum aggregate)k;
             return i + 2;
         }
