@@ -364,10 +364,11 @@ def only_the_master_lets_keys_go(t):
 
 
 @suite.test
-def what_only_valkey_allows_is_played(t):
+def options_that_newer_servers_repeat_are_played(t):
     puppet, node, c = linked(t)
-    play(puppet, 'HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v')
+    play(puppet, 'HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v', 'HPEXPIREAT h 4000000000000 NX NX FIELDS 1 f')
     equal(c('HGET', 'h', 'f'), b'v')
+    equal(c('HPEXPIRETIME', 'h', 'FIELDS', 1, 'f'), [4000000000000])
 
 
 @suite.test

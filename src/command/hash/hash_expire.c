@@ -29,6 +29,12 @@ static bool parse_deadline(struct command_context *ctx, int at, bool seconds, in
     return true;
 }
 
+static bool is_deadline_option(const struct command_context *ctx, int at)
+{
+    return command_arg_is(ctx, at, "EX") || command_arg_is(ctx, at, "PX") ||
+           command_arg_is(ctx, at, "EXAT") || command_arg_is(ctx, at, "PXAT");
+}
+
 /* EX, PX, EXAT or PXAT at argv[at] with its number behind it. *found: it was one of them. */
 static bool parse_deadline_option(struct command_context *ctx, int at, bool *found, int64_t *deadline_ms)
 {
@@ -38,17 +44,26 @@ static bool parse_deadline_option(struct command_context *ctx, int at, bool *fou
     return !*found || parse_deadline(ctx, at + 1, ex || exat, ex || px ? ctx->now_ms : 0, deadline_ms);
 }
 
-/* "FIELDS n field ..." from argv[at] on, up to the end; argv[at + 1] exists. The first field is argv[at + 2].
- */
-static bool parse_fields(struct command_context *ctx, int at, const char *number_error, int *count)
+/* Where "FIELDS n ..." at argv[at] ends, with `width` words for each field; options may follow. The end of
+ * argv if n is wrong, which the caller's parser then reports. */
+static int find_fields_end(const struct command_context *ctx, int at, int width)
 {
     int64_t n;
-    if (!command_arg_is(ctx, at, "FIELDS")) {
+    if (at + 1 >= ctx->argc || !number_parse_i64(ctx->argv[at + 1].ptr, ctx->argv[at + 1].len, &n))
+        return ctx->argc;
+    return n >= 1 && n <= (ctx->argc - at - 2) / width ? at + 2 + (int)n * width : ctx->argc;
+}
+
+/* "FIELDS n field ..." from argv[at] to before argv[end]. The first field is argv[at + 2]. */
+static bool parse_fields(struct command_context *ctx, int at, int end, const char *number_error, int *count)
+{
+    int64_t n;
+    if (at + 1 >= end || !command_arg_is(ctx, at, "FIELDS")) {
         reply_error(ctx->reply, "ERR Mandatory argument FIELDS is missing or not at the right position");
         return false;
     }
     if (!command_arg_range(ctx, at + 1, 1, INT64_MAX, &n, number_error)) return false;
-    if (n != ctx->argc - at - 2) {
+    if (n != end - at - 2) {
         reply_error(ctx->reply, "ERR The `numfields` parameter must match the number of arguments");
         return false;
     }
@@ -69,6 +84,18 @@ static enum condition parse_condition(const struct command_context *ctx, int at)
     for (int c = IF_NONE; c <= IF_LESS; c++)
         if (command_arg_is(ctx, at, words[c])) return (enum condition)c;
     return ALWAYS;
+}
+
+/* Reads a condition at argv[at], unless one was given before, and returns the index of the next word. A Redis
+ * 8.8 primary may repeat its condition. */
+static int skip_condition(const struct command_context *ctx, int at, enum condition *condition)
+{
+    for (; at < ctx->argc; at++) {
+        enum condition found = parse_condition(ctx, at);
+        if (found == ALWAYS || (*condition != ALWAYS && !(ctx->obeys && found == *condition))) break;
+        *condition = found;
+    }
+    return at;
 }
 
 /* No deadline counts as the latest. */
@@ -119,12 +146,13 @@ static void expire_fields(struct command_context *ctx, bool seconds, int64_t bas
 {
     struct entry entry;
     int64_t deadline_ms;
-    int count, at = 3;
+    int count;
+    enum condition condition = ALWAYS;
     if (!command_open_typed(ctx, 1, ITEM_HASH, &entry)) return;
     if (!parse_deadline(ctx, 2, seconds, base_ms, &deadline_ms)) return;
-    enum condition condition = parse_condition(ctx, at);
-    if (condition != ALWAYS) at++;
-    if (!parse_fields(ctx, at, "ERR Parameter `numFields` should be greater than 0", &count)) return;
+    int at = skip_condition(ctx, 3, &condition), end = find_fields_end(ctx, at, 1);
+    if (skip_condition(ctx, end, &condition) < ctx->argc) end = ctx->argc; /* not options, but extra fields */
+    if (!parse_fields(ctx, at, end, "ERR Parameter `numFields` should be greater than 0", &count)) return;
     if (!reserve_deadlines(ctx, &entry, at + 2, count, deadline_ms)) return;
     reply_array(ctx->reply, (uint64_t)count);
     hash_drop_due_together(ctx, &entry, at + 2, count);
@@ -165,7 +193,7 @@ static void reply_deadlines(struct command_context *ctx, bool seconds, int64_t b
     struct entry entry;
     int count;
     if (!command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) return;
-    if (!parse_fields(ctx, 2, positive_error, &count)) return;
+    if (!parse_fields(ctx, 2, ctx->argc, positive_error, &count)) return;
     reply_array(ctx->reply, (uint64_t)count);
     for (int i = 0; i < count; i++) {
         struct hash_field field;
@@ -200,7 +228,7 @@ void cmd_hpersist(struct command_context *ctx)
     struct entry entry;
     int count;
     if (!command_open_typed(ctx, 1, ITEM_HASH, &entry)) return;
-    if (!parse_fields(ctx, 2, positive_error, &count)) return;
+    if (!parse_fields(ctx, 2, ctx->argc, positive_error, &count)) return;
     reply_array(ctx->reply, (uint64_t)count);
     bool changed = false;
     for (int i = 0; i < count; i++) {
@@ -224,7 +252,7 @@ void cmd_hgetdel(struct command_context *ctx)
     struct entry entry;
     int count;
     if (!command_open_typed(ctx, 1, ITEM_HASH, &entry)) return;
-    if (!parse_fields(ctx, 2, positive_error, &count)) return;
+    if (!parse_fields(ctx, 2, ctx->argc, positive_error, &count)) return;
     reply_array(ctx->reply, (uint64_t)count);
     hash_drop_due_together(ctx, &entry, 4, count);
     bool removed = false;
@@ -270,21 +298,29 @@ static void get_and_expire(struct command_context *ctx, struct entry *entry, int
     mutate_release(ctx->env);
 }
 
+/* The index of HGETEX's option if it follows the fields, else the end of argv. */
+static int find_trailing_option(const struct command_context *ctx)
+{
+    int end = command_arg_is(ctx, 2, "FIELDS") ? find_fields_end(ctx, 2, 1) : ctx->argc;
+    if (end + 1 == ctx->argc && command_arg_is(ctx, end, "PERSIST")) return end;
+    return end + 2 == ctx->argc && is_deadline_option(ctx, end) ? end : ctx->argc;
+}
+
 void cmd_hgetex(struct command_context *ctx)
 {
     struct entry entry;
-    int count, at = 2;
+    int count, at = 2, end = find_trailing_option(ctx), option_at = end < ctx->argc ? end : 2;
     bool timed;
     int64_t deadline_ms = HASH_NO_DEADLINE;
     if (!command_open_typed(ctx, 1, ITEM_HASH, &entry)) return;
-    if (!parse_deadline_option(ctx, 2, &timed, &deadline_ms)) return;
-    bool persist = command_arg_is(ctx, 2, "PERSIST");
-    at += timed ? 2 : persist ? 1 : 0;
+    if (!parse_deadline_option(ctx, option_at, &timed, &deadline_ms)) return;
+    bool persist = command_arg_is(ctx, option_at, "PERSIST");
+    if (option_at == 2) at += timed ? 2 : persist ? 1 : 0;
     if (at + 1 >= ctx->argc) {
         command_error_arity(ctx);
         return;
     }
-    if (!parse_fields(ctx, at, positive_error, &count)) return;
+    if (!parse_fields(ctx, at, end, positive_error, &count)) return;
     if (timed || persist) {
         get_and_expire(ctx, &entry, at + 2, count, deadline_ms);
         return;
@@ -304,14 +340,15 @@ void cmd_hgetex(struct command_context *ctx)
 
 struct set_options {
     bool only_new, only_present, timed, keep;
+    bool only_new_key, only_present_key;
     int64_t deadline_ms;
-    int first, count; /* pairs */
+    int first, count, end; /* pairs: from argv[first] to before argv[end] */
 };
 
 static bool parse_set_pairs(struct command_context *ctx, int at, struct set_options *options)
 {
     int64_t n;
-    int left = ctx->argc - at - 2;
+    int end = find_fields_end(ctx, at, 2), left = end - at - 2;
     if (left < 2) {
         command_error_arity(ctx);
         return false;
@@ -323,44 +360,69 @@ static bool parse_set_pairs(struct command_context *ctx, int at, struct set_opti
     }
     options->first = at + 2;
     options->count = (int)n;
+    options->end = end;
     return true;
+}
+
+/* KEEPTTL, or an expiry option and its number. Returns the number of words, or 0 after an error. */
+static int parse_set_ttl(struct command_context *ctx, int at, struct set_options *options)
+{
+    bool keep = command_arg_is(ctx, at, "KEEPTTL");
+    if (keep && options->keep && ctx->obeys) return 1; /* Valkey lets it be said twice */
+    if (options->keep || options->timed) {
+        reply_error(ctx->reply, "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified");
+        return 0;
+    }
+    options->keep = keep;
+    if (keep) return 1;
+    if (at + 1 == ctx->argc) {
+        reply_error(ctx->reply, "ERR missing expire time");
+        return 0;
+    }
+    return parse_deadline_option(ctx, at, &options->timed, &options->deadline_ms) ? 2 : 0;
+}
+
+/* One option at argv[at]. Returns the number of its words, or 0 after an error. */
+static int parse_set_option(struct command_context *ctx, int at, struct set_options *options)
+{
+    bool only_new = command_arg_is(ctx, at, "FNX"), only_new_key = command_arg_is(ctx, at, "NX");
+    if (command_arg_is(ctx, at, "KEEPTTL") || is_deadline_option(ctx, at))
+        return parse_set_ttl(ctx, at, options);
+    if (only_new || command_arg_is(ctx, at, "FXX")) {
+        bool is_first = !options->only_new && !options->only_present;
+        options->only_new = only_new;
+        options->only_present = !only_new;
+        if (is_first) return 1;
+        reply_error(ctx->reply, "ERR Only one of FXX or FNX arguments can be specified");
+    } else if (!options->first && (only_new_key || command_arg_is(ctx, at, "XX"))) {
+        options->only_new_key |= only_new_key;
+        options->only_present_key |= !only_new_key;
+        if (options->only_new_key != options->only_present_key) return 1;
+        command_error_syntax(ctx);
+    } else {
+        reply_errorf(ctx->reply, "ERR unknown argument: %.*s", (int)ctx->argv[at].len, ctx->argv[at].ptr);
+    }
+    return 0;
 }
 
 static bool parse_set_options(struct command_context *ctx, struct set_options *options)
 {
-    for (int i = 2; i < ctx->argc; i++) {
-        bool only_new = command_arg_is(ctx, i, "FNX"), only_present = command_arg_is(ctx, i, "FXX");
-        bool keep = command_arg_is(ctx, i, "KEEPTTL"), timed = false;
-        bool time_word = command_arg_is(ctx, i, "EX") || command_arg_is(ctx, i, "PX") ||
-                         command_arg_is(ctx, i, "EXAT") || command_arg_is(ctx, i, "PXAT");
-        if (command_arg_is(ctx, i, "FIELDS")) return parse_set_pairs(ctx, i, options);
-        if (only_new || only_present) {
-            if (options->only_new || options->only_present) {
-                reply_error(ctx->reply, "ERR Only one of FXX or FNX arguments can be specified");
-                return false;
-            }
-            options->only_new = only_new;
-            options->only_present = only_present;
-        } else if (keep && options->keep && ctx->obeys) {
-            continue; /* Valkey lets it be said twice */
-        } else if (keep || time_word) {
-            if (options->keep || options->timed) {
-                reply_error(ctx->reply,
-                            "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified");
-                return false;
-            }
-            if (time_word && i + 1 == ctx->argc) {
-                reply_error(ctx->reply, "ERR missing expire time");
-                return false;
-            }
-            if (time_word && !parse_deadline_option(ctx, i++, &timed, &options->deadline_ms)) return false;
-            options->keep = keep;
-            options->timed = timed;
+    const size_t reply_start = reply_len(ctx->reply);
+    int at = 2, words = 1;
+    while (at < ctx->argc && words) {
+        if (options->first || !command_arg_is(ctx, at, "FIELDS")) {
+            words = parse_set_option(ctx, at, options);
+            at += words;
+        } else if (parse_set_pairs(ctx, at, options)) {
+            at = options->end;
         } else {
-            reply_errorf(ctx->reply, "ERR unknown argument: %.*s", (int)ctx->argv[i].len, ctx->argv[i].ptr);
             return false;
         }
     }
+    if (words && options->first) return true;
+    if (!words && !options->first) return false;
+    /* There are no pairs, or what follows them is no valid option: either way their number is wrong. */
+    reply_truncate(ctx->reply, reply_start);
     command_error_arity(ctx);
     return false;
 }
@@ -371,8 +433,9 @@ static bool set_condition_met(struct command_context *ctx, struct entry *entry,
                               const struct set_options *options)
 {
     struct hash_field field;
+    if (entry->item ? options->only_new_key : options->only_present_key) return false;
     if (!options->only_new && !options->only_present) return true;
-    for (int i = options->first; i < ctx->argc; i += 2) {
+    for (int i = options->first; i < options->end; i += 2) {
         if (hash_peek(ctx, entry, ctx->argv[i], &field) == options->only_present) continue;
         hash_drop_due_among(ctx, entry, options->first, i + 1, 2);
         return false;
@@ -385,7 +448,7 @@ static void note_expired(struct command_context *ctx, const struct entry *entry,
                          const struct set_options *options)
 {
     uint64_t expired = 0;
-    for (int i = options->first; i < ctx->argc && options->only_new; i += 2)
+    for (int i = options->first; i < options->end && options->only_new; i += 2)
         expired += hash_is_expiring(ctx, entry, ctx->argv[i]);
     ctx->env->stats.expired_fields += expired;
     if (expired) entry_notify(entry, CONFIG_EVENT_HASH, "hexpired");
@@ -394,7 +457,7 @@ static void note_expired(struct command_context *ctx, const struct entry *entry,
 /* Memory is reserved. */
 static void set_fields(struct command_context *ctx, struct entry *entry, const struct set_options *options)
 {
-    for (int i = options->first; i < ctx->argc; i += 2) {
+    for (int i = options->first; i < options->end; i += 2) {
         bool created, keep = options->keep && !hash_is_expiring(ctx, entry, ctx->argv[i]);
         int64_t deadline_ms = keep ? HASH_KEEP_DEADLINE : options->deadline_ms;
         CHECK(mutate_hash_set(entry, ctx->argv[i], ctx->argv[i + 1], deadline_ms, &created) == VALUE_OK);
@@ -427,7 +490,7 @@ void cmd_hsetex(struct command_context *ctx)
     CHECK(mutate_hash_prepare(&entry, texts, 2 * (uint64_t)options.count) == VALUE_OK);
     if (past) {
         mutate_hash_prepare_deadlines(&entry);
-        for (int i = options.first; i < ctx->argc && entry.item; i += 2)
+        for (int i = options.first; i < options.end && entry.item; i += 2)
             mutate_hash_remove(&entry, ctx->argv[i], RECORD_DELETED);
         entry_notify_taken(&entry, CONFIG_EVENT_HASH, "hdel");
     } else {
