@@ -50,6 +50,9 @@ bool element_scan_begin(struct command_context *ctx, bool present, uint64_t posi
             }
             scan->no_values = true;
             i--; /* has no value */
+        } else if (command_arg_is(ctx, i, "NOSCORES") && ctx->command->handler == cmd_zscan) {
+            scan->no_values = true;
+            i--;
         } else {
             command_error_syntax(ctx);
             return false;

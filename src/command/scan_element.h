@@ -19,7 +19,7 @@ struct element_scan {
     uint64_t seen, shown; /* elements looked at, strings replied: kept by the caller */
     uint64_t from;        /* the position at which this call began */
     uint64_t calls;
-    bool no_values; /* HSCAN only */
+    bool no_values; /* HSCAN's NOVALUES, ZSCAN's NOSCORES */
 };
 
 /* The position in the table that argv[2] stands for (command/key/scan_cursor.h); replies the error itself. */

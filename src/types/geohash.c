@@ -148,16 +148,45 @@ double geo_distance(struct geo_point a, struct geo_point b)
     return 2.0 * EARTH_RADIUS * asin(sqrt(u * u + cos(from) * cos(to) * v * v));
 }
 
+struct geo_shape geo_shape_polygon(const struct geo_point *vertices, size_t count)
+{
+    double x = 0, y = 0, z = 0;
+    for (size_t i = 0; i < count; i++) {
+        double longitude = RADIANS(vertices[i].longitude), latitude = RADIANS(vertices[i].latitude);
+        x += cos(latitude) * cos(longitude);
+        y += cos(latitude) * sin(longitude);
+        z += sin(latitude);
+    }
+    struct geo_point center = {DEGREES(atan2(y, x)), DEGREES(atan2(z, sqrt(x * x + y * y)))};
+    return (struct geo_shape){.center = center, .vertices = vertices, .vertex_count = count};
+}
+
+/* Counts the edges that pass east of the point. */
+static bool polygon_covers(const struct geo_shape *shape, struct geo_point point)
+{
+    unsigned crossings = 0;
+    struct geo_point from = shape->vertices[shape->vertex_count - 1];
+    for (size_t i = 0; i < shape->vertex_count; from = shape->vertices[i++]) {
+        struct geo_point to = shape->vertices[i];
+        if ((from.latitude > point.latitude) == (to.latitude > point.latitude)) continue;
+        double along = (point.latitude - from.latitude) / (to.latitude - from.latitude);
+        crossings += from.longitude + along * (to.longitude - from.longitude) > point.longitude;
+    }
+    return crossings % 2;
+}
+
 bool geo_shape_covers(const struct geo_shape *shape, struct geo_point point, double *distance)
 {
     struct geo_point center = shape->center;
-    if (shape->box) {
+    if (shape->vertices) {
+        if (!polygon_covers(shape, point)) return false;
+    } else if (shape->box) {
         struct geo_point beside = {center.longitude, point.latitude};
         if (latitude_distance(point.latitude, center.latitude) > shape->half_height) return false;
         if (geo_distance(point, beside) > shape->half_width) return false;
     }
     *distance = geo_distance(center, point);
-    return shape->box || !(*distance > shape->half_width);
+    return shape->vertices || shape->box || !(*distance > shape->half_width);
 }
 
 /* ---- where to look ---- */
@@ -166,8 +195,22 @@ struct bounds {
     struct span longitude, latitude;
 };
 
+static struct bounds polygon_bounds(const struct geo_shape *shape)
+{
+    struct bounds bounds = {{INFINITY, -INFINITY}, {INFINITY, -INFINITY}};
+    for (size_t i = 0; i < shape->vertex_count; i++) {
+        struct geo_point vertex = shape->vertices[i];
+        bounds.longitude.min = fmin(bounds.longitude.min, vertex.longitude);
+        bounds.longitude.max = fmax(bounds.longitude.max, vertex.longitude);
+        bounds.latitude.min = fmin(bounds.latitude.min, vertex.latitude);
+        bounds.latitude.max = fmax(bounds.latitude.max, vertex.latitude);
+    }
+    return bounds;
+}
+
 static struct bounds bounds_of(const struct geo_shape *shape)
 {
+    if (shape->vertices) return polygon_bounds(shape);
     struct geo_point center = shape->center;
     double dy = DEGREES(shape->half_height / EARTH_RADIUS);
     /* A degree of longitude is shortest on the side of the pole. */
@@ -175,6 +218,19 @@ static struct bounds bounds_of(const struct geo_shape *shape)
     double dx = DEGREES(shape->half_width / EARTH_RADIUS / cos(RADIANS(widest)));
     return (struct bounds){{center.longitude - dx, center.longitude + dx},
                            {center.latitude - dy, center.latitude + dy}};
+}
+
+/* The distance from the centre to the shape's farthest corner. */
+static double radius_of(const struct geo_shape *shape, const struct bounds *bounds)
+{
+    double width = shape->half_width, height = shape->half_height, radius = 0;
+    if (!shape->vertices) return shape->box ? sqrt(width * width + height * height) : width;
+    for (unsigned i = 0; i < 4; i++) {
+        struct geo_point corner = {i & 1 ? bounds->longitude.min : bounds->longitude.max,
+                                   i & 2 ? bounds->latitude.min : bounds->latitude.max};
+        radius = fmax(radius, geo_distance(shape->center, corner));
+    }
+    return radius;
 }
 
 /* Cells of about the size of the shape. */
@@ -199,6 +255,15 @@ static bool exceeds(const struct bounds *bounds, struct cell cell)
            cell_longitudes(cell_beside(cell, -1, 0)).min > bounds->longitude.min;
 }
 
+/* The same for a polygon, whose bounds do not wrap around the world. */
+static bool polygon_exceeds(const struct bounds *bounds, struct cell cell)
+{
+    struct span x = cell_longitudes(cell), y = cell_latitudes(cell);
+    double width = x.max - x.min, height = y.max - y.min;
+    return x.min - width > bounds->longitude.min || x.max + width < bounds->longitude.max ||
+           y.min - height > bounds->latitude.min || y.max + height < bounds->latitude.max;
+}
+
 /* Does the shape end inside the cell on the side that (dx, dy) is on? */
 static bool ends_before(const struct bounds *bounds, struct cell cell, int dx, int dy)
 {
@@ -211,12 +276,19 @@ unsigned geo_shape_ranges(const struct geo_shape *shape, struct geo_range ranges
 {
     static const int8_t around[GEO_RANGES_MAX][2] = {{0, 0}, {0, 1},  {0, -1}, {1, 0},  {-1, 0},
                                                      {1, 1}, {-1, 1}, {1, -1}, {-1, -1}};
-    double width = shape->half_width, height = shape->half_height;
-    double radius = shape->box ? sqrt(width * width + height * height) : width;
     struct bounds bounds = bounds_of(shape);
-    unsigned step = choose_step(radius, shape->center.latitude), count = 0;
-    struct cell center = cell_of(shape->center, GEOHASH_LATITUDE_MAX, step);
-    if (step > 1 && exceeds(&bounds, center)) center = cell_of(shape->center, GEOHASH_LATITUDE_MAX, --step);
+    /* The centre of a polygon around a pole may lie beyond the map. */
+    struct geo_point origin = shape->center;
+    if (shape->vertices) {
+        origin.longitude = fmin(origin.longitude, GEOHASH_LONGITUDE_MAX - 1e-9);
+        origin.latitude = fmax(-GEOHASH_LATITUDE_MAX, fmin(origin.latitude, GEOHASH_LATITUDE_MAX - 1e-9));
+    }
+    unsigned step = choose_step(radius_of(shape, &bounds), origin.latitude), count = 0;
+    struct cell center = cell_of(origin, GEOHASH_LATITUDE_MAX, step);
+    if (step > 1 && exceeds(&bounds, center)) center = cell_of(origin, GEOHASH_LATITUDE_MAX, --step);
+    /* Near a pole, or from longitude -179 to 179, a polygon is far wider on the map than its radius. */
+    while (shape->vertices && step > 1 && polygon_exceeds(&bounds, center))
+        center = cell_of(origin, GEOHASH_LATITUDE_MAX, --step);
     for (unsigned i = 0; i < GEO_RANGES_MAX; i++) {
         int dx = around[i][0], dy = around[i][1];
         if (step > 1 && ends_before(&bounds, center, dx, dy)) continue;

@@ -15,6 +15,7 @@
 #define WEFT_TYPES_GEOHASH_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 #define GEOHASH_LONGITUDE_MAX 180.0
 #define GEOHASH_LATITUDE_MAX  85.05112878 /* where the world's map is a square */
@@ -39,7 +40,14 @@ struct geo_shape {
     struct geo_point center;
     bool box;
     double half_width, half_height; /* metres; of a circle both are the radius */
+    /* Of a polygon, which uses none of the three above; otherwise NULL. The caller owns them. */
+    const struct geo_point *vertices;
+    size_t vertex_count;
 };
+/* A polygon of at least three vertices. Its edges are straight on a map of longitudes and latitudes, and do
+ * not cross longitude 180; where it overlaps itself, the even-odd rule decides. Its centre is the mean of the
+ * vertices on the sphere. */
+struct geo_shape geo_shape_polygon(const struct geo_point *vertices, size_t count);
 /* Is the point in the shape? Then *distance is that from the centre, in metres. */
 bool geo_shape_covers(const struct geo_shape *shape, struct geo_point point, double *distance);
 

@@ -1,5 +1,5 @@
-/* Places in a circle or a box: GEOSEARCH, GEOSEARCHSTORE, and the older GEORADIUS, GEORADIUSBYMEMBER with
- * their _RO forms, which are the same search said otherwise.
+/* Places in a circle, a box or a polygon: GEOSEARCH, GEOSEARCHSTORE, and the older GEORADIUS,
+ * GEORADIUSBYMEMBER with their _RO forms, which are the same search said otherwise.
  *
  * The index is read by the few ranges of scores that the shape may reach (types/geohash.h). What is found is
  * kept as slices into the index, which does not change until the reply is written. Of a search for the COUNT
@@ -23,15 +23,16 @@ struct found {
     enum order order;       /* for qsort's sake */
 };
 
-enum given { FROM_MEMBER = 1, FROM_POINT = 2, BY_RADIUS = 4, BY_BOX = 8 };
+enum given { FROM_MEMBER = 1, FROM_POINT = 2, BY_RADIUS = 4, BY_BOX = 8, BY_POLYGON = 16 };
 enum form { FORM_SEARCH, FORM_SEARCH_STORE, FORM_RADIUS, FORM_RADIUS_READ_ONLY };
 
 struct search {
     struct command_context *ctx;
     struct entry source;
     struct geo_shape shape;
-    double metres;  /* per unit of the shape's measures */
-    unsigned given; /* enum given: what GEOSEARCH was told of the shape */
+    struct geo_point *vertices; /* of a polygon; owned */
+    double metres;              /* per unit of the shape's measures */
+    unsigned given;             /* enum given: what GEOSEARCH was told of the shape */
     /* options */
     bool with_distance, with_hash, with_point, any;
     enum order order;
@@ -94,6 +95,30 @@ static bool parse_box(struct search *search, int index)
     return true;
 }
 
+/* The number of vertices at argv[index], then their points. */
+static bool parse_polygon(struct search *search, int index)
+{
+    struct command_context *ctx = search->ctx;
+    int64_t count;
+    if (!command_arg_range(ctx, index, INT32_MIN, INT32_MAX, &count, "ERR invalid number of vertices"))
+        return false;
+    if (count < 3 || count > (ctx->argc - index - 1) / 2) {
+        reply_error(ctx->reply, "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices");
+        return false;
+    }
+    free(search->vertices);
+    search->vertices = malloc((size_t)count * sizeof *search->vertices);
+    if (!search->vertices) {
+        command_out_of_memory(ctx);
+        return false;
+    }
+    for (int i = 0; i < count; i++)
+        if (!geo_arg_point(ctx, index + 1 + 2 * i, &search->vertices[i])) return false;
+    search->shape = geo_shape_polygon(search->vertices, (size_t)count);
+    search->metres = 1;
+    return true;
+}
+
 static bool parse_count(struct search *search, int index)
 {
     if (!command_arg_int(search->ctx, index, &search->count)) return false;
@@ -132,15 +157,17 @@ static int parse_shape(struct search *search, int index)
         int arguments;
         unsigned given, excludes;
         bool (*parse)(struct search *search, int index);
-    } words[] = {{"FROMMEMBER", 1, FROM_MEMBER, FROM_POINT, parse_member},
-                 {"FROMLONLAT", 2, FROM_POINT, FROM_MEMBER, parse_point},
-                 {"BYRADIUS", 2, BY_RADIUS, BY_BOX, parse_circle},
-                 {"BYBOX", 3, BY_BOX, BY_RADIUS, parse_box}};
+    } words[] = {{"FROMMEMBER", 1, FROM_MEMBER, FROM_POINT | BY_POLYGON, parse_member},
+                 {"FROMLONLAT", 2, FROM_POINT, FROM_MEMBER | BY_POLYGON, parse_point},
+                 {"BYRADIUS", 2, BY_RADIUS, BY_BOX | BY_POLYGON, parse_circle},
+                 {"BYBOX", 3, BY_BOX, BY_RADIUS | BY_POLYGON, parse_box},
+                 {"BYPOLYGON", 2, BY_POLYGON, ~(unsigned)BY_POLYGON, parse_polygon}};
     for (size_t i = 0; i < ARRAY_LEN(words); i++) {
         if (!command_arg_is(search->ctx, index, words[i].name)) continue;
         if (search->ctx->argc - index <= words[i].arguments || search->given & words[i].excludes) return 0;
         search->given |= words[i].given;
-        return words[i].parse(search, index + 1) ? words[i].arguments : -1;
+        if (!words[i].parse(search, index + 1)) return -1;
+        return search->vertices ? 1 + 2 * (int)search->shape.vertex_count : words[i].arguments;
     }
     return 0;
 }
@@ -177,10 +204,10 @@ static bool check_options(struct search *search, enum form form)
     if (search->store_at && (search->with_distance || search->with_hash || search->with_point))
         reply_errorf(reply, "ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
                      is_search ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS");
-    else if (is_search && !(search->given & (FROM_MEMBER | FROM_POINT)))
+    else if (is_search && !(search->given & (FROM_MEMBER | FROM_POINT | BY_POLYGON)))
         reply_errorf(reply, "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for %.*s",
                      (int)name.len, name.ptr);
-    else if (is_search && !(search->given & (BY_RADIUS | BY_BOX)))
+    else if (is_search && !(search->given & (BY_RADIUS | BY_BOX | BY_POLYGON)))
         reply_errorf(reply, "ERR exactly one of BYRADIUS and BYBOX can be specified for %.*s", (int)name.len,
                      name.ptr);
     else if (search->any && !search->count)
@@ -307,11 +334,9 @@ static bool store_found(struct search *search, const char *event)
     return stored;
 }
 
-/* The options stand from argv[options_at] on. */
-static void run(struct search *search, enum form form, int options_at)
+static void answer(struct search *search, enum form form)
 {
     bool done = true;
-    if (!parse_options(search, form, options_at) || !check_options(search, form)) return;
     if (search->source.item) done = find(search);
     if (done && search->store_at)
         done = store_found(search, form == FORM_SEARCH_STORE ? "geosearchstore" : "georadiusstore");
@@ -319,6 +344,13 @@ static void run(struct search *search, enum form form, int options_at)
         reply_found(search);
     if (!done) command_out_of_memory(search->ctx);
     free(search->found);
+}
+
+/* The options stand from argv[options_at] on. */
+static void run(struct search *search, enum form form, int options_at)
+{
+    if (parse_options(search, form, options_at) && check_options(search, form)) answer(search, form);
+    free(search->vertices);
 }
 
 void cmd_geosearch(struct command_context *ctx)

@@ -281,12 +281,14 @@ static void show_member(void *context, struct slice member, double score)
     char text[64];
     walk->scan.seen++;
     if (!element_scan_matches(&walk->scan, member)) return;
+    reply_bulk_slice(walk->scan.reply, member);
+    walk->scan.shown++;
+    if (walk->scan.no_values) return;
     /* Redis formats a skiplist's scores for SCAN with all their digits, a listpack's as they are kept. */
     size_t len = walk->skiplist && isfinite(score) ? (size_t)snprintf(text, sizeof text, "%.17g", score)
                                                    : number_format_double(text, score);
-    reply_bulk_slice(walk->scan.reply, member);
     reply_bulk(walk->scan.reply, text, len);
-    walk->scan.shown += 2;
+    walk->scan.shown++;
 }
 
 /* A listpack is shown whole and in order, whatever form it is kept in. */
