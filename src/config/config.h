@@ -117,21 +117,23 @@ struct config_rename {
 
 /* Keyspace event classes, as in notify-keyspace-events. */
 enum {
-    CONFIG_EVENT_KEYSPACE = 1 << 0,  /* K */
-    CONFIG_EVENT_KEYEVENT = 1 << 1,  /* E */
-    CONFIG_EVENT_GENERIC = 1 << 2,   /* g */
-    CONFIG_EVENT_STRING = 1 << 3,    /* $ */
-    CONFIG_EVENT_LIST = 1 << 4,      /* l */
-    CONFIG_EVENT_SET = 1 << 5,       /* s */
-    CONFIG_EVENT_HASH = 1 << 6,      /* h */
-    CONFIG_EVENT_ZSET = 1 << 7,      /* z */
-    CONFIG_EVENT_EXPIRED = 1 << 8,   /* x */
-    CONFIG_EVENT_EVICTED = 1 << 9,   /* e */
-    CONFIG_EVENT_STREAM = 1 << 10,   /* t */
-    CONFIG_EVENT_MODULE = 1 << 11,   /* d */
-    CONFIG_EVENT_KEY_MISS = 1 << 12, /* m */
-    CONFIG_EVENT_NEW = 1 << 13,      /* n */
-    CONFIG_EVENT_ALL = 0xffc,        /* A: all but K, E, m, n */
+    CONFIG_EVENT_KEYSPACE = 1 << 0,      /* K */
+    CONFIG_EVENT_KEYEVENT = 1 << 1,      /* E */
+    CONFIG_EVENT_GENERIC = 1 << 2,       /* g */
+    CONFIG_EVENT_STRING = 1 << 3,        /* $ */
+    CONFIG_EVENT_LIST = 1 << 4,          /* l */
+    CONFIG_EVENT_SET = 1 << 5,           /* s */
+    CONFIG_EVENT_HASH = 1 << 6,          /* h */
+    CONFIG_EVENT_ZSET = 1 << 7,          /* z */
+    CONFIG_EVENT_EXPIRED = 1 << 8,       /* x */
+    CONFIG_EVENT_EVICTED = 1 << 9,       /* e */
+    CONFIG_EVENT_STREAM = 1 << 10,       /* t */
+    CONFIG_EVENT_MODULE = 1 << 11,       /* d */
+    CONFIG_EVENT_KEY_MISS = 1 << 12,     /* m */
+    CONFIG_EVENT_NEW = 1 << 13,          /* n */
+    CONFIG_EVENT_OVERWRITTEN = 1 << 14,  /* o */
+    CONFIG_EVENT_TYPE_CHANGED = 1 << 15, /* c */
+    CONFIG_EVENT_ALL = 0xffc,            /* A: from g to d */
 };
 
 #define CONFIG_HOST_MAX        256 /* bytes, with the NUL */

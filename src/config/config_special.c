@@ -185,11 +185,12 @@ static void percentiles_get(const struct config *config, struct config_text *out
 static const struct {
     char letter;
     uint32_t bits;
-} events[] = {{'g', CONFIG_EVENT_GENERIC},  {'$', CONFIG_EVENT_STRING},   {'l', CONFIG_EVENT_LIST},
-              {'s', CONFIG_EVENT_SET},      {'h', CONFIG_EVENT_HASH},     {'z', CONFIG_EVENT_ZSET},
-              {'x', CONFIG_EVENT_EXPIRED},  {'e', CONFIG_EVENT_EVICTED},  {'t', CONFIG_EVENT_STREAM},
-              {'d', CONFIG_EVENT_MODULE},   {'n', CONFIG_EVENT_NEW},      {'K', CONFIG_EVENT_KEYSPACE},
-              {'E', CONFIG_EVENT_KEYEVENT}, {'m', CONFIG_EVENT_KEY_MISS}, {'A', CONFIG_EVENT_ALL}};
+} events[] = {{'g', CONFIG_EVENT_GENERIC},      {'$', CONFIG_EVENT_STRING},   {'l', CONFIG_EVENT_LIST},
+              {'s', CONFIG_EVENT_SET},          {'h', CONFIG_EVENT_HASH},     {'z', CONFIG_EVENT_ZSET},
+              {'x', CONFIG_EVENT_EXPIRED},      {'e', CONFIG_EVENT_EVICTED},  {'t', CONFIG_EVENT_STREAM},
+              {'d', CONFIG_EVENT_MODULE},       {'n', CONFIG_EVENT_NEW},      {'o', CONFIG_EVENT_OVERWRITTEN},
+              {'c', CONFIG_EVENT_TYPE_CHANGED}, {'K', CONFIG_EVENT_KEYSPACE}, {'E', CONFIG_EVENT_KEYEVENT},
+              {'m', CONFIG_EVENT_KEY_MISS},     {'A', CONFIG_EVENT_ALL}};
 
 static bool events_set(struct config *config, const struct slice *words, size_t count, char *reason)
 {
@@ -202,7 +203,7 @@ static bool events_set(struct config *config, const struct slice *words, size_t 
         size_t e = 0;
         while (e < ARRAY_LEN(events) && events[e].letter != words[0].ptr[i]) e++;
         if (e == ARRAY_LEN(events)) {
-            REASON("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
+            REASON("Invalid event class character. Use 'Ag$lshzxeKEtmdnoc'.");
             return false;
         }
         fresh |= events[e].bits;
@@ -211,14 +212,15 @@ static bool events_set(struct config *config, const struct slice *words, size_t 
     return true;
 }
 
-/* Redis shows no 'n' beside an 'A'; a rewritten file must not lose it. */
+/* Redis shows no 'n', 'o' or 'c' beside an 'A'; a rewritten file must not lose them. */
 static void events_format(uint32_t bits, bool show_all, struct config_text *out)
 {
     bool all = (bits & CONFIG_EVENT_ALL) == CONFIG_EVENT_ALL;
     if (all) config_text_append(out, SLICE("A"));
+    if (all && !show_all)
+        bits &= ~(uint32_t)(CONFIG_EVENT_NEW | CONFIG_EVENT_OVERWRITTEN | CONFIG_EVENT_TYPE_CHANGED);
     for (size_t e = 0; events[e].letter != 'A'; e++) {
         if ((bits & events[e].bits) == 0 || (all && (events[e].bits & CONFIG_EVENT_ALL))) continue;
-        if (all && !show_all && events[e].bits == CONFIG_EVENT_NEW) continue;
         config_text_append(out, (struct slice){&events[e].letter, 1});
     }
 }

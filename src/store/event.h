@@ -27,4 +27,23 @@ static inline void entry_notify_taken(const struct entry *entry, uint32_t event_
     if (!entry->item) entry_notify(entry, CONFIG_EVENT_GENERIC, "del");
 }
 
+#define ENTRY_WAS_ABSENT (-1)
+
+/* What entry_notify_replaced() needs to know of a key before it gets a whole new value. */
+static inline int entry_type_before(const struct entry *entry)
+{
+    return entry->item ? (int)item_type(entry->item) : ENTRY_WAS_ABSENT;
+}
+
+/* Reports "overwritten" if a whole value has taken the place of another, and "type_changed" if their types
+ * differ. */
+static inline void entry_notify_replaced(const struct entry *entry, int type_before)
+{
+    if (LIKELY(!entry->partition->env->event_classes) || type_before == ENTRY_WAS_ABSENT || !entry->item)
+        return;
+    entry_notify(entry, CONFIG_EVENT_OVERWRITTEN, "overwritten");
+    if ((int)item_type(entry->item) != type_before)
+        entry_notify(entry, CONFIG_EVENT_TYPE_CHANGED, "type_changed");
+}
+
 #endif

@@ -121,12 +121,14 @@ void cmd_restore(struct command_context *ctx)
     if (!parse_ttl(ctx, options.absolute, &deadline_ms)) return;
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
     unsigned losses = 0;
+    const int old_type = entry_type_before(&entry);
     switch (past ? restore_nothing(&entry, payload)
                  : rdb_object_import(&entry, payload, deadline_ms, &losses)) {
     case RDB_OK:
         if (losses) command_warn_of_losses(ctx, losses);
         if (!past && entry.item) restore_usage(ctx, entry.item, &options);
         if (!past) entry_notify(&entry, CONFIG_EVENT_GENERIC, "restore");
+        entry_notify_replaced(&entry, old_type);
         reply_ok(ctx->reply);
         break;
     case RDB_BAD_FOOTER: reply_error(ctx->reply, "ERR DUMP payload version or checksum are wrong"); break;

@@ -137,12 +137,14 @@ void cmd_copy(struct command_context *ctx)
         return;
     }
     bool replaces = to.item;
+    const int old_type = entry_type_before(&to);
     if (carry_out(&from, &to, true) != VALUE_OK) {
         command_out_of_memory(ctx);
         return;
     }
     if (replaces) entry_notify(&to, CONFIG_EVENT_NEW, "new");
     entry_notify(&to, CONFIG_EVENT_GENERIC, "copy_to");
+    entry_notify_replaced(&to, old_type);
     reply_integer(ctx->reply, 1);
 }
 
@@ -150,11 +152,13 @@ void cmd_copy(struct command_context *ctx)
 static bool rename_as(struct entry *from, struct entry *to, const char *left, const char *came)
 {
     bool replaces = to->item;
+    const int old_type = entry_type_before(to);
     if (carry_out(from, to, false) != VALUE_OK) return false;
     to->partition->env->stats.dirty--; /* one change, though two records */
     if (replaces) entry_notify(to, CONFIG_EVENT_NEW, "new");
     entry_notify(from, CONFIG_EVENT_GENERIC, left);
     entry_notify(to, CONFIG_EVENT_GENERIC, came);
+    entry_notify_replaced(to, old_type);
     return true;
 }
 

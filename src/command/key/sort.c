@@ -520,7 +520,9 @@ static void store(struct sort *sort, uint64_t result_len)
     bool built = each_value(sort, put_list, &build.value) && !sort->failed && !sort->strays;
     if (built) list_encoding_settle(&build.value, (int)ctx->config->list_max_listpack_size);
     command_open(ctx, sort->store_at, &target); /* the look-ups may have met expired keys */
+    const int old_type = entry_type_before(&target);
     if (built && build_store(&build, &target) == VALUE_OK) {
+        entry_notify_replaced(&target, old_type);
         entry_notify(&target, CONFIG_EVENT_LIST, "sortstore");
         reply_integer(ctx->reply, (int64_t)result_len);
         return;

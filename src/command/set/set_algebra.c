@@ -290,6 +290,7 @@ static void store_result(struct command_context *ctx, struct result *result, con
     uint64_t count = set_count(&result->build.value);
     command_open(ctx, 1, &entry);
     bool kept = false;
+    const int old_type = entry_type_before(&entry);
     if (result->failed) {
         command_out_of_memory(ctx);
     } else if (count == 0) {
@@ -301,6 +302,7 @@ static void store_result(struct command_context *ctx, struct result *result, con
         reply_integer(ctx->reply, 0);
     } else if (build_store(&result->build, &entry) == VALUE_OK) {
         kept = true;
+        entry_notify_replaced(&entry, old_type);
         entry_notify(&entry, CONFIG_EVENT_SET, event);
         reply_integer(ctx->reply, (int64_t)count);
     } else {

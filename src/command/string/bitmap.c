@@ -332,6 +332,7 @@ void cmd_bitop(struct command_context *ctx)
     if (result != NULL && len) compute(ctx, operation, result, len);
     command_open(ctx, 2, &target);
     bool was_there = target.item;
+    const int old_type = entry_type_before(&target);
     if (done == VALUE_OK && len)
         done = mutate_string_set_raw(&target, (struct slice){(const char *)result, len}, ITEM_NO_DEADLINE);
     else if (done == VALUE_OK && was_there)
@@ -341,6 +342,7 @@ void cmd_bitop(struct command_context *ctx)
         command_out_of_memory(ctx);
         return;
     }
+    entry_notify_replaced(&target, old_type);
     if (len)
         entry_notify(&target, CONFIG_EVENT_STRING, "set");
     else if (was_there)

@@ -269,7 +269,9 @@ bool zset_store(struct command_context *ctx, struct build *build, int target_at,
         build_drop(build);
     } else {
         zset_encoding_settle(&build->value, &limits);
+        const int old_type = entry_type_before(&target);
         if (build_store(build, &target) != VALUE_OK) return false;
+        entry_notify_replaced(&target, old_type);
         entry_notify(&target, CONFIG_EVENT_ZSET, event);
     }
     reply_integer(ctx->reply, count);

@@ -212,11 +212,13 @@ void cmd_zrangestore(struct command_context *ctx)
     if (query.by == BY_RANK) zset_encoding_hint(&build.value, &limits, span.to - span.from, 0);
     bool done = copy_span(&source.value, span, query.direction == BACKWARD, &build.value, &limits);
     command_open(ctx, 1, &target);
+    const int old_type = entry_type_before(&target);
     if (!done || build_store(&build, &target) != VALUE_OK) {
         build_drop(&build);
         command_out_of_memory(ctx);
         return;
     }
+    entry_notify_replaced(&target, old_type);
     entry_notify(&target, CONFIG_EVENT_ZSET, "zrangestore");
     reply_integer(ctx->reply, span.to - span.from);
 }
