@@ -83,6 +83,7 @@ SUITES = [
     ('restart', 100, 'test/blackbox/restart_test.py --server {server} --shards 2'),
     ('outage', 40, 'test/blackbox/outage_test.py --server {server} --shards 2'),
     ('forwarding', 20, 'test/blackbox/forwarding_test.py --server {server} --shards 2'),
+    ('newer-values', 5, 'test/blackbox/newer_values_test.py --server {server} --shards 2'),
     ('forwarding-moves', 10, 'test/blackbox/forwarding_moves_test.py --server {server} --shards 2'),
     ('hot-replicas', 10, 'test/blackbox/hot_replicas_test.py --server {server} --shards 2'),
     ('tracking', 10, 'test/blackbox/tracking_test.py --server {server} --shards 2'),

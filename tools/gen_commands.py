@@ -74,7 +74,7 @@ STATUS = {"yes": "COMMAND_SUPPORTED", "refused": "COMMAND_SUPPORTED", "later": "
 CALLED = ("yes", "refused") # these have a handler
 SPECIAL_KEYS = {"set": "SET", "bitfield": "BITFIELD", "sort": "SORT", "sort_ro": "SORT", "migrate": "MIGRATE",
                 "georadius": "GEORADIUS", "georadiusbymember": "GEORADIUS", "xread": "XREAD",
-                "xreadgroup": "XREAD"}
+                "xreadgroup": "XREAD", "delex": "DELEX"}
 # The files in the order of the compatibility page.
 FILES = ("string bitmap generic hash list set sorted_set transactions connection server acl stream pubsub "
          "scripting hyperloglog geo cluster replication weft").split()

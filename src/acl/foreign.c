@@ -15,7 +15,7 @@ bool acl_is_foreign(struct slice name)
         "arlastitems", "arlen", "armget", "armset", "arnext", "arop", "arring", "arscan", "arseek", "arset",
         "client|capa", "client|import-source", "clusterscan", "cluster|cancelslotmigrations",
         "cluster|flushslot", "cluster|getslotmigrations", "cluster|migrateslots", "cluster|migration",
-        "cluster|slot-stats", "cluster|syncslots", "delex", "delifeq", "digest", "increx", "msetex",
+        "cluster|slot-stats", "cluster|syncslots",
         "script|show", "trimslots", "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember",
         "vlinks", "vrandmember", "vrange", "vrem", "vsetattr", "vsim", "xackdel", "xcfgset", "xdelex",
         "xidmprecord", "xnack",

@@ -3,7 +3,8 @@
  * Most commands are answered by their key specs alone. Some need a look at their options, and for these the
  * outcome follows what Redis reports in COMMAND GETKEYSANDFLAGS:
  *
- *   SET             reads the old value only with GET
+ *   SET             reads the old value only with GET, and compares it with IFEQ, IFNE, IFDEQ or IFDNE
+ *   DELEX           looks at the value only with one of those conditions
  *   BITFIELD        reads only, unless there is SET or INCRBY (or something not understood)
  *   SORT, SORT_RO   the last STORE counts; BY and GET patterns reach unnamed keys
  *   MIGRATE         one key, or with an empty one the list after KEYS
@@ -104,12 +105,27 @@ static bool add_spec(const struct command_key_spec *spec, const struct slice *ar
     return true;
 }
 
+static bool has_comparison(const struct slice *argv, size_t first, size_t argc)
+{
+    for (size_t i = first; i < argc; i++) {
+        if (is_word(argv[i], "IFEQ") || is_word(argv[i], "IFNE") || is_word(argv[i], "IFDEQ") ||
+            is_word(argv[i], "IFDNE"))
+            return true;
+    }
+    return false;
+}
+
 static unsigned set_flags(const struct slice *argv, size_t argc)
 {
     for (size_t i = 3; i < argc; i++) {
         if (is_word(argv[i], "GET")) return KEY_READ_WRITE;
     }
-    return KEY_SET_ONLY;
+    return has_comparison(argv, 3, argc) ? COMMAND_KEY_RW | COMMAND_KEY_UPDATE : KEY_SET_ONLY;
+}
+
+static unsigned delex_flags(const struct slice *argv, size_t argc)
+{
+    return (has_comparison(argv, 2, argc) ? COMMAND_KEY_RW : COMMAND_KEY_RM) | COMMAND_KEY_DELETE;
 }
 
 static unsigned bitfield_flags(const struct slice *argv, size_t argc)
@@ -203,6 +219,7 @@ static bool add_special_keys(const struct command *command, const struct slice *
 {
     switch ((enum command_key_special)command->key_special) {
     case COMMAND_KEYS_SET: add_range(keys, 1, 1, 1, set_flags(argv, argc)); return true;
+    case COMMAND_KEYS_DELEX: add_range(keys, 1, 1, 1, delex_flags(argv, argc)); return true;
     case COMMAND_KEYS_BITFIELD: add_range(keys, 1, 1, 1, bitfield_flags(argv, argc)); return true;
     case COMMAND_KEYS_SORT: add_sort_keys(command, argv, argc, keys); return true;
     case COMMAND_KEYS_MIGRATE: return argc > 3 && add_migrate_keys(command, argv, argc, keys);

@@ -90,6 +90,11 @@ int mutate_reserve_string(struct partition *partition, const struct key *key, si
     return reserve(partition, item + table_growth_max(table_count(&keyspace->table), 1));
 }
 
+int mutate_reserve_ttl(struct partition *partition)
+{
+    return reserve(partition, rounded(WHEEL_SLOTS * sizeof(slab_handle)) + ELEMENT_EXTRA);
+}
+
 int mutate_reserve_again(struct partition *partition, uint64_t bytes)
 {
     return reserve(partition, partition_memory(partition) + 2 * bytes + FIXED);

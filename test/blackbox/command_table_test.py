@@ -60,6 +60,12 @@ def redis_args(args):
     return [dict(arg, args=redis_args(arg['args'])) if 'args' in arg else arg for arg in args if not arg.get('valkey')]
 
 
+def without_summaries(args):
+    """Arguments from COMMAND DOCS without the sentences that Redis 8.8 has for some."""
+    return [{key: without_summaries(value) if key == b'arguments' else value
+             for key, value in arg.items() if key != b'summary'} for arg in args]
+
+
 def peer_of(row):
     """The server that describes a command as the row does: Redis 8.0, unless the row has something newer."""
     def versions(args):
@@ -242,7 +248,7 @@ class TableFacts(unittest.TestCase):
                                   [version.decode() for version, _ in doc.get(b'history', [])]])
                 self.assertEqual('replaced_by' in data, b'replaced_by' in doc)
                 args = row.args if row.is_valkey else redis_args(row.args)
-                self.assertEqual([arg(inner) for inner in args], doc.get(b'arguments', []))
+                self.assertEqual([arg(inner) for inner in args], without_summaries(doc.get(b'arguments', [])))
 
     def test_sentences_are_our_own(self):
         for name, row in self.rows.items():

@@ -82,8 +82,8 @@ def acl_files_in_every_form(t):
                         (b'user ada (resetdbs +get)', b'some databases'), (b'user ada -flushal', b'Unknown command')):
         kind, message = load(data)
         true(kind == '-' and cause in message, message)
-    equal(load(b'user default on >pw ~* +@all\nuser ada +@all -@array -DELEX -client|capa'), OK)
-    true(c('ACL', 'LIST')[0].endswith(b'+@all -@array -delex -client|capa'), 'rules for other servers are kept')
+    equal(load(b'user default on >pw ~* +@all\nuser ada +@all -@array -ARSET -client|capa'), OK)
+    true(c('ACL', 'LIST')[0].endswith(b'+@all -@array -arset -client|capa'), 'rules for other servers are kept')
 
 
 @suite.test

@@ -44,6 +44,9 @@ BZPOPMIN <z> 0.001
 PUBLISH news <v>
 SET <s> <v> IFEQ (a|10|foobar)
 DELIFEQ <s> (a|10|foobar)
+DELEX <s> IFNE (a|10|foobar)
+INCREX <s> [BYINT <n>|BYFLOAT <f>] [UBOUND 12 SATURATE] [EX <ex> ENX|PXAT <pxat>|PERSIST]
+BITOP (DIFF|ONE) <b> <b> <b>
 MSETEX 2 <s> <v> <s> <v> [NX|XX] [EX <ex>|PXAT <pxat>|KEEPTTL]
 HSETEX <h> [NX|XX] [FNX|FXX] [EX <ex>|KEEPTTL] FIELDS 1 <m> <v>
 '''.strip().split('\n')]

@@ -34,6 +34,9 @@ static const struct {
     {"*1\r\n$4\r\nPING\r\n", "['2' '1' nil]"},
     {"*6\r\n$6\r\nMSETEX\r\n$1\r\n2\r\n$1\r\na\r\n$1\r\n7\r\n$1\r\nb\r\n$1\r\n8\r\n", "['7' '8' nil]"},
     {INCR("b"), "['7' '9' nil]"},
+    {"*5\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n3\r\n$4\r\nIFEQ\r\n$1\r\n7\r\n", "['3' '9' nil]"},
+    {"*1\r\n$5\r\nMULTI\r\n*2\r\n$5\r\nDELEX\r\n$1\r\nb\r\n" INCR("b") "*1\r\n$4\r\nEXEC\r\n",
+     "['3' '1' nil]"},
 };
 
 static struct script_node node;

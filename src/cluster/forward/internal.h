@@ -270,6 +270,7 @@ enum plan_problem {
     PLAN_ONLY_HERE,
     PLAN_NEEDS_ALL, /* a transaction with a command on the whole keyspace */
     PLAN_ODD_MSET,
+    PLAN_BAD_MSETEX,
 };
 
 struct forward_call {

@@ -1,6 +1,8 @@
 /* Plans: on which nodes a command runs, by the map of this iteration. Nothing here changes anything. */
 #include "cluster/forward/internal.h"
 
+#include "command/string/msetex.h"
+
 static bool spans_keyspace(const struct command *command)
 {
     return command->route == COMMAND_ROUTE_SCAN ||
@@ -162,6 +164,15 @@ static void plan_span(const struct forward_shard *own, const struct forward_clie
 
 /* ---- commands with keys ---- */
 
+/* NX and XX look at all keys before any is written, so they need one node. */
+static bool is_unconditional_msetex(const struct forward_call *call)
+{
+    if (call->command->handler != cmd_msetex) return false;
+    for (int i = msetex_options_at(call->argv, call->argc); i < call->argc; i++)
+        if (slice_is_word(call->argv[i], "NX") || slice_is_word(call->argv[i], "XX")) return false;
+    return true;
+}
+
 static bool can_split(const struct forward_call *call, struct forward_hole *hole)
 {
     command_handler *const handler = call->command->handler;
@@ -171,7 +182,7 @@ static bool can_split(const struct forward_call *call, struct forward_hole *hole
     }
     if (handler == cmd_del || handler == cmd_unlink || handler == cmd_exists || handler == cmd_touch)
         hole->kind = HOLE_SUM;
-    return hole->kind != HOLE_ONE || handler == cmd_mset;
+    return hole->kind != HOLE_ONE || handler == cmd_mset || is_unconditional_msetex(call);
 }
 
 static void plan_keys(const struct forward_shard *own, const struct forward_client *client,
@@ -181,6 +192,10 @@ static void plan_keys(const struct forward_shard *own, const struct forward_clie
     const bool watches = call->command->handler == cmd_watch;
     if (call->command->handler == cmd_mset && call->argc % 2 == 0) {
         plan->problem = PLAN_ODD_MSET;
+        return;
+    }
+    if (call->command->handler == cmd_msetex && !msetex_options_at(call->argv, call->argc)) {
+        plan->problem = PLAN_BAD_MSETEX;
         return;
     }
     add_keys(call, &plan->partitions);

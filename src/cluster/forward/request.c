@@ -1,6 +1,8 @@
 /* Commands as holders get them: in RESP, under their original names, and scripts with their text. */
 #include "cluster/forward/internal.h"
 
+#include "command/string/msetex.h"
+
 static struct slice name_of(const struct command *command)
 {
     if (command->container) command = command->container;
@@ -69,24 +71,33 @@ void request_split(const struct forward_shard *own, struct forward_client *clien
                    const struct forward_call *call)
 {
     struct forward_window *window = client->window;
-    const int step = call->command->key_step;
+    /* MSETEX has a count before its pairs, and options after them that every part repeats. */
+    const bool is_msetex = call->command->handler == cmd_msetex;
+    const int step = is_msetex ? 2 : call->command->key_step, begin = is_msetex ? 2 : 1;
+    const int end = is_msetex ? msetex_options_at(call->argv, call->argc) : call->argc;
     const size_t first = buffer_len(&window->key_nodes);
     uint32_t counts[ORIGIN_NODES] = {0};
-    for (int i = 1; i < call->argc; i += step) {
+    uint64_t nodes = 0;
+    for (int i = begin; i < end; i += step) {
         const unsigned node = plan_holder(own, client, plan_partition(call->argv[i]));
         write_byte(&window->key_nodes, node);
         counts[node] += (uint32_t)step;
+        nodes |= forward_bit(node);
     }
     if (window->key_nodes.failed) return;
     const uint8_t *node = (const uint8_t *)window->key_nodes.begin + first;
-    for (int i = 1; i < call->argc; i += step, node++) {
+    for (int i = begin; i < end; i += step, node++) {
         struct reply *out = &window->streams[*node]->bytes;
         if (counts[*node]) {
-            reply_array(out, counts[*node] + 1);
+            reply_array(out, counts[*node] + (uint32_t)(begin + call->argc - end));
             reply_bulk_slice(out, name_of(call->command));
+            if (is_msetex) reply_bulkf(out, "%u", counts[*node] / 2);
             counts[*node] = 0;
         }
         for (int k = 0; k < step; k++) reply_bulk_slice(out, call->argv[i + k]);
     }
+    for (; nodes; nodes &= nodes - 1)
+        for (int i = end; i < call->argc; i++)
+            reply_bulk_slice(&window->streams[forward_first(nodes)]->bytes, call->argv[i]);
     if (call->command->handler != cmd_mget) buffer_truncate(&window->key_nodes, first);
 }

@@ -1,6 +1,7 @@
 /* The dispatcher's question for each command: does it run here, go elsewhere, or wait? See forward.h. */
 #include "cluster/forward/internal.h"
 
+#include "command/string/msetex.h"
 #include <stdio.h>
 
 #include "shard/tracking/tracking.h"
@@ -113,6 +114,8 @@ static enum service_forward refuse_plan(struct forward_shard *own, struct forwar
         return lack_holder(own, client, call, "cannot reach any holder of the keys");
     if (problem == PLAN_ODD_MSET)
         return reject(own, client->session, call, "ERR wrong number of arguments for 'mset' command");
+    if (problem == PLAN_BAD_MSETEX)
+        return reject(own, client->session, call, msetex_layout_error(call->argv));
     if (problem == PLAN_NEEDS_ALL)
         return reject(
             own, client->session, call,

@@ -4,6 +4,7 @@
 #include "base/crc.h"
 #include "base/mutant.h"
 #include "cluster/shard/adopt.h"
+#include "command/string/msetex.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
 
@@ -202,8 +203,13 @@ static int64_t suspended_since_ms(const struct peers_shard *own)
 static void note_claim(struct cluster *cluster, const struct command_context *ctx)
 {
     if (atomic_load_explicit(&cluster->claim, memory_order_relaxed)) return;
-    bool claims = ctx->command->handler != cmd_set;
-    for (size_t i = 3; !claims && i < (size_t)ctx->argc; i++) claims = slice_is_word(ctx->argv[i], "nx");
+    int options_at = ctx->argc;
+    if (ctx->command->handler == cmd_set) options_at = 3;
+    if (ctx->command->handler == cmd_msetex) options_at = msetex_options_at(ctx->argv, ctx->argc);
+    bool claims = ctx->command->handler != cmd_set && ctx->command->handler != cmd_msetex;
+    for (int i = options_at; options_at && !claims && i < ctx->argc; i++)
+        claims =
+            command_arg_is(ctx, i, "NX") || command_arg_is(ctx, i, "IFEQ") || command_arg_is(ctx, i, "IFDEQ");
     if (claims) atomic_store(&cluster->claim, ctx->command->full_name);
 }
 

@@ -4,6 +4,8 @@
 #include "command/command.h"
 
 #include "base/mutant.h"
+#include "command/string/condition.h"
+#include "command/string/msetex.h"
 
 #define SCRATCH (NUMBER_I64_MAX + 1)
 
@@ -69,7 +71,7 @@ void cmd_getrange(struct command_context *ctx)
     reply_bulk(ctx->reply, value.ptr + start, (size_t)(end - start + 1));
 }
 
-/* ---- SET and GETEX: the options they share ---- */
+/* ---- SET, MSETEX and GETEX: the options they share ---- */
 
 enum {
     OPTION_NX = 1 << 0,
@@ -81,14 +83,22 @@ enum {
     OPTION_PX = 1 << 6,
     OPTION_EXAT = 1 << 7,
     OPTION_PXAT = 1 << 8,
+    OPTION_IFEQ = 1 << 9,
+    OPTION_IFNE = 1 << 10,
+    OPTION_IFDEQ = 1 << 11,
+    OPTION_IFDNE = 1 << 12,
     OPTION_DEADLINES = OPTION_EX | OPTION_PX | OPTION_EXAT | OPTION_PXAT,
-    OPTIONS_OF_SET = OPTION_NX | OPTION_XX | OPTION_GET | OPTION_KEEPTTL | OPTION_DEADLINES,
+    OPTION_COMPARISONS = OPTION_IFEQ | OPTION_IFNE | OPTION_IFDEQ | OPTION_IFDNE,
+    OPTION_CONDITIONS = OPTION_NX | OPTION_XX | OPTION_COMPARISONS,
+    OPTIONS_OF_SET = OPTION_CONDITIONS | OPTION_GET | OPTION_KEEPTTL | OPTION_DEADLINES,
+    OPTIONS_OF_MSETEX = OPTION_NX | OPTION_XX | OPTION_KEEPTTL | OPTION_DEADLINES,
     OPTIONS_OF_GETEX = OPTION_PERSIST | OPTION_DEADLINES,
 };
 
 struct options {
     unsigned flags;
-    int deadline_at; /* index of the deadline's number; 0: none */
+    int deadline_at;   /* index of the deadline's number; 0: none */
+    int comparison_at; /* index of the word IFEQ, IFNE, IFDEQ or IFDNE; 0: none */
 };
 
 static const struct {
@@ -104,9 +114,13 @@ static const struct {
     {"PX", OPTION_PX, OPTION_KEEPTTL | OPTION_PERSIST | (OPTION_DEADLINES & ~OPTION_PX)},
     {"EXAT", OPTION_EXAT, OPTION_KEEPTTL | OPTION_PERSIST | (OPTION_DEADLINES & ~OPTION_EXAT)},
     {"PXAT", OPTION_PXAT, OPTION_KEEPTTL | OPTION_PERSIST | (OPTION_DEADLINES & ~OPTION_PXAT)},
+    {"IFEQ", OPTION_IFEQ, OPTION_CONDITIONS & ~OPTION_IFEQ},
+    {"IFNE", OPTION_IFNE, OPTION_CONDITIONS & ~OPTION_IFNE},
+    {"IFDEQ", OPTION_IFDEQ, OPTION_CONDITIONS & ~OPTION_IFDEQ},
+    {"IFDNE", OPTION_IFDNE, OPTION_CONDITIONS & ~OPTION_IFDNE},
 };
 
-/* A repeated option is no error; of a repeated deadline the last one counts. */
+/* A repeated option is no error; of a repeated deadline or comparison the last one counts. */
 static bool parse_options(struct command_context *ctx, int first, unsigned allowed, struct options *options)
 {
     for (int i = first; i < ctx->argc; i++) {
@@ -114,12 +128,13 @@ static bool parse_options(struct command_context *ctx, int first, unsigned allow
         while (w < ARRAY_LEN(option_words) && !command_arg_is(ctx, i, option_words[w].word)) w++;
         unsigned flag = w < ARRAY_LEN(option_words) ? option_words[w].flag : 0;
         if (!(flag & allowed) || (options->flags & option_words[w].excluded) ||
-            ((flag & OPTION_DEADLINES) && i + 1 == ctx->argc)) {
+            ((flag & (OPTION_DEADLINES | OPTION_COMPARISONS)) && i + 1 == ctx->argc)) {
             command_error_syntax(ctx);
             return false;
         }
         options->flags |= flag;
         if (flag & OPTION_DEADLINES) options->deadline_at = ++i;
+        if (flag & OPTION_COMPARISONS) options->comparison_at = i++;
     }
     return true;
 }
@@ -144,12 +159,21 @@ static bool parse_deadline(struct command_context *ctx, const struct options *op
 static int store_value(struct command_context *ctx, struct entry *entry, struct slice value,
                        int64_t deadline_ms)
 {
+    const int old_type = entry_type_before(entry);
     if (UNLIKELY(deadline_ms != ITEM_NO_DEADLINE && deadline_ms < command_past_ms(ctx))) {
         mutate_key_touch(entry);
         if (entry->item) CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK);
     } else if (mutate_string_set(entry, value, deadline_ms) != VALUE_OK) {
         return VALUE_NO_MEMORY;
     }
+    entry_notify_replaced(entry, old_type);
+    return VALUE_OK;
+}
+
+static int set_value(struct command_context *ctx, struct entry *entry, struct slice value,
+                     int64_t deadline_ms)
+{
+    if (store_value(ctx, entry, value, deadline_ms) != VALUE_OK) return VALUE_NO_MEMORY;
     entry_notify(entry, CONFIG_EVENT_STRING, "set");
     return VALUE_OK;
 }
@@ -158,6 +182,28 @@ static void notify_deadline(const struct entry *entry)
 {
     entry_notify(entry, CONFIG_EVENT_GENERIC, "expire");
     if (!entry->item) entry_notify(entry, CONFIG_EVENT_EXPIRED, "expired");
+}
+
+/* Tests SET's IFEQ, IFNE, IFDEQ or IFDNE. False: the command is answered, by an error in place of what it has
+ * replied since `reply_start`, or as one whose condition has failed. */
+static bool passes_comparison(struct command_context *ctx, const struct options *options,
+                              const struct entry *entry, size_t reply_start)
+{
+    struct string_condition condition;
+    bool holds = false;
+    if (entry->item && item_type(entry->item) != ITEM_STRING) {
+        command_error_wrong_type(ctx);
+        return false;
+    }
+    CHECK(string_condition_parse(ctx, options->comparison_at, &condition));
+    const char *error = string_condition_test(&condition, entry, &holds);
+    if (error) {
+        reply_truncate(ctx->reply, reply_start);
+        reply_error(ctx->reply, error);
+    } else if (!holds && !(options->flags & OPTION_GET)) {
+        reply_null(ctx->reply);
+    }
+    return holds;
 }
 
 static void set_with_options(struct command_context *ctx)
@@ -177,8 +223,9 @@ static void set_with_options(struct command_context *ctx)
         if (!get) reply_null(ctx->reply);
         return;
     }
+    if (options.comparison_at && !passes_comparison(ctx, &options, &entry, reply_start)) return;
     if (options.flags & OPTION_KEEPTTL && entry.item) deadline_ms = item_deadline(entry.item);
-    if (store_value(ctx, &entry, ctx->argv[2], deadline_ms) != VALUE_OK) {
+    if (set_value(ctx, &entry, ctx->argv[2], deadline_ms) != VALUE_OK) {
         reply_truncate(ctx->reply, reply_start);
         command_out_of_memory(ctx);
     } else {
@@ -190,7 +237,7 @@ static void set_with_options(struct command_context *ctx)
 void cmd_set(struct command_context *ctx)
 {
     struct entry entry;
-    if (UNLIKELY(ctx->argc > 3)) {
+    if (UNLIKELY(ctx->argc > 3 || ctx->env->event_classes)) {
         set_with_options(ctx);
         return;
     }
@@ -199,7 +246,6 @@ void cmd_set(struct command_context *ctx)
         command_out_of_memory(ctx);
         return;
     }
-    entry_notify(&entry, CONFIG_EVENT_STRING, "set");
     reply_ok(ctx->reply);
 }
 
@@ -207,7 +253,7 @@ void cmd_setnx(struct command_context *ctx)
 {
     struct entry entry;
     bool absent = !command_open(ctx, 1, &entry);
-    if (absent && store_value(ctx, &entry, ctx->argv[2], ITEM_NO_DEADLINE) != VALUE_OK)
+    if (absent && set_value(ctx, &entry, ctx->argv[2], ITEM_NO_DEADLINE) != VALUE_OK)
         command_out_of_memory(ctx);
     else
         reply_integer(ctx->reply, absent);
@@ -220,7 +266,7 @@ static void set_with_deadline(struct command_context *ctx, enum expire_unit unit
     if (!command_arg_int(ctx, 2, &amount) || !command_deadline(ctx, amount, unit, false, &deadline_ms))
         return;
     command_open(ctx, 1, &entry);
-    if (store_value(ctx, &entry, ctx->argv[3], deadline_ms) != VALUE_OK) {
+    if (set_value(ctx, &entry, ctx->argv[3], deadline_ms) != VALUE_OK) {
         command_out_of_memory(ctx);
         return;
     }
@@ -243,7 +289,7 @@ void cmd_getset(struct command_context *ctx)
     struct entry entry;
     size_t reply_start = reply_len(ctx->reply);
     if (!reply_value(ctx, &entry)) return;
-    if (store_value(ctx, &entry, ctx->argv[2], ITEM_NO_DEADLINE) == VALUE_OK) return;
+    if (set_value(ctx, &entry, ctx->argv[2], ITEM_NO_DEADLINE) == VALUE_OK) return;
     reply_truncate(ctx->reply, reply_start);
     command_out_of_memory(ctx);
 }
@@ -317,13 +363,12 @@ static bool set_pairs(struct command_context *ctx)
             entry_access(&entry, partitions[i], &keys[i]);
         else
             command_open(ctx, 1 + 2 * i, &entry);
-        int done = mutate_string_set(&entry, ctx->argv[2 + 2 * i], ITEM_NO_DEADLINE);
+        int done = set_value(ctx, &entry, ctx->argv[2 + 2 * i], ITEM_NO_DEADLINE);
         if (count == 1 && done != VALUE_OK) {
             command_out_of_memory(ctx);
             return false;
         }
         CHECK(done == VALUE_OK); /* reserved */
-        entry_notify(&entry, CONFIG_EVENT_STRING, "set");
     }
     mutate_release(ctx->env);
     return true;
@@ -350,6 +395,52 @@ void cmd_msetnx(struct command_context *ctx)
         return;
     }
     if (set_pairs(ctx)) reply_integer(ctx->reply, 1);
+}
+
+/* Reserves memory for the pairs from argv[2] to before argv[end], each with a TTL. */
+static bool reserve_timed_pairs(struct command_context *ctx, int end)
+{
+    for (int i = 2; i < end; i += 2) {
+        struct key key = command_key(ctx, ctx->argv[i]);
+        struct partition *partition = command_partition(ctx, &key);
+        if (mutate_reserve_string(partition, &key, ctx->argv[i + 1].len) != VALUE_OK ||
+            mutate_reserve_ttl(partition) != VALUE_OK)
+            return false;
+    }
+    return true;
+}
+
+void cmd_msetex(struct command_context *ctx)
+{
+    struct options options = {0};
+    struct entry entry;
+    int64_t deadline_ms;
+    const int end = msetex_options_at(ctx->argv, ctx->argc);
+    if (!end) {
+        reply_error(ctx->reply, msetex_layout_error(ctx->argv));
+        return;
+    }
+    if (!parse_options(ctx, end, OPTIONS_OF_MSETEX, &options) || !parse_deadline(ctx, &options, &deadline_ms))
+        return;
+    for (int i = 2; i < end && options.flags & OPTION_CONDITIONS; i += 2) {
+        if (!(options.flags & (command_open(ctx, i, &entry) ? OPTION_NX : OPTION_XX))) continue;
+        reply_integer(ctx->reply, 0);
+        return;
+    }
+    if (!reserve_timed_pairs(ctx, end)) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    for (int i = 2; i < end; i += 2) {
+        bool keeps_ttl = command_open(ctx, i, &entry) && options.flags & OPTION_KEEPTTL;
+        CHECK(store_value(ctx, &entry, ctx->argv[i + 1],
+                          keeps_ttl ? item_deadline(entry.item) : deadline_ms) == VALUE_OK);
+        if (options.deadline_at) entry_notify(&entry, CONFIG_EVENT_GENERIC, "expire");
+        entry_notify(&entry, CONFIG_EVENT_STRING, "set");
+        if (!entry.item) entry_notify(&entry, CONFIG_EVENT_EXPIRED, "expired");
+    }
+    mutate_release(ctx->env);
+    reply_integer(ctx->reply, 1);
 }
 
 /* ---- changing parts ---- */

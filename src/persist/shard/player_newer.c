@@ -1,8 +1,5 @@
 /* What Redis 8.2 to 8.8 and Valkey 8.1 to 9.1 write into their append-only files and replication streams, in
- * terms of the commands that weft has (contract in player_newer.h).
- *
- * Both servers write a conditional command only if its condition has held, so conditions are dropped. Most of
- * their new commands never get here: they write INCREX as SET, for example. */
+ * terms of the commands that weft has (contract in player_newer.h). */
 #include "persist/shard/player_newer.h"
 
 #include "command/newer.h"
@@ -47,55 +44,6 @@ static void warn(struct player *p, enum rdb_loss kind, struct slice key)
             is_number(p->queue[i].argv[1], 0, UINT8_MAX, &selected))
             db = (uint8_t)selected;
     losses_log_key(p->shard, kind, &(struct key){.name = key, .db = db});
-}
-
-/* ---- strings and hashes ---- */
-
-/* SET key value [IFEQ | IFNE | IFDEQ | IFDNE operand] ... */
-static void drop_set_conditions(struct slice *argv, int *argc)
-{
-    for (int i = 3; i + 1 < *argc;) {
-        if (slice_is_word(argv[i], "IFEQ") || slice_is_word(argv[i], "IFNE") ||
-            slice_is_word(argv[i], "IFDEQ") || slice_is_word(argv[i], "IFDNE"))
-            drop_words(argv, argc, i, 2);
-        else
-            i++;
-    }
-}
-
-/* MSETEX count key value ... [NX | XX] [PXAT ms | KEEPTTL] is a transaction of SETs. */
-static enum player_rewrite rewrite_msetex(struct player *p, const struct slice *argv, int argc)
-{
-    struct slice set[5] = {SLICE("SET")};
-    enum player_rewrite result = REWRITE_QUEUED;
-    int64_t count = 0;
-    int words = 3;
-    if (argc < 4 || !is_number(argv[1], 1, (argc - 2) / 2, &count)) return REWRITE_MALFORMED;
-    for (int i = 2 + 2 * (int)count; i < argc; i++) {
-        if (slice_is_word(argv[i], "NX") || slice_is_word(argv[i], "XX")) continue;
-        if (words == ARRAY_LEN(set)) return REWRITE_MALFORMED;
-        set[words++] = argv[i];
-    }
-    for (int i = 0; i < count && result == REWRITE_QUEUED; i++) {
-        memcpy(set + 1, argv + 2 + 2 * i, 2 * sizeof *set);
-        result = queue_as(p, "set", NULL, "MSETEX", set, words);
-    }
-    return result;
-}
-
-/* Redis 8.4 lets options follow "FIELDS count ...", which has `width` words for each field. */
-static void move_fields_to_end(struct slice *argv, int argc, int width)
-{
-    struct slice options[8];
-    int64_t count = 0;
-    int at = 2;
-    while (at < argc && !slice_is_word(argv[at], "FIELDS")) at++;
-    if (at + 1 >= argc || !is_number(argv[at + 1], 1, (argc - at - 2) / width, &count)) return;
-    size_t fields_len = 2 + (size_t)count * (size_t)width, options_len = (size_t)(argc - at) - fields_len;
-    if (options_len == 0 || options_len > ARRAY_LEN(options)) return;
-    memcpy(options, argv + at + fields_len, options_len * sizeof *argv);
-    memmove(argv + at + options_len, argv + at, fields_len * sizeof *argv);
-    memcpy(argv + at, options, options_len * sizeof *argv);
 }
 
 /* ---- streams ---- */
@@ -164,9 +112,6 @@ static enum player_rewrite rewrite_xadd_or_xtrim(struct player *p, bool is_xadd,
 static enum player_rewrite rewrite_unknown(struct player *p, struct slice *argv, int argc)
 {
     struct slice name = argv[0];
-    if (slice_is_word(name, "MSETEX")) return rewrite_msetex(p, argv, argc);
-    if (slice_is_word(name, "DELEX")) /* with a condition it is written as DEL */
-        return argc == 2 ? queue_as(p, "del", NULL, NULL, argv, argc) : REWRITE_MALFORMED;
     if (slice_is_word(name, "XDELEX")) return queue_as(p, "xdel", newer_xdelex, NULL, argv, argc);
     if (slice_is_word(name, "XACKDEL")) return queue_as(p, "xack", newer_xackdel, NULL, argv, argc);
     if (argc > 1 && slice_is_word(name, "XNACK")) {
@@ -187,11 +132,5 @@ enum player_rewrite player_rewrite(struct player *p, const struct command *comma
     command_handler *handler = command->handler;
     if (handler == cmd_xadd || handler == cmd_xtrim)
         return rewrite_xadd_or_xtrim(p, handler == cmd_xadd, argv, argc);
-    if (handler == cmd_set)
-        drop_set_conditions(argv, argc);
-    else if (handler == cmd_hsetex)
-        move_fields_to_end(argv, *argc, 2);
-    else if (handler == cmd_hpexpireat)
-        move_fields_to_end(argv, *argc, 1);
     return REWRITE_IN_PLACE;
 }

@@ -23,6 +23,8 @@
 int mutate_reserve_elements(struct entry *entry, uint64_t count, uint64_t bytes);
 /* A string of `len` bytes is set as the value of this key, whatever it holds now. */
 int mutate_reserve_string(struct partition *partition, const struct key *key, size_t len);
+/* A key of this partition gets a TTL, in addition to what was reserved for its value. */
+int mutate_reserve_ttl(struct partition *partition);
 /* In the stream of this key, which may be absent or about to replace something else, `names` groups or
  * consumers with names of `bytes` bytes in sum are made, and `count` entries become pending. */
 int mutate_reserve_pending(struct entry *entry, uint64_t names, uint64_t bytes, uint64_t count);
