@@ -37,6 +37,10 @@ SUITES = [
      '--lenient-encodings'),
     ('events-4', 10, 'test/differential/run.py --events --server {server} --shards 4 --commands 8000 --seed 78 '
      '--lenient-encodings'),
+    ('differential-redis88', 5, 'test/differential/run.py --peer redis88 --events --server {server} --shards 2 '
+     '--commands 8000 --seed 88 --lenient-encodings'),
+    ('differential-valkey9', 5, 'test/differential/run.py --peer valkey9 --events --server {server} --shards 2 '
+     '--commands 5000 --seed 91 --lenient-encodings'),
     ('differential-selftest', 10, 'test/differential/selftest.py'),
     ('tcl', 90, 'test/tcl/run.py --server {server} --jobs 2 --short'),
     ('client-redis-cli', 10, 'test/clients/redis_cli_test.py --server {server} --shards 2'),
