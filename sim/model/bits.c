@@ -140,12 +140,30 @@ static char combine(char op, char a, char b)
     return op == '&' ? a & b : op == '|' ? a | b : a ^ b;
 }
 
+/* DIFF, DIFF1, ANDOR and ONE, bit by bit: from the first source's bit and the number of others that have it. */
+static char counted_byte(struct model_context *c, size_t n, const struct slice *sources)
+{
+    unsigned result = 0;
+    bool diff = arg_is(c, 1, "DIFF"), diff1 = arg_is(c, 1, "DIFF1"), andor = arg_is(c, 1, "ANDOR");
+    for (unsigned bit = 1; bit < 256; bit <<= 1) {
+        size_t first = 0, others = 0;
+        for (size_t i = 0; i < argc(c) - 3; i++)
+            if (n < sources[i].len && (unsigned char)sources[i].ptr[n] & bit) ++*(i ? &others : &first);
+        if (diff ? first && !others : diff1 ? !first && others : andor ? first && others : first + others == 1)
+            result |= bit;
+    }
+    return (char)result;
+}
+
 static const struct value *do_bitop(struct model_context *c)
 {
+    const char *of_two = arg_is(c, 1, "DIFF") ? "DIFF" : arg_is(c, 1, "DIFF1") ? "DIFF1" : arg_is(c, 1, "ANDOR") ? "ANDOR" : NULL;
+    bool is_counted = of_two || arg_is(c, 1, "ONE");
     char op = arg_is(c, 1, "AND") ? '&' : arg_is(c, 1, "OR") ? '|' : arg_is(c, 1, "XOR") ? '^' : '~';
-    if (op == '~' && !arg_is(c, 1, "NOT")) return want_syntax_error(c);
-    if (op == '~' && argc(c) != 4)
+    if (op == '~' && !is_counted && !arg_is(c, 1, "NOT")) return want_syntax_error(c);
+    if (op == '~' && !is_counted && argc(c) != 4)
         return want_error(c, "ERR BITOP NOT must be called with a single source key.");
+    if (of_two && argc(c) < 5) return want_error(c, "ERR BITOP %s must be called with at least two source keys.", of_two);
     size_t len = 0;
     const struct value *error = NULL;
     for (size_t i = 3; i < argc(c); i++) {
@@ -158,8 +176,11 @@ static const struct value *do_bitop(struct model_context *c)
         return want_integer(c, 0);
     }
     char *result = value_alloc(&c->model->arena, len);
-    for (size_t i = 3; i < argc(c); i++) {
-        struct slice from = string_or_empty(model_read(c, arg(c, i)));
+    struct slice *sources = value_alloc(&c->model->arena, argc(c) * sizeof *sources);
+    for (size_t i = 3; i < argc(c); i++) sources[i - 3] = string_or_empty(model_read(c, arg(c, i)));
+    for (size_t n = 0; n < len && is_counted; n++) result[n] = counted_byte(c, n, sources);
+    for (size_t i = 3; i < argc(c) && !is_counted; i++) {
+        struct slice from = sources[i - 3];
         for (size_t n = 0; n < len; n++) {
             char byte = n < from.len ? from.ptr[n] : '\0';
             result[n] = op == '~' ? (char)~byte : i == 3 ? byte : combine(op, result[n], byte);

@@ -269,7 +269,8 @@ bool read_element_scan(struct model_context *c, enum model_type type, struct sca
             if (arg_int64(c, i + 1, &count, reply) && count < 1) *reply = want_syntax_error(c);
         } else if (more && arg_is(c, i, "MATCH")) {
             options->pattern = arg(c, i + 1);
-        } else if (arg_is(c, i, "NOVALUES") && type == MODEL_HASH) {
+        } else if ((arg_is(c, i, "NOVALUES") && type == MODEL_HASH) ||
+                   (arg_is(c, i, "NOSCORES") && type == MODEL_ZSET)) {
             options->no_values = true;
             i--;
         } else if (arg_is(c, i, "NOVALUES")) {

@@ -27,17 +27,26 @@ static bool read_field_deadline(struct model_context *c, size_t i, bool seconds,
     return true;
 }
 
-/* FIELDS at argument i, a number, and just so many names. */
-static bool read_fields(struct model_context *c, size_t i, const char *text, size_t *first,
+/* The argument after the fields whose number is argument i + 1, if there is one; else argc. */
+static size_t after_fields(struct model_context *c, size_t i, size_t width)
+{
+    int64_t n;
+    if (i + 1 >= argc(c) || !read_int64(arg(c, i + 1), &n) || n < 1 || (uint64_t)n > argc(c)) return argc(c);
+    size_t end = i + 2 + (size_t)n * width;
+    return end < argc(c) ? end : argc(c);
+}
+
+/* FIELDS at argument i, a number, and just so many names before argument `end`. */
+static bool read_fields(struct model_context *c, size_t i, size_t end, const char *text, size_t *first,
                         const struct value **error)
 {
     int64_t n;
-    if (!arg_is(c, i, "FIELDS")) {
+    if (!arg_is(c, i, "FIELDS") || i + 1 >= end) {
         *error = want_error(c, "ERR Mandatory argument FIELDS is missing or not at the right position");
         return false;
     }
     if (!arg_int64_in(c, i + 1, 1, INT64_MAX, text, &n, error)) return false;
-    if ((uint64_t)n != argc(c) - i - 2) {
+    if ((uint64_t)n != end - i - 2) {
         *error = want_error(c, "ERR The `numfields` parameter must match the number of arguments");
         return false;
     }
@@ -79,6 +88,14 @@ static int expire_field(struct model_context *c, struct model_hash *hash, struct
     return SET;
 }
 
+static const char *condition_at(struct model_context *c, size_t i)
+{
+    static const char *const words[] = {"NX", "XX", "GT", "LT"};
+    for (size_t w = 0; w < ARRAY_LEN(words); w++)
+        if (arg_is(c, i, words[w])) return words[w];
+    return NULL;
+}
+
 static const struct value *expire_fields(struct model_context *c, bool seconds, bool absolute)
 {
     const struct value *error = NULL;
@@ -86,16 +103,19 @@ static const struct value *expire_fields(struct model_context *c, bool seconds, 
     size_t first;
     struct model_object *object = model_typed(c, arg(c, 1), MODEL_HASH, &error);
     if (error || !read_field_deadline(c, 2, seconds, absolute, &deadline_ms, &error)) return error;
-    struct condition o = {arg_is(c, 3, "NX"), arg_is(c, 3, "XX"), arg_is(c, 3, "GT"), arg_is(c, 3, "LT")};
-    bool conditional = o.nx || o.xx || o.gt || o.lt;
-    if (!read_fields(c, conditional ? 4 : 3, "ERR Parameter `numFields` should be greater than 0", &first,
-                     &error))
+    /* One condition, before or after the fields. */
+    const char *word = condition_at(c, 3);
+    size_t at = word ? 4 : 3, end = argc(c);
+    if (!word && after_fields(c, at, 1) == end - 1 && condition_at(c, end - 1)) word = condition_at(c, --end);
+    char letter = word ? word[0] : '\0';
+    struct condition o = {letter == 'N', letter == 'X', letter == 'G', letter == 'L'};
+    if (!read_fields(c, at, end, "ERR Parameter `numFields` should be greater than 0", &first, &error))
         return error;
-    struct value *reply = want_array(c, argc(c) - first);
+    struct value *reply = want_array(c, end - first);
     struct model_hash *hash = object ? as_hash(object) : NULL;
     bool changed = false;
     if (hash != NULL) hash->had_deadline = true;
-    for (size_t i = first; i < argc(c); i++) {
+    for (size_t i = first; i < end; i++) {
         struct model_field *f = hash ? model_hash_find(hash, arg(c, i)) : NULL;
         int result = NO_FIELD;
         if (f != NULL && (!deadline_is_over(f->deadline_ms, c->now_ms) || acted_on(c, i - first)))
@@ -147,7 +167,7 @@ static const struct value *deadlines_of(struct model_context *c, bool seconds, b
     const struct value *error = NULL;
     size_t first;
     struct model_object *object = model_typed(c, arg(c, 1), MODEL_HASH, &error);
-    if (error || !read_fields(c, 2, NOT_POSITIVE, &first, &error)) return error;
+    if (error || !read_fields(c, 2, argc(c), NOT_POSITIVE, &first, &error)) return error;
     struct value *reply = want_array(c, argc(c) - first);
     for (size_t i = first; i < argc(c); i++) {
         struct model_field *f = object ? model_hash_get(as_hash(object), arg(c, i), c->now_ms) : NULL;
@@ -181,7 +201,7 @@ static const struct value *do_hpersist(struct model_context *c)
     const struct value *error = NULL;
     size_t first;
     struct model_object *object = model_typed(c, arg(c, 1), MODEL_HASH, &error);
-    if (error || !read_fields(c, 2, NOT_POSITIVE, &first, &error)) return error;
+    if (error || !read_fields(c, 2, argc(c), NOT_POSITIVE, &first, &error)) return error;
     struct value *reply = want_array(c, argc(c) - first);
     bool changed = false;
     for (size_t i = first; i < argc(c); i++) {
@@ -202,7 +222,7 @@ static const struct value *do_hgetdel(struct model_context *c)
     const struct value *error = NULL;
     size_t first;
     struct model_object *object = model_typed(c, arg(c, 1), MODEL_HASH, &error);
-    if (error || !read_fields(c, 2, NOT_POSITIVE, &first, &error)) return error;
+    if (error || !read_fields(c, 2, argc(c), NOT_POSITIVE, &first, &error)) return error;
     struct value *reply = want_array(c, argc(c) - first);
     bool changed = false;
     for (size_t i = first; i < argc(c); i++) {
@@ -230,17 +250,20 @@ static const struct value *do_hgetex(struct model_context *c)
     struct model_object *object = model_typed(c, arg(c, 1), MODEL_HASH, &error);
     if (error) return error;
     int64_t deadline_ms = -1;
-    bool seconds, absolute, persist = arg_is(c, 2, "PERSIST");
-    bool timed = is_deadline_word(c, 2, &seconds, &absolute);
-    size_t first;
-    if (timed && !read_field_deadline(c, 3, seconds, absolute, &deadline_ms, &error)) return error;
-    if (!read_fields(c, timed ? 4 : persist ? 3 : 2, NOT_POSITIVE, &first, &error)) return error;
-    struct value *reply = want_array(c, argc(c) - first);
+    bool seconds, absolute;
+    size_t first, end = arg_is(c, 2, "FIELDS") ? after_fields(c, 2, 1) : argc(c), left = argc(c) - end;
+    bool trails = left == 1 ? arg_is(c, end, "PERSIST") : left == 2 && is_deadline_word(c, end, &seconds, &absolute);
+    size_t option = trails ? end : 2;
+    bool persist = arg_is(c, option, "PERSIST"), timed = is_deadline_word(c, option, &seconds, &absolute);
+    if (!trails) end = argc(c);
+    if (timed && !read_field_deadline(c, option + 1, seconds, absolute, &deadline_ms, &error)) return error;
+    if (!read_fields(c, trails ? 2 : timed ? 4 : persist ? 3 : 2, end, NOT_POSITIVE, &first, &error)) return error;
+    struct value *reply = want_array(c, end - first);
     struct model_hash *hash = object ? as_hash(object) : NULL;
     struct condition none = {0};
     bool changed = false;
     if (hash != NULL && (timed || persist)) hash->had_deadline = true;
-    for (size_t i = first; i < argc(c); i++) {
+    for (size_t i = first; i < end; i++) {
         struct model_field *f = hash ? model_hash_get(hash, arg(c, i), c->now_ms) : NULL;
         set_item(reply, i - first, f ? want_bulk(c, f->value) : want_null(c));
         if (f == NULL) continue;
@@ -257,9 +280,9 @@ static const struct value *do_hgetex(struct model_context *c)
 }
 
 struct hsetex_options {
-    bool fnx, fxx, keep_ttl, timed;
+    bool fnx, fxx, nx, xx, keep_ttl, timed;
     int64_t deadline_ms;
-    size_t first; /* of the names */
+    size_t first, end; /* of the names */
 };
 
 static const struct value *read_hsetex_options(struct model_context *c, struct hsetex_options *o)
@@ -267,16 +290,19 @@ static const struct value *read_hsetex_options(struct model_context *c, struct h
     const struct value *error = NULL;
     for (size_t i = 2; i < argc(c); i++) {
         bool seconds, absolute, timed = is_deadline_word(c, i, &seconds, &absolute);
-        if (arg_is(c, i, "FIELDS")) {
+        if (arg_is(c, i, "FIELDS") && !o->first) {
             int64_t n;
             if (argc(c) - i < 4) return want_wrong_arity(c);
             if (!arg_int64_in(c, i + 1, 1, INT32_MAX, "ERR invalid number of fields", &n, &error))
                 return error;
-            if (argc(c) - i - 2 != 2 * (uint64_t)n) return want_wrong_arity(c);
+            if (argc(c) - i - 2 < 2 * (uint64_t)n) return want_wrong_arity(c);
             o->first = i + 2;
-            return NULL;
-        }
-        if (arg_is(c, i, "FNX") || arg_is(c, i, "FXX")) {
+            o->end = o->first + 2 * (size_t)n;
+            i = o->end - 1;
+        } else if (!o->first && (arg_is(c, i, "NX") || arg_is(c, i, "XX"))) {
+            *(arg_is(c, i, "NX") ? &o->nx : &o->xx) = true;
+            if (o->nx && o->xx) return want_syntax_error(c);
+        } else if (arg_is(c, i, "FNX") || arg_is(c, i, "FXX")) {
             if (o->fnx || o->fxx)
                 return want_error(c, "ERR Only one of FXX or FNX arguments can be specified");
             o->fnx = arg_is(c, i, "FNX");
@@ -294,24 +320,25 @@ static const struct value *read_hsetex_options(struct model_context *c, struct h
             return want_error(c, "ERR unknown argument: %.*s", (int)arg(c, i).len, arg(c, i).ptr);
         }
     }
-    return want_wrong_arity(c);
+    return o->first ? NULL : want_wrong_arity(c);
 }
 
 static const struct value *do_hsetex(struct model_context *c)
 {
     struct hsetex_options o = {0};
     const struct value *error = read_hsetex_options(c, &o);
-    if (error) return error;
+    if (error) return o.first ? want_wrong_arity(c) : error; /* bad options after the pairs count as pairs */
     struct model_object *object = model_typed(c, arg(c, 1), MODEL_HASH, &error);
     if (error) return error;
-    for (size_t i = o.first; i < argc(c) && (o.fnx || o.fxx); i += 2) {
+    if (object ? o.nx : o.xx) return want_integer(c, 0);
+    for (size_t i = o.first; i < o.end && (o.fnx || o.fxx); i += 2) {
         bool there = object != NULL && model_hash_get(as_hash(object), arg(c, i), c->now_ms) != NULL;
         if (there == o.fnx) return want_integer(c, 0);
     }
     struct model_hash *hash = model_hash_open(c, arg(c, 1), &error);
     struct condition none = {0};
     if (o.timed) hash->had_deadline = true;
-    for (size_t i = o.first; i < argc(c); i += 2) {
+    for (size_t i = o.first; i < o.end; i += 2) {
         model_hash_put(c, hash, arg(c, i), arg(c, i + 1), o.keep_ttl);
         if (o.timed) expire_field(c, hash, model_hash_find(hash, arg(c, i)), &none, o.deadline_ms);
     }

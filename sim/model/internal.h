@@ -353,7 +353,13 @@ struct model_row {
 /* Redis's glob patterns. */
 bool glob_matches(struct slice pattern, struct slice text);
 
+/* Argument i is IFEQ, IFNE, IFDEQ or IFDNE. */
+bool arg_is_comparison(const struct model_context *c, size_t i);
+/* That comparison of the key in argument 1 with argument i + 1. Initialise *error with NULL. */
+bool model_comparison_holds(struct model_context *c, size_t i, const struct value **error);
+
 extern const struct model_row model_rows_string[];
+extern const struct model_row model_rows_string_conditional[];
 extern const struct model_row model_rows_bits[];
 extern const struct model_row model_rows_key[];
 extern const struct model_row model_rows_expire[];

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 static const struct model_row *const families[] = {
+    model_rows_string_conditional,
     model_rows_string,     model_rows_bits,         model_rows_key,         model_rows_expire,
     model_rows_list,       model_rows_set,          model_rows_set_algebra, model_rows_zset,
     model_rows_zset_range, model_rows_zset_combine, model_rows_stream,      model_rows_stream_group,

@@ -99,6 +99,20 @@ static bool take_deadline_option(struct model_context *c, size_t *i, bool others
     return false;
 }
 
+static void put_string(struct model_context *c, struct slice key, struct slice value, bool keep_ttl,
+                       int64_t deadline_ms)
+{
+    struct model_object *object = model_string_create(value);
+    if (keep_ttl)
+        model_put_keep_ttl(c, key, object);
+    else
+        model_put(c, key, object);
+    if (deadline_ms >= 0 && deadline_ms < c->now_ms && c->model->options.drops_born_dead)
+        model_drop(c, key); /* also for a shard whose turn has begun earlier */
+    else if (deadline_ms >= 0)
+        model_set_deadline(c, key, deadline_ms);
+}
+
 static const struct value *set_generic(struct model_context *c, struct slice value, bool nx, bool xx,
                                        bool get, bool keep_ttl, int64_t deadline_ms, const struct value *done,
                                        const struct value *not_done)
@@ -110,38 +124,57 @@ static const struct value *set_generic(struct model_context *c, struct slice val
     }
     bool found = model_read(c, key) != NULL;
     if ((nx && found) || (xx && !found)) return not_done;
-    struct model_object *object = model_string_create(value);
-    if (keep_ttl)
-        model_put_keep_ttl(c, key, object);
-    else
-        model_put(c, key, object);
-    if (deadline_ms >= 0 && deadline_ms < c->now_ms && c->model->options.drops_born_dead)
-        model_drop(c, key); /* also for a shard whose turn has begun earlier */
-    else if (deadline_ms >= 0)
-        model_set_deadline(c, key, deadline_ms);
+    put_string(c, key, value, keep_ttl, deadline_ms);
     return done;
+}
+
+/* The options of SET and MSETEX. */
+struct set_options {
+    bool nx, xx, get, keep_ttl;
+    size_t comparison_at;
+    int64_t deadline_ms;
+};
+
+static bool may_compare(struct model_context *c, size_t i, const struct set_options *o)
+{
+    if (!arg_is_comparison(c, i) || i + 1 == argc(c) || o->nx || o->xx) return false;
+    struct slice word = arg(c, i), earlier = arg(c, o->comparison_at ? o->comparison_at : i);
+    return word.len == earlier.len && strncasecmp(word.ptr, earlier.ptr, word.len) == 0;
+}
+
+static const struct value *read_set_options(struct model_context *c, size_t first, bool is_set,
+                                            struct set_options *o)
+{
+    struct deadline_option option = {0};
+    const struct value *error = NULL;
+    *o = (struct set_options){.deadline_ms = -1};
+    for (size_t i = first; i < argc(c); i++) {
+        if (arg_is(c, i, "NX") && !o->xx)
+            o->nx = true;
+        else if (arg_is(c, i, "XX") && !o->nx)
+            o->xx = true;
+        else if (is_set && arg_is(c, i, "GET"))
+            o->get = true;
+        else if (is_set && may_compare(c, i, o))
+            o->comparison_at = i++;
+        else if (arg_is(c, i, "KEEPTTL") && option.word == NULL)
+            o->keep_ttl = true;
+        else if (!take_deadline_option(c, &i, o->keep_ttl, &option))
+            return want_syntax_error(c);
+    }
+    if (option.word) read_deadline(c, option.at, option.word, &o->deadline_ms, &error);
+    return error;
 }
 
 static const struct value *do_set(struct model_context *c)
 {
-    bool nx = false, xx = false, get = false, keep_ttl = false;
-    struct deadline_option option = {0};
-    for (size_t i = 3; i < argc(c); i++) {
-        if (arg_is(c, i, "NX") && !xx)
-            nx = true;
-        else if (arg_is(c, i, "XX") && !nx)
-            xx = true;
-        else if (arg_is(c, i, "GET"))
-            get = true;
-        else if (arg_is(c, i, "KEEPTTL") && option.word == NULL)
-            keep_ttl = true;
-        else if (!take_deadline_option(c, &i, keep_ttl, &option))
-            return want_syntax_error(c);
-    }
-    const struct value *error = NULL;
-    int64_t deadline_ms = -1;
-    if (option.word && !read_deadline(c, option.at, option.word, &deadline_ms, &error)) return error;
-    return set_generic(c, arg(c, 2), nx, xx, get, keep_ttl, deadline_ms, want_ok(c), want_null(c));
+    struct set_options o;
+    const struct value *error = read_set_options(c, 3, true, &o);
+    if (error) return error;
+    bool is_refused = o.nx && model_read(c, arg(c, 1)) != NULL;
+    if (o.comparison_at && !is_refused && !model_comparison_holds(c, o.comparison_at, &error))
+        return error ? error : o.get ? do_get(c) : want_null(c);
+    return set_generic(c, arg(c, 2), o.nx, o.xx, o.get, o.keep_ttl, o.deadline_ms, want_ok(c), want_null(c));
 }
 
 static const struct value *do_setnx(struct model_context *c)
@@ -235,6 +268,22 @@ static const struct value *do_msetnx(struct model_context *c)
     for (size_t i = 1; i < argc(c); i += 2)
         if (model_read(c, arg(c, i)) != NULL) return want_integer(c, 0);
     do_mset(c);
+    return want_integer(c, 1);
+}
+
+static const struct value *do_msetex(struct model_context *c)
+{
+    struct set_options o;
+    const struct value *error = NULL;
+    int64_t count;
+    if (!arg_int64_in(c, 1, 1, INT32_MAX, "ERR invalid numkeys value", &count, &error)) return error;
+    size_t end = 2 + 2 * (size_t)count;
+    if (end > argc(c)) return want_error(c, "ERR wrong number of key-value pairs");
+    error = read_set_options(c, end, false, &o);
+    if (error) return error;
+    for (size_t i = 2; i < end; i += 2)
+        if (model_read(c, arg(c, i)) != NULL ? o.nx : o.xx) return want_integer(c, 0);
+    for (size_t i = 2; i < end; i += 2) put_string(c, arg(c, i), arg(c, i + 1), o.keep_ttl, o.deadline_ms);
     return want_integer(c, 1);
 }
 
@@ -409,6 +458,7 @@ const struct model_row model_rows_string[] = {
     {"lcs", -3, 0, model_do_lcs},
     {"mget", -2, 0, do_mget},
     {"mset", -3, MODEL_TAKES_MEMORY, do_mset},
+    {"msetex", -4, MODEL_TAKES_MEMORY, do_msetex},
     {"msetnx", -3, MODEL_TAKES_MEMORY, do_msetnx},
     {"psetex", 4, MODEL_TAKES_MEMORY, do_psetex},
     {"set", -3, MODEL_TAKES_MEMORY, do_set},

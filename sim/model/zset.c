@@ -523,7 +523,7 @@ static const struct value *run_zscan(struct model_context *c)
     if (!read_element_scan(c, MODEL_ZSET, &options, &object, &reply)) return reply;
     struct model_zset *zset = as_zset(object);
     by_bytes(c, zset, &members, &scores);
-    return judge_element_scan(c, &zset->scans, &options, members, scores, zset->count);
+    return judge_element_scan(c, &zset->scans, &options, members, options.no_values ? NULL : scores, zset->count);
 }
 
 const struct model_row model_rows_zset[] = {

@@ -9,7 +9,7 @@
 #include <math.h>
 
 enum operation { DIFFERENCE, INTERSECTION, UNION };
-enum aggregate { SUM, MIN, MAX };
+enum aggregate { SUM, MIN, MAX, COUNT };
 
 struct input {
     const struct model_object *object; /* NULL: not there */
@@ -93,6 +93,8 @@ static const struct value *read_options(struct model_context *c, struct combinat
                 k->aggregate = MIN;
             else if (arg_is(c, i + 1, "MAX"))
                 k->aggregate = MAX;
+            else if (arg_is(c, i + 1, "COUNT"))
+                k->aggregate = COUNT;
             else
                 return want_syntax_error(c);
             i += 2;
@@ -130,7 +132,7 @@ static double number_or_zero(double score)
 
 static double aggregate(enum aggregate how, double sum, double score)
 {
-    if (how == SUM) return number_or_zero(sum + score);
+    if (how == SUM || how == COUNT) return number_or_zero(sum + score);
     if (how == MIN) return score < sum ? score : sum;
     return score > sum ? score : sum;
 }
@@ -142,7 +144,7 @@ static bool combine_one(const struct combination *k, struct slice member, double
     for (size_t i = 0; i < k->count; i++) {
         double score;
         if (!find_in(&k->inputs[i], member, &score)) continue;
-        double weighted = score * k->inputs[i].weight;
+        double weighted = (k->aggregate == COUNT ? 1 : score) * k->inputs[i].weight;
         /* An intersection lets 0 * infinity stand until it is added: MIN and MAX then ignore it. */
         if (having == 0 || k->operation == UNION) weighted = number_or_zero(weighted);
         *out = having++ ? aggregate(k->aggregate, *out, weighted) : weighted;

@@ -21,7 +21,7 @@
 const char *const workload_family_names[] = {"string", "bit",    "key",        "hash",   "list",  "set",
                                              "zset",   "stream", "expire",     "server", "flush", "register",
                                              "append", "node",   "connection", "litmus", "pubsub",
-                                             "script", "bank", "jobs", "count", "cause", "merge", NULL};
+                                             "script", "bank", "jobs", "count", "cause", "merge", "newer", NULL};
 
 const struct workload_template workload_templates[] = {
     {FAMILY_STRING, 6, "GET $s"},
@@ -303,6 +303,23 @@ const struct workload_template workload_templates[] = {
     {FAMILY_FLUSH, 2, "FLUSHDB [ ( ASYNC | SYNC ) ]"},
     {FAMILY_FLUSH, 1, "FLUSHALL [ ( ASYNC | SYNC ) ]"},
     {FAMILY_FLUSH, 2, "SWAPDB $d $d"},
+
+    {FAMILY_NEWER, 3, "SET $s ( a | 10 )"},
+    {FAMILY_NEWER, 4, "SET $s ( a | 10 | $v ) ( IFEQ | IFNE ) ( a | 10 ) [ GET ] [ ( PX $E | PXAT $B | KEEPTTL ) ]"},
+    {FAMILY_NEWER, 2, "SET $s ( a | $v ) ( IFDEQ | IFDNE ) ( e6c632b61e964e1f | E6C632B61E964E1F | $u ) [ GET ] [ EX $e ]"},
+    {FAMILY_NEWER, 2, "DELEX $s ( IFEQ a | IFNE 10 | IFDEQ e6c632b61e964e1f | IFDNE e6c632b61e964e1f )"},
+    {FAMILY_NEWER, 1, "DELEX $k"},
+    {FAMILY_NEWER, 1, "DELIFEQ $s ( a | 10 )"},
+    {FAMILY_NEWER, 2, "DIGEST $s"},
+    {FAMILY_NEWER, 4, "MSETEX #{ $s $v } [ ( NX | XX ) ] [ ( EX $e | PX $E | EXAT $A | PXAT $B | KEEPTTL ) ]"},
+    {FAMILY_NEWER, 4, "INCREX $n [ BYINT $I ] [ LBOUND $i ] [ UBOUND $I ] [ SATURATE ] [ ( PX $E [ ENX ] | PXAT $B | PERSIST ) ]"},
+    {FAMILY_NEWER, 2, "INCREX $n BYFLOAT $F [ LBOUND $F ] [ UBOUND $F ] [ SATURATE ] [ ( EX $e ENX | PERSIST ) ]"},
+    {FAMILY_NEWER, 2, "BITOP ( DIFF | DIFF1 | ANDOR | ONE ) $b $b { $b }"},
+    {FAMILY_NEWER, 1, "( ZUNIONSTORE | ZINTERSTORE ) $z 2 $z $z [ WEIGHTS $i $i ] AGGREGATE COUNT"},
+    {FAMILY_NEWER, 1, "ZSCAN $z 0 NOSCORES"},
+    {FAMILY_NEWER, 2, "HSETEX $h [ ( NX | XX ) ] FIELDS #{ $f $v } [ ( FNX | FXX ) ] [ ( PX $E | KEEPTTL ) ]"},
+    {FAMILY_NEWER, 1, "HPEXPIRE $h $E FIELDS #{ $f } ( NX | XX | GT | LT )"},
+    {FAMILY_NEWER, 1, "HGETEX $h FIELDS #{ $f } ( PX $E | PERSIST )"},
 
     {FAMILY_MERGE, 4, "PFADD $y [ { $m } ]"},
     {FAMILY_MERGE, 1, "PFADD $y &{ $M }"},

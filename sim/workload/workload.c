@@ -488,7 +488,8 @@ static void draw_command(struct draw *d, uint32_t families)
     }
     expand(d, text, text + strlen(text));
     /* Not where a deadline must be far. */
-    if (family < FAMILY_SERVER && !d->workload->far_deadlines && chance(d, 2) && !may_wait(text)) mangle(d);
+    bool is_data = family < FAMILY_SERVER || family == FAMILY_NEWER;
+    if (is_data && !d->workload->far_deadlines && chance(d, 2) && !may_wait(text)) mangle(d);
 }
 
 /* ---- programs of scripts (program.h) ---- */

@@ -38,7 +38,8 @@ enum workload_family {
     FAMILY_JOBS = 1 << 19,   /* each pushed once, and waited for: there, too */
     FAMILY_COUNT = 1 << 20,  /* increments that nothing takes back: sim/oracle/peers.h */
     FAMILY_CAUSE = 1 << 21,  /* changes that follow from others: there, too */
-    FAMILY_MERGE = 1 << 22   /* for clusters, as the model lacks them: HyperLogLogs, places; and what merges with care */
+    FAMILY_MERGE = 1 << 22,  /* for clusters, as the model lacks them: HyperLogLogs, places; and what merges with care */
+    FAMILY_NEWER = 1 << 23   /* what Redis 8.0 lacks; only by --workload, so that seeds and tapes stay as they are */
 };
 #define BANK_ACCOUNTS 8
 #define COUNT_SUMS    4 /* of each type */
