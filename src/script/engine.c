@@ -197,7 +197,7 @@ static void close_state(struct script_engine *engine)
     engine->L = engine->running = NULL;
     engine->collect_at = COLLECT_BYTES;
     pool_free(&engine->pool);
-    engine->bytes = 0;
+    engine->bytes = engine->live_bytes = 0;
     free(engine->compiled);
     engine->compiled = NULL;
     engine->compiled_count = 0;
@@ -291,24 +291,42 @@ static void collect_all(struct script_engine *engine)
     engine->limit_bytes = limit;
 }
 
+static size_t used_bytes(const struct script_engine *engine)
+{
+    return (size_t)lua_gc(engine->L, LUA_GCCOUNT, 0) * 1024;
+}
+
 /* What a script leaves behind is collected bit by bit while others run; much of it at once. If that leaves
- * little but free blocks, the state begins anew: nothing in it outlives a script (L1).
- * Functions keep theirs. */
+ * little but free blocks, the state begins anew: nothing in it outlives a script (L1). */
 static void collect(struct script_engine *engine)
 {
     if (LIKELY(engine->bytes < engine->collect_at)) return;
     collect_all(engine);
     if (!engine->L) return;
-    size_t used = (size_t)lua_gc(engine->L, LUA_GCCOUNT, 0) * 1024;
+    size_t used = used_bytes(engine);
     engine->collect_at = 2 * engine->bytes + COLLECT_BYTES;
-    if (engine->bytes > 2 * used + COLLECT_BYTES && !engine->is_for_functions) close_state(engine);
+    if (engine->bytes > 2 * used + COLLECT_BYTES) close_state(engine);
+}
+
+/* Functions keep their state, so the pool has to return its free blocks: after growth, and after libraries
+ * have dropped most of what they kept. */
+static void collect_for_functions(struct script_engine *engine)
+{
+    const bool has_shrunk = engine->live_bytes > COLLECT_BYTES && used_bytes(engine) < engine->live_bytes / 2;
+    if (LIKELY(engine->bytes < engine->collect_at && !engine->met_limit && !has_shrunk)) return;
+    collect_all(engine);
+    engine->bytes -= pool_trim(&engine->pool);
+    engine->live_bytes = used_bytes(engine);
+    engine->collect_at = 2 * engine->bytes + COLLECT_BYTES;
 }
 
 void script_engine_tidy(struct script_engine *engine)
 {
-    if (UNLIKELY(engine->met_limit) && engine->is_for_functions) engine->collect_at = 0;
+    if (engine->L && engine->is_for_functions)
+        collect_for_functions(engine);
+    else if (engine->L)
+        collect(engine);
     engine->met_limit = false;
-    if (engine->L) collect(engine);
     trim(engine);
 }
 
@@ -450,11 +468,11 @@ static int run(lua_State *L)
         return 0;
     }
     if (r->compiles_only) return 0;
-    if (UNLIKELY(engine->json_changed)) script_reset_json(engine);
     if (r->function) {
         push_array(L, r->argv, r->key_count);
         push_array(L, r->argv + r->key_count, r->argc - r->key_count);
     } else {
+        if (UNLIKELY(engine->json_changed)) script_reset_json(engine);
         set_array(L, UPVALUE_KEYS, r->argv, r->key_count);
         set_array(L, UPVALUE_ARGV, r->argv + r->key_count, r->argc - r->key_count);
     }

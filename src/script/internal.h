@@ -57,7 +57,8 @@ struct script_engine {
     struct script_json *json; /* cjson's settings; Lua has them */
     bool json_changed;        /* … by the last script */
     bool is_for_functions;
-    bool met_limit; /* limit_bytes has refused an allocation since the last script_engine_tidy() */
+    size_t live_bytes; /* of functions: what Lua used after the last full collection */
+    bool met_limit;    /* limit_bytes has refused an allocation since the last script_engine_tidy() */
     uint64_t generation;
     struct script_loading *loading; /* NULL: no library is being loaded (function.c) */
     /* of the script that runs */

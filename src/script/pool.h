@@ -1,6 +1,6 @@
 /* pool: small blocks for one Lua state, which makes and drops many of them in each script. They are cut from
- * chunks and kept in lists, one for each size, until pool_free(). One thread. Tests:
- * test/unit/script_engine_test.c. */
+ * chunks and kept in lists, one for each size, until pool_trim() or pool_free(). One thread. Tests:
+ * test/unit/script_engine_test.c, script_pool_test.c. */
 #ifndef WEFT_SCRIPT_POOL_H
 #define WEFT_SCRIPT_POOL_H
 
@@ -16,7 +16,7 @@ struct pool_block {
 
 struct pool {
     struct pool_block *free[POOL_BLOCK_MAX / POOL_GRAIN + 1]; /* by size in grains */
-    struct pool_block *chunks;
+    struct pool_chunk *chunks;
     char *at; /* the rest of the youngest chunk */
     size_t left;
 };
@@ -54,6 +54,9 @@ static inline int pool_is_dry(const struct pool *pool, size_t bytes)
     return !pool->free[grains] && pool->left < grains * POOL_GRAIN;
 }
 
+/* Frees the chunks that have no block in use, except the youngest. Returns their bytes: 0 also if there is no
+ * memory to find them. It visits every free block. */
+size_t pool_trim(struct pool *pool);
 void pool_free(struct pool *pool);
 
 #endif

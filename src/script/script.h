@@ -10,7 +10,7 @@
  *
  * Invariants
  *  L1 A script reaches only tables that are its own or read-only (sandbox.c): nothing that it does is seen
- *     by the next one. Only functions share something: the local variables of their library.
+ *     by the next one. Only functions share something: their library's local variables, and cjson's settings.
  *  L2 Whatever a script does, the process lives: memory is bounded (limit_bytes), so is the stack
  *     (SCRIPT_STACK_BYTES, script_need_stack), and the functions of Lua 5.1 that extreme arguments break are
  *     replaced (library.c, bits.c).

@@ -3,11 +3,12 @@
 What one standalone server can show is in test/scripts/function*.script and script_flags.script."""
 import hashlib
 import os
+import re
 import sys
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import server as servers  # noqa: E402
-from harness import Suite, equal, reference, true, wait_until  # noqa: E402
+from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
 
 suite = Suite('functions')
 
@@ -57,6 +58,8 @@ def flags_on_a_replica(t):
             for text in SCRIPTS:
                 new = text + ' -- ' + serves_stale
                 answer_alike(real, own, [('MULTI',), ('SCRIPT', 'LOAD', new), ('EVALSHA', sha(new), 0), ('EXEC',)])
+            for words in ('LOAD', 'REPLACE', LIBRARY), ('DELETE', 'lib'), ('FLUSH',), ('RESTORE', 'x'), ('STATS',):
+                answer_alike(real, own, [('FUNCTION', *words)])
 
 
 @suite.test
@@ -75,10 +78,11 @@ def flags_with_cluster_enabled(t):
         answer_alike(real, own, [('FCALL', 'writes', 0, '["mget", "a", "b"]')])
 
 
-@suite.test
-def payloads_pass_both_ways(t):
+def exchange_payloads(t, binary):
+    if not binary:
+        raise Skip('no such server')
     short = "#!lua name=s\nredis.register_function('s',redis.log)"
-    with servers.Server(reference().binary) as server, server.conn() as real, t.start().conn() as own:
+    with servers.Server(binary) as server, server.conn() as real, t.start().conn() as own:
         for source, target in (real, own), (own, real):
             source('FUNCTION', 'FLUSH')
             source('FUNCTION', 'LOAD', LIBRARY)
@@ -89,6 +93,41 @@ def payloads_pass_both_ways(t):
             equal(sorted(library[-1] for library in target('FUNCTION', 'LIST', 'WITHCODE')),
                   [LIBRARY.encode(), short.encode()])
             equal(target('FCALL_RO', 'reads', 0), 1)
+
+
+@suite.test
+def payloads_of_redis_8_0(t):
+    exchange_payloads(t, reference().binary)
+
+
+@suite.test
+def payloads_of_redis_8_8(t):
+    exchange_payloads(t, servers.find_peer('redis88'))
+
+
+@suite.test
+def payloads_of_valkey_9(t):
+    exchange_payloads(t, servers.find_peer('valkey9'))
+
+
+@suite.test
+def garbage_is_returned_and_local_variables_stay(t):
+    def engine_bytes():
+        return int(re.search(rb'used_memory_vm_functions:(\d+)', c('INFO', 'memory'))[1])
+    with t.start().conn() as c:
+        c('FUNCTION', 'LOAD', '''#!lua name=lib
+            local calls, kept = 0, nil
+            local function build() local t for i = 1, 200000 do t = {t} end return t end
+            redis.register_function('waste', function() build() calls = calls + 1 return calls end)
+            redis.register_function('keep', function() kept = build() end)
+            redis.register_function('drop', function() kept = nil collectgarbage() end)''')
+        equal(c('FCALL', 'waste', 0), 1)
+        true(engine_bytes() < 1 << 20, 'garbage is returned')
+        c('FCALL', 'keep', 0)
+        true(engine_bytes() > 10 << 20, 'what a library keeps is counted')
+        c('FCALL', 'drop', 0)
+        true(engine_bytes() < 1 << 20, 'what a library has dropped is returned')
+        equal(c('FCALL', 'waste', 0), 2)
 
 
 @suite.test
