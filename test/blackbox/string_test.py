@@ -136,7 +136,7 @@ class Lines:
         if name == 'BITPOS':
             return [name, self.key(), self.one(['0', '1', '0', '1', '2', 'x'])] + self.range_of_bits()
         if name == 'BITOP':
-            return [name, self.one(['AND', 'OR', 'XOR', 'NOT', 'and', 'DIFF', 'FOO']), self.key()] + self.keys(6)
+            return [name, self.one(['AND', 'OR', 'XOR', 'NOT', 'and', 'NAND', 'FOO']), self.key()] + self.keys(6)
         if name in ('BITFIELD', 'BITFIELD_RO'):
             return [name, self.key()] + self.operations(name != 'BITFIELD')
         if name == 'SET':
