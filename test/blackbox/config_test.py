@@ -33,6 +33,9 @@ SKIPPED = set('''dir port bind unixsocket requirepass masterauth maxclients dbfi
 # Redis applies a floor of its own to the size of a backlog that weft does not have. Both refuse TLS between nodes, each
 # with a reason of its own.
 EXCUSED = {'repl-backlog-size', 'tls-cluster'}
+# What weft's errors list beyond Redis 8.0's. test/scripts/conditions.script compares these values with Redis 8.8.
+NEWER_VALUES = {'maxmemory-policy': [(b'volatile-ttl, ', b'volatile-lrm, '), (b'allkeys-random, ', b'allkeys-lrm, ')],
+                'notify-keyspace-events': [(b'KEtmdn', b'oc')]}
 
 
 def real():
@@ -69,12 +72,16 @@ def same_answers_to_every_value(t):
     problems = []
     for name in names:
         for value in VALUES:
+            if (name, value) == ('notify-keyspace-events', 'no'):  # two event classes since Redis 8.2
+                continue
             wanted, got = a.call('CONFIG', 'SET', name, value), b.call('CONFIG', 'SET', name, value)
             compared += 1
             if wanted[0] == '-' and b'modified Jemalloc' in wanted[1]:  # Debian's build lacks what Redis's own has
                 equal(got, ('+', b'OK'), name)
                 b('CONFIG', 'SET', name, 'no')
                 continue
+            for before, newer in NEWER_VALUES.get(name, ()):
+                wanted = wanted[0], wanted[1].replace(before, before + newer)
             if name in EXCUSED and got[0] == wanted[0]:
                 continue
             now_a, now_b = pairs(a, name).get(name), pairs(b, name).get(name)

@@ -61,6 +61,16 @@ def reference(args=(), wanted=''):
     return _references[args]
 
 
+def newer_reference(peer):
+    """The same for `redis88` or `valkey9`, for what Redis 8.0 does not have."""
+    if peer not in _references:
+        path = servers.find_peer(peer)
+        if not path:
+            raise Skip('no %s to compare with' % peer)
+        _references[peer] = servers.Server(path)
+    return _references[peer]
+
+
 def wait_until(condition, seconds, what, pause_s=0.02):
     """Polls until the condition holds. `seconds` is how long that may take on an idle machine; it fails, with `what`,
     only PATIENCE_S later. So it shows that something happens, never how soon."""

@@ -11,7 +11,8 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
 sys.path.insert(0, os.path.join(HERE, '..', 'tcl'))
-from harness import Suite, equal, reference, true  # noqa: E402
+from command_table_test import gen_commands, peer_of, rows_of  # noqa: E402
+from harness import Suite, equal, newer_reference, reference, true  # noqa: E402
 from run import COMMANDS  # noqa: E402  (what issue 2 asks for, as the Tcl suite's runner lists it)
 
 suite = Suite('parity')
@@ -98,24 +99,30 @@ def subcommand_info(t):
 @suite.test
 def docs(t):
     """COMMAND DOCS: since, group, arguments (summaries are every project's own words)."""
-    a, b = both(t)
-    a.call('HELLO', '3'), b.call('HELLO', '3')
+    def spell(arguments, left_out=()):
+        return [(g[b'name'], g[b'type'], g.get(b'token'), sorted(g.get(b'flags', [])),
+                 spell(g.get(b'arguments', []), left_out))
+                for g in arguments or [] if g[b'name'].decode() not in left_out]
+
+    def only_in_valkey(args):
+        return {arg['name'] for arg in args if arg.get('valkey')}.union(
+            *(only_in_valkey(arg.get('args', [])) for arg in args))
+
+    real, b = {'redis8': reference().conn(), 'redis88': newer_reference('redis88').conn()}, t.server.conn()
+    for c in b, *real.values():
+        c.call('HELLO', '3')
+    rows = {row.full_name: row for row in rows_of(gen_commands.read_table())}
     problems = []
-    for name in sorted(COMMANDS):
-        x, y = a('COMMAND', 'DOCS', name), b('COMMAND', 'DOCS', name)
+    for name in sorted(COMMANDS & rows.keys()):
+        x, y = real[peer_of(rows[name])]('COMMAND', 'DOCS', name), b('COMMAND', 'DOCS', name)
         if not x or not y:
             continue
         x, y = list(x.values())[0], list(y.values())[0]
-        for field in (b'since', b'group', b'arguments'):
-            if field == b'arguments':
-                def spell(arguments):
-                    return [(g[b'name'], g[b'type'], g.get(b'token'), sorted(g.get(b'flags', [])),
-                             spell(g.get(b'arguments', [])))
-                            for g in arguments or []]
-                if spell(x.get(field)) != spell(y.get(field)):
-                    problems.append('%s: arguments\n    redis %r\n    here  %r'
-                                    % (name, spell(x.get(field)), spell(y.get(field))))
-            elif x.get(field) != y.get(field):
+        theirs, ours = spell(x.get(b'arguments')), spell(y.get(b'arguments'), only_in_valkey(rows[name].args))
+        if theirs != ours:
+            problems.append('%s: arguments\n    redis %r\n    here  %r' % (name, theirs, ours))
+        for field in (b'since', b'group'):
+            if x.get(field) != y.get(field):
                 problems.append('%s: %s redis %r here %r' % (name, field.decode(), x.get(field), y.get(field)))
     listed(problems, 'differences in COMMAND DOCS')
 
@@ -172,7 +179,7 @@ def subcommand_errors(t):
                  'CLIENT NO-EVICT x', 'CLIENT NO-TOUCH x', 'CLIENT SETINFO x y', 'CLIENT SETINFO lib-name "a b"',
                  'CLIENT ID x', 'CONFIG GET', 'CONFIG SET', 'CONFIG SET a', 'CONFIG SET nosuch 1',
                  'CONFIG SET maxmemory x', 'CONFIG SET databases 4', 'CONFIG SET port x', 'CONFIG SET hz 10 hz 11',
-                 'CONFIG SET maxmemory-policy x', 'CONFIG REWRITE', 'CONFIG RESETSTAT x', 'COMMAND GETKEYS',
+                 'CONFIG SET loglevel x', 'CONFIG REWRITE', 'CONFIG RESETSTAT x', 'COMMAND GETKEYS',
                  'COMMAND GETKEYS nosuch', 'COMMAND GETKEYS ping', 'COMMAND INFO nosuch', 'COMMAND DOCS nosuch',
                  'COMMAND LIST FILTERBY', 'COMMAND LIST FILTERBY X y', 'COMMAND LIST FILTERBY PATTERN nosuch*',
                  'COMMAND COUNT x', 'OBJECT ENCODING', 'OBJECT ENCODING nosuch', 'OBJECT FREQ nosuch', 'SLOWLOG GET x',
