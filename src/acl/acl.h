@@ -3,7 +3,7 @@
  *
  *     struct acl        all users of one moment, by name; never changes
  *       └─ acl_user     name, passwords, and one selector or more; changes only before it is published
- *            └─ selector   commands, key patterns, channel patterns: one has to allow all of a command
+ *            └─ selector   commands, keys, channels, databases: one has to allow all of a command
  *
  * Both are counted references: a change makes a new acl that shares all other users with the old one
  * (shard/users.h says how shards come by it). Whatever needs memory can fail, and leaves what there was.
@@ -104,8 +104,8 @@ enum acl_rule_result {
     ACL_RULE_AFTER_ALL_CHANNELS,
     ACL_RULE_NO_PASSWORD, /* such as is to be removed */
     ACL_RULE_NO_DIGEST,
-    ACL_RULE_TOO_DEEP,  /* first argument of a subcommand */
-    ACL_RULE_DATABASES, /* Valkey's restriction to some databases */
+    ACL_RULE_TOO_DEEP, /* first argument of a subcommand */
+    ACL_RULE_DATABASE_RANGE,
 };
 /* The only one that he has from now on; "": he needs none. False: no memory. */
 bool acl_user_set_password(struct acl_user *user, struct slice password);
@@ -127,26 +127,35 @@ void acl_user_describe(const struct acl_user *user, struct buffer *out);
 void acl_selector_describe_commands(const struct acl_user *user, uint32_t selector, struct buffer *out);
 void acl_selector_describe_keys(const struct acl_user *user, uint32_t selector, struct buffer *out);
 void acl_selector_describe_channels(const struct acl_user *user, uint32_t selector, struct buffer *out);
+void acl_selector_describe_databases(const struct acl_user *user, uint32_t selector, struct buffer *out);
+bool acl_user_limits_databases(const struct acl_user *user); /* in any selector */
 
 /* ---- may he? ---- */
 enum acl_verdict {
     ACL_ALLOWED,
+    ACL_DENIED_DATABASE,
     ACL_DENIED_COMMAND,
     ACL_DENIED_KEY,
     ACL_DENIED_LOGIN, /* for the log only */
     ACL_DENIED_CHANNEL,
     ACL_VERDICTS
 };
-/* argv: as for command_keys(). Denied: *at is the argument that was refused, if it is one. Of several
+/* Where a command runs. */
+struct acl_scope {
+    uint8_t db;         /* the selected database */
+    uint16_t databases; /* how many the server has */
+};
+/* argv: as for command_keys(). Denied: *at is the argument that was refused, or 0. Of several
  * selectors' refusals, the one that came furthest. */
-enum acl_verdict acl_check(const struct acl_user *user, const struct command *command,
+enum acl_verdict acl_check(const struct acl_user *user, struct acl_scope scope, const struct command *command,
                            const struct slice *argv, size_t argc, size_t *at);
 /* By any of his selectors, with whatever command. Before a name is shown to him. */
-bool acl_may_read_key(const struct acl_user *user, struct slice key);
-bool acl_may_read_prefix(const struct acl_user *user, struct slice prefix); /* every key that begins so */
+bool acl_may_read_key(const struct acl_user *user, uint8_t db, struct slice key);
+/* The same for every key that begins so. */
+bool acl_may_read_prefix(const struct acl_user *user, uint8_t db, struct slice prefix);
 /* May he run it, and read any key? (SORT with BY or GET) */
-bool acl_reads_all_keys(const struct acl_user *user, const struct command *command, const struct slice *argv,
-                        size_t argc);
+bool acl_reads_all_keys(const struct acl_user *user, struct acl_scope scope, const struct command *command,
+                        const struct slice *argv, size_t argc);
 /* What has become of him: the user with his name, unless that is somebody new. NULL: he was removed. An acl
  * that is older than he is has not heard of him, and leaves him as he is. */
 struct acl_user *acl_now(const struct acl *acl, struct acl_user *user);

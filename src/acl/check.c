@@ -11,6 +11,7 @@ struct line {
     const struct command *command;
     const struct slice *argv;
     size_t argc;
+    struct acl_scope scope;
     bool knows_keys;
     struct command_keys keys;
 };
@@ -103,17 +104,20 @@ static bool allows_channels(const struct acl_selector *s, const struct line *lin
 
 static enum acl_verdict check(const struct acl_selector *s, struct line *line, size_t *at)
 {
+    if (UNLIKELY(s->databases.is_limited) &&
+        !acl_databases_allow(&s->databases, line->scope, line->command, line->argv, line->argc, at))
+        return ACL_DENIED_DATABASE;
     if (!s->all_commands && !allows_command(s, line)) return ACL_DENIED_COMMAND;
     if (!s->all_keys && line->command->key_spec_count && !allows_keys(s, line, at)) return ACL_DENIED_KEY;
     if (!s->all_channels && !allows_channels(s, line, at)) return ACL_DENIED_CHANNEL;
     return ACL_ALLOWED;
 }
 
-enum acl_verdict acl_check(const struct acl_user *user, const struct command *command,
+enum acl_verdict acl_check(const struct acl_user *user, struct acl_scope scope, const struct command *command,
                            const struct slice *argv, size_t argc, size_t *at)
 {
-    struct line line = {.command = command, .argv = argv, .argc = argc};
-    enum acl_verdict worst = ACL_DENIED_COMMAND;
+    struct line line = {.command = command, .argv = argv, .argc = argc, .scope = scope};
+    enum acl_verdict worst = ACL_DENIED_DATABASE;
     *at = 0;
     for (uint32_t i = 0; i < user->selector_count; i++) {
         size_t where = 0;
@@ -126,10 +130,11 @@ enum acl_verdict acl_check(const struct acl_user *user, const struct command *co
     return worst;
 }
 
-bool acl_may_read_key(const struct acl_user *user, struct slice key)
+bool acl_may_read_key(const struct acl_user *user, uint8_t db, struct slice key)
 {
     for (const struct acl_selector *s = user->selectors; s < user->selectors + user->selector_count; s++)
-        if (s->all_keys || allows_key(s, key, COMMAND_KEY_ACCESS)) return true;
+        if (acl_databases_have(&s->databases, db) && (s->all_keys || allows_key(s, key, COMMAND_KEY_ACCESS)))
+            return true;
     return false;
 }
 
@@ -146,9 +151,10 @@ static bool ends_open(struct slice pattern)
     return is_open;
 }
 
-bool acl_may_read_prefix(const struct acl_user *user, struct slice prefix)
+bool acl_may_read_prefix(const struct acl_user *user, uint8_t db, struct slice prefix)
 {
     for (const struct acl_selector *s = user->selectors; s < user->selectors + user->selector_count; s++) {
+        if (!acl_databases_have(&s->databases, db)) continue;
         if (s->all_keys) return true;
         for (const struct acl_pattern *p = s->keys; p < s->keys + s->key_count; p++)
             if (p->rights & ACL_READ && ends_open(p->text) && glob_match(p->text, prefix, false)) return true;
@@ -163,10 +169,10 @@ static bool reads_all_keys(const struct acl_selector *s)
     return s->all_keys;
 }
 
-bool acl_reads_all_keys(const struct acl_user *user, const struct command *command, const struct slice *argv,
-                        size_t argc)
+bool acl_reads_all_keys(const struct acl_user *user, struct acl_scope scope, const struct command *command,
+                        const struct slice *argv, size_t argc)
 {
-    struct line line = {.command = command, .argv = argv, .argc = argc};
+    struct line line = {.command = command, .argv = argv, .argc = argc, .scope = scope};
     size_t at;
     for (uint32_t i = 0; i < user->selector_count; i++)
         if (reads_all_keys(&user->selectors[i]) && check(&user->selectors[i], &line, &at) == ACL_ALLOWED)

@@ -13,7 +13,7 @@ bool acl_is_foreign(struct slice name)
         /* clang-format off */
         "@array", "arcount", "ardel", "ardelrange", "arget", "argetrange", "argrep", "arinfo", "arinsert",
         "arlastitems", "arlen", "armget", "armset", "arnext", "arop", "arring", "arscan", "arseek", "arset",
-        "client|capa", "client|import-source", "clusterscan", "cluster|cancelslotmigrations",
+        "client|import-source", "clusterscan", "cluster|cancelslotmigrations",
         "cluster|flushslot", "cluster|getslotmigrations", "cluster|migrateslots", "cluster|migration",
         "cluster|slot-stats", "cluster|syncslots",
         "script|show", "trimslots", "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember",

@@ -3,6 +3,7 @@
 #define WEFT_ACL_INTERNAL_H
 
 #include "acl/acl.h"
+#include "base/bitmap.h"
 
 enum acl_right { ACL_READ = 1, ACL_WRITE = 2 };
 
@@ -19,6 +20,13 @@ struct acl_first {
     struct slice word; /* its own */
 };
 
+/* All zeros: every database. */
+struct acl_databases {
+    bool is_limited;
+    struct bitmap256 allowed;
+    struct slice rule; /* its own: "db=1,3", ascending; empty after `resetdbs` */
+};
+
 struct acl_selector {
     bool all_commands, all_keys, all_channels;
     bool future_commands; /* how its description begins: +@all or -@all */
@@ -27,6 +35,7 @@ struct acl_selector {
     struct acl_first *firsts;
     uint32_t key_count, key_capacity, first_count, first_capacity;
     struct acl_texts channels;
+    struct acl_databases databases;
     struct acl_texts rules; /* "+get" "-@write": what made the bits, as far as it still matters */
 };
 
@@ -43,8 +52,21 @@ void acl_texts_remove(struct acl_texts *texts, uint32_t index);
 void acl_texts_clear(struct acl_texts *texts);
 uint64_t acl_texts_bytes(const struct acl_texts *texts);
 
+/* ---- databases.c ---- */
+void acl_databases_reset(struct acl_databases *databases, bool is_limited); /* to none, or to all */
+/* `list`: what follows "db=". Anything but OK: nothing has changed. */
+enum acl_rule_result acl_databases_set(struct acl_databases *databases, struct slice list);
+bool acl_databases_copy(struct acl_databases *to, const struct acl_databases *from); /* false: no memory */
+/* False: *at is the argument that names a forbidden database, or 0 if the command uses one unnamed. */
+bool acl_databases_allow(const struct acl_databases *databases, struct acl_scope scope,
+                         const struct command *command, const struct slice *argv, size_t argc, size_t *at);
+static inline bool acl_databases_have(const struct acl_databases *databases, unsigned db)
+{
+    return !databases->is_limited || bitmap_has(&databases->allowed, db);
+}
+
 /* ---- foreign.c ---- */
-bool acl_is_foreign(struct slice name); /* "delex", "client|capa", "@array" */
+bool acl_is_foreign(struct slice name); /* "vadd", "cluster|slot-stats", "@array" */
 
 /* ---- selector.c ---- */
 enum acl_rule_result acl_selector_set(struct acl_selector *selector, struct slice rule);

@@ -228,11 +228,10 @@ enum acl_rule_result acl_selector_set(struct acl_selector *s, struct slice rule)
         set_all_commands(s, true);
     } else if (is_either(rule, "nocommands", "-@all")) {
         set_all_commands(s, false);
-    } else if (config_name_equal(rule, SLICE("alldbs"))) {
-        return ACL_RULE_OK; /* every user may use all databases */
-    } else if (config_name_equal(rule, SLICE("resetdbs")) ||
-               (rule.len >= 3 && strncasecmp(rule.ptr, "db=", 3) == 0)) {
-        return ACL_RULE_DATABASES;
+    } else if (is_either(rule, "alldbs", "resetdbs")) {
+        acl_databases_reset(&s->databases, config_name_equal(rule, SLICE("resetdbs")));
+    } else if (rule.len >= 3 && strncasecmp(rule.ptr, "db=", 3) == 0) {
+        return acl_databases_set(&s->databases, (struct slice){rule.ptr + 3, rule.len - 3});
     } else if (!rule.len) {
         return ACL_RULE_SYNTAX;
     } else if (*rule.ptr == '~' || *rule.ptr == '%') {
@@ -265,7 +264,8 @@ bool acl_selector_copy(struct acl_selector *to, const struct acl_selector *from)
             return false;
         to->firsts[to->first_count++] = first;
     }
-    return acl_texts_copy(&to->channels, &from->channels) && acl_texts_copy(&to->rules, &from->rules);
+    return acl_texts_copy(&to->channels, &from->channels) && acl_texts_copy(&to->rules, &from->rules) &&
+           acl_databases_copy(&to->databases, &from->databases);
 }
 
 void acl_selector_free(struct acl_selector *s)
@@ -273,6 +273,7 @@ void acl_selector_free(struct acl_selector *s)
     clear_keys(s);
     set_all_commands(s, false);
     acl_texts_clear(&s->channels);
+    acl_databases_reset(&s->databases, false);
     free(s->keys);
     free(s->firsts);
 }
@@ -283,7 +284,7 @@ uint64_t acl_selector_bytes(const struct acl_selector *s)
     bytes += s->key_capacity * sizeof s->keys[0] + s->first_capacity * sizeof s->firsts[0];
     for (uint32_t i = 0; i < s->key_count; i++) bytes += s->keys[i].text.len + 1;
     for (uint32_t i = 0; i < s->first_count; i++) bytes += s->firsts[i].word.len + 1;
-    return bytes;
+    return bytes + s->databases.rule.len;
 }
 
 /* ---- describing ---- */
@@ -324,6 +325,10 @@ void acl_selector_describe(const struct acl_selector *s, struct buffer *out)
     if (!s->all_channels) put(out, "resetchannels ", SLICE(""));
     describe_channels(s, out);
     if (s->all_channels || s->channels.count) put(out, " ", SLICE(""));
+    if (s->databases.is_limited) {
+        put(out, "", s->databases.rule.len ? s->databases.rule : SLICE("resetdbs"));
+        put(out, " ", SLICE(""));
+    }
     describe_commands(s, out);
 }
 

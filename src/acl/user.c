@@ -175,7 +175,7 @@ enum acl_rule_result acl_user_set(struct acl_user *user, struct slice rule, bool
     user->may_everything = false;
     for (uint32_t i = 0; i < user->selector_count; i++) {
         const struct acl_selector *s = &user->selectors[i];
-        user->may_everything |= s->all_commands && s->all_keys && s->all_channels;
+        user->may_everything |= s->all_commands && s->all_keys && s->all_channels && !s->databases.is_limited;
     }
     return result;
 }
@@ -197,8 +197,7 @@ const char *acl_rule_text(enum acl_rule_result result)
         [ACL_RULE_NO_DIGEST] = "The password hash must be exactly 64 characters and contain only lowercase "
                                "hexadecimal characters",
         [ACL_RULE_TOO_DEEP] = "Allowing first-arg of a subcommand is not supported",
-        [ACL_RULE_DATABASES] = "weft cannot restrict a user to some databases (db=, resetdbs). Restrict it "
-                               "by key patterns instead"};
+        [ACL_RULE_DATABASE_RANGE] = "The provided database ID is out of range"};
     return texts[result];
 }
 

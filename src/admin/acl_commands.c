@@ -39,18 +39,24 @@ void cmd_acl_list(struct command_context *ctx)
     buffer_free(&line);
 }
 
-/* The commands, keys and channels of a selector, three pairs. */
-static void put_selector(struct reply *out, const struct acl_user *user, uint32_t selector)
+/* The pairs that describe a selector. Redis has no `databases`, so only users who are limited get it. */
+static size_t selector_pairs(const struct acl_user *user)
+{
+    return acl_user_limits_databases(user) ? 4 : 3;
+}
+
+static void put_selector(struct reply *out, const struct acl_user *user, uint32_t selector, size_t pairs)
 {
     static const struct {
         const char *name;
         void (*describe)(const struct acl_user *user, uint32_t selector, struct buffer *out);
     } parts[] = {{"commands", acl_selector_describe_commands},
                  {"keys", acl_selector_describe_keys},
-                 {"channels", acl_selector_describe_channels}};
+                 {"channels", acl_selector_describe_channels},
+                 {"databases", acl_selector_describe_databases}};
     struct buffer text;
     buffer_init(&text);
-    for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
+    for (size_t i = 0; i < pairs; i++) {
         buffer_clear(&text);
         parts[i].describe(user, selector, &text);
         reply_bulk_text(out, parts[i].name);
@@ -68,7 +74,8 @@ void cmd_acl_getuser(struct command_context *ctx)
         reply_null(r);
         return;
     }
-    reply_map(r, 6);
+    const size_t pairs = selector_pairs(user);
+    reply_map(r, 3 + pairs);
     reply_bulk_text(r, "flags");
     reply_set(r, 2 + user->needs_no_password);
     reply_bulk_text(r, user->is_on ? "on" : "off");
@@ -77,12 +84,12 @@ void cmd_acl_getuser(struct command_context *ctx)
     reply_bulk_text(r, "passwords");
     reply_array(r, user->passwords.count);
     for (uint32_t i = 0; i < user->passwords.count; i++) reply_bulk_slice(r, user->passwords.items[i]);
-    put_selector(r, user, 0);
+    put_selector(r, user, 0, pairs);
     reply_bulk_text(r, "selectors");
     reply_array(r, user->selector_count - 1);
     for (uint32_t i = 1; i < user->selector_count; i++) {
-        reply_map(r, 3);
-        put_selector(r, user, i);
+        reply_map(r, pairs);
+        put_selector(r, user, i, pairs);
     }
 }
 
@@ -162,15 +169,19 @@ void cmd_acl_dryrun(struct command_context *ctx)
         reply_errorf(ctx->reply, "ERR wrong number of arguments for '%s' command", command->full_name);
         return;
     }
-    enum acl_verdict verdict = acl_check(user, command, argv, argc, &at);
+    enum acl_verdict verdict = acl_check(user, users_scope(ctx->shard, ctx->db), command, argv, argc, &at);
+    const struct slice object = argv[at];
     if (verdict == ACL_ALLOWED)
         reply_ok(ctx->reply);
     else if (verdict == ACL_DENIED_COMMAND)
         reply_bulkf(ctx->reply, "User %.*s has no permissions to run the '%s' command", (int)name.len,
                     name.ptr, command->full_name);
+    else if (verdict == ACL_DENIED_DATABASE)
+        reply_bulkf(ctx->reply, "User %.*s has no permissions to access database %.*s", (int)name.len,
+                    name.ptr, (int)object.len, object.ptr);
     else
         reply_bulkf(ctx->reply, "User %.*s has no permissions to access the '%.*s' %s", (int)name.len,
-                    name.ptr, (int)argv[at].len, argv[at].ptr, verdict == ACL_DENIED_KEY ? "key" : "channel");
+                    name.ptr, (int)object.len, object.ptr, verdict == ACL_DENIED_KEY ? "key" : "channel");
 }
 
 /* ---- changes: shard 0 makes them ---- */
@@ -388,7 +399,8 @@ static struct acl_log_entry read_entry(struct slice row)
 
 static void put_entry(struct command_context *ctx, const struct acl_log_entry *entry)
 {
-    static const char *const reasons[] = {[ACL_DENIED_COMMAND] = "command",
+    static const char *const reasons[] = {[ACL_DENIED_DATABASE] = "database",
+                                          [ACL_DENIED_COMMAND] = "command",
                                           [ACL_DENIED_KEY] = "key",
                                           [ACL_DENIED_LOGIN] = "auth",
                                           [ACL_DENIED_CHANNEL] = "channel"};

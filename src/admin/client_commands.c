@@ -1,7 +1,7 @@
 /* CLIENT subcommands that look at sessions of every shard: LIST, INFO, KILL, PAUSE, UNPAUSE. Each shard
  * answers for the sessions it serves; a session that is on its way between two shards is answered for by
  * neither. Tests: test/blackbox/server_commands_test.py. */
-#include "session/client.h"
+#include "admin/client_filter.h"
 #include "shard/control.h"
 #include "replication/replica/replica.h"
 #include "shard/rows.h"
@@ -26,35 +26,37 @@ void cmd_client_info(struct command_context *ctx)
     command_reply_text(ctx, &line);
 }
 
-/* The question; `ids` of them follow, when it names clients. */
-struct list_query {
-    const struct session *self;
+/* The question of CLIENT LIST and CLIENT KILL. */
+struct client_query {
     const struct command *command;
     uint64_t argv_bytes;
-    enum client_type type; /* CLIENT_TYPE_NONE: any */
-    int id_count;          /* < 0: all */
-    int64_t ids[];         /* sorted */
+    struct client_filter filter;
+    int64_t storage[]; /* of the filter */
 };
 
-static int compare_ids(const void *a, const void *b)
+static void ask_about_clients(struct command_context *ctx, scatter_run *run)
 {
-    int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
-    return (x > y) - (x < y);
+    struct client_query *query = scatter_argument(ctx, sizeof *query + client_filter_bytes(ctx));
+    if (!query) return;
+    query->command = ctx->command;
+    query->argv_bytes = bytes_of_arguments(ctx);
+    if (client_filter_parse(ctx, &query->filter, query->storage))
+        scatter_ask(ctx, run, query);
+    else
+        free(query);
 }
 
-static bool is_listed(const struct list_query *query, const struct session *s)
+static bool is_chosen(const struct client_query *query, const struct session *s)
 {
-    if (s->id == 0 || s->flags & (SESSION_CLOSED | SESSION_CLOSING)) return false;
-    if (query->type != CLIENT_TYPE_NONE && client_type(s) != query->type) return false;
-    int64_t id = (int64_t)s->id;
-    return query->id_count < 0 || bsearch(&id, query->ids, (size_t)query->id_count, sizeof id, compare_ids);
+    return s->id != 0 && !(s->flags & SESSION_CLOSING) &&
+           client_filter_matches(&query->filter, s, shard_monotonic_us(s->shard));
 }
 
-static void list_one(const struct list_query *query, const struct session *s, struct reply *out)
+static void list_one(const struct client_query *query, const struct session *s, struct reply *out)
 {
-    if (!is_listed(query, s)) return;
+    if (s->flags & SESSION_CLOSED || !is_chosen(query, s)) return;
     size_t mark = row_begin(out, s->id);
-    bool self = s == query->self;
+    bool self = s == query->filter.self;
     client_describe_in_list(out, s, self ? query->command : NULL, self ? query->argv_bytes : 0,
                             shard_monotonic_us(s->shard), shard_index(s->shard));
     row_end(out, mark);
@@ -64,37 +66,16 @@ static void list_here(struct shard *shard, void *argument, struct scatter_part *
 {
     const struct session *master = replica_session(shard);
     client_eviction_settle(shard);
-    const struct list_query *query = argument;
-    if (query->id_count < 0)
+    const struct client_query *query = argument;
+    const struct client_condition *named = &query->filter.required[CLIENT_BY_ID];
+    if (!named->is_set)
         for (const struct session *s = shard_sessions(shard); s; s = s->all_next)
             list_one(query, s, &part->bytes);
-    for (int i = 0; i < query->id_count; i++) {
-        const struct session *s = clients_find(shard, (uint64_t)query->ids[i]);
-        if (s && (i == 0 || query->ids[i] != query->ids[i - 1])) list_one(query, s, &part->bytes);
+    for (size_t i = 0; i < named->id_count; i++) {
+        const struct session *s = clients_find(shard, (uint64_t)named->ids[i]);
+        if (s && (i == 0 || named->ids[i] != named->ids[i - 1])) list_one(query, s, &part->bytes);
     }
     if (master) list_one(argument, master, &part->bytes);
-}
-
-static bool parse_list(struct command_context *ctx, struct list_query *query)
-{
-    query->type = CLIENT_TYPE_NONE;
-    query->id_count = -1;
-    if (ctx->argc == 4 && command_arg_is(ctx, 2, "TYPE")) {
-        query->type = client_type_named(ctx->argv[3]);
-        if (query->type != CLIENT_TYPE_NONE) return true;
-        reply_errorf(ctx->reply, "ERR Unknown client type '%.*s'", (int)ctx->argv[3].len, ctx->argv[3].ptr);
-        return false;
-    }
-    if (ctx->argc > 3 && command_arg_is(ctx, 2, "ID")) {
-        query->id_count = ctx->argc - 3;
-        for (int i = 0; i < query->id_count; i++)
-            if (!command_arg_int_error(ctx, i + 3, &query->ids[i], "ERR Invalid client ID")) return false;
-        qsort(query->ids, (size_t)query->id_count, sizeof query->ids[0], compare_ids);
-        return true;
-    }
-    if (ctx->argc == 2) return true;
-    command_error_syntax(ctx);
-    return false;
 }
 
 static void reply_lines(struct command_context *ctx, const struct scatter_part *parts, uint16_t count)
@@ -113,153 +94,31 @@ void cmd_client_list(struct command_context *ctx)
 {
     uint16_t count;
     const struct scatter_part *parts = scatter_parts(ctx, &count);
-    if (parts) {
+    if (parts)
         reply_lines(ctx, parts, count);
-        return;
-    }
-    struct list_query *query =
-        scatter_argument(ctx, sizeof *query + (size_t)ctx->argc * sizeof query->ids[0]);
-    if (!query) return;
-    query->self = ctx->session;
-    query->command = ctx->command;
-    query->argv_bytes = bytes_of_arguments(ctx);
-    if (parse_list(ctx, query))
-        scatter_ask(ctx, list_here, query);
     else
-        free(query);
+        ask_about_clients(ctx, list_here);
 }
 
 /* ---- CLIENT KILL ---- */
-
-struct kill_query {
-    struct session *self;
-    bool skip_self;
-    enum client_type type; /* CLIENT_TYPE_NONE: any */
-    int64_t id, max_age_s; /* 0: any */
-    /* Empty: any. They point behind the struct. */
-    struct slice address, local_address, user;
-};
-
-static bool is_condemned(const struct kill_query *query, const struct session *s, int64_t now_monotonic_us)
-{
-    if (s->id == 0 || s->flags & SESSION_CLOSING) return false;
-    if (s == query->self && query->skip_self) return false;
-    if (query->address.ptr && !slice_equal(query->address, (struct slice){s->address, strlen(s->address)}))
-        return false;
-    if (query->local_address.ptr &&
-        !slice_equal(query->local_address, (struct slice){s->local_address, strlen(s->local_address)}))
-        return false;
-    if (query->user.ptr && (!s->user || !slice_equal(query->user, s->user->name))) return false;
-    if (query->type != CLIENT_TYPE_NONE && client_type(s) != query->type) return false;
-    if (query->id && (uint64_t)query->id != s->id) return false;
-    return !query->max_age_s || (now_monotonic_us - s->created_us) / 1000000 >= query->max_age_s;
-}
 
 enum { KILL_PART_COUNT, KILL_PART_SELF };
 
 static void kill_here(struct shard *shard, void *argument, struct scatter_part *part)
 {
-    const struct kill_query *query = argument;
+    const struct client_query *query = argument;
     for (struct session *s = shard_sessions(shard); s; s = s->all_next) {
-        if (!is_condemned(query, s, shard_monotonic_us(shard))) continue;
+        if (!is_chosen(query, s)) continue;
         part->numbers[KILL_PART_COUNT]++;
-        if (s == query->self)
+        if (s == query->filter.self)
             part->numbers[KILL_PART_SELF] = 1; /* it is answered first */
         else
             clients_close(shard, s);
     }
     const struct session *master = replica_session(shard);
-    if (!master || !is_condemned(query, master, shard_monotonic_us(shard))) return;
+    if (!master || !is_chosen(query, master)) return;
     part->numbers[KILL_PART_COUNT]++;
     replica_hang_up(shard);
-}
-
-static bool parse_kill_filter(struct command_context *ctx, int i, struct kill_query *query)
-{
-    struct slice value = ctx->argv[i + 1];
-    if (command_arg_is(ctx, i, "ID")) {
-        if (!command_arg_int_error(ctx, i + 1, &query->id, "ERR client-id should be greater than 0"))
-            return false;
-        if (query->id > 0) return true;
-        reply_error(ctx->reply, "ERR client-id should be greater than 0");
-        return false;
-    }
-    if (command_arg_is(ctx, i, "MAXAGE")) {
-        if (!command_arg_int_error(ctx, i + 1, &query->max_age_s,
-                                   "ERR maxage is not an integer or out of range"))
-            return false;
-        if (query->max_age_s > 0) return true;
-        reply_error(ctx->reply, "ERR maxage should be greater than 0");
-        return false;
-    }
-    if (command_arg_is(ctx, i, "TYPE")) {
-        query->type = client_type_named(value);
-        if (query->type != CLIENT_TYPE_NONE) return true;
-        reply_errorf(ctx->reply, "ERR Unknown client type '%.*s'", (int)value.len, value.ptr);
-        return false;
-    }
-    if (command_arg_is(ctx, i, "USER")) {
-        query->user = value;
-        if (acl_find(shard_acl(ctx->shard), value)) return true;
-        reply_errorf(ctx->reply, "ERR No such user '%.*s'", (int)value.len, value.ptr);
-        return false;
-    }
-    if (command_arg_is(ctx, i, "ADDR")) {
-        query->address = value;
-        return true;
-    }
-    if (command_arg_is(ctx, i, "LADDR")) {
-        query->local_address = value;
-        return true;
-    }
-    bool yes = slice_is_word(value, "yes");
-    if (command_arg_is(ctx, i, "SKIPME") && (yes || slice_is_word(value, "no"))) {
-        query->skip_self = yes;
-        return true;
-    }
-    command_error_syntax(ctx);
-    return false;
-}
-
-static bool parse_kill(struct command_context *ctx, struct kill_query *query)
-{
-    *query = (struct kill_query){.self = ctx->session, .type = CLIENT_TYPE_NONE, .skip_self = ctx->argc > 3};
-    if (ctx->argc == 3) { /* the old form may close the own connection, too */
-        query->address = ctx->argv[2];
-        return true;
-    }
-    for (int i = 2; i < ctx->argc; i += 2) {
-        if (i + 1 == ctx->argc) {
-            command_error_syntax(ctx);
-            return false;
-        }
-        if (!parse_kill_filter(ctx, i, query)) return false;
-    }
-    return true;
-}
-
-/* The request's bytes do not live as long as the question. */
-static void own_text(struct slice *text, char **at)
-{
-    if (!text->ptr) return;
-    memcpy(*at, text->ptr, text->len);
-    text->ptr = *at;
-    *at += text->len;
-}
-
-static void kill_ask(struct command_context *ctx)
-{
-    struct kill_query query;
-    if (!parse_kill(ctx, &query)) return;
-    struct kill_query *sent =
-        scatter_argument(ctx, sizeof query + query.address.len + query.local_address.len + query.user.len);
-    if (!sent) return;
-    char *at = (char *)(sent + 1);
-    own_text(&query.address, &at);
-    own_text(&query.local_address, &at);
-    own_text(&query.user, &at);
-    *sent = query;
-    scatter_ask(ctx, kill_here, sent);
 }
 
 void cmd_client_kill(struct command_context *ctx)
@@ -267,7 +126,7 @@ void cmd_client_kill(struct command_context *ctx)
     uint16_t count;
     const struct scatter_part *parts = scatter_parts(ctx, &count);
     if (!parts) {
-        kill_ask(ctx);
+        ask_about_clients(ctx, kill_here);
         return;
     }
     int64_t killed = 0;

@@ -18,6 +18,7 @@ void info_line(struct buffer *out, const char *format, ...)
     int len = vsnprintf(line, sizeof line, format, args);
     va_end(args);
     if (len >= (int)sizeof line) len = sizeof line - 1;
+    for (char *at = line; (at = strpbrk(at, "\r\n")) != NULL;) *at = ' '; /* users' text stays in its line */
     buffer_append(out, line, (size_t)len);
     BUFFER_APPEND_LITERAL(out, "\r\n");
 }

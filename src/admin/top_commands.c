@@ -78,8 +78,8 @@ static bool may_know(const struct session *session, const struct tally_item *ite
 {
     struct slice name = tally_name(item);
     if (!(session->flags & SESSION_RESTRICTED)) return true;
-    return is_prefix || name.len < item->name_len ? acl_may_read_prefix(session->user, name)
-                                                  : acl_may_read_key(session->user, name);
+    return is_prefix || name.len < item->name_len ? acl_may_read_prefix(session->user, item->db, name)
+                                                  : acl_may_read_key(session->user, item->db, name);
 }
 
 size_t top_keep_readable(const struct command_context *ctx, struct tally_item *items, size_t count,

@@ -82,6 +82,7 @@ void client_describe(struct reply *out, const struct session *s, const struct co
     put_number(out, " age=", (now_us - s->created_us) / 1000000);
     put_number(out, " idle=", (now_us - s->last_active_us) / 1000000);
     put_text(out, " flags=", client_flags(s, flags));
+    if (s->follows_redirects) put_cstring(out, " capa=", "r"); /* Valkey's field, for its clients only */
     put_number(out, " db=", s->db);
     put_number(out, " sub=", s->subscribed.counts[TOPIC_CHANNEL]);
     put_number(out, " psub=", s->subscribed.counts[TOPIC_PATTERN]);
@@ -115,11 +116,9 @@ enum client_type client_type_named(struct slice name)
     static const struct {
         const char *name;
         enum client_type type;
-    } types[] = {{"normal", CLIENT_TYPE_NORMAL},
-                 {"slave", CLIENT_TYPE_REPLICA},
-                 {"replica", CLIENT_TYPE_REPLICA},
-                 {"pubsub", CLIENT_TYPE_PUBSUB},
-                 {"master", CLIENT_TYPE_MASTER}};
+    } types[] = {{"normal", CLIENT_TYPE_NORMAL},   {"slave", CLIENT_TYPE_REPLICA},
+                 {"replica", CLIENT_TYPE_REPLICA}, {"pubsub", CLIENT_TYPE_PUBSUB},
+                 {"master", CLIENT_TYPE_MASTER},   {"primary", CLIENT_TYPE_MASTER}};
     for (size_t i = 0; i < sizeof types / sizeof types[0]; i++)
         if (slice_is_word(name, types[i].name)) return types[i].type;
     return CLIENT_TYPE_NONE;
@@ -188,6 +187,13 @@ void cmd_client_setinfo(struct command_context *ctx)
 }
 
 /* ---- modes ---- */
+
+/* Unknown capabilities are ignored, as in Valkey, so that clients can name newer ones. */
+void cmd_client_capa(struct command_context *ctx)
+{
+    for (int i = 2; i < ctx->argc; i++) ctx->session->follows_redirects |= command_arg_is(ctx, i, "REDIRECT");
+    reply_ok(ctx->reply);
+}
 
 void cmd_client_reply(struct command_context *ctx)
 {

@@ -1,5 +1,6 @@
 /* Commands of the connection itself: PING, ECHO, SELECT, QUIT, AUTH, HELLO, and most of RESET. They touch
  * their own session only. */
+#include "config/config_text.h"
 #include "session/session.h"
 
 #include "base/mutant.h"
@@ -160,7 +161,8 @@ void cmd_hello(struct command_context *ctx)
     }
     if (hello.version) s->resp = ctx->reply->resp = (uint8_t)hello.version;
     struct reply *r = ctx->reply;
-    reply_map(r, 7);
+    const struct slice zone = config_text_slice(&ctx->config->availability_zone);
+    reply_map(r, zone.len ? 8 : 7);
     reply_bulk_text(r, "server");
     reply_bulk_text(r, "redis");
     reply_bulk_text(r, "version");
@@ -175,4 +177,7 @@ void cmd_hello(struct command_context *ctx)
     reply_bulk_text(r, session_is_on_replica(ctx->session) ? "replica" : "master");
     reply_bulk_text(r, "modules");
     reply_empty_array(r);
+    if (!zone.len) return;
+    reply_bulk_text(r, "availability_zone");
+    reply_bulk_slice(r, zone);
 }

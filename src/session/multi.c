@@ -43,6 +43,14 @@ bool session_queue(struct session *s, const struct command *command, uint32_t fl
     return true;
 }
 
+void session_note_queued_select(struct session *s, struct slice db, int64_t databases)
+{
+    int64_t number;
+    if (!number_parse_i64(db.ptr, db.len, &number) || number < 0 || number >= databases) return;
+    s->multi.selects = true;
+    s->multi.db = (uint8_t)number;
+}
+
 #define QUEUE_KEPT 64 /* places */
 
 void session_multi_reset(struct session *s)
@@ -56,7 +64,7 @@ void session_multi_reset(struct session *s)
     s->multi.count = s->multi.next = 0;
     s->multi.bytes = 0;
     s->multi.any_flags = s->multi.lacked_flags = 0;
-    s->multi.dirty = s->multi.running = s->multi.cut = s->multi.closes = false;
+    s->multi.dirty = s->multi.running = s->multi.cut = s->multi.closes = s->multi.selects = false;
     s->in_multi = false;
 }
 

@@ -37,6 +37,7 @@ enum session_block {
     SESSION_WAITS_SCRIPT,    /* its own script has run for long enough: others first */
     SESSION_WAITS_TURN,      /* its command goes on in the next one (store/mutate/carry.h) */
     SESSION_WAITS_LOG,       /* which has too much to write already */
+    SESSION_WAITS_MIGRATE,   /* for the target of its MIGRATE (shard/migrate/) */
     SESSION_WAITS_FORWARD,   /* another server runs its command (replication/forward/, cluster/forward/) */
 };
 
@@ -106,6 +107,8 @@ struct session_multi {
     bool running;              /* EXEC has begun; it may wait for other shards */
     bool cut;                  /* ... and its replies did not fit */
     bool closes;               /* ... and its client is closed when it has been answered */
+    bool selects;              /* a valid SELECT is queued, */
+    uint8_t db;                /* ... so the commands that follow will run in this database */
     uint32_t next;             /* while EXEC runs: the next to run */
     int64_t now_us;            /* ... and its time */
     int64_t told_us;           /* ... and what TIME says in it; 0: nothing yet */
@@ -161,6 +164,7 @@ struct session {
     struct waiter *waiter;   /* of the command at the head of its input; NULL: it does not wait for keys */
     struct scatter *scatter; /* asked, perhaps answered: the command at the head of its input takes it */
     struct carry *carry;     /* copied for the command at the head of its input, whose partitions it holds */
+    struct migration *migration; /* of the MIGRATE at the head of its input */
     /* input */
     const char *input; /* this turn's bytes, or the tail's */
     size_t input_len, input_at;
@@ -194,7 +198,8 @@ struct session {
     uint16_t moving_to;
     bool detaching;
     uint64_t id;
-    struct acl_user *user; /* who it is, also before it is let in; a reference of its own */
+    bool follows_redirects; /* CLIENT CAPA redirect */
+    struct acl_user *user;  /* who it is, also before it is let in; a reference of its own */
     struct slice name, library_name, library_version; /* malloc'ed */
     char address[IO_ADDRESS_MAX], local_address[IO_ADDRESS_MAX];
     int64_t created_us, last_active_us;
@@ -256,6 +261,7 @@ struct slice *session_copy_arguments(const struct slice *argv, int argc, uint64_
 /* `flags`: the command's, or for a script those that follow from its own. */
 bool session_queue(struct session *session, const struct command *command, uint32_t flags,
                    const struct slice *argv, int argc);
+void session_note_queued_select(struct session *session, struct slice db, int64_t databases);
 void session_multi_reset(struct session *session); /* back to no transaction; watches stay */
 /* Adds the partitions of watched keys. */
 void session_watch_partitions(const struct session *session, struct bitmap256 *out);

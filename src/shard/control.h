@@ -44,6 +44,7 @@ void client_eviction_settle(struct shard *shard); /* closes the clients that hav
 /* ---- users ---- */
 
 struct acl *shard_acl(const struct shard *shard) __attribute__((pure));
+struct acl_scope users_scope(const struct shard *shard, uint8_t db);
 struct acl_log *shard_acl_log(struct shard *shard);
 /* Shard 0: replaces all users, and takes the reference. A client that is answered after this call finds the
  * new users on every shard. */

@@ -741,6 +741,8 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
             clients_close(shard, session);
             return DONE;
         }
+        if (command->handler == cmd_select)
+            session_note_queued_select(session, argv[1], shard->config.databases);
         struct reply *reply = &session->out;
         if (!is_quiet_reply(session)) reply_queued(reply);
         session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;

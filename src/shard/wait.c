@@ -237,8 +237,9 @@ static bool is_allowed(struct shard *shard, struct waiter *w)
     if (UNLIKELY(reason != NULL)) return refuse(shard, w, reason);
     const struct acl_user *user = acl_now(shard->acl, w->user);
     if (MUTANT(woken_unchecked) || (user && LIKELY(user->may_everything))) return true;
-    w->refused =
-        user ? acl_check(user, w->command, w->argv, (size_t)w->argc, &w->refused_at) : ACL_DENIED_COMMAND;
+    w->refused = user ? acl_check(user, users_scope(shard, w->db), w->command, w->argv, (size_t)w->argc,
+                                  &w->refused_at)
+                      : ACL_DENIED_COMMAND;
     if (w->refused == ACL_ALLOWED) return true;
     users_describe_refusal(w->refused, w->user, w->command, USERS_AT_TOP, text);
     return refuse(shard, w, text);

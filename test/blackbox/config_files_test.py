@@ -78,12 +78,12 @@ def acl_files_in_every_form(t):
                  text.replace(' ', '   ').encode(), text.replace('+get', 'alldbs +get').encode()):
         equal((load(data), c('ACL', 'LIST')), (OK, wanted), data)
     for data, cause in ((text.encode('utf-32'), b'UTF-32'), (b'user ada on # ours', b'line of its own'),
-                        ('user\u00a0ada on'.encode(), b'no-break space'), (b'user ada db=0,1', b'some databases'),
-                        (b'user ada (resetdbs +get)', b'some databases'), (b'user ada -flushal', b'Unknown command')):
+                        ('user\u00a0ada on'.encode(), b'no-break space'), (b'user ada db=0,-1', b'out of range'),
+                        (b'user ada (db=one +get)', b'Syntax error'), (b'user ada -flushal', b'Unknown command')):
         kind, message = load(data)
         true(kind == '-' and cause in message, message)
-    equal(load(b'user default on >pw ~* +@all\nuser ada +@all -@array -ARSET -client|capa'), OK)
-    true(c('ACL', 'LIST')[0].endswith(b'+@all -@array -arset -client|capa'), 'rules for other servers are kept')
+    equal(load(b'user default on >pw ~* +@all\nuser ada +@all -@array -ARSET -client|import-source'), OK)
+    true(c('ACL', 'LIST')[0].endswith(b'+@all -@array -arset -client|import-source'), 'foreign rules are kept')
 
 
 @suite.test

@@ -38,6 +38,8 @@ static struct acl_user *user_with(const char *rules)
     return user;
 }
 
+#define SCOPE ((struct acl_scope){.db = 0, .databases = 16})
+
 static enum acl_verdict ask(const struct acl_user *user, const char *line)
 {
     struct slice argv[16], rest = text_of(line);
@@ -50,7 +52,7 @@ static enum acl_verdict ask(const struct acl_user *user, const char *line)
         rest.ptr += len;
         rest.len -= len;
     }
-    return acl_check(user, command_resolve(argv, argc, &container), argv, argc, &at);
+    return acl_check(user, SCOPE, command_resolve(argv, argc, &container), argv, argc, &at);
 }
 
 static void decides(void **state)
@@ -155,8 +157,9 @@ static void descriptions(void **state)
         for (uint16_t id = 0; id < command_count(); id++) {
             struct slice argv[] = {SLICE("x"), SLICE("x"), SLICE("x")};
             size_t at;
-            bool before = acl_check(user, command_at(id), argv, 3, &at) == ACL_DENIED_COMMAND;
-            assert_int_equal(before, acl_check(copy, command_at(id), argv, 3, &at) == ACL_DENIED_COMMAND);
+            bool before = acl_check(user, SCOPE, command_at(id), argv, 3, &at) == ACL_DENIED_COMMAND;
+            assert_int_equal(before,
+                             acl_check(copy, SCOPE, command_at(id), argv, 3, &at) == ACL_DENIED_COMMAND);
         }
         buffer_free(&line);
         buffer_free(&again);

@@ -112,12 +112,24 @@ static const char *replica_refuse_flags(const struct shard *shard, uint32_t flag
     return NULL;
 }
 
+/* Valkey's answer to a write on a replica, for clients that have sent CLIENT CAPA redirect. */
+static const char *redirect_to_primary(const struct shard *shard)
+{
+    const struct config *config = shard_config(shard);
+    struct replica_shard *own = replica_state(shard);
+    snprintf(own->redirect, sizeof own->redirect, "REDIRECT %s:%d", config->master_host,
+             (int)config->master_port);
+    return own->redirect;
+}
+
 static const char *replica_refuse(const struct shard *shard, const struct session *session,
                                   const struct command *command)
 {
     uint32_t flags = command->flags;
     if (flags & COMMAND_RUNS_QUEUE)
         flags = (session->multi.any_flags & COMMAND_WRITE) | (flags & ~session->multi.lacked_flags);
+    if (session->follows_redirects && flags & COMMAND_WRITE && replica_role(shard) & REPLICA_FOLLOWS)
+        return redirect_to_primary(shard);
     const char *reason = replica_refuse_flags(shard, flags);
     /* Redis refuses REPLICAOF, too; but who has named the wrong master should not wait for its data. */
     if (!reason && replica_role(shard) & REPLICA_LOADS && !(flags & COMMAND_LOADING) &&

@@ -91,9 +91,10 @@ void replica_stream_cut(struct replica *r); /* forgets what has not run */
 
 /* ---- the service ---- */
 struct replica_shard {
-    struct replica *link;       /* shard 0, while it has to do with a master */
-    struct replica_source peer; /* of replica_follow(); its host is NULL if there is none */
-    uint8_t role;               /* enum replica_role */
+    struct replica *link;                /* shard 0, while it has to do with a master */
+    struct replica_source peer;          /* of replica_follow(); its host is NULL if there is none */
+    uint8_t role;                        /* enum replica_role */
+    char redirect[CONFIG_HOST_MAX + 24]; /* the last -REDIRECT error */
 };
 
 static inline struct replica_shard *replica_state(const struct shard *shard)

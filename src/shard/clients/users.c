@@ -123,6 +123,7 @@ static const char *reason_in_exec(enum acl_verdict verdict)
     switch (verdict) {
     case ACL_DENIED_COMMAND: return "no permission to execute the command or subcommand";
     case ACL_DENIED_KEY: return "no permission to touch the specified keys";
+    case ACL_DENIED_DATABASE: return "no permission to access the database";
     case ACL_DENIED_CHANNEL: return "no permission to access one of the channels used as arguments";
     default: return "no permission";
     }
@@ -142,6 +143,8 @@ void users_describe_refusal(enum acl_verdict verdict, const struct acl_user *use
     else if (verdict == ACL_DENIED_COMMAND)
         snprintf(text, USERS_REASON_MAX, "%s User %.*s has no permissions to run the '%s' command", code,
                  shown, user->name.ptr, command->full_name);
+    else if (verdict == ACL_DENIED_DATABASE)
+        snprintf(text, USERS_REASON_MAX, "%s No permissions to access database", code);
     else
         snprintf(text, USERS_REASON_MAX, "%s No permissions to access a %s", code,
                  verdict == ACL_DENIED_KEY ? "key" : "channel");
@@ -150,7 +153,7 @@ void users_describe_refusal(enum acl_verdict verdict, const struct acl_user *use
 static struct slice object_of(enum acl_verdict verdict, const struct command *command,
                               const struct slice *argv, size_t at)
 {
-    bool is_command = verdict == ACL_DENIED_COMMAND;
+    bool is_command = verdict == ACL_DENIED_COMMAND || at == 0;
     return is_command ? (struct slice){command->full_name, command->full_name_len} : argv[at];
 }
 
@@ -160,6 +163,11 @@ void users_note_refusal(struct shard *shard, const struct session *s, const stru
                  object_of(w->refused, w->command, w->argv, w->refused_at));
 }
 
+struct acl_scope users_scope(const struct shard *shard, uint8_t db)
+{
+    return (struct acl_scope){.db = db, .databases = (uint16_t)shard->config.databases};
+}
+
 const char *users_refuse(struct shard *shard, const struct session *s, const struct command *command,
                          const struct slice *argv, int argc, enum users_place place,
                          char text[USERS_REASON_MAX])
@@ -167,7 +175,9 @@ const char *users_refuse(struct shard *shard, const struct session *s, const str
     size_t at;
     /* The client's own node has checked it, and may have turned an EVALSHA into EVAL. */
     if (s->flags & SESSION_PROXY && command->route == COMMAND_ROUTE_SCRIPT) return NULL;
-    enum acl_verdict verdict = acl_check(s->user, command, argv, (size_t)argc, &at);
+    const bool follows_select = place == USERS_AT_TOP && s->multi.selects && !s->multi.running;
+    const struct acl_scope scope = users_scope(shard, follows_select ? s->multi.db : s->db);
+    enum acl_verdict verdict = acl_check(s->user, scope, command, argv, (size_t)argc, &at);
     if (LIKELY(verdict == ACL_ALLOWED)) return NULL;
     note_refusal(shard, s, command, place, verdict, s->user->name, object_of(verdict, command, argv, at));
     users_describe_refusal(verdict, s->user, command, place, text);
@@ -178,7 +188,8 @@ bool command_reads_all_keys(const struct command_context *ctx)
 {
     const struct session *s = ctx->session;
     return !s || !(s->flags & SESSION_RESTRICTED) || MUTANT(sort_unchecked) ||
-           acl_reads_all_keys(s->user, ctx->command, ctx->argv, (size_t)ctx->argc);
+           acl_reads_all_keys(s->user, users_scope(ctx->shard, ctx->db), ctx->command, ctx->argv,
+                              (size_t)ctx->argc);
 }
 
 /* ---- changes ---- */

@@ -155,6 +155,7 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         .denied_commands = s->denied[ACL_DENIED_COMMAND],
         .denied_keys = s->denied[ACL_DENIED_KEY],
         .denied_channels = s->denied[ACL_DENIED_CHANNEL],
+        .denied_databases = s->denied[ACL_DENIED_DATABASE],
         .keyspace_hits = e->keyspace_hits,
         .keyspace_misses = e->keyspace_misses,
         .expired_keys = e->expired_keys,

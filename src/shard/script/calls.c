@@ -173,6 +173,7 @@ enum script_may eval_may_call(void *context, const struct slice *argv, int argc)
     if (!command) return SCRIPT_NO_COMMAND;
     if (!command_arity_fits(command, (size_t)argc)) return SCRIPT_WRONG_ARITY;
     if (!(session->flags & SESSION_RESTRICTED)) return SCRIPT_MAY;
-    return acl_check(session->user, command, argv, (size_t)argc, &at) == ACL_ALLOWED ? SCRIPT_MAY
-                                                                                     : SCRIPT_MAY_NOT;
+    const struct acl_scope scope = users_scope(shard, session->db);
+    return acl_check(session->user, scope, command, argv, (size_t)argc, &at) == ACL_ALLOWED ? SCRIPT_MAY
+                                                                                            : SCRIPT_MAY_NOT;
 }
