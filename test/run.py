@@ -64,6 +64,7 @@ SUITES = [
     ('acl-1', 10, 'test/blackbox/acl_test.py --server {server} --shards 1'),
     ('acl-4', 10, 'test/blackbox/acl_test.py --server {server} --shards 4'),
     ('valkey', 5, 'test/blackbox/valkey_test.py --server {server} --shards 2'),
+    ('migrate', 10, 'test/blackbox/migrate_test.py --server {server} --shards 2'),
     ('top', 10, 'test/blackbox/top_test.py --server {server} --shards 3'),
     ('limits', 25, 'test/blackbox/limits_test.py --server {server} --shards 2'),
     ('pubsub-1', 10, 'test/blackbox/pubsub_test.py --server {server} --shards 1'),

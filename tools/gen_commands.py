@@ -495,7 +495,7 @@ def write_page(groups):
                  {count['refused']} administer Redis Cluster's slots, failovers and links. weft manages those by
                  itself, and refuses these commands."""),
              pages.item(f"""
-                 {count['later']} are not supported yet: MIGRATE and functions. They return an
+                 {count['later']} are not supported yet. They return an
                  error and COMMAND does not list them, except for those whose note describes a reply."""),
              pages.item(f"{count['no']} will not be supported."), "",
              pages.paragraph(f"""

@@ -21,7 +21,7 @@ ROWS = (
     'session',
     'http',
     'bucket',
-    'shard shard/clients shard/pubsub shard/meter shard/script shard/tracking',
+    'shard shard/clients shard/pubsub shard/meter shard/migrate shard/script shard/tracking',
     'persist/wal',
     'persist/archive',
     'persist/shard',

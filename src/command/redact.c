@@ -17,13 +17,25 @@ static bool is_secret_of_hello(const struct slice *argv, int argc, int index)
     return false;
 }
 
+/* MIGRATE host port key db timeout [... AUTH password | AUTH2 user password ...] [KEYS key ...] */
+static bool is_secret_of_migrate(const struct slice *argv, int index)
+{
+    for (int i = 6; i < index && !slice_is_word(argv[i], "keys"); i++) {
+        i += slice_is_word(argv[i], "auth") ? 1 : slice_is_word(argv[i], "auth2") ? 2 : 0;
+        if (i >= index) return true;
+    }
+    return false;
+}
+
 bool command_arg_is_secret(const struct command *command, const struct slice *argv, int argc, int index)
 {
     if (LIKELY(command->handler != cmd_auth && command->handler != cmd_hello &&
-               command->handler != cmd_config_set && !(command->categories & COMMAND_CATEGORY_ADMIN)))
+               command->handler != cmd_migrate && command->handler != cmd_config_set &&
+               !(command->categories & COMMAND_CATEGORY_ADMIN)))
         return false;
     if (command->handler == cmd_auth) return index >= 1;
     if (command->handler == cmd_hello) return is_secret_of_hello(argv, argc, index);
+    if (command->handler == cmd_migrate) return is_secret_of_migrate(argv, index);
     if (command->handler == cmd_config_set)
         return index >= 3 && index % 2 == 1 && config_is_sensitive(argv[index - 1]);
     bool is_acl = command->container && strcmp(command->container->name, "acl") == 0;

@@ -9,12 +9,13 @@
 #include "persist/shard/persist.h"
 #include "replication/primary/followers.h"
 #include "replication/replica/replica.h"
+#include "shard/migrate/migrate.h"
 
 /* The order matters:
  * - -LOADING at start-up comes before any other refusal, and a failed disk before a lack of replicas.
  * - Redirects and forwarding go by the placement map that the peers have taken.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service,     &replica_service,    &persist_service,   &peers_service, &adopt_service,
-    &redirect_service, &forwarding_service, &followers_service, NULL,
+    &load_service,     &replica_service,    &persist_service,   &peers_service,   &adopt_service,
+    &redirect_service, &forwarding_service, &followers_service, &migrate_service, NULL,
 };

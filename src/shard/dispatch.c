@@ -9,6 +9,7 @@
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
 #include "shard/clients/console.h"
+#include "shard/migrate/migrate.h"
 #include "shard/take_inline.h"
 #include "shard/pubsub/topic.h"
 #include "shard/meter/trace.h"
@@ -269,6 +270,7 @@ static void refuse(struct shard *shard, struct session *session, const char *err
     if (is_quiet_reply(session)) reply_truncate(reply, before);
     session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
     if (session->in_multi && !MUTANT(multi_error_runs)) session->multi.dirty = true;
+    migrate_end(session);
 }
 
 static void end_transaction(struct session *session)
@@ -541,6 +543,31 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     return waits ? WAIT : DONE;
 }
 
+/* MIGRATE locks its keys twice, and is admitted again in between (migrate/migrate.h). */
+static __attribute__((noinline)) enum verdict run_migrate(struct shard *shard, struct session *session,
+                                                          const struct request *request,
+                                                          const struct slice *argv)
+{
+    if (!session->migration) {
+        struct bitmap256 wanted = {0};
+        dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
+        if (!wait_take(shard, session, &wanted)) return WAIT;
+        dispatch_context(shard, session, request->command, argv, (int)request->argc);
+        shard->env.no_touch = dispatch_no_touch(session, request->command);
+        migrate_begin(&shard->ctx);
+        if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
+        take_end(shard, session);
+        session->gathers_since_us = 0;
+    }
+    if (migrate_is_sending(session)) {
+        session->block = SESSION_WAITS_MIGRATE;
+        return WAIT;
+    }
+    if (run_on_several(shard, session, request, argv) == WAIT) return WAIT;
+    migrate_end(session);
+    return DONE;
+}
+
 /* Commands of the session itself. Some touch watched keys or run a transaction. */
 static enum verdict run_on_session(struct shard *shard, struct session *session,
                                    const struct request *request, const struct slice *argv)
@@ -676,6 +703,7 @@ static __attribute__((noinline)) bool forward(struct shard *shard, struct sessio
     const enum service_forward result =
         hooks_forward(shard, session, request->command, argv, (int)request->argc);
     *verdict = result == SERVICE_FORWARD_WAITS ? WAIT : DONE;
+    if (UNLIKELY(session->migration != NULL) && result != SERVICE_RUNS_HERE) migrate_end(session);
     if (result == SERVICE_FORWARD_DONE) end_command(session, request->command, before, false);
     return result != SERVICE_RUNS_HERE;
 }
@@ -757,8 +785,10 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
                                                 : partition_of_key(argv[command->key_first]));
     case COMMAND_ROUTE_CHANNEL:
         return run_on_partition(shard, session, request, argv, partition_of_key(argv[1]));
-    case COMMAND_ROUTE_SCAN:
     case COMMAND_ROUTE_KEYS:
+        if (UNLIKELY(command->handler == cmd_migrate)) return run_migrate(shard, session, request, argv);
+        return run_on_several(shard, session, request, argv);
+    case COMMAND_ROUTE_SCAN:
     case COMMAND_ROUTE_CHANNELS:
     case COMMAND_ROUTE_ALL: return run_on_several(shard, session, request, argv);
     case COMMAND_ROUTE_SCATTER: return run_scatter(shard, session, request, argv);

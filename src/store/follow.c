@@ -8,7 +8,7 @@
 struct followed {
     struct followed *next, *ready_next;
     struct follow_place *first, *last; /* of those who wait */
-    uint64_t hash, token;
+    uint64_t hash, token, merges;
     uint32_t watchers, key_len, absences;
     uint8_t db;
     bool dead;                /* seen dead, and not changed since */
@@ -133,6 +133,18 @@ void follow_unwatch(struct follow_table **table, struct slice key, uint64_t hash
     CHECK(f && f->watchers > 0);
     f->watchers--;
     close_key(table, f);
+}
+
+void follow_note_merge(struct follow_table *table, struct slice key, uint64_t hash, uint8_t db)
+{
+    struct followed *f = *find(table, key, hash, db);
+    if (f) f->merges++;
+}
+
+uint64_t follow_version(const struct follow_table *table, struct slice key, uint64_t hash, uint8_t db)
+{
+    const struct followed *f = *find(table, key, hash, db);
+    return f->token + f->merges;
 }
 
 /* ---- waiting ---- */

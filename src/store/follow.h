@@ -36,6 +36,10 @@ uint64_t follow_token(const struct follow_table *table, struct slice key, uint64
 /* Takes one watcher away; the last follower of all frees the table. */
 void follow_unwatch(struct follow_table **table, struct slice key, uint64_t hash, uint8_t db);
 uint64_t follow_watched(const struct follow_table *table); /* keys, each once; 0 for NULL */
+/* A write of another node is merged into the key. If the value stays the same, WATCH sees no change. */
+void follow_note_merge(struct follow_table *table, struct slice key, uint64_t hash, uint8_t db);
+/* Of a watched key: like its token, but it also grows with each merge. */
+uint64_t follow_version(const struct follow_table *table, struct slice key, uint64_t hash, uint8_t db);
 
 /* ---- waiting ---- */
 

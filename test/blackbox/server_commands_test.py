@@ -778,6 +778,9 @@ def use_connections(server, c, look):
     c('ACL', 'SETUSER', 'weak', 'on', 'nopass', '+get', '+publish')
     with server.conn() as weak:
         weak.pipeline([['AUTH', 'weak', 'x'], ['SET', 'a', 'b'], ['GET', 'a'], ['PUBLISH', 'c', 'x']])
+        c('ACL', 'SETUSER', 'weak', 'db=1')
+        weak.call('GET', 'a')
+    c.pipeline([['SET', 'moved', 'v'], ['MIGRATE', '127.0.0.1', server.port, 'moved', 1, 600000]])
     c('SET', 'big', 'v' * 1000000)
     others[4].send([['GET', 'big']] * 60)
     c('CLIENT', 'PAUSE', 3600000, 'WRITE')

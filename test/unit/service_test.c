@@ -9,6 +9,7 @@
 #include "replication/primary/followers.h"
 #include "replication/replica/replica.h"
 #include "server/features.h"
+#include "shard/migrate/migrate.h"
 #include "shard/sink.h"
 
 #define STAMP 7 /* b's annotation */
@@ -200,9 +201,9 @@ static const struct service fakes[FAKES] = {
 
 /* Replaces the list in server/features.c. CONFIG SET and INFO need the state of the real services, which stay
  * inactive here. */
-const struct service *const server_features[] = {&load_service,  &replica_service,   &persist_service,
-                                                 &peers_service, &followers_service, &fakes[A],
-                                                 &fakes[B],      &fakes[C],          NULL};
+const struct service *const server_features[] = {
+    &load_service,    &replica_service, &persist_service, &peers_service, &followers_service,
+    &migrate_service, &fakes[A],        &fakes[B],        &fakes[C],      NULL};
 
 static void start_node_with(char *shards)
 {

@@ -160,6 +160,7 @@ void change_join_key(struct open_key *k, const struct vector *known, struct slic
 {
     struct joining joining = {.k = k, .known = known, .their_seen = their_seen, .scope = scope};
     struct named_cell named;
+    if (!k->store_leads) key_note_merge(k);
     if (key_has_entries(k)) {
         k->failed |= !index_cells(&joining, cells);
         if (!k->failed) cells_edit(k, k->store_leads ? CELLS_HIDDEN : CELLS_ALL, join_with_theirs, &joining);

@@ -368,6 +368,13 @@ void change_prepare(struct crdt *crdt, const struct change *change);
 void change_emit(struct crdt *crdt, uint64_t dot);
 
 /* ---- receive.c ---- */
+/* For MIGRATE, which must not delete a write that it has not sent. */
+static inline void key_note_merge(const struct open_key *k)
+{
+    struct follow_table *follows = k->entry->partition->follows;
+    if (UNLIKELY(follows != NULL)) follow_note_merge(follows, k->key.name, k->key.hash, k->key.db);
+}
+
 void receive_key(struct open_key *k, const struct change *change, const struct vector *their_seen);
 
 /* ---- capture.c ---- */

@@ -114,6 +114,7 @@ static bool has_all_causes(const struct open_key *k, const struct vector *their_
 void receive_key(struct open_key *k, const struct change *change, const struct vector *their_seen)
 {
     struct crdt *crdt = k->crdt;
+    key_note_merge(k);
     if (LIKELY(!k->note.is_behind && !(evicted_any(&crdt->missing, k->key.db) && key_is_absent(k)))) {
         if (!apply_newest_edit(k, change)) join(k, &crdt->seen, change, their_seen);
     } else if (change->scope != CHANGE_KEY && !has_all_causes(k, their_seen)) {

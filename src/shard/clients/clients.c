@@ -2,6 +2,7 @@
  * moved. */
 #include "shard/clients/console.h"
 #include "shard/hooks.h"
+#include "shard/migrate/migrate.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/meter/report.h"
 #include "shard/take.h"
@@ -272,6 +273,7 @@ static bool give_up_all(struct shard *shard, struct session *s)
 {
     struct bitmap256 wanted = {0};
     carry_end(&s->carry);
+    migrate_end(s);
     if (!wait_forget(shard, s)) return false;
     if (s->watch_count || s->subscribed.all.count) {
         MARK("clients.closed_with_watches");
@@ -646,7 +648,7 @@ void clients_detach_if_quiet(struct shard *shard, struct session *s)
     if (s->flags & (SESSION_CLOSING | SESSION_READY | SESSION_OUTPUT | SESSION_CLOSE_AFTER_REPLY |
                     SESSION_MUTE | SESSION_OWED | SESSION_PARKED | SESSION_FORWARDED))
         return;
-    if (s->detaching || s->scatter || s->sending || s->input || reply_len(&s->out) ||
+    if (s->detaching || s->scatter || s->migration || s->sending || s->input || reply_len(&s->out) ||
         (s->block && s->block != SESSION_WAITS_RESHARD && s->block != SESSION_WAITS_KEYS &&
          s->block != SESSION_WAITS_FORWARD))
         return;

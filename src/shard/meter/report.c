@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 #include "shard/internal.h"
+#include "shard/migrate/migrate.h"
 #include "shard/take.h"
 #include "store/follow.h"
 
@@ -165,6 +166,7 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         .lazyfreed = e->lazyfreed,
         .slow_commands = shard->logs[SLOWLOG_SLOW].count,
         .script_bytes = eval_bytes(shard),
+        .migrate_links = migrate_count_links(shard),
     };
     for (int i = 0; i < STATS_RATE_COUNT; i++)
         out->rate[i] = stats_rates_mean(&shard->rates, (enum stats_rate)i);
