@@ -22,7 +22,7 @@ $(OUT)/test/unit/maelstrom_%: LDLIBS += -ljansson
 COMMA   := ,
 STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
 STARVED_TESTS := script load log_cases log_recover client_pause replica service tunable crdt_repair_faults \
-    crdt_starved
+    crdt_starved migrate
 $(STARVED_TESTS:%=$(OUT)/test/unit/%_test): \
     LDLIBS += $(STARVED:%=-Wl,--wrap=%)
 $(OUT)/test/unit/script_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_listen_tcp io_file_load \
@@ -31,6 +31,7 @@ $(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir
     $(addprefix io_file_,open write store sync close rename unlink load))
 $(OUT)/test/unit/replica_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_connect \
     $(addprefix io_file_,open write read unlink close))
+$(OUT)/test/unit/migrate_test: LDLIBS += -Wl,--wrap=io_connect
 $(OUT)/test/unit/push_test: LDLIBS += -Wl,--wrap=metric_next
 $(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list,--wrap=io_file_load
 
