@@ -26,12 +26,13 @@ static int64_t number_of(struct slice text)
     return number;
 }
 
-/* What was done, by a client's command: INCRBY count:N more, HINCRBY counts N more, ZINCRBY scores more N. */
+/* What was done, by a client's command: INCRBY count:N more, INCREX count:N BYINT more,
+ * HINCRBY counts N more, ZINCRBY scores more N. */
 static void add_up(const struct op *op, int64_t sums[COUNT_TYPES][COUNT_SUMS])
 {
     if (!op->executed || !op->reply_len || op->reply[0] == '-') return;
     if (op->argv[0].ptr[0] == 'I')
-        sums[COUNT_STRINGS][op->argv[1].ptr[op->argv[1].len - 1] - '0'] += number_of(op->argv[2]);
+        sums[COUNT_STRINGS][op->argv[1].ptr[op->argv[1].len - 1] - '0'] += number_of(op->argv[op->argc - 1]);
     else if (op->argv[0].ptr[0] == 'H')
         sums[COUNT_FIELDS][number_of(op->argv[2])] += number_of(op->argv[3]);
     else

@@ -752,6 +752,14 @@ int64_t plan_burst(const struct plan *plan)
     return (int64_t)plan->depth_max * (100 + 5 * plan->workload.transaction_percent) / 100;
 }
 
+/* With the newer commands, LRM takes the place of LRU. That needs no draw, so other runs stay as they are. */
+static void choose_newer_policy(struct plan *plan)
+{
+    if (!(plan->workload.families & FAMILY_NEWER)) return;
+    if (strcmp(plan->policy_name, "allkeys-lru") == 0) plan->policy_name = "allkeys-lrm";
+    if (strcmp(plan->policy_name, "volatile-lru") == 0) plan->policy_name = "volatile-lrm";
+}
+
 void plan_draw(struct plan *plan, const struct plan_options *options)
 {
     *plan = (struct plan){.seed = options->seed, .has_telemetry = options->has_telemetry};
@@ -773,6 +781,7 @@ void plan_draw(struct plan *plan, const struct plan_options *options)
     draw_cluster(plan, options);
     draw_archive(plan, options);
     draw_tuning(plan, options);
+    choose_newer_policy(plan);
 }
 
 /* ---- in words ---- */

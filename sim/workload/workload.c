@@ -757,16 +757,18 @@ static void draw_jobs(struct draw *d)
     }
 }
 
-/* As "INCRBY count:2 5", "HINCRBY counts 2 5", "ZINCRBY scores 5 2". */
+/* As "INCRBY count:2 5", "INCREX count:2 BYINT 5", "HINCRBY counts 2 5", "ZINCRBY scores 5 2". */
 static void draw_count(struct draw *d)
 {
     int64_t sum = (int64_t)below(d, COUNT_SUMS), more = 1 + (int64_t)below(d, 1000);
+    const bool is_increx = d->workload->families & FAMILY_NEWER && more % 2;
     d->unit->family = FAMILY_COUNT;
     begin_command(d);
     switch (below(d, 3)) {
     case 0:
-        put_text(d, "INCRBY");
+        put_text(d, is_increx ? "INCREX" : "INCRBY");
         put_number(d, "count:", sum);
+        if (is_increx) put_text(d, "BYINT");
         put_number(d, "", more);
         break;
     case 1:

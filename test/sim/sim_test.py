@@ -24,7 +24,7 @@ KINDS = [
     ('--telemetry --archive', 4, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
     ('--tuned', 3, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
     ('--workload newer,string,bit,hash,zset,key,expire --minutes 1', 2, 20),
-    ('--workload newer,string,hash,zset --cluster --commands 1000 --minutes 0.1', 8, 100),
+    ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 8, 100),
     ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
