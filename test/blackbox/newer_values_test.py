@@ -57,6 +57,25 @@ def concurrent_commands_merge(t):
                b'lock': (b'two', -1), b'kept': (b'new', -1), b'unseen': (b'x', -1),
                b'a': (b'1', FAR_MS), b'b': (b'2', FAR_MS + 1), b'c': (b'2', FAR_MS + 1)})
         equal(one('INCREX', 'hits', 'UBOUND', 5), [10, 0])
+        wait_until(lambda: b"A client uses 'set'" in cluster.nodes[2].log(), 10, 'the warning about SET IFEQ')
+
+
+@suite.test
+def lrm_counts_the_changes_of_other_members(t):
+    changes = 'SET s 2; INCR n; APPEND a x; HSET h f 2; SADD t b; ZADD z 2 a; RPUSH l b; XADD x * f v; EXPIRE e 9000'
+    keys = [line.split()[1] for line in changes.split(';')]
+    with Cluster(t, 2, args=['--maxmemory-policy', 'allkeys-lrm']) as cluster:
+        one, two = (node.conn() for node in cluster.nodes.values())
+        run(one, 'MSET s 1 n 1 a 1 e 1; HSET h f 1; SADD t a; ZADD z 1 a; RPUSH l a; XADD x * f v; SET unchanged 1')
+        cluster.wait_equal()
+        wait_until(lambda: two('OBJECT', 'IDLETIME', 'unchanged') >= 2, 30, 'the keys have aged')
+        run(one, changes)
+        cluster.wait_equal()
+        two('GET', 'unchanged')
+        # One transaction reads all idle times at one moment.
+        *idle, unchanged = run(two, ';'.join(['MULTI', *('OBJECT IDLETIME ' + key for key in keys + ['unchanged']),
+                                              'EXEC']))[-1]
+        equal([key for key, seconds in zip(keys, idle) if seconds >= unchanged], [])
 
 
 @suite.test
