@@ -924,8 +924,9 @@ void link_answered(struct run *run, struct link *link, const struct value *value
     }
     struct op *op = link->ops[link->next_answer++];
     bool is_passing = is_refused_by_script(link, op, value) || (value_is_error(value) && strncmp(value->text.ptr, "LOADING", 7) == 0);
-    /* CONFIG SET runs while the node loads, and says so itself: that execution is its own. */
-    if (op->executed && is_passing && strncmp((const char *)op->reply, "-LOADING", 8) != 0) pass_execution_on(link, op);
+    /* Some commands run and give that error themselves: CONFIG SET while the node loads, and the KILL that does not
+     * fit the running script. Such an execution is the command's own. */
+    if (op->executed && is_passing && strncmp(op->reply, bytes, strlen("-BUSY")) != 0) pass_execution_on(link, op);
     if (op->executed && len > 8 && memcmp(bytes, "-MISCONF", 8) == 0 && strncmp(op->reply, "-MISCONF", 8) != 0)
         pass_execution_on(link, op);
     if (op->executed && op->kind == OP_PLAIN && is_out_of_memory(value) && op->reply_len && *op->reply != '-') pass_execution_on(link, op);
