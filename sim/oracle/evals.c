@@ -97,12 +97,23 @@ static struct known function_named(struct slice name)
     return function;
 }
 
+/* The flags of what it runs; the strictest if a SHA1 names it. */
+static struct program_shape flags_of(const struct op *op)
+{
+    if (!runs_script(op) || op->argc < 3) return (struct program_shape){0};
+    if (runs_function(op)) return function_named(op->argv[1]).shape;
+    return op->argv[1].len == 40 ? (struct program_shape){.has_flags = true} : program_shape(op->argv[1]);
+}
+
+bool evals_counts_as_write(const struct op *op)
+{
+    struct program_shape shape = flags_of(op);
+    return shape.has_flags && !shape.no_writes;
+}
+
 bool evals_takes_memory(const struct op *op)
 {
-    if (!runs_script(op) || op->argc < 3) return false;
-    if (!runs_function(op) && op->argv[1].len == 40) return true; /* it may name any script */
-    struct program_shape shape = runs_function(op) ? function_named(op->argv[1]).shape : program_shape(op->argv[1]);
-    return shape.has_flags && !shape.no_writes && !shape.allow_oom;
+    return evals_counts_as_write(op) && !flags_of(op).allow_oom;
 }
 
 /* ---- what a script has called ---- */

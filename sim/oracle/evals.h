@@ -30,7 +30,9 @@ void evals_free(struct evals *evals);
 
 /* EVAL, SCRIPT LOAD and the like? The model does not know them. */
 bool evals_is_about(const struct op *op);
-/* Does it run a script or function whose flags have it refused while memory is full? */
+/* May it run a script or function whose flags make it a write, even as EVAL_RO or FCALL_RO? */
+bool evals_counts_as_write(const struct op *op);
+/* May it run one whose flags have it refused while memory is full? */
 bool evals_takes_memory(const struct op *op);
 /* Is a script of this client under way, as far as is known: has it called something? */
 bool evals_is_open(const struct link *link);

@@ -236,7 +236,7 @@ bool link_only_reads(struct process *process, uint64_t session_id)
         const struct op *op = link->ops[i];
         const struct command *command = command_lookup(op->argv[0].ptr, op->argv[0].len);
         writes = op->kind != OP_PLAIN || !command || command->subcommand_count ||
-                 command->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE);
+                 command->flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE) || evals_counts_as_write(op);
     }
     return !writes;
 }
