@@ -11,6 +11,7 @@
 #include "replication/replica/replica.h"
 #include "cluster/cluster.h"
 #include "command/key/digest.h"
+#include "persist/shard/reload.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/usage.h"
 
@@ -163,7 +164,11 @@ static void debug_digest_value(struct command_context *ctx)
 static void debug_object(struct command_context *ctx)
 {
     struct entry entry;
-    if (!open_key(ctx, &entry)) return;
+    const bool was_paused = ctx->env->expiry_paused;
+    ctx->env->expiry_paused = true; /* it also shows a key that has expired and is still in memory */
+    const bool exists = open_key(ctx, &entry);
+    ctx->env->expiry_paused = was_paused;
+    if (!exists) return;
     size_t len;
     char line[256], *payload = rdb_object_dump(&entry, &len);
     if (!payload) {
@@ -197,25 +202,31 @@ static void debug_sdslen(struct command_context *ctx)
     reply_status(ctx->reply, line);
 }
 
-/* DEBUG LISTPACK and QUICKLIST print a structure; ours is another, so only the encoding is checked. */
-static void check_encoding(struct command_context *ctx, const char *wanted, const char *title)
+/* DEBUG LISTPACK and QUICKLIST. weft's structures are not Redis's, so their size stands for their layout. */
+static void log_structure(struct command_context *ctx, const char *encoding, const char *status)
 {
     struct entry entry;
     if (!open_key(ctx, &entry)) return;
-    if (strncmp(entry_encoding(&entry), wanted, strlen(wanted)) != 0)
-        reply_errorf(ctx->reply, "ERR Not a %s encoded object.", wanted);
-    else
-        reply_status(ctx->reply, title);
+    if (strncmp(entry_encoding(&entry), encoding, strlen(encoding)) != 0) {
+        reply_errorf(ctx->reply, "ERR Not a %s encoded object.", encoding);
+        return;
+    }
+    struct node *node = shard_node(ctx->shard);
+    char line[128];
+    snprintf(line, sizeof line, "DEBUG: a %s of %llu elements in %zu bytes", entry_encoding(&entry),
+             (unsigned long long)entry_count(&entry), entry_memory(&entry));
+    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
+    reply_status(ctx->reply, status);
 }
 
 static void debug_listpack(struct command_context *ctx)
 {
-    check_encoding(ctx, "listpack", "Listpack structure printed on stdout");
+    log_structure(ctx, "listpack", "Listpack structure printed on stdout");
 }
 
 static void debug_quicklist(struct command_context *ctx)
 {
-    check_encoding(ctx, "quicklist", "Quicklist structure printed on stdout");
+    log_structure(ctx, "quicklist", "Quicklist structure printed on stdout");
 }
 
 static void debug_htstats(struct command_context *ctx)
@@ -244,7 +255,10 @@ static void debug_htstats(struct command_context *ctx)
 /* Every key through the codec of snapshots and back. */
 static void debug_reload(struct command_context *ctx)
 {
+    bool keeps = false, merges = false;
     for (int i = 2; i < ctx->argc; i++) {
+        keeps |= command_arg_is(ctx, i, "NOFLUSH");
+        merges |= command_arg_is(ctx, i, "MERGE");
         if (command_arg_is(ctx, i, "NOSAVE")) {
             reply_error(ctx->reply, "ERR DEBUG RELOAD NOSAVE is not supported by weft");
             return;
@@ -253,6 +267,12 @@ static void debug_reload(struct command_context *ctx)
             reply_error(ctx->reply, "ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.");
             return;
         }
+    }
+    /* Without a flush, each library would be loaded beside itself. */
+    if (keeps && !merges && atomic_load(&shard_node(ctx->shard)->functions.library_count)) {
+        reply_error(ctx->reply,
+                    "ERR Error trying to load the RDB dump: its function libraries exist. Add MERGE");
+        return;
     }
     int result = RDB_OK;
     ctx->env->expiry_paused = replica_role(ctx->shard) != 0; /* only a master lets go of what is dead */
@@ -263,6 +283,17 @@ static void debug_reload(struct command_context *ctx)
         reply_ok(ctx->reply);
     else
         reply_error(ctx->reply, "ERR Error trying to load the RDB dump, check server logs.");
+}
+
+static void debug_loadaof(struct command_context *ctx)
+{
+    char reason[LOG_REASON_MAX];
+    if (shard_node(ctx->shard)->cluster || replica_role(ctx->shard) != 0)
+        reply_error(ctx->reply, "ERR DEBUG LOADAOF is not supported on a cluster member or a replica");
+    else if (!reload_from_files(ctx, reason))
+        reply_errorf(ctx->reply, "ERR DEBUG LOADAOF failed: %s", reason);
+    else
+        reply_ok(ctx->reply);
 }
 
 /* ---- POPULATE ---- */
@@ -440,7 +471,10 @@ static void debug_replybuffer(struct command_context *ctx)
 
 static void debug_client_eviction(struct command_context *ctx)
 {
-    reply_error(ctx->reply, "ERR maxmemory-clients is disabled.");
+    if (!ctx->config->maxmemory_clients)
+        reply_error(ctx->reply, "ERR maxmemory-clients is disabled.");
+    else
+        reply_error(ctx->reply, "ERR weft does not sort clients into buckets. See tot-mem in CLIENT LIST");
 }
 
 /* ---- dispatch ---- */
@@ -453,8 +487,7 @@ static const struct debug_row {
 } rows[] = {
     {"assert", 2, 2, debug_panic, "|Crash with a failed assertion."},
     {"change-repl-id", 2, 2, debug_change_repl_id, "|Change the replication ID."},
-    {"client-eviction", 2, 2, debug_client_eviction,
-     "|Show the client memory counted against maxmemory-clients."},
+    {"client-eviction", 2, 2, debug_client_eviction, "|Not supported: see tot-mem in CLIENT LIST."},
     {"config-rewrite-force-all", 2, 2, debug_rewrite_all, "|Like CONFIG REWRITE, but write every directive."},
     {"dict-resizing", 3, 3, debug_accept, " <0|1>|Accepted for compatibility; has no effect."},
     {"digest", 2, 2, debug_digest, "|Return a digest of the whole dataset."},
@@ -462,7 +495,8 @@ static const struct debug_row {
     {"error", 3, 3, debug_error, " <string>|Reply with this error."},
     {"htstats", 3, 4, debug_htstats, " <db> [full]|Return a database's hash table statistics."},
     {"lose", 3, 3, debug_lose, " <key>|Delete the key on this cluster node only, to simulate data loss."},
-    {"listpack", 3, 3, debug_listpack, " <key>|Check that the value is encoded as a listpack."},
+    {"listpack", 3, 3, debug_listpack, " <key>|Log the size of a value that is encoded as a listpack."},
+    {"loadaof", 2, 2, debug_loadaof, "|Replace the keys in memory with those of the snapshot and WAL."},
     {"log", 3, 3, debug_log, " <message>|Write the message to the server log."},
     {"object", 3, 3, debug_object, " <key>|Show low-level information about a value."},
     {"panic", 2, 2, debug_panic, "|Crash."},
@@ -470,7 +504,8 @@ static const struct debug_row {
     {"populate", 3, 5, debug_populate,
      " <count> [<prefix>] [<size>]|Create <count> string keys named <prefix>:0, <prefix>:1 and so on."},
     {"protocol", 3, 3, debug_protocol, " <type>|Reply with a value of this type."},
-    {"quicklist", 3, 4, debug_quicklist, " <key> [<0|1>]|Check that the value is encoded as a quicklist."},
+    {"quicklist", 3, 4, debug_quicklist,
+     " <key> [<0|1>]|Log the size of a value that is encoded as a quicklist."},
     {"quicklist-packed-threshold", 3, 3, debug_packed_threshold,
      " <size>|Accepted for compatibility; has no effect."},
     {"reload", 2, INT32_MAX, debug_reload,

@@ -149,6 +149,12 @@ void persist_cron(struct shard *shard)
         log_ask_image(log);
 }
 
+static bool awaits_first_image(struct log *log)
+{
+    return atomic_load(&log->wanted) && !atomic_load(&log->has_base) && !atomic_load(&log->error) &&
+           atomic_load(&log->rest_asked) % 2 == 0;
+}
+
 void persist_report(const struct node *node, struct persist_report *out)
 {
     *out = (struct persist_report){.took_s = -1, .runs_s = -1};
@@ -166,9 +172,11 @@ void persist_report(const struct node *node, struct persist_report *out)
     out->failed = atomic_load(&report->image_failed);
     out->error = atomic_load(&log->error) != 0;
     out->backup_failed = atomic_load(&report->backup_failed);
-    out->runs = atomic_load(&log->image_state) != LOG_IMAGE_NONE;
-    out->waits = !out->runs && is_saving(log);
-    if (out->runs)
+    /* It runs as soon as it is asked for, or a client that polls for its end would not wait. */
+    out->runs = is_saving(log) || awaits_first_image(log);
+    const bool has_begun = atomic_load(&log->image_state) != LOG_IMAGE_NONE;
+    out->waits = out->runs && !has_begun;
+    if (has_begun)
         out->runs_s =
             io_realtime_us(shard_io(node->shards[0])) / 1000000 - atomic_load(&report->image_began_s);
 }
