@@ -465,7 +465,8 @@ DIFFERENCES = (
     "(docs/persistence.md, docs/migration.md).",
     "Replicas receive the effects of commands, not the original commands. `redis.set_repl` does not filter them.",
     "On an active-active cluster concurrent writes are merged, and a few commands are refused (docs/consistency.md).",
-    "While a long script runs, PING is answered instead of failing with `BUSY`.",
+    "While a long script runs, commands without keys, such as PING, are answered, and MULTI queues commands. With "
+    "`busy-reply-to-all yes` they fail with `BUSY`.",
     "FUNCTION KILL resets the local variables of all libraries (docs/clients.md).",
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",

@@ -261,6 +261,8 @@ struct config {
     int64_t slowlog_max_len;
     int64_t latency_monitor_threshold_ms;
     int64_t busy_reply_threshold_ms; /* of a script; 0: nobody is told */
+    bool busy_reply_to_all;
+    bool lazyfree_lazy_eviction, lazyfree_lazy_expire, lazyfree_lazy_server_del; /* for replicas only */
     bool latency_tracking;
     double latency_percentiles[CONFIG_PERCENTILES_MAX];
     int latency_percentile_count;

@@ -606,6 +606,7 @@ bool dispatch_ask(struct shard *shard, struct session *session)
     }
     shard->stats.commands++; /* answered at once: a bad argument */
     stats->calls++;
+    meter_notable(shard, ctx, reply_start, 0);
     if (ctx->reply->errors != errors && !MUTANT(asked_failures_uncounted)) {
         stats->failed++;
         meter_error(shard, ctx->reply);
@@ -716,6 +717,27 @@ static enum verdict resume_parked(struct session *session, const struct command 
     return DONE;
 }
 
+static enum verdict reject(struct shard *shard, struct session *session, const struct command *command,
+                           const char *reason)
+{
+    shard->command_stats[command->id].rejected++;
+    if (is_exec(command))
+        refuse_exec(shard, session, reason);
+    else
+        refuse(shard, session, reason);
+    return DONE;
+}
+
+/* busy-reply-to-all, for a command that will not wait for a partition. True: it has been refused. */
+static bool refuse_keyless(struct shard *shard, struct session *session, const struct command *command)
+{
+    if (LIKELY(!shard->config.busy_reply_to_all) || command->flags & COMMAND_ALLOW_BUSY) return false;
+    const char *busy =
+        session->multi.running ? NULL : eval_busy_error(shard); /* else the script is its own */
+    if (busy) reject(shard, session, command, busy);
+    return busy != NULL;
+}
+
 static enum verdict run(struct shard *shard, struct session *session, const struct request *request,
                         const struct slice *argv)
 {
@@ -752,17 +774,11 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
             reason = shard->misconf;
         }
     }
-    if (UNLIKELY(reason != NULL)) {
-        shard->command_stats[command->id].rejected++;
-        if (is_exec(command))
-            refuse_exec(shard, session, reason);
-        else
-            refuse(shard, session, reason);
-        return DONE;
-    }
+    if (UNLIKELY(reason != NULL)) return reject(shard, session, command, reason);
     if (UNLIKELY(!goes_on && is_paused(shard, session, command, flags)))
         return wait_for(session, &shard->pause_waiters, SESSION_WAITS_PAUSE);
     if (UNLIKELY(session->in_multi) && !(command->flags & COMMAND_UNQUEUED)) {
+        if (refuse_keyless(shard, session, command)) return DONE;
         uint64_t limit = (uint64_t)shard->config.client_query_buffer_limit_bytes;
         if (!session_queue(session, command, flags, argv, (int)request->argc) ||
             session->multi.bytes > limit) {
@@ -791,10 +807,13 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
     case COMMAND_ROUTE_SCAN:
     case COMMAND_ROUTE_CHANNELS:
     case COMMAND_ROUTE_ALL: return run_on_several(shard, session, request, argv);
-    case COMMAND_ROUTE_SCATTER: return run_scatter(shard, session, request, argv);
+    case COMMAND_ROUTE_SCATTER:
+        if (!goes_on && refuse_keyless(shard, session, command)) return DONE;
+        return run_scatter(shard, session, request, argv);
     case COMMAND_ROUTE_SCRIPT: return run_script(shard, session, request, argv);
     case COMMAND_ROUTE_SESSION: break;
     }
+    if (!goes_on && refuse_keyless(shard, session, command)) return DONE;
     return run_on_session(shard, session, request, argv);
 }
 
@@ -810,11 +829,7 @@ static bool refuse_busy(struct shard *shard, struct session *session, const stru
     session->block = SESSION_RUNNING;
     session->also = (struct bitmap256){0};
     take_give_up(shard, session);
-    shard->command_stats[command->id].rejected++;
-    if (is_exec(command))
-        refuse_exec(shard, session, busy);
-    else
-        refuse(shard, session, busy);
+    reject(shard, session, command, busy);
     return true;
 }
 

@@ -137,7 +137,15 @@ static void pop_several(struct command_context *ctx, int at, struct command_wait
         if (!entry.item) continue;
         reply_array(ctx->reply, 2);
         reply_bulk_slice(ctx->reply, ctx->argv[i]);
-        list_pop_reply(ctx, &entry, end, count == -1 ? 1 : count);
+        const int64_t wanted = count == -1 ? 1 : count, present = list_count(&entry.value);
+        const int64_t n = wanted < present ? wanted : present;
+        char text[NUMBER_I64_MAX];
+        const struct slice name = end == LIST_HEAD ? SLICE("LPOP") : SLICE("RPOP");
+        struct store_likeness like = {
+            {name, ctx->argv[i], {text, number_format_u64(text, (uint64_t)n)}}, .argc = 3, .db = ctx->db};
+        ctx->env->like = &like;
+        list_pop_reply(ctx, &entry, end, n);
+        ctx->env->like = NULL;
         return;
     }
     if (wait)

@@ -121,7 +121,13 @@ static void pop_several(struct command_context *ctx, int at, struct command_wait
         reply_array(ctx->reply, 2);
         reply_bulk_slice(ctx->reply, ctx->argv[i]);
         reply_array(ctx->reply, n);
+        char text[NUMBER_I64_MAX];
+        const struct slice name = max ? SLICE("ZPOPMAX") : SLICE("ZPOPMIN");
+        struct store_likeness like = {
+            {name, ctx->argv[i], {text, number_format_u64(text, n)}}, .argc = 3, .db = ctx->db};
+        ctx->env->like = &like;
         pop_reply(ctx, &entry, max, n, true);
+        ctx->env->like = NULL;
         return;
     }
     if (wait)

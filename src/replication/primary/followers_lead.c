@@ -50,6 +50,7 @@ static void release(struct follower *f, bool may_return)
     if (!f->reading) leave_copy(session->shard, f);
     session->wish->follower = NULL;
     f->session = NULL;
+    f->has_waited = false;
 }
 
 void followers_forget(struct session *session)
@@ -451,6 +452,14 @@ static void serve(struct shard *shard, struct followers *all, struct follower *f
 
 /* ---- once a second ---- */
 
+/* Not in its first second: client libraries do not expect a newline before the reply to PSYNC. */
+static void keep_alive(struct shard *shard, struct follower *f)
+{
+    const bool has_waited = f->has_waited;
+    f->has_waited = true;
+    if (has_waited) put(shard, f, "\n", 1);
+}
+
 /* Who counts says something every second; of others it is only seen that they read. */
 static void look_after(struct shard *shard, struct follower *f)
 {
@@ -464,7 +473,7 @@ static void look_after(struct shard *shard, struct follower *f)
         shard_config(shard)->repl_timeout_s * SECOND_US)
         drop(shard, f, "it did not respond within repl-timeout", true);
     else if (follower_is(f, FOLLOWER_WAITS) || follower_is(f, FOLLOWER_IS_CUT))
-        put(shard, f, "\n", 1);
+        keep_alive(shard, f);
 }
 
 static bool is_given_up(const struct shard *shard, const struct followers *all, const struct follower *f)

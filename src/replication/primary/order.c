@@ -59,7 +59,7 @@ void feed_lane_send(struct feed_order *order, struct feed_lane *lane, unsigned i
 static void take_offset(struct feed_order *order, struct feed_unit *unit, bool is_quiet)
 {
     struct head head = {.len = reply_len(&unit->out) - sizeof head,
-                        .is_several = unit->commands > 1,
+                        .is_several = feed_unit_is_transaction(unit),
                         .has_deadlines = unit->has_deadlines,
                         .is_quiet = is_quiet,
                         .db = unit->first_db};

@@ -212,6 +212,17 @@ static void expire_key(const struct change *c, int64_t deadline_ms)
         deadline_word(begin(c, "PEXPIREAT"), deadline_ms);
 }
 
+static void delete_key(const struct change *c, const struct config *config)
+{
+    const int64_t reason = record_arg_int(c->record, 0);
+    if (reason == RECORD_EMPTIED) return; /* that goes by itself */
+    const bool is_lazy = reason == RECORD_EXPIRED   ? config->lazyfree_lazy_expire
+                         : reason == RECORD_EVICTED ? config->lazyfree_lazy_eviction
+                                                    : config->lazyfree_lazy_server_del;
+    begin(c, is_lazy ? "UNLINK" : "DEL");
+    c->unit->expiries += reason == RECORD_EXPIRED;
+}
+
 /* Redis and Valkey have no payload in common for it. */
 static void store_timed_hash(const struct change *c, int64_t deadline_ms)
 {
@@ -532,9 +543,7 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     }
     if (record->flags & RECORD_PART) return FEED_WHOLE; /* of what was stored whole */
     switch ((enum record_op)record->op) {
-    case RECORD_KEY_DELETE:
-        if (record_arg_int(record, 0) != RECORD_EMPTIED) begin(c, "DEL"); /* that goes by itself */
-        break;
+    case RECORD_KEY_DELETE: delete_key(c, env->config); break;
     case RECORD_KEY_EXPIRE: expire_key(c, record_arg_int(record, 0)); break;
     case RECORD_STRING_SET: set_string(c, args[0], record_arg_int(record, 1)); break;
     case RECORD_KEY_STORE:

@@ -3,7 +3,8 @@
  * They are made of the change records (record/record.h) as these are made, since a record does not say all
  * that a command needs: the element beside one that is inserted, the deadline of a field that is counted up.
  * Commands are absolute, like records: nothing depends on the follower's clock or chance. Changes of one kind
- * to one key become one command; LREM, RENAME, COPY and MOVE stay what they are (store_env.like).
+ * to one key become one command; LREM, RENAME, COPY and MOVE stay what they are, and LMPOP and ZMPOP become
+ * pops with a count (store_env.like).
  *
  * What Redis has no command for is done in steps, which nobody sees between MULTI and EXEC:
  *
@@ -31,6 +32,7 @@ enum feed_loss {
 struct feed_unit {        /* begins as zeros */
     struct reply out;     /* behind whatever its user has put there; failed: no memory, or its limit */
     uint32_t commands;    /* without SELECT */
+    uint32_t expiries;    /* of these, deletions of expired keys */
     bool has_deadlines;   /* of fields: Redis before 7.4 and Valkey before 9 do not know these commands */
     bool has_db;          /* some command needs one: */
     uint8_t first_db, db; /* the first such command, the last one */
@@ -50,8 +52,13 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
 /* A command as it is, for this database; FEED_ANY_DB: for none. */
 #define FEED_ANY_DB (-1)
 void feed_unit_say(struct feed_unit *unit, int db, const struct slice *argv, int argc);
-/* All is in `out` afterwards. More than one command needs MULTI and EXEC around it. */
+/* All is in `out` afterwards. */
 void feed_unit_end(struct feed_unit *unit);
+/* Does it need MULTI and EXEC around it? Keys expire independently of each other. */
+static inline bool feed_unit_is_transaction(const struct feed_unit *unit)
+{
+    return unit->commands > 1 && unit->commands > unit->expiries;
+}
 
 #define FEED_SELECT_MAX 32
 struct slice feed_select(char text[FEED_SELECT_MAX], uint8_t db);
