@@ -1,12 +1,11 @@
 #!/usr/bin/python3
-"""Redis's own Tcl test suite against a server that the suite starts itself.
+"""Redis's own Tcl test suite.
 
     run.py [--server build/weft-server] [--shards N] [--units a,b] [--jobs 2]     run, compare with baseline.json
     run.py --short                         as in `make test`: without NOT_SHORT, long_only.txt, expected failures
-    run.py --all                           the same, running those of expected_failures.txt, too (slower)
-    run.py --baseline --server REDIS       run, write baseline.json: the tests which a real Redis 8.0 passes
-    run.py --restricted --server REDIS     run with the commands that weft lacks renamed away, and write
-                                           expected_failures.txt: the tests which then fail
+    run.py --external                      in the suite's external mode: it gets one running server for each unit, and
+                                           skips the tests that start or inspect processes; baseline_external.json
+    run.py --baseline --server REDIS       run, write the mode's baseline: the tests which a real Redis 8.0 passes
 
 It plays the suite's own "test server" towards the suite's test clients (the little protocol between the two is
 length-prefixed Tcl lists), so results come as data, by unit and test name. One client process runs one unit; shim.tcl
@@ -14,8 +13,8 @@ keeps it going after errors; a unit that hangs or dies has failed, and goes on b
 that every test is reached or known not to be. No test runs twice.
 
 A test of the baseline counts as passed only if it ran and passed. One that was not reached counts as failed. The
-tests named in expected_failures.txt need what weft lacks: they are counted apart and never as passed, and
-run only with --all, which tells those that pass meanwhile.
+tests named in expected_failures.txt are counted apart, and one that passes fails the run. External mode does not check
+that, because a test may fail only after one that this mode skips. weft runs with `busy-reply-to-all yes`.
 """
 import argparse
 import collections
@@ -45,31 +44,19 @@ UNITS = ['unit/type/' + u
          for u in 'string incr list list-2 list-3 set zset hash hash-field-expire stream stream-cgroups'.split()] + \
         ['unit/' + u for u in '''expire scan keyspace multi bitops bitfield dump sort protocol querybuf limits
          info info-command info-keysizes introspection introspection-2 other lazyfree maxmemory client-eviction auth
-          pubsub pubsubshard geo hyperloglog scripting slowlog latency-monitor acl acl-v2 tls'''.split()]
+          pubsub pubsubshard geo hyperloglog scripting slowlog latency-monitor acl acl-v2 tls
+          functions tracking pause wait quit networking replybufsize'''.split()] + \
+        ['integration/redis-cli', 'integration/redis-benchmark']
 # Longest first, so that two lanes end at about the same time.
 LONG_FIRST = ['unit/type/list', 'unit/type/zset', 'unit/type/hash-field-expire', 'unit/type/set', 'unit/introspection',
               'unit/other', 'unit/expire', 'unit/maxmemory']
-# Half of the suite's time.
-NOT_SHORT = ['unit/maxmemory', 'unit/hyperloglog', 'unit/type/list-3', 'unit/info-keysizes', 'unit/geo']
+# Slow, or with many tests that a pause of the machine would fail.
+NOT_SHORT = ['unit/maxmemory', 'unit/hyperloglog', 'unit/type/list-3', 'unit/info-keysizes', 'unit/geo',
+             'unit/functions', 'unit/tracking', 'unit/pause', 'unit/wait', 'unit/networking', 'unit/replybufsize',
+             'integration/redis-cli', 'integration/redis-benchmark']
 SILENCE_S = 150       # no packet for so long: the unit hangs
 UNIT_S = 900
 RERUNS_MAX = 12
-
-# What issue 2 asks for; commands outside this list are renamed away by --restricted.
-COMMANDS = set('''
-append decr decrby get getdel getex getrange getset incr incrby incrbyfloat lcs mget mset msetnx psetex set setex setnx
-setrange strlen substr bitcount bitfield bitfield_ro bitop bitpos getbit setbit copy del dump exists expire expireat
-expiretime keys move object persist pexpire pexpireat pexpiretime pttl randomkey rename renamenx restore scan sort
-sort_ro touch ttl type unlink hdel hexists hget hgetall hincrby hincrbyfloat hkeys hlen hmget hmset hrandfield hscan
-hset hsetnx hstrlen hvals hexpire hpexpire hexpireat hpexpireat hexpiretime hpexpiretime httl hpttl hpersist hgetdel
-hgetex hsetex lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem lset ltrim rpop rpoplpush rpush rpushx
-sadd scard sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember smove spop srandmember srem
-sscan sunion sunionstore zadd zcard zcount zdiff zdiffstore zincrby zinter zintercard zinterstore zlexcount zmpop
-zmscore zpopmax zpopmin zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex
-zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore
-multi exec discard watch unwatch auth client command config dbsize debug echo flushall flushdb hello info latency
-lolwut memory monitor ping quit reset role select shutdown slowlog swapdb time
-'''.split())
 
 
 def parse_list(text):
@@ -141,7 +128,9 @@ def left_out(tests, baseline):
 
 
 class Runner:
-    def __init__(self, folder, log_dir, shim, leave_out, seed):
+    def __init__(self, folder, log_dir, shim, leave_out, seed, expected=(), start_external=None):
+        self.expected = expected                # (unit, test)
+        self.start_external = start_external    # returns a running Server; None: the suite starts its own
         self.seed = seed
         self.leave_out = leave_out
         self.folder = folder
@@ -180,13 +169,19 @@ class Runner:
         skip_file = os.path.join(self.folder, 'skip-' + safe)
         with open(skip_file, 'w', encoding='latin-1') as f:
             f.write('\n'.join(done))
+        expected_file = os.path.join(self.folder, 'expected-' + safe)
+        with open(expected_file, 'w', encoding='utf-8') as f:
+            f.writelines('%s in tests/%s.tcl\n' % (test, name) for name, test in self.expected if name == unit.name)
+        external = self.start_external and self.start_external()
         log = open(os.path.join(self.log_dir, 'tcl-%s.log' % safe), 'a' if unit.reruns else 'w', encoding='latin-1')
         client = subprocess.Popen(
             ['tclsh', 'tests/test_helper.tcl', '--client', str(listener.getsockname()[1]), '--durable',
              '--baseport', str(base_port), '--portcount', '40', '--skipfile', skip_file] +
+            (['--host', external.host, '--port', str(external.port)] if external else []) +
             ['--tls'] * (unit.name == 'unit/tls'),
             cwd=self.folder, stdout=log, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL,
-            env=dict(os.environ, WEFT_TCL_SHIM=self.shim, WEFT_TCL_SEED=str(self.seed), LC_ALL='C.UTF-8'),
+            env=dict(os.environ, WEFT_TCL_SHIM=self.shim, WEFT_TCL_SEED=str(self.seed), LC_ALL='C.UTF-8',
+                     WEFT_TCL_EXPECTED=expected_file),
             start_new_session=True)
         pids = set()
         try:
@@ -200,6 +195,10 @@ class Runner:
                     pass
             client.wait()
             log.close()
+            if external:
+                if not external.alive():
+                    unit.outside.append('the server died:\n' + external.log_tail())
+                external.kill()
 
     def _talk(self, unit, done, client, listener, log, pids, seconds_left):
         deadline = time.monotonic() + seconds_left
@@ -291,10 +290,14 @@ def read_expected(name='expected_failures.txt'):
     return out
 
 
-def read_baseline():
-    path = os.path.join(HERE, 'baseline.json')
+def baseline_path(options):
+    return os.path.join(HERE, 'baseline_external.json' if options.external else 'baseline.json')
+
+
+def read_baseline(options):
+    path = baseline_path(options)
     if not os.path.exists(path):
-        sys.exit('no baseline.json: make one with --baseline on a real Redis 8.0')
+        sys.exit('no %s: make one with --baseline on a real Redis 8.0' % path)
     with open(path) as f:
         return json.load(f)
 
@@ -329,16 +332,21 @@ def run_all(options, server, extra_args):
         if not prefix:
             reference = servers.find_reference() or ''
             prefix = reference[:-len('server')]
-        suite.prepare(folder, server, prefix, extra_args)
-        leave_out = {}
-        if not (options.all or options.baseline or options.restricted):
-            expected, baseline = read_expected(), read_baseline()['passed']
-            lack_a_command = {test for test, reason in expected.items() if reason.startswith('needs')}
-            leave_out = left_out({*expected, *read_long_only(baseline)} if options.short else lack_a_command, baseline)
-        runner = Runner(folder, log_dir, os.path.join(HERE, 'shim.tcl'), leave_out, options.seed)
+        suite.prepare(folder, server, prefix, ' '.join(extra_args))
+        leave_out, expected = {}, {} if options.baseline else read_expected()
+        if expected:
+            baseline = read_baseline(options)['passed']
+            not_run = {test for test, reason in expected.items() if reason.startswith('not run: ')}
+            leave_out = left_out({*expected, *read_long_only(baseline)} if options.short else not_run, baseline)
+
+        def start_external():
+            return servers.Server(server, args=['--enable-protected-configs', 'yes', *extra_args])
+
+        runner = Runner(folder, log_dir, os.path.join(HERE, 'shim.tcl'), leave_out, options.seed, expected,
+                        start_external if options.external else None)
         wanted = options.units.split(',') if options.units else UNITS
-        wanted = [u for u in wanted if not (options.short and u in NOT_SHORT)]
-        wanted = [u if u.startswith('unit/') else 'unit/' + u for u in wanted]
+        wanted = [u if u.startswith(('unit/', 'integration/')) else 'unit/' + u for u in wanted]
+        wanted = [u for u in wanted if not (options.short and u in NOT_SHORT or options.external and u == 'unit/tls')]
         wanted = [u for u in wanted if os.path.exists(os.path.join(folder, 'tests', u + '.tcl'))]
         wanted.sort(key=lambda u: LONG_FIRST.index(u) if u in LONG_FIRST else len(LONG_FIRST))
         with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
@@ -356,8 +364,7 @@ def run_all(options, server, extra_args):
             shutil.rmtree(folder, ignore_errors=True)
 
 
-def write_baseline(units, server, source):
-    path = os.path.join(HERE, 'baseline.json')
+def write_baseline(units, server, source, path):
     old = {}
     if os.path.exists(path):
         with open(path) as f:
@@ -371,71 +378,25 @@ def write_baseline(units, server, source):
     print('baseline: %d tests in %d units' % (sum(map(len, old.values())), len(old)))
 
 
-def missing_commands(server):
-    """The server's commands that are not in COMMANDS."""
-    with servers.Server(server) as s, s.conn() as c:
-        # Commands of modules do not exist yet when the configuration is read.
-        return sorted(info[0].decode() for info in c('COMMAND') if b'module' not in info[2] and
-                      info[0].decode().lower() not in COMMANDS)
-
-
-def reason_for(test, message, missing):
-    """Why a test cannot pass yet, in a few words."""
-    lacking = [m for m in missing if "'%s'" % m in message.lower()]
-    if lacking:
-        return 'needs ' + ', '.join(lacking).upper()
-    if 'blocked client' in message:
-        return 'needs blocking commands'
-    if 'replica' in message.lower() or 'redisHandle' in message and re.search('replica|slave|MASTER', test):
-        return 'needs replication'
-    for pattern, what in (('replica|slave|MASTERAUTH', 'replication'), ('MIGRATE', 'MIGRATE'),
-                          ('cluster', 'cluster mode'),
-                          ('EVAL|LUA|script', 'EVAL'), ('XREAD|XGROUP', 'streams'), ('GEO', 'geo commands')):
-        if re.search(pattern, test):
-            return 'needs ' + what
-    why = one_line(message, 70).replace('\t', ' ') if message else 'not reached'
-    return 'follows from a test that needs later commands: ' + why
-
-
-def write_expected(units, baseline, missing):
-    """Adds every test of the baseline which failed (or was not reached) now, with the command it lacked."""
-    path = os.path.join(HERE, 'expected_failures.txt')
-    expected = read_expected()
-    for unit in units:
-        for test in baseline.get(unit.name, []):
-            if unit.results.get(test) == 'ok' or (unit.name, test) in expected:
-                continue
-            message = unit.messages.get(test, '')
-            reason = reason_for(test, message, missing)
-            expected[unit.name, test] = reason
-    with open(path, encoding='utf-8') as f:
-        header = [line for line in f if line.startswith('#')]
-    with open(path, 'w', encoding='utf-8') as f:
-        f.writelines(header)
-        for (unit, test), reason in sorted(expected.items()):
-            f.write('%s\t%s\t%s\n' % (unit, test, reason))
-    print('expected failures: %d' % len(expected))
-
-
 def report(units, options):
     """Compares with the baseline; returns (passed, failed)."""
-    data = read_baseline()
+    data = read_baseline(options)
     expected = read_expected()
     long_only = read_long_only(data['passed']) if options.short else set()
-    passed = failed = later = unexpected = beyond = 0
+    passed = failed = later = total = beyond = 0
     print('\nbaseline: %s' % data['server'])
-    print('%-30s %8s %8s %8s %8s' % ('unit', 'redis', 'here', 'failed', 'later'))
+    print('%-30s %8s %8s %8s %8s' % ('unit', 'redis', 'here', 'failed', 'expected'))
     for unit in units:
         base = [test for test in data['passed'].get(unit.name, []) if (unit.name, test) not in long_only]
         known = set(base)
         good, bad, wait = 0, [], 0
         for test in base:
             result = unit.results.get(test)
-            if (unit.name, test) in expected:
+            if (unit.name, test) in expected and not (options.external and result == 'ok'):
                 wait += 1
                 if result == 'ok':
-                    unexpected += 1
-                    print('  passes now, remove it from expected_failures.txt: %s: %s' % (unit.name, test))
+                    failed += 1
+                    print('  FAILED %s: %s: it passes; remove it from expected_failures.txt' % (unit.name, test))
             elif result == 'ok':
                 good += 1
             else:
@@ -452,8 +413,14 @@ def report(units, options):
         passed += good
         failed += len(bad)
         later += wait
-    print('%d tests need later commands (%d of them pass already); %d passed which the baseline does not have' % (
-        later, unexpected, beyond))
+        total += len(base)
+    if not options.external:
+        for unit, test in expected:
+            if test not in data['passed'].get(unit, []):
+                failed += 1
+                print('  FAILED %s: %s: expected_failures.txt names a test that the baseline lacks' % (unit, test))
+    print('%d of the %d tests that Redis passes (%.1f %%); %d expected failures; %d passed which the baseline lacks' % (
+        passed, total, 100 * passed / max(total, 1), later, beyond))
     if long_only:
         print('%d tests of long_only.txt are left to `make tcl`' % len(long_only))
     return passed, failed
@@ -464,36 +431,28 @@ def main():
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--shards', type=int)
     parser.add_argument('--units', help='comma-separated, e.g. type/string,expire')
-    parser.add_argument('--short', action='store_true', help='without the five slowest units, and long_only.txt')
+    parser.add_argument('--short', action='store_true', help='without NOT_SHORT, long_only.txt and expected failures')
     parser.add_argument('--seed', type=int, default=1, help='of what the tests draw')
     parser.add_argument('--jobs', type=int, default=2)
     parser.add_argument('--logs', default=os.path.join(servers.ROOT, 'build', 'test-logs', 'tcl'))
     parser.add_argument('--keep', action='store_true', help='keep the private folder')
-    parser.add_argument('--all', action='store_true', help='run the tests of expected_failures.txt, too')
+    parser.add_argument('--external', action='store_true', help="in the suite's external mode")
     parser.add_argument('--baseline', action='store_true')
-    parser.add_argument('--restricted', action='store_true')
     options = parser.parse_args()
 
     if not shutil.which('tclsh'):
         print('skipped: no tclsh (apt-get install tcl)\n0 passed, 0 failed')
         return 0
     server = os.path.abspath(options.server)
-    extra, missing = [], []
+    extra = [] if options.baseline else ['--busy-reply-to-all', 'yes']
     if options.shards:
         extra += ['--shards', str(options.shards)]
-    if options.restricted:
-        missing = missing_commands(server)
-        for name in missing:
-            extra += ['--rename-command', name, '""']
-    units, source = run_all(options, server, ' '.join(extra))
+    units, source = run_all(options, server, extra)
     if units is None:
         print('skipped: no copy of Redis\'s Tcl suite: %s\n0 passed, 0 failed' % source)
         return 0
     if options.baseline:
-        write_baseline(units, server, source)
-        return 0
-    if options.restricted:
-        write_expected(units, read_baseline()['passed'], missing)
+        write_baseline(units, server, source, baseline_path(options))
         return 0
     passed, failed = report(units, options)
     print('%d passed, %d failed' % (passed, failed))

@@ -16,7 +16,7 @@ proc weft_recover {resp} {
     if {[llength $::servers] == 0} return
     set server [lindex $::servers end]
     if {![dict exists $server client]} return
-    if {![is_alive [dict get $server pid]]} {
+    if {!$::external && ![is_alive [dict get $server pid]]} {
         weft_report "the server died; starting it again"
         catch {restart_server 0 true false}
         return
@@ -97,10 +97,15 @@ proc is_alive {pid} {
 }
 proc process_is_alive {pid} { is_alive $pid }
 
-# Some waits of the suite end after 200 ms, which a busy machine outlasts. In a test each gets at least 30 s.
+# Some waits of the suite end after 200 ms, which a busy machine outlasts. In a test each gets at least 30 s,
+# unless the test is expected to fail.
+set file [open $::env(WEFT_TCL_EXPECTED)]
+set ::weft_expected [split [read $file] "\n"]
+close $file
 rename wait_for_condition weft_suite_wait_for_condition
 proc wait_for_condition {tries delay_ms condition _else_ otherwise} {
-    set patience_ms [expr {max($::cur_test eq "" ? 0 : 30000, $tries * $delay_ms)}]
+    set is_patient [expr {$::cur_test ne "" && $::cur_test ni $::weft_expected}]
+    set patience_ms [expr {max($is_patient ? 30000 : 0, $tries * $delay_ms)}]
     set delay_ms [expr {max(1, min(10, $delay_ms))}]
     set tries [expr {$patience_ms / $delay_ms}]
     set code [catch {uplevel 1 [list weft_suite_wait_for_condition $tries $delay_ms $condition else $otherwise]} result]

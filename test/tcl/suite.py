@@ -10,93 +10,27 @@ taken, in this order, from
 The suite is copied into a private folder, where src/ gets start scripts for the server under test and Redis's own
 tools.
 """
-import fcntl
-import glob
 import os
 import re
 import shutil
 import subprocess
+import sys
 import tarfile
-import tempfile
+
+sys.path.append(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import debian_archive  # noqa: E402
 
 NEEDED = ('tests/', 'redis.conf')
 KEPT = NEEDED + ('deps/hiredis/',)
 
 
-def cache_dir():
-    base = os.environ.get('WEFT_PEERS') or os.path.join(os.path.expanduser('~'), '.cache', 'weft-peers')
-    return os.path.join(base, 'redis-source-8.0')
-
-
-def _debian_mirror():
-    """The URI of Debian's main archive in this machine's sources."""
-    for path in ['/etc/apt/sources.list'] + sorted(glob.glob('/etc/apt/sources.list.d/*')):
-        try:
-            with open(path, encoding='utf-8', errors='replace') as f:
-                text = f.read()
-        except OSError:
-            continue
-        for m in re.finditer(r'^(?:URIs:|deb(?:\s+\[[^\]]*\])?)\s+(\S+)', text, re.M):
-            if m.group(1).rstrip('/').endswith('/debian'):
-                return m.group(1).rstrip('/')
-    return None
-
-
-def _fetch_from_debian(into):
-    """Downloads the tarball (apt checks its hash), unpacks what is needed; a sentence on failure, else None."""
-    mirror = _debian_mirror()
-    if not mirror:
-        return 'no Debian mirror among the apt sources'
-    work = tempfile.mkdtemp(prefix='weft-suite-')
-    try:
-        for d in ('etc/apt/apt.conf.d', 'etc/apt/preferences.d', 'etc/apt/sources.list.d', 'etc/apt/trusted.gpg.d',
-                  'var/lib/apt/lists/partial', 'var/cache/apt/archives/partial', 'var/lib/dpkg'):
-            os.makedirs(os.path.join(work, d))
-        open(os.path.join(work, 'var/lib/dpkg/status'), 'w').close()
-        with open(os.path.join(work, 'apt.conf'), 'w') as f:
-            f.write('Dir "%s/";\nDir::State::status "%s/var/lib/dpkg/status";\nAPT::Sandbox::User "root";\n'
-                    'Acquire::Languages "none";\n' % (work, work))
-        env = dict(os.environ, APT_CONFIG=os.path.join(work, 'apt.conf'), LC_ALL='C')
-        for option in ('signed-by=/usr/share/keyrings/debian-archive-keyring.gpg', 'trusted=yes'):
-            with open(os.path.join(work, 'etc/apt/sources.list'), 'w') as f:
-                f.write('deb-src [%s] %s trixie main\n' % (option, mirror))
-            got = subprocess.run(['apt-get', '-qq', 'update'], env=env, stdout=subprocess.PIPE,
-                                 stderr=subprocess.STDOUT, timeout=180)
-            if got.returncode == 0 and not re.search(rb'^[WE]:', got.stdout, re.M):
-                break
-        got = subprocess.run(['apt-get', '-qq', '--download-only', '--tar-only', 'source', 'redis'], cwd=work, env=env,
-                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=300)
-        tars = glob.glob(os.path.join(work, 'redis_8.0*.orig.tar.*'))
-        if not tars:
-            return 'trixie\'s source package of redis is not to be had: ' + got.stdout.decode(errors='replace')[-200:]
-        part = into + '.part'
-        shutil.rmtree(part, ignore_errors=True)
-        os.makedirs(part)
-        with tarfile.open(tars[0]) as tar:
-            for member in tar:
-                member.name = member.name.partition('/')[2]
-                if member.name.startswith(KEPT) and (member.isfile() or member.isdir()):
-                    tar.extract(member, part)
-        os.rename(part, into)
-        return None
-    except (OSError, subprocess.TimeoutExpired, tarfile.TarError) as e:
-        return str(e)
-    finally:
-        shutil.rmtree(work, ignore_errors=True)
-
-
 def fetched():
     """(the folder of Debian's copy, None) or (None, why there is none)."""
-    cached = cache_dir()
-    os.makedirs(os.path.dirname(cached), exist_ok=True)
-    with open(cached + '.lock', 'w') as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)        # several suites may ask at once
-        if os.path.isdir(cached):
-            return cached, None
-        if os.environ.get('WEFT_OFFLINE'):
-            return None, 'set WEFT_REDIS_SRC or WEFT_REDIS_GIT (WEFT_OFFLINE forbids fetching it)'
-        why = _fetch_from_debian(cached)
-        return (None, why) if why else (cached, None)
+    try:
+        return debian_archive.cached(
+            'redis-source-8.0', lambda into: debian_archive.unpack_source('trixie', 'redis', '8.0', into, KEPT)), None
+    except debian_archive.Unavailable as error:
+        return None, '%s; WEFT_REDIS_SRC or WEFT_REDIS_GIT can name another copy' % error
 
 
 def hiredis():
@@ -177,9 +111,3 @@ def prepare(into, server, tool_prefix, extra_args):
         raise RuntimeError('this version of the suite has another shape: no place for the shim')
     with open(helper, 'w', encoding='latin-1') as f:
         f.write(text)
-    # Its scripts run twice there, once as functions, which are a later issue's.
-    scripting = os.path.join(into, 'tests', 'unit', 'scripting.tcl')
-    with open(scripting, encoding='latin-1') as f:
-        text = f.read()
-    with open(scripting, 'w', encoding='latin-1') as f:
-        f.write(text.replace('foreach is_eval {0 1}', 'foreach is_eval {1}', 1))
