@@ -53,7 +53,7 @@ build/kubernetes-test/pod_network.so: test/kubernetes/pod_network.c | deps
 TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build/kubernetes-test/pod_network.so
 
 #= Test
-.PHONY: test test-long tcl network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
+.PHONY: test test-long tcl client-suites network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
 #: test                build with JOBS=2 jobs and run all regular suites; the last line has the totals
 test: deps-test
 	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
@@ -74,8 +74,13 @@ test-long: deps-test build/weft-server build/weft-maelstrom
 	$(PY) test/apps/run.py
 	$(PY) test/maelstrom/cluster.py --seed $(SEED)
 
-#: tcl                 run Redis's own test suite, including the slow and timed tests that `make test` skips
-tcl: deps-test build/weft-server ; $(PY) test/tcl/run.py --seed $(SEED)
+#: tcl                 run Redis's own test suite in both of its modes, with the tests that `make test` skips
+tcl: deps-test build/weft-server
+	$(PY) test/tcl/run.py --seed $(SEED)
+	$(PY) test/tcl/run.py --seed $(SEED) --external
+
+#: client-suites       run the test suites of redis-py and go-redis on weft and on Redis; needs micromamba or conda
+client-suites: deps-test build/weft-server ; $(PY) test/client_suites/run.py
 
 #: network             kill nodes of a cluster and break its network at random for MINUTES=10, from SEED
 network: deps-test build/weft-server

@@ -1,0 +1,87 @@
+"""How to obtain and start the test suites of client libraries. Their files stay in the cache of tools/peers.sh.
+
+Tests for Redis's modules, Sentinel, Redis Cluster's administration and TLS are left out: they need other servers.
+"""
+import dataclasses
+import glob
+import os
+import re
+import shutil
+import subprocess
+
+import debian_archive
+
+RELEASE = 'forky'
+
+
+@dataclasses.dataclass
+class Suite:
+    """`command` runs in `directory`, and writes JUnit XML to the path that replaces {junit} in its words. {version} is
+    the server's `redis_version` without the patch level."""
+    directory: str
+    command: list
+    has_replica: bool = False       # on port 6380
+
+
+def _python():
+    """Debian 12's pytest-asyncio is too old for redis-py."""
+    def fill(into):
+        conda = shutil.which('micromamba') or shutil.which('mamba') or shutil.which('conda')
+        if not conda:
+            raise debian_archive.Unavailable('pytest comes from conda-forge, which needs micromamba, mamba or conda')
+        packages = 'python=3.12 pytest pytest-asyncio pytest-timeout mock numpy pyjwt cryptography requests packaging'
+        subprocess.run([conda, 'create', '-y', '-q', '-p', os.path.join(into, 'env'), '--override-channels', '-c',
+                        'conda-forge', *packages.split()], check=True)
+
+    return os.path.join(debian_archive.cached('pytest', fill), 'env', 'bin', 'python')
+
+
+def redis_py(protocol):
+    source = debian_archive.cached(
+        'redis-py', lambda into: debian_archive.unpack_source(RELEASE, 'python-redis', '', into))
+    others = ('bloom', 'json', 'search', 'timeseries', 'vsets', 'sentinel', 'cluster', 'scenario')
+    return Suite(source, [
+        _python(), '-B', '-m', 'pytest', 'tests', '--protocol=%d' % protocol, '--junit-xml={junit}', '-q', '--tb=short',
+        '-p', 'no:cacheprovider', '--timeout=120', '--continue-on-collection-errors',
+        '-m', 'not onlycluster and not redismod and not ssl and not cp_integration',
+        *('--ignore-glob=*/test_%s*' % name for name in others)], has_replica=True)
+
+
+GO_PACKAGES = '''golang-1.??-go golang-1.??-src golang-github-cespare-xxhash-v2-dev
+    golang-github-dgryski-go-rendezvous-dev golang-github-onsi-ginkgo-v2-dev golang-gomega-dev golang-golang-x-sys-dev
+    golang-golang-x-net-dev golang-golang-x-text-dev golang-golang-x-tools-dev golang-golang-x-sync-dev
+    golang-golang-x-mod-dev golang-github-go-logr-logr-dev
+    golang-github-google-go-cmp-dev golang-gopkg-yaml.v3-dev golang-github-masterminds-semver-dev'''.split()
+
+
+def _build_go_redis(into):
+    root = os.path.join(into, 'root')
+    debian_archive.unpack_packages(RELEASE, GO_PACKAGES, root)
+    source = os.path.join(root, 'usr/share/gocode/src/github.com/redis/go-redis/v9')
+    debian_archive.unpack_source(RELEASE, 'golang-github-redis-go-redis', '9', source)
+    # The tests import a fork of Ginkgo and Gomega, and Debian has the originals.
+    for path in glob.glob(os.path.join(source, '*_test.go')):
+        with open(path, encoding='utf-8') as f:
+            text = f.read()
+        with open(path, 'w', encoding='utf-8') as f:
+            f.write(re.sub(r'"github\.com/bsm/(ginkgo|gomega)', r'"github.com/onsi/\1', text))
+    go_root = max(glob.glob(os.path.join(root, 'usr/lib/go-1.*')))
+    environment = dict(os.environ, GOROOT=go_root, GOPATH=os.path.join(root, 'usr/share/gocode'), GO111MODULE='off',
+                       GOPROXY='off', GOTOOLCHAIN='local', CGO_ENABLED='0',
+                       XDG_CONFIG_HOME=os.path.join(root, 'config'))
+    environment.setdefault('GOCACHE', os.path.join(root, 'cache'))
+    subprocess.run([os.path.join(go_root, 'bin/go'), 'test', '-c', '-vet=off', '-o', os.path.join(into, 'redis.test')],
+                   cwd=source, env=environment, check=True)
+    shutil.rmtree(root)
+
+
+def go_redis():
+    """RE_CLUSTER keeps the suite from looking for its Sentinels and its cluster."""
+    return Suite(debian_archive.cached('go-redis', _build_go_redis), [
+        'env', 'RE_CLUSTER=true', 'REDIS_VERSION={version}', './redis.test', '-test.v', '-test.run=^Test',
+        '-ginkgo.junit-report={junit}', '-ginkgo.seed=1', '-ginkgo.no-color',
+        '-ginkgo.label-filter=!(json || search || probabilistic || timeseries || vectorset)',
+        '-ginkgo.skip=ClusterClient|cluster races|Sentinel|Ring|RediSearch|FT.HYBRID'])
+
+
+SUITES = {'redis-py-resp2': lambda: redis_py(2), 'redis-py-resp3': lambda: redis_py(3), 'go-redis': go_redis}
