@@ -204,6 +204,24 @@ def changes_from_peers_and_repairs_invalidate(t):
 
 
 @suite.test
+def a_string_that_a_peer_brings_back_reaches_caches_and_replicas(t):
+    with Cluster(t, 2, ['--repl-diskless-sync-delay', '0']) as cluster:
+        node, peer = cluster.nodes[1], cluster.nodes[2].conn()
+        replica = t.start(['--replicaof', '127.0.0.1', node.port]).conn()
+        reader = Tracker(node)
+        peer('SET k old')
+        wait_until(lambda: replica.call('GET k') == ('$', b'old'), 30, 'the replica has the key')
+        cluster.network.isolate(1)
+        reader('PEXPIRE k 1')
+        wait_until(lambda: replica('DBSIZE') == 0, 30, 'the key has expired')
+        equal(reader('GET k'), None)
+        peer('SET k new')
+        cluster.network.heal()
+        reader.hears('k')
+        wait_until(lambda: replica('GET k') == b'new', 30, 'the replica has the new value')
+
+
+@suite.test
 def forwarded_reads_are_invalidated(t):
     with placed(t, 2, 1) as cluster:
         key, entry, writer = key_on(cluster, 2), cluster.nodes[1], cluster.nodes[2].conn()

@@ -67,7 +67,8 @@ static void emit_told(void *context, struct entry *entry, enum record_op op, con
                       int args_count)
 {
     if (op >= RECORD_STREAM_APPEND && is_shared_stream(entry) && !mutate_stream_shares(entry, op)) return;
-    (op == RECORD_KEY_STORE ? entry_emit : entry_emit_part)(entry, op, args, args_count);
+    const bool is_first = op == RECORD_KEY_STORE || op == RECORD_STRING_SET;
+    (is_first ? entry_emit : entry_emit_part)(entry, op, args, args_count);
 }
 
 void mutate_key_stored(struct entry *entry)
