@@ -417,32 +417,45 @@ static void tell_followers(const struct entry *entry, enum record_op op, struct 
     env->has_effects |= env->ready.first != NULL;
 }
 
-static void tell_trackers(const struct entry *entry, enum record_op op, struct slice name,
-                          const struct slice *args)
+static void tell_trackers(const struct entry *entry, enum record_op op, const struct slice *args)
 {
     int64_t reason = RECORD_DELETED;
     if (is_beside_value(op) || op == RECORD_FLUSH || op == RECORD_SWAP) return;
     if (op == RECORD_KEY_DELETE || op == RECORD_HASH_REMOVE)
         memcpy(&reason, args[op == RECORD_HASH_REMOVE].ptr, sizeof reason);
-    const struct key key = {.name = name, .hash = entry->key.hash, .db = entry->key.db};
+    const struct key key = {.name = name_of(entry), .hash = entry->key.hash, .db = entry->key.db};
     entry->partition->env->tracked_change(entry->partition, &key,
                                           reason == RECORD_EXPIRED || reason == RECORD_EVICTED);
 }
 
+static __attribute__((noinline)) void tell_sink(struct entry *entry, enum record_op op,
+                                                const struct slice *args, int args_count)
+{
+    hand_on(entry, op, name_of(entry), args, args_count, 0);
+}
+
+static __attribute__((noinline)) void tell_all(struct entry *entry, enum record_op op,
+                                               const struct slice *args, int args_count)
+{
+    const struct partition *partition = entry->partition;
+    usage_note_change(entry);
+    if (partition->env->is_muted) return;
+    if (partition->follows) tell_followers(entry, op, name_of(entry));
+    if (partition_is_tracked(partition)) tell_trackers(entry, op, args);
+    if (partition->env->record_sink) tell_sink(entry, op, args, args_count);
+}
+
+/* Every write passes here. It makes only tail calls, so that it needs no stack frame. */
 void entry_emit(struct entry *entry, enum record_op op, const struct slice *args, int args_count)
 {
     struct partition *partition = entry->partition;
     struct store_env *env = partition->env;
     partition->sequence++;
     env->stats.dirty++;
-    usage_note_change(entry);
-    if (LIKELY(!partition->follows && !env->record_sink && !partition_is_tracked(partition)) ||
-        UNLIKELY(env->is_muted))
-        return;
-    struct slice name = name_of(entry);
-    if (UNLIKELY(partition->follows != NULL)) tell_followers(entry, op, name);
-    if (partition_is_tracked(partition)) tell_trackers(entry, op, name, args);
-    if (env->record_sink) hand_on(entry, op, name, args, args_count, 0);
+    if (UNLIKELY(partition->follows || partition_is_tracked(partition) || usage_times_changes(env->config)))
+        tell_all(entry, op, args, args_count);
+    else if (env->record_sink && !env->is_muted)
+        tell_sink(entry, op, args, args_count);
 }
 
 void entry_emit_for_peers(struct entry *entry, enum record_op op, const struct slice *args, int args_count)
