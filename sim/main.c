@@ -39,6 +39,8 @@ static const char usage[] =
     "                       --count, --jobs, --twice, --nodes, --plot, --follow and --quiet also apply\n"
     "  --full               with --spread, run the long form of each seed\n"
     "  --cost               with --spread, measure the traffic of a calm cluster of --nodes nodes\n"
+    "  --caching            test client-side caching, on one node or in a cluster of three;\n"
+    "                       --count, --jobs, --twice, --nodes, --follow and --quiet also apply\n"
     "\n"
     "Setup:\n"
     "  --nodes N            number of nodes (at most 9; with --spread 12, with --cost 63)\n"
@@ -126,6 +128,7 @@ enum option_key {
     OPTION_SPREAD,
     OPTION_FULL,
     OPTION_COST,
+    OPTION_CACHING,
     OPTION_HELP,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -164,6 +167,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"spread", 0, 0, OPTION_SPREAD},
                                              {"full", 0, 0, OPTION_FULL},
                                              {"cost", 0, 0, OPTION_COST},
+                                             {"caching", 0, 0, OPTION_CACHING},
                                              {"help", 0, 0, OPTION_HELP},
                                              {0}};
 
@@ -278,6 +282,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_SPREAD: hunt->spreads = true; break;
     case OPTION_FULL: hunt->is_full = true; break;
     case OPTION_COST: hunt->measures_cost = true; break;
+    case OPTION_CACHING: hunt->caches = true; break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
     case OPTION_TUNED: plan->is_tuned = true; break;
@@ -315,9 +320,9 @@ int main(int argc, char **argv)
         take_option(&hunt, key);
     }
     if (optind < argc) refuse("unexpected argument:", argv[optind]);
-    if (hunt.spreads) {
+    if (hunt.spreads || hunt.caches) {
         const char *problem = spread_check_options(&hunt);
-        if (problem) refuse("with --spread,", problem);
+        if (problem) refuse(hunt.caches ? "with --caching," : "with --spread,", problem);
         return spread_play(&hunt);
     }
     if (hunt.is_full || hunt.measures_cost) refuse("--full and --cost need", "--spread");

@@ -271,12 +271,17 @@ static struct machine *ambush(struct fleet *fleet)
     return assigned && draw_one_in(prng, 2) ? &fleet->machines[__builtin_ctzll(assigned)] : m;
 }
 
+void faults_set_rates(struct fleet *fleet)
+{
+    for (enum io_sim_fault fault = 0; fault < IO_SIM_FAULT_COUNT; fault++)
+        if (fleet->plan.rates[fault]) io_sim_fault_set(fleet->world, fault, fleet->plan.rates[fault]);
+}
+
 void faults_play(struct fleet *fleet)
 {
     const struct fleet_plan *plan = &fleet->plan;
     const int64_t until_us = fleet_now_us(fleet) + (int64_t)plan->duration_ms * 1000;
-    for (enum io_sim_fault fault = 0; fault < IO_SIM_FAULT_COUNT; fault++)
-        if (plan->rates[fault]) io_sim_fault_set(fleet->world, fault, plan->rates[fault]);
+    faults_set_rates(fleet);
     if (plan->has_world_faults) fleet->hindered_until_us = INT64_MAX;
     fleet->is_strict = plan->theme == FLEET_MOVES;
     fleet->is_frozen = plan->theme == FLEET_RESTARTS;

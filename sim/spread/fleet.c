@@ -7,6 +7,7 @@
 
 #include "base/crc.h"
 #include "io/fiber.h"
+#include "sim/spread/caching.h"
 
 #define STACK_BYTES  (256 * 1024)
 #define TICK_US      20000
@@ -84,6 +85,8 @@ void fleet_begin(struct fleet *fleet)
         m->id = (int)(m - fleet->machines);
         m->world = io_sim_node(fleet->world, name);
         m->start = -1;
+        m->caching = fleet->plan.has_caching ? calloc(1, sizeof *m->caching) : NULL;
+        CHECK(m->caching || !fleet->plan.has_caching);
         m->is_gone = m->id > fleet->plan.first_nodes;
     }
     FOR_MACHINES(m, fleet)
@@ -94,11 +97,14 @@ void fleet_wait(struct fleet *fleet, int ms)
 {
     const int64_t until_us = fleet_now_us(fleet) + (int64_t)ms * 1000;
     for (int64_t now_us; (now_us = fleet_now_us(fleet)) < until_us && !fleet->has_met_awaited;) {
-        const bool is_moving = fleet->has_clients && now_us < fleet->move.at_us + MOVE_US;
+        const bool is_moving =
+            (fleet->has_clients || fleet->has_caching_load) && now_us < fleet->move.at_us + MOVE_US;
         const int64_t tick_us = now_us + (is_moving ? MOVE_TICK_US : TICK_US);
-        faults_tick(fleet);
-        copies_look_at_members(fleet);
-        clients_tick(fleet);
+        if (!fleet->plan.is_standalone) {
+            faults_tick(fleet);
+            copies_look_at_members(fleet);
+        }
+        (fleet->plan.has_caching ? caching_tick : clients_tick)(fleet);
         machines_run(fleet, tick_us < until_us ? tick_us : until_us);
     }
 }

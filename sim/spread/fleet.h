@@ -50,6 +50,8 @@ struct fleet_plan {
     bool has_hot_key;                         /* with the first tag */
     bool forgets_living;                      /* CLUSTER FORGET also hits nodes that return */
     bool has_world_faults;                    /* some of `rates` are not 0 */
+    bool has_caching;                         /* the clients are those of caching.h, and there is no ledger */
+    bool is_standalone;                       /* with these only: the one node is no cluster member */
     uint32_t rates[IO_SIM_FAULT_COUNT];
 };
 
@@ -128,6 +130,7 @@ struct machine {
     struct io *io; /* of its callers */
     struct caller *admin;
     struct fleet_client client;
+    struct caching_node *caching; /* its clients, if the plan has_caching */
     struct copy copies[FLEET_TAGS_MAX];
 };
 
@@ -140,7 +143,7 @@ struct fleet_tag {
 };
 
 struct fleet_counts {
-    uint64_t commands, errors, writes, reads, hot_reads, drops, faults;
+    uint64_t commands, errors, writes, reads, hot_reads, drops, faults, invalidations;
     uint64_t hash;
 };
 
@@ -159,7 +162,7 @@ struct fleet {
     struct buffer writes; /* of struct ledger_write, by ID */
     struct buffer scratch;
     uint32_t connections;
-    bool has_clients;
+    bool has_clients, has_caching_load;
     bool is_strict; /* no command may fail, and none may miss its client's writes */
     bool is_frozen; /* no partition may move */
     bool has_void_write;
@@ -247,6 +250,7 @@ void machines_run(struct fleet *fleet, int64_t until_us);
 /* ---- faults.c, scenarios.c, cost.c ---- */
 void faults_cut(struct machine *from, struct machine *to, int ms); /* one way */
 void faults_tick(struct fleet *fleet);                             /* ends cuts, restarts and retires nodes */
+void faults_set_rates(struct fleet *fleet);                        /* of the network, disks and clocks */
 void faults_play(struct fleet *fleet);
 void faults_heal(struct fleet *fleet);
 struct fleet_scenario {

@@ -13,6 +13,7 @@
 #include "persist/shard/persist.h"
 #include "persist/wal/log.h"
 #include "server/start.h"
+#include "sim/spread/caching.h"
 
 #define ITERATION_US    5
 #define PREEMPT_MAX_US  40000
@@ -109,11 +110,14 @@ static void configure(const struct machine *m, struct io *io)
     int count = 3;
     int len = snprintf(line, sizeof line,
                        "--bind 0.0.0.0 --protected-mode no --databases 2 --shards %d --appendonly %s "
-                       "--appendfsync %s --cluster-node-id %d --cluster-port 7000 --cluster-announce-ip "
-                       "node-%d --cluster-secret the-secret-of-this-fleet --cluster-grace-ms %d "
-                       "--cluster-start-wait-ms %d --cluster-seeds node-%d:7000",
-                       plan->shards, storage > STORES_SNAPSHOTS ? "yes" : "no", syncs[storage], m->id, m->id,
-                       plan->grace_ms, plan->start_wait_ms, m->id);
+                       "--appendfsync %s",
+                       plan->shards, storage > STORES_SNAPSHOTS ? "yes" : "no", syncs[storage]);
+    if (!plan->is_standalone)
+        len += snprintf(line + len, sizeof line - (size_t)len,
+                        " --cluster-node-id %d --cluster-port 7000 --cluster-announce-ip node-%d "
+                        "--cluster-secret the-secret-of-this-fleet --cluster-grace-ms %d "
+                        "--cluster-start-wait-ms %d --cluster-seeds node-%d:7000",
+                        m->id, m->id, plan->grace_ms, plan->start_wait_ms, m->id);
     FOR_MACHINES(seed, m->fleet) {
         if (!seed->is_gone && seed != m)
             len += snprintf(line + len, sizeof line - (size_t)len, ",node-%d:7000", seed->id);
@@ -143,7 +147,7 @@ void machine_start(struct machine *m)
                                    .cluster_start = host_cluster_start,
                                    .cluster_join = host_cluster_join,
                                    .log = host_log,
-                                   .executed = host_executed,
+                                   .executed = m->caching ? NULL : host_executed,
                                    .point = host_point};
     char error[256] = "";
     int code;
@@ -165,7 +169,7 @@ void machine_start(struct machine *m)
     for (int i = 0; i < fleet->plan.shards; i++) host_shard_start(m, m->node->shards[i]);
     m->start = fleet->start_count++;
     fleet->starts[m->start].node = m->id;
-    fleet->starts[m->start].origin = cluster_origin(m->node->cluster);
+    if (!fleet->plan.is_standalone) fleet->starts[m->start].origin = cluster_origin(m->node->cluster);
 }
 
 /* ---- the end ---- */
@@ -177,6 +181,7 @@ static void forget_process(struct machine *m)
     m->node = NULL;
     m->admin = NULL;
     m->client = (struct fleet_client){0};
+    if (m->caching) *m->caching = (struct caching_node){0};
 }
 
 void machine_crash(struct machine *m, enum io_sim_crash how, bool vanishes)
@@ -240,6 +245,7 @@ void machine_command(struct machine *m, const char *format, ...)
 
 bool machine_serves(const struct machine *m)
 {
+    if (m->fleet->plan.is_standalone) return true;
     return m->node && atomic_load(&m->node->cluster->serves) && !atomic_load(&m->node->stop);
 }
 
@@ -273,7 +279,7 @@ static void run_shard(struct fleet_thread *thread)
     fleet->running = thread;
     if (fiber_go_on(thread->fiber)) thread->fiber = NULL;
     fleet->running = NULL;
-    copies_look_at_shards(thread->machine);
+    if (!fleet->plan.is_standalone) copies_look_at_shards(thread->machine);
 }
 
 static void run_thread(struct fleet_thread *thread)
@@ -300,7 +306,7 @@ static bool run_machine(struct machine *m, int64_t now_us, int64_t *next_us)
     bool has_run = io_sim_ready(m->io);
     if (has_run) {
         callers_turn(m->io);
-        clients_hear(m);
+        (m->caching ? caching_hear : clients_hear)(m);
     }
     for (struct fleet_thread *thread = m->threads; thread < m->threads + THREAD_COUNT; thread++) {
         if (!thread->self || (thread->has_begun && !thread->fiber && !io_sim_ready(thread->io))) continue;

@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "sim/spread/fleet.h"
+#include "sim/spread/caching.h"
 
 #define JOBS_MAX  16
 #define CPU_MAX_S 120 /* for one seed: more is a hang */
@@ -24,18 +24,8 @@ static void put_data(struct fleet *fleet)
     }
 }
 
-static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose, struct fleet_counts *counts)
+static void play_placement(struct fleet *fleet, const struct fleet_scenario *scenario)
 {
-    const struct fleet_scenario *scenario = hunt->run.plan.plot ? scenario_find(hunt->run.plan.plot) : NULL;
-    struct fleet *fleet = fleet_create(seed);
-    if (scenario)
-        scenario_plan(fleet, scenario);
-    else
-        fleet_draw_plan(fleet, hunt->run.plan.nodes, hunt->is_full);
-    fleet_begin(fleet);
-    fleet->is_verbose = is_verbose;
-    fleet->followed = hunt->run.follow;
-    if (is_verbose) fleet_print_plan(fleet);
     if (scenario || fleet->plan.theme != FLEET_FAULTS || !draw_one_in(&fleet->faults, 4)) put_data(fleet);
     fleet->has_clients = !scenario;
     if (scenario)
@@ -48,13 +38,42 @@ static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose
     rest_await(fleet, true);
     rest_check(fleet);
     clients_audit(fleet);
+}
+
+static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose, struct fleet_counts *counts)
+{
+    const struct fleet_scenario *scenario = hunt->run.plan.plot ? scenario_find(hunt->run.plan.plot) : NULL;
+    struct fleet *fleet = fleet_create(seed);
+    if (hunt->caches)
+        caching_draw_plan(fleet, hunt->run.plan.nodes);
+    else if (scenario)
+        scenario_plan(fleet, scenario);
+    else
+        fleet_draw_plan(fleet, hunt->run.plan.nodes, hunt->is_full);
+    fleet_begin(fleet);
+    fleet->is_verbose = is_verbose;
+    fleet->followed = hunt->run.follow;
+    if (is_verbose) fleet_print_plan(fleet);
+    if (hunt->caches)
+        caching_play(fleet);
+    else
+        play_placement(fleet, scenario);
     *counts = fleet->counts;
-    FOR_MACHINES(m, fleet) counts->hot_reads += m->node ? atomic_load(&m->node->cluster->hot_copies.hits) : 0;
+    FOR_MACHINES(m, fleet)
+        if (m->node && m->node->cluster) counts->hot_reads += atomic_load(&m->node->cluster->hot_copies.hits);
     counts->hash = io_sim_trace_hash(fleet->world);
 }
 
-static void print_counts(const struct fleet_counts *counts)
+static void print_counts(const struct hunt_options *hunt, const struct fleet_counts *counts)
 {
+    if (hunt->caches) {
+        printf("%" PRIu64 " faults and changes; %" PRIu64 " commands; %" PRIu64
+               " cached values invalidated and %" PRIu64 " checked; at least %" PRIu64
+               " reads from hot replicas; %" PRIu64 " partitions dropped\n",
+               counts->faults, counts->commands, counts->invalidations, counts->reads, counts->hot_reads,
+               counts->drops);
+        return;
+    }
     printf("%" PRIu64 " faults and changes; %" PRIu64 " commands, %" PRIu64 " with an error; %" PRIu64
            " writes and %" PRIu64 " reads checked; at least %" PRIu64 " from hot replicas; %" PRIu64
            " partitions with data dropped\n",
@@ -112,6 +131,7 @@ static void end_job(const struct hunt_options *hunt, struct job *job, bool is_re
     totals->counts.writes += job->counts.writes;
     totals->counts.reads += job->counts.reads;
     totals->counts.hot_reads += job->counts.hot_reads;
+    totals->counts.invalidations += job->counts.invalidations;
     totals->counts.drops += job->counts.drops;
 }
 
@@ -134,7 +154,7 @@ static int play_many(const struct hunt_options *hunt)
            ((double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
             (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6) /
                (double)(seeds * repeats));
-    print_counts(&totals.counts);
+    print_counts(hunt, &totals.counts);
     return totals.failed != 0;
 }
 
@@ -143,9 +163,13 @@ static int play_many(const struct hunt_options *hunt)
 const char *spread_check_options(const struct hunt_options *hunt)
 {
     const int nodes = hunt->run.plan.nodes;
+    if (hunt->caches && (hunt->spreads || hunt->measures_cost || hunt->is_full || hunt->run.plan.plot))
+        return "--spread, --cost, --full and --plot are not supported";
+    if (hunt->caches && nodes && nodes != 1 && nodes != 3) return "--nodes must be 1 or 3";
     if (hunt->measures_cost)
         return nodes < 3 || nodes >= (int)ORIGIN_NODES ? "--cost needs 3 to 63 --nodes" : NULL;
-    if (nodes && (nodes < 3 || nodes > FLEET_NODES_MAX)) return "--nodes must be between 3 and 12";
+    if (!hunt->caches && nodes && (nodes < 3 || nodes > FLEET_NODES_MAX))
+        return "--nodes must be between 3 and 12";
     if (hunt->run.plan.plot && !scenario_find(hunt->run.plan.plot))
         return "--plot must name a scenario of sim/spread/scenarios.c";
     return hunt->minutes > 0 || hunt->shrink ? "--hunt and --shrink are not supported; use --count" : NULL;
@@ -164,7 +188,7 @@ int spread_play(const struct hunt_options *hunt)
     }
     if (hunt->count || hunt->twice) return play_many(hunt);
     play(hunt, hunt->run.plan.seed, !hunt->quiet, &counts);
-    if (!hunt->quiet) print_counts(&counts);
+    if (!hunt->quiet) print_counts(hunt, &counts);
     printf("verdict: every oracle held\nhash: %016" PRIx64 "\n", counts.hash);
     return 0;
 }

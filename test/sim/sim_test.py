@@ -26,6 +26,7 @@ KINDS = [
     ('--workload newer,string,bit,hash,zset,key,expire --minutes 1', 2, 20),
     ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 8, 100),
     ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
+    ('--caching --nodes 1', 60, 1000), ('--caching --nodes 3', 30, 500), ('--caching --twice', 3, 10),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]

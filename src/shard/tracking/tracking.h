@@ -17,7 +17,7 @@
  *  C4 An invalidation is queued before the reply to the write is sent.
  *
  * All functions run on a shard's thread. Tests: test/blackbox/tracking_test.py, test/scripts/tracking.script,
- * and the simulator's `cache` oracle. */
+ * and sim/spread/caching.h. */
 #ifndef WEFT_SHARD_TRACKING_TRACKING_H
 #define WEFT_SHARD_TRACKING_TRACKING_H
 
