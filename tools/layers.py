@@ -13,6 +13,7 @@ ROWS = (
     'store store/mutate store/replay store/rdb',
     'crdt/lattice',
     'crdt/partition',
+    'crdt/inspect',
     'crdt/repair',
     'crdt/journal',
     'command command/key command/string command/hash command/list command/set command/zset command/stream',
