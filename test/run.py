@@ -111,6 +111,7 @@ SUITES = [
     ('eval-1', 10, 'test/blackbox/eval_test.py --server {server} --shards 1'),
     ('eval-4', 10, 'test/blackbox/eval_test.py --server {server} --shards 4'),
     ('stream', 10, 'test/blackbox/stream_test.py --server {server}'),
+    ('stream-newer', 10, 'test/blackbox/stream_newer_test.py --server {server} --shards 2'),
     ('stream-group', 10, 'test/blackbox/stream_group_test.py --server {server} --shards 2'),
     ('make', 5, 'test/counted.py test/make_test.py'),
     ('install', 30, 'test/counted.py test/install_test.py'),

@@ -233,6 +233,8 @@ struct config {
     int64_t zset_max_listpack_entries, zset_max_listpack_value_bytes;
     int64_t stream_node_max_entries; /* 0: no limit */
     int64_t stream_holdback_ms;
+    int64_t stream_idmp_duration_s, stream_idmp_maxsize;
+    bool stream_export_extended, stream_info_extended;
     uint32_t notify_events; /* CONFIG_EVENT_… */
     /* memory */
     uint64_t maxmemory_bytes;  /* 0: no limit */

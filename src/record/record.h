@@ -103,8 +103,17 @@ enum record_op {
     RECORD_STRING_APPEND,    /* as STRING_WRITE, but where the string ended; told where peers merge it */
     RECORD_STRING_BITS,      /* as STRING_WRITE, and which bits of the bytes were meant: the same */
     RECORD_STRING_JOIN,      /* a HyperLogLog, to whose registers the value's are raised: the same */
+    RECORD_RECEIPT_SET,      /* producer, idempotency ID, entry ID (types/stream_producers.h) */
+    RECORD_RECEIPT_REMOVE,   /* producer, idempotency ID */
+    RECORD_IDMP_LIMITS,      /* duration in seconds and size, 4 bytes each */
+    RECORD_IDMP_COUNTS,      /* receipts added and duplicates found, 8 bytes each */
     RECORD_OP_COUNT
 };
+
+static inline bool record_is_of_producers(enum record_op op)
+{
+    return op >= RECORD_RECEIPT_SET && op <= RECORD_IDMP_COUNTS;
+}
 
 /* RECORD_EMPTIED: the last element had gone. The change that took it was told before. */
 enum record_delete_reason {

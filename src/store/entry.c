@@ -361,7 +361,7 @@ uint64_t entry_count(const struct entry *entry)
 /* Who watches a stream is not told of these: Redis does not count them as changes of the value. */
 static bool is_beside_value(enum record_op op)
 {
-    return op >= RECORD_STREAM_SET && op <= RECORD_CONSUMER_REMOVE;
+    return (op >= RECORD_STREAM_SET && op <= RECORD_CONSUMER_REMOVE) || record_is_of_producers(op);
 }
 
 /* Nobody waits for a stream to have less. */

@@ -985,8 +985,10 @@ bool stream_free_some(struct value *stream, uint32_t *cursor, uint32_t *work)
     return true;
 }
 
-/* *cursor counts groups and what is in them first, from GROUPS_END on chunks. */
-#define GROUPS_END ((uint64_t)1 << 63)
+/* *cursor counts groups and what is in them first, from GROUPS_END on producers, and from PRODUCERS_END on
+ * chunks. */
+#define GROUPS_END    ((uint64_t)2 << 62)
+#define PRODUCERS_END ((uint64_t)3 << 62)
 
 static bool compact_chunks(struct value *stream, uint64_t *cursor, uint32_t *work)
 {
@@ -1014,9 +1016,15 @@ bool stream_compact_some(struct value *stream, uint64_t *cursor, uint32_t *work)
         if (!stream_groups_compact_some(stream, cursor, work)) return false;
         *cursor = GROUPS_END;
     }
-    uint64_t chunk = *cursor - GROUPS_END;
+    if (*cursor < PRODUCERS_END) {
+        uint64_t at = *cursor - GROUPS_END;
+        bool is_through = stream_producers_compact_some(stream, &at, work);
+        *cursor = is_through ? PRODUCERS_END : GROUPS_END + at;
+        if (!is_through) return false;
+    }
+    uint64_t chunk = *cursor - PRODUCERS_END;
     bool done = compact_chunks(stream, &chunk, work);
-    *cursor = GROUPS_END + chunk;
+    *cursor = PRODUCERS_END + chunk;
     return done;
 }
 

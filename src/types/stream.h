@@ -109,11 +109,19 @@ int stream_insert_packed(struct value *stream, uint32_t chunk_entries, struct st
 /* False: no such entry. `deleted`, not trimmed: counts for the highest ID deleted. */
 bool stream_remove(struct value *stream, struct stream_id id, bool deleted);
 
+/* What the removal of an entry does about groups that have it pending, or have not read it. */
+enum stream_references {
+    STREAM_KEEPREF, /* nothing */
+    STREAM_DELREF,  /* it is pending no more */
+    STREAM_ACKED,   /* the entry stays */
+};
+
 struct stream_trim {
     enum { STREAM_TRIM_NONE, STREAM_TRIM_MAXLEN, STREAM_TRIM_MINID } strategy;
     bool whole_chunks;      /* '~': only chunks of which nothing has to stay */
     uint64_t maxlen, limit; /* limit: of entries taken; 0: none */
     struct stream_id minid;
+    enum stream_references references; /* stream_cut() does not look at it */
 };
 /* Takes the chunks off the front that `trim` lets go whole; returns how many entries were in them. The chunks
  * are not freed: `cut` becomes the area of a stream that owns them, for stream_free_some(). It is all zeros

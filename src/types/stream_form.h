@@ -62,4 +62,14 @@ bool stream_groups_compact_some(struct value *stream, uint64_t *at, uint32_t *wo
 size_t stream_groups_memory(const struct value *stream);
 void stream_groups_verify(const struct value *stream);
 
+/* ---- the table of producers hangs off the groups' allocation, and is copied, freed and counted with it
+ * ---- */
+slab_handle stream_producers_handle(const struct value *stream);
+bool stream_producers_set_handle(struct value *stream, slab_handle producers); /* false: no memory */
+bool stream_producers_copy(const struct value *from, struct value *to);
+bool stream_producers_free_some(struct value *stream, uint32_t *work);
+bool stream_producers_compact_some(struct value *stream, uint64_t *at, uint32_t *work);
+size_t stream_producers_memory(const struct value *stream);
+void stream_producers_verify(const struct value *stream);
+
 #endif

@@ -1,21 +1,28 @@
 /* stream_group: consumer groups (contract and drawing: stream_group.h).
  *
  * The stream's root names one small allocation, the tree of groups and the sum of all bytes below it; it is
- * there as long as there is a group. Groups and consumers have their item, by which trees know them, behind
- * their fields: an item's handle is that of the allocation plus the fields' size. A pending entry is its own
- * item, with its fields behind the member.
+ * there as long as there is a group or a table of producers. Groups and consumers have their item, by which
+ * trees know them, behind their fields: an item's handle is that of the allocation plus the fields' size. A
+ * pending entry is its own item, with its fields behind the member.
  *
  * Tests: test/unit/stream_group_test.c.
  */
 #include "types/stream_group.h"
 
 #include "types/stream_form.h"
+#include "types/stream_named.h"
 
 struct groups {
     struct zset_tree by_name;
-    uint32_t pending; /* entries of all groups; a slab has no room for 2^32 */
-    uint64_t bytes;   /* of all groups and the tree, this struct left out */
+    uint32_t pending;      /* entries of all groups; a slab has no room for 2^32 */
+    slab_handle producers; /* stream_producers.c; 0: none */
+    uint32_t words;        /* of 8 bytes, that all groups and the tree take, this struct left out */
 };
+
+static void add_bytes(struct groups *groups, uint64_t bytes) /* modulo 2^64: they may be fewer */
+{
+    groups->words += (uint32_t)(bytes / 8);
+}
 
 _Static_assert(sizeof(struct stream_group) % 8 == 0 && sizeof(struct stream_consumer) % 8 == 0,
                "an item behind the fields has a handle");
@@ -25,44 +32,6 @@ static struct groups *groups_of(const struct value *stream)
 {
     slab_handle handle = root_read(stream).groups;
     return handle ? slab_ptr(stream->slab, handle) : NULL;
-}
-
-/* ---- what has a name ---- */
-
-/* The allocation that has an item behind `head` bytes of fields. */
-static void *named_at(const struct slab *slab, slab_handle item, size_t head)
-{
-    return (uint8_t *)slab_ptr(slab, item) - head;
-}
-
-static size_t named_size(const struct slab *slab, slab_handle item, size_t head)
-{
-    return head + zset_item_size(zset_item_member(slab_ptr(slab, item)).len);
-}
-
-static void named_free(struct slab *slab, slab_handle item, size_t head)
-{
-    slab_free(slab, item - (slab_handle)(head / 8), named_size(slab, item, head));
-}
-
-/* A new one in the tree, its fields zero; 0: no memory. */
-static slab_handle named_add(struct zset_tree *tree, struct slab *slab, struct slice name, size_t head)
-{
-    slab_handle handle = slab_alloc(slab, head + zset_item_size(name.len));
-    if (!handle) return 0;
-    slab_handle item = handle + (slab_handle)(head / 8);
-    memset(slab_ptr(slab, handle), 0, head);
-    zset_item_put(slab_ptr(slab, item), 0, name);
-    if (zset_tree_insert(tree, slab, item)) return item;
-    named_free(slab, item, head);
-    return 0;
-}
-
-static slab_handle tree_at(const struct zset_tree *tree, const struct slab *slab, uint32_t rank)
-{
-    struct zset_tree_pos pos;
-    zset_tree_seek(tree, slab, rank, &pos);
-    return zset_tree_item(&pos);
 }
 
 static struct stream_group *group_at(const struct slab *slab, slab_handle item)
@@ -130,25 +99,45 @@ static void root_set_groups(struct value *stream, slab_handle groups)
 static void close_groups(struct value *stream)
 {
     struct groups *groups = groups_of(stream);
-    if (groups->by_name.count > 0) return;
-    CHECK(groups->bytes == 0 && groups->pending == 0);
+    if (groups->by_name.count > 0 || groups->producers) return;
+    CHECK(groups->words == 0 && groups->pending == 0);
     slab_free(stream->slab, root_read(stream).groups, sizeof *groups);
     root_set_groups(stream, 0);
+}
+
+/* NULL: no memory. */
+static struct groups *open_groups(struct value *stream)
+{
+    if (!groups_of(stream)) {
+        slab_handle handle = slab_alloc(stream->slab, sizeof(struct groups));
+        if (!handle) return NULL;
+        *(struct groups *)slab_ptr(stream->slab, handle) = (struct groups){0};
+        root_set_groups(stream, handle);
+    }
+    return groups_of(stream);
+}
+
+slab_handle stream_producers_handle(const struct value *stream)
+{
+    const struct groups *groups = groups_of(stream);
+    return groups ? groups->producers : 0;
+}
+
+bool stream_producers_set_handle(struct value *stream, slab_handle producers)
+{
+    struct groups *groups = open_groups(stream);
+    if (groups) groups->producers = producers;
+    return groups != NULL;
 }
 
 struct stream_group *stream_group_add(struct value *stream, struct slice name)
 {
     struct slab *slab = stream->slab;
-    if (!groups_of(stream)) {
-        slab_handle handle = slab_alloc(slab, sizeof(struct groups));
-        if (!handle) return NULL;
-        *(struct groups *)slab_ptr(slab, handle) = (struct groups){0};
-        root_set_groups(stream, handle);
-    }
-    struct groups *groups = groups_of(stream);
+    struct groups *groups = open_groups(stream);
+    if (!groups) return NULL;
     uint64_t used = slab->used_bytes;
     slab_handle item = named_add(&groups->by_name, slab, name, sizeof(struct stream_group));
-    groups->bytes += slab->used_bytes - used;
+    add_bytes(groups, slab->used_bytes - used);
     if (!item) {
         close_groups(stream);
         return NULL;
@@ -164,7 +153,7 @@ static void account(struct value *stream, struct stream_group *group, uint64_t u
 {
     uint64_t more = stream->slab->used_bytes - used;
     group->bytes += more;
-    groups_of(stream)->bytes += more;
+    add_bytes(groups_of(stream), more);
 }
 
 void stream_group_remove(struct value *stream, struct stream_group *group, uint8_t cut[STREAM_EMPTY_AREA])
@@ -173,10 +162,10 @@ void stream_group_remove(struct value *stream, struct stream_group *group, uint8
     struct groups *groups = groups_of(stream);
     struct root gone = {.tag = TAG_GROUP, .groups = slab_handle_of(slab, group->name)};
     uint64_t used = slab->used_bytes;
-    groups->bytes -= group->bytes;
+    add_bytes(groups, -group->bytes);
     groups->pending -= group->pending.count;
     zset_tree_remove(&groups->by_name, slab, gone.groups);
-    groups->bytes += slab->used_bytes - used;
+    add_bytes(groups, slab->used_bytes - used);
     close_groups(stream);
     memcpy(cut, &gone, sizeof gone);
 }
@@ -210,6 +199,7 @@ struct stream_consumer *stream_consumer_add(struct value *stream, struct stream_
     account(stream, group, used);
     if (!item) return NULL;
     consumer_at(stream->slab, item)->active_ms = STREAM_NEVER_ACTIVE;
+    consumer_at(stream->slab, item)->is_released = slice_equal(name, STREAM_RELEASED);
     return consumer_at(stream->slab, item);
 }
 
@@ -300,6 +290,8 @@ int stream_pending_set(struct value *stream, struct stream_group *group, struct 
     pending->consumer = slab_handle_of(slab, consumer->name);
     pending->delivered_ms = delivered_ms;
     pending->deliveries = deliveries;
+    const int64_t time_ms = consumer->is_released ? 0 : delivered_ms;
+    if (time_ms < group->earliest_ms) group->earliest_ms = time_ms;
     return VALUE_OK;
 }
 
@@ -315,7 +307,21 @@ void stream_pending_remove(struct value *stream, struct stream_group *group, str
     account(stream, group, used);
 }
 
+bool stream_is_referenced(const struct value *stream, struct stream_id id)
+{
+    for (uint32_t i = 0; i < stream_group_count(stream); i++)
+        if (stream_pending_find(stream, stream_group_at(stream, i), id)) return true;
+    return stream_is_unread(stream, id);
+}
+
 /* ---- how far a group has read ---- */
+
+bool stream_is_unread(const struct value *stream, struct stream_id id)
+{
+    for (uint32_t i = 0; i < stream_group_count(stream); i++)
+        if (stream_id_compare(stream_group_at(stream, i)->last_id, id) < 0) return true;
+    return false;
+}
 
 static bool is_zero(struct stream_id id)
 {
@@ -411,7 +417,7 @@ bool stream_groups_copy(const struct value *from, struct value *to)
 {
     for (uint32_t i = 0; i < stream_group_count(from); i++)
         if (!copy_group(from, stream_group_at(from, i), to)) return false;
-    return true;
+    return stream_producers_copy(from, to);
 }
 
 /* Frees what a group owns, not itself. Consumers' trees are walked no more once their entries go. */
@@ -445,6 +451,7 @@ bool stream_groups_free_some(struct value *stream, uint32_t *work)
         return true;
     }
     if (!root.groups) return true;
+    if (!stream_producers_free_some(stream, work)) return false;
     struct groups *groups = groups_of(stream);
     slab_handle items[ZSET_TREE_LEAF_MAX];
     while (groups->by_name.count > 0) {
@@ -471,17 +478,6 @@ static void compact_pending(struct value *stream, struct stream_group *group, ui
     item = slab_relocate(slab, item, sizeof *pending);
     zset_tree_item_moved(slab, &in_group, item);
     zset_tree_item_moved(slab, &of_consumer, item);
-}
-
-/* A group, or a consumer; returns where it is now. */
-static slab_handle compact_named(struct zset_tree *tree, struct slab *slab, uint32_t rank, size_t head)
-{
-    struct zset_tree_pos pos;
-    slab_handle item = tree_at(tree, slab, rank), before = (slab_handle)(head / 8);
-    zset_tree_relocate_nodes(tree, slab, item, &pos);
-    item = slab_relocate(slab, item - before, named_size(slab, item, head)) + before;
-    zset_tree_item_moved(slab, &pos, item);
-    return item;
 }
 
 /* Entries that are pending name their consumer: one with many stays where it is. */
@@ -524,7 +520,9 @@ bool stream_groups_compact_some(struct value *stream, uint64_t *at, uint32_t *wo
 size_t stream_groups_memory(const struct value *stream)
 {
     const struct groups *groups = groups_of(stream);
-    return groups ? slab_rounded(sizeof *groups) + groups->bytes : 0;
+    return groups
+               ? slab_rounded(sizeof *groups) + groups->words * UINT64_C(8) + stream_producers_memory(stream)
+               : 0;
 }
 
 static uint64_t verify_consumer(const struct value *stream, const struct stream_group *group, uint32_t rank)
@@ -544,7 +542,8 @@ void stream_groups_verify(const struct value *stream)
 {
     const struct groups *groups = groups_of(stream);
     if (!groups) return;
-    CHECK(groups->by_name.count > 0);
+    CHECK(groups->by_name.count > 0 || groups->producers);
+    stream_producers_verify(stream);
     uint64_t all = zset_tree_verify(&groups->by_name, stream->slab), all_pending = 0;
     for (uint32_t i = 0; i < groups->by_name.count; i++) {
         const struct stream_group *group = stream_group_at(stream, i);
@@ -561,5 +560,5 @@ void stream_groups_verify(const struct value *stream)
         all += bytes;
         all_pending += pending;
     }
-    CHECK(all == groups->bytes && all_pending == groups->pending);
+    CHECK(all == groups->words * UINT64_C(8) && all_pending == groups->pending);
 }

@@ -25,11 +25,15 @@
  * group had read, and nobody has got it yet. */
 #define STREAM_NOBODY       SLICE("weft:nobody")
 #define STREAM_NEVER_ACTIVE ((int64_t)-1)
+/* The consumer that holds what XNACK has released. Clients do not see it. The `delivered_ms` of its entries
+ * are no times: they number the releases, and its `active_ms` is the last such number. */
+#define STREAM_RELEASED SLICE("weft:released")
 
 struct stream_group {
     struct stream_id last_id;
     int64_t entries_read;     /* up to last_id since the stream began, or STREAM_READ_UNKNOWN */
     struct stream_id highest; /* that was ever pending */
+    int64_t earliest_ms;      /* no stream_pending_time() is earlier, except for STREAM_NOBODY */
     uint64_t bytes;           /* that all this takes in the slab */
     struct zset_tree pending, consumers;
     uint8_t name[]; /* as an item */
@@ -38,7 +42,7 @@ struct stream_group {
 struct stream_consumer {
     int64_t seen_ms, active_ms; /* it asked; it got something, or STREAM_NEVER_ACTIVE */
     struct zset_tree pending;
-    uint32_t unused;
+    uint32_t is_released; /* its name is STREAM_RELEASED */
     uint8_t name[];
 };
 
@@ -98,7 +102,27 @@ int stream_pending_set(struct value *stream, struct stream_group *group, struct 
                        struct stream_id id, int64_t delivered_ms, uint64_t deliveries);
 void stream_pending_remove(struct value *stream, struct stream_group *group, struct stream_pending *pending);
 
+/* Has some group not read this ID yet, or is it pending in one? */
+bool stream_is_referenced(const struct value *stream, struct stream_id id);
+
+static inline bool stream_pending_is_released(const struct value *stream,
+                                              const struct stream_pending *pending)
+{
+    return stream_pending_consumer(stream, pending)->is_released;
+}
+/* As clients see it: 0 for a released entry. */
+static inline int64_t stream_pending_time(const struct value *stream, const struct stream_pending *pending)
+{
+    return stream_pending_is_released(stream, pending) ? 0 : pending->delivered_ms;
+}
+/* One more delivery; the count stays at the maximum that XNACK FATAL sets. */
+static inline uint64_t stream_next_delivery(uint64_t deliveries)
+{
+    return deliveries + (deliveries != INT64_MAX);
+}
+
 /* ---- how far a group has read, as Redis tells it ---- */
+bool stream_is_unread(const struct value *stream, struct stream_id id); /* by some group */
 /* The number of entries ever added up to this ID, or STREAM_READ_UNKNOWN: deletions hide it. */
 int64_t stream_entries_up_to(const struct value *stream, struct stream_id id);
 /* The entries that it has not got yet; false: unknown. */

@@ -359,7 +359,8 @@ class Introspection:
             for place, word in {'georadius': {5: 'km'}, 'migrate': {3: rng.choice(['', 'a']), 5: '1'},
                                 'xreadgroup': {1: 'GROUP'}}.get(line[0], {}).items():
                 line[place] = word
-            lines[peer_of(row)].append(line)
+            # Like Redis 8.0, weft reads XREADGROUP's options. Redis 8.8 takes the first STREAMS, even if it is a name.
+            lines['redis8' if line[0] == 'xreadgroup' else peer_of(row)].append(line)
         answered = 0
         for sub, peer in itertools.product(('GETKEYS', 'GETKEYSANDFLAGS'), peers):
             for start in range(0, len(lines[peer]), 500):

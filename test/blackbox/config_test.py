@@ -36,6 +36,8 @@ EXCUSED = {'repl-backlog-size', 'tls-cluster'}
 # What weft's errors list beyond Redis 8.0's. test/scripts/conditions.script compares these values with Redis 8.8.
 NEWER_VALUES = {'maxmemory-policy': [(b'volatile-ttl, ', b'volatile-lrm, '), (b'allkeys-random, ', b'allkeys-lrm, ')],
                 'notify-keyspace-events': [(b'KEtmdn', b'oc')]}
+# Directives of Redis 8.8 that take effect, with its defaults.
+NEWER_DEFAULTS = {'stream-idmp-duration': '100', 'stream-idmp-maxsize': '100'}
 
 
 def real():
@@ -58,7 +60,8 @@ def same_directives(t):
     theirs, ours = pairs(real(), '*'), pairs(t.server.conn(), '*')
     own = {r['name'] for r in rows() if r['group'] == 'weft'}
     equal(sorted(set(theirs) - set(ours)), [], 'missing')
-    equal(sorted(set(ours) - set(theirs) - own), [], 'extra')
+    equal(sorted(set(ours) - set(theirs) - own), sorted(NEWER_DEFAULTS), 'extra')
+    equal({name: ours[name] for name in NEWER_DEFAULTS}, NEWER_DEFAULTS)
     differ = ['%s: %r, not %r' % (k, ours[k], theirs[k]) for k in sorted(theirs)
               if ours[k] != theirs[k] and k not in ('port', 'dir', 'bind', 'maxclients')]
     true(not differ, 'defaults differ:\n' + '\n'.join(differ))

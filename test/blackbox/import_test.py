@@ -25,7 +25,6 @@ from replica_test import wait_for  # noqa: E402
 suite = Suite('import')
 FIXTURES = os.path.join(HERE, '..', 'fixtures', 'newer')
 SERVERS = ('redis-8.8', 'valkey-9.1')
-PRODUCERS, RELEASED = b'Dropped the idempotent-producer records', b'released by XNACK'
 
 
 def pairs(flat):
@@ -63,12 +62,12 @@ def expected(server):
 
 
 def check(node, server, want=None):
-    """It has what the server had, and has warned of what it could not keep, and of nothing else."""
+    """It has what the server had, and has dropped nothing."""
     want, got = want or {where: row[0] for where, row in expected(server).items()}, contents(node.conn())
     equal(sorted(got), sorted(want), server)
     for where in want:
         equal(got[where], want[where], '%s, %s' % (server, where))
-    equal([text in node.log() for text in (PRODUCERS, RELEASED)], [server == 'redis-8.8'] * 2, 'warnings')
+    true(b'Dropped' not in node.log(), node.log())
 
 
 def write(t, data):
@@ -157,15 +156,6 @@ def released_entries_can_be_claimed_at_once(t):
 
 
 @suite.test
-def clients_do_not_get_the_newer_forms(t):
-    c = t.server.conn()
-    for line in ('XDELEX s IDS 1 1-1',):
-        equal(c.call(*line.split())[0], '-', line)
-
-
-# ---------------------------------------------------------------- commands that fail
-
-@suite.test
 def a_failing_command_stops_the_start(t):
     before = encode('SELECT 0', 'SET k v', 'XADD s 1-1 f v')
     for lines, at, why in (
@@ -175,9 +165,9 @@ def a_failing_command_stops_the_start(t):
             (['SET k v SOMEDAY'], 0, 'SET failed: ERR syntax'),
             (['MSETEX 1 a 1 PXAT soon'], 0, 'MSETEX failed'),
             (['XADD k DELREF MAXLEN 1 2-1 f v'], 0, 'XADD failed: WRONGTYPE'),
-            (['XACKDEL s nogroup IDS 1 1-1'], 0, 'XACKDEL failed: NOGROUP'),
-            (['XDELEX s IDS 2 1-1'], 0, 'XDELEX failed: ERR wrong number of IDs'),
-            (['XNACK s g'], 0, 'weft cannot replay this command: XNACK with these arguments'),
+            (['XNACK s nogroup FAIL IDS 1 1-1'], 0, 'XNACK failed: NOGROUP'),
+            (['XDELEX s IDS 2 1-1'], 0, 'XDELEX failed: ERR The `numids` parameter'),
+            (['XNACK s g'], 0, 'weft cannot replay this command: XNACK with this number of arguments'),
             (['MULTI', 'SET a 1', 'ARSET a 0 v', 'EXEC'], 2, 'weft cannot replay this command: ARSET'),
             (['EXEC'], 0, 'weft cannot replay this command: EXEC without MULTI')):
         path = write(t, before + encode(*lines, 'SET after 1'))

@@ -9,7 +9,8 @@ static struct {
     char ids[ENTRIES_MAX][48];
     bool is_acknowledged[ENTRIES_MAX];
     unsigned count;
-    bool rewinds; /* it has commands that may deliver an acknowledged entry again, or skip one */
+    bool is_newer; /* it has the commands of Redis 8.2 and later */
+    bool rewinds;  /* it has commands that may deliver an acknowledged entry again, or skip one */
 } entries;
 
 static const char *any_id(void)
@@ -55,11 +56,34 @@ static void rewind_somehow(struct node *node, char consumer)
     }
 }
 
+/* Only with `rewinds` does it delete entries, which are then neither pending nor acknowledged. */
+static void run_newer(struct node *node, char consumer)
+{
+    static const char *const policies[] = {"KEEPREF", "DELREF", "ACKED"};
+    const char *policy = policies[draw(3)];
+    switch (draw(entries.rewinds ? 11 : 4)) {
+    case 0:
+    case 1: run(node, "XNACK k g %s IDS 2 %s %s", draw(2) ? "SILENT" : "FATAL", any_id(), any_id()); break;
+    case 2: run(node, "XREADGROUP GROUP g %c COUNT 2 CLAIM %d STREAMS k >", consumer, (int)draw(300)); break;
+    case 3: run(node, "XIDMPRECORD k %c %d %s", consumer, (int)draw(4), any_id()); break;
+    case 4: run(node, "XNACK k g FAIL IDS 2 %s %s FORCE", any_id(), any_id()); break;
+    case 5: run(node, "XDELEX k %s IDS 1 %s", policy, any_id()); break;
+    case 6: run(node, "XACKDEL k g %s IDS 1 %s", policy, any_id()); break;
+    case 7: run(node, "XTRIM k MAXLEN 3 %s", policy); break;
+    case 8: run(node, "XCFGSET k IDMP-MAXSIZE %d IDMP-DURATION 1", 1 + (int)draw(3)); break;
+    default: run(node, "XADD k IDMP %c %d * f v", consumer, (int)draw(4));
+    }
+}
+
 static void run_any(struct node *node)
 {
     char consumer = (char)('a' + draw(3));
     int count = 1 + (int)draw(3);
     advance_clock(node, now_of(node) + (int64_t)draw(30));
+    if (entries.is_newer && draw(3) == 0) {
+        run_newer(node, consumer);
+        return;
+    }
     switch (draw(entries.rewinds ? 15 : 12)) {
     case 0: run(node, "XGROUP CREATE k g 0 MKSTREAM"); break;
     case 1:
@@ -96,6 +120,7 @@ static void begin(const char *title, uint64_t seed, int size, bool rewinds)
     world_begin(title, seed, size, 0);
     memset(&entries, 0, sizeof entries);
     entries.rewinds = rewinds;
+    entries.is_newer = seed % 4 >= 2;
 }
 
 static void take_turns(uint64_t seed)

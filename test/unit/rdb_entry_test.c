@@ -483,7 +483,7 @@ static int load_key(void *context, const struct rdb_file_key *key)
     if (key->db > 3 || entry_find(&entry, partition, &k)) return RDB_CORRUPT;
     ((struct loaded *)context)->keys++;
     return rdb_object_load(&entry, key->type, key->value,
-                           key->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : key->deadline_ms, NULL);
+                           key->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : key->deadline_ms);
 }
 
 static void load_note(void *context, struct slice name, struct slice value)

@@ -2,7 +2,7 @@
  * matter (store/rdb/rdb.h); here are arguments, order of checks and replies. Compared with a real Redis by
  * test/blackbox/dump_test.py. */
 #include "command/command.h"
-#include "command/newer.h"
+#include "command/losses.h"
 #include "store/usage.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -120,12 +120,12 @@ void cmd_restore(struct command_context *ctx)
     }
     if (!parse_ttl(ctx, options.absolute, &deadline_ms)) return;
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
-    unsigned losses = 0;
     const int old_type = entry_type_before(&entry);
-    switch (past ? restore_nothing(&entry, payload)
-                 : rdb_object_import(&entry, payload, deadline_ms, &losses)) {
+    struct rdb_dump_head head;
+    switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
     case RDB_OK:
-        if (losses) command_warn_of_losses(ctx, losses);
+        if (!past && rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_OK && head.has_key_metadata)
+            command_warn_of_losses(ctx);
         if (!past && entry.item) restore_usage(ctx, entry.item, &options);
         if (!past) entry_notify(&entry, CONFIG_EVENT_GENERIC, "restore");
         entry_notify_replaced(&entry, old_type);

@@ -2,7 +2,7 @@
  * only. Compared with a real Redis by test/blackbox/stream_test.py. */
 #include "command/stream/stream.h"
 
-#include "store/mutate/mutate_stream.h"
+#include "store/mutate/mutate_producers.h"
 
 /* What one call trims with '~' when LIMIT does not say: a hundred chunks, in bounds. */
 static uint64_t trim_limit(const struct config *config)
@@ -86,7 +86,8 @@ void stream_reply_id(struct reply *reply, struct stream_id id)
 
 struct options {
     struct stream_trim trim;
-    bool only_present, limit_given, id_given, auto_seq;
+    struct stream_idmp idmp;
+    bool only_present, limit_given, references_given, id_given, auto_seq;
     struct stream_id id;
     int next; /* behind the last option: XADD's ID */
 };
@@ -153,6 +154,16 @@ static bool check_options(struct command_context *ctx, struct options *options, 
     return error == NULL;
 }
 
+/* A primary names the ID that an idempotent XADD has got; a client must not. */
+static bool parse_new_id(struct command_context *ctx, int index, struct options *options)
+{
+    if (!stream_id_arg(ctx, index, &options->id, &options->auto_seq)) return false;
+    options->id_given = true;
+    if (options->idmp.producer.len == 0 || ctx->obeys) return true;
+    reply_error(ctx->reply, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
+    return false;
+}
+
 static bool parse_options(struct command_context *ctx, struct options *options, bool xadd)
 {
     int i = 2;
@@ -165,9 +176,13 @@ static bool parse_options(struct command_context *ctx, struct options *options, 
             if (!parse_limit(ctx, ++i, options)) return false;
         } else if (xadd && command_arg_is(ctx, i, "NOMKSTREAM")) {
             options->only_present = true;
+        } else if (!options->references_given && stream_references_arg(ctx, i, &options->trim.references)) {
+            options->references_given = true;
+        } else if (xadd && ((more && command_arg_is(ctx, i, "IDMPAUTO")) ||
+                            (i + 2 < ctx->argc && command_arg_is(ctx, i, "IDMP")))) {
+            if (!stream_idmp_arg(ctx, &i, &options->idmp)) return false;
         } else if (xadd) {
-            if (!stream_id_arg(ctx, i, &options->id, &options->auto_seq)) return false;
-            options->id_given = true;
+            if (!parse_new_id(ctx, i, options)) return false;
             break;
         } else {
             command_error_syntax(ctx);
@@ -242,11 +257,27 @@ static bool may_add(struct command_context *ctx, const struct options *options, 
     return error == NULL;
 }
 
+static void add(struct command_context *ctx, const struct options *options, struct entry *entry)
+{
+    const int first = options->next + 1;
+    struct stream_id id;
+    if (!may_add(ctx, options, entry, &id)) return;
+    if (mutate_stream_append(entry, id, ctx->argv + first, (uint32_t)(ctx->argc - first)) != VALUE_OK) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    entry_notify(entry, CONFIG_EVENT_STREAM, "xadd");
+    uint64_t changes = ctx->env->stats.dirty;
+    if (options->idmp.producer.len) mutate_receipt_add(entry, options->idmp.producer, options->idmp.name, id);
+    if (mutate_stream_trim(entry, &options->trim)) entry_notify(entry, CONFIG_EVENT_STREAM, "xtrim");
+    ctx->env->stats.dirty = changes; /* one with the entry */
+    stream_reply_id(ctx->reply, id);
+}
+
 void cmd_xadd(struct command_context *ctx)
 {
     struct options options = {0};
     struct entry entry;
-    struct stream_id id;
     if (!parse_options(ctx, &options, true)) return;
     int first = options.next + 1, strings = ctx->argc - first;
     if (strings < 2 || strings % 2 == 1) {
@@ -262,16 +293,10 @@ void cmd_xadd(struct command_context *ctx)
         reply_null(ctx->reply);
         return;
     }
-    if (!may_add(ctx, &options, &entry, &id)) return;
-    if (mutate_stream_append(&entry, id, ctx->argv + first, (uint32_t)strings) != VALUE_OK) {
-        command_out_of_memory(ctx);
-        return;
-    }
-    entry_notify(&entry, CONFIG_EVENT_STREAM, "xadd");
-    uint64_t changes = ctx->env->stats.dirty;
-    if (mutate_stream_trim(&entry, &options.trim)) entry_notify(&entry, CONFIG_EVENT_STREAM, "xtrim");
-    ctx->env->stats.dirty = changes; /* one with the entry */
-    stream_reply_id(ctx->reply, id);
+    const bool is_idempotent = options.idmp.producer.len > 0;
+    if (is_idempotent && !stream_idmp_begin(ctx, &entry, first, options.id_given, &options.idmp)) return;
+    add(ctx, &options, &entry);
+    if (is_idempotent) mutate_release(ctx->env);
 }
 
 void cmd_xtrim(struct command_context *ctx)

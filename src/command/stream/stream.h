@@ -19,10 +19,26 @@ void stream_reply_id(struct reply *reply, struct stream_id id);
 /* [ID, [field, value, ...]]; takes the fields off the entry. */
 void stream_reply_entry(struct reply *reply, struct stream_entry *entry);
 
+/* KEEPREF, DELREF or ACKED; false: the argument is none of them. Replies nothing. */
+bool stream_references_arg(const struct command_context *ctx, int index, enum stream_references *references);
+
+/* ---- stream_idmp.c, for XADD ---- */
+struct stream_idmp {
+    struct slice producer; /* empty: the option was not given */
+    struct slice name;     /* empty for IDMPAUTO, until stream_idmp_begin() */
+    uint8_t digest[16];    /* backs the name of IDMPAUTO */
+};
+/* IDMP or IDMPAUTO at *index, with enough arguments behind it; moves it to the last one. */
+bool stream_idmp_arg(struct command_context *ctx, int *index, struct stream_idmp *idmp);
+/* Before the entry, whose fields begin at argv[first], is added. True: memory is reserved for it and its
+ * receipt. False: replied with the ID that the entry has got before, or an error. */
+bool stream_idmp_begin(struct command_context *ctx, struct entry *entry, int first, bool id_given,
+                       struct stream_idmp *idmp);
+
 /* Opens the stream at argv[1] and its group argv[2]. False: replied that one of them is not there, or
  * WRONGTYPE. */
 bool stream_open_group(struct command_context *ctx, struct entry *entry, struct stream_group **group);
-/* May the consumer at this argument have something? Replies if it is the name that stands for none. */
+/* May the consumer at this argument have something? Replies if the name is reserved. */
 bool stream_consumer_arg(struct command_context *ctx, int index);
 /* NOGROUP, of XGROUP and XINFO, where both stand one further on. */
 void stream_error_no_group(struct command_context *ctx);

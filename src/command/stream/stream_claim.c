@@ -58,15 +58,22 @@ static bool take(struct command_context *ctx, struct claim *claim, struct stream
                  const struct stream_pending *pending, struct reply *reply)
 {
     if (!pending && !claim->force) return false;
-    if (pending && claim->idle_ms && ctx->now_ms - pending->delivered_ms < claim->idle_ms) return false;
+    if (pending && claim->idle_ms && ctx->now_ms - pending->delivered_ms < claim->idle_ms &&
+        !stream_pending_is_released(&claim->entry.value, pending))
+        return false;
     uint64_t deliveries = pending ? pending->deliveries : 1;
     if (claim->deliveries >= 0)
         deliveries = (uint64_t)claim->deliveries;
     else if (!claim->just_id)
-        deliveries++;
+        deliveries = stream_next_delivery(deliveries);
     if (ctx->env->peers) mutate_group_reach(&claim->entry, claim->group, found->id);
     mutate_delivery_add(&claim->taken, found->id, claim->delivered_ms, deliveries);
-    claim->taken.consumer->active_ms = ctx->now_ms;
+    struct stream_consumer *consumer = claim->taken.consumer;
+    if (!consumer->is_released)
+        consumer->active_ms = ctx->now_ms;
+    else if (claim->delivered_ms >
+             consumer->active_ms) /* a weft primary's XNACK, in terms of older servers */
+        consumer->active_ms = claim->delivered_ms;
     claim->changes++;
     if (claim->just_id)
         stream_reply_id(reply, found->id);

@@ -15,8 +15,18 @@ bool stream_open_group(struct command_context *ctx, struct entry *entry, struct 
     return *group != NULL;
 }
 
+/* Only a primary or a file may name the consumer that holds released entries. */
+static bool is_hidden(const struct command_context *ctx, int index)
+{
+    return slice_equal(ctx->argv[index], STREAM_RELEASED) && !ctx->obeys;
+}
+
 bool stream_consumer_arg(struct command_context *ctx, int index)
 {
+    if (is_hidden(ctx, index)) {
+        reply_error(ctx->reply, "ERR This consumer name is reserved for entries that XNACK has released");
+        return false;
+    }
     bool is_none = ctx->env->peers && slice_equal(ctx->argv[index], STREAM_NOBODY);
     if (is_none)
         reply_error(
@@ -205,7 +215,7 @@ void cmd_xgroup_delconsumer(struct command_context *ctx)
     struct stream_group *group = open_group(ctx, &entry);
     if (!group) return;
     struct stream_consumer *consumer = stream_consumer_find(&entry.value, group, ctx->argv[4]);
-    if (consumer) {
+    if (consumer && !is_hidden(ctx, 4)) {
         pending = consumer->pending.count;
         mutate_consumer_remove(&entry, group, consumer);
         entry_notify(&entry, CONFIG_EVENT_STREAM, "xgroup-delconsumer");
@@ -293,7 +303,7 @@ static void reply_summary(struct command_context *ctx, const struct value *strea
     uint64_t busy = 0;
     for (uint32_t i = 0; i < group->consumers.count; i++) {
         const struct stream_consumer *consumer = stream_consumer_at(stream, group, i);
-        if (consumer->pending.count == 0) continue;
+        if (consumer->pending.count == 0 || consumer->is_released) continue;
         reply_array(ctx->reply, 2);
         reply_bulk_slice(ctx->reply, stream_consumer_name(consumer));
         reply_bulk_i64(ctx->reply, consumer->pending.count);
@@ -313,11 +323,12 @@ static void reply_pending(struct command_context *ctx, const struct value *strea
         struct stream_id id = stream_pending_id(pending);
         int64_t idle_ms = ctx->now_ms - pending->delivered_ms;
         if (stream_id_compare(id, question->end) > 0) break;
-        if (question->idle_ms != 0 && idle_ms < question->idle_ms) continue;
+        const struct stream_consumer *consumer = stream_pending_consumer(stream, pending);
+        if (question->idle_ms != 0 && idle_ms < question->idle_ms && !consumer->is_released) continue;
         reply_array(ctx->reply, 4);
         stream_reply_id(ctx->reply, id);
-        reply_bulk_slice(ctx->reply, stream_consumer_name(stream_pending_consumer(stream, pending)));
-        reply_integer(ctx->reply, idle_ms > 0 ? idle_ms : 0);
+        reply_bulk_slice(ctx->reply, consumer->is_released ? SLICE("") : stream_consumer_name(consumer));
+        reply_integer(ctx->reply, consumer->is_released ? -1 : idle_ms > 0 ? idle_ms : 0);
         reply_integer(ctx->reply, (int64_t)pending->deliveries);
         shown++;
     }
@@ -338,7 +349,7 @@ void cmd_xpending(struct command_context *ctx)
     }
     const struct stream_consumer *consumer = NULL;
     if (question.consumer) consumer = stream_consumer_find(&entry.value, group, ctx->argv[question.consumer]);
-    if (question.consumer && !consumer)
+    if (question.consumer && (!consumer || consumer->is_released))
         reply_empty_array(ctx->reply);
     else
         reply_pending(ctx, &entry.value, consumer ? &consumer->pending : &group->pending, &question);

@@ -1,6 +1,7 @@
 /* XINFO: what there is to say about a stream, its groups and their consumers. Compared with a real Redis by
  * test/blackbox/stream_group_test.py. */
 #include "command/stream/stream.h"
+#include "store/mutate/mutate_producers.h"
 
 static void field(struct reply *reply, const char *name, int64_t value)
 {
@@ -47,6 +48,12 @@ static void reply_progress(struct command_context *ctx, const struct value *stre
         reply_null(reply);
 }
 
+/* Without the one that holds released entries. */
+static uint32_t count_consumers(const struct value *stream, const struct stream_group *group)
+{
+    return group->consumers.count - (stream_consumer_find(stream, group, STREAM_RELEASED) != NULL);
+}
+
 /* Opens argv[2]; replies what is wrong with it. */
 static bool open_stream(struct command_context *ctx, struct entry *entry)
 {
@@ -73,8 +80,10 @@ static void reply_pending(struct reply *reply, const struct value *stream, const
         const struct stream_pending *pending = stream_pending_at(stream, tree, i);
         reply_array(reply, of_group ? 4 : 3);
         stream_reply_id(reply, stream_pending_id(pending));
-        if (of_group) reply_bulk_slice(reply, stream_consumer_name(stream_pending_consumer(stream, pending)));
-        reply_integer(reply, pending->delivered_ms);
+        const struct stream_consumer *consumer = stream_pending_consumer(stream, pending);
+        if (of_group)
+            reply_bulk_slice(reply, consumer->is_released ? SLICE("") : stream_consumer_name(consumer));
+        reply_integer(reply, stream_pending_time(stream, pending));
         reply_integer(reply, (int64_t)pending->deliveries);
     }
 }
@@ -83,16 +92,21 @@ static void reply_group(struct command_context *ctx, const struct value *stream,
                         const struct stream_group *group, uint64_t limit)
 {
     struct reply *reply = ctx->reply;
-    reply_map(reply, 7);
+    const struct stream_consumer *released = stream_consumer_find(stream, group, STREAM_RELEASED);
+    const uint32_t nacked = released ? released->pending.count : 0;
+    const bool shows_nacked = nacked > 0 || ctx->config->stream_info_extended;
+    reply_map(reply, 7 + shows_nacked);
     field_text(reply, "name", stream_group_name(group));
     field_id(reply, "last-delivered-id", group->last_id);
     reply_progress(ctx, stream, group);
     field(reply, "pel-count", group->pending.count);
+    if (shows_nacked) field(reply, "nacked-count", nacked);
     reply_pending(reply, stream, &group->pending, true, limit);
     reply_bulk_text(reply, "consumers");
-    reply_array(reply, group->consumers.count);
+    reply_array(reply, count_consumers(stream, group));
     for (uint32_t i = 0; i < group->consumers.count; i++) {
         const struct stream_consumer *consumer = stream_consumer_at(stream, group, i);
+        if (consumer->is_released) continue;
         reply_map(reply, 5);
         field_text(reply, "name", stream_consumer_name(consumer));
         field(reply, "seen-time", consumer->seen_ms);
@@ -134,6 +148,29 @@ static void reply_edges(struct reply *reply, const struct value *stream)
         reply_null(reply);
 }
 
+#define PRODUCER_FIELDS 6
+
+static void reply_producers(struct reply *reply, const struct entry *entry)
+{
+    const struct value *stream = &entry->value;
+    const struct stream_producers *table = stream_producers(stream);
+    const struct stream_idmp_limits limits = mutate_idmp_limits(entry);
+    const uint64_t horizon_ms = mutate_idmp_horizon_ms(entry);
+    int64_t producers = 0, receipts = 0;
+    for (uint32_t i = 0; i < stream_producer_count(stream); i++) {
+        const struct stream_producer *producer = stream_producer_at(stream, i);
+        const uint32_t live = producer->by_entry.count - stream_receipts_before(stream, producer, horizon_ms);
+        producers += live > 0;
+        receipts += live;
+    }
+    field(reply, "idmp-duration", limits.duration_s);
+    field(reply, "idmp-maxsize", limits.size);
+    field(reply, "pids-tracked", producers);
+    field(reply, "iids-tracked", receipts);
+    field(reply, "iids-added", table ? (int64_t)table->counts.added : 0);
+    field(reply, "iids-duplicates", table ? (int64_t)table->counts.duplicates : 0);
+}
+
 /* [FULL [COUNT n]]; 0: all. */
 static bool parse_full(struct command_context *ctx, int64_t *limit)
 {
@@ -159,7 +196,10 @@ void cmd_xinfo_stream(struct command_context *ctx)
     struct stream_state state = stream_state(stream);
     uint32_t chunks = stream_chunks(stream);
     stream_first(stream, &first);
-    reply_map(ctx->reply, full ? 9 : 10);
+    /* Some clients (go-redis) fail on a field that they do not know, so the newer ones appear only on
+     * demand. */
+    const bool shows_producers = stream_producers(stream) || ctx->config->stream_info_extended;
+    reply_map(ctx->reply, (full ? 9 : 10) + (shows_producers ? PRODUCER_FIELDS : 0));
     field(ctx->reply, "length", (int64_t)stream_count(stream));
     field(ctx->reply, "radix-tree-keys", chunks);
     field(ctx->reply, "radix-tree-nodes", (int64_t)chunks + 1);
@@ -167,6 +207,7 @@ void cmd_xinfo_stream(struct command_context *ctx)
     field_id(ctx->reply, "max-deleted-entry-id", state.max_deleted);
     field(ctx->reply, "entries-added", (int64_t)state.added);
     field_id(ctx->reply, "recorded-first-entry-id", first.id);
+    if (shows_producers) reply_producers(ctx->reply, &entry);
     if (full)
         reply_everything(ctx, stream, (uint64_t)limit);
     else
@@ -185,7 +226,7 @@ void cmd_xinfo_groups(struct command_context *ctx)
         const struct stream_group *group = stream_group_at(&entry.value, i);
         reply_map(ctx->reply, 6);
         field_text(ctx->reply, "name", stream_group_name(group));
-        field(ctx->reply, "consumers", group->consumers.count);
+        field(ctx->reply, "consumers", count_consumers(&entry.value, group));
         field(ctx->reply, "pending", group->pending.count);
         field_id(ctx->reply, "last-delivered-id", group->last_id);
         reply_progress(ctx, &entry.value, group);
@@ -201,9 +242,10 @@ void cmd_xinfo_consumers(struct command_context *ctx)
         stream_error_no_group(ctx);
         return;
     }
-    reply_array(ctx->reply, group->consumers.count);
+    reply_array(ctx->reply, count_consumers(&entry.value, group));
     for (uint32_t i = 0; i < group->consumers.count; i++) {
         const struct stream_consumer *consumer = stream_consumer_at(&entry.value, group, i);
+        if (consumer->is_released) continue;
         int64_t idle_ms = ctx->now_ms - consumer->seen_ms, inactive_ms = STREAM_NEVER_ACTIVE;
         if (consumer->active_ms != STREAM_NEVER_ACTIVE) inactive_ms = ctx->now_ms - consumer->active_ms;
         reply_map(ctx->reply, 4);

@@ -4,17 +4,24 @@
 
 #include <stdlib.h>
 #include "base/mutant.h"
+#include "store/hidden.h"
 #include "store/mutate/mutate_group.h"
+#include "types/stream_idle.h"
 
 #define PEERS_MOST                                                                                           \
     (1u << 20) /* entries that one command delivers beside peers: each is remembered for a while */
 
+#define CLAIM_POLL_MS 100 /* a blocked reader looks no more often for entries that are not pending yet */
+
 struct read {
-    bool by_group, noack, block;
+    bool by_group, noack, block, claims;
     int group;          /* argv: its name; the consumer's is behind it. 0: not given */
     int first, streams; /* argv: the first key; how many, each with an ID `streams` further on */
     uint64_t count;
-    int64_t timeout_ms; /* with `block`; 0: for ever */
+    int64_t timeout_ms;       /* with `block`; 0: for ever */
+    int64_t idle_ms;          /* with `claims` */
+    struct stream_idle *idle; /* room for a search in any of the groups */
+    size_t idle_room;
 };
 
 /* ---- arguments ---- */
@@ -45,6 +52,17 @@ static bool refuse_xread(struct command_context *ctx, const char *option)
     return false;
 }
 
+static bool parse_claim(struct command_context *ctx, int index, struct read *read)
+{
+    if (!read->by_group) return refuse_xread(ctx, "CLAIM");
+    if (!command_arg_int_error(ctx, index, &read->idle_ms,
+                               "ERR min-idle-time is not an integer or out of range"))
+        return false;
+    read->claims = read->idle_ms >= 0;
+    if (!read->claims) reply_error(ctx->reply, "ERR min-idle-time must be a positive integer");
+    return read->claims;
+}
+
 /* Up to STREAMS, which ends the options. */
 static bool parse_options(struct command_context *ctx, struct read *read)
 {
@@ -61,6 +79,8 @@ static bool parse_options(struct command_context *ctx, struct read *read)
             if (!read->by_group) return refuse_xread(ctx, "GROUP");
             read->group = i + 1;
             i += 2;
+        } else if (more && command_arg_is(ctx, i, "CLAIM")) {
+            if (!parse_claim(ctx, ++i, read)) return false;
         } else if (command_arg_is(ctx, i, "NOACK")) {
             if (!read->by_group) return refuse_xread(ctx, "NOACK");
             read->noack = true;
@@ -192,6 +212,55 @@ static void pass_by(struct mutate_batch *batch, struct stream_id id)
     mutate_batch_end(&done);
 }
 
+/* With CLAIM an entry also says how long ago, and how often, it was delivered before. */
+static void reply_with_history(struct reply *reply, struct stream_entry *entry, int64_t idle_ms,
+                               uint64_t deliveries)
+{
+    uint32_t n = stream_fields_count(&entry->fields);
+    reply_array(reply, 4);
+    stream_reply_id(reply, entry->id);
+    reply_array(reply, n);
+    for (; n > 0; n--) reply_bulk_slice(reply, stream_fields_take(&entry->fields));
+    reply_integer(reply, idle_ms);
+    reply_integer(reply, (int64_t)deliveries);
+}
+
+/* Finds what CLAIM takes, into read->idle. If there is nothing, a client that blocks is woken when there may
+ * be: what is delivered from now on cannot be idle sooner, unless it is dated back, and that wakes readers
+ * itself. */
+static size_t find_idle(const struct command_context *ctx, const struct read *read,
+                        const struct opened *opened)
+{
+    const struct value *stream = &opened->entry.value;
+    const struct zset_tree *pending = &opened->group->pending;
+    struct stream_idle_search search = {.until_ms = ctx->now_ms - read->idle_ms,
+                                        .ignored = stream_consumer_find(stream, opened->group, STREAM_NOBODY),
+                                        .most = read->count < pending->count ? read->count : pending->count,
+                                        .found = read->idle};
+    const size_t count = stream_group_find_idle(stream, opened->group, &search);
+    if (count > 0 || !read->block || read->idle_ms > INT64_MAX - ctx->now_ms) return count;
+    int64_t due_ms = ctx->now_ms + (read->idle_ms > CLAIM_POLL_MS ? read->idle_ms : CLAIM_POLL_MS);
+    if (search.next_ms < due_ms - read->idle_ms) due_ms = search.next_ms + read->idle_ms;
+    partition_wake_readers_at(opened->entry.partition, due_ms);
+    return 0;
+}
+
+/* They stay pending even with NOACK, as in Redis. */
+static void deliver_idle(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
+                         size_t count)
+{
+    const struct value *stream = &batch->entry->value;
+    struct stream_entry each;
+    for (size_t i = 0; i < count; i++) {
+        const struct stream_pending *pending = stream_pending_find(stream, batch->group, read->idle[i].id);
+        CHECK(stream_find(stream, read->idle[i].id, &each));
+        reply_with_history(ctx->reply, &each, ctx->now_ms - stream_pending_time(stream, pending),
+                           pending->deliveries);
+        mutate_delivery_add(batch, each.id, ctx->now_ms, stream_next_delivery(pending->deliveries));
+        batch->consumer->active_ms = ctx->now_ms;
+    }
+}
+
 /* `is_late`: it is pending for nobody so far. */
 static void deliver(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
                     struct stream_entry *entry, bool is_late)
@@ -202,18 +271,21 @@ static void deliver(struct command_context *ctx, const struct read *read, struct
         batch->consumer->active_ms = ctx->now_ms;
         if (read->noack) pass_by(batch, id);
     }
-    stream_reply_entry(ctx->reply, entry);
+    if (UNLIKELY(read->claims))
+        reply_with_history(ctx->reply, entry, 0, 0);
+    else
+        stream_reply_entry(ctx->reply, entry);
 }
 
 /* What other nodes have added behind the group's back. Entries that are gone (no peers are left, or a client
- * has made this up) are only forgotten. */
-static uint64_t deliver_late(struct command_context *ctx, const struct read *read, struct mutate_batch *batch)
+ * has made this up) are only forgotten. `n` were delivered already. */
+static uint64_t deliver_late(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
+                             uint64_t n)
 {
     const struct value *stream = &batch->entry->value;
     const struct stream_consumer *nobody = stream_consumer_find(stream, batch->group, STREAM_NOBODY);
     struct stream_entry each;
-    uint64_t n = 0;
-    if (LIKELY(!nobody) || nobody == batch->consumer) return 0;
+    if (LIKELY(!nobody) || nobody == batch->consumer) return n;
     while (n < read->count && nobody->pending.count > 0) {
         struct stream_id id = stream_pending_id(stream_pending_at(stream, &nobody->pending, 0));
         if (stream_find(stream, id, &each)) {
@@ -255,7 +327,7 @@ static uint64_t deliver_again(struct command_context *ctx, const struct read *re
         const struct stream_pending *pending = stream_pending_at(stream, tree, at);
         struct stream_id id = stream_pending_id(pending);
         if (stream_find(stream, id, &each)) {
-            mutate_delivery_add(batch, id, ctx->now_ms, pending->deliveries + 1);
+            mutate_delivery_add(batch, id, ctx->now_ms, stream_next_delivery(pending->deliveries));
             stream_reply_entry(ctx->reply, &each);
         } else if (MUTANT(history_hides_trimmed)) {
             n--;
@@ -285,10 +357,11 @@ static void read_group(struct command_context *ctx, const struct read *read, int
     uint64_t changes = ctx->env->stats.dirty;
     CHECK(mutate_delivery_begin(&batch, &opened->entry, group, ctx->argv[read->group + 1], &created));
     if (created) entry_notify(&opened->entry, CONFIG_EVENT_STREAM, "xgroup-createconsumer");
+    const size_t idle = UNLIKELY(read->claims) && only_new ? find_idle(ctx, read, opened) : 0;
     if (only_new) {
         stream_iter_seek(&opened->entry.value, group->last_id, true, &iter);
         struct stream_iter ahead = iter;
-        if (!stream_iter_next(&ahead, &each) && !count_late(&opened->entry, group)) {
+        if (!stream_iter_next(&ahead, &each) && !count_late(&opened->entry, group) && !idle) {
             mutate_batch_end(&batch);
             ctx->env->stats.dirty = changes + created;
             return;
@@ -296,7 +369,9 @@ static void read_group(struct command_context *ctx, const struct read *read, int
     }
     begin_stream(ctx, read, i, answer);
     size_t mark = reply_defer(ctx->reply, read->count);
-    uint64_t n = only_new ? deliver_late(ctx, read, &batch) : deliver_again(ctx, read, &batch, opened->after);
+    if (idle) deliver_idle(ctx, read, &batch, idle);
+    uint64_t n =
+        only_new ? deliver_late(ctx, read, &batch, idle) : deliver_again(ctx, read, &batch, opened->after);
     if (only_new) n = deliver_new(ctx, read, &batch, &iter, n);
     reply_close_array(ctx->reply, mark, n);
     mutate_batch_end(&batch);
@@ -334,8 +409,19 @@ static void nothing_yet(struct command_context *ctx, const struct read *read)
     CHECK(command_wait(ctx, &wait));
 }
 
+/* Room for find_idle() in a group with so many pending entries. False: no memory. */
+static bool reserve_search(struct read *read, uint64_t pending)
+{
+    const size_t room = read->count < pending / 2 ? 2 * read->count : pending;
+    if (room <= read->idle_room) return true;
+    free(read->idle);
+    read->idle = malloc(room * sizeof *read->idle);
+    read->idle_room = room;
+    return read->idle != NULL;
+}
+
 /* Memory for all that may be delivered and for a new consumer. Replies if there is none. */
-static bool reserve(struct command_context *ctx, const struct read *read, int i, struct opened *opened)
+static bool reserve(struct command_context *ctx, struct read *read, int i, struct opened *opened)
 {
     struct entry *entry = &opened->entry;
     uint64_t count = stream_count(&entry->value);
@@ -345,18 +431,27 @@ static bool reserve(struct command_context *ctx, const struct read *read, int i,
     bool keeps_new = any_new && (!read->noack || ctx->env->peers);
     if (count > read->count) count = read->count;
     if (!any_late && !keeps_new) count = 0;
-    if (mutate_reserve_pending(entry, 1, ctx->argv[read->group + 1].len, count) == VALUE_OK) return true;
+    bool has_room = true;
+    if (UNLIKELY(read->claims)) {
+        uint64_t pending = opened->group->pending.count;
+        if (read->streams > 1) pending += stream_count(&entry->value); /* a key may be listed twice */
+        count += pending < read->count ? pending : read->count;
+        has_room = reserve_search(read, pending);
+    }
+    if (has_room && mutate_reserve_pending(entry, 1, ctx->argv[read->group + 1].len, count) == VALUE_OK)
+        return true;
     command_out_of_memory(ctx);
     return false;
 }
 
 /* Leaves the last one open. */
-static bool check_streams(struct command_context *ctx, const struct read *read, struct opened *opened)
+static bool check_streams(struct command_context *ctx, struct read *read, struct opened *opened)
 {
     for (int i = 0; i < read->streams; i++) {
         if (!command_holds(ctx, read->first + i)) continue;
         if (open_stream(ctx, read, i, opened) && (!opened->group || reserve(ctx, read, i, opened))) continue;
         mutate_release(ctx->env);
+        free(read->idle);
         return false;
     }
     return true;
@@ -381,6 +476,7 @@ static void read_streams(struct command_context *ctx, bool by_group)
         (by_group ? read_group : read_plainly)(ctx, &read, i, &opened, &answer);
     }
     mutate_release(ctx->env);
+    if (UNLIKELY(read.claims)) free(read.idle);
     if (answer.streams == 0)
         nothing_yet(ctx, &read);
     else if (ctx->reply->resp == 2)

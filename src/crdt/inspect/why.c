@@ -1,5 +1,6 @@
 /* DEBUG WHY: a key's recent conflicts, and its changes that some member may still lack, in words. */
 #include "crdt/partition/internal.h"
+#include "crdt/partition/producers.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -79,7 +80,10 @@ static void put_name(const struct explanation *e, enum item_type type, struct sl
         const struct stream_id id = stream_id_get(name.ptr + 1);
         put(e, "entry %" PRIu64 "-%" PRIu64 "\n", id.ms, id.seq);
     } else if (type == ITEM_STREAM) {
-        put(e, "%s\n", name.len ? "consumer group" : "last ID");
+        put(e, "%s\n",
+            name.len == 0             ? "last ID"
+            : producers_is_cell(name) ? "idempotent producers"
+                                      : "consumer group");
     } else if (type != ITEM_STRING) {
         put(e, "element %.*s\n", (int)(name.len < NAME_MAX_BYTES ? name.len : NAME_MAX_BYTES), name.ptr);
     }

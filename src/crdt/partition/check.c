@@ -1,6 +1,7 @@
 /* Messages from other nodes are checked whole before anything changes: a faulty peer, or one of another
  * version, must not be able to break an invariant here. See crdt_localize() in crdt.h. */
 #include "crdt/partition/shortcut.h"
+#include "crdt/partition/producers.h"
 
 #include <math.h>
 
@@ -49,6 +50,8 @@ static bool is_valid_entry(enum item_type type, struct slice name, const struct 
     struct group_entry payload;
     if (type == ITEM_STREAM && group_cell_name_read(name, &group))
         return entry->kind == CELL_GROUP && group_entry_read(group.tag, entry->value, &payload);
+    if (type == ITEM_STREAM && producers_is_cell(name))
+        return entry->kind == CELL_GROUP && producers_is_payload(name, entry->value);
     bool counts = type == ITEM_STRING || type == ITEM_HASH || type == ITEM_ZSET;
     switch (entry->kind) {
     case CELL_ELEMENT: return type == ITEM_LIST && entry->dot == position_dot(name);
@@ -71,7 +74,8 @@ static void check_name(struct reader *reader, enum item_type type, struct slice 
     struct group_cell_name group;
     reader_require(reader, type < ITEM_TYPE_COUNT && (type != ITEM_STRING || name.len == 0));
     if (type == ITEM_LIST) position_check(reader, name);
-    if (type == ITEM_STREAM && name.len > 0 && !group_cell_name_read(name, &group))
+    if (type == ITEM_STREAM && name.len > 0 && !group_cell_name_read(name, &group) &&
+        !producers_is_cell(name))
         reader_require(reader, name.len == STREAM_ENTRY_NAME && name.ptr[0] == STREAM_TAG_ENTRY &&
                                    memcmp(name.ptr + 1, no_id, sizeof no_id) != 0);
 }

@@ -1,6 +1,7 @@
 /* Reading a group's cells, and keeping track of those that a join has changed. See group.h. */
 #include "crdt/partition/group.h"
 
+#include "crdt/partition/producers.h"
 #include "types/stream_group.h"
 
 struct slice group_cell_name(struct open_group *g, enum group_tag tag, struct slice rest)
@@ -85,7 +86,9 @@ void group_note_change(struct open_key *k, struct slice name, const struct cell 
     bool is_of_group = group_cell_name_read(name, &parts);
     k->checks_all_groups = is_of_group ? parts.tag == GROUP_CREATIONS : !k->entry->item;
     bool has_groups = key_shows(k, ITEM_STREAM) && stream_group_count(&k->entry->value) > 0;
-    if (k->checks_all_groups || (!is_of_group && (name.len == 0 || !has_groups))) return;
+    if (k->checks_all_groups ||
+        (!is_of_group && (name.len == 0 || (!has_groups && !producers_is_cell(name)))))
+        return;
     write_string(&k->crdt->changed_cells, name);
     if (is_of_group && parts.tag == GROUP_PROGRESS) note_progress(k, parts.group, cell);
     k->checks_all_groups |= k->crdt->changed_cells.failed;

@@ -5,6 +5,7 @@
  * stream. */
 #include "crdt/partition/group.h"
 
+#include "crdt/partition/producers.h"
 #include "store/mutate/mutate_group.h"
 
 struct showing {
@@ -209,6 +210,7 @@ static void show_all(struct open_key *k, bool *differs)
         if (s.g.cells.creations.count == 0 && may_change(&s)) mutate_group_remove(k->entry, s.group);
         group_close(&s.g);
     }
+    producers_show_all(k, differs);
     if (k->note.entries[ITEM_STREAM] == 0) return;
     side_each_cell(k->crdt, &k->key, show_side_cell, &(struct pass){k, differs, true});
     side_each_cell(k->crdt, &k->key, show_side_cell, &(struct pass){k, differs, false});
@@ -239,6 +241,8 @@ void group_show_changes(struct open_key *k)
         struct group_cell_name name;
         if (group_cell_name_read(bytes, &name))
             show_cell(k, &name, NULL);
+        else if (producers_is_cell(bytes))
+            producers_show_cell(k, bytes, NULL);
         else
             show_entry(k, stream_id_get(bytes.ptr + 1));
     }

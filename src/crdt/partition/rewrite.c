@@ -5,6 +5,7 @@
  * It is one change that replaces the key, and one for each element. */
 #include "crdt/partition/group.h"
 
+#include "crdt/partition/producers.h"
 #include "store/mutate/mutate.h"
 #include "types/list.h"
 #include "types/stream.h"
@@ -96,6 +97,7 @@ static void rewrite(struct open_key *k)
     if (!key_shows(k, ITEM_STREAM)) return;
     capture_stream_head(k);
     capture_all_groups(k);
+    capture_all_producers(k);
 }
 
 /* After a failure the deferred keys have no usable metadata, and are evicted. */

@@ -3,6 +3,7 @@
  * outlives a DEL that had not seen it. */
 #include "crdt/partition/group.h"
 
+#include "crdt/partition/producers.h"
 #include "store/hidden.h"
 #include "store/mutate/mutate_stream.h"
 
@@ -179,6 +180,6 @@ void capture_stream(struct open_key *k, const struct record *record)
     case RECORD_STREAM_APPEND: add_entry(k, &entry); break;
     case RECORD_STREAM_REMOVE: remove_entry(k, entry.id); break;
     case RECORD_STREAM_SET: capture_stream_head(k); break;
-    default: capture_group(k, record);
+    default: (record_is_of_producers(record->op) ? capture_producers : capture_group)(k, record);
     }
 }

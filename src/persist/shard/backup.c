@@ -243,8 +243,9 @@ static bool write_all(struct backup *b)
     struct partition *memory = aligned_alloc(64, step * sizeof *memory);
     if (!memory) return fail(b, "cannot load the snapshot", -ENOMEM);
     b->written = b->synced = 0;
-    export_write_head(&b->writer, b->node, node_time_us(b->node, b->io),
-                      b->has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : export_version(b->node));
+    uint16_t version = b->has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : export_version(b->node);
+    if (b->config.stream_export_extended) version = RDB_FILE_VERSION_STREAMS;
+    export_write_head(&b->writer, b->node, node_time_us(b->node, b->io), version);
     bool good = true;
     for (unsigned p = 0; p < PARTITION_COUNT && good; p += step)
         good = pass(b, memory, p, p + step < PARTITION_COUNT ? p + step : PARTITION_COUNT);
@@ -336,6 +337,9 @@ bool backup_begin(struct node *node)
     if (!b) return false;
     b->node = node;
     config_init(&b->config);
+    b->config.stream_export_extended = atomic_load(&log->backs_up_extended);
+    b->config.stream_idmp_duration_s = atomic_load(&log->idmp_duration_s);
+    b->config.stream_idmp_maxsize = atomic_load(&log->idmp_maxsize);
     prng_seed(&b->prng, node->random_seed);
     b->env = (struct store_env){
         .config = &b->config, .prng = &b->prng, .hash_seed = node->hash_seed, .next_expiry_ms = INT64_MAX};

@@ -115,7 +115,11 @@ static void write_out(struct export *e)
 {
     rdb_writer_clear(&e->writer.out);
     const struct node *node = shard_node(e->shard);
-    if (e->next == BEGIN) export_write_head(&e->writer, node, shard_now_us(e->shard), export_version(node));
+    if (e->next == BEGIN) {
+        const bool is_extended = shard_config(e->shard)->stream_export_extended;
+        export_write_head(&e->writer, node, shard_now_us(e->shard),
+                          is_extended ? RDB_FILE_VERSION_STREAMS : export_version(node));
+    }
     e->next = write_some(e) ? WRITE : SYNC;
     if (e->next == SYNC) rdb_file_write_end(&e->writer);
     if (e->writer.out.failed) e->error = -ENOMEM;

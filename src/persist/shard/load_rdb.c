@@ -66,19 +66,17 @@ static int put(struct load_snapshot *r, const struct pending *p)
 {
     struct entry entry;
     int result = RDB_CORRUPT;
-    unsigned losses = 0;
     if (r->only_checks)
         result = rdb_object_check_value(p->partition, p->type, p->value);
     else if (entry_find(&entry, p->partition, &p->key))
         r->wrong = "the file contains a duplicate key";
     else
-        result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms, &losses);
+        result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms);
     if (r->only_checks && (result == RDB_OK || result == RDB_EMPTY)) {
         result = RDB_OK;
     } else if (result == RDB_OK) {
         *(entry.item ? &r->keys : &r->expired_keys) += 1; /* a hash may have lost all its fields */
-        if (p->has_metadata) losses |= RDB_LOSS_KEY_METADATA;
-        if (losses) losses_add(&r->losses, losses, &p->key);
+        if (p->has_metadata) losses_add(&r->losses, &p->key);
     } else if (result == RDB_EMPTY) {
         r->empty_keys++;
         result = RDB_OK;

@@ -601,6 +601,9 @@ uint32_t persist_configure(struct node *node, const struct config *config, bool 
     bool is_spool = persist_logs(config) && !config->appendonly;
     atomic_store(&log->fsync, is_spool ? CONFIG_FSYNC_NO : (int)config->appendfsync);
     atomic_store(&log->backs_up, config->save_rdb);
+    atomic_store(&log->backs_up_extended, config->stream_export_extended);
+    atomic_store(&log->idmp_duration_s, config->stream_idmp_duration_s);
+    atomic_store(&log->idmp_maxsize, config->stream_idmp_maxsize);
     /* Who asked for it is answered when all shards have been here: from then on answers wait. */
     if (config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS && atomic_load(&log->has_base))
         atomic_store(&log->gates, true);

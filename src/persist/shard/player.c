@@ -3,7 +3,6 @@
 #include "persist/shard/player.h"
 
 #include "shard/control.h"
-#include "persist/shard/player_newer.h"
 #include "shard/execute.h"
 #include "shard/take.h"
 
@@ -42,14 +41,14 @@ static enum player_result fail_with_reply(struct player *p, const struct player_
     char shown[COMMAND_WORD_SHOWN + 1];
     size_t len = reply_len(reply) > 3 ? reply_len(reply) - 3 : 0; /* without '-' and CR LF */
     command_upper_word(c->argv[0], shown);
-    return fail(p, c->offset, "%.32s%s failed: %.*s", c->written_as ? c->written_as : shown,
-                p->in_multi ? " inside a transaction" : "",
+    return fail(p, c->offset, "%.32s%s failed: %.*s", shown, p->in_multi ? " inside a transaction" : "",
                 (int)(len < sizeof p->error ? len : sizeof p->error), len ? reply->begin + 1 : "");
 }
 
 /* ---- the queue ---- */
 
-bool player_queue(struct player *p, struct player_command command)
+/* Appends a copy. False: no memory. */
+static bool enqueue(struct player *p, struct player_command command)
 {
     uint64_t bytes = 0;
     if (p->queue_count == p->queue_capacity) {
@@ -59,7 +58,6 @@ bool player_queue(struct player *p, struct player_command command)
         p->queue = grown;
         p->queue_capacity = capacity;
     }
-    command.offset = p->offset;
     command.argv = session_copy_arguments(command.argv, command.argc, &bytes);
     if (!command.argv) return false;
     p->queue[p->queue_count++] = command;
@@ -104,7 +102,6 @@ static bool run(struct player *p, const struct player_command *c)
 {
     struct shard *shard = p->shard;
     struct command_context *ctx = shard_context(shard);
-    struct command stand_in;
     reply_clear(&p->session->out);
     dispatch_context(shard, p->session, c->command, c->argv, c->argc);
     uint32_t errors = ctx->reply->errors;
@@ -113,11 +110,6 @@ static bool run(struct player *p, const struct player_command *c)
         return false;
     }
     p->lacks_db &= c->command->handler != cmd_select;
-    if (UNLIKELY(c->handler != NULL)) {
-        stand_in = *c->command;
-        stand_in.handler = c->handler;
-        ctx->command = &stand_in;
-    }
     /* As inside EXEC, such a command neither blocks nor leaves work for after its reply. */
     ctx->in_multi = p->source == PLAYER_FILE || p->queue_count > 0 || c->command->flags & COMMAND_BLOCKING;
     bool was_paused = shard_env(shard)->expiry_paused;
@@ -200,31 +192,15 @@ static enum player_result play_control(struct player *p, const struct command *c
     return PLAYER_GOES_ON;
 }
 
-/* Outside a transaction, what one command has become runs at once. If it has to wait, it is rewritten
- * again. */
-static enum player_result play_rewritten(struct player *p)
-{
-    if (p->in_multi) return PLAYER_GOES_ON;
-    enum player_result result = run_atomically(p, p->queue, p->queue_count);
-    clear_queue(p);
-    return result;
-}
-
 static enum player_result play(struct player *p, struct slice *argv, int argc)
 {
     const struct command *command = find(shard_config(p->shard), argv, argc);
-    switch (player_rewrite(p, command, argv, &argc)) {
-    case REWRITE_IN_PLACE: break;
-    case REWRITE_QUEUED: return play_rewritten(p);
-    case REWRITE_MALFORMED: return refuse(p, argv[0], " with these arguments");
-    case REWRITE_NO_MEMORY: return refuse(p, argv[0], " (out of memory)");
-    }
     if (UNLIKELY(command && !command_arity_fits(command, (size_t)argc)))
         return refuse(p, argv[0], " with this number of arguments");
     if (UNLIKELY(!command || !is_about_data(command))) return play_control(p, command, argv, argc);
     struct player_command one = {.command = command, .argv = argv, .argc = argc, .offset = p->offset};
     if (!p->in_multi) return run_atomically(p, &one, 1);
-    return player_queue(p, one) ? PLAYER_GOES_ON : refuse(p, argv[0], " (out of memory)");
+    return enqueue(p, one) ? PLAYER_GOES_ON : refuse(p, argv[0], " (out of memory)");
 }
 
 /* ---- the bytes ---- */

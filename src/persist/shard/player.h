@@ -1,14 +1,14 @@
 /* player: runs the commands that a Redis or Valkey has written into its append-only file or its replication
  * stream. Both carry the same commands, so both go through this one player.
  *
- *   bytes ──▶ parser ──▶ newer forms rewritten (player_newer.c) ──▶ queue, inside MULTI ──▶ handlers
+ *   bytes ──▶ parser ──▶ queue, inside MULTI ──▶ handlers
  *
  * The commands have run once already, so nothing that refuses a client applies (permissions, READONLY,
  * maxmemory), and no TTL counts as passed: a later command may prolong it.
  *
  * Invariants
  *  Y1 Nothing is skipped in silence. A command is applied, or left out with a warning if it changes no data
- *     that weft has (functions, idempotent producers), or the player fails and names it.
+ *     that weft has (functions), or the player fails and names it.
  *  Y2 A transaction runs when its EXEC has arrived, with all its partitions locked. If one of its commands
  *     fails, those before it have run.
  *
@@ -39,9 +39,7 @@ enum player_result {
 
 /* One command as it will run. */
 struct player_command {
-    const struct command *command; /* says which keys it has, and as what it is counted */
-    command_handler *handler;      /* NULL: the command's own */
-    const char *written_as;        /* its name in the input, if that is not argv[0] */
+    const struct command *command;
     struct slice *argv;
     int argc;
     uint64_t offset; /* of its first byte in the input */
@@ -69,7 +67,6 @@ struct player {
     struct player_command *queue; /* owns each argv */
     size_t queue_count, queue_capacity;
     uint64_t queue_bytes;
-    unsigned warned; /* enum rdb_loss */
 };
 
 /* Takes at most one command from the front of `input`. *consumed bytes are done with; the others have to come

@@ -62,6 +62,7 @@ static bool take_option(struct command_context *ctx, struct follower_wish *wish,
         return take_host(ctx, wish, value);
     } else if (slice_is_word(name, "capa")) {
         if (slice_is_word(value, "rdb-channel-repl")) wish->kind = FOLLOWER_REDIS_8;
+        wish->is_weft |= slice_is_word(value, "weft");
     } else if (slice_is_word(name, "version")) {
         take_version(wish, value);
     } else if (slice_is_word(name, "rdb-only")) {

@@ -117,6 +117,8 @@ static void begin(struct shard *shard, struct followers *all)
                                    .users = 1,
                                    .began_us = shard_monotonic_us(shard)};
     struct snapshot *snapshot = &copy->snapshot;
+    snapshot->stream_idmp_duration_s = shard_config(shard)->stream_idmp_duration_s;
+    snapshot->stream_idmp_maxsize = shard_config(shard)->stream_idmp_maxsize;
     snprintf(snapshot->folder, sizeof snapshot->folder, "%s", followers_folder(shard_config(shard)));
     snprintf(snapshot->path, sizeof snapshot->path, "%s/temp-%.16s.rdb", snapshot->folder, node->run_id);
     copy->file = io_file_open(shard_io(shard), snapshot->path,
@@ -172,6 +174,7 @@ static uint16_t give(struct shard *shard, struct followers *all, struct follower
         if (!follower_is(f, FOLLOWER_WAITS)) continue;
         const struct follower_wish *wish = f->session->wish;
         uint16_t wanted = is_timed ? followers_timed_version(shard, wish) : RDB_FILE_VERSION;
+        if (shard_config(shard)->stream_export_extended) wanted = RDB_FILE_VERSION_STREAMS;
         if (!wanted) followers_refuse(shard, f->session, FOLLOWER_NO_DEADLINES);
         if (!wanted || (version && wanted != version)) continue;
         version = wanted;

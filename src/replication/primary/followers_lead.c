@@ -201,6 +201,7 @@ static void backlog_has_done(struct shard *shard, struct file_wait *wait, int64_
 
 uint16_t followers_timed_version(const struct shard *shard, const struct follower_wish *wish)
 {
+    if (shard_config(shard)->stream_export_extended) return RDB_FILE_VERSION_STREAMS;
     if (wish->kind == FOLLOWER_VALKEY_9) return RDB_FILE_VERSION_VALKEY;
     bool knows = wish->kind == FOLLOWER_REDIS_8 || wish->only_snapshot ||
                  (wish->kind == FOLLOWER_SILENT && shard_config(shard)->repl_field_deadlines);
@@ -250,6 +251,15 @@ static bool can_go_on(const struct shard *shard, const struct followers *all,
            (offset >= all->timed || followers_timed_version(shard, wish));
 }
 
+#define NO_EXTENDED_STREAMS "stream-export-extended is on, which needs Redis 8.8 or weft on the replica"
+
+/* Redis does not announce its version, so only Valkey is known not to understand. */
+static bool lacks_extended_streams(const struct shard *shard, const struct follower_wish *wish)
+{
+    return shard_config(shard)->stream_export_extended && !wish->is_weft &&
+           (wish->kind == FOLLOWER_VALKEY_8 || wish->kind == FOLLOWER_VALKEY_9);
+}
+
 /* NULL: it may wait for a snapshot. */
 static const char *reason_to_refuse(const struct shard *shard, const struct followers *all,
                                     const struct follower_wish *wish)
@@ -258,6 +268,7 @@ static const char *reason_to_refuse(const struct shard *shard, const struct foll
     bool was_timed =
         all->timed_us && now_us - all->timed_us < shard_config(shard)->repl_timeout_s * SECOND_US;
     if (now_us < all->refuses_until_us) return all->refusal;
+    if (lacks_extended_streams(shard, wish)) return NO_EXTENDED_STREAMS;
     if (!followers_timed_version(shard, wish) &&
         (was_timed || export_version(shard_node(shard)) != RDB_FILE_VERSION))
         return FOLLOWER_NO_DEADLINES;
@@ -272,7 +283,7 @@ static void welcome(struct shard *shard, struct followers *all, struct session *
     char id[NODE_ID_LEN + 1];
     name_host(session);
     node_write_id(atomic_load(&shard_node(shard)->replication_seed), id);
-    bool goes_on = can_go_on(shard, all, wish, id);
+    bool goes_on = can_go_on(shard, all, wish, id) && !lacks_extended_streams(shard, wish);
     const char *reason = goes_on ? NULL : reason_to_refuse(shard, all, wish);
     struct follower *f = reason ? NULL : find_place(all, wish);
     if (!f) {
@@ -427,6 +438,7 @@ static const char *reason_to_drop(const struct shard *shard, const struct follow
     if (!follows_history(f)) return NULL;
     if (f->sent < all->backlog.first)
         return "it fell further behind than the backlog holds. Consider raising repl-backlog-disk-size";
+    if (lacks_extended_streams(shard, f->session->wish)) return NO_EXTENDED_STREAMS;
     if (f->sent < all->timed && !followers_timed_version(shard, f->session->wish))
         return FOLLOWER_NO_DEADLINES;
     return NULL;

@@ -230,6 +230,8 @@ static void write_all(struct maker *m)
 {
     struct snapshot *snapshot = m->snapshot;
     config_init(&m->config);
+    m->config.stream_idmp_duration_s = snapshot->stream_idmp_duration_s;
+    m->config.stream_idmp_maxsize = snapshot->stream_idmp_maxsize;
     prng_seed(&m->prng, snapshot->hash_seed);
     m->env = (struct store_env){.config = &m->config,
                                 .prng = &m->prng,

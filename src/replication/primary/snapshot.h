@@ -34,6 +34,7 @@ struct snapshot {
     uint64_t spare_bytes; /* of the disk, that it leaves to others */
     uint64_t hash_seed;
     uint16_t databases;
+    int64_t stream_idmp_duration_s, stream_idmp_maxsize; /* the directives */
     /* Set before `is_cut`. */
     struct rdb_file_writer writer; /* has the file's beginning */
     struct snapshot_size {

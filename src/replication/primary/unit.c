@@ -6,6 +6,7 @@
 
 #include "base/number.h"
 #include "store/mutate/mutate_group.h"
+#include "store/mutate/mutate_producers.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/replay/tell.h"
 #include "types/hash.h"
@@ -19,6 +20,12 @@ struct change {
     const struct entry *entry;
     const struct record *record;
 };
+
+/* May it use the commands and forms of Redis 8.8 for streams? */
+static bool is_extended(const struct change *c)
+{
+    return c->entry->partition->env->config->stream_export_extended;
+}
 
 /* ---- words ---- */
 
@@ -239,7 +246,7 @@ static void restore(const struct change *c, int64_t deadline_ms)
     struct rdb_writer payload;
     uint16_t version = 0;
     rdb_writer_init(&payload, false);
-    payload.version = RDB_FILE_VERSION;
+    payload.version = is_extended(c) ? RDB_FILE_VERSION_STREAMS : RDB_FILE_VERSION;
     rdb_object_write(&payload, NULL, c->entry, &version);
     rdb_write_footer(&payload, version);
     if (deadline_ms == ITEM_NO_DEADLINE)
@@ -509,12 +516,32 @@ static bool claim(const struct change *c, const struct delivery_state *state)
     return has_all;
 }
 
+static void release(const struct change *c, const struct delivery_state *state)
+{
+    struct delivered each = {0};
+    for (struct slice packed = c->record->args[3]; packed.len > 0;) {
+        CHECK(mutate_batch_take(&packed, state, &each));
+        struct feed_unit *unit = begin(c, "XNACK");
+        word(unit, c->record->args[0]);
+        word(unit, SLICE("FAIL"));
+        word(unit, SLICE("IDS"));
+        number(unit, 1);
+        id_word(unit, each.id);
+        word(unit, SLICE("RETRYCOUNT"));
+        number(unit, (int64_t)(each.deliveries < INT64_MAX ? each.deliveries : INT64_MAX));
+        word(unit, SLICE("FORCE"));
+    }
+}
+
 /* A large stream is not sent anew for a pending entry that nobody can get any more. */
 static void deliver(const struct change *c)
 {
     struct delivery_state state;
     memcpy(&state, c->record->args[2].ptr, sizeof state);
-    if (!claim(c, &state) && !tell_is_large(c->entry)) store(c);
+    if (is_extended(c) && slice_equal(c->record->args[1], STREAM_RELEASED))
+        release(c, &state);
+    else if (!claim(c, &state) && !tell_is_large(c->entry))
+        store(c);
     place_group(c, SLICE("SETID"), state.group);
 }
 
@@ -525,6 +552,30 @@ static void settle(const struct change *c)
     for (struct slice packed = c->record->args[1]; packed.len > 0;) {
         CHECK(mutate_batch_take(&packed, NULL, &each));
         id_word(c->unit, each.id);
+    }
+}
+
+/* ---- idempotent producers ---- */
+
+/* Replicas drop receipts and count by themselves. Redis takes no receipt for an entry that is gone. */
+static void change_producers(const struct change *c)
+{
+    const struct slice *args = c->record->args;
+    struct stream_entry found;
+    if (!is_extended(c)) return;
+    if (c->record->op == RECORD_IDMP_LIMITS) {
+        const struct stream_idmp_limits limits = mutate_idmp_limits(c->entry);
+        word(begin(c, "XCFGSET"), SLICE("IDMP-DURATION"));
+        number(c->unit, limits.duration_s);
+        word(c->unit, SLICE("IDMP-MAXSIZE"));
+        number(c->unit, limits.size);
+    } else if (c->record->op == RECORD_RECEIPT_SET) {
+        struct stream_id id;
+        memcpy(&id, args[2].ptr, sizeof id);
+        if (!stream_find(&c->entry->value, id, &found)) return;
+        word(begin(c, "XIDMPRECORD"), args[0]);
+        word(c->unit, args[1]);
+        id_word(c->unit, id);
     }
 }
 
@@ -586,6 +637,10 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     case RECORD_GROUP_DELIVER: deliver(c); break;
     case RECORD_GROUP_SETTLE: settle(c); break;
     case RECORD_CONSUMER_REMOVE: word(begin_group(c, SLICE("DELCONSUMER")), args[1]); break;
+    case RECORD_RECEIPT_SET:
+    case RECORD_RECEIPT_REMOVE:
+    case RECORD_IDMP_LIMITS:
+    case RECORD_IDMP_COUNTS: change_producers(c); break;
     case RECORD_FLUSH:
     case RECORD_SWAP: return FEED_REPLACED;
     case RECORD_MESSAGE:

@@ -1,4 +1,5 @@
 /* unit: what a unit changes, as commands that a Redis 7.0 understands, and every later Redis and Valkey.
+ * With stream-export-extended it also uses the stream commands of Redis 8.8.
  *
  * They are made of the change records (record/record.h) as these are made, since a record does not say all
  * that a command needs: the element beside one that is inserted, the deadline of a field that is counted up.

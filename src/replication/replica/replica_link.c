@@ -287,7 +287,7 @@ static void ask(struct replica *r)
     case ASK_AUTH: send_password(r, words, count); break;
     case ASK_PORT: send_words(r, "REPLCONF listening-port %" PRId64, own_port(r->shard)); break;
     case ASK_ADDRESS: send_words(r, "REPLCONF ip-address %.255s", config->replica_announce_ip.ptr); break;
-    case ASK_CAPA: send_words(r, "REPLCONF capa eof capa psync2"); break;
+    case ASK_CAPA: send_words(r, "REPLCONF capa eof capa psync2 capa weft"); break;
     /* Valkey writes deadlines of fields only for those who can read its own snapshots. */
     case ASK_VERSION: send_words(r, "REPLCONF version 9.0.0"); break;
     case ASK_PSYNC:

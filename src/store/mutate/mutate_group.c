@@ -12,6 +12,8 @@
 #include "store/replay/tell.h"
 
 #define ENTRY_MAX (4 * VARINT_MAX)
+/* A delivery that is dated back by more, or a release, may be claimable before blocked readers look again. */
+#define BACKDATED_MS 1000
 
 #define BYTES_OF(thing) ((struct slice){(const char *)&(thing), sizeof(thing)})
 
@@ -142,6 +144,8 @@ void mutate_delivery_add(struct mutate_batch *batch, struct stream_id id, int64_
     struct delivered entry = {id, delivered_ms, deliveries};
     CHECK(stream_pending_set(&batch->entry->value, batch->group, batch->consumer, id, delivered_ms,
                              deliveries) == VALUE_OK);
+    if (UNLIKELY(delivered_ms < batch->entry->partition->env->now_ms - BACKDATED_MS))
+        mutate_groups_wake(batch->entry);
     pack(batch, &entry);
 }
 
@@ -162,6 +166,38 @@ void mutate_batch_end(struct mutate_batch *batch)
     struct group_state now = state_of(batch->group);
     bool moved = batch->consumer && memcmp(&now, &batch->before, sizeof now) != 0;
     if (batch->pending || moved) flush(batch);
+}
+
+/* ---- references ---- */
+
+bool mutate_group_acknowledge(struct entry *entry, struct stream_group *group, struct stream_id id)
+{
+    struct mutate_batch batch;
+    struct stream_pending *pending = stream_pending_find(&entry->value, group, id);
+    if (!pending) return false;
+    mutate_settling_begin(&batch, entry, group);
+    mutate_settling_add(&batch, pending);
+    mutate_batch_end(&batch);
+    if (entry->partition->env->peers) mutate_group_tidy(entry, group);
+    return true;
+}
+
+bool mutate_groups_let_go(struct entry *entry, enum stream_references references, struct stream_id id)
+{
+    const struct value *stream = &entry->value;
+    if (references == STREAM_ACKED) return !stream_is_referenced(stream, id);
+    for (uint32_t i = 0; references == STREAM_DELREF && i < stream_group_count(stream); i++)
+        mutate_group_acknowledge(entry, stream_group_at(stream, i), id);
+    return true;
+}
+
+void mutate_groups_wake(struct entry *entry)
+{
+    struct partition *partition = entry->partition;
+    struct store_env *env = partition->env;
+    if (!partition->follows || env->is_muted) return;
+    follow_wake(partition->follows, &env->ready, item_key(entry->item), entry->key.hash, entry->key.db);
+    env->has_effects |= env->ready.first != NULL;
 }
 
 /* ---- what a group lacks ---- */

@@ -24,6 +24,13 @@ void mutate_group_remove(struct entry *entry, struct stream_group *group);
 void mutate_consumer_remove(struct entry *entry, struct stream_group *group,
                             struct stream_consumer *consumer);
 
+/* False: the entry was not pending in this group. */
+bool mutate_group_acknowledge(struct entry *entry, struct stream_group *group, struct stream_id id);
+/* Before an entry is removed: deals with the groups' references to it. False: the entry has to stay. */
+bool mutate_groups_let_go(struct entry *entry, enum stream_references references, struct stream_id id);
+/* Blocked readers of the stream try again when the atomic operation ends: there may be something to claim. */
+void mutate_groups_wake(struct entry *entry);
+
 /* ---- beside peers: what a group has not got, though it has read further ----
  * Such entries are pending for STREAM_NOBODY, a consumer that is there as long as it has any. So they are in
  * copies and files, and whoever reads by '>', or claims what others have left, gets them. */

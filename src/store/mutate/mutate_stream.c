@@ -199,9 +199,88 @@ static uint64_t trim_beside_peers(struct entry *entry, const struct stream_trim 
     return taken;
 }
 
+/* ---- DELREF and ACKED: entry by entry ---- */
+
+struct trimming {
+    struct entry *entry;
+    const struct stream_trim *trim;
+    struct stream_id after; /* the last entry that was looked at */
+    uint64_t taken;
+    uint64_t untold; /* of these: taken off the front, for which one record will do */
+    bool is_at_front;
+};
+
+static void leave_front(struct trimming *t)
+{
+    if (t->untold) emit_trim(t->entry, t->untold);
+    t->untold = 0;
+    t->is_at_front = false;
+}
+
+/* Looks at one more entry. False: neither it nor any later one can go. */
+static bool trim_next(struct trimming *t)
+{
+    struct value *stream = &t->entry->value;
+    const struct stream_trim *trim = t->trim;
+    struct stream_iter iter;
+    struct stream_entry next;
+    stream_iter_seek(stream, t->after, true, &iter); /* a removal ends an iterator */
+    if (!stream_iter_next(&iter, &next)) return false;
+    if (trim->strategy == STREAM_TRIM_MAXLEN ? stream_count(stream) <= trim->maxlen
+                                             : stream_id_compare(next.id, trim->minid) >= 0)
+        return false;
+    t->after = next.id;
+    if (!mutate_groups_let_go(t->entry, trim->references, next.id)) {
+        leave_front(t);
+        return !stream_is_unread(stream, next.id);
+    }
+    CHECK(t->is_at_front ? stream_remove(stream, next.id, false)
+                         : mutate_stream_remove(t->entry, next.id, false));
+    t->untold += t->is_at_front;
+    t->taken++;
+    return true;
+}
+
+/* As in Redis, LIMIT counts whole chunks, and trimming ends with the first chunk that KEEPREF would not have
+ * removed whole, even if entries that had to stay leave the stream too long. False: it ends here. */
+static bool trim_next_chunk(struct trimming *t)
+{
+    const struct value *stream = &t->entry->value;
+    const struct stream_trim *trim = t->trim;
+    struct stream_iter iter;
+    struct stream_entry each;
+    if (trim->strategy == STREAM_TRIM_MAXLEN && stream_count(stream) <= trim->maxlen) return false;
+    stream_iter_seek(stream, t->after, true, &iter);
+    if (!stream_iter_next(&iter, &each)) return false;
+    uint64_t entries = 1;
+    for (; iter.at != iter.end; entries++) stream_iter_next(&iter, &each);
+    if (trim->limit && t->taken + entries > trim->limit) return false;
+    const bool could_go_whole = trim->strategy == STREAM_TRIM_MAXLEN
+                                    ? stream_count(stream) - entries >= trim->maxlen
+                                    : stream_id_compare(each.id, trim->minid) < 0;
+    for (; entries > 0; entries--)
+        if (!trim_next(t)) return false;
+    return could_go_whole;
+}
+
+static uint64_t trim_with_references(struct entry *entry, const struct stream_trim *trim)
+{
+    struct store_env *env = entry->partition->env;
+    struct trimming t = {.entry = entry, .trim = trim, .is_at_front = !env->peers};
+    const uint64_t changes = env->stats.dirty;
+    if (env->peers)
+        while ((!trim->limit || t.taken < trim->limit) && trim_next(&t)) continue;
+    else
+        while (trim_next_chunk(&t)) continue;
+    leave_front(&t);
+    env->stats.dirty = changes + t.taken;
+    return t.taken;
+}
+
 uint64_t mutate_stream_trim(struct entry *entry, const struct stream_trim *trim)
 {
     if (trim->strategy == STREAM_TRIM_NONE) return 0;
+    if (UNLIKELY(trim->references != STREAM_KEEPREF)) return trim_with_references(entry, trim);
     if (UNLIKELY(entry->partition->env->peers != NULL)) return trim_beside_peers(entry, trim);
     uint64_t taken = trim_chunks(entry, trim);
     if (!trim->whole_chunks) taken += trim_entries(entry, trim);

@@ -5,9 +5,10 @@
  *
  * A payload is <type byte> <body> <2 bytes version> <8 bytes CRC64>. Types we write are those that every
  * version since the stated one reads, and that a real Redis turns into its own best encoding: STRING, LIST,
- * SET, HASH, ZSET_2 (8), STREAM_LISTPACKS_2 (10) and _3 (11), HASH_METADATA (12). We read all that Redis up
- * to 8.8 and Valkey up to 9.1 can write, but modules and arrays. A newer version number is no reason to
- * refuse a value; an unknown type is. Valkey numbers its own types from 22 on, and its versions from 80 on.
+ * SET, HASH, ZSET_2 (8), STREAM_LISTPACKS_2 (10), _3 (11), _4 (13) and _5 (14), HASH_METADATA (12). We read
+ * all that Redis up to 8.8 and Valkey up to 9.1 can write, but modules and arrays. A newer version number is
+ * no reason to refuse a value; an unknown type is. Valkey numbers its own types from 22 on, and its versions
+ * from 80 on.
  *
  * Hostile payloads: every length is checked against the bytes that are there before anything is allocated;
  * packed blobs are checked entry by entry while they are walked. What the visitor may see before an error is
@@ -74,16 +75,6 @@ enum {
 
 /* In Redis 8.6 and later, in front of a type byte: what modules have attached to the key. */
 #define RDB_KEY_METADATA 243
-
-/* State that was read, but cannot be kept as it was. Bits; whoever loads the value has to warn of them. */
-enum rdb_loss {
-    RDB_LOSS_PRODUCERS = 1 << 0,    /* a stream's idempotent-producer records or settings */
-    RDB_LOSS_RELEASED = 1 << 1,     /* pending entries without a consumer: RDB_RELEASED_CONSUMER got them */
-    RDB_LOSS_KEY_METADATA = 1 << 2, /* of modules */
-};
-#define RDB_LOSS_KINDS 3
-/* Every pending entry has a consumer here. This is the name that Redis's XPENDING shows for released ones. */
-#define RDB_RELEASED_CONSUMER SLICE("")
 
 /* What a type that we do not read is, for messages: " (an array)"; "" if even that is unknown. */
 const char *rdb_unknown_type_hint(uint8_t type, bool is_valkey);

@@ -9,8 +9,8 @@
 #include "store/mutate/build.h"
 #include "store/mutate/mutate.h"
 #include "store/mutate/mutate_hash.h"
+#include "store/mutate/mutate_producers.h"
 #include "store/mutate/mutate_set.h"
-#include "store/mutate/mutate_stream.h"
 #include "store/mutate/mutate_zset.h"
 #include "store/rdb/rdb_stream.h"
 #include "types/hash.h"
@@ -120,7 +120,9 @@ void rdb_object_write(struct rdb_writer *w, const struct slice *name, const stru
     case ITEM_HASH:
         if (write_hash(w, name, entry)) needs = VERSION_FIELD_DEADLINES;
         break;
-    case ITEM_STREAM: needs = rdb_stream_write(w, name, &entry->value); break;
+    case ITEM_STREAM:
+        needs = rdb_stream_write(w, name, &entry->value, mutate_idmp_defaults(entry->partition->env));
+        break;
     default: CHECK(!"a type");
     }
     if (*version < needs) *version = needs;
@@ -167,7 +169,6 @@ struct restoring {
     bool begun;
     enum { RESTORE, RESTORE_EXACT, CHECK_ONLY } purpose;
     bool negative_zero; /* was seen */
-    unsigned losses;
 };
 
 static int as_rdb_result(int value_result)
@@ -247,10 +248,9 @@ static int restore_stream(void *context, enum rdb_type type, struct rdb_reader *
     build_begin(r->build, r->entry->partition, ITEM_STREAM, STREAM_EMPTY_AREA, stream_free);
     r->kind = RDB_KIND_STREAM;
     r->begun = true;
-    uint32_t chunk_entries = mutate_stream_chunk_entries(r->entry->partition->env);
-    int result = rdb_stream_read(reader, type, chunk_entries, &r->build->value);
-    r->losses = reader->losses;
-    return result;
+    const struct store_env *env = r->entry->partition->env;
+    return rdb_stream_read(reader, type, mutate_stream_chunk_entries(env), mutate_idmp_defaults(env),
+                           &r->build->value);
 }
 
 /* The encoding that the thresholds allow to a value that came as a whole. */
@@ -274,15 +274,13 @@ static int read_value(struct slice bytes, int type, const struct rdb_visitor *vi
     return result == RDB_OK && used != bytes.len ? RDB_CORRUPT : result;
 }
 
-static int restore(struct entry *entry, struct slice bytes, int type, int64_t deadline_ms, int purpose,
-                   unsigned *losses)
+static int restore(struct entry *entry, struct slice bytes, int type, int64_t deadline_ms, int purpose)
 {
     struct build build;
     struct restoring r = {.build = &build, .entry = entry, .deadline_ms = deadline_ms, .purpose = purpose};
     struct rdb_visitor visitor = {
         &r, restore_begin, restore_string, restore_element, restore_member, restore_field, restore_stream};
     int result = read_value(bytes, type, &visitor);
-    if (losses) *losses = r.losses;
     if (!r.begun) return result;
     if (purpose == CHECK_ONLY) {
         build_drop(&build);
@@ -303,37 +301,27 @@ static int restore(struct entry *entry, struct slice bytes, int type, int64_t de
 
 int rdb_object_restore(struct entry *entry, struct slice payload, int64_t deadline_ms)
 {
-    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE, NULL);
-}
-
-int rdb_object_import(struct entry *entry, struct slice payload, int64_t deadline_ms, unsigned *losses)
-{
-    struct rdb_dump_head head;
-    TRY(restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE, losses));
-    CHECK(rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_OK);
-    if (head.has_key_metadata) *losses |= RDB_LOSS_KEY_METADATA;
-    return RDB_OK;
+    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE);
 }
 
 int rdb_object_restore_exact(struct entry *entry, struct slice payload, int64_t deadline_ms)
 {
-    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE_EXACT, NULL);
+    return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE_EXACT);
 }
 
 int rdb_object_check(struct entry *entry, struct slice payload)
 {
-    return restore(entry, payload, AS_DUMPED, ITEM_NO_DEADLINE, CHECK_ONLY, NULL);
+    return restore(entry, payload, AS_DUMPED, ITEM_NO_DEADLINE, CHECK_ONLY);
 }
 
 int rdb_object_check_value(struct partition *partition, uint8_t type, struct slice value)
 {
-    return restore(&(struct entry){.partition = partition}, value, type, ITEM_NO_DEADLINE, CHECK_ONLY, NULL);
+    return restore(&(struct entry){.partition = partition}, value, type, ITEM_NO_DEADLINE, CHECK_ONLY);
 }
 
-int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms,
-                    unsigned *losses)
+int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms)
 {
-    return restore(entry, value, type, deadline_ms, RESTORE, losses);
+    return restore(entry, value, type, deadline_ms, RESTORE);
 }
 
 /* ---- a whole partition ---- */

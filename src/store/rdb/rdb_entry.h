@@ -26,11 +26,8 @@ int rdb_object_restore(struct entry *entry, struct slice payload, int64_t deadli
 /* The same for a payload that must not lose anything by the encoding it gets here (a listpack knows no -0.0,
  * so that Redis loses it by RESTORE): RECORD_KEY_STORE. */
 int rdb_object_restore_exact(struct entry *entry, struct slice payload, int64_t deadline_ms);
-/* The same for a payload that another server may have written. *losses: enum rdb_loss, if RDB_OK. */
-int rdb_object_import(struct entry *entry, struct slice payload, int64_t deadline_ms, unsigned *losses);
-/* The same for a value out of a file (rdb_file.h): its type and what follows. `losses` may be NULL. */
-int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms,
-                    unsigned *losses);
+/* The same for a value out of a file (rdb_file.h): its type and what follows. */
+int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms);
 /* What rdb_object_restore would say; the key stays as it is. */
 int rdb_object_check(struct entry *entry, struct slice payload);
 /* ... what rdb_object_load would, in this partition. */

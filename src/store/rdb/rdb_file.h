@@ -109,6 +109,7 @@ struct rdb_file_writer {
 /* What Redis 7.0 and Valkey read, and every later version. Fields with deadlines need Redis 7.4. */
 #define RDB_FILE_VERSION           10
 #define RDB_FILE_VERSION_DEADLINES 12
+#define RDB_FILE_VERSION_STREAMS   14 /* Redis 8.8: idempotent producers and released entries */
 #define RDB_FILE_VERSION_VALKEY    80 /* Valkey 9 has them in a form of its own */
 
 void rdb_file_write_begin(struct rdb_file_writer *writer, uint16_t version, bool compress);

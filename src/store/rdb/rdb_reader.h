@@ -16,8 +16,7 @@ struct rdb_scratch {
 struct rdb_reader {
     const uint8_t *at, *end;
     const struct rdb_visitor *visitor;
-    bool whole;      /* the value must end with the bytes */
-    unsigned losses; /* enum rdb_loss, of what has been read */
+    bool whole; /* the value must end with the bytes */
     struct rdb_scratch first, second;
 };
 

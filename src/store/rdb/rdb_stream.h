@@ -4,15 +4,19 @@
 #define WEFT_STORE_RDB_RDB_STREAM_H
 
 #include "store/rdb/rdb.h"
-#include "types/stream.h"
+#include "types/stream_producers.h"
 
 enum { RDB_STREAM_DELETED = 1, RDB_STREAM_SAME_FIELDS = 2 }; /* flags of an entry */
 
-/* Type byte, name (may be NULL) and body. Returns the first RDB version that has this form. */
-uint16_t rdb_stream_write(struct rdb_writer *w, const struct slice *name, const struct value *stream);
+/* Type byte, name (may be NULL) and body, in the oldest form that holds all of it; returns the first RDB
+ * version that has this form. If w->version is too old for that, producers are left out, and released entries
+ * are pending for the consumer STREAM_RELEASED. `defaults`: the limits of a stream that has none of its
+ * own. */
+uint16_t rdb_stream_write(struct rdb_writer *w, const struct slice *name, const struct value *stream,
+                          struct stream_idmp_limits defaults);
 
-/* The rest of a value of `type` into an empty, fresh stream: RDB_OK, or the stream is to be freed. What
- * cannot be kept is noted in r->losses. */
-int rdb_stream_read(struct rdb_reader *r, enum rdb_type type, uint32_t chunk_entries, struct value *stream);
+/* The rest of a value of `type` into an empty, fresh stream: RDB_OK, or the stream is to be freed. */
+int rdb_stream_read(struct rdb_reader *r, enum rdb_type type, uint32_t chunk_entries,
+                    struct stream_idmp_limits defaults, struct value *stream);
 
 #endif

@@ -211,8 +211,8 @@ static struct delivery *take_delivery(struct deliveries *all, struct stream_id i
     return found;
 }
 
-/* The deliveries of the next `count` IDs are the consumer's. */
-static int read_pending(struct rdb_reader *r, uint64_t count, struct value *stream,
+/* The deliveries of the next `count` IDs are the consumer's. `is_in_order`: as they were released. */
+static int read_pending(struct rdb_reader *r, uint64_t count, bool is_in_order, struct value *stream,
                         struct stream_group *group, struct stream_consumer *consumer, struct deliveries *all)
 {
     struct stream_id id;
@@ -220,8 +220,11 @@ static int read_pending(struct rdb_reader *r, uint64_t count, struct value *stre
         TRY(read_raw_id(r, &id));
         const struct delivery *delivery = take_delivery(all, id);
         if (!delivery) return RDB_CORRUPT;
-        if (stream_pending_set(stream, group, consumer, id, (int64_t)delivery->delivered_ms,
-                               delivery->deliveries) != VALUE_OK)
+        int64_t delivered_ms = (int64_t)delivery->delivered_ms;
+        if (consumer->is_released && is_in_order) delivered_ms = consumer->active_ms + 1;
+        if (consumer->is_released && delivered_ms > consumer->active_ms && delivered_ms < INT64_MAX)
+            consumer->active_ms = delivered_ms;
+        if (stream_pending_set(stream, group, consumer, id, delivered_ms, delivery->deliveries) != VALUE_OK)
             return RDB_NO_MEMORY;
     }
     return RDB_OK;
@@ -241,22 +244,20 @@ static int read_consumer(struct rdb_reader *r, enum rdb_type type, struct value 
     if (type >= RDB_STREAM_LISTPACKS_3) TRY(rdb_read_little(r, 8, &active_ms));
     if ((int64_t)seen_ms < 0 || (int64_t)active_ms < STREAM_NEVER_ACTIVE) return RDB_CORRUPT;
     consumer->seen_ms = (int64_t)seen_ms;
-    consumer->active_ms = (int64_t)active_ms;
+    if (!consumer->is_released) consumer->active_ms = (int64_t)active_ms;
     TRY(rdb_read_len(r, &pending));
-    return read_pending(r, pending, stream, group, consumer, all);
+    return read_pending(r, pending, false, stream, group, consumer, all);
 }
 
-/* What XNACK has released belongs to no consumer. Its delivery time is 0, so anybody can claim it at once. */
 static int read_released(struct rdb_reader *r, struct value *stream, struct stream_group *group,
                          struct deliveries *all)
 {
     uint64_t count;
     TRY(rdb_read_len(r, &count));
     if (count == 0) return RDB_OK;
-    r->losses |= RDB_LOSS_RELEASED;
-    struct stream_consumer *consumer = stream_consumer_find(stream, group, RDB_RELEASED_CONSUMER);
-    if (!consumer) consumer = stream_consumer_add(stream, group, RDB_RELEASED_CONSUMER);
-    return consumer ? read_pending(r, count, stream, group, consumer, all) : RDB_NO_MEMORY;
+    struct stream_consumer *consumer = stream_consumer_find(stream, group, STREAM_RELEASED);
+    if (!consumer) consumer = stream_consumer_add(stream, group, STREAM_RELEASED);
+    return consumer ? read_pending(r, count, true, stream, group, consumer, all) : RDB_NO_MEMORY;
 }
 
 static int read_members(struct rdb_reader *r, enum rdb_type type, struct value *stream,
@@ -290,36 +291,53 @@ static int read_group(struct rdb_reader *r, enum rdb_type type, struct value *st
     return result;
 }
 
-/* Settings, then each producer's name with its (idempotency ID, entry ID) records, then two counters. */
-static int skip_producers(struct rdb_reader *r)
+/* ---- reading producers ---- */
+
+static int read_producer(struct rdb_reader *r, struct value *stream)
 {
-    enum { DEFAULT_DURATION_S = 100, DEFAULT_RECORDS_MAX = 100 };
-    uint64_t duration_s, records_max, producers, records, counter;
-    struct slice name;
+    struct slice producer, name;
     struct stream_id id;
-    TRY(rdb_read_len(r, &duration_s));
-    TRY(rdb_read_len(r, &records_max));
-    TRY(rdb_read_len(r, &producers));
-    if (producers > 0 || duration_s != DEFAULT_DURATION_S || records_max != DEFAULT_RECORDS_MAX)
-        r->losses |= RDB_LOSS_PRODUCERS;
-    for (; producers > 0; producers--) {
-        TRY(rdb_read_string(r, &r->first, &name));
-        TRY(rdb_read_len(r, &records));
-        for (; records > 0; records--) {
-            TRY(rdb_read_string(r, &r->first, &name));
-            TRY(read_id(r, &id));
-        }
+    uint64_t receipts;
+    TRY(rdb_read_string(r, &r->first, &producer));
+    TRY(rdb_read_len(r, &receipts));
+    for (; receipts > 0; receipts--) {
+        TRY(rdb_read_string(r, &r->second, &name));
+        TRY(read_id(r, &id));
+        if (stream_receipt_find(stream, producer, name)) return RDB_CORRUPT;
+        if (stream_receipt_add(stream, producer, name, id) != VALUE_OK) return RDB_NO_MEMORY;
     }
-    TRY(rdb_read_len(r, &counter));
-    return rdb_read_len(r, &counter);
+    return RDB_OK;
 }
 
-int rdb_stream_read(struct rdb_reader *r, enum rdb_type type, uint32_t chunk_entries, struct value *stream)
+/* Redis writes limits for every stream. Those that equal the directives are not kept, and take no memory. */
+static int read_producers(struct rdb_reader *r, struct stream_idmp_limits defaults, struct value *stream)
+{
+    uint64_t duration_s, size, producers;
+    struct stream_idmp_counts counts;
+    TRY(rdb_read_len(r, &duration_s));
+    TRY(rdb_read_len(r, &size));
+    if (!stream_idmp_limits_fit(duration_s, size)) return RDB_CORRUPT;
+    TRY(rdb_read_len(r, &producers));
+    for (; producers > 0; producers--) TRY(read_producer(r, stream));
+    TRY(rdb_read_len(r, &counts.added));
+    TRY(rdb_read_len(r, &counts.duplicates));
+    const struct stream_idmp_limits limits = {(uint32_t)duration_s, (uint32_t)size};
+    const bool has_limits = !stream_idmp_limits_equal(limits, defaults);
+    if (!has_limits && counts.added == 0 && counts.duplicates == 0) return RDB_OK;
+    struct stream_producers *table = stream_producers_open(stream);
+    if (!table) return RDB_NO_MEMORY;
+    if (has_limits) table->limits = limits;
+    table->counts = counts;
+    return RDB_OK;
+}
+
+int rdb_stream_read(struct rdb_reader *r, enum rdb_type type, uint32_t chunk_entries,
+                    struct stream_idmp_limits defaults, struct value *stream)
 {
     uint64_t groups;
     TRY(read_entries(r, chunk_entries, stream));
     TRY(read_state(r, type, stream));
     TRY(rdb_read_len(r, &groups));
     for (; groups > 0; groups--) TRY(read_group(r, type, stream));
-    return type >= RDB_STREAM_LISTPACKS_4 ? skip_producers(r) : RDB_OK;
+    return type >= RDB_STREAM_LISTPACKS_4 ? read_producers(r, defaults, stream) : RDB_OK;
 }

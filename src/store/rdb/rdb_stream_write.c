@@ -4,7 +4,10 @@
  *     since 2: | L L first ID | L L highest ID deleted | L entries ever added
  *     | L groups { S name | L L last ID | since 2: L entries read
  *                | L pending { ID | u64 delivered at | L deliveries }
- *                | L consumers { S name | u64 seen at | since 3: u64 active at | L pending { ID } } }
+ *                | L consumers { S name | u64 seen at | since 3: u64 active at | L pending { ID } }
+ *                | since 5: L released { ID } }
+ *     since 4: | L duration | L size | L producers { S name | L receipts { S name | L L entry ID } }
+ *              | L receipts added | L duplicates
  *
  *     listpack: live entries | deleted ones | fields | field ... | 0
  *               then each entry: flags | ms - master's | seq - master's | ... | number of elements before
@@ -14,11 +17,15 @@
 #include "store/rdb/rdb_stream.h"
 
 #include "base/number.h"
-#include "types/stream_group.h"
+#include "store/rdb/rdb_file.h"
+#include "types/stream_idle.h"
+
+#include <stdlib.h>
 
 #define LISTPACK_HEADER      6u
 #define VERSION_GROUP_COUNTS 10
 #define VERSION_ACTIVE_TIMES 11
+#define VERSION_PRODUCERS    13
 
 /* ---- writing a listpack (its layout: rdb_blob.c) ---- */
 
@@ -176,45 +183,125 @@ static void write_id(struct rdb_writer *w, struct stream_id id)
     rdb_write_len(w, id.seq);
 }
 
-/* `whole`: with when and how often it was delivered. */
-static void write_pending(struct rdb_writer *w, const struct value *stream, const struct zset_tree *tree,
-                          bool whole)
+static void write_pending_ids(struct rdb_writer *w, const struct value *stream, const struct zset_tree *tree)
 {
     rdb_write_len(w, tree->count);
-    for (uint32_t i = 0; i < tree->count; i++) {
-        const struct stream_pending *pending = stream_pending_at(stream, tree, i);
+    for (uint32_t i = 0; i < tree->count; i++)
+        rdb_write_bytes(w, stream_pending_at(stream, tree, i)->id, STREAM_ID_BYTES);
+}
+
+static void write_deliveries(struct rdb_writer *w, const struct value *stream,
+                             const struct stream_group *group, enum rdb_type type)
+{
+    rdb_write_len(w, group->pending.count);
+    for (uint32_t i = 0; i < group->pending.count; i++) {
+        const struct stream_pending *pending = stream_pending_at(stream, &group->pending, i);
         rdb_write_bytes(w, pending->id, sizeof pending->id);
-        if (whole) rdb_write_u64(w, (uint64_t)pending->delivered_ms);
-        if (whole) rdb_write_len(w, pending->deliveries);
+        rdb_write_u64(w, (uint64_t)(type >= RDB_STREAM_LISTPACKS_5 ? stream_pending_time(stream, pending)
+                                                                   : pending->delivered_ms));
+        rdb_write_len(w, pending->deliveries);
     }
+}
+
+/* NULL: the group has no released entries. */
+static const struct stream_consumer *find_released(const struct value *stream,
+                                                   const struct stream_group *group)
+{
+    const struct stream_consumer *released = stream_consumer_find(stream, group, STREAM_RELEASED);
+    return released && released->pending.count > 0 ? released : NULL;
+}
+
+static void write_released(struct rdb_writer *w, const struct value *stream,
+                           const struct stream_consumer *released)
+{
+    rdb_write_len(w, released ? released->pending.count : 0);
+    if (!released) return;
+    struct stream_idle_search search = {.takes_deleted = true, .most = released->pending.count};
+    search.found = malloc(search.most * sizeof *search.found);
+    w->failed |= !search.found;
+    const size_t count = search.found ? stream_find_idle(stream, &released->pending, &search) : 0;
+    for (size_t i = 0; i < count; i++) {
+        uint8_t id[STREAM_ID_BYTES];
+        stream_id_put(id, search.found[i].id);
+        rdb_write_bytes(w, id, sizeof id);
+    }
+    free(search.found);
 }
 
 static void write_group(struct rdb_writer *w, const struct value *stream, const struct stream_group *group,
-                        bool active_times)
+                        enum rdb_type type)
 {
     struct slice name = stream_group_name(group);
+    const struct stream_consumer *hidden = stream_consumer_find(stream, group, STREAM_RELEASED);
+    if (type < RDB_STREAM_LISTPACKS_5 && find_released(stream, group)) hidden = NULL;
     rdb_write_string(w, name.ptr, name.len);
     write_id(w, group->last_id);
     rdb_write_len(w, (uint64_t)group->entries_read);
-    write_pending(w, stream, &group->pending, true);
-    rdb_write_len(w, group->consumers.count);
+    write_deliveries(w, stream, group, type);
+    rdb_write_len(w, group->consumers.count - (hidden != NULL));
     for (uint32_t i = 0; i < group->consumers.count; i++) {
         const struct stream_consumer *consumer = stream_consumer_at(stream, group, i);
+        if (consumer == hidden) continue;
         name = stream_consumer_name(consumer);
         rdb_write_string(w, name.ptr, name.len);
         rdb_write_u64(w, (uint64_t)consumer->seen_ms);
-        if (active_times) rdb_write_u64(w, (uint64_t)consumer->active_ms);
-        write_pending(w, stream, &consumer->pending, false);
+        if (type >= RDB_STREAM_LISTPACKS_3) rdb_write_u64(w, (uint64_t)consumer->active_ms);
+        write_pending_ids(w, stream, &consumer->pending);
     }
+    if (type >= RDB_STREAM_LISTPACKS_5) write_released(w, stream, find_released(stream, group));
 }
 
-uint16_t rdb_stream_write(struct rdb_writer *w, const struct slice *name, const struct value *stream)
+/* ---- writing producers ---- */
+
+static void write_producers(struct rdb_writer *w, const struct value *stream,
+                            struct stream_idmp_limits limits)
 {
+    const struct stream_producers *table = stream_producers(stream);
+    rdb_write_len(w, limits.duration_s);
+    rdb_write_len(w, limits.size);
+    rdb_write_len(w, stream_producer_count(stream));
+    for (uint32_t i = 0; i < stream_producer_count(stream); i++) {
+        const struct stream_producer *producer = stream_producer_at(stream, i);
+        struct slice name = stream_producer_name(producer);
+        rdb_write_string(w, name.ptr, name.len);
+        rdb_write_len(w, producer->by_entry.count);
+        for (uint32_t k = 0; k < producer->by_entry.count; k++) {
+            const struct stream_receipt *receipt = stream_receipt_at(stream, producer, k);
+            name = stream_receipt_name(receipt);
+            rdb_write_string(w, name.ptr, name.len);
+            write_id(w, stream_receipt_id(receipt));
+        }
+    }
+    rdb_write_len(w, table ? table->counts.added : 0);
+    rdb_write_len(w, table ? table->counts.duplicates : 0);
+}
+
+/* ---- the whole ---- */
+
+static enum rdb_type choose_type(const struct rdb_writer *w, const struct value *stream)
+{
+    const uint32_t groups = stream_group_count(stream);
+    if (w->version == 0 || w->version == RDB_FILE_VERSION_STREAMS) {
+        for (uint32_t i = 0; i < groups; i++)
+            if (find_released(stream, stream_group_at(stream, i))) return RDB_STREAM_LISTPACKS_5;
+        if (stream_producers(stream)) return RDB_STREAM_LISTPACKS_4;
+    }
+    const bool knows_active = w->version == 0 || w->version >= VERSION_ACTIVE_TIMES;
+    return groups && knows_active ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2;
+}
+
+uint16_t rdb_stream_write(struct rdb_writer *w, const struct slice *name, const struct value *stream,
+                          struct stream_idmp_limits defaults)
+{
+    static const uint16_t versions[] = {[RDB_STREAM_LISTPACKS_2] = VERSION_GROUP_COUNTS,
+                                        [RDB_STREAM_LISTPACKS_3] = VERSION_ACTIVE_TIMES,
+                                        [RDB_STREAM_LISTPACKS_4] = VERSION_PRODUCERS,
+                                        [RDB_STREAM_LISTPACKS_5] = RDB_FILE_VERSION_STREAMS};
     struct stream_state state = stream_state(stream);
     struct stream_entry first = {0};
-    uint32_t groups = stream_group_count(stream);
-    bool newest = groups && (w->version == 0 || w->version >= VERSION_ACTIVE_TIMES);
-    rdb_write_type(w, newest ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2, name);
+    const uint32_t groups = stream_group_count(stream);
+    const enum rdb_type type = choose_type(w, stream);
+    rdb_write_type(w, type, name);
     write_entries(w, stream);
     rdb_write_len(w, stream_count(stream));
     write_id(w, state.last);
@@ -223,6 +310,7 @@ uint16_t rdb_stream_write(struct rdb_writer *w, const struct slice *name, const 
     write_id(w, state.max_deleted);
     rdb_write_len(w, state.added);
     rdb_write_len(w, groups);
-    for (uint32_t i = 0; i < groups; i++) write_group(w, stream, stream_group_at(stream, i), newest);
-    return newest ? VERSION_ACTIVE_TIMES : VERSION_GROUP_COUNTS;
+    for (uint32_t i = 0; i < groups; i++) write_group(w, stream, stream_group_at(stream, i), type);
+    if (type >= RDB_STREAM_LISTPACKS_4) write_producers(w, stream, stream_idmp_limits(stream, defaults));
+    return versions[type];
 }

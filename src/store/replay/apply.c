@@ -7,6 +7,7 @@
 #include "store/mutate/mutate_group.h"
 #include "store/mutate/mutate_hash.h"
 #include "store/mutate/mutate_list.h"
+#include "store/mutate/mutate_producers.h"
 #include "store/mutate/mutate_set.h"
 #include "store/mutate/mutate_zset.h"
 #include "store/rdb/rdb_entry.h"
@@ -70,6 +71,10 @@ static const struct form {
     [RECORD_STRING_APPEND] = {true, 2, {INT, ANY}},
     [RECORD_STRING_BITS] = {true, 3, {INT, ANY, ANY}},
     [RECORD_STRING_JOIN] = {true, 1, {ANY}},
+    [RECORD_RECEIPT_SET] = {true, 3, {ANY, ANY, sizeof(struct stream_id)}},
+    [RECORD_RECEIPT_REMOVE] = {true, 2, {ANY, ANY}},
+    [RECORD_IDMP_LIMITS] = {true, 1, {sizeof(struct stream_idmp_limits)}},
+    [RECORD_IDMP_COUNTS] = {true, 1, {sizeof(struct stream_idmp_counts)}},
 };
 
 bool record_is_well_formed(const struct record *record)
@@ -371,6 +376,32 @@ static enum apply_result apply_group(struct entry *entry, const struct record *r
     return APPLY_DONE;
 }
 
+/* ---- idempotent producers ---- */
+
+static enum apply_result apply_producers(struct entry *entry, const struct record *record)
+{
+    const struct slice *args = record->args;
+    struct stream_id id;
+    struct stream_idmp_limits limits;
+    struct stream_idmp_counts counts;
+    if (!entry->item || item_type(entry->item) != ITEM_STREAM) return APPLY_CORRUPT;
+    switch (record->op) {
+    case RECORD_RECEIPT_SET:
+        memcpy(&id, args[2].ptr, sizeof id);
+        return of_value(mutate_receipt_set(entry, args[0], args[1], id));
+    case RECORD_RECEIPT_REMOVE:
+        return mutate_receipt_remove(entry, args[0], args[1]) ? APPLY_DONE : APPLY_CORRUPT;
+    case RECORD_IDMP_LIMITS:
+        memcpy(&limits, args[0].ptr, sizeof limits);
+        if ((limits.duration_s || limits.size) && !stream_idmp_limits_fit(limits.duration_s, limits.size))
+            return APPLY_CORRUPT;
+        return of_value(mutate_idmp_set_limits(entry, limits));
+    default:
+        memcpy(&counts, args[0].ptr, sizeof counts);
+        return of_value(mutate_idmp_set_counts(entry, counts));
+    }
+}
+
 /* ---- dispatch ---- */
 
 /* What the key held before does not matter. */
@@ -414,7 +445,7 @@ static enum apply_result apply_to_key(struct partition *partition, const struct 
     case RECORD_GROUP_DELIVER:
     case RECORD_GROUP_SETTLE:
     case RECORD_CONSUMER_REMOVE: return apply_group(&entry, record);
-    default: return apply_hash(&entry, record);
+    default: return (record_is_of_producers(record->op) ? apply_producers : apply_hash)(&entry, record);
     }
 }
 

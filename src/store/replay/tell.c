@@ -9,6 +9,7 @@
 #include "types/hash.h"
 #include "types/list.h"
 #include "types/set.h"
+#include "types/stream_producers.h"
 #include "types/zset.h"
 
 #define BYTES_OF(thing) ((struct slice){(const char *)&(thing), sizeof(thing)})
@@ -123,6 +124,25 @@ void tell_consumers(struct entry *entry, const struct stream_group *group, tell_
     }
 }
 
+static void tell_producers(struct telling *telling)
+{
+    const struct value *stream = &telling->entry->value;
+    const struct stream_producers *table = stream_producers(stream);
+    if (!table) return;
+    say(telling, RECORD_IDMP_LIMITS, &BYTES_OF(table->limits), 1);
+    say(telling, RECORD_IDMP_COUNTS, &BYTES_OF(table->counts), 1);
+    for (uint32_t i = 0; i < table->by_name.count; i++) {
+        const struct stream_producer *producer = stream_producer_at(stream, i);
+        for (uint32_t k = 0; k < producer->by_entry.count; k++) {
+            const struct stream_receipt *receipt = stream_receipt_at(stream, producer, k);
+            const struct stream_id id = stream_receipt_id(receipt);
+            struct slice args[3] = {stream_producer_name(producer), stream_receipt_name(receipt),
+                                    BYTES_OF(id)};
+            say(telling, RECORD_RECEIPT_SET, args, 3);
+        }
+    }
+}
+
 static void tell_beside_entries(struct telling *telling)
 {
     const struct value *stream = &telling->entry->value;
@@ -138,6 +158,7 @@ static void tell_beside_entries(struct telling *telling)
         for (uint32_t k = 0; k < group->consumers.count; k++)
             tell_consumer(telling, group, stream_consumer_at(stream, group, k));
     }
+    tell_producers(telling);
 }
 
 /* ---- the whole ---- */
@@ -252,6 +273,10 @@ bool tell_concerns(struct tell_place *place, const struct store_env *env, struct
     case RECORD_GROUP_REMOVE:
     case RECORD_GROUP_DELIVER:
     case RECORD_GROUP_SETTLE:
+    case RECORD_RECEIPT_SET:
+    case RECORD_RECEIPT_REMOVE:
+    case RECORD_IDMP_LIMITS:
+    case RECORD_IDMP_COUNTS:
     case RECORD_CONSUMER_REMOVE: return false; /* told behind the last element */
     default: return key_hash(env, record->args[0]) < place->at;
     }

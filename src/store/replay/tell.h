@@ -9,7 +9,7 @@
  *     list                     the first place.at elements
  *     stream                   entries before place.id
  *
- * Last, and in one piece, come a stream's counters and groups, and the key's deadline.
+ * Last, and in one piece, come a stream's counters, groups and producers, and the key's deadline.
  *
  * Invariant: in a partition all values hash their members with its holders' seed (store_env.hash_seed).
  * Threading: the partition's holder. Tests: test/unit/image_test.c. */
