@@ -90,6 +90,9 @@ struct model_stream {
     size_t maybe;                /* the server may already have trimmed up to so many of the first entries */
     struct model_group *groups;  /* by name: stream_group.c */
     size_t group_count;
+    struct model_receipt *receipts; /* of idempotent producers, by entry ID: stream_newer.c */
+    size_t receipt_count;
+    int64_t idmp_duration_s, idmp_size; /* 0: the default */
 };
 
 static inline struct model_list *as_list(struct model_object *object)
@@ -205,7 +208,7 @@ extern const struct model_row model_rows_zset[];
 extern const struct model_row model_rows_zset_range[];
 extern const struct model_row model_rows_zset_combine[];
 extern const struct model_row model_rows_stream[];
-extern const struct model_row model_rows_stream_group[];
+extern const struct model_row model_rows_stream_group[], model_rows_stream_newer[];
 extern const struct model_row model_rows_sort[];
 
 #endif

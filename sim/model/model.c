@@ -11,7 +11,7 @@ static const struct model_row *const families[] = {
     model_rows_list,       model_rows_set,          model_rows_set_algebra, model_rows_zset,
     model_rows_zset_range, model_rows_zset_combine, model_rows_stream,      model_rows_stream_group,
     model_rows_sort,       model_rows_hash,         model_rows_hash_expire, model_rows_scan,
-    model_rows_server,
+    model_rows_server,     model_rows_stream_newer,
 };
 
 /* ---------------------------------------------------------------- life */
@@ -519,7 +519,8 @@ bool model_watch_unsure(const struct model *model, int db, struct slice key, int
 bool model_watch_early(const struct model *model, int db, struct slice key, int64_t now_ms)
 {
     const struct model_slot *slot = model_slot_find(&model->dbs[db], key);
-    return slot && slot->ghost && slot->ghost_deadline_ms >= 0 && !deadline_is_over(slot->ghost_deadline_ms, now_ms);
+    return slot && slot->ghost && slot->ghost_deadline_ms >= 0 &&
+           !deadline_is_over(slot->ghost_deadline_ms, now_ms);
 }
 
 const char *model_type_at(const struct model *model, int db, struct slice key, int64_t now_ms)
@@ -544,8 +545,8 @@ bool model_next_key(const struct model *model, int db, int64_t now_ms, size_t *c
             const struct model_hash *hash = as_hash(slot->object);
             key->maybe = model_hash_live(hash, now_ms) == 0;
             for (size_t f = 0; f < hash->count && !key->fields_expire; f++)
-                key->fields_expire =
-                    hash->fields[f].deadline_ms >= 0 && !deadline_is_over(hash->fields[f].deadline_ms, now_ms);
+                key->fields_expire = hash->fields[f].deadline_ms >= 0 &&
+                                     !deadline_is_over(hash->fields[f].deadline_ms, now_ms);
         }
         return true;
     }

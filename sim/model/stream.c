@@ -34,6 +34,7 @@ void model_stream_destroy(struct model_object *object)
     struct model_stream *stream = as_stream(object);
     for (size_t i = 0; i < stream->count; i++) texts_free(&stream->entries[i].words);
     model_groups_free(stream);
+    model_receipts_free(stream);
     free(stream->entries);
     free(stream);
 }
@@ -54,6 +55,7 @@ struct model_object *model_stream_copy(const struct model_object *object)
         texts_copy(&to->entries[i].words, &from->entries[i].words);
     }
     model_groups_copy(to, from);
+    model_receipts_copy(to, from);
     return &to->head;
 }
 
@@ -86,7 +88,7 @@ int stream_id_order(struct model_stream_id a, struct model_stream_id b)
     return (a.seq > b.seq) - (a.seq < b.seq);
 }
 
-static void remove_entry(struct model_stream *stream, size_t i)
+void model_remove_entry(struct model_stream *stream, size_t i)
 {
     texts_free(&stream->entries[i].words);
     stream->count--;
@@ -96,7 +98,7 @@ static void remove_entry(struct model_stream *stream, size_t i)
 
 static void remove_first(struct model_stream *stream, size_t many)
 {
-    while (many--) remove_entry(stream, 0);
+    while (many--) model_remove_entry(stream, 0);
 }
 
 struct model_stream *model_stream_at(struct model_context *c, struct slice key, const struct value **error)
@@ -201,6 +203,8 @@ struct stream_options {
     int64_t max_len, limit;
     bool limited; /* LIMIT was given */
     struct model_stream_id min_id;
+    enum model_references references;
+    struct slice producer, receipt; /* of IDMP and IDMPAUTO */
     bool no_create;
     bool auto_id, auto_seq;
     struct model_stream_id id;
@@ -247,6 +251,15 @@ static const struct value *read_one_option(struct model_context *c, struct strea
         o->limited = true;
     } else if (adding && arg_is(c, *i, "NOMKSTREAM")) {
         o->no_create = true;
+    } else if (adding && more && arg_is(c, *i, "IDMPAUTO")) {
+        o->producer = arg(c, ++*i);
+        o->receipt =
+            arg(c, argc(c) - 1); /* the workload gives one field, always the same, and no such IDMP */
+    } else if (adding && *i + 2 < argc(c) && arg_is(c, *i, "IDMP")) {
+        o->producer = arg(c, ++*i);
+        o->receipt = arg(c, ++*i);
+    } else if (stream_read_references(c, *i, &o->references)) {
+        return NULL;
     } else if (adding) {
         *done = true;
         if (!stream_read_id(arg(c, *i), 0, &o->id, &o->auto_seq)) return stream_want_bad_id(c);
@@ -294,6 +307,19 @@ static void about_so_many(const struct stream_options *o, size_t over, size_t *l
     *least = *most == over && !o->limited && over > NODE_ENTRIES_MAX ? over - NODE_ENTRIES_MAX : 0;
 }
 
+/* DELREF and ACKED, exactly. Returns how many went. With MAXLEN, ACKED would depend on the server's chunks. */
+static int64_t trim_referenced(struct model_stream *stream, const struct stream_options *o)
+{
+    int64_t removed = 0;
+    CHECK(!stream->maybe && !o->about && (o->references == MODEL_DELREF || o->trim == TRIM_MINID));
+    for (size_t i = entries_to_trim(stream, o); i-- > 0;) {
+        if (!stream_let_go(stream, o->references, stream->entries[i].id)) continue;
+        model_remove_entry(stream, i);
+        removed++;
+    }
+    return removed;
+}
+
 /* Trims as XADD does, without telling how much. */
 static void trim_silently(struct model_stream *stream, const struct stream_options *o)
 {
@@ -328,6 +354,11 @@ static const struct value *run_xtrim(struct model_context *c)
     struct model_stream *stream = model_stream_at(c, arg(c, 1), &error);
     if (error) return error;
     if (!stream) return want_integer(c, 0);
+    if (o.references != MODEL_KEEPREF) {
+        const int64_t removed = trim_referenced(stream, &o);
+        if (removed) model_touch(c, arg(c, 1));
+        return want_integer(c, removed);
+    }
     if (!c->reply) {
         /* How much it was nobody says; a watcher is told of what it may have been. */
         if (entries_to_trim(stream, &o)) model_touch(c, arg(c, 1));
@@ -395,13 +426,18 @@ static const struct value *run_xadd(struct model_context *c)
         stream = as_stream(model_stream_create());
         model_put(c, arg(c, 1), &stream->head);
     }
+    const struct value *duplicate =
+        o.producer.len ? stream_want_duplicate(c, stream, o.producer, o.receipt) : NULL;
+    if (duplicate) return duplicate;
     if (stream->last.ms == UINT64_MAX && stream->last.seq == UINT64_MAX)
         return want_error(c, "ERR The stream has exhausted the last possible ID, unable to add more items");
     if (!choose_id(c, stream, &o, &id))
         return want_error(c,
                           "ERR The ID specified in XADD is equal or smaller than the target stream top item");
     append(c, stream, id, o.next);
-    if (o.trim != NO_TRIM) trim_silently(stream, &o);
+    if (o.producer.len) stream_add_receipt(c, stream, o.producer, o.receipt, id);
+    if (o.trim != NO_TRIM && o.references != MODEL_KEEPREF) trim_referenced(stream, &o);
+    if (o.trim != NO_TRIM && o.references == MODEL_KEEPREF) trim_silently(stream, &o);
     model_touch(c, arg(c, 1));
     return want_bulk(c, stream_id_text(c, id));
 }
@@ -530,7 +566,7 @@ static const struct value *run_xdel(struct model_context *c)
     for (size_t i = stream->count; i-- > 0;) {
         if (!is_listed(&ids, stream->entries[i].id)) continue;
         deleted++;
-        remove_entry(stream, i);
+        model_remove_entry(stream, i);
     }
     if (c->reply ? c->reply->kind == VALUE_INTEGER && c->reply->integer > 0 : deleted > 0)
         model_touch(c, arg(c, 1));

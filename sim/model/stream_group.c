@@ -9,7 +9,7 @@
 
 /* ---------------------------------------------------------------- groups */
 
-static void remove_pending(struct model_group *group, size_t i)
+void model_remove_pending(struct model_group *group, size_t i)
 {
     bytes_free(group->pending[i].consumer);
     group->pending_count--;
@@ -18,7 +18,7 @@ static void remove_pending(struct model_group *group, size_t i)
 }
 
 /* Where the ID is or belongs. */
-static size_t find_pending(const struct model_group *group, struct model_stream_id id, bool *found)
+size_t model_find_pending(const struct model_group *group, struct model_stream_id id, bool *found)
 {
     size_t i = 0;
     while (i < group->pending_count && stream_id_order(group->pending[i].id, id) < 0) i++;
@@ -27,11 +27,11 @@ static size_t find_pending(const struct model_group *group, struct model_stream_
 }
 
 /* `deliveries` is added to those there have been. */
-static void deliver(struct model_context *c, struct model_group *group, struct model_stream_id id,
-                    struct slice consumer, int64_t deliveries)
+void model_deliver(struct model_context *c, struct model_group *group, struct model_stream_id id,
+                   struct slice consumer, int64_t deliveries)
 {
     bool found;
-    size_t i = find_pending(group, id, &found);
+    size_t i = model_find_pending(group, id, &found);
     if (!found) {
         group->pending = realloc(group->pending, (group->pending_count + 1) * sizeof group->pending[0]);
         CHECK(group->pending != NULL);
@@ -43,12 +43,13 @@ static void deliver(struct model_context *c, struct model_group *group, struct m
     bytes_free(pending->consumer);
     pending->consumer = bytes_copy(consumer);
     pending->delivered_ms = c->now_ms;
-    pending->deliveries += deliveries;
+    pending->release = 0;
+    if (pending->deliveries != INT64_MAX) pending->deliveries += deliveries;
 }
 
 static void free_group(struct model_group *group)
 {
-    while (group->pending_count > 0) remove_pending(group, group->pending_count - 1);
+    while (group->pending_count > 0) model_remove_pending(group, group->pending_count - 1);
     free(group->pending);
     texts_free(&group->consumers);
     bytes_free(group->name);
@@ -68,7 +69,8 @@ void model_groups_copy(struct model_stream *to, const struct model_stream *from)
     for (size_t i = 0; i < from->group_count; i++) {
         const struct model_group *group = &from->groups[i];
         struct model_group *copy = &to->groups[i];
-        *copy = (struct model_group){.name = bytes_copy(group->name), .last = group->last};
+        *copy = (struct model_group){
+            .name = bytes_copy(group->name), .last = group->last, .releases = group->releases};
         texts_copy(&copy->consumers, &group->consumers);
         copy->pending_count = group->pending_count;
         copy->pending = malloc((group->pending_count + 1) * sizeof copy->pending[0]);
@@ -80,7 +82,7 @@ void model_groups_copy(struct model_stream *to, const struct model_stream *from)
     }
 }
 
-static struct model_group *find_group(const struct model_stream *stream, struct slice name)
+struct model_group *model_find_group(const struct model_stream *stream, struct slice name)
 {
     for (size_t i = 0; stream && i < stream->group_count; i++)
         if (slice_equal(stream->groups[i].name, name)) return &stream->groups[i];
@@ -95,13 +97,13 @@ static void add_consumer(struct model_group *group, struct slice name)
 }
 
 /* The group at argv[2] of the key at argv[1]. */
-static struct model_group *open_group(struct model_context *c, struct model_stream **stream,
-                                      const struct value **error)
+struct model_group *model_open_group(struct model_context *c, struct model_stream **stream,
+                                     const struct value **error)
 {
     struct slice key = arg(c, 1), name = arg(c, 2);
     *stream = model_stream_at(c, key, error);
     if (*error) return NULL;
-    struct model_group *group = find_group(*stream, name);
+    struct model_group *group = model_find_group(*stream, name);
     if (!group)
         *error = want_error(c, "NOGROUP No such key '%.*s' or consumer group '%.*s'", (int)key.len, key.ptr,
                             (int)name.len, name.ptr);
@@ -146,7 +148,8 @@ static const struct value *run_create(struct model_context *c)
     struct model_stream *stream = make ? model_stream_at(c, arg(c, 2), &error) : stream_of_group(c, &error);
     if (!error) error = read_start(c, stream, &id);
     if (error) return error;
-    if (find_group(stream, arg(c, 3))) return want_error(c, "BUSYGROUP Consumer Group name already exists");
+    if (model_find_group(stream, arg(c, 3)))
+        return want_error(c, "BUSYGROUP Consumer Group name already exists");
     if (!stream) {
         stream = as_stream(model_stream_create());
         model_put(c, arg(c, 2), &stream->head);
@@ -164,7 +167,7 @@ static struct model_group *group_at(struct model_context *c, struct model_stream
     struct slice key = arg(c, 2), name = arg(c, 3);
     *stream = stream_of_group(c, error);
     if (*error) return NULL;
-    struct model_group *group = find_group(*stream, name);
+    struct model_group *group = model_find_group(*stream, name);
     if (!group)
         *error = want_error(c, "NOGROUP No such consumer group '%.*s' for key name '%.*s'", (int)name.len,
                             name.ptr, (int)key.len, key.ptr);
@@ -189,7 +192,7 @@ static const struct value *run_destroy(struct model_context *c)
     const struct value *error = NULL;
     struct model_stream *stream = stream_of_group(c, &error);
     if (error) return error;
-    struct model_group *group = find_group(stream, arg(c, 3));
+    struct model_group *group = model_find_group(stream, arg(c, 3));
     if (!group) return want_integer(c, 0);
     free_group(group);
     *group = stream->groups[--stream->group_count];
@@ -216,7 +219,7 @@ static const struct value *run_delconsumer(struct model_context *c)
     int64_t pending = 0;
     for (size_t i = group->pending_count; i-- > 0;) {
         if (!slice_equal(group->pending[i].consumer, arg(c, 4))) continue;
-        remove_pending(group, i);
+        model_remove_pending(group, i);
         pending++;
     }
     bool found;
@@ -232,6 +235,8 @@ struct reading {
     struct slice key, consumer;
     struct model_group *group; /* NULL: XREAD */
     bool fresh, noack, waits;  /* fresh: '>' */
+    bool claims;
+    int64_t idle_ms;
     uint64_t count;
     struct model_stream_id after;
 };
@@ -265,6 +270,9 @@ static const struct value *read_reading(struct model_context *c, struct reading 
         } else if (more && arg_is(c, i, "BLOCK")) {
             r->waits = true;
             i++; /* the workload gives good ones */
+        } else if (more && arg_is(c, i, "CLAIM")) {
+            r->claims = true;
+            CHECK(read_int64(arg(c, ++i), &r->idle_ms));
         } else if (more && arg_is(c, i, "COUNT")) {
             if (!arg_int64(c, ++i, &count, &error)) return error;
             r->count = count > 0 ? (uint64_t)count : UINT64_MAX;
@@ -287,7 +295,7 @@ static const struct value *open_streams(struct model_context *c, struct reading 
         r->key = arg(c, i);
         *stream = model_stream_at(c, r->key, &error);
         if (error) return error;
-        r->group = r->group_at ? find_group(*stream, name) : NULL;
+        r->group = r->group_at ? model_find_group(*stream, name) : NULL;
         if (r->group_at && !r->group)
             return want_error(
                 c, "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP option",
@@ -370,9 +378,9 @@ static void have_read(struct model_context *c, const struct model_stream *stream
         if (stream_id_order(id, last) <= 0) continue;
         if (!r->noack) {
             bool found;
-            size_t at = find_pending(group, id, &found);
+            size_t at = model_find_pending(group, id, &found);
             if (found) group->pending[at].deliveries = 0; /* the group was set back */
-            deliver(c, group, id, r->consumer, 1);
+            model_deliver(c, group, id, r->consumer, 1);
         }
         group->last = id;
         n++;
@@ -381,9 +389,64 @@ static void have_read(struct model_context *c, const struct model_stream *stream
         const struct model_pending *pending = &group->pending[i];
         if (stream_id_order(pending->id, r->after) <= 0 || !slice_equal(pending->consumer, r->consumer))
             continue;
-        if (find_entry(stream, stream->maybe, pending->id)) deliver(c, group, pending->id, r->consumer, 1);
+        if (find_entry(stream, stream->maybe, pending->id))
+            model_deliver(c, group, pending->id, r->consumer, 1);
         n++;
     }
+}
+
+/* Released entries first, as they were released; then by delivery time and ID. */
+static bool is_claimed_before(const struct model_pending *a, const struct model_pending *b)
+{
+    if (a->release || b->release) return a->release && (!b->release || a->release < b->release);
+    return a->delivered_ms != b->delivered_ms ? a->delivered_ms < b->delivered_ms
+                                              : stream_id_order(a->id, b->id) < 0;
+}
+
+static const struct value *want_with_history(struct model_context *c, const struct model_entry *entry,
+                                             int64_t idle_ms, int64_t deliveries)
+{
+    struct value *words = want_array(c, entry->words.count), *all = want_array(c, 4);
+    for (size_t w = 0; w < entry->words.count; w++) set_item(words, w, want_bulk(c, entry->words.at[w]));
+    set_item(all, 0, want_bulk(c, stream_id_text(c, entry->id)));
+    set_item(all, 1, words);
+    set_item(all, 2, want_integer(c, idle_ms));
+    set_item(all, 3, want_integer(c, deliveries));
+    return all;
+}
+
+/* XREADGROUP CLAIM with '>', on a stream whose entries are known. */
+static const struct value *claim_and_read(struct model_context *c, const struct model_stream *stream,
+                                          struct reading *r)
+{
+    struct model_group *group = r->group;
+    struct want_list list = {0};
+    bool *is_taken = calloc(group->pending_count + 1, sizeof *is_taken);
+    CHECK(is_taken && !stream->maybe);
+    for (; r->count > 0; r->count--) {
+        const struct model_pending *next = NULL;
+        for (size_t i = 0; i < group->pending_count; i++) {
+            const struct model_pending *each = &group->pending[i];
+            if (!is_taken[i] && c->now_ms - each->delivered_ms >= r->idle_ms &&
+                find_entry(stream, 0, each->id) && (!next || is_claimed_before(each, next)))
+                next = each;
+        }
+        if (!next) break;
+        is_taken[next - group->pending] = true;
+        want_list_add(c, &list,
+                      want_with_history(c, find_entry(stream, 0, next->id), c->now_ms - next->delivered_ms,
+                                        next->deliveries));
+        model_deliver(c, group, next->id, r->consumer, 1);
+    }
+    free(is_taken);
+    for (size_t i = 0, fresh = 0; i < stream->count && fresh < r->count; i++) {
+        if (stream_id_order(stream->entries[i].id, group->last) <= 0) continue;
+        want_list_add(c, &list, want_with_history(c, &stream->entries[i], 0, 0));
+        fresh++;
+    }
+    add_consumer(group, r->consumer);
+    have_read(c, stream, group, r);
+    return list.count ? want_of_key(c, r->key, &list) : want_null_array(c);
 }
 
 static const struct value *run_xreadgroup(struct model_context *c)
@@ -394,6 +457,7 @@ static const struct value *run_xreadgroup(struct model_context *c)
     if (error) return error;
     struct model_group *group = r.group;
     r.consumer = arg(c, r.group_at + 1);
+    if (r.claims && r.fresh) return claim_and_read(c, stream, &r);
     if (!c->reply && stream->maybe) return model_refuse(c, "only the reply tells which entries it were");
     const struct value *wanted = stream_observe(c, stream, r.fresh ? want_new : want_history, &r);
     add_consumer(group, r.consumer);
@@ -408,7 +472,7 @@ static const struct value *run_xack(struct model_context *c)
     const struct value *error = NULL;
     struct model_stream *stream = model_stream_at(c, arg(c, 1), &error);
     if (error) return error;
-    struct model_group *group = find_group(stream, arg(c, 2));
+    struct model_group *group = model_find_group(stream, arg(c, 2));
     struct model_stream_id id;
     int64_t settled = 0;
     if (!group) return want_integer(c, 0);
@@ -417,8 +481,8 @@ static const struct value *run_xack(struct model_context *c)
     for (size_t i = 3; i < argc(c); i++) {
         bool found;
         stream_read_id(arg(c, i), 0, &id, NULL);
-        size_t at = find_pending(group, id, &found);
-        if (found) remove_pending(group, at);
+        size_t at = model_find_pending(group, id, &found);
+        if (found) model_remove_pending(group, at);
         settled += found;
     }
     return want_integer(c, settled);
@@ -461,7 +525,7 @@ static const struct value *run_xpending(struct model_context *c)
         if (open && !stream_previous_id(&last)) return want_error(c, "ERR invalid end ID for the interval");
     }
     struct model_stream *stream;
-    const struct model_group *group = open_group(c, &stream, &error);
+    const struct model_group *group = model_open_group(c, &stream, &error);
     if (error) return error;
     if (argc(c) == 3) return want_summary(c, group);
     struct want_list list = {0};
@@ -473,7 +537,7 @@ static const struct value *run_xpending(struct model_context *c)
         struct value *item = want_array(c, 4);
         set_item(item, 0, want_bulk(c, stream_id_text(c, pending->id)));
         set_item(item, 1, want_bulk(c, pending->consumer));
-        set_item(item, 2, want_integer(c, idle_ms > 0 ? idle_ms : 0));
+        set_item(item, 2, want_integer(c, pending->release ? -1 : idle_ms > 0 ? idle_ms : 0));
         set_item(item, 3, want_integer(c, pending->deliveries));
         want_list_add(c, &list, item);
     }
@@ -497,7 +561,7 @@ static enum fate fate_of(const struct model_stream *stream, size_t begin, const 
                          struct model_stream_id id)
 {
     bool pending;
-    find_pending(claim->group, id, &pending);
+    model_find_pending(claim->group, id, &pending);
     if (!find_entry(stream, begin, id)) return pending ? FATE_FORGOTTEN : FATE_NONE;
     return pending || claim->force ? FATE_TAKEN : FATE_NONE;
 }
@@ -528,9 +592,9 @@ static void take_over(struct model_context *c, const struct model_stream *stream
 {
     bool pending;
     enum fate fate = fate_of(stream, stream->maybe, claim, id);
-    size_t at = find_pending(group, id, &pending);
-    if (fate == FATE_FORGOTTEN) remove_pending(group, at);
-    if (fate == FATE_TAKEN) deliver(c, group, id, arg(c, 3), !pending + !claim->just_id);
+    size_t at = model_find_pending(group, id, &pending);
+    if (fate == FATE_FORGOTTEN) model_remove_pending(group, at);
+    if (fate == FATE_TAKEN) model_deliver(c, group, id, arg(c, 3), !pending + !claim->just_id);
 }
 
 /* XCLAIM key group consumer 0 id ... [FORCE] [JUSTID] */
@@ -538,7 +602,7 @@ static const struct value *run_xclaim(struct model_context *c)
 {
     const struct value *error = NULL;
     struct model_stream *stream;
-    struct model_group *group = open_group(c, &stream, &error);
+    struct model_group *group = model_open_group(c, &stream, &error);
     struct model_stream_id id;
     int64_t idle_ms;
     if (error) return error;
@@ -605,7 +669,7 @@ static const struct value *run_xautoclaim(struct model_context *c)
             return error;
     }
     struct model_stream *stream;
-    struct model_group *group = open_group(c, &stream, &error);
+    struct model_group *group = model_open_group(c, &stream, &error);
     if (error) return error;
     claim.group = group;
     if (!c->reply && stream->maybe) return model_refuse(c, "only the reply tells which entries it were");

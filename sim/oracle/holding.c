@@ -13,6 +13,7 @@
 #include "types/list.h"
 #include "types/set.h"
 #include "types/stream_group.h"
+#include "types/stream_producers.h"
 #include "types/zset.h"
 
 struct text {
@@ -115,9 +116,27 @@ static void read_group(const struct value *stream, const struct stream_group *gr
     }
 }
 
+/* Its own limits, and the entry of each receipt. The counters are each node's own. */
+static void read_producers(const struct value *stream, struct elements *all)
+{
+    const struct stream_producers *table = stream_producers(stream);
+    if (table && table->limits.size)
+        add_element(all, SLICE("limits"), (struct slice){(const char *)&table->limits, sizeof table->limits});
+    for (uint32_t i = 0; i < stream_producer_count(stream); i++) {
+        const struct stream_producer *producer = stream_producer_at(stream, i);
+        for (uint32_t k = 0; k < producer->by_entry.count; k++) {
+            const struct stream_receipt *receipt = stream_receipt_at(stream, producer, k);
+            add_element(all, stream_receipt_name(receipt),
+                        (struct slice){(const char *)receipt->id, sizeof receipt->id});
+        }
+    }
+}
+
 static size_t count_in_groups(const struct value *stream)
 {
-    size_t count = 0;
+    size_t count = 1;
+    for (uint32_t i = 0; i < stream_producer_count(stream); i++)
+        count += stream_producer_at(stream, i)->by_entry.count;
     for (uint32_t i = 0; i < stream_group_count(stream); i++) {
         const struct stream_group *group = stream_group_at(stream, i);
         count += 1 + group->consumers.count + group->pending.count;
@@ -136,6 +155,7 @@ static void read_stream(const struct value *stream, bool with_groups, struct ele
     add_last_id(all, &state.last, state.added);
     for (uint32_t i = 0; with_groups && i < stream_group_count(stream); i++)
         read_group(stream, stream_group_at(stream, i), all);
+    if (with_groups) read_producers(stream, all);
 }
 
 static void read_elements(const struct entry *entry, int64_t dead_ms, bool with_groups, struct elements *all)

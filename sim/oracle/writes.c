@@ -267,7 +267,8 @@ void writes_take_record(struct process *process, const struct record *record, ui
         read_record(&write, record, entry);
     }
     if (record->op == RECORD_STREAM_APPEND || record->op == RECORD_STREAM_SET ||
-        record->op == RECORD_GROUP_SET)
+        record->op == RECORD_GROUP_SET || record->op == RECORD_RECEIPT_SET ||
+        record->op == RECORD_IDMP_LIMITS)
         add_stream_head(process, record, entry, &write);
     add(process, record->partition, &write);
 }

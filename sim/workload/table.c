@@ -21,7 +21,8 @@
 const char *const workload_family_names[] = {"string", "bit",    "key",        "hash",   "list",  "set",
                                              "zset",   "stream", "expire",     "server", "flush", "register",
                                              "append", "node",   "connection", "litmus", "pubsub",
-                                             "script", "bank", "jobs", "count", "cause", "merge", "newer", NULL};
+                                             "script", "bank", "jobs", "count", "cause", "merge", "newer",
+                                             "references", NULL};
 
 const struct workload_template workload_templates[] = {
     {FAMILY_STRING, 6, "GET $s"},
@@ -332,6 +333,22 @@ const struct workload_template workload_templates[] = {
     {FAMILY_MERGE, 1, "XGROUP CREATE events g $ MKSTREAM"},
     {FAMILY_MERGE, 6, "XADD events MAXLEN 20 * f $u"},
     {FAMILY_MERGE, 3, "XREADGROUP GROUP g ( a | b ) [ COUNT 1 ] NOACK STREAMS events >"},
+
+    {FAMILY_REFERENCES, 6, "XGROUP CREATE orders ( g | h ) 0 MKSTREAM"},
+    {FAMILY_REFERENCES, 14, "XADD orders [ ( DELREF MAXLEN 4 | ACKED MINID $u ) ] ( 1 | 2 | 3 | 4 | 5 | 6 | 7 | 8 ) f $v"},
+    {FAMILY_REFERENCES, 6, "XREADGROUP GROUP ( g | h ) ( a | b ) [ COUNT 2 ] [ CLAIM ( 0 | 20 | 9000 ) ] [ NOACK ] STREAMS orders >"},
+    {FAMILY_REFERENCES, 2, "XREADGROUP GROUP g w COUNT 2 CLAIM ( 30 | 9000 ) BLOCK ( 10 | 100 ) STREAMS orders >"},
+    {FAMILY_REFERENCES, 6, "XNACK orders ( g | h ) ( SILENT | FAIL | FATAL ) [ RETRYCOUNT $u ] [ FORCE ] IDS #{ $u }"},
+    {FAMILY_REFERENCES, 2, "XDELEX orders [ ( KEEPREF | DELREF | ACKED ) ] IDS #{ $u }"},
+    {FAMILY_REFERENCES, 3, "XACKDEL orders ( g | h ) [ ( KEEPREF | DELREF | ACKED ) ] IDS #{ $u }"},
+    {FAMILY_REFERENCES, 1, "XTRIM orders ( MAXLEN $u DELREF | MINID $u ( DELREF | ACKED ) )"},
+    {FAMILY_REFERENCES, 1, "XAUTOCLAIM orders g b 0 - COUNT 2"},
+    {FAMILY_REFERENCES, 4, "XPENDING orders ( g | h ) [ - + 9 ]"},
+    {FAMILY_REFERENCES, 1, "XIDMPRECORD orders p $u $u"},
+    {FAMILY_REFERENCES, 1, "( DEL orders | XRANGE orders - + | XRANGE payments - + )"},
+    {FAMILY_REFERENCES, 1, "( COPY orders orders2 | COPY orders2 orders | COPY payments payments2 | COPY payments2 payments ) REPLACE"},
+    {FAMILY_REFERENCES, 12, "XADD payments MAXLEN 9 ( IDMP ( p | q ) $u | IDMPAUTO r ) * f $u"},
+    {FAMILY_REFERENCES, 1, "XCFGSET payments ( IDMP-DURATION ( 1 | 100 ) | IDMP-MAXSIZE ( 2 | 5 ) )"},
 };
 const int workload_template_count = ARRAY_LEN(workload_templates);
 

@@ -39,7 +39,8 @@ enum workload_family {
     FAMILY_COUNT = 1 << 20,  /* increments that nothing takes back: sim/oracle/peers.h */
     FAMILY_CAUSE = 1 << 21,  /* changes that follow from others: there, too */
     FAMILY_MERGE = 1 << 22,  /* for clusters, as the model lacks them: HyperLogLogs, places; and what merges with care */
-    FAMILY_NEWER = 1 << 23   /* what Redis 8.0 lacks; only by --workload, so that seeds and tapes stay as they are */
+    FAMILY_NEWER = 1 << 23,  /* what Redis 8.0 lacks; only by --workload, so that seeds and tapes stay as they are */
+    FAMILY_REFERENCES = 1 << 24 /* the same for streams, on keys of their own */
 };
 #define BANK_ACCOUNTS 8
 #define COUNT_SUMS    4 /* of each type */

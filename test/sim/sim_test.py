@@ -25,6 +25,8 @@ KINDS = [
     ('--tuned', 3, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
     ('--workload newer,string,bit,hash,zset,key,expire --minutes 1', 2, 20),
     ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 8, 100),
+    ('--workload references,expire --commands 2000 --minutes 0.2', 4, 60),
+    ('--workload references --cluster --commands 1000 --minutes 0.1', 10, 200),
     ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
     ('--caching --nodes 1', 60, 1000), ('--caching --nodes 3', 30, 500), ('--caching --twice', 3, 10),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
