@@ -76,4 +76,17 @@ int64_t snapshot_follower_lag_s(const struct snapshot *s, const struct follower_
 /* `index`: a command's id * METRIC_PERCENTILES_MAX + which of the configuration's. */
 double snapshot_percentile_us(const struct snapshot *s, uint32_t index);
 
+/* What is left of a CLIENT PAUSE, rounded up; 0: there is none. */
+static inline int64_t snapshot_pause_left_ms(const struct snapshot *s)
+{
+    const int64_t left_us = (atomic_load(&s->node->pause) >> 1) - s->monotonic_us;
+    return left_us > 0 ? (left_us + 999) / 1000 : 0;
+}
+
+static inline const char *snapshot_paused_actions(const struct snapshot *s)
+{
+    if (!snapshot_pause_left_ms(s)) return "none";
+    return atomic_load(&s->node->pause) & 1 ? "write" : "all";
+}
+
 #endif

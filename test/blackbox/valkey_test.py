@@ -155,5 +155,20 @@ def the_zone_is_reported_once_it_is_set(t):
     equal(server.info('server')['availability_zone'], 'a  role:slave')
 
 
+@suite.test
+def info_describes_a_pause(t):
+    server = t.start()
+    c = server.conn()
+
+    def pause():
+        info = server.info('clients')
+        return info['paused_reason'], info['paused_actions'], int(info['paused_timeout_milliseconds'])
+    c('CLIENT', 'PAUSE', 3600000, 'WRITE')
+    reason, actions, left_ms = pause()
+    equal((reason, actions, 0 < left_ms <= 3600000), ('client_pause', 'write', True))
+    c('CLIENT', 'UNPAUSE')
+    equal(pause(), ('none', 'none', 0))
+
+
 if __name__ == '__main__':
     suite.main()
