@@ -54,6 +54,7 @@ TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build
 
 #= Test
 .PHONY: test test-long tcl client-suites network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
+.PHONY: tcl-valkey
 #: test                build with JOBS=2 jobs and run all regular suites; the last line has the totals
 test: deps-test
 	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
@@ -78,6 +79,9 @@ test-long: deps-test build/weft-server build/weft-maelstrom
 tcl: deps-test build/weft-server
 	$(PY) test/tcl/run.py --seed $(SEED)
 	$(PY) test/tcl/run.py --seed $(SEED) --external
+
+#: tcl-valkey          run Valkey 9.1's test suite in external mode; the first time also on Valkey
+tcl-valkey: deps-test build/weft-server ; $(PY) test/tcl/valkey.py
 
 #: client-suites       run the test suites of redis-py and go-redis on weft and on Redis; needs micromamba or conda
 client-suites: deps-test build/weft-server ; $(PY) test/client_suites/run.py
