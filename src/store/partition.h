@@ -78,7 +78,8 @@ struct store_peers {
 /* A command of Redis that does to the same data what many records tell, or a long one. */
 struct store_likeness {
     struct slice argv[6];
-    int argc;
+    const struct slice *rest; /* words that follow these */
+    int argc, rest_count;
     uint8_t db;
     bool is_told; /* for who takes it in place of the records */
 };

@@ -467,7 +467,8 @@ def the_stream_and_what_is_shown_of_it(t):
     c = master.conn()
     one = Listener(master)
     equal(one.snapshot[:9], b'REDIS0010')
-    c.pipeline([('RPUSH', 'l', 'a', 'b'), ('SELECT', 3), ('MSET', 'a', 1, 'b', 2), ('INCR', 'a'), ('GET', 'a'),
+    c.pipeline([('RPUSH', 'l', 'a', 'b'), ('SELECT', 3), ('MULTI',), ('SET', 'a', 1), ('SET', 'b', 2), ('EXEC',),
+                ('INCR', 'a'), ('GET', 'a'),
                 ('MULTI',), ('MOVE', 'b', 12), ('SELECT', 0), ('LREM', 'l', 0, 'a'), ('SELECT', 3),
                 ('RENAME', 'a', 'c'), ('EXEC',), ('PUBLISH', 'news', 'x')])
     one.hears('SELECT 0', 'RPUSH l a b', 'MULTI', 'SELECT 3', 'SET a 1', 'SET b 2', 'EXEC', 'SET a 2',

@@ -51,6 +51,24 @@ def multi_key_pops_arrive_as_pops_with_a_count(t):
 
 
 @suite.test
+def mset_hgetdel_and_keepttl_arrive_as_from_redis(t):
+    s = t.start()
+    c = s.conn()
+    c('HSET', 'hash', 'f', 1, 'g', 2)
+    c('SET', 'timed', 1, 'EX', 100000)
+    link, _ = attach(s)
+    c('MSET', 'a', 1, 'b', 2, 'c', 3, 'd', 4)
+    c('MSETNX', 'a', 5, 'e', 5)
+    c('MSETNX', 'e', 5, 'f', 6)
+    c('HGETDEL', 'hash', 'FIELDS', 1, 'none')
+    c('HGETDEL', 'hash', 'FIELDS', 2, 'f', 'none')
+    c('INCRBYFLOAT', 'timed', 0.5)
+    c('SET', 'timed', 'v', 'KEEPTTL', 'GET')
+    equal(received(c, link), ['MSET a 1 b 2 c 3 d 4', 'MSET e 5 f 6', 'HDEL hash f none', 'SET timed 1.5 KEEPTTL',
+                              'SET timed v KEEPTTL'])
+
+
+@suite.test
 def expiry_alone_is_no_transaction(t):
     s = t.start()
     c = s.conn()

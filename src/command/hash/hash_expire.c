@@ -255,6 +255,8 @@ void cmd_hgetdel(struct command_context *ctx)
     if (!parse_fields(ctx, 2, ctx->argc, positive_error, &count)) return;
     reply_array(ctx->reply, (uint64_t)count);
     hash_drop_due_together(ctx, &entry, 4, count);
+    struct store_likeness like = {{SLICE("HDEL"), ctx->argv[1]}, ctx->argv + 4, 2, count, .db = ctx->db};
+    if (!ctx->env->peers) ctx->env->like = &like;
     bool removed = false;
     for (int i = 0; i < count; i++) {
         struct hash_field field;
@@ -266,6 +268,7 @@ void cmd_hgetdel(struct command_context *ctx)
         mutate_hash_remove(&entry, ctx->argv[4 + i], RECORD_DELETED);
         removed = true;
     }
+    ctx->env->like = NULL;
     if (removed) entry_notify_taken(&entry, CONFIG_EVENT_HASH, "hdel");
 }
 

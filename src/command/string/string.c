@@ -206,6 +206,14 @@ static bool passes_comparison(struct command_context *ctx, const struct options 
     return holds;
 }
 
+/* Until the caller resets env->like. Not on a cluster member, whose TTLs also change by merges. */
+static void replicate_as_keepttl(struct command_context *ctx, struct store_likeness *like, struct slice value)
+{
+    *like = (struct store_likeness){
+        {SLICE("SET"), ctx->argv[1], value, SLICE("KEEPTTL")}, .argc = 4, .db = ctx->db};
+    if (!ctx->env->peers) ctx->env->like = like;
+}
+
 static void set_with_options(struct command_context *ctx)
 {
     struct options options = {0};
@@ -224,8 +232,14 @@ static void set_with_options(struct command_context *ctx)
         return;
     }
     if (options.comparison_at && !passes_comparison(ctx, &options, &entry, reply_start)) return;
-    if (options.flags & OPTION_KEEPTTL && entry.item) deadline_ms = item_deadline(entry.item);
-    if (set_value(ctx, &entry, ctx->argv[2], deadline_ms) != VALUE_OK) {
+    struct store_likeness like;
+    if (options.flags & OPTION_KEEPTTL && entry.item) {
+        deadline_ms = item_deadline(entry.item);
+        replicate_as_keepttl(ctx, &like, ctx->argv[2]);
+    }
+    const int result = set_value(ctx, &entry, ctx->argv[2], deadline_ms);
+    ctx->env->like = NULL;
+    if (result != VALUE_OK) {
         reply_truncate(ctx->reply, reply_start);
         command_out_of_memory(ctx);
     } else {
@@ -357,6 +371,8 @@ static bool set_pairs(struct command_context *ctx)
         partitions[i] = partition;
         partition_prefetch_bucket(partition, &key);
     }
+    struct store_likeness like = {{SLICE("MSET")}, ctx->argv + 1, 1, ctx->argc - 1, .db = ctx->db};
+    if (count > 1 && !ctx->env->peers) ctx->env->like = &like;
     for (int i = 0; i < count; i++) {
         struct entry entry;
         if (count > 1 && i < KEPT_KEYS)
@@ -370,6 +386,7 @@ static bool set_pairs(struct command_context *ctx)
         }
         CHECK(done == VALUE_OK); /* reserved */
     }
+    ctx->env->like = NULL;
     mutate_release(ctx->env);
     return true;
 }
@@ -559,7 +576,11 @@ void cmd_incrbyfloat(struct command_context *ctx)
     }
     if (!command_add_float(ctx, value, delta, &sum)) return;
     struct slice result = {sum.text, sum.len};
-    if (mutate_string_add_float(&entry, more, result) != VALUE_OK) {
+    struct store_likeness like;
+    replicate_as_keepttl(ctx, &like, result);
+    const int done = mutate_string_add_float(&entry, more, result);
+    ctx->env->like = NULL;
+    if (done != VALUE_OK) {
         command_out_of_memory(ctx);
         return;
     }

@@ -581,6 +581,15 @@ static void change_producers(const struct change *c)
 
 /* ---- dispatch ---- */
 
+static void say_like(struct feed_unit *unit, const struct store_likeness *like)
+{
+    turn_to(unit, like->db);
+    reply_array(&unit->out, (uint64_t)like->argc + (uint64_t)like->rest_count);
+    for (int i = 0; i < like->argc; i++) reply_bulk_slice(&unit->out, like->argv[i]);
+    for (int i = 0; i < like->rest_count; i++) reply_bulk_slice(&unit->out, like->rest[i]);
+    unit->commands++;
+}
+
 enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env, const struct record *record)
 {
     const struct change change = {unit, env->changed, record}, *c = &change;
@@ -588,7 +597,7 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     uint64_t removed_group = unit->removed_group;
     unit->removed_group = 0;
     if (UNLIKELY(env->like != NULL)) {
-        if (!env->like->is_told) feed_unit_say(unit, env->like->db, env->like->argv, env->like->argc);
+        if (!env->like->is_told) say_like(unit, env->like);
         env->like->is_told = true;
         return FEED_WHOLE;
     }

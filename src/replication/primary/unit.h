@@ -4,8 +4,8 @@
  * They are made of the change records (record/record.h) as these are made, since a record does not say all
  * that a command needs: the element beside one that is inserted, the deadline of a field that is counted up.
  * Commands are absolute, like records: nothing depends on the follower's clock or chance. Changes of one kind
- * to one key become one command; LREM, RENAME, COPY and MOVE stay what they are, and LMPOP and ZMPOP become
- * pops with a count (store_env.like).
+ * to one key become one command; a few commands, such as MSET, LREM and RENAME, go as they do between
+ * Redis servers instead (store_env.like).
  *
  * What Redis has no command for is done in steps, which nobody sees between MULTI and EXEC:
  *
