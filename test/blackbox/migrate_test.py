@@ -156,7 +156,8 @@ def a_failing_target_takes_only_what_it_has_accepted(t):
         fails(c.call(*migrate(silent, 'a', timeout_ms=50)), 'IOERR error or timeout')
     with socket.socket() as closed:
         closed.bind(('127.0.0.1', free_port()))
-        for host, port in (closed.getsockname(), ('127.0.0.1', 'x'), ('127.0.0.1', 65536), (t.server.dir + '/s', 1)):
+        fails(c.call('MIGRATE', *closed.getsockname(), 'a', 0, LONG_MS), 'IOERR error or timeout writing')
+        for host, port in (('127.0.0.1', 'x'), ('127.0.0.1', 65536), (t.server.dir + '/s', 1)):
             fails(c.call('MIGRATE', host, port, 'a', 0, LONG_MS), 'IOERR error or timeout connecting')
     equal(c('GET', 'a'), b'1')
     wait_clean(t.server)

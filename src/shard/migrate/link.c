@@ -4,6 +4,7 @@
  * Keys are sent only after AUTH and SELECT have succeeded. Otherwise they could end up in database 0. */
 #include "shard/migrate/internal.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "shard/internal.h"
@@ -34,6 +35,7 @@ struct migrate_link {
 };
 
 static const char cannot_connect[] = "IOERR error or timeout connecting to the client"; /* Redis's text */
+static const char cannot_write[] = "IOERR error or timeout writing to target instance";
 
 static void set_error(struct migration *migration, const char *error)
 {
@@ -64,7 +66,7 @@ static void fail(struct shard *shard, struct migrate_link *link)
 {
     if (link->migration)
         set_error(link->migration, link->state == LINK_CONNECTING ? cannot_connect
-                                   : link->is_sending ? "IOERR error or timeout writing to target instance"
+                                   : link->is_sending             ? cannot_write
                                                       : "IOERR error or timeout reading to target instance");
     migrate_link_close(shard, link);
 }
@@ -150,6 +152,9 @@ static bool receive(struct migrate_link *link, const uint8_t *data, size_t len)
 /* False: the link has failed. */
 static bool take_completion(struct migrate_link *link, const struct io_completion *completion)
 {
+    /* Redis notices a refused connection only when it writes, and go-redis's tests expect that text. */
+    if (completion->op == IO_CONNECT && completion->result == -ECONNREFUSED && link->migration)
+        set_error(link->migration, cannot_write);
     if (completion->result < 0 || link->state == LINK_IDLE) return false;
     if (completion->op == IO_CONNECT) enter(link, LINK_HANDSHAKE);
     if (completion->op == IO_SENT) link->is_sending = false;
