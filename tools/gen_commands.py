@@ -468,6 +468,7 @@ DIFFERENCES = (
     "While a long script runs, commands without keys, such as PING, are answered, and MULTI queues commands. With "
     "`busy-reply-to-all yes` they fail with `BUSY`.",
     "FUNCTION KILL resets the local variables of all libraries (docs/clients.md).",
+    "Redis 8.8's subkey notifications do not exist.",
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",

@@ -14,8 +14,8 @@ def matches(pattern, name):
 
 
 def read_differences(suite):
-    """The patterns of the tests that are listed for this suite."""
-    patterns = []
+    """{pattern: reason} of the tests that are listed for this suite."""
+    patterns = {}
     with open(DIFFERENCES, encoding='utf-8') as f:
         for number, line in enumerate(f, 1):
             if line.strip() and not line.startswith('#'):
@@ -23,7 +23,7 @@ def read_differences(suite):
                 if len(fields) != 3 or not all(fields):
                     sys.exit('%s:%d: not "suite<tab>test<tab>reason"' % (DIFFERENCES, number))
                 if matches(fields[0], suite):
-                    patterns.append(fields[1])
+                    patterns[fields[1]] = fields[2]
     return patterns
 
 
@@ -47,7 +47,7 @@ def compare(on_redis, on_weft, patterns):
         verdict.total += 1
         if outcome == PASSED:
             verdict.passed += 1
-            if listing:
+            if any(not patterns[pattern].startswith('sometimes: ') for pattern in listing):
                 verdict.problems.append('%s: it passes; remove it from differences.txt' % test)
         elif listing:
             verdict.listed += 1

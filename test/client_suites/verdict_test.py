@@ -10,9 +10,10 @@ from verdict import FAILED, PASSED, SKIPPED, compare, read_differences  # noqa: 
 suite = Suite('verdict of the client suites')
 
 
-def problems(on_redis, on_weft, *patterns):
+def problems(on_redis, on_weft, *patterns, reason='why'):
     return compare({'a[1]': (on_redis, ''), 'b': (PASSED, '')},
-                   {'b': (PASSED, ''), **({'a[1]': (on_weft, 'why')} if on_weft else {})}, patterns).problems
+                   {'b': (PASSED, ''), **({'a[1]': (on_weft, 'why')} if on_weft else {})},
+                   dict.fromkeys(patterns, reason)).problems
 
 
 @suite.test
@@ -30,8 +31,9 @@ def a_line_must_still_apply(t):
     equal(problems(PASSED, PASSED, 'a[1]'), ['a[1]: it passes; remove it from differences.txt'])
     equal(problems(FAILED, FAILED, 'a[1]'), ['a[1]: differences.txt names no test that Redis passes'])
     equal(problems(SKIPPED, SKIPPED, 'a[1]'), [])
-    equal(compare({}, {}, []).problems, ['no test passes on Redis'])
-    equal(read_differences('no such suite'), [])
+    equal(compare({}, {}, {}).problems, ['no test passes on Redis'])
+    equal(read_differences('no such suite'), {})
+    equal(problems(PASSED, PASSED, 'a[1]', reason='sometimes: a race'), [])
 
 
 if __name__ == '__main__':
