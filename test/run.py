@@ -108,6 +108,7 @@ SUITES = [
     ('followers-4', 60, 'test/blackbox/followers_test.py --server {server} --shards 4'),
     ('script', 25, 'test/blackbox/script_test.py --server {server}'),
     ('functions', 3, 'test/blackbox/functions_test.py --server {server} --shards 4'),
+    ('libraries', 8, 'test/blackbox/libraries_test.py --server {server} --shards 3'),
     ('eval-1', 10, 'test/blackbox/eval_test.py --server {server} --shards 1'),
     ('eval-4', 10, 'test/blackbox/eval_test.py --server {server} --shards 4'),
     ('stream', 10, 'test/blackbox/stream_test.py --server {server}'),

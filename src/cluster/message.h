@@ -34,6 +34,7 @@ enum link_message {
     LINK_REQUESTS,       /* lane u8 | forwarded commands (transit.h, forward/internal.h) */
     LINK_REPLIES,        /* lane u8 | their replies */
     LINK_HOT,            /* hot/subscriptions.h */
+    LINK_SOURCES,        /* function libraries or scripts (shard/peers_sources.c) */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

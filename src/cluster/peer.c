@@ -400,6 +400,7 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     switch (kind) {
     case LINK_FRAME:
     case LINK_PART_FRAME: take_frame(link, message, len, kind == LINK_PART_FRAME); return;
+    case LINK_SOURCES:
     case LINK_REQUESTS:
     case LINK_REPLIES: transit_receive(link, message, len); return;
     case LINK_HOT: hot_take(link, &reader); break;

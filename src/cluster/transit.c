@@ -52,6 +52,13 @@ static void empty_queue(struct transit *transit, unsigned node, struct buffer *o
     transit->queues[node] = (struct transit_queue){0};
 }
 
+/* Shard 0 sends it the function libraries and scripts. */
+static void note_new_link(struct transit *transit)
+{
+    atomic_fetch_add(&transit->sources.new_links, 1);
+    transit->shards_to_wake |= 1;
+}
+
 /* Commands that are under way on the link that was chosen fail. `next` 0: there is no link. */
 static void change_link(struct cluster_thread *t, unsigned node, uint64_t next)
 {
@@ -59,6 +66,7 @@ static void change_link(struct cluster_thread *t, unsigned node, uint64_t next)
     empty_queue(transit, node, NULL);
     atomic_store(&transit->links[node], next);
     atomic_fetch_add(&transit->link_changes, 1);
+    if (next) note_new_link(transit);
     if (transit->is_used && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
 }
 
@@ -68,10 +76,12 @@ void transit_open(struct cluster_link *link)
     struct cluster_thread *t = link->thread;
     _Atomic uint64_t *chosen = &t->shared->transit.links[link->log->node];
     const struct cluster_link *old = atomic_load(chosen) ? link_find(t, atomic_load(chosen)) : NULL;
-    if (!old)
+    if (!old) {
         atomic_store(chosen, link->id);
-    else if (old->log != link->log)
+        note_new_link(&t->shared->transit);
+    } else if (old->log != link->log) {
         change_link(t, link->log->node, link->id);
+    }
 }
 
 /* A link that has been replaced may have missed batches, so it has to close instead of being chosen again. */
@@ -90,18 +100,40 @@ void transit_close(struct cluster_link *link)
     change_link(t, link->log->node, next);
 }
 
+static void append(struct transit_queue *queue, struct transit_batch *batch)
+{
+    batch->letter.next = NULL;
+    *(queue->last ? &queue->last->next : &queue->first) = &batch->letter;
+    queue->last = &batch->letter;
+}
+
+static void deliver(struct transit *transit, struct transit_batch *batch)
+{
+    const unsigned lane = transit_batch_lane(batch);
+    const unsigned shard =
+        transit_batch_kind(batch) == LINK_REPLIES ? lane : transit_taker(transit, batch->node, lane);
+    inbox_push(&transit->shards[shard].inbox, &batch->letter);
+    transit->shards_to_wake |= UINT64_C(1) << shard;
+}
+
+static void deliver_held(struct transit *transit)
+{
+    for (struct letter *letter = transit->held.first, *next; letter; letter = next) {
+        next = letter->next;
+        deliver(transit, batch_of(letter));
+    }
+    transit->held = (struct transit_queue){0};
+}
+
 static void enqueue(struct transit *transit, struct transit_batch *batch)
 {
-    struct transit_queue *queue = &transit->queues[batch->node];
     transit->is_used = true;
     if (!batch->link || batch->link != atomic_load(&transit->links[batch->node])) {
         transit->shards_to_wake = UINT64_MAX;
         end_batch(transit, batch);
         return;
     }
-    batch->letter.next = NULL;
-    *(queue->last ? &queue->last->next : &queue->first) = &batch->letter;
-    queue->last = &batch->letter;
+    append(&transit->queues[batch->node], batch);
 }
 
 void transit_step(struct cluster_thread *t)
@@ -115,6 +147,7 @@ void transit_step(struct cluster_thread *t)
         next = letter->next;
         enqueue(transit, batch_of(letter));
     }
+    if (transit->held.first && !atomic_load(&transit->sources.unmerged_bytes)) deliver_held(transit);
     if (transit->shards_to_wake && !t->stop_us) t->host.wake_shards(t->host.context, transit->shards_to_wake);
     transit->shards_to_wake = 0;
 }
@@ -132,7 +165,10 @@ void transit_receive(struct cluster_link *link, uint8_t *message, size_t len)
     struct transit *transit = &link->thread->shared->transit;
     const bool has_lane =
         len > sizeof(struct message_head) && message[sizeof(struct message_head)] < TRANSIT_LANES;
-    const bool is_taken = has_lane && is_chosen(link);
+    const enum link_message kind = message[offsetof(struct message_head, kind)];
+    const int64_t unmerged_bytes = atomic_load(&transit->sources.unmerged_bytes);
+    const bool is_taken =
+        has_lane && (kind == LINK_SOURCES ? unmerged_bytes < TRANSIT_UNMERGED_BYTES : is_chosen(link));
     if (link->thread->stop_us) {
         free(message);
         return;
@@ -145,11 +181,15 @@ void transit_receive(struct cluster_link *link, uint8_t *message, size_t len)
     }
     *batch =
         (struct transit_batch){.node = link->log->node, .link = link->id, .message = message, .len = len};
-    const unsigned lane = transit_batch_lane(batch);
-    const unsigned shard =
-        transit_batch_kind(batch) == LINK_REPLIES ? lane : transit_taker(transit, batch->node, lane);
-    inbox_push(&transit->shards[shard].inbox, &batch->letter);
-    transit->shards_to_wake |= UINT64_C(1) << shard;
+    if (kind == LINK_SOURCES) {
+        atomic_fetch_add(&transit->sources.unmerged_bytes, (int64_t)len);
+        inbox_push(&transit->sources.inbox, &batch->letter);
+        transit->shards_to_wake |= 1;
+    } else if (kind == LINK_REQUESTS && (unmerged_bytes || transit->held.first)) {
+        append(&transit->held, batch);
+    } else {
+        deliver(transit, batch);
+    }
     transit->is_used = true;
 }
 
@@ -163,6 +203,8 @@ static void free_inbox(struct inbox *inbox)
 
 void transit_free(struct transit *transit)
 {
+    deliver_held(transit);
+    free_inbox(&transit->sources.inbox);
     free_inbox(&transit->outgoing);
     for (unsigned i = 0; i < TRANSIT_LANES; i++) free_inbox(&transit->shards[i].inbox);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) empty_queue(transit, node, NULL);

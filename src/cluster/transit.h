@@ -14,16 +14,31 @@
 
 #include "base/inbox.h"
 #include "cluster/message.h"
+#include "script/sources.h"
 
 #define TRANSIT_LANES           64
 #define TRANSIT_CONGESTED_BYTES (4 << 20)
+#define TRANSIT_UNMERGED_BYTES  (256 << 20) /* of sources: beyond it, their link is closed */
 
 struct transit_batch {
     struct letter letter;
     unsigned node; /* at the other end */
     uint64_t link;
-    uint8_t *message; /* malloc'ed: LINK_REQUESTS, LINK_REPLIES or LINK_HOT, with its head */
+    uint8_t *message; /* malloc'ed: LINK_REQUESTS, LINK_REPLIES, LINK_HOT or LINK_SOURCES, with its head */
     size_t len;
+};
+
+/* Function libraries and scripts (shard/peers_sources.c). */
+struct transit_sources {
+    struct inbox inbox;             /* to shard 0 */
+    _Atomic int64_t unmerged_bytes; /* requests wait while there are any */
+    _Atomic bool is_behind;         /* some are still to be sent */
+    _Atomic uint32_t new_links;
+    uint32_t served_links; /* shard 0's: `new_links` when it last sent */
+    /* Of whoever holds all partitions. */
+    struct transit_source_peer {
+        uint64_t link, sent_ids[SOURCE_KINDS];
+    } peers[ORIGIN_NODES];
 };
 
 struct transit {
@@ -41,10 +56,11 @@ struct transit {
     struct {
         _Alignas(64) struct inbox inbox;
     } shards[TRANSIT_LANES];
+    struct transit_sources sources;
     /* The cluster thread's own. */
     struct transit_queue {
         struct letter *first, *last;
-    } queues[ORIGIN_NODES];
+    } queues[ORIGIN_NODES], held; /* to be sent; requests that wait for sources */
     uint64_t shards_to_wake;
     bool is_used;
 };

@@ -21,6 +21,8 @@
 
 #define LOG_BLOCK_MAGIC 0x74666577u /* "weft" */
 
+#define LOG_LIBRARY_PARTITION 0 /* its part of a snapshot also holds the function libraries */
+
 enum log_block_kind {
     LOG_BLOCK_BEGIN = 1, /* a file begins; no records */
     LOG_BLOCK_UNITS,     /* whole units, those of each partition in their order */

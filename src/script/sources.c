@@ -1,11 +1,11 @@
-/* The source code of libraries; see sources.h. */
+/* Source code by name; see sources.h. */
 #include "script/sources.h"
 
 #include <stdlib.h>
 
 static size_t entry_bytes(const struct script_source *entry)
 {
-    return sizeof *entry + entry->name.len + entry->code.len;
+    return sizeof *entry + sizeof(void *) + entry->name.len + entry->code.len;
 }
 
 struct script_source *script_source_create(struct slice name, struct slice code)
@@ -14,86 +14,217 @@ struct script_source *script_source_create(struct slice name, struct slice code)
     if (!entry) return NULL;
     *entry =
         (struct script_source){.name = {entry->text, name.len}, .code = {entry->text + name.len, code.len}};
-    memcpy(entry->text, name.ptr, name.len);
-    memcpy(entry->text + name.len, code.ptr, code.len);
+    if (name.len) memcpy(entry->text, name.ptr, name.len);
+    if (code.len) memcpy(entry->text + name.len, code.ptr, code.len);
     return entry;
 }
 
-/* Sets *at to where the name is, or belongs. */
-static bool search(const struct script_sources *sources, struct slice name, size_t *at)
+/* ---- tables ---- */
+
+/* Where the name is, or belongs. */
+static size_t place_of(const struct source_table *table, struct slice name)
 {
-    size_t end = sources->count;
-    for (*at = 0; *at < end;) {
-        const size_t middle = *at + (end - *at) / 2;
-        if (slice_compare(sources->entries[middle]->name, name) < 0)
-            *at = middle + 1;
+    size_t at = 0;
+    for (size_t end = table->count; at < end;) {
+        const size_t middle = at + (end - at) / 2;
+        if (slice_compare(table->entries[middle]->name, name) < 0)
+            at = middle + 1;
         else
             end = middle;
     }
-    return *at < sources->count && slice_equal(sources->entries[*at]->name, name);
+    return at;
 }
+
+static struct script_source *find(const struct source_table *table, struct slice name)
+{
+    const size_t at = place_of(table, name);
+    return at < table->count && slice_equal(table->entries[at]->name, name) ? table->entries[at] : NULL;
+}
+
+static bool reserve(struct source_table *table, size_t more)
+{
+    if (table->count + more <= table->capacity) return true;
+    const size_t capacity = table->count + table->count / 2 + more;
+    struct script_source **entries =
+        (struct script_source **)realloc((void *)table->entries, capacity * sizeof *entries);
+    if (!entries) return false;
+    table->entries = entries;
+    table->capacity = capacity;
+    return true;
+}
+
+static struct source_table *table_of(struct script_sources *sources, const struct script_source *entry)
+{
+    return entry->is_tombstone ? &sources->tombstones : &sources->live;
+}
+
+static struct script_source *find_any(const struct script_sources *sources, struct slice name)
+{
+    struct script_source *entry = find(&sources->live, name);
+    return entry ? entry : find(&sources->tombstones, name);
+}
+
+/* Returns the entry, which is the caller's then. */
+static struct script_source *take_out(struct script_sources *sources, struct script_source *entry)
+{
+    struct source_table *table = table_of(sources, entry);
+    const size_t at = place_of(table, entry->name);
+    struct script_source **place = table->entries + at;
+    memmove((void *)place, (void *)(place + 1), (--table->count - at) * sizeof *place);
+    *(entry->older ? &entry->older->newer : &sources->oldest) = entry->newer;
+    *(entry->newer ? &entry->newer->older : &sources->newest) = entry->older;
+    if (!entry->is_tombstone) sources->bytes -= entry_bytes(entry);
+    return entry;
+}
+
+/* Its table has room. */
+static void insert(struct script_sources *sources, struct script_source *entry, uint64_t stamp)
+{
+    struct script_source *old = find_any(sources, entry->name);
+    if (old) {
+        entry->has_replaced = !old->is_tombstone;
+        free(take_out(sources, old));
+    }
+    struct source_table *table = table_of(sources, entry);
+    const size_t at = place_of(table, entry->name);
+    struct script_source **place = table->entries + at;
+    memmove((void *)(place + 1), (void *)place, (table->count++ - at) * sizeof *place);
+    *place = entry;
+    entry->id = ++sources->last_id;
+    entry->stamp = stamp;
+    entry->older = sources->newest;
+    entry->newer = NULL;
+    *(entry->older ? &entry->older->newer : &sources->oldest) = entry;
+    sources->newest = entry;
+    if (!entry->is_tombstone) sources->bytes += entry_bytes(entry);
+    if (stamp > sources->newest_stamp) sources->newest_stamp = stamp;
+    atomic_fetch_add(&sources->version, 1);
+}
+
+/* ---- reading ---- */
 
 const struct script_source *script_sources_find(const struct script_sources *sources, struct slice name)
 {
-    size_t at;
-    return search(sources, name, &at) ? sources->entries[at] : NULL;
+    return find(&sources->live, name);
 }
 
-static void remove_at(struct script_sources *sources, size_t at)
+const struct script_source *script_sources_after(const struct script_sources *sources, uint64_t id)
 {
-    struct script_source **place = sources->entries + at;
-    sources->bytes -= entry_bytes(*place);
-    free(*place);
-    sources->count--;
-    memmove((void *)place, (void *)(place + 1), (sources->count - at) * sizeof *place);
+    const struct script_source *first = NULL;
+    for (const struct script_source *at = sources->newest; at && at->id > id; at = at->older) first = at;
+    return first;
 }
 
-static bool reserve(struct script_sources *sources, size_t count)
+uint64_t script_sources_floor(const struct script_sources *sources)
 {
-    if (count <= sources->capacity) return true;
-    const size_t capacity = count + count / 2;
-    struct script_source **entries =
-        (struct script_source **)realloc((void *)sources->entries, capacity * sizeof *entries);
-    if (!entries) return false;
-    sources->bytes += (capacity - sources->capacity) * sizeof *entries;
-    sources->entries = entries;
-    sources->capacity = capacity;
-    return true;
+    const struct script_source *floor = find(&sources->tombstones, SLICE(""));
+    return floor ? floor->stamp : 0;
+}
+
+/* ---- local changes ---- */
+
+static uint64_t next_stamp(const struct script_sources *sources, int64_t now_us)
+{
+    return now_us > 0 && (uint64_t)now_us > sources->newest_stamp ? (uint64_t)now_us
+                                                                  : sources->newest_stamp + 1;
+}
+
+/* The entry's own memory becomes the tombstone, so this cannot fail once that table has room. */
+static void bury(struct script_sources *sources, struct script_source *entry, uint64_t stamp)
+{
+    const size_t name_len = take_out(sources, entry)->name.len;
+    struct script_source *smaller = realloc(entry, sizeof *entry + name_len);
+    if (smaller) entry = smaller;
+    entry->name.ptr = entry->text;
+    entry->code = (struct slice){entry->text + name_len, 0};
+    entry->is_tombstone = entry->has_replaced = true;
+    insert(sources, entry, stamp);
 }
 
 bool script_sources_put(struct script_sources *sources, struct script_source *const *entries, size_t count,
-                        bool flushes)
+                        bool flushes, int64_t now_us)
 {
-    if (!reserve(sources, sources->count + count)) return false;
-    while (flushes && sources->count) remove_at(sources, sources->count - 1);
-    for (size_t i = 0; i < count; i++) {
-        size_t at;
-        if (search(sources, entries[i]->name, &at)) remove_at(sources, at);
-        struct script_source **place = sources->entries + at;
-        memmove((void *)(place + 1), (void *)place, (sources->count - at) * sizeof *place);
-        *place = entries[i];
-        (*place)->id = ++sources->last_id;
-        sources->bytes += entry_bytes(*place);
-        sources->count++;
+    struct source_table *live = &sources->live;
+    if (!reserve(live, count) || !reserve(&sources->tombstones, flushes ? live->count : 0)) return false;
+    const uint64_t stamp = next_stamp(sources, now_us);
+    while (flushes && live->count) bury(sources, live->entries[live->count - 1], stamp);
+    for (size_t i = 0; i < count; i++) insert(sources, entries[i], stamp);
+    return true;
+}
+
+bool script_sources_delete(struct script_sources *sources, struct slice name, int64_t now_us)
+{
+    struct script_source *entry = find(&sources->live, name);
+    if (entry && !reserve(&sources->tombstones, 1)) return false;
+    if (entry) bury(sources, entry, next_stamp(sources, now_us));
+    return true;
+}
+
+bool script_sources_delete_older(struct script_sources *sources, int64_t now_us)
+{
+    const struct script_source floor = {
+        .stamp = next_stamp(sources, now_us), .is_tombstone = true, .name = SLICE("")};
+    return script_sources_merge(sources, &floor);
+}
+
+/* ---- merging ---- */
+
+/* A total order on what can stand under one name. */
+static bool wins(const struct script_source *entry, const struct script_source *old)
+{
+    if (entry->stamp != old->stamp) return entry->stamp > old->stamp;
+    if (entry->is_tombstone || old->is_tombstone) return !entry->is_tombstone;
+    return slice_compare(entry->code, old->code) > 0;
+}
+
+static bool is_news(const struct script_sources *sources, const struct script_source *entry)
+{
+    const struct script_source *old = find_any(sources, entry->name);
+    if (entry->stamp <= script_sources_floor(sources)) return false;
+    if (old) return wins(entry, old);
+    /* Otherwise two nodes could pass trimmed tombstones back and forth for ever. */
+    return !entry->is_tombstone || entry->stamp > sources->trimmed_stamp;
+}
+
+static void drop_up_to(struct script_sources *sources, struct source_table *table, uint64_t stamp)
+{
+    for (size_t i = table->count; i-- > 0;)
+        if (table->entries[i]->stamp <= stamp) free(take_out(sources, table->entries[i]));
+}
+
+bool script_sources_merge(struct script_sources *sources, const struct script_source *entry)
+{
+    if (!is_news(sources, entry)) return true;
+    struct script_source *copy =
+        reserve(table_of(sources, entry), 1) ? script_source_create(entry->name, entry->code) : NULL;
+    if (!copy) return false;
+    copy->is_tombstone = entry->is_tombstone;
+    if (entry->is_tombstone && !entry->name.len) {
+        drop_up_to(sources, &sources->live, entry->stamp);
+        drop_up_to(sources, &sources->tombstones, entry->stamp);
     }
-    atomic_fetch_add(&sources->version, 1);
+    insert(sources, copy, entry->stamp);
     return true;
 }
 
-bool script_sources_delete(struct script_sources *sources, struct slice name)
+void script_sources_trim(struct script_sources *sources, size_t count)
 {
-    size_t at;
-    if (!search(sources, name, &at)) return false;
-    remove_at(sources, at);
-    atomic_fetch_add(&sources->version, 1);
-    return true;
+    for (struct script_source *at = sources->oldest, *next; at && sources->tombstones.count > count;
+         at = next) {
+        next = at->newer;
+        if (!at->is_tombstone) continue;
+        if (at->stamp > sources->trimmed_stamp) sources->trimmed_stamp = at->stamp;
+        free(take_out(sources, at));
+    }
 }
 
-void script_sources_flush(struct script_sources *sources)
+void script_sources_free(struct script_sources *sources)
 {
-    while (sources->count) remove_at(sources, sources->count - 1);
-    free((void *)sources->entries);
-    sources->entries = NULL;
-    sources->capacity = sources->bytes = 0;
-    atomic_fetch_add(&sources->version, 1);
+    for (struct script_source *at = sources->oldest, *next; at; at = next) {
+        next = at->newer;
+        free(at);
+    }
+    free((void *)sources->live.entries);
+    free((void *)sources->tombstones.entries);
+    *sources = (struct script_sources){0};
 }

@@ -16,6 +16,7 @@
 #include "resp/parser.h"
 #include "persist/shard/load.h"
 #include "shard/shard.h"
+#include "shard/script/libraries.h"
 
 #define MANIFEST_MAX (1u << 20) /* bytes */
 
@@ -142,29 +143,29 @@ bool import_begin(struct node *node, const char *path, char *error, size_t error
            load_then(node, &load_commands, &rest, 1, error, error_len);
 }
 
-/* ---- functions ---- */
+/* ---- the libraries that 0.1.0 kept from an import ---- */
 
 #define FUNCTIONS_FILE LOG_FOLDER "/functions"
 #define FUNCTIONS_MAX  (64u << 20) /* bytes */
 
-int import_keep_functions(struct node *node)
+int import_drop_functions(struct node *node)
 {
-    struct io *io = shard_io(node->shards[0]);
-    const struct rdb_writer *libraries = &node->loading.libraries;
-    if (rdb_writer_len(libraries) == 0) {
-        int error = io_file_remove(io, FUNCTIONS_FILE);
-        return error == -ENOENT ? 0 : error;
-    }
-    int error = io_dir_make(io, LOG_FOLDER);
-    return error ? error
-                 : io_file_store_atomic(io, FUNCTIONS_FILE, libraries->begin, rdb_writer_len(libraries));
+    int error = io_file_remove(shard_io(node->shards[0]), FUNCTIONS_FILE);
+    return error == -ENOENT ? 0 : error;
 }
 
-void import_recall_functions(struct node *node)
+bool import_recall_functions(struct node *node, char *error, size_t error_len)
 {
     size_t len;
-    int error;
-    char *text = io_file_load(shard_io(node->shards[0]), FUNCTIONS_FILE, FUNCTIONS_MAX, &len, &error);
-    if (text) rdb_write_bytes(&node->loading.libraries, text, len);
+    int failure = 0;
+    char *text = io_file_load(shard_io(node->shards[0]), FUNCTIONS_FILE, FUNCTIONS_MAX, &len, &failure);
+    int result = text ? libraries_merge_items(&node->functions.sources, (struct slice){text, len}) : RDB_OK;
+    if (result == RDB_NO_MEMORY) failure = -ENOMEM;
     free(text);
+    if (result == RDB_OK && (failure == 0 || failure == -ENOENT)) return true;
+    snprintf(error, error_len,
+             "Cannot load the function libraries in " FUNCTIONS_FILE
+             ": %s. Move the file away to start without them",
+             failure ? strerror(-failure) : "the file is damaged");
+    return false;
 }

@@ -10,11 +10,10 @@ bool import_exists(struct io *io, const char *path);
  * with its manifest (Redis 7). False, with a sentence. */
 bool import_begin(struct node *node, const char *path, char *error, size_t error_len);
 
-/* Functions come with such files only, and go back into them (--export): the node's own data has none. So
- * they are kept in a file beside it. After loading, on shard 0's thread: writes that, or removes one that is
- * out of date. -errno if it could not. */
-int import_keep_functions(struct node *node);
-/* The node's own data is loaded: these belong to it. */
-void import_recall_functions(struct node *node);
+/* 0.1.0 kept the function libraries of an import in a file beside its data. Adds them, before that data is
+ * loaded, as older than any change in it. False: `error`. */
+bool import_recall_functions(struct node *node, char *error, size_t error_len);
+/* Other data has replaced the node's own: removes that file. Returns 0 or -errno. */
+int import_drop_functions(struct node *node);
 
 #endif

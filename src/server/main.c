@@ -289,9 +289,9 @@ static bool is_joining(const struct node *node)
 static void end_loading(struct server *server, struct node *node, const struct config *config, struct io *io)
 {
     bool is_foreign = node->loading.plan && !node->found->count;
-    int error = is_foreign ? import_keep_functions(node) : 0;
+    int error = is_foreign ? import_drop_functions(node) : 0;
     if (error)
-        server_log(CONFIG_LOG_WARNING, "Cannot save a copy of the imported function libraries: %s",
+        server_log(CONFIG_LOG_WARNING, "Cannot remove the function libraries of an earlier import: %s",
                    strerror(-error));
     server_ready(&server->process, config, io);
     if (is_joining(node))

@@ -239,8 +239,7 @@ static bool load(struct node *node, const struct config *config, char *error, si
 {
     if (node->found && node->found->count) {
         warn_of_foreign_files(node, config);
-        import_recall_functions(node);
-        return load_own(node, error, error_len);
+        return import_recall_functions(node, error, error_len) && load_own(node, error, error_len);
     }
     struct load_file snapshot = {.path = config->dbfilename.ptr};
     struct io *io = shard_io(node->shards[0]);

@@ -183,7 +183,6 @@ struct node_loading {
     _Atomic int64_t used_bytes; /* that the data took where it was saved, if the file tells */
     uint64_t total_bytes;       /* of the files */
     int64_t started_us, started_monotonic_us;
-    struct rdb_writer libraries; /* of functions, as items of a snapshot: shard 0's while it loads */
 };
 
 struct node {
@@ -231,7 +230,8 @@ struct node {
     _Atomic uint64_t script_flushes;
     _Atomic bool has_flagged_scripts; /* false: no cached script begins with "#!lua" */
     struct node_functions functions;
-    _Atomic uint32_t script; /* enum node_script; 0: none stands still */
+    struct script_sources shared_scripts; /* those of SCRIPT LOAD, on a cluster member */
+    _Atomic uint32_t script;              /* enum node_script; 0: none stands still */
     _Atomic uint64_t slowlog_next_ids[4], acl_log_next_id, refusals;
     _Atomic int64_t time_told_us;                                   /* by TIME, last */
     _Atomic uint64_t replication_seed;                              /* of the replication id */

@@ -12,6 +12,7 @@
 #define WEFT_SHARD_SERVICE_H
 
 #include "session/session.h"
+#include "script/sources.h"
 #include "shard/shard.h"
 
 #define SERVICES_MAX    16
@@ -51,6 +52,8 @@ struct service {
     void (*session_arrived)(struct shard *shard); /* one has moved to this shard */
     void (*session_ends)(struct session *session);
     bool (*session_outlives_stop)(const struct session *session); /* do not close it with the clients */
+    /* The entries above `id` are new (script/libraries.h). All partitions are held. */
+    void (*sources_changed)(struct shard *shard, enum source_kind kind, uint64_t id);
     /* tracking_invalidate() for a client of another node. It must only buffer: locks are held. */
     void (*invalidate_remote)(struct shard *shard, unsigned node, uint64_t client_id,
                               const struct slice *key);

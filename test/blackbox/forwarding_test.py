@@ -215,9 +215,7 @@ def transactions_scripts_and_users(t):
         fails(c.call('EVAL', TOUCH_UNDECLARED, 1, a, b), 'ERR', 'does not serve')
         fails(c.call('EVAL', 'not lua', 1, a), 'ERR', 'compiling')
         library = "#!lua name=l\nredis.register_function('get', function(k) return redis.call('GET', k[1]) end)"
-        for node in cluster.nodes.values():
-            with node.conn() as loader:
-                loader('FUNCTION', 'LOAD', 'REPLACE', library)
+        c('FUNCTION', 'LOAD', 'REPLACE', library)
         equal(c('FCALL', 'get', 1, a), b'7')
         equal(plain(c.pipeline([('MULTI',), ('FCALL', 'get', 1, a), ('EXEC',)])[2]), [b'7'])
         fails(c.call('FCALL', 'get', 2, a, here), 'CROSSSLOT')

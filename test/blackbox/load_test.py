@@ -253,7 +253,7 @@ def exports(t, peer, readers):
 
 @suite.test
 def functions_are_kept(t):
-    """weft has none yet, and gives back those that it has got, also after a start from its own data."""
+    """weft gives back those that it has got, also after a start from its own data."""
     real = dump_test.peer('redis8')
     real('FLUSHALL')
     real('SET', 'k', 'v')

@@ -332,6 +332,7 @@ static void background(struct shard *shard)
 {
     struct peers_shard *own = peers_state(shard);
     peers_visit_some(shard);
+    if (shard_index(shard) == 0) peers_sources_run(shard);
     if (UNLIKELY(own->cluster->is_causal) && shard_index(shard) == 0) peers_causal_run(own);
 }
 
@@ -376,6 +377,7 @@ const struct service peers_service = {
     .delays_stop = delays_stop,
     .client_waits = peers_client_waits,
     .count_copies = peers_count_copies,
+    .sources_changed = peers_sources_changed,
     .buffered_bytes = buffered_bytes,
     .adjust_clock_us = adjust_clock_us,
     .due_us = due_us,

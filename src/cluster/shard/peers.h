@@ -130,6 +130,10 @@ bool peers_causal_may_join(struct cluster *cluster, unsigned source); /* by part
 void peers_note_joined_key(struct peers_shard *own, const struct record *record);
 void peers_log_difference(struct peers_shard *own, unsigned peer); /* if the join has changed a key */
 
+/* ---- peers_sources.c ---- */
+void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t id);
+void peers_sources_run(struct shard *shard); /* on shard 0, after its visits */
+
 /* ---- peers_wait.c ---- */
 int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset);
 void peers_client_waits(struct shard *shard, const struct command_wait *wants);

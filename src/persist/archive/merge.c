@@ -7,6 +7,7 @@
 #include "config/config.h"
 #include "crdt/journal/snapshot.h"
 #include "crdt/repair/repair.h"
+#include "script/source_record.h"
 
 #define EXPORT_BYTES (1U << 20) /* of records, in one call */
 #define REPAIR_WORK  4096U
@@ -30,6 +31,7 @@ struct merge {
     struct state *result[PARTITION_COUNT]; /* which state has it; NULL: none */
     struct log_replay *replay;             /* into the last state */
     bool is_in_wal;
+    struct script_sources libraries; /* of all states */
     /* The export. */
     struct journal_snapshot snapshot;
     struct log_chunks chunks;
@@ -127,6 +129,7 @@ void merge_destroy(struct merge *merge)
         for (unsigned p = 0; p < PARTITION_COUNT; p++) free_partition(merge->states[i], p);
         free(merge->states[i]);
     }
+    script_sources_free(&merge->libraries);
     config_free(&merge->config);
     free(merge);
 }
@@ -142,6 +145,7 @@ bool merge_begin(struct merge *merge, struct bitmap256 wanted)
     merge->replay->partitions = state->partitions;
     merge->replay->end = PARTITION_COUNT;
     merge->replay->skipped = bitmap_without(bitmap_all(), wanted);
+    merge->replay->libraries = &merge->libraries;
     merge->replay->crdt = &state->node;
     merge->replay->memory = merge->options.memory;
     merge->is_in_wal = false;
@@ -334,6 +338,9 @@ bool merge_export(struct merge *merge, uint32_t run, struct buffer *out, bool *i
     if (!merge->is_exporting && !begin_partition(merge, p)) return false;
     const bool has_more = journal_snapshot_step(&merge->snapshot, EXPORT_BYTES);
     if (merge->snapshot.failed) return lacks_memory(merge);
+    if (!has_more && p == LOG_LIBRARY_PARTITION &&
+        !source_records_write(&merge->libraries, 0, &merge->epochs, &merge->chunks))
+        return lacks_memory(merge);
     for (const struct log_chunk *chunk = merge->chunks.first; chunk; chunk = chunk->next)
         append_to_snapshot(merge, run, LOG_BLOCK_IMAGE,
                            (struct slice){(const char *)chunk->records, chunk->len}, out);

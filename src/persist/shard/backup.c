@@ -8,6 +8,7 @@
 #include "io/world.h"
 #include "persist/wal/recover.h"
 #include "persist/shard/export.h"
+#include "shard/script/libraries.h"
 #include "store/rdb/rdb_entry.h"
 
 #define PASS_BYTES  (64u << 20)  /* of the image, whose partitions are in memory at once */
@@ -213,6 +214,7 @@ static bool create_partition(struct backup *b, struct partition *partition, unsi
 
 static bool pass(struct backup *b, struct partition *memory, unsigned first, unsigned end)
 {
+    struct script_sources libraries = {0};
     struct log_replay *replay = calloc(1, sizeof *replay);
     bool good = replay || fail(b, "cannot load the snapshot", -ENOMEM);
     for (unsigned p = first; p < end && good; p++) good = create_partition(b, &memory[p - first], p);
@@ -221,8 +223,11 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
         replay->memory = b->node->memory;
         replay->first = first;
         replay->end = end;
+        if (first == LOG_LIBRARY_PARTITION) replay->libraries = &libraries;
         good = load(b, replay);
     }
+    libraries_write_items(&libraries, &b->writer.out);
+    script_sources_free(&libraries);
     if (replay) log_replay_free(replay);
     free(replay);
     for (unsigned p = first; p < end && b->partitions[p]; p++) {

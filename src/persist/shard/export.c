@@ -2,6 +2,7 @@
 #include "persist/shard/export.h"
 
 #include "persist/shard/load.h"
+#include "shard/script/libraries.h"
 #include "shard/take.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -57,12 +58,10 @@ uint16_t export_version(const struct node *node)
 void export_write_head(struct rdb_file_writer *writer, const struct node *node, int64_t now_us,
                        uint16_t version)
 {
-    const struct rdb_writer *libraries = &node->loading.libraries;
     rdb_file_write_begin(writer, version, true);
     rdb_file_write_note(writer, SLICE("weft-ver"), SLICE(COMMAND_WEFT_VERSION));
     write_number(writer, SLICE("ctime"), now_us / 1000000);
     write_number(writer, SLICE("used-mem"), node_memory(node));
-    rdb_write_bytes(&writer->out, libraries->begin, rdb_writer_len(libraries));
 }
 
 static void write_key(void *context, struct entry *entry)
@@ -119,6 +118,7 @@ static void write_out(struct export *e)
         const bool is_extended = shard_config(e->shard)->stream_export_extended;
         export_write_head(&e->writer, node, shard_now_us(e->shard),
                           is_extended ? RDB_FILE_VERSION_STREAMS : export_version(node));
+        libraries_write_items(&node->functions.sources, &e->writer.out);
     }
     e->next = write_some(e) ? WRITE : SYNC;
     if (e->next == SYNC) rdb_file_write_end(&e->writer);

@@ -171,7 +171,6 @@ static void load_end(struct node *node)
 {
     free(node->loading.plan);
     free(node->loading.then);
-    rdb_writer_free(&node->loading.libraries);
 }
 
 /* ---- the end ---- */

@@ -84,8 +84,8 @@ static inline bool load_is_under_way(const struct node *node)
 /* ---- a snapshot that comes while the node serves (replica.h); one shard takes all of it ---- */
 struct load_snapshot;
 struct load_snapshot_facts {
-    uint64_t keys, libraries; /* that were put in; of functions, which are left out */
-    int64_t db;               /* that the commands behind it begin in; there may be none such here */
+    uint64_t keys; /* that were put in */
+    int64_t db;    /* that the commands behind it begin in; there may be none such here */
     bool has_ended;
 };
 /* `puts`: else it is only checked. `bytes`: that are known to come, at least. NULL: no memory. */

@@ -146,7 +146,7 @@ static void end(void *reader)
     char line[128];
     if (r->player.functions_left_out) {
         snprintf(line, sizeof line,
-                 "Skipped %" PRIu64 " FUNCTION or SCRIPT commands, which weft does not load from an AOF",
+                 "Skipped %" PRIu64 " SCRIPT commands, which weft does not load from an AOF",
                  r->player.functions_left_out);
         warn(r, line);
     }

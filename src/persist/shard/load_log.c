@@ -11,7 +11,8 @@
 struct reader {
     struct shard *shard;
     struct log_replay replay;
-    size_t file; /* that the last block was of */
+    bool has_older_libraries; /* from the `functions` file of 0.1.0 */
+    size_t file;              /* that the last block was of */
     /* A block that is larger than a piece is gathered here. */
     uint8_t *large;
     size_t large_len, large_bytes; /* so far; in all */
@@ -25,6 +26,10 @@ static void *begin(struct shard *shard)
     r->replay.partitions = shard_node(shard)->partitions;
     r->replay.crdt = shard_node(shard)->crdt;
     r->replay.memory = shard_node(shard)->memory;
+    if (shard_index(shard) == 0) {
+        r->replay.libraries = &shard_node(shard)->functions.sources;
+        r->has_older_libraries = r->replay.libraries->live.count > 0;
+    }
     shard_share(shard, &r->replay.first, &r->replay.end);
     return r;
 }
@@ -91,6 +96,10 @@ static void end(void *reader)
     struct node *node = shard_node(r->shard);
     uint64_t keys = 0;
     log_replay_end(&r->replay);
+    /* What a node deleted while it was alone must not be deleted in the cluster that it joins. */
+    const bool joins = node->crdt && !r->replay.journal && !r->has_older_libraries;
+    if (r->replay.libraries) script_sources_trim(r->replay.libraries, joins ? 0 : SOURCE_TOMBSTONES_MAX);
+    if (r->replay.libraries && joins) r->replay.libraries->trimmed_stamp = 0;
     for (unsigned p = r->replay.first; p < r->replay.end; p++) {
         node->partitions[p]->epoch = node->found->place.epoch;
         if (node->saves) node->saves->journals[p].wal.sequence = r->replay.units.applied[p];

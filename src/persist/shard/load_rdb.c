@@ -1,11 +1,11 @@
-/* Snapshots of Redis and Valkey as a format of load.h: keys whose time has come are left out, libraries of
- * functions are kept for the next snapshot. Of a master's, and of one that an append-only file begins with,
- * all keys count, as later commands may prolong them. A master's libraries are only counted. */
+/* Snapshots of Redis and Valkey as a format of load.h: keys whose time has come are left out. Of a master's,
+ * and of one that an append-only file begins with, all keys count, as later commands may prolong them. */
 #include "base/crc.h"
 #include "persist/shard/load.h"
 
 #include "shard/control.h"
 #include "persist/shard/losses.h"
+#include "shard/script/libraries.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/rdb/rdb_file.h"
 
@@ -31,7 +31,7 @@ struct load_snapshot {
     struct shard *shard;
     unsigned first, end;         /* the shard's share of the partitions */
     struct partition *partition; /* of the last key */
-    uint64_t keys, expired_keys, empty_keys, libraries;
+    uint64_t keys, expired_keys, empty_keys;
     uint64_t taken, bytes; /* ... of at least so many */
     int64_t stream_db;
     struct losses losses;
@@ -151,12 +151,8 @@ static void take_note(void *context, struct slice name, struct slice value)
 
 static int take_library(void *context, struct slice code)
 {
-    struct load_snapshot *r = context;
-    struct rdb_writer *libraries = &shard_node(r->shard)->loading.libraries;
-    if (shard_index(r->shard) != 0) return RDB_OK;
-    rdb_write_byte(libraries, RDB_FILE_LIBRARY);
-    rdb_write_string(libraries, code.ptr, code.len);
-    return libraries->failed ? RDB_NO_MEMORY : RDB_OK;
+    const struct load_snapshot *r = context;
+    return shard_index(r->shard) == 0 ? libraries_import(r->shard, code) : RDB_OK;
 }
 
 static struct load_snapshot *create(struct shard *shard, uint64_t bytes)
@@ -287,10 +283,13 @@ static void take_masters_note(void *context, struct slice name, struct slice val
         r->stream_db = db;
 }
 
-static int count_library(void *context, struct slice code)
+static int take_masters_library(void *context, struct slice code)
 {
-    ((struct load_snapshot *)context)->libraries++;
-    return RDB_OK;
+    const struct load_snapshot *r = context;
+    const uint64_t id = shard_node(r->shard)->functions.sources.last_id;
+    const int result = r->only_checks ? RDB_OK : libraries_import(r->shard, code);
+    libraries_changed(r->shard, SOURCE_LIBRARY, id);
+    return result;
 }
 
 struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes)
@@ -300,11 +299,11 @@ struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64
     r->end = PARTITION_COUNT;
     r->only_checks = !puts;
     r->visitor.note = take_masters_note;
-    r->visitor.library = count_library;
+    r->visitor.library = take_masters_library;
     return r;
 }
 
 struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *r)
 {
-    return (struct load_snapshot_facts){r->keys, r->libraries, r->stream_db, r->file.ended};
+    return (struct load_snapshot_facts){r->keys, r->stream_db, r->file.ended};
 }

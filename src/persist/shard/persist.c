@@ -11,6 +11,7 @@
 #include "config/config_text.h"
 #include "persist/wal/failure.h"
 #include "persist/wal/save.h"
+#include "script/source_record.h"
 #include "session/waiter.h"
 #include "persist/shard/backup.h"
 #include "persist/shard/load.h"
@@ -98,6 +99,17 @@ static void take_dotted(void *context, struct partition *partition, unsigned op,
     if (!body.ptr || is_torn || !journal_write(&journal->wal, &output, &record)) own->lane->lost = true;
     own->lane->is_open = true;
     bitmap_add(&own->changed, partition->id);
+    sink_set_dirty(shard, &persist_service);
+}
+
+static void take_sources(struct shard *shard, enum source_kind kind, uint64_t id)
+{
+    struct persist_shard *own = own_state(shard);
+    if (kind != SOURCE_LIBRARY || !own->follows) return;
+    if (!source_records_write(&own->node->functions.sources, id, &own->node->log->epochs, &own->lane->open))
+        own->lane->lost = true;
+    own->lane->is_open = true;
+    bitmap_add(&own->changed, LOG_LIBRARY_PARTITION);
     sink_set_dirty(shard, &persist_service);
 }
 
@@ -531,6 +543,7 @@ const struct service persist_service = {
     .stop = stop,
     .absorb = absorb,
     .client_waits = client_waits,
+    .sources_changed = take_sources,
     .buffered_bytes = persist_buffered_bytes,
     .due_us = due_us,
     .begin = persist_look,
@@ -710,6 +723,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         if (own) node->host.io_destroy(node->host.context, own);
         return false;
     }
+    node->saves->libraries = &node->functions.sources;
     persist_configure(node, config, false);
     return !config->archive_url.len || open_archive(node, config, standing, reason);
 }

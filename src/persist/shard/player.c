@@ -184,7 +184,7 @@ static enum player_result play_control(struct player *p, const struct command *c
         return result;
     } else if (argc > 1 && slice_is_word(argv[0], "REPLCONF") && slice_is_word(argv[1], "GETACK")) {
         p->wants_ack = true;
-    } else if (slice_is_word(argv[0], "FUNCTION") || slice_is_word(argv[0], "SCRIPT")) {
+    } else if (slice_is_word(argv[0], "SCRIPT")) {
         p->functions_left_out++;
     } else if (handler != cmd_ping) {
         return refuse(p, argv[0], "");

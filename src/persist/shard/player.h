@@ -8,7 +8,7 @@
  *
  * Invariants
  *  Y1 Nothing is skipped in silence. A command is applied, or left out with a warning if it changes no data
- *     that weft has (functions), or the player fails and names it.
+ *     that weft has (scripts), or the player fails and names it.
  *  Y2 A transaction runs when its EXEC has arrived, with all its partitions locked. If one of its commands
  *     fails, those before it have run.
  *
@@ -53,7 +53,7 @@ struct player {
     enum player_source source;
     uint64_t offset;             /* of the next byte of the input */
     uint64_t played_offset;      /* all before it has run; behind `offset` inside a transaction */
-    uint64_t functions_left_out; /* commands about functions and scripts */
+    uint64_t functions_left_out; /* SCRIPT commands, which Redis sent before 7.0 */
     bool wants_ack;              /* REPLCONF GETACK has come */
     bool lacks_db;               /* its database does not exist here, until the next SELECT */
     bool in_multi;

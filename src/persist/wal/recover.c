@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "script/source_record.h"
 #include "crdt/journal/replay.h"
 #include "persist/wal/orphans.h"
 
@@ -426,10 +427,21 @@ static bool is_wanted(const struct log_replay *replay, unsigned partition)
     return partition >= replay->first && partition < replay->end && !bitmap_has(&replay->skipped, partition);
 }
 
+/* For what is no record of a partition. Adds its bytes to *at. */
+static const char *play_library(struct log_replay *replay, const uint8_t *records, uint64_t len, uint64_t *at)
+{
+    struct script_source library;
+    const size_t n = source_record_decode(records + *at, len - *at, &library);
+    if (n == 0) return "a change record cannot be decoded";
+    *at += n;
+    return replay->libraries && !script_sources_merge(replay->libraries, &library) ? "out of memory" : NULL;
+}
+
 static const char *play(struct log_replay *replay, const struct log_block *block, const uint8_t *records)
 {
     bool is_image = block->kind != LOG_BLOCK_UNITS;
-    if (is_image && !is_wanted(replay, block->partition)) return NULL;
+    const bool has_libraries = replay->libraries && block->partition == LOG_LIBRARY_PARTITION;
+    if (is_image && !is_wanted(replay, block->partition) && !has_libraries) return NULL;
     uint64_t len = block->bytes;
     if (block->kind == LOG_BLOCK_IMAGED) {
         if (len < 8) return "it is too short";
@@ -438,11 +450,12 @@ static const char *play(struct log_replay *replay, const struct log_block *block
     for (uint64_t at = 0; at < len;) {
         struct any_record record;
         size_t n = decode(records + at, len - at, &record);
-        if (n == 0) return "a change record cannot be decoded";
+        const char *why = n ? NULL : play_library(replay, records, len, &at);
+        if (why) return why;
         const uint8_t *bytes = records + at;
         at += n;
-        if (!is_wanted(replay, record.place.partition)) continue;
-        const char *why = apply_any(replay, is_image ? &replay->images : &replay->units, &record);
+        if (n == 0 || !is_wanted(replay, record.place.partition)) continue;
+        why = apply_any(replay, is_image ? &replay->images : &replay->units, &record);
         if (why == gap && !is_image && !MUTANT(early_is_damage)) why = keep(replay, &record.place, bytes, n);
         if (why) return why;
     }

@@ -15,6 +15,7 @@
 
 struct crdt_node;
 struct journal_replay;
+struct script_sources;
 
 /* Why log_find() has failed. */
 enum log_trouble {
@@ -69,8 +70,9 @@ struct log_early {
 
 struct log_replay {
     struct partition *const *partitions;
-    unsigned first, end;      /* those that are wanted, */
-    struct bitmap256 skipped; /* apart from these */
+    unsigned first, end;              /* those that are wanted, */
+    struct bitmap256 skipped;         /* apart from these */
+    struct script_sources *libraries; /* NULL: they are not wanted */
     /* For dotted files: the node's replicated state or NULL, and where partitions get their memory. */
     struct crdt_node *crdt;
     const struct slab_memory *memory;

@@ -6,6 +6,7 @@
 
 #include "base/mutant.h"
 #include "crdt/journal/snapshot.h"
+#include "script/source_record.h"
 #include "types/limits.h"
 
 struct log_save {
@@ -76,6 +77,8 @@ static bool send(struct log_save *save, bool is_last)
 static bool finish(const struct log_saves *saves, struct log_save *save)
 {
     if (!saves->crdt) save->failed |= !image_tell_heard(&save->image);
+    if (save->partition == LOG_LIBRARY_PARTITION && saves->libraries)
+        save->failed |= !source_records_write(saves->libraries, 0, &save->log->epochs, &save->chunks);
     if (save->failed) return false;
     const uint64_t *sequence =
         saves->crdt ? &saves->journals[save->partition].wal.sequence : &save->image.partition->sequence;

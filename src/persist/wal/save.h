@@ -6,6 +6,7 @@
 
 #include "crdt/journal/journal.h"
 #include "persist/wal/log.h"
+#include "script/sources.h"
 #include "store/replay/image.h"
 
 /* Of each partition: its holder's. */
@@ -13,6 +14,7 @@ struct log_saves {
     struct log_save *under_way[PARTITION_COUNT]; /* NULL: none */
     _Atomic uint32_t done[PARTITION_COUNT];      /* the last round that it is in; anybody may look */
     struct crdt_node *crdt;                      /* of a cluster member, whose files are dotted; else NULL */
+    const struct script_sources *libraries;      /* or NULL */
     struct log_journal {
         struct journal wal;
         bool is_repairing; /* between a repair's BEGIN and its END, where no snapshot may look */

@@ -4,6 +4,7 @@
 
 #include "session/waiter.h"
 #include "replication/primary/followers_internal.h"
+#include "shard/script/libraries.h"
 #include "shard/sink.h"
 
 static struct feed_lane *lane_of(const struct shard *shard)
@@ -57,6 +58,37 @@ static void published(struct command_context *ctx, enum topic_kind kind)
 {
     struct slice name = kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH");
     followers_repeat(ctx, (const struct slice[]){name, ctx->argv[1], ctx->argv[2]}, 3);
+}
+
+/* Several libraries are replaced in one step, since a function's name may move from one to another. */
+static void say_all_libraries(struct feed_unit *unit, const struct script_sources *sources)
+{
+    struct rdb_writer payload;
+    libraries_dump(sources, &payload);
+    const struct slice dump = {(const char *)payload.begin, rdb_writer_len(&payload)};
+    feed_unit_say(unit, 0, (const struct slice[]){SLICE("FUNCTION"), SLICE("RESTORE"), dump, SLICE("FLUSH")},
+                  4);
+    unit->out.failed |= payload.failed;
+    rdb_writer_free(&payload);
+}
+
+static void take_sources(struct shard *shard, enum source_kind kind, uint64_t id)
+{
+    if (kind != SOURCE_LIBRARY || !followers_state(shard)->feeds) return;
+    const struct script_sources *sources = libraries_sources(shard_node(shard), kind);
+    const struct script_source *first = script_sources_after(sources, id);
+    const bool shows = sources->last_id > id + 1 || !first->is_tombstone || first->has_replaced;
+    struct feed_unit *unit = shows ? open_unit(shard, followers_of(shard_node(shard))) : NULL;
+    if (!unit) return;
+    if (sources->last_id > id + 1)
+        say_all_libraries(unit, sources);
+    else if (first->is_tombstone)
+        feed_unit_say(unit, 0, (const struct slice[]){SLICE("FUNCTION"), SLICE("DELETE"), first->name}, 3);
+    else
+        feed_unit_say(unit, 0,
+                      (const struct slice[]){SLICE("FUNCTION"), SLICE("LOAD"), SLICE("REPLACE"), first->code},
+                      4);
+    sink_set_dirty(shard, &followers_service);
 }
 
 static void commit(struct shard *shard, void *state)
@@ -312,6 +344,7 @@ const struct service followers_service = {
     .configure = configure,
     .delays_stop = leads,
     .client_waits = client_waits,
+    .sources_changed = take_sources,
     .count_copies = count_copies,
     .buffered_bytes = buffered_bytes,
     .free_node = followers_free,

@@ -12,6 +12,7 @@
 #include "persist/wal/log.h"
 #include "persist/shard/export.h"
 #include "replication/primary/followers_internal.h"
+#include "shard/script/libraries.h"
 #include "shard/take.h"
 #include "types/limits.h"
 
@@ -198,9 +199,12 @@ static bool cut(struct shard *shard, struct followers *all, struct follower_copy
     }
     int error = atomic_load(&snapshot->error);
     uint16_t version = error ? 0 : give(shard, all, copy);
+    if (version) {
+        export_write_head(&snapshot->writer, shard_node(shard), shard_now_us(shard), version);
+        libraries_write_items(&shard_node(shard)->functions.sources, &snapshot->writer.out);
+    }
     take_leave_everything(shard, &(struct bitmap256){0});
     if (error && error != -ECANCELED) fail(shard, all, error, FOLLOWER_WAITS);
-    if (version) export_write_head(&snapshot->writer, shard_node(shard), shard_now_us(shard), version);
     for (unsigned db = 0; db < snapshot->databases; db++) {
         struct partition_tally sum = export_count(shard_node(shard), (uint8_t)db);
         snapshot->sizes[db] = (struct snapshot_size){sum.keys, sum.expires};

@@ -11,8 +11,8 @@
  * Invariants
  *  R1 Outside REPLICA_LOADS the data is what the master had at one moment, which `offset` names: a command or
  *     transaction is played when all of it is there. (But for what clients write, if they may.)
- *  R2 Nothing of the master is passed over in silence. What concerns no data (functions, idempotent
- *     producers) is logged; at anything else that weft cannot do it *halts*, says why, and waits for the
+ *  R2 Nothing of the master is passed over in silence. What concerns no data (scripts)
+ *     is logged; at anything else that weft cannot do it *halts*, says why, and waits for the
  *     next REPLICAOF.
  *  R3 Only the master lets keys die: for its commands no deadline has passed; for clients what is dead is
  *     hidden.

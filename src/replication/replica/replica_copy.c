@@ -11,6 +11,7 @@
 #include "persist/wal/log.h"
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
+#include "shard/script/libraries.h"
 #include "shard/take.h"
 #include "shard/tracking/tracking.h"
 
@@ -123,6 +124,7 @@ static enum replica_pace refuse(struct replica_copy *c, const char *why)
 
 static bool has_keys(const struct node *node)
 {
+    if (atomic_load(&node->functions.library_count)) return true;
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < node->partitions[p]->databases; db++)
             if (partition_seems_to_have(node->partitions[p], (uint8_t)db)) return true;
@@ -238,7 +240,6 @@ static void finish(struct replica_copy *c)
                 "MASTER <-> REPLICA sync: Finished with success: %" PRIu64 " keys, %.1f MB, loaded in %.1f s",
                 facts.keys, (double)c->arrived / 1e6,
                 (double)(shard_monotonic_us(r->shard) - c->loads_us) / 1e6);
-    replica_leave_out(r, facts.libraries);
     r->place = r->offered;
     r->player.lacks_db = facts.db >= shard_config(r->shard)->databases;
     r->session->db = r->player.lacks_db ? 0 : (uint8_t)facts.db;
@@ -265,8 +266,8 @@ static enum replica_pace load(struct replica_copy *c)
     return pace;
 }
 
-/* All partitions are held. */
-static void clear(struct replica_copy *c)
+/* All partitions are held. False: no memory. */
+static bool clear(struct replica_copy *c)
 {
     struct node *node = shard_node(c->replica->shard);
     tracking_begin_flush(c->replica->shard);
@@ -275,6 +276,8 @@ static void clear(struct replica_copy *c)
             mutate_flush(node->partitions[p], (uint8_t)db);
     tracking_end_flush(c->replica->shard);
     c->replica->place = (struct replica_place){0};
+    /* A member copies only during an upgrade from 0.1.0, whose members each had their own libraries. */
+    return node->crdt || libraries_delete_all(c->replica->shard);
 }
 
 static bool may_begin(const struct replica *r)
@@ -291,6 +294,7 @@ static enum replica_pace with_partitions(struct replica_copy *c)
     struct bitmap256 all = bitmap_all();
     enum phase phase = c->phase;
     enum replica_pace pace = REPLICA_GOES_ON;
+    bool is_cleared = false;
     if (session->block || !take_several(shard, session, &all)) return REPLICA_WAITS;
     shard_env(shard)->expiry_paused = true; /* R3 */
     if (phase == KEEPS)
@@ -298,7 +302,7 @@ static enum replica_pace with_partitions(struct replica_copy *c)
     else if (phase == LOADS)
         pace = load(c);
     else
-        clear(c);
+        is_cleared = clear(c);
     shard_env(shard)->expiry_paused = false;
     if (pace == REPLICA_HUNGERS) c->hungered_at = c->replica->bytes_in;
     if (shard_env(shard)->has_effects) wait_unit_ends(shard, &all);
@@ -306,7 +310,7 @@ static enum replica_pace with_partitions(struct replica_copy *c)
     if (phase == PREPARES) {
         load_snapshot_end(c->reader);
         c->phase = LOADS;
-        c->reader = load_snapshot_begin(shard, true, c->arrived);
+        c->reader = is_cleared ? load_snapshot_begin(shard, true, c->arrived) : NULL;
         if (!c->reader) return refuse(c, "out of memory");
     } else if (phase == UNDOES) {
         c->phase = ENDS;

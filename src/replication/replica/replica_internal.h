@@ -76,7 +76,7 @@ void replica_set_state(struct replica *r, enum replica_state state);
 void replica_is_up(struct replica *r); /* the data is at r->place, and commands follow */
 /* Ends the link, and all that has come by it and has not been played, until the next REPLICAOF (R2). */
 void replica_halt(struct replica *r, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void replica_leave_out(struct replica *r, uint64_t count); /* things about functions */
+void replica_leave_out(struct replica *r, uint64_t count); /* SCRIPT commands */
 
 /* ---- replica_copy.c ---- */
 /* A snapshot comes: `length` bytes, or, if there is a `mark` of NODE_ID_LEN bytes, up to that. */

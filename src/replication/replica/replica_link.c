@@ -180,10 +180,9 @@ void replica_hang_up(struct shard *shard)
 void replica_leave_out(struct replica *r, uint64_t count)
 {
     if (count && !r->left_out)
-        replica_say(
-            r, CONFIG_LOG_WARNING,
-            "Skipped the primary's functions or scripts; the changes they make are still replicated. See "
-            "master_functions_left_out in INFO");
+        replica_say(r, CONFIG_LOG_WARNING,
+                    "Skipped the primary's scripts; the changes they make are still replicated. See "
+                    "master_functions_left_out in INFO");
     r->left_out += count;
 }
 

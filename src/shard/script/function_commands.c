@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/glob.h"
+#include "shard/script/libraries.h"
 #include "store/rdb/rdb_file.h"
 
 #define RDB_LIBRARY_PRE_GA 246 /* written by release candidates of Redis 7.0 */
@@ -113,9 +114,12 @@ static bool commit(struct change *change)
                      own->name.ptr);
         return false;
     }
-    if (!script_sources_put(&ctx->shard->node->functions.sources, change->sources, change->count,
-                            change->policy == POLICY_FLUSH))
+    struct script_sources *sources = &ctx->shard->node->functions.sources;
+    const uint64_t id = sources->last_id;
+    if (!script_sources_put(sources, change->sources, change->count, change->policy == POLICY_FLUSH,
+                            shard_now_us(ctx->shard)))
         return lack_memory(change);
+    libraries_changed(ctx->shard, SOURCE_LIBRARY, id);
     for (size_t i = 0; i < change->count; i++) staged(change, i)->id = change->sources[i]->id;
     change->count = 0;
     script_registry_remove_obsolete(registry);
@@ -221,7 +225,14 @@ void cmd_function_restore(struct command_context *ctx)
 static void delete_library(struct change *change)
 {
     struct command_context *ctx = change->ctx;
-    if (script_sources_delete(&ctx->shard->node->functions.sources, ctx->argv[2])) {
+    struct script_sources *sources = &ctx->shard->node->functions.sources;
+    const uint64_t id = sources->last_id;
+    if (!script_sources_delete(sources, ctx->argv[2], shard_now_us(ctx->shard))) {
+        lack_memory(change);
+        return;
+    }
+    if (sources->last_id != id) {
+        libraries_changed(ctx->shard, SOURCE_LIBRARY, id);
         script_registry_remove(change->registry, script_registry_library(change->registry, ctx->argv[2]));
         functions_mark_current(ctx->shard);
     } else if (!ctx->obeys) {
@@ -244,8 +255,9 @@ void cmd_function_flush(struct command_context *ctx)
         command_error_subcommand(ctx);
     } else if (ctx->argc == 3 && !command_arg_is(ctx, 2, "SYNC") && !command_arg_is(ctx, 2, "ASYNC")) {
         reply_error(ctx->reply, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
+    } else if (!libraries_delete_all(ctx->shard)) {
+        command_out_of_memory(ctx);
     } else {
-        script_sources_flush(&ctx->shard->node->functions.sources);
         functions_count(ctx->shard);
         functions_mark_current(ctx->shard);
         reply_ok(ctx->reply);
@@ -315,9 +327,9 @@ static void list_libraries(struct change *change)
     bool with_code = false;
     uint64_t count = 0;
     if (!read_list_options(ctx, &pattern, &with_code)) return;
-    const size_t mark = reply_defer(ctx->reply, sources->count);
-    for (size_t i = 0; i < sources->count; i++) {
-        const struct script_source *source = sources->entries[i];
+    const size_t mark = reply_defer(ctx->reply, sources->live.count);
+    for (size_t i = 0; i < sources->live.count; i++) {
+        const struct script_source *source = sources->live.entries[i];
         if (pattern && !glob_match(*pattern, source->name, true)) continue;
         reply_library(ctx->reply, script_registry_library(change->registry, source->name),
                       with_code ? &source->code : NULL);
@@ -332,17 +344,11 @@ void cmd_function_list(struct command_context *ctx)
     with_registry(ctx, list_libraries, POLICY_APPEND);
 }
 
-/* FUNCTION DUMP, in the oldest RDB version that has functions: every Redis since 7.0 and Valkey accept it. */
+/* FUNCTION DUMP */
 void cmd_function_dump(struct command_context *ctx)
 {
-    const struct script_sources *sources = &ctx->shard->node->functions.sources;
     struct rdb_writer payload;
-    rdb_writer_init(&payload, true);
-    for (size_t i = 0; i < sources->count; i++) {
-        rdb_write_byte(&payload, RDB_FILE_LIBRARY);
-        rdb_write_string(&payload, sources->entries[i]->code.ptr, sources->entries[i]->code.len);
-    }
-    rdb_write_footer(&payload, RDB_FILE_VERSION);
+    libraries_dump(&ctx->shard->node->functions.sources, &payload);
     if (payload.failed)
         command_out_of_memory(ctx);
     else

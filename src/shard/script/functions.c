@@ -50,12 +50,12 @@ static void unload(struct node_functions *all)
 void functions_count(struct shard *shard)
 {
     struct node_functions *all = &shard->node->functions;
-    if (!all->sources.count) unload(all);
+    if (!all->sources.live.count) unload(all);
     const struct script_registry *registry = all->loaded ? &all->loaded->registry : NULL;
     functions_count_engine(shard);
     count_bytes(shard, &all->library_bytes,
                 all->sources.bytes + (registry ? script_registry_bytes(registry) : 0));
-    atomic_store(&all->library_count, all->sources.count);
+    atomic_store(&all->library_count, all->sources.live.count);
     atomic_store(&all->function_count, registry ? registry->functions.count : 0);
 }
 
@@ -69,7 +69,8 @@ void functions_mark_current(struct shard *shard)
 void functions_free(struct node *node)
 {
     unload(&node->functions);
-    script_sources_flush(&node->functions.sources);
+    script_sources_free(&node->functions.sources);
+    script_sources_free(&node->shared_scripts);
 }
 
 /* ---- reconciling ---- */
@@ -157,8 +158,8 @@ struct script_registry *functions_registry(struct shard *shard)
     if (LIKELY(is_current(all) && all->loaded->generation == script_engine_generation(registry->engine)))
         return registry;
     remove_outdated(registry, &all->sources);
-    for (size_t i = 0; i < all->sources.count; i++) {
-        const struct script_source *source = all->sources.entries[i];
+    for (size_t i = 0; i < all->sources.live.count; i++) {
+        const struct script_source *source = all->sources.live.entries[i];
         if (!script_registry_library(registry, source->name) &&
             !functions_load_anyway(shard, registry, source))
             return NULL;
@@ -172,12 +173,12 @@ static bool find(struct shard *shard, struct slice name, const struct script_fun
 {
     const struct node_functions *all = &shard->node->functions;
     const bool was_current = is_current(all);
-    const struct script_registry *registry = all->sources.count ? functions_registry(shard) : NULL;
+    const struct script_registry *registry = all->sources.live.count ? functions_registry(shard) : NULL;
     *function = registry ? script_registry_function(registry, name) : NULL;
     if (LIKELY(was_current && *function)) return true;
-    if (!all->sources.count) functions_mark_current(shard);
+    if (!all->sources.live.count) functions_mark_current(shard);
     functions_count(shard);
-    return registry || !all->sources.count;
+    return registry || !all->sources.live.count;
 }
 
 struct flags_query {

@@ -7,6 +7,7 @@
  *   scripts.c            the script cache: EVAL, SCRIPT
  *   functions.c          the loaded libraries, kept in step with their sources: FCALL
  *   function_commands.c  the other FUNCTION commands
+ *   libraries.c          the sources, for the services that store and replicate them
  *
  * The script cache and the loaded libraries belong to whoever holds all partitions. */
 #ifndef WEFT_SHARD_SCRIPT_RUN_H

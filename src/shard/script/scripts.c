@@ -1,7 +1,10 @@
 /* The commands that use the node's script cache (script/cache.h): EVAL, EVALSHA and SCRIPT. Each shard
  * compiles the scripts that it runs. Tests: test/scripts/eval*.script. */
+#include "shard/script/libraries.h"
 #include "shard/script/run.h"
 #include "shard/take.h"
+
+#include <stdlib.h>
 
 /* The cache had `bytes` before. */
 static void count_cache(struct shard *shard, size_t bytes)
@@ -119,6 +122,73 @@ enum eval_lookup eval_remember(struct shard *shard, struct slice text)
     return is_known ? EVAL_KNOWN : EVAL_UNKNOWN;
 }
 
+/* ---- scripts that the members of a cluster share ---- */
+
+static void flush_cache(struct shard *shard)
+{
+    struct script_cache *cache = &shard->node->scripts;
+    const size_t bytes = cache->bytes;
+    script_cache_flush(cache);
+    count_cache(shard, bytes);
+    atomic_store(&shard->node->has_flagged_scripts, false);
+    atomic_fetch_add(&shard->node->script_flushes, 1);
+    eval_forget(shard);
+}
+
+/* Its writer has compiled it. If there is no memory, clients get NOSCRIPT and load it again. */
+static void cache_shared(struct shard *shard, struct slice text)
+{
+    struct script_cache *cache = &shard->node->scripts;
+    char name[SCRIPT_NAME_LEN];
+    char error[SCRIPT_ERROR_MAX];
+    uint32_t flags;
+    size_t code_at;
+    script_name(text, name);
+    struct script *script = script_cache_find(cache, (struct slice){name, SCRIPT_NAME_LEN});
+    if (script) script_cache_use(cache, script, true);
+    if (script || !script_read_flags(text, &flags, &code_at, error)) return;
+    const size_t bytes = cache->bytes;
+    script = script_create(cache, text, name, flags, code_at);
+    if (script && !script_cache_add(cache, script, true)) script_discard(cache, script);
+    count_cache(shard, bytes);
+    if (flags) atomic_store(&shard->node->has_flagged_scripts, true);
+}
+
+void scripts_take_shared(struct shard *shard, uint64_t id, uint64_t floor)
+{
+    const struct script_sources *shared = &shard->node->shared_scripts;
+    const bool is_flushed = script_sources_floor(shared) != floor;
+    if (is_flushed) flush_cache(shard);
+    for (const struct script_source *at = script_sources_after(shared, is_flushed ? 0 : id); at;
+         at = at->newer)
+        if (!at->is_tombstone) cache_shared(shard, at->code);
+}
+
+/* False, here and below: no memory. */
+static bool share(struct shard *shard, const struct script *script)
+{
+    struct script_sources *shared = &shard->node->shared_scripts;
+    const struct slice name = {script->name, SCRIPT_NAME_LEN};
+    const uint64_t id = shared->last_id;
+    if (!shard->node->crdt || script_sources_find(shared, name)) return true;
+    struct script_source *source = script_source_create(name, (struct slice){script->text, script->len});
+    if (!source || !script_sources_put(shared, &source, 1, false, shard_now_us(shard))) {
+        free(source);
+        return false;
+    }
+    libraries_changed(shard, SOURCE_SCRIPT, id);
+    return true;
+}
+
+static bool share_flush(struct shard *shard)
+{
+    struct script_sources *shared = &shard->node->shared_scripts;
+    const uint64_t id = shared->last_id;
+    if (shard->node->crdt && !script_sources_delete_older(shared, shard_now_us(shard))) return false;
+    libraries_changed(shard, SOURCE_SCRIPT, id);
+    return true;
+}
+
 /* ---- SCRIPT: every partition is held, and with them the cache ---- */
 
 /* SCRIPT LOAD script */
@@ -139,7 +209,10 @@ void cmd_script_load(struct command_context *ctx)
         script = add_script(ctx, text, name, true);
         eval_count_engine(ctx->shard);
     }
-    if (script) reply_bulk(ctx->reply, script->name, SCRIPT_NAME_LEN);
+    if (script && share(ctx->shard, script))
+        reply_bulk(ctx->reply, script->name, SCRIPT_NAME_LEN);
+    else if (script)
+        command_out_of_memory(ctx);
 }
 
 /* SCRIPT EXISTS sha1 [sha1 …] */
@@ -163,17 +236,15 @@ void cmd_script_show(struct command_context *ctx)
 /* SCRIPT FLUSH [ASYNC | SYNC]: the others' Lua states follow with their next script, or cron. */
 void cmd_script_flush(struct command_context *ctx)
 {
-    struct script_cache *cache = &ctx->shard->node->scripts;
     if (ctx->argc > 3 ||
         (ctx->argc == 3 && !command_arg_is(ctx, 2, "SYNC") && !command_arg_is(ctx, 2, "ASYNC"))) {
         reply_error(ctx->reply, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
         return;
     }
-    size_t bytes = cache->bytes;
-    script_cache_flush(cache);
-    count_cache(ctx->shard, bytes);
-    atomic_store(&ctx->shard->node->has_flagged_scripts, false);
-    atomic_fetch_add(&ctx->shard->node->script_flushes, 1);
-    eval_forget(ctx->shard);
+    if (!share_flush(ctx->shard)) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    flush_cache(ctx->shard);
     reply_ok(ctx->reply);
 }

@@ -1,0 +1,139 @@
+/* Function libraries and loaded scripts on the links (script/sources.h).
+ *
+ *     LINK_SOURCES   enum source_kind u8 | source record ...
+ *
+ * Every member keeps all of them, whatever the replication factor. A new link gets everything, and then each
+ * entry that is new on this node, so entries also reach members that have no direct link to their writer.
+ *
+ * They travel with forwarded commands (transit.h), and a change is sent by the command that makes it. The
+ * receiver holds later commands back until shard 0 has merged it, so a forwarded FCALL finds its library.
+ *
+ * Tests: test/blackbox/libraries_test.py. */
+#include "cluster/shard/peers.h"
+
+#include "persist/shard/load.h"
+#include "script/source_record.h"
+#include "shard/script/libraries.h"
+#include "shard/take.h"
+
+#define MESSAGE_BYTES (1U << 20) /* or more, for one large entry */
+#define RETRY_US      1000
+
+/* ---- sending: all partitions are held ---- */
+
+/* Sends the next entries after *sent_id. False: no memory. */
+static bool send_message(struct shard *shard, unsigned node, enum source_kind kind, uint64_t *sent_id)
+{
+    struct transit *transit = &shard_node(shard)->cluster->transit;
+    const struct script_sources *sources = libraries_sources(shard_node(shard), kind);
+    const struct script_source *entry = script_sources_after(sources, *sent_id);
+    struct buffer message = {0};
+    const size_t begun = link_message_begin(&message, LINK_SOURCES);
+    write_byte(&message, kind);
+    while (entry && buffer_len(&message) < MESSAGE_BYTES &&
+           buffer_room(&message, source_record_size_max(entry))) {
+        message.at += source_record_encode(entry, (uint8_t *)message.at);
+        entry = entry->newer;
+    }
+    link_message_end(&message, begun);
+    if (!transit_send(transit, node, transit->sources.peers[node].link, &message)) return false;
+    *sent_id = entry ? entry->id - 1 : sources->last_id;
+    peers_state(shard)->lane->wakes = true;
+    return true;
+}
+
+/* False: something is left for later. */
+static bool send_to(struct shard *shard, unsigned node)
+{
+    struct transit *transit = &shard_node(shard)->cluster->transit;
+    struct transit_source_peer *peer = &transit->sources.peers[node];
+    const uint64_t link = atomic_load(&transit->links[node]);
+    if (peer->link != link) *peer = (struct transit_source_peer){.link = link};
+    for (int kind = 0; link && kind < SOURCE_KINDS; kind++) {
+        while (peer->sent_ids[kind] < libraries_sources(shard_node(shard), kind)->last_id)
+            if (atomic_load(&transit->unsent_bytes[node]) > TRANSIT_CONGESTED_BYTES ||
+                !send_message(shard, node, kind, &peer->sent_ids[kind]))
+                return false;
+    }
+    return true;
+}
+
+static void send_all(struct shard *shard)
+{
+    struct transit_sources *state = &shard_node(shard)->cluster->transit.sources;
+    bool is_behind = false;
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) is_behind |= !send_to(shard, node);
+    atomic_store(&state->is_behind, is_behind);
+    if (is_behind && shard_index(shard) != 0) node_knock_at(shard_node(shard), 0);
+}
+
+void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t id)
+{
+    if (shard_node(shard)->cluster && !load_is_under_way(shard_node(shard))) send_all(shard);
+}
+
+/* ---- receiving: shard 0 ---- */
+
+/* False: it is malformed, or memory is short. */
+static bool merge_message(struct shard *shard, const struct transit_batch *batch)
+{
+    const enum source_kind kind = transit_batch_lane(batch);
+    if (kind >= SOURCE_KINDS) return false;
+    struct script_sources *sources = libraries_sources(shard_node(shard), kind);
+    const uint64_t id = sources->last_id;
+    const uint64_t floor = script_sources_floor(sources);
+    size_t at = sizeof(struct message_head) + 1;
+    while (at < batch->len) {
+        struct script_source entry;
+        const size_t len = source_record_decode(batch->message + at, batch->len - at, &entry);
+        if (!len || !script_sources_merge(sources, &entry)) break;
+        at += len;
+    }
+    if (kind == SOURCE_SCRIPT) scripts_take_shared(shard, id, floor);
+    libraries_changed(shard, kind, id);
+    return at == batch->len;
+}
+
+static void merge_all(struct shard *shard)
+{
+    struct transit *transit = &shard_node(shard)->cluster->transit;
+    for (struct letter *letter = inbox_take(&transit->sources.inbox), *next; letter; letter = next) {
+        struct transit_batch *batch = OWNER_OF(letter, struct transit_batch, letter);
+        next = letter->next;
+        /* The next link brings everything again. */
+        if (!merge_message(shard, batch)) atomic_fetch_or(&transit->broken, UINT64_C(1) << batch->node);
+        atomic_fetch_sub(&transit->sources.unmerged_bytes, (int64_t)batch->len);
+        transit_batch_free(batch);
+        peers_state(shard)->lane->wakes = true;
+    }
+}
+
+static bool has_work(struct shard *shard, uint32_t new_links)
+{
+    struct node *node = shard_node(shard);
+    const struct transit_sources *state = &node->cluster->transit.sources;
+    if (!inbox_is_empty(&state->inbox) || atomic_load(&state->is_behind)) return true;
+    return new_links != state->served_links &&
+           (atomic_load(&libraries_sources(node, SOURCE_LIBRARY)->version) ||
+            atomic_load(&libraries_sources(node, SOURCE_SCRIPT)->version));
+}
+
+void peers_sources_run(struct shard *shard)
+{
+    struct peers_shard *own = peers_state(shard);
+    struct transit *transit = &own->cluster->transit;
+    const uint32_t new_links = atomic_load(&transit->sources.new_links);
+    if (LIKELY(!has_work(shard, new_links))) return;
+    const struct bitmap256 first = {{1}}; /* the sinks commit when a partition is unlocked */
+    const bool has_all = !load_is_under_way(shard_node(shard)) && take_everything(shard);
+    if (has_all) {
+        take_use(shard, &first);
+        transit->sources.served_links = new_links;
+        merge_all(shard);
+        send_all(shard);
+        take_leave_everything(shard, &first);
+    }
+    const int64_t retry_us = shard_monotonic_us(shard) + RETRY_US;
+    if ((!has_all || atomic_load(&transit->sources.is_behind)) && retry_us < own->due_us)
+        own->due_us = retry_us;
+}
