@@ -16,7 +16,7 @@ such commands. A row (also of "subcommands"):
     since       version of Redis that brought it; for weft's own commands what COMMAND DOCS answers
     arity       arguments with the name (and the container's); negative: at least that many
     group       if it is not the file's (as COMMAND DOCS tells it)
-    status      yes | refused | later | no. To support a command, write its handler and turn this one word.
+    status      yes | refused | no. To support a command, write its handler and turn this one word.
                 refused: it administers Redis Cluster. COMMAND lists it, and cmd_cluster_refused answers
                 Containers have none: they are supported when one of their subcommands is. So is their HELP,
                 whose status is auto
@@ -26,7 +26,6 @@ such commands. A row (also of "subcommands"):
     own         true: a subcommand that Redis's container does not have
     valkey      true: only Valkey has it, and `since` is Valkey's version. Also for an argument
     newer       true: Redis 8.8 describes it otherwise than 8.0, though the row names no version after 8.0
-    stub        true: it answers, but its feature is missing. The page counts it as not supported yet
     note        shown in the compatibility page: why not, or what differs. Names of pages become links
     summary, complexity       in our own words
     flags       as in COMMAND INFO, and may_replicate and protected, which clients do not see;
@@ -69,8 +68,7 @@ KEY_FLAGS = "RO RW OW RM access update insert delete not_key incomplete variable
 ARG_TYPES = "string integer double key pattern unix-time pure-token oneof block".split()
 ARG_FLAGS = ("optional", "multiple", "multiple_token")
 ROUTES = ("session", "key", "keys", "channel", "channels", "all", "scan", "scatter", "script")
-STATUS = {"yes": "COMMAND_SUPPORTED", "refused": "COMMAND_SUPPORTED", "later": "COMMAND_LATER",
-          "no": "COMMAND_NEVER"}
+STATUS = {"yes": "COMMAND_SUPPORTED", "refused": "COMMAND_SUPPORTED", "no": "COMMAND_NEVER"}
 CALLED = ("yes", "refused") # these have a handler
 SPECIAL_KEYS = {"set": "SET", "bitfield": "BITFIELD", "sort": "SORT", "sort_ro": "SORT", "migrate": "MIGRATE",
                 "georadius": "GEORADIUS", "georadiusbymember": "GEORADIUS", "xread": "XREAD",
@@ -80,7 +78,7 @@ FILES = ("string bitmap generic hash list set sorted_set transactions connection
          "scripting hyperloglog geo cluster replication weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
-                 "args history deprecated_since replaced_by syscmd subcommands own valkey newer stub".split())
+                 "args history deprecated_since replaced_by syscmd subcommands own valkey newer".split())
 ARG_FIELDS = set("name type spec token display since deprecated_since args valkey".split()) | set(ARG_FLAGS)
 
 HASH_BUCKETS, HASH_SLOTS = 128, 512
@@ -125,7 +123,7 @@ class Row:
         self.route = data.get("route", "session")
         if self.callable:
             automatic = ["auto"] if container and self.name == "help" else []
-            need(data.get("status") in [*STATUS, *automatic], self, "status must be yes, refused, later or no")
+            need(data.get("status") in [*STATUS, *automatic], self, "status must be yes, refused or no")
             need(data.get("route") in ROUTES, self, "bad route")
             self.status = data["status"]
         else:
@@ -141,7 +139,6 @@ class Row:
         need(data.get("handler") != default, self, "handler is the default: leave it out")
         if self.callable and self.status == "refused":
             self.handler = "cmd_cluster_refused"
-        need("stub" not in data or (self.status == "yes" and "note" in data), self, "a stub needs a handler and a note")
         self.specs = data.get("keys", [])
         self.args = data.get("args", [])
         self.derive()
@@ -461,6 +458,14 @@ def write_dictionary(groups):
 # ---- the page ----
 
 DIFFERENCES = (
+    "Arrays, Sentinel and modules are left out, also the bundled ones: JSON, search, time series, Bloom filters and "
+    "the other probabilistic types, and vector sets.",
+    "weft assigns slots by itself, so the commands that move or measure them are refused or unknown, such as CLUSTER "
+    "SETSLOT, CLUSTER MIGRATION, CLUSTER SLOT-STATS and TRIMSLOTS. So are Valkey's CLUSTERSCAN and import mode.",
+    "There are no keyspace notifications for single hash fields (Redis 8.8), and INFO has no key size histograms.",
+    "XINFO STREAM shows the fields of Redis 8.6 and 8.8 only for streams that use those features, unless "
+    "`stream-info-extended` is set. Their state reaches replicas and RDB files only with `stream-export-extended` "
+    "(docs/migration.md).",
     "weft writes its own WAL and snapshot formats. It reads Redis's RDB and append-only files and can export RDB "
     "(docs/persistence.md, docs/migration.md).",
     "Replicas receive the effects of commands, not the original commands. `redis.set_repl` does not filter them.",
@@ -477,44 +482,37 @@ DIFFERENCES = (
     "([configuration](configuration.md)).")
 
 
-def shown_status(row):
-    return "later" if row.data.get("stub") else row.status
-
-
 def write_page(groups):
     real = [row for _, rows in groups for top in rows for row in [top] + top.subs if row.callable]
     of_redis = [row for row in real if not row.is_own]
-    count = {status: sum(shown_status(row) == status for row in of_redis) for status in STATUS}
-    mark = {"yes": "yes", "refused": "refused", "later": "not yet", "no": "no"}
+    count = {status: sum(row.status == status for row in of_redis) for status in STATUS}
     lines = ["# Compatibility", "",
              "<!-- Generated by tools/gen_commands.py --docs from src/command/table/. Do not edit. -->", "",
-             pages.paragraph(f"""
-                 weft speaks RESP2 and RESP3, and follows Redis 8.0 in command names, options, replies and error
-                 messages. Of the {len(of_redis)} Redis commands and subcommands listed here:"""), "",
-             pages.item(f"""
-                 **{count['yes']} are supported**, with every option of Redis 8.0 unless a note says otherwise."""),
+             "## Differences", "",
+             pages.paragraph("""
+                 weft has the core commands of Redis up to 8.8, and many of Valkey 9.1's additions, in RESP2 and RESP3.
+                 Where those servers disagree on an older command, it answers as Redis 8.0 does. These are the
+                 differences; the tables below note those of single commands. See also [limits](../limits.md)."""), "",
+             *(pages.item(pages.link_pages(text)) for text in DIFFERENCES), "",
+             "## Commands", "",
+             f"Of the {len(of_redis)} commands and subcommands of Redis and Valkey that are listed here:", "",
+             pages.item(f"**{count['yes']} are supported**, with every option unless a note says otherwise."),
              pages.item(f"""
                  {count['refused']} administer Redis Cluster's slots, failovers and links. weft manages those by
                  itself, and refuses these commands."""),
-             pages.item(f"""
-                 {count['later']} are not supported yet. They return an
-                 error and COMMAND does not list them, except for those whose note describes a reply."""),
-             pages.item(f"{count['no']} will not be supported."), "",
+             pages.item(f"{count['no']} will not be supported. They return an error, and COMMAND does not list them."),
+             "",
              pages.paragraph(f"""
                  weft adds {len(real) - len(of_redis)} commands and subcommands that Redis 8.0 does not have. The
-                 *since* column says "weft" for these (COMMAND DOCS reports 8.0.0), and otherwise gives the Redis
-                 version that introduced the command. Sentinel and module commands (JSON, search, time series, vector
-                 sets, probabilistic types) do not exist."""), "",
-             f"| group | supported | {mark['refused']} | not yet | no |",
-             "| --- | ---: | ---: | ---: | ---: |"]
+                 *since* column says "weft" for these (COMMAND DOCS reports 8.0.0), and otherwise gives the version
+                 that introduced the command."""), "",
+             "| group | supported | refused | no |",
+             "| --- | ---: | ---: | ---: |"]
     for title, rows in groups:
         mine = [row for top in rows for row in [top] + top.subs if row.callable]
-        numbers = [str(sum(shown_status(row) == status for row in mine)) for status in STATUS]
+        numbers = [str(sum(row.status == status for row in mine)) for status in STATUS]
         anchor = re.sub(r"[^a-z0-9-]", "", title.lower().replace(" ", "-"))
         lines.append(f"| [{title}](#{anchor}) | {' | '.join(numbers)} |")
-    lines += ["", "## Known differences", "",
-              "Differences in single commands are noted in the tables below. See also [limits](../limits.md).", "",
-              *(pages.item(pages.link_pages(text)) for text in DIFFERENCES)]
     for title, rows in groups:
         lines += ["", f"## {title}", "", "| command | since | supported | what it does | note |",
                   "| --- | --- | --- | --- | --- |"]
@@ -522,7 +520,7 @@ def write_page(groups):
             for row in ([top] if top.callable else []) + sorted(top.subs, key=lambda sub: sub.name):
                 name = row.full_name.upper().replace("|", " ")
                 since = "weft" if row.is_own else "Valkey " * row.is_valkey + row.data["since"]
-                lines.append(f"| {name} | {since} | {mark[shown_status(row)]} | {row.data['summary']} | "
+                lines.append(f"| {name} | {since} | {row.status} | {row.data['summary']} | "
                              f"{pages.link_pages(row.data.get('note', ''))} |")
     return "\n".join(lines) + "\n"
 

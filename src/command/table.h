@@ -107,7 +107,6 @@ enum command_route {
 
 enum command_status {
     COMMAND_SUPPORTED, /* has a handler, or is a container with such a subcommand */
-    COMMAND_LATER,     /* known, not implemented yet */
     COMMAND_NEVER,     /* known, will not be implemented */
 };
 

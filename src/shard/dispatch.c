@@ -412,8 +412,7 @@ static const char *reason_to_refuse(struct shard *shard, struct session *session
                              ? reason_by_command(shard, session, command)
                              : reason_by_session(shard, session, request, buf);
     if (LIKELY(is_supported) || reason) return reason;
-    snprintf(buf, USERS_REASON_MAX, "ERR command '%s' is not supported by weft%s", command->full_name,
-             command->status == COMMAND_LATER ? " yet" : "");
+    snprintf(buf, USERS_REASON_MAX, "ERR command '%s' is not supported by weft", command->full_name);
     return buf;
 }
 
