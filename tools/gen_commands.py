@@ -462,7 +462,7 @@ DIFFERENCES = (
     "the other probabilistic types, and vector sets.",
     "weft assigns slots by itself, so the commands that move or measure them are refused or unknown, such as CLUSTER "
     "SETSLOT, CLUSTER MIGRATION, CLUSTER SLOT-STATS and TRIMSLOTS. So are Valkey's CLUSTERSCAN and import mode.",
-    "There are no keyspace notifications for single hash fields (Redis 8.8), and INFO has no key size histograms.",
+    "Redis 8.8's subkey notifications do not exist, and INFO has no key size histograms.",
     "XINFO STREAM shows the fields of Redis 8.6 and 8.8 only for streams that use those features, unless "
     "`stream-info-extended` is set. Their state reaches replicas and RDB files only with `stream-export-extended` "
     "(docs/migration.md).",
@@ -473,7 +473,6 @@ DIFFERENCES = (
     "While a long script runs, commands without keys, such as PING, are answered, and MULTI queues commands. With "
     "`busy-reply-to-all yes` they fail with `BUSY`.",
     "FUNCTION KILL resets the local variables of all libraries (docs/clients.md).",
-    "Redis 8.8's subkey notifications do not exist.",
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",

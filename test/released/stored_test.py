@@ -116,6 +116,14 @@ def dotted_files_open_with_and_without_a_cluster(t):
 
 
 @suite.test
+def source_records_open(t):
+    """Written by record_sources.py, not by 0.1.0."""
+    with start_on(t, '../version-4/libraries', DURABLE, 3).conn() as c:
+        equal({library[1]: c('FCALL', library[1], 0) for library in c('FUNCTION', 'LIST')},
+              {b'saved': 1, b'replaced': 2, b'logged': 3})
+
+
+@suite.test
 def a_member_starts_alone(t):
     for number in (1, 2):
         port = servers.free_port()
