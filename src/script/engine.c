@@ -160,11 +160,9 @@ static int open_state(lua_State *L)
     static const struct {
         const char *name;
         void (*open)(lua_State *L);
-    } libraries[] = {{"redis", script_open_redis},
-                     {"cjson", script_open_json},
-                     {"cmsgpack", script_open_msgpack},
-                     {"struct", script_open_struct},
-                     {"bit", script_open_bits}};
+    } libraries[] = {{"redis", script_open_redis},   {"server", script_open_server},
+                     {"cjson", script_open_json},    {"cmsgpack", script_open_msgpack},
+                     {"struct", script_open_struct}, {"bit", script_open_bits}};
     for (size_t i = 0; i < sizeof libraries / sizeof libraries[0]; i++) {
         libraries[i].open(L);
         lua_setglobal(L, libraries[i].name);

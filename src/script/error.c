@@ -25,6 +25,18 @@ int script_raise(lua_State *L, const char *text)
     return lua_error(L);
 }
 
+void script_set_named(lua_State *L, const char *table, const char *name, lua_CFunction function)
+{
+    lua_pushstring(L, table);
+    lua_pushcclosure(L, function, 1);
+    lua_setfield(L, -2, name);
+}
+
+int script_raise_named(lua_State *L, const char *format)
+{
+    return script_raise(L, lua_pushfstring(L, format, lua_tostring(L, lua_upvalueindex(1))));
+}
+
 /* Where the script is: the function at `level`, or its caller if it is written in C. */
 static bool find_place(lua_State *L, int level, lua_Debug *place)
 {

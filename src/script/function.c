@@ -111,8 +111,9 @@ static uint32_t read_flags(lua_State *L)
 {
     uint32_t flags = 0;
     if (!lua_istable(L, -1))
-        script_raise(L, "ERR flags argument to redis.register_function must be a table representing function "
-                        "flags");
+        script_raise_named(L,
+                           "ERR flags argument to %s.register_function must be a table representing function "
+                           "flags");
     for (int i = 1; lua_rawgeti(L, -1, i), !lua_isnil(L, -1); i++) {
         const struct slice name = string_at(L, -1);
         int bit = 0;
@@ -129,26 +130,27 @@ static uint32_t read_flags(lua_State *L)
 static uint32_t read_named_argument(lua_State *L)
 {
     if (!lua_isstring(L, -2))
-        script_raise(L, "ERR named argument key given to redis.register_function is not a string");
+        script_raise_named(L, "ERR named argument key given to %s.register_function is not a string");
     const struct slice key = lua_type(L, -2) == LUA_TSTRING ? string_at(L, -2) : SLICE("");
     uint32_t flags = 0;
     if (slice_is_word(key, "function_name")) {
         if (!lua_isstring(L, -1))
-            script_raise(L, "ERR function_name argument given to redis.register_function must be a string");
+            script_raise_named(L,
+                               "ERR function_name argument given to %s.register_function must be a string");
         lua_replace(L, AT_NAME);
     } else if (slice_is_word(key, "description")) {
         if (!lua_isstring(L, -1))
-            script_raise(L, "ERR description argument given to redis.register_function must be a string");
+            script_raise_named(L, "ERR description argument given to %s.register_function must be a string");
         lua_replace(L, AT_DESCRIPTION);
     } else if (slice_is_word(key, "callback")) {
         if (!lua_isfunction(L, -1))
-            script_raise(L, "ERR callback argument given to redis.register_function must be a function");
+            script_raise_named(L, "ERR callback argument given to %s.register_function must be a function");
         lua_replace(L, AT_CALLBACK);
     } else if (slice_is_word(key, "flags")) {
         flags = read_flags(L);
         lua_pop(L, 1);
     } else {
-        script_raise(L, "ERR unknown argument given to redis.register_function");
+        script_raise_named(L, "ERR unknown argument given to %s.register_function");
     }
     return flags;
 }
@@ -157,9 +159,9 @@ static uint32_t read_named_arguments(lua_State *L)
 {
     uint32_t flags = 0;
     if (!lua_istable(L, 1))
-        script_raise(L,
-                     "ERR calling redis.register_function with a single argument is only applicable to Lua "
-                     "table (representing named arguments).");
+        script_raise_named(
+            L, "ERR calling %s.register_function with a single argument is only applicable to Lua "
+               "table (representing named arguments).");
     lua_settop(L, AT_TABLE);
     lua_pushvalue(L, 1);
     lua_replace(L, AT_TABLE);
@@ -167,18 +169,18 @@ static uint32_t read_named_arguments(lua_State *L)
     lua_replace(L, AT_NAME);
     for (lua_pushnil(L); lua_next(L, AT_TABLE);) flags |= read_named_argument(L);
     if (lua_isnil(L, AT_NAME))
-        script_raise(L, "ERR redis.register_function must get a function name argument");
+        script_raise_named(L, "ERR %s.register_function must get a function name argument");
     if (lua_isnil(L, AT_CALLBACK))
-        script_raise(L, "ERR redis.register_function must get a callback argument");
+        script_raise_named(L, "ERR %s.register_function must get a callback argument");
     return flags;
 }
 
 static void read_positional_arguments(lua_State *L)
 {
     if (!lua_isstring(L, AT_NAME))
-        script_raise(L, "ERR first argument to redis.register_function must be a string");
+        script_raise_named(L, "ERR first argument to %s.register_function must be a string");
     if (!lua_isfunction(L, AT_CALLBACK))
-        script_raise(L, "ERR second argument to redis.register_function must be a function");
+        script_raise_named(L, "ERR second argument to %s.register_function must be a function");
     lua_settop(L, AT_DESCRIPTION);
 }
 
@@ -225,31 +227,35 @@ static int register_function(lua_State *L)
     struct script_engine *engine = script_engine_of(L);
     uint32_t flags = 0;
     if (!engine->loading)
-        return script_raise(L, "ERR redis.register_function can only be called on FUNCTION LOAD command");
+        return script_raise_named(L, "ERR %s.register_function can only be called on FUNCTION LOAD command");
     if (lua_gettop(L) == 1)
         flags = read_named_arguments(L);
     else if (lua_gettop(L) == 2)
         read_positional_arguments(L);
     else
-        return script_raise(L, "ERR wrong number of arguments to redis.register_function");
+        return script_raise_named(L, "ERR wrong number of arguments to %s.register_function");
     claim_name(L);
     return add_function(L, engine, flags);
 }
 
 /* ---- the environment ---- */
 
+static void add_load_api(lua_State *L, const char *table)
+{
+    script_open_log_and_version(L, table);
+    script_set_named(L, table, "register_function", register_function);
+    script_refuse_unknown_fields(L);
+    script_make_view(L);
+    lua_setfield(L, -2, table);
+}
+
 void script_open_load_globals(lua_State *L)
 {
     lua_newtable(L);
     script_refuse_unknown_fields(L);
-    script_open_log_and_version(L);
-    lua_pushcfunction(L, register_function);
-    lua_setfield(L, -2, "register_function");
-    script_refuse_unknown_fields(L);
-    script_make_view(L);
-    lua_pushvalue(L, -1);
-    lua_setfield(L, -3, "redis");
-    lua_setfield(L, -2, "server");
+    add_load_api(L, "redis");
+    add_load_api(L, "server");
+    script_equate_api_views(L);
     lua_setfield(L, LUA_REGISTRYINDEX, LOAD_GLOBALS);
 }
 

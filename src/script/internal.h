@@ -104,10 +104,16 @@ void script_make_view(lua_State *L);             /* replaces the table on top by
 void script_refuse_unknown_fields(lua_State *L); /* the table on top then raises an error for them */
 /* Exchanges the table behind the view of the globals with the one at `index`. Allocates nothing. */
 void script_swap_globals(lua_State *L, int index);
+/* Makes the views `redis` and `server` of the table on top compare equal. */
+void script_equate_api_views(lua_State *L);
 
 /* ---- redis.c, convert.c, error.c ---- */
-void script_open_redis(lua_State *L);           /* pushes the table `redis` */
-void script_open_log_and_version(lua_State *L); /* ... or the part of it that a loading library sees */
+void script_open_redis(lua_State *L);  /* pushes the table `redis` */
+void script_open_server(lua_State *L); /* ... or the same under Valkey's name, `server` */
+/* ... or the part of either that a loading library sees. */
+void script_open_log_and_version(lua_State *L, const char *table);
+/* Adds a function that may call script_raise_named() to the table on top, whose name is `table`. */
+void script_set_named(lua_State *L, const char *table, const char *name, lua_CFunction function);
 /* Pushes what a command has replied. */
 void script_push_reply(lua_State *L, const struct reply *reply);
 /* Replies the value on top, and pops it. For the function that runs scripts. */
@@ -115,6 +121,8 @@ void script_reply_value(lua_State *L, struct reply *reply);
 /* Pushes {err = text}; a text without a code gets "ERR". */
 void script_push_error(lua_State *L, const char *text, size_t len);
 int script_raise(lua_State *L, const char *text); /* raises that; never returns */
+/* The same, with the name of the running function's table in place of the format's one %s. */
+int script_raise_named(lua_State *L, const char *format);
 int script_on_error(lua_State *L);
 /* Replies the error, which is alone on the stack, as the end of a script. */
 void script_reply_error(lua_State *L, const char *name, struct reply *reply);

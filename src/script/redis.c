@@ -130,7 +130,7 @@ static int redis_status_reply(lua_State *L)
 static int redis_log(lua_State *L)
 {
     int count = lua_gettop(L);
-    if (count < 2) return script_raise(L, "ERR redis.log() requires two arguments or more.");
+    if (count < 2) return script_raise_named(L, "ERR %s.log() requires two arguments or more.");
     if (!lua_isnumber(L, 1)) return script_raise(L, "ERR First argument must be a number (log level).");
     int level = (int)lua_tointeger(L, 1);
     if (level < 0 || level > 3) return script_raise(L, "ERR Invalid log level.");
@@ -150,7 +150,7 @@ static int redis_log(lua_State *L)
 
 static int redis_setresp(lua_State *L)
 {
-    if (lua_gettop(L) != 1) return script_raise(L, "ERR redis.setresp() requires one argument.");
+    if (lua_gettop(L) != 1) return script_raise_named(L, "ERR %s.setresp() requires one argument.");
     lua_Number version = lua_tonumber(L, 1);
     if ((int)version != 2 && (int)version != 3) return script_raise(L, "ERR RESP version must be 2 or 3.");
     script_engine_of(L)->resp = (uint8_t)version;
@@ -160,7 +160,7 @@ static int redis_setresp(lua_State *L)
 /* Changes travel as records of what they did (store/), whatever a script wishes. */
 static int redis_set_repl(lua_State *L)
 {
-    if (lua_gettop(L) != 1) return script_raise(L, "ERR redis.set_repl() requires one argument.");
+    if (lua_gettop(L) != 1) return script_raise_named(L, "ERR %s.set_repl() requires one argument.");
     if ((int)lua_tonumber(L, 1) & ~3)
         return script_raise(
             L, "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
@@ -175,9 +175,9 @@ static int redis_acl_check_cmd(lua_State *L)
     if (!argv) return lua_error(L);
     enum script_may may = host->may(host->context, argv, count);
     if (may == SCRIPT_NO_COMMAND)
-        return script_raise(L, "ERR Invalid command passed to redis.acl_check_cmd()");
+        return script_raise_named(L, "ERR Invalid command passed to %s.acl_check_cmd()");
     if (may == SCRIPT_WRONG_ARITY)
-        return script_raise(L, "ERR Wrong number of args for redis.acl_check_cmd()");
+        return script_raise_named(L, "ERR Wrong number of args for %s.acl_check_cmd()");
     lua_pushboolean(L, may == SCRIPT_MAY);
     return 1;
 }
@@ -213,12 +213,11 @@ static void set_version(lua_State *L, const char *name, const char *number_name,
     set_integer(L, number_name, major << 16 | minor << 8 | patch);
 }
 
-void script_open_log_and_version(lua_State *L)
+void script_open_log_and_version(lua_State *L, const char *table)
 {
     static const char *const levels[] = {"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"};
     lua_newtable(L);
-    lua_pushcfunction(L, redis_log);
-    lua_setfield(L, -2, "log");
+    script_set_named(L, table, "log", redis_log);
     for (int level = 0; level < (int)ARRAY_LEN(levels); level++) set_integer(L, levels[level], level);
     set_version(L, "REDIS_VERSION", "REDIS_VERSION_NUM", COMMAND_REDIS_VERSION);
     set_version(L, "WEFT_VERSION", "WEFT_VERSION_NUM", COMMAND_WEFT_VERSION);
@@ -226,16 +225,13 @@ void script_open_log_and_version(lua_State *L)
     lua_setfield(L, -2, "SERVER_NAME");
 }
 
-void script_open_redis(lua_State *L)
+static void open_api(lua_State *L, const char *table)
 {
     static const luaL_Reg functions[] = {{"call", redis_call},
                                          {"pcall", redis_pcall},
                                          {"sha1hex", redis_sha1hex},
                                          {"error_reply", redis_error_reply},
                                          {"status_reply", redis_status_reply},
-                                         {"setresp", redis_setresp},
-                                         {"set_repl", redis_set_repl},
-                                         {"acl_check_cmd", redis_acl_check_cmd},
                                          {NULL, NULL}};
     static const luaL_Reg only_in_eval[] = {{"replicate_commands", return_true},
                                             {"breakpoint", return_false},
@@ -246,8 +242,21 @@ void script_open_redis(lua_State *L)
         int value;
     } constants[] = {
         {"REPL_NONE", 0}, {"REPL_AOF", 1}, {"REPL_SLAVE", 2}, {"REPL_REPLICA", 2}, {"REPL_ALL", 3}};
-    script_open_log_and_version(L);
+    script_open_log_and_version(L, table);
     luaL_register(L, NULL, functions);
+    script_set_named(L, table, "setresp", redis_setresp);
+    script_set_named(L, table, "set_repl", redis_set_repl);
+    script_set_named(L, table, "acl_check_cmd", redis_acl_check_cmd);
     if (!script_engine_of(L)->is_for_functions) luaL_register(L, NULL, only_in_eval);
     for (size_t i = 0; i < ARRAY_LEN(constants); i++) set_integer(L, constants[i].name, constants[i].value);
+}
+
+void script_open_redis(lua_State *L)
+{
+    open_api(L, "redis");
+}
+
+void script_open_server(lua_State *L)
+{
+    open_api(L, "server");
 }

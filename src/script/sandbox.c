@@ -95,6 +95,28 @@ void script_swap_globals(lua_State *L, int index)
     lua_pop(L, 1);
 }
 
+static int are_equal(lua_State *L)
+{
+    lua_pushboolean(L, 1);
+    return 1;
+}
+
+/* In Valkey they are one table. Lua calls __eq only for two tables that have the same one. */
+void script_equate_api_views(lua_State *L)
+{
+    static const char *const names[] = {"redis", "server"};
+    const int globals = lua_gettop(L);
+    lua_pushcfunction(L, are_equal);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        lua_getfield(L, globals, names[i]);
+        lua_getmetatable(L, -1);
+        lua_pushvalue(L, globals + 1);
+        lua_setfield(L, -2, "__eq");
+        lua_pop(L, 2);
+    }
+    lua_pop(L, 1);
+}
+
 /* Strings find their methods in the table `string`; what getmetatable('') returns is a view of a copy. */
 static void protect_strings(lua_State *L, int globals)
 {
@@ -123,8 +145,7 @@ void script_close_sandbox(lua_State *L)
         lua_insert(L, -2);
         lua_rawset(L, globals);
     }
-    lua_getfield(L, globals, "redis");
-    lua_setfield(L, globals, "server"); /* Valkey's name for it */
+    script_equate_api_views(L);
     protect_strings(L, globals);
     push_refusing_metatable(L);
     lua_pushvalue(L, -1);
