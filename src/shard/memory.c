@@ -260,10 +260,12 @@ static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *bus
     return found == PERHAPS ? MEMORY_BUSY : MEMORY_FULL;
 }
 
-/* A replica keeps what its master keeps. */
+/* A replica keeps what its master keeps. CLIENT PAUSE stops eviction too, except where writes from a master
+ * or from peers keep arriving. */
 static bool may_evict(const struct shard *shard)
 {
-    return LIKELY(!(shard->modes & SHARD_MIRRORS)) || !shard->config.replica_ignore_maxmemory;
+    if (UNLIKELY(shard->modes & SHARD_MIRRORS)) return !shard->config.replica_ignore_maxmemory;
+    return LIKELY(!shard->pause_until_us) || shard->env.peers;
 }
 
 enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)

@@ -3,6 +3,7 @@
 import os
 import subprocess
 
+from cluster import Cluster
 from harness import Suite, equal, true, wait_until
 
 suite = Suite('eviction')
@@ -124,6 +125,35 @@ def redis_cli_finds_the_hot_key(t):
     output = subprocess.run([cli, '-p', str(server.port), '--hotkeys'], capture_output=True, text=True, check=True)
     found = [line.split()[-1].strip('"') for line in output.stdout.splitlines() if line.startswith('hot key found')]
     equal(found[:2], ['k77', 'k5'])
+
+
+@suite.test
+def nothing_is_evicted_during_a_client_pause(t):
+    pause, lower = ['CLIENT', 'PAUSE', 3600000, 'WRITE'], ['CONFIG', 'SET', 'maxmemory', 1]
+    for keys, commands in ((0, [['MULTI'], ['SET', 'k', 'v'], lower, pause, ['EXEC']]),
+                           (99, [['SET', 'k', 'v'], pause, lower])):
+        server = t.start(['--maxmemory-policy', 'allkeys-random'])
+        c = server.conn()
+        fill(c, 'k', keys)
+        c.pipeline(commands)
+        read(c, 'k', 99)
+        server.settle()
+        equal((c('DBSIZE'), server.info('stats')['evicted_keys']), (keys + 1, '0'))
+        c('CLIENT', 'UNPAUSE')
+        wait_until(lambda: c('DBSIZE') == 0, 30, 'eviction goes on after the pause')
+
+
+@suite.test
+def a_paused_cluster_member_evicts_because_its_peers_keep_writing(t):
+    with Cluster(t, 2) as cluster:
+        paused = cluster.nodes[1]
+        c = paused.conn()
+        limit = int(paused.info('memory')['used_memory']) + 2000000
+        c('CONFIG', 'SET', 'maxmemory', limit, 'maxmemory-policy', 'allkeys-random')
+        c('CLIENT', 'PAUSE', 3600000, 'WRITE')
+        fill(cluster.nodes[2].conn(), 'k', 10000)
+        wait_until(lambda: int(paused.info('stats')['evicted_keys']) > 0, 60, 'it evicts')
+        c('CLIENT', 'UNPAUSE')
 
 
 @suite.test
