@@ -773,6 +773,9 @@ def use_connections(server, c, look):
                      ['XREADGROUP', 'GROUP', 'g', 'c', 'BLOCK', 0, 'STREAMS', 's', '>']])
     others[0].send_raw(b'*2\r\n$3\r\nGET\r\n$90000\r\n' + b'x' * 50000)
     others[1]('WATCH', *KEYS)
+    readers = [server.conn(), server.conn()]
+    readers[0].pipeline([['CLIENT', 'TRACKING', 'ON'], ['GET', 'tracked']])
+    readers[1]('CLIENT', 'TRACKING', 'ON', 'BCAST', 'PREFIX', 'tracked')
     others[2].call('AUTH', 'wrong', 'wrong')
     others[3].call('GET')
     c('ACL', 'SETUSER', 'weak', 'on', 'nopass', '+get', '+publish')
