@@ -473,6 +473,7 @@ DIFFERENCES = (
     "While a long script runs, commands without keys, such as PING, are answered, and MULTI queues commands. With "
     "`busy-reply-to-all yes` they fail with `BUSY`.",
     "FUNCTION KILL resets the local variables of all libraries (docs/clients.md).",
+    "CLIENT LIST and CLIENT INFO have no `tot-net-in`, `tot-net-out` or `tot-cmds`.",
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",
@@ -490,8 +491,11 @@ def write_page(groups):
              "## Differences", "",
              pages.paragraph("""
                  weft has the core commands of Redis up to 8.8, and many of Valkey 9.1's additions, in RESP2 and RESP3.
-                 Where those servers disagree on an older command, it answers as Redis 8.0 does. These are the
-                 differences; the tables below note those of single commands. See also [limits](../limits.md)."""), "",
+                 Where those servers disagree on an older command, it answers as Redis 8.0 does unless a note says
+                 otherwise. It reports `redis_version` 8.4.0, the last release whose core data commands and reply
+                 fields it has with default settings: 8.6 adds XINFO fields, and 8.8 arrays and subkey notifications.
+                 These are the differences; the tables below note those of single commands. See also
+                 [limits](../limits.md)."""), "",
              *(pages.item(pages.link_pages(text)) for text in DIFFERENCES), "",
              "## Commands", "",
              f"Of the {len(of_redis)} commands and subcommands of Redis and Valkey that are listed here:", "",

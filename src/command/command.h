@@ -31,7 +31,7 @@
 #include "store/partition.h"
 
 /* The Redis that clients shall take us for, and what we are. */
-#define COMMAND_REDIS_VERSION "8.0.3"
+#define COMMAND_REDIS_VERSION "8.4.0"
 #define COMMAND_WEFT_VERSION  "0.1.0"
 
 struct command_context;

@@ -271,7 +271,7 @@ def info_counts_exactly(t):
     equal(f['db0'].split(',')[:2], ['keys=%d' % len(KEYS), 'expires=0'])
     equal(int(f['total_commands_processed']), 1 + n * (2 * len(KEYS) + 3))
     true(int(f['connected_clients']) >= n, 'connected_clients:%s' % f['connected_clients'])
-    true(f['redis_version'].startswith('8.0.'), f['redis_version'])
+    true(f['redis_version'].startswith('8.4.' if t.server.is_weft else '8.0.'), f['redis_version'])
 
 
 @suite.test

@@ -548,7 +548,7 @@ def version_and_help(t):
 def identity(t):
     """Clients choose code paths by redis_version."""
     info = t.server.info()
-    true(info['redis_version'].startswith('8.0.'), info['redis_version'])
+    true(info['redis_version'].startswith('8.4.' if t.server.is_weft else '8.0.'), info['redis_version'])
     equal(info['redis_mode'], 'standalone')
     if t.server.is_weft:
         true('weft_version' in info, 'weft_version')

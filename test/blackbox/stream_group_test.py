@@ -77,11 +77,22 @@ class Both:
         self.began = getattr(self, 'began', now)
         return [a - b for a, b in zip(now, self.began)]
 
+    def clamped(self, command):
+        """Redis 8.0 gets the ENTRIESREAD to which later releases and weft lower it."""
+        if command[0] != b'XGROUP' or b'ENTRIESREAD' not in command[:-1]:
+            return command
+        at = command.index(b'ENTRIESREAD') + 1
+        if not command[at].isdigit():
+            return command
+        kind, fields = self.conns[1].call(b'XINFO', b'STREAM', command[2])
+        added = 0 if kind == '-' else fields[fields.index(('$', b'entries-added')) + 1][1]
+        return command[:at] + [b'%d' % min(int(command[at]), added)] + command[at + 1:]
+
     def __call__(self, *command):
         command = [w if isinstance(w, bytes) else str(w).encode() for w in command]
         replies = []
-        for conn in self.conns:
-            reply = conn.call(*command)
+        for conn, words in zip(self.conns, (command, self.clamped(command))):
+            reply = conn.call(*words)
             timed = command[:2] == [b'XINFO', b'STREAM']
             replies.append(masked(command, reply, self.now_ms(conn) if timed else 0))
         if replies[0] != replies[1]:

@@ -82,7 +82,7 @@ def answer(server, admin, data, cuts):
                 out += got
         except ConnectionResetError:
             pass
-    out = re.sub(rb'\$5\r\n8\.0\.\d\r\n|\$2\r\nid\r\n:\d+', b'', out)
+    out = re.sub(rb'\$5\r\n8\.\d\.\d\r\n|\$2\r\nid\r\n:\d+', b'', out)
     return re.sub(rb'modules\r\n\*1.{0,90}?args\r\n\*0\r\n', b'modules\r\n*0\r\n', out, flags=re.S)
 
 

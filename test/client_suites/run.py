@@ -1,11 +1,13 @@
 #!/usr/bin/python3
-"""Runs client libraries' own test suites against weft and against the Redis release that weft reports as its version.
+"""Runs client libraries' own test suites against weft and against Redis 8.8.
 
     run.py [SUITE ...]                          those of libraries.py
     run.py --name NAME [--replica] -- COMMAND   any other suite: COMMAND runs in the current directory, finds its server
                                                 on port 6379, and writes JUnit XML to {junit}
 
 Every test that passes on Redis and not on weft must be in differences.txt, and every line there must still apply.
+The suites choose tests by `redis_version`, and weft reports an earlier release, so tests that a suite skips on
+weft alone are counted apart.
 
 The suites connect to fixed ports and addresses, so each run has a network namespace with nothing but loopback.
 """
@@ -29,6 +31,7 @@ from verdict import FAILED, PASSED, SKIPPED, compare, read_differences  # noqa: 
 
 PORT, REPLICA_PORT = 6379, 6380
 RUN_LIMIT_S = 3600
+REFERENCE = 'redis88'
 
 
 def release_of(server):
@@ -92,17 +95,20 @@ def run(binary, suite, stem, reuse=False):
     return read_results(stem)
 
 
-def check(name, suite, reference, release, options):
-    """Returns the numbers of tests that passed and of problems."""
+def check(name, suite, reference, releases, options):
+    """releases: Redis's and weft's. Returns the numbers of tests that passed and of problems."""
     stem = os.path.join(os.path.abspath(options.logs), name)
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        on_redis = pool.submit(run, reference, suite, '%s-redis-%s' % (stem, release), options.reuse)
-        on_weft = pool.submit(run, os.path.abspath(options.server), suite, '%s-weft-%s' % (stem, release))
-        verdict = compare(on_redis.result(), on_weft.result(), read_differences(name))
+        on_redis = pool.submit(run, reference, suite, '%s-redis-%s' % (stem, releases[0]), options.reuse)
+        on_weft = pool.submit(run, os.path.abspath(options.server), suite, '%s-weft-%s' % (stem, releases[1]))
+        verdict = compare(on_redis.result(), on_weft.result(), read_differences(name),
+                          is_older=releases[0] != releases[1])
     for problem in verdict.problems:
         print('  FAILED %s: %s' % (name, problem))
-    print('%s: weft passes %d of the %d tests that Redis %s passes; %d are listed differences' % (
-        name, verdict.passed, verdict.total, release, verdict.listed), flush=True)
+    print('%s: weft passes %d of the %d tests that Redis %s passes; %d are listed differences; '
+          'the suite skips %d more for version %s' % (
+              name, verdict.passed, verdict.total, releases[0], verdict.listed, verdict.skipped, releases[1]),
+          flush=True)
     return verdict.passed, len(verdict.problems)
 
 
@@ -124,18 +130,19 @@ def main():
         parser.error('--name needs a command')
     if not options.name and not set(options.words) <= set(libraries.SUITES):
         parser.error('the suites are ' + ', '.join(libraries.SUITES))
-    with servers.Server(options.server) as server:
-        release = release_of(server)
-    reference = servers.find_peer('redis8' if release == '8.0' else 'redis' + release.replace('.', ''))
+    reference = servers.find_peer(REFERENCE)
     if not reference:
-        sys.exit('Redis %s is not available' % release)
+        sys.exit('there is no Redis to compare with')
+    with servers.Server(reference) as redis, servers.Server(options.server) as weft:
+        releases = release_of(redis), release_of(weft)
     try:
         suites = ({options.name: libraries.Suite(os.getcwd(), options.words, options.replica)} if options.name else
                   {name: libraries.SUITES[name]() for name in options.words or libraries.SUITES})
     except debian_archive.Unavailable as error:
         sys.exit(str(error))
     os.makedirs(options.logs, exist_ok=True)
-    passed, failed = map(sum, zip(*(check(name, suite, reference, release, options) for name, suite in suites.items())))
+    counts = [check(name, suite, reference, releases, options) for name, suite in suites.items()]
+    passed, failed = map(sum, zip(*counts))
     print('%d passed, %d failed' % (passed, failed))
     return 1 if failed else 0
 

@@ -29,19 +29,22 @@ def read_differences(suite):
 
 @dataclasses.dataclass
 class Verdict:
-    total: int = 0      # tests that Redis passes
+    total: int = 0      # tests that Redis passes, without `skipped`
     passed: int = 0
     listed: int = 0
+    skipped: int = 0    # for weft's version
     problems: list = dataclasses.field(default_factory=list)
 
 
-def compare(on_redis, on_weft, patterns):
-    """The results are {test: (outcome, message)}. A line may name tests that the suite skips for this version."""
+def compare(on_redis, on_weft, patterns, is_older=False):
+    """The results are {test: (outcome, message)}. is_older: weft reports an earlier version than this Redis."""
     verdict = Verdict()
-    used = {pattern for pattern in patterns for test, (outcome, _) in on_redis.items()
-            if outcome == SKIPPED and matches(pattern, test)}
+    used = set()
     for test in (test for test, (outcome, _) in on_redis.items() if outcome == PASSED):
         outcome, message = on_weft.get(test, ('not reached', ''))
+        if is_older and outcome == SKIPPED:
+            verdict.skipped += 1
+            continue
         listing = {pattern for pattern in patterns if matches(pattern, test)}
         used |= listing
         verdict.total += 1

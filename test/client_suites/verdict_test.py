@@ -10,10 +10,10 @@ from verdict import FAILED, PASSED, SKIPPED, compare, read_differences  # noqa: 
 suite = Suite('verdict of the client suites')
 
 
-def problems(on_redis, on_weft, *patterns, reason='why'):
+def problems(on_redis, on_weft, *patterns, reason='why', is_older=False):
     return compare({'a[1]': (on_redis, ''), 'b': (PASSED, '')},
                    {'b': (PASSED, ''), **({'a[1]': (on_weft, 'why')} if on_weft else {})},
-                   dict.fromkeys(patterns, reason)).problems
+                   dict.fromkeys(patterns, reason), is_older).problems
 
 
 @suite.test
@@ -30,10 +30,18 @@ def what_only_redis_passes_must_be_listed(t):
 def a_line_must_still_apply(t):
     equal(problems(PASSED, PASSED, 'a[1]'), ['a[1]: it passes; remove it from differences.txt'])
     equal(problems(FAILED, FAILED, 'a[1]'), ['a[1]: differences.txt names no test that Redis passes'])
-    equal(problems(SKIPPED, SKIPPED, 'a[1]'), [])
+    equal(problems(SKIPPED, SKIPPED, 'a[1]'), ['a[1]: differences.txt names no test that Redis passes'])
     equal(compare({}, {}, {}).problems, ['no test passes on Redis'])
     equal(read_differences('no such suite'), {})
     equal(problems(PASSED, PASSED, 'a[1]', reason='sometimes: a race'), [])
+
+
+@suite.test
+def an_older_version_excuses_only_skipped_tests(t):
+    verdict = compare({'a': (PASSED, ''), 'b': (PASSED, '')}, {'a': (SKIPPED, ''), 'b': (PASSED, '')}, {}, True)
+    equal((verdict.total, verdict.passed, verdict.skipped, verdict.problems), (1, 1, 1, []))
+    equal(problems(PASSED, FAILED, is_older=True), ['a[1]: failed: why'])
+    equal(problems(PASSED, None, is_older=True), ['a[1]: not reached: '])
 
 
 if __name__ == '__main__':

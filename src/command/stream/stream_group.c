@@ -69,6 +69,16 @@ static bool parse_options(struct command_context *ctx, bool create, struct optio
     return true;
 }
 
+/* A group cannot have read more entries than were added. Redis 8.0 allows it, so its replication stream and
+ * its append-only files are taken as they are. */
+static int64_t clamped_entries_read(const struct command_context *ctx, const struct entry *entry,
+                                    int64_t wanted)
+{
+    if (ctx->obeys || wanted == STREAM_READ_UNKNOWN) return wanted;
+    uint64_t added = entry->item ? stream_state(&entry->value).added : 0;
+    return (uint64_t)wanted > added ? (int64_t)added : wanted;
+}
+
 /* The stream at argv[2], which is there unless it may be absent. */
 static bool open_stream(struct command_context *ctx, bool may_be_absent, struct entry *entry)
 {
@@ -127,9 +137,10 @@ void cmd_xgroup_create(struct command_context *ctx)
     } else if (entry.item) {
         id = stream_last_id(&entry.value);
     }
+    int64_t entries_read = clamped_entries_read(ctx, &entry, options.entries_read);
     if (entry.item && stream_group_find(&entry.value, ctx->argv[3])) {
         reply_error(ctx->reply, "BUSYGROUP Consumer Group name already exists");
-    } else if (create_group(&entry, ctx->argv[3], id, options.entries_read) != VALUE_OK) {
+    } else if (create_group(&entry, ctx->argv[3], id, entries_read) != VALUE_OK) {
         command_out_of_memory(ctx);
     } else {
         entry_notify(&entry, CONFIG_EVENT_STREAM, "xgroup-create");
@@ -168,7 +179,7 @@ void cmd_xgroup_setid(struct command_context *ctx)
         id = stream_last_id(&entry.value);
     else if (!stream_id_or_end_arg(ctx, 4, &id))
         return;
-    if (!set_group(&entry, group, id, options.entries_read)) {
+    if (!set_group(&entry, group, id, clamped_entries_read(ctx, &entry, options.entries_read))) {
         command_out_of_memory(ctx);
         return;
     }
