@@ -96,6 +96,9 @@ def a_read_that_has_blocked_is_invalidated_after_its_reply(t):
     server.conn()('XADD k 1-1 a b')
     equal(list(plain(reader.conn.read())), [b'k'])
     equal(reader.drain(), ['k'])
+    broadcast = Tracker(server, 'BCAST', 'PREFIX', 'a')
+    equal(broadcast('XREAD BLOCK 1 STREAMS a b 0 0'), None)
+    equal(broadcast.drain(), ['a'])
 
 
 @suite.test

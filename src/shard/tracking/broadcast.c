@@ -206,6 +206,12 @@ static bool write_batch(struct reply *out, const struct change *first, const str
     return count > 0;
 }
 
+static void post_batch(struct shard *shard, uint64_t client_id, const struct reply *batch)
+{
+    queue_post(shard, client_id, batch->failed ? INVALIDATE_ALL : INVALIDATE_BATCH,
+               batch->failed ? SLICE("") : (struct slice){batch->begin, reply_len(batch)});
+}
+
 static void send_prefix(struct shard *shard, const struct tracking_prefix *prefix, const struct change *first,
                         const struct change *end, struct reply *batch)
 {
@@ -215,14 +221,28 @@ static void send_prefix(struct shard *shard, const struct tracking_prefix *prefi
         has_silent |= change->silent_reader != 0;
     for (size_t i = 0; i < readers_count(&prefix->readers); i++) {
         if ((i == 0 || has_silent) && !write_batch(batch, first, end, readers[i])) continue;
-        queue_post(shard, readers[i], batch->failed ? INVALIDATE_ALL : INVALIDATE_BATCH,
-                   batch->failed ? SLICE("") : (struct slice){batch->begin, reply_len(batch)});
+        post_batch(shard, readers[i], batch);
     }
 }
 
 static bool has_prefix(struct slice name, struct slice prefix)
 {
     return name.len >= prefix.len && slice_equal((struct slice){name.ptr, prefix.len}, prefix);
+}
+
+void broadcast_invalidate(struct shard *shard, const struct session *session, struct slice key)
+{
+    const struct buffer *prefixes = &session->tracking.prefixes;
+    bool is_covered = false;
+    struct reply batch;
+    for (size_t i = 0; i < broadcast_prefix_count(prefixes); i++)
+        is_covered |= has_prefix(key, broadcast_prefixes(prefixes)[i]->name);
+    if (!is_covered) return;
+    reply_init(&batch, 2);
+    reply_array(&batch, 1);
+    reply_bulk_slice(&batch, key);
+    post_batch(shard, session->id, &batch);
+    reply_free(&batch);
 }
 
 void broadcast_send(struct shard *shard)

@@ -91,6 +91,8 @@ bool broadcast_subscribe(struct shard *shard, struct session *session, const str
                          size_t count);
 void broadcast_unsubscribe(struct shard *shard, struct session *session); /* from all */
 void broadcast_note(struct shard *shard, struct slice key, uint64_t silent_reader);
+/* Invalidates one key for this client alone, if it is under one of its prefixes. */
+void broadcast_invalidate(struct shard *shard, const struct session *session, struct slice key);
 void broadcast_send(struct shard *shard); /* what this shard has noted */
 
 /* ---- queue.c ---- */

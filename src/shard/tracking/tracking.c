@@ -77,8 +77,9 @@ static void key_changed(struct partition *partition, const struct key *key, bool
 /* ---- commands ---- */
 
 /* A transaction may go on reading a partition that the node has ceased to serve, and hears no more of. */
-static void note_read(struct shard *shard, uint64_t reader, struct slice name)
+static void note_read(struct shard *shard, const struct session *session, struct slice name)
 {
+    const uint64_t reader = session->tracking.reader;
     const unsigned p = PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
     struct partition *partition = shard->node->partitions[p];
     const bool is_served = !shard->ctx.served || bitmap_has(shard->ctx.served, p);
@@ -87,21 +88,24 @@ static void note_read(struct shard *shard, uint64_t reader, struct slice name)
     if (!is_served || !tracking_table_add(shard, p, name, reader)) tracking_invalidate(shard, reader, &name);
 }
 
-static void invalidate_read(struct shard *shard, uint64_t reader, struct slice name)
+static void invalidate_read(struct shard *shard, const struct session *session, struct slice name)
 {
-    tracking_invalidate(shard, reader, &name);
+    if (session->tracking_mode & TRACKING_BCAST)
+        broadcast_invalidate(shard, session, name);
+    else
+        tracking_invalidate(shard, session->tracking.reader, &name);
 }
 
-static void visit_keys(struct shard *shard, uint64_t reader, const struct command *command,
+static void visit_keys(struct shard *shard, const struct session *session, const struct command *command,
                        const struct slice *argv, int argc,
-                       void (*visit)(struct shard *shard, uint64_t reader, struct slice name))
+                       void (*visit)(struct shard *shard, const struct session *session, struct slice name))
 {
     struct command_keys keys;
     if (command->route != COMMAND_ROUTE_KEY && command->route != COMMAND_ROUTE_KEYS) return;
     command_keys(command, argv, (size_t)argc, &keys);
     for (uint32_t r = 0; r < keys.range_count; r++)
         for (uint32_t k = 0; k < keys.range[r].count; k++)
-            visit(shard, reader, argv[keys.range[r].first + k * keys.range[r].step]);
+            visit(shard, session, argv[keys.range[r].first + k * keys.range[r].step]);
 }
 
 void tracking_before_handler(struct shard *shard, const struct session *session)
@@ -119,7 +123,7 @@ void tracking_after_handler(struct shard *shard, const struct session *session,
     if (!(ctx->command->flags & COMMAND_READONLY) || ctx->waits || !tracking_notes_reads(session)) return;
     if (node_bit & ~atomic_load_explicit(remote_nodes, memory_order_relaxed))
         atomic_fetch_or(remote_nodes, node_bit);
-    visit_keys(shard, reader, ctx->command, ctx->argv, ctx->argc, note_read);
+    visit_keys(shard, session, ctx->command, ctx->argv, ctx->argc, note_read);
 }
 
 /* As in Redis, CLIENT CACHING outlasts other subcommands of CLIENT, and a whole transaction. */
@@ -132,11 +136,11 @@ static bool keeps_caching(const struct session *session, const struct command *c
 void tracking_after_command(struct shard *shard, struct session *session, const struct command *command,
                             const struct slice *argv, int argc, bool is_late)
 {
-    if (is_late && command && tracking_notes_reads(session)) {
+    if (is_late && command && (tracking_notes_reads(session) || session->tracking_mode & TRACKING_BCAST)) {
         if (command->flags & COMMAND_RUNS_QUEUE || command->route == COMMAND_ROUTE_SCRIPT)
             tracking_invalidate(shard, session->tracking.reader, NULL);
         else if (command->flags & COMMAND_READONLY)
-            visit_keys(shard, session->tracking.reader, command, argv, argc, invalidate_read);
+            visit_keys(shard, session, command, argv, argc, invalidate_read);
     }
     if (session->tracking.has_caching && !keeps_caching(session, command))
         session->tracking.has_caching = false;

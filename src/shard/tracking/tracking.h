@@ -97,8 +97,8 @@ void tracking_session_ends(struct shard *shard, struct session *session);
 void tracking_before_handler(struct shard *shard, const struct session *session);
 void tracking_after_handler(struct shard *shard, const struct session *session,
                             const struct command_context *ctx);
-/* A command has its reply. `is_late`: it was made after a wait, or elsewhere, so no read was noted. `command`
- * is NULL if it was unknown. */
+/* A command has its reply. `is_late`: it was made after a wait, or elsewhere, so no read was noted, and a
+ * broadcast may have overtaken it. `command` is NULL if it was unknown. */
 void tracking_after_command(struct shard *shard, struct session *session, const struct command *command,
                             const struct slice *argv, int argc, bool is_late);
 void tracking_deliver(struct shard *shard, struct session *session); /* it is between two commands */
