@@ -93,6 +93,7 @@ static bool take_message(struct cache *cache, const struct value *message, bool 
     if (is_target) {
         if (message->kind == VALUE_INTEGER) cache->target_id = message->integer;
         cache->is_subscribed |= begins_with(message, 3, "subscribe");
+        cache->awaits_pong &= !begins_with(message, 2, "pong");
         cache->has_failed_setup |= value_is_error(message);
         return !begins_with(message, 3, "message") || invalidate(cache, &message->items[2], true);
     }

@@ -28,6 +28,7 @@ struct cache {
     uint64_t overtaken;
     int64_t target_id;  /* the reply to CLIENT ID on the REDIRECT connection */
     bool is_subscribed; /* that connection */
+    bool awaits_pong;   /* on that connection */
     bool has_failed_setup;
     uint64_t invalidations;
 };

@@ -42,7 +42,7 @@ void caching_draw_plan(struct fleet *fleet, int nodes)
 static bool is_waiting(const struct machine *m)
 {
     bool waits = m->caching->auditor.cache.count;
-    FOR_CACHING_CLIENTS(client, m) waits |= client->cache.count != 0;
+    FOR_CACHING_CLIENTS(client, m) waits |= client->cache.count || client->cache.awaits_pong;
     return waits;
 }
 

@@ -323,5 +323,7 @@ void caching_ping(struct machine *m, struct caching_client *client)
 {
     say_plain(m, client, "PING", 0);
     say_plain(m, client, "PING", 0); /* invalidations may follow the first reply */
+    client->cache.awaits_pong = client->target != NULL;
+    if (client->target) caller_say(client->target, "PING"); /* it may have failed unnoticed */
     send_all(m, client);
 }
