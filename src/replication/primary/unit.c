@@ -429,6 +429,18 @@ static enum feed_loss add_late_entry(const struct change *c)
     return FEED_WHOLE;
 }
 
+/* Trimming with ACKED can remove an entry behind one that stays. Only XDEL can do that on a replica, but
+ * unlike trimming it raises the highest deleted ID, which is therefore set back. A member has no such ID. */
+static void remove_entry(const struct change *c)
+{
+    id_word(go_on(c, "XDEL"), id_of(c->record));
+    if (record_arg_int(c->record, 1) || c->entry->partition->env->peers) return;
+    const struct stream_state state = stream_state(&c->entry->value);
+    id_word(begin(c, "XSETID"), state.last);
+    word(c->unit, SLICE("MAXDELETEDID"));
+    id_word(c->unit, stream_id_compare(state.max_deleted, lowest_id) < 0 ? lowest_id : state.max_deleted);
+}
+
 static void trim_stream(const struct change *c)
 {
     struct stream_id kept = id_of(c->record);
@@ -630,7 +642,7 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
         if (UNLIKELY(env->is_late)) return add_late_entry(c);
         add_entry(c, id_of(record), args[1]);
         break;
-    case RECORD_STREAM_REMOVE: id_word(go_on(c, "XDEL"), id_of(record)); break;
+    case RECORD_STREAM_REMOVE: remove_entry(c); break;
     case RECORD_STREAM_TRIM: trim_stream(c); break;
     case RECORD_STREAM_SET:
         if (record->flags & RECORD_CREATES)
