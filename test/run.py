@@ -103,6 +103,7 @@ SUITES = [
     ('load', 10, 'test/blackbox/load_test.py --server {server} --shards 3'),
     ('import', 5, 'test/blackbox/import_test.py --server {server} --shards 3'),
     ('replica', 60, 'test/blackbox/replica_test.py --server {server} --shards 2'),
+    ('round-trip', 5, 'test/blackbox/round_trip_test.py --server {server} --shards 2'),
     ('followers-1', 10, 'test/blackbox/followers_test.py --server {server} --shards 1 redis_7_follows '
      'redis_8_and_valkey_9_follow'),
     ('followers-4', 60, 'test/blackbox/followers_test.py --server {server} --shards 4'),
