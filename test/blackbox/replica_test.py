@@ -364,6 +364,15 @@ def only_the_master_lets_keys_go(t):
 
 
 @suite.test
+def the_primary_s_entries_read_is_not_lowered(t):
+    """Redis 8.0 allows more than the entries added, and its replica must show the same."""
+    puppet, node, c = linked(t)
+    play(puppet, 'XADD s 1-1 f v', 'XGROUP CREATE s g 0 ENTRIESREAD 7', 'XGROUP CREATE s h 0',
+         'XGROUP SETID s h 0 ENTRIESREAD 9')
+    equal([group[group.index(b'entries-read') + 1] for group in c('XINFO', 'GROUPS', 's')], [7, 9])
+
+
+@suite.test
 def options_that_newer_servers_repeat_are_played(t):
     puppet, node, c = linked(t)
     play(puppet, 'HSETEX h KEEPTTL KEEPTTL FIELDS 1 f v', 'HPEXPIREAT h 4000000000000 NX NX FIELDS 1 f')
