@@ -392,7 +392,8 @@ def report(units, options):
         good, bad, wait = 0, [], 0
         for test in base:
             result = unit.results.get(test)
-            if (unit.name, test) in expected and not (options.external and result == 'ok'):
+            may_pass = options.external or expected.get((unit.name, test), '').startswith('sometimes: ')
+            if (unit.name, test) in expected and not (may_pass and result == 'ok'):
                 wait += 1
                 if result == 'ok':
                     failed += 1
