@@ -49,8 +49,8 @@ PURE_SYMBOLS = set('''
     strnlen strpbrk strrchr strspn strstr strtod strtol strtold strtoll strtoul strtoull strcasestr
     snprintf vsnprintf asprintf vasprintf sscanf
     qsort bsearch abort tolower toupper strerror
-    acos asin atan atan2 cbrt ceil cos exp exp2 expm1 fabs floor fmax fmin fmod frexp hypot ldexp llrint log log10 log1p log2
-    lround llround modf nearbyint pow powl rint round scalbn sin sincos sqrt tan trunc
+    acos asin atan atan2 cbrt ceil cos exp exp2 expm1 fabs floor fmax fmin fmod frexp hypot ldexp llrint log log10 log1p
+    log2 lround llround modf nearbyint pow powl rint round scalbn sin sincos sqrt tan trunc
     fmodl floorl ceill roundl fabsl frexpl ldexpl
     __ctype_b_loc __ctype_tolower_loc __ctype_toupper_loc __errno_location
     __stack_chk_fail __isoc99_sscanf __isoc23_sscanf __isoc23_strtol __isoc23_strtoll __isoc23_strtoul

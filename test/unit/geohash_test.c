@@ -63,10 +63,10 @@ static void ranges_cover_the_shape(void **state)
     prng_seed(&prng, test_seed());
     for (unsigned i = 0; i < 600 * test_rounds(); i++) {
         double size = pow(10, i % 2 ? prng_unit(&prng) * 5 : 4.5 + prng_unit(&prng) * 1.7);
-        struct geo_shape shape = {{(prng_unit(&prng) - 0.5) * 200, (prng_unit(&prng) - 0.5) * 100},
-                                  prng_below(&prng, 2),
-                                  size,
-                                  size};
+        struct geo_shape shape = {.center = {(prng_unit(&prng) - 0.5) * 200, (prng_unit(&prng) - 0.5) * 100},
+                                  .box = prng_below(&prng, 2),
+                                  .half_width = size,
+                                  .half_height = size};
         if (shape.box) shape.half_height *= 0.2 + 0.8 * prng_unit(&prng);
         struct geo_range ranges[GEO_RANGES_MAX];
         unsigned count = geo_shape_ranges(&shape, ranges), inside = 0;
