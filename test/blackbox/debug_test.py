@@ -106,6 +106,18 @@ def loadaof_is_refused_on_a_replica(t):
 
 
 @suite.test
+def a_rewrite_is_accepted_during_the_initial_snapshot(t):
+    server = t.start(args=['--save', ''])
+    c = server.conn()
+    c('DEBUG', 'POPULATE', 200000)
+    c('CONFIG', 'SET', 'appendonly', 'yes')
+    wait_until(lambda: server.info('persistence')['aof_rewrite_scheduled'] == '0', 60, 'the snapshot has begun')
+    true(c('BGREWRITEAOF').startswith(b'Background append only file rewriting'), 'it is accepted')
+    wait_until(lambda: server.info('persistence')['aof_rewrite_in_progress'] == '0', 60, 'both are written')
+    equal(server.info('persistence')['aof_rewrites'], '2')
+
+
+@suite.test
 def object_shows_an_expired_key_that_is_still_in_memory(t):
     c = t.start().conn()
     c('DEBUG', 'SET-ACTIVE-EXPIRE', 0)

@@ -63,12 +63,15 @@ void cmd_bgrewriteaof(struct command_context *ctx)
 {
     struct log *log = log_of(ctx);
     if (!log) return;
-    if (is_saving(log)) {
+    if (owes_image(log)) {
         reply_error(ctx->reply, "ERR Background append only file rewriting already in progress");
         return;
     }
+    /* The WAL's initial snapshot is no reason to refuse: Redis has written its own before it serves. */
+    const bool waits = is_saving(log);
     log_ask_image(log);
-    reply_status(ctx->reply, "Background append only file rewriting started");
+    reply_status(ctx->reply, waits ? "Background append only file rewriting scheduled"
+                                   : "Background append only file rewriting started");
 }
 
 void persist_save_before_reply(struct command_context *ctx)
