@@ -169,6 +169,10 @@ static void debug_object(struct command_context *ctx)
     const bool exists = open_key(ctx, &entry);
     ctx->env->expiry_paused = was_paused;
     if (!exists) return;
+    if (item_is_hidden(entry.item)) { /* its expiry has been announced, and it is only kept for peers */
+        command_error_no_such_key(ctx);
+        return;
+    }
     size_t len;
     char line[256], *payload = rdb_object_dump(&entry, &len);
     if (!payload) {
