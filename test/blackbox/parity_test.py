@@ -10,12 +10,27 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
-sys.path.insert(0, os.path.join(HERE, '..', 'tcl'))
 from command_table_test import gen_commands, peer_of, rows_of  # noqa: E402
 from harness import Suite, equal, newer_reference, reference, true  # noqa: E402
-from run import COMMANDS  # noqa: E402  (what issue 2 asks for, as the Tcl suite's runner lists it)
 
 suite = Suite('parity')
+
+# The core commands. command_table_test.py compares the whole table.
+COMMANDS = set('''
+append decr decrby get getdel getex getrange getset incr incrby incrbyfloat lcs mget mset msetnx psetex set setex setnx
+setrange strlen substr bitcount bitfield bitfield_ro bitop bitpos getbit setbit copy del dump exists expire expireat
+expiretime keys move object persist pexpire pexpireat pexpiretime pttl randomkey rename renamenx restore scan sort
+sort_ro touch ttl type unlink hdel hexists hget hgetall hincrby hincrbyfloat hkeys hlen hmget hmset hrandfield hscan
+hset hsetnx hstrlen hvals hexpire hpexpire hexpireat hpexpireat hexpiretime hpexpiretime httl hpttl hpersist hgetdel
+hgetex hsetex lindex linsert llen lmove lmpop lpop lpos lpush lpushx lrange lrem lset ltrim rpop rpoplpush rpush rpushx
+sadd scard sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember smove spop srandmember srem
+sscan sunion sunionstore zadd zcard zcount zdiff zdiffstore zincrby zinter zintercard zinterstore zlexcount zmpop
+zmscore zpopmax zpopmin zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex
+zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore
+multi exec discard watch unwatch auth client command config dbsize debug echo flushall flushdb hello info latency
+lolwut memory monitor ping quit reset role select shutdown slowlog swapdb time
+'''.split())
+
 
 def both(t):
     return reference().conn(), t.server.conn()
@@ -85,6 +100,9 @@ def subcommand_info(t):
         theirs = {r[1][0]: r[1] for r in x[9][1]}
         ours = {r[1][0]: r[1] for r in y[9][1]}
         ours.pop(('$', b'client|trace'), None)  # weft's own
+        if name == 'client':
+            capa = newer_reference('valkey9').conn().call('COMMAND', 'INFO', 'client|capa')[1][0][1]
+            theirs[capa[0]] = capa
         for sub, info in sorted(ours.items()):
             if sub not in theirs:
                 problems.append('%s is not Redis\'s' % sub[1].decode())
@@ -208,6 +226,9 @@ def info_fields(c, section):
 
 # What only weft has, and as many as there are shards. Whether the fields tell the truth: server_commands_test.py.
 INFO_OWN = ('weft_version', 'io_thread_')
+# What weft has from Valkey, by section.
+INFO_VALKEY = {'Clients': ['paused_actions', 'paused_reason', 'paused_timeout_milliseconds'],
+               'Stats': ['expired_fields', 'acl_access_denied_db'], 'CPU': ['used_active_time_main_thread']}
 
 
 @suite.test
@@ -215,7 +236,8 @@ def info_sections_and_fields(t):
     a, b = both(t)
     for c in (a, b):
         c.pipeline([[b'SET', b'k', b'v', b'EX', b'100'], [b'GET', b'k'], [b'NOSUCH']])
-    problems = []
+    valkey = info_fields(newer_reference('valkey9').conn(), 'everything')
+    problems = ['Valkey has no ' + f for name, fields in INFO_VALKEY.items() for f in fields if f not in valkey[name]]
     for section in ('default', 'all', 'everything', 'server', 'clients', 'memory', 'stats', 'cpu', 'keyspace',
                     'errorstats', 'persistence', 'replication', 'cluster', 'modules'):
         x, y = info_fields(a, section), info_fields(b, section)
@@ -224,7 +246,8 @@ def info_sections_and_fields(t):
                 problems.append('INFO %s has no section "# %s"' % (section, name))
                 continue
             if section == 'everything' and name not in ('Commandstats', 'Latencystats', 'Modules'):
-                odd = [f for f in set(x[name]) ^ set(y[name]) if not f.startswith(INFO_OWN)]
+                wanted = set(x[name] + INFO_VALKEY.get(name, []))
+                odd = [f for f in wanted ^ set(y[name]) if not f.startswith(INFO_OWN)]
                 if odd:
                     problems.append('# %s: only one has %s' % (name, ' '.join(odd)))
         known = list(x)

@@ -366,8 +366,8 @@ def clients_by_language(t, reader, python, javascript, ruby, c):
             true('expire' in str(watcher.read()), command + ' sets the key with a TTL')
 
 
-@follows('docs/clients.md', 'SET session', 'SESSION TOKEN', 'SET lock', 'EVAL', 'XGROUP', 'XREADGROUP', 'XAUTOCLAIM')
-def clients_recipes(t, reader, session, token, lock, unlock, produce, work, claim):
+@follows('docs/clients.md', 'SET session', 'SESSION TOKEN', 'SET lock', 'EVAL', 'XGROUP', 'XREADGROUP')
+def clients_recipes(t, reader, session, token, lock, unlock, produce, work):
     reader.start('weft-server')
     equal(reader.session(session.commands).splitlines(), ['OK', r'"{\"user\":7}"', '(integer) 1'])
 
@@ -384,7 +384,8 @@ def clients_recipes(t, reader, session, token, lock, unlock, produce, work, clai
     reader.names = {'<id>': reader.session(produce.commands).splitlines()[-1]}
     said = reader.session(work.commands)
     true(reader.names['<id>'] in said and said.endswith('(integer) 1'), said)
-    equal(reader.session(claim.commands).splitlines()[0], '1) "0-0"')
+    equal(reader.session(['XLEN jobs']), '(integer) 0')
+    equal(reader.session(['XPENDING jobs workers - + 10']), '(empty array)')
 
 
 if __name__ == '__main__':

@@ -56,7 +56,7 @@ static void test_a_change_has_the_events_of_its_command(void **state)
     align_clocks(10);
     run(B, "SET k wins");
     deliver_all();
-    expect_heard(B, "set:k set:k");
+    expect_heard(B, "overwritten:k type_changed:k set:k set:k"); /* B's own SET replaces the stream */
     expect_reply(B, "GET k", "wins");
     world_end();
 }
