@@ -11,7 +11,7 @@ from cluster import Cluster  # noqa: E402
 from forwarding_test import key_on, placed  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import PATIENCE_S  # noqa: E402
-from server import ROOT, find_peer, free_port  # noqa: E402
+from server import ROOT, find_peer, free_port, refusing_socket  # noqa: E402
 
 suite = Suite('MIGRATE')
 OK = ('+', b'OK')
@@ -154,8 +154,7 @@ def a_failing_target_takes_only_what_it_has_accepted(t):
             equal(c('MGET', 'a', 'b'), left, answer)
     with Target() as silent:
         fails(c.call(*migrate(silent, 'a', timeout_ms=50)), 'IOERR error or timeout')
-    with socket.socket() as closed:
-        closed.bind(('127.0.0.1', free_port()))
+    with refusing_socket() as closed:
         fails(c.call('MIGRATE', *closed.getsockname(), 'a', 0, LONG_MS), 'IOERR error or timeout writing')
         for host, port in (('127.0.0.1', 'x'), ('127.0.0.1', 65536), (t.server.dir + '/s', 1)):
             fails(c.call('MIGRATE', host, port, 'a', 0, LONG_MS), 'IOERR error or timeout connecting')

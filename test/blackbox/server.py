@@ -110,6 +110,13 @@ def free_port(count=1):
     raise ServerFailed('no free port from %d on' % PORT_BASE)
 
 
+def refusing_socket():
+    """Holds a port on which nothing listens. The kernel picks it: one from free_port() may be in TIME_WAIT."""
+    sock = socket.socket()
+    sock.bind(('127.0.0.1', 0))
+    return sock
+
+
 @functools.cache
 def version(binary):
     """The first line of `binary --version`."""

@@ -2,6 +2,7 @@
 """Client-side caching (src/shard/tracking/): every kind of change invalidates, from any shard or node, within bounds.
 
 test/scripts/tracking.script has the options and their errors."""
+import contextlib
 import os
 import sys
 
@@ -11,7 +12,7 @@ from forwarding_test import fails, key_on, placed  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from hot_replicas_test import heat  # noqa: E402
 from placement_test import set_factor  # noqa: E402
-from resp import plain  # noqa: E402
+from resp import ConnectionClosed, plain  # noqa: E402
 
 suite = Suite('tracking')
 
@@ -262,7 +263,9 @@ def a_node_that_gives_up_partitions_invalidates_them(t):
         reader, broadcast = Tracker(cluster.nodes[1]), Tracker(cluster.nodes[1], 'BCAST')
         reader('MGET', *keys)
         set_factor(cluster, 1, 1)
-        true(broadcast.conn.at_end(), 'the BCAST client is closed')
+        with contextlib.suppress(ConnectionClosed):
+            while True:  # only null invalidations may come before the close; a read that times out fails
+                equal(plain(broadcast.conn.read()), [b'invalidate', FLUSH])
         cluster.nodes[2].conn()('MSET', *(word for key in keys for word in (key, 1)))
         wait_until(lambda: reader('PING') and set(reader.heard) == set(keys), 30, 'all keys are invalidated')
 

@@ -20,7 +20,7 @@ def after(words, *names):
 
 
 def is_number(word, low, high):
-    return bool(re.fullmatch(rb'-?\d+', word)) and low <= int(word) <= high
+    return bool(re.fullmatch(rb'-?\d{1,20}', word)) and low <= int(word) <= high
 
 
 def has_past_time(words):

@@ -13,7 +13,6 @@ import json
 import os
 import re
 import shutil
-import socket
 import sys
 import tempfile
 
@@ -135,8 +134,7 @@ def main():
     except debian_archive.Unavailable as error:
         sys.exit("no copy of Valkey's Tcl suite: %s" % error)
     expected = run.read_expected('valkey_failures.txt')
-    with tempfile.TemporaryDirectory(prefix='weft-tcl-') as folder, socket.socket() as closed:
-        closed.bind(('127.0.0.1', servers.free_port()))
+    with tempfile.TemporaryDirectory(prefix='weft-tcl-') as folder, servers.refusing_socket() as closed:
         prepare(source, folder, valkey, closed.getsockname()[1])
         baseline = baselines(names, valkey, source, folder, options)
         results = [compare(unit, baseline[unit.name], expected)
