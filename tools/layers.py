@@ -31,6 +31,7 @@ ROWS = (
     'replication/primary',
     'cluster/membership',
     'cluster/placement',
+    'cluster/lease',
     'cluster cluster/adopt cluster/hot',
     'cluster/shard',
     'cluster/slots',
