@@ -133,6 +133,10 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
         snprintf(reason, CONFIG_ERROR_MAX, "must be 'all' with consistency causal");
         return false;
     }
+    if (!home_keys_check(config_text_slice(&next->cluster_home_keys), reason, CONFIG_ERROR_MAX)) {
+        *name = "cluster-home-keys";
+        return false;
+    }
     if (node->archive && strcmp(next->dir.ptr, old->dir.ptr) != 0) {
         *name = "dir";
         snprintf(reason, CONFIG_ERROR_MAX, "cannot be changed at runtime while the archive is enabled");

@@ -17,8 +17,11 @@ static void follow_map(const struct forward_shard *own, struct session *session,
     const struct waiter *waiter = session->waiter;
     if (is_new && take_gathers(own->shard, session)) take_give_up(own->shard, session);
     if (waiter) {
-        const struct command_context ctx = {
-            .command = waiter->command, .argv = waiter->argv, .argc = waiter->argc, .served = served};
+        const struct command_context ctx = {.command = waiter->command,
+                                            .argv = waiter->argv,
+                                            .argc = waiter->argc,
+                                            .served = served,
+                                            .home_keys = shard_context(own->shard)->home_keys};
         if (!dispatch_is_served(&ctx)) wait_restart(own->shard, session);
     }
     for (uint32_t i = 0; i < session->watch_count; i++)

@@ -103,7 +103,7 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 {
     struct peers_shard *own = state;
     const struct cluster_partition *part = &own->cluster->partitions[record->partition];
-    if (UNLIKELY(!part->is_active)) return false;
+    if (UNLIKELY(!part->is_active || record->is_home)) return false;
     if (UNLIKELY(own->is_visiting && part->receiver)) count_joined_key(own, record);
     if (UNLIKELY(part->hot_table != NULL))
         own->lane->wakes |= hot_note_change(own->cluster, record, shard_monotonic_us(shard));

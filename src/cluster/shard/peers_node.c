@@ -114,6 +114,10 @@ static bool create_crdts(struct node *node)
     struct cluster *cluster = node->cluster;
     cluster->crdt.emit = peers_emit;
     node->crdt = &cluster->crdt;
+    struct partition *locked = node->partitions[HOME_PARTITION];
+    node->home = home_store_create(locked->databases, node->memory, locked->limit_bytes);
+    if (!node->home) return false;
+    locked->home = &node->home->partition;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         struct crdt *crdt = crdt_create(&cluster->crdt, node->partitions[p], node->memory);
         if (!crdt) return false;
@@ -134,6 +138,11 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .ask_to_store = ask_to_store,
                                 .look_at_storing = look_at_storing};
     int code = 0;
+    char reason[CONFIG_ERROR_MAX];
+    if (!home_keys_check(config_text_slice(&config->cluster_home_keys), reason, sizeof reason)) {
+        snprintf(error, error_len, "cluster-home-keys: %s", reason);
+        return false;
+    }
     if (!config->cluster_node_id && config->cluster_seeds.len)
         say(node, CONFIG_LOG_WARNING, "cluster-seeds" RUNS_ALONE);
     else if (!config->cluster_node_id && config->cluster_replication_factor)
