@@ -1,6 +1,40 @@
-/* The lease: which node is the home, who votes, and which entries of the home log are committed.
+/* The lease: which node is the home, who votes, and which entries of the home log are committed. It is Raft's
+ * election with leases, and with nothing on disk. Pure: it does no I/O, reads no clock and does not allocate.
+ * The caller moves the entries. A message is the whole state of its sender, so only the newest one matters.
  *
- * Pure: it does no I/O, reads no clock and does not allocate. The caller moves the entries (home/home.h). */
+ *                enough free nodes              their votes            it should hand over,
+ *                are not ahead of it                                   and has a successor
+ *     FOLLOWER ──────────────────────▶ CANDIDATE ──────────▶ HOME ──────────────────────▶ RESIGNING
+ *        ▲                                 │ it cannot win,    │ no lease, a higher term,     │ the successor
+ *        │                                 │ a time-out        │ a better group               │ has all; or
+ *        └─────────────────────────────────┴───────────────────┴──────────────────────────────┘ a time-out
+ *
+ * A follower's answer to a heartbeat is a grant: it will not vote for LEASE_US, unless that home releases it.
+ * A node that is bound by no grant and adds no entries is free. What a node knows of its own past:
+ *
+ *                   a home with a lease, or one that              all that such a home
+ *                   it voted for, after the wait                  had by then
+ *     a start ──▶ lost ────────────────────────────▶ trusted ◀──────────────────────▶ may vote
+ *     another group                             its grants count      a copy      its votes and entries count
+ *
+ * A candidate needs a majority of the voters in its log that may vote. Or it needs each voter and member
+ * that is not forgotten, whatever they have lost, and these must be a majority of the voters.
+ *
+ * Invariants:
+ *  1. The leases of two homes of a group never overlap, if clock rates differ by at most 5 %.
+ *  2. A committed entry is in the log of each later home of its group, unless a majority of the voters has
+ *     lost state or is forgotten at one time.
+ *  3. Only a free node votes or campaigns. It then follows no lower term, unless that term's home proves with
+ *     a later lease that the campaign has failed.
+ *  4. A campaign is shorter than half the wait after a start, so no vote outlives the memory of it.
+ *  5. Voters change one at a time: after the term's first entry and the last change are committed, and the
+ *     present voters have granted all of the lease.
+ *  6. A node that has not heard of enough free nodes starts no term.
+ *
+ * They assume that one process at a time has a node ID, that a node with a log has its member table
+ * too, and that nodes which go on as a majority elsewhere are not forgotten.
+ *
+ * One thread at a time. Tests: test/unit/lease_test.c, test/spin/lease.pml. */
 #ifndef WEFT_CLUSTER_LEASE_LEASE_H
 #define WEFT_CLUSTER_LEASE_LEASE_H
 
@@ -63,6 +97,7 @@ struct lease *lease_create(uint64_t origin, int64_t now_us);
 void lease_destroy(struct lease *lease);
 const struct lease_status *lease_status(const struct lease *lease);
 
+/* A link that closes must be missing from `linked` in at least one step. */
 void lease_step(struct lease *lease, const struct lease_facts *facts);
 /* A step with a message of the process `origin`. False: it is malformed, and nothing has changed. */
 bool lease_receive(struct lease *lease, const struct lease_facts *facts, uint64_t origin,
