@@ -53,17 +53,6 @@ static void take_commands(struct cluster_thread *t)
                      (struct membership_event){.kind = ON_FORGET, .node = (unsigned)__builtin_ctzll(nodes)});
 }
 
-static void warn_of_claims(struct cluster_thread *t)
-{
-    const char *command = atomic_load(&t->shared->claim);
-    if (!command || t->has_warned_of_claims || !t->status->linked) return;
-    t->has_warned_of_claims = true;
-    cluster_say(t, CONFIG_LOG_WARNING,
-                "A client uses '%s'. Pops, XREADGROUP and SET NX hold on one node only: clients of two nodes "
-                "may both get the same job or lock. Send them to one node (docs/replication.md)",
-                command);
-}
-
 static void tick(struct cluster_thread *t)
 {
     t->tick_us = t->now_us + (int64_t)MEMBERSHIP_TICK_MS * 1000;
@@ -87,7 +76,7 @@ static void tick(struct cluster_thread *t)
     if (t->status->state != MEMBERSHIP_LOADING) cluster_publish_members(t);
     cluster_save_table(t);
     subscribers_tick(t);
-    warn_of_claims(t);
+    claims_tick(t);
     trouble_step(t);
 }
 
@@ -449,6 +438,7 @@ void cluster_destroy(struct cluster *cluster)
     tls_context_release(t->host.tls_out);
     free(atomic_load(&cluster->table_path));
     free(t->table_path);
+    claims_free(&cluster->claims);
     free(t->draft);
     free((char *)t->secret.ptr);
     free(t);

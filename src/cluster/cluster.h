@@ -29,6 +29,7 @@
 #include <stdlib.h>
 
 #include "cluster/causal.h"
+#include "cluster/claims.h"
 #include "cluster/frame.h"
 #include "cluster/hot/subscriptions.h"
 #include "cluster/membership/membership.h"
@@ -164,7 +165,6 @@ struct cluster {
     _Atomic uint64_t restorers;  /* node IDs: they restore other parts of the archive than this node */
     _Atomic bool waits_for_data; /* it is empty, and its archive says that another member is not */
     _Atomic bool stop;
-    const char *_Atomic claim; /* the first command with COMMAND_CLAIMS that has run */
 
     /* To the shards. */
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
@@ -186,6 +186,7 @@ struct cluster {
     struct causal_shared causal;
     struct spread_shared spread;
     struct transit transit;
+    struct claims claims;
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;
 

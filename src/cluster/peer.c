@@ -404,6 +404,7 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     case LINK_REQUESTS:
     case LINK_REPLIES: transit_receive(link, message, len); return;
     case LINK_HOT: hot_take(link, &reader); break;
+    case LINK_CLAIMS: claims_take(link, &reader); break;
     case LINK_TAKEN: handover_take(link, &reader); break;
     case LINK_CLOCK: reader_require(&reader, clock_take(link, read_rest(&reader))); break;
     case LINK_GOSSIP: take_gossip(link, &reader); break;

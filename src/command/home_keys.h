@@ -58,5 +58,6 @@ static inline enum key_class home_keys_classify(const struct home_keys *keys, st
 
 /* The patterns that a preset stands for, with spaces between; NULL: there is none of this name. */
 const char *home_keys_preset(struct slice name);
+const char *home_keys_preset_matching(struct slice key); /* its name; NULL: none has this key */
 
 #endif

@@ -200,6 +200,7 @@ struct config {
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
     enum config_log loglevel;
     enum config_log_format log_format;
+    bool hide_user_data_from_log;
     /* persistence */
     bool repair; /* at this start */
     bool save_rdb;

@@ -355,6 +355,14 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     }
 }
 
+static void look_at_claims(struct doctor_claims *out, const struct cluster *cluster, bool hides)
+{
+    const struct claims_advice advice = claims_advice(&cluster->claims);
+    _Static_assert(sizeof advice.text <= sizeof out->text, "the advice fits");
+    *out = (struct doctor_claims){.peer = advice.peer, .since_us = advice.since_us};
+    if (!hides) memcpy(out->text, advice.text, sizeof advice.text);
+}
+
 static void look_at_archive(struct doctor_case *c, const struct archive *archive)
 {
     struct archive_report report;
@@ -436,6 +444,7 @@ static void examine(const struct node *node, int64_t now_us, const void *argumen
     e->c.readers.worst.is_hidden = !q->shows_names;
     count_slow_log(g);
     look_at_node(&e->c, node, &part_of(parts, 0)->replica);
+    if (node->cluster) look_at_claims(&e->c.claims, node->cluster, q->hides_keys);
     if (!q->shows_names) e->c.bucket.error[0] = 0; /* it may name a host, a path or an account */
     e->count = doctor_examine(&e->c, e->findings);
     q->reply(e, out);

@@ -5,6 +5,7 @@
 #include "base/mutant.h"
 #include "cluster/shard/adopt.h"
 #include "command/string/msetex.h"
+#include "config/config_text.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
 
@@ -200,17 +201,29 @@ static int64_t suspended_since_ms(const struct peers_shard *own)
 
 /* ---- commands ---- */
 
-static void note_claim(struct cluster *cluster, const struct command_context *ctx)
+static bool is_claim(const struct command_context *ctx)
 {
-    if (atomic_load_explicit(&cluster->claim, memory_order_relaxed)) return;
-    int options_at = ctx->argc;
-    if (ctx->command->handler == cmd_set) options_at = 3;
-    if (ctx->command->handler == cmd_msetex) options_at = msetex_options_at(ctx->argv, ctx->argc);
-    bool claims = ctx->command->handler != cmd_set && ctx->command->handler != cmd_msetex;
-    for (int i = options_at; options_at && !claims && i < ctx->argc; i++)
-        claims =
-            command_arg_is(ctx, i, "NX") || command_arg_is(ctx, i, "IFEQ") || command_arg_is(ctx, i, "IFDEQ");
-    if (claims) atomic_store(&cluster->claim, ctx->command->full_name);
+    if (ctx->in_script || (ctx->command->handler != cmd_set && ctx->command->handler != cmd_msetex))
+        return true;
+    const int options_at = ctx->command->handler == cmd_set ? 3 : msetex_options_at(ctx->argv, ctx->argc);
+    for (int i = options_at; options_at && i < ctx->argc; i++)
+        if (command_arg_is(ctx, i, "NX") || command_arg_is(ctx, i, "IFEQ") || command_arg_is(ctx, i, "IFDEQ"))
+            return true;
+    return false;
+}
+
+static __attribute__((noinline)) void note_claims(const struct shard *shard,
+                                                  const struct command_context *ctx)
+{
+    struct command_keys keys;
+    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++) {
+        for (uint32_t k = 0; k < range->count; k++) {
+            const struct slice name = ctx->argv[range->first + k * range->step];
+            if (home_keys_classify(ctx->home_keys, name) == KEY_ORDINARY)
+                claims_note(&shard_node(shard)->cluster->claims, ctx->db, name, shard_monotonic_us(shard));
+        }
+    }
 }
 
 static bool reserve(const struct shard *shard, const struct session *session,
@@ -219,7 +232,7 @@ static bool reserve(const struct shard *shard, const struct session *session,
     struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 partitions = {0};
     if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(ctx)) return false; /* M1 of placement/map.h */
-    if (ctx->command->flags & COMMAND_CLAIMS) note_claim(cluster, ctx);
+    if ((ctx->command->flags & COMMAND_CLAIMS || ctx->in_script) && is_claim(ctx)) note_claims(shard, ctx);
     if (ctx->partition) return crdt_reserve(cluster->partitions[ctx->partition->id].crdt);
     dispatch_partitions(shard, session, ctx->command, ctx->argv, ctx->argc, &partitions);
     for (int p = bitmap_next(&partitions, 0); p >= 0; p = bitmap_next(&partitions, (unsigned)p + 1))
@@ -272,6 +285,8 @@ static void start(struct shard *shard)
     own->cluster = cluster;
     own->lane = &cluster->lanes[shard_index(shard)];
     peers_take_map(own);
+    if (shard_index(shard) == 0)
+        claims_set_patterns(&cluster->claims, config_text_slice(&shard_config(shard)->cluster_home_keys));
     atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard_index(shard));
     shard_env(shard)->peers = &cluster->crdt.hooks;
     shard_env(shard)->replica = (uint16_t)(cluster->node * STREAM_ID_STARTS +
@@ -294,7 +309,9 @@ static void stop(struct shard *shard)
 static void configure(struct shard *shard)
 {
     struct cluster *cluster = shard_node(shard)->cluster;
-    if (cluster && shard_index(shard) == 0) peers_configure(cluster, shard_config(shard));
+    if (!cluster || shard_index(shard) != 0) return;
+    peers_configure(cluster, shard_config(shard));
+    claims_set_patterns(&cluster->claims, config_text_slice(&shard_config(shard)->cluster_home_keys));
 }
 
 static bool delays_stop(const struct shard *shard)

@@ -85,6 +85,7 @@ void peers_configure(struct cluster *cluster, const struct config *config)
     atomic_store(&cluster->evicts,
                  config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
     atomic_store(&cluster->spread.grace_ms, config->cluster_grace_ms);
+    atomic_store(&cluster->claims.hides_from_log, config->hide_user_data_from_log);
     atomic_store(&cluster->is_logged, persist_logs(config));
     atomic_store(&cluster->is_stored, persist_is_on(config));
     snprintf(path, sizeof path, "%s/" LOG_FOLDER "/members", config->dir.len ? config->dir.ptr : ".");
