@@ -32,7 +32,7 @@ ROWS = (
     'cluster/membership',
     'cluster/placement',
     'cluster/lease',
-    'cluster cluster/adopt cluster/hot',
+    'cluster cluster/adopt cluster/hot cluster/home',
     'cluster/shard',
     'cluster/slots',
     'cluster/forward',

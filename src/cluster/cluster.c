@@ -107,6 +107,7 @@ static void step(struct cluster_thread *t)
     else
         replog_step(t);
     repair_pass_step(t);
+    home_step(t);
     transit_step(t);
     link_step_all(t);
     status_publish_lag(t);
@@ -194,7 +195,8 @@ int64_t cluster_lie_down(struct cluster *cluster)
 {
     struct cluster_thread *t = cluster->thread;
     if (t->is_over) return t->now_us + SLOW_POLL_US;
-    const int64_t until_us = next_look_us(t);
+    int64_t until_us = next_look_us(t);
+    if (home_due_us(t) < until_us) until_us = home_due_us(t);
     if (until_us <= t->now_us + POLL_US) return until_us;
     atomic_store(&cluster->epochs.asleep, true); /* what shards have done before this is seen below */
     publish_changes(t, true);
@@ -381,7 +383,8 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     clock_begin(t);
     const char *why = check_config(t, config);
     if (!why) why = begin_membership(t, config);
-    if (!why && (!adoption_create(t, config) || !spread_create(t, config))) why = "no memory for the cluster";
+    if (!why && (!adoption_create(t, config) || !spread_create(t, config) || !home_create(cluster)))
+        why = "no memory for the cluster";
     if (!why) t->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
     if (why) snprintf(error, error_len, "%s", why);
     if (!why && t->secret.ptr && t->draft && t->own && cluster->subscribers &&
@@ -424,6 +427,7 @@ void cluster_destroy(struct cluster *cluster)
     free_mail(cluster);
     transit_free(&cluster->transit);
     hot_free(cluster);
+    home_destroy(cluster);
     adoption_destroy(cluster);
     causal_free(t);
     spread_free(t);

@@ -31,6 +31,7 @@
 #include "cluster/causal.h"
 #include "cluster/claims.h"
 #include "cluster/frame.h"
+#include "cluster/home/home.h"
 #include "cluster/hot/subscriptions.h"
 #include "cluster/membership/membership.h"
 #include "cluster/parcel.h"
@@ -187,6 +188,7 @@ struct cluster {
     struct spread_shared spread;
     struct transit transit;
     struct claims claims;
+    struct home_shared home;
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;
 

@@ -36,6 +36,8 @@ enum link_message {
     LINK_CLAIMS,         /* hash u64 | key, for each sample (claims.h) */
     LINK_HOT,            /* hot/subscriptions.h */
     LINK_SOURCES,        /* function libraries or scripts (shard/peers_sources.c) */
+    LINK_LEASE,          /* lease/lease.h */
+    LINK_HOME,           /* home/internal.h */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

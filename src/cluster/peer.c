@@ -202,6 +202,7 @@ static void send_frames(struct cluster_link *link, struct link_follow *follow)
 void peer_fill(struct cluster_link *link)
 {
     tell_aliases(link);
+    home_fill(link); /* first: entries come before the replies that show them */
     transit_fill(link);
     acknowledge(link);
     ask_for_ack(link);
@@ -403,6 +404,8 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     case LINK_SOURCES:
     case LINK_REQUESTS:
     case LINK_REPLIES: transit_receive(link, message, len); return;
+    case LINK_LEASE: home_take_lease(link, &reader); break;
+    case LINK_HOME: home_take_message(link, &reader); break;
     case LINK_HOT: hot_take(link, &reader); break;
     case LINK_CLAIMS: claims_take(link, &reader); break;
     case LINK_TAKEN: handover_take(link, &reader); break;

@@ -195,6 +195,13 @@ static void update_status(struct membership *m)
     struct membership_status *status = &m->status;
     uint64_t nodes = member_table_nodes(&status->table), self = node_bit(own_node(m)), silent = 0;
     bool alone = is_alone(m, nodes);
+    status->nodes = nodes;
+    status->forgotten = 0;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (status->table.entries[node].flags & MEMBER_IS_FORGOTTEN) status->forgotten |= node_bit(node);
+    status->has_all_seeds = true;
+    for (unsigned i = 0; i < m->options.seed_count; i++)
+        status->has_all_seeds &= m->targets[FIRST_SEED + i].origin != 0;
     uint64_t members = m->has_repaired || alone ? nodes | status->linked | self : UINT64_MAX;
     for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
         if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;

@@ -193,6 +193,8 @@ struct membership_status {
     enum membership_health health;
     uint64_t origin;
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
+    uint64_t nodes, forgotten;        /* by the table */
+    bool has_all_seeds;               /* each has been reached, or is this node */
     bool drains;
     struct member_table table;
 };

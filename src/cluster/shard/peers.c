@@ -4,6 +4,7 @@
 #include "base/crc.h"
 #include "base/mutant.h"
 #include "cluster/shard/adopt.h"
+#include "cluster/shard/home.h"
 #include "command/string/msetex.h"
 #include "config/config_text.h"
 #include "shard/pubsub/counts.h"
@@ -104,7 +105,11 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 {
     struct peers_shard *own = state;
     const struct cluster_partition *part = &own->cluster->partitions[record->partition];
-    if (UNLIKELY(!part->is_active || record->is_home)) return false;
+    if (UNLIKELY(record->is_home)) {
+        home_take_record(shard, record);
+        return false;
+    }
+    if (UNLIKELY(!part->is_active)) return false;
     if (UNLIKELY(own->is_visiting && part->receiver)) count_joined_key(own, record);
     if (UNLIKELY(part->hot_table != NULL))
         own->lane->wakes |= hot_note_change(own->cluster, record, shard_monotonic_us(shard));
@@ -232,6 +237,7 @@ static bool reserve(const struct shard *shard, const struct session *session,
     struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 partitions = {0};
     if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(ctx)) return false; /* M1 of placement/map.h */
+    if (UNLIKELY(ctx->uses_home) && !ctx->env->peers) return true;               /* it has only home keys */
     if ((ctx->command->flags & COMMAND_CLAIMS || ctx->in_script) && is_claim(ctx)) note_claims(shard, ctx);
     if (ctx->partition) return crdt_reserve(cluster->partitions[ctx->partition->id].crdt);
     dispatch_partitions(shard, session, ctx->command, ctx->argv, ctx->argc, &partitions);

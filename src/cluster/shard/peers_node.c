@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/shard/adopt.h"
+#include "cluster/shard/home.h"
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
 #include "persist/wal/log.h"
@@ -115,10 +116,6 @@ static bool create_crdts(struct node *node)
     struct cluster *cluster = node->cluster;
     cluster->crdt.emit = peers_emit;
     node->crdt = &cluster->crdt;
-    struct partition *locked = node->partitions[HOME_PARTITION];
-    node->home = home_store_create(locked->databases, node->memory, locked->limit_bytes);
-    if (!node->home) return false;
-    locked->home = &node->home->partition;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         struct crdt *crdt = crdt_create(&cluster->crdt, node->partitions[p], node->memory);
         if (!crdt) return false;
@@ -167,7 +164,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
     node->subscribers = node->cluster->subscribers;
     peers_configure(node->cluster, config);
     snprintf(error, error_len, "no memory or address space for the cluster");
-    return create_crdts(node) && adopt_open(node->cluster);
+    return create_crdts(node) && home_open(node, config) && adopt_open(node->cluster);
 }
 
 void peers_stop(struct node *node)
@@ -189,6 +186,7 @@ void peers_close(struct node *node)
         crdt_destroy(cluster->partitions[p].crdt);
     }
     adopt_close(cluster);
+    home_close(node);
     cluster_destroy(cluster);
     node->cluster = NULL;
     node->subscribers = NULL;
