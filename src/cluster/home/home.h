@@ -132,6 +132,9 @@ struct home_shared {
     _Atomic uint64_t indexes[ORIGIN_NODES]; /* at the home: what each follower has */
     _Atomic bool may_vote, is_used;         /* the latter: the cluster has or wants home keys */
 
+    _Atomic uint64_t changes;         /* from one serving term to another */
+    _Atomic bool has_waited_for_vote; /* it has been able to vote since its start, or gave up waiting */
+
     struct home_thread *thread;
     struct home_work *work; /* cluster/shard/home.h */
 };

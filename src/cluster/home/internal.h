@@ -57,6 +57,7 @@ struct home_thread {
     uint32_t closings, breaks, told_round;
     bool wakes_shard;
     uint64_t last_home_term; /* the newest that has served */
+    int64_t serves_since_us; /* this node; 0: not yet */
     struct home_stream streams[ORIGIN_NODES];
     uint64_t streaming; /* node IDs */
     uint64_t copies;

@@ -1,8 +1,9 @@
 /* Home keys on the cluster thread: runs the lease, and tells the shards what it has decided. See home.h. */
 #include "cluster/home/internal.h"
 
-#define RETRY_US    1000
-#define QUIET_TICKS (LEASE_US / 2000 / MEMBERSHIP_TICK_MS) /* half a lease */
+#define RETRY_US     1000
+#define QUIET_TICKS  (LEASE_US / 2000 / MEMBERSHIP_TICK_MS) /* half a lease */
+#define VOTE_WAIT_US (INT64_C(2) * LEASE_US)                /* the wait after a start, and an election */
 
 static struct home_thread *own_of(const struct cluster_thread *t)
 {
@@ -195,6 +196,7 @@ static void note_new_home(struct cluster_thread *t, uint64_t term)
     const unsigned old = home_of_term(own->last_home_term);
     struct cluster_link *link = old && old != t->shared->node ? link_find(t, home_link_to(t, old)) : NULL;
     if (link && link->quiet_ticks > QUIET_TICKS && !link->is_paused) link_fail(link, CAUSE_TIMEOUT);
+    if (old) atomic_fetch_add(&t->shared->home.changes, 1);
     own->last_home_term = term;
     if (home_of_term(term) == t->shared->node)
         cluster_notify(t, 0, CONFIG_LOG_NOTICE, "This node is the home");
@@ -234,6 +236,18 @@ static void publish_followers(struct cluster_thread *t)
         atomic_store_explicit(&home->indexes[node], index, memory_order_relaxed);
         if (index < own->everywhere) own->everywhere = index;
     }
+}
+
+/* For /health/ready. The wait is bounded, since a node without a majority still serves all other keys. */
+static void publish_readiness(struct cluster_thread *t)
+{
+    struct home_shared *home = &t->shared->home;
+    struct home_thread *own = home->thread;
+    if (atomic_load(&home->has_waited_for_vote) || !atomic_load(&t->shared->serves)) return;
+    if (!own->serves_since_us) own->serves_since_us = t->now_us;
+    const bool votes = own->status->may_vote && own->ring.newest.voters & node_id_bit(t->shared->node);
+    const bool is_late = t->now_us > own->serves_since_us + VOTE_WAIT_US + t->spread.patience_us;
+    if (votes || is_late) atomic_store(&home->has_waited_for_vote, true);
 }
 
 static void publish_status(struct cluster_thread *t)
@@ -286,6 +300,7 @@ void home_step(struct cluster_thread *t)
                    (uint64_t)atomic_load(&t->shared->backlog_limit) / 4);
     publish_route(t);
     publish_status(t);
+    publish_readiness(t);
     uint64_t shards = own->wakes_shard;
     if (own->told_round != atomic_load_explicit(&home->commit_round, memory_order_relaxed))
         shards |= atomic_exchange(&home->reply_waiters, 0);
