@@ -131,7 +131,7 @@ static void begin_stop(struct cluster_thread *t)
 }
 
 /* Its peers have all its changes, or are too slow. A node that keeps no data, or is drained, ceases to be a
- * member. */
+ * member. A witness stays one unless it is drained, since its vote is needed again. */
 static bool has_left(struct cluster_thread *t)
 {
     bool is_acked = !t->cutting;
@@ -151,7 +151,8 @@ static bool has_left(struct cluster_thread *t)
     }
     if (is_late) return true;
     if (!is_acked && t->now_us < t->stop_us + LEAVE_US / 2) return false;
-    const bool leaves = !atomic_load(&t->shared->is_stored) || spread_is_drained(t);
+    const bool stays = atomic_load(&t->shared->is_stored) || atomic_load(&t->shared->home.is_witness);
+    const bool leaves = !stays || spread_is_drained(t);
     if (leaves && t->origins[t->shared->node] == t->own->origin) {
         cluster_tell(t, (struct membership_event){.kind = ON_LEAVE});
         for (struct cluster_link *link = t->links; link; link = link->next)
@@ -261,6 +262,8 @@ static const char *check_config(struct cluster_thread *t, const struct config *c
         return "cluster-zone must have at most 63 ASCII characters, and no space, comma or equals sign";
     if (config->cluster_replication_factor && t->shared->is_causal)
         return "consistency causal needs cluster-replication-factor all";
+    if (config->cluster_witness && t->shared->is_causal)
+        return "cluster-witness needs consistency eventual: with causal, every node holds all partitions";
     if (config->cluster_secret.len < SECRET_LEAST)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "cluster-secret is short: whoever reaches the cluster-port can try guesses without a "
@@ -308,6 +311,8 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
                                          .factor = (uint8_t)config->cluster_replication_factor};
     if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
     options.endpoint = own_endpoint(config);
+    options.is_witness = config->cluster_witness;
+    atomic_store(&t->shared->home.is_witness, config->cluster_witness);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
     if (seeds && are_valid) t->membership = membership_create(&options);
     free(seeds);

@@ -187,7 +187,7 @@ struct config {
         cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_grace_ms,
         cluster_hot_replicas_percent;
     int64_t cluster_replication_factor; /* 0: all */
-    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone;
+    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness;
     int64_t cluster_announce_tls_port;
     struct config_text cluster_announce_hostname;
     enum config_endpoint cluster_preferred_endpoint_type;

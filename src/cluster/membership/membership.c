@@ -124,6 +124,7 @@ static void claim_entry(struct membership *m)
         m->options.endpoint};
     memcpy(own.zone, m->options.zone, sizeof own.zone);
     if (m->status.drains) own.flags |= MEMBER_IS_DRAINING;
+    if (m->options.is_witness) own.flags |= MEMBER_IS_WITNESS;
     if (!own.address.host[0]) memcpy(own.address.host, m->observed_host, sizeof own.address.host);
     if (m->status.state == MEMBERSHIP_SERVING) own.flags |= MEMBER_IS_SERVING;
     if (m->options.has_automatic_id) own.flags |= MEMBER_HAS_AUTOMATIC_ID;

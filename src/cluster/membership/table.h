@@ -39,6 +39,7 @@ enum member_flag {
     MEMBER_HAS_AUTOMATIC_ID = 2,
     MEMBER_IS_FORGOTTEN = 4,
     MEMBER_IS_DRAINING = 16,
+    MEMBER_IS_WITNESS = 128,
 };
 
 struct member_entry {

@@ -23,7 +23,7 @@ void topology_take(const struct shard *shard, struct topology *topology)
     topology->self = cluster ? cluster->node : LONE_NODE;
     topology->members = topology->reachable = UINT64_C(1) << topology->self;
     if (cluster) {
-        topology->members |= peers_state(shard)->map->members;
+        topology->members |= peers_state(shard)->map->members & ~peers_state(shard)->map->witnesses;
         topology->reachable |= peers_state(shard)->map->linked;
     }
     for (unsigned p = 0; p < PARTITION_COUNT; p++)

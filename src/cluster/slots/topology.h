@@ -15,7 +15,7 @@
 /* Sets of nodes have a bit for each node ID. */
 struct topology {
     unsigned self;
-    uint64_t members, reachable;
+    uint64_t members, reachable;        /* `members` has this node, and no other witness */
     uint8_t primaries[PARTITION_COUNT]; /* 0: no reachable node serves it */
 };
 
