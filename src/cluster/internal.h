@@ -123,6 +123,7 @@ struct cluster_link {
     int64_t acked_us, opened_us;
     uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
     bool was_catching_up;
+    uint32_t told_patterns; /* the version of home/view.h */
 };
 
 /* ---- catching up ---- */

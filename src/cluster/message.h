@@ -38,6 +38,8 @@ enum link_message {
     LINK_SOURCES,        /* function libraries or scripts (shard/peers_sources.c) */
     LINK_LEASE,          /* lease/lease.h */
     LINK_HOME,           /* home/internal.h */
+    LINK_PATTERNS,       /* home/settings.h */
+    LINK_MOVE,           /* shard/home_move.h */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

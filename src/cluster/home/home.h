@@ -24,9 +24,11 @@
 #include <stdlib.h>
 
 #include "base/inbox.h"
+#include "cluster/home/view.h"
 #include "cluster/lease/lease.h"
 #include "command/home_keys.h"
 #include "io/mutex.h"
+#include "record/lane.h"
 
 #define HOME_WINDOW_BYTES (8 << 20)
 #define HOME_PARTS_BYTES  (1 << 20) /* of a copy, between shard 0 and the link */
@@ -134,6 +136,8 @@ struct home_shared {
 
     _Atomic uint64_t changes;         /* from one serving term to another */
     _Atomic bool has_waited_for_vote; /* it has been able to vote since its start, or gave up waiting */
+    struct home_view view;                               /* home_patterns() reads it */
+    _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
 
     struct home_thread *thread;
     struct home_work *work; /* cluster/shard/home.h */

@@ -82,7 +82,7 @@ static bool take_entries(struct cluster_thread *t, struct reader *reader)
 static bool begin_copy(struct cluster_thread *t)
 {
     struct home_thread *own = own_of(t);
-    if (!home_order(t, HOME_COPY_BEGIN, (struct home_letter){0})) return false;
+    if (!home_order(t, HOME_COPY_BEGIN, (struct home_letter){.mark.group = own->status->group})) return false;
     home_ring_reset(&own->ring, (struct home_mark){0});
     own->source.is_copying = true;
     own->everywhere = 0;

@@ -27,6 +27,7 @@ void home_close(struct node *node)
     home_copy_cancel(work, UINT64_MAX);
     buffer_free(&work->records);
     buffer_free(&work->head);
+    home_settings_close(work);
     free(work);
 }
 
@@ -189,6 +190,7 @@ static void take_keys(struct home_shard *own)
     home_keys_release(own->keys);
     own->keys = home_current_keys(own->shared);
     shard_context(own->shard)->home_keys = own->keys;
+    atomic_store(&own->shared->shard_keys_versions[shard_index(own->shard)], own->keys_version);
 }
 
 static void start(struct shard *shard)
@@ -233,7 +235,9 @@ static void begin(struct shard *shard)
 
 static void background(struct shard *shard)
 {
-    if (shard_index(shard) == 0) home_apply_some(home_state(shard));
+    if (shard_index(shard) != 0) return;
+    home_apply_some(home_state(shard));
+    home_move_some(home_state(shard));
 }
 
 static void end(struct shard *shard)

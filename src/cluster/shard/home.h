@@ -12,6 +12,7 @@
 extern const struct service home_service;
 
 struct home_copy;
+struct home_moves;
 
 /* Of whoever holds HOME_PARTITION. */
 struct home_work {
@@ -21,6 +22,7 @@ struct home_work {
     bool is_broken;        /* until a copy begins */
     struct home_copy *copies;
     struct applier applier;
+    struct home_moves *moves; /* shard 0's, even without the lock */
 };
 
 /* The service's state on one shard. */
@@ -42,6 +44,7 @@ struct home_shard {
     struct letter *first, *last; /* that it has taken from the inbox */
     int64_t due_us;
     bool has_copies;
+    int64_t moves_until_us; /* the end of the slice */
 };
 
 static inline struct home_shard *home_state(const struct shard *shard)
@@ -70,7 +73,25 @@ void home_copy_cancel(struct home_work *work, uint64_t nodes);
 void home_copy_follow(struct home_work *work, const struct record *record);
 bool home_copy_some(struct home_shard *own); /* true: it could go on at once */
 
+/* ---- home_move.c ---- */
+void home_move_some(struct home_shard *own); /* on shard 0, after home_apply_some() */
+
+/* A record of an ordinary partition. If its key has the name of a home key, the home will adopt it. */
+static inline void home_note_stray(struct shard *shard, struct cluster *cluster, const struct record *record)
+{
+    if (UNLIKELY(home_keys_classify(shard_context(shard)->home_keys, record->key) == KEY_AT_HOME) &&
+        record->op != RECORD_KEY_DELETE && record->op < RECORD_FLUSH)
+        atomic_store(&cluster->home.view.has_strays, true);
+}
+
+/* ---- home_orphans.c ---- */
+void home_orphans_keep(struct home_shard *own, uint64_t next_group); /* before a copy; needs the lock */
+
 /* ---- home_settings.c ---- */
+void home_settings_close(struct home_work *work);
+/* CONFIG SET. False: `error` says why the patterns cannot change now. The request is made on shard 0. */
+bool home_settings_allow(const struct node *node, struct slice text, char *error, size_t error_len);
+void home_settings_request(struct shard *shard, struct slice text);
 bool home_settings_open(struct home_shared *shared, const struct config *config); /* false: no memory */
 void home_settings_begin_term(struct home_shard *own); /* these two need the lock */
 void home_settings_changed(struct home_shard *own);

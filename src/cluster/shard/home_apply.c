@@ -96,7 +96,10 @@ static void carry_out(struct home_shard *own, const struct home_letter *letter)
     case HOME_COPY_PART:
         if (!work->is_broken && !apply_records(own, home_letter_bytes(letter))) home_break(own);
         break;
-    case HOME_COPY_BEGIN: begin_copy(own); break;
+    case HOME_COPY_BEGIN:
+        home_orphans_keep(own, letter->mark.group);
+        begin_copy(own);
+        break;
     case HOME_OPEN: open_term(own, letter->mark); break;
     case HOME_VOTERS: change_voters(own, &letter->mark); break;
     case HOME_CLOSE: close_term(own); break;

@@ -109,6 +109,7 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
         home_take_record(shard, record);
         return false;
     }
+    home_note_stray(shard, own->cluster, record);
     if (UNLIKELY(!part->is_active)) return false;
     if (UNLIKELY(own->is_visiting && part->receiver)) count_joined_key(own, record);
     if (UNLIKELY(part->hot_table != NULL))
