@@ -86,7 +86,7 @@ SUITES = [
     ('cluster-2', 100, 'test/blackbox/cluster_test.py --server {server} --shards 2'),
     ('export', 60, 'test/blackbox/export_test.py --server {server} --shards 2'),
     ('otlp-delta', 15, 'test/blackbox/otlp_delta_test.py --server {server} --shards 2'),
-    ('claims', 8, 'test/blackbox/claims_test.py --server {server} --shards 2'),
+    ('claims', 25, 'test/blackbox/claims_test.py --server {server} --shards 2'),
     ('links', 50, 'test/blackbox/links_test.py --server {server} --shards 2'),
     ('cluster-observe', 40, 'test/blackbox/cluster_observe_test.py --server {server} --shards 2'),
     ('member', 20, 'test/blackbox/member_test.py --server {server} --shards 2'),

@@ -172,27 +172,21 @@ bool claims_compare(struct claims *claims, unsigned peer, struct reader *samples
 
 void claims_set_patterns(struct claims *claims, struct slice text)
 {
-    char *copy = strndup(text.len ? text.ptr : "", text.len);
-    if (copy) free(atomic_exchange(&claims->new_patterns, copy));
-}
-
-/* True: they have changed. */
-static bool take_patterns(struct claims *claims)
-{
-    char *patterns = atomic_exchange(&claims->new_patterns, NULL);
-    if (!patterns) return false;
-    const bool has_changed = claims->patterns && strcmp(patterns, claims->patterns) != 0;
+    const char *old = claims->patterns ? claims->patterns : "";
+    if (slice_equal(text, (struct slice){old, strlen(old)})) return;
+    char *copy = strndup(text.ptr, text.len);
+    if (!copy) return;
     free(claims->patterns);
-    claims->patterns = patterns;
-    return has_changed;
+    claims->patterns = copy;
+    for (size_t i = 0; i < CLAIMS_HASHES; i++) atomic_store(&claims->hashes[i], 0);
+    claims->conflict_count = 0;
+    publish(claims);
 }
 
 void claims_expire(struct claims *claims, int64_t now_us)
 {
-    const bool forgets_all = take_patterns(claims);
     unsigned kept = 0;
-    for (size_t i = 0; forgets_all && i < CLAIMS_HASHES; i++) atomic_store(&claims->hashes[i], 0);
-    for (unsigned i = 0; !forgets_all && i < claims->conflict_count; i++)
+    for (unsigned i = 0; i < claims->conflict_count; i++)
         if (now_us < claims->conflicts[i].seen_us + CLAIMS_LASTS_US)
             claims->conflicts[kept++] = claims->conflicts[i];
     if (kept == claims->conflict_count) return;
@@ -202,6 +196,5 @@ void claims_expire(struct claims *claims, int64_t now_us)
 
 void claims_free(struct claims *claims)
 {
-    free(atomic_load(&claims->new_patterns));
     free(claims->patterns);
 }

@@ -48,8 +48,7 @@ struct claims {
     struct claims_sample samples[CLAIMS_SAMPLES];
     _Atomic uint32_t round;
     _Atomic bool hides_from_log; /* hide-user-data-from-log */
-    _Atomic(char *) new_patterns;
-    _Atomic uint32_t version; /* odd while `advice` changes */
+    _Atomic uint32_t version;    /* odd while `advice` changes */
     _Atomic uint64_t advice[sizeof(struct claims_advice) / 8];
     /* The cluster thread's own: */
     char *patterns; /* of cluster-home-keys; or NULL */
@@ -60,13 +59,13 @@ struct claims {
 
 /* ---- any thread ---- */
 void claims_note(struct claims *claims, uint8_t db, struct slice key, int64_t now_us);
-void claims_set_patterns(struct claims *claims, struct slice text); /* a change forgets all claims */
 struct claims_advice claims_advice(const struct claims *claims);
 
 /* ---- the cluster thread ---- */
 void claims_write_samples(struct claims *claims, struct buffer *out); /* and makes room for new ones */
 /* Reads what a peer has written. True: there is a new conflict. */
 bool claims_compare(struct claims *claims, unsigned peer, struct reader *samples, int64_t now_us);
+void claims_set_patterns(struct claims *claims, struct slice text); /* a change forgets all claims */
 void claims_expire(struct claims *claims, int64_t now_us);
 void claims_free(struct claims *claims);
 

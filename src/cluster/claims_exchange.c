@@ -1,6 +1,7 @@
 /* Sends this node's samples of claims to its peers, and logs what theirs reveal. See claims.h. */
 #include "cluster/internal.h"
 #include "cluster/message.h"
+#include "command/home_keys.h"
 
 #define SEND_EVERY_US 1000000
 
@@ -8,6 +9,9 @@ void claims_tick(struct cluster_thread *t)
 {
     struct claims *claims = &t->shared->claims;
     struct buffer samples = {0};
+    struct home_keys *keys = home_current_keys(&t->shared->home);
+    claims_set_patterns(claims, keys ? keys->text : SLICE(""));
+    home_keys_release(keys);
     claims_expire(claims, t->now_us);
     if (t->now_us < claims->sends_at_us) return;
     claims->sends_at_us = t->now_us + SEND_EVERY_US;

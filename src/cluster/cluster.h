@@ -214,6 +214,8 @@ struct cluster {
     _Atomic uint64_t compared_partitions, differing_keys;
     _Atomic uint64_t tree_bytes, link_bytes; /* memory of Merkle trees; of links' buffers */
     _Atomic uint64_t sent_bytes, received_bytes;
+    _Atomic int64_t homeless_since_us, fragile_since_us; /* monotonic; 0: it is not so (trouble.c) */
+    _Atomic unsigned voters_in_reach;
     _Atomic unsigned trouble_count;
     _Atomic bool has_duplicate_id; /* another process runs with this node's ID */
     struct cluster_trouble troubles[CLUSTER_TROUBLES];

@@ -88,6 +88,7 @@ struct home_keys *home_keys_create(struct slice old_text, struct slice new_text)
     char *texts = (char *)(keys->patterns + count);
     old_text = copy_to(texts, old_text);
     new_text = copy_to(texts + old_text.len, new_text);
+    keys->text = new_text;
     atomic_init(&keys->references, 1);
     keys->has_moving = !slice_equal(old_text, new_text);
     add_text(keys, old_text, keys->has_moving ? KEY_LEAVES_HOME : KEY_AT_HOME);

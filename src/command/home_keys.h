@@ -28,8 +28,9 @@ struct home_pattern {
 struct home_keys {
     struct bitmap256 first_bytes; /* of the names that may match */
     _Atomic uint32_t references;
-    bool has_all;    /* every key is a home key */
-    bool has_moving; /* the old and the new text differ */
+    bool has_all;      /* every key is a home key */
+    bool has_moving;   /* the old and the new text differ */
+    struct slice text; /* the new one */
     unsigned count;
     struct home_pattern patterns[];
 };

@@ -183,6 +183,9 @@ struct doctor_case {
     unsigned unserved_partitions;
     bool has_factor;
     struct doctor_claims claims;
+    int64_t homeless_since_us; /* it has home keys, and knows no home; 0: not so */
+    int64_t fragile_since_us;  /* the loss of one more voter would leave no majority; 0: not so */
+    unsigned voters, voters_in_reach;
     int64_t origins_many, origins_max; /* when to warn, and the limit; 0: it has no cluster */
 };
 
@@ -200,6 +203,7 @@ enum doctor_cause {
     DOCTOR_DEAD_MEMBER,
     DOCTOR_MISSING_KEYS,
     DOCTOR_NO_HOLDER,
+    DOCTOR_NO_HOME,
     DOCTOR_SLOW_DISK,
     DOCTOR_DIVERGENCE,
     DOCTOR_CLOCK_JUMP,
@@ -227,6 +231,7 @@ enum doctor_cause {
     DOCTOR_ERROR_WAVE,
     DOCTOR_MEMORY_GROWTH,
     DOCTOR_NEEDS_HOME,
+    DOCTOR_FEW_VOTERS,
     DOCTOR_ARCHIVE_UNFENCED,
     DOCTOR_CAUSES
 };

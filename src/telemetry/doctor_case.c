@@ -327,6 +327,10 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     c->origins_many = CLUSTER_ORIGINS_MANY;
     c->origins_max = ORIGINS_MAX - 1;
     c->unserved_partitions = atomic_load(&cluster->spread.unserved);
+    c->homeless_since_us = atomic_load(&cluster->homeless_since_us);
+    c->fragile_since_us = atomic_load(&cluster->fragile_since_us);
+    c->voters = (unsigned)__builtin_popcountll(atomic_load(&cluster->home.voters));
+    c->voters_in_reach = atomic_load(&cluster->voters_in_reach);
     c->has_factor = atomic_load(&cluster->spread.factor) != 0;
     const bool serves = atomic_load(&cluster->serves); /* until then it may not have tried to link */
     for (uint16_t r = 1; r < ORIGIN_NODES; r++) {

@@ -6,7 +6,6 @@
 #include "cluster/shard/adopt.h"
 #include "cluster/shard/home.h"
 #include "command/string/msetex.h"
-#include "config/config_text.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
 
@@ -292,8 +291,6 @@ static void start(struct shard *shard)
     own->cluster = cluster;
     own->lane = &cluster->lanes[shard_index(shard)];
     peers_take_map(own);
-    if (shard_index(shard) == 0)
-        claims_set_patterns(&cluster->claims, config_text_slice(&shard_config(shard)->cluster_home_keys));
     atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard_index(shard));
     shard_env(shard)->peers = &cluster->crdt.hooks;
     shard_env(shard)->replica = (uint16_t)(cluster->node * STREAM_ID_STARTS +
@@ -316,9 +313,7 @@ static void stop(struct shard *shard)
 static void configure(struct shard *shard)
 {
     struct cluster *cluster = shard_node(shard)->cluster;
-    if (!cluster || shard_index(shard) != 0) return;
-    peers_configure(cluster, shard_config(shard));
-    claims_set_patterns(&cluster->claims, config_text_slice(&shard_config(shard)->cluster_home_keys));
+    if (cluster && shard_index(shard) == 0) peers_configure(cluster, shard_config(shard));
 }
 
 static bool delays_stop(const struct shard *shard)
