@@ -35,6 +35,7 @@ ROWS = (
     'cluster cluster/adopt cluster/hot cluster/home',
     'cluster/shard',
     'cluster/slots',
+    'cluster/sentinel',
     'cluster/forward',
     'doctor',
     'console',

@@ -290,7 +290,6 @@ static struct member_endpoint own_endpoint(const struct config *config)
     struct member_endpoint endpoint = {.console_port =
                                            config->http_console ? (uint16_t)config->http_port : 0};
     endpoint.console_has_tls = endpoint.console_port && config->http_tls;
-    if (!config->cluster_enabled) return endpoint;
     endpoint.tls_port = cluster_tls_port(config);
     if (hostname->len) snprintf(endpoint.hostname, sizeof endpoint.hostname, "%s", hostname->ptr);
     return endpoint;

@@ -196,7 +196,7 @@ struct config {
     enum config_consistency consistency;
     bool tls_cluster;
     struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone, availability_zone;
-    struct config_text cluster_home_keys;
+    struct config_text cluster_home_keys, sentinel_master_name;
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
     enum config_log loglevel;
     enum config_log_format log_format;

@@ -2,6 +2,7 @@
 #include "server/features.h"
 
 #include "cluster/forward/forward.h"
+#include "cluster/sentinel/sentinel.h"
 #include "cluster/shard/adopt.h"
 #include "cluster/shard/home.h"
 #include "cluster/shard/peers.h"
@@ -18,6 +19,6 @@
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
     &load_service, &replica_service,  &persist_service,    &peers_service,     &adopt_service,
-    &home_service, &redirect_service, &forwarding_service, &followers_service, &migrate_service,
+    &home_service, &redirect_service, &forwarding_service, &followers_service, &migrate_service, &sentinel_service,
     NULL,
 };

@@ -12,6 +12,7 @@ enum home_message {
     MESSAGE_COPY_BEGIN,
     MESSAGE_COPY_PART, /* change records */
     MESSAGE_COPY_END,  /* an entry */
+    MESSAGE_HAND_OVER, /* a term in place of the request: its home should choose a successor */
 };
 
 /* The newest entries, without a gap. */
@@ -57,6 +58,7 @@ struct home_thread {
     uint32_t closings, breaks, told_round;
     bool wakes_shard;
     uint64_t last_home_term; /* the newest that has served */
+    uint64_t hand_over_term; /* whose home is owed a MESSAGE_HAND_OVER; 0: none */
     int64_t serves_since_us; /* this node; 0: not yet */
     struct home_stream streams[ORIGIN_NODES];
     uint64_t streaming; /* node IDs */

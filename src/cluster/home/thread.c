@@ -289,6 +289,7 @@ void home_step(struct cluster_thread *t)
     if (!follow_shards(t)) return;
     struct lease_facts facts = facts_of(t);
     facts.hands_over = atomic_load(&home->hands_over) && atomic_exchange(&home->hands_over, false);
+    if (facts.hands_over && !is_leading(own->status)) own->hand_over_term = own->status->serving_term;
     lease_step(own->lease, &facts);
     publish_commit(t);
     steer_writer(t);
@@ -326,6 +327,10 @@ void home_fill(struct cluster_link *link)
     if (!own->lease || home_link_to(link->thread, node) != link->id) return;
     source_fill(link);
     streams_fill(link);
+    if (home_of_term(own->hand_over_term) == node) {
+        link_message_end(&link->out, home_message_begin(link, MESSAGE_HAND_OVER, own->hand_over_term));
+        own->hand_over_term = 0;
+    }
     if (!(own->status->send_to & node_id_bit(node))) return;
     uint8_t message[LEASE_MESSAGE_MAX];
     const size_t begun = link_message_begin(&link->out, LINK_LEASE);
@@ -343,13 +348,22 @@ void home_take_lease(struct cluster_link *link, struct reader *reader)
     publish_commit(t);
 }
 
+static void take_hand_over(struct cluster_thread *t, uint64_t term)
+{
+    if (!home_leads(own_of(t), term)) return;
+    atomic_store(&t->shared->home.hands_over, true);
+    cluster_wake(t->shared);
+}
+
 void home_take_message(struct cluster_link *link, struct reader *reader)
 {
     const enum home_message kind = read_byte(reader);
     const uint64_t request = read_varint(reader);
-    reader_require(reader, kind <= MESSAGE_COPY_END);
+    reader_require(reader, kind <= MESSAGE_HAND_OVER);
     if (reader->failed || !own_of(link->thread)->lease)
         read_rest(reader);
+    else if (kind == MESSAGE_HAND_OVER)
+        take_hand_over(link->thread, request);
     else if (kind <= MESSAGE_CREDIT)
         streams_take_message(link, kind, request, reader);
     else
