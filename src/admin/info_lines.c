@@ -112,6 +112,10 @@ void info_home(const struct snapshot *s, struct buffer *out)
     for (uint64_t left = atomic_load(&s->node->cluster->home.voters); left; left &= left - 1)
         len += (size_t)snprintf(voters + len, sizeof voters - len, len ? ",%d" : "%d", __builtin_ctzll(left));
     info_text(out, "cluster_home_voters", voters);
+    struct home_text keys;
+    const bool are_moving = home_patterns(&s->node->cluster->home, &keys, NULL);
+    info_line(out, "cluster_home_keys:%.*s", (int)keys.len, keys.bytes);
+    info_unsigned(out, "cluster_home_keys_moving", are_moving);
 }
 
 /* ---- commands ---- */

@@ -80,7 +80,7 @@ def transactions_scripts_and_watches_run_at_the_home(t):
             equal(resp.plain(c.pipeline([('MULTI',), ('SET', 'h:a', 0), ('EXEC',)])[-1]), None)
             c('WATCH', 'h:a')
             c('SET', 'plain', 5)
-            equal(c.pipeline([('MULTI',), ('SET', 'h:a', 0), ('INCR', 'plain'), ('EXEC',)])[-1], ('*', [OK, (':', 6)]))
+            equal(c.pipeline([('MULTI',), ('SET', 'h:a', 0), ('INCR', 'plain'), ('EXEC',)])[-1], ('*', (OK, (':', 6))))
             equal(c('GET', 'plain'), b'6')
             equal(c('EVAL', GET_UNDECLARED, 1, 'h:b', 'h:a'), b'0')
             c('RENAME', 'plain', 'h:renamed')
@@ -172,11 +172,10 @@ def a_rolling_restart_gives_clients_no_error(t):
                 return numbers
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 counter = pool.submit(count)
-                stops.append(cluster.nodes[home].stop())
+                stops.append(cluster.nodes[home].restart())
             numbers = counter.result()
             equal(numbers, list(range(before + 1, before + 1 + len(numbers))))
             wait_home(cluster, but=home)
-            cluster.nodes[home].start()
 
 
 @suite.test
