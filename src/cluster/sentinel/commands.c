@@ -1,5 +1,6 @@
 /* The subcommands of SENTINEL. See sentinel.h. */
 #include "cluster/sentinel/sentinel.h"
+#include "config/config_text.h"
 
 #include <inttypes.h>
 #include <stdio.h>

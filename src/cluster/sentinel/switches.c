@@ -1,5 +1,6 @@
 /* Shard 0 publishes +switch-master to this node's subscribers when the home has moved. See sentinel.h. */
 #include "cluster/sentinel/sentinel.h"
+#include "config/config_text.h"
 
 #include <stdio.h>
 
