@@ -2,6 +2,7 @@
 #include "sim/spread/fleet.h"
 
 #include "cluster/internal.h"
+#include "sim/spread/home.h"
 
 #define REPEAT_US    500000 /* an operator's command may get lost */
 #define AMBUSH_MS    800
@@ -251,8 +252,12 @@ static void strike(struct machine *m)
     for (int at = draw_between(&fleet->faults, 1, total);
          (at -= events[index].weights[fleet->plan.theme]) > 0;)
         index++;
+    void (*const action)(struct machine *) = events[index].strike;
+    const bool ends_process =
+        action == retire || action == crash || action == stop || action == lose_disk || action == die;
+    if (fleet->home && ends_process && home_spares(m)) return;
     fleet->counts.faults++;
-    events[index].strike(m);
+    action(m);
 }
 
 /* Waits for a step of a move, and returns a node that has a part in it. NULL: nothing has moved. */
@@ -286,8 +291,9 @@ void faults_play(struct fleet *fleet)
     fleet->is_strict = plan->theme == FLEET_MOVES;
     fleet->is_frozen = plan->theme == FLEET_RESTARTS;
     while (fleet_now_us(fleet) < until_us && fleet->start_count < FLEET_STARTS_MAX - STARTS_SPARE) {
-        struct machine *m = draw_one_in(&fleet->faults, 2) ? ambush(fleet) : NULL;
+        struct machine *m = draw_one_in(&fleet->faults, fleet->home ? 6 : 2) ? ambush(fleet) : NULL;
         if (!m) fleet_wait(fleet, draw_length(&fleet->faults, plan->gap_ms));
+        if (!m && fleet->home && draw_one_in(&fleet->faults, 2)) m = home_find(fleet);
         if (!m) m = draw_machine(fleet);
         if (m->node) strike(m);
     }

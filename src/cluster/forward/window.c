@@ -170,6 +170,9 @@ static bool is_handed_back(const struct forward_window *window)
     for (uint64_t left = window->nodes; left; left &= left - 1) {
         const enum reply_state state = window->streams[forward_first(left)]->state;
         if (state == REPLY_AGAIN || state == REPLY_REFUSED) return true;
+        if (state == REPLY_LOST && window->home_node &&
+            !reply_len(&window->streams[forward_first(left)]->bytes))
+            return true;
     }
     return false;
 }
@@ -183,7 +186,8 @@ bool window_resume(struct session *session)
         session->block = SESSION_WAITS_FORWARD;
         return false;
     }
-    client->relay.is_restarted = is_handed_back(window) && !forward_is_stuck(own, client);
+    client->relay.is_restarted =
+        is_handed_back(window) && !forward_is_stuck(own, client, window->home_node != 0);
     if (client->relay.is_restarted) {
         forward_retry(own, session, FORWARD_LATER_US);
     } else {
@@ -201,6 +205,7 @@ static unsigned flags_of(const struct forward_client *client, unsigned node)
     const struct session *session = client->session;
     return client->window->flags | tracked_reads_flags(client) | (session->resp == 3 ? REQUEST_RESP3 : 0) |
            (session->flags & SESSION_NO_TOUCH ? REQUEST_NO_TOUCH : 0) |
+           (node == client->window->home_node ? REQUEST_FLUSHES_HOME : 0) |
            (node == client->window->watch_node ? REQUEST_WATCHES : 0);
 }
 

@@ -201,7 +201,8 @@ int mutate_hash_expire_fields(struct entry *entry, int64_t now_ms, int most)
 {
     const struct store_env *env = entry->partition->env;
     if (most <= 0 || env->expiry_paused || env->expired_stay) return 0;
-    if (UNLIKELY(env->peers != NULL)) return 0; /* store_peers.frees_due takes them out */
+    if (UNLIKELY(partition_peers(entry->partition) != NULL))
+        return 0; /* store_peers.frees_due takes them out */
     int done = (int)hash_expire(&entry->value, now_ms, (uint32_t)most, expire_field, entry);
     if (done > 0) {
         entry_count_timed_hash(entry, true);

@@ -1,0 +1,59 @@
+"""Clusters with home keys, for tests.
+
+    with homed(t, 3) as cluster:                # keys that begin with h: are home keys
+        home = wait_home(cluster)
+"""
+import contextlib
+
+from cluster import Cluster
+from harness import wait_until
+import resp
+
+OK = ('+', b'OK')
+
+
+def running(cluster):
+    return [node for node, s in sorted(cluster.nodes.items()) if s.alive()]
+
+
+def wait_home(cluster, nodes=None, but=None):
+    """These nodes, by default all that run, agree on a home. Returns it."""
+    def agreed():
+        homes = {int(cluster.info(node)['cluster_home']) for node in nodes or running(cluster)}
+        return len(homes) == 1 and homes.isdisjoint({0, but}) and homes.pop()
+    found = []
+    wait_until(lambda: found.append(agreed()) or found[-1], 60, 'there is a home', 0.02)
+    return found[-1]
+
+
+def wait_voters(cluster, nodes=None):
+    """These nodes are the voters and may all vote, so one of them may fail. Returns the home."""
+    nodes = nodes or running(cluster)
+    wanted = ('1', ','.join(map(str, nodes)))
+    wait_until(lambda: all((info['cluster_home_voter'], info['cluster_home_voters']) == wanted
+                           for info in map(cluster.info, nodes)), 60, 'nodes %r vote' % nodes, 0.02)
+    return wait_home(cluster, nodes)
+
+
+def others(cluster, home):
+    return [node for node in running(cluster) if node != home]
+
+
+def insist(server, *words):
+    """Repeats a command that is safe to repeat until a home answers it."""
+    replies = []
+
+    def answered():
+        with contextlib.suppress(OSError, resp.ConnectionClosed), server.conn() as c:
+            replies.append(c.call(*words))
+        return replies and not (replies[-1][0] == '-' and replies[-1][1].startswith((b'CLUSTERDOWN', b'TRYAGAIN')))
+    wait_until(answered, 60, 'a home answers %r' % (words,), 0.02)
+    return resp.plain(replies[-1])
+
+
+@contextlib.contextmanager
+def homed(t, size, *args, keys='h:*', **how):
+    with Cluster(t, size, ['--cluster-home-keys', keys, '--cluster-start-wait-ms', 500, *args], **how) as cluster:
+        wait_voters(cluster)
+        insist(cluster.nodes[1], 'EXISTS', 'h:')
+        yield cluster

@@ -1,0 +1,63 @@
+/* Scripted scenarios of the lease, in virtual time. lease_net.h checks safety at each step. */
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <cmocka.h>
+
+#include "lease_net.h"
+
+#define FIRST(count) (BIT((count) + 1) - 2)
+
+static struct net *founded(unsigned count)
+{
+    struct net *net = net_create(count, count);
+    assert_int_equal(net_settle(net, FIRST(count), 2300), 1);
+    return net;
+}
+
+static void a_group_is_founded_after_the_wait(void **state)
+{
+    for (unsigned count = 1; count <= NODES; count++) {
+        struct net *net = net_create(count, 1);
+        net_run(net, 1990);
+        EACH_NODE(id) assert_true(id > count || net->nodes[id].status->role == LEASE_FOLLOWER);
+        unsigned home = net_settle(net, FIRST(count), 200);
+        assert_int_equal(net->nodes[home].status->term, 1 << 24 | (net->nodes[home].origin & 0xffffff));
+        net_destroy(net);
+    }
+}
+
+static void a_killed_home_is_replaced_after_a_lease(void **state)
+{
+    struct net *net = founded(3);
+    net_kill(net, 1);
+    net_run(net, 1800);
+    assert_int_equal(net_home(net), 0);
+    net_run(net, 300);
+    assert_int_equal(net_home(net), 2);
+    net_start(net, 1, 0);
+    assert_int_equal(net_settle(net, FIRST(3), 2300), 2);
+    net_destroy(net);
+}
+
+static void a_handover_waits_for_no_timer(void **state)
+{
+    struct net *net = founded(5);
+    net_write(net, 1);
+    net->nodes[1].facts.is_stopping = true;
+    for (unsigned i = 0; i < 8; i++) net_tick(net, 0);
+    assert_int_equal(net_home(net), 2);
+    net_destroy(net);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_group_is_founded_after_the_wait),
+        cmocka_unit_test(a_killed_home_is_replaced_after_a_lease),
+        cmocka_unit_test(a_handover_waits_for_no_timer),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
