@@ -220,7 +220,8 @@ void cmd_sentinel_failover(struct command_context *ctx)
     struct scene scene;
     if (!take_named_scene(ctx, &scene)) return;
     if (!cluster || !atomic_load(&cluster->home.is_used)) {
-        reply_error(ctx->reply, "NOGOODSLAVE There is no home to move: that needs a cluster with cluster-home-keys");
+        reply_error(ctx->reply,
+                    "NOGOODSLAVE There is no home to move: that needs a cluster with cluster-home-keys");
     } else if (!scene.master) {
         reply_error(ctx->reply, "INPROG There is no home now. A majority of the voters elects one by itself");
     } else if (!(scene.replicas & scene.voters & scene.reachable)) {
