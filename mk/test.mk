@@ -62,7 +62,7 @@ test: deps-test
 	$(PY) test/run.py
 
 #: test-long           run the suites that `make test` shortens at full size, with random input from SEED
-test-long: deps-test build/weft-server build/weft-maelstrom
+test-long: deps-test build/weft-server build/weft-maelstrom build/history-check
 	WEFT_CONCURRENCY_S=3 WEFT_BLOCKING_S=4 WEFT_PUBSUB_S=2 WEFT_RACE_S=4 WEFT_EXPIRY_KEYS=1000000 \
 	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
 	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \
