@@ -54,7 +54,7 @@ TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build
 
 #= Test
 .PHONY: test test-long tcl client-suites network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
-.PHONY: tcl-valkey
+.PHONY: tcl-valkey queues
 #: test                build with JOBS=2 jobs and run all regular suites; the last line has the totals
 test: deps-test
 	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
@@ -85,6 +85,9 @@ tcl-valkey: deps-test build/weft-server ; $(PY) test/tcl/valkey.py
 
 #: client-suites       run the test suites of redis-py and go-redis on weft and on Redis; needs micromamba or conda
 client-suites: deps-test build/weft-server ; $(PY) test/client_suites/run.py
+
+#: queues              run 2,000 jobs of BullMQ, Sidekiq, Celery and RQ on three nodes, also while the home is killed
+queues: deps-test build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster_test.py --shards 2
 
 #: network             kill nodes of a cluster and break its network at random for MINUTES=10, from SEED
 network: deps-test build/weft-server

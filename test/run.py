@@ -55,6 +55,7 @@ SUITES = [
     ('witness', 30, 'test/blackbox/witness_test.py --server {server} --shards 2'),
     ('home-observe', 20, 'test/blackbox/home_observe_test.py --server {server} --shards 2'),
     ('apps-sentinel', 30, 'test/apps/sentinel_test.py --server {server} --shards 2'),
+    ('apps-cluster', 60, 'test/apps/cluster_test.py --server {server} --shards 2'),
     ('cluster-map', 5, 'test/blackbox/cluster_map_test.py --server {server} --shards 2'),
     ('apps', 30, 'test/apps/run.py --server {server} --shards 4'),
     ('client-benchmark', 10, 'test/clients/benchmark_test.py --server {server}'),

@@ -70,7 +70,10 @@ def replies_have_the_shape_of_a_real_sentinel(t):
             port, path = servers.free_port(), os.path.join(folder, name)
             with open(path, 'w') as f:
                 f.write('bind 127.0.0.1\nport %d\nsentinel monitor mymaster 127.0.0.1 %d 2\n' % (port, master.port))
-            sentinels.append(t.start(['--sentinel'], binary=binary, config=path, port=port, defaults=False))
+            sentinels.append(t.start(['--sentinel'], binary=binary, config=path, port=port, defaults=False,
+                                     start=False))
+            sentinels[-1].launch()  # a Sentinel does not log that it is ready
+            wait_until(lambda: b'+monitor master' in sentinels[-1].log(), 60, 'the Sentinel has started')
         real, weft = sentinels[0].conn(), cluster.nodes[1].conn()
         wait_until(lambda: real('SENTINEL', 'SENTINELS', 'mymaster') and real('SENTINEL', 'REPLICAS', 'mymaster'), 60,
                    'the Sentinel has found the others')
