@@ -145,7 +145,8 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
 void links_expire(struct membership *m);
 void links_dial(struct membership *m);
 void links_gossip(struct membership *m);
-bool links_reach_all(struct membership *m); /* seeds and members */
+bool links_have_heard_seeds(struct membership *m); /* they are linked, and have sent their tables */
+bool links_reach_all(struct membership *m);        /* seeds and members */
 
 /* routes.c */
 void routes_add_link(struct membership *m, struct link *link);

@@ -29,6 +29,16 @@ static bool is_reached(struct membership *m, const struct target *target)
     return target->origin == m->status.origin || links_find_open(m, target->origin);
 }
 
+bool links_have_heard_seeds(struct membership *m)
+{
+    for (unsigned i = 0; i < m->options.seed_count; i++) {
+        const uint64_t origin = m->targets[FIRST_SEED + i].origin;
+        const struct link *link = links_find_open(m, origin);
+        if (origin != m->status.origin && (!link || link->peer_state == MEMBERSHIP_LOADING)) return false;
+    }
+    return true;
+}
+
 bool links_reach_all(struct membership *m)
 {
     for (unsigned i = 0; i < m->options.seed_count; i++)
