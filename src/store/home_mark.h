@@ -5,7 +5,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* The newest entry of the home log that a state includes. All zeros: no state, or an incomplete copy. */
+#define HOME_GROUP_RANDOM_BITS 20 /* the rest of a group is the time at which its keys began */
+
+/* The newest entry of the home log that a state includes. All zeros: no state, or an incomplete copy.
+ * Without voters it is *detached*: it was restored into another cluster, which founds a new group on it. */
 struct home_mark {
     uint64_t group;        /* chosen when the voters are founded; states of two groups are unrelated */
     uint64_t term;         /* of the home that made the entry. No two homes ever have the same */
@@ -17,6 +20,12 @@ struct home_mark {
 static inline bool home_mark_is_before(const struct home_mark *a, const struct home_mark *b)
 {
     return a->term != b->term ? a->term < b->term : a->index < b->index;
+}
+
+/* Was one founded on a detached state of the other, or both on states of a third? */
+static inline bool home_groups_are_related(uint64_t a, uint64_t b)
+{
+    return a >> HOME_GROUP_RANDOM_BITS == b >> HOME_GROUP_RANDOM_BITS;
 }
 
 /* The low bits of a term are its home's node ID. */

@@ -28,6 +28,7 @@
 #include "cluster/lease/lease.h"
 #include "command/home_keys.h"
 #include "io/mutex.h"
+#include "persist/wal/home_entry.h"
 #include "record/lane.h"
 
 #define HOME_WINDOW_BYTES (8 << 20)
@@ -44,6 +45,7 @@ enum home_letter_kind {
     HOME_COPY_BEGIN,
     HOME_OPEN,        /* mark: of the term's first entry. Shards may then add more */
     HOME_VOTERS,      /* mark: only its term and voters */
+    HOME_DETACH,      /* the mark loses its voters */
     HOME_CLOSE,       /* answered by `closings` */
     HOME_MAKE_COPY,   /* node, copy */
     HOME_CANCEL_COPY, /* node */
@@ -76,22 +78,6 @@ static inline struct slice home_letter_bytes(const struct home_letter *letter)
 {
     return (struct slice){letter->bytes, letter->len};
 }
-
-/* ---- entries ----
- *
- *     entry   mark | has settings u8 | [ settings, with their length ] | change records
- *     mark    group u64 | term u64 | index | voters | voters' index        without a width: varints */
-
-struct home_entry {
-    struct home_mark mark;
-    struct slice settings; /* ptr NULL: they are unchanged */
-    struct slice records;
-};
-
-void home_mark_write(struct buffer *out, const struct home_mark *mark);
-struct home_mark home_mark_read(struct reader *reader);
-void home_entry_write_head(struct buffer *out, const struct home_entry *entry); /* all but its records */
-bool home_entry_read(struct slice bytes, struct home_entry *entry); /* false: its head is malformed */
 
 /* ---- shared state ---- */
 
@@ -130,15 +116,16 @@ struct home_shared {
     struct home_keys *keys; /* a reference, or NULL */
 
     /* For INFO. */
-    _Alignas(64) _Atomic uint64_t voters, index, ring_bytes, copies_made, copies_taken;
+    _Alignas(64) _Atomic uint64_t voters, index, ring_bytes, copies_made, copies_taken, repeated_waits;
     _Atomic uint64_t indexes[ORIGIN_NODES]; /* at the home: what each follower has */
     _Atomic bool may_vote, is_used;         /* the latter: the cluster has or wants home keys */
 
     _Atomic uint64_t changes;         /* from one serving term to another */
     _Atomic bool has_waited_for_vote; /* it has been able to vote since its start, or gave up waiting */
-    struct home_view view;                               /* home_patterns() reads it */
+    struct home_view view;            /* home_patterns() reads it */
     _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
 
+    const struct home_store *store; /* for the holder of its lock */
     struct home_thread *thread;
     struct home_work *work; /* cluster/shard/home.h */
 };

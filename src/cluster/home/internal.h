@@ -4,7 +4,7 @@
 
 #include "cluster/internal.h"
 
-/* LINK_HOME: kind u8 | request | the rest. A follower numbers its requests, and ignores answers to old ones. */
+/* LINK_HOME: kind u8 | request | the rest. A follower numbers its requests, and ignores old answers. */
 enum home_message {
     MESSAGE_FOLLOW,  /* term u64 | mark: send what comes after it */
     MESSAGE_CREDIT,  /* bytes: the follower has made room for so much of the request's answers */
@@ -50,6 +50,7 @@ struct home_thread {
     const struct lease_status *status;
     struct home_ring ring;
     uint64_t everywhere; /* the index that all members have */
+    bool has_had_term;   /* it has led or followed since its start */
     /* The shards' writing. */
     uint64_t writer_term;
     uint64_t asked_voters;

@@ -57,7 +57,7 @@ const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t in
 
 bool home_ring_has(const struct home_ring *ring, const struct home_mark *mark)
 {
-    if (!mark->term || mark->index < ring->base.index || mark->index > ring->newest.index) return false;
+    if (!mark->voters || mark->index < ring->base.index || mark->index > ring->newest.index) return false;
     const struct home_mark *own =
         mark->index == ring->base.index ? &ring->base : &home_ring_at(ring, mark->index)->mark;
     return own->group == mark->group && own->term == mark->term;

@@ -63,7 +63,7 @@ static bool take_entries(struct cluster_thread *t, struct reader *reader)
     while (reader_has_more(reader)) {
         const struct slice bytes = read_string(reader);
         struct home_entry entry;
-        reader_require(reader, home_entry_read(bytes, &entry) && newest->term &&
+        reader_require(reader, home_entry_read(bytes, &entry) && entry.mark.voters && newest->voters &&
                                    entry.mark.index == newest->index + 1 &&
                                    entry.mark.group == newest->group);
         if (reader->failed) break;
@@ -94,8 +94,8 @@ static bool take_part(struct cluster_thread *t, bool is_last, struct reader *rea
     struct home_thread *own = own_of(t);
     const struct slice bytes = read_rest(reader);
     struct home_entry entry = {0};
-    reader_require(reader, own->source.is_copying &&
-                               (!is_last || (home_entry_read(bytes, &entry) && entry.settings.ptr)));
+    reader_require(reader, own->source.is_copying && (!is_last || (home_entry_read(bytes, &entry) &&
+                                                                   entry.mark.voters && entry.settings.ptr)));
     if (reader->failed) return true;
     struct home_letter *letter =
         home_letter_create(is_last ? HOME_COPY_END : HOME_COPY_PART, bytes, SLICE(""));

@@ -86,14 +86,24 @@ bool home_leads(const struct home_thread *own, uint64_t term)
 static bool begin_lease(struct cluster_thread *t, struct home_mark mark)
 {
     struct home_thread *own = own_of(t);
-    struct lease *lease = lease_create(cluster_origin(t->shared), t->now_us);
-    if (!lease) return false;
-    if (own->lease) lease_destroy(own->lease);
-    own->lease = lease;
-    own->status = lease_status(lease);
+    if (own->lease)
+        lease_restart(own->lease, t->now_us);
+    else
+        own->lease = lease_create(cluster_origin(t->shared), t->now_us);
+    if (!own->lease) return false;
+    own->status = lease_status(own->lease);
     own->everywhere = 0;
     home_ring_reset(&own->ring, mark);
     return true;
+}
+
+static uint64_t new_group(const struct cluster_thread *t)
+{
+    const uint64_t old = own_of(t)->ring.newest.group;
+    const uint64_t now_ms = (uint64_t)(t->now_us + atomic_load(&t->shared->zero_us)) / 1000;
+    const uint64_t group = (old ? old >> HOME_GROUP_RANDOM_BITS : now_ms) << HOME_GROUP_RANDOM_BITS |
+                           cluster_origin(t->shared) % (1U << HOME_GROUP_RANDOM_BITS);
+    return group == old ? group ^ ORIGIN_NODES : group;
 }
 
 static struct lease_facts facts_of(const struct cluster_thread *t)
@@ -101,19 +111,38 @@ static struct lease_facts facts_of(const struct cluster_thread *t)
     const struct home_shared *home = &t->shared->home;
     const struct membership_status *status = t->status;
     const uint64_t self = node_id_bit(t->shared->node);
-    return (struct lease_facts){
-        .now_us = t->now_us,
-        .new_group = (uint64_t)(t->now_us + atomic_load(&t->shared->zero_us)) / 1000 << 20 |
-                     (cluster_origin(t->shared) & 0xfffff),
-        .members = status->nodes | self,
-        .forgotten = status->forgotten,
-        .linked = status->linked & ~self,
-        .log = home->thread->ring.newest,
-        .writer_term = home->thread->writer_term,
-        .has_all_seeds = status->has_all_seeds && status->state == MEMBERSHIP_SERVING,
-        .wants_home = atomic_load(&home->wants_home),
-        .is_witness = atomic_load(&home->is_witness) || !atomic_load(&t->shared->serves),
-        .is_stopping = t->stop_us || atomic_load(&home->is_stopping)};
+    struct home_mark log = home->thread->ring.newest;
+    const bool is_detached = log.term && !log.voters;
+    if (is_detached) log.group = 0;
+    return (struct lease_facts){.now_us = t->now_us,
+                                .new_group = new_group(t),
+                                .members = status->nodes | self,
+                                .forgotten = status->forgotten,
+                                .linked = status->linked & ~self,
+                                .log = log,
+                                .writer_term = home->thread->writer_term,
+                                .has_all_seeds = status->has_all_seeds && status->state == MEMBERSHIP_SERVING,
+                                .wants_home = is_detached || atomic_load(&home->wants_home),
+                                .is_witness =
+                                    atomic_load(&home->is_witness) || !atomic_load(&t->shared->serves),
+                                .is_stopping = t->stop_us || atomic_load(&home->is_stopping)};
+}
+
+/* A loaded log may name voters that neither this node nor any seed has heard of: it was restored into a
+ * cluster with other node IDs, or with fewer. They would be waited for in vain. */
+static bool is_of_other_cluster(const struct home_thread *own, const struct lease_facts *facts)
+{
+    return !own->has_had_term && facts->has_all_seeds &&
+           facts->log.voters & ~(facts->members | facts->forgotten);
+}
+
+static void detach(struct cluster_thread *t)
+{
+    struct home_mark mark = own_of(t)->ring.newest;
+    mark.voters = mark.voters_index = 0;
+    if (!home_order(t, HOME_DETACH, (struct home_letter){0}) || !begin_lease(t, mark)) return;
+    cluster_notify(t, 0, CONFIG_LOG_NOTICE,
+                   "The home keys were stored by a cluster with other members. This one elects its own home");
 }
 
 /* ---- the shards' writing ---- */
@@ -288,6 +317,11 @@ void home_step(struct cluster_thread *t)
     struct home_thread *own = home->thread;
     if (!follow_shards(t)) return;
     struct lease_facts facts = facts_of(t);
+    own->has_had_term |= own->status->term != 0;
+    if (is_of_other_cluster(own, &facts)) {
+        detach(t);
+        facts = facts_of(t);
+    }
     facts.hands_over = atomic_load(&home->hands_over) && atomic_exchange(&home->hands_over, false);
     if (facts.hands_over && !is_leading(own->status)) own->hand_over_term = own->status->serving_term;
     lease_step(own->lease, &facts);

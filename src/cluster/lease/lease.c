@@ -3,15 +3,25 @@
 
 #include <stdlib.h>
 
+void lease_restart(struct lease *lease, int64_t now_us)
+{
+    *lease = (struct lease){.origin = lease->origin,
+                            .serial = lease->serial,
+                            .born_us = lease->born_us,
+                            .follows = lease->follows};
+    lease->now_us = lease->heartbeat_us = lease->status.due_us = now_us;
+    lease->lost_us = lease->promised_us = lease->handover_after_us = now_us;
+    lease->bound_until_us = lease->vote_ends_us = LONG_AGO_US;
+    lease->ready_us = now_us + LEASE_US;
+}
+
 struct lease *lease_create(uint64_t origin, int64_t now_us)
 {
     struct lease *lease = calloc(1, sizeof *lease);
     if (!lease) return NULL;
     lease->origin = origin;
-    lease->born_us = lease->now_us = lease->heartbeat_us = lease->status.due_us = now_us;
-    lease->lost_us = lease->promised_us = lease->handover_after_us = now_us;
-    lease->bound_until_us = lease->vote_ends_us = LONG_AGO_US;
-    lease->ready_us = now_us + LEASE_US;
+    lease->born_us = now_us;
+    lease_restart(lease, now_us);
     return lease;
 }
 

@@ -52,6 +52,7 @@ struct lease_facts {
     uint64_t forgotten;   /* by the member table. A node that it does not have at all is in neither set */
     uint64_t linked;      /* without this node */
     struct home_mark log; /* this node's newest entry, whether it has made or received it */
+                          /* With a term but no group it only ranks the founders: the most advanced wins */
     uint64_t writer_term; /* in which shards of this node may still add entries; 0: none */
     bool has_all_seeds;   /* every seed is this node or is linked */
     bool wants_home;      /* this node is configured with home keys */
@@ -94,6 +95,8 @@ struct lease;
 
 /* For a process that has loaded its data. It counts as having lost state. NULL: no memory. */
 struct lease *lease_create(uint64_t origin, int64_t now_us);
+/* Loses its state like a new process, but goes on with the serial numbers and stamps that peers know. */
+void lease_restart(struct lease *lease, int64_t now_us);
 void lease_destroy(struct lease *lease);
 const struct lease_status *lease_status(const struct lease *lease);
 

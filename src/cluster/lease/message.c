@@ -26,7 +26,7 @@ static bool is_valid(const struct lease_message *message, uint64_t origin)
         return false;
     if (state->role != LEASE_FOLLOWER && (state->term ^ origin) & TERM_ORIGIN_MASK) return false;
     if (role_leads(state->role) && !state->group) return false;
-    return !log->group == !log->term && log->voters_index <= log->index;
+    return (log->term || !log->group) && log->voters_index <= log->index;
 }
 
 bool lease_message_decode(struct lease_message *message, uint64_t origin, struct slice bytes)

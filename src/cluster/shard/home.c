@@ -1,6 +1,7 @@
 /* The service: operations become entries, and replies wait until those are committed. See home.h. */
 #include "cluster/shard/home.h"
 
+#include "persist/shard/persist.h"
 #include "shard/take.h"
 
 #define ENTRY_BYTES_MAX (1U << 31)
@@ -15,6 +16,7 @@ bool home_open(struct node *node, const struct config *config)
     struct home_shared *shared = &node->cluster->home;
     struct partition *locked = node->partitions[HOME_PARTITION];
     node->home = home_store_create(locked->databases, node->memory, locked->limit_bytes);
+    shared->store = node->home;
     shared->work = calloc(1, sizeof *shared->work);
     if (node->home) locked->home = &node->home->partition;
     return node->home && shared->work && home_settings_open(shared, config);
@@ -33,10 +35,10 @@ void home_close(struct node *node)
 
 /* ---- entries ---- */
 
-void home_set_mark(struct home_shard *own, struct home_mark mark, bool has_settings)
+void home_log_change(struct home_shard *own, enum dotted_op op, struct slice payload)
 {
-    own->store->mark = mark;
-    if (has_settings) home_settings_changed(own);
+    if (!atomic_load_explicit(&shard_node(own->shard)->units_are_void, memory_order_relaxed))
+        persist_home_write(own->shard, op, payload);
     memory_account_home(own->shard);
 }
 
@@ -48,7 +50,8 @@ void home_break(struct home_shard *own)
     own->store->writer_term = 0;
     own->store->may_evict = false;
     home_copy_cancel(work, UINT64_MAX);
-    home_set_mark(own, (struct home_mark){0}, false);
+    own->store->mark = (struct home_mark){0};
+    home_log_change(own, DOTTED_HOME_RECORDS, (struct slice){0});
     atomic_fetch_add(&own->shared->breaks, 1);
     own->wakes_cluster = true;
 }
@@ -64,6 +67,7 @@ void home_take_record(struct shard *shard, const struct record *record)
     struct home_shard *own = home_state(shard);
     struct home_work *work = own->shared->work;
     if (UNLIKELY(work->copies != NULL)) home_copy_follow(work, record);
+    persist_home_follow(shard, record);
     if (!own->store->writer_term) return;
     if (buffer_room(&work->records, record_size_max(record)))
         work->records.at += record_encode(record, (uint8_t *)work->records.at);
@@ -75,9 +79,7 @@ static struct home_letter *make_entry(const struct home_shard *own, const struct
 {
     struct home_work *work = own->shared->work;
     struct home_entry entry = {.mark = *mark};
-    if (work->has_new_settings)
-        entry.settings =
-            buffer_len(&own->store->settings) ? buffer_contents(&own->store->settings) : SLICE("");
+    if (work->has_new_settings) entry.settings = home_entry_of_state(own->store).settings;
     buffer_clear(&work->head);
     home_entry_write_head(&work->head, &entry);
     if (work->head.failed || work->records.failed || own->store->settings.failed ||
@@ -102,10 +104,11 @@ static void end_entry(struct shard *shard, void *state)
         home_break(own);
         return;
     }
-    letter->mark = mark;
+    letter->mark = own->store->mark = mark;
+    home_log_change(own, DOTTED_HOME_ENTRY, home_letter_bytes(letter));
     inbox_push(&own->shared->to_thread, &letter->letter);
     own->wakes_cluster = true;
-    home_set_mark(own, mark, has_settings);
+    if (has_settings) home_settings_changed(own);
 }
 
 /* The operation keeps the lock, and with it the entry. */

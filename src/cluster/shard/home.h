@@ -7,7 +7,6 @@
 #define WEFT_CLUSTER_SHARD_HOME_H
 
 #include "cluster/shard/peers.h"
-#include "store/replay/apply.h"
 
 extern const struct service home_service;
 
@@ -21,7 +20,6 @@ struct home_work {
     bool has_new_settings; /* for that entry */
     bool is_broken;        /* until a copy begins */
     struct home_copy *copies;
-    struct applier applier;
     struct home_moves *moves; /* shard 0's, even without the lock */
 };
 
@@ -61,7 +59,8 @@ void home_take_record(struct shard *shard, const struct record *record);
 bool home_delays_stop(const struct shard *shard);
 /* The rest needs the lock. */
 void home_begin_entry(struct home_shard *own); /* at the home: there is one, even without records */
-void home_set_mark(struct home_shard *own, struct home_mark mark, bool has_settings);
+/* The store has changed as this dotted record says, which goes to the WAL. */
+void home_log_change(struct home_shard *own, enum dotted_op op, struct slice payload);
 void home_break(struct home_shard *own); /* the keys no longer match the mark */
 
 /* ---- home_apply.c ---- */

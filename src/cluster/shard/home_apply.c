@@ -12,40 +12,36 @@
 
 static bool apply_records(struct home_shard *own, struct slice records)
 {
-    struct applier *applier = &own->shared->work->applier;
-    while (records.len) {
-        struct record record;
-        const int64_t used = record_decode((const uint8_t *)records.ptr, records.len, &record);
-        if (used <= 0 || record.partition != HOME_PARTITION || !record.sequence) return false;
-        applier_start(applier, HOME_PARTITION, record.sequence - 1);
-        if (record_apply(applier, &own->store->partition, &record) != APPLY_DONE) return false;
-        records = (struct slice){records.ptr + used, records.len - (size_t)used};
-    }
+    if (home_records_apply(own->store, records, NULL) != APPLY_DONE) return false;
+    home_log_change(own, DOTTED_HOME_RECORDS, records);
     return true;
 }
 
-static bool apply_entry(struct home_shard *own, const struct home_letter *letter)
+static bool apply_entry(struct home_shard *own, struct slice bytes)
 {
-    struct buffer *settings = &own->store->settings;
     struct home_entry entry;
-    if (!home_entry_read(home_letter_bytes(letter), &entry) || !apply_records(own, entry.records))
+    if (!home_entry_read(bytes, &entry) || home_entry_apply(own->store, &entry, NULL) != APPLY_DONE)
         return false;
-    if (entry.settings.ptr) {
-        buffer_clear(settings);
-        buffer_append(settings, entry.settings.ptr, entry.settings.len);
-        if (settings->failed) return false;
-    }
-    home_set_mark(own, entry.mark, entry.settings.ptr != NULL);
+    home_log_change(own, DOTTED_HOME_ENTRY, bytes);
+    if (entry.settings.ptr) home_settings_changed(own);
     return true;
 }
 
 static void begin_copy(struct home_shard *own)
 {
-    struct partition *partition = &own->store->partition;
     home_copy_cancel(own->shared->work, UINT64_MAX);
     own->shared->work->is_broken = false;
-    home_set_mark(own, (struct home_mark){0}, false);
-    for (unsigned db = 0; db < partition->databases; db++) mutate_flush(partition, (uint8_t)db);
+    home_store_clear(own->store);
+    home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
+}
+
+static void detach(struct home_shard *own)
+{
+    struct buffer *head = &own->shared->work->head;
+    own->store->mark.voters = own->store->mark.voters_index = 0;
+    buffer_clear(head);
+    home_entry_write_head(head, &(struct home_entry){.mark = own->store->mark});
+    home_log_change(own, DOTTED_HOME_ENTRY, head->failed ? (struct slice){0} : buffer_contents(head));
 }
 
 /* ---- the home ---- */
@@ -91,7 +87,7 @@ static void carry_out(struct home_shard *own, const struct home_letter *letter)
     switch ((enum home_letter_kind)letter->letter.kind) {
     case HOME_ENTRY:
     case HOME_COPY_END:
-        if (!work->is_broken && !apply_entry(own, letter)) home_break(own);
+        if (!work->is_broken && !apply_entry(own, home_letter_bytes(letter))) home_break(own);
         break;
     case HOME_COPY_PART:
         if (!work->is_broken && !apply_records(own, home_letter_bytes(letter))) home_break(own);
@@ -102,6 +98,7 @@ static void carry_out(struct home_shard *own, const struct home_letter *letter)
         break;
     case HOME_OPEN: open_term(own, letter->mark); break;
     case HOME_VOTERS: change_voters(own, &letter->mark); break;
+    case HOME_DETACH: detach(own); break;
     case HOME_CLOSE: close_term(own); break;
     case HOME_MAKE_COPY: home_copy_begin(own, letter->node, letter->copy); break;
     case HOME_CANCEL_COPY: home_copy_cancel(work, UINT64_C(1) << letter->node); break;

@@ -79,9 +79,7 @@ void home_copy_follow(struct home_work *work, const struct record *record)
 
 static bool post_end(struct home_shard *own, struct home_copy *copy)
 {
-    const struct buffer *settings = &own->store->settings;
-    const struct home_entry entry = {
-        .mark = own->store->mark, .settings = buffer_len(settings) ? buffer_contents(settings) : SLICE("")};
+    const struct home_entry entry = home_entry_of_state(own->store);
     home_entry_write_head(&copy->records, &entry);
     return post(own, HOME_COPY_END, copy->node, copy->id, &copy->records);
 }

@@ -50,7 +50,7 @@ static bool take_record(struct shard *shard, void *state, const struct record *r
 {
     const struct followers_shard *own = state;
     struct followers *all = followers_of(shard_node(shard));
-    struct snapshot_image *image = all->images[record->partition];
+    struct snapshot_image *image = all->images[record->is_home ? SNAPSHOT_HOME : record->partition];
     if (UNLIKELY(image != NULL)) image_follow(&image->image, record);
     if (UNLIKELY(own->changes_all) && (record->op == RECORD_FLUSH || record->op == RECORD_SWAP)) return false;
     if (is_in_wrong_place(shard, record)) return false;
