@@ -1,25 +1,33 @@
 #!/usr/bin/python3
 """ioredis, redis-py, Sidekiq and Celery find the home with their Sentinel settings, and follow it.
 
-For each line of input a driver writes that text to the key with its name, by itself or through a job. It then prints
+For each line of input a driver writes that text to the key by:NAME, by itself or through a job. It then prints
 the port of the node that it is connected to, or an error."""
 import contextlib
 import os
 import select
 import subprocess
 import sys
+from unittest import mock
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', 'blackbox'), os.path.join(HERE, '..', 'clients')]
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_home, wait_voters  # noqa: E402
 from node_test import install  # noqa: E402
+import resp  # noqa: E402
 import server as servers  # noqa: E402
 
 PASSWORD = 'secret'
 NODE = os.path.join(servers.ROOT, 'build', 'client-node')
 
 suite = Suite('apps-sentinel')
+
+
+def log_in(server):
+    c = resp.Conn(server.port)
+    c('AUTH', PASSWORD)
+    return c
 
 
 @contextlib.contextmanager
@@ -43,15 +51,15 @@ def ask(driver, text):
 def wait_followed(cluster, drivers, text, but=None):
     home = cluster.nodes[wait_home(cluster, but=but)]
     for name, driver in drivers.items():
-        wait_until(lambda: ask(driver, text) == b'%d' % home.port and insist(home, 'GET', name) == text, 120,
+        wait_until(lambda: ask(driver, text) == b'%d' % home.port and insist(home, 'GET', 'by:' + name) == text, 120,
                    '%s works at the home %s' % (name, text.decode()), 0.2)
 
 
 @suite.test
 def clients_follow_the_home(t):
     install(os.path.join(HERE, '..', 'clients', 'node'), NODE)
-    user = ['--user', 'default', 'on', 'nopass', '~*', '&*', '+@all']  # takes any password, and the test's own none
-    with homed(t, 3, *user, keys='*') as cluster, contextlib.ExitStack() as stack:
+    with mock.patch.object(servers.Server, 'conn', log_in), \
+            homed(t, 3, '--requirepass', PASSWORD, keys='*') as cluster, contextlib.ExitStack() as stack:
         settings = [PASSWORD, *(str(server.port) for server in cluster.nodes.values())]
         ports = {node: server.port for node, server in cluster.nodes.items()}
         stack.enter_context(started('sidekiq', ['sidekiq', '-r', './sentinel.rb', '-c', '2'], settings, subprocess.DEVNULL))

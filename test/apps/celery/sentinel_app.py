@@ -16,7 +16,7 @@ store = redis.sentinel.Sentinel([('127.0.0.1', int(port)) for port in PORTS], mi
 
 @app.task(name='note')
 def note(text):
-    store.set('celery', text)
+    store.set('by:celery', text)
 
 
 def through_celery(text):
@@ -26,7 +26,7 @@ def through_celery(text):
 
 
 def through_redis_py(text):
-    store.set('redis-py', text)
+    store.set('by:redis-py', text)
     return store.config_get('port')['port']
 
 

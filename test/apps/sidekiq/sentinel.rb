@@ -12,7 +12,7 @@ class Noting
   include Sidekiq::Worker
 
   def perform(text)
-    Sidekiq.redis { |r| r.set('sidekiq', text) }
+    Sidekiq.redis { |r| r.set('by:sidekiq', text) }
   end
 end
 

@@ -10,7 +10,7 @@ redis.on('error', () => {});
 (async () => {
     for await (const line of readline.createInterface({ input: process.stdin })) {
         try {
-            await redis.set('ioredis', line);
+            await redis.set('by:ioredis', line);
             console.log((await redis.config('GET', 'port'))[1]);
         } catch (error) {
             console.log(`error: ${error.message}`);
