@@ -543,6 +543,26 @@ static enum verdict carry(struct shard *shard, struct session *session)
     return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
 }
 
+/* With `held` locked. Routing knows the home as of the iteration's start, and this node may have resigned since. */
+static inline bool has_missed_home(const struct shard *shard, const struct session *session,
+                                   const struct request *request, const struct slice *argv,
+                                   const struct bitmap256 *held)
+{
+    if (LIKELY(!(shard->modes & SHARD_IS_HOME)) || !bitmap_has(held, HOME_PARTITION)) return false;
+    if (shard->node->home->writer_term || session->carry || session->multi.running ||
+        eval_is_under_way(shard, session))
+        return false;
+    const struct home_keys *keys = shard->ctx.home_keys;
+    return home_use_of_request(keys, session, request->command, argv, (int)request->argc) & HOME_NEEDED;
+}
+
+static enum verdict route_again(struct shard *shard, struct session *session)
+{
+    if (shard->excludes) take_end_exclusive(shard, &(struct bitmap256){0});
+    take_give_up(shard, session);
+    return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+}
+
 static enum verdict run_on_several(struct shard *shard, struct session *session,
                                    const struct request *request, const struct slice *argv)
 {
@@ -561,6 +581,7 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     if (!session->carry && /* which has them all */
         !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return WAIT;
+    if (has_missed_home(shard, session, request, argv, &wanted)) return route_again(shard, session);
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (carry(shard, session) == WAIT) return WAIT;
     shard->env.carry = session->carry;
@@ -611,6 +632,7 @@ static enum verdict run_on_session(struct shard *shard, struct session *session,
         }
     /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
     if (ends_watch && !session->multi.running && !wait_take(shard, session, &wanted)) return WAIT;
+    if (has_missed_home(shard, session, request, argv, &wanted)) return route_again(shard, session);
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (runs_queue && session->in_multi) {
         if (!exec_run(shard, session, argv)) return WAIT;
@@ -689,6 +711,7 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
     bool is_free = shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts)
                                 : bitmap_is_empty(&session->held) && take_all(shard);
     if (!is_free && !take_several(shard, session, &all)) return WAIT;
+    if (has_missed_home(shard, session, request, argv, &all)) return route_again(shard, session);
     clients_provide_buffer(shard, session);
     size_t before = reply_len(&session->out);
     if (!eval_run(shard, session, request->command, argv, (int)request->argc, request)) return WAIT;
