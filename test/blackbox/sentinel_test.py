@@ -1,10 +1,12 @@
 #!/usr/bin/python3
 """SENTINEL on the wire. test/apps/sentinel_test.py has real clients."""
+import concurrent.futures
 import os
 import ssl
 import subprocess
 import sys
 import tempfile
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster  # noqa: E402
@@ -112,6 +114,53 @@ def any_node_starts_a_failover_and_all_announce_it(t):
                 equal(resp.plain(c.read()), [b'message', b'+switch-master', text])
                 equal(c('PING'), [b'pong', b''], 'it comes once')
             equal(insist(cluster.nodes[new], 'GET', 'h:a'), b'%d' % old)
+
+
+@suite.test
+def failovers_in_a_row_give_clients_no_error(t):
+    """They go on for longer than a command waits for one election."""
+    script = ('EVAL', "return redis.call('INCR', KEYS[1])", 1, 'h:n')
+    batch = [('INCR', 'h:n'), script, ('MULTI',), ('INCR', 'h:n'), ('EXEC',)] * 20
+    has_ended = False
+
+    def count(server):
+        batches = 0
+        with server.conn() as c:
+            while not has_ended:
+                for reply in c.pipeline(batch):
+                    resp.plain(reply)  # raises an error reply
+                batches += 1
+        return batches * 60
+
+    with homed(t, 3) as cluster, concurrent.futures.ThreadPoolExecutor(6) as pool:
+        counts = [pool.submit(count, server) for server in [*cluster.nodes.values()] * 2]
+        until = time.monotonic() + 6
+        try:
+            while time.monotonic() < until:
+                old = wait_voters(cluster)
+                equal(code_of(cluster.nodes[old].conn(), 'FAILOVER'), b'OK')
+                wait_home(cluster, but=old)
+        finally:
+            has_ended = True
+        total = sum(counted.result() for counted in counts)
+        equal(int(insist(cluster.nodes[1], 'GET', 'h:n')), total)
+
+
+@suite.test
+def a_reply_that_is_lost_with_the_home_closes_the_connection(t):
+    with homed(t, 3) as cluster:
+        home = wait_home(cluster)
+        node = others(cluster, home)[0]
+        writer, reader, idle = (cluster.nodes[node].conn() for _ in range(3))
+        cluster.network.cut(home, node, both=False)  # the replies
+        sent = int(cluster.info(node)['cluster_forwarded_commands'])
+        writer.send([('INCR', 'h:n')])
+        reader.send([('GET', 'h:n')])
+        wait_until(lambda: int(cluster.info(node)['cluster_forwarded_commands']) == sent + 2, 60, 'both are under way')
+        cluster.nodes.pop(home).kill()
+        cluster.network.close_cut_links()
+        true(writer.at_end() and reader.at_end(), 'both connections end without a reply')
+        equal(idle('PING'), b'PONG')
 
 
 @suite.test

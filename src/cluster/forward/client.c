@@ -84,8 +84,11 @@ enum service_forward forward_retry(struct forward_shard *own, struct session *se
 bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client, bool needs_home)
 {
     const int64_t now_us = shard_monotonic_us(own->shard);
-    if (!client->stuck_last_us || now_us > client->stuck_last_us + UNSTUCK_US)
+    const uint64_t home_changes = atomic_load(&own->cluster->home.changes);
+    if (!client->stuck_last_us || now_us > client->stuck_last_us + UNSTUCK_US ||
+        (needs_home && home_changes != client->stuck_home_changes))
         client->stuck_since_us = now_us;
+    client->stuck_home_changes = home_changes;
     client->stuck_last_us = now_us;
     return now_us > client->stuck_since_us + (needs_home ? HOME_PATIENCE_US : PATIENCE_US);
 }

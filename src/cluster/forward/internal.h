@@ -81,7 +81,7 @@ struct forward_hole {
     struct hot_ticket fetch; /* its reply becomes a hot replica */
     uint32_t number;
     uint8_t kind;
-    bool is_silent, writes;
+    bool is_silent, writes, needs_home;
 };
 
 /* A window's part for one node. */
@@ -141,6 +141,7 @@ struct forward_client {
     struct acl_user *user; /* a reference, or NULL: the one whose rules it last sent */
     struct buffer rules;
     int64_t stuck_since_us, stuck_last_us;
+    uint64_t stuck_home_changes; /* each election has its own time limit */
     /* keys that it watches on another node */
     struct forward_source watch; /* node 0: there are none */
     struct bitmap256 watched;

@@ -222,6 +222,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     own->sent += plan->nodes != forward_bit(own->self);
     client->window->is_closed = plan->is_alone;
     plan->hole.nodes = plan->nodes;
+    plan->hole.needs_home = plan->home_use & HOME_NEEDED;
     return window_add(client, plan->hole, call->command->flags & COMMAND_BLOCKING);
 }
 
