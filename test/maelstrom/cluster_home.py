@@ -10,6 +10,7 @@ import json
 import os
 import random
 import re
+import tempfile
 import time
 
 import anomalies
@@ -78,7 +79,8 @@ class HomeCluster:
         self.workload = workloads.LinKv(random.Random(options.seed))
         os.makedirs(options.keep, exist_ok=True)
         open(self.path + '.log', 'w').close()
-        command = [options.bin, '--shards', '2', '--cluster-home-keys', patterns]
+        self.directory = tempfile.TemporaryDirectory()
+        command = [options.bin, '--shards', '2', '--dir', self.directory.name, '--cluster-home-keys', patterns]
         command += ['--io', 'epoll'] if node_count > 3 else []
         self.net = network.Network(command, options.seed, network.Faults.none(), self.path + '.log', node_count)
         self.nodes = list(self.net.nodes)
@@ -178,6 +180,7 @@ def run(options, node_count):
             net.run(net.random.random() * options.cut)
         cluster.wait(cluster.has_enough, ENOUGH)
         cluster.judge()
+        assert not os.listdir(cluster.directory.name), 'the nodes have stored files, which the next run would load'
         assert len(set(cluster.homes())) > 1, 'the home has never changed'
     except Exception as error:
         wrong = repr(error)[:3000]
