@@ -41,7 +41,6 @@ static void begin_to_follow(struct lease *lease, const struct peer *home)
     lease->status.term = lease->promised = term;
     lease->promised_us = lease->now_us;
     lease->bound_to = home->origin;
-    lease->follows++;
     lease->successor = 0;
     lease->is_trusted |= lease->voted == term;
 }

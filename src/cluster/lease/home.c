@@ -35,9 +35,9 @@ static uint64_t update_peers(struct lease *lease)
         const struct peer *peer = &lease->peers[node];
         struct lease_peer *shown = &lease->status.peers[node];
         shown->log = peer->said.log;
-        shown->follows = takes_term(lease, peer) && peer->echoed_us >= peer->stream_us;
         shown->may_vote = says(peer, NODE_MAY_VOTE);
-        if (shown->follows && shown->may_vote && is_in_term(lease, &shown->log)) current |= bit_of(node);
+        if (takes_term(lease, peer) && shown->may_vote && is_in_term(lease, &shown->log))
+            current |= bit_of(node);
     }
     return current & lease->heard;
 }

@@ -42,7 +42,6 @@ struct node_state {
     uint64_t promised;  /* it follows no lower term */
     uint64_t vote;      /* the term of a campaign that it supports now */
     uint64_t successor; /* the node that it has just handed over to */
-    uint64_t follows;   /* how often it has begun to follow */
 };
 
 struct lease_message {
@@ -59,7 +58,6 @@ struct peer {
     struct lease_message said;
     int64_t heard_us;
     int64_t echoed_us; /* `said` was written after this time of this node's clock */
-    int64_t stream_us; /* it counts as following only with an echo from this time on */
 };
 
 struct lease {
@@ -78,7 +76,7 @@ struct lease {
     int64_t ready_us; /* the end of the wait after a start */
     int64_t lost_us;  /* when a copy last began */
     uint64_t target;  /* the index to catch up with */
-    uint64_t promised, follows;
+    uint64_t promised;
     int64_t promised_us;
     uint64_t bound_to; /* the origin that has this node's grant */
     int64_t bound_until_us;

@@ -52,7 +52,6 @@ static struct node_state own_state(const struct lease *lease)
         .promised = lease->promised,
         .vote = lease->now_us < lease->vote_ends_us && !status->term ? lease->voted : 0,
         .successor = lease->successor,
-        .follows = lease->follows,
     };
 }
 
@@ -107,7 +106,6 @@ static void note_term(struct lease *lease, uint64_t term)
 
 static void update_heard(struct lease *lease)
 {
-    FOR_EACH_NODE(node, lease->known & ~lease->facts.linked) lease->status.peers[node].follows = false;
     lease->known &= lease->facts.linked;
     lease->heard = 0;
     FOR_EACH_NODE(node, lease->known) {
@@ -157,12 +155,8 @@ void lease_step(struct lease *lease, const struct lease_facts *facts)
 static void record(struct lease *lease, uint64_t origin, const struct lease_message *message)
 {
     struct peer *peer = &lease->peers[origin % ORIGIN_NODES];
-    struct lease_peer *shown = &lease->status.peers[origin % ORIGIN_NODES];
     bool is_new = peer->origin != origin;
     if (!is_new && message->serial <= peer->said.serial) return; /* from a link that has been replaced */
-    /* It has missed entries if it stopped following in between, so the caller must see the stream end. */
-    if (shown->follows && (is_new || message->state.follows != peer->said.state.follows))
-        peer->stream_us = lease->now_us + 1;
     if (is_new || message->asks || !(lease->known & bit_of(origin))) lease->status.send_to |= bit_of(origin);
     lease->known |= bit_of(origin);
     peer->origin = origin;

@@ -70,7 +70,6 @@ enum lease_role {
 
 struct lease_peer {
     struct home_mark log; /* as it last said */
-    bool follows;         /* this node, in its present term: it takes entries and copies */
     bool may_vote;
 };
 
