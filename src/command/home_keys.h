@@ -1,7 +1,7 @@
 /* Which keys are home keys: the patterns of `cluster-home-keys`, compiled.
  *
- * The text has words with spaces between. A word is a glob pattern, or `@` and the name of a preset. While the
- * patterns change, a key that only the old or only the new ones match is *moving*, and commands wait for it.
+ * The text has words with spaces between. A word is a glob pattern, or `@` and the name of a preset. While
+ * the patterns change, a key that only the old or only the new ones match is *moving*: commands wait for it.
  *
  * Immutable and counted, so any thread may use it. Tests: test/unit/home_keys_test.c. */
 #ifndef WEFT_COMMAND_HOME_KEYS_H

@@ -34,7 +34,8 @@ def a_cluster_without_home_keys_has_no_home(t):
     with Cluster(t, 2, first=1) as cluster:
         server = add_with_http(cluster, 2)
         wait_until(lambda: readiness(server) == b'OK', 60, 'it is ready')
-        equal([cluster.info(2)['cluster_home' + end] for end in ('', '_term', '_voters', '_changes')], ['0', '0', '', '0'])
+        equal([cluster.info(2)['cluster_home' + end] for end in ('', '_term', '_voters', '_changes')],
+              ['0', '0', '', '0'])
         wait_until(lambda: metric(server, 'weft_cluster_home_missing') == 0, 60, 'no home is missing')
 
 

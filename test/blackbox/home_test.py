@@ -65,7 +65,8 @@ def counters_locks_and_pops_are_exact(t):
         grants = on_each(cluster, lambda c: [c.call('SET', 'h:lock%d' % i, 1, 'NX') == OK for i in range(200)])
         equal({sum(granted) for granted in zip(*grants)}, {1})
         cluster.nodes[1].conn()('RPUSH', 'h:jobs', *range(600))
-        popped = on_each(cluster, lambda c: [int(c('BLMOVE', 'h:jobs', 'h:taken', 'LEFT', 'LEFT', 0)) for _ in range(200)])
+        move = ('BLMOVE', 'h:jobs', 'h:taken', 'LEFT', 'LEFT', 0)
+        popped = on_each(cluster, lambda c: [int(c(*move)) for _ in range(200)])
         equal(sorted(sum(popped, [])), list(range(600)))
 
 
@@ -98,7 +99,8 @@ def values_move_between_home_keys_and_others(t):
             words = range(2 * size)
             c.pipeline([('SET', 'string', 'x' * size), ('RPUSH', 'list', *words), ('SADD', 'set', *words),
                         ('HSET', 'hash', *words), ('ZADD', 'zset', *words),
-                        *[('XADD', 'stream', i + 1, 'f', i) for i in range(size)], ('XGROUP', 'CREATE', 'stream', 'g', 0)])
+                        *[('XADD', 'stream', i + 1, 'f', i) for i in range(size)],
+                        ('XGROUP', 'CREATE', 'stream', 'g', 0)])
             for key in 'string', 'list', 'set', 'hash', 'zset', 'stream':
                 digest = c('DEBUG', 'DIGEST-VALUE', key)
                 c('RENAME', key, 'h:' + key)
@@ -235,7 +237,8 @@ def a_follower_resumes_or_takes_a_copy_under_load(t):
             before = copies(cluster, away)
             cluster.network.isolate(away)
             cluster.network.close_cut_links()
-            c.pipeline([('RPUSH', 'large', *range(ballast // 100 + 1))] + [('SET', 'b%d' % i, 'x' * ballast) for i in range(9)])
+            c.pipeline([('RPUSH', 'large', *range(ballast // 100 + 1))] +
+                       [('SET', 'b%d' % i, 'x' * ballast) for i in range(9)])
             cluster.network.heal()
             wait_until(lambda: c.pipeline([random_write(rng) for _ in range(more * 20 + 1)]) and
                        cluster.nodes[away].conn()('DEBUG', 'DIGEST-VALUE', 'b8') == c('DEBUG', 'DIGEST-VALUE', 'b8'),

@@ -26,7 +26,8 @@ def wait_placed(cluster, witness):
 @contextlib.contextmanager
 def witnessed(t, size, *args):
     """The last node is the witness. Odd and even nodes are the two sites."""
-    with Cluster(t, size, ['--cluster-home-keys', 'h:*', '--cluster-start-wait-ms', 500, *args], first=size - 1) as cluster:
+    with Cluster(t, size, ['--cluster-home-keys', 'h:*', '--cluster-start-wait-ms', 500, *args],
+                 first=size - 1) as cluster:
         cluster.add(size, '--cluster-witness', 'yes')
         wait_voters(cluster)
         wait_placed(cluster, size)
@@ -48,10 +49,12 @@ def a_witness_forwards_and_is_not_named(t):
                                for node in cluster.nodes), 60, 'all nodes show the keys')
         wait_until(lambda: cluster.nodes[3].info('keyspace').get('db0', '').startswith('keys=1,'), 60, 'it has one key')
         rows = [dict(zip(row[::2], row[1::2])) for row in c('CLUSTER', 'PLACEMENT')]
-        equal([(row[b'witness'], set(row[b'partitions'].decode())) for row in rows], [(0, {'S'}), (0, {'S'}), (1, {'.'})])
+        equal([(row[b'witness'], set(row[b'partitions'].decode())) for row in rows],
+              [(0, {'S'}), (0, {'S'}), (1, {'.'})])
         for server in cluster.nodes.values():
             c = server.conn()
-            rows = c('SENTINEL', 'MASTERS') + c('SENTINEL', 'REPLICAS', 'mymaster') + c('SENTINEL', 'SENTINELS', 'mymaster')
+            rows = c('SENTINEL', 'MASTERS') + c('SENTINEL', 'REPLICAS', 'mymaster')
+            rows += c('SENTINEL', 'SENTINELS', 'mymaster')
             equal({int(row[5]) for row in rows}, {cluster.nodes[1].port, cluster.nodes[2].port})
             true(c('SENTINEL', 'CKQUORUM', 'mymaster').startswith(b'OK 3 '), 'but its vote counts')
         equal(cluster.nodes[1].conn()('CLUSTER', 'DRAIN'), b'OK')
@@ -123,7 +126,8 @@ def a_witness_has_what_only_the_lost_home_had(t):
 @suite.test
 def a_wrong_configuration_is_refused(t):
     member = ['--cluster-node-id', 1, '--cluster-secret', 'x', '--cluster-port', servers.free_port()]
-    for args, text in ([], 'needs a cluster-node-id'), ([*member, '--consistency', 'causal'], 'needs consistency eventual'):
+    for args, text in (([], 'needs a cluster-node-id'),
+                       ([*member, '--consistency', 'causal'], 'needs consistency eventual')):
         try:
             t.start(['--bind', '127.0.0.1', '--cluster-witness', 'yes', *args])
         except servers.ServerFailed as failure:
