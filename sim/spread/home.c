@@ -191,6 +191,7 @@ static void audit(struct fleet *fleet)
     fleet_note(fleet, "audit");
     FOR_MACHINES(m, fleet)
         if (m->node) ask_until_done(last = m, OP_APPEND);
+    CHECK(last);
     for (size_t i = 0; i < ARRAY_LEN(reads); i++) ask_until_done(last, reads[i]);
     home_await(fleet);
     check_replicas(fleet);

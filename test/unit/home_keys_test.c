@@ -110,11 +110,8 @@ static void presets_have_the_keys_of_their_libraries(void **state)
     static const char *const cases[][12] = {
         {"@bullmq", "bull:mail:id", "bull:mail:17:lock"},
         {"@sidekiq", "queue:default", "queues", "schedule", "retry", "dead", "process_cleanup", "it-0a1b"},
-        {"@celery", "celery",
-         "celery\x06\x16"
-         "3",
-         "_kombu.binding.celery", "unacked", "unacked_index", "unacked_mutex", "celery-task-meta-1",
-         "celery-taskset-meta-1.j", "chord-unlock-1"},
+        {"@celery", "celery", "celery\006\0263", "_kombu.binding.celery", "unacked", "unacked_index",
+         "unacked_mutex", "celery-task-meta-1", "celery-taskset-meta-1.j", "chord-unlock-1"},
         {"@rq", "rq:queue:default", "rq:job:1"},
         {"@redlock", "lock:a", "locks:account:1", "redlock:a"},
     };
