@@ -104,6 +104,7 @@ SUITES = [
     ('tracking', 10, 'test/blackbox/tracking_test.py --server {server} --shards 2'),
     ('home-storage', 70, 'test/blackbox/home_storage_test.py --server {server} --shards 2'),
     ('home', 90, 'test/blackbox/home_test.py --server {server} --shards 2'),
+    ('home-clients', 50, 'test/blackbox/home_clients_test.py --server {server} --shards 2'),
     ('home-moves', 60, 'test/blackbox/home_moves_test.py --server {server} --shards 2'),
     ('placement', 30, 'test/blackbox/placement_test.py --server {server} --shards 2'),
     ('placement-observe', 20, 'test/blackbox/placement_observe_test.py --server {server} --shards 2'),

@@ -186,6 +186,7 @@ struct session {
     int64_t over_soft_limit_since_us;
     uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
     struct home_shown home_shown;
+    uint64_t home_written;     /* the index of the entry with its last change of home keys; 0: none */
     bool spares_home;          /* its FLUSHALL is a part of one that reaches the home by another way */
     uint32_t awaited_snapshot; /* its output waits for this one (persist/shard/persist.h); 0: none */
     bool needs_snapshot;       /* ... and is never sent if that fails */

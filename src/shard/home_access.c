@@ -35,7 +35,8 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
         if (!(command->categories & COMMAND_CATEGORY_KEYSPACE)) return 0;
         if (!(command->flags & COMMAND_WRITE)) return HOME_LISTED | HOME_ORDINARY;
         return HOME_FLUSHED | HOME_ORDINARY | (keys->has_moving ? HOME_MOVING : 0);
-    default: return 0;
+    default:
+        return command->handler == cmd_script_kill || command->handler == cmd_function_kill ? HOME_KILLS : 0;
     }
 }
 
@@ -68,12 +69,16 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
                               struct home_access *access)
 {
     unsigned use = ctx->obeys ? 0 : home_use_of_call(ctx->home_keys, ctx->command, ctx->argv, ctx->argc);
+    if (session && session->in_multi && ctx->command->flags & COMMAND_UNQUEUED)
+        use = 0; /* WATCH will refuse */
     if (session && session->spares_home && use & HOME_FLUSHED) use = 0;
     *access = (struct home_access){.peers = ctx->env->peers, .is_open = use & HOME_NEEDED};
     if (!access->is_open) return NULL;
     const bool has_lock = !ctx->held || bitmap_has(ctx->held, HOME_PARTITION);
     if (use & HOME_MOVING || !has_lock || !command_home(ctx)->writer_term) return refusal(ctx, use);
     ctx->uses_home = true;
+    ctx->env->home_only_event_classes = ~ctx->env->event_classes; /* other nodes may want them */
+    ctx->env->event_classes = UINT32_MAX;
     if (!(use & HOME_ORDINARY)) ctx->env->peers = NULL; /* handlers then act as on a standalone server */
     return NULL;
 }
@@ -83,6 +88,8 @@ void home_access_end(struct command_context *ctx, const struct home_access *acce
     if (!access->is_open) return;
     const struct home_store *store = command_home(ctx);
     ctx->env->peers = access->peers;
+    ctx->env->event_classes = ~ctx->env->home_only_event_classes;
+    ctx->env->home_only_event_classes = 0;
     ctx->uses_home = false;
     if (!ctx->waits)
         home_shown_raise(shown,

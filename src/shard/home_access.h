@@ -15,6 +15,7 @@ enum home_use {
     HOME_FLUSHED = 1 << 2,  /* it removes all keys of a database */
     HOME_LISTED = 1 << 3,   /* it lists or counts keys, for which a replica will do */
     HOME_ORDINARY = 1 << 4, /* it may use other keys */
+    HOME_KILLS = 1 << 5,    /* it ends a script, which may be running at the home */
 };
 #define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
 

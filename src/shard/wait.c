@@ -426,6 +426,8 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         reply_raw(reply, w->reply.begin, reply_len(&w->reply));
         reply->failed |= w->reply.failed;
         home_shown_raise(&session->home_shown, w->home_shown);
+        if (w->home_shown.term && w->command->flags & COMMAND_WRITE)
+            session->home_written = w->home_shown.index;
     } else {
         count_call(shard, w->command, 1);
         command_stats_add(&shard->command_stats[w->command->id], 0, 1, shard->config.latency_tracking);

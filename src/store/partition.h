@@ -133,6 +133,8 @@ struct store_env {
      * K nor E is on. */
     uint32_t event_classes;
     void (*notify)(struct store_env *env, const char *event, struct slice key, uint8_t db);
+    uint32_t home_only_event_classes; /* those of `event_classes` that are on only for home keys */
+    void (*notify_home)(const struct entry *entry, uint32_t event_class, const char *event); /* or NULL */
     /* For client-side caching: a key of a partition that `is_tracked` has changed, or with NULL any of them.
      * The last argument says that it has expired or was evicted. */
     void (*tracked_change)(struct partition *partition, const struct key *key, bool is_removal_by_server);

@@ -23,7 +23,7 @@
  *   For REQUEST_INVALIDATE, which a holder sends: the key. Its client ID is one of CLIENT ID, or 0 for all
  * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
  *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
- * writes: origin u64 | position | partitions, 32 bytes */
+ * writes: origin u64 | position | partitions, 32 bytes | index in the home log */
 
 enum request_kind {
     REQUEST_RUN,
@@ -57,8 +57,9 @@ enum reply_state {
 
 /* A client's writes on one start of one node. */
 struct forward_writes {
-    uint64_t origin, position;
+    uint64_t origin, position; /* position 0: it has written only home keys, or nothing */
     struct bitmap256 partitions;
+    uint64_t home_index; /* on the way only: the session's home_written */
 };
 
 /* ---- the entry node ---- */
@@ -330,10 +331,16 @@ enum service_forward route_command(struct shard *shard, struct session *session,
 /* ---- home_routes.c ---- */
 unsigned home_routes_use(const struct forward_shard *own, const struct session *session,
                          const struct forward_call *call); /* a set of enum home_use */
+/* SCRIPT KILL and FUNCTION KILL go to the home, unless a script runs here. */
+bool home_routes_kills_there(const struct forward_shard *own, unsigned use);
 /* For a session without forwarding state: may its command run here without a plan? */
 bool home_routes_is_local(const struct forward_shard *own, unsigned use);
 /* True: the command has to wait a moment, because the home is congested or this node's replica is behind. */
 bool home_routes_waits(const struct forward_shard *own, struct forward_client *client, unsigned use);
+/* This node's replica lacks a change that the session has made through the home. */
+bool home_routes_lacks_write(const struct forward_shard *own, const struct session *session);
+/* Has the session changed home keys, while only another node can tell who has that? */
+bool home_routes_has_far_write(const struct forward_shard *own, const struct session *session);
 bool home_routes_has_lost_watch(const struct forward_shard *own, const struct forward_client *client);
 void home_routes_begin(struct forward_shard *own);                           /* in each iteration */
 void home_routes_follow(struct forward_shard *own, struct session *session); /* in a sweep */

@@ -166,7 +166,7 @@ static void set_flag(struct session *session, uint32_t flag, bool is_set)
 static void become_client(const struct forward_shard *own, struct session *session,
                           const struct proxy_request *request, struct acl_user *user)
 {
-    const bool is_own = !request->writes.origin || request->writes.origin == cluster_origin(own->cluster);
+    const bool is_own = !request->writes.position || request->writes.origin == cluster_origin(own->cluster);
     if (session->user != user) {
         acl_user_release(session->user);
         session->user = acl_user_retain(user);
@@ -179,6 +179,7 @@ static void become_client(const struct forward_shard *own, struct session *sessi
     session->address[request->address.len] = 0;
     session->told = is_own ? request->writes.position : UINT64_MAX; /* never confirmed */
     session->written = request->writes.partitions;
+    session->home_written = request->writes.home_index;
     session->awaited_nodes = request->awaited_nodes;
     session->visible = NULL;
     session->spares_home = (request->flags & (REQUEST_SPANS | REQUEST_FLUSHES_HOME)) == REQUEST_SPANS;

@@ -32,6 +32,18 @@ static enum service_forward reject(struct forward_shard *own, struct session *se
     return SERVICE_FORWARD_DONE;
 }
 
+static enum service_forward lack_holder(struct forward_shard *own, struct forward_client *client,
+                                        const struct forward_call *call, const char *cause)
+{
+    char error[200];
+    const bool needs_home = home_routes_use(own, client->session, call) & HOME_NEEDED;
+    if (!forward_is_stuck(own, client, needs_home))
+        return forward_retry(own, client->session, FORWARD_LATER_US);
+    snprintf(error, sizeof error, "CLUSTERDOWN Node %u %s. The command was not run", own->self, cause);
+    own->failed++;
+    return reject(own, client->session, call, error);
+}
+
 /* ---- watched keys ---- */
 
 static bool keeps_watch(const struct forward_shard *own, const struct forward_client *client)
@@ -85,13 +97,22 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
 {
     command_handler *const handler = call->command->handler;
     const bool needs_multi = handler == cmd_exec || handler == cmd_discard;
+    const bool asks_home = handler == cmd_wait && home_routes_has_far_write(own, client->session);
     if (handler == cmd_wait && client->proxy.is_interrupted) return hand_back(client);
-    if (handler == cmd_wait && client->write_count) return writes_wait(own, client, call);
+    if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
+    if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
     if (handler == cmd_waitaof && client->write_count)
         return reject(
             own, client->session, call,
             "ERR WAITAOF cannot cover writes that other nodes have run for this connection. Use WAIT, or "
             "appendfsync always");
+    if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
+        return lack_holder(own, client, call, "has not received this connection's writes from the home");
+    /* INFO, SAVE and DEBUG see the connection's own writes. */
+    const bool sees_keys =
+        call->command->route == COMMAND_ROUTE_ALL || call->command->route == COMMAND_ROUTE_SCATTER;
+    if (sees_keys && home_routes_lacks_write(own, client->session) && !forward_is_stuck(own, client, false))
+        return forward_retry(own, client->session, FORWARD_SOON_US);
     if (call->command->flags & COMMAND_ENDS_WATCH && (client->session->in_multi || !needs_multi)) {
         forward_end_watch(own, client);
         client->has_lost_watch = false;
@@ -100,18 +121,6 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
 }
 
 /* ---- commands with keys ---- */
-
-static enum service_forward lack_holder(struct forward_shard *own, struct forward_client *client,
-                                        const struct forward_call *call, const char *cause)
-{
-    char error[200];
-    const bool needs_home = home_routes_use(own, client->session, call) & HOME_NEEDED;
-    if (!forward_is_stuck(own, client, needs_home))
-        return forward_retry(own, client->session, FORWARD_LATER_US);
-    snprintf(error, sizeof error, "CLUSTERDOWN Node %u %s. The command was not run", own->self, cause);
-    own->failed++;
-    return reject(own, client->session, call, error);
-}
 
 static enum service_forward refuse_plan(struct forward_shard *own, struct forward_client *client,
                                         const struct forward_call *call, enum plan_problem problem)
@@ -276,6 +285,14 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     return send_away(own, client, call, &plan);
 }
 
+static enum service_forward route_kill(struct forward_shard *own, struct forward_client *client,
+                                       const struct forward_call *call)
+{
+    struct forward_plan plan = {
+        .kind = PLAN_WHOLE, .node = own->home, .nodes = forward_bit(own->home), .is_alone = true};
+    return client->session->flags & SESSION_PROXY ? SERVICE_RUNS_HERE : send_away(own, client, call, &plan);
+}
+
 /* The usual case, without a plan: one key that is served here, and nothing under way elsewhere. */
 static bool runs_at_once(const struct forward_shard *own, struct forward_client *client,
                          const struct forward_call *call)
@@ -309,6 +326,8 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     if (client->window && !joins_window(client, command)) return await_window(session);
     if (!client->relay.is_restarted) client->relay.timeout_us = 0;
     check_watches(own, client, command);
+    if (!uses_keys && home_routes_kills_there(own, home_routes_use(own, session, &call)))
+        return route_kill(own, client, &call);
     const enum service_forward result =
         uses_keys ? route_keyed(own, client, &call) : route_keyless(own, client, &call);
     if (result != SERVICE_FORWARD_WAITS) client->relay.is_restarted = false;

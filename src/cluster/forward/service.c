@@ -50,7 +50,15 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
            client->relay.is_restarted ||
            (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
-           (client->write_count && shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
+           ((client->write_count || home_routes_has_far_write(own, client->session)) &&
+            shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
+}
+
+/* Its WAIT runs here again, and covers no write that other nodes have run. */
+static void release(const struct forward_shard *own, struct session *session)
+{
+    if (home_routes_has_far_write(own, session)) session->home_written = 0;
+    forward_detach(session);
 }
 
 static void sweep(struct forward_shard *own, bool has_new_map)
@@ -70,7 +78,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
         if (session->flags & SESSION_PROXY)
             proxy_check(own, client);
         else if (!is_needed(own, client))
-            forward_detach(session);
+            release(own, session);
     }
 }
 

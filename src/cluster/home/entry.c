@@ -1,13 +1,22 @@
 /* Letters, and the patterns in force. See home.h. */
 #include "cluster/home/home.h"
 
-struct home_letter *home_letter_create(enum home_letter_kind kind, struct slice head, struct slice body)
+struct home_letter *home_letter_create_entry(struct slice head, struct slice body, struct slice events)
 {
-    struct home_letter *letter = malloc(sizeof *letter + head.len + body.len);
+    struct home_letter *letter = malloc(sizeof *letter + head.len + body.len + events.len);
     if (!letter) return NULL;
-    *letter = (struct home_letter){.letter.kind = (uint8_t)kind, .references = 1, .len = head.len + body.len};
+    *letter = (struct home_letter){
+        .letter.kind = HOME_ENTRY, .references = 1, .len = head.len + body.len, .events_len = events.len};
     if (head.len) memcpy(letter->bytes, head.ptr, head.len);
     if (body.len) memcpy(letter->bytes + head.len, body.ptr, body.len);
+    if (events.len) memcpy(letter->bytes + letter->len, events.ptr, events.len);
+    return letter;
+}
+
+struct home_letter *home_letter_create(enum home_letter_kind kind, struct slice head, struct slice body)
+{
+    struct home_letter *letter = home_letter_create_entry(head, body, SLICE(""));
+    if (letter) letter->letter.kind = (uint8_t)kind;
     return letter;
 }
 

@@ -49,6 +49,7 @@ enum home_letter_kind {
     HOME_CLOSE,       /* answered by `closings` */
     HOME_MAKE_COPY,   /* node, copy */
     HOME_CANCEL_COPY, /* node */
+    HOME_EVENTS,      /* bytes: the keyspace events of committed entries */
     /* From shard 0. */
     HOME_COPY_FAILED, /* node, copy */
 };
@@ -61,11 +62,13 @@ struct home_letter {
     struct home_mark mark;
     uint64_t bytes_before; /* the ring's: in all earlier entries */
     size_t len;
+    size_t events_len; /* an entry's keyspace events follow its `len` bytes. They are not stored */
     char bytes[];
 };
 
 /* With one reference, and with `head` and `body` as its bytes. NULL: no memory. */
 struct home_letter *home_letter_create(enum home_letter_kind kind, struct slice head, struct slice body);
+struct home_letter *home_letter_create_entry(struct slice head, struct slice body, struct slice events);
 void home_letter_release(struct home_letter *letter);
 void home_letters_release(struct letter *first); /* a list */
 
@@ -77,6 +80,11 @@ static inline struct home_letter *home_letter_of(struct letter *letter)
 static inline struct slice home_letter_bytes(const struct home_letter *letter)
 {
     return (struct slice){letter->bytes, letter->len};
+}
+
+static inline struct slice home_letter_events(const struct home_letter *letter)
+{
+    return (struct slice){letter->bytes + letter->len, letter->events_len};
 }
 
 /* ---- shared state ---- */
@@ -93,7 +101,10 @@ struct home_shared {
     _Atomic uint64_t letters_done;
     _Atomic bool is_loaded; /* `loaded` is valid */
     struct home_mark loaded;
-    _Atomic bool wants_home, is_witness, is_stopping, hands_over;
+    _Atomic int64_t lingers_until_us; /* a home that stops takes forwarded commands until then */
+    _Atomic bool wants_home, is_witness, is_stopping, hands_over, wants_events;
+    _Atomic uint64_t
+        applied; /* the index up to which shard 0 has applied entries, and given them to the WAL */
 
     /* To shard 0. */
     _Alignas(64) struct inbox to_shard;

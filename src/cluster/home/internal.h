@@ -8,7 +8,7 @@
 enum home_message {
     MESSAGE_FOLLOW,  /* term u64 | mark: send what comes after it */
     MESSAGE_CREDIT,  /* bytes: the follower has made room for so much of the request's answers */
-    MESSAGE_ENTRIES, /* the index that all members have | entries, each with its length */
+    MESSAGE_ENTRIES, /* the index that all members have | the committed one | { entry | its events }* */
     MESSAGE_COPY_BEGIN,
     MESSAGE_COPY_PART, /* change records */
     MESSAGE_COPY_END,  /* an entry */
@@ -22,6 +22,7 @@ struct home_ring {
     struct home_mark base; /* the one before the first */
     struct home_mark newest;
     uint64_t bytes_ever;
+    uint64_t announced; /* the index up to which events.c is done with them */
 };
 
 enum stream_state { STREAM_NONE, STREAM_ASKED, STREAM_BEGINS_COPY, STREAM_COPIES, STREAM_FLOWS };
@@ -32,6 +33,7 @@ struct home_stream {
     uint64_t link, request, term;
     struct home_mark from; /* STREAM_ASKED */
     uint64_t sent_index;   /* STREAM_FLOWS */
+    uint64_t sent_committed;
     uint64_t sent_bytes, credit_bytes;
     uint64_t copy;
     struct letter *first_part, *last_part;
@@ -41,6 +43,7 @@ struct home_stream {
 struct home_source {
     uint64_t link, term; /* 0: there is none */
     uint64_t request;
+    uint64_t committed; /* as the home has last said */
     uint64_t received_bytes, credit_bytes;
     bool is_sent, is_copying;
 };
@@ -81,6 +84,11 @@ void home_post(struct cluster_thread *t, struct home_letter *letter); /* to shar
 /* A letter without bytes. False: no memory. */
 bool home_order(struct cluster_thread *t, enum home_letter_kind kind, struct home_letter fields);
 bool home_leads(const struct home_thread *own, uint64_t term); /* and its log has an entry of it */
+
+/* ---- events.c ---- */
+/* Is an entry committed as soon as these two have it? */
+bool events_pair_commits(uint64_t voters, unsigned home, unsigned follower);
+void events_step(struct cluster_thread *t); /* before the ring is trimmed */
 
 /* ---- streams.c: the home's side ---- */
 void streams_step(struct cluster_thread *t);

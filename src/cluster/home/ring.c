@@ -27,7 +27,7 @@ bool home_ring_append(struct home_ring *ring, struct home_letter *entry)
         return false;
     atomic_fetch_add(&entry->references, 1);
     entry->bytes_before = ring->bytes_ever;
-    ring->bytes_ever += sizeof *entry + entry->len;
+    ring->bytes_ever += sizeof *entry + entry->len + entry->events_len;
     ring->newest = entry->mark;
     *slot_at(ring, ring->count++) = entry;
     return true;

@@ -60,14 +60,16 @@ static bool take_entries(struct cluster_thread *t, struct reader *reader)
     struct home_thread *own = own_of(t);
     const struct home_mark *newest = &own->ring.newest;
     own->everywhere = read_varint(reader);
+    own->source.committed = read_varint(reader);
     while (reader_has_more(reader)) {
         const struct slice bytes = read_string(reader);
+        const struct slice events = read_string(reader);
         struct home_entry entry;
         reader_require(reader, home_entry_read(bytes, &entry) && entry.mark.voters && newest->voters &&
                                    entry.mark.index == newest->index + 1 &&
                                    entry.mark.group == newest->group);
         if (reader->failed) break;
-        struct home_letter *letter = home_letter_create(HOME_ENTRY, bytes, SLICE(""));
+        struct home_letter *letter = home_letter_create_entry(bytes, SLICE(""), events);
         if (!letter) return false;
         letter->mark = entry.mark;
         if (!home_ring_append(&own->ring, letter)) {

@@ -147,10 +147,25 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
     const struct home_thread *own = own_of(link->thread);
     const size_t begun = home_message_begin(link, MESSAGE_ENTRIES, stream->request);
     write_varint(&link->out, own->everywhere);
-    do {
-        write_string(&link->out, home_letter_bytes(home_ring_at(&own->ring, ++stream->sent_index)));
-    } while (stream->sent_index < own->ring.newest.index && buffer_len(&link->out) - begun < MESSAGE_BYTES);
+    write_varint(&link->out, stream->sent_committed = own->status->committed);
+    while (stream->sent_index < own->ring.newest.index && buffer_len(&link->out) - begun < MESSAGE_BYTES) {
+        const struct home_letter *entry = home_ring_at(&own->ring, ++stream->sent_index);
+        write_string(&link->out, home_letter_bytes(entry));
+        write_string(&link->out, home_letter_events(entry));
+    }
     end_message(link, stream, begun);
+}
+
+/* Entries, or news of a commit for a follower that cannot tell by itself. */
+static bool has_news(const struct cluster_link *link, const struct home_stream *stream)
+{
+    const struct home_thread *own = own_of(link->thread);
+    const unsigned node = link->log->node;
+    if (stream->state != STREAM_FLOWS || stream->sent_index < own->ring.base.index) return false;
+    if (stream->sent_index < own->ring.newest.index) return true;
+    return stream->sent_committed < own->status->committed &&
+           !(own->status->peers[node].may_vote &&
+             events_pair_commits(own->ring.newest.voters, link->thread->shared->node, node));
 }
 
 void streams_fill(struct cluster_link *link)
@@ -165,12 +180,9 @@ void streams_fill(struct cluster_link *link)
     /* Little at a time, so that the lease's messages do not wait behind much. */
     while (stream->sent_bytes < stream->credit_bytes + HOME_WINDOW_BYTES &&
            buffer_len(&link->out) < MESSAGE_BYTES && !link->out.failed) {
-        const bool has_entries = stream->state == STREAM_FLOWS &&
-                                 stream->sent_index >= own->ring.base.index &&
-                                 stream->sent_index < own->ring.newest.index;
         if (stream->first_part)
             send_part(link, stream);
-        else if (has_entries)
+        else if (has_news(link, stream))
             send_entries(link, stream);
         else
             return;

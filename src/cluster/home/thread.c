@@ -257,14 +257,19 @@ static void publish_followers(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
     struct home_thread *own = home->thread;
+    bool is_news = false;
     own->everywhere = own->ring.newest.index;
     for (uint64_t left = t->status->nodes & ~node_id_bit(t->shared->node); left; left &= left - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(left);
         const struct home_mark *log = &own->status->peers[node].log;
         const uint64_t index = log->term == own->status->term ? log->index : 0;
-        atomic_store_explicit(&home->indexes[node], index, memory_order_relaxed);
         if (index < own->everywhere) own->everywhere = index;
+        if (index == atomic_load_explicit(&home->indexes[node], memory_order_relaxed)) continue;
+        atomic_store(&home->indexes[node], index); /* before it looks who is in WAIT */
+        is_news = true;
     }
+    if (is_news && !t->stop_us && atomic_load(&t->shared->ack_waiters))
+        t->host.wake_shards(t->host.context, atomic_exchange(&t->shared->ack_waiters, 0));
 }
 
 /* For /health/ready. The wait is bounded, since a node without a majority still serves all other keys. */
@@ -331,7 +336,9 @@ void home_step(struct cluster_thread *t)
     source_step(t);
     const bool leads = is_leading(own->status);
     if (leads) publish_followers(t);
-    home_ring_trim(&own->ring, own->everywhere, leads ? own->status->committed : UINT64_MAX,
+    events_step(t);
+    home_ring_trim(&own->ring, own->everywhere < own->ring.announced ? own->everywhere : own->ring.announced,
+                   leads ? own->status->committed : UINT64_MAX,
                    (uint64_t)atomic_load(&t->shared->backlog_limit) / 4);
     publish_route(t);
     publish_status(t);

@@ -4,10 +4,12 @@
 #include "persist/shard/persist.h"
 #include "shard/take.h"
 
-#define ENTRY_BYTES_MAX (1U << 31)
-#define RECORDS_KEPT    (256U << 10) /* bytes of the buffer */
-#define HANDOVER_US     500000       /* a node that stops waits so long for the next home */
-#define POLL_US         1000
+#define ENTRY_BYTES_MAX  (1U << 31)
+#define EVENTS_BYTES_MAX (1U << 30)
+#define RECORDS_KEPT     (256U << 10) /* bytes of the buffer */
+#define HANDOVER_US      500000       /* a node that stops waits so long for the next home */
+#define LINGER_US        200000       /* ... and then for commands of nodes that have not heard of it yet */
+#define POLL_US          1000
 
 /* ---- life ---- */
 
@@ -28,6 +30,7 @@ void home_close(struct node *node)
     if (!work) return;
     home_copy_cancel(work, UINT64_MAX);
     buffer_free(&work->records);
+    buffer_free(&work->events);
     buffer_free(&work->head);
     home_settings_close(work);
     free(work);
@@ -85,7 +88,9 @@ static struct home_letter *make_entry(const struct home_shard *own, const struct
     if (work->head.failed || work->records.failed || own->store->settings.failed ||
         buffer_len(&work->records) >= ENTRY_BYTES_MAX)
         return NULL;
-    return home_letter_create(HOME_ENTRY, buffer_contents(&work->head), buffer_contents(&work->records));
+    const bool has_events = !work->events.failed && buffer_len(&work->events) < EVENTS_BYTES_MAX;
+    return home_letter_create_entry(buffer_contents(&work->head), buffer_contents(&work->records),
+                                    has_events ? buffer_contents(&work->events) : SLICE(""));
 }
 
 static void end_entry(struct shard *shard, void *state)
@@ -99,6 +104,8 @@ static void end_entry(struct shard *shard, void *state)
     const bool has_settings = work->has_new_settings;
     if (buffer_len(&work->records) > RECORDS_KEPT) buffer_free(&work->records);
     buffer_clear(&work->records);
+    if (buffer_len(&work->events) > RECORDS_KEPT) buffer_free(&work->events);
+    buffer_clear(&work->events);
     own->store->is_changed = work->has_new_settings = false;
     if (!letter) {
         home_break(own);
@@ -108,6 +115,8 @@ static void end_entry(struct shard *shard, void *state)
     home_log_change(own, DOTTED_HOME_ENTRY, home_letter_bytes(letter));
     inbox_push(&own->shared->to_thread, &letter->letter);
     own->wakes_cluster = true;
+    struct session *session = dispatch_current_session(shard);
+    if (session) session->home_written = mark.index;
     if (has_settings) home_settings_changed(own);
 }
 
@@ -160,14 +169,26 @@ static enum service_reply check_reply(struct shard *shard, struct session *sessi
     return verdict;
 }
 
+uint64_t home_nodes_with(const struct shard *shard, uint64_t index)
+{
+    const struct home_shared *shared = home_state(shard)->shared;
+    uint64_t nodes = 0;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (atomic_load(&shared->indexes[node]) >= index) nodes |= UINT64_C(1) << node;
+    return atomic_load(&shared->leading_term) ? nodes : 0;
+}
+
 /* ---- the stop ---- */
 
 bool home_delays_stop(const struct shard *shard)
 {
     struct home_shard *own = home_state(shard);
     if (!own->shared || !atomic_load(&shard_node(shard)->stop)) return false;
-    if (!own->stop_us) own->stop_us = shard_monotonic_us(shard);
-    return atomic_load(&own->shared->delays_stop) && shard_monotonic_us(shard) < own->stop_us + HANDOVER_US;
+    const int64_t now_us = shard_monotonic_us(shard);
+    if (!own->stop_us) own->stop_us = now_us;
+    const bool hands_over = atomic_load(&own->shared->delays_stop) && now_us < own->stop_us + HANDOVER_US;
+    if (hands_over) atomic_store(&own->shared->lingers_until_us, now_us + LINGER_US);
+    return now_us < atomic_load(&own->shared->lingers_until_us);
 }
 
 static bool session_outlives_stop(const struct session *session)
@@ -196,6 +217,13 @@ static void take_keys(struct home_shard *own)
     atomic_store(&own->shared->shard_keys_versions[shard_index(own->shard)], own->keys_version);
 }
 
+static void configure(struct shard *shard)
+{
+    struct cluster *cluster = shard_node(shard)->cluster;
+    if (cluster && shard_index(shard) == 0)
+        atomic_store(&cluster->home.wants_events, shard_config(shard)->notify_events != 0);
+}
+
 static void start(struct shard *shard)
 {
     struct home_shard *own = home_state(shard);
@@ -203,6 +231,8 @@ static void start(struct shard *shard)
     if (!node->cluster) return;
     *own = (struct home_shard){
         .shard = shard, .shared = &node->cluster->home, .store = node->home, .due_us = INT64_MAX};
+    shard_env(shard)->notify_home = home_events_record;
+    configure(shard);
     take_keys(own);
     service_set_active(shard, &home_service, true);
 }
@@ -271,6 +301,7 @@ const struct service home_service = {
     .sink = &sink,
     .start = start,
     .stop = stop,
+    .configure = configure,
     .delays_stop = home_delays_stop,
     .session_outlives_stop = session_outlives_stop,
     .due_us = due_us,

@@ -16,7 +16,7 @@ struct home_moves;
 /* Of whoever holds HOME_PARTITION. */
 struct home_work {
     struct buffer records; /* of the entry that is being made */
-    struct buffer head;
+    struct buffer events, head;
     bool has_new_settings; /* for that entry */
     bool is_broken;        /* until a copy begins */
     struct home_copy *copies;
@@ -57,6 +57,8 @@ void home_close(struct node *node);
 void home_take_record(struct shard *shard, const struct record *record);
 /* The node stops, and is about to hand its lease over. Until then it still takes forwarded commands. */
 bool home_delays_stop(const struct shard *shard);
+/* For WAIT: the other nodes that have the home log up to this index. None, unless this node is the home. */
+uint64_t home_nodes_with(const struct shard *shard, uint64_t index);
 /* The rest needs the lock. */
 void home_begin_entry(struct home_shard *own); /* at the home: there is one, even without records */
 /* The store has changed as this dotted record says, which goes to the WAL. */
@@ -71,6 +73,10 @@ void home_copy_begin(struct home_shard *own, unsigned node, uint64_t id);
 void home_copy_cancel(struct home_work *work, uint64_t nodes);
 void home_copy_follow(struct home_work *work, const struct record *record);
 bool home_copy_some(struct home_shard *own); /* true: it could go on at once */
+
+/* ---- home_events.c; these need the lock ---- */
+void home_events_record(const struct entry *entry, uint32_t event_class, const char *event);
+void home_events_publish(struct home_shard *own, struct slice events);
 
 /* ---- home_move.c ---- */
 void home_move_some(struct home_shard *own); /* on shard 0, after home_apply_some() */

@@ -2,6 +2,7 @@
 #include "cluster/shard/home.h"
 
 #include "shard/take.h"
+#include "shard/tracking/tracking.h"
 #include "store/internal.h"
 
 #define SLICE_US 500
@@ -75,6 +76,7 @@ static void close_term(struct home_shard *own)
 {
     own->store->writer_term = 0;
     own->store->may_evict = false;
+    tracking_invalidate_partition(own->shard, HOME_PARTITION); /* it may not hear of the next changes */
     atomic_fetch_add(&own->shared->closings, 1);
     own->wakes_cluster = true;
 }
@@ -102,6 +104,7 @@ static void carry_out(struct home_shard *own, const struct home_letter *letter)
     case HOME_CLOSE: close_term(own); break;
     case HOME_MAKE_COPY: home_copy_begin(own, letter->node, letter->copy); break;
     case HOME_CANCEL_COPY: home_copy_cancel(work, UINT64_C(1) << letter->node); break;
+    case HOME_EVENTS: home_events_publish(own, home_letter_bytes(letter)); break;
     case HOME_COPY_FAILED: CHECK(!"a letter for the cluster thread");
     }
 }
@@ -169,7 +172,9 @@ void home_apply_some(struct home_shard *own)
     if (shard_env(shard)->has_effects) wait_unit_ends(shard, &held);
     memory_account_home(shard);
     memory_note_arrival(shard);
+    const uint64_t applied = own->store->mark.index;
     take_leave(shard, locked);
+    atomic_store(&own->shared->applied, applied);
     if (own->first || has_more)
         own->due_us = SERVICE_AT_ONCE;
     else if (!own->has_copies)

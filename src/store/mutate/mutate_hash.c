@@ -164,8 +164,8 @@ static void notify_expired(const struct entry *entry)
 {
     struct entry named = *entry;
     named.key.name = item_key(entry->item); /* it was the item's own, perhaps, and the item has moved */
-    entry_notify(&named, CONFIG_EVENT_HASH, "hexpired");
-    if (hash_count(&entry->value) == 0) entry_notify(&named, CONFIG_EVENT_GENERIC, "del");
+    entry_announce(&named, CONFIG_EVENT_HASH, "hexpired");
+    if (hash_count(&entry->value) == 0) entry_announce(&named, CONFIG_EVENT_GENERIC, "del");
 }
 
 static bool has_live_field(const struct value *hash, int64_t now_ms)

@@ -18,9 +18,9 @@ int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
     int64_t why = reason;
     struct slice args[1] = {record_int(&why)};
     entry_emit(entry, RECORD_KEY_DELETE, args, 1); /* before the removal: the name may be the item's own */
-    if (reason == RECORD_EXPIRED) entry_notify(entry, CONFIG_EVENT_EXPIRED, "expired");
+    if (reason == RECORD_EXPIRED) entry_announce(entry, CONFIG_EVENT_EXPIRED, "expired");
     if (reason == RECORD_EVICTED && !item_is_hidden(entry->item))
-        entry_notify(entry, CONFIG_EVENT_EVICTED, "evicted");
+        entry_announce(entry, CONFIG_EVENT_EVICTED, "evicted");
     if (reason == RECORD_EMPTIED) entry->partition->env->stats.dirty--; /* one change with the one before */
     entry_remove(entry);
     return VALUE_OK;
