@@ -5,10 +5,7 @@
 
 void lease_restart(struct lease *lease, int64_t now_us)
 {
-    *lease = (struct lease){.origin = lease->origin,
-                            .serial = lease->serial,
-                            .born_us = lease->born_us,
-                            .follows = lease->follows};
+    *lease = (struct lease){.origin = lease->origin, .serial = lease->serial, .born_us = lease->born_us};
     lease->now_us = lease->heartbeat_us = lease->status.due_us = now_us;
     lease->lost_us = lease->promised_us = lease->handover_after_us = now_us;
     lease->bound_until_us = lease->vote_ends_us = LONG_AGO_US;
