@@ -8,16 +8,18 @@ WEFT_APP_JOBS sets the number of jobs. `make queues` runs 2,000, and adds the fa
 """
 import collections
 import contextlib
+import json
 import os
 import signal
 import subprocess
 import sys
 import tempfile
+import time
 
 from run import install  # first: it adds test/blackbox to the path
 
 from harness import Skip, Suite, equal, true, wait_until
-from homes import homed, others, wait_home
+from homes import homed, insist, others, wait_home
 
 suite = Suite('apps-cluster')
 IS_FULL = 'WEFT_APP_JOBS' in os.environ
@@ -51,14 +53,20 @@ class Members:
     def runs(self):
         return collections.Counter(int(what) for what, _ in self.lines() if what != 'ready')
 
+    def reserved(self):
+        """The jobs that Celery keeps for a worker. After a broken connection they wait for its visibility timeout."""
+        if self.library != 'celery':
+            return set()
+        messages = (json.loads(text)[0] for text in insist(self.cluster.nodes[1], 'HVALS', 'unacked'))
+        return {int(message['headers']['argsrepr'].strip("(',)")) for message in messages}
+
     def begin(self):
         self.workers = [self.start(node, 'work') for node in self.cluster.nodes]
         wait_until(lambda: len(self.lines()) == 3, PATIENCE_S, 'the workers are ready', 0.1)
         self.producers = [self.start(node, 'produce', *range(node - 1, JOBS, 3)) for node in self.cluster.nodes]
 
-    def wait_done(self, but=0):
+    def wait_produced(self):
         equal([producer.wait(PATIENCE_S) for producer in self.producers], [0, 0, 0])
-        wait_until(lambda: len(self.runs()) >= JOBS - but, PATIENCE_S, 'all but %d jobs have run' % but, 0.1)
 
     def kill(self):
         for process in self.processes:
@@ -76,7 +84,7 @@ def running(t, library, **env):
             yield members
         except Exception:
             with open(members.log, errors='replace') as log:
-                print('%d of %d jobs have run\n%s' % (len(members.runs()), JOBS, log.read()[-4000:]))
+                print('%s\n%d of %d jobs have run' % (log.read()[-4000:], len(members.runs()), JOBS))
             raise
         finally:
             members.kill()
@@ -89,7 +97,8 @@ def wait_empty(members, *lists):
 
 def check_once(t, library, *lists):
     with running(t, library) as members:
-        members.wait_done()
+        members.wait_produced()
+        wait_until(lambda: len(members.runs()) == JOBS, PATIENCE_S, 'all jobs have run', 0.1)
         wait_empty(members, *lists)
         equal(members.runs(), collections.Counter(range(JOBS)))
         true(len({port for what, port in members.lines() if what != 'ready'}) > 1, 'several nodes have run jobs')
@@ -106,12 +115,18 @@ def check_failover(t, library, fetches, *lists):
         wait_home(cluster, others(cluster, home), but=home)
         cluster.nodes[home].start()
         cluster.wait_linked()
-        members.wait_done(but=fetches)
+        members.wait_produced()
         wait_empty(members, *lists)
+
+        def lost():
+            return set(range(JOBS)) - members.reserved() - set(members.runs())
+        wait_until(lambda: len(lost()) <= fetches, 30, 'at most %d jobs are lost' % fetches, 0.1)
+        time.sleep(1 if IS_FULL else 0)  # only for the printed counts: the last jobs may still be running
         equal([worker.poll() for worker in members.workers], [None] * 3)
         runs = members.runs()
-        print('%s: of %d jobs %d have not run, and %d ran twice'
-              % (library, JOBS, JOBS - len(runs), sum(count > 1 for count in runs.values())))
+        print('%s: of %d jobs %d are lost, %d are reserved, and %d ran twice'
+              % (library, JOBS, len(lost()), len(members.reserved() - set(runs)),
+                 sum(count > 1 for count in runs.values())))
 
 
 @suite.test
