@@ -25,6 +25,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:0] = [os.path.join(ROOT, 'test', 'apps'), os.path.join(ROOT, 'test', 'blackbox')]
 from harness import wait_until  # noqa: E402
 from homes import insist  # noqa: E402
+from resp import ConnectionClosed  # noqa: E402
 from run import install  # noqa: E402
 from server import WEFT, Server, free_port  # noqa: E402
 
@@ -39,8 +40,8 @@ def member_words(node: int, ports: list[int], patterns: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def three_nodes(binary: str) -> Iterator[tuple[Any, Any]]:
-    """Yields the home and another node."""
+def three_nodes(binary: str) -> Iterator[list[Any]]:
+    """Yields the nodes, with the home first."""
     ports = [free_port() for _ in range(3)]
     nodes = [Server(binary, shards=1, args=member_words(node, ports, PATTERNS)) for node in (1, 2, 3)]
 
@@ -50,21 +51,29 @@ def three_nodes(binary: str) -> Iterator[tuple[Any, Any]]:
         wait_until(lambda: all(is_ready(s.info('cluster')) for s in nodes), 60, 'all nodes vote')
         insist(nodes[0], 'SET', 'lock:a', 1)
         home = int(nodes[0].info('cluster')['cluster_home']) - 1
-        yield nodes[home], nodes[home - 1]
+        yield nodes[home:] + nodes[:home]
     finally:
         for s in nodes:
             s.kill()
 
 
+def increments(server: Any) -> bool:
+    try:
+        with server.conn() as c:
+            return bool(c.call('INCR', 'lock:n')[0] == ':')
+    except (OSError, ConnectionClosed):  # the reply was lost with the home
+        return False
+
+
 def longest_wait_ms(binary: str, how: signal.Signals) -> float:
     """Between two successful writes, from the signal until the node has a new home."""
-    with three_nodes(binary) as (home, other), other.conn() as c:
+    with three_nodes(binary) as (home, other, _):
         old = other.info('cluster')['cluster_home']
         longest, last = 0.0, time.monotonic()
         os.kill(home.pid, how)
         while True:
             is_last = other.info('cluster')['cluster_home'] not in (old, 0, '0')
-            if c.call('INCR', 'lock:n')[0] != ':':
+            if not increments(other):
                 continue
             now = time.monotonic()
             longest, last = max(longest, now - last), now
@@ -81,14 +90,20 @@ def failover(options: argparse.Namespace) -> None:
 def bullmq(options: argparse.Namespace) -> None:
     env = dict(os.environ, NODE_PATH=os.path.join(install('bullmq'), 'node_modules'))
 
-    def jobs_per_s(port: int) -> float:
-        program = ['node', os.path.join(ROOT, 'bench', 'bullmq.js'), str(port), str(options.jobs)]
-        return float(options.jobs / sum(json.loads(subprocess.check_output(program, env=env)).values()))
-    with Server(options.server, shards=1) as single, three_nodes(options.server) as (home, other):
-        rounds = [[jobs_per_s(s.port) for s in (single, home, other)] for _ in range(options.rounds)]
-    rates = [statistics.median(column) for column in zip(*rounds, strict=True)]
-    for name, rate in zip(('one node', 'the home of three', 'another of three'), rates, strict=True):
-        print('%-18s %6.0f jobs/s added and done, %.2f x' % (name, rate, rate / rates[0]), flush=True)
+    def measure(entry: Any, servers: list[Any]) -> tuple[float, float]:
+        """Jobs a second, and the CPU time of all servers for a job in microseconds."""
+        program = ['node', os.path.join(ROOT, 'bench', 'bullmq.js'), str(entry.port), str(options.jobs)]
+        before_s = sum(s.cpu_s() for s in servers)
+        took_s = sum(json.loads(subprocess.check_output(program, env=env)).values())
+        return options.jobs / took_s, (sum(s.cpu_s() for s in servers) - before_s) * 1e6 / options.jobs
+    with Server(options.server, shards=1) as single, three_nodes(options.server) as nodes:
+        rounds = [[measure(single, [single]), measure(nodes[0], nodes), measure(nodes[1], nodes)]
+                  for _ in range(options.rounds)]
+    for i, name in enumerate(('one node', 'the home of three', 'another of three')):
+        rate, cpu_us = map(statistics.median, zip(*(row[i] for row in rounds), strict=True))
+        ratios = [row[i][0] / row[0][0] for row in rounds]
+        print('%-18s %6.0f jobs/s added and done, %.2f x (rounds %.2f to %.2f), %.0f us of server CPU for a job'
+              % (name, rate, statistics.median(ratios), min(ratios), max(ratios), cpu_us), flush=True)
 
 
 def count_instructions(binary: str, patterns: str) -> float:
