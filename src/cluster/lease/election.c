@@ -85,6 +85,8 @@ static bool hears_better_candidate(const struct lease *lease)
         const struct peer *peer = &lease->peers[node];
         if (says(peer, NODE_IS_STOPPING) || (lease->status.may_vote && !says(peer, NODE_MAY_VOTE))) continue;
         if (is_founding(lease) && !says(peer, NODE_WANTS_HOME)) continue;
+        /* A successor has the whole log, but followers report new entries only to the home. */
+        if (successors == bit_of(node)) return true;
         int lead = lead_of(lease, peer);
         if (lead ? lead > 0 : rank_of(lease, node, says(peer, NODE_IS_WITNESS), successors) > own)
             return true;
