@@ -26,7 +26,7 @@ sys.path[:0] = [os.path.join(ROOT, 'test', 'apps'), os.path.join(ROOT, 'test', '
 from harness import wait_until  # noqa: E402
 from homes import insist  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
-from run import install  # noqa: E402
+from run import install  # type: ignore[attr-defined]  # noqa: E402 (that of test/apps)
 from server import WEFT, Server, free_port  # noqa: E402
 
 PATTERNS = '@bullmq lock:*'
@@ -122,7 +122,7 @@ def count_instructions(binary: str, patterns: str) -> float:
                 subprocess.run(['vgdb', '--pid=%d' % process.pid, 'dump'], check=True, capture_output=True)
         finally:
             process.kill()
-        counts = []
+        counts: list[int] = []
         for name in os.listdir(folder):
             if name.startswith('out.2-'):
                 with open(os.path.join(folder, name)) as dump:

@@ -543,7 +543,7 @@ static enum verdict carry(struct shard *shard, struct session *session)
     return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
 }
 
-/* With `held` locked. Routing knows the home as of the iteration's start, and this node may have resigned since. */
+/* With `held` locked. Routing knows the home as of the iteration's start, and it may have resigned since. */
 static inline bool has_missed_home(const struct shard *shard, const struct session *session,
                                    const struct request *request, const struct slice *argv,
                                    const struct bitmap256 *held)

@@ -1,8 +1,8 @@
 /* What commands have to do with home keys (store/home.h, command/home_keys.h).
  *
  * Routing brings a command to the home (cluster/forward/). Since the home can change until the command has
- * its locks, it is checked again there, and routed anew. A reply that shows home keys waits until that state is committed:
- * see session.home_shown. */
+ * its locks, it is checked again there, and routed anew. A reply that shows home keys waits until that state
+ * is committed: see session.home_shown. */
 #ifndef WEFT_SHARD_HOME_ACCESS_H
 #define WEFT_SHARD_HOME_ACCESS_H
 

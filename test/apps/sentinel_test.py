@@ -62,7 +62,8 @@ def clients_follow_the_home(t):
             homed(t, 3, '--requirepass', PASSWORD, keys='*') as cluster, contextlib.ExitStack() as stack:
         settings = [PASSWORD, *(str(server.port) for server in cluster.nodes.values())]
         ports = {node: server.port for node, server in cluster.nodes.items()}
-        stack.enter_context(started('sidekiq', ['sidekiq', '-r', './sentinel.rb', '-c', '2'], settings, subprocess.DEVNULL))
+        stack.enter_context(started('sidekiq', ['sidekiq', '-r', './sentinel.rb', '-c', '2'], settings,
+                                    subprocess.DEVNULL))
         stack.enter_context(started('celery', [sys.executable, '-m', 'celery', '-A', 'sentinel_app', 'worker', '--pool',
                                                'solo', '--without-mingle', '--loglevel', 'critical'], settings,
                                     subprocess.DEVNULL))

@@ -103,7 +103,8 @@ def any_node_starts_a_failover_and_all_announce_it(t):
             listeners = [server.conn() for server in cluster.nodes.values()]
             for c in listeners:
                 equal(c(*ADDRESS), address(cluster.nodes[old]))
-                equal(flags_by_port(c, 'REPLICAS'), {cluster.nodes[node].port: b'slave' for node in others(cluster, old)})
+                equal(flags_by_port(c, 'REPLICAS'),
+                      {cluster.nodes[node].port: b'slave' for node in others(cluster, old)})
                 equal(as_map(c('SENTINEL', 'MASTERS')[0])[b'num-other-sentinels'], b'2')
                 c('SUBSCRIBE', '+switch-master')
             equal(insist(cluster.nodes[old], 'SET', 'h:a', old), b'OK')

@@ -125,7 +125,7 @@ static void put_scan(const struct splice *splice, const struct forward_hole *hol
 }
 
 /* Clients retry TRYAGAIN by themselves, so a write that may have run must not get that. The loss of the home
- * looks like that of a Redis server: job libraries reconnect then, but an unknown error ends a Celery worker. */
+ * looks like that of a Redis server: libraries then reconnect, but an unknown error ends a Celery worker. */
 static void put_loss(const struct splice *splice, const struct forward_hole *hole, unsigned node)
 {
     const enum reply_state state = splice->window->streams[node]->state;

@@ -7,8 +7,9 @@
 #include "shard/execute.h"
 #include "shard/take.h"
 
-#define CHANNEL  "+switch-master"
-#define RETRY_US 1000
+#define CHANNEL       "+switch-master"
+#define RETRY_US      1000
+#define ADDRESS_BYTES (MEMBER_ADDRESS_HOST_MAX + 8) /* with its port */
 
 struct switches {
     uint64_t term;   /* the newest whose home has been dealt with */
@@ -20,7 +21,7 @@ static void append_address(const struct shard *shard, unsigned node, struct buff
 {
     const struct config *config = shard_config(shard);
     struct endpoint endpoint = {.is_tls = !config->port};
-    char text[MEMBER_ADDRESS_HOST_MAX + 8];
+    char text[ADDRESS_BYTES];
     topology_describe(shard, node, &endpoint);
     const int len = snprintf(text, sizeof text, " %s %u", sentinel_host(config, &endpoint), endpoint.port);
     buffer_append(out, text, (size_t)len);
@@ -37,6 +38,7 @@ static bool publish(struct shard *shard, unsigned from, unsigned to)
     struct buffer message = {0};
     if (!take_try(shard, partition)) return false;
     bitmap_add(&held, p);
+    buffer_grow(&message, name.len + (size_t)2 * ADDRESS_BYTES);
     buffer_append(&message, name.ptr, name.len);
     append_address(shard, from, &message);
     append_address(shard, to, &message);
