@@ -17,23 +17,24 @@ MEMBER = '--bind 127.0.0.1 --cluster-node-id 1 --cluster-port {0} --cluster-seed
 PATTERNS = ['--cluster-home-keys', '@bullmq lock:*']
 
 
-def measure(binary: str, is_member: bool, more: list[str], requests: int) -> list[float]:
-    words = MEMBER.format(free_port()).split() if is_member else []
-    figures = []
+def measure_one(binary: str, words: list[str], command: str, requests: int) -> float:
     with tempfile.TemporaryDirectory() as folder:
-        counter = telemetry.Counter(binary, words + more, folder)
+        counter = telemetry.Counter(binary, words, folder)
         try:
-            telemetry.load(counter.port, 16000)
-            counter.take(3)  # the election is over
-            idle, idle_s = counter.take(1.5)
-            for command in 'get', 'set':
-                counter.load_slowly(requests, command)
-                busy, busy_s = counter.take(0.5)
-                figures.append((busy - idle * busy_s / idle_s) / requests)
+            telemetry.load(counter.port, 8000)
+            counter.take(2 if PATTERNS[0] in words else 0.5)  # the election is over
+            idle, idle_s = counter.take(0.5)
+            counter.load_slowly(requests, command)
+            busy, busy_s = counter.take(0.5)
         finally:
             counter.process.kill()
             counter.process.communicate()
-    return figures
+    return float(busy - idle * busy_s / idle_s) / requests
+
+
+def measure(binary: str, is_member: bool, more: list[str], requests: int) -> list[float]:
+    words = MEMBER.format(free_port()).split() if is_member else []
+    return [measure_one(binary, words + more, command, requests) for command in ('get', 'set')]
 
 
 def main() -> None:

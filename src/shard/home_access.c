@@ -72,14 +72,18 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
     if (session && session->in_multi && ctx->command->flags & COMMAND_UNQUEUED)
         use = 0; /* WATCH will refuse */
     if (session && session->spares_home && use & HOME_FLUSHED) use = 0;
-    *access = (struct home_access){.peers = ctx->env->peers, .is_open = use & HOME_NEEDED};
+    *access =
+        (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};
     if (!access->is_open) return NULL;
     const bool has_lock = !ctx->held || bitmap_has(ctx->held, HOME_PARTITION);
     if (use & HOME_MOVING || !has_lock || !command_home(ctx)->writer_term) return refusal(ctx, use);
     ctx->uses_home = true;
     ctx->env->home_only_event_classes = ~ctx->env->event_classes; /* other nodes may want them */
     ctx->env->event_classes = UINT32_MAX;
-    if (!(use & HOME_ORDINARY)) ctx->env->peers = NULL; /* handlers then act as on a standalone server */
+    if (use & HOME_ORDINARY) return NULL;
+    ctx->env->peers = NULL; /* handlers then act as on a standalone server */
+    /* The time of a long operation stands still. For other keys it has to keep up with their timestamps. */
+    if (ctx->in_script || ctx->in_multi) ctx->env->now_ms = ctx->now_ms = shard_now_us(ctx->shard) / 1000;
     return NULL;
 }
 
@@ -88,6 +92,7 @@ void home_access_end(struct command_context *ctx, const struct home_access *acce
     if (!access->is_open) return;
     const struct home_store *store = command_home(ctx);
     ctx->env->peers = access->peers;
+    if (ctx->in_script || ctx->in_multi) ctx->env->now_ms = ctx->now_ms = access->now_ms;
     ctx->env->event_classes = ~ctx->env->home_only_event_classes;
     ctx->env->home_only_event_classes = 0;
     ctx->uses_home = false;

@@ -28,6 +28,7 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
 
 struct home_access {
     const struct store_peers *peers; /* of the environment, before */
+    int64_t now_ms;                  /* likewise */
     bool is_open;
 };
 /* Before the handler, with its partitions held. Returns the error if the command must not run. Otherwise

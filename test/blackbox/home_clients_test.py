@@ -234,5 +234,12 @@ def a_script_at_the_home_is_killed_through_any_node(t):
             fails(c.read(), 'ERR', 'killed')
 
 
+@suite.test
+def no_key_expires_in_the_middle_of_a_script(t):
+    script = "redis.call('SET', KEYS[1], 1, 'PX', 2) for i = 1, 5000000 do end return redis.call('PTTL', KEYS[1])"
+    with homed(t, 2) as cluster:
+        equal([s.conn()('EVAL', script, 1, 'h:a') for s in cluster.nodes.values()], [2, 2])
+
+
 if __name__ == '__main__':
     suite.main()

@@ -48,7 +48,7 @@ proc r {args} {
 proc weft_is_setting {method argv} {
     set word [string tolower [lindex $argv 0]]
     switch -- [string tolower $method] {
-        config {return [expr {$word eq "set" && [lindex $argv 1] ni {port requirepass}}]}
+        config {return [expr {$word eq "set" && [lindex $argv 1] ni {dir port requirepass}}]}
         debug {return [expr {$word in {set-active-expire quicklist-packed-threshold set-disable-deny-scripts}}]}
     }
     return 0

@@ -330,7 +330,7 @@ void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, 
 /* May visit a cell twice, with the same contents. */
 void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
 bool cells_has_other_types(const struct open_key *k, enum item_type type);
-/* The cells to go through for a change of this scope and type, if it concerns more than those that it names. */
+/* The cells to go through for a change that concerns more than those that it names. */
 enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum item_type type);
 void cells_choose_type(struct open_key *k);
 
