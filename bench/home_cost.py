@@ -15,6 +15,8 @@ import telemetry
 
 MEMBER = '--bind 127.0.0.1 --cluster-node-id 1 --cluster-port {0} --cluster-seeds 127.0.0.1:{0} --cluster-secret shared'
 PATTERNS = ['--cluster-home-keys', '@bullmq lock:*']
+CASES: list[tuple[str, bool, list[str]]] = [('one node', False, []), ('member', True, []),
+                                            ('with patterns', True, PATTERNS)]
 
 
 def measure_one(binary: str, words: list[str], command: str, requests: int) -> float:
@@ -45,7 +47,7 @@ def main() -> None:
     options = parser.parse_args()
     subprocess.run(['make', '-s', '-C', telemetry.ROOT, telemetry.PRELOAD, 'build/weft-bench'], check=True)
     before = [measure(options.before, is_member, [], options.requests) for is_member in (False, True)]
-    for name, is_member, more in ('one node', False, []), ('member', True, []), ('with patterns', True, PATTERNS):
+    for name, is_member, more in CASES:
         now = measure(options.server, is_member, more, options.requests)
         print('%-21s' % name, *('  %s %.1f -> %.1f (%+.2f %%)' % (command, old, new, (new / old - 1) * 100)
                                 for command, old, new in zip(('GET', 'SET'), before[is_member], now)), flush=True)
