@@ -71,6 +71,17 @@ static void recover(struct lease *lease, const struct peer *home)
                              log->term == lease->status.term && log->index >= lease->target;
 }
 
+/* A node that stops cannot wait for a vote that it gave to a loser to lapse. It only passes its commands on,
+ * which is safe with any home. */
+static uint64_t heard_serving_term(const struct lease *lease)
+{
+    FOR_EACH_NODE(node, lease->heard) {
+        const struct peer *peer = &lease->peers[node];
+        if (leads_group(lease, peer) && says(peer, NODE_IS_SERVING)) return peer->said.state.term;
+    }
+    return 0;
+}
+
 void lease_follow(struct lease *lease)
 {
     struct lease_status *status = &lease->status;
@@ -78,6 +89,8 @@ void lease_follow(struct lease *lease)
     const struct peer *home = &lease->peers[lease->bound_to % ORIGIN_NODES];
     bool is_same_process = lease->bound_to && home->origin == lease->bound_to;
     if (is_same_process && says(home, NODE_IS_FREE)) lease->bound_until_us = LONG_AGO_US;
+    if (status->role == LEASE_FOLLOWER && !status->term)
+        status->serving_term = lease->facts.is_stopping ? heard_serving_term(lease) : 0;
     if (status->role != LEASE_FOLLOWER || !status->term) return;
 
     if (!is_same_process || !leads_group(lease, home) || home->said.state.term != status->term ||
