@@ -124,8 +124,8 @@ kubernetes: deps-test build/weft-server
 #: tls-scan            scan the server's TLS port with testssl.sh, which takes a few minutes
 tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py
 
-#: spin                verify the Spin models of what threads share, and check that they find known bugs
-spin: deps-test ; $(PY) test/spin/run.py
+#: spin                verify the Spin models of threads and of the lease, and check that they find known bugs
+spin: deps-test ; $(PY) test/spin/run.py --long
 
 # Each test/fuzz/<name>_fuzz.c is a libFuzzer program. Its first inputs are in test/fuzz/seeds/<name>/, and the inputs
 # that a run discovers are kept in build/fuzz/corpus/<name>/.

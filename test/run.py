@@ -158,7 +158,7 @@ SUITES = [
     ('maelstrom-cluster-selftest', 10, 'test/maelstrom/cluster_selftest.py'),
     ('sim', 90, 'test/sim/sim_test.py'),
     ('sim-tape', 10, 'test/sim/tape_replay.py --seeds 5 --first-seed 12'),
-    ('spin', 30, 'test/spin/run.py'),
+    ('spin', 55, 'test/spin/run.py'),
     ('metrics', 25, 'test/blackbox/metrics_test.py --server {server} --shards 2'),
     ('doctor', 50, 'test/blackbox/doctor_test.py --server {server} --shards 2'),
     ('parity', 10, 'test/blackbox/parity_test.py --server {server}'),
