@@ -243,6 +243,18 @@ static const struct {
     {step_clock, {1, 0, 0}}, {pause_process, {2, 0, 0}},
 };
 
+static void add_home_fault(struct machine *m, bool has_crashed)
+{
+    struct fleet *fleet = m->fleet;
+    if (has_crashed && fleet->home->is_durable && draw_one_in(&fleet->faults, 2)) {
+        FOR_MACHINES(other, fleet)
+            if (other->node) crash(other);
+    }
+    if (m->node && draw_one_in(&fleet->faults, 8)) /* the other keys of mixed commands move in, or out */
+        machine_command(m, "CONFIG SET cluster-home-keys h:*%s", draw_one_in(&fleet->faults, 3) ? "" : "_{*");
+    if (m->node && draw_one_in(&fleet->faults, 8)) machine_command(m, "SENTINEL FAILOVER mymaster");
+}
+
 static void strike(struct machine *m)
 {
     struct fleet *fleet = m->fleet;
@@ -253,11 +265,11 @@ static void strike(struct machine *m)
          (at -= events[index].weights[fleet->plan.theme]) > 0;)
         index++;
     void (*const action)(struct machine *) = events[index].strike;
-    const bool ends_process =
-        action == retire || action == crash || action == stop || action == lose_disk || action == die;
-    if (fleet->home && ends_process && home_spares(m)) return;
+    const bool wipes = action == retire || action == lose_disk || action == die;
+    if (fleet->home && (wipes || action == crash || action == stop) && home_spares(m, wipes)) return;
     fleet->counts.faults++;
     action(m);
+    if (fleet->home) add_home_fault(m, action == crash);
 }
 
 /* Waits for a step of a move, and returns a node that has a part in it. NULL: nothing has moved. */

@@ -25,8 +25,9 @@ void home_draw_plan(struct fleet *fleet, int nodes, bool is_full)
     struct prng *prng = &fleet->faults;
     struct home_run *run = fleet->home = calloc(1, sizeof *run);
     CHECK(run);
-    fleet_draw_plan(fleet, 3, false);
-    plan->nodes = nodes ? nodes : sizes[draw_between(prng, 0, ARRAY_LEN(sizes) - 1)];
+    if (!nodes) nodes = sizes[draw_between(prng, 0, ARRAY_LEN(sizes) - 1)];
+    fleet_draw_plan(fleet, nodes < 3 ? 3 : nodes, false);
+    plan->nodes = nodes;
     plan->first_nodes = draw_one_in(prng, 4) ? draw_between(prng, 1, plan->nodes) : plan->nodes;
     plan->shards = draw_between(prng, 1, FLEET_SHARDS_MAX);
     plan->tags = 2;
@@ -38,6 +39,8 @@ void home_draw_plan(struct fleet *fleet, int nodes, bool is_full)
     run->fill_bytes = draw_one_in(prng, 4) ? 200000 : 2000;
     run->keeps_majority = !draw_one_in(prng, 6);
     run->flaps = plan->theme == FLEET_FAULTS && draw_one_in(prng, 5);
+    run->is_durable = plan->theme == FLEET_FAULTS && draw_one_in(prng, 4);
+    for (int id = 1; run->is_durable && id <= plan->nodes; id++) plan->storage[id] = STORES_ALWAYS;
 }
 
 /* ---- the lease ---- */
@@ -72,8 +75,9 @@ static bool has_majority(struct fleet *fleet, uint64_t leaving)
     return intact;
 }
 
-bool home_spares(const struct machine *m)
+bool home_spares(const struct machine *m, bool wipes)
 {
+    if (m->fleet->home->is_durable) return wipes;
     uint64_t leaving = machine_bit(m);
     FOR_MACHINES(other, m->fleet)
         if (other->retires || other->restarts_at_us) leaving |= machine_bit(other);
@@ -85,7 +89,8 @@ void home_process_ended(struct machine *m)
 {
     struct home_run *run = m->fleet->home;
     home_clients_drop(m);
-    if (run->has_lost_majority || has_majority(m->fleet, 0)) return;
+    run->repeated_waits[m->id] = 0;
+    if (run->is_durable || run->has_lost_majority || has_majority(m->fleet, 0)) return;
     fleet_note(m->fleet, "a majority of the voters has lost its state");
     run->has_lost_majority = true;
 }
@@ -93,6 +98,9 @@ void home_process_ended(struct machine *m)
 void home_look(struct machine *m)
 {
     struct fleet *fleet = m->fleet;
+    const uint64_t repeated_waits = atomic_load(&m->node->cluster->home.repeated_waits);
+    fleet->home->history.repeated_waits += repeated_waits - fleet->home->repeated_waits[m->id];
+    fleet->home->repeated_waits[m->id] = repeated_waits;
     if (m->node->home->writer_term) home_clients_note_clock(fleet, io_sim_realtime_us(m->world) / 1000);
     if (!has_lease(m)) return;
     FOR_MACHINES(other, fleet) {
@@ -120,6 +128,23 @@ static const char *unrest_of(const struct machine *m, const struct machine *home
     return NULL;
 }
 
+static void note_leases(struct fleet *fleet)
+{
+    FOR_MACHINES(m, fleet) {
+        const struct home_thread *own = thread_of(m);
+        if (!own) continue;
+        const struct home_mark *log = &own->ring.newest;
+        const struct membership_status *members = m->node->cluster->thread->status;
+        fleet_note(fleet,
+                   "node %d: role %d, group %" PRIx64 ", term %" PRIx64 ", may vote %d; log %" PRIx64
+                   "/%" PRIx64 "/%" PRIu64 ", voters %" PRIx64 "; members %" PRIx64 ", forgotten %" PRIx64
+                   ", all seeds %d",
+                   m->id, own->status->role, own->status->group, own->status->term, own->status->may_vote,
+                   log->group, log->term, log->index, log->voters, members->nodes, members->forgotten,
+                   members->has_all_seeds);
+    }
+}
+
 void home_await(struct fleet *fleet)
 {
     for (int waited_ms = 0;; waited_ms += LOOK_MS) {
@@ -128,9 +153,10 @@ void home_await(struct fleet *fleet)
         FOR_MACHINES(m, fleet) living |= m->node ? machine_bit(m) : 0;
         FOR_MACHINES(m, fleet) {
             const char *unrest = m->node ? unrest_of(m, home_find(fleet), living) : NULL;
-            if (unrest && waited_ms >= SERVES_MS)
-                fleet_fail(fleet, "serves", "after %d s, node %d %s", SERVES_MS / 1000, m->id, unrest);
             has_settled &= !unrest;
+            if (!unrest || waited_ms < SERVES_MS) continue;
+            note_leases(fleet);
+            fleet_fail(fleet, "serves", "after %d s, node %d %s", SERVES_MS / 1000, m->id, unrest);
         }
         if (has_settled) return;
         fleet_wait(fleet, LOOK_MS);

@@ -2,7 +2,8 @@
  *
  * A run has rounds of commands and faults, each with keys of its own. Most seeds keep a majority of the voters
  * from losing their state at once. Where that happens anyway, the round's history is not checked, but the
- * cluster still has to recover.
+ * cluster still has to recover. In *durable* runs all nodes have `appendfsync always` and keep their disks.
+ * There all may lose power at once, and every round is checked.
  *
  *     home.c (rounds, the nodes' state) ─▶ home_clients.c (commands) ─▶ home_history.c (replies, oracles) */
 #ifndef WEFT_SIM_SPREAD_HOME_H
@@ -34,7 +35,9 @@ struct home_run {
     int fill_bytes; /* of a large value, at most */
     bool has_load;
     bool keeps_majority, has_lost_majority;
+    bool is_durable;
     bool flaps;
+    uint64_t repeated_waits[HOME_NODES_MAX + 1]; /* of each process, at the last look */
 };
 
 /* ---- home.c ---- */
@@ -44,8 +47,9 @@ void home_tick(struct fleet *fleet);
 void home_look(struct machine *m); /* after each iteration of its threads */
 void home_process_ended(struct machine *m);
 struct machine *home_find(struct fleet *fleet); /* the node that has the lease, or NULL */
-bool home_spares(const struct machine *m);      /* true: a fault must not destroy its state now */
-void home_await(struct fleet *fleet);           /* until all nodes vote, and have the same entries */
+/* True: a fault must not end its process now, or must not do that and wipe its disk. */
+bool home_spares(const struct machine *m, bool wipes);
+void home_await(struct fleet *fleet); /* until all nodes vote, and have the same entries */
 
 /* ---- home_clients.c ---- */
 void home_clients_tick(struct fleet *fleet);

@@ -3,7 +3,6 @@
  *  - `answer`: a reply is a result, or one of the documented errors.
  *  - `loss`: acknowledged appends and jobs are there in the end, and refused ones are not.
  *  - `linear`: an operation sees all that had ended before it was sent.
- *  - `uncertain`: a write that got UNCERTAIN does not appear after a later operation has missed it.
  *  - `job`: no job is handed out twice.
  *  - `lock`: a lock is granted only after the previous grant has been released or has expired. */
 #include "sim/spread/home_history.h"
@@ -61,7 +60,6 @@ static enum home_outcome outcome_of_error(struct home_history *history, uint64_t
                                           const struct value *error)
 {
     static const char *const refusals[] = {"CLUSTERDOWN", "TRYAGAIN", "EXECABORT", "LOADING", "MISCONF"};
-    if (has_code(error, "UNCERTAIN")) return OP_UNCERTAIN;
     bool is_known = home_history_op(history, id)->is_mixed && has_code(error, "CROSSSLOT");
     for (size_t i = 0; i < ARRAY_LEN(refusals); i++) is_known |= has_code(error, refusals[i]);
     if (!is_known)
@@ -198,24 +196,6 @@ static void check_order(struct home_history *history, const uint64_t *timeline, 
     }
 }
 
-static void check_uncertain(struct home_history *history, const uint64_t *timeline)
-{
-    uint64_t highest = 0, late = 0;
-    for (uint64_t at = 1; at <= history->clock; at++) {
-        const struct home_op *op = home_history_op(history, timeline[at]);
-        if (!op) continue;
-        if (op->outcome == OP_UNCERTAIN && at == op->ended_at && op->position > highest) {
-            highest = op->position;
-            late = timeline[at];
-        }
-        if (op->outcome == OP_DONE && at == op->sent_at && rank_in_journal(history, op) &&
-            op->result < highest)
-            fail(history, "uncertain",
-                 "append %" PRIu64 " got UNCERTAIN, then %" PRIu64 " missed it, and then it ran", late,
-                 timeline[at]);
-    }
-}
-
 /* Also finds reads of writes that were lost later. */
 static void check_values(struct home_history *history)
 {
@@ -260,7 +240,7 @@ static void check_jobs(struct home_history *history)
     size_t queued_count, active_count;
     const uint64_t *queued = list_of(history, OP_READ_QUEUE, &queued_count);
     const uint64_t *active = list_of(history, OP_READ_ACTIVE, &active_count);
-    uint64_t unanswered_pops = 0, missing = 0;
+    uint64_t unanswered_pops = history->repeated_waits, missing = 0;
     FOR_OPS(id, history)
     {
         const struct home_op *op = home_history_op(history, id);
@@ -336,7 +316,6 @@ bool home_history_check(struct home_history *history)
     check_order(history, timeline, rank_in_journal, "journal");
     check_order(history, timeline, rank_in_register, "register");
     check_order(history, timeline, rank_in_counter, "counter");
-    check_uncertain(history, timeline);
     free(timeline);
     return !history->oracle;
 }

@@ -34,9 +34,8 @@ enum home_kind {
 enum home_outcome {
     OP_PENDING,
     OP_DONE,
-    OP_REFUSED,   /* it has not run, and never will */
-    OP_UNCERTAIN, /* it may have run before the reply */
-    OP_CUT_OFF,   /* there was no reply: it may run at any time */
+    OP_REFUSED, /* it has not run, and never will */
+    OP_CUT_OFF, /* there was no reply: it may run at any time */
 };
 
 /* Times are readings of `home_history.clock`, which counts events. 0: never. */
@@ -61,7 +60,8 @@ struct home_history {
     struct buffer ops;             /* of struct home_op; IDs begin at 1 */
     struct buffer lists[OP_KINDS]; /* of uint64_t: the last replies to OP_READ_* */
     uint64_t clock;
-    const char *oracle; /* after a failure */
+    uint64_t repeated_waits; /* by the nodes' INFO. Each is a pop without a result */
+    const char *oracle;      /* after a failure */
     char finding[300];
 };
 

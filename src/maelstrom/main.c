@@ -1,7 +1,7 @@
 /* weft-maelstrom: the node of weft-server, with Maelstrom in place of the network. Takes the same
  * configuration (`--shards 4 --io epoll`, a file); what concerns the network and the process (port, bind,
- * logfile, daemonize …) has no effect, and nothing is stored. Messages go to stdout, everything else to stderr, as Maelstrom
- * demands.
+ * logfile, daemonize …) has no effect, and nothing is stored. Messages go to stdout, everything else to
+ * stderr, as Maelstrom demands.
  *
  * The node starts when "init" has said which one it is. Several form a cluster, whose addresses are set here:
  * the port at which one is called is its number.

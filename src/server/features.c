@@ -18,7 +18,7 @@
  * - Redirects and forwarding go by the placement map that the peers have taken, and by the home.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service, &replica_service,  &persist_service,    &peers_service,     &adopt_service,
-    &home_service, &redirect_service, &forwarding_service, &followers_service, &migrate_service, &sentinel_service,
-    NULL,
+    &load_service,      &replica_service, &persist_service,  &peers_service,
+    &adopt_service,     &home_service,    &redirect_service, &forwarding_service,
+    &followers_service, &migrate_service, &sentinel_service, NULL,
 };

@@ -62,7 +62,9 @@ static inline void chaos_trace_state(struct chaos *chaos, unsigned id)
                  roles[state->role], state->flags, state->group, state->term, state->promised, state->vote,
                  node->facts.members, node->facts.forgotten, log->group, log->term, log->voters);
     }
-    if (strcmp(text, chaos->shown[id]) != 0) chaos_trace(chaos, id, strcpy(chaos->shown[id], text));
+    if (strcmp(text, chaos->shown[id]) == 0) return;
+    snprintf(chaos->shown[id], sizeof chaos->shown[id], "%s", text);
+    chaos_trace(chaos, id, text);
 }
 
 /* ---- member tables ---- */
@@ -290,7 +292,8 @@ static inline void chaos_tick(struct chaos *chaos)
 static inline void chaos_torment(struct chaos *chaos)
 {
     struct net *net = chaos->net;
-    const unsigned kinds = chaos_below(chaos, UINT32_MAX) | chaos_below(chaos, UINT32_MAX);
+    const unsigned half = chaos_below(chaos, UINT32_MAX);
+    const unsigned kinds = half | chaos_below(chaos, UINT32_MAX);
     const unsigned calm_ticks = 10U << chaos_below(chaos, 4), tense_ticks = 2U << chaos_below(chaos, 4);
     while (net->now_us < CHAOS_MS * MS) {
         unsigned id = 1 + chaos_below(chaos, NODES), ticks = calm_ticks;

@@ -3,13 +3,14 @@
 #include "base/prng.h"
 #include "cluster/lease/internal.h"
 
-#define NODES           5
-#define ENTRIES_MAX     2048
-#define QUEUE_MAX       512
-#define GROUPS_MAX      32
-#define MS              INT64_C(1000)
-#define BIT(node)       (UINT64_C(1) << (node))
-#define FIRST(count)    (BIT((count) + 1) - 2)
+#define NODES        5
+#define ENTRIES_MAX  2048
+#define QUEUE_MAX    512
+#define GROUPS_MAX   32
+#define MS           INT64_C(1000)
+#define BIT(node)    (UINT64_C(1) << (node))
+#define FIRST(count) (BIT((count) + 1) - 2)
+// NOLINTNEXTLINE(bugprone-macro-parentheses): it declares the variable
 #define EACH_NODE(node) for (unsigned node = 1; node <= NODES; node++)
 
 /* An entry names the one before it, so its index in `entries` stands for a whole log. 0: an empty log. */

@@ -1,6 +1,8 @@
 /* The newest entries of the home log, from which a follower can resume. See home.h. */
 #include "cluster/home/internal.h"
 
+#include "base/mutant.h"
+
 #define CAPACITY_LEAST 64
 
 static struct home_letter **slot_at(const struct home_ring *ring, size_t offset)
@@ -60,6 +62,7 @@ bool home_ring_has(const struct home_ring *ring, const struct home_mark *mark)
     if (!mark->voters || mark->index < ring->base.index || mark->index > ring->newest.index) return false;
     const struct home_mark *own =
         mark->index == ring->base.index ? &ring->base : &home_ring_at(ring, mark->index)->mark;
+    if (MUTANT(home_resumes_any_term)) return own->group == mark->group;
     return own->group == mark->group && own->term == mark->term;
 }
 

@@ -96,7 +96,7 @@ struct lease {
 };
 
 #define FOR_EACH_NODE(node, set)                                                                             \
-    for (uint64_t rest_ = (set), node; rest_ && (node = (unsigned)__builtin_ctzll(rest_), true);             \
+    for (uint64_t rest_ = (set), node; rest_ && ((node) = (unsigned)__builtin_ctzll(rest_), true);           \
          rest_ &= rest_ - 1)
 
 static inline uint64_t bit_of(uint64_t node_or_origin)

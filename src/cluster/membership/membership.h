@@ -194,7 +194,7 @@ struct membership_status {
     uint64_t origin;
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
     uint64_t nodes, forgotten;        /* by the table */
-    bool has_all_seeds;               /* each has sent its table on a link, or is this node */
+    bool has_all_seeds;               /* each has sent its table, has left, or is this node */
     bool drains;
     struct member_table table;
 };

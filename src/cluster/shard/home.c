@@ -1,6 +1,7 @@
 /* The service: operations become entries, and replies wait until those are committed. See home.h. */
 #include "cluster/shard/home.h"
 
+#include "base/mutant.h"
 #include "persist/shard/persist.h"
 #include "shard/take.h"
 
@@ -146,6 +147,9 @@ static bool annotate(struct shard *shard, void *state, struct record *record)
 static enum service_reply judge(const struct home_shard *own, struct home_shown shown)
 {
     const struct home_shared *shared = own->shared;
+    if (MUTANT(home_answers_uncommitted)) shown.index = 0;
+    if (MUTANT(home_ignores_lease) && atomic_load(&shared->committed) >= shown.index)
+        return SERVICE_REPLY_GOES;
     const bool may_come = atomic_load(&shared->leading_term) == shown.term && shown.index != UINT64_MAX;
     const bool is_safe = atomic_load(&shared->commit_term) == shown.term &&
                          atomic_load(&shared->committed) >= shown.index &&

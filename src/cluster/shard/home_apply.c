@@ -1,6 +1,7 @@
 /* Shard 0 carries out the cluster thread's letters, in order. See home.h. */
 #include "cluster/shard/home.h"
 
+#include "base/mutant.h"
 #include "shard/take.h"
 #include "shard/tracking/tracking.h"
 #include "store/internal.h"
@@ -23,6 +24,7 @@ static bool apply_entry(struct home_shard *own, struct slice bytes)
     struct home_entry entry;
     if (!home_entry_read(bytes, &entry) || home_entry_apply(own->store, &entry, NULL) != APPLY_DONE)
         return false;
+    if (MUTANT(home_follower_skips_wal)) bytes.len -= entry.records.len;
     home_log_change(own, DOTTED_HOME_ENTRY, bytes);
     if (entry.settings.ptr) home_settings_changed(own);
     return true;

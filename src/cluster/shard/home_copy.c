@@ -1,6 +1,7 @@
 /* Copies of the home keys for followers, made in slices while the keys change. See home.h. */
 #include "cluster/shard/home.h"
 
+#include "base/mutant.h"
 #include "store/replay/image.h"
 
 #define PART_BYTES  (64U << 10)
@@ -74,6 +75,7 @@ void home_copy_cancel(struct home_work *work, uint64_t nodes)
 
 void home_copy_follow(struct home_work *work, const struct record *record)
 {
+    if (MUTANT(home_copy_misses_changes)) return;
     for (struct home_copy *copy = work->copies; copy; copy = copy->next) image_follow(&copy->image, record);
 }
 

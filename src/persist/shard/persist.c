@@ -112,6 +112,7 @@ void persist_home_write(struct shard *shard, enum dotted_op op, struct slice pay
 void persist_home_follow(struct shard *shard, const struct record *record)
 {
     struct node *node = shard_node(shard);
+    if (MUTANT(home_snapshot_misses_changes)) return;
     if (node->log) own_state(shard)->wakes_log |= log_save_follow(node->log, node->saves, record);
 }
 

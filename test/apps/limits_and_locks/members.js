@@ -26,7 +26,8 @@ async function lock () {
 async function limit () {
   const limiters = clients.map(storeClient => new RateLimiterRedis({ storeClient, points: 100, duration: 600 }))
   for (let user = 0; user < rounds; user++) {
-    const asked = await Promise.allSettled(Array.from({ length: 300 }, (_, i) => limiters[i % limiters.length].consume(user)))
+    const attempts = Array.from({ length: 300 }, (_, i) => limiters[i % limiters.length].consume(user))
+    const asked = await Promise.allSettled(attempts)
     assert.ifError(asked.find(x => x.reason instanceof Error)?.reason)
     assert.equal(asked.filter(x => x.status === 'fulfilled').length, 100)
   }
