@@ -8,7 +8,7 @@
 #define HOME_GROUP_RANDOM_BITS 20 /* the rest of a group is the time at which its keys began */
 
 /* The newest entry of the home log that a state includes. All zeros: no state, or an incomplete copy.
- * Without voters it is *detached*: it was restored into another cluster, which founds a new group on it. */
+ * Without voters it is *detached*: they are gone, as after a restore, and a new group is founded on it. */
 struct home_mark {
     uint64_t group;        /* chosen when the voters are founded; states of two groups are unrelated */
     uint64_t term;         /* of the home that made the entry. No two homes ever have the same */

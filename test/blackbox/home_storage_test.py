@@ -166,6 +166,23 @@ def a_replica_of_any_member_gets_them(t):
                 wait_until(lambda: contents(replica) == contents(cluster.nodes[home]), 60, 'it has the same')
 
 
+@suite.test
+def the_last_member_goes_on_once_the_others_are_forgotten(t):
+    with homed(t, 3, *ALWAYS) as cluster:
+        last = others(cluster, wait_home(cluster))[0]
+        s = cluster.nodes[last]
+        insist(s, 'RPUSH', 'h:jobs', 1, 2)
+        cluster.wait_equal()
+        gone = others(cluster, last)
+        for node in gone:
+            cluster.nodes.pop(node).kill()
+        wait_until(lambda: s.info()['cluster_home'] == '0', 60, 'it has no home')
+        for node in gone:
+            wait_until(lambda: s.conn().call('CLUSTER', 'FORGET', node)[0] == '+', 60, 'it is forgotten')
+        equal(wait_voters(cluster), last)
+        equal(insist(s, 'LRANGE', 'h:jobs', 0, -1), [b'1', b'2'])
+
+
 def restore_into(t, bucket, nodes, wanted, *args):
     class Renumbered(Cluster):
         def add(self, node, *more, **how):

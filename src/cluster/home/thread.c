@@ -136,13 +136,22 @@ static bool is_of_other_cluster(const struct home_thread *own, const struct leas
            facts->log.voters & ~(facts->members | facts->forgotten);
 }
 
+/* So many voters have left or are forgotten that the others can never be a majority. */
+static bool is_abandoned(const struct home_thread *own, const struct lease_facts *facts)
+{
+    const uint64_t voters = facts->log.voters;
+    return voters && !own->status->term && !own->writer_term &&
+           2 * __builtin_popcountll(voters & ~facts->forgotten) <= __builtin_popcountll(voters);
+}
+
 static void detach(struct cluster_thread *t)
 {
     struct home_mark mark = own_of(t)->ring.newest;
     mark.voters = mark.voters_index = 0;
     if (!home_order(t, HOME_DETACH, (struct home_letter){0}) || !begin_lease(t, mark)) return;
-    cluster_notify(t, 0, CONFIG_LOG_NOTICE,
-                   "The home keys were stored by a cluster with other members. This one elects its own home");
+    cluster_notify(t, 0, CONFIG_LOG_WARNING,
+                   "Voters that this node's home keys name are not members. Unless there is a home, all "
+                   "members now elect one, and go on from the newest home keys that any of them has");
 }
 
 /* ---- the shards' writing ---- */
@@ -323,7 +332,7 @@ void home_step(struct cluster_thread *t)
     if (!follow_shards(t)) return;
     struct lease_facts facts = facts_of(t);
     own->has_had_term |= own->status->term != 0;
-    if (is_of_other_cluster(own, &facts)) {
+    if (is_of_other_cluster(own, &facts) || is_abandoned(own, &facts)) {
         detach(t);
         facts = facts_of(t);
     }
