@@ -325,7 +325,8 @@ static inline bool chaos_lacks_voters(const struct chaos *chaos)
     FOR_EACH_NODE(id, chaos->members) {
         const struct home_mark *log = net_mark(net, net->nodes[id].log);
         bool is_best = true;
-        FOR_EACH_NODE(other, chaos->members) {
+        for (unsigned other = 1; other <= NODES; other++) {
+            if (!(chaos->members & bit_of(other))) continue;
             const struct home_mark *theirs = net_mark(net, net->nodes[other].log);
             is_best &= theirs->group != log->group || !home_mark_is_before(log, theirs);
         }
