@@ -10,6 +10,7 @@
 #include "base/sha1.h"
 #include "cluster/home/internal.h"
 #include "command/key/digest.h"
+#include "persist/wal/log.h"
 #include "shard/shard.h"
 #include "store/home.h"
 
@@ -90,7 +91,8 @@ void home_process_ended(struct machine *m)
     struct home_run *run = m->fleet->home;
     home_clients_drop(m);
     run->repeated_waits[m->id] = 0;
-    if (run->is_durable || run->has_lost_majority || has_majority(m->fleet, 0)) return;
+    if ((run->is_durable && !run->has_failed_wal) || run->has_lost_majority || has_majority(m->fleet, 0))
+        return;
     fleet_note(m->fleet, "a majority of the voters has lost its state");
     run->has_lost_majority = true;
 }
@@ -98,6 +100,7 @@ void home_process_ended(struct machine *m)
 void home_look(struct machine *m)
 {
     struct fleet *fleet = m->fleet;
+    fleet->home->has_failed_wal |= atomic_load(&m->node->log->error) != 0;
     const uint64_t repeated_waits = atomic_load(&m->node->cluster->home.repeated_waits);
     fleet->home->history.repeated_waits += repeated_waits - fleet->home->repeated_waits[m->id];
     fleet->home->repeated_waits[m->id] = repeated_waits;

@@ -3,7 +3,7 @@
  * A run has rounds of commands and faults, each with keys of its own. Most seeds keep a majority of the voters
  * from losing their state at once. Where that happens anyway, the round's history is not checked, but the
  * cluster still has to recover. In *durable* runs all nodes have `appendfsync always` and keep their disks.
- * There all may lose power at once, and every round is checked.
+ * There all may lose power at once, and every round is checked, until a WAL fails.
  *
  *     home.c (rounds, the nodes' state) ─▶ home_clients.c (commands) ─▶ home_history.c (replies, oracles) */
 #ifndef WEFT_SIM_SPREAD_HOME_H
@@ -36,6 +36,7 @@ struct home_run {
     bool has_load;
     bool keeps_majority, has_lost_majority;
     bool is_durable;
+    bool has_failed_wal; /* on some node, which then shows reads that are not on its disk */
     bool flaps;
     uint64_t repeated_waits[HOME_NODES_MAX + 1]; /* of each process, at the last look */
 };

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define HOME_GROUP_RANDOM_BITS 20 /* the rest of a group is the time at which its keys began */
+#define HOME_GROUP_RANDOM_BITS 14 /* groups that are founded on its keys inherit the other bits */
 
 /* The newest entry of the home log that a state includes. All zeros: no state, or an incomplete copy.
  * Without voters it is *detached*: they are gone, as after a restore, and a new group is founded on it. */

@@ -214,7 +214,7 @@ static inline const struct lease_facts *net_facts(struct net *net, unsigned id)
 {
     struct node *node = &net->nodes[id];
     node->facts.now_us = net_clock(net, node);
-    node->facts.new_group = (uint64_t)net->now_us * 8 + id;
+    node->facts.new_group = ((uint64_t)net->now_us * 8 + id) << HOME_GROUP_RANDOM_BITS;
     node->facts.log = *net_mark(net, node->log);
     node->facts.linked = 0;
     EACH_NODE(other) node->facts.linked |= net->wires[id][other].is_open ? BIT(other) : 0;

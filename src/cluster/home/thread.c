@@ -101,8 +101,9 @@ static uint64_t new_group(const struct cluster_thread *t)
 {
     const uint64_t old = own_of(t)->ring.newest.group;
     const uint64_t now_ms = (uint64_t)(t->now_us + atomic_load(&t->shared->zero_us)) / 1000;
-    const uint64_t group = (old ? old >> HOME_GROUP_RANDOM_BITS : now_ms) << HOME_GROUP_RANDOM_BITS |
-                           cluster_origin(t->shared) % (1U << HOME_GROUP_RANDOM_BITS);
+    const uint64_t fresh = now_ms << 22 | cluster_origin(t->shared) % (1U << 22);
+    const uint64_t own_bits = (1U << HOME_GROUP_RANDOM_BITS) - 1;
+    const uint64_t group = old ? (old & ~own_bits) | (fresh & own_bits) : fresh;
     return group == old ? group ^ ORIGIN_NODES : group;
 }
 

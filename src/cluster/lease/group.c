@@ -28,6 +28,9 @@ static struct claim claim_of(const struct lease *lease, uint64_t group)
 
 static bool outranks(const struct claim *a, const struct claim *b)
 {
+    /* One continues the other, whose voters have come back. They must not undo what was written since. */
+    if (home_groups_are_related(a->group, b->group) && !(a->has_home && b->has_home))
+        return a->has_home != b->has_home ? a->has_home : home_mark_is_before(&b->log, &a->log);
     int more = count_of(a->log.voters) - count_of(b->log.voters);
     return more ? more > 0 : a->group < b->group;
 }

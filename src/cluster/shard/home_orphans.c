@@ -10,9 +10,8 @@ void home_orphans_keep(struct home_shard *own, uint64_t next_group)
 {
     const struct home_mark *mark = &own->store->mark;
     struct move_orphans *orphans = &moves_of(own)->orphans;
-    const bool is_only_source = mark->voters ? home_of_term(mark->term) == move_cluster(own)->node
-                                             : !home_groups_are_related(mark->group, next_group);
-    if (!mark->group || mark->group == next_group || !is_only_source) return;
+    const bool is_only_source = !mark->voters || home_of_term(mark->term) == move_cluster(own)->node;
+    if (!mark->group || home_groups_are_related(mark->group, next_group) || !is_only_source) return;
     struct move_scan scan = {0};
     struct buffer batch = {0};
     for (bool has_more = true; has_more && !orphans->keys.failed; buffer_clear(&batch)) {
