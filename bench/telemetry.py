@@ -75,9 +75,9 @@ def scrape(port, counter, is_over):
             urllib.request.urlopen('http://127.0.0.1:%d/metrics' % port, timeout=30).read()
 
 
-def load(port, requests):
+def load(port, requests, mix='get,set'):
     subprocess.run([ROOT + '/build/weft-bench', '--port', str(port), '--connections', '50', '--pipeline', '16',
-                    '--keys', '1000', '--mix', 'get,set', '--requests', str(requests), '--quiet'], check=True,
+                    '--keys', '1000', '--mix', mix, '--requests', str(requests), '--quiet'], check=True,
                    stdout=subprocess.DEVNULL)
 
 
@@ -103,9 +103,9 @@ class Counter:
             raise SystemExit('the server did not start')
         self.second, self.lost_s = 0, 0
 
-    def load_slowly(self, requests):
+    def load_slowly(self, requests, mix='get,set'):
         self.is_slow, self.spell[0] = True, time.monotonic_ns()
-        load(self.port, requests)
+        load(self.port, requests, mix)
         self.is_slow, self.spell[1] = False, time.monotonic_ns()
         self.lost_s = (self.spell[1] - self.spell[0]) / 1e9 * (1 - 1 / SLOWER)
 

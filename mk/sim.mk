@@ -1,7 +1,7 @@
 # Targets that run the deterministic simulator. mk/build.mk builds it.
 
 #= Simulate
-.PHONY: sim hunt spread sim-determinism coverage doctor trace-page mutants mutants-mechanical
+.PHONY: sim hunt spread sim-home sim-determinism coverage doctor trace-page mutants mutants-mechanical
 #: sim                 run the regression seeds, and more seeds of each kind than `make test`, from SEED
 sim: build/weft-sim ; $(PY) test/sim/sim_test.py --full --first-seed $(SEED)
 
@@ -13,6 +13,12 @@ spread: COUNT ?= 10000
 spread: build/weft-sim
 	build/weft-sim --spread --seed $(SEED) --count $(COUNT) --jobs $(JOBS)
 	build/weft-sim --spread --full --seed $(SEED) --count $$((($(COUNT) + 19) / 20)) --jobs $(JOBS)
+
+#: sim-home            test home keys on COUNT=10000 short seeds and a twentieth as many full ones, from SEED
+sim-home: COUNT ?= 10000
+sim-home: build/weft-sim
+	build/weft-sim --home --seed $(SEED) --count $(COUNT) --jobs $(JOBS)
+	build/weft-sim --home --full --seed $(SEED) --count $$((($(COUNT) + 19) / 20)) --jobs $(JOBS)
 
 #: sim-determinism     check that COUNT=100 seeds give the same hashes twice, with gcc and clang, -O0 and -O2
 sim-determinism: COUNT ?= 100

@@ -54,7 +54,7 @@ TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build
 
 #= Test
 .PHONY: test test-long tcl client-suites network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
-.PHONY: tcl-valkey
+.PHONY: tcl-valkey queues
 #: test                build with JOBS=2 jobs and run all regular suites; the last line has the totals
 test: deps-test
 	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
@@ -62,7 +62,7 @@ test: deps-test
 	$(PY) test/run.py
 
 #: test-long           run the suites that `make test` shortens at full size, with random input from SEED
-test-long: deps-test build/weft-server build/weft-maelstrom
+test-long: deps-test build/weft-server build/weft-maelstrom build/history-check
 	WEFT_CONCURRENCY_S=3 WEFT_BLOCKING_S=4 WEFT_PUBSUB_S=2 WEFT_RACE_S=4 WEFT_EXPIRY_KEYS=1000000 \
 	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
 	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \
@@ -85,6 +85,9 @@ tcl-valkey: deps-test build/weft-server ; $(PY) test/tcl/valkey.py
 
 #: client-suites       run the test suites of redis-py and go-redis on weft and on Redis; needs micromamba or conda
 client-suites: deps-test build/weft-server ; $(PY) test/client_suites/run.py
+
+#: queues              run 2,000 jobs of BullMQ, Sidekiq, Celery and RQ on three nodes, also while the home is killed
+queues: deps-test build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster_test.py --shards 2
 
 #: network             kill nodes of a cluster and break its network at random for MINUTES=10, from SEED
 network: deps-test build/weft-server
@@ -121,8 +124,8 @@ kubernetes: deps-test build/weft-server
 #: tls-scan            scan the server's TLS port with testssl.sh, which takes a few minutes
 tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py
 
-#: spin                verify the Spin models of what threads share, and check that they find known bugs
-spin: deps-test ; $(PY) test/spin/run.py
+#: spin                verify the Spin models of threads and of the lease, and check that they find known bugs
+spin: deps-test ; $(PY) test/spin/run.py --long
 
 # Each test/fuzz/<name>_fuzz.c is a libFuzzer program. Its first inputs are in test/fuzz/seeds/<name>/, and the inputs
 # that a run discovers are kept in build/fuzz/corpus/<name>/.

@@ -12,7 +12,7 @@ struct hunt_options {
     struct run_options run;
     const char *trace_path, *tape_path;
     const char *doctor; /* what sim/doctor/judge.h plays instead; NULL: nothing */
-    bool spreads, caches, is_full, measures_cost; /* sim/spread/play.h plays instead */
+    bool spreads, caches, has_home, is_full, measures_cost; /* sim/spread/play.h plays instead */
     double minutes;
     uint64_t count;
     int jobs;

@@ -41,6 +41,8 @@ static const char usage[] =
     "  --cost               with --spread, measure the traffic of a calm cluster of --nodes nodes\n"
     "  --caching            test client-side caching, on one node or in a cluster of three;\n"
     "                       --count, --jobs, --twice, --nodes, --follow and --quiet also apply\n"
+    "  --home               test home keys on 1 to 5 nodes; the options of --caching, --full and\n"
+    "                       --cost also apply\n"
     "\n"
     "Setup:\n"
     "  --nodes N            number of nodes (at most 9; with --spread 12, with --cost 63)\n"
@@ -129,6 +131,7 @@ enum option_key {
     OPTION_FULL,
     OPTION_COST,
     OPTION_CACHING,
+    OPTION_HOME,
     OPTION_HELP,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -168,6 +171,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"full", 0, 0, OPTION_FULL},
                                              {"cost", 0, 0, OPTION_COST},
                                              {"caching", 0, 0, OPTION_CACHING},
+                                             {"home", 0, 0, OPTION_HOME},
                                              {"help", 0, 0, OPTION_HELP},
                                              {0}};
 
@@ -283,6 +287,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_FULL: hunt->is_full = true; break;
     case OPTION_COST: hunt->measures_cost = true; break;
     case OPTION_CACHING: hunt->caches = true; break;
+    case OPTION_HOME: hunt->has_home = true; break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
     case OPTION_TUNED: plan->is_tuned = true; break;
@@ -320,12 +325,16 @@ int main(int argc, char **argv)
         take_option(&hunt, key);
     }
     if (optind < argc) refuse("unexpected argument:", argv[optind]);
-    if (hunt.spreads || hunt.caches) {
+    if (hunt.spreads || hunt.caches || hunt.has_home) {
         const char *problem = spread_check_options(&hunt);
-        if (problem) refuse(hunt.caches ? "with --caching," : "with --spread,", problem);
+        if (problem)
+            refuse(hunt.has_home ? "with --home,"
+                   : hunt.caches ? "with --caching,"
+                                 : "with --spread,",
+                   problem);
         return spread_play(&hunt);
     }
-    if (hunt.is_full || hunt.measures_cost) refuse("--full and --cost need", "--spread");
+    if (hunt.is_full || hunt.measures_cost) refuse("--full and --cost need", "--spread or --home");
     if (hunt.run.plan.plot) check_plot(hunt.run.plan.plot);
     check_limits(&hunt.run.plan);
     if (hunt.doctor) {

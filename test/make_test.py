@@ -178,7 +178,8 @@ class Make(unittest.TestCase):
 
     def test_count_defaults_are_those_in_the_help(self):
         stated = dict(re.findall(r'make (\S+) .*COUNT=(\d+)', self.make('help')))
-        self.assertEqual(stated, {'sim-determinism': '100', 'coverage': '100', 'mutants-mechanical': '300',
+        self.assertEqual(stated, {'sim-home': '10000',
+                                  'sim-determinism': '100', 'coverage': '100', 'mutants-mechanical': '300',
                                   'spread': '10000'})
         for target, count in stated.items():
             for words, wanted in ([], count), (['COUNT=7'], '7'):

@@ -75,7 +75,7 @@ SPECIAL_KEYS = {"set": "SET", "bitfield": "BITFIELD", "sort": "SORT", "sort_ro":
                 "xreadgroup": "XREAD", "delex": "DELEX"}
 # The files in the order of the compatibility page.
 FILES = ("string bitmap generic hash list set sorted_set transactions connection server acl stream pubsub "
-         "scripting hyperloglog geo cluster replication weft").split()
+         "scripting hyperloglog geo cluster replication sentinel weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
                  "args history deprecated_since replaced_by syscmd subcommands own valkey newer".split())
@@ -458,7 +458,7 @@ def write_dictionary(groups):
 # ---- the page ----
 
 DIFFERENCES = (
-    "Arrays, Sentinel and modules are left out, also the bundled ones: JSON, search, time series, Bloom filters and "
+    "Arrays and modules are left out, also the bundled ones: JSON, search, time series, Bloom filters and "
     "the other probabilistic types, and vector sets.",
     "weft assigns slots by itself, so the commands that move or measure them are refused or unknown, such as CLUSTER "
     "SETSLOT, CLUSTER MIGRATION, CLUSTER SLOT-STATS and TRIMSLOTS. So are Valkey's CLUSTERSCAN and import mode.",

@@ -109,6 +109,7 @@ struct sim {
     struct sim_faults faults;
     struct sim_ways ways;
     uint64_t peer_ports[1024]; /* a bit for each port whose connections are peer links */
+    int64_t distance_us;       /* see io_sim_net_distance() */
     uint64_t listener_ids;
     struct sim_event *heap; /* a binary heap by (time, sequence) */
     size_t heap_len, heap_room;

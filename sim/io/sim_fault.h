@@ -241,6 +241,7 @@ int io_sim_reset_connections(struct io_world *node);
 void io_sim_break(struct io_world *a, struct io_world *b);
 /* Connections to listeners on this port are peer links from now on: NET_CORRUPT may strike them. */
 void io_sim_net_peer_port(struct io_world *world, uint16_t port);
+void io_sim_net_distance(struct io_world *world, int64_t us); /* added to each delay between two nodes */
 
 /* ---- crash ----
  * Ends the node's program in the middle of whatever it does. From now on its ios are dead: they are never

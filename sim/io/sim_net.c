@@ -61,7 +61,12 @@ int64_t sim_net_delay_us(struct sim *sim, bool same_node)
     int64_t d =
         same_node ? 5 + (int64_t)prng_below(&sim->network, 50) : 50 + (int64_t)prng_below(&sim->network, 450);
     if (chance(&sim->network, 16)) d *= 1 + (int64_t)prng_below(&sim->network, 16);
-    return d;
+    return same_node ? d : d + sim->distance_us;
+}
+
+void io_sim_net_distance(struct io_world *world, int64_t us)
+{
+    sim_of_world(world)->distance_us = us;
 }
 
 /* What becomes of the next `len` bytes of a send: how many travel together, when they arrive, and what

@@ -2,6 +2,7 @@
 #include "sim/spread/fleet.h"
 
 #include "cluster/internal.h"
+#include "sim/spread/home.h"
 
 #define REPEAT_US    500000 /* an operator's command may get lost */
 #define AMBUSH_MS    800
@@ -242,6 +243,18 @@ static const struct {
     {step_clock, {1, 0, 0}}, {pause_process, {2, 0, 0}},
 };
 
+static void add_home_fault(struct machine *m, bool has_crashed)
+{
+    struct fleet *fleet = m->fleet;
+    if (has_crashed && fleet->home->is_durable && draw_one_in(&fleet->faults, 2)) {
+        FOR_MACHINES(other, fleet)
+            if (other->node) crash(other);
+    }
+    if (m->node && draw_one_in(&fleet->faults, 8)) /* the other keys of mixed commands move in, or out */
+        machine_command(m, "CONFIG SET cluster-home-keys h:*%s", draw_one_in(&fleet->faults, 3) ? "" : "_{*");
+    if (m->node && draw_one_in(&fleet->faults, 8)) machine_command(m, "SENTINEL FAILOVER mymaster");
+}
+
 static void strike(struct machine *m)
 {
     struct fleet *fleet = m->fleet;
@@ -251,8 +264,12 @@ static void strike(struct machine *m)
     for (int at = draw_between(&fleet->faults, 1, total);
          (at -= events[index].weights[fleet->plan.theme]) > 0;)
         index++;
+    void (*const action)(struct machine *) = events[index].strike;
+    const bool wipes = action == retire || action == lose_disk || action == die;
+    if (fleet->home && (wipes || action == crash || action == stop) && home_spares(m, wipes)) return;
     fleet->counts.faults++;
-    events[index].strike(m);
+    action(m);
+    if (fleet->home) add_home_fault(m, action == crash);
 }
 
 /* Waits for a step of a move, and returns a node that has a part in it. NULL: nothing has moved. */
@@ -286,8 +303,9 @@ void faults_play(struct fleet *fleet)
     fleet->is_strict = plan->theme == FLEET_MOVES;
     fleet->is_frozen = plan->theme == FLEET_RESTARTS;
     while (fleet_now_us(fleet) < until_us && fleet->start_count < FLEET_STARTS_MAX - STARTS_SPARE) {
-        struct machine *m = draw_one_in(&fleet->faults, 2) ? ambush(fleet) : NULL;
+        struct machine *m = draw_one_in(&fleet->faults, fleet->home ? 6 : 2) ? ambush(fleet) : NULL;
         if (!m) fleet_wait(fleet, draw_length(&fleet->faults, plan->gap_ms));
+        if (!m && fleet->home && draw_one_in(&fleet->faults, 2)) m = home_find(fleet);
         if (!m) m = draw_machine(fleet);
         if (m->node) strike(m);
     }

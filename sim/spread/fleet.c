@@ -8,6 +8,7 @@
 #include "base/crc.h"
 #include "io/fiber.h"
 #include "sim/spread/caching.h"
+#include "sim/spread/home.h"
 
 #define STACK_BYTES  (256 * 1024)
 #define TICK_US      20000
@@ -104,7 +105,7 @@ void fleet_wait(struct fleet *fleet, int ms)
             faults_tick(fleet);
             copies_look_at_members(fleet);
         }
-        (fleet->plan.has_caching ? caching_tick : clients_tick)(fleet);
+        (fleet->home ? home_tick : fleet->plan.has_caching ? caching_tick : clients_tick)(fleet);
         machines_run(fleet, tick_us < until_us ? tick_us : until_us);
     }
 }

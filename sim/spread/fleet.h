@@ -143,7 +143,7 @@ struct fleet_tag {
 };
 
 struct fleet_counts {
-    uint64_t commands, errors, writes, reads, hot_reads, drops, faults, invalidations;
+    uint64_t commands, errors, writes, reads, hot_reads, drops, faults, invalidations, unchecked_rounds;
     uint64_t hash;
 };
 
@@ -181,6 +181,7 @@ struct fleet {
     } move;
     const struct fleet_move *awaited; /* time stops at such a step; `machine` NULL and `tag` -1 match any */
     bool has_met_awaited;
+    struct home_run *home; /* NULL unless the clients are those of home.h; there is no ledger then */
     struct fleet_counts counts;
 };
 

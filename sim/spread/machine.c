@@ -14,6 +14,7 @@
 #include "persist/wal/log.h"
 #include "server/start.h"
 #include "sim/spread/caching.h"
+#include "sim/spread/home.h"
 
 #define ITERATION_US    5
 #define PREEMPT_MAX_US  40000
@@ -93,8 +94,8 @@ static void host_log(void *context, enum config_log level, const char *sentence)
 static void host_executed(void *context, const struct shard *shard, const struct session *session,
                           const struct command_context *ctx, size_t reply_start)
 {
-    ledger_executed(context, ctx,
-                    (struct slice){ctx->reply->begin + reply_start, reply_len(ctx->reply) - reply_start});
+    (((struct machine *)context)->fleet->home ? home_clients_executed : ledger_executed)(
+        context, ctx, (struct slice){ctx->reply->begin + reply_start, reply_len(ctx->reply) - reply_start});
 }
 
 /* ---- the start ---- */
@@ -122,6 +123,7 @@ static void configure(const struct machine *m, struct io *io)
         if (!seed->is_gone && seed != m)
             len += snprintf(line + len, sizeof line - (size_t)len, ",node-%d:7000", seed->id);
     }
+    if (m->fleet->home) len += snprintf(line + len, sizeof line - (size_t)len, " --cluster-home-keys h:*");
     if (plan->factor)
         len +=
             snprintf(line + len, sizeof line - (size_t)len, " --cluster-replication-factor %d", plan->factor);
@@ -182,6 +184,7 @@ static void forget_process(struct machine *m)
     m->admin = NULL;
     m->client = (struct fleet_client){0};
     if (m->caching) *m->caching = (struct caching_node){0};
+    if (m->fleet->home) home_process_ended(m);
 }
 
 void machine_crash(struct machine *m, enum io_sim_crash how, bool vanishes)
@@ -297,6 +300,7 @@ static void run_thread(struct fleet_thread *thread)
         iterate(thread);
         copies_look_at_placement(m);
     }
+    if (m->fleet->home) home_look(m);
     if (!thread->self) follow_stop(m);
 }
 
@@ -306,7 +310,7 @@ static bool run_machine(struct machine *m, int64_t now_us, int64_t *next_us)
     bool has_run = io_sim_ready(m->io);
     if (has_run) {
         callers_turn(m->io);
-        (m->caching ? caching_hear : clients_hear)(m);
+        (m->fleet->home ? home_clients_hear : m->caching ? caching_hear : clients_hear)(m);
     }
     for (struct fleet_thread *thread = m->threads; thread < m->threads + THREAD_COUNT; thread++) {
         if (!thread->self || (thread->has_begun && !thread->fiber && !io_sim_ready(thread->io))) continue;

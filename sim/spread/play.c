@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "sim/spread/caching.h"
+#include "sim/spread/home.h"
 
 #define JOBS_MAX  16
 #define CPU_MAX_S 120 /* for one seed: more is a hang */
@@ -44,7 +45,9 @@ static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose
 {
     const struct fleet_scenario *scenario = hunt->run.plan.plot ? scenario_find(hunt->run.plan.plot) : NULL;
     struct fleet *fleet = fleet_create(seed);
-    if (hunt->caches)
+    if (hunt->has_home)
+        home_draw_plan(fleet, hunt->run.plan.nodes, hunt->is_full);
+    else if (hunt->caches)
         caching_draw_plan(fleet, hunt->run.plan.nodes);
     else if (scenario)
         scenario_plan(fleet, scenario);
@@ -54,7 +57,9 @@ static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose
     fleet->is_verbose = is_verbose;
     fleet->followed = hunt->run.follow;
     if (is_verbose) fleet_print_plan(fleet);
-    if (hunt->caches)
+    if (hunt->has_home)
+        home_play(fleet);
+    else if (hunt->caches)
         caching_play(fleet);
     else
         play_placement(fleet, scenario);
@@ -66,6 +71,12 @@ static void play(const struct hunt_options *hunt, uint64_t seed, bool is_verbose
 
 static void print_counts(const struct hunt_options *hunt, const struct fleet_counts *counts)
 {
+    if (hunt->has_home) {
+        printf("%" PRIu64 " faults and changes; %" PRIu64 " operations, %" PRIu64
+               " without a result, %" PRIu64 " checked; %" PRIu64 " rounds lost a majority\n",
+               counts->faults, counts->commands, counts->errors, counts->writes, counts->unchecked_rounds);
+        return;
+    }
     if (hunt->caches) {
         printf("%" PRIu64 " faults and changes; %" PRIu64 " commands; %" PRIu64
                " cached values invalidated and %" PRIu64 " checked; at least %" PRIu64
@@ -132,6 +143,7 @@ static void end_job(const struct hunt_options *hunt, struct job *job, bool is_re
     totals->counts.reads += job->counts.reads;
     totals->counts.hot_reads += job->counts.hot_reads;
     totals->counts.invalidations += job->counts.invalidations;
+    totals->counts.unchecked_rounds += job->counts.unchecked_rounds;
     totals->counts.drops += job->counts.drops;
 }
 
@@ -160,9 +172,19 @@ static int play_many(const struct hunt_options *hunt)
 
 /* ---- the command line ---- */
 
+static const char *check_home_options(const struct hunt_options *hunt)
+{
+    const int nodes = hunt->run.plan.nodes;
+    if (hunt->spreads || hunt->caches || hunt->run.plan.plot || hunt->minutes > 0 || hunt->shrink)
+        return "--spread, --caching, --plot, --hunt and --shrink are not supported";
+    if (hunt->measures_cost && (nodes < 3 || nodes > HOME_NODES_MAX)) return "--cost needs 3 to 5 --nodes";
+    return nodes > HOME_NODES_MAX ? "--nodes must be between 1 and 5" : NULL;
+}
+
 const char *spread_check_options(const struct hunt_options *hunt)
 {
     const int nodes = hunt->run.plan.nodes;
+    if (hunt->has_home) return check_home_options(hunt);
     if (hunt->caches && (hunt->spreads || hunt->measures_cost || hunt->is_full || hunt->run.plan.plot))
         return "--spread, --cost, --full and --plot are not supported";
     if (hunt->caches && nodes && nodes != 1 && nodes != 3) return "--nodes must be 1 or 3";
@@ -179,6 +201,10 @@ int spread_play(const struct hunt_options *hunt)
 {
     struct fleet_counts counts;
     setvbuf(stdout, NULL, _IOLBF, 0); /* a failed CHECK must not swallow what led to it */
+    if (hunt->measures_cost && hunt->has_home) {
+        home_cost_measure(hunt->run.plan.seed, hunt->run.plan.nodes);
+        return 0;
+    }
     if (hunt->measures_cost) {
         printf("| nodes | factor | links | idle, KB/s | 200 writes/s, KB/s | whole report, KB | vector, "
                "bytes |\n");

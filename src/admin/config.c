@@ -8,7 +8,7 @@
  */
 #include "admin/config.h"
 
-#include "cluster/shard/peers.h"
+#include "cluster/shard/home.h"
 #include "persist/shard/persist.h"
 #include "replication/replica/replica.h"
 
@@ -71,6 +71,8 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             reshard_overruled(shard);
         if (config_update_sets(&change->update, &old, SLICE("cluster-replication-factor")))
             peers_set_factor(shard, config->cluster_replication_factor);
+        if (config_update_sets(&change->update, &old, SLICE("cluster-home-keys")))
+            home_settings_request(shard, config_text_slice(&config->cluster_home_keys));
         if (shard_node(shard)->host.configured)
             shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
     } else {
@@ -133,6 +135,10 @@ static bool prepare(struct shard *shard, const struct config *old, struct config
         snprintf(reason, CONFIG_ERROR_MAX, "must be 'all' with consistency causal");
         return false;
     }
+    if (!home_keys_check(config_text_slice(&next->cluster_home_keys), reason, CONFIG_ERROR_MAX)) {
+        *name = "cluster-home-keys";
+        return false;
+    }
     if (node->archive && strcmp(next->dir.ptr, old->dir.ptr) != 0) {
         *name = "dir";
         snprintf(reason, CONFIG_ERROR_MAX, "cannot be changed at runtime while the archive is enabled");
@@ -166,6 +172,16 @@ static void refuse_tls(char error[CONFIG_ERROR_MAX], struct slice directive)
     config_set_error(error, name, "Unable to update TLS configuration. Check server logs.");
 }
 
+/* Also if the value equals this node's own, which may not be the cluster's. */
+static bool may_set_home_keys(struct shard *shard, const struct slice *words, size_t count,
+                              char reason[CONFIG_ERROR_MAX])
+{
+    for (size_t i = 0; i < count; i += 2)
+        if (config_name_equal(words[i], SLICE("cluster-home-keys")))
+            return home_settings_allow(shard_node(shard), words[i + 1], reason, CONFIG_ERROR_MAX);
+    return true;
+}
+
 static void ask(struct command_context *ctx)
 {
     struct shard *shard = ctx->shard;
@@ -190,6 +206,8 @@ static void ask(struct command_context *ctx)
     size_t tls = secure_find_change(words, count);
     if (set && tls < count && !secure_judge(shard, &next))
         refuse_tls(error, words[tls]);
+    else if (set && !may_set_home_keys(shard, words, count, reason))
+        config_set_error(error, "cluster-home-keys", reason);
     else if (set && !prepare(shard, ctx->config, &next, &name, reason))
         config_set_error(error, name, reason);
     if (error[0]) {

@@ -33,6 +33,10 @@ static struct crdt *crdt_of(struct command_context *ctx, struct key *key)
         return NULL;
     }
     *key = command_key(ctx, ctx->argv[2]);
+    if (command_partition(ctx, key)->is_home) {
+        reply_error(ctx->reply, "ERR This is a home key, which has one writer and no merge history");
+        return NULL;
+    }
     return cluster->partitions[command_partition(ctx, key)->id].crdt;
 }
 

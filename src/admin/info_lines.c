@@ -105,6 +105,19 @@ void info_peers(const struct snapshot *s, struct buffer *out)
         if (cluster_trouble(s->node->cluster, i, trouble)) info_line(out, "trouble%d:%s", i, trouble);
 }
 
+void info_home(const struct snapshot *s, struct buffer *out)
+{
+    char voters[3 * ORIGIN_NODES] = "";
+    size_t len = 0;
+    for (uint64_t left = atomic_load(&s->node->cluster->home.voters); left; left &= left - 1)
+        len += (size_t)snprintf(voters + len, sizeof voters - len, len ? ",%d" : "%d", __builtin_ctzll(left));
+    info_text(out, "cluster_home_voters", voters);
+    struct home_text keys;
+    const bool are_moving = home_patterns(&s->node->cluster->home, &keys, NULL);
+    info_line(out, "cluster_home_keys:%.*s", (int)keys.len, keys.bytes);
+    info_unsigned(out, "cluster_home_keys_moving", are_moving);
+}
+
 /* ---- commands ---- */
 
 void info_commands(const struct snapshot *s, struct buffer *out)

@@ -9,8 +9,8 @@
 static uint64_t keys_of(const struct command_context *ctx, uint8_t db)
 {
     uint64_t keys = 0;
-    for (int p = 0; p < PARTITION_COUNT; p++)
-        if (command_sees(ctx, (unsigned)p)) keys += partition_keys(ctx->partitions[p], db);
+    for (int p = 0; p < COMMAND_TABLES; p++)
+        if (command_table_at(ctx, p)) keys += partition_keys(command_table_at(ctx, p), db);
     return keys;
 }
 
@@ -52,6 +52,8 @@ void cmd_flushall(struct command_context *ctx)
     for (int p = 0; p < PARTITION_COUNT; p++)
         for (uint16_t db = 0; db < ctx->partitions[p]->databases && command_sees(ctx, (unsigned)p); db++)
             mutate_flush(ctx->partitions[p], (uint8_t)db);
+    for (uint16_t db = 0; ctx->uses_home && db < ctx->config->databases; db++)
+        mutate_flush(&command_home(ctx)->partition, (uint8_t)db);
     tracking_end_flush(ctx->shard);
     repeat_flush(ctx, SLICE("FLUSHALL"));
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
@@ -67,6 +69,7 @@ void cmd_flushdb(struct command_context *ctx)
     tracking_begin_flush(ctx->shard);
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (command_sees(ctx, (unsigned)p)) mutate_flush(ctx->partitions[p], ctx->db);
+    if (ctx->uses_home) mutate_flush(&command_home(ctx)->partition, ctx->db);
     tracking_end_flush(ctx->shard);
     repeat_flush(ctx, SLICE("FLUSHDB"));
     reply_ok(ctx->reply);

@@ -53,17 +53,6 @@ static void take_commands(struct cluster_thread *t)
                      (struct membership_event){.kind = ON_FORGET, .node = (unsigned)__builtin_ctzll(nodes)});
 }
 
-static void warn_of_claims(struct cluster_thread *t)
-{
-    const char *command = atomic_load(&t->shared->claim);
-    if (!command || t->has_warned_of_claims || !t->status->linked) return;
-    t->has_warned_of_claims = true;
-    cluster_say(t, CONFIG_LOG_WARNING,
-                "A client uses '%s'. Pops, XREADGROUP and SET NX hold on one node only: clients of two nodes "
-                "may both get the same job or lock. Send them to one node (docs/replication.md)",
-                command);
-}
-
 static void tick(struct cluster_thread *t)
 {
     t->tick_us = t->now_us + (int64_t)MEMBERSHIP_TICK_MS * 1000;
@@ -87,7 +76,7 @@ static void tick(struct cluster_thread *t)
     if (t->status->state != MEMBERSHIP_LOADING) cluster_publish_members(t);
     cluster_save_table(t);
     subscribers_tick(t);
-    warn_of_claims(t);
+    claims_tick(t);
     trouble_step(t);
 }
 
@@ -118,6 +107,7 @@ static void step(struct cluster_thread *t)
     else
         replog_step(t);
     repair_pass_step(t);
+    home_step(t);
     transit_step(t);
     link_step_all(t);
     status_publish_lag(t);
@@ -141,7 +131,7 @@ static void begin_stop(struct cluster_thread *t)
 }
 
 /* Its peers have all its changes, or are too slow. A node that keeps no data, or is drained, ceases to be a
- * member. */
+ * member. A witness stays one unless it is drained, since its vote is needed again. */
 static bool has_left(struct cluster_thread *t)
 {
     bool is_acked = !t->cutting;
@@ -161,7 +151,8 @@ static bool has_left(struct cluster_thread *t)
     }
     if (is_late) return true;
     if (!is_acked && t->now_us < t->stop_us + LEAVE_US / 2) return false;
-    const bool leaves = !atomic_load(&t->shared->is_stored) || spread_is_drained(t);
+    const bool stays = atomic_load(&t->shared->is_stored) || atomic_load(&t->shared->home.is_witness);
+    const bool leaves = !stays || spread_is_drained(t);
     if (leaves && t->origins[t->shared->node] == t->own->origin) {
         cluster_tell(t, (struct membership_event){.kind = ON_LEAVE});
         for (struct cluster_link *link = t->links; link; link = link->next)
@@ -205,7 +196,8 @@ int64_t cluster_lie_down(struct cluster *cluster)
 {
     struct cluster_thread *t = cluster->thread;
     if (t->is_over) return t->now_us + SLOW_POLL_US;
-    const int64_t until_us = next_look_us(t);
+    int64_t until_us = next_look_us(t);
+    if (home_due_us(t) < until_us) until_us = home_due_us(t);
     if (until_us <= t->now_us + POLL_US) return until_us;
     atomic_store(&cluster->epochs.asleep, true); /* what shards have done before this is seen below */
     publish_changes(t, true);
@@ -270,6 +262,8 @@ static const char *check_config(struct cluster_thread *t, const struct config *c
         return "cluster-zone must have at most 63 ASCII characters, and no space, comma or equals sign";
     if (config->cluster_replication_factor && t->shared->is_causal)
         return "consistency causal needs cluster-replication-factor all";
+    if (config->cluster_witness && t->shared->is_causal)
+        return "cluster-witness needs consistency eventual: with causal, every node holds all partitions";
     if (config->cluster_secret.len < SECRET_LEAST)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "cluster-secret is short: whoever reaches the cluster-port can try guesses without a "
@@ -296,7 +290,6 @@ static struct member_endpoint own_endpoint(const struct config *config)
     struct member_endpoint endpoint = {.console_port =
                                            config->http_console ? (uint16_t)config->http_port : 0};
     endpoint.console_has_tls = endpoint.console_port && config->http_tls;
-    if (!config->cluster_enabled) return endpoint;
     endpoint.tls_port = cluster_tls_port(config);
     if (hostname->len) snprintf(endpoint.hostname, sizeof endpoint.hostname, "%s", hostname->ptr);
     return endpoint;
@@ -317,6 +310,8 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
                                          .factor = (uint8_t)config->cluster_replication_factor};
     if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
     options.endpoint = own_endpoint(config);
+    options.is_witness = config->cluster_witness;
+    atomic_store(&t->shared->home.is_witness, config->cluster_witness);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
     if (seeds && are_valid) t->membership = membership_create(&options);
     free(seeds);
@@ -392,7 +387,8 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     clock_begin(t);
     const char *why = check_config(t, config);
     if (!why) why = begin_membership(t, config);
-    if (!why && (!adoption_create(t, config) || !spread_create(t, config))) why = "no memory for the cluster";
+    if (!why && (!adoption_create(t, config) || !spread_create(t, config) || !home_create(cluster)))
+        why = "no memory for the cluster";
     if (!why) t->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
     if (why) snprintf(error, error_len, "%s", why);
     if (!why && t->secret.ptr && t->draft && t->own && cluster->subscribers &&
@@ -435,6 +431,7 @@ void cluster_destroy(struct cluster *cluster)
     free_mail(cluster);
     transit_free(&cluster->transit);
     hot_free(cluster);
+    home_destroy(cluster);
     adoption_destroy(cluster);
     causal_free(t);
     spread_free(t);
@@ -449,6 +446,7 @@ void cluster_destroy(struct cluster *cluster)
     tls_context_release(t->host.tls_out);
     free(atomic_load(&cluster->table_path));
     free(t->table_path);
+    claims_free(&cluster->claims);
     free(t->draft);
     free((char *)t->secret.ptr);
     free(t);

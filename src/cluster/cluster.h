@@ -29,7 +29,9 @@
 #include <stdlib.h>
 
 #include "cluster/causal.h"
+#include "cluster/claims.h"
 #include "cluster/frame.h"
+#include "cluster/home/home.h"
 #include "cluster/hot/subscriptions.h"
 #include "cluster/membership/membership.h"
 #include "cluster/parcel.h"
@@ -164,7 +166,6 @@ struct cluster {
     _Atomic uint64_t restorers;  /* node IDs: they restore other parts of the archive than this node */
     _Atomic bool waits_for_data; /* it is empty, and its archive says that another member is not */
     _Atomic bool stop;
-    const char *_Atomic claim; /* the first command with COMMAND_CLAIMS that has run */
 
     /* To the shards. */
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
@@ -186,6 +187,8 @@ struct cluster {
     struct causal_shared causal;
     struct spread_shared spread;
     struct transit transit;
+    struct claims claims;
+    struct home_shared home;
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;
 
@@ -211,6 +214,8 @@ struct cluster {
     _Atomic uint64_t compared_partitions, differing_keys;
     _Atomic uint64_t tree_bytes, link_bytes; /* memory of Merkle trees; of links' buffers */
     _Atomic uint64_t sent_bytes, received_bytes;
+    _Atomic int64_t homeless_since_us, fragile_since_us; /* monotonic; 0: it is not so (trouble.c) */
+    _Atomic unsigned voters_in_reach;
     _Atomic unsigned trouble_count;
     _Atomic bool has_duplicate_id; /* another process runs with this node's ID */
     struct cluster_trouble troubles[CLUSTER_TROUBLES];

@@ -123,6 +123,7 @@ struct cluster_link {
     int64_t acked_us, opened_us;
     uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
     bool was_catching_up;
+    uint32_t told_patterns; /* the version of home/view.h */
 };
 
 /* ---- catching up ---- */
@@ -177,7 +178,7 @@ struct cluster_thread {
     int64_t now_us, tick_us, second_us; /* monotonic; the last two: when these are next due */
     int64_t active_us;                  /* when changes were last made or received */
     int64_t stop_us;
-    bool is_over, has_warned_of_claims;
+    bool is_over;
     /* settings */
     uint16_t databases;
     enum config_compression compression;
@@ -288,6 +289,10 @@ void subscribers_end_follow(struct link_follow *follow);
 void subscribers_take(struct cluster_link *link, struct replog *log,
                       struct reader *reader); /* log may be NULL */
 void subscribers_tick(struct cluster_thread *t);
+
+/* ---- claims_exchange.c ---- */
+void claims_tick(struct cluster_thread *t);
+void claims_take(struct cluster_link *link, struct reader *reader);
 
 /* ---- replog.c ---- */
 static inline bool replog_is_heard(const struct cluster_thread *t, const struct replog *log)

@@ -33,8 +33,13 @@ enum link_message {
     LINK_TAKEN,          /* round | partitions, 32 bytes: the sender has stored what that report has sealed */
     LINK_REQUESTS,       /* lane u8 | forwarded commands (transit.h, forward/internal.h) */
     LINK_REPLIES,        /* lane u8 | their replies */
+    LINK_CLAIMS,         /* hash u64 | key, for each sample (claims.h) */
     LINK_HOT,            /* hot/subscriptions.h */
     LINK_SOURCES,        /* function libraries or scripts (shard/peers_sources.c) */
+    LINK_LEASE,          /* lease/lease.h */
+    LINK_HOME,           /* home/internal.h */
+    LINK_PATTERNS,       /* home/settings.h */
+    LINK_MOVE,           /* shard/home_move.h */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -202,6 +202,8 @@ static void send_frames(struct cluster_link *link, struct link_follow *follow)
 void peer_fill(struct cluster_link *link)
 {
     tell_aliases(link);
+    home_view_fill(link);
+    home_fill(link); /* first: entries come before the replies that show them */
     transit_fill(link);
     acknowledge(link);
     ask_for_ack(link);
@@ -401,9 +403,14 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     case LINK_FRAME:
     case LINK_PART_FRAME: take_frame(link, message, len, kind == LINK_PART_FRAME); return;
     case LINK_SOURCES:
+    case LINK_MOVE:
     case LINK_REQUESTS:
     case LINK_REPLIES: transit_receive(link, message, len); return;
+    case LINK_LEASE: home_take_lease(link, &reader); break;
+    case LINK_HOME: home_take_message(link, &reader); break;
+    case LINK_PATTERNS: home_view_take(link, &reader); break;
     case LINK_HOT: hot_take(link, &reader); break;
+    case LINK_CLAIMS: claims_take(link, &reader); break;
     case LINK_TAKEN: handover_take(link, &reader); break;
     case LINK_CLOCK: reader_require(&reader, clock_take(link, read_rest(&reader))); break;
     case LINK_GOSSIP: take_gossip(link, &reader); break;

@@ -5,9 +5,9 @@
 
 #define STEP_GAP_US 10000
 
-/* The members, as this step sees them. Only `members` and `eligible` include this node. */
+/* The members, as this step sees them. Only the first line of sets can include this node. */
 struct view {
-    uint64_t members, draining, eligible;
+    uint64_t members, draining, witnesses, eligible;
     uint64_t linked, heard, started;
     bool holds_all;
     const struct replog *logs[ORIGIN_NODES]; /* of their present origins; NULL: it has not reported */
@@ -32,7 +32,7 @@ static void find_absent(struct cluster_thread *t, const struct view *view)
         if (node == t->shared->node || !t->heard_us[node] || t->now_us <= t->heard_us[node] + grace_us)
             continue;
         absent |= node_id_bit(node);
-        if (t->status->table.factor && !(t->spread.absent & node_id_bit(node)))
+        if (t->status->table.factor && !((t->spread.absent | view->witnesses) & node_id_bit(node)))
             cluster_notify(
                 t, node, CONFIG_LOG_WARNING,
                 "Node %u has been unreachable for longer than cluster-grace-ms, so other nodes take "
@@ -48,6 +48,7 @@ static void look_at_members(struct cluster_thread *t, struct view *view)
     const uint64_t self = node_id_bit(t->shared->node);
     *view = (struct view){.members = member_table_nodes(table)};
     view->draining = nodes_with(table, MEMBER_IS_DRAINING) & view->members;
+    view->witnesses = nodes_with(table, MEMBER_IS_WITNESS) & view->members;
     view->started = nodes_with(table, MEMBER_IS_SERVING) & view->members & ~self;
     view->holds_all = t->shared->is_causal || adoption_phase(t->shared) != ADOPTION_MEMBER;
     for (const struct replog *log = t->all_logs; log; log = log->next)
@@ -57,7 +58,7 @@ static void look_at_members(struct cluster_thread *t, struct view *view)
             view->linked |= node_id_bit(link->log->node) & ~self;
     view->heard = (publish_heard_nodes(t) | view->linked) & view->members & ~self;
     find_absent(t, view);
-    view->eligible = view->members & ~t->spread.absent;
+    view->eligible = view->members & ~view->witnesses & ~t->spread.absent;
     if (view->eligible & ~view->draining) view->eligible &= ~view->draining;
 }
 
@@ -67,7 +68,7 @@ static bool is_partial(const struct cluster_thread *t, const struct view *view)
         const struct replog *log = view->logs[__builtin_ctzll(nodes)];
         if (log && !bitmap_is_empty(&log->spread.unserved)) return true;
     }
-    return t->status->table.factor || view->draining & ~t->spread.absent ||
+    return t->status->table.factor || view->witnesses || view->draining & ~t->spread.absent ||
            !bitmap_covers(t->spread.serves, bitmap_all());
 }
 
@@ -91,8 +92,10 @@ static uint64_t read_reports(const struct cluster_thread *t, const struct view *
     for (uint64_t nodes = view->members & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
         const uint64_t bit = nodes & -nodes;
         const struct replog *log = view->logs[__builtin_ctzll(nodes)];
-        const enum holding state = log ? log->report->parts[p].holding : HOLDING_GAINS;
-        if (state == HOLDING_NONE && replog_is_heard(t, log)) outsiders |= bit;
+        const enum holding state = log                     ? log->report->parts[p].holding
+                                   : view->witnesses & bit ? HOLDING_NONE
+                                                           : HOLDING_GAINS;
+        if (state == HOLDING_NONE && log && replog_is_heard(t, log)) outsiders |= bit;
         if (state != HOLDING_NONE) facts->having |= bit & ~t->spread.absent;
         if (state == HOLDING_SERVES) facts->serving |= bit & view->linked & view->started;
         if (state == HOLDING_GAINS) place->gaining |= bit & view->heard;
@@ -208,7 +211,8 @@ static uint64_t find_absent_holders(const struct cluster_thread *t, const struct
     const uint64_t absent = t->spread.absent;
     uint64_t holders = with_data(view, absent, p);
     if (!absent || facts->serving) return holders;
-    const uint64_t assigned = ranking_holders(&t->spread.ranking, p, view->members, t->status->table.factor);
+    const uint64_t assigned =
+        ranking_holders(&t->spread.ranking, p, view->members & ~view->witnesses, t->status->table.factor);
     for (uint64_t nodes = assigned & ~absent ? 0 : assigned; nodes; nodes &= nodes - 1)
         if (!view->logs[__builtin_ctzll(nodes)]) holders |= nodes & -nodes;
     return holders;
@@ -330,6 +334,7 @@ void spread_decide(struct cluster_thread *t)
     spread->draft.members = view.members;
     spread->draft.linked = view.linked | node_id_bit(t->shared->node);
     spread->draft.draining = view.draining;
+    spread->draft.witnesses = view.witnesses;
     spread_map_publish(t, &counts);
 }
 

@@ -30,6 +30,7 @@ bool spread_create(struct cluster_thread *t, const struct config *config)
     spread->takes = spread->serves = spread->draft.served = bitmap_all();
     spread->patience_us = config->cluster_start_wait_ms * 1000;
     spread->draft.members = spread->draft.linked = node_id_bit(node);
+    spread->draft.witnesses = config->cluster_witness ? node_id_bit(node) : 0;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         spread->draft.partitions[p] = (struct placement_partition){
             node_id_bit(node), node_id_bit(node), 0, (uint8_t)node, (uint8_t)node, (uint8_t)node};

@@ -185,6 +185,9 @@ void transit_receive(struct cluster_link *link, uint8_t *message, size_t len)
         atomic_fetch_add(&transit->sources.unmerged_bytes, (int64_t)len);
         inbox_push(&transit->sources.inbox, &batch->letter);
         transit->shards_to_wake |= 1;
+    } else if (kind == LINK_MOVE) {
+        inbox_push(&transit->moves, &batch->letter);
+        transit->shards_to_wake |= 1;
     } else if (kind == LINK_REQUESTS && (unmerged_bytes || transit->held.first)) {
         append(&transit->held, batch);
     } else {
@@ -205,6 +208,7 @@ void transit_free(struct transit *transit)
 {
     deliver_held(transit);
     free_inbox(&transit->sources.inbox);
+    free_inbox(&transit->moves);
     free_inbox(&transit->outgoing);
     for (unsigned i = 0; i < TRANSIT_LANES; i++) free_inbox(&transit->shards[i].inbox);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) empty_queue(transit, node, NULL);

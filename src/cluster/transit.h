@@ -57,6 +57,7 @@ struct transit {
         _Alignas(64) struct inbox inbox;
     } shards[TRANSIT_LANES];
     struct transit_sources sources;
+    struct inbox moves; /* LINK_MOVE, to shard 0 */
     /* The cluster thread's own. */
     struct transit_queue {
         struct letter *first, *last;

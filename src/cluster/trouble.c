@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "cluster/internal.h"
+#include "command/home_keys.h"
 
 #define AGAIN_US      INT64_C(60000000)
 #define AGAIN_MAX_US  (AGAIN_US * 60 * 24)
@@ -124,6 +125,27 @@ static void watch_health(struct cluster_thread *t)
                        before == MEMBERSHIP_CUT_OFF ? "cut off" : "far behind");
 }
 
+static void note_since(_Atomic int64_t *since_us, bool is_so, int64_t now_us)
+{
+    if (!is_so || !atomic_load(since_us)) atomic_store(since_us, is_so ? now_us : 0);
+}
+
+/* For DOCTOR. The voters are fragile if those in reach would be no majority without one of them. */
+static void watch_home(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    struct home_keys *keys = home_current_keys(&cluster->home);
+    const bool is_needed = keys && keys->count && atomic_load(&cluster->serves);
+    const bool has_home = atomic_load(&cluster->home.serving_term);
+    const uint64_t voters = atomic_load(&cluster->home.voters);
+    const int in_reach = __builtin_popcountll(voters & (t->status->linked | node_id_bit(cluster->node)));
+    const bool is_fragile = 2 * (in_reach - 1) <= __builtin_popcountll(voters);
+    home_keys_release(keys);
+    atomic_store(&cluster->voters_in_reach, (unsigned)in_reach);
+    note_since(&cluster->homeless_since_us, is_needed && !has_home, t->now_us);
+    note_since(&cluster->fragile_since_us, is_needed && has_home && is_fragile, t->now_us);
+}
+
 static bool has_risen(uint64_t *seen, uint64_t now)
 {
     const bool is_news = now != *seen;
@@ -150,6 +172,7 @@ void trouble_step(struct cluster_thread *t)
                          "%u. See WeftOriginsNearLimit in docs/runbook.md",
                          CLUSTER_ORIGINS_MANY - 1, ORIGINS_MAX - 1);
     watch_health(t);
+    watch_home(t);
     for (struct cluster_trouble *at = cluster->troubles; at < cluster->troubles + CLUSTER_TROUBLES; at++) {
         if (at->is_shown && t->now_us > at->heard_us + LASTS_US) show(at, NULL);
         shown += at->is_shown;

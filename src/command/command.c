@@ -16,8 +16,15 @@ struct key command_key(const struct command_context *ctx, struct slice name)
     return (struct key){.name = name, .hash = key_hash(ctx->env, name), .db = ctx->db};
 }
 
+uint16_t command_lock_of(const struct command_context *ctx, struct slice name)
+{
+    if (home_keys_classify(ctx->home_keys, name) == KEY_AT_HOME) return HOME_PARTITION;
+    return PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
+}
+
 struct partition *command_partition(const struct command_context *ctx, const struct key *key)
 {
+    if (home_keys_classify(ctx->home_keys, key->name) == KEY_AT_HOME) return &command_home(ctx)->partition;
     return ctx->partitions[PARTITION_OF_SLOT(key_slot(key->name.ptr, key->name.len))];
 }
 
@@ -79,7 +86,7 @@ static bool type_fits(struct command_context *ctx, const struct entry *entry, en
 bool command_open_typed(struct command_context *ctx, int index, enum item_type type, struct entry *entry)
 {
     command_open(ctx, index, entry);
-    if (UNLIKELY(ctx->env->peers != NULL) && type == ITEM_HASH && entry->item &&
+    if (UNLIKELY(partition_peers(entry->partition) != NULL) && type == ITEM_HASH && entry->item &&
         item_type(entry->item) == ITEM_HASH)
         mutate_hash_bury(entry);
     return type_fits(ctx, entry, type);
@@ -103,8 +110,7 @@ bool command_wait(struct command_context *ctx, const struct command_wait *wait)
 
 bool command_holds(const struct command_context *ctx, int index)
 {
-    struct slice name = ctx->argv[index];
-    return !ctx->held || bitmap_has(ctx->held, PARTITION_OF_SLOT(key_slot(name.ptr, name.len)));
+    return !ctx->held || bitmap_has(ctx->held, command_lock_of(ctx, ctx->argv[index]));
 }
 
 /* ---- arguments ---- */
@@ -315,5 +321,7 @@ const char command_not_served[] = "ERR The command needs a key that this node do
 
 bool command_serves(const struct command_context *ctx, struct slice name)
 {
+    const enum key_class class = home_keys_classify(ctx->home_keys, name);
+    if (class != KEY_ORDINARY) return class == KEY_AT_HOME && ctx->uses_home;
     return !ctx->served || bitmap_has(ctx->served, PARTITION_OF_SLOT(key_slot(name.ptr, name.len)));
 }

@@ -23,10 +23,12 @@
 #include "base/bitmap.h"
 #include "base/number.h"
 #include "base/slice.h"
+#include "command/home_keys.h"
 #include "command/table.h"
 #include "config/config.h"
 #include "resp/reply.h"
 #include "store/event.h"
+#include "store/home.h"
 #include "store/mutate/mutate.h"
 #include "store/partition.h"
 
@@ -83,6 +85,8 @@ struct command_context {
     const struct bitmap256 *served;
     /* Routes "all" and "scan": those that the command covers, none outside `served`; NULL: all. */
     const struct bitmap256 *visible;
+    const struct home_keys *home_keys; /* NULL: there are none */
+    bool uses_home;                    /* the command may use home keys (shard/home_access.h) */
 };
 
 static inline bool command_sees(const struct command_context *ctx, unsigned partition)
@@ -90,7 +94,26 @@ static inline bool command_sees(const struct command_context *ctx, unsigned part
     return !ctx->visible || bitmap_has(ctx->visible, partition);
 }
 
+/* The home keys, whose lock is held. NULL: this server is in no cluster. */
+static inline struct home_store *command_home(const struct command_context *ctx)
+{
+    struct partition *home = ctx->partitions[HOME_PARTITION]->home;
+    if (home) partition_hold(home, ctx->env);
+    return home ? home_store_of(home) : NULL;
+}
+
+/* For commands on all keys: the partitions, and then the home keys. NULL: the command does not cover it. */
+#define COMMAND_TABLES (PARTITION_COUNT + 1)
+static inline struct partition *command_table_at(const struct command_context *ctx, int index)
+{
+    if (index < PARTITION_COUNT) return command_sees(ctx, (unsigned)index) ? ctx->partitions[index] : NULL;
+    struct home_store *home = command_sees(ctx, HOME_PARTITION) ? command_home(ctx) : NULL;
+    return home ? &home->partition : NULL;
+}
+
 /* ---- keys ---- */
+/* The partition whose lock a key needs. */
+uint16_t command_lock_of(const struct command_context *ctx, struct slice name);
 /* Prepares argv[index] (or any name) as a key of the context's database. */
 struct key command_key(const struct command_context *ctx, struct slice name);
 struct partition *command_partition(const struct command_context *ctx, const struct key *key);

@@ -187,7 +187,7 @@ struct config {
         cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_grace_ms,
         cluster_hot_replicas_percent;
     int64_t cluster_replication_factor; /* 0: all */
-    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone;
+    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness;
     int64_t cluster_announce_tls_port;
     struct config_text cluster_announce_hostname;
     enum config_endpoint cluster_preferred_endpoint_type;
@@ -196,9 +196,11 @@ struct config {
     enum config_consistency consistency;
     bool tls_cluster;
     struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone, availability_zone;
+    struct config_text cluster_home_keys, sentinel_master_name;
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
     enum config_log loglevel;
     enum config_log_format log_format;
+    bool hide_user_data_from_log;
     /* persistence */
     bool repair; /* at this start */
     bool save_rdb;

@@ -83,6 +83,7 @@ static const struct {
     [DOCTOR_DEAD_MEMBER] = {"dead-member", doctor_dead_member},
     [DOCTOR_MISSING_KEYS] = {"missing-keys", doctor_missing_keys},
     [DOCTOR_NO_HOLDER] = {"no-holder", doctor_no_holder},
+    [DOCTOR_NO_HOME] = {"no-home", doctor_no_home},
     [DOCTOR_SLOW_DISK] = {"slow-disk", doctor_slow_disk},
     [DOCTOR_DIVERGENCE] = {"divergence", doctor_divergence},
     [DOCTOR_CLOCK_JUMP] = {"clock-jump", doctor_clock_jump},
@@ -109,6 +110,8 @@ static const struct {
     [DOCTOR_OVERLOAD] = {"overload", doctor_overload},
     [DOCTOR_ERROR_WAVE] = {"error-wave", doctor_error_wave},
     [DOCTOR_MEMORY_GROWTH] = {"memory-growth", doctor_memory_growth},
+    [DOCTOR_NEEDS_HOME] = {"needs-home", doctor_needs_home},
+    [DOCTOR_FEW_VOTERS] = {"few-voters", doctor_few_voters},
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
 };
 

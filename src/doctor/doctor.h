@@ -143,6 +143,13 @@ struct doctor_bucket {
     char error[512];          /* of the last failure, in printable ASCII; "": none, or it is to be hidden */
 };
 
+/* Keys without a home that this node and another both pop, lock or write by script. */
+struct doctor_claims {
+    unsigned peer; /* 0: there are none */
+    int64_t since_us;
+    char text[512]; /* which they are, and the line to add, in printable ASCII; "": it is to be hidden */
+};
+
 struct doctor_case {
     int64_t now_us;
     const int64_t (*seconds)[DOCTOR_FIGURES]; /* the oldest first */
@@ -175,6 +182,10 @@ struct doctor_case {
     unsigned peers, dead_peers;
     unsigned unserved_partitions;
     bool has_factor;
+    struct doctor_claims claims;
+    int64_t homeless_since_us; /* it has home keys, and knows no home; 0: not so */
+    int64_t fragile_since_us;  /* the loss of one more voter would leave no majority; 0: not so */
+    unsigned voters, voters_in_reach;
     int64_t origins_many, origins_max; /* when to warn, and the limit; 0: it has no cluster */
 };
 
@@ -192,6 +203,7 @@ enum doctor_cause {
     DOCTOR_DEAD_MEMBER,
     DOCTOR_MISSING_KEYS,
     DOCTOR_NO_HOLDER,
+    DOCTOR_NO_HOME,
     DOCTOR_SLOW_DISK,
     DOCTOR_DIVERGENCE,
     DOCTOR_CLOCK_JUMP,
@@ -218,6 +230,8 @@ enum doctor_cause {
     DOCTOR_OVERLOAD,
     DOCTOR_ERROR_WAVE,
     DOCTOR_MEMORY_GROWTH,
+    DOCTOR_NEEDS_HOME,
+    DOCTOR_FEW_VOTERS,
     DOCTOR_ARCHIVE_UNFENCED,
     DOCTOR_CAUSES
 };

@@ -1,7 +1,7 @@
 /* weft-maelstrom: the node of weft-server, with Maelstrom in place of the network. Takes the same
  * configuration (`--shards 4 --io epoll`, a file); what concerns the network and the process (port, bind,
- * logfile, daemonize …) has no effect. Messages go to stdout, everything else to stderr, as Maelstrom
- * demands.
+ * logfile, daemonize …) has no effect, and nothing is stored. Messages go to stdout, everything else to
+ * stderr, as Maelstrom demands.
  *
  * The node starts when "init" has said which one it is. Several form a cluster, whose addresses are set here:
  * the port at which one is called is its number.
@@ -201,6 +201,14 @@ static void configure_cluster(struct config *config, unsigned number, unsigned n
         if (other != number) config_text_format(&config->cluster_seeds, HOST ":%u,", other);
 }
 
+/* All nodes of all runs share a directory, so each would load the member table of another. */
+static void store_nothing(struct config *config)
+{
+    config->save_count = 0;
+    config->appendonly = false;
+    config_text_free(&config->archive_url);
+}
+
 static bool make_node(struct program *p, const struct config *config)
 {
     struct node_host host = {.context = p,
@@ -259,6 +267,7 @@ static int run(const struct config_arguments *arguments, enum workload workload)
     if (config.shards > SHARDS_MAX) config.shards = SHARDS_MAX;
     io_files_max(2 * BRIDGE_SOURCES_MAX + FILES_SPARE);
     config.protected_mode = false; /* there is no network to be protected from */
+    store_nothing(&config);
     p.log_level = config.loglevel;
     p.world = io_lines_world_create(backends[config.io], &error);
     p.io = p.world ? io_create(p.world, &error) : NULL;

@@ -93,11 +93,12 @@ static json_t *answer_ok(const char *type)
     return json_pack("{s:s}", "type", type);
 }
 
-/* What an error reply means for the client. These are given before anything is done. */
+/* What an error reply means for the client. These say that nothing was changed. Any other, such as
+ * UNCERTAIN, leaves that open. */
 static json_t *answer_error(const char *text)
 {
-    static const char *const refused[] = {"OOM ",    "WRONGTYPE ", "EXECABORT ", "NOAUTH ",
-                                          "NOPERM ", "READONLY ",  "LOADING "};
+    static const char *const refused[] = {"OOM ",      "WRONGTYPE ", "EXECABORT ",   "NOAUTH ",  "NOPERM ",
+                                          "READONLY ", "LOADING ",   "CLUSTERDOWN ", "TRYAGAIN "};
     for (size_t i = 0; i < ARRAY_LEN(refused); i++)
         if (strncmp(text, refused[i], strlen(refused[i])) == 0)
             return request_error(ERROR_UNAVAILABLE, "%s", text);

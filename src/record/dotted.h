@@ -32,6 +32,10 @@ enum dotted_op {
     /* in the WAL */
     DOTTED_COMPACTION,
     DOTTED_DROP,
+    /* in both, for the home keys (persist/wal/home_replay.h) */
+    DOTTED_HOME_ENTRY,
+    DOTTED_HOME_RECORDS,
+    DOTTED_HOME_CLEAR,
     DOTTED_OP_COUNT
 };
 

@@ -131,6 +131,7 @@ struct record {
     struct slice args[RECORD_ARGS_MAX];
     uint16_t partition;
     uint8_t op, flags, keyspace, args_count;
+    bool is_home; /* for the record sink, and not encoded: it is of the home keys (store/home.h) */
 };
 
 /* An integer argument: storage that lives as long as the record is used. */

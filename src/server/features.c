@@ -2,7 +2,9 @@
 #include "server/features.h"
 
 #include "cluster/forward/forward.h"
+#include "cluster/sentinel/sentinel.h"
 #include "cluster/shard/adopt.h"
+#include "cluster/shard/home.h"
 #include "cluster/shard/peers.h"
 #include "cluster/slots/redirect.h"
 #include "persist/shard/load.h"
@@ -13,9 +15,10 @@
 
 /* The order matters:
  * - -LOADING at start-up comes before any other refusal, and a failed disk before a lack of replicas.
- * - Redirects and forwarding go by the placement map that the peers have taken.
+ * - Redirects and forwarding go by the placement map that the peers have taken, and by the home.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service,     &replica_service,    &persist_service,   &peers_service,   &adopt_service,
-    &redirect_service, &forwarding_service, &followers_service, &migrate_service, NULL,
+    &load_service,      &replica_service, &persist_service,  &peers_service,
+    &adopt_service,     &home_service,    &redirect_service, &forwarding_service,
+    &followers_service, &migrate_service, &sentinel_service, NULL,
 };

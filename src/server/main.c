@@ -405,6 +405,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     if (!load_config(&config, io, arguments, environment, &notes)) return 1;
     choose_shards(&config);
     server_locate(&config);
+    if (config.export_file.len) config.cluster_node_id = 0; /* the file has no home keys and no dots */
     bool is_job = config.export_file.len || config.verify_archive;
     /* Who asked for a job waits for it, and a container ends with its first process. */
     if (is_job || config_in_container(environment)) config.daemonize = false;

@@ -75,12 +75,19 @@ void session_watch_partitions(const struct session *s, struct bitmap256 *out)
     for (uint32_t i = 0; i < s->watch_count; i++) bitmap_add(out, s->watches[i].partition);
 }
 
+static struct partition *watched_partition(const struct session_watch *w, struct partition *const *partitions)
+{
+    struct partition *locked = partitions[w->partition];
+    if (w->is_home) partition_hold(locked->home, locked->env);
+    return w->is_home ? locked->home : locked;
+}
+
 /* All but the first `kept`. */
 static void forget(struct session *s, struct partition *const *partitions, uint32_t kept)
 {
     while (s->watch_count > kept) {
         struct session_watch *w = &s->watches[--s->watch_count];
-        follow_unwatch(&partitions[w->partition]->follows, w->name, w->hash, w->db);
+        follow_unwatch(&watched_partition(w, partitions)->follows, w->name, w->hash, w->db);
         s->watch_bytes -= w->name.len;
         free((char *)(uintptr_t)w->name.ptr);
     }
@@ -96,7 +103,7 @@ bool session_watch_is_dirty(const struct session *s, struct partition *const *pa
 {
     for (uint32_t i = s->watch_void; i < s->watch_count; i++) {
         const struct session_watch *w = &s->watches[i];
-        struct partition *partition = partitions[w->partition];
+        struct partition *partition = watched_partition(w, partitions);
         if (follow_token(partition->follows, w->name, w->hash, w->db) != w->token) return true;
         /* A key that has died meanwhile has changed: looking it up deletes it, which touches the watch. */
         struct key key = {.name = w->name, .hash = w->hash, .db = w->db};
@@ -138,6 +145,7 @@ static bool watch_key(struct command_context *ctx, struct slice name)
     struct session_watch *w = &s->watches[s->watch_count];
     struct partition *partition = entry.partition;
     *w = (struct session_watch){.hash = key.hash, .partition = partition->id, .db = key.db};
+    w->is_home = partition->is_home;
     if (!session_set_text(&w->name, key.name)) return false;
     if (!follow_watch(&partition->follows, w->name, w->hash, w->db)) {
         free((char *)(uintptr_t)w->name.ptr);

@@ -125,6 +125,12 @@ struct session_watch {
     uint64_t hash, token;
     uint16_t partition;
     uint8_t db;
+    bool is_home;
+};
+
+/* The entry of the home log that has to be committed before a reply is sent. Term 0: none. */
+struct home_shown {
+    uint64_t term, index;
 };
 
 /* What it listens to (shard/pubsub/topic.h). */
@@ -179,9 +185,12 @@ struct session {
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
     uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
-    uint32_t awaited_snapshot;         /* its output waits for this one (persist/shard/persist.h); 0: none */
-    bool needs_snapshot;               /* ... and is never sent if that fails */
-    uint64_t told;                     /* the epoch of its last change, for other nodes (peers.h) */
+    struct home_shown home_shown;
+    uint64_t home_written;     /* the index of the entry with its last change of home keys; 0: none */
+    bool spares_home;          /* its FLUSHALL is a part of one that reaches the home by another way */
+    uint32_t awaited_snapshot; /* its output waits for this one (persist/shard/persist.h); 0: none */
+    bool needs_snapshot;       /* ... and is never sent if that fails */
+    uint64_t told;             /* the epoch of its last change, for other nodes (peers.h) */
     bool out_has_report, sends_report; /* a long `out`, `sending` has a reply that the telemetry actor made */
     /* transaction */
     struct session_multi multi;

@@ -18,6 +18,7 @@
 #include "base/heap.h"
 #include "base/inbox.h"
 #include "command/command.h"
+#include "session/session.h"
 #include "store/follow.h"
 
 enum waiter_state {
@@ -39,16 +40,18 @@ struct waiter {
     _Atomic uint8_t state;       /* enum waiter_state */
     bool with_error;             /* given up by CLIENT UNBLOCK … ERROR */
     bool restarts;               /* given up by wait_restart() */
-    bool is_guest;               /* its session has not logged in: SESSION_GUEST */
-    enum acl_verdict refused;    /* served with an error: its rights were taken away while it waited, */
-    size_t refused_at;           /* ... by this argument */
-    struct acl_user *user;       /* its session's when it began to wait; a reference */
+    bool uses_home;
+    bool is_guest;            /* its session has not logged in: SESSION_GUEST */
+    enum acl_verdict refused; /* served with an error: its rights were taken away while it waited, */
+    size_t refused_at;        /* ... by this argument */
+    struct acl_user *user;    /* its session's when it began to wait; a reference */
     const struct command *command;
     struct slice *argv; /* a copy, malloc'ed in one piece */
     int argc;
     uint8_t db;
     struct command_wait wants;
     struct reply reply;
+    struct home_shown home_shown; /* by the reply */
     int64_t took_us;              /* to serve it */
     uint64_t bytes;               /* of memory, without the reply */
     struct bitmap256 partitions;  /* of its places */

@@ -9,6 +9,7 @@
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
 #include "shard/clients/console.h"
+#include "shard/home_access.h"
 #include "shard/migrate/migrate.h"
 #include "shard/take_inline.h"
 #include "shard/pubsub/topic.h"
@@ -71,14 +72,16 @@ void dispatch_partitions(const struct shard *shard, const struct session *sessio
     struct command_keys keys;
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY:
-        if (command->key_first < argc) bitmap_add(out, partition_of_key(argv[command->key_first]));
+        if (command->key_first < argc)
+            bitmap_add(out, command_lock_of(&shard->ctx, argv[command->key_first]));
         break;
     case COMMAND_ROUTE_KEYS:
         command_keys(command, argv, (size_t)argc, &keys);
         if (keys.unnamed) *out = bitmap_all();
         for (uint32_t r = 0; r < keys.range_count; r++)
             for (uint32_t k = 0; k < keys.range[r].count; k++)
-                bitmap_add(out, partition_of_key(argv[keys.range[r].first + k * keys.range[r].step]));
+                bitmap_add(out,
+                           command_lock_of(&shard->ctx, argv[keys.range[r].first + k * keys.range[r].step]));
         break;
     case COMMAND_ROUTE_CHANNEL: bitmap_add(out, partition_of_key(argv[1])); break;
     case COMMAND_ROUTE_CHANNELS: channel_partitions(session, command, argv, argc, out); break;
@@ -96,8 +99,10 @@ bool dispatch_is_served(const struct command_context *ctx)
     if (ctx->command->route != COMMAND_ROUTE_KEY && ctx->command->route != COMMAND_ROUTE_KEYS) return true;
     command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
     for (uint32_t r = 0; r < keys.range_count; r++)
-        for (uint32_t k = 0; k < keys.range[r].count; k++)
-            if (!command_serves(ctx, ctx->argv[keys.range[r].first + k * keys.range[r].step])) return false;
+        for (uint32_t k = 0; k < keys.range[r].count; k++) {
+            const struct slice name = ctx->argv[keys.range[r].first + k * keys.range[r].step];
+            if (!home_keys_classify(ctx->home_keys, name) && !command_serves(ctx, name)) return false;
+        }
     return true;
 }
 
@@ -188,12 +193,36 @@ static __attribute__((noinline)) void call_tracked(struct shard *shard, const st
     tracking_after_handler(shard, session, ctx);
 }
 
-void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx)
+static inline void call(struct shard *shard, const struct session *session, struct command_context *ctx)
 {
     if (UNLIKELY(session->tracking_mode))
         call_tracked(shard, session, ctx);
     else
         call_handler(shard, session, ctx);
+}
+
+static __attribute__((noinline)) void call_beside_home(struct shard *shard, const struct session *session,
+                                                       struct command_context *ctx)
+{
+    struct home_access access;
+    const char *error = home_access_begin(ctx, session, &access);
+    if (error) {
+        reply_error(ctx->reply, error);
+        shard->command_stats[ctx->command->id].rejected++;
+        meter_error(shard, ctx->reply);
+        return;
+    }
+    call(shard, session, ctx);
+    home_access_end(ctx, &access, &ctx->session->home_shown);
+}
+
+/* A script's key may be in its ordinary partition although it is moving. */
+void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx)
+{
+    if (UNLIKELY(ctx->home_keys != NULL) && (!ctx->partition || ctx->in_script))
+        call_beside_home(shard, session, ctx);
+    else
+        call(shard, session, ctx);
 }
 
 void dispatch_replay(struct shard *shard, const struct session *session)
@@ -514,6 +543,26 @@ static enum verdict carry(struct shard *shard, struct session *session)
     return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
 }
 
+/* With `held` locked. Routing knows the home as of the iteration's start, and it may have resigned since. */
+static inline bool has_missed_home(const struct shard *shard, const struct session *session,
+                                   const struct request *request, const struct slice *argv,
+                                   const struct bitmap256 *held)
+{
+    if (LIKELY(!(shard->modes & SHARD_IS_HOME)) || !bitmap_has(held, HOME_PARTITION)) return false;
+    if (shard->node->home->writer_term || session->carry || session->multi.running ||
+        eval_is_under_way(shard, session))
+        return false;
+    const struct home_keys *keys = shard->ctx.home_keys;
+    return home_use_of_request(keys, session, request->command, argv, (int)request->argc) & HOME_NEEDED;
+}
+
+static enum verdict route_again(struct shard *shard, struct session *session)
+{
+    if (shard->excludes) take_end_exclusive(shard, &(struct bitmap256){0});
+    take_give_up(shard, session);
+    return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+}
+
 static enum verdict run_on_several(struct shard *shard, struct session *session,
                                    const struct request *request, const struct slice *argv)
 {
@@ -525,12 +574,14 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     if (request->command->flags & COMMAND_ENDS_WATCH) session_watch_partitions(session, &wanted);
     int only = bitmap_only(&wanted);
     bool copies = request->command->flags & COMMAND_COPIES;
-    if (only >= 0 && has_names && !session->gathers_since_us && !copies)
+    const bool may_be_home = only == HOME_PARTITION && shard->ctx.home_keys;
+    if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home)
         return run_on_partition(shard, session, request, argv, (uint16_t)only);
     bool changes = request->command->flags & COMMAND_WRITE;
     if (!session->carry && /* which has them all */
         !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return WAIT;
+    if (has_missed_home(shard, session, request, argv, &wanted)) return route_again(shard, session);
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (carry(shard, session) == WAIT) return WAIT;
     shard->env.carry = session->carry;
@@ -581,6 +632,7 @@ static enum verdict run_on_session(struct shard *shard, struct session *session,
         }
     /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
     if (ends_watch && !session->multi.running && !wait_take(shard, session, &wanted)) return WAIT;
+    if (has_missed_home(shard, session, request, argv, &wanted)) return route_again(shard, session);
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (runs_queue && session->in_multi) {
         if (!exec_run(shard, session, argv)) return WAIT;
@@ -659,6 +711,7 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
     bool is_free = shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts)
                                 : bitmap_is_empty(&session->held) && take_all(shard);
     if (!is_free && !take_several(shard, session, &all)) return WAIT;
+    if (has_missed_home(shard, session, request, argv, &all)) return route_again(shard, session);
     clients_provide_buffer(shard, session);
     size_t before = reply_len(&session->out);
     if (!eval_run(shard, session, request->command, argv, (int)request->argc, request)) return WAIT;
@@ -692,6 +745,27 @@ static bool is_paused(struct shard *shard, const struct session *session, const 
 static bool writes(const struct session *session, const struct command *command, uint32_t flags)
 {
     return (is_exec(command) ? session->multi.any_flags : flags) & COMMAND_WRITE;
+}
+
+/* A replica of the home keys cannot evict them, so it is the home that decides whether there is room. */
+static bool is_for_other_home(const struct shard *shard, const struct session *session,
+                              const struct request *request, const struct slice *argv)
+{
+    const struct home_keys *keys = shard->ctx.home_keys;
+    const unsigned use = session->in_multi && !is_exec(request->command)
+                             ? home_use_of_call(keys, request->command, argv, (int)request->argc)
+                             : home_use_of_request(keys, session, request->command, argv, (int)request->argc);
+    return use & HOME_NAMED && !shard_has_mode(shard, SHARD_IS_HOME);
+}
+
+/* Do the services have to be asked where it runs? Home keys are never staged. */
+static inline bool is_routed(const struct shard *shard, const struct session *session,
+                             const struct request *request, const struct slice *argv)
+{
+    const struct home_keys *keys = shard->ctx.home_keys;
+    if (UNLIKELY(shard->gates || session->relay)) return true;
+    if (LIKELY(!keys) || (request->staged && request->command->route == COMMAND_ROUTE_KEY)) return false;
+    return home_use_of_request(keys, session, request->command, argv, (int)request->argc) & ~HOME_ORDINARY;
 }
 
 /* False: the command runs here. */
@@ -766,7 +840,7 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
             reason = hooks_refuse_flags(shard, flags);
         }
         if (UNLIKELY(make_room(shard, session, command, flags, &is_full) == WAIT)) return WAIT;
-        if (UNLIKELY(is_full)) reason = out_of_memory;
+        if (UNLIKELY(is_full) && !is_for_other_home(shard, session, request, argv)) reason = out_of_memory;
         if (UNLIKELY(shard->misconf != NULL || shard->modes & SHARD_STALLS_WRITES) &&
             writes(session, command, flags)) {
             if (!shard->misconf) return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
@@ -791,13 +865,13 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
         session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
         return DONE;
     }
-    if (UNLIKELY(shard->gates) && !goes_on && forward(shard, session, request, argv, &verdict))
+    if (is_routed(shard, session, request, argv) && !goes_on &&
+        forward(shard, session, request, argv, &verdict))
         return verdict;
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY:
-        return run_on_partition(shard, session, request, argv,
-                                request->staged ? request->partition
-                                                : partition_of_key(argv[command->key_first]));
+        if (UNLIKELY(!request->staged)) return run_on_several(shard, session, request, argv);
+        return run_on_partition(shard, session, request, argv, request->partition);
     case COMMAND_ROUTE_CHANNEL:
         return run_on_partition(shard, session, request, argv, partition_of_key(argv[1]));
     case COMMAND_ROUTE_KEYS:
@@ -917,6 +991,7 @@ static void stage(struct shard *shard, struct request *request)
     }
     if (at >= (int)request->argc) return;
     struct slice name = shard->args.items[request->args_at + (uint32_t)at];
+    if (UNLIKELY(home_keys_classify(shard->ctx.home_keys, name) != KEY_ORDINARY)) return;
     request->partition = partition_of_key(name);
     request->key =
         (struct key){.name = name, .hash = key_hash(&shard->env, name), .db = request->session->db};

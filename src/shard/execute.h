@@ -85,5 +85,6 @@ void pubsub_lose(struct shard *shard);
 void memory_add_buffers(struct shard *shard, int64_t bytes); /* counts them, or fewer, against maxmemory */
 /* Data has changed without a command, so there may be something to evict. Before unlocking. */
 void memory_note_arrival(struct shard *shard);
+void memory_account_home(struct shard *shard); /* after a change of the home keys, with their lock held */
 
 #endif

@@ -168,7 +168,7 @@ struct shard {
     /* services: sets of them (hooks.h), and what they have asked for */
     uint16_t active_services, open_sinks, dirty_sinks, early_sinks;
     uint16_t gates; /* that are closed */
-    uint8_t modes;  /* enum shard_mode */
+    uint16_t modes; /* enum shard_mode */
     bool traces;    /* the request that runs is traced (trace.h) */
     struct shard_hooked hooked;
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */

@@ -32,6 +32,44 @@
 #define COMPACT_WORK  4096  /* objects that are looked at for compaction in a tick, about 0.5 ms */
 #define COMPACT_SLICE 256   /* ... while a partition is held */
 
+/* ---- the home keys, which share the lock of a partition ---- */
+
+static bool has_pending(const struct partition *partition)
+{
+    return partition_has_pending(partition) || (partition->home && partition_has_pending(partition->home));
+}
+
+/* NULL: the lock of this partition, which is held, does not cover them. */
+static struct partition *open_home(struct shard *shard, const struct partition *partition)
+{
+    return partition->home ? home_store_open(shard->node->home, &shard->env) : NULL;
+}
+
+void memory_account_home(struct shard *shard)
+{
+    take_account(shard, &shard->node->home->partition);
+}
+
+static void free_some_at_home(struct shard *shard, const struct partition *partition, uint32_t work)
+{
+    struct partition *home = open_home(shard, partition);
+    if (!home || !home->pending) return;
+    partition_free_some(home, work);
+    memory_account_home(shard);
+}
+
+static bool evict_at_home(struct shard *shard)
+{
+    struct partition *locked = shard->node->partitions[HOME_PARTITION];
+    if (!(shard->modes & SHARD_IS_HOME) || !take_try(shard, locked)) return false;
+    const bool freed = shard->node->home->may_evict && partition_evict(open_home(shard, locked));
+    if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, locked);
+    memory_account_home(shard);
+    memory_count(shard);
+    take_leave(shard, locked);
+    return freed;
+}
+
 /* ---- accounting ---- */
 
 void memory_count(struct shard *shard)
@@ -143,8 +181,9 @@ static bool free_some(struct shard *shard, uint32_t work)
     for (int i = 0; i < PARTITION_COUNT; i++) {
         uint16_t p = (uint16_t)((shard->free_cursor + (unsigned)i) % PARTITION_COUNT);
         struct partition *partition = shard->node->partitions[p];
-        if (!partition_has_pending(partition) || !take_try(shard, partition)) continue;
+        if (!has_pending(partition) || !take_try(shard, partition)) continue;
         if (partition->pending) partition_free_some(partition, work);
+        free_some_at_home(shard, partition, work);
         take_leave(shard, partition);
         shard->free_cursor = p;
         return true;
@@ -209,6 +248,7 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
         return SOMETHING;
     }
     if ((UNLIKELY(shard->env.peers != NULL) && evict_hidden(shard)) || evict_best(shard)) return SOMETHING;
+    if (evict_at_home(shard)) return SOMETHING;
     for (int i = 0; i < PARTITION_COUNT; i++) {
         uint16_t p = (uint16_t)(shard->evict_cursor++ % PARTITION_COUNT);
         struct partition *partition = shard->node->partitions[p];
@@ -331,21 +371,26 @@ void memory_free(struct shard *shard, int64_t slice_us)
 /* Pages that are free or nearly so go back, the latter as far as *work reaches. */
 static void decay_partition(struct shard *shard, struct partition *partition, uint32_t *work)
 {
-    for (bool more = true; more && take_try(shard, partition);) {
+    struct partition *locked = shard->node->partitions[partition->id];
+    for (bool more = true; more && take_try(shard, locked);) {
+        partition_hold(partition, &shard->env);
         uint32_t slice = *work < COMPACT_SLICE ? *work : COMPACT_SLICE, left = slice;
         more = slice > 0 && partition_compact_some(partition, &left);
         *work -= slice - left;
         if (!more) slab_decay(&partition->slab);
-        take_leave(shard, partition);
+        if (partition->is_home) memory_account_home(shard);
+        take_leave(shard, locked);
     }
 }
 
 static void refresh_usage(struct shard *shard, struct partition *partition)
 {
     bool more = true;
-    for (int calls = 0; more && calls < REFRESH_MAX && take_try(shard, partition); calls++) {
+    struct partition *locked = shard->node->partitions[partition->id];
+    for (int calls = 0; more && calls < REFRESH_MAX && take_try(shard, locked); calls++) {
+        partition_hold(partition, &shard->env);
         more = partition_refresh_usage(partition);
-        take_leave(shard, partition);
+        take_leave(shard, locked);
     }
 }
 
@@ -356,11 +401,13 @@ void memory_decay(struct shard *shard)
     shard_share(shard, &first, &end);
     /* Who should free it was held up, or has left. */
     for (unsigned p = first; p < end && !MUTANT(pending_of_leaver); p++)
-        shard->env.pending |= partition_has_pending(shard->node->partitions[p]);
+        shard->env.pending |= has_pending(shard->node->partitions[p]);
     for (unsigned i = 0, count = end - first; i < count / DECAY_TICKS + 1 && count; i++) {
         struct partition *partition = shard->node->partitions[first + shard->decay_cursor++ % count];
-        decay_partition(shard, partition, &work);
-        refresh_usage(shard, partition);
+        for (; partition; partition = partition->home) {
+            decay_partition(shard, partition, &work);
+            refresh_usage(shard, partition);
+        }
     }
     if (shard->index == 0) usage_decay_by_time(&shard->env);
 }
@@ -399,15 +446,20 @@ static bool expire(struct shard *shard, unsigned p, int64_t until_us, bool *out_
 {
     struct partition *partition = shard->node->partitions[p];
     if (!take_try(shard, partition)) return false;
+    struct partition *home = open_home(shard, partition);
+    if (home && partition_is_home_replica(home)) home = NULL;
     bool more = true;
     /* Some at least in every turn, however long it has been: a busy shard expires, too. */
     do {
         if (!MUTANT(expiry_starves) || until_us < shard->now_monotonic_us)
             more = partition_expire(partition, EXPIRE_STEPS);
+        if (home) more |= partition_expire(home, EXPIRE_STEPS);
         *out_of_time = io_monotonic_us(shard->io) >= until_us;
     } while (more && !*out_of_time);
     if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partition);
-    __atomic_store_n(&shard->node->expiry_ms[p], partition_next_expiry_ms(partition), __ATOMIC_RELAXED);
+    int64_t next_ms = partition_next_expiry_ms(partition);
+    if (home && partition_next_expiry_ms(home) < next_ms) next_ms = partition_next_expiry_ms(home);
+    __atomic_store_n(&shard->node->expiry_ms[p], next_ms, __ATOMIC_RELAXED);
     take_leave(shard, partition);
     return true;
 }

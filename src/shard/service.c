@@ -96,7 +96,7 @@ void service_review_writes(struct shard *shard)
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on)
 {
-    shard->modes = (uint8_t)with_bits(shard->modes, mode, is_on);
+    shard->modes = (uint16_t)with_bits(shard->modes, mode, is_on);
     if (mode == SHARD_HOLDS_REPLIES) shard->shown = 0;
     if (mode == SHARD_STALLS_WRITES && !is_on) shard_wake_list(shard, &shard->stalled_writers);
 }

@@ -115,6 +115,7 @@ enum shard_mode {
     SHARD_STALLS_WRITES = 1 << 5, /* writes wait until this mode ends */
     SHARD_SHARES_TIME = 1 << 6,   /* background work takes half of an iteration */
     SHARD_IS_WOKEN = 1 << 7,      /* a thread that is no shard calls node_knock() */
+    SHARD_IS_HOME = 1 << 8,       /* commands on home keys are routed to this node */
 };
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on);

@@ -202,6 +202,11 @@ bool take_gathers(const struct shard *shard, const struct session *session)
            !session->multi.running && !eval_is_under_way(shard, session);
 }
 
+bool take_has_held(const struct shard *shard)
+{
+    return shard->holders != 0;
+}
+
 void take_give_up(struct shard *shard, struct session *session)
 {
     session->gathers_since_us = 0;

@@ -54,6 +54,7 @@ bool take_several(struct shard *shard, struct session *session, const struct bit
 bool take_gathers(const struct shard *shard, const struct session *session);
 /* ... then it has to be let in again. */
 void take_give_up(struct shard *shard, struct session *session);
+bool take_has_held(const struct shard *shard); /* does an operation keep partitions across iterations? */
 /* Gives back all that the session holds, but for what take_keep keeps. */
 void take_end(struct shard *shard, struct session *session);
 /* ... that it held: it has gone. */

@@ -15,6 +15,7 @@
  * BLMOVE changes a second key. Who might wake such a client has to hold that key's partition as well, and
  * knows it before his first change (take_with_targets).
  */
+#include "shard/home_access.h"
 #include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
@@ -71,7 +72,9 @@ static void leave_places(struct shard *shard, struct waiter *w)
         if (!place->key) continue;
         uint16_t partition =
             PARTITION_OF_SLOT(key_slot(w->argv[w->wants.first + i].ptr, w->argv[w->wants.first + i].len));
-        follow_leave(&shard->node->partitions[partition]->follows, place);
+        struct partition *in =
+            place->is_home ? &shard->node->home->partition : shard->node->partitions[partition];
+        follow_leave(&in->follows, place);
         w->entered--;
     }
     CHECK(w->entered == 0);
@@ -80,17 +83,19 @@ static void leave_places(struct shard *shard, struct waiter *w)
 /* False: no memory; it has entered nowhere. */
 static bool enter_places(struct command_context *ctx, struct waiter *w)
 {
-    int target = -1;
+    w->uses_home = home_use_of_call(ctx->home_keys, w->command, w->argv, w->argc) & HOME_NEEDED;
+    const struct partition *target = w->uses_home ? &command_home(ctx)->partition : NULL;
     if (w->wants.target) {
         struct key key = command_key(ctx, w->argv[w->wants.target]);
-        target = command_partition(ctx, &key)->id;
+        target = command_partition(ctx, &key);
     }
     for (int i = 0; i < w->wants.count; i++) {
         struct key key = command_key(ctx, w->argv[w->wants.first + i]);
         struct partition *partition = command_partition(ctx, &key);
         struct follow_place *place = &w->places[i];
         *place = (struct follow_place){.owner = w, .absence = w->wants.serves_absence};
-        place->target = target == partition->id ? -1 : target;
+        place->is_home = partition->is_home;
+        place->target = !target || target == partition ? -1 : target->id;
         if (!follow_wait(&partition->follows, key.name, key.hash, key.db, place)) {
             leave_places(ctx->shard, w);
             return false;
@@ -265,8 +270,11 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
         command_out_of_memory(&ctx);
         return true;
     }
+    struct home_access access;
+    if (home_access_begin(&ctx, NULL, &access)) return false; /* its shard restarts it */
     meter_start(shard);
     w->command->handler(&ctx);
+    home_access_end(&ctx, &access, &w->home_shown);
     if (ctx.waits) return false;
     w->took_us = meter_stop(shard, &shard->command_stats[w->command->id]);
     count_call(shard, w->command, 1);
@@ -281,6 +289,8 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
     key.name = follow_name(followed, &key.hash, &key.db);
     struct partition *partition =
         shard->node->partitions[PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len))];
+    struct home_store *home = bitmap_has(held, HOME_PARTITION) ? shard->node->home : NULL;
+    if (home && follow_has(home->partition.follows, followed)) partition = home_store_open(home, &shard->env);
     /* While data is missing nobody is served: the service wakes them when it has all. */
     struct follow_place *place = shard->modes & SHARD_INCOMPLETE ? NULL : follow_places(followed);
     for (struct follow_place *next; place; place = next) {
@@ -333,6 +343,9 @@ bool wait_take(struct shard *shard, struct session *session, struct bitmap256 *w
         for (int p = bitmap_next(wanted, 0); p >= 0; p = bitmap_next(wanted, (unsigned)p + 1)) {
             const struct bitmap256 *targets = follow_targets(shard->node->partitions[p]->follows);
             if (UNLIKELY(targets != NULL) && !MUTANT(target_untaken)) all = bitmap_or(all, *targets);
+            const struct partition *home = shard->node->partitions[p]->home;
+            targets = home ? follow_targets(home->follows) : NULL;
+            if (targets) all = bitmap_or(all, *targets);
         }
         session->also = (struct bitmap256){0};
         if (LIKELY(bitmap_covers(session->held, all))) return true;
@@ -412,6 +425,9 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         if (UNLIKELY(w->refused != ACL_ALLOWED)) users_note_refusal(shard, session, w);
         reply_raw(reply, w->reply.begin, reply_len(&w->reply));
         reply->failed |= w->reply.failed;
+        home_shown_raise(&session->home_shown, w->home_shown);
+        if (w->home_shown.term && w->command->flags & COMMAND_WRITE)
+            session->home_written = w->home_shown.index;
     } else {
         count_call(shard, w->command, 1);
         command_stats_add(&shard->command_stats[w->command->id], 0, 1, shard->config.latency_tracking);

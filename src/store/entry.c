@@ -136,7 +136,7 @@ bool entry_insert(struct entry *entry, enum item_type type, enum item_representa
     struct partition *partition = entry->partition;
     struct slab *slab = &partition->slab;
     DCHECK(!entry->item);
-    if (UNLIKELY(partition->env->peers != NULL)) partition_bury(entry);
+    if (UNLIKELY(partition_peers(partition) != NULL)) partition_bury(entry);
     bool filed = deadline_ms != ITEM_NO_DEADLINE;
     if (filed && !wheel_prepare(&partition->wheel, slab, partition->env->now_ms)) return false;
     size_t key_len = entry->key.name.len;
@@ -252,7 +252,8 @@ bool entry_set_deadline(struct entry *entry, int64_t deadline_ms)
     if (need_block && item_has_expiry(entry->item)) {
         struct item_expiry expiry = item_expiry(entry->item);
         bool sooner = deadline_ms < expiry.deadline_ms && !MUTANT(wheel_sooner_not_refiled);
-        bool later = item_type(entry->item) != ITEM_HASH && has && had && !sooner && !partition->env->peers;
+        bool later =
+            item_type(entry->item) != ITEM_HASH && has && had && !sooner && !partition_peers(partition);
         expiry.deadline_ms = deadline_ms;
         if (!later) entry_unfile(entry);
         item_expiry_put(entry->item, expiry);
@@ -393,7 +394,8 @@ static void hand_on(struct entry *entry, enum record_op op, struct slice name, c
                             .op = (uint8_t)op,
                             .flags = flags,
                             .keyspace = partition->keyspace_of_db[entry->key.db],
-                            .args_count = (uint8_t)args_count};
+                            .args_count = (uint8_t)args_count,
+                            .is_home = partition->is_home};
     for (int i = 0; i < args_count; i++) record.args[i] = args[i];
     if (applied) {
         record.stamp = applied->stamp;

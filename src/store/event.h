@@ -13,11 +13,14 @@
 #include "config/config.h"
 #include "store/partition.h"
 
+/* For what no command has asked for. A home key's event is recorded even if its class is off on this node. */
+void entry_announce(const struct entry *entry, uint32_t event_class, const char *event);
+
+/* While a command uses home keys all classes are on (shard/home_access.c). */
 static inline void entry_notify(const struct entry *entry, uint32_t event_class, const char *event)
 {
-    struct store_env *env = entry->partition->env;
-    if (LIKELY(!(env->event_classes & event_class))) return;
-    env->notify(env, event, entry->key.name, entry->key.db);
+    if (UNLIKELY(entry->partition->env->event_classes & event_class))
+        entry_announce(entry, event_class, event);
 }
 
 /* Something was taken out of the key's value, and with the last element the key has gone, too. */

@@ -52,7 +52,7 @@ void store_expire_item(struct partition *partition, slab_handle handle, int *ste
         CHECK(partition->pending); /* of a flushed keyspace, and about to go */
         return;
     }
-    const struct store_peers *peers = partition->env->peers;
+    const struct store_peers *peers = partition_peers(partition);
     if (UNLIKELY(peers != NULL) && is_due(&entry)) {
         look_again(partition, handle); /* at whatever has to stay */
         peers->frees_due(peers->context, &entry);

@@ -229,6 +229,11 @@ struct followed *follow_next_ready(struct follow_ready *ready)
     return f;
 }
 
+bool follow_has(const struct follow_table *table, const struct followed *key)
+{
+    return table && *find(table, (struct slice){key->key, key->key_len}, key->hash, key->db) == key;
+}
+
 void follow_done(struct follow_table **table, struct followed *key)
 {
     key->is_served = false;

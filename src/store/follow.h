@@ -50,6 +50,7 @@ struct follow_place {
     void *owner;
     int target;   /* a partition that serving the client takes as well (BLMOVE); -1: none */
     bool absence; /* it is served, too, when the key has gone */
+    bool is_home; /* the key is in the partition of the home keys */
 };
 
 /* The last place at this key; `owner` and `target` are set. False: no memory, nothing has changed. */
@@ -72,6 +73,7 @@ struct follow_ready {
 struct followed *follow_next_ready(struct follow_ready *ready);
 struct follow_place *follow_places(const struct followed *key); /* the one who came first; NULL: none */
 struct slice follow_name(const struct followed *key, uint64_t *hash, uint8_t *db);
+bool follow_has(const struct follow_table *table, const struct followed *key); /* `table` may be NULL */
 void follow_done(struct follow_table **table, struct followed *key);
 
 /* ---- changes; `table` may be NULL, and `ready` where those who wait have nothing to gain ---- */

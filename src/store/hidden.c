@@ -79,7 +79,7 @@ void entry_refile(struct entry *entry)
 
 static void look_at_due(struct partition *partition)
 {
-    const struct store_peers *peers = partition->env->peers;
+    const struct store_peers *peers = partition_peers(partition);
     const slab_handle handle = partition->wheel.hidden[HIDDEN_DUE];
     struct entry entry;
     wheel_remove(&partition->wheel, &partition->slab, handle);

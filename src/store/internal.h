@@ -64,12 +64,12 @@ static inline void entry_unfile(struct entry *entry)
  * place. */
 static inline void entry_adds(const struct entry *entry, struct slice element)
 {
-    const struct store_peers *peers = entry->partition->env->peers;
+    const struct store_peers *peers = partition_peers(entry->partition);
     if (UNLIKELY(peers != NULL)) peers->adds(peers->context, entry, element);
 }
 static inline void entry_replaces(const struct entry *entry)
 {
-    const struct store_peers *peers = entry->partition->env->peers;
+    const struct store_peers *peers = partition_peers(entry->partition);
     if (LIKELY(!peers)) return;
     if (peers->replaces)
         peers->replaces(peers->context, entry);
@@ -78,7 +78,7 @@ static inline void entry_replaces(const struct entry *entry)
 }
 static inline void entry_removes(const struct entry *entry, struct slice element)
 {
-    const struct store_peers *peers = entry->partition->env->peers;
+    const struct store_peers *peers = partition_peers(entry->partition);
     if (UNLIKELY(peers != NULL) && peers->removes) peers->removes(peers->context, entry, element);
 }
 static inline bool partition_is_tracked(const struct partition *partition)

@@ -8,6 +8,7 @@
 #include "store/internal.h"
 #include "store/follow.h"
 #include "store/hidden.h"
+#include "store/home.h"
 #include "store/usage.h"
 
 /* ---- the table's view of items ---- */
@@ -199,6 +200,11 @@ void entry_at(struct entry *entry, struct partition *partition, slab_handle *slo
     entry_refresh(entry);
 }
 
+static bool keeps_expired(const struct partition *partition)
+{
+    return partition->env->expired_stay || partition_peers(partition) || partition_is_home_replica(partition);
+}
+
 __attribute__((always_inline)) static inline bool find(struct entry *entry, struct partition *partition,
                                                        const struct key *key)
 {
@@ -210,7 +216,7 @@ __attribute__((always_inline)) static inline bool find(struct entry *entry, stru
     if (!entry->item) return false;
     bool stays = MUTANT(pause_serves_expired) && partition->env->expired_stay;
     if (UNLIKELY(item_has_expiry(entry->item)) && item_is_expired(entry->item, partition->env) && !stays) {
-        if (partition->env->expired_stay || partition->env->peers) {
+        if (keeps_expired(partition)) {
             MARK("partition.expired_hidden");
             follow_see(partition->follows, key->name, key->hash, key->db, true);
             entry_at(entry, partition, NULL);
@@ -282,7 +288,7 @@ uint64_t partition_scan(struct partition *partition, uint8_t db, uint64_t cursor
 bool partition_random(struct partition *partition, uint8_t db, struct entry *entry, bool *dead)
 {
     struct table *table = &partition_keyspace(partition, db)->table;
-    bool stays = partition->env->expiry_paused || partition->env->expired_stay || partition->env->peers;
+    bool stays = partition->env->expiry_paused || keeps_expired(partition);
     for (int tries = 0; table_count(table) > 0; tries++) {
         slab_handle *slot = table_random(table, &partition->slab, partition->env->prng);
         entry_at(entry, partition, slot);

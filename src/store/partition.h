@@ -133,6 +133,8 @@ struct store_env {
      * K nor E is on. */
     uint32_t event_classes;
     void (*notify)(struct store_env *env, const char *event, struct slice key, uint8_t db);
+    uint32_t home_only_event_classes; /* those of `event_classes` that are on only for home keys */
+    void (*notify_home)(const struct entry *entry, uint32_t event_class, const char *event); /* or NULL */
     /* For client-side caching: a key of a partition that `is_tracked` has changed, or with NULL any of them.
      * The last argument says that it has expired or was evicted. */
     void (*tracked_change)(struct partition *partition, const struct key *key, bool is_removal_by_server);
@@ -184,6 +186,7 @@ struct partition {
     struct follow_table *follows; /* NULL when nobody follows a key */
     struct keyspace *others;      /* keyspaces 1 … databases - 1 */
     uint16_t id, databases;
+    bool is_home;                                    /* store/home.h */
     _Atomic bool is_tracked;                         /* clients may cache its keys; set by any shard */
     uint8_t keyspace_of_db[PARTITION_DATABASES_MAX]; /* SWAPDB exchanges two of these */
     _Alignas(64) _Atomic uint64_t holder; /* who has it now, and who waits (shard/take.h); 0: free */
@@ -201,11 +204,19 @@ struct partition {
     struct compaction compaction;
     struct cut cut;
     struct partition_timers timers;
+    struct partition *home; /* of HOME_PARTITION on a cluster member: where the home keys are */
 } __attribute__((aligned(64)));
 
 static inline struct keyspace *partition_keyspace_at(struct partition *partition, unsigned keyspace)
 {
     return LIKELY(keyspace == 0) ? &partition->first : &partition->others[keyspace - 1];
+}
+
+/* NULL: nobody else writes its keys. */
+static inline const struct store_peers *partition_peers(const struct partition *partition)
+{
+    const struct store_peers *peers = partition->env->peers;
+    return peers && UNLIKELY(partition->is_home) ? NULL : peers;
 }
 
 /* ---- life ---- */

@@ -327,6 +327,10 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     c->origins_many = CLUSTER_ORIGINS_MANY;
     c->origins_max = ORIGINS_MAX - 1;
     c->unserved_partitions = atomic_load(&cluster->spread.unserved);
+    c->homeless_since_us = atomic_load(&cluster->homeless_since_us);
+    c->fragile_since_us = atomic_load(&cluster->fragile_since_us);
+    c->voters = (unsigned)__builtin_popcountll(atomic_load(&cluster->home.voters));
+    c->voters_in_reach = atomic_load(&cluster->voters_in_reach);
     c->has_factor = atomic_load(&cluster->spread.factor) != 0;
     const bool serves = atomic_load(&cluster->serves); /* until then it may not have tried to link */
     for (uint16_t r = 1; r < ORIGIN_NODES; r++) {
@@ -353,6 +357,14 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
         c->late_node = r;
         c->late_node_is_relayed = is_relayed;
     }
+}
+
+static void look_at_claims(struct doctor_claims *out, const struct cluster *cluster, bool hides)
+{
+    const struct claims_advice advice = claims_advice(&cluster->claims);
+    _Static_assert(sizeof advice.text <= sizeof out->text, "the advice fits");
+    *out = (struct doctor_claims){.peer = advice.peer, .since_us = advice.since_us};
+    if (!hides) memcpy(out->text, advice.text, sizeof advice.text);
 }
 
 static void look_at_archive(struct doctor_case *c, const struct archive *archive)
@@ -436,6 +448,7 @@ static void examine(const struct node *node, int64_t now_us, const void *argumen
     e->c.readers.worst.is_hidden = !q->shows_names;
     count_slow_log(g);
     look_at_node(&e->c, node, &part_of(parts, 0)->replica);
+    if (node->cluster) look_at_claims(&e->c.claims, node->cluster, q->hides_keys);
     if (!q->shows_names) e->c.bucket.error[0] = 0; /* it may name a host, a path or an account */
     e->count = doctor_examine(&e->c, e->findings);
     q->reply(e, out);

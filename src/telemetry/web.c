@@ -105,6 +105,10 @@ static const char *why_unready(const struct telemetry *t)
     /* Otherwise a rolling restart would go on to the only node that has them. */
     if (node->cluster && atomic_load(&node->cluster->spread.awaits_share))
         return "The node is copying its partitions.";
+    /* Otherwise it would stop a second voter while this one does not count yet. */
+    if (node->cluster && atomic_load(&node->cluster->home.is_used) &&
+        !atomic_load(&node->cluster->home.has_waited_for_vote))
+        return "The node cannot vote for a home yet.";
     if (atomic_load(&node->script) & NODE_SCRIPT_BUSY)
         return "A script has been running for longer than busy-reply-threshold.";
     if (silence_us(t) > UNREADY_US) return "A shard has not responded for 5 seconds.";

@@ -171,19 +171,6 @@ def info_counts_lag_conflicts_and_copies(t):
 
 
 @suite.test
-def what_holds_on_one_node_only_is_warned_of_once(t):
-    with Cluster(t, 2) as cluster:
-        for s, words in zip(cluster.nodes.values(), [('set', 'k', 1, 'PX', 9, 'NX'), ('lpop', 'jobs')]):
-            with s.conn() as c:
-                c('SET', 'nx', 'nx', 'EX', 100)
-                c(*words)
-                wait_until(lambda: ("A client uses '%s'" % words[0]).encode() in s.log(), 20, 'it warns')
-                c('SETNX', words[0], 1)
-                cluster.wait_equal()
-                equal(s.log().count(b'A client uses'), 1)
-
-
-@suite.test
 def events_have_the_same_names_on_other_nodes(t):
     with Cluster(t, 2, ['--notify-keyspace-events', 'KA']) as cluster, cluster.nodes[1].conn() as c:
         listeners = [s.conn() for s in cluster.nodes.values()]

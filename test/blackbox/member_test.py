@@ -186,5 +186,22 @@ def shared_counters_and_groups_settle(t):
         cluster.wait_stable()
 
 
+@suite.test
+def a_tombstone_does_not_slow_the_collection_that_follows_it(t):
+    with Cluster(t, 3, LOCAL) as cluster:
+        one, two = cluster.nodes[1], cluster.nodes[2]
+        cut_off(cluster, 3)  # so the tombstone stays
+
+        def cpu_s(key):
+            before = one.cpu_s() + two.cpu_s()
+            one.conn().pipeline([('RPUSH', key, n) for n in range(8000)] + [('LPOP', key)] * 4000)
+            wait_until(lambda: two.conn()('LINDEX', key, 0) == b'4000', 60, 'all has arrived')
+            return one.cpu_s() + two.cpu_s() - before
+        one.conn()('DEL', 'deleted')
+        fresh, deleted = cpu_s(b'fresh'), cpu_s(b'deleted')
+        true(deleted < 5 * fresh + 0.5, '%.2f s of CPU, and %.2f s without a tombstone' % (deleted, fresh))
+        equal(two.conn()('LRANGE', 'deleted', 0, -1), [b'%d' % n for n in range(4000, 8000)])
+
+
 if __name__ == '__main__':
     suite.main()

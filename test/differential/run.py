@@ -4,6 +4,7 @@
     run.py --server build/weft-server --reference REDIS --shards 4 --commands 50000 [--seed S]
     run.py --replay FILE...          runs sequence files only
     run.py --events                  keyspace events, too (events.py)
+    run.py --home                    through a node that is not the home, in a cluster whose keys are all home keys
     run.py --peer redis88            against Redis 8.8 (or valkey9), with the commands of newer_*.py as well
     run.py --families set,zset       only these families (see commands.py); --without CMD,CMD leaves commands out
 
@@ -27,6 +28,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
 import commands  # noqa: E402
 import compare  # noqa: E402
 import events  # noqa: E402
+import homes  # noqa: E402
 import runner  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -187,6 +189,7 @@ def parse(words=None):
                         help='do not compare encodings which depend on a value\'s past; they are counted')
     parser.add_argument('--arg', action='append', default=[], help='a further word for the server\'s command line')
     parser.add_argument('--events', action='store_true', help='compare keyspace events, too (events.py)')
+    parser.add_argument('--home', action='store_true', help='through a node that is not the home, of three')
     parser.add_argument('--both', default='', help='further words for the command lines of both servers, in one string')
     options = parser.parse_args(words)
     options.regressions = options.regressions or os.path.join(
@@ -203,7 +206,8 @@ def main():
     compare.options.update(lenient_encodings=options.lenient_encodings, peer=options.peer)
 
     both = options.both.split() + (['--notify-keyspace-events', events.CLASSES] if options.events else [])
-    dut, ref = runner.start_pair(options.server, options.reference, options.shards, options.arg, both)
+    dut, ref = runner.start_pair(options.server, options.reference, options.shards, options.arg, both,
+                                 homes.Follower if options.home else servers.Server)
     try:
         return hunt(options, dut, ref, events.EventPair if options.events else runner.Pair)
     finally:

@@ -6,6 +6,7 @@
 Each workload runs on 3 and on 5 nodes, with `consistency eventual` and `causal`; the first of these also with a cut
 that no link survives. Every request must be answered with "ok" (total availability), and the history must show none of
 anomalies.py. As in Maelstrom, partitions are between nodes: clients always reach theirs.
+lin-kv runs on home keys instead, and must be linearizable (cluster_home.py). It needs build/history-check.
 
 A partition lasts until every client has got some answers, so a node that waits for others is found out, and a slow
 machine changes nothing but the time that it takes, as long as this program keeps up with what nodes send.
@@ -22,6 +23,7 @@ import sys
 import time
 
 import anomalies
+import cluster_home
 import network
 from cluster_workloads import WORKLOADS
 from run import ROOT
@@ -173,6 +175,7 @@ def run(options, name, node_count, consistency, breaks_links=False):
 def read_options():
     parser = argparse.ArgumentParser()
     parser.add_argument('--bin', default=os.path.join(ROOT, 'build', 'weft-maelstrom'))
+    parser.add_argument('--checker', default=os.path.join(ROOT, 'build', 'history-check'))
     parser.add_argument('--keep', default=os.path.join(ROOT, 'build', 'test-logs'), help='for logs and bad histories')
     parser.add_argument('--seed', type=int, default=1)
     parser.add_argument('--rounds', type=int, default=1, help='times through all kinds of partitions')
@@ -180,7 +183,7 @@ def read_options():
     parser.add_argument('--cut', type=float, default=0, help='partitions last up to so many seconds longer')
     parser.add_argument('--nodes', type=int, action='append')
     parser.add_argument('--short', action='store_true', help='3 nodes, in one of the modes by turns')
-    parser.add_argument('names', nargs='*', default=list(WORKLOADS), metavar='workload')
+    parser.add_argument('names', nargs='*', default=[cluster_home.NAME, *WORKLOADS], metavar='workload')
     return parser.parse_args()
 
 
@@ -196,11 +199,13 @@ def report(results):
 
 def main():
     options = read_options()
-    plans = [(name, node_count, consistency) for i, name in enumerate(options.names)
-             for j, node_count in enumerate(options.nodes or ([3] if options.short else [3, 5]))
+    sizes = options.nodes or ([3] if options.short else [3, 5])
+    names = [name for name in options.names if name != cluster_home.NAME]
+    plans = [(name, node_count, consistency) for i, name in enumerate(names) for j, node_count in enumerate(sizes)
              for k, consistency in enumerate(('eventual', 'causal')) if not options.short or (i + j + k) % 2]
     with concurrent.futures.ProcessPoolExecutor(RUNS_AT_ONCE) as pool:
-        runs = [pool.submit(run, options, *plan) for plan in [plans[0] + (True,)] + plans]
+        runs = [pool.submit(cluster_home.run, options, size) for size in sizes if cluster_home.NAME in options.names]
+        runs += [pool.submit(run, options, *plan) for plan in [first + (True,) for first in plans[:1]] + plans]
         return report(each.result() for each in runs)
 
 

@@ -8,6 +8,7 @@ import sys
 
 import anomalies
 import cluster
+import cluster_home
 
 # Kind of change, history, what is found with eventual, with causal. Transactions run one after the other:
 # "a x=1 y?2" is one on node a that changes x by 1 and reads 2 at y; "a!" is a final one.
@@ -91,10 +92,26 @@ def eventual_taken_for_causal(nodes):
         anomalies.check(nodes.history, nodes.workload.change, 'causal')
 
 
+def without_home_keys(nodes):
+    for partition in cluster_home.SHORT_ROUND:
+        nodes.endure(partition)
+    nodes.judge()
+
+
+def minority_taken_for_majority(nodes):
+    nodes.patience_s = 1
+    nodes.endure(lambda names: (cluster_home.home_in_majority(names)[0], names, []))
+
+
 def real(options):
     for workload, trial, name in (('pn-counter', never_healed, 'diverged'), ('g-set', one_stands_still, 'unavailable'),
-                                  ('txn-list-append', eventual_taken_for_causal, 'unseen')):
-        nodes = cluster.Cluster(options, workload, 3, 'eventual', '-selftest')
+                                  ('txn-list-append', eventual_taken_for_causal, 'unseen'),
+                                  ('lin-kv', without_home_keys, 'not linearizable'),
+                                  ('lin-kv', minority_taken_for_majority, 'unavailable')):
+        if workload == cluster_home.NAME:
+            nodes = cluster_home.HomeCluster(options, 3, '' if trial is without_home_keys else '*', '-selftest')
+        else:
+            nodes = cluster.Cluster(options, workload, 3, 'eventual', '-selftest')
         try:
             nodes.start()
             yield expect('%s, %s' % (workload, trial.__name__.replace('_', ' ')), name, trial, nodes)

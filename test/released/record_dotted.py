@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""Writes version-3/: a cluster member's files with dotted records, and an archive with shares. Each was written
-once, when its format was made.
+"""Writes version-3/: a cluster member's files with dotted records, with and without home keys, and an archive with
+shares. Each was written once, when its format was made.
 
     test/released/record_dotted.py --server build/weft-server member
 """
@@ -10,7 +10,8 @@ import history
 import stored
 from archive_shares_test import archived, new_bucket, new_cluster, wait_placed
 from cluster import Cluster
-from harness import Suite
+from harness import Suite, wait_until
+from homes import homed, others, wait_home
 from record import DURABLE, pack, play, save, write_expected
 
 suite = Suite('record the fixture of dotted records')
@@ -59,6 +60,29 @@ def shares(t):
         members.network.heal()
         members.wait_equal()
         write_expected('../version-3/shares.jsonl', stored.contents(members.nodes[1]))
+
+
+@suite.test
+def home(t):
+    """A follower has home keys of every type in its snapshot, and in its WAL a copy and later entries."""
+    with homed(t, 3, *DURABLE, '--shards', 2, '--cluster-backlog-size', '1mb', keys='*') as members:
+        leader = members.nodes[wait_home(members)]
+        follower = members.nodes[others(members, wait_home(members))[0]]
+        play(leader, history.CREATE)
+        members.wait_equal()
+        save(follower)
+        follower.kill()
+        play(leader, [('SET', 'ballast', 'x' * 100000)] * 10 + [('DEL', 'ballast')])
+        follower.launch()
+        wait_until(lambda: b'too old' in leader.log(), 60, 'it gets a copy')
+        members.wait_linked()
+        members.wait_equal()
+        play(leader, history.CHANGE)
+        members.wait_equal()
+        write_expected('../version-3/home.jsonl', stored.contents(leader))
+        follower.conn()('WAITAOF', 1, 0, 0)
+        follower.kill()
+        pack('../version-3/home', follower.dir, 'weft-data')
 
 
 if __name__ == '__main__':

@@ -116,6 +116,19 @@ def dotted_files_open_with_and_without_a_cluster(t):
 
 
 @suite.test
+def home_keys_open_with_and_without_a_cluster(t):
+    """Written by record_dotted.py, not by 0.1.0."""
+    name, port = '../version-3/home', servers.free_port()
+    assert_keeps(start_on(t, name, DURABLE, 3), name)
+    s = t.start(DURABLE + ['--cluster-node-id', 9, '--cluster-port', port, '--cluster-secret', 'shared',
+                           '--cluster-home-keys', '*', '--cluster-start-wait-ms', 0], shards=2, start=False)
+    os.remove(stored.unpack(name, s.dir) + '/weft-data/members')
+    s.start()
+    wait_until(lambda: s.info()['cluster_home'] == '9', 60, 'it is the home')
+    stored.assert_holds(s, name)
+
+
+@suite.test
 def source_records_open(t):
     """Written by record_sources.py, not by 0.1.0."""
     with start_on(t, '../version-4/libraries', DURABLE, 3).conn() as c:

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 """Checks the Promela models of this folder with Spin, and that each finds the bugs it is said to find.
 
-    test/spin/run.py [model ...]
+    test/spin/run.py [--long] [model ...]
 
 A model's comment lists seeded bugs as words; compiled with -D<word> the model must fail. Needs spin and a C compiler.
+A variant may have several definitions, with blanks between them. --long adds larger configurations.
 The last line is "N passed, N failed".
 """
 import concurrent.futures
@@ -25,12 +26,17 @@ MODELS = {
                  'FORGETFUL_WAKE', 'SAID_ONCE'], []),
     'take': (['BLIND_ASK', 'STORE_FREE', 'ASK_ONCE', 'LOOK_FIRST', 'WAKE_FIRST', 'NO_LOOK', 'AWAITED_FIRST', 'MINE'],
              ['CROWDED']),
+    'lease': (['NO_WAIT CAMPAIGNS=1 FORGETS=1', 'VOTES_BOUND', 'BREAKS_PROMISE CAMPAIGNS=1',
+               'TRUSTS_AT_ONCE CAMPAIGNS=1', 'VOTES_EMPTY', 'IGNORES_LOGS', 'TWO_AT_ONCE CAMPAIGNS=1 FOUNDERS=1',
+               'CHANGES_UNGRANTED CAMPAIGNS=1 FOUNDERS=1', 'IGNORES_MEMBERS CAMPAIGNS=1 FOUNDERS=1'],
+              ['CAMPAIGNS=1 FOUNDERS=1', 'CAMPAIGNS=1 FORGETS=1']),
 }
+LONG = {'lease': ['CAMPAIGNS=1 RESTARTS=2 FORGETS=1']}
 
 
 def verify(folder, model, define):
     """(errors, states) of one variant; raises when it cannot be built or searched to the end."""
-    words = ['spin', '-a'] + (['-D' + define] if define else []) + [os.path.join(HERE, model + '.pml')]
+    words = ['spin', '-a'] + ['-D' + word for word in (define or '').split()] + [os.path.join(HERE, model + '.pml')]
     subprocess.run(words, cwd=folder, check=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     # The searches are short: an optimizer takes longer than it saves.
     subprocess.run([os.environ.get('CC', 'gcc'), '-O0', '-w', '-DSAFETY', '-DCOLLAPSE', '-DMEMLIM=1500', '-o', 'pan',
@@ -55,7 +61,7 @@ def judge(model, define, has_bug):
 
 
 def main():
-    wanted = sys.argv[1:] or sorted(MODELS)
+    wanted = [word for word in sys.argv[1:] if word != '--long'] or sorted(MODELS)
     missing = {os.path.basename(p)[:-4] for p in glob.glob(os.path.join(HERE, '*.pml'))} ^ set(MODELS)
     passed, failed = 0, len(missing)
     for name in missing:
@@ -63,6 +69,7 @@ def main():
     variants = []
     for model in wanted:
         bugs, holds = MODELS[model]
+        holds = holds + (LONG.get(model, []) if '--long' in sys.argv else [])
         variants += [(model, None, False)] + [(model, d, False) for d in holds] + [(model, b, True) for b in bugs]
     with concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
         for good, line in pool.map(lambda variant: judge(*variant), variants):

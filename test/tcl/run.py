@@ -5,6 +5,8 @@
     run.py --short                         as in `make test`: without NOT_SHORT, long_only.txt, expected failures
     run.py --external                      in the suite's external mode: it gets one running server for each unit, and
                                            skips the tests that start or inspect processes; baseline_external.json
+    run.py --home                          external, through a node that is not the home of a cluster with three nodes
+                                           and `cluster-home-keys *`; home_failures.txt has what fails only there
     run.py --baseline --server REDIS       run, write the mode's baseline: the tests which a real Redis 8.0 passes
 
 It plays the suite's own "test server" towards the suite's test clients (the little protocol between the two is
@@ -37,6 +39,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
+import homes  # noqa: E402
 import server as servers  # noqa: E402
 import suite  # noqa: E402
 
@@ -181,7 +184,8 @@ class Runner:
             ['--tls'] * (unit.name == 'unit/tls'),
             cwd=self.folder, stdout=log, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL,
             env=dict(os.environ, WEFT_TCL_SHIM=self.shim, WEFT_TCL_SEED=str(self.seed), LC_ALL='C.UTF-8',
-                     WEFT_TCL_EXPECTED=expected_file),
+                     WEFT_TCL_EXPECTED=expected_file,
+                     WEFT_TCL_PEERS=' '.join(str(s.port) for s in getattr(external, 'peers', ()))),
             start_new_session=True)
         pids = set()
         try:
@@ -290,6 +294,10 @@ def read_expected(name='expected_failures.txt'):
     return out
 
 
+def expected_failures(options):
+    return {**read_expected(), **(read_expected('home_failures.txt') if options.home else {})}
+
+
 def baseline_path(options):
     return os.path.join(HERE, 'baseline_external.json' if options.external else 'baseline.json')
 
@@ -333,14 +341,15 @@ def run_all(options, server, extra_args):
             reference = servers.find_reference() or ''
             prefix = reference[:-len('server')]
         suite.prepare(folder, server, prefix, ' '.join(extra_args))
-        leave_out, expected = {}, {} if options.baseline else read_expected()
+        leave_out, expected = {}, {} if options.baseline else expected_failures(options)
         if expected:
             baseline = read_baseline(options)['passed']
             not_run = {test for test, reason in expected.items() if reason.startswith('not run: ')}
             leave_out = left_out({*expected, *read_long_only(baseline)} if options.short else not_run, baseline)
 
         def start_external():
-            return servers.Server(server, args=['--enable-protected-configs', 'yes', *extra_args])
+            kind = homes.Follower if options.home else servers.Server
+            return kind(server, args=['--enable-protected-configs', 'yes', *extra_args])
 
         runner = Runner(folder, log_dir, os.path.join(HERE, 'shim.tcl'), leave_out, options.seed, expected,
                         start_external if options.external else None)
@@ -381,7 +390,7 @@ def write_baseline(units, server, source, path):
 def report(units, options):
     """Compares with the baseline; returns (passed, failed)."""
     data = read_baseline(options)
-    expected = read_expected()
+    expected = expected_failures(options)
     long_only = read_long_only(data['passed']) if options.short else set()
     passed = failed = later = total = beyond = 0
     print('\nbaseline: %s' % data['server'])
@@ -439,7 +448,9 @@ def main():
     parser.add_argument('--keep', action='store_true', help='keep the private folder')
     parser.add_argument('--external', action='store_true', help="in the suite's external mode")
     parser.add_argument('--baseline', action='store_true')
+    parser.add_argument('--home', action='store_true', help='external, through a node that is not the home')
     options = parser.parse_args()
+    options.external |= options.home
 
     if not shutil.which('tclsh'):
         print('skipped: no tclsh (apt-get install tcl)\n0 passed, 0 failed')

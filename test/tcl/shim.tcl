@@ -44,6 +44,27 @@ proc r {args} {
     uplevel 1 [list weft_suite_r {*}$args]
 }
 
+# With --home, the settings that a test changes are changed on the other nodes as well.
+proc weft_is_setting {method argv} {
+    set word [string tolower [lindex $argv 0]]
+    switch -- [string tolower $method] {
+        config {return [expr {$word eq "set" && [lindex $argv 1] ni {dir port requirepass}}]}
+        debug {return [expr {$word in {set-active-expire quicklist-packed-threshold set-disable-deny-scripts}}]}
+    }
+    return 0
+}
+if {$::env(WEFT_TCL_PEERS) ne ""} {
+    rename ::redis::__dispatch__raw__ ::redis::weft_suite_dispatch
+    proc ::redis::__dispatch__raw__ {id method argv} {
+        foreach port [expr {[weft_is_setting $method $argv] ? $::env(WEFT_TCL_PEERS) : ""}] {
+            set peer [redis 127.0.0.1 $port]
+            catch {::redis::weft_suite_dispatch $::redis::id $method $argv}
+            $peer close
+        }
+        ::redis::weft_suite_dispatch $id $method $argv
+    }
+}
+
 # Evaluates the commands of a script one after the other in the caller's frame.
 proc weft_steps {script} {
     set command ""

@@ -105,7 +105,8 @@ static void rows_hold_together(void **state)
             assert_ptr_equal(command_lookup_full(full, strlen(full)), sub);
             full[0] = (char)toupper(full[0]);
             assert_ptr_equal(command_lookup_full(full, strlen(full)), sub);
-            assert_null(command_lookup_sub(row, sub->name, sub->name_len - 1u));
+            const struct command *shorter = command_lookup_sub(row, sub->name, sub->name_len - 1u);
+            assert_true(!shorter || shorter->name_len + 1u == sub->name_len); /* MASTER and MASTERS */
         }
     }
 }

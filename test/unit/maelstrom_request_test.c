@@ -191,6 +191,11 @@ static void errors(void **state)
         {"{\"type\":\"read\",\"key\":1}", "$1\r\n{\r\n", ERROR_CRASH}, /* not ours */
         {"{\"type\":\"write\",\"key\":1,\"value\":2}", "-OOM command not allowed\r\n", ERROR_UNAVAILABLE},
         {"{\"type\":\"write\",\"key\":1,\"value\":2}", "-ERR something\r\n", ERROR_CRASH},
+        {"{\"type\":\"write\",\"key\":1,\"value\":2}", "-CLUSTERDOWN no home\r\n", ERROR_UNAVAILABLE},
+        {"{\"type\":\"write\",\"key\":1,\"value\":2}", "-TRYAGAIN not run\r\n", ERROR_UNAVAILABLE},
+        {"{\"type\":\"write\",\"key\":1,\"value\":2}", "-UNCERTAIN no reply\r\n", ERROR_CRASH},
+        {"{\"type\":\"txn\",\"txn\":[[\"append\",1,2]]}", "+OK\r\n+QUEUED\r\n-UNCERTAIN no reply\r\n",
+         ERROR_CRASH},
         {"{\"type\":\"txn\",\"txn\":[[\"append\",1,2]]}", "+OK\r\n-OOM no\r\n-EXECABORT no\r\n",
          ERROR_UNAVAILABLE},
         {"{\"type\":\"txn\",\"txn\":[[\"append\",1,2]]}", "+OK\r\n+QUEUED\r\n*1\r\n-WRONGTYPE no\r\n",

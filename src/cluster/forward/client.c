@@ -1,9 +1,10 @@
 /* A session's forwarding state: its life, its waiting, and its user. */
 #include "cluster/forward/internal.h"
 
-#define PATIENCE_US  3000000 /* holders change hands within a second or two */
-#define UNSTUCK_US   1000000 /* without a failure for so long, patience begins anew */
-#define FIRST_WINDOW 16      /* commands */
+#define PATIENCE_US      3000000 /* holders change hands within a second or two */
+#define HOME_PATIENCE_US (2 * LEASE_US + 1000000)
+#define UNSTUCK_US       1000000 /* without a failure for so long, patience begins anew */
+#define FIRST_WINDOW     16      /* commands */
 
 /* ---- life ---- */
 
@@ -25,6 +26,11 @@ struct forward_client *forward_attach(struct forward_shard *own, struct session 
     client->session = session;
     client->window_limit = FIRST_WINDOW;
     session->relay = &client->relay;
+    own->is_engaged = true;
+    const struct bitmap256 *written = &session->written; /* F3, for a command that runs at the home */
+    for (int p = own->home_keys ? bitmap_next(written, 0) : -1; p >= 0;
+         p = bitmap_next(written, (unsigned)p + 1))
+        client->writers[p] = (uint8_t)own->self;
     if (session->flags & SESSION_PROXY)
         own->proxy_count++;
     else
@@ -58,6 +64,7 @@ void forward_end_watch(struct forward_shard *own, struct forward_client *client)
     if (!client->watch.node) return;
     batch_add(own, LINK_REQUESTS, &client->watch, REQUEST_CANCEL);
     client->watch.node = 0;
+    client->watches_home = false;
     if (client->window) client->window->watch_node = 0;
     client->watched = (struct bitmap256){0};
     if (!client->window) client->id = 0; /* a later request, perhaps in another lane, must not be cancelled */
@@ -74,13 +81,16 @@ enum service_forward forward_retry(struct forward_shard *own, struct session *se
 }
 
 /* A pipeline waits once, not once for each command. */
-bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client)
+bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client, bool needs_home)
 {
     const int64_t now_us = shard_monotonic_us(own->shard);
-    if (!client->stuck_last_us || now_us > client->stuck_last_us + UNSTUCK_US)
+    const uint64_t home_changes = atomic_load(&own->cluster->home.changes);
+    if (!client->stuck_last_us || now_us > client->stuck_last_us + UNSTUCK_US ||
+        (needs_home && home_changes != client->stuck_home_changes))
         client->stuck_since_us = now_us;
+    client->stuck_home_changes = home_changes;
     client->stuck_last_us = now_us;
-    return now_us > client->stuck_since_us + PATIENCE_US;
+    return now_us > client->stuck_since_us + (needs_home ? HOME_PATIENCE_US : PATIENCE_US);
 }
 
 /* ---- users: they are not replicated, so a request carries its user's name and rules ---- */

@@ -10,11 +10,14 @@
  * filled and the next window begins. A *proxy* lives for one request, or for as long as it watches keys. It
  * is routed like any client, so it passes on what its node no longer serves.
  *
+ * Commands on home keys go to the home in the same way, whatever the map says (home_routes.c).
+ *
  * A command that may block is *parked*: it has a window of its own and stays at the head of the client's
  * input. Its holder can then hand it back unexecuted, and it is routed again.
  *
  * Invariants
- *  F1 Nothing is sent twice, unless its holder has said that it did not run.
+ *  F1 Nothing is sent twice, unless its holder has said that it did not run. But a parked command follows the
+ *     home, as a client would repeat it after a failover.
  *  F2 Within a window, all commands on one partition go to one node, in order.
  *  F3 Before a client uses a partition on another node than the one it last wrote it on, it waits, for a
  *     limited time, until that write has been replicated (writes.c).
@@ -27,6 +30,6 @@
 
 #include "shard/service.h"
 
-extern const struct service forwarding_service; /* after peers_service, whose map it reads */
+extern const struct service forwarding_service; /* after peers_service and home_service */
 
 #endif

@@ -4,8 +4,9 @@
 
 #include "base/crc.h"
 #include "cluster/forward/forward.h"
-#include "cluster/shard/peers.h"
+#include "cluster/shard/home.h"
 #include "session/relay.h"
+#include "shard/home_access.h"
 
 #define FORWARD_BUCKETS    4096
 #define FORWARD_USERS      16
@@ -22,7 +23,7 @@
  *   For REQUEST_INVALIDATE, which a holder sends: the key. Its client ID is one of CLIENT ID, or 0 for all
  * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
  *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
- * writes: origin u64 | position | partitions, 32 bytes */
+ * writes: origin u64 | position | partitions, 32 bytes | index in the home log */
 
 enum request_kind {
     REQUEST_RUN,
@@ -42,6 +43,7 @@ enum request_flag {
     REQUEST_COUNTS = 1 << 4,  /* it has the writes that its WAIT concerns */
     REQUEST_TRACKS = 1 << 5,  /* its reads are tracked; with this or the next, it has its client's ID */
     REQUEST_NOLOOP = 1 << 6,
+    REQUEST_FLUSHES_HOME = 1 << 7, /* with REQUEST_SPANS: its command also covers the home keys */
 };
 
 enum reply_state {
@@ -55,8 +57,9 @@ enum reply_state {
 
 /* A client's writes on one start of one node. */
 struct forward_writes {
-    uint64_t origin, position;
+    uint64_t origin, position; /* position 0: it has written only home keys, or nothing */
     struct bitmap256 partitions;
+    uint64_t home_index; /* on the way only: the session's home_written */
 };
 
 /* ---- the entry node ---- */
@@ -79,7 +82,7 @@ struct forward_hole {
     struct hot_ticket fetch; /* its reply becomes a hot replica */
     uint32_t number;
     uint8_t kind;
-    bool is_silent, writes;
+    bool is_silent, writes, needs_home;
 };
 
 /* A window's part for one node. */
@@ -101,6 +104,7 @@ struct forward_window {
     bool tracks;    /* its reads are tracked for client-side caching */
     uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
     uint8_t watch_node;
+    uint8_t home_node; /* to which its commands on home keys go; 0: it has none */
     uint64_t nodes, awaited;
     struct bitmap256 partitions; /* of its commands */
     struct buffer holes;         /* of struct forward_hole */
@@ -138,10 +142,13 @@ struct forward_client {
     struct acl_user *user; /* a reference, or NULL: the one whose rules it last sent */
     struct buffer rules;
     int64_t stuck_since_us, stuck_last_us;
+    uint64_t stuck_home_changes; /* each election has its own time limit */
     /* keys that it watches on another node */
     struct forward_source watch; /* node 0: there are none */
     struct bitmap256 watched;
-    bool has_lost_watch; /* here or there: its EXEC must fail */
+    bool watches_home;
+    uint64_t awaited_letters; /* home_shared.letters_done, before it lists keys; 0: it does not wait */
+    bool has_lost_watch;      /* here or there: its EXEC must fail */
     /* writes.c */
     struct forward_writes *writes; /* on other nodes */
     unsigned write_count;
@@ -166,7 +173,12 @@ struct forward_shard {
     struct transit *transit;
     const struct placement_map *map; /* as of this iteration */
     unsigned self, lane;
-    bool is_partial, is_engaged; /* the latter: its gate is closed */
+    bool is_partial;
+    bool is_engaged;                   /* the map is partial, or sessions have forwarding state */
+    const struct home_keys *home_keys; /* these three as of this iteration */
+    uint32_t home_keys_version;
+    unsigned home; /* 0: there is none */
+    bool has_new_home, has_new_home_keys;
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
     struct bitmap256 unserved; /* partitions whose tracked keys it has invalidated */
@@ -237,7 +249,7 @@ void forward_detach(struct session *session);
 /* Blocks the session, and has its command dispatched again after a while, or with the next map. */
 enum service_forward forward_retry(struct forward_shard *own, struct session *session, int64_t after_us);
 /* Its command has no holder now. True: that has lasted too long. */
-bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client);
+bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client, bool needs_home);
 void forward_end_watch(struct forward_shard *own, struct forward_client *client); /* on another node */
 struct slice forward_rules(struct forward_client *client); /* of its user; ptr NULL: no memory */
 struct acl_user *forward_find_user(struct forward_shard *own, struct slice rules); /* borrowed; or NULL */
@@ -269,6 +281,9 @@ enum plan_problem {
     PLAN_NO_COMMON_HOLDER,
     PLAN_ONLY_HERE,
     PLAN_NEEDS_ALL, /* a transaction with a command on the whole keyspace */
+    PLAN_NO_HOME,
+    PLAN_MOVING,
+    PLAN_NOT_AT_HOME, /* it has home keys, and others that the home does not serve */
     PLAN_ODD_MSET,
     PLAN_BAD_MSETEX,
 };
@@ -282,7 +297,8 @@ struct forward_call {
 struct forward_plan {
     enum plan_kind kind;
     enum plan_problem problem;
-    struct bitmap256 partitions;
+    struct bitmap256 partitions; /* without home keys */
+    unsigned home_use;
     uint64_t nodes;
     unsigned node;
     struct forward_hole hole;
@@ -311,6 +327,23 @@ static inline unsigned plan_node(const struct forward_shard *own, const struct f
 /* ---- route.c ---- */
 enum service_forward route_command(struct shard *shard, struct session *session,
                                    const struct command *command, const struct slice *argv, int argc);
+
+/* ---- home_routes.c ---- */
+unsigned home_routes_use(const struct forward_shard *own, const struct session *session,
+                         const struct forward_call *call); /* a set of enum home_use */
+/* SCRIPT KILL and FUNCTION KILL go to the home, unless a script runs here. */
+bool home_routes_kills_there(const struct forward_shard *own, unsigned use);
+/* For a session without forwarding state: may its command run here without a plan? */
+bool home_routes_is_local(const struct forward_shard *own, unsigned use);
+/* True: the command has to wait a moment, because the home is congested or this node's replica is behind. */
+bool home_routes_waits(const struct forward_shard *own, struct forward_client *client, unsigned use);
+/* This node's replica lacks a change that the session has made through the home. */
+bool home_routes_lacks_write(const struct forward_shard *own, const struct session *session);
+/* Has the session changed home keys, while only another node can tell who has that? */
+bool home_routes_has_far_write(const struct forward_shard *own, const struct session *session);
+bool home_routes_has_lost_watch(const struct forward_shard *own, const struct forward_client *client);
+void home_routes_begin(struct forward_shard *own);                           /* in each iteration */
+void home_routes_follow(struct forward_shard *own, struct session *session); /* in a sweep */
 
 /* ---- request.c: RESP for the holders ---- */
 void request_write(struct reply *out, const struct forward_call *call);

@@ -35,13 +35,15 @@ unsigned plan_holder(const struct forward_shard *own, const struct forward_clien
     return own->map->partitions[partition].nearest;
 }
 
-static void add_keys(const struct forward_call *call, struct bitmap256 *out)
+static void add_keys(const struct forward_shard *own, const struct forward_call *call, struct bitmap256 *out)
 {
     struct command_keys keys;
     command_keys(call->command, call->argv, (size_t)call->argc, &keys);
     for (uint32_t r = 0; r < keys.range_count; r++)
-        for (uint32_t k = 0; k < keys.range[r].count; k++)
-            bitmap_add(out, plan_partition(call->argv[keys.range[r].first + k * keys.range[r].step]));
+        for (uint32_t k = 0; k < keys.range[r].count; k++) {
+            const struct slice name = call->argv[keys.range[r].first + k * keys.range[r].step];
+            if (!home_keys_classify(own->home_keys, name)) bitmap_add(out, plan_partition(name));
+        }
 }
 
 /* The holders of the plan's partitions. Bit 0: one has none. */
@@ -65,8 +67,9 @@ static void plan_whole(const struct forward_shard *own, const struct forward_cli
     if (plan->problem) return;
     for (int p = bitmap_next(wanted, 0); p >= 0; p = bitmap_next(wanted, (unsigned)p + 1))
         allowed &= forward_holders(own, (unsigned)p);
+    if (plan->home_use & HOME_NEEDED) allowed &= forward_bit(own->home);
     if (!allowed) {
-        plan->problem = PLAN_NO_COMMON_HOLDER;
+        plan->problem = plan->home_use & HOME_NEEDED ? PLAN_NOT_AT_HOME : PLAN_NO_COMMON_HOLDER;
         return;
     }
     if (allowed & usual) allowed &= usual;
@@ -106,7 +109,7 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
     plan->hole = (struct forward_hole){.kind = HOLE_EXEC, .number = multi->count + 1};
     for (const struct session_queued *q = multi->items; q < multi->items + multi->count; q++) {
         if (names_keys(q->command))
-            add_keys(&(struct forward_call){q->command, q->argv, q->argc}, &plan->partitions);
+            add_keys(own, &(struct forward_call){q->command, q->argv, q->argc}, &plan->partitions);
         else if (spans_keyspace(q->command))
             spans = true;
         else
@@ -115,7 +118,7 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
         plan->selects |= q->command->handler == cmd_select;
     }
     if (spans) plan->partitions = bitmap_all();
-    const bool has_no_keys = bitmap_is_empty(&plan->partitions);
+    const bool has_no_keys = bitmap_is_empty(&plan->partitions) && !(plan->home_use & HOME_NEEDED);
     plan->is_alone = stays || plan->selects || allowed != UINT64_MAX || has_no_keys;
     plan_whole(own, client, allowed, plan);
     if (spans && plan->problem == PLAN_NO_COMMON_HOLDER) plan->problem = PLAN_NEEDS_ALL;
@@ -155,11 +158,13 @@ static void plan_span(const struct forward_shard *own, const struct forward_clie
     plan->kind = PLAN_SPAN;
     plan->is_alone = true;
     plan->partitions = client->proxy.flags & REQUEST_SPANS ? client->proxy.partitions : bitmap_all();
+    if (peers_redirects(client->session)) plan->partitions = own->map->served;
     if (strcmp(call->command->full_name, "dbsize") == 0) plan->hole.kind = HOLE_SUM;
     if (handler == cmd_keys) plan->hole.kind = HOLE_CONCATENATION;
     if (handler == cmd_randomkey) plan->hole.kind = HOLE_RANDOM;
     if (handler == cmd_scan) plan_scan(own, client, call, plan);
-    plan->nodes = find_holders(own, client, plan);
+    plan->nodes =
+        find_holders(own, client, plan) | (plan->home_use & HOME_NEEDED ? forward_bit(own->home) : 0);
 }
 
 /* ---- commands with keys ---- */
@@ -198,11 +203,12 @@ static void plan_keys(const struct forward_shard *own, const struct forward_clie
         plan->problem = PLAN_BAD_MSETEX;
         return;
     }
-    add_keys(call, &plan->partitions);
-    if (bitmap_is_empty(&plan->partitions)) return;
+    add_keys(own, call, &plan->partitions);
+    const bool needs_home = plan->home_use & HOME_NEEDED;
+    if (bitmap_is_empty(&plan->partitions) && !needs_home) return;
     plan->is_alone |= watches;
     plan->nodes = find_holders(own, client, plan);
-    if (plan->nodes & (plan->nodes - 1) && can_split(call, &hole)) {
+    if (plan->nodes & (plan->nodes - 1) && !needs_home && can_split(call, &hole)) {
         plan->kind = PLAN_SPLIT;
         plan->hole = hole;
     } else {
@@ -216,7 +222,14 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
     const struct command *command = call->command;
     *plan = (struct forward_plan){.hole.writes = may_write(command),
                                   .is_alone = command->flags & COMMAND_BLOCKING};
-    if (LIKELY(command->route == COMMAND_ROUTE_KEY && command->key_first < call->argc)) {
+    plan->home_use = home_routes_use(own, client->session, call);
+    if (UNLIKELY(plan->home_use & HOME_NEEDED) && (!own->home || plan->home_use & HOME_MOVING)) {
+        plan->problem = own->home ? PLAN_MOVING : PLAN_NO_HOME;
+    } else if (command->route == COMMAND_ROUTE_KEY && plan->home_use & HOME_NAMED) {
+        plan->kind = PLAN_WHOLE;
+        plan->node = own->home;
+        plan->nodes = forward_bit(own->home);
+    } else if (LIKELY(command->route == COMMAND_ROUTE_KEY && command->key_first < call->argc)) {
         const unsigned partition = plan_partition(call->argv[command->key_first]);
         bitmap_add(&plan->partitions, partition);
         plan->kind = PLAN_WHOLE;

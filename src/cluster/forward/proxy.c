@@ -52,8 +52,6 @@ static struct forward_client *create(struct forward_shard *own, const struct for
     client->proxy.next = own->proxies[forward_bucket(source->id)];
     client->proxy.is_listed = true;
     own->proxies[forward_bucket(source->id)] = client;
-    if (!own->is_engaged) service_set_gate(own->shard, &forwarding_service, true);
-    own->is_engaged = true;
     return client;
 }
 
@@ -168,7 +166,7 @@ static void set_flag(struct session *session, uint32_t flag, bool is_set)
 static void become_client(const struct forward_shard *own, struct session *session,
                           const struct proxy_request *request, struct acl_user *user)
 {
-    const bool is_own = !request->writes.origin || request->writes.origin == cluster_origin(own->cluster);
+    const bool is_own = !request->writes.position || request->writes.origin == cluster_origin(own->cluster);
     if (session->user != user) {
         acl_user_release(session->user);
         session->user = acl_user_retain(user);
@@ -181,8 +179,10 @@ static void become_client(const struct forward_shard *own, struct session *sessi
     session->address[request->address.len] = 0;
     session->told = is_own ? request->writes.position : UINT64_MAX; /* never confirmed */
     session->written = request->writes.partitions;
+    session->home_written = request->writes.home_index;
     session->awaited_nodes = request->awaited_nodes;
     session->visible = NULL;
+    session->spares_home = (request->flags & (REQUEST_SPANS | REQUEST_FLUSHES_HOME)) == REQUEST_SPANS;
     session->commands = 0;
     session->last_active_us = session->way.received_us = shard_monotonic_us(own->shard);
 }
@@ -216,7 +216,8 @@ static void run(struct forward_shard *own, const struct forward_source *source, 
         dismiss(own, client);
         client = NULL;
     }
-    const bool is_taken = own->proxies && !atomic_load(&shard_node(own->shard)->stop);
+    const bool is_taken =
+        own->proxies && (!atomic_load(&shard_node(own->shard)->stop) || home_delays_stop(own->shard));
     struct acl_user *user = is_taken ? forward_find_user(own, request.rules) : NULL;
     if (user && !client) {
         client = create(own, source, user);

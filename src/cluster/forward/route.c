@@ -32,6 +32,18 @@ static enum service_forward reject(struct forward_shard *own, struct session *se
     return SERVICE_FORWARD_DONE;
 }
 
+static enum service_forward lack_holder(struct forward_shard *own, struct forward_client *client,
+                                        const struct forward_call *call, const char *cause)
+{
+    char error[200];
+    const bool needs_home = home_routes_use(own, client->session, call) & HOME_NEEDED;
+    if (!forward_is_stuck(own, client, needs_home))
+        return forward_retry(own, client->session, FORWARD_LATER_US);
+    snprintf(error, sizeof error, "CLUSTERDOWN Node %u %s. The command was not run", own->self, cause);
+    own->failed++;
+    return reject(own, client->session, call, error);
+}
+
 /* ---- watched keys ---- */
 
 static bool keeps_watch(const struct forward_shard *own, const struct forward_client *client)
@@ -50,13 +62,16 @@ static void check_watches(struct forward_shard *own, struct forward_client *clie
         forward_end_watch(own, client);
         client->relay.ends_watch = client->has_lost_watch = false;
     }
-    if (client->watch.node && !client->window && !keeps_watch(own, client)) {
+    if (client->watch.node && !client->window &&
+        (!keeps_watch(own, client) || home_routes_has_lost_watch(own, client))) {
         forward_end_watch(own, client);
         client->has_lost_watch = true;
     }
     if (!(command->flags & COMMAND_RUNS_QUEUE) && command->handler != cmd_watch) return;
     for (uint32_t i = session->watch_void; i < session->watch_count; i++)
-        client->has_lost_watch |= !bitmap_has(&own->map->served, session->watches[i].partition);
+        client->has_lost_watch |= session->watches[i].is_home
+                                      ? own->home != own->self
+                                      : !bitmap_has(&own->map->served, session->watches[i].partition);
     if (client->has_lost_watch) session->watch_void = session->watch_count;
 }
 
@@ -66,6 +81,7 @@ static void note_watch(const struct forward_shard *own, struct forward_client *c
     client->watch =
         (struct forward_source){plan->node, own->lane, client->window->streams[plan->node]->link, client->id};
     client->watched = bitmap_or(client->watched, plan->partitions);
+    client->watches_home |= (plan->home_use & HOME_NEEDED) != 0;
 }
 
 /* ---- commands without keys ---- */
@@ -81,13 +97,22 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
 {
     command_handler *const handler = call->command->handler;
     const bool needs_multi = handler == cmd_exec || handler == cmd_discard;
+    const bool asks_home = handler == cmd_wait && home_routes_has_far_write(own, client->session);
     if (handler == cmd_wait && client->proxy.is_interrupted) return hand_back(client);
-    if (handler == cmd_wait && client->write_count) return writes_wait(own, client, call);
+    if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
+    if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
     if (handler == cmd_waitaof && client->write_count)
         return reject(
             own, client->session, call,
             "ERR WAITAOF cannot cover writes that other nodes have run for this connection. Use WAIT, or "
             "appendfsync always");
+    if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
+        return lack_holder(own, client, call, "has not received this connection's writes from the home");
+    /* INFO, SAVE and DEBUG see the connection's own writes. */
+    const bool sees_keys =
+        call->command->route == COMMAND_ROUTE_ALL || call->command->route == COMMAND_ROUTE_SCATTER;
+    if (sees_keys && home_routes_lacks_write(own, client->session) && !forward_is_stuck(own, client, false))
+        return forward_retry(own, client->session, FORWARD_SOON_US);
     if (call->command->flags & COMMAND_ENDS_WATCH && (client->session->in_multi || !needs_multi)) {
         forward_end_watch(own, client);
         client->has_lost_watch = false;
@@ -97,21 +122,21 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
 
 /* ---- commands with keys ---- */
 
-static enum service_forward lack_holder(struct forward_shard *own, struct forward_client *client,
-                                        const struct forward_call *call, const char *cause)
-{
-    char error[200];
-    if (!forward_is_stuck(own, client)) return forward_retry(own, client->session, FORWARD_LATER_US);
-    snprintf(error, sizeof error, "CLUSTERDOWN Node %u %s. The command was not run", own->self, cause);
-    own->failed++;
-    return reject(own, client->session, call, error);
-}
-
 static enum service_forward refuse_plan(struct forward_shard *own, struct forward_client *client,
                                         const struct forward_call *call, enum plan_problem problem)
 {
     if (problem == PLAN_NO_HOLDER)
         return lack_holder(own, client, call, "cannot reach any holder of the keys");
+    if (problem == PLAN_NO_HOME)
+        return lack_holder(own, client, call,
+                           "knows no home for the keys: that needs a majority of the voters");
+    if (problem == PLAN_MOVING)
+        return lack_holder(own, client, call, "is still moving the keys, as cluster-home-keys has changed");
+    if (problem == PLAN_NOT_AT_HOME)
+        return reject(
+            own, client->session, call,
+            "CROSSSLOT The request has home keys, and other keys that the home does not hold or that "
+            "were watched first. Add those to cluster-home-keys");
     if (problem == PLAN_ODD_MSET)
         return reject(own, client->session, call, "ERR wrong number of arguments for 'mset' command");
     if (problem == PLAN_BAD_MSETEX)
@@ -175,6 +200,7 @@ static void write_prepared(struct forward_shard *own, struct forward_client *cli
     session_multi_reset(client->session);
     client->window->selects = plan->selects;
     client->watch.node = 0; /* the holder's EXEC ends it */
+    client->watches_home = false;
     client->watched = (struct bitmap256){0};
 }
 
@@ -189,6 +215,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
         return forward_retry(own, session, FORWARD_SOON_US);
     if (!window_open(own, client, plan->nodes)) return SERVICE_FORWARD_DONE;
     if (plan->hole.writes) writes_note(own, client, plan);
+    if (plan->home_use & HOME_NEEDED) client->window->home_node = (uint8_t)own->home;
     if (is_prepared)
         write_prepared(own, client, plan);
     else if (plan->kind == PLAN_WHOLE)
@@ -204,6 +231,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     own->sent += plan->nodes != forward_bit(own->self);
     client->window->is_closed = plan->is_alone;
     plan->hole.nodes = plan->nodes;
+    plan->hole.needs_home = plan->home_use & HOME_NEEDED;
     return window_add(client, plan->hole, call->command->flags & COMMAND_BLOCKING);
 }
 
@@ -245,13 +273,24 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
         (!is_here || client->proxy.is_interrupted))
         return hand_back(client);
     if (plan.problem) return refuse_plan(own, client, call, plan.problem);
+    if (UNLIKELY(plan.home_use != 0) && home_routes_waits(own, client, plan.home_use))
+        return window ? await_window(session) : forward_retry(own, session, FORWARD_SOON_US);
     const struct bitmap256 unsettled = writes_unsettled(own, client, &plan);
     if (!bitmap_is_empty(&unsettled) && (window || writes_settle(own, client, &unsettled)))
         return session->flags & SESSION_CLOSING ? SERVICE_FORWARD_DONE : await_window(session);
     if (is_here) return run_here(own, client, &plan);
-    const bool reads_elsewhere = plan.kind == PLAN_WHOLE && plan.node != own->self && !plan.hole.writes;
+    const bool reads_elsewhere = plan.kind == PLAN_WHOLE && plan.node != own->self && !plan.hole.writes &&
+                                 !(plan.home_use & HOME_NEEDED);
     if (reads_elsewhere && hot_reads_answer(own, client, call, &plan)) return SERVICE_FORWARD_DONE;
     return send_away(own, client, call, &plan);
+}
+
+static enum service_forward route_kill(struct forward_shard *own, struct forward_client *client,
+                                       const struct forward_call *call)
+{
+    struct forward_plan plan = {
+        .kind = PLAN_WHOLE, .node = own->home, .nodes = forward_bit(own->home), .is_alone = true};
+    return client->session->flags & SESSION_PROXY ? SERVICE_RUNS_HERE : send_away(own, client, call, &plan);
 }
 
 /* The usual case, without a plan: one key that is served here, and nothing under way elsewhere. */
@@ -261,7 +300,7 @@ static bool runs_at_once(const struct forward_shard *own, struct forward_client 
     const struct command *command = call->command;
     if (command->route != COMMAND_ROUTE_KEY || command->flags & COMMAND_BLOCKING ||
         command->key_first >= call->argc || client->window || client->watch.node ||
-        client->has_reported_orphans)
+        client->has_reported_orphans || home_keys_classify(own->home_keys, call->argv[command->key_first]))
         return false;
     const unsigned partition = plan_partition(call->argv[command->key_first]);
     uint8_t *writer = &client->writers[partition];
@@ -277,7 +316,8 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     struct forward_shard *own = forward_state(shard);
     const struct forward_call call = {command, argv, argc};
     const bool uses_keys = plan_uses_keys(session, command);
-    if (!session->relay && (!own->is_partial || !uses_keys || peers_redirects(session)))
+    if (!session->relay && (!own->is_partial || !uses_keys || peers_redirects(session)) &&
+        (!own->home_keys || home_routes_is_local(own, home_routes_use(own, session, &call))))
         return SERVICE_RUNS_HERE;
     struct forward_client *client = forward_attach(own, session);
     session->out.resp = session->resp;
@@ -286,6 +326,8 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     if (client->window && !joins_window(client, command)) return await_window(session);
     if (!client->relay.is_restarted) client->relay.timeout_us = 0;
     check_watches(own, client, command);
+    if (!uses_keys && home_routes_kills_there(own, home_routes_use(own, session, &call)))
+        return route_kill(own, client, &call);
     const enum service_forward result =
         uses_keys ? route_keyed(own, client, &call) : route_keyless(own, client, &call);
     if (result != SERVICE_FORWARD_WAITS) client->relay.is_restarted = false;

@@ -17,8 +17,11 @@ static void follow_map(const struct forward_shard *own, struct session *session,
     const struct waiter *waiter = session->waiter;
     if (is_new && take_gathers(own->shard, session)) take_give_up(own->shard, session);
     if (waiter) {
-        const struct command_context ctx = {
-            .command = waiter->command, .argv = waiter->argv, .argc = waiter->argc, .served = served};
+        const struct command_context ctx = {.command = waiter->command,
+                                            .argv = waiter->argv,
+                                            .argc = waiter->argc,
+                                            .served = served,
+                                            .home_keys = shard_context(own->shard)->home_keys};
         if (!dispatch_is_served(&ctx)) wait_restart(own->shard, session);
     }
     for (uint32_t i = 0; i < session->watch_count; i++)
@@ -43,9 +46,19 @@ static void check_window(struct forward_shard *own, struct forward_client *clien
 static bool is_needed(const struct forward_shard *own, const struct forward_client *client)
 {
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
-           client->session->block == SESSION_WAITS_FORWARD ||
+           client->session->block == SESSION_WAITS_FORWARD || client->session->waiter ||
+           client->relay.is_restarted ||
+           (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
-           (client->write_count && shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
+           ((client->write_count || home_routes_has_far_write(own, client->session)) &&
+            shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
+}
+
+/* Its WAIT runs here again, and covers no write that other nodes have run. */
+static void release(const struct forward_shard *own, struct session *session)
+{
+    if (home_routes_has_far_write(own, session)) session->home_written = 0;
+    forward_detach(session);
 }
 
 static void sweep(struct forward_shard *own, bool has_new_map)
@@ -57,6 +70,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
         const bool is_blocked = session->waiter && !peers_redirects(session);
         if (own->is_partial && is_blocked) forward_attach(own, session); /* to keep its timeout */
         if (own->is_partial) follow_map(own, session, has_new_map);
+        if (own->has_new_home) home_routes_follow(own, session);
         struct forward_client *client = forward_client_of(session);
         if (!client) continue;
         if (client->window) check_window(own, client);
@@ -64,7 +78,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
         if (session->flags & SESSION_PROXY)
             proxy_check(own, client);
         else if (!is_needed(own, client))
-            forward_detach(session);
+            release(own, session);
     }
 }
 
@@ -131,9 +145,10 @@ static void begin(struct shard *shard)
     if (own->lane == 0) publish_takers(own);
     own->map = peers->map;
     own->map_version = peers->map->version;
+    if (is_partial != own->is_partial) service_set_gate(shard, &forwarding_service, is_partial);
     own->is_partial = is_partial;
-    if (is_engaged != own->is_engaged) service_set_gate(shard, &forwarding_service, is_engaged);
     own->is_engaged = is_engaged;
+    home_routes_begin(own);
     if (!has_new_map) return;
     shard_context(shard)->served = is_partial ? &own->map->served : NULL;
     own->has_new_map = is_engaged;
@@ -148,13 +163,13 @@ static void before_commands(struct shard *shard)
     const uint32_t takers = atomic_load(&own->transit->takers);
     batch_receive_all(own, &own->transit->shards[own->lane].inbox);
     if (LIKELY(!own->is_engaged)) return;
-    own->sweeps |=
-        own->has_new_map || link_changes != own->link_changes || takers != own->takers || own->stop_us;
+    own->sweeps |= own->has_new_map || own->has_new_home || link_changes != own->link_changes ||
+                   takers != own->takers || own->stop_us;
     own->link_changes = link_changes;
     own->takers = takers;
     if (own->sweeps) sweep(own, own->has_new_map);
-    if (own->has_new_map || shard_monotonic_us(shard) >= own->retry_us) retry(own);
-    own->has_new_map = false;
+    if (own->has_new_map || own->has_new_home || shard_monotonic_us(shard) >= own->retry_us) retry(own);
+    own->has_new_map = own->has_new_home = own->has_new_home_keys = false;
 }
 
 static void after_commands(struct shard *shard)

@@ -58,6 +58,7 @@ static bool is_error(struct slice reply)
 
 struct splice {
     struct forward_shard *own;
+    struct session *session;
     struct forward_window *window;
     struct reply *out;
     size_t key_at;                    /* in the window's key_nodes */
@@ -123,11 +124,14 @@ static void put_scan(const struct splice *splice, const struct forward_hole *hol
     put(splice, reply);
 }
 
-/* Clients retry TRYAGAIN by themselves, so a write that may have run must not get that. */
+/* Clients retry TRYAGAIN by themselves, so a write that may have run must not get that. The loss of the home
+ * looks like that of a Redis server: libraries then reconnect, but an unknown error ends a Celery worker. */
 static void put_loss(const struct splice *splice, const struct forward_hole *hole, unsigned node)
 {
     const enum reply_state state = splice->window->streams[node]->state;
-    if (state == REPLY_AGAIN || state == REPLY_REFUSED)
+    if (hole->needs_home)
+        clients_close(splice->own->shard, splice->session);
+    else if (state == REPLY_AGAIN || state == REPLY_REFUSED)
         reply_errorf(splice->out,
                      "TRYAGAIN Node %u, which holds the keys, could not take the command, and did not run it",
                      node);
@@ -207,6 +211,7 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
     struct splice splice;
     if (session->flags & (SESSION_CLOSING | SESSION_MUTE) || session->out.failed) return;
     splice.own = own;
+    splice.session = session;
     splice.window = client->window;
     splice.out = &session->out;
     splice.key_at = 0;
@@ -217,7 +222,7 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
     session->out.failed = local->failed;
     session->out.limit = 0;
     reply_truncate(&session->out, start);
-    for (; hole < end && !local->failed; hole++) {
+    for (; hole < end && !local->failed && !(session->flags & SESSION_CLOSING); hole++) {
         const size_t next = hole + 1 < end ? hole[1].offset : len;
         fill(&splice, hole);
         if (hole->kind == HOLE_MGET) splice.key_at += hole->number;

@@ -165,13 +165,21 @@ static void finish(struct forward_shard *own, struct forward_client *client)
     shard_wake(own->shard, session);
 }
 
+/* A client that waits for a home key follows the home, as its library would by connecting again. As there, an
+ * element that was popped for it just before the link broke does not reach it. */
+static bool has_lost_home(const struct forward_window *window)
+{
+    const struct forward_stream *stream = window->home_node ? window->streams[window->home_node] : NULL;
+    return stream && stream->state == REPLY_LOST && !reply_len(&stream->bytes);
+}
+
 static bool is_handed_back(const struct forward_window *window)
 {
     for (uint64_t left = window->nodes; left; left &= left - 1) {
         const enum reply_state state = window->streams[forward_first(left)]->state;
         if (state == REPLY_AGAIN || state == REPLY_REFUSED) return true;
     }
-    return false;
+    return has_lost_home(window);
 }
 
 bool window_resume(struct session *session)
@@ -183,8 +191,10 @@ bool window_resume(struct session *session)
         session->block = SESSION_WAITS_FORWARD;
         return false;
     }
-    client->relay.is_restarted = is_handed_back(window) && !forward_is_stuck(own, client);
+    client->relay.is_restarted =
+        is_handed_back(window) && !forward_is_stuck(own, client, window->home_node != 0);
     if (client->relay.is_restarted) {
+        if (has_lost_home(window)) atomic_fetch_add(&own->cluster->home.repeated_waits, 1);
         forward_retry(own, session, FORWARD_LATER_US);
     } else {
         client->relay.held_at = reply_len(&session->out);
@@ -201,6 +211,7 @@ static unsigned flags_of(const struct forward_client *client, unsigned node)
     const struct session *session = client->session;
     return client->window->flags | tracked_reads_flags(client) | (session->resp == 3 ? REQUEST_RESP3 : 0) |
            (session->flags & SESSION_NO_TOUCH ? REQUEST_NO_TOUCH : 0) |
+           (node == client->window->home_node ? REQUEST_FLUSHES_HOME : 0) |
            (node == client->window->watch_node ? REQUEST_WATCHES : 0);
 }
 

@@ -20,9 +20,9 @@ static struct forward_writes writes_on(const struct forward_shard *own, const st
 {
     const struct session *session = client->session;
     if (node == own->self)
-        return (struct forward_writes){cluster_origin(own->cluster), session->told, session->written};
+        return (struct forward_writes){cluster_origin(own->cluster), session->told, session->written, 0};
     const struct forward_writes *writes = find(client, node);
-    return writes ? *writes : (struct forward_writes){0};
+    return writes ? *writes : (struct forward_writes){.origin = node};
 }
 
 static bool can_ask(const struct forward_shard *own, const struct forward_writes *writes)
@@ -32,23 +32,29 @@ static bool can_ask(const struct forward_shard *own, const struct forward_writes
            (forward_link(own, node) && atomic_load(&own->cluster->nodes[node].origin) == writes->origin);
 }
 
-void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,
-                   struct buffer *out)
+static void encode(struct forward_writes writes, uint64_t home_index, struct buffer *out)
 {
-    const struct forward_writes writes = writes_on(own, client, node);
     write_word(out, writes.origin);
     write_varint(out, writes.position);
     batch_write_partitions(out, &writes.partitions);
+    write_varint(out, home_index);
+}
+
+void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,
+                   struct buffer *out)
+{
+    encode(writes_on(own, client, node),
+           node == client->window->home_node ? client->session->home_written : 0, out);
 }
 
 void writes_encode_all(const struct forward_shard *own, const struct forward_client *client,
                        struct buffer *out)
 {
-    const bool has_own = client->session->told && !(client->proxy.flags & REQUEST_COUNTS);
+    const struct session *session = client->session;
+    const bool has_own = (session->told || session->home_written) && !(client->proxy.flags & REQUEST_COUNTS);
     write_byte(out, client->write_count + has_own);
-    if (has_own) writes_encode(own, client, own->self, out);
-    for (unsigned i = 0; i < client->write_count; i++)
-        writes_encode(own, client, origin_node(client->writes[i].origin), out);
+    if (has_own) encode(writes_on(own, client, own->self), session->home_written, out);
+    for (unsigned i = 0; i < client->write_count; i++) encode(client->writes[i], 0, out);
 }
 
 struct forward_writes writes_decode(struct reader *reader)
@@ -57,6 +63,7 @@ struct forward_writes writes_decode(struct reader *reader)
     writes.origin = read_word(reader);
     writes.position = read_varint(reader);
     writes.partitions = batch_read_partitions(reader);
+    writes.home_index = read_varint(reader);
     reader_require(reader, origin_node(writes.origin) != 0);
     return writes;
 }
@@ -67,6 +74,11 @@ bool writes_add(const struct forward_shard *own, struct forward_client *client, 
     struct session *session = client->session;
     const unsigned node = origin_node(writes->origin);
     const struct bitmap256 *partitions = &writes->partitions;
+    if (writes->home_index) {
+        session->home_written = writes->home_index;
+        client->wrote_us = shard_monotonic_us(own->shard);
+    }
+    if (!writes->position) return true;
     for (int p = node != from ? bitmap_next(partitions, 0) : -1; p >= 0;
          p = bitmap_next(partitions, (unsigned)p + 1))
         client->writers[p] = (uint8_t)node; /* the holder has passed them on */
@@ -168,8 +180,9 @@ enum service_forward writes_wait(struct forward_shard *own, struct forward_clien
         has_orphans |= !can_ask(own, &client->writes[i]);
         nodes |= forward_bit(origin_node(client->writes[i].origin));
     }
-    if (has_orphans) {
-        client->has_reported_orphans = true;
+    if (session->home_written) nodes |= forward_bit(own->home);
+    client->has_reported_orphans |= has_orphans;
+    if (has_orphans || (session->home_written && (!own->home || !forward_link(own, own->home)))) {
         reply_integer(&session->out, 0);
         return SERVICE_FORWARD_DONE;
     }
@@ -177,6 +190,7 @@ enum service_forward writes_wait(struct forward_shard *own, struct forward_clien
         return forward_retry(own, session, FORWARD_LATER_US);
     if (!window_open(own, client, nodes)) return SERVICE_FORWARD_DONE;
     client->window->flags = REQUEST_COUNTS;
+    if (session->home_written) client->window->home_node = (uint8_t)own->home;
     for (uint64_t left = nodes; left; left &= left - 1)
         request_write(&client->window->streams[forward_first(left)]->bytes, call);
     own->sent++;

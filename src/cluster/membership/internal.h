@@ -45,6 +45,7 @@ struct target {
     int64_t tried_ms, backoff_ms;
     int64_t reached_ms; /* when it was linked last, or named */
     bool is_used, is_dialling;
+    bool is_heard; /* a seed: its table has been joined, or it is this node */
 };
 
 enum link_phase { LINK_FREE, LINK_GREETING, LINK_OPEN };
@@ -145,7 +146,8 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
 void links_expire(struct membership *m);
 void links_dial(struct membership *m);
 void links_gossip(struct membership *m);
-bool links_reach_all(struct membership *m); /* seeds and members */
+bool links_have_heard_seeds(struct membership *m); /* but for those that have left */
+bool links_reach_all(struct membership *m);        /* seeds and members */
 
 /* routes.c */
 void routes_add_link(struct membership *m, struct link *link);

@@ -1,6 +1,8 @@
 /* Links: whom to dial and when, which links are refused, and when one is dead. */
 #include "cluster/membership/internal.h"
 
+#include "base/mutant.h"
+
 struct link *links_find(struct membership *m, uint64_t id)
 {
     struct link *link = &m->links[id % LINKS_MAX];
@@ -27,6 +29,31 @@ static bool is_forgotten(const struct membership *m, unsigned target)
 static bool is_reached(struct membership *m, const struct target *target)
 {
     return target->origin == m->status.origin || links_find_open(m, target->origin);
+}
+
+static bool is_of_former_member(const struct membership *m, const struct member_address *address)
+{
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const struct member_entry *entry = &m->status.table.entries[node];
+        if (entry->flags & MEMBER_IS_FORGOTTEN && entry->address.port == address->port &&
+            !strcmp(entry->address.host, address->host))
+            return true;
+    }
+    return false;
+}
+
+bool links_have_heard_seeds(struct membership *m)
+{
+    bool has_all = true;
+    for (unsigned i = 0; i < m->options.seed_count; i++) {
+        struct target *seed = &m->targets[FIRST_SEED + i];
+        if (seed->is_heard) continue;
+        const struct link *link = links_find_open(m, seed->origin);
+        seed->is_heard = seed->origin == m->status.origin || (link && link->peer_state != MEMBERSHIP_LOADING);
+        if (MUTANT(home_founds_unheard)) seed->is_heard = seed->origin != 0;
+        has_all &= seed->is_heard || (m->status.forgotten && is_of_former_member(m, &seed->address));
+    }
+    return has_all;
 }
 
 bool links_reach_all(struct membership *m)

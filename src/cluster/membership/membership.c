@@ -124,6 +124,7 @@ static void claim_entry(struct membership *m)
         m->options.endpoint};
     memcpy(own.zone, m->options.zone, sizeof own.zone);
     if (m->status.drains) own.flags |= MEMBER_IS_DRAINING;
+    if (m->options.is_witness) own.flags |= MEMBER_IS_WITNESS;
     if (!own.address.host[0]) memcpy(own.address.host, m->observed_host, sizeof own.address.host);
     if (m->status.state == MEMBERSHIP_SERVING) own.flags |= MEMBER_IS_SERVING;
     if (m->options.has_automatic_id) own.flags |= MEMBER_HAS_AUTOMATIC_ID;
@@ -195,6 +196,11 @@ static void update_status(struct membership *m)
     struct membership_status *status = &m->status;
     uint64_t nodes = member_table_nodes(&status->table), self = node_bit(own_node(m)), silent = 0;
     bool alone = is_alone(m, nodes);
+    status->nodes = nodes;
+    status->forgotten = 0;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (status->table.entries[node].flags & MEMBER_IS_FORGOTTEN) status->forgotten |= node_bit(node);
+    status->has_all_seeds = links_have_heard_seeds(m);
     uint64_t members = m->has_repaired || alone ? nodes | status->linked | self : UINT64_MAX;
     for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
         if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;

@@ -92,7 +92,7 @@ enum membership_cause {
 struct membership_options {
     uint64_t origin;     /* from origin_id(); the node ID is not 0 */
     uint64_t cluster_id; /* used if it serves before it learns one. Not 0; let it grow with the wall clock */
-    bool has_automatic_id;
+    bool has_automatic_id, is_witness;
     unsigned databases;
     uint64_t backlog_bytes;
     int64_t start_wait_ms;
@@ -193,6 +193,8 @@ struct membership_status {
     enum membership_health health;
     uint64_t origin;
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
+    uint64_t nodes, forgotten;        /* by the table */
+    bool has_all_seeds;               /* each has sent its table, has left, or is this node */
     bool drains;
     struct member_table table;
 };

@@ -4,7 +4,9 @@
 #include "base/crc.h"
 #include "crdt/lattice/codec.h"
 
-#define ALL_FLAGS     (MEMBER_IS_SERVING | MEMBER_HAS_AUTOMATIC_ID | MEMBER_IS_FORGOTTEN | MEMBER_IS_DRAINING)
+#define ALL_FLAGS                                                                                            \
+    (MEMBER_IS_SERVING | MEMBER_HAS_AUTOMATIC_ID | MEMBER_IS_FORGOTTEN | MEMBER_IS_DRAINING |                \
+     MEMBER_IS_WITNESS)
 #define HAS_PLACEMENT 8 /* flags of the encoding only */
 #define HAS_ENDPOINT  32
 #define HAS_CONSOLE   64

@@ -28,7 +28,7 @@ struct member_address {
 
 /* Further ways to reach a node. */
 struct member_endpoint {
-    uint16_t tls_port;     /* this and the host name: only with `cluster-enabled` */
+    uint16_t tls_port;     /* 0: it has none */
     uint16_t console_port; /* 0: it has no web console */
     uint16_t console_has_tls;
     char hostname[MEMBER_ADDRESS_HOST_MAX];
@@ -39,6 +39,7 @@ enum member_flag {
     MEMBER_HAS_AUTOMATIC_ID = 2,
     MEMBER_IS_FORGOTTEN = 4,
     MEMBER_IS_DRAINING = 16,
+    MEMBER_IS_WITNESS = 128,
 };
 
 struct member_entry {

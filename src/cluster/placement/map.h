@@ -35,6 +35,7 @@ struct placement_map {
     unsigned factor; /* 0: all */
     bool is_partial; /* some member lacks some partition, or is meant to. If not, `served` is all of them */
     uint64_t members, linked, draining; /* `linked` includes this node */
+    uint64_t witnesses;                 /* members that are assigned nothing */
     uint64_t absent;                    /* members that have been out of reach for longer than the grace */
     struct bitmap256 served;            /* by this node */
     char zones[ORIGIN_NODES][MEMBER_ZONE_MAX];

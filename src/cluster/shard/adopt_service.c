@@ -399,7 +399,7 @@ static void background(struct shard *shard)
     const enum adoption_phase phase = adoption_phase(node->cluster);
     int error = 0;
     own->has_more = false;
-    if (shard_index(shard) != 0 || atomic_load(&node->stop) || shard_config(shard)->export_file.len) return;
+    if (shard_index(shard) != 0 || atomic_load(&node->stop)) return;
     if (phase == ADOPTION_LOADING && !load_is_under_way(node) && !shard_has_mode(shard, SHARD_LOADING))
         end_loading(shard);
     if (phase == ADOPTION_FOLLOWS) adopt_follow(shard, &own->following);
@@ -472,8 +472,8 @@ static int64_t due_us(const struct shard *shard)
 {
     const struct adopt_shard *own = own_state(shard);
     const enum adoption_phase phase = adoption_phase(cluster_of(shard));
-    if (own->has_more || (phase == ADOPTION_LOADING && !shard_index(shard) &&
-                          !shard_has_mode(shard, SHARD_LOADING) && !shard_config(shard)->export_file.len))
+    if (own->has_more ||
+        (phase == ADOPTION_LOADING && !shard_index(shard) && !shard_has_mode(shard, SHARD_LOADING)))
         return SERVICE_AT_ONCE;
     const bool polls = shard_index(shard) == 0 && phase > ADOPTION_SURVEYS && phase < ADOPTION_SPREADS;
     if (!polls && forward_is_idle(own->forwarder)) return INT64_MAX;

@@ -4,6 +4,7 @@
 #include "base/crc.h"
 #include "base/mutant.h"
 #include "cluster/shard/adopt.h"
+#include "cluster/shard/home.h"
 #include "command/string/msetex.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
@@ -103,6 +104,11 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 {
     struct peers_shard *own = state;
     const struct cluster_partition *part = &own->cluster->partitions[record->partition];
+    if (UNLIKELY(record->is_home)) {
+        home_take_record(shard, record);
+        return false;
+    }
+    home_note_stray(shard, own->cluster, record);
     if (UNLIKELY(!part->is_active)) return false;
     if (UNLIKELY(own->is_visiting && part->receiver)) count_joined_key(own, record);
     if (UNLIKELY(part->hot_table != NULL))
@@ -200,17 +206,29 @@ static int64_t suspended_since_ms(const struct peers_shard *own)
 
 /* ---- commands ---- */
 
-static void note_claim(struct cluster *cluster, const struct command_context *ctx)
+static bool is_claim(const struct command_context *ctx)
 {
-    if (atomic_load_explicit(&cluster->claim, memory_order_relaxed)) return;
-    int options_at = ctx->argc;
-    if (ctx->command->handler == cmd_set) options_at = 3;
-    if (ctx->command->handler == cmd_msetex) options_at = msetex_options_at(ctx->argv, ctx->argc);
-    bool claims = ctx->command->handler != cmd_set && ctx->command->handler != cmd_msetex;
-    for (int i = options_at; options_at && !claims && i < ctx->argc; i++)
-        claims =
-            command_arg_is(ctx, i, "NX") || command_arg_is(ctx, i, "IFEQ") || command_arg_is(ctx, i, "IFDEQ");
-    if (claims) atomic_store(&cluster->claim, ctx->command->full_name);
+    if (ctx->in_script || (ctx->command->handler != cmd_set && ctx->command->handler != cmd_msetex))
+        return true;
+    const int options_at = ctx->command->handler == cmd_set ? 3 : msetex_options_at(ctx->argv, ctx->argc);
+    for (int i = options_at; options_at && i < ctx->argc; i++)
+        if (command_arg_is(ctx, i, "NX") || command_arg_is(ctx, i, "IFEQ") || command_arg_is(ctx, i, "IFDEQ"))
+            return true;
+    return false;
+}
+
+static __attribute__((noinline)) void note_claims(const struct shard *shard,
+                                                  const struct command_context *ctx)
+{
+    struct command_keys keys;
+    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++) {
+        for (uint32_t k = 0; k < range->count; k++) {
+            const struct slice name = ctx->argv[range->first + k * range->step];
+            if (home_keys_classify(ctx->home_keys, name) == KEY_ORDINARY)
+                claims_note(&shard_node(shard)->cluster->claims, ctx->db, name, shard_monotonic_us(shard));
+        }
+    }
 }
 
 static bool reserve(const struct shard *shard, const struct session *session,
@@ -219,7 +237,8 @@ static bool reserve(const struct shard *shard, const struct session *session,
     struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 partitions = {0};
     if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(ctx)) return false; /* M1 of placement/map.h */
-    if (ctx->command->flags & COMMAND_CLAIMS) note_claim(cluster, ctx);
+    if (UNLIKELY(ctx->uses_home) && !ctx->env->peers) return true;               /* it has only home keys */
+    if ((ctx->command->flags & COMMAND_CLAIMS || ctx->in_script) && is_claim(ctx)) note_claims(shard, ctx);
     if (ctx->partition) return crdt_reserve(cluster->partitions[ctx->partition->id].crdt);
     dispatch_partitions(shard, session, ctx->command, ctx->argv, ctx->argc, &partitions);
     for (int p = bitmap_next(&partitions, 0); p >= 0; p = bitmap_next(&partitions, (unsigned)p + 1))

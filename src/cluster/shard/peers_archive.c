@@ -10,6 +10,7 @@ static void copy_vector(struct cluster *cluster, unsigned partition)
     if (seen->failed) buffer_free(seen);
     buffer_clear(seen);
     crdt_export_seen(cluster->partitions[partition].crdt, seen);
+    if (partition == HOME_PARTITION) cluster->archive_vectors.home = cluster->home.store->mark;
     shared_drop(&cluster->archive_wants, partition);
 }
 

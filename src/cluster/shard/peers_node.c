@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/shard/adopt.h"
+#include "cluster/shard/home.h"
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
 #include "persist/wal/log.h"
@@ -85,6 +86,7 @@ void peers_configure(struct cluster *cluster, const struct config *config)
     atomic_store(&cluster->evicts,
                  config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
     atomic_store(&cluster->spread.grace_ms, config->cluster_grace_ms);
+    atomic_store(&cluster->claims.hides_from_log, config->hide_user_data_from_log);
     atomic_store(&cluster->is_logged, persist_logs(config));
     atomic_store(&cluster->is_stored, persist_is_on(config));
     snprintf(path, sizeof path, "%s/" LOG_FOLDER "/members", config->dir.len ? config->dir.ptr : ".");
@@ -134,10 +136,19 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .ask_to_store = ask_to_store,
                                 .look_at_storing = look_at_storing};
     int code = 0;
+    char reason[CONFIG_ERROR_MAX];
+    if (!home_keys_check(config_text_slice(&config->cluster_home_keys), reason, sizeof reason)) {
+        snprintf(error, error_len, "cluster-home-keys: %s", reason);
+        return false;
+    }
     if (!config->cluster_node_id && config->cluster_seeds.len)
         say(node, CONFIG_LOG_WARNING, "cluster-seeds" RUNS_ALONE);
     else if (!config->cluster_node_id && config->cluster_replication_factor)
         say(node, CONFIG_LOG_WARNING, "cluster-replication-factor" RUNS_ALONE);
+    if (!config->cluster_node_id && config->cluster_witness) {
+        snprintf(error, error_len, "cluster-witness needs a cluster-node-id");
+        return false;
+    }
     if (!config->cluster_node_id) return true;
     if (config->master_host[0]) {
         snprintf(error, error_len, "replicaof directive not allowed in cluster mode");
@@ -157,7 +168,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
     node->subscribers = node->cluster->subscribers;
     peers_configure(node->cluster, config);
     snprintf(error, error_len, "no memory or address space for the cluster");
-    return create_crdts(node) && adopt_open(node->cluster);
+    return create_crdts(node) && home_open(node, config) && adopt_open(node->cluster);
 }
 
 void peers_stop(struct node *node)
@@ -179,6 +190,7 @@ void peers_close(struct node *node)
         crdt_destroy(cluster->partitions[p].crdt);
     }
     adopt_close(cluster);
+    home_close(node);
     cluster_destroy(cluster);
     node->cluster = NULL;
     node->subscribers = NULL;

@@ -63,7 +63,7 @@ void cmd_cluster_drain(struct command_context *ctx)
         return;
     }
     const struct placement_map *map = peers_state(ctx->shard)->map;
-    const uint64_t takers = map->linked & ~map->draining & ~(UINT64_C(1) << cluster->node);
+    const uint64_t takers = map->linked & ~map->draining & ~map->witnesses & ~(UINT64_C(1) << cluster->node);
     if (!drains && (ctx->argc > 3 || !command_arg_is(ctx, 2, "CANCEL"))) {
         command_error_syntax(ctx);
     } else if (drains && cluster->is_causal) {

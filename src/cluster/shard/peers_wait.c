@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "cluster/shard/home.h"
 #include "replication/primary/followers.h"
 #include "session/waiter.h"
 
@@ -32,17 +33,23 @@ static int64_t count_holders(const struct placement_map *map, const struct sessi
 int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset)
 {
     const struct cluster *cluster = node->cluster;
+    uint64_t members = 0;
     uint64_t nodes = 0;
     if (!cluster) return 0;
     for (unsigned id = 1; id < ORIGIN_NODES; id++) {
         const struct cluster_member *member = &cluster->nodes[id];
         if (id == cluster->node || atomic_load(&member->state) != CLUSTER_MEMBER_SERVES) continue;
+        members |= UINT64_C(1) << id;
         if (session->told ? atomic_load(&member->acked) >= session->told : atomic_load(&member->is_linked))
             nodes |= UINT64_C(1) << id;
     }
     const struct placement_map *map = peers_state(session->shard)->map;
     if (session->awaited_nodes) return __builtin_popcountll(nodes & session->awaited_nodes);
-    return map->is_partial ? count_holders(map, session, nodes) : __builtin_popcountll(nodes);
+    if (session->home_written)
+        nodes = home_nodes_with(session->shard, session->home_written) & (session->told ? nodes : members);
+    const bool has_only_home_keys = session->home_written && bitmap_is_empty(&session->written);
+    return map->is_partial && !has_only_home_keys ? count_holders(map, session, nodes)
+                                                  : __builtin_popcountll(nodes);
 }
 
 /* ---- tokens ---- */
@@ -109,7 +116,8 @@ void cmd_wait(struct command_context *ctx)
     /* What its own transaction or script has written is sent when that ends. */
     const struct shard *shard = ctx->shard;
     wait.offset = followers_offset(shard_node(shard));
-    bool is_unsent = sink_is_dirty(shard, &peers_service) || sink_is_dirty(shard, &followers_service);
+    bool is_unsent = sink_is_dirty(shard, &peers_service) || sink_is_dirty(shard, &followers_service) ||
+                     sink_is_dirty(shard, &home_service);
     int64_t count = is_unsent ? 0 : wait_count_copies(shard_node(shard), ctx->session, wait.offset);
     if (count >= wait.peers || !command_wait(ctx, &wait)) reply_integer(ctx->reply, count);
 }

@@ -21,6 +21,7 @@ static struct redirect_shard *own_state(const struct shard *shard)
 
 struct key_survey {
     const struct bitmap256 *served;
+    const struct home_keys *home_keys;
     int slot; /* of the last key; -1: there is none */
     bool has_several_slots, lacks_key;
 };
@@ -28,6 +29,7 @@ struct key_survey {
 static void survey_key(struct key_survey *survey, struct slice name)
 {
     const int slot = key_slot(name.ptr, name.len);
+    if (home_keys_classify(survey->home_keys, name)) return; /* it is forwarded */
     survey->has_several_slots |= survey->slot >= 0 && survey->slot != slot;
     survey->lacks_key |= !bitmap_has(survey->served, PARTITION_OF_SLOT(slot));
     survey->slot = slot;
@@ -100,7 +102,8 @@ static enum service_forward forward(struct shard *shard, struct session *session
     session->visible = flushes ? &own->served : &own->primary;
     if (!peers_state(shard)->map->is_partial) return SERVICE_RUNS_HERE;
 
-    struct key_survey survey = {.served = &own->served, .slot = -1};
+    struct key_survey survey = {
+        .served = &own->served, .home_keys = shard_context(shard)->home_keys, .slot = -1};
     if (runs_queue)
         survey_transaction(&survey, session);
     else

@@ -23,7 +23,7 @@ void topology_take(const struct shard *shard, struct topology *topology)
     topology->self = cluster ? cluster->node : LONE_NODE;
     topology->members = topology->reachable = UINT64_C(1) << topology->self;
     if (cluster) {
-        topology->members |= peers_state(shard)->map->members;
+        topology->members |= peers_state(shard)->map->members & ~peers_state(shard)->map->witnesses;
         topology->reachable |= peers_state(shard)->map->linked;
     }
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
@@ -83,14 +83,11 @@ static void describe_member(const struct cluster_member *member, struct endpoint
     endpoint->bus_port = atomic_load(&member->port);
 }
 
-void topology_endpoint(const struct session *session, unsigned node, struct endpoint *endpoint)
+void topology_describe(const struct shard *shard, unsigned node, struct endpoint *endpoint)
 {
-    const struct node *server = shard_node(session->shard);
-    const struct config *config = shard_config(session->shard);
+    const struct node *server = shard_node(shard);
+    const struct config *config = shard_config(shard);
     const struct cluster *cluster = server->cluster;
-    *endpoint = (struct endpoint){0};
-    const uint16_t local_port = split_local_address(session, endpoint->ip);
-    endpoint->is_tls = config->tls_port && local_port == config->tls_port;
     if (!cluster || node == cluster->node) describe_self(config, endpoint);
     if (cluster && (node != cluster->node || cluster_has_member(cluster, node)))
         describe_member(&cluster->nodes[node], endpoint);
@@ -98,6 +95,15 @@ void topology_endpoint(const struct session *session, unsigned node, struct endp
         peers_write_id(cluster, node, endpoint->id);
     else
         memcpy(endpoint->id, server->run_id, sizeof endpoint->id);
+}
+
+void topology_endpoint(const struct session *session, unsigned node, struct endpoint *endpoint)
+{
+    const struct config *config = shard_config(session->shard);
+    *endpoint = (struct endpoint){0};
+    const uint16_t local_port = split_local_address(session, endpoint->ip);
+    endpoint->is_tls = config->tls_port && local_port == config->tls_port;
+    topology_describe(session->shard, node, endpoint);
 }
 
 const char *topology_preferred_host(const struct config *config, const struct endpoint *endpoint)

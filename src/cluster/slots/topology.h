@@ -15,7 +15,7 @@
 /* Sets of nodes have a bit for each node ID. */
 struct topology {
     unsigned self;
-    uint64_t members, reachable;
+    uint64_t members, reachable;        /* `members` has this node, and no other witness */
     uint8_t primaries[PARTITION_COUNT]; /* 0: no reachable node serves it */
 };
 
@@ -38,6 +38,8 @@ unsigned topology_primary(const struct shard *shard, unsigned partition); /* 0: 
 bool topology_next_range(const struct topology *topology, struct slot_range *range);
 
 void topology_endpoint(const struct session *session, unsigned node, struct endpoint *endpoint);
+/* The same without a client. The caller has zeroed `endpoint` and set `is_tls`. */
+void topology_describe(const struct shard *shard, unsigned node, struct endpoint *endpoint);
 /* By cluster-preferred-endpoint-type. Empty: the client should keep the host that it has connected to. */
 const char *topology_preferred_host(const struct config *config, const struct endpoint *endpoint);
 

@@ -1,6 +1,7 @@
 /* Digests; see digest.h. Two ways to take a piece of data in: `mix` keeps the order of pieces, `blend`
  * (exclusive or) does not. Tests: test/blackbox/server_commands_test.py compares with a real Redis. */
 #include "command/key/digest.h"
+#include "store/home.h"
 
 #include <string.h>
 #include "base/number.h"
@@ -136,11 +137,14 @@ void digest_all(uint8_t digest[SHA1_BYTES], struct partition *const *partitions,
     for (uint16_t db = 0; db < databases; db++) {
         uint64_t keys = 0;
         for (int p = 0; p < PARTITION_COUNT; p++) keys += partition_keys(partitions[p], (uint8_t)db);
-        if (!keys) continue;
+        struct partition *home = partitions[HOME_PARTITION]->home;
+        if (home) partition_hold(home, partitions[HOME_PARTITION]->env);
+        if (!keys && !(home && partition_keys(home, (uint8_t)db))) continue;
         mix_number(digest, db);
-        for (int p = 0; p < PARTITION_COUNT; p++) {
+        for (int p = 0; p < PARTITION_COUNT + (home != NULL); p++) {
+            struct partition *partition = p < PARTITION_COUNT ? partitions[p] : home;
             uint64_t cursor = 0;
-            do cursor = partition_scan(partitions[p], (uint8_t)db, cursor, take_key, digest);
+            do cursor = partition_scan(partition, (uint8_t)db, cursor, take_key, digest);
             while (cursor);
         }
     }

@@ -11,6 +11,9 @@
  *     46    43                  29 28                     8 7         0
  *     | 1 | | node and hash seed | top 21 bits of position | partition |
  *
+ * On a cluster member the home keys follow those of HOME_PARTITION. There the first bit of a position says
+ * which of the two tables it is in.
+ *
  * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
  * by test/differential; test/unit/command_scan_test.c.
  */
@@ -90,7 +93,7 @@ static bool parse_scan_options(struct command_context *ctx, struct scan_options 
  * look at the key count after a SCAN. */
 static void bury_dead(struct command_context *ctx, struct partition *partition)
 {
-    bool stay = ctx->env->expiry_paused || ctx->env->expired_stay;
+    bool stay = ctx->env->expiry_paused || ctx->env->expired_stay || partition_is_home_replica(partition);
     if (!stay && partition_next_expiry_ms(partition) <= ctx->now_ms)
         partition_expire(partition, EXPIRE_STEPS);
 }
@@ -113,6 +116,13 @@ static uint64_t position_of(const struct command_context *ctx, uint64_t cursor)
     return scan_cursor_position(cursor / PARTITION_COUNT, POSITION_BITS);
 }
 
+/* A position as the cursor has it. */
+static uint64_t folded(const struct partition *partition, uint64_t at)
+{
+    if (!partition->home && !partition->is_home) return at;
+    return (uint64_t)partition->is_home << 63 | at >> 1;
+}
+
 /* Shows keys from `cursor` on until enough were seen; returns the next cursor. At most `limit` partitions are
  * entered: others are not held. */
 static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned limit,
@@ -125,14 +135,23 @@ static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned
     uint64_t wanted = (uint64_t)walk->options->count;
     uint64_t turns_left =
         wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + PARTITION_COUNT; /* of empty buckets */
+    struct partition *table = ctx->partitions[partition];
     if (end > PARTITION_COUNT) end = PARTITION_COUNT;
+    if (table->home && partition < end) {
+        if (at >> 63) table = &command_home(ctx)->partition;
+        at <<= 1;
+    }
     while (partition < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
         const bool is_visible = command_sees(ctx, partition);
-        if (is_visible) bury_dead(ctx, ctx->partitions[partition]);
-        at = is_visible ? partition_scan(ctx->partitions[partition], ctx->db, at, show_key, walk) : 0;
-        if (at == 0) partition++;
-        advanced |= at == 0 || scan_cursor_advances(from, at, bits);
+        if (is_visible) bury_dead(ctx, table);
+        at = is_visible ? partition_scan(table, ctx->db, at, show_key, walk) : 0;
+        if (at == 0 && table->home && is_visible && partition_keys(table->home, ctx->db))
+            table = &command_home(ctx)->partition;
+        else if (at == 0)
+            table = ctx->partitions[++partition % PARTITION_COUNT];
+        advanced |= at == 0 || scan_cursor_advances(from, folded(table, at), bits);
     }
+    at = folded(table, at);
     while (partition < PARTITION_COUNT && !command_sees(ctx, partition)) partition++;
     if (partition == (MUTANT(scan_ends_with_shard) ? end : PARTITION_COUNT)) return 0;
     cursor = scan_cursor_of(at, bits) * PARTITION_COUNT + partition;
@@ -169,9 +188,10 @@ void cmd_scan(struct command_context *ctx)
     put_before(ctx->reply, start, cursor, walk.shown);
 }
 
-static uint64_t visible_keys(const struct command_context *ctx, int partition)
+static uint64_t visible_keys(const struct command_context *ctx, int index)
 {
-    return command_sees(ctx, (unsigned)partition) ? partition_keys(ctx->partitions[partition], ctx->db) : 0;
+    const struct partition *partition = command_table_at(ctx, index);
+    return partition ? partition_keys(partition, ctx->db) : 0;
 }
 
 void cmd_keys(struct command_context *ctx)
@@ -180,13 +200,14 @@ void cmd_keys(struct command_context *ctx)
     struct scan_walk walk = {.reply = ctx->reply, .options = &options};
     if (slice_equal(options.pattern, SLICE("*"))) options.pattern.ptr = NULL;
     uint64_t all = 0;
-    for (int p = 0; p < PARTITION_COUNT; p++) all += visible_keys(ctx, p);
+    for (int p = 0; p < COMMAND_TABLES; p++) all += visible_keys(ctx, p);
     size_t mark = reply_defer(ctx->reply, all);
-    for (int p = 0; p < PARTITION_COUNT; p++) {
+    for (int p = 0; p < COMMAND_TABLES; p++) {
         uint64_t at = 0;
-        if (!command_sees(ctx, (unsigned)p)) continue;
-        bury_dead(ctx, ctx->partitions[p]);
-        do at = partition_scan(ctx->partitions[p], ctx->db, at, show_key, &walk);
+        struct partition *partition = command_table_at(ctx, p);
+        if (!partition) continue;
+        bury_dead(ctx, partition);
+        do at = partition_scan(partition, ctx->db, at, show_key, &walk);
         while (at);
     }
     reply_close_array(ctx->reply, mark, walk.shown);
@@ -209,10 +230,10 @@ static void draw_key(void *context, struct entry *entry)
 static void reply_live_key(struct command_context *ctx, int first)
 {
     struct drawing drawing = {.prng = ctx->env->prng};
-    for (int i = 0; i < PARTITION_COUNT && !drawing.seen; i++) {
-        struct partition *partition = ctx->partitions[(first + i) % PARTITION_COUNT];
+    for (int i = 0; i < COMMAND_TABLES && !drawing.seen; i++) {
+        struct partition *partition = command_table_at(ctx, (first + i) % COMMAND_TABLES);
         uint64_t at = 0;
-        if (!visible_keys(ctx, partition->id)) continue;
+        if (!visible_keys(ctx, (first + i) % COMMAND_TABLES)) continue;
         do at = partition_scan(partition, ctx->db, at, draw_key, &drawing);
         while (at);
     }
@@ -228,7 +249,7 @@ void cmd_randomkey(struct command_context *ctx)
     struct entry entry;
     for (int tries = 0;; tries++) {
         uint64_t keys = 0;
-        for (int p = 0; p < PARTITION_COUNT; p++) keys += visible_keys(ctx, p);
+        for (int p = 0; p < COMMAND_TABLES; p++) keys += visible_keys(ctx, p);
         if (!keys) {
             reply_null(ctx->reply);
             return;
@@ -237,7 +258,7 @@ void cmd_randomkey(struct command_context *ctx)
         int p = 0;
         while (pick >= visible_keys(ctx, p)) pick -= visible_keys(ctx, p++);
         bool dead;
-        if (!partition_random(ctx->partitions[p], ctx->db, &entry, &dead)) continue; /* all has expired now */
+        if (!partition_random(command_table_at(ctx, p), ctx->db, &entry, &dead)) continue; /* all expired */
         if (dead && ctx->env->peers) {
             reply_live_key(ctx, p);
             return;

@@ -116,7 +116,7 @@ static int create_group(struct entry *entry, struct slice name, struct stream_id
     static const struct stream_state empty;
     int result = mutate_reserve_pending(entry, 1, name.len, 0);
     if (result == VALUE_OK && !entry->item) result = mutate_stream_set(entry, &empty);
-    if (result == VALUE_OK && entry->partition->env->peers) id = within(&entry->value, id);
+    if (result == VALUE_OK && partition_peers(entry->partition)) id = within(&entry->value, id);
     if (result == VALUE_OK) result = mutate_group_create(entry, name, id, entries_read);
     mutate_release(entry->partition->env);
     return result;
@@ -153,7 +153,7 @@ static bool set_group(struct entry *entry, struct stream_group *group, struct st
                       int64_t entries_read)
 {
     const struct value *stream = &entry->value;
-    if (LIKELY(!entry->partition->env->peers)) {
+    if (LIKELY(!partition_peers(entry->partition))) {
         mutate_group_set(entry, group, id, entries_read);
         return true;
     }

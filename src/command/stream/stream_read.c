@@ -178,7 +178,7 @@ static void begin_stream(struct command_context *ctx, const struct read *read, i
 /* The next one that may be given. Beside peers others may still come before a new one. */
 static bool next_ripe(const struct entry *entry, struct stream_iter *iter, struct stream_entry *each)
 {
-    const struct store_peers *peers = entry->partition->env->peers;
+    const struct store_peers *peers = partition_peers(entry->partition);
     if (!stream_iter_next(iter, each)) return false;
     return LIKELY(!peers) || !peers->holds_back ||
            !peers->holds_back(peers->context, entry,

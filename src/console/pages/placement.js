@@ -66,6 +66,8 @@ function progress(node) {
         .filter(Boolean).join(', ');
 }
 
+const role = (node) => [node.home && 'home', node.witness && 'witness'].filter(Boolean).join(', ');
+
 const consoleLink = (node) => node.console
     && h('a', { href: `${node.console}#/nodes`, 'aria-label': `Console of node ${node.id}` }, 'Console');
 
@@ -74,6 +76,7 @@ export async function map() {
     return [table('Partitions', [
         ['Zone', (node) => readable(node.zone) || '–', 'tight'],
         ['Node', (node) => h('b', node.id)],
+        ...(nodes.some(role) ? [['Role', role, 'tight']] : []),
         ['State', (node) => badge(node.state, TONES[node.state] ?? 'critical'), 'tight'],
         [`Partitions 0 to ${PARTITIONS - 1}`, strip, 'rest'],
         ['Serves', (node) => having(node, SERVED), 'number'],

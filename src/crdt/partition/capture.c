@@ -180,7 +180,7 @@ void capture_change(struct open_key *k, struct change *change, struct cell *mine
     if (is_whole ? k->note.cells || k->note.entries[ITEM_STRING] || !k->store_leads
                  : cells_has_other_types(k, change->type)) {
         buffer_append(&leaving.cells, change->more.ptr, change->more.len);
-        cells_each(k, k->store_leads ? CELLS_HIDDEN : CELLS_ALL, write_left, &leaving);
+        cells_each(k, cells_concerned(k, is_whole, change->type), write_left, &leaving);
         change->more = buffer_contents(&leaving.cells);
         k->failed |= leaving.cells.failed;
     }

@@ -240,7 +240,8 @@ void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, 
     if (!(which & CELLS_HIDDEN)) return;
     cells_get_hidden(k, ITEM_STRING, SLICE(""), &walk.cell);
     walk_cell(&walk, ITEM_STRING, SLICE(""));
-    if (k->note.cells) side_each_cell(k->crdt, &k->key, walk_hidden, &walk);
+    if (k->note.cells && (which & CELLS_HIDDEN) == CELLS_HIDDEN)
+        side_each_cell(k->crdt, &k->key, walk_hidden, &walk);
 }
 
 struct editing {
@@ -273,7 +274,7 @@ static bool edit_cell(void *context, enum item_type type, struct slice name, str
 void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
 {
     struct editing editing = {.k = k, .visit = visit, .context = context, .skips_empty = which == CELLS_ALL};
-    CHECK(!k->store_leads || which == CELLS_HIDDEN);
+    CHECK(!k->store_leads || !(which & CELLS_INLINE));
     cells_each(k, which & CELLS_INLINE, edit_cell, &editing);
     editing.skips_empty = false;
     cells_each(k, which & CELLS_HIDDEN, edit_cell, &editing);
@@ -297,6 +298,16 @@ bool cells_has_other_types(const struct open_key *k, enum item_type type)
     for (unsigned other = 0; other < ITEM_TYPE_COUNT; other++)
         if (other != type && k->note.entries[other]) return true;
     return false;
+}
+
+/* A DEL's tombstone stays until it is stable. A collection that follows it is not walked for each change. */
+enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum item_type type)
+{
+    bool is_only_string = !is_whole && type != ITEM_STRING && key_shows(k, type);
+    for (unsigned other = ITEM_STRING + 1; other < ITEM_TYPE_COUNT; other++)
+        is_only_string &= other == type || !k->note.entries[other];
+    if (is_only_string) return CELLS_STRING;
+    return k->store_leads ? CELLS_HIDDEN : CELLS_ALL;
 }
 
 struct contest {

@@ -234,9 +234,11 @@ void change_join(struct open_key *k, const struct vector *known, const struct ch
     struct joining joining = {.k = k, .known = known, .their_seen = their_seen, .change = change};
     struct named_cell named;
     expiry_join(k->crdt->origins, &k->expiry, change->expiry);
-    if (needs_all_cells(k, change))
-        cells_edit(k, k->store_leads ? CELLS_HIDDEN : CELLS_ALL, remove_seen, &joining);
-    else if (change->scope == CHANGE_RANGE && k->entry->item && !k->store_leads)
+    const enum cells_which edited = needs_all_cells(k, change)
+                                        ? cells_concerned(k, change->scope == CHANGE_KEY, change->type)
+                                        : CELLS_NONE;
+    if (edited) cells_edit(k, edited, remove_seen, &joining);
+    if (change->scope == CHANGE_RANGE && !(edited & CELLS_INLINE) && k->entry->item && !k->store_leads)
         remove_range(&joining);
     if (mine)
         join_held(&joining, change->type, change->name, mine, change->cell, scope_in(change, change->type));

@@ -322,13 +322,16 @@ void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name
 /* Adds an EDIT that is newer than note.text_tip. The store has its result. */
 void cells_append_edit(struct open_key *k, const struct cell_entry *edit);
 void cells_put_each(struct open_key *k, struct slice named_cells);
-enum cells_which { CELLS_INLINE = 1, CELLS_HIDDEN = 2, CELLS_ALL = 3 }; /* hidden: in the side table */
+/* Hidden cells are in the side table. CELLS_STRING is only the hidden string. */
+enum cells_which { CELLS_NONE, CELLS_INLINE = 1, CELLS_STRING = 2, CELLS_HIDDEN = 6, CELLS_ALL = 7 };
 /* Returns true if it has changed the cell, which counts only in cells_edit(). It must not change the key. */
 typedef bool cells_visit(void *context, enum item_type type, struct slice name, struct cell *cell);
 void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
 /* May visit a cell twice, with the same contents. */
 void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
 bool cells_has_other_types(const struct open_key *k, enum item_type type);
+/* The cells to go through for a change that concerns more than those that it names. */
+enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum item_type type);
 void cells_choose_type(struct open_key *k);
 
 /* ---- change.c ---- */

@@ -39,6 +39,9 @@ void coverage_make(const struct member_vectors *vectors, struct coverage *out)
     out->count = 0;
     for (uint32_t alias = 1; alias <= last_alias; alias++)
         if (out->entries[alias].newest) out->entries[out->count++] = out->entries[alias];
+    if (vectors->home.term)
+        out->entries[out->count++] =
+            (struct coverage_entry){COVERAGE_HOME, vectors->home.term, vectors->home.index};
 }
 
 uint64_t coverage_find_lacking(const struct coverage *archived, const struct member_vectors *vectors,
@@ -48,6 +51,11 @@ uint64_t coverage_find_lacking(const struct coverage *archived, const struct mem
     uint64_t nodes = 0;
     for (uint32_t i = 0; i < archived->count; i++) {
         const struct coverage_entry *wanted = &archived->entries[i];
+        if (wanted->origin == COVERAGE_HOME) {
+            const struct home_mark mark = {.term = wanted->newest, .index = wanted->sum};
+            if (home_mark_is_before(&vectors->home, &mark)) nodes |= UINT64_C(1) << home_of_term(mark.term);
+            continue;
+        }
         uint32_t alias = 1;
         while (alias <= last_alias && scratch->entries[alias].origin != wanted->origin) alias++;
         if (alias > last_alias || scratch->entries[alias].newest < wanted->newest ||

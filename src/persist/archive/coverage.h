@@ -6,18 +6,23 @@
  * misses the second. A partition counts only up to the archive's newest time, which limits how far one that
  * is ahead can make up for another that is behind.
  *
+ * One more entry, whose origin is COVERAGE_HOME, has the term and the index of the home keys.
+ *
  * Pure. Tests: test/unit/archive_coverage_test.c. */
 #ifndef WEFT_PERSIST_ARCHIVE_COVERAGE_H
 #define WEFT_PERSIST_ARCHIVE_COVERAGE_H
 
 #include "base/buffer.h"
 #include "crdt/lattice/dot.h"
-#include "store/partition.h"
+#include "store/home.h"
+
+#define COVERAGE_HOME ORIGIN_NODES /* as an origin it would be of node 0, which does not exist */
 
 /* A member's encoded version vectors (crdt/lattice/vector.h). */
 struct member_vectors {
     const struct origins *origins;
     struct buffer seen[PARTITION_COUNT];
+    struct home_mark home;
 };
 
 struct coverage_entry {

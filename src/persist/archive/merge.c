@@ -7,6 +7,7 @@
 #include "config/config.h"
 #include "crdt/journal/snapshot.h"
 #include "crdt/repair/repair.h"
+#include "persist/wal/home_snapshot.h"
 #include "script/source_record.h"
 
 #define EXPORT_BYTES (1U << 20) /* of records, in one call */
@@ -32,8 +33,11 @@ struct merge {
     struct log_replay *replay;             /* into the last state */
     bool is_in_wal;
     struct script_sources libraries; /* of all states */
+    struct home_store *home;         /* the most advanced of all states; NULL: none */
+    struct home_store *last_home;    /* of the last state, until it is joined */
     /* The export. */
     struct journal_snapshot snapshot;
+    struct home_snapshot home_snapshot;
     struct log_chunks chunks;
     unsigned exported; /* partitions */
     bool is_exporting; /* the next one */
@@ -102,6 +106,8 @@ static void end_replay(struct merge *merge)
     if (merge->replay) log_replay_free(merge->replay);
     free(merge->replay);
     merge->replay = NULL;
+    home_store_destroy(merge->last_home);
+    merge->last_home = NULL;
 }
 
 struct merge *merge_create(const struct merge_options *options, int64_t now_ms)
@@ -123,6 +129,8 @@ void merge_destroy(struct merge *merge)
     if (!merge) return;
     end_replay(merge);
     if (merge->is_exporting) journal_snapshot_end(&merge->snapshot, true);
+    home_snapshot_end(&merge->home_snapshot);
+    home_store_destroy(merge->home);
     log_chunks_free(&merge->epochs, &merge->chunks);
     log_epochs_free(&merge->epochs);
     for (unsigned i = 0; i < merge->state_count; i++) {
@@ -151,7 +159,11 @@ bool merge_begin(struct merge *merge, struct bitmap256 wanted)
     merge->is_in_wal = false;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (bitmap_has(&wanted, p) && !add_partition(merge, state, p)) return false;
-    return true;
+    if (!bitmap_has(&wanted, HOME_PARTITION)) return true;
+    const struct merge_options *options = &merge->options;
+    merge->last_home = home_store_create(options->databases, options->memory, options->limit_bytes);
+    merge->replay->home.store = merge->last_home;
+    return merge->last_home || lacks_memory(merge);
 }
 
 bool merge_play(struct merge *merge, bool is_snapshot, const uint8_t *blocks, size_t len)
@@ -264,12 +276,22 @@ static bool repair(struct merge *merge, struct state *own, struct state *theirs,
     return has_joined;
 }
 
+/* Each member has all home keys, and two states of them are never mixed. */
+static void keep_newer_home(struct merge *merge)
+{
+    struct home_store *last = merge->last_home;
+    if (merge->home && !home_mark_is_before(&merge->home->mark, &last->mark)) return;
+    merge->last_home = merge->home;
+    merge->home = last;
+}
+
 bool merge_join(struct merge *merge, unsigned partition)
 {
     struct state *last = merge->states[merge->state_count - 1];
     if (!last->partitions[partition]) return true;
     if (!bitmap_has(&merge->replay->dotted, partition))
         return fail(merge, "the snapshot was not written by a cluster member");
+    if (partition == HOME_PARTITION) keep_newer_home(merge);
     if (!merge->result[partition]) {
         merge->result[partition] = last;
         return true;
@@ -285,6 +307,8 @@ uint64_t merge_count_keys(const struct merge *merge, unsigned partition)
     uint64_t keys = 0;
     for (unsigned db = 0; state && db < merge->options.databases; db++)
         keys += partition_keys(state->partitions[partition], (uint8_t)db);
+    for (unsigned db = 0; partition == HOME_PARTITION && merge->home && db < merge->options.databases; db++)
+        keys += partition_keys(&merge->home->partition, (uint8_t)db);
     return keys;
 }
 
@@ -326,6 +350,8 @@ static bool begin_partition(struct merge *merge, unsigned p)
     if (!crdt_reserve(merge->result[p]->node.partitions[p])) return lacks_memory(merge);
     journal_snapshot_begin(&merge->snapshot, &merge->result[p]->node, (uint16_t)p, &merge->epochs,
                            &merge->chunks);
+    if (p == HOME_PARTITION && merge->home)
+        home_snapshot_begin(&merge->home_snapshot, merge->home, &merge->snapshot);
     merge->is_exporting = true;
     return true;
 }
@@ -336,8 +362,11 @@ bool merge_export(struct merge *merge, uint32_t run, struct buffer *out, bool *i
     end_replay(merge);
     if (!merge->blocks) append_to_snapshot(merge, run, LOG_BLOCK_BEGIN, SLICE(""), out);
     if (!merge->is_exporting && !begin_partition(merge, p)) return false;
-    const bool has_more = journal_snapshot_step(&merge->snapshot, EXPORT_BYTES);
-    if (merge->snapshot.failed) return lacks_memory(merge);
+    struct home_snapshot *home = merge->home_snapshot.store ? &merge->home_snapshot : NULL;
+    const bool has_more = (home && home_snapshot_step(home, &merge->result[p]->env, EXPORT_BYTES)) ||
+                          journal_snapshot_step(&merge->snapshot, EXPORT_BYTES);
+    if (merge->snapshot.failed || (home && !has_more && !home_snapshot_finish(home)))
+        return lacks_memory(merge);
     if (!has_more && p == LOG_LIBRARY_PARTITION &&
         !source_records_write(&merge->libraries, 0, &merge->epochs, &merge->chunks))
         return lacks_memory(merge);

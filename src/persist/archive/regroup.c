@@ -41,8 +41,8 @@ static bool choose_shares(struct archive *a, struct portion *portion)
         const struct share_id id = {portion->generation, (unsigned)__builtin_ctzll(nodes)};
         const struct bitmap256 wanted = bitmap_and(survey->shares[id.node].held, portion->first);
         const struct manifest_image *image = NULL;
-        const bool may_have_any =
-            portion->own == node_bit(id.node) || a->settings.restore_ms || !bitmap_is_empty(&wanted);
+        const bool may_have_any = portion->own == node_bit(id.node) || a->settings.restore_ms ||
+                                  !bitmap_is_empty(&wanted) || bitmap_has(&portion->first, HOME_PARTITION);
         if (may_have_any && !survey_open(a, id, &image)) return false;
         if (image)
             restore_add_to_total(a, image, &a->report);

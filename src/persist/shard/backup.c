@@ -139,7 +139,7 @@ static bool play(struct backup *b, struct log_replay *replay, uint64_t at, uint6
             return fail(b, "stopped before it was complete", -ECANCELED);
         len = look_at_block(b, at, &block);
         bool is_image = block.kind == LOG_BLOCK_IMAGE || block.kind == LOG_BLOCK_IMAGED;
-        if (len && is_image && (block.partition < replay->first || block.partition >= replay->end)) continue;
+        if (len && is_image && !log_replay_reads(replay, block.partition)) continue;
         const uint8_t *bytes = len ? look(b, at, len) : NULL;
         if (!bytes) return fail(b, "cannot read the snapshot or WAL", -EIO);
         replay->number = block.number; /* some were passed over */
@@ -152,7 +152,8 @@ static bool play(struct backup *b, struct log_replay *replay, uint64_t at, uint6
 static bool load(struct backup *b, struct log_replay *replay)
 {
     struct span all = {UINT64_MAX, 0};
-    for (unsigned p = replay->first; p < replay->end; p++) {
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        if (!log_replay_reads(replay, p)) continue;
         if (b->spans[p].begin < all.begin) all.begin = b->spans[p].begin;
         if (b->spans[p].end > all.end) all.end = b->spans[p].end;
     }
@@ -224,7 +225,8 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
         replay->first = first;
         replay->end = end;
         if (first == LOG_LIBRARY_PARTITION) replay->libraries = &libraries;
-        good = load(b, replay);
+        replay->home.folds = true;
+        good = load(b, replay) && log_replay_fold_home(replay, b->why);
     }
     libraries_write_items(&libraries, &b->writer.out);
     script_sources_free(&libraries);

@@ -33,8 +33,8 @@ struct export
 struct partition_tally export_count(const struct node *node, uint8_t db)
 {
     struct partition_tally sum = {0}, one;
-    for (int p = 0; p < PARTITION_COUNT; p++) {
-        partition_read_tally(node->partitions[p], db, &one);
+    for (int p = 0; p < PARTITION_COUNT + (node->home != NULL); p++) {
+        partition_read_tally(p < PARTITION_COUNT ? node->partitions[p] : &node->home->partition, db, &one);
         sum.keys += one.keys;
         sum.expires += one.expires;
         sum.timed_hashes += one.timed_hashes;

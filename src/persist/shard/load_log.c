@@ -26,6 +26,8 @@ static void *begin(struct shard *shard)
     r->replay.partitions = shard_node(shard)->partitions;
     r->replay.crdt = shard_node(shard)->crdt;
     r->replay.memory = shard_node(shard)->memory;
+    r->replay.home =
+        (struct home_replay){.store = shard_node(shard)->home, .folds = !shard_node(shard)->home};
     if (shard_index(shard) == 0) {
         r->replay.libraries = &shard_node(shard)->functions.sources;
         r->has_older_libraries = r->replay.libraries->live.count > 0;
@@ -85,8 +87,11 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
         if (n == 0 && !r->large) return true; /* more is needed */
         *taken += (size_t)n;
     }
-    if (!input->is_last || (!r->large && (input->file > 0 || r->replay.has_image))) return true;
-    snprintf(why, LOAD_WHY_MAX, "unexpected end of file");
+    if (!input->is_last) return true;
+    char reason[LOG_REASON_MAX] = "unexpected end of file";
+    const bool is_whole = !r->large && (input->file > 0 || r->replay.has_image);
+    if (is_whole && (!input->is_last_file || log_replay_fold_home(&r->replay, reason))) return true;
+    snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
     return false;
 }
 
@@ -105,6 +110,8 @@ static void end(void *reader)
         if (node->saves) node->saves->journals[p].wal.sequence = r->replay.units.applied[p];
         for (int db = 0; db < node->partitions[p]->databases; db++)
             keys += partition_keys(node->partitions[p], (uint8_t)db);
+        for (int db = 0; node->partitions[p]->home && db < node->partitions[p]->databases; db++)
+            keys += partition_keys(node->partitions[p]->home, (uint8_t)db);
     }
     atomic_fetch_add(&node->loading.keys, keys);
     atomic_store(&node->loading.newest_ms, r->replay.newest_ms); /* all have read the same blocks */

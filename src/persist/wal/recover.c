@@ -318,9 +318,25 @@ void log_found_free(struct log_found *found)
 
 static const char gap[] = "earlier change records are missing";
 
-static const char *apply(struct log_replay *replay, struct applier *applier, const struct record *record)
+static bool is_wanted(const struct log_replay *replay, unsigned partition)
 {
-    switch (record_apply(applier, replay->partitions[record->partition], record)) {
+    return partition >= replay->first && partition < replay->end && !bitmap_has(&replay->skipped, partition);
+}
+
+/* Any partition may get some of the home keys that are folded. */
+bool log_replay_reads(const struct log_replay *replay, unsigned partition)
+{
+    return is_wanted(replay, partition) || (partition == HOME_PARTITION && replay->home.folds);
+}
+
+static struct home_replay_place home_place(const struct log_replay *replay)
+{
+    return (struct home_replay_place){replay->partitions, replay->first, replay->end, replay->memory};
+}
+
+static const char *explain(struct log_replay *replay, enum apply_result result)
+{
+    switch (result) {
     case APPLY_DONE: replay->changes++; return NULL;
     case APPLY_COVERED: return NULL;
     case APPLY_GAP: return gap;
@@ -341,9 +357,14 @@ static const char *apply_dotted(struct log_replay *replay, struct applier *appli
     if (!bitmap_has(&replay->dotted, record->partition)) return mixed;
     if (record->sequence <= *applied) return NULL;
     if (record->sequence != *applied + 1) return gap;
+    *applied = record->sequence;
+    if (dotted_op_is_of_home(record->op)) {
+        const struct home_replay_place place = home_place(replay);
+        return explain(replay, home_replay_apply(&replay->home, &place, record));
+    }
+    if (!is_wanted(replay, record->partition)) return NULL;
     if (!replay->journal) replay->journal = journal_replay_create(replay->crdt, replay->memory);
     if (!replay->journal) return "out of memory";
-    *applied = record->sequence;
     replay->changes++;
     return journal_replay_apply(replay->journal, replay->partitions[record->partition], record, is_image);
 }
@@ -372,8 +393,9 @@ static const char *apply_any(struct log_replay *replay, struct applier *applier,
                              const struct any_record *record)
 {
     if (record->is_dotted) return apply_dotted(replay, applier, &record->dotted);
-    return bitmap_has(&replay->dotted, record->place.partition) ? mixed
-                                                                : apply(replay, applier, &record->plain);
+    const unsigned partition = record->place.partition;
+    if (bitmap_has(&replay->dotted, partition)) return mixed;
+    return explain(replay, record_apply(applier, replay->partitions[partition], &record->plain));
 }
 
 static bool grow(void **array, size_t *capacity, size_t wanted, size_t size)
@@ -422,9 +444,9 @@ static const char *apply_early(struct log_replay *replay)
     return why;
 }
 
-static bool is_wanted(const struct log_replay *replay, unsigned partition)
+static bool is_read(const struct log_replay *replay, const struct any_record *record)
 {
-    return partition >= replay->first && partition < replay->end && !bitmap_has(&replay->skipped, partition);
+    return (record->is_dotted ? log_replay_reads : is_wanted)(replay, record->place.partition);
 }
 
 /* For what is no record of a partition. Adds its bytes to *at. */
@@ -441,7 +463,7 @@ static const char *play(struct log_replay *replay, const struct log_block *block
 {
     bool is_image = block->kind != LOG_BLOCK_UNITS;
     const bool has_libraries = replay->libraries && block->partition == LOG_LIBRARY_PARTITION;
-    if (is_image && !is_wanted(replay, block->partition) && !has_libraries) return NULL;
+    if (is_image && !log_replay_reads(replay, block->partition) && !has_libraries) return NULL;
     uint64_t len = block->bytes;
     if (block->kind == LOG_BLOCK_IMAGED) {
         if (len < 8) return "it is too short";
@@ -454,7 +476,7 @@ static const char *play(struct log_replay *replay, const struct log_block *block
         if (why) return why;
         const uint8_t *bytes = records + at;
         at += n;
-        if (n == 0 || !is_wanted(replay, record.place.partition)) continue;
+        if (n == 0 || !is_read(replay, &record)) continue;
         why = apply_any(replay, is_image ? &replay->images : &replay->units, &record);
         if (why == gap && !is_image && !MUTANT(early_is_damage)) why = keep(replay, &record.place, bytes, n);
         if (why) return why;
@@ -497,6 +519,17 @@ int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len,
     return n;
 }
 
+bool log_replay_fold_home(struct log_replay *replay, char reason[LOG_REASON_MAX])
+{
+    const struct home_replay_place place = home_place(replay);
+    if (!replay->home.folds || !replay->home.store) return true;
+    journal_replay_destroy(replay->journal); /* the keys get no dots */
+    replay->journal = NULL;
+    if (home_replay_fold(&replay->home, &place)) return true;
+    snprintf(reason, LOG_REASON_MAX, "out of memory for the home keys");
+    return false;
+}
+
 void log_replay_end(struct log_replay *replay)
 {
     for (unsigned p = replay->first; p < replay->end; p++)
@@ -513,6 +546,7 @@ bool log_replay_looks_like_wal(const struct log_replay *replay)
 void log_replay_free(struct log_replay *replay)
 {
     journal_replay_destroy(replay->journal);
+    home_replay_free(&replay->home);
     free(replay->early);
     free(replay->text);
 }

@@ -10,6 +10,7 @@
 #define WEFT_PERSIST_WAL_RECOVER_H
 
 #include "base/bitmap.h"
+#include "persist/wal/home_replay.h"
 #include "persist/wal/log.h"
 #include "store/replay/apply.h"
 
@@ -73,6 +74,7 @@ struct log_replay {
     unsigned first, end;              /* those that are wanted, */
     struct bitmap256 skipped;         /* apart from these */
     struct script_sources *libraries; /* NULL: they are not wanted */
+    struct home_replay home;
     /* For dotted files: the node's replicated state or NULL, and where partitions get their memory. */
     struct crdt_node *crdt;
     const struct slab_memory *memory;
@@ -91,9 +93,12 @@ struct log_replay {
     uint8_t *text; /* of these records */
 };
 
+bool log_replay_reads(const struct log_replay *replay, unsigned partition); /* its part of a snapshot */
 /* Applies the next block. Returns its bytes; 0: more are needed; -1: damaged, `reason` says why. The
  * partitions are held by their environments, and nobody follows their changes. */
 int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len, char reason[LOG_REASON_MAX]);
+/* For a reader that folds the home keys, after the last block. False, with `reason`: no memory. */
+bool log_replay_fold_home(struct log_replay *replay, char reason[LOG_REASON_MAX]);
 /* All files have been played: the wanted partitions go on with their numbers. */
 void log_replay_end(struct log_replay *replay);
 /* For files without a note of their mode (mode.h): do they hold changes that a save alone would not have

@@ -6,12 +6,14 @@
 
 #include "base/mutant.h"
 #include "crdt/journal/snapshot.h"
+#include "persist/wal/home_snapshot.h"
 #include "script/source_record.h"
 #include "types/limits.h"
 
 struct log_save {
     struct image image;             /* of a node alone */
     struct journal_snapshot dotted; /* of a cluster member */
+    struct home_snapshot home;      /* of a member's HOME_PARTITION */
     uint16_t partition;
     struct log *log;
     struct log_chunks chunks;
@@ -30,6 +32,7 @@ static void end(struct log *log, struct log_saves *saves, unsigned partition)
     struct log_save *save = saves->under_way[partition];
     if (!save) return;
     image_end(&save->image);
+    home_snapshot_end(&save->home);
     journal_snapshot_end(&save->dotted, saves->crdt != NULL);
     log_chunks_free(&log->epochs, &save->chunks);
     free(save);
@@ -51,6 +54,7 @@ static struct log_save *begin(struct log *log, struct log_saves *saves, struct p
         journal_snapshot_begin(&save->dotted, saves->crdt, partition->id, &log->epochs, &save->chunks);
     else
         image_begin(&save->image, partition, take, save);
+    if (partition->home) home_snapshot_begin(&save->home, home_store_of(partition->home), &save->dotted);
     saves->under_way[partition->id] = save;
     return save;
 }
@@ -77,6 +81,7 @@ static bool send(struct log_save *save, bool is_last)
 static bool finish(const struct log_saves *saves, struct log_save *save)
 {
     if (!saves->crdt) save->failed |= !image_tell_heard(&save->image);
+    if (save->home.store) save->failed |= !home_snapshot_finish(&save->home);
     if (save->partition == LOG_LIBRARY_PARTITION && saves->libraries)
         save->failed |= !source_records_write(saves->libraries, 0, &save->log->epochs, &save->chunks);
     if (save->failed) return false;
@@ -95,9 +100,10 @@ static bool finish(const struct log_saves *saves, struct log_save *save)
     return true;
 }
 
-static bool write_some(const struct log_saves *saves, struct log_save *save)
+static bool write_some(const struct log_saves *saves, struct log_save *save, struct store_env *env)
 {
     if (!saves->crdt) return image_some(&save->image, LIMIT(image_bytes));
+    if (save->home.store && home_snapshot_step(&save->home, env, LIMIT(image_bytes))) return true;
     bool more = journal_snapshot_step(&save->dotted, LIMIT(image_bytes));
     save->failed |= save->dotted.failed;
     return more;
@@ -106,7 +112,7 @@ static bool write_some(const struct log_saves *saves, struct log_save *save)
 bool log_save_some(struct log *log, struct log_saves *saves, struct partition *partition, uint32_t round)
 {
     struct log_save *save = begin(log, saves, partition, round);
-    bool more = save && write_some(saves, save);
+    bool more = save && write_some(saves, save, partition->env);
     if (!save || save->failed || (!more && !finish(saves, save))) {
         atomic_store(&log->image_broken, true);
     } else if (more) {
@@ -131,7 +137,8 @@ bool log_save_tell(struct log *log, struct log_saves *saves, const struct record
         end(log, saves, record->partition);
         return false;
     }
-    if (!MUTANT(image_misses_changes)) image_follow(&save->image, record);
+    if (!MUTANT(image_misses_changes))
+        image_follow(record->is_home ? &save->home.image : &save->image, record);
     return send(save, false);
 }
 

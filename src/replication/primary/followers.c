@@ -21,14 +21,41 @@ static struct feed_unit *open_unit(struct shard *shard, struct followers *all)
     return feed_lane_unit(lane_of(shard));
 }
 
+/* A key that moves to or from the home keys is first stored there and then deleted here. A Redis replica has
+ * one key for both, and must not get that deletion. */
+static bool is_in_wrong_place(struct shard *shard, const struct record *record)
+{
+    const struct home_keys *keys = shard_context(shard)->home_keys;
+    if (LIKELY(!keys && !record->is_home) || record->op == RECORD_FLUSH || record->op == RECORD_SWAP)
+        return false;
+    const enum key_class class = home_keys_classify(keys, record->key);
+    if (record->is_home == ((class & KEY_ENTERS_HOME) != 0)) return false;
+    return class == KEY_AT_HOME ||
+           (record->op == RECORD_KEY_DELETE && record_arg_int(record, 0) == RECORD_DELETED);
+}
+
+/* So it still has the key when that is created in its new place. */
+static void clear_new_place(struct shard *shard, struct feed_unit *unit, const struct record *record)
+{
+    const struct store_env *env = shard_env(shard);
+    if (LIKELY((record->flags & (RECORD_CREATES | RECORD_PART)) != RECORD_CREATES) || env->like ||
+        !env->changed)
+        return;
+    if (record->is_home ? record->op == RECORD_KEY_STORE
+                        : home_keys_classify(shard_context(shard)->home_keys, record->key) == KEY_LEAVES_HOME)
+        feed_unit_say(unit, env->changed->key.db, (struct slice[]){SLICE("DEL"), record->key}, 2);
+}
+
 static bool take_record(struct shard *shard, void *state, const struct record *record)
 {
     const struct followers_shard *own = state;
     struct followers *all = followers_of(shard_node(shard));
-    struct snapshot_image *image = all->images[record->partition];
+    struct snapshot_image *image = all->images[record->is_home ? SNAPSHOT_HOME : record->partition];
     if (UNLIKELY(image != NULL)) image_follow(&image->image, record);
     if (UNLIKELY(own->changes_all) && (record->op == RECORD_FLUSH || record->op == RECORD_SWAP)) return false;
+    if (is_in_wrong_place(shard, record)) return false;
     struct feed_unit *unit = open_unit(shard, all);
+    if (unit) clear_new_place(shard, unit, record);
     enum feed_loss loss = unit ? feed_unit_add(unit, shard_env(shard), record) : FEED_WHOLE;
     if (LIKELY(loss == FEED_WHOLE)) return unit != NULL;
     atomic_store(&all->order.loss, loss);

@@ -29,7 +29,8 @@ static void send_first(struct snapshot_image *image)
     struct log_chunk *chunk = image->chunks.first;
     image->chunks.first = chunk->next;
     if (!chunk->next) image->chunks.last = NULL;
-    chunk->block.partition = image->image.partition->id;
+    const struct partition *partition = image->image.partition;
+    chunk->block.partition = partition->is_home ? SNAPSHOT_HOME : partition->id;
     inbox_push(&image->snapshot->inbox, &chunk->letter);
 }
 
@@ -83,6 +84,7 @@ struct maker {
     struct prng prng;
     struct store_env env;
     struct applier applier;
+    struct partition *home; /* once its keys are written */
 };
 
 /* The operation that has been submitted. False: it has failed, and so has the snapshot. */
@@ -175,11 +177,12 @@ static void apply(struct maker *m, struct partition *partition, const uint8_t *b
     }
 }
 
-static void load(struct maker *m, struct partition *partition)
+static void load(struct maker *m, struct partition *partition, uint16_t part)
 {
+    applier_start(&m->applier, partition->id, 0);
     for (size_t i = 0; i < m->span_count && !has_failed(m->snapshot); i++) {
         const struct span *span = &m->spans[i];
-        if (span->partition != partition->id) continue;
+        if (span->partition != part) continue;
         uint8_t *bytes = malloc(span->len);
         if (bytes)
             io_file_read(m->scratch, bytes, span->len, span->at, m);
@@ -198,9 +201,20 @@ static void write_out(struct maker *m)
     rdb_writer_clear(&snapshot->writer.out);
 }
 
+/* A key that is moving may be in both places, and Redis refuses a file that has it twice. */
+static bool is_home_key_too(const struct maker *m, const struct entry *entry)
+{
+    const struct slice name = item_key(entry->item);
+    struct entry twin;
+    return m->home &&
+           entry_find(&twin, m->home,
+                      &(struct key){.name = name, .hash = key_hash(&m->env, name), .db = entry->key.db});
+}
+
 static void write_key(void *context, struct entry *entry)
 {
     struct maker *m = context;
+    if (is_home_key_too(m, entry)) return;
     struct rdb_file_writer *writer = &m->snapshot->writer;
     struct snapshot_size *size = &m->snapshot->sizes[entry->key.db];
     if (size->keys) rdb_file_write_sizes(writer, entry->key.db, size->keys, size->expires);
@@ -209,20 +223,33 @@ static void write_key(void *context, struct entry *entry)
     if (rdb_writer_len(&writer->out) >= SLICE_BYTES) write_out(m);
 }
 
-static void write_partition(struct maker *m, uint16_t id)
+/* True: the caller destroys `partition`. */
+static bool write_part(struct maker *m, struct partition *partition, uint16_t part)
 {
     struct snapshot *snapshot = m->snapshot;
-    struct partition partition;
-    if (!partition_init(&partition, id, snapshot->databases, snapshot->memory, snapshot->limit_bytes)) {
+    const uint16_t id = part == SNAPSHOT_HOME ? HOME_PARTITION : part;
+    if (!partition_init(partition, id, snapshot->databases, snapshot->memory, snapshot->limit_bytes)) {
         snapshot_fail(snapshot, -ENOMEM);
-        return;
+        return false;
     }
-    partition_hold(&partition, &m->env);
-    load(m, &partition);
+    partition_hold(partition, &m->env);
+    load(m, partition, part);
     for (unsigned db = 0; db < snapshot->databases; db++)
         for (uint64_t cursor = 0; !has_failed(snapshot);)
-            if (!(cursor = partition_scan(&partition, (uint8_t)db, cursor, write_key, m))) break;
-    partition_destroy(&partition);
+            if (!(cursor = partition_scan(partition, (uint8_t)db, cursor, write_key, m))) break;
+    return true;
+}
+
+static void write_parts(struct maker *m)
+{
+    struct partition home, partition;
+    if (!write_part(m, &home, SNAPSHOT_HOME)) return;
+    for (unsigned db = 0; db < home.databases; db++)
+        if (partition_keys(&home, (uint8_t)db)) m->home = &home;
+    for (uint16_t p = 0; p < PARTITION_COUNT && !has_failed(m->snapshot); p++)
+        if (write_part(m, &partition, p)) partition_destroy(&partition);
+    m->home = NULL;
+    partition_destroy(&home);
 }
 
 /* No deadline passes: what follows the cut may speak of a key that is dead by now. */
@@ -239,7 +266,7 @@ static void write_all(struct maker *m)
                                 .now_ms = snapshot->now_ms,
                                 .next_expiry_ms = INT64_MAX,
                                 .expiry_paused = true};
-    for (uint16_t p = 0; p < PARTITION_COUNT && !has_failed(snapshot); p++) write_partition(m, p);
+    write_parts(m);
     rdb_file_write_end(&snapshot->writer);
     write_out(m);
     config_free(&m->config);

@@ -434,7 +434,7 @@ static enum feed_loss add_late_entry(const struct change *c)
 static void remove_entry(const struct change *c)
 {
     id_word(go_on(c, "XDEL"), id_of(c->record));
-    if (record_arg_int(c->record, 1) || c->entry->partition->env->peers) return;
+    if (record_arg_int(c->record, 1) || partition_peers(c->entry->partition)) return;
     const struct stream_state state = stream_state(&c->entry->value);
     id_word(begin(c, "XSETID"), state.last);
     word(c->unit, SLICE("MAXDELETEDID"));

@@ -77,8 +77,8 @@ static void leave(struct shard *shard, const struct question *question, unsigned
     if (!bitmap_has(&question->held, p)) take_leave(shard, shard->node->partitions[p]);
 }
 
-void report_count_partition(const struct partition *partition, uint16_t database_count,
-                            struct report_numbers *out, struct report_database *databases)
+static void count_tables(const struct partition *partition, uint16_t database_count,
+                         struct report_numbers *out, struct report_database *databases)
 {
     struct partition_tally tally = {0};
     for (int db = 0; db < database_count; db++) {
@@ -94,6 +94,13 @@ void report_count_partition(const struct partition *partition, uint16_t database
     out->data_bytes += tally.used_bytes;
     out->held_bytes += tally.held_bytes;
     out->pending_objects += tally.pending_objects;
+}
+
+void report_count_partition(const struct partition *partition, uint16_t database_count,
+                            struct report_numbers *out, struct report_database *databases)
+{
+    count_tables(partition, database_count, out, databases);
+    if (partition->home) count_tables(partition->home, database_count, out, databases);
 }
 
 uint64_t report_average_ttl_ms(const struct report_database *database, int64_t now_ms)
@@ -113,8 +120,10 @@ static void count_partitions(struct shard *shard, const struct question *questio
         const struct partition *partition = shard->node->partitions[p];
         report_count_partition(partition, (uint16_t)shard->config.databases, out, databases);
         if (!enter(shard, question, p)) continue;
-        out->watched_keys += follow_watched(partition->follows);
-        follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
+        for (; partition; partition = partition->home) {
+            out->watched_keys += follow_watched(partition->follows);
+            follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
+        }
         leave(shard, question, p);
     }
 }

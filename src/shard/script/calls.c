@@ -11,8 +11,11 @@
 static bool is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
                       int argc)
 {
-    const struct command_context ctx = {
-        .command = command, .argv = argv, .argc = argc, .served = shard->ctx.served};
+    const struct command_context ctx = {.command = command,
+                                        .argv = argv,
+                                        .argc = argc,
+                                        .served = shard->ctx.served,
+                                        .home_keys = shard->ctx.home_keys};
     const bool spans = (command->route == COMMAND_ROUTE_ALL || command->route == COMMAND_ROUTE_SCAN) &&
                        command->categories & COMMAND_CATEGORY_KEYSPACE;
     if (spans) return shard->config.cluster_enabled || bitmap_covers(*ctx.served, bitmap_all());
@@ -111,7 +114,7 @@ static void find_keys(struct shard *shard, struct command_context *ctx)
     if (LIKELY(command->route == COMMAND_ROUTE_KEY)) {
         find_key(eval, ctx);
         bitmap_add(&eval->touched, ctx->partition->id);
-        ctx->partition->env = &shard->env; /* it may have them all, marking none */
+        ctx->partitions[ctx->partition->id]->env = &shard->env; /* it may have them all, marking none */
         return;
     }
     ctx->visible = ctx->served;

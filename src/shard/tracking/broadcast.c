@@ -136,6 +136,7 @@ bool broadcast_subscribe(struct shard *shard, struct session *session, const str
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (!atomic_load(&node->partitions[p]->is_tracked))
             atomic_store(&node->partitions[p]->is_tracked, true);
+    if (node->home) atomic_store(&node->home->partition.is_tracked, true);
     return works;
 }
 

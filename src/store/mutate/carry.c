@@ -5,6 +5,7 @@
 #include "base/mark.h"
 #include "store/mutate/build.h"
 #include "store/internal.h"
+#include "store/rdb/rdb_entry.h"
 #include "types/hash.h"
 #include "types/list.h"
 #include "types/set.h"
@@ -44,6 +45,7 @@ static void begin(struct carry *carry, const struct entry *from, struct partitio
 struct carry *carry_begin(const struct entry *from, struct partition *to)
 {
     if (item_representation(from->item) != ITEM_COLLECTION || !pending_is_worth(from)) return NULL;
+    if (from->partition->slab.has_meta != to->slab.has_meta) return NULL;
     struct carry *carry = malloc(sizeof *carry);
     if (carry) begin(carry, from, to);
     return carry;
@@ -71,8 +73,20 @@ void carry_end(struct carry **ended)
     free(carry);
 }
 
+/* Between a home key and another: only one of the two has metadata beside its elements. */
+static int store_converted(const struct entry *from, struct entry *to)
+{
+    size_t len;
+    char *payload = rdb_object_dump_as(from, false, &len);
+    const bool works = payload && rdb_object_restore_exact(to, (struct slice){payload, len},
+                                                           item_deadline(from->item)) == RDB_OK;
+    free(payload);
+    return works ? VALUE_OK : VALUE_NO_MEMORY;
+}
+
 int collection_store_copy(const struct entry *from, struct entry *to)
 {
+    if (from->partition->slab.has_meta != to->partition->slab.has_meta) return store_converted(from, to);
     struct carry here, *carry = to->partition->env->carry;
     if (!carry || carry->item != from->item) {
         carry = &here;

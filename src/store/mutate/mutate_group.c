@@ -41,7 +41,7 @@ int mutate_group_create(struct entry *entry, struct slice name, struct stream_id
 /* Beside peers nobody counts what a group has read: it depends on what came first. */
 static void forget_count(const struct entry *entry, struct stream_group *group)
 {
-    if (UNLIKELY(entry->partition->env->peers != NULL)) group->entries_read = STREAM_READ_UNKNOWN;
+    if (UNLIKELY(partition_peers(entry->partition) != NULL)) group->entries_read = STREAM_READ_UNKNOWN;
 }
 
 void mutate_group_set(struct entry *entry, struct stream_group *group, struct stream_id last_id,
@@ -75,7 +75,7 @@ static void settle_all(struct entry *entry, struct stream_group *group,
 
 void mutate_consumer_remove(struct entry *entry, struct stream_group *group, struct stream_consumer *consumer)
 {
-    if (UNLIKELY(entry->partition->env->peers != NULL)) settle_all(entry, group, consumer);
+    if (UNLIKELY(partition_peers(entry->partition) != NULL)) settle_all(entry, group, consumer);
     struct slice args[2] = {stream_group_name(group), stream_consumer_name(consumer)};
     entry_emit(entry, RECORD_CONSUMER_REMOVE, args, 2);
     stream_consumer_remove(&entry->value, group, consumer);
@@ -178,7 +178,7 @@ bool mutate_group_acknowledge(struct entry *entry, struct stream_group *group, s
     mutate_settling_begin(&batch, entry, group);
     mutate_settling_add(&batch, pending);
     mutate_batch_end(&batch);
-    if (entry->partition->env->peers) mutate_group_tidy(entry, group);
+    if (partition_peers(entry->partition)) mutate_group_tidy(entry, group);
     return true;
 }
 

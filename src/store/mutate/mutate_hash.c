@@ -164,8 +164,8 @@ static void notify_expired(const struct entry *entry)
 {
     struct entry named = *entry;
     named.key.name = item_key(entry->item); /* it was the item's own, perhaps, and the item has moved */
-    entry_notify(&named, CONFIG_EVENT_HASH, "hexpired");
-    if (hash_count(&entry->value) == 0) entry_notify(&named, CONFIG_EVENT_GENERIC, "del");
+    entry_announce(&named, CONFIG_EVENT_HASH, "hexpired");
+    if (hash_count(&entry->value) == 0) entry_announce(&named, CONFIG_EVENT_GENERIC, "del");
 }
 
 static bool has_live_field(const struct value *hash, int64_t now_ms)
@@ -201,7 +201,8 @@ int mutate_hash_expire_fields(struct entry *entry, int64_t now_ms, int most)
 {
     const struct store_env *env = entry->partition->env;
     if (most <= 0 || env->expiry_paused || env->expired_stay) return 0;
-    if (UNLIKELY(env->peers != NULL)) return 0; /* store_peers.frees_due takes them out */
+    if (UNLIKELY(partition_peers(entry->partition) != NULL))
+        return 0; /* store_peers.frees_due takes them out */
     int done = (int)hash_expire(&entry->value, now_ms, (uint32_t)most, expire_field, entry);
     if (done > 0) {
         entry_count_timed_hash(entry, true);

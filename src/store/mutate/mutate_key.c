@@ -18,9 +18,9 @@ int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
     int64_t why = reason;
     struct slice args[1] = {record_int(&why)};
     entry_emit(entry, RECORD_KEY_DELETE, args, 1); /* before the removal: the name may be the item's own */
-    if (reason == RECORD_EXPIRED) entry_notify(entry, CONFIG_EVENT_EXPIRED, "expired");
+    if (reason == RECORD_EXPIRED) entry_announce(entry, CONFIG_EVENT_EXPIRED, "expired");
     if (reason == RECORD_EVICTED && !item_is_hidden(entry->item))
-        entry_notify(entry, CONFIG_EVENT_EVICTED, "evicted");
+        entry_announce(entry, CONFIG_EVENT_EVICTED, "evicted");
     if (reason == RECORD_EMPTIED) entry->partition->env->stats.dirty--; /* one change with the one before */
     entry_remove(entry);
     return VALUE_OK;
@@ -29,7 +29,7 @@ int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
 void mutate_key_invalidate(struct entry *entry)
 {
     int64_t why = RECORD_DELETED;
-    if (LIKELY(!entry->partition->env->peers)) return;
+    if (LIKELY(!partition_peers(entry->partition))) return;
     partition_bury(entry);
     entry_emit_for_peers(entry, RECORD_KEY_DELETE, &(struct slice){(const char *)&why, sizeof why}, 1);
 }
@@ -60,7 +60,7 @@ static int copy_value(const struct entry *from, struct entry *to)
 static bool is_shared_stream(const struct entry *entry)
 {
     const struct store_env *env = entry->partition->env;
-    return env->peers && !env->applied && item_type(entry->item) == ITEM_STREAM;
+    return partition_peers(entry->partition) && !env->applied && item_type(entry->item) == ITEM_STREAM;
 }
 
 static void emit_told(void *context, struct entry *entry, enum record_op op, const struct slice *args,
@@ -80,7 +80,7 @@ void mutate_key_stored(struct entry *entry)
     }
     if (is_shared_stream(entry)) mutate_stream_share(entry);
     mutate_unit_begin(env); /* it may take several records */
-    (env->peers ? tell_elements : tell_value)(entry, emit_told, NULL);
+    (partition_peers(entry->partition) ? tell_elements : tell_value)(entry, emit_told, NULL);
     mutate_unit_end(env);
 }
 
@@ -191,12 +191,12 @@ static void invalidate_tracked(struct partition *partition, uint8_t db)
 int mutate_flush(struct partition *partition, uint8_t db)
 {
     struct keyspace *keyspace = partition_keyspace(partition, db);
-    if (!table_count(&keyspace->table) && !partition->env->peers) { /* they may have keys */
+    if (!table_count(&keyspace->table) && !partition_peers(partition)) { /* they may have keys */
         wheel_release_if_empty(&partition->wheel,
                                &partition->slab); /* keys with deadlines were deleted one by one */
         return VALUE_OK;
     }
-    const struct store_peers *peers = partition->env->peers;
+    const struct store_peers *peers = partition_peers(partition);
     touch_followed(partition, db, db);
     invalidate_tracked(partition, db);
     if (UNLIKELY(peers != NULL) && peers->flushes) peers->flushes(peers->context, partition, db);

@@ -74,7 +74,7 @@ static void remove_range(struct entry *entry, uint32_t index, uint32_t n)
 void mutate_list_remove(struct entry *entry, uint32_t index, uint32_t n)
 {
     if (n == 0) return;
-    const struct store_peers *peers = entry->partition->env->peers;
+    const struct store_peers *peers = partition_peers(entry->partition);
     entry_adds(entry, SLICE(""));
     if (UNLIKELY(peers != NULL) && peers->removes_range)
         peers->removes_range(peers->context, entry, index, n);

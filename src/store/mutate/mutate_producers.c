@@ -86,7 +86,8 @@ int mutate_idmp_set_counts(struct entry *entry, struct stream_idmp_counts counts
     struct stream_producers *table = stream_producers_open(&entry->value);
     if (!table) return VALUE_NO_MEMORY;
     table->counts = counts;
-    if (!env->peers || env->applied) entry_emit(entry, RECORD_IDMP_COUNTS, &BYTES_OF(counts), 1);
+    if (!partition_peers(entry->partition) || env->applied)
+        entry_emit(entry, RECORD_IDMP_COUNTS, &BYTES_OF(counts), 1);
     return VALUE_OK;
 }
 

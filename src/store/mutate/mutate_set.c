@@ -32,7 +32,7 @@ int mutate_set_add(struct entry *entry, struct slice member, bool *added)
     int done = set_add(&entry->value, &config, member, added);
     if (done != VALUE_OK && set_count(&entry->value) == 0) entry_take_back(entry); /* it was only prepared */
     /* To peers it matters that a member was added again: a removal elsewhere has not seen it. */
-    bool again = done == VALUE_OK && (entry->partition->env->peers || MUTANT(sadd_touches_present));
+    bool again = done == VALUE_OK && (partition_peers(entry->partition) || MUTANT(sadd_touches_present));
     if (*added || again) entry_emit(entry, RECORD_SET_ADD, &member, 1);
     return done;
 }

@@ -123,7 +123,7 @@ int mutate_stream_set(struct entry *entry, const struct stream_state *state)
     stream_set_state(&entry->value, state);
     struct slice args[1] = {{(const char *)state, sizeof *state}};
     if (fresh) mutate_key_touch(entry);
-    env->is_late = goes_back && env->peers;
+    env->is_late = goes_back && partition_peers(entry->partition);
     entry_emit(entry, RECORD_STREAM_SET, args, 1);
     env->is_late = false;
     return VALUE_OK;
@@ -139,7 +139,7 @@ static void emit_remove(struct entry *entry, struct stream_id id, bool deleted)
 /* Beside peers nobody keeps the highest ID that was deleted: it would depend on what came first. */
 bool mutate_stream_remove(struct entry *entry, struct stream_id id, bool deleted)
 {
-    if (UNLIKELY(entry->partition->env->peers != NULL)) {
+    if (UNLIKELY(partition_peers(entry->partition) != NULL)) {
         deleted = false;
         mutate_groups_forget(entry, id);
     }
@@ -266,9 +266,9 @@ static bool trim_next_chunk(struct trimming *t)
 static uint64_t trim_with_references(struct entry *entry, const struct stream_trim *trim)
 {
     struct store_env *env = entry->partition->env;
-    struct trimming t = {.entry = entry, .trim = trim, .is_at_front = !env->peers};
+    struct trimming t = {.entry = entry, .trim = trim, .is_at_front = !partition_peers(entry->partition)};
     const uint64_t changes = env->stats.dirty;
-    if (env->peers)
+    if (partition_peers(entry->partition))
         while ((!trim->limit || t.taken < trim->limit) && trim_next(&t)) continue;
     else
         while (trim_next_chunk(&t)) continue;
@@ -281,7 +281,7 @@ uint64_t mutate_stream_trim(struct entry *entry, const struct stream_trim *trim)
 {
     if (trim->strategy == STREAM_TRIM_NONE) return 0;
     if (UNLIKELY(trim->references != STREAM_KEEPREF)) return trim_with_references(entry, trim);
-    if (UNLIKELY(entry->partition->env->peers != NULL)) return trim_beside_peers(entry, trim);
+    if (UNLIKELY(partition_peers(entry->partition) != NULL)) return trim_beside_peers(entry, trim);
     uint64_t taken = trim_chunks(entry, trim);
     if (!trim->whole_chunks) taken += trim_entries(entry, trim);
     if (taken > 0) emit_trim(entry, taken);

@@ -285,7 +285,7 @@ static int write_as(struct entry *entry, enum record_op op, uint64_t offset, str
     memcpy(target + offset, bytes.ptr, bytes.len);
     int64_t at = (int64_t)offset;
     struct slice args[3] = {record_int(&at), bytes, mask};
-    if (LIKELY(!entry->partition->env->peers)) op = RECORD_STRING_WRITE;
+    if (LIKELY(!partition_peers(entry->partition))) op = RECORD_STRING_WRITE;
     entry_emit(entry, op, args, op == RECORD_STRING_BITS ? 3 : 2);
     return VALUE_OK;
 }

@@ -46,7 +46,7 @@ int mutate_zset_change(struct entry *entry, struct slice member, zset_decide *de
     struct zset_limits limits = mutate_zset_limits(entry->partition->env);
     struct decision decision = {decide, context, false};
     if (delta != NULL) entry_adds(entry, member);
-    if (UNLIKELY(entry->partition->env->peers != NULL)) {
+    if (UNLIKELY(partition_peers(entry->partition) != NULL)) {
         decide = note_decision;
         context = &decision;
     }

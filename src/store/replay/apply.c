@@ -455,7 +455,7 @@ static enum apply_result apply(struct partition *partition, const struct record 
     if (!record_is_well_formed(record) || !partition_database_of(partition, record->keyspace, &db))
         return APPLY_CORRUPT;
     if (record->op == RECORD_HEARD) {
-        const struct store_peers *peers = partition->env->peers;
+        const struct store_peers *peers = partition_peers(partition);
         if (peers && peers->hear) peers->hear(peers->context, partition, record);
         return APPLY_DONE;
     }

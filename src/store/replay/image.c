@@ -67,7 +67,7 @@ static void tell_databases(struct image *image)
 
 bool image_tell_heard(struct image *image)
 {
-    const struct store_peers *peers = image->partition->env->peers;
+    const struct store_peers *peers = partition_peers(image->partition);
     struct record record = {.op = RECORD_HEARD, .partition = image->partition->id, .key = {"", 0}};
     struct reply room = {0};
     if (!peers || !peers->tell_heard) return true;

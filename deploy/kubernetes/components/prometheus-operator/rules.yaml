@@ -161,6 +161,14 @@ spec:
           annotations:
             summary: "The node has no link to any other member."
             runbook: "docs/runbook.md#weftcutoff"
+        - alert: WeftNoHome
+          expr: "weft_cluster_home_missing == 1"
+          for: 1m
+          labels:
+            severity: critical
+          annotations:
+            summary: "The node knows of no home for its home keys."
+            runbook: "docs/runbook.md#weftnohome"
         - alert: WeftPartitionsUnserved
           expr: "weft_cluster_partitions_unserved > 0 and weft_cluster_serving == 1"
           for: 1m

@@ -1,0 +1,51 @@
+/* Passes the keyspace events of committed entries to shard 0, on the home and on its followers alike. So no
+ * subscriber hears of a change that a failover undoes. See home.h. */
+#include "cluster/home/internal.h"
+
+#define LETTER_BYTES (64U << 10) /* the last entry's events may go beyond */
+
+bool events_pair_commits(uint64_t voters, unsigned home, unsigned follower)
+{
+    return __builtin_popcountll(voters & (node_id_bit(home) | node_id_bit(follower))) * 2 >
+           __builtin_popcountll(voters);
+}
+
+/* As far as this node can tell. */
+static uint64_t committed_index(const struct home_thread *own, unsigned self)
+{
+    const struct lease_status *status = own->status;
+    const struct home_mark *newest = &own->ring.newest;
+    if (home_leads(own, status->term)) return status->committed;
+    if (newest->term != status->term) return 0;
+    const bool has_majority =
+        status->may_vote && events_pair_commits(newest->voters, home_of_term(newest->term), self);
+    return has_majority || own->source.committed > newest->index ? newest->index : own->source.committed;
+}
+
+/* Without memory they are lost, as other messages may be. */
+static void post_some(struct cluster_thread *t, uint64_t last_index)
+{
+    struct home_thread *own = t->shared->home.thread;
+    struct buffer events = {0};
+    for (size_t bytes = 0; own->ring.announced < last_index && bytes < LETTER_BYTES;) {
+        const struct slice more = home_letter_events(home_ring_at(&own->ring, ++own->ring.announced));
+        buffer_append(&events, more.ptr, more.len);
+        bytes += more.len;
+    }
+    struct home_letter *letter = buffer_len(&events) && !events.failed
+                                     ? home_letter_create(HOME_EVENTS, buffer_contents(&events), SLICE(""))
+                                     : NULL;
+    if (letter) home_post(t, letter);
+    buffer_free(&events);
+}
+
+void events_step(struct cluster_thread *t)
+{
+    const struct home_shared *home = &t->shared->home;
+    struct home_ring *ring = &home->thread->ring;
+    const uint64_t committed = committed_index(home->thread, t->shared->node);
+    if (ring->announced < ring->base.index) ring->announced = ring->base.index;
+    if (ring->announced < committed && !atomic_load(&home->wants_events)) ring->announced = committed;
+    while (ring->announced < committed && atomic_load(&home->unapplied_bytes) <= HOME_WINDOW_BYTES)
+        post_some(t, committed);
+}

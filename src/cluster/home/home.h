@@ -1,0 +1,162 @@
+/* Home keys: what the cluster thread shares with the shards. docs/design.md has the reasons.
+ *
+ *       the home                                             every other member
+ *     shards ─ entries ─▶ cluster thread ─ stream, or copy ─▶ cluster thread ─▶ shard 0 applies them
+ *       ▲                   │ ring, lease ◀─ acknowledgements ─ ring, lease
+ *       └──── committed ────┘
+ *
+ * Each atomic operation on the home keys (store/home.h) is one *entry* of the home log. A follower asks the
+ * home for what comes after its own newest entry. It gets a stream if the home's ring has that entry, and
+ * otherwise a copy of all keys first. lease/lease.h decides who the home is and what is committed.
+ *
+ * Invariants
+ *  E1 Two nodes with the same mark have the same home keys, once they have applied what they received.
+ *  E2 A node takes entries only while its own shards cannot add any, so its log never forks.
+ *  E3 A reply is sent only if the entry that it shows is committed, and it ran while the lease held.
+ *
+ * Bounds: the ring has a quarter of `cluster-backlog-size`. Commands wait while HOME_WINDOW_BYTES are not
+ * committed, and so much may be on its way to a follower.
+ *
+ * Tests: test/blackbox/home_test.py, the simulator. */
+#ifndef WEFT_CLUSTER_HOME_HOME_H
+#define WEFT_CLUSTER_HOME_HOME_H
+
+#include <stdlib.h>
+
+#include "base/inbox.h"
+#include "cluster/home/view.h"
+#include "cluster/lease/lease.h"
+#include "command/home_keys.h"
+#include "io/mutex.h"
+#include "persist/wal/home_entry.h"
+#include "record/lane.h"
+
+#define HOME_WINDOW_BYTES (8 << 20)
+#define HOME_PARTS_BYTES  (1 << 20) /* of a copy, between shard 0 and the link */
+
+/* ---- letters between the cluster thread and the shards ---- */
+
+enum home_letter_kind {
+    /* Both ways. Those of a copy that this node makes have `node` and `copy`. */
+    HOME_ENTRY,     /* mark, bytes: an entry */
+    HOME_COPY_PART, /* bytes: change records */
+    HOME_COPY_END,  /* mark, bytes: an entry with settings and without records */
+    /* To shard 0. */
+    HOME_COPY_BEGIN,
+    HOME_OPEN,        /* mark: of the term's first entry. Shards may then add more */
+    HOME_VOTERS,      /* mark: only its term and voters */
+    HOME_DETACH,      /* the mark loses its voters */
+    HOME_CLOSE,       /* answered by `closings` */
+    HOME_MAKE_COPY,   /* node, copy */
+    HOME_CANCEL_COPY, /* node */
+    HOME_EVENTS,      /* bytes: the keyspace events of committed entries */
+    /* From shard 0. */
+    HOME_COPY_FAILED, /* node, copy */
+};
+
+struct home_letter {
+    struct letter letter;
+    _Atomic uint32_t references; /* an entry can be in the ring and on its way to shard 0 */
+    unsigned node;
+    uint64_t copy;
+    struct home_mark mark;
+    uint64_t bytes_before; /* the ring's: in all earlier entries */
+    size_t len;
+    size_t events_len; /* an entry's keyspace events follow its `len` bytes. They are not stored */
+    char bytes[];
+};
+
+/* With one reference, and with `head` and `body` as its bytes. NULL: no memory. */
+struct home_letter *home_letter_create(enum home_letter_kind kind, struct slice head, struct slice body);
+struct home_letter *home_letter_create_entry(struct slice head, struct slice body, struct slice events);
+void home_letter_release(struct home_letter *letter);
+void home_letters_release(struct letter *first); /* a list */
+
+static inline struct home_letter *home_letter_of(struct letter *letter)
+{
+    return OWNER_OF(letter, struct home_letter, letter);
+}
+
+static inline struct slice home_letter_bytes(const struct home_letter *letter)
+{
+    return (struct slice){letter->bytes, letter->len};
+}
+
+static inline struct slice home_letter_events(const struct home_letter *letter)
+{
+    return (struct slice){letter->bytes + letter->len, letter->events_len};
+}
+
+/* ---- shared state ---- */
+
+struct home_thread;
+struct home_work;
+
+struct home_shared {
+    /* From the shards. */
+    _Alignas(64) struct inbox to_thread;
+    _Atomic uint64_t reply_waiters; /* shards that hold replies back */
+    _Atomic uint32_t closings;      /* of HOME_CLOSE; after the last entry has been sent */
+    _Atomic uint32_t breaks;        /* the keys no longer match any mark, for lack of memory or a bad entry */
+    _Atomic uint64_t letters_done;
+    _Atomic bool is_loaded; /* `loaded` is valid */
+    struct home_mark loaded;
+    _Atomic int64_t lingers_until_us; /* a home that stops takes forwarded commands until then */
+    _Atomic bool wants_home, is_witness, is_stopping, hands_over, wants_events;
+    _Atomic uint64_t
+        applied; /* the index up to which shard 0 has applied entries, and given them to the WAL */
+
+    /* To shard 0. */
+    _Alignas(64) struct inbox to_shard;
+    _Atomic uint64_t letters_sent;
+    _Atomic int64_t unapplied_bytes;
+    _Atomic int64_t part_bytes[ORIGIN_NODES]; /* of copies that wait for their link */
+
+    /* For replies. The last two belong to `commit_term`, which is 0 while they are reset. */
+    _Alignas(64) _Atomic uint64_t leading_term; /* in which more may be committed; 0: none */
+    _Atomic uint64_t commit_term, committed;
+    _Atomic int64_t serves_until_us;
+    _Atomic uint32_t commit_round; /* rises after any of these has changed */
+
+    /* Read in every iteration, and seldom written. */
+    _Alignas(64) _Atomic uint64_t serving_term; /* of the home that takes commands; 0: none is known */
+    _Atomic bool is_congested;                  /* too much is not committed */
+    _Atomic bool delays_stop;                   /* another voter can take over from this node, and has not */
+    _Atomic uint32_t keys_version;
+    struct io_mutex keys_lock;
+    struct home_keys *keys; /* a reference, or NULL */
+
+    /* For INFO. */
+    _Alignas(64) _Atomic uint64_t voters, index, ring_bytes, copies_made, copies_taken, repeated_waits;
+    _Atomic uint64_t indexes[ORIGIN_NODES]; /* at the home: what each follower has */
+    _Atomic bool may_vote, is_used;         /* the latter: the cluster has or wants home keys */
+
+    _Atomic uint64_t changes;         /* from one serving term to another */
+    _Atomic bool has_waited_for_vote; /* it has been able to vote since its start, or gave up waiting */
+    struct home_view view;            /* home_patterns() reads it */
+    _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
+
+    const struct home_store *store; /* for the holder of its lock */
+    struct home_thread *thread;
+    struct home_work *work; /* cluster/shard/home.h */
+};
+
+/* Any thread. The shards use these patterns from their next iteration on. Takes the reference. */
+void home_publish_keys(struct home_shared *home, struct home_keys *keys);
+struct home_keys *home_current_keys(struct home_shared *home); /* a reference, or NULL */
+
+/* ---- the cluster thread ---- */
+
+struct cluster;
+struct cluster_link;
+struct cluster_thread;
+
+bool home_create(struct cluster *cluster); /* false: no memory */
+void home_destroy(struct cluster *cluster);
+void home_step(struct cluster_thread *t); /* before the links send */
+int64_t home_due_us(const struct cluster_thread *t);
+void home_fill(struct cluster_link *link);
+void home_take_lease(struct cluster_link *link, struct reader *reader);   /* LINK_LEASE */
+void home_take_message(struct cluster_link *link, struct reader *reader); /* LINK_HOME */
+
+#endif

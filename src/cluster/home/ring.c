@@ -1,0 +1,82 @@
+/* The newest entries of the home log, from which a follower can resume. See home.h. */
+#include "cluster/home/internal.h"
+
+#include "base/mutant.h"
+
+#define CAPACITY_LEAST 64
+
+static struct home_letter **slot_at(const struct home_ring *ring, size_t offset)
+{
+    return &ring->entries[(ring->first + offset) & (ring->capacity - 1)];
+}
+
+static bool resize(struct home_ring *ring, size_t capacity)
+{
+    struct home_letter **entries = (struct home_letter **)calloc(capacity, sizeof(struct home_letter *));
+    if (!entries) return false;
+    for (size_t i = 0; i < ring->count; i++) entries[i] = *slot_at(ring, i);
+    free((void *)ring->entries);
+    ring->entries = entries;
+    ring->capacity = capacity;
+    ring->first = 0;
+    return true;
+}
+
+bool home_ring_append(struct home_ring *ring, struct home_letter *entry)
+{
+    CHECK(entry->mark.index == ring->newest.index + 1);
+    if (ring->count == ring->capacity && !resize(ring, ring->capacity ? ring->capacity * 2 : CAPACITY_LEAST))
+        return false;
+    atomic_fetch_add(&entry->references, 1);
+    entry->bytes_before = ring->bytes_ever;
+    ring->bytes_ever += sizeof *entry + entry->len + entry->events_len;
+    ring->newest = entry->mark;
+    *slot_at(ring, ring->count++) = entry;
+    return true;
+}
+
+static void drop_first(struct home_ring *ring)
+{
+    struct home_letter *entry = *slot_at(ring, 0);
+    ring->base = entry->mark;
+    ring->first++;
+    ring->count--;
+    home_letter_release(entry);
+}
+
+void home_ring_reset(struct home_ring *ring, struct home_mark mark)
+{
+    while (ring->count) drop_first(ring);
+    free((void *)ring->entries);
+    *ring = (struct home_ring){.base = mark, .newest = mark};
+}
+
+const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index)
+{
+    CHECK(index > ring->base.index && index <= ring->newest.index);
+    return *slot_at(ring, index - ring->base.index - 1);
+}
+
+bool home_ring_has(const struct home_ring *ring, const struct home_mark *mark)
+{
+    if (!mark->voters || mark->index < ring->base.index || mark->index > ring->newest.index) return false;
+    const struct home_mark *own =
+        mark->index == ring->base.index ? &ring->base : &home_ring_at(ring, mark->index)->mark;
+    if (MUTANT(home_resumes_any_term)) return own->group == mark->group;
+    return own->group == mark->group && own->term == mark->term;
+}
+
+uint64_t home_ring_bytes_after(const struct home_ring *ring, uint64_t index)
+{
+    if (index < ring->base.index) index = ring->base.index;
+    return index < ring->newest.index ? ring->bytes_ever - home_ring_at(ring, index + 1)->bytes_before : 0;
+}
+
+void home_ring_trim(struct home_ring *ring, uint64_t index, uint64_t most_index, uint64_t bytes)
+{
+    while (ring->count && ring->base.index < most_index &&
+           (ring->base.index < index || home_ring_bytes_after(ring, 0) > bytes))
+        drop_first(ring);
+    if (ring->capacity > 64 * CAPACITY_LEAST && ring->count < ring->capacity / 8)
+        resize(ring, ring->capacity / 2);
+}

@@ -1,0 +1,234 @@
+/* The subcommands of SENTINEL. See sentinel.h. */
+#include "cluster/sentinel/sentinel.h"
+#include "config/config_text.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "shard/rows.h"
+
+#define COMMON_FIELDS 5
+
+/* Sets of nodes have a bit for each node ID. */
+struct scene {
+    unsigned self;
+    unsigned master; /* 0: none */
+    uint64_t named;  /* the members that are no witnesses */
+    uint64_t reachable;
+    uint64_t voters; /* only this node if there are no home keys */
+    uint64_t replicas, sentinels;
+    uint64_t term;
+};
+
+static uint64_t bit_of(unsigned node)
+{
+    return UINT64_C(1) << node;
+}
+
+static unsigned count_of(uint64_t nodes)
+{
+    return (unsigned)__builtin_popcountll(nodes);
+}
+
+static unsigned quorum_of(const struct scene *scene)
+{
+    return count_of(scene->voters) / 2 + 1;
+}
+
+static struct scene take_scene(const struct command_context *ctx)
+{
+    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    struct topology topology;
+    topology_take(ctx->shard, &topology);
+    struct scene scene = {.self = topology.self,
+                          .master = topology.self,
+                          .named = topology.members,
+                          .reachable = topology.reachable,
+                          .voters = bit_of(topology.self)};
+    if (!cluster) return scene;
+    scene.named &= ~peers_state(ctx->shard)->map->witnesses;
+    if (atomic_load(&cluster->home.is_used)) {
+        scene.master = sentinel_home(ctx->shard);
+        scene.voters = atomic_load(&cluster->home.voters);
+        scene.term = atomic_load(&cluster->home.serving_term);
+    }
+    if (!cluster_takes_clients(cluster) || !(scene.named & bit_of(scene.master))) scene.master = 0;
+    scene.replicas = scene.named & ~bit_of(scene.master);
+    scene.sentinels = scene.named & ~bit_of(scene.self);
+    return scene;
+}
+
+static struct slice master_name(const struct command_context *ctx)
+{
+    return config_text_slice(&ctx->config->sentinel_master_name);
+}
+
+/* False: the error has been replied. Clients match its text. */
+static bool take_named_scene(struct command_context *ctx, struct scene *scene)
+{
+    if (!slice_equal(ctx->argv[2], master_name(ctx))) {
+        reply_error(ctx->reply, "ERR No such master with that name");
+        return false;
+    }
+    *scene = take_scene(ctx);
+    return true;
+}
+
+/* ---- descriptions: maps in which numbers are strings too ---- */
+
+static void reply_field(struct reply *reply, const char *name, const char *value)
+{
+    row_text(reply, name, (struct slice){value, strlen(value)});
+}
+
+static void reply_number(struct reply *reply, const char *name, uint64_t value)
+{
+    reply_bulk_text(reply, name);
+    reply_bulkf(reply, "%" PRIu64, value);
+}
+
+/* The COMMON_FIELDS but the name. */
+static void reply_endpoint(struct command_context *ctx, const struct endpoint *endpoint, const char *role,
+                           bool is_up)
+{
+    reply_field(ctx->reply, "ip", sentinel_host(ctx->config, endpoint));
+    reply_number(ctx->reply, "port", endpoint->port);
+    reply_field(ctx->reply, "runid", endpoint->id);
+    reply_bulk_text(ctx->reply, "flags");
+    reply_bulkf(ctx->reply, is_up ? "%s" : "s_down,%s,disconnected", role);
+}
+
+static bool is_up(const struct command_context *ctx, const struct scene *scene, unsigned node)
+{
+    const struct cluster_member *member = &shard_node(ctx->shard)->cluster->nodes[node];
+    return scene->reachable & bit_of(node) && atomic_load(&member->state) == CLUSTER_MEMBER_SERVES;
+}
+
+/* Clients expect an address even for a master that is down: they get this node's. */
+static void reply_master(struct command_context *ctx, const struct scene *scene)
+{
+    struct endpoint endpoint;
+    topology_endpoint(ctx->session, scene->master ? scene->master : scene->self, &endpoint);
+    reply_map(ctx->reply, COMMON_FIELDS + 5);
+    row_text(ctx->reply, "name", master_name(ctx));
+    reply_endpoint(ctx, &endpoint, "master", scene->master != 0);
+    reply_field(ctx->reply, "role-reported", "master");
+    reply_number(ctx->reply, "config-epoch", scene->term);
+    reply_number(ctx->reply, "num-slaves", count_of(scene->replicas));
+    reply_number(ctx->reply, "num-other-sentinels", count_of(scene->sentinels));
+    reply_number(ctx->reply, "quorum", quorum_of(scene));
+}
+
+static void reply_replica(struct command_context *ctx, const struct scene *scene, unsigned node)
+{
+    struct endpoint endpoint, master;
+    topology_endpoint(ctx->session, node, &endpoint);
+    topology_endpoint(ctx->session, scene->master ? scene->master : scene->self, &master);
+    const bool is_well = is_up(ctx, scene, node);
+    const char *host = sentinel_host(ctx->config, &endpoint);
+    reply_map(ctx->reply, COMMON_FIELDS + 4);
+    reply_bulk_text(ctx->reply, "name");
+    reply_bulkf(ctx->reply, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, endpoint.port);
+    reply_endpoint(ctx, &endpoint, "slave", is_well);
+    reply_field(ctx->reply, "role-reported", "slave");
+    reply_field(ctx->reply, "master-link-status", is_well && scene->master ? "ok" : "err");
+    reply_field(ctx->reply, "master-host", scene->master ? sentinel_host(ctx->config, &master) : "?");
+    reply_number(ctx->reply, "master-port", scene->master ? master.port : 0);
+}
+
+static void reply_sentinel(struct command_context *ctx, const struct scene *scene, unsigned node)
+{
+    struct endpoint endpoint;
+    topology_endpoint(ctx->session, node, &endpoint);
+    reply_map(ctx->reply, COMMON_FIELDS);
+    reply_field(ctx->reply, "name", endpoint.id);
+    reply_endpoint(ctx, &endpoint, "sentinel", is_up(ctx, scene, node));
+}
+
+/* ---- discovery ---- */
+
+void cmd_sentinel_address(struct command_context *ctx)
+{
+    const unsigned master = slice_equal(ctx->argv[2], master_name(ctx)) ? take_scene(ctx).master : 0;
+    struct endpoint endpoint;
+    if (!master) {
+        reply_null_array(ctx->reply);
+        return;
+    }
+    topology_endpoint(ctx->session, master, &endpoint);
+    reply_array(ctx->reply, 2);
+    reply_bulk_text(ctx->reply, sentinel_host(ctx->config, &endpoint));
+    reply_bulkf(ctx->reply, "%u", endpoint.port);
+}
+
+void cmd_sentinel_master(struct command_context *ctx)
+{
+    struct scene scene;
+    if (take_named_scene(ctx, &scene)) reply_master(ctx, &scene);
+}
+
+void cmd_sentinel_masters(struct command_context *ctx)
+{
+    const struct scene scene = take_scene(ctx);
+    reply_array(ctx->reply, 1);
+    reply_master(ctx, &scene);
+}
+
+void cmd_sentinel_replicas(struct command_context *ctx)
+{
+    struct scene scene;
+    if (!take_named_scene(ctx, &scene)) return;
+    reply_array(ctx->reply, count_of(scene.replicas));
+    for (uint64_t left = scene.replicas; left; left &= left - 1)
+        reply_replica(ctx, &scene, (unsigned)__builtin_ctzll(left));
+}
+
+void cmd_sentinel_sentinels(struct command_context *ctx)
+{
+    struct scene scene;
+    if (!take_named_scene(ctx, &scene)) return;
+    reply_array(ctx->reply, count_of(scene.sentinels));
+    for (uint64_t left = scene.sentinels; left; left &= left - 1)
+        reply_sentinel(ctx, &scene, (unsigned)__builtin_ctzll(left));
+}
+
+void cmd_sentinel_myid(struct command_context *ctx)
+{
+    struct endpoint endpoint;
+    topology_endpoint(ctx->session, take_scene(ctx).self, &endpoint);
+    reply_bulk_text(ctx->reply, endpoint.id);
+}
+
+/* ---- operation ---- */
+
+void cmd_sentinel_ckquorum(struct command_context *ctx)
+{
+    struct scene scene;
+    char text[96];
+    if (!take_named_scene(ctx, &scene)) return;
+    const unsigned usable = count_of(scene.voters & scene.reachable);
+    const bool is_enough = usable >= quorum_of(&scene);
+    snprintf(text, sizeof text, "%s %u usable Sentinels. A home needs %u of the %u voters",
+             is_enough ? "OK" : "NOQUORUM", usable, quorum_of(&scene), count_of(scene.voters));
+    (is_enough ? reply_status : reply_error)(ctx->reply, text);
+}
+
+/* OK means that the home is being asked, as with a Sentinel it means that a failover has begun. */
+void cmd_sentinel_failover(struct command_context *ctx)
+{
+    struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    struct scene scene;
+    if (!take_named_scene(ctx, &scene)) return;
+    if (!cluster || !atomic_load(&cluster->home.is_used)) {
+        reply_error(ctx->reply,
+                    "NOGOODSLAVE There is no home to move: that needs a cluster with cluster-home-keys");
+    } else if (!scene.master) {
+        reply_error(ctx->reply, "INPROG There is no home now. A majority of the voters elects one by itself");
+    } else if (!(scene.replicas & scene.voters & scene.reachable)) {
+        reply_error(ctx->reply, "NOGOODSLAVE This node reaches no other voter that can be the home");
+    } else {
+        atomic_store(&cluster->home.hands_over, true);
+        peers_state(ctx->shard)->lane->wakes = true;
+        reply_ok(ctx->reply);
+    }
+}

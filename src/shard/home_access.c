@@ -1,0 +1,111 @@
+/* See home_access.h. */
+#include "shard/home_access.h"
+
+static unsigned use_of_key(const struct home_keys *keys, struct slice name)
+{
+    const enum key_class class = home_keys_classify(keys, name);
+    if (class == KEY_ORDINARY) return HOME_ORDINARY;
+    return class == KEY_AT_HOME ? HOME_NAMED : HOME_MOVING;
+}
+
+static unsigned use_of_keys(const struct home_keys *keys, const struct command *command,
+                            const struct slice *argv, int argc)
+{
+    struct command_keys named;
+    command_keys(command, argv, (size_t)argc, &named);
+    unsigned use = named.unnamed ? HOME_ORDINARY : 0;
+    for (const struct command_key_range *range = named.range; range < named.range + named.range_count;
+         range++)
+        for (uint32_t k = 0; k < range->count; k++)
+            use |= use_of_key(keys, argv[range->first + k * range->step]);
+    return use;
+}
+
+unsigned home_use_of_call(const struct home_keys *keys, const struct command *command,
+                          const struct slice *argv, int argc)
+{
+    if (!keys) return 0;
+    switch ((enum command_route)command->route) {
+    case COMMAND_ROUTE_KEY: return command->key_first < argc ? use_of_key(keys, argv[command->key_first]) : 0;
+    case COMMAND_ROUTE_KEYS: return use_of_keys(keys, command, argv, argc);
+    case COMMAND_ROUTE_SCRIPT:
+        return use_of_keys(keys, command, argv, argc) | (keys->has_all ? HOME_NAMED : 0);
+    case COMMAND_ROUTE_SCAN: return HOME_LISTED | HOME_ORDINARY;
+    case COMMAND_ROUTE_ALL:
+        if (!(command->categories & COMMAND_CATEGORY_KEYSPACE)) return 0;
+        if (!(command->flags & COMMAND_WRITE)) return HOME_LISTED | HOME_ORDINARY;
+        return HOME_FLUSHED | HOME_ORDINARY | (keys->has_moving ? HOME_MOVING : 0);
+    default:
+        return command->handler == cmd_script_kill || command->handler == cmd_function_kill ? HOME_KILLS : 0;
+    }
+}
+
+unsigned home_use_of_request(const struct home_keys *keys, const struct session *session,
+                             const struct command *command, const struct slice *argv, int argc)
+{
+    unsigned use = 0;
+    if (!keys || !session->in_multi) return home_use_of_call(keys, command, argv, argc);
+    if (!(command->flags & COMMAND_RUNS_QUEUE) || session->multi.dirty) return 0;
+    for (uint32_t i = 0; i < session->multi.count; i++) {
+        const struct session_queued *queued = &session->multi.items[i];
+        use |= home_use_of_call(keys, queued->command, queued->argv, queued->argc);
+    }
+    for (uint32_t i = session->watch_void; i < session->watch_count; i++)
+        if (session->watches[i].is_home) use |= HOME_NAMED;
+    return use;
+}
+
+static const char *refusal(const struct command_context *ctx, unsigned use)
+{
+    if (use & HOME_MOVING)
+        return "TRYAGAIN The key is being moved, because cluster-home-keys has changed. The command was not "
+               "run";
+    if (ctx->in_script)
+        return "ERR The script uses a home key, but does not run at the home. Pass a home key in KEYS";
+    return "TRYAGAIN This node has just ceased to be the home. The command was not run";
+}
+
+const char *home_access_begin(struct command_context *ctx, const struct session *session,
+                              struct home_access *access)
+{
+    unsigned use = ctx->obeys ? 0 : home_use_of_call(ctx->home_keys, ctx->command, ctx->argv, ctx->argc);
+    if (session && session->in_multi && ctx->command->flags & COMMAND_UNQUEUED)
+        use = 0; /* WATCH will refuse */
+    if (session && session->spares_home && use & HOME_FLUSHED) use = 0;
+    *access =
+        (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};
+    if (!access->is_open) return NULL;
+    const bool has_lock = !ctx->held || bitmap_has(ctx->held, HOME_PARTITION);
+    if (use & HOME_MOVING || !has_lock || !command_home(ctx)->writer_term) return refusal(ctx, use);
+    ctx->uses_home = true;
+    ctx->env->home_only_event_classes = ~ctx->env->event_classes; /* other nodes may want them */
+    ctx->env->event_classes = UINT32_MAX;
+    if (use & HOME_ORDINARY) return NULL;
+    ctx->env->peers = NULL; /* handlers then act as on a standalone server */
+    /* The time of a long operation stands still. For other keys it has to keep up with their timestamps. */
+    if (ctx->in_script || ctx->in_multi) ctx->env->now_ms = ctx->now_ms = shard_now_us(ctx->shard) / 1000;
+    return NULL;
+}
+
+void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown)
+{
+    if (!access->is_open) return;
+    const struct home_store *store = command_home(ctx);
+    ctx->env->peers = access->peers;
+    if (ctx->in_script || ctx->in_multi) ctx->env->now_ms = ctx->now_ms = access->now_ms;
+    ctx->env->event_classes = ~ctx->env->home_only_event_classes;
+    ctx->env->home_only_event_classes = 0;
+    ctx->uses_home = false;
+    if (!ctx->waits)
+        home_shown_raise(shown,
+                         (struct home_shown){store->writer_term, store->mark.index + store->is_changed});
+}
+
+void home_shown_raise(struct home_shown *shown, struct home_shown more)
+{
+    if (!more.term) return;
+    if (shown->term && shown->term != more.term)
+        shown->index = UINT64_MAX; /* nobody can tell any more whether the older term has committed it */
+    else if (!shown->term || more.index > shown->index)
+        *shown = more;
+}

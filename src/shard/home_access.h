@@ -1,0 +1,41 @@
+/* What commands have to do with home keys (store/home.h, command/home_keys.h).
+ *
+ * Routing brings a command to the home (cluster/forward/). Since the home can change until the command has
+ * its locks, it is checked again there, and routed anew. A reply that shows home keys waits until that state
+ * is committed: see session.home_shown. */
+#ifndef WEFT_SHARD_HOME_ACCESS_H
+#define WEFT_SHARD_HOME_ACCESS_H
+
+#include "session/session.h"
+#include "shard/shard.h"
+
+enum home_use {
+    HOME_NAMED = 1 << 0,    /* it names a home key */
+    HOME_MOVING = 1 << 1,   /* ... a key whose pattern is being added or removed */
+    HOME_FLUSHED = 1 << 2,  /* it removes all keys of a database */
+    HOME_LISTED = 1 << 3,   /* it lists or counts keys, for which a replica will do */
+    HOME_ORDINARY = 1 << 4, /* it may use other keys */
+    HOME_KILLS = 1 << 5,    /* it ends a script, which may be running at the home */
+};
+#define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
+
+/* These return a set of enum home_use. `keys` may be NULL. */
+unsigned home_use_of_call(const struct home_keys *keys, const struct command *command,
+                          const struct slice *argv, int argc);
+/* The same for what the session would run now: for EXEC, its transaction and its watches. */
+unsigned home_use_of_request(const struct home_keys *keys, const struct session *session,
+                             const struct command *command, const struct slice *argv, int argc);
+
+struct home_access {
+    const struct store_peers *peers; /* of the environment, before */
+    int64_t now_ms;                  /* likewise */
+    bool is_open;
+};
+/* Before the handler, with its partitions held. Returns the error if the command must not run. Otherwise
+ * home_access_end() follows, which raises *shown to what the reply shows. `session` may be NULL. */
+const char *home_access_begin(struct command_context *ctx, const struct session *session,
+                              struct home_access *access);
+void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown);
+void home_shown_raise(struct home_shown *shown, struct home_shown more);
+
+#endif

@@ -1,0 +1,98 @@
+"""Clusters with home keys, for tests.
+
+    with homed(t, 3) as cluster:                # keys that begin with h: are home keys
+        home = wait_home(cluster)
+"""
+import contextlib
+
+from cluster import Cluster, at_once
+from harness import wait_until
+import resp
+import server as servers
+
+OK = ('+', b'OK')
+
+
+def running(cluster):
+    return [node for node, s in sorted(cluster.nodes.items()) if s.alive()]
+
+
+def wait_home(cluster, nodes=None, but=None):
+    """These nodes, by default all that run, agree on a home. Returns it."""
+    def agreed():
+        homes = {int(cluster.info(node)['cluster_home']) for node in nodes or running(cluster)}
+        return len(homes) == 1 and homes.isdisjoint({0, but}) and homes.pop()
+    found = []
+    wait_until(lambda: found.append(agreed()) or found[-1], 60, 'there is a home', 0.02)
+    return found[-1]
+
+
+def wait_voters(cluster, nodes=None):
+    """These nodes are the voters and may all vote, so one of them may fail. Returns the home."""
+    nodes = nodes or running(cluster)
+    wanted = ('1', ','.join(map(str, nodes)))
+    wait_until(lambda: all((info['cluster_home_voter'], info['cluster_home_voters']) == wanted
+                           for info in map(cluster.info, nodes)), 60, 'nodes %r vote' % nodes, 0.02)
+    return wait_home(cluster, nodes)
+
+
+def others(cluster, home):
+    return [node for node in running(cluster) if node != home]
+
+
+def insist(server, *words):
+    """Repeats a command that is safe to repeat until a home answers it."""
+    replies = []
+
+    def answered():
+        with contextlib.suppress(OSError, resp.ConnectionClosed), server.conn() as c:
+            replies.append(c.call(*words))
+        return replies and not (replies[-1][0] == '-' and replies[-1][1].startswith((b'CLUSTERDOWN', b'TRYAGAIN')))
+    wait_until(answered, 60, 'a home answers %r' % (words,), 0.02)
+    return resp.plain(replies[-1])
+
+
+@contextlib.contextmanager
+def homed(t, size, *args, keys='h:*', **how):
+    with Cluster(t, size, ['--cluster-home-keys', keys, '--cluster-start-wait-ms', 500, *args], **how) as cluster:
+        wait_voters(cluster)
+        insist(cluster.nodes[1], 'EXISTS', 'h:')
+        yield cluster
+
+
+class Follower(servers.Server):
+    """For suites that take one server: a node that is not the home, of three whose keys are all home keys."""
+
+    def __init__(self, binary, shards=None, args=()):
+        ports = {node: servers.free_port() for node in (1, 2, 3)}
+        seeds = ','.join('127.0.0.1:%d' % port for port in ports.values())
+
+        def words(node):
+            return ['--bind', '127.0.0.1', '--cluster-node-id', node, '--cluster-port', ports[node], '--cluster-seeds',
+                    seeds, '--cluster-secret', 'shared', '--cluster-home-keys', '*', *args]
+        super().__init__(binary, shards, words(3), start=False)
+        self.peers = [servers.Server(binary, shards, words(node), start=False) for node in (1, 2)]
+        at_once(servers.Server.start, [self, *self.peers])
+        wait_until(self._follows, 60, 'another node is the home, and all vote', 0.05)
+
+    def _follows(self):
+        infos = [s.info('cluster') for s in (self, *self.peers)]
+        if any((info['cluster_home_voter'], info['cluster_home_voters']) != ('1', '1,2,3') for info in infos):
+            return False
+        if infos[0]['cluster_home'] == '3':
+            with self.conn() as c:
+                c.call('SENTINEL', 'FAILOVER', 'mymaster')
+        return infos[0]['cluster_home'] in ('1', '2')
+
+    def alive(self):
+        return super().alive() and all(s.alive() for s in self.peers)
+
+    def stop(self, *args, **how):
+        super().stop(*args, **how)
+        for s in self.peers:
+            s.stop(*args, **how)
+
+    def kill(self):
+        super().kill()
+        for s in self.peers:
+            s.kill()
