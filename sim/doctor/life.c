@@ -100,8 +100,8 @@ void life_ask(struct ward *ward, struct caller *caller)
     if (plan->skew == WARD_ZIPF && one_in(ward, 7)) key = 0;
     if (plan->error_percent && ward_draw(ward, 1, 100) <= plan->error_percent)
         caller_say(caller, "XGROUP CREATE events:%d workers $ MKSTREAM", key % 8); /* BUSYGROUP */
-    else if (plan->skew == WARD_ONE_QUEUE && one_in(ward, 2))
-        caller_say(caller, one_in(ward, 3) ? "LPUSH queue job" : "RPOP queue");
+    else if (plan->skew == WARD_ONE_QUEUE && one_in(ward, 2)) /* one for all nodes would need a home */
+        caller_say(caller, one_in(ward, 3) ? "LPUSH queue%d job" : "RPOP queue%d", caller->node);
     else if (ward_draw(ward, 1, 100) <= plan->write_percent)
         caller_say(caller, "SET key:%d #%d", key, plan->value_bytes);
     else if (one_in(ward, 20))

@@ -14,6 +14,7 @@ struct caller *caller_connect(struct io *io, int node)
     int error;
     struct caller *caller = calloc(1, sizeof *caller);
     CHECK(caller);
+    caller->node = node;
     reply_init(&caller->out, 2);
     reply_init(&caller->sending, 2);
     reply_init(&caller->in, 2);

@@ -7,6 +7,7 @@
 
 struct caller {
     struct io_conn *conn; /* NULL: it is closed */
+    int node;
     bool is_open, is_sending;
     bool leaves; /* at its first reply, and is freed */
     bool keeps;  /* its replies, in `in`; others drop them */

@@ -58,9 +58,11 @@ def a_witness_forwards_and_is_not_named(t):
             equal({int(row[5]) for row in rows}, {cluster.nodes[1].port, cluster.nodes[2].port})
             true(c('SENTINEL', 'CKQUORUM', 'mymaster').startswith(b'OK 3 '), 'but its vote counts')
         equal(cluster.nodes[1].conn()('CLUSTER', 'DRAIN'), b'OK')
-        wait_until(lambda: cluster.info(2)['cluster_partitions_served'] == '256' and
-                   cluster.info(1)['cluster_partitions_served'] == '0', 60, 'node 1 drains')
-        true(cluster.nodes[2].conn().call('CLUSTER', 'DRAIN')[1].startswith(b'ERR No other node'), 'it takes nothing')
+        c = cluster.nodes[2].conn()
+        wait_until(lambda: cluster.info(1)['cluster_partitions_served'] == '0' and
+                   b'draining' in c('CLUSTER', 'PLACEMENT')[0], 60, 'node 1 drains, and node 2 knows it')
+        equal(cluster.info(2)['cluster_partitions_served'], '256')
+        true(c.call('CLUSTER', 'DRAIN')[1].startswith(b'ERR No other node'), 'it takes nothing')
 
 
 @suite.test

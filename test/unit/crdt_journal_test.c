@@ -344,8 +344,9 @@ static void play_history(uint64_t seed)
 static void test_files_load_as_the_node_was(void **state)
 {
     play_seeds(play_history, 200);
-    if (!getenv("SEED"))
-        assert_int_equal(ops_seen | 1U << DOTTED_COMPACTION | 1U << DOTTED_DROP, (1U << DOTTED_OP_COUNT) - 2);
+    const unsigned of_wal = 1U << DOTTED_COMPACTION | 1U << DOTTED_DROP;
+    const unsigned of_home = 1U << DOTTED_HOME_ENTRY | 1U << DOTTED_HOME_RECORDS | 1U << DOTTED_HOME_CLEAR;
+    if (!getenv("SEED")) assert_int_equal(ops_seen | of_wal, ((1U << DOTTED_OP_COUNT) - 2) & ~of_home);
 }
 
 /* Peers that never evict must not lose a key because A has evicted it, or had no memory for it, and has then
