@@ -30,15 +30,9 @@ static uint64_t dated(uint64_t hash, int64_t minute)
     return hash << MINUTE_BITS | (uint16_t)minute;
 }
 
-void claims_note(struct claims *claims, uint8_t db, struct slice key, int64_t now_us)
+/* A prefix has four places, other ones in each round, so that a busy prefix does not hide the rest. */
+static void offer_sample(struct claims *claims, uint64_t hash, struct slice key)
 {
-    if (!key.len) return; /* no pattern but * matches it */
-    const uint64_t hash = hash_bytes(key.ptr, key.len, db), entry = dated(hash, now_us / MINUTE_US);
-    _Atomic uint64_t *noted = &claims->hashes[hash % CLAIMS_HASHES];
-    if (atomic_load_explicit(noted, memory_order_relaxed) != entry)
-        atomic_store_explicit(noted, entry, memory_order_relaxed);
-
-    /* A prefix has four places, other ones in each round, so that a busy prefix does not hide the rest. */
     if (key.len > CLAIMS_NAME_MAX) key.len = CLAIMS_NAME_MAX;
     const uint32_t round = atomic_load_explicit(&claims->round, memory_order_relaxed);
     const uint64_t place = hash_bytes(key.ptr, prefix_len(key), round) + (hash >> round % 62 & 3);
@@ -50,6 +44,16 @@ void claims_note(struct claims *claims, uint8_t db, struct slice key, int64_t no
     sample->len = (uint8_t)key.len;
     memcpy(sample->name, key.ptr, key.len);
     atomic_store(&sample->state, SAMPLE_FULL);
+}
+
+void claims_note(struct claims *claims, uint8_t db, struct slice key, int64_t now_us)
+{
+    if (!key.len) return; /* no pattern but * matches it */
+    const uint64_t hash = hash_bytes(key.ptr, key.len, db), entry = dated(hash, now_us / MINUTE_US);
+    _Atomic uint64_t *noted = &claims->hashes[hash % CLAIMS_HASHES];
+    if (atomic_load_explicit(noted, memory_order_relaxed) != entry)
+        atomic_store_explicit(noted, entry, memory_order_relaxed);
+    offer_sample(claims, hash, key);
 }
 
 void claims_write_samples(struct claims *claims, struct buffer *out)
@@ -163,8 +167,10 @@ bool claims_compare(struct claims *claims, unsigned peer, struct reader *samples
         reader_require(samples, key.len && key.len <= CLAIMS_NAME_MAX);
         if (samples->failed) break;
         const uint64_t entry = atomic_load(&claims->hashes[hash % CLAIMS_HASHES]);
-        if (entry == dated(hash, minute) || entry == dated(hash, minute - 1))
-            is_news |= add_conflict(claims, peer, key, now_us);
+        if (entry != dated(hash, minute) && entry != dated(hash, minute - 1)) continue;
+        if (!add_conflict(claims, peer, key, now_us)) continue;
+        offer_sample(claims, hash, key); /* the peer may have missed this node's sample */
+        is_news = true;
     }
     if (is_news) publish(claims);
     return is_news;

@@ -5,6 +5,18 @@
 
 #define SEND_EVERY_US 1000000
 
+static bool takes_samples(const struct cluster_link *link)
+{
+    return link->state == LINK_OPEN && buffer_len(&link->out) <= LINK_OUT_MAX;
+}
+
+static bool has_listener(const struct cluster_thread *t)
+{
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (takes_samples(link)) return true;
+    return false;
+}
+
 void claims_tick(struct cluster_thread *t)
 {
     struct claims *claims = &t->shared->claims;
@@ -13,12 +25,12 @@ void claims_tick(struct cluster_thread *t)
     claims_set_patterns(claims, keys ? keys->text : SLICE(""));
     home_keys_release(keys);
     claims_expire(claims, t->now_us);
-    if (t->now_us < claims->sends_at_us) return;
+    if (t->now_us < claims->sends_at_us || !has_listener(t)) return;
     claims->sends_at_us = t->now_us + SEND_EVERY_US;
     claims_write_samples(claims, &samples);
     for (struct cluster_link *link = t->links; link && !samples.failed && buffer_len(&samples);
          link = link->next) {
-        if (link->state != LINK_OPEN || buffer_len(&link->out) > LINK_OUT_MAX) continue;
+        if (!takes_samples(link)) continue;
         const size_t begun = link_message_begin(&link->out, LINK_CLAIMS);
         buffer_append(&link->out, buffer_contents(&samples).ptr, buffer_len(&samples));
         link_message_end(&link->out, begun);

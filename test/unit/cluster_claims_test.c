@@ -123,6 +123,23 @@ static void advice_keeps_the_patterns_and_ends_with_a_change_or_with_time(void *
     assert_int_equal(claims_advice(&here).peer, 0);
 }
 
+static void a_conflict_is_sent_back_once(void **state)
+{
+    (void)state;
+    struct buffer samples = {0};
+    claims_note(&here, 0, text("jobs"), NOW_US);
+    claims_write_samples(&here, &samples);
+    const size_t len = buffer_len(&samples);
+    for (int round = 0; round < 2; round++) {
+        claims_note(&there, 0, text("jobs"), NOW_US);
+        assert_int_equal(exchange(NOW_US), round == 0);
+        claims_write_samples(&here, &samples);
+        assert_int_equal(buffer_len(&samples), 2 * len);
+    }
+    assert_memory_equal(buffer_contents(&samples).ptr, buffer_contents(&samples).ptr + len, len);
+    buffer_free(&samples);
+}
+
 static void malformed_samples_are_refused(void **state)
 {
     (void)state;
@@ -143,6 +160,7 @@ int main(void)
         cmocka_unit_test_teardown(other_keys_databases_and_times_are_no_conflict, reset),
         cmocka_unit_test_teardown(a_busy_prefix_does_not_hide_another, reset),
         cmocka_unit_test_teardown(advice_keeps_the_patterns_and_ends_with_a_change_or_with_time, reset),
+        cmocka_unit_test_teardown(a_conflict_is_sent_back_once, reset),
         cmocka_unit_test_teardown(malformed_samples_are_refused, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
