@@ -106,8 +106,11 @@ static inline void partition_file(struct partition *partition, slab_handle handl
 {
     struct store_env *env = partition->env;
     int64_t time_ms = deadline_ms < INT64_MAX ? deadline_ms + 1 : deadline_ms;
-    if (UNLIKELY(time_ms < partition->wheel.now_ms) && !MUTANT(wheel_never_turns_back))
-        wheel_turn_back(&partition->wheel, &partition->slab, env->now_ms);
+    if (UNLIKELY(time_ms < partition->wheel.now_ms) && !MUTANT(wheel_never_turns_back)) {
+        /* A home key may be loaded as expired by a clock that the cluster's time then sets back. */
+        const bool is_exact = partition->is_home && time_ms < env->now_ms && time_ms > 0;
+        wheel_turn_back(&partition->wheel, &partition->slab, is_exact ? time_ms : env->now_ms);
+    }
     wheel_file(&partition->wheel, &partition->slab, handle, time_ms);
     partition_look_at(partition, time_ms);
 }

@@ -132,8 +132,6 @@ static void verify_filing(struct verification *v, slab_handle handle, int64_t sl
     int64_t deadline_ms = item_deadline(entry.item), field_ms = collection_earliest_ms(&entry);
     if (deadline_ms == ITEM_NO_DEADLINE || field_ms < deadline_ms) deadline_ms = field_ms;
     bool outlives = partition_peers(v->partition) && deadline_ms < v->partition->env->now_ms;
-    /* So does a home key that had expired when it was loaded, if the node then takes the cluster's time. */
-    outlives |= v->partition->is_home && deadline_ms < v->partition->wheel.now_ms;
     /* A hash may have been filed for an expired field that has gone since. */
     int64_t delay_ms = partition_peers(v->partition) && item_type(entry.item) == ITEM_HASH ? OUTLIVES_MS : 0;
     if (slot_ms > v->partition->wheel.now_ms && slot_ms - 1 - delay_ms > deadline_ms && !outlives &&
