@@ -200,6 +200,17 @@ static bool somebody_frees(const struct shard *shard)
     return any;
 }
 
+/* True: *busy has something to free, which free_some could not reach. */
+static bool find_pending(const struct shard *shard, uint16_t *busy)
+{
+    for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
+        if (!has_pending(shard->node->partitions[p])) continue;
+        *busy = p;
+        return true;
+    }
+    return false;
+}
+
 /* Samples keys and evicts the best candidate of all partitions. False: the free ones have none. */
 static bool evict_best(struct shard *shard)
 {
@@ -243,9 +254,12 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
     uint64_t seen = changes(shard);
     enum found found = NOTHING;
     if (shard->spent_at == seen) return NOTHING;
-    if (somebody_frees(shard) && free_some(shard, FREE_WORK)) { /* before anybody loses a key */
-        memory_count(shard);
-        return SOMETHING;
+    if (somebody_frees(shard)) { /* before anybody loses a key */
+        if (free_some(shard, FREE_WORK)) {
+            memory_count(shard);
+            return SOMETHING;
+        }
+        if (find_pending(shard, busy)) return PERHAPS;
     }
     if ((UNLIKELY(shard->env.peers != NULL) && evict_hidden(shard)) || evict_best(shard)) return SOMETHING;
     if (evict_at_home(shard)) return SOMETHING;
