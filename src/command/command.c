@@ -1,5 +1,5 @@
 /* Helpers of command handlers: keys, arguments, common errors. See command.h. */
-#include "command/command.h"
+#include "command/key_window.h"
 
 #include <math.h>
 #include <stdio.h>
@@ -28,12 +28,29 @@ struct partition *command_partition(const struct command_context *ctx, const str
     return ctx->partitions[PARTITION_OF_SLOT(key_slot(key->name.ptr, key->name.len))];
 }
 
+struct partition *command_locate(const struct command_context *ctx, int index, struct key *key)
+{
+    const struct key_lookup *lookup = ctx->window ? key_window_find(ctx, index) : NULL;
+    *key = lookup ? (struct key){.name = ctx->argv[index], .hash = lookup->hash, .db = ctx->db}
+                  : command_key(ctx, ctx->argv[index]);
+    struct partition *partition = lookup ? lookup->partition : command_partition(ctx, key);
+    CHECK(partition->env == ctx->env); /* P1 */
+    return partition;
+}
+
+static __attribute__((noinline)) bool open_unstaged(const struct command_context *ctx, int index,
+                                                    struct entry *entry)
+{
+    struct key key;
+    struct partition *partition = command_locate(ctx, index, &key);
+    return entry_access(entry, partition, &key);
+}
+
 bool command_open(const struct command_context *ctx, int index, struct entry *entry)
 {
-    struct slice name = ctx->argv[index];
-    if (LIKELY(ctx->partition && ctx->key.name.ptr == name.ptr))
+    if (LIKELY(ctx->partition && ctx->key.name.ptr == ctx->argv[index].ptr))
         return entry_access(entry, ctx->partition, &ctx->key);
-    return command_open_in_db(ctx, name, ctx->db, entry);
+    return open_unstaged(ctx, index, entry);
 }
 
 bool command_open_in_db(const struct command_context *ctx, struct slice name, uint8_t db, struct entry *entry)

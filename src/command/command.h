@@ -37,6 +37,7 @@
 #define COMMAND_WEFT_VERSION  "0.1.0"
 
 struct command_context;
+struct key_window;
 struct session; /* session/session.h */
 struct shard;   /* shard/shard.h; handlers of routes "session" and "scatter" only */
 
@@ -75,6 +76,7 @@ struct command_context {
      */
     struct key key;
     struct partition *partition;
+    struct key_window *window; /* route "keys": key_window.h; or NULL */
     struct command_wait wait;
     bool waits; /* command_wait() was called; who ran the handler looks and clears it */
     /* The command runs again, for a client that waits: what it had said, and the partitions held now. */
@@ -117,6 +119,8 @@ uint16_t command_lock_of(const struct command_context *ctx, struct slice name);
 /* Prepares argv[index] (or any name) as a key of the context's database. */
 struct key command_key(const struct command_context *ctx, struct slice name);
 struct partition *command_partition(const struct command_context *ctx, const struct key *key);
+/* Both for argv[index], which has to be in a partition that is held. */
+struct partition *command_locate(const struct command_context *ctx, int index, struct key *key);
 /* Opens the key at argv[index]; the route-"key" key is not hashed twice. Counts no hit or miss. */
 bool command_open(const struct command_context *ctx, int index, struct entry *entry);
 bool command_open_in_db(const struct command_context *ctx, struct slice name, uint8_t db,

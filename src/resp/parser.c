@@ -31,9 +31,8 @@ struct resp_block {
 
 /* ---- arguments ---- */
 
-static bool args_reserve(struct resp_args *args, uint32_t more)
+static __attribute__((noinline)) bool args_grow(struct resp_args *args, uint32_t more)
 {
-    if (LIKELY(args->capacity - args->count >= more)) return true;
     uint64_t wanted = (uint64_t)args->capacity * 2;
     if (wanted < (uint64_t)args->count + more) wanted = (uint64_t)args->count + more;
     if (wanted < QUICK_ARGS_MAX) wanted = QUICK_ARGS_MAX;
@@ -43,6 +42,11 @@ static bool args_reserve(struct resp_args *args, uint32_t more)
     args->items = items;
     args->capacity = (uint32_t)wanted;
     return true;
+}
+
+static inline bool args_reserve(struct resp_args *args, uint32_t more)
+{
+    return LIKELY(args->capacity - args->count >= more) || args_grow(args, more);
 }
 
 #define ARGS_KEPT 65536
@@ -184,6 +188,10 @@ static inline const char *quick_length(const char *p, const char *end, uint32_t 
         return p + 3;
     }
     if (UNLIKELY(v == 0)) return NULL;
+    if (LIKELY(p[2] == '\r' && end - p > 3 && (unsigned char)(p[1] - '0') <= 9)) {
+        *value = v * 10 + (uint32_t)(p[1] - '0');
+        return p + 4;
+    }
     const char *limit = end - p > 11 ? p + 9 : end - 2;
     for (p++; p < limit; p++) {
         uint32_t digit = (unsigned char)*p - '0';

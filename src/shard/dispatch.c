@@ -1,14 +1,12 @@
-/* Dispatch: from the bytes of ready sessions to executed commands.
+/* Dispatch: runs the requests of a round (round.c) in order: admits or refuses each, locks its partitions, and
+ * calls its handler.
  *
- * A round takes up to batch-commands from the sessions that have input, in stages, so that cache and TLB
- * misses of different commands overlap: parse, hash and prefetch the partition; the directory; the bucket;
- * the item; execute in order. A command that has to wait blocks its session: its input is rewound to that
- * command and parsed again when the session is woken. So nothing but raw bytes is kept for waiting sessions,
- * and a command handler never suspends.
+ * A command that has to wait blocks its session: its input is rewound to that command and parsed again when the
+ * session is woken. So nothing but raw bytes is kept for waiting sessions, and a command handler never suspends.
  *
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
-#include "shard/clients/console.h"
+#include "command/key_window.h"
 #include "shard/home_access.h"
 #include "shard/migrate/migrate.h"
 #include "shard/take_inline.h"
@@ -39,11 +37,6 @@ static void scan_partitions(const struct shard *shard, uint8_t db, const struct 
         count -= (int64_t)partition_seems_to_have(shard->node->partitions[p], db);
         if (count <= 0) break;
     }
-}
-
-static uint16_t partition_of_key(struct slice key)
-{
-    return PARTITION_OF_SLOT(key_slot(key.ptr, key.len));
 }
 
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv)
@@ -108,8 +101,8 @@ bool dispatch_is_served(const struct command_context *ctx)
 
 /* ---- running one command here ---- */
 
-void dispatch_context(struct shard *shard, struct session *session, const struct command *command,
-                      const struct slice *argv, int argc)
+static inline void fill_context(struct shard *shard, struct session *session, const struct command *command,
+                                const struct slice *argv, int argc)
 {
     struct command_context *ctx = &shard->ctx;
     ctx->argv = argv;
@@ -117,12 +110,19 @@ void dispatch_context(struct shard *shard, struct session *session, const struct
     ctx->db = session->db;
     ctx->in_multi = false;
     ctx->command = command;
-    clients_provide_buffer(shard, session);
+    if (UNLIKELY(!session->out.begin)) clients_provide_buffer(shard, session);
     ctx->reply = &session->out;
-    ctx->reply->resp = session->resp;
+    session->out.resp = session->resp;
     /* What a write answers is no longer in the data: it is not cut. */
-    ctx->reply->limit = command->flags & COMMAND_WRITE ? 0 : shard->reply_limit;
+    session->out.limit = command->flags & COMMAND_WRITE ? 0 : shard->reply_limit;
     ctx->session = session;
+}
+
+void dispatch_context(struct shard *shard, struct session *session, const struct command *command,
+                      const struct slice *argv, int argc)
+{
+    struct command_context *ctx = &shard->ctx;
+    fill_context(shard, session, command, argv, argc);
     ctx->partition = NULL;
     if (LIKELY(command->route != COMMAND_ROUTE_ALL && command->route != COMMAND_ROUTE_SCAN)) return;
     ctx->visible = session->visible ? session->visible : ctx->served;
@@ -138,8 +138,8 @@ static inline bool moved_much(const struct command_context *ctx, size_t reply_be
            partition_memory(ctx->partition) + METER_MUCH_BYTES - memory_before > 2 * METER_MUCH_BYTES;
 }
 
-static __attribute__((noinline)) void call_handler(struct shard *shard, const struct session *session,
-                                                   struct command_context *ctx)
+__attribute__((always_inline)) static inline void
+call_inline(struct shard *shard, const struct session *session, struct command_context *ctx)
 {
     const struct command *command = ctx->command;
     struct command_stats *stats = &shard->command_stats[command->id];
@@ -183,6 +183,12 @@ static __attribute__((noinline)) void call_handler(struct shard *shard, const st
     }
     if (UNLIKELY(shard->node->host.executed != NULL) && !ctx->waits)
         shard->node->host.executed(shard->node->host.context, shard, session, ctx, reply_start);
+}
+
+static __attribute__((noinline)) void call_handler(struct shard *shard, const struct session *session,
+                                                   struct command_context *ctx)
+{
+    call_inline(shard, session, ctx);
 }
 
 static __attribute__((noinline)) void call_tracked(struct shard *shard, const struct session *session,
@@ -567,16 +573,25 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
                                    const struct request *request, const struct slice *argv)
 {
     struct bitmap256 wanted = {0};
+    struct key_window window;
     bool has_names =
         request->command->route == COMMAND_ROUTE_KEYS || request->command->route == COMMAND_ROUTE_CHANNELS;
-    dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
+    const bool has_window =
+        request->command->route == COMMAND_ROUTE_KEYS &&
+        key_window_open(&window, &shard->ctx, request->command, argv, request->argc, session->db);
+    if (!has_window || !key_window_partitions(&window, &wanted))
+        dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
     wanted = bitmap_or(wanted, session->also);
     if (request->command->flags & COMMAND_ENDS_WATCH) session_watch_partitions(session, &wanted);
     int only = bitmap_only(&wanted);
     bool copies = request->command->flags & COMMAND_COPIES;
     const bool may_be_home = only == HOME_PARTITION && shard->ctx.home_keys;
-    if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home)
-        return run_on_partition(shard, session, request, argv, (uint16_t)only);
+    if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home) {
+        shard->ctx.window = has_window ? &window : NULL;
+        const enum verdict verdict = run_on_partition(shard, session, request, argv, (uint16_t)only);
+        shard->ctx.window = NULL;
+        return verdict;
+    }
     bool changes = request->command->flags & COMMAND_WRITE;
     if (!session->carry && /* which has them all */
         !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
@@ -585,7 +600,9 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (carry(shard, session) == WAIT) return WAIT;
     shard->env.carry = session->carry;
+    shard->ctx.window = has_window ? &window : NULL;
     call_here(shard, session);
+    shard->ctx.window = NULL;
     shard->env.carry = NULL;
     carry_end(&session->carry);
     bool waits = UNLIKELY(shard->env.has_effects) && wait_unit_ends(shard, &session->held);
@@ -918,7 +935,7 @@ static void note_shown(struct shard *shard, struct session *session, const struc
     shard->shown = 0;
 }
 
-/* ---- the stages ---- */
+/* ---- one request ---- */
 
 static void refuse_stream(struct shard *shard, struct session *session)
 {
@@ -932,7 +949,20 @@ static void refuse_stream(struct shard *shard, struct session *session)
     if (is_quiet_reply(session)) reply_truncate(reply, before);
 }
 
-static void execute(struct shard *shard, struct request *request)
+/* After a request has run, or has had to wait. */
+static inline void conclude(struct shard *shard, const struct request *request, enum verdict verdict)
+{
+    struct session *session = request->session;
+    if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
+    if (UNLIKELY(verdict == WAIT && !refuse_busy(shard, session, request->command))) {
+        MARK("dispatch.rewound");
+        DCHECK(session->block);
+        session->input_at = request->start; /* parsed again from here when it is woken */
+        if (!MUTANT(rewind_keeps_parser)) resp_parser_reset(&session->parser);
+    }
+}
+
+static __attribute__((noinline)) void execute(struct shard *shard, struct request *request)
 {
     struct session *session = request->session;
     const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
@@ -968,130 +998,64 @@ static void execute(struct shard *shard, struct request *request)
             tracking_after_command(shard, session, request->command, argv, (int)request->argc,
                                    flags_before & (SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED));
         if (LIKELY(verdict == DONE)) session->gathers_since_us = 0; /* the next one has not been let in */
-        if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
-        if (UNLIKELY(verdict == WAIT && !refuse_busy(shard, session, request->command))) {
-            MARK("dispatch.rewound");
-            DCHECK(session->block);
-            session->input_at = request->start; /* parsed again from here when it is woken */
-            if (!MUTANT(rewind_keeps_parser)) resp_parser_reset(&session->parser);
-        }
+        conclude(shard, request, verdict);
     }
     shard_want_output(shard, session);
 }
 
-/* Hash, slot and first prefetch for a single-key command, and for the first key of a script. */
-static void stage(struct shard *shard, struct request *request)
+/* ---- the common case ---- */
+
+/* Would execute() take a plain request straight to its handler, and do nothing else? Whatever execute() or run()
+ * tests has to be tested here as well. */
+static inline bool is_unhindered(const struct shard *shard, const struct session *session)
 {
-    const struct command *command = request->command;
-    if (!command) return;
-    int at = command->key_first;
-    if (UNLIKELY(command->route != COMMAND_ROUTE_KEY)) {
-        if (command->route != COMMAND_ROUTE_SCRIPT) return;
-        at = EVAL_FIRST_KEY; /* or an argument, which costs a look in vain */
-    }
-    if (at >= (int)request->argc) return;
-    struct slice name = shard->args.items[request->args_at + (uint32_t)at];
-    if (UNLIKELY(home_keys_classify(shard->ctx.home_keys, name) != KEY_ORDINARY)) return;
-    request->partition = partition_of_key(name);
-    request->key =
-        (struct key){.name = name, .hash = key_hash(&shard->env, name), .db = request->session->db};
-    request->staged = true;
-    partition_prefetch(shard->node->partitions[request->partition]);
+    const uint32_t harmless =
+        SESSION_READY | SESSION_OUTPUT | SESSION_UNIX | SESSION_NO_EVICT | SESSION_GUEST;
+    const unsigned modes = SHARD_LOADING | SHARD_HOLDS_REPLIES | SHARD_STALLS_WRITES;
+    if ((session->flags & ~harmless) != SESSION_AUTHENTICATED) return false;
+    if (session->block | session->in_multi | session->tracking_mode | shard->traces) return false;
+    if ((uintptr_t)session->gathers_since_us | (uintptr_t)session->scatter | (uintptr_t)session->carry |
+        (uintptr_t)session->relay | (uintptr_t)shard->misconf | (uintptr_t)shard->pause_until_us |
+        shard->monitor_shards | shard->gates | (shard->modes & modes))
+        return false;
+    if (session_has_to_read(session, shard->unread_max)) return false;
+    return !shard->config.maxmemory_bytes || (!shard->memory_is_full && memory_has_room(shard));
 }
 
-/* Parses commands of one session into the round. True when all its input is taken. */
-static bool parse_session(struct shard *shard, struct session *session)
+static inline enum verdict run_plain(struct shard *shard, struct session *session,
+                                     const struct request *request)
 {
-    struct resp_limits limits = {.bulk_len_max = shard->config.proto_max_bulk_len,
-                                 .unauthenticated = !(session->flags & SESSION_AUTHENTICATED)};
-    /* What follows AUTH is read by the limits that hold after it: one command at a time. */
-    uint32_t most =
-        limits.unauthenticated ? shard->request_count + 1 : (uint32_t)shard->config.batch_commands;
-    while (session->input_at < session->input_len) {
-        if (shard->request_count >= most) return false;
-        struct request *request = &shard->requests[shard->request_count];
-        uint32_t args_at = shard->args.count;
-        size_t consumed = 0;
-        int status = resp_parse(&session->parser, &limits, session->input + session->input_at,
-                                session->input_len - session->input_at, &shard->args, &consumed);
-        size_t start = session->input_at;
-        session->input_at += consumed;
-        if (status == RESP_MORE) return true;
-        if (UNLIKELY(status == RESP_NO_MEMORY)) {
-            clients_close(shard, session);
-            return true;
-        }
-        *request = (struct request){.session = session, .args_at = args_at, .start = (uint32_t)start};
-        shard->request_count++;
-        if (UNLIKELY(status == RESP_ERROR)) {
-            session->input_at = session->input_len;
-            return true;
-        }
-        request->argc = shard->args.count - args_at;
-        const struct slice *argv = shard->args.items + args_at;
-        /* Between nodes, commands have their original names. */
-        request->command =
-            LIKELY(!shard->config.rename_count) || session->flags & SESSION_PROXY
-                ? command_resolve(argv, request->argc, &request->container)
-                : command_resolve_renamed(&shard->config, argv, request->argc, &request->container);
-        stage(shard, request);
+    struct command_context *ctx = &shard->ctx;
+    const struct slice *argv = shard->args.items + request->args_at;
+    struct partition *taken = shard->node->partitions[request->partition];
+    if (UNLIKELY(!take_one(shard, session, taken))) return WAIT;
+    if (UNLIKELY(taken->follows != NULL) && needs_targets(shard, session, request->command, taken)) {
+        if (run_on_several(shard, session, request, argv) == WAIT) return WAIT;
+        session->gathers_since_us = 0;
+        return DONE;
     }
-    return true;
+    fill_context(shard, session, request->command, argv, (int)request->argc);
+    ctx->key = request->key;
+    ctx->key.db = session->db;
+    ctx->partition = taken;
+    shard->no_touch = false;
+    call_inline(shard, session, ctx);
+    session->commands++;
+    session->last_command = request->command;
+    if (UNLIKELY(shard->env.has_effects)) return follow_up(shard, taken);
+    take_leave_inline(shard, taken);
+    return DONE;
 }
 
-/* It has had its turn: what is left of its input is kept. */
-static void settle(struct shard *shard, struct session *session)
+static inline void execute_plain(struct shard *shard, const struct request *request)
 {
-    if (session->flags & SESSION_READY && !session->block) return; /* still at the head with more input */
-    /* Who has ended its side and waits is served no more, and what it sent besides does not run. */
-    if (UNLIKELY(session->flags & SESSION_PEER_END) && wait_ends_with_client(session))
-        clients_close(shard, session);
-    if (!session_keep_input(session)) clients_close(shard, session);
-    if (UNLIKELY(session->flags & SESSION_CONSOLE)) console_settle(shard, session);
-    if (UNLIKELY(session->moving_socket != IO_SOCKET_NONE))
-        clients_go_on_moving(shard, session); /* it has waited for partitions */
-    else
-        clients_release_if_done(shard, session);
-}
-
-/* Takes commands from ready sessions until the round is full. Returns the sessions that gave some. */
-static int collect(struct shard *shard, struct session **round)
-{
-    int count = 0;
-    while (shard->ready && shard->request_count < shard->config.batch_commands) {
-        struct session *session = shard->ready;
-        uint32_t before = shard->request_count;
-        bool all = true;
-        if (!session->input) {
-            session->input = session->tail;
-            session->input_len = session->tail_len;
-            session->input_at = 0;
-        }
-        if (!session->block && !session->detaching &&
-            !(session->flags & (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY)))
-            all = parse_session(shard, session);
-        if (shard->request_count > before) {
-            round[count++] = session;
-            meter_input(shard, session);
-        }
-        if (!all) break; /* the round is full; this session stays at the head */
-        shard->ready = session->ready_next;
-        if (!shard->ready) shard->ready_last = NULL;
-        session->ready_next = NULL;
-        session->flags &= ~(uint32_t)SESSION_READY;
-        if (shard->request_count == before) {
-            settle(shard, session);
-        }
-    }
-    return count;
-}
-
-static inline void prefetch(struct shard *shard, void (*stage_of)(struct partition *, const struct key *))
-{
-    for (uint32_t i = 0; i < shard->request_count; i++) {
-        const struct request *request = &shard->requests[i];
-        if (request->staged) stage_of(shard->node->partitions[request->partition], &request->key);
-    }
+    struct session *session = request->session;
+    meter_check_time(shard);
+    shard->executing = session;
+    const enum verdict verdict = run_plain(shard, session, request);
+    shard->executing = NULL;
+    conclude(shard, request, verdict);
+    if (!(session->flags & SESSION_OUTPUT)) shard_want_output(shard, session);
 }
 
 /* Late: what is fetched for a whole round, another shard has taken away again by the time it is needed. */
@@ -1102,24 +1066,16 @@ static inline void prefetch_holder(const struct shard *shard, uint32_t at)
         prefetch_to_write(&shard->node->partitions[shard->requests[at].partition]->holder);
 }
 
-void dispatch_ready(struct shard *shard)
+void dispatch_requests(struct shard *shard)
 {
-    struct session *round[BATCH_MAX];
-    while (shard->ready) {
-        shard->request_count = 0;
-        resp_args_clear(&shard->args);
-        int sessions = collect(shard, round);
-        trace_round(shard);
-        prefetch(shard, partition_prefetch_directory);
-        prefetch(shard, partition_prefetch_bucket);
-        prefetch(shard, partition_prefetch_item);
-        HOOKS_CALL(shard, prefetch, shard, shard->requests, shard->request_count);
-        for (uint32_t i = 0; i < HOLDERS_AHEAD; i++) prefetch_holder(shard, i);
-        for (uint32_t i = 0; i < shard->request_count; i++) {
-            prefetch_holder(shard, i + HOLDERS_AHEAD);
-            execute(shard, &shard->requests[i]);
-        }
-        meter_round_end(shard);
-        for (int i = 0; i < sessions; i++) settle(shard, round[i]);
+    const bool is_shared = !shard->alone;
+    for (uint32_t i = 0; is_shared && i < HOLDERS_AHEAD; i++) prefetch_holder(shard, i);
+    for (uint32_t i = 0; i < shard->request_count; i++) {
+        struct request *request = &shard->requests[i];
+        if (is_shared) prefetch_holder(shard, i + HOLDERS_AHEAD);
+        if (LIKELY(request->is_plain && is_unhindered(shard, request->session)))
+            execute_plain(shard, request);
+        else
+            execute(shard, request);
     }
 }

@@ -14,8 +14,9 @@ struct request {
     uint32_t args_at, argc;
     uint32_t start; /* in the session's input, which is below 4 GiB in one iteration */
     uint16_t partition;
-    bool staged;  /* `key` and `partition` are computed */
-    bool sampled; /* it is traced */
+    bool staged;   /* `key` and `partition` are computed */
+    bool sampled;  /* it is traced */
+    bool is_plain; /* it is staged, that is its only key, and nothing in the command itself can refuse it */
 };
 
 /* ---- commands ---- */

@@ -204,8 +204,15 @@ struct shard {
 /* ---- shard.c ---- */
 struct session *shard_take_list(struct session **list); /* empties it: the oldest first, by wait_next */
 
+/* ---- round.c ---- */
+void round_run_all(struct shard *shard); /* until no session is ready */
+
 /* ---- dispatch.c ---- */
-void dispatch_ready(struct shard *shard);
+void dispatch_requests(struct shard *shard); /* those of the round */
+static inline uint16_t partition_of_key(struct slice key)
+{
+    return PARTITION_OF_SLOT(key_slot(key.ptr, key.len));
+}
 /* Runs ctx's handler for `session` with statistics; reply, key and partition are set. */
 void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx);
 /* Is its use of keys kept from eviction's eyes? TOUCH itself is not. */
@@ -459,6 +466,17 @@ enum memory_room {
     MEMORY_BUSY, /* all that could go is in partitions that others hold: one of them is *busy */
     MEMORY_FULL, /* writes have to be refused */
 };
+/* The bytes above maxmemory; negative: below it. */
+static inline int64_t memory_excess(const struct shard *shard)
+{
+    int64_t total = atomic_load_explicit(&shard->node->budget.used_bytes, memory_order_relaxed);
+    return total + shard->uncounted_bytes - (int64_t)shard->config.maxmemory_bytes;
+}
+static inline bool memory_has_room(const struct shard *shard)
+{
+    return memory_excess(shard) <=
+           atomic_load_explicit(&shard->node->budget.backlog_bytes, memory_order_relaxed);
+}
 /* Frees and evicts, for a bounded time, out of any partition. This shard must hold none. */
 enum memory_room memory_make_room(struct shard *shard, uint16_t *busy);
 void memory_turn(struct shard *shard);                     /* once per turn: goes on evicting */

@@ -106,12 +106,6 @@ void memory_count_clients(struct shard *shard, uint64_t bytes)
     memory_change(shard, change + pool_change);
 }
 
-static int64_t excess(const struct shard *shard)
-{
-    int64_t total = atomic_load_explicit(&shard->node->budget.used_bytes, memory_order_relaxed);
-    return total + shard->uncounted_bytes - (int64_t)shard->config.maxmemory_bytes;
-}
-
 /* ---- making room ---- */
 
 /* Grows with every change of data on any shard: as long as it stays, what was looked for in vain is not
@@ -151,7 +145,7 @@ static bool reclaim_and_leave(struct shard *shard, struct partition *partition,
                               const struct evict_candidate *candidate)
 {
     /* Others may have made room meanwhile. */
-    bool freed = excess(shard) <= 0 || reclaim_from(shard, partition, candidate);
+    bool freed = memory_excess(shard) <= 0 || reclaim_from(shard, partition, candidate);
     if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partition);
     take_account(shard, partition);
     if (freed) memory_count(shard); /* while it is held: who takes it next sees what has gone */
@@ -299,13 +293,13 @@ static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *bus
     int64_t start_us = io_monotonic_us(shard->io), now_us = start_us;
     int64_t slice_us = evict_slice_us(shard->config.eviction_tenacity);
     enum found found = SOMETHING;
-    for (int i = 1; excess(shard) > spared && now_us - start_us < slice_us; i++) {
+    for (int i = 1; memory_excess(shard) > spared && now_us - start_us < slice_us; i++) {
         found = reclaim(shard, busy);
         if (found != SOMETHING) break;
         MARK("memory.reclaimed");
         if (i % EVICT_LOOK == 0) now_us = io_monotonic_us(shard->io);
     }
-    int64_t left = excess(shard);
+    int64_t left = memory_excess(shard);
     if (!spared || found == NOTHING) set_backlog(shard, found == NOTHING ? 0 : left);
     int64_t took_us = io_monotonic_us(shard->io) - start_us;
     shard->stats.evict_cycles++;
@@ -325,7 +319,8 @@ static bool may_evict(const struct shard *shard)
 enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
 {
     int64_t backlog = atomic_load_explicit(&shard->node->budget.backlog_bytes, memory_order_relaxed);
-    return LIKELY(excess(shard) <= backlog) || !may_evict(shard) ? MEMORY_ROOM : evict(shard, backlog, busy);
+    return LIKELY(memory_excess(shard) <= backlog) || !may_evict(shard) ? MEMORY_ROOM
+                                                                        : evict(shard, backlog, busy);
 }
 
 /* Takes a slice off the backlog, unless another shard is doing so. True: there is more. */
@@ -333,12 +328,12 @@ static bool reduce_backlog(struct shard *shard)
 {
     _Atomic bool *evicts = &shard->node->budget.evicts;
     uint16_t busy;
-    if (LIKELY(excess(shard) <= 0) || !may_evict(shard)) {
+    if (LIKELY(memory_excess(shard) <= 0) || !may_evict(shard)) {
         set_backlog(shard, 0);
         return false;
     }
     if (atomic_exchange(evicts, true)) return false;
-    bool more = evict(shard, 0, &busy) == MEMORY_ROOM && excess(shard) > 0;
+    bool more = evict(shard, 0, &busy) == MEMORY_ROOM && memory_excess(shard) > 0;
     atomic_store(evicts, false);
     return more;
 }
@@ -364,7 +359,7 @@ void memory_turn(struct shard *shard)
     memory_count(shard);
     atomic_store_explicit(&shard->node->doors[shard->index].frees, shard->env.pending, memory_order_relaxed);
     shard->evicts_more = reduce_backlog(shard);
-    note_over_limit(shard, excess(shard) > 0);
+    note_over_limit(shard, memory_excess(shard) > 0);
 }
 
 /* ---- large values without keys ---- */

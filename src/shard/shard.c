@@ -410,7 +410,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->eval != NULL)) eval_step(shard);
     if (UNLIKELY(shard->turn_waiters != NULL)) shard_wake_list(shard, &shard->turn_waiters);
     if (UNLIKELY(tracking_has_work(&shard->tracking))) tracking_step(shard);
-    if (shard->ready) dispatch_ready(shard);
+    if (shard->ready) round_run_all(shard);
     HOOKS_CALL(shard, after_commands, shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard);
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);

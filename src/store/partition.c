@@ -57,11 +57,6 @@ void partition_destroy(struct partition *partition)
     free(partition->others);
 }
 
-uint64_t partition_memory(const struct partition *partition)
-{
-    return partition->slab.used_bytes;
-}
-
 static const struct keyspace *partition_keyspace_const(const struct partition *partition, uint8_t db)
 {
     uint8_t keyspace = partition->keyspace_of_db[db];
@@ -144,12 +139,44 @@ RACES void partition_prefetch_bucket(struct partition *partition, const struct k
         table_prefetch(segment, &partition->slab, key->hash);
 }
 
-RACES void partition_prefetch_item(struct partition *partition, const struct key *key)
+/* The pointer to the key's word in the directory, or to the table's only word. */
+RACES static const void *seen_segment_word(const struct key_lookup *lookup)
 {
+    const struct partition *partition = lookup->partition;
+    const volatile struct table *table = &seen_keyspace(partition, lookup->db)->table;
+    const unsigned depth = table->depth;
+    const uint64_t at = ((uint64_t)table->directory << 3) +
+                        (lookup->hash >> 1 >> (63 - depth)) * sizeof(struct table_segment);
+    if (!depth || at + sizeof(struct table_segment) > partition->limit_bytes)
+        return (const void *)&table->only;
+    return partition->slab.base + at;
+}
+
+/* NULL: the word is nonsense, or the table is empty. */
+RACES static const struct table_bucket *seen_bucket(const struct key_lookup *lookup)
+{
+    const struct partition *partition = lookup->partition;
     struct table_segment segment;
-    struct table table = seen_table(partition, key);
-    if (seen_segment(partition, &table, key->hash, &segment))
-        table_prefetch_items(segment, &partition->slab, key->hash);
+    uint64_t word;
+    memcpy(&word, lookup->next, sizeof word);
+    __asm__("" : "+r"(word)); /* it is read only once */
+    memcpy(&segment, &word, sizeof segment);
+    segment.depth &= 63;
+    const uint64_t at =
+        ((uint64_t)segment.buckets << 3) + table_home(segment, lookup->hash) * sizeof(struct table_bucket);
+    if (!segment.homes || at % sizeof(struct table_bucket) || at >= partition->limit_bytes) return NULL;
+    return (const struct table_bucket *)(partition->slab.base + at);
+}
+
+RACES void partition_prefetch_keys(struct key_lookup *lookups, size_t count)
+{
+    struct key_lookup *const end = lookups + count;
+    for (struct key_lookup *lookup = lookups; lookup < end; lookup++)
+        __builtin_prefetch(lookup->next = seen_segment_word(lookup));
+    for (struct key_lookup *lookup = lookups; lookup < end; lookup++)
+        __builtin_prefetch(lookup->next = seen_bucket(lookup));
+    for (struct key_lookup *lookup = lookups; lookup < end; lookup++)
+        if (lookup->next) table_prefetch_items(lookup->next, &lookup->partition->slab, lookup->hash);
 }
 
 RACES void partition_read_tally(const struct partition *partition, uint8_t db, struct partition_tally *out)

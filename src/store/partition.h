@@ -229,7 +229,10 @@ static inline void partition_hold(struct partition *partition, struct store_env 
 {
     partition->env = env;
 }
-uint64_t partition_memory(const struct partition *partition);           /* bytes in use, accounted */
+static inline uint64_t partition_memory(const struct partition *partition) /* bytes in use, accounted */
+{
+    return partition->slab.used_bytes;
+}
 uint64_t partition_keys(const struct partition *partition, uint8_t db); /* without hidden ones */
 uint64_t partition_expires(const struct partition *partition, uint8_t db);
 uint64_t partition_timed_hashes(const struct partition *partition, uint8_t db);
@@ -272,7 +275,15 @@ static inline void partition_prefetch(const struct partition *partition)
 }
 void partition_prefetch_directory(struct partition *partition, const struct key *key);
 void partition_prefetch_bucket(struct partition *partition, const struct key *key);
-void partition_prefetch_item(struct partition *partition, const struct key *key);
+
+/* All stages after the first for several keys, so that their cache misses overlap. */
+struct key_lookup {
+    struct partition *partition;
+    uint64_t hash;
+    const void *next; /* what its next stage reads */
+    uint8_t db;
+};
+void partition_prefetch_keys(struct key_lookup *lookups, size_t count);
 
 /* Opens a key; deletes it first if its deadline has passed (P2). True when it exists. */
 bool entry_find(struct entry *entry, struct partition *partition, const struct key *key);

@@ -190,22 +190,20 @@ TABLE_INLINE static inline void table_prefetch(struct table_segment segment, con
 }
 
 /* Stage 2, when the bucket has arrived: asks for the candidates' first lines (or for the next bucket). */
-TABLE_INLINE static inline void table_prefetch_items(struct table_segment segment, const struct slab *slab,
-                                                     uint64_t hash)
+TABLE_INLINE static inline void table_prefetch_items(const struct table_bucket *bucket,
+                                                     const struct slab *slab, uint64_t hash)
 {
-    const struct table_bucket *buckets = slab_ptr(slab, segment.buckets);
-    uint32_t home = table_home(segment, hash);
-    unsigned mask = table_bucket_tags(&buckets[home], table_tag(hash));
+    unsigned mask = table_bucket_tags(bucket, table_tag(hash));
     if (LIKELY(mask)) {
         do {
-            const char *item = slab_ptr(slab, buckets[home].handles[__builtin_ctz(mask)]);
+            const char *item = slab_ptr(slab, bucket->handles[__builtin_ctz(mask)]);
             __builtin_prefetch(item);
             __builtin_prefetch(item + 48);
             __builtin_prefetch(item + 96);
             mask &= mask - 1;
         } while (mask);
-    } else if (buckets[home].control & TABLE_NEIGHBOUR) {
-        __builtin_prefetch(&buckets[home + 1 == segment.homes ? 0 : home + 1]);
+    } else if (bucket->control & TABLE_NEIGHBOUR) {
+        __builtin_prefetch(bucket + 1); /* in vain for the last home, whose neighbour is the first */
     }
     TABLE_KEEP_PREFETCH();
 }

@@ -195,6 +195,22 @@ def same(t, lines):
             equal(ours.call(*line), real.call(*line), repr(line)[:200])
 
 
+@suite.test
+def commands_with_many_keys(t):
+    """Around the size of command/key_window.h's window, with repeated keys, in one partition and in many."""
+    rng, lines = random.Random(3), []
+    for count in 1, 2, 31, 32, 33, 64, 65, 200:
+        for prefix in 'k', '{tag}':
+            def keys():
+                return ['%s%d' % (prefix, rng.randrange(2 * count)) for _ in range(count)]
+
+            for write in 'MSET', 'MSETNX':
+                lines += [[write, *(word for key in keys() for word in (key, rng.randrange(1000)))], ['MGET', *keys()]]
+            lines += [[name, *keys()] for name in ('EXISTS', 'TOUCH', 'DEL', 'UNLINK', 'MGET')]
+            lines += [['SELECT', count % 3]]
+    same(t, lines)
+
+
 CORNERS = """
     SET n {most}; INCR n; INCRBY n 0; DECRBY n {least}; DECRBY n -1; SET n {least}; DECR n; INCRBY n {most};
     DECRBY n {least}; SET n {blank1}; INCR n; SET n 01; INCR n; SET f 3.0e3; INCRBYFLOAT f 200;

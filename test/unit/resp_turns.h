@@ -1,4 +1,4 @@
-/* A connection's input, turn by turn, as shard/dispatch.c and session/session.c take it: what a turn
+/* A connection's input, turn by turn, as shard/round.c and session/session.c take it: what a turn
  * receives is put behind what earlier ones left, resp_parse() goes on where it was, and what is not done
  * with is kept for the next. The bytes move in every turn and are exactly as many as there are, so that a
  * sanitizer sees any look beyond them and any slice that is used too late. For the parser's tests and its

@@ -10,10 +10,7 @@
 
 struct fetched_keys {
     unsigned count;
-    struct {
-        struct partition *partition;
-        struct key key; /* its name is not used */
-    } of[KEYS_MAX];
+    struct key_lookup of[KEYS_MAX];
 };
 
 /* The partition is held, so nobody takes its letters. */
@@ -30,10 +27,9 @@ static void fetch_batch(struct fetched_keys *keys, struct crdt *crdt, const stru
     for (size_t at = 0; at < batch->entries.len && at < BYTES_MAX; at += 64)
         __builtin_prefetch(batch->entries.ptr + at);
     while (keys->count < KEYS_MAX && frame_next_change(&reader, &change)) {
-        struct key *key = &keys->of[keys->count].key;
-        if (!crdt_prefetch_change(crdt, change, key)) continue;
-        keys->of[keys->count++].partition = partition;
-        partition_prefetch_directory(partition, key);
+        struct key key;
+        if (!crdt_prefetch_change(crdt, change, &key)) continue;
+        keys->of[keys->count++] = (struct key_lookup){.partition = partition, .hash = key.hash, .db = key.db};
     }
 }
 
@@ -67,8 +63,6 @@ unsigned peers_prefetch_visits(struct peers_shard *own, const struct bitmap256 *
     unsigned covered = 0;
     for (keys.count = 0; covered < count && keys.count < KEYS_ENOUGH; covered++)
         fetch_batches(own, &keys, ids[covered]);
-    for (unsigned i = 0; i < keys.count; i++)
-        partition_prefetch_bucket(keys.of[i].partition, &keys.of[i].key);
-    for (unsigned i = 0; i < keys.count; i++) partition_prefetch_item(keys.of[i].partition, &keys.of[i].key);
+    partition_prefetch_keys(keys.of, keys.count);
     return covered;
 }

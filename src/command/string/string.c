@@ -350,35 +350,23 @@ void cmd_getex(struct command_context *ctx)
     command_out_of_memory(ctx);
 }
 
-#define KEPT_KEYS 32 /* keys of MSET that are hashed once only */
-
 /* MSET and MSETNX: sets all pairs, or none. False: replied that memory ran out. */
 static bool set_pairs(struct command_context *ctx)
 {
-    struct key keys[KEPT_KEYS];
-    struct partition *partitions[KEPT_KEYS];
     int count = ctx->argc / 2;
     for (int i = 0; i < count && count > 1; i++) {
-        struct key key = command_key(ctx, ctx->argv[1 + 2 * i]);
-        struct partition *partition = command_partition(ctx, &key);
-        CHECK(partition->env == ctx->env); /* P1 */
+        struct key key;
+        struct partition *partition = command_locate(ctx, 1 + 2 * i, &key);
         if (mutate_reserve_string(partition, &key, ctx->argv[2 + 2 * i].len) != VALUE_OK) {
             command_out_of_memory(ctx);
             return false;
         }
-        if (i >= KEPT_KEYS) continue;
-        keys[i] = key;
-        partitions[i] = partition;
-        partition_prefetch_bucket(partition, &key);
     }
     struct store_likeness like = {{SLICE("MSET")}, ctx->argv + 1, 1, ctx->argc - 1, .db = ctx->db};
     if (count > 1 && !ctx->env->peers) ctx->env->like = &like;
     for (int i = 0; i < count; i++) {
         struct entry entry;
-        if (count > 1 && i < KEPT_KEYS)
-            entry_access(&entry, partitions[i], &keys[i]);
-        else
-            command_open(ctx, 1 + 2 * i, &entry);
+        command_open(ctx, 1 + 2 * i, &entry);
         int done = set_value(ctx, &entry, ctx->argv[2 + 2 * i], ITEM_NO_DEADLINE);
         if (count == 1 && done != VALUE_OK) {
             command_out_of_memory(ctx);

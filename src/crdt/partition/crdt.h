@@ -105,7 +105,7 @@ bool crdt_can_unfold(const struct crdt *crdt, const struct vector *gained, struc
 /* ---- hints for the CPU's cache ---- */
 
 void crdt_prefetch(const struct crdt *crdt); /* any thread */
-/* Finds the key of a change for partition_prefetch_directory() and the like. False: it has none. */
+/* Finds the key of a change for partition_prefetch_keys(). False: it has none. */
 bool crdt_prefetch_change(const struct crdt *crdt, struct slice change, struct key *key);
 
 /* ---- repair ---- */
