@@ -279,7 +279,7 @@ static void take_hello(struct cluster_link *link, struct slice body)
  * that. So the side that has dialled hangs up before its proof, and the other never opens the link. */
 static bool is_spare(const struct cluster_link *link)
 {
-    if (!link->is_dialled || !link->thread->spread.is_partial) return false;
+    if (!link->is_dialled) return false;
     for (const struct cluster_link *other = link->thread->links; other; other = other->next)
         if (other->state == LINK_OPEN && other->log->origin == link->theirs.origin) return true;
     return false;
