@@ -3,17 +3,18 @@
 
     bench/run.py [--help]          everything is set by the environment:
 
-    PEERS     names (redis7 redis8 valkey9: unpacked by tools/peers.sh), programs in PATH or paths; "none". Default:
-              the three names
+    PEERS     names of tools/peers.sh, programs in PATH or paths; "none". Default: "redis valkey", the newest ones
     SET       quick (default) or full: how much of each section
-    SECTIONS  of: speed memory shards scale growth idle types streams. Default: speed memory shards scale idle,
-              and all if full
+    SECTIONS  of: lead speed memory shards scale growth idle types streams. Default: lead memory scale idle, and
+              all if full
+    LOADS     groups of lead, of: strings types 64KB 1MB cache shards. Default: all
     ROUNDS    interleaved rounds per figure, of which the median counts [3]
     SECONDS   length of one slice [2]
-    OLD       another weft-server, to be measured in shards; and in scale, if a weft-bench stands beside it
+    OLD       another weft-server, to be measured in lead and shards; and in scale, if a weft-bench stands beside it
     WEFT_SERVER, WEFT_BENCH, WEFT_ARGS, WEFT_BENCH_PORT    other binaries, extra arguments for weft, first port
 
 Sections:
+    lead      CPU for a request and p99 beside the better peer, under the loads of bench/loads.py
     speed     server CPU ns per operation, requests/s, latency: GET and SET at P=1/16/64, 64 B, 512 B, 1 MB, uniform
               and Zipf
     memory    bytes per key and per element: growth of RSS and of used_memory over a filled server
@@ -39,6 +40,7 @@ import subprocess
 import sys
 import time
 
+import loads
 import servers
 from servers import Server, Spec, weft_spec
 
@@ -212,6 +214,44 @@ def note_disturbed(results):
 
 # --- sections
 
+def specs_for(group, specs):
+    out = [weft_spec('weft %d' % n, n) for n in group.shards]
+    out += [Spec(s.name, s.binary, s.args, s.is_weft) for s in specs if not (group.shards and s.is_weft)]
+    for spec in out:
+        spec.args += group.server_words
+        spec.cores = servers.ALL_CORES if group.shards else spec.cores
+    return out
+
+
+def p99_us(medians):
+    return medians['latency_us']['p99']
+
+
+def lead(specs, peers):
+    results, rows = {}, []
+    wanted = os.environ.get('LOADS', '').split()
+    if old_binary('weft-server'):
+        specs = [*specs, Spec('old', old_binary('weft-server'), ['--shards', '1'])]
+    for group in loads.GROUPS:
+        if wanted and group.name not in wanted:
+            continue
+        with running(specs_for(group, specs), *group.fill) as started:
+            results.update(measure(started, [Cell(name, words) for name, words in group.loads.items()]))
+    for load, by_server in results.items():
+        for name, m in by_server.items():
+            if name in peers:
+                continue
+            ratios = ['%.2f' % (value(m) / best_peer(by_server, value, peers)) if peers else '-'
+                      for value in (cpu_ns, p99_us)]
+            rows.append([load, name, '%.0f' % cpu_ns(m), *('%.0f' % cpu_ns(by_server[peer]) for peer in peers), *ratios,
+                         '%.0f' % m['requests_per_s'], '%.0f%%' % (m['spread'] * 100)])
+    print_table('Lead: server CPU ns for a request, %d connections, medians of %d slices of %g s' %
+                (CONNECTIONS, ROUNDS, SLICE_S),
+                ['load', 'server', 'CPU', *peers, 'CPU to best', 'p99 to best', 'req/s', 'spread'], rows,
+                note_disturbed(results))
+    save('lead', results)
+
+
 def speed(specs, peers):
     """Gates: design 2 (ns), and of the serving milestone: 0.6 of Valkey at depth, no more than it at P=1."""
     gates = {1: (4800, 5400, 1.0), 16: (500, 500, 0.6), 64: (300, 300, 0.6)}
@@ -325,7 +365,8 @@ def old_binary(name):
 def thread_variants(specs):
     """Weft, an older weft and Valkey with each number of threads: [(family, threads, spec)]. Valkey's io-threads wait
     busily, so nobody gives it as many as there are cores."""
-    out = [('weft', n, weft_spec('weft %d' % n, n)) for n in THREADS if any(s.is_weft for s in specs)]
+    out = [('weft', n, weft_spec('weft %d' % n, n, '--gather-clients', 'no')) for n in THREADS
+           if any(s.is_weft for s in specs)]
     if old_binary('weft-server'):
         out += [('old', n, Spec('old %d' % n, old_binary('weft-server'), ['--shards', str(n)])) for n in THREADS]
     for valkey in [s for s in specs if s.name.startswith('valkey')][:1]:
@@ -484,8 +525,8 @@ def streams(specs, peers):
     save('streams', results)
 
 
-SECTIONS = {f.__name__: f for f in (speed, memory, shards, scale, growth, idle, types, streams)}
-QUICK = ['speed', 'memory', 'shards', 'scale', 'idle']
+SECTIONS = {f.__name__: f for f in (lead, speed, memory, shards, scale, growth, idle, types, streams)}
+QUICK = ['lead', 'memory', 'scale', 'idle']
 
 
 def main():
@@ -498,7 +539,7 @@ def main():
         sys.exit('no section %s; there are: %s' % (' '.join(unknown), ' '.join(SECTIONS)))
     if not os.path.exists(servers.BENCH):
         sys.exit('%s is not built: make all' % servers.BENCH)
-    words = os.environ.get('PEERS', 'redis7 redis8 valkey9').split()
+    words = os.environ.get('PEERS', 'redis valkey').split()
     specs = servers.find_peers([] if words == ['none'] else words)
     peers = [s.name for s in specs]
     if os.path.exists(servers.WEFT):

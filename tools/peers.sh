@@ -4,6 +4,7 @@
 #   tools/peers.sh redis8|valkey9|redis7     prints the path of that server's start script; exit 1 and a
 #                                            sentence on stderr if it is not to be had
 #   tools/peers.sh redis88                   the same for Redis 8.8, which comes from conda-forge (see kubernetes)
+#   tools/peers.sh redis|valkey              the same for conda-forge's newest; without a conda program, Debian's
 #   tools/peers.sh victoria-metrics          the same for a program of Debian forky that tests talk to (PROGRAMS)
 #   tools/peers.sh qemu-user                 prints the folder that has qemu-aarch64 and qemu-x86_64
 #   tools/peers.sh containerd                prints a root with containerd, runc, the CNI plugins and busybox, and
@@ -302,6 +303,13 @@ provide_redis88() {
     from_conda redis-8.8 "Redis 8.8" redis-server=8.8 && echo "$top/bin/redis-server"
 }
 
+# provide_newest <redis|valkey> <Debian's peer>
+provide_newest() {
+    from_conda "$1-newest" "The newest $1" "$1-server" && echo "$top/bin/$1-server" && return
+    say "taking Debian's instead"
+    provide "$2"
+}
+
 # Starts one peer on a socket of its own, asks it for a PING and its version, stops it.
 check() {
     dir=$(mktemp -d)
@@ -323,8 +331,8 @@ check() {
 }
 
 if [ $# -gt 1 ]; then
-    die "usage: tools/peers.sh [redis7|redis8|redis88|valkey9|check|sysroot-ARCH|qemu-user|containerd|kubernetes|" \
-        "one of: $PROGRAMS]"
+    die "usage: tools/peers.sh [redis|redis7|redis8|redis88|valkey|valkey9|check|sysroot-ARCH|qemu-user|" \
+        "containerd|kubernetes|one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
@@ -333,6 +341,10 @@ elif [ "${1-}" = check ]; then
     exit $failed
 elif [ "${1-}" = sysroot-amd64 ] || [ "${1-}" = sysroot-arm64 ]; then
     provide_sysroot "${1#sysroot-}"
+elif [ "${1-}" = redis ]; then
+    provide_newest redis redis8
+elif [ "${1-}" = valkey ]; then
+    provide_newest valkey valkey9
 elif [ "${1-}" = qemu-user ]; then
     provide_qemu
 elif [ "${1-}" = containerd ] || [ "${1-}" = kubernetes ] || [ "${1-}" = redis88 ]; then
