@@ -88,31 +88,37 @@ bool hll_dense_raise(struct slice dense, struct hll_rank rank, struct hll_patch 
     return true;
 }
 
-/* Eight registers of 6 bits each, spread over eight bytes. */
-static uint64_t spread(uint64_t x)
+/* The compiler's vector types become SSE or NEON instructions, and plain ones on other processors. */
+typedef uint64_t two_words __attribute__((vector_size(16)));
+typedef int8_t sixteen_ranks __attribute__((vector_size(16)));
+
+/* In each word, eight registers of 6 bits each are spread over eight bytes. */
+static two_words spread(two_words x)
 {
     x = (x & 0x000000ffffff) | (x & 0xffffff000000) << 8;
     x = (x & 0x00000fff00000fff) | (x & 0x00fff00000fff000) << 4;
     return (x & 0x003f003f003f003f) | (x & 0x0fc00fc00fc00fc0) << 2;
 }
 
-/* The greater ones, byte by byte, of bytes below 128. */
-static uint64_t greater(uint64_t a, uint64_t b)
+static two_words squeeze(two_words x)
 {
-    const uint64_t high = 0x8080808080808080;
-    uint64_t not_less = ((a | high) - b) & high, mask = (not_less << 1) - (not_less >> 7);
-    return (a & mask) | (b & ~mask);
+    x = (x & 0x003f003f003f003f) | (x >> 2 & 0x0fc00fc00fc00fc0);
+    x = (x & 0x00000fff00000fff) | (x >> 4 & 0x00fff00000fff000);
+    return (x & 0x000000ffffff) | (x >> 8 & 0xffffff000000);
 }
 
 /* Reads eight registers with the two bytes in front of them, where the header is at first. */
 static void merge_dense(uint8_t *registers, const uint8_t *packed)
 {
-    for (int i = 0; i < HLL_REGISTERS; i += 8, packed += 6) {
-        uint64_t eight, old;
-        memcpy(&eight, packed - 2, 8);
-        memcpy(&old, registers + i, 8);
-        old = greater(old, spread(eight >> 16));
-        memcpy(registers + i, &old, 8);
+    for (int i = 0; i < HLL_REGISTERS; i += 16, packed += 12) {
+        uint64_t low, high;
+        sixteen_ranks old;
+        memcpy(&low, packed - 2, 8);
+        memcpy(&high, packed + 4, 8);
+        memcpy(&old, registers + i, sizeof old);
+        const sixteen_ranks ranks = (sixteen_ranks)spread((two_words){low, high} >> 16);
+        old ^= (old ^ ranks) & (ranks > old);
+        memcpy(registers + i, &old, sizeof old);
     }
 }
 
@@ -155,8 +161,9 @@ static bool merge_sparse(uint8_t *registers, struct slice sparse)
     uint32_t offset = HLL_HEADER_LEN, index = 0;
     while (hll_run_next(sparse, &offset, &run)) {
         if (run.len > HLL_REGISTERS - index) return false;
-        for (uint32_t end = index + run.len; index < end; index++)
-            if (run.value > registers[index]) registers[index] = run.value;
+        for (uint32_t i = 0; i < run.len && run.value; i++)
+            if (run.value > registers[index + i]) registers[index + i] = run.value;
+        index += run.len;
     }
     return index == HLL_REGISTERS && offset == sparse.len;
 }
@@ -255,10 +262,14 @@ void hll_pack(struct hll *hll, const uint8_t *registers)
     uint8_t *to = hll->bytes + HLL_HEADER_LEN;
     hll->bytes[ENCODING_AT] = DENSE;
     hll->len = HLL_DENSE_LEN;
-    for (int i = 0; i < HLL_REGISTERS; i += 4) {
-        uint32_t four = 0;
-        for (int j = 4; j-- > 0;) four = four << 6 | registers[i + j];
-        for (int j = 0; j < 3; j++, four >>= 8) *to++ = (uint8_t)four;
+    for (int i = 0; i < HLL_REGISTERS; i += 16, to += 12) {
+        two_words ranks;
+        memcpy(&ranks, registers + i, sizeof ranks);
+        ranks = squeeze(ranks);
+        const uint64_t first = ranks[0] | ranks[1] << 48;
+        const uint32_t rest = (uint32_t)(ranks[1] >> 16);
+        memcpy(to, &first, 8);
+        memcpy(to + 8, &rest, 4);
     }
 }
 
@@ -362,7 +373,9 @@ uint64_t hll_estimate(const uint8_t *registers)
 {
     const double m = HLL_REGISTERS;
     uint32_t with_rank[64] = {0}, part[8][64] = {{0}}; /* parts: neighbours often have the same rank */
-    for (int i = 0; i < HLL_REGISTERS; i++) part[i % 8][registers[i] & 63]++;
+    for (int i = 0; i < HLL_REGISTERS; i += 8)
+#pragma GCC unroll 8
+        for (int j = 0; j < 8; j++) part[j][registers[i + j] & 63]++;
     for (int i = 0; i < 8 * 64; i++) with_rank[i % 64] += part[i / 64][i % 64];
     double z = m * tau((m - with_rank[HLL_RANK_MAX]) / m);
     for (int rank = RANK_BITS; rank > 0; rank--) z = (z + with_rank[rank]) * 0.5;

@@ -5,6 +5,8 @@
 
 #include <stdlib.h>
 
+#include "base/bits.h"
+
 #define SCRATCH (NUMBER_I64_MAX + 1)
 
 bool bitmap_arg_offset(struct command_context *ctx, int index, int width, uint64_t *offset)
@@ -114,20 +116,13 @@ static uint64_t load_word(const char *p)
     return word;
 }
 
-static int64_t count_bytes(const char *p, size_t len)
-{
-    int64_t count = 0;
-    for (; len >= 8; len -= 8, p += 8) count += __builtin_popcountll(load_word(p));
-    for (; len; len--, p++) count += __builtin_popcount((uint8_t)*p);
-    return count;
-}
-
 static int64_t count_bits(const char *p, const struct range *range)
 {
     size_t first = (size_t)range->start >> 3, last = (size_t)range->end >> 3;
     unsigned before = (uint8_t)p[first] & ~(0xffu >> (range->start & 7)) & 0xff;
     unsigned behind = (uint8_t)p[last] & (0x7fu >> (range->end & 7));
-    return count_bytes(p + first, last - first + 1) - __builtin_popcount(before) - __builtin_popcount(behind);
+    return (int64_t)bits_count(p + first, last - first + 1) - __builtin_popcount(before) -
+           __builtin_popcount(behind);
 }
 
 void cmd_bitcount(struct command_context *ctx)
@@ -230,20 +225,12 @@ static enum operation parse_operation(const struct command_context *ctx)
 /* Shorter sources count as filled up with zeros. */
 static void combine(enum operation operation, uint8_t *result, size_t result_len, struct slice source)
 {
-    const uint8_t *s = (const uint8_t *)source.ptr;
-    switch (operation) {
-    case OPERATION_AND:
-        for (size_t i = 0; i < source.len; i++) result[i] &= s[i];
-        memset(result + source.len, 0, result_len - source.len);
-        break;
-    case OPERATION_OR:
-        for (size_t i = 0; i < source.len; i++) result[i] |= s[i];
-        break;
-    case OPERATION_XOR:
-        for (size_t i = 0; i < source.len; i++) result[i] ^= s[i];
-        break;
-    default: CHECK(!"an operation of several sources");
-    }
+    CHECK(operation <= OPERATION_XOR);
+    const enum bits_op op = operation == OPERATION_AND  ? BITS_AND
+                            : operation == OPERATION_OR ? BITS_OR
+                                                        : BITS_XOR;
+    bits_combine(op, result, source.ptr, source.len);
+    if (op == BITS_AND) memset(result + source.len, 0, result_len - source.len);
 }
 
 /* The string at argv[index]; empty if the key is absent. */
@@ -261,10 +248,9 @@ static void compute_one(struct command_context *ctx, uint8_t *result, size_t len
     memset(result, 0, 2 * len);
     for (int at = 3; at < ctx->argc; at++) {
         struct slice source = source_at(ctx, at, scratch);
-        for (size_t i = 0; i < source.len; i++) several[i] |= result[i] & (uint8_t)source.ptr[i];
-        combine(OPERATION_OR, result, len, source);
+        bits_tally(result, several, source.ptr, source.len);
     }
-    for (size_t i = 0; i < len; i++) result[i] &= (uint8_t)~several[i];
+    bits_combine(BITS_WITHOUT, result, several, len);
 }
 
 static void compute_with_others(struct command_context *ctx, enum operation operation, uint8_t *result,
@@ -274,22 +260,22 @@ static void compute_with_others(struct command_context *ctx, enum operation oper
     memset(result, 0, len);
     for (int i = 4; i < ctx->argc; i++) combine(OPERATION_OR, result, len, source_at(ctx, i, scratch));
     struct slice first = source_at(ctx, 3, scratch);
-    for (size_t i = 0; i < len; i++) {
-        unsigned x = i < first.len ? (uint8_t)first.ptr[i] : 0, y = result[i];
-        result[i] = (uint8_t)(operation == OPERATION_DIFF    ? x & ~y
-                              : operation == OPERATION_DIFF1 ? ~x & y
-                                                             : x & y);
-    }
+    const enum bits_op op = operation == OPERATION_DIFF    ? BITS_OUTSIDE
+                            : operation == OPERATION_DIFF1 ? BITS_WITHOUT
+                                                           : BITS_AND;
+    bits_combine(op, result, first.ptr, first.len);
+    if (operation != OPERATION_DIFF1) memset(result + first.len, 0, len - first.len);
 }
 
 static void compute_plain(struct command_context *ctx, enum operation operation, uint8_t *result, size_t len)
 {
     char scratch[SCRATCH];
     struct slice first = source_at(ctx, 3, scratch);
-    memcpy(result, first.ptr, first.len);
-    memset(result + first.len, 0, len - first.len);
     if (operation == OPERATION_NOT)
-        for (size_t i = 0; i < len; i++) result[i] = (uint8_t)~result[i];
+        bits_combine(BITS_NOT_FROM, result, first.ptr, first.len);
+    else
+        memcpy(result, first.ptr, first.len);
+    memset(result + first.len, 0, len - first.len);
     for (int i = 4; i < ctx->argc; i++) combine(operation, result, len, source_at(ctx, i, scratch));
 }
 
