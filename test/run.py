@@ -144,6 +144,8 @@ SUITES = [
     ('mutants', 10, 'test/counted.py test/mutants_test.py'),
     ('client-info', 1, 'test/blackbox/client_info_test.py --server {server} --shards 2'),
     ('hash-set', 10, 'test/blackbox/hash_set_test.py --server {server} --shards 2'),
+    ('gather', 10, 'test/blackbox/gather_test.py --server {server}'),
+    ('large-values', 5, 'test/blackbox/large_values_test.py --server {server} --shards 2'),
     ('string', 10, 'test/blackbox/string_test.py --server {server} --shards 2'),
     ('model', 10, 'test/sim/model_test.py --seeds 3 --seed 1 --lies 8'),
     ('console', 50, 'test/console/run.py --server {server}'),

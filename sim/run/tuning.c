@@ -13,7 +13,8 @@
 /* The number of shards has faults of its own. */
 static bool is_drawn(const struct config_row *row)
 {
-    return row->flags & CONFIG_FLAG_TUNABLE && row->change == CONFIG_MUTABLE && strcmp(row->name, "shards") != 0;
+    return row->flags & CONFIG_FLAG_TUNABLE && row->change == CONFIG_MUTABLE &&
+           strcmp(row->name, "shards") != 0;
 }
 
 /* Half of the draws are the bounds themselves, and of the others small ones are as likely as large ones. */
@@ -40,16 +41,24 @@ void tuning_draw(struct run *run, struct config *config)
     }
 }
 
+/* In place of the policy of gather-clients, which needs real CPU times. 0 spreads the clients over all shards. */
+static void gather_at_random(struct node *node, int64_t now_us)
+{
+    atomic_store(&node->gathered_shards, (uint16_t)(now_us % (atomic_load(&node->shard_count) + 1)));
+}
+
 struct process *tuning_next(struct run *run, char line[TUNING_LINE_MAX])
 {
     int64_t now_us = run_now_us(run);
     if (now_us < run->next_tuning_us) return NULL;
-    run->next_tuning_us = now_us + 1 + (int64_t)prng_below(&run->tuning, (uint64_t)(2 * run->plan.duration_us / CHANGES) + 1);
+    run->next_tuning_us =
+        now_us + 1 + (int64_t)prng_below(&run->tuning, (uint64_t)(2 * run->plan.duration_us / CHANGES) + 1);
     const struct config_row *row;
     do {
         row = &config_rows[prng_below(&run->tuning, config_row_count)];
     } while (!is_drawn(row));
     snprintf(line, TUNING_LINE_MAX, "CONFIG SET %s %" PRId64, row->name, draw_value(run, row));
     struct process *process = &run->processes[prng_below(&run->tuning, (uint64_t)run->plan.nodes)];
+    if (process->up && process->node) gather_at_random(process->node, now_us);
     return process->up ? process : NULL;
 }

@@ -169,6 +169,7 @@ struct config {
     int64_t unixsocketperm; /* 0: the umask's */
     int64_t timeout_s;
     int64_t tcp_keepalive_s;
+    bool gather_clients;
     bool protected_mode;
     /* clients */
     int64_t maxclients;

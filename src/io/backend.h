@@ -38,6 +38,7 @@ struct io_ops {
     void (*recv_pause)(struct io_conn *conn);
     void (*recv_resume)(struct io_conn *conn);
     void (*send)(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
+    size_t (*send_now)(struct io_conn *conn, const struct io_slice *slices, int count); /* may be NULL */
     int (*set_keepalive)(struct io_conn *conn, int seconds);
     void (*peer_address)(struct io_conn *conn, char *buf);
     void (*local_address)(struct io_conn *conn, char *buf);

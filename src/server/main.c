@@ -429,6 +429,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     }
     server_log_start(first);
     struct node_host host = {.context = &server,
+                             .measures_load = true,
                              .io_create = host_io_create,
                              .io_destroy = host_io_destroy,
                              .actor_start = host_start,

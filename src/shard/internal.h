@@ -5,6 +5,7 @@
 #include "base/crc.h"
 #include "base/heap.h"
 #include "base/mutant.h"
+#include "shard/clients/gather.h"
 #include "shard/control.h"
 #include "shard/execute.h"
 #include "shard/inspect.h"
@@ -165,6 +166,7 @@ struct shard {
     bool settles; /* it has heard of another number of actors, and answers when no old question is open */
     bool moving_asked, leaving, dismissed;
     uint32_t move_left, move_cursor;
+    struct gather gather;
     /* services: sets of them (hooks.h), and what they have asked for */
     uint16_t active_services, open_sinks, dirty_sinks, early_sinks;
     uint16_t gates; /* that are closed */
@@ -351,6 +353,8 @@ void clients_received(struct shard *shard, struct session *session, const struct
 void clients_sent(struct shard *shard, struct session *session, int64_t result);
 void clients_closed(struct shard *shard, struct session *session);
 void clients_cut(struct shard *shard, struct session *session); /* closes it: its replies did not fit */
+void clients_count_sent(struct shard *shard, struct session *session, size_t len);
+void clients_reply_large(struct command_context *ctx, struct slice value); /* direct_reply.c */
 void clients_flush_output(struct shard *shard);
 void clients_release_if_done(struct shard *shard, struct session *session);
 void clients_cron(struct shard *shard);

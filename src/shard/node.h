@@ -74,6 +74,7 @@ struct node_host {
     /* The one of telemetry (telemetry/telemetry.h); NULL: this node has none. */
     bool (*telemetry_start)(void *context, struct telemetry *telemetry);
     void (*telemetry_join)(void *context, struct telemetry *telemetry);
+    bool measures_load; /* its shards are threads with CPU time of their own, as `gather-clients` needs */
     char *const *environment; /* of the process, for a bucket's credentials; may be NULL */
     /* A thread beside the actors, one at a time; it has ended when log_join returns. NULL: there are none.
      * */
@@ -138,6 +139,7 @@ struct node_door {
     _Atomic uint64_t changes;  /* of data that it has made; without a limit to memory until its last turn */
     _Atomic uint32_t heaviest; /* among them, while there is maxmemory-clients (client_eviction.c) */
     _Atomic uint32_t clients;  /* that it serves, or that are on their way to it */
+    _Atomic uint32_t load;     /* clients/gather.c */
     _Atomic uint32_t role;     /* node->role, as it acts by it */
     _Atomic(struct acl *) acl; /* users that it has not seen yet; a reference (users.c) */
     struct inbox inbox;        /* what concerns its clients (mail.c) */
@@ -217,6 +219,7 @@ struct node {
     _Alignas(64) int64_t expiry_ms
         [PARTITION_COUNT];        /* each one's next deadline; written by its holder, read by all (atomic) */
     _Atomic uint16_t shard_count; /* that serve clients and keep house */
+    _Atomic uint16_t gathered_shards; /* clients belong on the first so many (clients/gather.h); 0: on all */
     _Atomic bool stop, resharding;
     struct node_loading loading;
     _Atomic uint16_t stopped;         /* actors that have nothing left to do */

@@ -76,11 +76,15 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
                                     .expiry_ms = node->expiry_ms,
                                     .next_expiry_ms = INT64_MAX};
     for (int i = 0; i < SHARDS_MAX; i++) reply_init(&shard->feed[i], 2);
-    shard->ctx = (struct command_context){
-        .env = &shard->env, .config = &shard->config, .partitions = node->partitions, .shard = shard};
+    shard->ctx = (struct command_context){.env = &shard->env,
+                                          .config = &shard->config,
+                                          .partitions = node->partitions,
+                                          .shard = shard,
+                                          .reply_large = clients_reply_large};
     configure_core(shard);
     users_begin(shard);
     tracking_start(shard);
+    gather_start(shard);
     hooks_start(shard);
     node_count_memory(node, fixed_bytes(shard));
     take_set_alone(shard, index == 0 && shard->actors == 1);
@@ -240,6 +244,7 @@ static void cron(struct shard *shard)
     if (!atomic_load(&shard->node->resharding)) shard->config.shards = atomic_load(&shard->node->shard_count);
     int64_t start_us = io_monotonic_us(shard->io);
     clients_cron(shard);
+    gather_cron(shard);
     memory_count(shard);
     memory_decay(shard);
     meter_cron(shard);
@@ -428,6 +433,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->config.spin_us) && count)
         shard->spins_until_us = shard->span.start_us + shard->config.spin_us;
     if (UNLIKELY(shard->reshard || shard->settles || shard->moving_asked)) reshard_step(shard);
+    if (UNLIKELY(shard->gather.surplus)) gather_step(shard);
     if (!shard->alone) mail_publish(shard);
     HOOKS_CALL(shard, end, shard);
     return !stop_step(shard);

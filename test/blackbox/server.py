@@ -124,6 +124,12 @@ def version(binary):
     return out.stdout.decode('utf-8', 'replace').strip().split('\n')[0]
 
 
+@functools.cache
+def can_gather(binary):
+    with open(binary, 'rb') as f:
+        return b'gather-clients' in f.read()
+
+
 def find_reference():
     """The real server to compare with: WEFT_REFERENCE, else Redis 8.0 of tools/peers.sh, else an installed one."""
     if os.environ.get('WEFT_REFERENCE'):
@@ -189,6 +195,8 @@ class Server:
                       '--enable-debug-command', 'yes', '--daemonize', 'no']
         if self.shards is not None:
             words += ['--shards', str(self.shards)]
+        if self.defaults and self.shards is not None and can_gather(self.binary):
+            words += ['--gather-clients', 'no']  # or no test would have clients on several shards
         return words + self.args
 
     def launch(self):

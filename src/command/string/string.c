@@ -26,7 +26,17 @@ static bool reply_value(struct command_context *ctx, struct entry *entry)
 void cmd_get(struct command_context *ctx)
 {
     struct entry entry;
-    reply_value(ctx, &entry);
+    char scratch[SCRATCH];
+    if (!command_open_read_typed(ctx, 1, ITEM_STRING, &entry)) return;
+    if (!entry.item) {
+        reply_null(ctx->reply);
+        return;
+    }
+    const struct slice value = entry_string(&entry, scratch);
+    if (UNLIKELY(value.len > COMMAND_LARGE_REPLY_BYTES) && ctx->reply_large)
+        ctx->reply_large(ctx, value);
+    else
+        reply_bulk_slice(ctx->reply, value);
 }
 
 void cmd_mget(struct command_context *ctx)

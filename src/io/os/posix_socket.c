@@ -2,6 +2,8 @@
  * listening socket: Linux hands it down to what is accepted, which saves a system call per connection. */
 #include "io/os/posix.h"
 
+#include "base/check.h"
+
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -217,4 +219,15 @@ bool posix_accept_error_is_transient(int error)
     case EPERM: /* a firewall rule refused it */ return true;
     default: return false;
     }
+}
+
+size_t posix_send_now(struct io_conn *conn, const struct io_slice *slices, int count)
+{
+    struct iovec pieces[IO_SEND_SLICES_MAX];
+    CHECK(count <= IO_SEND_SLICES_MAX);
+    for (int i = 0; i < count; i++)
+        pieces[i] = (struct iovec){(void *)(uintptr_t)slices[i].ptr, slices[i].len};
+    const struct msghdr message = {.msg_iov = pieces, .msg_iovlen = (size_t)count};
+    const ssize_t sent = sendmsg((int)io_conn_fd(conn), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    return sent > 0 ? (size_t)sent : 0;
 }

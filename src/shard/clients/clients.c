@@ -25,7 +25,7 @@
 
 static uint16_t emptiest(const struct shard *shard)
 {
-    uint16_t best = 0, count = reshard_serving(shard);
+    uint16_t best = 0, count = gather_used_shards(shard);
     uint32_t least = UINT32_MAX;
     for (uint16_t i = 0; i < count; i++) {
         uint32_t clients = atomic_load_explicit(&shard->node->doors[i].clients, memory_order_relaxed);
@@ -539,6 +539,15 @@ static void keep_held_output(struct session *s)
     s->relay->held_at = 0;
 }
 
+void clients_count_sent(struct shard *shard, struct session *s, size_t len)
+{
+    s->bytes_out += len;
+    shard->stats.bytes_out += len;
+    shard->stats.writes++;
+    shard->stats.threaded_writes += shard->index > 0;
+    if (!MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us; /* as in Redis */
+}
+
 static void send_output(struct shard *shard, struct session *s)
 {
     if (s->flags & SESSION_MUTE) reply_clear(&s->out);
@@ -553,11 +562,7 @@ static void send_output(struct shard *shard, struct session *s)
         s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
         if (UNLIKELY(s->flags & SESSION_OWED)) keep_held_output(s);
         s->sending_since_us = shard->now_monotonic_us;
-        s->bytes_out += s->sending_len;
-        shard->stats.bytes_out += s->sending_len;
-        shard->stats.writes++;
-        shard->stats.threaded_writes += shard->index > 0;
-        if (!MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us; /* as in Redis */
+        clients_count_sent(shard, s, s->sending_len);
         if (UNLIKELY(s->sending_len > SMALL_PIECE_BYTES)) {
             s->sends_report = s->out_has_report;
             s->out_has_report = false;
@@ -565,6 +570,10 @@ static void send_output(struct shard *shard, struct session *s)
         send_piece(s);
     } else if (!s->sending && s->flags & SESSION_CLOSE_AFTER_REPLY && !s->multi.running) {
         clients_close(shard, s);
+    } else if (!s->sending && s->out.begin && !s->block) { /* its reply has not needed the buffer */
+        size_t len, capacity;
+        char *buffer = reply_detach(&s->out, &len, &capacity);
+        buffer_put(shard, buffer, capacity);
     }
 }
 
@@ -611,6 +620,7 @@ void clients_flush_output(struct shard *shard)
         s->output_next = NULL;
         s->flags &= ~(uint32_t)SESSION_OUTPUT;
         send_output(shard, s);
+        if (UNLIKELY(s->flags & SESSION_MOVING) && !s->sending) clients_detach_if_quiet(shard, s);
         clients_release_if_done(shard, s);
     }
 }
