@@ -70,8 +70,9 @@ bool session_is_blocked(const struct session *s)
 
 /* ---- input ---- */
 
-#define TAIL_MIN     256
-#define TAIL_FIT_MIN (64 * 1024)
+#define TAIL_MIN         256
+#define TAIL_FIT_MIN     (64 * 1024)
+#define TAIL_TRUSTED_MAX (2u << 20)
 
 static void tail_to_front(struct session *s)
 {
@@ -88,9 +89,10 @@ static bool tail_reserve(struct session *s, size_t len)
     tail_to_front(s);
     if (is_worth_it && len <= s->tail_capacity) return true;
     size_t capacity = s->tail_capacity ? s->tail_capacity : TAIL_MIN;
-    /* A big argument says how much will come: no doubling up to 512 MB. */
     while (capacity < with_gap) capacity *= 2;
-    if (s->parser.need >= len && s->parser.need < 2 * len + (64u << 10)) capacity = s->parser.need;
+    /* A big argument says how much will come, which is believed once a part of it has: growing copies it. */
+    const size_t trusted = len < TAIL_TRUSTED_MAX / 64 ? 64 * len : TAIL_TRUSTED_MAX;
+    if (s->parser.need >= len && s->parser.need < 2 * len + (64u << 10) + trusted) capacity = s->parser.need;
     char *grown = realloc(s->tail, capacity);
     if (!grown) return false;
     s->tail = grown;
