@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "config/config_table.h"
+#include "shard/node.h"
 
 #define CHANGES    100 /* in a run, about */
 #define SPIN_TURNS 20  /* of one spin at most: each costs real time */
