@@ -16,14 +16,28 @@ uint32_t packed_count(const struct value *value, uint32_t at)
     return count;
 }
 
+/* Of the first and last bytes, where the names in one collection usually differ. */
+static inline uint64_t edges_of(const void *bytes, size_t len)
+{
+    const uint8_t *at = bytes;
+    uint64_t first, last;
+    if (len < 8) return len ? (uint64_t)at[0] << 16 | (uint64_t)at[len / 2] << 8 | at[len - 1] : 0;
+    memcpy(&first, at, 8);
+    memcpy(&last, at + len - 8, 8);
+    return first * 3 + last;
+}
+
 uint32_t packed_find(const struct value *value, uint32_t start, uint32_t stride, struct slice needle)
 {
     const uint8_t *bytes = value->bytes;
+    const uint64_t edges = edges_of(needle.ptr, needle.len);
     uint32_t at = start, end = value->len;
     while (at < end) {
         uint32_t len;
         const uint8_t *entry = varint_read32(bytes + at, &len);
-        if (len == needle.len && memcmp(entry, needle.ptr, len) == 0) return at;
+        if (len == needle.len && UNLIKELY(edges_of(entry, needle.len) == edges) &&
+            memcmp(entry, needle.ptr, len) == 0)
+            return at;
         at = (uint32_t)(entry - bytes) + len;
         for (uint32_t i = 1; i < stride; i++) {
             entry = varint_read32(bytes + at, &len);
