@@ -146,6 +146,7 @@ SUITES = [
     ('hash-set', 10, 'test/blackbox/hash_set_test.py --server {server} --shards 2'),
     ('gather', 10, 'test/blackbox/gather_test.py --server {server}'),
     ('large-values', 5, 'test/blackbox/large_values_test.py --server {server} --shards 2'),
+    ('confined-scripts', 5, 'test/blackbox/confined_scripts_test.py --server {server}'),
     ('string', 10, 'test/blackbox/string_test.py --server {server} --shards 2'),
     ('model', 10, 'test/sim/model_test.py --seeds 3 --seed 1 --lies 8'),
     ('console', 50, 'test/console/run.py --server {server}'),

@@ -214,9 +214,15 @@ static int64_t rounded(const struct draw *d, int64_t time_ms)
 /* A time as EXPIRE and the like take it: the four units. */
 static void put_time(struct draw *d, char what)
 {
-    static const char *const edges[] = {"9223372036854775807", "9223372036854775806", "9223372036854775",
-                                        "9223372036854776", "-9223372036854775807", "-9223372036854776",
-                                        "0", "1.5", "70368744177664"};
+    static const char *const edges[] = {"9223372036854775807",
+                                        "9223372036854775806",
+                                        "9223372036854775",
+                                        "9223372036854776",
+                                        "-9223372036854775807",
+                                        "-9223372036854776",
+                                        "0",
+                                        "1.5",
+                                        "70368744177664"};
     if (chance(d, 3)) {
         const char *edge = edges[below(d, ARRAY_LEN(edges))];
         /* What died before a clock that goes back may live again. */
@@ -286,7 +292,8 @@ static void put_variable(struct draw *d, char what)
     case 'O': put_number(d, "", below(d, chance(d, 20) ? 6000 : chance(d, 30) ? 1500 : 20)); break;
     case 'f':
         if (put_edge(d)) break;
-        put_number(d, "field-", below(d, chance(d, 20) ? 200 : 12)); break;
+        put_number(d, "field-", below(d, chance(d, 20) ? 200 : 12));
+        break;
     case 'm': {
         if (put_edge(d)) break;
         const char *format = chance(d, 40) ? "%d" : "member-%d";
@@ -298,7 +305,8 @@ static void put_variable(struct draw *d, char what)
     case 'F': put_double(d); break;
     case 'R': put_text(d, bounds[below(d, ARRAY_LEN(bounds))]); break;
     case 'L': {
-        static const char *const edges[] = {"-", "+", "-", "+", "[member-1", "(member-3", "[", "(", "-x", "+1", "m", ""};
+        static const char *const edges[] = {"-", "+", "-",  "+",  "[member-1", "(member-3",
+                                            "[", "(", "-x", "+1", "m",         ""};
         if (chance(d, 60))
             put_text(d, edges[below(d, ARRAY_LEN(edges))]);
         else
@@ -407,7 +415,8 @@ static void expand(struct draw *d, const char *at, const char *end)
         if (*word == '$' && (word[1] == '1' || word[1] == '2'))
             put_story_key(d, word);
         else if (*word == '@')
-            put_f(d, "{%s%d}%.*s", d->workload->tags ? "tag" : "story", d->story_tag, (int)(at - word - 1), word + 1);
+            put_f(d, "{%s%d}%.*s", d->workload->tags ? "tag" : "story", d->story_tag, (int)(at - word - 1),
+                  word + 1);
         else if (*word == '$')
             put_variable(d, word[1]);
         else
@@ -429,10 +438,11 @@ static void put_line(struct draw *d, const char *line)
 
 static bool only_reads(const char *text)
 {
-    static const char *const names[] = {"GET ", "MGET ", "STRLEN ", "TTL ", "PTTL ", "EXISTS ", "TYPE ", "LLEN ",
-                                        "HGET ", "HGETALL ", "HMGET ", "HLEN ", "SMEMBERS ", "SCARD ", "LRANGE ",
-                                        "ZRANGE ", "ZCARD ", "XLEN ", "XRANGE ", "EXPIRETIME ", "GETRANGE ",
-                                        "SISMEMBER ", "ZSCORE ", "LINDEX ", "GETBIT ", "BITCOUNT ", "DBSIZE"};
+    static const char *const names[] = {
+        "GET ",       "MGET ",   "STRLEN ",  "TTL ",    "PTTL ",     "EXISTS ",     "TYPE ",
+        "LLEN ",      "HGET ",   "HGETALL ", "HMGET ",  "HLEN ",     "SMEMBERS ",   "SCARD ",
+        "LRANGE ",    "ZRANGE ", "ZCARD ",   "XLEN ",   "XRANGE ",   "EXPIRETIME ", "GETRANGE ",
+        "SISMEMBER ", "ZSCORE ", "LINDEX ",  "GETBIT ", "BITCOUNT ", "DBSIZE"};
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strncmp(text, names[i], strlen(names[i])) == 0) return true;
     return false;
@@ -441,8 +451,9 @@ static bool only_reads(const char *text)
 /* As a hasty programmer writes it: a word is missing, or one too many, or another one. */
 static void mangle(struct draw *d)
 {
-    static const char *const words[] = {"", "x", "-1", "0", "1.5", "nan", "9223372036854775808", "WITHSCORES",
-                                        "COUNT", "NX", "LIMIT", "FIELDS", "*", "STORE", "GET"};
+    static const char *const words[] = {
+        "",   "x",     "-1",     "0", "1.5",   "nan", "9223372036854775808", "WITHSCORES", "COUNT",
+        "NX", "LIMIT", "FIELDS", "*", "STORE", "GET"};
     struct unit_command *command = d->command;
     const char *word = words[below(d, ARRAY_LEN(words))];
     uint64_t kind = below(d, 3);
@@ -534,7 +545,8 @@ static void put_program(struct draw *d)
 {
     bool has_room = d->unit->args_count < UNIT_ARGS_MAX - STEP_WORDS_MAX;
     put_number(d, "", has_room && chance(d, 50) ? (int64_t)below(d, 4) : 0);
-    for (uint64_t steps = 1 + below(d, 5); steps > 0 && d->unit->args_count < UNIT_ARGS_MAX - STEP_WORDS_MAX; steps--)
+    for (uint64_t steps = 1 + below(d, 5); steps > 0 && d->unit->args_count < UNIT_ARGS_MAX - STEP_WORDS_MAX;
+         steps--)
         put_step(d);
     if (!has_room || !chance(d, 30)) return;
     put_text(d, "last");
@@ -630,7 +642,8 @@ static void read_bank(struct draw *d)
         put_accounts(d);
     } else if (way == 1) {
         put_text(d, chance(d, 50) ? "EVAL" : "EVAL_RO");
-        put_text(d, "local all = {} for i, key in ipairs(KEYS) do all[i] = redis.call('GET', key) end return all");
+        put_text(
+            d, "local all = {} for i, key in ipairs(KEYS) do all[i] = redis.call('GET', key) end return all");
         put_number(d, "", BANK_ACCOUNTS);
         put_accounts(d);
     } else {
@@ -655,6 +668,11 @@ static void draw_bank(struct draw *d)
         "for i = 1, tonumber(ARGV[2]) do end\n"
         "redis.call('SET', KEYS[2], to + ARGV[1])\n"
         "return 'done'";
+    static const char confined[] = /* needs only the locks of its keys */
+        "local from, to = redis.call('GET', KEYS[1]) or 0, redis.call('GET', KEYS[2]) or 0\n"
+        "redis.call('SET', KEYS[1], from - ARGV[1])\n"
+        "redis.call('SET', KEYS[2], to + ARGV[1])\n"
+        "return 'done'";
     uint64_t from = below(d, BANK_ACCOUNTS), to = (from + 1 + below(d, BANK_ACCOUNTS - 1)) % BANK_ACCOUNTS;
     int64_t amount = 1 + (int64_t)below(d, 1000);
     d->unit->family = FAMILY_BANK;
@@ -667,7 +685,7 @@ static void draw_bank(struct draw *d)
     begin_command(d);
     if (by_script) {
         put_text(d, "EVAL");
-        put_text(d, transfer);
+        put_text(d, amount % 2 ? transfer : confined);
         put_text(d, "2");
         put_number(d, "account:", (int64_t)from);
         put_number(d, "account:", (int64_t)to);
@@ -932,9 +950,9 @@ void workload_draw(struct workload *workload, int client, uint64_t number, int64
     unit->len = 0;
     unit->is_transaction = false;
     unit->family = 0;
-    uint32_t plain = workload->families &
-                     ~(uint32_t)(FAMILY_REGISTER | FAMILY_APPEND | FAMILY_CONNECTION | FAMILY_LITMUS | FAMILY_BANK | FAMILY_JOBS | FAMILY_COUNT |
-                       FAMILY_CAUSE);
+    uint32_t plain =
+        workload->families & ~(uint32_t)(FAMILY_REGISTER | FAMILY_APPEND | FAMILY_CONNECTION | FAMILY_LITMUS |
+                                         FAMILY_BANK | FAMILY_JOBS | FAMILY_COUNT | FAMILY_CAUSE);
     d.plain = plain & ~(uint32_t)FAMILY_SCRIPT;
     bool is_served_otherwise = workload->families & FAMILY_CONNECTION;
     uint32_t kind = (uint32_t)below(&d, 100);

@@ -2,8 +2,8 @@
  * longest unused first, when there are more than SCRIPT_EVAL_MAX of it; what SCRIPT LOAD brought stays until
  * SCRIPT FLUSH.
  *
- * There is one cache for all shards. Its users hold every partition of the node, as each script does, and
- * that is its lock: no word of it is atomic. An engine keeps what it has compiled by `slot` and `id`
+ * There is one cache for all shards. Changing it needs every partition of the node, and reading it any one
+ * of them, so no word of it is atomic. An engine keeps what it has compiled by `slot` and `id`
  * (engine.c).
  *
  * Cost: a look-up is one probe of a table that is at most three quarters full. Memory: the text and about 150
@@ -35,12 +35,16 @@ enum script_flag {
 #define SCRIPT_NAMED_FLAGS 5 /* the lowest bits */
 const char *script_flag_name(int bit);
 
+/* Many scripts run only once, so it is the second run that looks for a proof (confined.h). */
+enum script_reach { SCRIPT_IS_NEW, SCRIPT_HAS_RUN, SCRIPT_IS_CONFINED, SCRIPT_MAY_STRAY };
+
 struct script {
     char name[SCRIPT_NAME_LEN + 1]; /* its SHA1, in small letters */
     uint32_t flags;
     uint32_t slot;                /* no other cached script has it */
     uint64_t id;                  /* no other script ever had it */
     bool loaded;                  /* by SCRIPT LOAD */
+    uint8_t reach;                /* enum script_reach */
     struct script *older, *newer; /* of those by EVAL: by their last use */
     size_t code_at;               /* where Lua begins: at the end of the line with the flags */
     size_t len;
@@ -80,6 +84,10 @@ struct script *script_cache_find(const struct script_cache *cache, struct slice 
 bool script_cache_add(struct script_cache *cache, struct script *script, bool loaded);
 /* It was used, or is loaded now (which EVAL does not take back). */
 void script_cache_use(struct script_cache *cache, struct script *script, bool loaded);
+static inline bool script_cache_use_changes(const struct script_cache *cache, const struct script *script)
+{
+    return !script->loaded && cache->newest != script;
+}
 void script_cache_flush(struct script_cache *cache);
 
 #endif

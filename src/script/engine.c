@@ -413,7 +413,7 @@ static bool is_array(lua_State *L, int count)
         return false;
     }
     for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1))
-        if (++seen > count || lua_tonumber(L, -2) != seen) {
+        if (++seen > count || lua_type(L, -2) != LUA_TNUMBER || lua_tonumber(L, -2) != seen) {
             lua_pop(L, 2);
             return false;
         }

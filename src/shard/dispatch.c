@@ -720,10 +720,29 @@ static enum verdict run_scatter(struct shard *shard, struct session *session, co
     return DONE;
 }
 
+static void run_confined(struct shard *shard, struct session *session, const struct request *request,
+                         const struct slice *argv)
+{
+    const size_t before = reply_len(&session->out);
+    const bool is_over = eval_run(shard, session, request->command, argv, (int)request->argc, request);
+    CHECK(is_over);
+    end_command(session, request->command, before, false);
+    if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
+    take_end(shard, session);
+}
+
 static enum verdict run_script(struct shard *shard, struct session *session, const struct request *request,
                                const struct slice *argv)
 {
-    struct bitmap256 all = bitmap_all();
+    struct bitmap256 all = bitmap_all(), of_keys = {0};
+    if (eval_seems_confined(shard, request, argv, &of_keys)) {
+        if (!wait_take(shard, session, &of_keys)) return WAIT;
+        if (eval_confine(shard, request->command, argv)) {
+            run_confined(shard, session, request, argv);
+            return DONE;
+        }
+        take_end(shard, session);
+    }
     /* Then it marks them when it has to stand still. */
     bool is_free = shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts)
                                 : bitmap_is_empty(&session->held) && take_all(shard);

@@ -1,4 +1,4 @@
-/* redis.call: checks and runs one command of a script, on the script's stack. All partitions are held. */
+/* redis.call: checks and runs one command of a script, on the script's stack. */
 #include "shard/pubsub/pubsub.h"
 #include "shard/script/run.h"
 #include "shard/take_inline.h"
@@ -45,6 +45,18 @@ static const char *reason_by_slot(struct eval *eval, const struct command *comma
     return "ERR Script attempted to access keys that do not hash to the same slot";
 }
 
+/* A fault in the proof of a confined script must not become a data race. */
+static bool holds_keys(const struct shard *shard, const struct command *command, const struct slice *argv,
+                       int argc)
+{
+    const struct eval *eval = shard->eval;
+    struct bitmap256 used = {0};
+    if (command->route == COMMAND_ROUTE_KEY && slice_equal(argv[command->key_first], eval->request->key.name))
+        return true;
+    dispatch_partitions(shard, eval->session, command, argv, argc, &used);
+    return command->route != COMMAND_ROUTE_SCATTER && bitmap_covers(eval->session->held, used);
+}
+
 static const char *reason_to_refuse(struct shard *shard, const struct command *command,
                                     const struct slice *argv, int argc, char text[USERS_REASON_MAX])
 {
@@ -75,6 +87,8 @@ static const char *reason_to_refuse(struct shard *shard, const struct command *c
         const char *reason = hooks_refuse_flags(shard, command->flags);
         if (reason) return reason;
     }
+    if (eval->confined && !holds_keys(shard, command, argv, argc))
+        return "ERR Script attempted to access a key that is not in KEYS, although it was found not to";
     return LIKELY(eval->slot == EVAL_ANY_SLOTS) ? NULL : reason_by_slot(eval, command, argv, argc, text);
 }
 

@@ -8,7 +8,9 @@
  * none, on this shard, too. When it has taken longer than busy-reply-threshold, who needs one is refused
  * with BUSY and SCRIPT KILL ends it, whatever it is doing: its stack is dropped and its Lua state given up.
  *
- * No partition is marked for a script that ends within its slice, if nobody keeps one (take.h): nobody
+ * A confined script (confined_runs.c) holds only its keys' partitions, and never stands still.
+ *
+ * No partition is marked for another script that ends within its slice, if nobody keeps one (take.h): nobody
  * else runs meanwhile. It does before the script stands still.
  *
  * What other shards know of the one script that may stand still on a node is in node->script. Time stands
@@ -48,6 +50,7 @@ void eval_stand_still(struct shard *shard, enum session_block why)
 {
     struct eval *eval = shard->eval;
     struct bitmap256 all = bitmap_all();
+    CHECK(!eval->confined);
     if (shard->excludes) take_mark_all(shard, eval->session);
     bool has_all =
         MUTANT(script_marks_none) || take_several(shard, eval->session, &all); /* the unmarked ones */
@@ -62,6 +65,7 @@ void eval_look(void *context)
 {
     struct shard *shard = context;
     struct eval *eval = shard->eval;
+    if (eval->confined) return;
     int64_t took_us = io_monotonic_us(shard->io) - eval->slice_us;
     if (++eval->looks < LIMIT(script_looks) && took_us < EVAL_SLICE_US) return;
     MARK("eval.gives_way");
@@ -163,6 +167,7 @@ static bool begin(struct shard *shard, struct session *session, const struct com
     struct eval *eval = shard->eval;
     struct fiber *fiber = is_ready ? fiber_begin(eval->fibers, run_on_fiber, eval) : NULL;
     if (!fiber) {
+        if (eval) eval->confined = NULL;
         dispatch_context(shard, session, command, argv, argc);
         command_out_of_memory(&shard->ctx);
         return false;
@@ -197,13 +202,15 @@ static void end(struct shard *shard, size_t reply_start, uint32_t errors)
     struct eval *eval = shard->eval;
     struct session *session = eval->session;
     struct command_context *ctx = &eval->ctx;
+    const bool has_stood_still = !eval->confined && !bitmap_is_empty(&session->held);
+    eval->confined = NULL;
     if (!MUTANT(script_selects_on)) session->db = eval->db;
     eval->session = NULL;
     pubsub_send(shard); /* what has been published weighs nothing on the partitions */
     if (bitmap_is_empty(&session->held))
         for (int p = bitmap_next(&eval->touched, 0); p >= 0; p = bitmap_next(&eval->touched, (unsigned)p + 1))
             take_account(shard, shard->node->partitions[p]);
-    else if (!MUTANT(busy_for_good))
+    else if (has_stood_still && !MUTANT(busy_for_good))
         atomic_store(&shard->node->script, 0);
     eval_count_engine(shard);
     if (eval->function_engine) {
@@ -211,8 +218,7 @@ static void end(struct shard *shard, size_t reply_start, uint32_t errors)
         free(eval->arguments);
         eval->arguments = NULL;
     }
-    meter_script(shard, ctx, reply_start, eval->began_us,
-                 eval->looks > 0 || !bitmap_is_empty(&session->held));
+    meter_script(shard, ctx, reply_start, eval->began_us, eval->looks > 0 || has_stood_still);
     /* What a command of it has said counts as its error only once. */
     if (reply_len(ctx->reply) > reply_start && ctx->reply->begin[reply_start] == '-')
         shard->command_stats[ctx->command->id].failed++;

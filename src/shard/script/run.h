@@ -2,6 +2,7 @@
  *
  *   eval.c               one run of a script or function: its stack, its pauses, its end
  *   calls.c              the commands that it calls
+ *   confined_runs.c      scripts that need only the locks of their keys
  *   flags.c              whether it may start, by its flags
  *   running.c            what other clients can do meanwhile: KILL, FUNCTION STATS
  *   scripts.c            the script cache: EVAL, SCRIPT
@@ -17,6 +18,7 @@
 #include "shard/internal.h"
 
 #define EVAL_SLICE_US 1000
+#define EVAL_HINTS    64
 #define EVAL_OOM      "OOM command not allowed when used memory > 'maxmemory'."
 
 /* With cluster-enabled: the slot to which a script is confined, or one of these. */
@@ -25,8 +27,10 @@ enum { EVAL_ANY_SLOTS = -2, EVAL_FIRST_SLOT = -1 /* that of the first key it use
 struct eval {
     struct script_engine *engine;
     struct fibers *fibers;
-    uint64_t flushes;     /* of the node's cache when the engine began */
-    size_t counted_bytes; /* of the engine, in the shard's memory */
+    uint64_t flushes;              /* of the node's cache when the engine began */
+    size_t counted_bytes;          /* of the engine, in the shard's memory */
+    uint64_t hints[EVAL_HINTS];    /* confined_runs.c */
+    const struct script *confined; /* it is about to run, or runs, with its keys' partitions alone; or NULL */
     /* of the script that runs; session NULL: none does */
     struct session *session;
     struct fiber *fiber;
@@ -64,6 +68,10 @@ void eval_log(void *context, int level, const char *text);
 /* ---- calls.c: two functions of struct script_host ---- */
 void eval_call(void *context, const struct slice *argv, int argc, struct reply *reply);
 enum script_may eval_may_call(void *context, const struct slice *argv, int argc);
+
+/* ---- confined_runs.c ---- */
+/* It is about to run with all partitions. `as_sent`: its name or text, as in the command. */
+void eval_note_reach(struct shard *shard, struct script *script, struct slice as_sent);
 
 /* ---- flags.c ---- */
 /* Checks the number of keys of EVAL or FCALL. False: replied what is wrong. */

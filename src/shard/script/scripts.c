@@ -23,8 +23,8 @@ static void count_cache(struct shard *shard, size_t bytes)
 static const char no_script[] = "NOSCRIPT No matching script. Please use EVAL.";
 
 /* Compiles a script that is new, and keeps it. NULL: replied why not. */
-static const struct script *add_script(struct command_context *ctx, struct slice text,
-                                       const char name[SCRIPT_NAME_LEN], bool is_loaded)
+static struct script *add_script(struct command_context *ctx, struct slice text,
+                                 const char name[SCRIPT_NAME_LEN], bool is_loaded)
 {
     struct script_cache *cache = &ctx->shard->node->scripts;
     char error[SCRIPT_ERROR_MAX];
@@ -52,7 +52,7 @@ static const struct script *add_script(struct command_context *ctx, struct slice
     return NULL;
 }
 
-static const struct script *find_script(struct command_context *ctx, bool by_name)
+static struct script *find_script(struct command_context *ctx, bool by_name)
 {
     struct script_cache *cache = &ctx->shard->node->scripts;
     struct slice text = ctx->argv[1];
@@ -77,7 +77,9 @@ static void run_script(struct command_context *ctx, bool by_name)
         return;
     }
     if (!command_arg_int(ctx, 2, &keys) || !eval_check_key_count(ctx, keys)) return;
-    const struct script *script = find_script(ctx, by_name);
+    struct script *found = eval->confined ? NULL : find_script(ctx, by_name);
+    const struct script *script = found ? found : eval->confined;
+    if (found && keys) eval_note_reach(ctx->shard, found, ctx->argv[1]);
     if (!script || !eval_admit(ctx, script->flags, (int)keys)) return;
     eval->name = script->name;
     script_run(eval->engine, script, ctx->argv + EVAL_FIRST_KEY, (int)keys, ctx->argc - EVAL_FIRST_KEY,
