@@ -240,6 +240,8 @@ void meter_call_alone(struct shard *shard, struct command_context *ctx)
     ctx->command->handler(ctx);
     NODE_RAN(shard, ctx);
     int64_t took_us = meter_stop(shard, &shard->command_stats[ctx->command->id]);
+    if (UNLIKELY(ctx->waits)) /* like its call, this counts only when it is answered */
+        shard->command_stats[ctx->command->id].ns -= (uint64_t)took_us * 1000;
     uint64_t replied = reply_bytes(ctx, reply_start);
     uint32_t times = count_alone(shard);
     bool is_heavy = took_us >= HEAVY_US || replied > METER_MUCH_BYTES;
