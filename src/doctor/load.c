@@ -314,7 +314,8 @@ void doctor_overload(const struct doctor_case *c, struct doctor_finding *f)
         doctor_say(f, "; on average, the %s shards were %d%% busy", COUNT(shards), mean < 100 ? mean : 100);
     doctor_say(f, ".");
     f->advice = mean < 70 ? "Each connection is served by one shard. Find the busiest client with TOP "
-                            "CLIENTS, and spread its load over several connections."
+                            "CLIENTS, and spread its load over several connections. If CLIENT LIST "
+                            "shows many on one shard, the other shards have found no free CPU."
                           : "If the machine has idle CPUs, add shards with CONFIG SET shards. Pipelining "
                             "lowers the cost of each command.";
 }
