@@ -357,7 +357,11 @@ void memory_turn(struct shard *shard)
         return;
     }
     memory_count(shard);
-    atomic_store_explicit(&shard->node->doors[shard->index].frees, shard->env.pending, memory_order_relaxed);
+    /* It stays set while another shard holds what this one was freeing. */
+    _Atomic bool *frees = &shard->node->doors[shard->index].frees;
+    uint16_t busy;
+    const bool is_left = atomic_load_explicit(frees, memory_order_relaxed) && find_pending(shard, &busy);
+    atomic_store_explicit(frees, shard->env.pending || is_left, memory_order_relaxed);
     shard->evicts_more = reduce_backlog(shard);
     note_over_limit(shard, memory_excess(shard) > 0);
 }
@@ -370,6 +374,7 @@ void memory_free(struct shard *shard, int64_t slice_us)
     if (LIKELY(!shard->env.pending)) return;
     int64_t until_us = io_monotonic_us(shard->io) + slice_us;
     shard->env.pending = false;
+    atomic_store_explicit(&shard->node->doors[shard->index].frees, true, memory_order_relaxed);
     for (int done = 0; free_some(shard, FREE_LOOK); done += FREE_LOOK) {
         if (done < FREE_TURN && io_monotonic_us(shard->io) < until_us) continue;
         shard->env.pending = true;

@@ -210,7 +210,8 @@ RACES uint64_t partition_count_hint(const struct partition *partition, bool only
 
 RACES bool partition_has_pending(const struct partition *partition)
 {
-    return *(const volatile slab_handle *)&partition->pending != 0;
+    const volatile struct partition *seen = partition;
+    return seen->pending || seen->pending_objects; /* the value that is being freed is off the stack */
 }
 
 void partition_reserve_keys(struct partition *partition, uint8_t db, uint32_t count)
