@@ -21,9 +21,15 @@ static bool has_keys(const struct command *command)
            command->route == COMMAND_ROUTE_SCRIPT;
 }
 
+/* A confined script has marked those of its keys. Any other has all, marked or not. */
+static struct bitmap256 of_script(const struct session *session)
+{
+    return bitmap_is_empty(&session->held) ? bitmap_all() : session->held;
+}
+
 static bool meets(const struct shard *shard, const struct session *exec, const struct bitmap256 *touched)
 {
-    struct bitmap256 its = {0};
+    struct bitmap256 its = eval_is_under_way(shard, exec) ? of_script(exec) : (struct bitmap256){0};
     for (uint32_t i = 0; i < exec->multi.count; i++) {
         const struct session_queued *q = &exec->multi.items[i];
         if (has_keys(q->command)) dispatch_partitions(shard, exec, q->command, q->argv, q->argc, &its);
@@ -43,9 +49,11 @@ static void judge_isolation(struct process *process, const struct session *sessi
         for (const struct session *s = shard ? shard_sessions(shard) : NULL; s; s = s->all_next) {
             bool runs_script = eval_is_under_way(shard, s);
             if (s == session || (!s->multi.running && !runs_script)) continue;
-            if (bitmap_is_empty(&touched))
+            if (ctx->command->route == COMMAND_ROUTE_SCRIPT)
+                touched = of_script(session);
+            else if (bitmap_is_empty(&touched))
                 dispatch_partitions(shard, session, ctx->command, ctx->argv, ctx->argc, &touched);
-            if (bitmap_is_empty(&touched) || (!runs_script && !meets(shard, s, &touched))) continue;
+            if (bitmap_is_empty(&touched) || !meets(shard, s, &touched)) continue;
             struct trace_place place = {.client = -1, .node = process->index, .shard = i};
             run_fail(process->run, ORACLE_TRANSACTIONS, &place,
                      "%s of session %" PRIu64 " ran on a partition of the %s that session %" PRIu64

@@ -162,6 +162,8 @@ struct session {
     uint8_t resp;
     uint16_t waits_for;    /* a partition */
     uint8_t tracking_mode; /* enum tracking_mode */
+    bool
+        gathers_all; /* its script has begun to lock all partitions, and stays with that so as not to starve */
     /* Monotonic: since when its unit is under way: it needs several partitions and has not got them yet, or
      * its script stands still. 0: it is not. */
     int64_t gathers_since_us;

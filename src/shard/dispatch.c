@@ -735,14 +735,16 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
                                const struct slice *argv)
 {
     struct bitmap256 all = bitmap_all(), of_keys = {0};
-    if (eval_seems_confined(shard, request, argv, &of_keys)) {
+    if (!session->gathers_since_us) session->gathers_all = false;
+    if (!session->gathers_all && eval_seems_confined(shard, request, argv, &of_keys)) {
         if (!wait_take(shard, session, &of_keys)) return WAIT;
         if (eval_confine(shard, request->command, argv)) {
             run_confined(shard, session, request, argv);
             return DONE;
         }
-        take_end(shard, session);
     }
+    if (!session->gathers_all) take_give_up(shard, session);
+    session->gathers_all = true;
     /* Then it marks them when it has to stand still. */
     bool is_free = shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts)
                                 : bitmap_is_empty(&session->held) && take_all(shard);
