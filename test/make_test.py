@@ -184,7 +184,7 @@ class Make(unittest.TestCase):
         for target, count in stated.items():
             for words, wanted in ([], count), (['COUNT=7'], '7'):
                 lines = self.make('-n', 'MAKE=true', target, *words).splitlines()
-                command = lines[-2 if target == 'spread' else -1]   # its last line runs a twentieth as many
+                command = lines[-2 if target in ('spread', 'sim-home') else -1]   # the last runs a twentieth as many
                 self.assertEqual(re.search(r'--(?:count|seeds) (\d+)', command)[1], wanted, command)
 
 

@@ -1,6 +1,8 @@
 #!/usr/bin/python3
 """Conditional writes, MSETEX and INCREX across restarts, in an active-active cluster and with a replication factor;
 the events of replaced values. Their replies are in test/scripts/ and test/differential/newer_values.py."""
+import re
+
 from cluster import Cluster
 from forwarding_test import fails, key_on, placed
 from harness import Skip, Suite, equal, true, wait_until
@@ -57,7 +59,8 @@ def concurrent_commands_merge(t):
                b'lock': (b'two', -1), b'kept': (b'new', -1), b'unseen': (b'x', -1),
                b'a': (b'1', FAR_MS), b'b': (b'2', FAR_MS + 1), b'c': (b'2', FAR_MS + 1)})
         equal(one('INCREX', 'hits', 'UBOUND', 5), [10, 0])
-        wait_until(lambda: b'Keys that match lock are' in cluster.nodes[2].log(), 20, 'the warning about SET IFEQ')
+        wait_until(lambda: re.search(rb'Keys that match (b )?lock( b)? are', cluster.nodes[2].log()), 20,
+                   'the warning about SET IFEQ')
 
 
 @suite.test

@@ -77,8 +77,8 @@ def replies_have_the_shape_of_a_real_sentinel(t):
             sentinels[-1].launch()  # a Sentinel does not log that it is ready
             wait_until(lambda: b'+monitor master' in sentinels[-1].log(), 60, 'the Sentinel has started')
         real, weft = sentinels[0].conn(), cluster.nodes[1].conn()
-        wait_until(lambda: real('SENTINEL', 'SENTINELS', 'mymaster') and real('SENTINEL', 'REPLICAS', 'mymaster'), 60,
-                   'the Sentinel has found the others')
+        wait_until(lambda: [row[9] for kind in ('SENTINELS', 'REPLICAS') for row in real('SENTINEL', kind, 'mymaster')]
+                   == [b'sentinel', b'slave'], 60, 'the Sentinel is connected to the others')
         equal(weft(*ADDRESS), address(cluster.nodes[1]), 'without home keys a member names itself')
         for words in ('MASTERS',), ('REPLICAS', 'mymaster'), ('SENTINELS', 'mymaster'):
             (ours,), (theirs,) = weft('SENTINEL', *words), real('SENTINEL', *words)

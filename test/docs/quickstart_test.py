@@ -64,12 +64,12 @@ def start_redis(t, reader, port):
     return t.start(binary=servers.find_reference(), port=reader.ports[port], args=['--repl-diskless-sync-delay', 0])
 
 
-def start_cluster(reader):
+def start_cluster(reader, more_args=''):
     """`make cluster`: its process, and the ports of its nodes."""
     first = servers.free_port(3)
     ports = first, first + 1, first + 2
     reader.clone()
-    reader.env['ARGS'] = '--port %d' % first
+    reader.env['ARGS'] = '--port %d %s' % (first, more_args)
     process = reader.start(manual.inline('docs/replication.md', 'make cluster'), lambda: is_linked(reader, ports))
     return process, ports
 
@@ -247,6 +247,14 @@ def placement(t, reader, story):
     wait_until(lambda: sum(int(reader.info(x)['cluster_partitions_held']) for x in ports) == 2 * 256, 30, 'they move')
     wait_until(lambda: 'cluster_partitions_moving:0' in reader.run(look), 10, 'nothing moves any more')
     equal([reader.ask(x, 'GET', 'greeting') for x in ports], [b'hello'] * 3)
+
+
+@follows('docs/home-keys.md', 'cluster-home-keys "lock')
+def home_keys(t, reader, setting):
+    reader.typed.add(setting.text)
+    _, ports = start_cluster(reader, '--' + setting.text.strip())
+    wait_until(lambda: all(reader.info(x)['cluster_home'] != '0' for x in ports), 30, 'a home is elected')
+    equal([reader.ask(x, 'SET', 'lock:a', x, 'NX') for x in ports], [b'OK', None, None])
 
 
 @follows('docs/consistency.md', 'node1>')
