@@ -52,7 +52,7 @@ def main() -> None:
         for kind, line in COMMANDS:
             waits = [min(measure(server, kind, line, options.elements) for _ in range(options.rounds))
                      for server in (plain, logged)]
-            print('| `%s` | %s | %.0f | %.0f |' % (line, kind, *waits), flush=True)
+            print('| `%s` | %s | %.0f | %.0f |' % (line, kind, waits[0], waits[1]), flush=True)
 
 
 if __name__ == '__main__':

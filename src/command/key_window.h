@@ -1,8 +1,8 @@
-/* The keys of a command that has several, such as MGET: hashed once, and prefetched together so that their cache
- * misses overlap. A command with more keys than fit moves the window along as it opens them.
+/* The keys of a command that has several, such as MGET: hashed once, and prefetched together so that their
+ * cache misses overlap. A command with more keys than fit moves the window along as it opens them.
  *
- * It only saves time: a key that is not in the window is looked up as usual. Tests: test/blackbox/string_test.py,
- * the simulator. */
+ * It only saves time: a key that is not in the window is looked up as usual. Tests:
+ * test/blackbox/string_test.py, the simulator. */
 #ifndef WEFT_COMMAND_KEY_WINDOW_H
 #define WEFT_COMMAND_KEY_WINDOW_H
 
@@ -18,8 +18,8 @@ struct key_window {
     struct key_lookup lookups[KEY_WINDOW_MAX];
 };
 
-/* Needs no lock, and of `ctx` only what all commands share. False: the command's keys are not two or more in one
- * range. */
+/* Needs no lock, and of `ctx` only what all commands share. False: the command's keys are not two or more in
+ * one range. */
 bool key_window_open(struct key_window *window, const struct command_context *ctx,
                      const struct command *command, const struct slice *argv, uint32_t argc, uint8_t db);
 /* Adds the partitions of all keys. False: some keys are not in the window, and nothing was added. */

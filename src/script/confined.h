@@ -1,6 +1,6 @@
-/* Proves that a script is *confined*: it ends by itself, and uses no key but those in its KEYS. Such a script needs
- * only the locks of these keys. A proof is needed because writes cannot be taken back: of two scripts that had both
- * written, and then each wanted a key of the other, neither could go on.
+/* Proves that a script is *confined*: it ends by itself, and uses no key but those in its KEYS. Such a script
+ * needs only the locks of these keys. A proof is needed because writes cannot be taken back: of two scripts
+ * that had both written, and then each wanted a key of the other, neither could go on.
  *
  * The proof follows what each register may hold through the bytecode. It succeeds if
  *  - the script has no loop and defines no function;

@@ -162,8 +162,7 @@ struct session {
     uint8_t resp;
     uint16_t waits_for;    /* a partition */
     uint8_t tracking_mode; /* enum tracking_mode */
-    bool
-        gathers_all; /* its script has begun to lock all partitions, and stays with that so as not to starve */
+    bool gathers_all;      /* its script waits for all partitions, and stays with that */
     /* Monotonic: since when its unit is under way: it needs several partitions and has not got them yet, or
      * its script stands still. 0: it is not. */
     int64_t gathers_since_us;
@@ -208,6 +207,7 @@ struct session {
     io_socket moving_socket; /* IO_SOCKET_NONE unless it is detached already */
     uint16_t moving_to;
     bool detaching;
+    bool has_just_moved; /* cron has not looked at it since */
     uint64_t id;
     bool follows_redirects; /* CLIENT CAPA redirect */
     struct acl_user *user;  /* who it is, also before it is let in; a reference of its own */

@@ -1,8 +1,9 @@
-/* Dispatch: runs the requests of a round (round.c) in order: admits or refuses each, locks its partitions, and
- * calls its handler.
+/* Dispatch: runs the requests of a round (round.c) in order: admits or refuses each, locks its partitions,
+ * and calls its handler.
  *
- * A command that has to wait blocks its session: its input is rewound to that command and parsed again when the
- * session is woken. So nothing but raw bytes is kept for waiting sessions, and a command handler never suspends.
+ * A command that has to wait blocks its session: its input is rewound to that command and parsed again when
+ * the session is woken. So nothing but raw bytes is kept for waiting sessions, and a command handler never
+ * suspends.
  *
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
  */
@@ -1026,8 +1027,8 @@ static __attribute__((noinline)) void execute(struct shard *shard, struct reques
 
 /* ---- the common case ---- */
 
-/* Would execute() take a plain request straight to its handler, and do nothing else? Whatever execute() or run()
- * tests has to be tested here as well. */
+/* Would execute() take a plain request straight to its handler, and do nothing else? Whatever execute() or
+ * run() tests has to be tested here as well. */
 static inline bool is_unhindered(const struct shard *shard, const struct session *session)
 {
     const uint32_t harmless =

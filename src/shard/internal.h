@@ -251,8 +251,8 @@ uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *ar
  * False: it stands still, and the session waits. */
 bool eval_run(struct shard *shard, struct session *session, const struct command *command,
               const struct slice *argv, int argc, const struct request *request);
-/* Might the request need only these partitions? If so, and they are held, eval_confine() says whether it does. After
- * true, eval_run() has to follow, and does not stand still. */
+/* Might the request need only these partitions? If so, and they are held, eval_confine() says whether it
+ * does. After true, eval_run() has to follow, and does not stand still. */
 bool eval_seems_confined(const struct shard *shard, const struct request *request, const struct slice *argv,
                          struct bitmap256 *partitions);
 bool eval_confine(struct shard *shard, const struct command *command, const struct slice *argv);

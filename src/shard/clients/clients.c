@@ -750,6 +750,7 @@ void clients_take_session(struct shard *shard, struct session *s, io_socket sock
 {
     s->flags &= ~(uint32_t)SESSION_MOVING;
     s->detaching = false;
+    s->has_just_moved = true;
     s->moving_socket = IO_SOCKET_NONE;
     link_session(shard, s);
     if (s->flags & SESSION_MONITOR) monitor_add(shard, s);
@@ -791,7 +792,8 @@ static bool is_overdue(const struct shard *shard, const struct session *s)
 {
     int64_t timeout_us = shard->config.timeout_s * 1000000;
     int64_t idle_us = shard->now_monotonic_us - s->last_active_us;
-    if (shard->stalled) return false;
+    /* What it has sent during a move is not read yet. */
+    if (shard->stalled || s->detaching || s->has_just_moved) return false;
     if (s->flags & SESSION_PEER_END && s->sending && idle_us > DEAF_US) return true;
     return timeout_us && is_idle(s) && idle_us > timeout_us;
 }
@@ -833,6 +835,7 @@ void clients_cron(struct shard *shard)
             clients_close(shard, s);
         else if (!(s->flags & (SESSION_CLOSING | SESSION_MUTE)) && !MUTANT(soft_limit_idle))
             enforce_output_limit(shard, s);
+        s->has_just_moved = false;
         set_weight(shard, s, s->flags & SESSION_CLOSING ? 0 : session_memory(s));
         client_eviction_weigh(shard, s);
         clients_release_if_done(shard, s);

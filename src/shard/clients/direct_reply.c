@@ -1,5 +1,6 @@
-/* Sends a large value from the store straight to the client's socket, while its partition is locked. Only what the
- * socket has no room for is copied to the session's output, so nothing refers to the value afterwards.
+/* Sends a large value from the store straight to the client's socket, while its partition is locked. Only
+ * what the socket has no room for is copied to the session's output, so nothing refers to the value
+ * afterwards.
  *
  * Tests: test/blackbox/large_values_test.py. */
 #include <stdio.h>

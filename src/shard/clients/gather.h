@@ -1,8 +1,8 @@
 /* `gather-clients`: connections stay on the first few shards, and spread as the load grows.
  *
- * Each shard reports its load with every periodic run. Shard 0 decides how many shards are used (gather_policy.h), and
- * each shard gives away the connections that it has too many, as in a change of `shards`. All shards go on with their
- * share of the background work.
+ * Each shard reports its load with every periodic run. Shard 0 decides how many shards are used
+ * (gather_policy.h), and each shard gives away the connections that it has too many, as in a change of
+ * `shards`. All shards go on with their share of the background work.
  *
  * Tests: test/blackbox/gather_test.py. The simulator sets the number of used shards at random. */
 #ifndef WEFT_SHARD_CLIENTS_GATHER_H

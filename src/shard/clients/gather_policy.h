@@ -4,8 +4,8 @@
  *
  *   more    at once, twice as many, when one is nearly saturated and has clients to share
  *   fewer   by one, when the others could do its work and be less than half busy, for a second
- *   fewer   by one, when they wait for CPUs more than they gain from them. It then waits before it tries more again,
- *           longer each time
+ *   fewer   by one, when they wait for CPUs more than they gain from them. It then waits before it
+ *           tries more again, longer each time
  *
  * Tests: test/unit/gather_policy_test.c. */
 #ifndef WEFT_SHARD_CLIENTS_GATHER_POLICY_H

@@ -1,8 +1,9 @@
-/* Runs a confined script (script/confined.h) under the locks of its keys alone, so that shards run such scripts side by
- * side.
+/* Runs a confined script (script/confined.h) under the locks of its keys alone, so that shards run such
+ * scripts side by side.
  *
- * Reading the script cache needs a lock already. So each shard keeps hints: hashes of the names and texts that it has
- * found to be confined while it held all partitions. A hint only decides which locks are tried first.
+ * Reading the script cache needs a lock already. So each shard keeps hints: hashes of the names and texts
+ * that it has found to be confined while it held all partitions. A hint only decides which locks are tried
+ * first.
  *
  * Tests: test/blackbox/confined_scripts_test.py, and the simulator's bank. */
 #include "base/hash.h"
