@@ -4,6 +4,7 @@
  * test/unit/store_string_test.c. */
 #include "store/internal.h"
 
+#include "base/copy.h"
 #include "base/mutant.h"
 #include "base/number.h"
 #include "store/usage.h"
@@ -39,7 +40,7 @@ static bool large_create(struct slab *slab, struct slice value, size_t capacity,
 {
     slab_handle bytes = value.len <= ITEM_STRING_MAX ? slab_alloc(slab, capacity) : 0;
     if (!bytes) return false;
-    memcpy(slab_ptr(slab, bytes), value.ptr, value.len);
+    copy_to_cold(slab_ptr(slab, bytes), value.ptr, value.len);
     *large = (struct item_large){bytes, (uint32_t)value.len, (uint32_t)capacity};
     return true;
 }
@@ -117,11 +118,31 @@ static bool store_shape(struct entry *entry, const struct shape *shape, int64_t 
     return true;
 }
 
+/* Reuses the allocation of a large value for one of the same rounded size. */
+static bool overwrite_large(struct entry *entry, struct slice value, int64_t deadline_ms)
+{
+    struct item_large large;
+    if (!entry->item || item_representation(entry->item) != ITEM_LARGE) return false;
+    if (item_has_expiry(entry->item) != (deadline_ms != ITEM_NO_DEADLINE)) return false;
+    memcpy(&large, entry->value.bytes, sizeof large);
+    char *bytes = slab_ptr(&entry->partition->slab, large.bytes);
+    const bool overlaps = (uintptr_t)value.ptr - (uintptr_t)bytes < large.capacity;
+    if (overlaps || value.len > ITEM_STRING_MAX || slab_rounded(value.len) != slab_rounded(large.capacity))
+        return false;
+    entry_replaces(entry);
+    copy_to_cold(bytes, value.ptr, value.len);
+    large.len = large.capacity = (uint32_t)value.len;
+    memcpy(entry->value.bytes, &large, sizeof large);
+    if (deadline_ms != item_deadline(entry->item)) CHECK(entry_set_deadline(entry, deadline_ms));
+    return true;
+}
+
 /* `shape` as shape_of() left it. Emits nothing. */
 static int store_value(struct entry *entry, struct slice value, struct shape shape, int64_t deadline_ms)
 {
     struct item_large large;
     if (shape.representation == ITEM_LARGE) {
+        if (overwrite_large(entry, value, deadline_ms)) return VALUE_OK;
         if (!large_create(&entry->partition->slab, value, value.len, &large)) return VALUE_NO_MEMORY;
         shape.bytes = &large;
     } else if (shape.representation == ITEM_INT) {
