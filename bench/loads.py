@@ -43,6 +43,13 @@ GROUPS = [
     large_values('1 MB', 1000000, 200),
     Group('cache', (*STRINGS, *CACHE), {'cache, P=4': at_depth(4, 4 * KEYS, '--mix', 'get:80,set:20', *CACHE)},
           server_words=('--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru')),
+    Group('bits', ('--command', 'SET b:__key__ __data__', '--keys', 20, '--value-size', 65536, '--requests', 1000), {
+        'BITCOUNT of 64 KB, P=16': at_depth(16, 20, '--command', 'BITCOUNT b:__key__'),
+        'BITOP of two, P=16': at_depth(16, 20, '--command', 'BITOP AND both b:__key__ b:__key__')}),
+    Group('hll', (*at_depth(16, 20, '--command', 'PFADD h:__key__ __element__'), '--elements', 10 ** 6,
+                  '--requests', 10 ** 6), {
+        'PFCOUNT of two, P=16': at_depth(16, 20, '--command', 'PFCOUNT h:__key__ h:__key__'),
+        'PFMERGE of two, P=16': at_depth(16, 20, '--command', 'PFMERGE all h:__key__ h:__key__')}),
     Group('shards', STRINGS, {
         'all cores: 20,000 requests/s': at_depth(1, KEYS, '--mix', 'get:80,set:20', '--open-rate', 20000),
         'all cores: GET, P=1': at_depth(1, KEYS, '--mix', 'get'),

@@ -7,7 +7,7 @@
     SET       quick (default) or full: how much of each section
     SECTIONS  of: lead speed memory shards scale growth idle types streams. Default: lead memory scale idle, and
               all if full
-    LOADS     groups of lead, of: strings types 64KB 1MB cache shards. Default: all
+    LOADS     groups of lead, of: strings types 64KB 1MB cache bits hll shards. Default: all
     ROUNDS    interleaved rounds per figure, of which the median counts [3]
     SECONDS   length of one slice [2]
     OLD       another weft-server, to be measured in lead and shards; and in scale, if a weft-bench stands beside it
@@ -128,7 +128,7 @@ def running(specs, *fill):
             server = Server(spec)
             started.append(server)
             if fill:
-                server.load(*fill, '--requests', 0, '--connections', 8)
+                server.load('--requests', 0, *fill, '--connections', 8)
             server.pause()
         yield started
     finally:

@@ -5,6 +5,7 @@
 #include <math.h>
 
 #include "base/check.h"
+#include "types/hll_kernels.h"
 
 #define INDEX_BITS    14
 #define RANK_BITS     (64 - INDEX_BITS)
@@ -88,40 +89,6 @@ bool hll_dense_raise(struct slice dense, struct hll_rank rank, struct hll_patch 
     return true;
 }
 
-/* The compiler's vector types become SSE or NEON instructions, and plain ones on other processors. */
-typedef uint64_t two_words __attribute__((vector_size(16)));
-typedef int8_t sixteen_ranks __attribute__((vector_size(16)));
-
-/* In each word, eight registers of 6 bits each are spread over eight bytes. */
-static two_words spread(two_words x)
-{
-    x = (x & 0x000000ffffff) | (x & 0xffffff000000) << 8;
-    x = (x & 0x00000fff00000fff) | (x & 0x00fff00000fff000) << 4;
-    return (x & 0x003f003f003f003f) | (x & 0x0fc00fc00fc00fc0) << 2;
-}
-
-static two_words squeeze(two_words x)
-{
-    x = (x & 0x003f003f003f003f) | (x >> 2 & 0x0fc00fc00fc00fc0);
-    x = (x & 0x00000fff00000fff) | (x >> 4 & 0x00fff00000fff000);
-    return (x & 0x000000ffffff) | (x >> 8 & 0xffffff000000);
-}
-
-/* Reads eight registers with the two bytes in front of them, where the header is at first. */
-static void merge_dense(uint8_t *registers, const uint8_t *packed)
-{
-    for (int i = 0; i < HLL_REGISTERS; i += 16, packed += 12) {
-        uint64_t low, high;
-        sixteen_ranks old;
-        memcpy(&low, packed - 2, 8);
-        memcpy(&high, packed + 4, 8);
-        memcpy(&old, registers + i, sizeof old);
-        const sixteen_ranks ranks = (sixteen_ranks)spread((two_words){low, high} >> 16);
-        old ^= (old ^ ranks) & (ranks > old);
-        memcpy(registers + i, &old, sizeof old);
-    }
-}
-
 /* ---- sparse ---- */
 
 bool hll_run_next(struct slice sparse, uint32_t *offset, struct hll_run *run)
@@ -171,7 +138,7 @@ static bool merge_sparse(uint8_t *registers, struct slice sparse)
 bool hll_merge(uint8_t *registers, struct slice string)
 {
     if (!hll_is_dense(string)) return merge_sparse(registers, string);
-    merge_dense(registers, (const uint8_t *)string.ptr + HLL_HEADER_LEN);
+    hll_kernels()->merge(registers, (const uint8_t *)string.ptr + HLL_HEADER_LEN);
     return true;
 }
 
@@ -262,15 +229,7 @@ void hll_pack(struct hll *hll, const uint8_t *registers)
     uint8_t *to = hll->bytes + HLL_HEADER_LEN;
     hll->bytes[ENCODING_AT] = DENSE;
     hll->len = HLL_DENSE_LEN;
-    for (int i = 0; i < HLL_REGISTERS; i += 16, to += 12) {
-        two_words ranks;
-        memcpy(&ranks, registers + i, sizeof ranks);
-        ranks = squeeze(ranks);
-        const uint64_t first = ranks[0] | ranks[1] << 48;
-        const uint32_t rest = (uint32_t)(ranks[1] >> 16);
-        memcpy(to, &first, 8);
-        memcpy(to + 8, &rest, 4);
-    }
+    hll_kernels()->pack(to, registers);
 }
 
 bool hll_make_dense(struct hll *hll)
@@ -372,11 +331,8 @@ static double tau(double x)
 uint64_t hll_estimate(const uint8_t *registers)
 {
     const double m = HLL_REGISTERS;
-    uint32_t with_rank[64] = {0}, part[8][64] = {{0}}; /* parts: neighbours often have the same rank */
-    for (int i = 0; i < HLL_REGISTERS; i += 8)
-#pragma GCC unroll 8
-        for (int j = 0; j < 8; j++) part[j][registers[i + j] & 63]++;
-    for (int i = 0; i < 8 * 64; i++) with_rank[i % 64] += part[i / 64][i % 64];
+    uint32_t with_rank[HLL_RANKS] = {0};
+    hll_kernels()->count(with_rank, registers);
     double z = m * tau((m - with_rank[HLL_RANK_MAX]) / m);
     for (int rank = RANK_BITS; rank > 0; rank--) z = (z + with_rank[rank]) * 0.5;
     z += m * sigma(with_rank[0] / m);

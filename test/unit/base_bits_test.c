@@ -1,4 +1,4 @@
-/* bits: the vector loops against the same operations on single bytes, at every length and alignment. */
+/* bits: the vector loops against the same operations on single bytes, at many lengths and alignments. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -11,7 +11,7 @@
 
 #include "base/prng.h"
 
-#define LEN_MAX 200
+#define LEN_MAX (BITS_AVX512_MIN + 300)
 #define ROOM    (LEN_MAX + 32)
 
 static void fill(struct prng *prng, uint8_t bytes[ROOM])
@@ -21,9 +21,11 @@ static void fill(struct prng *prng, uint8_t bytes[ROOM])
 
 static uint8_t combined(enum bits_op op, unsigned to, unsigned from)
 {
-    const unsigned results[] = {
-        [BITS_AND] = to & from,      [BITS_OR] = to | from,       [BITS_XOR] = to ^ from,
-        [BITS_WITHOUT] = to & ~from, [BITS_OUTSIDE] = ~to & from, [BITS_NOT_FROM] = ~from};
+    const unsigned results[] = {[BITS_AND] = to & from,
+                                [BITS_OR] = to | from,
+                                [BITS_XOR] = to ^ from,
+                                [BITS_WITHOUT] = to & ~from,
+                                [BITS_NOT] = ~to};
     return (uint8_t)results[op];
 }
 
@@ -32,12 +34,15 @@ static void check_operations(struct prng *prng, size_t at, size_t len)
     uint8_t from[ROOM];
     uint8_t to[ROOM];
     uint8_t wanted[ROOM];
-    for (enum bits_op op = BITS_AND; op <= BITS_NOT_FROM; op++) {
+    for (enum bits_op op = BITS_AND; op <= BITS_NOT; op++) {
         fill(prng, from);
         fill(prng, to);
         memcpy(wanted, to, ROOM);
         for (size_t i = 0; i < len; i++) wanted[at + i] = combined(op, to[at + i], from[1 + i]);
-        bits_combine(op, to + at, from + 1, len);
+        bits_combine(op, to + at, to + at, from + 1, len);
+        assert_memory_equal(to, wanted, ROOM);
+        for (size_t i = 0; i < len; i++) wanted[at + i] = combined(op, from[1 + i], to[at + i]);
+        bits_combine(op, to + at, from + 1, to + at, len);
         assert_memory_equal(to, wanted, ROOM);
     }
 }
@@ -67,7 +72,7 @@ static void runs_equal_their_bytes(void **state)
     (void)state;
     struct prng prng;
     prng_seed(&prng, 1);
-    for (size_t len = 0; len <= LEN_MAX; len++) {
+    for (size_t len = 0; len <= LEN_MAX; len += len < BITS_AVX2_MIN + 64 ? 1 : 27) {
         for (size_t at = 0; at < 16; at++) {
             check_operations(&prng, at, len);
             check_tally_and_count(&prng, at, len);

@@ -223,14 +223,17 @@ static enum operation parse_operation(const struct command_context *ctx)
 }
 
 /* Shorter sources count as filled up with zeros. */
-static void combine(enum operation operation, uint8_t *result, size_t result_len, struct slice source)
+static void combine(enum operation operation, uint8_t *result, size_t len, struct slice a, struct slice b)
 {
     CHECK(operation <= OPERATION_XOR);
     const enum bits_op op = operation == OPERATION_AND  ? BITS_AND
                             : operation == OPERATION_OR ? BITS_OR
                                                         : BITS_XOR;
-    bits_combine(op, result, source.ptr, source.len);
-    if (op == BITS_AND) memset(result + source.len, 0, result_len - source.len);
+    const struct slice longer = a.len >= b.len ? a : b;
+    const size_t common = a.len >= b.len ? b.len : a.len, end = op == BITS_AND ? common : longer.len;
+    bits_combine(op, result, a.ptr, b.ptr, common);
+    if (longer.ptr != (const char *)result) memcpy(result + common, longer.ptr + common, end - common);
+    memset(result + end, 0, len - end);
 }
 
 /* The string at argv[index]; empty if the key is absent. */
@@ -250,7 +253,7 @@ static void compute_one(struct command_context *ctx, uint8_t *result, size_t len
         struct slice source = source_at(ctx, at, scratch);
         bits_tally(result, several, source.ptr, source.len);
     }
-    bits_combine(BITS_WITHOUT, result, several, len);
+    bits_combine(BITS_WITHOUT, result, result, several, len);
 }
 
 static void compute_with_others(struct command_context *ctx, enum operation operation, uint8_t *result,
@@ -258,25 +261,30 @@ static void compute_with_others(struct command_context *ctx, enum operation oper
 {
     char scratch[SCRATCH];
     memset(result, 0, len);
-    for (int i = 4; i < ctx->argc; i++) combine(OPERATION_OR, result, len, source_at(ctx, i, scratch));
+    const struct slice others = {(const char *)result, len};
+    for (int i = 4; i < ctx->argc; i++)
+        combine(OPERATION_OR, result, len, others, source_at(ctx, i, scratch));
     struct slice first = source_at(ctx, 3, scratch);
-    const enum bits_op op = operation == OPERATION_DIFF    ? BITS_OUTSIDE
-                            : operation == OPERATION_DIFF1 ? BITS_WITHOUT
-                                                           : BITS_AND;
-    bits_combine(op, result, first.ptr, first.len);
+    if (operation == OPERATION_DIFF)
+        bits_combine(BITS_WITHOUT, result, first.ptr, result, first.len);
+    else
+        bits_combine(operation == OPERATION_DIFF1 ? BITS_WITHOUT : BITS_AND, result, result, first.ptr,
+                     first.len);
     if (operation != OPERATION_DIFF1) memset(result + first.len, 0, len - first.len);
 }
 
 static void compute_plain(struct command_context *ctx, enum operation operation, uint8_t *result, size_t len)
 {
-    char scratch[SCRATCH];
-    struct slice first = source_at(ctx, 3, scratch);
+    char first_scratch[SCRATCH], scratch[SCRATCH];
+    struct slice so_far = source_at(ctx, 3, first_scratch);
     if (operation == OPERATION_NOT)
-        bits_combine(BITS_NOT_FROM, result, first.ptr, first.len);
-    else
-        memcpy(result, first.ptr, first.len);
-    memset(result + first.len, 0, len - first.len);
-    for (int i = 4; i < ctx->argc; i++) combine(operation, result, len, source_at(ctx, i, scratch));
+        bits_combine(BITS_NOT, result, so_far.ptr, so_far.ptr, so_far.len);
+    else if (ctx->argc == 4)
+        memcpy(result, so_far.ptr, so_far.len);
+    for (int i = 4; i < ctx->argc; i++) {
+        combine(operation, result, len, so_far, source_at(ctx, i, scratch));
+        so_far = (struct slice){(const char *)result, len};
+    }
 }
 
 static void compute(struct command_context *ctx, enum operation operation, uint8_t *result, size_t len)
@@ -312,7 +320,8 @@ void cmd_bitop(struct command_context *ctx)
         size_t source_len = source.item ? entry_string_len(&source) : 0;
         if (source_len > len) len = source_len;
     }
-    uint8_t *result = malloc((operation == OPERATION_ONE ? 2 * len : len) + 1);
+    uint8_t *buffer = malloc((operation == OPERATION_ONE ? 2 * len : len) + 64);
+    uint8_t *result = buffer ? buffer + -(uintptr_t)buffer % 64 : NULL; /* no vector spans two cache lines */
     struct entry target;
     int done = result != NULL ? VALUE_OK : VALUE_NO_MEMORY;
     if (result != NULL && len) compute(ctx, operation, result, len);
@@ -323,7 +332,7 @@ void cmd_bitop(struct command_context *ctx)
         done = mutate_string_set_raw(&target, (struct slice){(const char *)result, len}, ITEM_NO_DEADLINE);
     else if (done == VALUE_OK && was_there)
         done = mutate_key_delete(&target, RECORD_DELETED);
-    free(result);
+    free(buffer);
     if (done != VALUE_OK) {
         command_out_of_memory(ctx);
         return;
