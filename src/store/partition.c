@@ -152,31 +152,70 @@ RACES static const void *seen_segment_word(const struct key_lookup *lookup)
     return partition->slab.base + at;
 }
 
-/* NULL: the word is nonsense, or the table is empty. */
-RACES static const struct table_bucket *seen_bucket(const struct key_lookup *lookup)
+RACES static struct table_segment read_segment_word(const void *place)
 {
-    const struct partition *partition = lookup->partition;
     struct table_segment segment;
     uint64_t word;
-    memcpy(&word, lookup->next, sizeof word);
+    memcpy(&word, place, sizeof word);
     __asm__("" : "+r"(word)); /* it is read only once */
     memcpy(&segment, &word, sizeof segment);
     segment.depth &= 63;
-    const uint64_t at =
-        ((uint64_t)segment.buckets << 3) + table_home(segment, lookup->hash) * sizeof(struct table_bucket);
+    return segment;
+}
+
+/* NULL: the word is nonsense, or the table is empty. */
+RACES static const struct table_bucket *seen_bucket(const struct partition *partition,
+                                                    struct table_segment segment, uint32_t index)
+{
+    const uint64_t at = ((uint64_t)segment.buckets << 3) + index * sizeof(struct table_bucket);
     if (!segment.homes || at % sizeof(struct table_bucket) || at >= partition->limit_bytes) return NULL;
     return (const struct table_bucket *)(partition->slab.base + at);
+}
+
+/* The other buckets in which keys may be that are not in their home bucket. */
+struct detours {
+    size_t count;
+    struct detour {
+        const struct key_lookup *lookup;
+        const struct table_bucket *bucket;
+    } items[64];
+};
+
+RACES static void add_detours(struct detours *detours, const struct key_lookup *lookup, unsigned control)
+{
+    const struct table_segment segment = read_segment_word(seen_segment_word(lookup));
+    const uint32_t after = table_home(segment, lookup->hash) + 1;
+    const uint32_t neighbour = after == segment.homes ? 0 : after;
+    for (; control && detours->count < ARRAY_LEN(detours->items); control &= control - 1) {
+        const uint32_t index = control & TABLE_NEIGHBOUR
+                                   ? neighbour
+                                   : segment.homes + (uint32_t)__builtin_ctz(control / TABLE_STASH(0));
+        const struct table_bucket *bucket = seen_bucket(lookup->partition, segment, index);
+        __builtin_prefetch(bucket);
+        if (bucket) detours->items[detours->count++] = (struct detour){lookup, bucket};
+    }
 }
 
 RACES void partition_prefetch_keys(struct key_lookup *lookups, size_t count)
 {
     struct key_lookup *const end = lookups + count;
+    struct detours detours;
+    detours.count = 0;
     for (struct key_lookup *lookup = lookups; lookup < end; lookup++)
         __builtin_prefetch(lookup->next = seen_segment_word(lookup));
-    for (struct key_lookup *lookup = lookups; lookup < end; lookup++)
-        __builtin_prefetch(lookup->next = seen_bucket(lookup));
-    for (struct key_lookup *lookup = lookups; lookup < end; lookup++)
-        if (lookup->next) table_prefetch_items(lookup->next, &lookup->partition->slab, lookup->hash);
+    for (struct key_lookup *lookup = lookups; lookup < end; lookup++) {
+        const struct table_segment segment = read_segment_word(lookup->next);
+        lookup->next = seen_bucket(lookup->partition, segment, table_home(segment, lookup->hash));
+        __builtin_prefetch(lookup->next);
+    }
+    for (const struct key_lookup *lookup = lookups; lookup < end; lookup++) {
+        const struct table_bucket *home = lookup->next;
+        if (!home || LIKELY(table_prefetch_items(home, &lookup->partition->slab, lookup->hash))) continue;
+        const unsigned control = home->control & TABLE_OVERFLOW;
+        if (control) add_detours(&detours, lookup, control);
+    }
+    for (const struct detour *at = detours.items; at < detours.items + detours.count; at++)
+        table_prefetch_items(at->bucket, &at->lookup->partition->slab, at->lookup->hash);
 }
 
 RACES void partition_read_tally(const struct partition *partition, uint8_t db, struct partition_tally *out)
@@ -237,7 +276,10 @@ __attribute__((always_inline)) static inline bool find(struct entry *entry, stru
                                                        const struct key *key)
 {
     CHECK(partition->env);
-    entry->key = *key;
+    /* Field by field: a wide load would wait for the caller's narrow store of `db` to reach the cache. */
+    entry->key.name = key->name;
+    entry->key.hash = key->hash;
+    entry->key.db = key->db;
     struct keyspace *keyspace = partition_keyspace(partition, key->db);
     entry_at(entry, partition,
              table_find(&keyspace->table, &partition->slab, key->hash, key_matches, partition, key));

@@ -32,6 +32,10 @@ uint32_t packed_find(const struct value *value, uint32_t start, uint32_t stride,
     const uint8_t *bytes = value->bytes;
     const uint64_t edges = edges_of(needle.ptr, needle.len);
     uint32_t at = start, end = value->len;
+    /* Members often have one length. While they do, the next offset does not wait for a load. */
+    if (stride == 1 && needle.len < 0x80)
+        while (at < end && bytes[at] == needle.len && edges_of(bytes + at + 1, needle.len) != edges)
+            at += 1 + (uint32_t)needle.len;
     while (at < end) {
         uint32_t len;
         const uint8_t *entry = varint_read32(bytes + at, &len);

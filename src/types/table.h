@@ -189,23 +189,19 @@ TABLE_INLINE static inline void table_prefetch(struct table_segment segment, con
     TABLE_KEEP_PREFETCH();
 }
 
-/* Stage 2, when the bucket has arrived: asks for the candidates' first lines (or for the next bucket). */
-TABLE_INLINE static inline void table_prefetch_items(const struct table_bucket *bucket,
+/* Stage 2, when the bucket has arrived: asks for the candidates' first lines. False: it has no candidate. */
+TABLE_INLINE static inline bool table_prefetch_items(const struct table_bucket *bucket,
                                                      const struct slab *slab, uint64_t hash)
 {
-    unsigned mask = table_bucket_tags(bucket, table_tag(hash));
-    if (LIKELY(mask)) {
-        do {
-            const char *item = slab_ptr(slab, bucket->handles[__builtin_ctz(mask)]);
-            __builtin_prefetch(item);
-            __builtin_prefetch(item + 48);
-            __builtin_prefetch(item + 96);
-            mask &= mask - 1;
-        } while (mask);
-    } else if (bucket->control & TABLE_NEIGHBOUR) {
-        __builtin_prefetch(bucket + 1); /* in vain for the last home, whose neighbour is the first */
+    const unsigned candidates = table_bucket_tags(bucket, table_tag(hash));
+    for (unsigned mask = candidates; mask; mask &= mask - 1) {
+        const char *item = slab_ptr(slab, bucket->handles[__builtin_ctz(mask)]);
+        __builtin_prefetch(item);
+        __builtin_prefetch(item + 48);
+        __builtin_prefetch(item + 96);
     }
     TABLE_KEEP_PREFETCH();
+    return candidates;
 }
 
 TABLE_INLINE static inline slab_handle *table_bucket_find(struct table_bucket *bucket, uint8_t tag,
