@@ -427,6 +427,7 @@ static const struct io_ops sim_ops = {
     .detach = sim_detach,
     .close = sim_close,
     .discard = sim_discard,
+    .recv_now = sim_recv_now,
     .recv_pause = sim_recv_pause,
     .recv_resume = sim_recv_resume,
     .send = sim_send,

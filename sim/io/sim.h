@@ -214,6 +214,7 @@ struct io_conn *sim_connect(struct io *io, const char *address, uint16_t port, v
 void sim_detach(struct io_conn *conn);
 void sim_close(struct io_conn *conn);
 void sim_discard(struct io *io, io_socket socket);
+size_t sim_recv_now(struct io_conn *conn, void *buf, size_t len);
 void sim_recv_pause(struct io_conn *conn);
 void sim_recv_resume(struct io_conn *conn);
 void sim_send(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);

@@ -318,6 +318,14 @@ static size_t receive_faults(struct sim_node *node, size_t len)
     return len;
 }
 
+static void consume(struct sim_socket *s, size_t len)
+{
+    s->head += len;
+    sim_other(s)->unread -= len;
+    if (sim_other(s)->conn != NULL && sim_other(s)->conn->state.send_busy)
+        space_after(sim_other(s), sim_net_delay_us(s->link->sim, true));
+}
+
 static struct io_completion receive(struct sim_io *io, struct sim_conn *c)
 {
     struct sim_socket *s = c->socket;
@@ -334,10 +342,7 @@ static struct io_completion receive(struct sim_io *io, struct sim_conn *c)
     if (s->node->faulty) len = receive_faults(s->node, len);
     out.data = sim_chunk_take(io, s->queue + s->head, len);
     out.result = (int64_t)len;
-    s->head += len;
-    sim_other(s)->unread -= len;
-    if (sim_other(s)->conn != NULL && sim_other(s)->conn->state.send_busy)
-        space_after(sim_other(s), sim_net_delay_us(s->link->sim, true));
+    consume(s, len);
     return out;
 }
 
@@ -361,6 +366,19 @@ int sim_net_receive_all(struct sim_io *s, struct io_completion *out, int n, int 
         want_receive(c);
     }
     return n;
+}
+
+size_t sim_recv_now(struct io_conn *conn, void *buf, size_t len)
+{
+    struct sim_conn *c = sim_conn_of(conn);
+    struct sim_socket *s = c->socket;
+    if (!list_linked(&c->readable) || s->tail == s->head) return 0;
+    if (len > s->tail - s->head) len = s->tail - s->head;
+    if (s->node->faulty) len = receive_faults(s->node, len);
+    memcpy(buf, s->queue + s->head, len);
+    consume(s, len);
+    want_receive(c);
+    return len;
 }
 
 void sim_recv_pause(struct io_conn *conn)

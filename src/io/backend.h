@@ -37,6 +37,7 @@ struct io_ops {
     void (*discard)(struct io *io, io_socket socket);
     void (*recv_pause)(struct io_conn *conn);
     void (*recv_resume)(struct io_conn *conn);
+    size_t (*recv_now)(struct io_conn *conn, void *buf, size_t len); /* may be NULL */
     void (*send)(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
     size_t (*send_now)(struct io_conn *conn, const struct io_slice *slices, int count); /* may be NULL */
     int (*set_keepalive)(struct io_conn *conn, int seconds);

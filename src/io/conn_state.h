@@ -19,6 +19,11 @@ struct outgoing {
     struct iovec segments[IO_SEND_SLICES_MAX];
 };
 
+/* After io_recv_now() the next few receives are short: they probably bring the start of another large request,
+ * whose rest the caller would rather read itself. */
+#define SHORT_RECEIVES      8
+#define SHORT_RECEIVE_BYTES 4096
+
 struct conn_state {
     void *user;
     struct list out; /* in the backend's list of sends to try, or of completions to put out; never in two */
@@ -29,6 +34,8 @@ struct conn_state {
     bool send_busy : 1; /* from io_send() until IO_SENT is put out */
     bool send_lazy : 1, send_done : 1;
     bool detach_asked : 1, close_asked : 1;
+    uint8_t short_receives; /* so many more are short */
+    int recv_error; /* that io_recv_now() has met; the system reports it once, and then the end of the stream */
     int connect_result;
     int64_t send_result;
     struct outgoing outgoing;

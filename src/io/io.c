@@ -90,6 +90,10 @@ void io_recv_resume(struct io_conn *conn)
 {
     conn->io->ops->recv_resume(conn);
 }
+size_t io_recv_now(struct io_conn *conn, void *buf, size_t len)
+{
+    return conn->io->ops->recv_now ? conn->io->ops->recv_now(conn, buf, len) : 0;
+}
 void io_send(struct io_conn *conn, const struct io_slice *slices, int count)
 {
     conn->io->ops->send(conn, slices, count, false);

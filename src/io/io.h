@@ -122,6 +122,9 @@ void io_discard(struct io *io, io_socket socket); /* closes one that is attached
 /* Flow control: while paused no further IO_RECV is begun (those already completed still come). */
 void io_recv_pause(struct io_conn *conn);
 void io_recv_resume(struct io_conn *conn);
+/* Reads at once what has arrived, up to `len` > 0 bytes, which follow those of every IO_RECV that io_wait()
+ * has returned. 0: nothing, or the backend cannot do this now. An end or an error is left for an IO_RECV. */
+size_t io_recv_now(struct io_conn *conn, void *buf, size_t len);
 /* Sends all of it in order; IO_SENT follows. `count` <= IO_SEND_SLICES_MAX; the slice array is copied. */
 #define IO_SEND_SLICES_MAX 16
 void io_send(struct io_conn *conn, const struct io_slice *slices, int count);

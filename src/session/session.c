@@ -71,6 +71,7 @@ bool session_is_blocked(const struct session *s)
 /* ---- input ---- */
 
 #define TAIL_MIN         256
+#define TAIL_SPARE       256 /* for what follows a large argument: options, the next header */
 #define TAIL_FIT_MIN     (64 * 1024)
 #define TAIL_TRUSTED_MAX (2u << 20)
 
@@ -91,8 +92,9 @@ static bool tail_reserve(struct session *s, size_t len)
     size_t capacity = s->tail_capacity ? s->tail_capacity : TAIL_MIN;
     while (capacity < with_gap) capacity *= 2;
     /* A big argument says how much will come, which is believed once a part of it has: growing copies it. */
-    const size_t trusted = len < TAIL_TRUSTED_MAX / 64 ? 64 * len : TAIL_TRUSTED_MAX;
-    if (s->parser.need >= len && s->parser.need < 2 * len + (64u << 10) + trusted) capacity = s->parser.need;
+    const size_t trusted = len < TAIL_TRUSTED_MAX / 512 ? 512 * len : TAIL_TRUSTED_MAX;
+    if (s->parser.need >= len && s->parser.need < 2 * len + (64u << 10) + trusted)
+        capacity = s->parser.need + TAIL_SPARE;
     char *grown = realloc(s->tail, capacity);
     if (!grown) return false;
     s->tail = grown;
@@ -111,7 +113,7 @@ bool session_append_tail(struct session *s, const void *data, size_t len)
 /* What has come in one turn was not known to be one argument: gives back what that will not need. */
 static void tail_fit(struct session *s)
 {
-    size_t need = s->parser.need;
+    size_t need = s->parser.need + TAIL_SPARE;
     if (s->tail_at || need < s->tail_len || s->tail_capacity <= need || s->tail_capacity < TAIL_FIT_MIN)
         return;
     char *fit = realloc(s->tail, need);

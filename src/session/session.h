@@ -75,6 +75,10 @@ enum session_flag {
     SESSION_PARKED = 1 << 30, /* the command at the head of its input runs on another node */
 };
 
+#define SESSION_IGNORES_INPUT (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE)
+/* Flags that change neither how a command runs nor how it is answered. */
+#define SESSION_NEUTRAL (SESSION_READY | SESSION_OUTPUT | SESSION_UNIX | SESSION_NO_EVICT | SESSION_GUEST)
+
 /* A queued command of MULTI; arguments are packed behind it. */
 struct session_queued {
     const struct command *command;

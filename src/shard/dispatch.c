@@ -1031,10 +1031,8 @@ static __attribute__((noinline)) void execute(struct shard *shard, struct reques
  * run() tests has to be tested here as well. */
 static inline bool is_unhindered(const struct shard *shard, const struct session *session)
 {
-    const uint32_t harmless =
-        SESSION_READY | SESSION_OUTPUT | SESSION_UNIX | SESSION_NO_EVICT | SESSION_GUEST;
     const unsigned modes = SHARD_LOADING | SHARD_HOLDS_REPLIES | SHARD_STALLS_WRITES;
-    if ((session->flags & ~harmless) != SESSION_AUTHENTICATED) return false;
+    if ((session->flags & ~(uint32_t)SESSION_NEUTRAL) != SESSION_AUTHENTICATED) return false;
     if (session->block | session->in_multi | session->tracking_mode | shard->traces) return false;
     if ((uintptr_t)session->gathers_since_us | (uintptr_t)session->scatter | (uintptr_t)session->carry |
         (uintptr_t)session->relay | (uintptr_t)shard->misconf | (uintptr_t)shard->pause_until_us |
@@ -1090,11 +1088,10 @@ static inline void prefetch_holder(const struct shard *shard, uint32_t at)
 
 void dispatch_requests(struct shard *shard)
 {
-    const bool is_shared = !shard->alone;
-    for (uint32_t i = 0; is_shared && i < HOLDERS_AHEAD; i++) prefetch_holder(shard, i);
+    for (uint32_t i = 0; i < HOLDERS_AHEAD; i++) prefetch_holder(shard, i);
     for (uint32_t i = 0; i < shard->request_count; i++) {
         struct request *request = &shard->requests[i];
-        if (is_shared) prefetch_holder(shard, i + HOLDERS_AHEAD);
+        prefetch_holder(shard, i + HOLDERS_AHEAD);
         if (LIKELY(request->is_plain && is_unhindered(shard, request->session)))
             execute_plain(shard, request);
         else

@@ -147,11 +147,12 @@ struct shard {
     uint64_t evict_cursor;
     struct evict_pool evict_pool;
     uint32_t free_cursor, decay_cursor;
-    uint64_t spent_at;           /* what memory.c found nothing to evict at */
-    uint64_t arrivals;           /* times that a service has changed data without a command */
-    bool memory_is_full;         /* as of the last command, while there is a limit */
-    bool evicts_more;            /* did not finish the backlog in this turn */
-    struct bitmap256 cuts;       /* partitions that it holds until what was cut there has gone */
+    uint32_t decays_left, compact_slices; /* of this tick: partitions to visit, and slices of compaction */
+    uint64_t spent_at;                    /* what memory.c found nothing to evict at */
+    uint64_t arrivals;                    /* times that a service has changed data without a command */
+    bool memory_is_full;                  /* as of the last command, while there is a limit */
+    bool evicts_more;                     /* did not finish the backlog in this turn */
+    struct bitmap256 cuts;                /* partitions that it holds until what was cut there has gone */
     int64_t over_limit_since_us; /* monotonic: memory is above maxmemory in each turn since; 0: it is not */
     /* periodic work */
     int64_t next_cron_us;
@@ -358,6 +359,9 @@ void clients_received(struct shard *shard, struct session *session, const struct
 void clients_sent(struct shard *shard, struct session *session, int64_t result);
 void clients_closed(struct shard *shard, struct session *session);
 void clients_cut(struct shard *shard, struct session *session); /* closes it: its replies did not fit */
+void clients_count_received(struct shard *shard, struct session *session, size_t len);
+/* After its tail has grown. False: that is too much, and it has been closed. */
+bool clients_limit_input(struct shard *shard, struct session *session);
 void clients_count_sent(struct shard *shard, struct session *session, size_t len);
 void clients_reply_large(struct command_context *ctx, struct slice value); /* direct_reply.c */
 void clients_flush_output(struct shard *shard);
@@ -469,7 +473,8 @@ static inline void memory_tell_changes(struct shard *shard)
                           memory_order_relaxed);
 }
 void memory_count_clients(struct shard *shard, uint64_t bytes); /* what its clients take now */
-void memory_decay(struct shard *shard); /* free pages that nobody reuses go back to the system */
+void memory_decay(struct shard *shard);      /* free pages that nobody reuses go back to the system */
+void memory_decay_step(struct shard *shard); /* in each iteration while decays_left */
 enum memory_room {
     MEMORY_ROOM,
     MEMORY_BUSY, /* all that could go is in partitions that others hold: one of them is *busy */

@@ -3,8 +3,11 @@
  * All of them are parsed, hashed and prefetched before the first one runs (dispatch.c), so that their cache
  * and TLB misses overlap. Tests: test/blackbox/wire_test.py, the simulator. */
 #include "shard/clients/console.h"
+#include "shard/clients/direct_input.h"
 #include "shard/hooks.h"
 #include "shard/meter/trace.h"
+
+#define DIRECT_BUFFERS 4 /* times receive-buffer-size may be read directly in one iteration */
 
 struct round {
     unsigned session_count, lookup_count;
@@ -12,6 +15,10 @@ struct round {
     struct key_lookup lookups[BATCH_MAX];
     uint64_t last_name;                 /* name_word() of the request before, */
     const struct command *last_command; /* and its command */
+    /* See direct_input.h. */
+    struct session *to_read;       /* has ended this round, and is still first in the ready list */
+    const struct session *drained; /* its socket did not have the whole argument */
+    size_t direct_bytes_left;
 };
 
 /* ---- parsing ---- */
@@ -80,6 +87,14 @@ static inline void stage(struct shard *shard, struct round *round, struct reques
     partition_prefetch(lookup->partition);
 }
 
+static bool plan_direct_read(struct round *round, struct session *session)
+{
+    if (!direct_input_pays(session, session->input_len - session->input_at)) return false;
+    if (session == round->drained || !round->direct_bytes_left) return false;
+    round->to_read = session;
+    return true;
+}
+
 /* Parses commands of one session into the round. True when all its input is taken. */
 static bool parse_session(struct shard *shard, struct round *round, struct session *session)
 {
@@ -97,7 +112,7 @@ static bool parse_session(struct shard *shard, struct round *round, struct sessi
         const int status = resp_parse(&session->parser, &limits, session->input + start,
                                       session->input_len - start, &shard->args, &consumed);
         session->input_at = start + consumed;
-        if (status == RESP_MORE) return true;
+        if (status == RESP_MORE) return !plan_direct_read(round, session);
         if (UNLIKELY(status == RESP_NO_MEMORY)) {
             clients_close(shard, session);
             return true;
@@ -161,12 +176,23 @@ static void collect(struct shard *shard, struct round *round)
     }
 }
 
+static void read_directly(struct shard *shard, struct round *round)
+{
+    struct session *session = round->to_read;
+    const size_t len = direct_input_read(shard, session, round->direct_bytes_left);
+    round->direct_bytes_left -= len;
+    if (!len || session->tail_len < session->parser.need) round->drained = session;
+}
+
 void round_run_all(struct shard *shard)
 {
     struct round round;
     round.last_name = UINT64_MAX;
     round.last_command = NULL;
+    round.drained = NULL;
+    round.direct_bytes_left = DIRECT_BUFFERS * (size_t)shard->config.receive_buffer_bytes;
     while (shard->ready) {
+        round.to_read = NULL;
         shard->request_count = round.session_count = round.lookup_count = 0;
         resp_args_clear(&shard->args);
         collect(shard, &round);
@@ -176,5 +202,6 @@ void round_run_all(struct shard *shard)
         dispatch_requests(shard);
         meter_round_end(shard);
         for (unsigned i = 0; i < round.session_count; i++) settle(shard, round.sessions[i]);
+        if (UNLIKELY(round.to_read != NULL)) read_directly(shard, &round);
     }
 }

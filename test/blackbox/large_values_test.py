@@ -1,5 +1,7 @@
 #!/usr/bin/python3
-"""Large values, which GET sends without a copy where it can: the replies are those of a real Redis."""
+"""Large values, which are received and sent with few copies: the replies are those of a real Redis."""
+import concurrent.futures
+import contextlib
 import random
 import socket
 
@@ -44,6 +46,57 @@ def replies_are_those_of_redis(t):
                  ('DEL', 'k0'), *random_lines(rng)]
         wanted = replies_of(reference(), lines, seed < 2)
         true(replies_of(t.start(['--io', io]), lines, seed < 2) == wanted, 'seed %d' % seed)
+
+
+def random_writes(rng, client):
+    """Sizes repeat, so that values are overwritten in place. Only digests come back, so that sends never block."""
+    def value():
+        return rng.randbytes(rng.choice([1100, 40000, 70000, 300000, 2200000]) + rng.randrange(40))
+
+    for _ in range(12):
+        key = 'k%d:%d' % (client, rng.randrange(2))
+        yield from rng.choice([
+            [('SET', key, value())], [('SET', key, value(), 'PXAT', 2 ** 42 + rng.randrange(9))] * 2,
+            [('SET', key, value(), 'KEEPTTL')], [('MSET', key + 'x', value(), key, value())],
+            [('APPEND', key, value())], [('MULTI',), ('SET', key, value()), ('EXEC',)], [('PING',)] * 20,
+            [('BLPOP', 'none', 0.001), ('SET', key, value())], [('SET', key, value(), 'nonsense')]])
+        yield 'EVAL', 'return redis.sha1hex(redis.call("GET", KEYS[1]) or "")', 1, key
+        yield 'PEXPIRETIME', key
+
+
+def replies_to_writes(server, client):
+    lines = list(random_writes(random.Random(client), client))
+    with server.conn() as c:
+        return c.pipeline(lines) if client % 2 else [c.pipeline([line]) for line in lines]
+
+
+@suite.test
+def concurrent_writes_store_what_redis_stores(t):
+    with reference().conn() as c:
+        c('FLUSHALL')
+    wanted = [replies_to_writes(reference(), client) for client in range(6)]
+    for words in (['--io', 'auto'], ['--io', 'epoll'], ['--receive-buffer-size', 65536]):
+        s = t.start(words)
+        with concurrent.futures.ThreadPoolExecutor(len(wanted)) as pool, s.conn() as c:
+            replies = pool.map(replies_to_writes, [s] * len(wanted), range(len(wanted)))
+            for shards in (3, 1, 2):
+                c('CONFIG', 'SET', 'shards', shards)
+            equal(list(replies), wanted)
+
+
+@suite.test
+def input_is_counted_and_limited(t):
+    for io in ('auto', 'epoll'):
+        s = t.start(['--io', io, '--client-query-buffer-limit', '1mb'])
+        c = s.conn()
+        c('CONFIG', 'RESETSTAT')
+        for _ in range(5):
+            c('SET', 'k', 'v' * 900000)
+        true(b'total_net_input_bytes:%d\r' % (5 * 900031 + 25) in c('INFO', 'stats'), 'the bytes of six requests')
+        with contextlib.suppress(OSError):
+            c.send([('SET', 'k', 'w' * 1100000)])
+        wait_until(lambda: s.info('stats')['client_query_buffer_limit_disconnections'] == '1', 30, 'it is closed')
+        equal(s.conn()('STRLEN', 'k'), 900000)
 
 
 @suite.test

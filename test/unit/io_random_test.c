@@ -33,7 +33,7 @@ struct random_run {
     struct prng g;
     struct end ends[LINKS][2];
     int moves, closes, pauses, cancelled;
-    uint64_t bytes;
+    uint64_t bytes, direct_bytes;
 };
 
 static uint8_t stream_byte(int stream, uint64_t offset)
@@ -110,6 +110,16 @@ static void completion(struct random_run *r, const struct io_completion *c)
     }
 }
 
+static void receive_now(struct random_run *r, struct end *e)
+{
+    static uint8_t data[100000];
+    if (e->state != END_OPEN) return;
+    const size_t room = 1 + prng_below(&r->g, sizeof data), len = io_recv_now(e->conn, data, room);
+    EXPECT(len <= room && !(len && e->paused));
+    if (len) receive(r, e, &(struct io_completion){.result = (int64_t)len, .data = data});
+    r->direct_bytes += len;
+}
+
 static int turn(struct random_run *r, int io)
 {
     struct io_completion out[16];
@@ -118,6 +128,8 @@ static int turn(struct random_run *r, int io)
     int n = io_wait(r->s->ios[io], 0, out, max);
     EXPECT(n >= 0 && n <= max);
     for (int i = 0; i < n; i++) completion(r, &out[i]);
+    for (int i = 0; i < n && seed % 3 == 0; i++)
+        if (prng_below(&r->g, 2)) receive_now(r, out[i].user);
     return n;
 }
 
@@ -282,6 +294,7 @@ static void run(struct random_run *totals)
     totals->closes += r->closes;
     totals->pauses += r->pauses;
     totals->cancelled += r->cancelled;
+    totals->direct_bytes += r->direct_bytes;
     totals->bytes += r->bytes;
     free(r);
 }
@@ -300,6 +313,7 @@ static void random_use(void **state)
            totals.closes, totals.cancelled, (unsigned long long)totals.bytes);
     assert_true(totals.moves > 500 && totals.pauses > 1000 && totals.closes > 50 && totals.cancelled > 0);
     assert_true(totals.bytes > 10000000);
+    assert_true(totals.direct_bytes > 100000);
 }
 
 int main(int argc, char **argv)

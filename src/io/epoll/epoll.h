@@ -89,6 +89,7 @@ struct io_conn *epoll_connect(struct io *io, const char *address, uint16_t port,
 void epoll_detach(struct io_conn *conn);
 void epoll_close(struct io_conn *conn);
 void epoll_discard(struct io *io, io_socket socket);
+size_t epoll_recv_now(struct io_conn *conn, void *buf, size_t len);
 void epoll_recv_pause(struct io_conn *conn);
 void epoll_recv_resume(struct io_conn *conn);
 void epoll_send(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);

@@ -35,6 +35,10 @@ static bool receive(struct epoll_io *e, struct epoll_conn *c, struct io_completi
 {
     size_t room = e->arena_bytes - e->arena_used;
     size_t want = c->bulk ? RECV_BULK_BYTES : RECV_BYTES;
+    if (UNLIKELY(c->state.short_receives)) {
+        c->state.short_receives--;
+        want = SHORT_RECEIVE_BYTES;
+    }
     if (want > room) want = room;
     uint8_t *data = e->arena + e->arena_used;
     ssize_t n;
@@ -48,6 +52,7 @@ static bool receive(struct epoll_io *e, struct epoll_conn *c, struct io_completi
     *out = (struct io_completion){
         .user = c->state.user, .op = IO_RECV, .result = n < 0 ? -errno : n, .data = data};
     if (n <= 0) {
+        if (n == 0) out->result = c->state.recv_error;
         c->state.ended = true;
         return true;
     }
@@ -278,6 +283,14 @@ void epoll_discard(struct io *io, io_socket socket)
 {
     CHECK(socket >= 0);
     close((int)socket);
+}
+
+size_t epoll_recv_now(struct io_conn *conn, void *buf, size_t len)
+{
+    struct epoll_conn *c = of_base(conn);
+    if (!conn_may_receive(&c->state)) return 0;
+    c->state.short_receives = SHORT_RECEIVES;
+    return posix_recv_now(c->fd, buf, len, &c->state.recv_error);
 }
 
 void epoll_recv_pause(struct io_conn *conn)

@@ -173,6 +173,7 @@ static const struct io_ops epoll_ops = {
     .detach = epoll_detach,
     .close = epoll_close,
     .discard = epoll_discard,
+    .recv_now = epoll_recv_now,
     .recv_pause = epoll_recv_pause,
     .recv_resume = epoll_recv_resume,
     .send = epoll_send,

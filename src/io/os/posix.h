@@ -47,6 +47,7 @@ void posix_socket_file_remove(struct posix_socket_file *file);
 int posix_socket(int family, bool nonblocking); /* TCP_NODELAY set unless AF_UNIX; the fd */
 /* As posix_parse_address; with a '/' in it the path of a unix socket; "@name": an abstract one. */
 int posix_connect_address(const char *address, uint16_t port, union posix_address *out, socklen_t *len);
+size_t posix_recv_now(int fd, void *buf, size_t len, int *error); /* sets *error only on a failure */
 size_t posix_send_now(struct io_conn *conn, const struct io_slice *slices, int count);
 int posix_set_keepalive(int fd, int seconds);
 void posix_peer_address(int fd, char *buf);

@@ -221,6 +221,13 @@ bool posix_accept_error_is_transient(int error)
     }
 }
 
+size_t posix_recv_now(int fd, void *buf, size_t len, int *error)
+{
+    const ssize_t received = recv(fd, buf, len, MSG_DONTWAIT);
+    if (received < 0 && errno != EAGAIN && errno != EINTR) *error = -errno;
+    return received > 0 ? (size_t)received : 0;
+}
+
 size_t posix_send_now(struct io_conn *conn, const struct io_slice *slices, int count)
 {
     struct iovec pieces[IO_SEND_SLICES_MAX];

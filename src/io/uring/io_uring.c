@@ -34,6 +34,15 @@ static void arm_wake(struct uring_io *u)
     u->wake_armed = true;
 }
 
+static void arm_first(struct uring_io *u, struct list *conns, int count)
+{
+    while (!list_empty(conns) && count-- > 0) {
+        struct uring_conn *c = LIST_OWNER(conns->next, struct uring_conn, starving);
+        list_remove(&c->starving);
+        uring_conn_arm(u, c);
+    }
+}
+
 /* Before the kernel is entered: buffers come back, and whoever waited for one begins to receive again. */
 static void prepare(struct uring_io *u)
 {
@@ -46,15 +55,12 @@ static void prepare(struct uring_io *u)
     uring_listeners_arm(u);
     uring_cancel_again(u);
     uring_connect_known(u);
-    if (list_empty(&u->starved)) return;
-    if (little) uring_buffers_grow(u);
-    /* No more connections than there can be buffers for: the others would only fail again. */
-    int room = u->live - (int)uring_ready(u);
-    while (!list_empty(&u->starved) && room-- > 0) {
-        struct uring_conn *c = LIST_OWNER(u->starved.next, struct uring_conn, starving);
-        list_remove(&c->starving);
-        uring_conn_arm(u, c);
+    if (!list_empty(&u->starved)) {
+        if (little) uring_buffers_grow(u);
+        /* No more connections than there can be buffers for: the others would only fail again. */
+        arm_first(u, &u->starved, u->live - (int)uring_ready(u));
     }
+    arm_first(u, &u->resting, INT32_MAX);
 }
 
 static int handle(struct uring_io *u, const struct io_uring_cqe *cqe, struct io_completion *out, int n,
@@ -179,6 +185,7 @@ static const struct io_ops uring_ops = {
     .detach = uring_detach,
     .close = uring_close_conn,
     .discard = uring_discard,
+    .recv_now = uring_recv_now,
     .recv_pause = uring_recv_pause,
     .recv_resume = uring_recv_resume,
     .send = uring_send,
@@ -222,8 +229,8 @@ static struct io *uring_create(struct io_world *world, int *error)
     u->multishot = ((struct uring_world *)world)->multishot;
     u->accept_retry_us = INT64_MAX;
     u->listeners_fd = -1;
-    struct list *lists[] = {&u->conns,   &u->listeners, &u->done,         &u->done_lazy,
-                            &u->starved, &u->asking,    &u->cancellations};
+    struct list *lists[] = {&u->conns,   &u->listeners, &u->done,          &u->done_lazy,
+                            &u->starved, &u->asking,    &u->cancellations, &u->resting};
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) list_init(lists[i]);
     *error = wake_init(&u->wake);
     if (*error == 0) *error = uring_listeners_open(u);

@@ -57,6 +57,7 @@ struct uring_io {
     struct list done;      /* conns with completions to put out */
     struct list done_lazy; /* conns whose only completion is that of io_send_lazy() */
     struct list starved;   /* conns that found no buffer */
+    struct list resting;   /* conns that begin their next receive in the next io_wait() */
     struct list asking;    /* conns whose host name is being looked up */
     int64_t files_in_flight;
     /* Receive buffers: `live` of them are in circulation, each either with the kernel or in `used`.
@@ -88,8 +89,9 @@ struct uring_cancellation {
 
 struct uring_conn {
     struct io_conn base;
-    struct list link; /* in conns */
-    struct list starving, asking;
+    struct list link;     /* in conns */
+    struct list starving; /* in starved or resting */
+    struct list asking;
     int fd;                  /* -1: none, or none any more */
     bool recv_armed : 1;     /* a receive is in flight */
     bool send_flying : 1;    /* the kernel has the send */
@@ -118,7 +120,7 @@ struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t us
 /* Submits, runs the kernel's deferred work and waits up to timeout_us (-1: for ever) for a completion.
  * 0, or -ETIME, or -EINTR. */
 int uring_enter(struct uring_io *u, int64_t timeout_us);
-void uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data);
+void uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data, bool is_short);
 static inline unsigned uring_ready(const struct uring_io *u)
 {
     return io_uring_smp_load_acquire(u->ring.cq.ktail) - *u->ring.cq.khead;
@@ -152,6 +154,7 @@ struct io_conn *uring_connect(struct io *io, const char *address, uint16_t port,
 void uring_detach(struct io_conn *conn);
 void uring_close_conn(struct io_conn *conn);
 void uring_discard(struct io *io, io_socket socket);
+size_t uring_recv_now(struct io_conn *conn, void *buf, size_t len);
 void uring_recv_pause(struct io_conn *conn);
 void uring_recv_resume(struct io_conn *conn);
 void uring_send(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);

@@ -35,7 +35,8 @@ static void complete_if_over(struct uring_io *u, struct uring_conn *c)
 void uring_conn_arm(struct uring_io *u, struct uring_conn *c)
 {
     if (c->recv_armed || !conn_may_receive(&c->state)) return;
-    uring_prepare_recv(u, c->fd, uring_data(c, TAG_RECV));
+    uring_prepare_recv(u, c->fd, uring_data(c, TAG_RECV), c->state.short_receives > 0);
+    list_remove(&c->starving);
     c->recv_armed = true;
 }
 
@@ -72,10 +73,15 @@ int uring_on_recv(struct uring_io *u, struct uring_conn *c, const struct io_urin
         CHECK(bid >= 0 && !c->state.ended);
         if (!c->state.close_asked)
             n = put_bytes(c, u->buffers + (size_t)bid * URING_BUFFER_BYTES, result, out, n);
+        if (UNLIKELY(c->state.short_receives) && !c->recv_armed) {
+            c->state.short_receives--;
+            list_append(&u->resting, &c->starving);
+        }
     } else if (result == -ENOBUFS) {
         if (!c->state.paused && !c->state.detach_asked && !c->state.close_asked)
             list_append(&u->starved, &c->starving);
     } else if (result != -ECANCELED && result != -EINTR && result != -EAGAIN) {
+        if (result == 0) result = c->state.recv_error;
         /* While it is being detached the end is left for the next owner, who will see it again. */
         if (!c->state.close_asked && !c->state.detach_asked)
             out[n++] = (struct io_completion){.user = c->state.user, .op = IO_RECV, .result = result};
@@ -84,6 +90,17 @@ int uring_on_recv(struct uring_io *u, struct uring_conn *c, const struct io_urin
     if (!list_linked(&c->starving)) uring_conn_arm(u, c);
     complete_if_over(u, c);
     return n;
+}
+
+/* A receive in flight may have taken earlier bytes already. So the first call only ends the multishot receive.
+ * The short receives that follow are single ones, and none is in flight between two io_wait(). */
+size_t uring_recv_now(struct io_conn *conn, void *buf, size_t len)
+{
+    struct uring_conn *c = of_base(conn);
+    if (!conn_may_receive(&c->state)) return 0;
+    if (c->recv_armed && !c->state.short_receives) disarm(io_of(c), c);
+    c->state.short_receives = SHORT_RECEIVES;
+    return c->recv_armed ? 0 : posix_recv_now(c->fd, buf, len, &c->state.recv_error);
 }
 
 void uring_recv_pause(struct io_conn *conn)

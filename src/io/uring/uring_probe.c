@@ -58,7 +58,7 @@ static int wait_for(struct uring_io *u, int result, unsigned flags)
 
 static void receive(struct uring_io *u, int fd)
 {
-    uring_prepare_recv(u, fd, TAG_RECV);
+    uring_prepare_recv(u, fd, TAG_RECV, false);
 }
 
 /* A byte in one turn; then two bytes and a reset in one. ends[1] is closed on return. */

@@ -1,6 +1,7 @@
 /* Clients: sessions as connections: accepted on shard 0, served where there are fewest, closed, limited,
  * moved. */
 #include "shard/clients/console.h"
+#include "shard/clients/direct_input.h"
 #include "shard/hooks.h"
 #include "shard/migrate/migrate.h"
 #include "shard/pubsub/pubsub.h"
@@ -409,9 +410,29 @@ static bool sends_too_much(struct shard *shard, struct session *s)
     return true;
 }
 
+bool clients_limit_input(struct shard *shard, struct session *s)
+{
+    if (s->tail_len <= (size_t)shard->config.client_query_buffer_limit_bytes)
+        return !sends_too_much(shard, s);
+    MARK("clients.query_limit");
+    shard->stats.query_limit_closed++;
+    clients_close(shard, s);
+    return false;
+}
+
+void clients_count_received(struct shard *shard, struct session *s, size_t len)
+{
+    s->bytes_in += len;
+    shard->stats.bytes_in += len;
+    shard->stats.reads++;
+    shard->stats.threaded_reads += shard->index > 0;
+    s->last_active_us = shard->now_monotonic_us;
+    if (LIKELY(!s->block)) s->way.received_us = shard->now_monotonic_us;
+}
+
 void clients_received(struct shard *shard, struct session *s, const struct io_completion *completion)
 {
-    if (s->flags & (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE)) return;
+    if (s->flags & SESSION_IGNORES_INPUT) return;
     if (completion->result < 0) {
         mute(shard, s);
         return;
@@ -423,12 +444,7 @@ void clients_received(struct shard *shard, struct session *s, const struct io_co
         return;
     }
     size_t len = (size_t)completion->result;
-    s->bytes_in += len;
-    shard->stats.bytes_in += len;
-    shard->stats.reads++;
-    shard->stats.threaded_reads += shard->index > 0;
-    s->last_active_us = shard->now_monotonic_us;
-    if (LIKELY(!s->block)) s->way.received_us = shard->now_monotonic_us;
+    clients_count_received(shard, s, len);
     if (LIKELY(!s->tail_len && !s->block && !s->input && !s->detaching)) {
         s->input = (const char *)completion->data;
         s->input_len = len;
@@ -445,14 +461,8 @@ void clients_received(struct shard *shard, struct session *s, const struct io_co
         clients_close(shard, s);
         return;
     }
-    if (s->tail_len > (size_t)shard->config.client_query_buffer_limit_bytes) {
-        MARK("clients.query_limit");
-        shard->stats.query_limit_closed++;
-        clients_close(shard, s);
-        return;
-    }
-    if (UNLIKELY(sends_too_much(shard, s))) return;
-    if (!s->block && !s->detaching && s->tail_len >= s->parser.need) shard_set_ready(shard, s);
+    if (!clients_limit_input(shard, s) || s->block || s->detaching) return;
+    if (s->tail_len >= s->parser.need || direct_input_pays(s, s->tail_len)) shard_set_ready(shard, s);
 }
 
 /* ---- output ---- */

@@ -14,8 +14,7 @@ static bool may_send_now(const struct command_context *ctx)
 {
     const struct shard *shard = ctx->shard;
     const struct session *session = ctx->session;
-    const uint32_t harmless = SESSION_READY | SESSION_OUTPUT | SESSION_UNIX | SESSION_NO_EVICT |
-                              SESSION_GUEST | SESSION_NO_TOUCH | SESSION_RESTRICTED;
+    const uint32_t harmless = SESSION_NEUTRAL | SESSION_NO_TOUCH | SESSION_RESTRICTED;
     const struct config_output_limit *limit = &shard->config.output_limit[CONFIG_CLIENT_NORMAL];
     if (!session || ctx->reply != &session->out || ctx->in_multi || ctx->uses_home || !session->conn)
         return false;
