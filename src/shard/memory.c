@@ -29,8 +29,8 @@
 #define FREE_TURN     16384 /* ... in a turn at most, however little time they seem to take */
 #define EXPIRE_STEPS  32    /* of a wheel, between two looks at the clock */
 #define DECAY_TICKS   10    /* cron ticks in which every slab gets its slab_decay */
-#define COMPACT_WORK  4096  /* objects that are looked at for compaction in a tick, about 0.5 ms */
-#define COMPACT_SLICE 256   /* ... while a partition is held */
+#define COMPACT_WORK  4096  /* objects that are looked at for compaction in a tick */
+#define COMPACT_SLICE 128   /* ... in one iteration */
 
 /* ---- the home keys, which share the lock of a partition ---- */
 
@@ -382,19 +382,18 @@ void memory_free(struct shard *shard, int64_t slice_us)
     }
 }
 
-/* Pages that are free or nearly so go back, the latter as far as *work reaches. */
-static void decay_partition(struct shard *shard, struct partition *partition, uint32_t *work)
+/* Pages that are free or nearly so go back, the latter as far as *slice reaches. False: it goes on in the next
+ * slice of this tick. */
+static bool decay_partition(struct shard *shard, struct partition *partition, uint32_t *slice)
 {
     struct partition *locked = shard->node->partitions[partition->id];
-    for (bool more = true; more && take_try(shard, locked);) {
-        partition_hold(partition, &shard->env);
-        uint32_t slice = *work < COMPACT_SLICE ? *work : COMPACT_SLICE, left = slice;
-        more = slice > 0 && partition_compact_some(partition, &left);
-        *work -= slice - left;
-        if (!more) slab_decay(&partition->slab);
-        if (partition->is_home) memory_account_home(shard);
-        take_leave(shard, locked);
-    }
+    if (!take_try(shard, locked)) return true;
+    partition_hold(partition, &shard->env);
+    const bool more = *slice > 0 ? partition_compact_some(partition, slice) : shard->compact_slices > 0;
+    if (!more) slab_decay(&partition->slab);
+    if (partition->is_home) memory_account_home(shard);
+    take_leave(shard, locked);
+    return !more;
 }
 
 static void refresh_usage(struct shard *shard, struct partition *partition)
@@ -411,19 +410,32 @@ static void refresh_usage(struct shard *shard, struct partition *partition)
 void memory_decay(struct shard *shard)
 {
     unsigned first, end;
-    uint32_t work = COMPACT_WORK;
     shard_share(shard, &first, &end);
     /* Who should free it was held up, or has left. */
     for (unsigned p = first; p < end && !MUTANT(pending_of_leaver); p++)
         shard->env.pending |= has_pending(shard->node->partitions[p]);
-    for (unsigned i = 0, count = end - first; i < count / DECAY_TICKS + 1 && count; i++) {
-        struct partition *partition = shard->node->partitions[first + shard->decay_cursor++ % count];
+    /* A tick's work that is left because iterations are long is made up for at once. */
+    while (shard->decays_left) memory_decay_step(shard);
+    shard->decays_left = (end - first) / DECAY_TICKS + 1;
+    shard->compact_slices = COMPACT_WORK / COMPACT_SLICE;
+    memory_decay_step(shard);
+    if (shard->index == 0) usage_decay_by_time(&shard->env);
+}
+
+void memory_decay_step(struct shard *shard)
+{
+    unsigned first, end;
+    uint32_t slice = shard->compact_slices ? COMPACT_SLICE : 0;
+    if (slice) shard->compact_slices--;
+    shard_share(shard, &first, &end);
+    if (first == end) shard->decays_left = 0;
+    for (; shard->decays_left; shard->decays_left--, shard->decay_cursor++) {
+        struct partition *partition = shard->node->partitions[first + shard->decay_cursor % (end - first)];
         for (; partition; partition = partition->home) {
-            decay_partition(shard, partition, &work);
+            if (!decay_partition(shard, partition, &slice)) return;
             refresh_usage(shard, partition);
         }
     }
-    if (shard->index == 0) usage_decay_by_time(&shard->env);
 }
 
 /* ---- expiry ---- */

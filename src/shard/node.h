@@ -140,6 +140,7 @@ struct node_door {
     _Atomic uint32_t heaviest; /* among them, while there is maxmemory-clients (client_eviction.c) */
     _Atomic uint32_t clients;  /* that it serves, or that are on their way to it */
     _Atomic uint32_t load;     /* clients/gather.c */
+    _Atomic bool is_loaded;    /* its clients take a tenth of its time or more */
     _Atomic uint32_t role;     /* node->role, as it acts by it */
     _Atomic(struct acl *) acl; /* users that it has not seen yet; a reference (users.c) */
     struct inbox inbox;        /* what concerns its clients (mail.c) */

@@ -326,7 +326,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     int64_t now = shard->now_monotonic_us;
     if (shard->ready || shard->output || shard->turn_waiters || shard->more_to_expire || shard->env.pending ||
         shard->evicts_more || shard->script_waits || now < shard->spins_until_us || shard->answering ||
-        shard->tracking.is_due)
+        shard->tracking.is_due || shard->decays_left)
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
@@ -427,6 +427,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (!shard->is_new || MUTANT(newcomer_keeps_house)) keep_house(shard);
     if (UNLIKELY(shard->tracking.is_due)) tracking_step(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
+    if (UNLIKELY(shard->decays_left)) memory_decay_step(shard);
     cron(shard);
     meter_turn_end(shard);
     set_intake(shard, count);

@@ -37,7 +37,10 @@ struct census {
     uint64_t totals[TALLY_MEASURES];
     struct tally prefixes;
     int64_t credit_us, credited_us; /* that it may spend fast; when that was added to */
+    int64_t began_bytes;            /* the node's memory when the pass began */
+    bool is_routine;                /* writes go on, but memory is about as it was for the last pass */
     /* what it has come to */
+    int64_t done_bytes; /* began_bytes of the last whole pass */
     struct census_state state;
     bool knows_share; /* `done` is of the present one */
     struct census_prefixes done;
@@ -236,6 +239,7 @@ static void end_pass(struct census *census)
     sum_up(census, &census->done);
     census->walks = false;
     census->knows_share = true;
+    census->done_bytes = census->began_bytes;
     census->state.passes++;
     census->state.began_us = census->began_us;
 }
@@ -260,6 +264,15 @@ static bool walk(struct shard *shard)
     while (census->cursor && --buckets);
     take_leave(shard, partition);
     if (!census->cursor) census->db++;
+    return true;
+}
+
+static bool may_hurry(const struct shard *shard)
+{
+    const struct census *census = shard->key_census;
+    if (census->credit_us <= 0 || (census->is_routine && !census->suspect_count)) return false;
+    for (uint16_t i = 0; i < shard->shard_count; i++)
+        if (atomic_load_explicit(&shard->node->doors[i].is_loaded, memory_order_relaxed)) return false;
     return true;
 }
 
@@ -291,7 +304,7 @@ void census_step(struct shard *shard)
     census->state.long_slices += took_us > CENSUS_SLICE_MAX_US && !was_preempted;
     census->state.spent_us += (uint64_t)took_us;
     census->credit_us -= took_us;
-    int64_t rest_us = paid_us * (shard->hot.is_quiet && census->credit_us > 0 ? REST_QUIET : REST_BUSY);
+    int64_t rest_us = paid_us * (may_hurry(shard) ? REST_QUIET : REST_BUSY);
     if (census->walks || census->suspect_count)
         shard->census_at_us = now_us + (rest_us < REST_MAX_US ? rest_us : REST_MAX_US);
 }
@@ -313,6 +326,7 @@ static void begin_pass(struct shard *shard, uint64_t changes)
     census->db = 0;
     census->cursor = 0;
     census->began_us = shard->now_monotonic_us;
+    census->began_bytes = census->looked_bytes;
     census->changes = changes;
     memset(census->totals, 0, sizeof census->totals);
     tally_clear(&census->prefixes);
@@ -351,6 +365,8 @@ void census_cron(struct shard *shard)
     bool flood_is_over = census->used_bytes && llabs(used_bytes - census->used_bytes) > used_bytes / 16 &&
                          llabs(used_bytes - census->looked_bytes) <= used_bytes / 1024;
     census->looked_bytes = used_bytes;
+    census->is_routine = census->knows_share && changes != census->looked_changes &&
+                         llabs(used_bytes - census->done_bytes) <= used_bytes / 32;
     if (census->walks ? flood_is_over : changes != census->changes) {
         census->used_bytes = census->walks ? 0 : used_bytes;
         begin_pass(shard, changes);

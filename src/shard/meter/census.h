@@ -2,8 +2,9 @@
  *
  * A shard walks its share of the partitions in slices of 50 us, and holds one for some 40 keys at a time. A
  * *pass* begins when something has changed, at most once a second; and once more, if the node's memory comes
- * to rest at another size. A busy shard gives the walk a thousandth of
- * its time. A quiet one gives a twentieth, as long as that stays below a five-hundredth in the long run.
+ * to rest at another size. A shard gives the walk a thousandth of its time. While all shards are quiet it
+ * gives a twentieth, as long as that stays below a five-hundredth in the long run; but not while writes go on
+ * that leave the memory in use about the same.
  * Between, it looks again at the biggest keys each second, and at those that were hot (hotkeys.h): so a big
  * key that is used is found without a pass, and one that is deleted is not told of any more.
  *

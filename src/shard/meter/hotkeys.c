@@ -71,7 +71,8 @@ static void pace(struct shard *shard)
     if (interval > INTERVAL_MAX) interval = INTERVAL_MAX;
     if (2 * work_us < passed_us) interval = interval * 2 * work_us / passed_us;
     hot->affordable = interval ? (uint32_t)interval : 1;
-    hot->is_quiet = 10 * work_us < passed_us;
+    atomic_store_explicit(&shard->node->doors[shard->index].is_loaded, 10 * work_us >= passed_us,
+                          memory_order_relaxed);
     hot->paced_us = shard->now_monotonic_us;
     hot->samples = 0;
     choose_interval(shard);

@@ -64,7 +64,6 @@ struct hotkeys {
     uint32_t samples;    /* since the interval was set, when the shard's counters were these: */
     int64_t paced_us;
     uint64_t commands, reads, busy_us;
-    bool is_quiet; /* the shard has had little to do */
 };
 
 void hotkeys_configure(struct shard *shard); /* at first, and when the config has changed */
