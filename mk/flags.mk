@@ -15,6 +15,11 @@ USED_CLEARS  = $(eval USED_CLEARS := $(PROBE_CLEARS))$(USED_CLEARS)
 unexport CFLAGS LDFLAGS
 
 CFLAGS.release    = -O2 -g -fno-plt -fno-semantic-interposition $(HARDEN) $(USED_CLEARS)
+# See optimize.mk. The same -dumpbase makes both modes use the same file of counts. Threads race for the counters, which
+# gcc corrects. Warnings would depend on the counts, so they are left to the release mode.
+GUIDED            = $(CFLAGS.release) -fno-strict-aliasing -w $(if $(filter %.o,$@),-dumpbase build/training/$*)
+CFLAGS.training   = $(GUIDED) -g0 -fprofile-generate -fprofile-update=single
+CFLAGS.optimized  = $(GUIDED) -fprofile-use -fprofile-correction -fprofile-partial-training -flto=auto
 CFLAGS.debug     := -O0 -g3 -DWEFT_DEBUG=1
 CFLAGS.asan      := -O1 -g -Wno-format-truncation -DWEFT_DEBUG=1 -fsanitize=address,undefined \
     -fno-sanitize-recover=all -fno-omit-frame-pointer

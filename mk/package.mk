@@ -24,7 +24,7 @@ uninstall: ; @$(INSTALL) --remove
 #: deb                 build the Debian package, build/weft_*.deb
 deb:
 	@tools/deps.sh deb
-	$(Q)$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) build/weft-server $(MANUALS)
+	$(Q)$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) optimized $(MANUALS)
 	@tools/deb.sh
 #: deb-test            check the package with lintian, then install and purge it on a fresh Debian; needs root
 deb-test: deb

@@ -59,7 +59,7 @@ TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build
 test: deps-test
 	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
 	$(Q)$(MAKE) -j$(JOBS) MODE=sim $(LIMITED)
-	$(PY) test/run.py
+	$(PY) test/run.py $(TEST_ARGS)
 
 #: test-long           run the suites that `make test` shortens at full size, with random input from SEED
 test-long: deps-test build/weft-server build/weft-maelstrom build/history-check

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 umask 022
 export WEFT_SOURCE="$PWD"
 out=${1:-build}
-time=$(git log -1 --format=%ct 2>/dev/null || stat -c %Y build/release/weft-server)
+time=$(git log -1 --format=%ct 2>/dev/null || stat -c %Y build/optimized/weft-server)
 version=$(sed -n 's/^#define COMMAND_WEFT_VERSION *"\(.*\)"/\1/p' src/command/command.h)
 version=${DEB_VERSION:-$version+$(date -u -d "@$time" +%Y%m%d.%H%M%S)}
 

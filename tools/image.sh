@@ -21,8 +21,8 @@ compile() {
     if [ "$arch" = "$native" ] && [ -n "${IMAGE_SERVER-}" ]; then
         system='' program=$IMAGE_SERVER
     elif [ "$arch" = "$native" ]; then
-        system='' program=build/release/weft-server
-        make $jobs $program
+        system='' program=build/optimized/weft-server
+        make $jobs optimized
     else
         tools/deps.sh "cross-$arch"
         system=$(WEFT_PEERS=$PWD/build/image tools/peers.sh "sysroot-$arch") program=build/$arch/weft-server
