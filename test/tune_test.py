@@ -17,7 +17,7 @@ import unittest
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:0] = [os.path.join(ROOT, 'tools'), os.path.join(ROOT, 'bench')]
-from tune import Failure, judge, profile, result, search, stats  # noqa: E402
+from tune import Failure, judge, output, profile, result, search, stats  # noqa: E402
 from tune.goal import Goal  # noqa: E402
 from tune.rig import DEFAULT, Rig, share_out  # noqa: E402
 from tuning import SyntheticRig, random_search  # noqa: E402
@@ -266,6 +266,25 @@ class RealServers(unittest.TestCase):
             text, progress = tune.communicate()
             self.assertEqual((tune.returncode, text), (1, ''))
             self.assertRegex(progress, 'weft-tune: ' + why)
+
+    def test_a_failed_run_leaves_the_output_path_as_it_was(self):
+        new, old, link = (os.path.join(self.folder, name) for name in ('new', 'old', 'link'))
+        output.write(old, 'spin-us 5\n')
+        os.symlink('missing', link)
+        for path in new, old, link:
+            self.assertIn('too low to measure', self.start('rate 1', '--output', path).communicate()[1])
+        self.assertEqual(sorted(os.listdir(self.folder)), ['link', 'old', 'profile'])
+        with open(old) as file:
+            self.assertEqual(file.read(), 'spin-us 5\n')
+
+    def test_an_unwritable_output_path_fails_before_the_run(self):
+        tune = self.start('rate 1', '--output', os.path.join(self.folder, 'missing', 'new'))
+        self.assertIn('No such file or directory', tune.communicate()[1])
+
+    def test_a_failed_write_leaves_no_new_file(self):
+        with self.assertRaises(UnicodeEncodeError):
+            output.write(os.path.join(self.folder, 'new'), '\ud800')
+        self.assertEqual(os.listdir(self.folder), [])
 
     def test_no_server_outlives_it(self):
         def servers():

@@ -5,7 +5,7 @@ import random
 import signal
 import sys
 
-from . import Failure, judge, live, node, profile, record, result, say, search
+from . import Failure, judge, live, node, output, profile, record, result, say, search
 from .goal import MEASURES, OBJECTIVES, Goal
 from .knobs import KNOBS
 from .rig import SLICE_S, TRIAL_SLICES, Rig
@@ -106,11 +106,10 @@ def main():
         signal.signal(number, lambda number, _: sys.exit(128 + number))
     try:
         if options.output:
-            open(options.output, 'a').close()  # fails now, not after minutes; what is there stays until then
+            output.check(options.output)
         text = (record.run if options.record else live.run if options.live else tune)(options)
         if options.output:
-            with open(options.output, 'w') as file:
-                file.write(text)
+            output.write(options.output, text)
         else:
             sys.stdout.write(text)
     except (Failure, OSError) as failure:
