@@ -3,6 +3,8 @@
 
     bench/tuning.py               on real servers: about 15 minutes, on a quiet machine
     bench/tuning.py --synthetic   on a noisy function whose optimum is known: no server runs; TPE computes for 4 minutes
+    bench/tuning.py --coverage    how often A/A comparisons beside a busy process exclude zero; runs for --seconds
+    bench/tuning.py --replay FILE the same from the samples that --coverage --samples FILE saved
 
 weft-tune's search meets random search and Optuna's TPE (Debian's python3-optuna). All three get the same knobs, the
 same measuring time, the same guards, and are measured in turn with the default. The rivals' own computing is free.
@@ -19,6 +21,7 @@ import sys
 from servers import PORT, ROOT
 
 sys.path.insert(0, os.path.join(ROOT, 'tools'))
+import tuning_coverage  # noqa: E402
 from tune import judge, profile, result, say, search, stats  # noqa: E402
 from tune.goal import MEASURES, Goal  # noqa: E402
 from tune.rig import DEFAULT, SLICE_S, TRIAL_SLICES, Rig  # noqa: E402
@@ -185,16 +188,37 @@ def real(options):
             dataclasses.replace(load, server={**load.server, **PLANTED}), options, rng)
 
 
+def coverage(options: argparse.Namespace) -> None:
+    if options.replay:
+        pairs = tuning_coverage.read(options.replay)
+    else:
+        load, rng = profile.read(options.profile).fitted(), random.Random()
+        load = dataclasses.replace(load, keys=options.keys or load.keys)
+        with Rig(load, os.path.join(ROOT, 'build'), rng, PORT, slice_s=options.slice) as rig:
+            pairs = tuning_coverage.record(rig, options.seconds, options.samples, rng)
+    if len(pairs) < options.pairs:
+        sys.exit('%d pairs are too few for one comparison: raise --seconds or lower --pairs' % len(pairs))
+    print('%d A/A comparisons of %d pairs; the table counts those that exclude zero.\n'
+          % (len(pairs) // options.pairs, options.pairs))
+    print_table(tuning_coverage.HEAD, tuning_coverage.rows(pairs, options.pairs))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--synthetic', action='store_true')
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument('--synthetic', action='store_true')
+    mode.add_argument('--coverage', action='store_true')
+    mode.add_argument('--replay', metavar='FILE')
+    parser.add_argument('--samples', metavar='FILE', default=os.devnull, help='with --coverage: append samples here')
+    parser.add_argument('--slice', type=float, default=SLICE_S, help='with --coverage: as in weft-tune')
+    parser.add_argument('--keys', type=int, help="with --coverage: replaces the profile's; fewer fill faster")
     parser.add_argument('--seconds', type=float, default=70, help='of measuring, for each search')
     parser.add_argument('--seeds', type=int, default=20, help='with --synthetic')
     parser.add_argument('--profile', default=os.path.join(ROOT, 'bench', 'profiles', 'cache.profile'))
     parser.add_argument('--pairs', type=int, default=judge.PAIRS)
     parser.add_argument('--passes', type=int, default=2, help='how often the rivals measure each trial')
     options = parser.parse_args()
-    (synthetic if options.synthetic else real)(options)
+    (synthetic if options.synthetic else coverage if options.coverage or options.replay else real)(options)
 
 
 if __name__ == '__main__':

@@ -17,9 +17,10 @@ import unittest
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:0] = [os.path.join(ROOT, 'tools'), os.path.join(ROOT, 'bench')]
-from tune import Failure, judge, output, profile, result, search, stats  # noqa: E402
+from tune import Failure, judge, live, output, profile, result, search, stats  # noqa: E402
 from tune.goal import Goal  # noqa: E402
 from tune.rig import DEFAULT, Rig, share_out  # noqa: E402
+import tuning_coverage  # noqa: E402
 from tuning import SyntheticRig, random_search  # noqa: E402
 
 BUILD = os.path.join(ROOT, 'build')
@@ -127,12 +128,88 @@ class Judgement(unittest.TestCase):
         self.assertLess(left[0], 0.7 * left[1])
 
 
+def excludes(interval, truth=0):
+    return not interval.low <= truth <= interval.high
+
+
+class BusyRig(SyntheticRig):
+    """A neighbour comes and goes for several measurements at a time, and every second measurement is slower."""
+    is_busy = is_second = False
+
+    def _measure(self, candidate, length, luck):
+        self.is_busy ^= self.rng.random() < 0.2
+        self.is_second ^= True
+        return {m: cost + 0.02 * self.is_second + self.rng.gauss(0, 0.03) + self.is_busy * self.rng.expovariate(8)
+                for m, cost in super()._measure(candidate, length, luck).items()}
+
+
+class Coverage(unittest.TestCase):
+    LINE = frozenset({('k0', '0')})
+
+    def test_the_intervals_of_a_report_hold_together(self):
+        verdicts = [judge.judge(BusyRig(n, 0.02, FLAT), Goal(), self.LINE, 20, random.Random(str(n)))
+                    for n in range(1000)]
+        wrong = sum(any(map(excludes, verdict.intervals.values())) for verdict in verdicts)
+        self.assertTrue(20 <= wrong <= 64, wrong)  # 5 % and two standard errors; far fewer means needless width
+
+    def test_so_do_those_of_several_directives(self):
+        class Additive(BusyRig):
+            def truth(self, candidate):
+                return dict.fromkeys(('cpu', 'throughput', 'p99', 'memory'), -0.3 * len(candidate))
+
+        winner, wrong = frozenset((name, '0') for name in ('k0', 'k1', 'k2')), 0
+        for seed in range(300):
+            verdict = judge.judge(Additive(seed, 0.02), Goal(), winner, 20, random.Random(str(seed)))
+            self.assertEqual(set(verdict.reasons), winner)
+            wrong += (any(excludes(interval, -0.9) for interval in verdict.intervals.values()) or
+                      any(excludes(interval, -0.3) for each in verdict.reasons.values() for interval in each.values()))
+        self.assertLessEqual(wrong, 22)
+
+    def test_a_directive_kept_by_chance_is_not_reported_with_that_chance(self):
+        verdicts = [judge.judge(SyntheticRig(n, 0.08, FLAT), Goal(), self.LINE, 10, random.Random(str(n)))
+                    for n in range(2000)]
+        reported = [intervals['cpu'] for verdict in verdicts for intervals in verdict.reasons.values()]
+        self.assertGreaterEqual(len(reported), 10)
+        self.assertLessEqual(sum(map(excludes, reported)), 2)
+
+    def test_a_process_that_favours_one_value_does_not_keep_it(self):
+        class Biased(SyntheticRig):
+            def slice(self, candidate, length=1):
+                return self._measure(candidate, length, 30 * self._luck[candidate])
+
+        kept = [judge.prune(Biased(n, 0.01, FLAT), Goal(), self.LINE, 30, random.Random(str(n))) for n in range(200)]
+        self.assertLessEqual(sum(map(bool, kept)), 5)
+
+    def test_the_fewest_pairs_still_give_bounds_and_a_gain(self):
+        verdict = judge.judge(SyntheticRig(1, 0.001, FLAT, trap=0.2), Goal(allowed={'p99': 150}),
+                              frozenset({('k8', '6')}), 6, random.Random(1))
+        self.assertEqual((verdict.is_gain, verdict.pairs), (True, 8))
+        self.assertTrue(all(math.isfinite(interval.high) for interval in verdict.intervals.values()))
+
+    def test_the_intervals_of_a_live_verdict_hold_together(self):
+        noise = random.Random(1)
+
+        def measure(cost):
+            return live.Window({m: noise.gauss(cost, 0.03) for m in ('cpu', 'throughput', 'p99', 'memory')}, False)
+
+        trials = live.Trials(measure, Goal(), random.Random(2))
+        wrong = sum(any(excludes(i, -0.2) for i in trials.verdict(0, -0.2).values()) for _ in range(300))
+        self.assertLessEqual(wrong, 15)
+
+    def test_the_benchmark_counts_comparisons_that_exclude_zero(self):
+        zero = dict(cpu=0, throughput=0, p99=0, memory=0)
+        clear, marginal, balanced, rest = range(1, 11), [1, 2, 3, 4, 5, 6, -7, 8, 9, 10], [1, -1] * 5, [1] * 9
+        pairs = [[dict(zero, p99=difference), zero] for difference in (*clear, *marginal, *balanced, *rest)]
+        self.assertEqual([row[1:7] for row in tuning_coverage.rows(pairs, 10)],
+                         [['0', '0', '2', '0', '2', '33.3 %'], ['0', '0', '1', '0', '1', '66.7 %']])
+
+
 class Results(unittest.TestCase):
-    def text(self, cpu, p99=(0, 0, 0), is_gain=False):
+    def text(self, cpu, p99=(0, 0, 0), is_gain=False, memory=(0, 0, 0)):
         rig = types.SimpleNamespace(busy_shares=[(1, 1)], server_cpus=[0], load_cpus=[1], version='1',
                                     profile=profile.Profile(), default={'k': '3'},
                                     knobs={'k': SyntheticRig.Knob([], False, 'A knob')})
-        intervals = {m: stats.Interval(*i) for m, i in dict(cpu=cpu, p99=p99, throughput=cpu, memory=(0, 0, 0)).items()}
+        intervals = {m: stats.Interval(*i) for m, i in dict(cpu=cpu, p99=p99, throughput=cpu, memory=memory).items()}
         verdict = judge.Verdict({('k', '4')}, {('k', '4'): intervals}, intervals, 30, is_gain)
         text = result.text(rig, Goal(), verdict)
         self.assertEqual([line for line in text.splitlines() if line[:1] not in '#'], ['k 4'] * is_gain)
@@ -141,6 +218,14 @@ class Results(unittest.TestCase):
     def test_as_good_only_if_a_gain_is_excluded(self):
         self.assertIn('The defaults are as good', self.text((-0.02, 0, 0.02)))
         self.assertIn('the noise may hide one of 26 %', self.text((-0.3, -0.1, 0.01)))
+
+    def test_an_unconfirmed_directive_is_marked(self):
+        self.assertIn('not the part of this directive', self.text((-0.2, -0.1, 0.01), is_gain=True))
+        self.assertNotIn('not the part of this directive', self.text((-0.2, -0.1, -0.01), is_gain=True))
+
+    def test_the_memory_floor_is_mentioned_where_it_hides_changes(self):
+        self.assertIn('at least 64 MiB', self.text((-0.02, 0, 0.02)))
+        self.assertNotIn('at least 64 MiB', self.text((-0.02, 0, 0.02), memory=(0, 0.01, 0.02)))
 
     def test_guards_are_told(self):
         gain = (-0.2, -0.1, -0.05)
@@ -211,6 +296,13 @@ class WhatIsMeasured(unittest.TestCase):
         for measure, wanted in {'cpu': 1.6 / 800, 'throughput': 1 / 800, 'p99': 90, 'memory': 10 ** 9}.items():
             self.assertAlmostEqual(costs[measure], math.log(wanted))
         self.assertEqual(shares, (0.8, 0.7))
+
+    def test_the_example_loads_are_searched_over_their_directives(self):
+        for name, wanted in (('large-values', {'io', 'reply-buffer-size', 'receive-buffer-size'}),
+                             ('deep-pipelines', {'io', 'batch-commands', 'turn-target-us'}),
+                             ('small-collections', {'packed-max-entries'})):
+            with SpyingRig(profile.read(os.path.join(ROOT, 'bench', 'profiles', name + '.profile')).text()) as rig:
+                self.assertLessEqual(wanted, set(rig.knobs))
 
     def test_a_slice_has_its_own_lines_and_none_of_the_last(self):
         with SpyingRig('server batch-commands 4') as rig:

@@ -14,6 +14,7 @@ MEASURES = {
 }
 OBJECTIVES = ('cpu', 'throughput', 'p99')
 GAIN_LEAST = math.log(0.99)  # less is not worth a line in a configuration
+ERROR_RATE = 0.05  # the probability that any interval of a report misses its true value
 
 
 def describe(measure, interval):

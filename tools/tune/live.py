@@ -16,7 +16,7 @@ import re
 import time
 
 from . import Failure, node, say, stats
-from .goal import GAIN_LEAST, MEASURES, Goal, describe
+from .goal import ERROR_RATE, GAIN_LEAST, MEASURES, Goal, describe
 from .keeper import Keeper
 from .knobs import KNOBS, matters
 
@@ -29,6 +29,8 @@ RATE_LEAST = 2000  # commands a second, or the PINGs would be much of what is me
 GLANCE_PAIRS, VERDICT_PAIRS = 5, 20
 VERDICT_ROUNDS = 4  # of so many pairs, while only the noise of p99 speaks against a gain
 LEVEL = 0.99  # of a gain: there are a dozen trials
+# A verdict may stop after any round, so the rounds share the error rate. The guards get what the objective leaves.
+GUARD_LEVEL = 1 - (ERROR_RATE / VERDICT_ROUNDS - (1 - LEVEL)) / (len(MEASURES) - 1)
 STRIKES = 2  # windows with twice the p99 of the other side's worst, which end a trial
 NAME = 'weft-tune-live-'  # of a run's connections, before a number of its own
 OVER_LIMIT = 1.02  # of maxmemory
@@ -104,7 +106,7 @@ class Trials:
         return differences
 
     def verdict(self, old, new):
-        """Intervals by measure, if `new` is better."""
+        """Simultaneous intervals by measure, if `new` is better."""
         differences = collections.defaultdict(list)
         objective, limit = self.goal.objective, self.goal.limits.get('p99', 0)
         for _ in range(VERDICT_ROUNDS):
@@ -121,7 +123,8 @@ class Trials:
             raise Dropped('too noisy to be sure of ' + describe('p99', intervals['p99']))
         if broken := self.goal.broken(intervals):
             raise Dropped(describe(broken[0], intervals[broken[0]]))
-        return intervals
+        return {name: stats.interval(values, LEVEL if name == objective else GUARD_LEVEL)
+                for name, values in differences.items()}
 
     def step(self, old, new):
         if stats.centre(self._pairs(old, new, GLANCE_PAIRS)[self.goal.objective]) > GAIN_LEAST:
@@ -167,6 +170,7 @@ def tune(trials, knobs, found, has_time):
         lines += ['', '# %s. It was %s; the last step, from %s:' % (knob.what, found[knob.name], before),
                   '#     ' + describe(trials.goal.objective, intervals[trials.goal.objective]),
                   '%s %s' % (knob.name, setting[knob.name])]
+    lines += ['', '# The figure of a step comes from the measurements that selected it, and may overstate its gain.']
     return setting, '\n'.join(lines) + '\n'
 
 

@@ -62,7 +62,7 @@ def _parser():
         % ' '.join('%s=%d' % (name, percent) for name, (_, percent) in MEASURES.items()))
     add = parser.add_argument_group('with --profile').add_argument
     add('--pairs', type=_number(int, 6, 1000), default=judge.PAIRS, metavar='N',
-        help='pairs of measurements per confidence interval [%(default)s]')
+        help='pairs of measurements per confidence interval; verification takes at least 8 [%(default)s]')
     add('--slice', type=_number(float, 0.01, 60), default=SLICE_S, metavar='S',
         help='seconds per measurement; verification runs take %d times as long [%%(default)s]' % TRIAL_SLICES)
     add('--server-cpus', type=_cpus, metavar='LIST', help='CPUs for the server, such as 0-3 [half of the cores]')

@@ -3,6 +3,7 @@ import statistics
 import time
 
 from .goal import MEASURES, describe
+from .rig import MEMORY_FLOOR
 from .stats import percent
 
 AS_GOOD_PERCENT = 5  # a gain that the interval must exclude for these words
@@ -50,6 +51,10 @@ def text(rig, goal, verdict):
         interval = verdict.intervals[guard]
         doubt = ', which the interval may exceed' if interval.centre <= goal.limits[guard] < interval.high else ''
         comments.append('    %s; %g %% worse is allowed%s' % (describe(guard, interval), allowed, doubt))
+    comments.append('The 95 % applies to all intervals in this file together.')
+    if verdict.intervals['memory'].centre == 0:
+        comments.append('Resident memory counts as at least %d MiB: a larger data set may show a change.'
+                        % (MEMORY_FLOOR >> 20))
     comments += _cautions(rig)
     comments += ['', 'By weft-tune on %s, for weft %s (CPUs: %d for the server, %d for the load) and this profile:'
                  % (time.strftime('%Y-%m-%d'), rig.version, len(rig.server_cpus), len(rig.load_cpus))]
@@ -60,5 +65,7 @@ def text(rig, goal, verdict):
         lines += ['', '# %s.' % rig.knobs[name].what,
                   '# Against %s, with the other directives in place:' % rig.default[name]]
         lines += ['#     ' + describe(measure, intervals[measure]) for measure in moved]
+        if intervals[goal.objective].high >= 0:
+            lines.append('# The gain of the combination is confirmed, but not the part of this directive in it.')
         lines.append('%s %s' % (name, value))
     return '\n'.join(lines) + '\n'

@@ -54,6 +54,11 @@ def interval(differences, level=0.95):
     return Interval(low, statistics.median(averages), high)
 
 
+def pairs_needed(level: float) -> int:
+    """The fewest differences for which interval() has bounds at this level."""
+    return math.ceil(math.log2(2 / (1 - level)))
+
+
 def noise(series):
     """The standard deviation of one measurement, from the steps between neighbours: drift and outliers hardly count."""
     steps = [abs(b - a) for a, b in zip(series, series[1:])]
