@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-#define COPY_STREAMED_MIN (32U << 10)
+#define COPY_STREAMED_MIN (16U << 10)
 
 /* memcpy() for a destination that will not be read soon. From COPY_STREAMED_MIN bytes on, and with AVX2, it
  * uses non-temporal stores, which neither fetch the old contents nor evict anything from the caches. */

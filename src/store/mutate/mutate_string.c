@@ -15,6 +15,7 @@ struct shape {
     uint32_t len; /* of the value area */
     const void *bytes;
     int64_t integer;
+    bool is_cold; /* it is unlikely to be read next, unlike a computed value such as BITOP's */
 };
 
 static uint32_t int_width(int64_t v)
@@ -27,20 +28,29 @@ static uint32_t int_width(int64_t v)
 static void shape_of(struct shape *shape, struct slice value)
 {
     if (value.len <= NUMBER_I64_MAX && number_parse_i64(value.ptr, value.len, &shape->integer)) {
-        *shape = (struct shape){ITEM_INT, int_width(shape->integer), &shape->integer, shape->integer};
+        *shape = (struct shape){ITEM_INT, int_width(shape->integer), &shape->integer, shape->integer, false};
     } else if (value.len <= ITEM_INLINE_MAX) {
-        *shape = (struct shape){ITEM_INLINE, (uint32_t)value.len, value.ptr, 0};
+        *shape = (struct shape){ITEM_INLINE, (uint32_t)value.len, value.ptr, 0, false};
     } else {
-        *shape = (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0};
+        *shape = (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0, true};
     }
 }
 
+static void copy_large(void *to, struct slice value, bool is_cold)
+{
+    if (is_cold)
+        copy_to_cold(to, value.ptr, value.len);
+    else
+        memcpy(to, value.ptr, value.len);
+}
+
 /* The bytes of a large value, copied into an allocation of their own. */
-static bool large_create(struct slab *slab, struct slice value, size_t capacity, struct item_large *large)
+static bool large_create(struct slab *slab, struct slice value, size_t capacity, struct item_large *large,
+                         bool is_cold)
 {
     slab_handle bytes = value.len <= ITEM_STRING_MAX ? slab_alloc(slab, capacity) : 0;
     if (!bytes) return false;
-    copy_to_cold(slab_ptr(slab, bytes), value.ptr, value.len);
+    copy_large(slab_ptr(slab, bytes), value, is_cold);
     *large = (struct item_large){bytes, (uint32_t)value.len, (uint32_t)capacity};
     return true;
 }
@@ -119,7 +129,7 @@ static bool store_shape(struct entry *entry, const struct shape *shape, int64_t 
 }
 
 /* Reuses the allocation of a large value for one of the same rounded size. */
-static bool overwrite_large(struct entry *entry, struct slice value, int64_t deadline_ms)
+static bool overwrite_large(struct entry *entry, struct slice value, int64_t deadline_ms, bool is_cold)
 {
     struct item_large large;
     if (!entry->item || item_representation(entry->item) != ITEM_LARGE) return false;
@@ -130,7 +140,7 @@ static bool overwrite_large(struct entry *entry, struct slice value, int64_t dea
     if (overlaps || value.len > ITEM_STRING_MAX || slab_rounded(value.len) != slab_rounded(large.capacity))
         return false;
     entry_replaces(entry);
-    copy_to_cold(bytes, value.ptr, value.len);
+    copy_large(bytes, value, is_cold);
     large.len = large.capacity = (uint32_t)value.len;
     memcpy(entry->value.bytes, &large, sizeof large);
     if (deadline_ms != item_deadline(entry->item)) CHECK(entry_set_deadline(entry, deadline_ms));
@@ -142,8 +152,9 @@ static int store_value(struct entry *entry, struct slice value, struct shape sha
 {
     struct item_large large;
     if (shape.representation == ITEM_LARGE) {
-        if (overwrite_large(entry, value, deadline_ms)) return VALUE_OK;
-        if (!large_create(&entry->partition->slab, value, value.len, &large)) return VALUE_NO_MEMORY;
+        if (overwrite_large(entry, value, deadline_ms, shape.is_cold)) return VALUE_OK;
+        if (!large_create(&entry->partition->slab, value, value.len, &large, shape.is_cold))
+            return VALUE_NO_MEMORY;
         shape.bytes = &large;
     } else if (shape.representation == ITEM_INT) {
         shape.bytes = &shape.integer;
@@ -178,15 +189,15 @@ int mutate_string_set_as(struct entry *entry, struct slice value, enum item_repr
     if (representation == ITEM_INT)
         shape_of(&shape, value);
     else if (representation == ITEM_LARGE)
-        shape = (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0};
+        shape = (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0, false};
     else
-        shape = (struct shape){representation, (uint32_t)value.len, value.ptr, 0};
+        shape = (struct shape){representation, (uint32_t)value.len, value.ptr, 0, false};
     return set_value(entry, value, shape, deadline_ms);
 }
 
 int mutate_string_adopt(struct entry *entry, const struct item_large *large, int64_t deadline_ms)
 {
-    struct shape shape = {ITEM_LARGE, sizeof *large, large, 0};
+    struct shape shape = {ITEM_LARGE, sizeof *large, large, 0, false};
     if (!store_shape(entry, &shape, deadline_ms)) return VALUE_NO_MEMORY;
     struct slice value = {slab_ptr(&entry->partition->slab, large->bytes), large->len};
     struct slice args[2] = {value, record_int(&deadline_ms)};
@@ -196,8 +207,9 @@ int mutate_string_adopt(struct entry *entry, const struct item_large *large, int
 
 static struct shape shape_raw(struct slice value)
 {
-    if (value.len <= ITEM_INLINE_MAX) return (struct shape){ITEM_RAW, (uint32_t)value.len, value.ptr, 0};
-    return (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0};
+    if (value.len <= ITEM_INLINE_MAX)
+        return (struct shape){ITEM_RAW, (uint32_t)value.len, value.ptr, 0, false};
+    return (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0, false};
 }
 
 int mutate_string_set_raw(struct entry *entry, struct slice value, int64_t deadline_ms)
@@ -285,7 +297,7 @@ static uint8_t *make_editable(struct entry *entry, size_t len)
     }
     struct item_large large;
     size_t capacity = grown_capacity(len);
-    if (!large_create(slab, old, capacity, &large)) return NULL;
+    if (!large_create(slab, old, capacity, &large, false)) return NULL;
     if (!entry_reshape(entry, flags | (uint32_t)ITEM_LARGE << 3, sizeof large)) {
         slab_free(slab, large.bytes, large.capacity);
         return NULL;
@@ -336,7 +348,7 @@ int mutate_string_prepare(struct entry *entry, uint64_t len)
 int mutate_string_add(struct entry *entry, int64_t delta, int64_t result)
 {
     entry_adds(entry, SLICE(""));
-    struct shape shape = {ITEM_INT, int_width(result), &result, result};
+    struct shape shape = {ITEM_INT, int_width(result), &result, result, false};
     int64_t deadline_ms = entry->item ? item_deadline(entry->item) : ITEM_NO_DEADLINE;
     if (!store_shape(entry, &shape, deadline_ms)) return VALUE_NO_MEMORY;
     struct slice args[2] = {record_int(&delta), record_int(&result)};
@@ -347,9 +359,9 @@ int mutate_string_add(struct entry *entry, int64_t delta, int64_t result)
 int mutate_string_add_float(struct entry *entry, struct slice delta, struct slice result)
 {
     entry_adds(entry, SLICE(""));
-    struct shape shape = {ITEM_LARGE, sizeof(struct item_large), NULL, 0}; /* up to 5,000 digits */
+    struct shape shape = {ITEM_LARGE, sizeof(struct item_large), NULL, 0, false}; /* up to 5,000 digits */
     if (result.len <= ITEM_INLINE_MAX)
-        shape = (struct shape){ITEM_INLINE, (uint32_t)result.len, result.ptr, 0};
+        shape = (struct shape){ITEM_INLINE, (uint32_t)result.len, result.ptr, 0, false};
     int64_t deadline_ms = entry->item ? item_deadline(entry->item) : ITEM_NO_DEADLINE;
     if (store_value(entry, result, shape, deadline_ms) != VALUE_OK) return VALUE_NO_MEMORY;
     struct slice args[2] = {delta, result};
