@@ -22,9 +22,9 @@ def gets_and_sets(title: str, depth: int, keys: int, *words: object) -> dict[str
     return {f'{mix.upper()}{title}, P={depth}': at_depth(depth, keys, '--mix', mix, *words) for mix in ('get', 'set')}
 
 
-def large_values(title: str, size: int, keys: int) -> Group:
+def large_values(title: str, size: int, keys: int, depth: int = 1) -> Group:
     return Group(title.replace(' ', ''), ('--preload=string', '--keys', keys, '--value-size', size),
-                 gets_and_sets(' of ' + title, 1, keys, '--value-size', size))
+                 gets_and_sets(' of ' + title, depth, keys, '--value-size', size))
 
 
 KEYS = 500000
@@ -39,8 +39,10 @@ GROUPS = [
         'SET EX, P=16': at_depth(16, KEYS, '--mix', 'set', '--ttl', 1000, *ELEMENTS),
         **{f'{mix.upper()}, P=16': at_depth(16, KEYS, '--mix', mix, *ELEMENTS) for mix in ('incr', 'sadd', 'zadd')},
         'LPUSH and RPOP, P=16': at_depth(16, KEYS, '--mix', 'lpush,rpop', *ELEMENTS)}),
+    large_values('20 KB', 20000, 10000, depth=8),
     large_values('64 KB', 65536, 2000),
     large_values('1 MB', 1000000, 200),
+    large_values('8 MB', 8000000, 25),
     Group('cache', (*STRINGS, *CACHE), {'cache, P=4': at_depth(4, 4 * KEYS, '--mix', 'get:80,set:20', *CACHE)},
           server_words=('--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru')),
     Group('bits', ('--command', 'SET b:__key__ __data__', '--keys', 20, '--value-size', 65536, '--requests', 1000), {

@@ -36,7 +36,7 @@
 #define COMMAND_REDIS_VERSION "8.4.0"
 #define COMMAND_WEFT_VERSION  "0.1.0"
 
-#define COMMAND_LARGE_REPLY_BYTES 32768
+#define COMMAND_LARGE_REPLY_BYTES 16000
 
 struct command_context;
 struct key_window;

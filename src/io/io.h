@@ -134,8 +134,8 @@ void io_send(struct io_conn *conn, const struct io_slice *slices, int count);
 void io_send_lazy(struct io_conn *conn, const struct io_slice *slices, int count);
 /* Sends at once what the socket has room for, and returns how many bytes that was. Nothing completes, and no
  * other send may be in flight. 0 also for an error, which the next io_send() reports, and where a backend
- * cannot do this. */
-size_t io_send_now(struct io_conn *conn, const struct io_slice *slices, int count);
+ * cannot do this. `more`: another send follows, for which the last packet may wait. */
+size_t io_send_now(struct io_conn *conn, const struct io_slice *slices, int count, bool more);
 int io_set_keepalive(struct io_conn *conn, int seconds); /* 0 switches it off; not while connecting */
 /* "127.0.0.1:6379", "[::1]:6379" or "/path/socket:0"; never more than IO_ADDRESS_MAX bytes with the NUL. */
 #define IO_ADDRESS_MAX 128

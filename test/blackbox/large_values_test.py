@@ -9,7 +9,7 @@ from harness import Suite, equal, reference, true, wait_until
 from resp import plain
 
 suite = Suite('large-values')
-SIZES = [32768, 32769, 65536, 1000000, 9000000]
+SIZES = [16000, 16001, 32768, 32769, 65536, 1000000, 9000000]
 
 
 def random_lines(rng):
@@ -20,7 +20,8 @@ def random_lines(rng):
             [('SET', key, rng.randbytes(rng.choice(SIZES[:-1])))], [('GET', key)], [('GET', key)] * 3,
             [('GET', key), ('SETRANGE', key, rng.randrange(40000), 'changed')], [('GET', key), ('DEL', key)],
             [('MULTI',), ('GET', key), ('EXEC',)], [('CLIENT', 'REPLY', 'SKIP'), ('GET', key)],
-            [('EVAL', 'return #(redis.call("GET", KEYS[1]) or "")', 1, key)], [('PING',), ('GET', key)]])
+            [('EVAL', 'return #(redis.call("GET", KEYS[1]) or "")', 1, key)], [('PING',), ('GET', key)],
+            [('GET', key), ('BLPOP', 'none', 0.001), ('GET', key)]])
 
 
 def replies_of(server, lines, at_once):
@@ -46,6 +47,23 @@ def replies_are_those_of_redis(t):
                  ('DEL', 'k0'), *random_lines(rng)]
         wanted = replies_of(reference(), lines, seed < 2)
         true(replies_of(t.start(['--io', io]), lines, seed < 2) == wanted, 'seed %d' % seed)
+
+
+@suite.test
+def pipelines_get_the_replies_of_redis(t):
+    """Each batch arrives in one piece, so its values share packets."""
+    def replies(server):
+        rng = random.Random(1)
+        others = [('PING',), ('GET', 'none'), ('BLPOP', 'none', 0.001), ('SETRANGE', 1, 5, 'changed'), ('INCR', 1)]
+        lines = [('GET', key) for key in range(len(SIZES) - 1)] * 4 + others
+        with server.conn() as c:
+            c.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 131072)
+            c.pipeline([('SET', key, rng.randbytes(size)) for key, size in enumerate(SIZES[:-1])])
+            return [c.pipeline(rng.choices(lines, k=rng.randrange(1, 30))) for _ in range(25)]
+
+    wanted = replies(reference())
+    for io in ('auto', 'epoll'):
+        true(replies(t.start(['--io', io])) == wanted, io)
 
 
 def random_writes(rng, client):

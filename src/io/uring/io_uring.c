@@ -69,7 +69,9 @@ static int handle(struct uring_io *u, const struct io_uring_cqe *cqe, struct io_
     void *object = (void *)(uintptr_t)(cqe->user_data & ~(uint64_t)TAG_MASK);
     switch ((enum uring_tag)(cqe->user_data & TAG_MASK)) {
     case TAG_RECV: return uring_on_recv(u, object, cqe, out, n);
-    case TAG_SEND: uring_on_send(u, object, cqe->res); return n;
+    case TAG_SEND: /* in order: a later receive must not find its connection still sending */
+        uring_on_send(u, object, cqe->res);
+        return uring_put_done(u, &u->done, out, n, max);
     case TAG_CONNECT: uring_on_connect(u, object, cqe->res); return n;
     case TAG_ACCEPT: return uring_on_acceptable(u, out, n, max);
     case TAG_FILE: return uring_on_file(u, object, cqe->res, out, n);
