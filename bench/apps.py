@@ -2,7 +2,7 @@
 """What an application gets: BullMQ's jobs per second, added and then done by one Node process, and the server's CPU for
 each job.
 
-    bench/apps.py [--peers redis8] [--shards 1,2,4] [--jobs 10000] [--rounds 3]
+    bench/apps.py [--peers redis] [--shards 1,2,4] [--jobs 10000] [--rounds 3]
 
 Rounds of all servers are interleaved, the median counts. The server runs on one core, Node on another. Node is what
 limits the jobs per second on most machines: then only the CPU tells the servers apart.
@@ -32,7 +32,7 @@ def measure(server, jobs, modules):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8')
+    parser.add_argument('--peers', default='redis')
     parser.add_argument('--shards', default='1,2,4')
     parser.add_argument('--jobs', type=int, default=10000)
     parser.add_argument('--rounds', type=int, default=3)

@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
 """What durability costs, beside Redis and Valkey: rounds of all servers interleaved, medians.
 
-    bench/durability.py [--peers redis8,valkey9] [--rounds 5] [--seconds 1] [SECTION ...]      all of them
+    bench/durability.py [--peers redis,valkey] [--rounds 5] [--seconds 1] [SECTION ...]      all of them
 
 always   50 connections, one SET each, `appendfsync always`: replies a second; how long one takes in syncs of the disk.
          With --sync-us each sync takes that much longer (preload/syncs.c), as on a slower disk
 price    CPU that the log adds to a SET of 64 bytes, 16 in flight, `appendfsync everysec`, and bytes on disk for each
 save     1 M keys: the memory that a save takes while all of them are written anew, the longest answer meanwhile
 load     ... and the CPU for each key when the server starts with them
-followed 1 M keys are copied by a Redis 8.0 that becomes its replica, while 20,000 SETs a second go on: how long that
+followed 1 M keys are copied by a Redis that becomes its replica, while 20,000 SETs a second go on: how long that
          takes, the memory, the longest answer; then the CPU that the replica adds to a SET, 16 in flight
 pauses   the longest turn of the event loop while it saves and is written to, in CPU time of its thread
          (preload/turns.c), and how many took more than 2 ms. 1 M keys; then also a sorted set and a list of --elements
@@ -171,7 +171,7 @@ def save(specs, options):
 
 
 def followed(specs, options):
-    [redis] = find_peers(['redis8'])
+    [redis] = find_peers(['redis'])
     redis.cores = LOAD_CORE
 
     def ns(server):
@@ -309,7 +309,7 @@ def pauses(specs, options):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8,valkey9')
+    parser.add_argument('--peers', default='redis,valkey')
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--seconds', type=float, default=1)
     parser.add_argument('--sync-us', type=int, default=0, help='what each sync of "always" takes more')

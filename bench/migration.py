@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""What following a Redis 8.0 costs a replica, beside Redis and Valkey: its CPU time, medians.
+"""What following a Redis costs a replica, beside Redis and Valkey: its CPU time, medians.
 
-    bench/migration.py [--peers redis8] [--keys 1000000] [--rounds 3]
+    bench/migration.py [--peers redis] [--keys 1000000] [--rounds 3]
 
 copy     of all keys (64 bytes each) into a replica that is empty, and into one that has a key
 stream   as many SETs of random ones, which have piled up at the master while the replica was stopped
@@ -42,11 +42,11 @@ def stream(master, replica, load):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8')
+    parser.add_argument('--peers', default='redis')
     parser.add_argument('--keys', type=int, default=1000000)
     parser.add_argument('--rounds', type=int, default=3)
     options = parser.parse_args()
-    source = find_peers(['redis8'])[0]
+    source = find_peers(['redis'])[0]
     source.cores = LOAD_CORE
     source.args = ['--repl-diskless-sync-delay', '0', '--client-output-buffer-limit', 'replica 0 0 0']
     load = ['--mix', 'set:1', '--keys', options.keys, '--value-size', 64, '--pipeline', 64, '--requests', options.keys]

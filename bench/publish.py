@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What a delivery costs: a message to many subscribers, one message at a time, server CPU by the scheduler's clock.
 
-    bench/publish.py [--peers redis8,valkey9] [--subscribers 100] [--messages 2000] [--rounds 5] [--shards 1]
+    bench/publish.py [--peers redis,valkey] [--subscribers 100] [--messages 2000] [--rounds 5] [--shards 1]
 
 Rounds of all servers are interleaved, the median counts. The last line is weft's median divided by the best peer's.
 """
@@ -67,7 +67,7 @@ class Crowd:
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8,valkey9')
+    parser.add_argument('--peers', default='redis,valkey')
     parser.add_argument('--subscribers', type=int, default=100)
     parser.add_argument('--messages', type=int, default=2000)
     parser.add_argument('--rounds', type=int, default=5)

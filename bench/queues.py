@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What queues cost: server CPU for a stream's entry, added and read by a group, and for an LPUSH that wakes a BLPOP.
 
-    bench/queues.py [--peers redis8,valkey9] [--rounds 5] [--shards 1] [add] [group] [wake]
+    bench/queues.py [--peers redis,valkey] [--rounds 5] [--shards 1] [add] [group] [wake]
 
 add      XADD with MAXLEN ~ 10000, 64 bytes; 50 connections, 16 in flight each
 group    XREADGROUP COUNT 1, likewise
@@ -53,7 +53,7 @@ def wake(server, times=3000):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8,valkey9')
+    parser.add_argument('--peers', default='redis,valkey')
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--shards', type=int, default=1)
     parser.add_argument('names', nargs='*')

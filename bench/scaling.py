@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Costs that must not grow: server CPU for one operation at a usual size and at ten times that size.
 
-    bench/scaling.py [--peer redis8] [--shards 1] [--rounds 3] [word ...]
+    bench/scaling.py [--peer redis] [--shards 1] [--rounds 3] [word ...]
 
 A word selects the cases whose name contains it. Each size gets a fresh server, and the cheapest round counts. The last
 column marks the cases in which weft's cost grows more than 3 times, and more than twice as much as the peer's; the exit
@@ -281,7 +281,7 @@ def costs(spec: Spec, case: Case, size: int, rounds: int) -> dict[str, float]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peer', default='redis8')
+    parser.add_argument('--peer', default='redis')
     parser.add_argument('--shards', type=int, default=1)
     parser.add_argument('--rounds', type=int, default=3)
     parser.add_argument('words', nargs='*')

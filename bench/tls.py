@@ -2,7 +2,7 @@
 """What TLS costs: server CPU for GET and SET, and for a handshake, beside the real servers; what an idle connection
 takes; how long connected clients wait while others shake hands.
 
-    bench/tls.py [--peers redis8,valkey9] [--rounds 5] [--seconds 1] [--shards 1] [--bits 2048]
+    bench/tls.py [--peers redis,valkey] [--rounds 5] [--seconds 1] [--shards 1] [--bits 2048]
 
 50 connections, 64-byte values, TLS 1.3 with AES-256-GCM; `plain` is the same server without TLS. Handshakes are whole
 ones with X25519 and an RSA certificate of --bits, 0: of the curve P-256. Rounds of all servers are interleaved, the
@@ -88,7 +88,7 @@ def waiting(server, seconds, storms):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8,valkey9')
+    parser.add_argument('--peers', default='redis,valkey')
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--seconds', type=float, default=1)
     parser.add_argument('--shards', type=int, default=1)
