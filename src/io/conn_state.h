@@ -19,8 +19,8 @@ struct outgoing {
     struct iovec segments[IO_SEND_SLICES_MAX];
 };
 
-/* After io_recv_now() the next few receives are short: they probably bring the start of another large request,
- * whose rest the caller would rather read itself. */
+/* After io_recv_now() the next few receives are short: they probably bring the start of another large
+ * request, whose rest the caller would rather read itself. */
 #define SHORT_RECEIVES      8
 #define SHORT_RECEIVE_BYTES 4096
 
@@ -35,7 +35,7 @@ struct conn_state {
     bool send_lazy : 1, send_done : 1;
     bool detach_asked : 1, close_asked : 1;
     uint8_t short_receives; /* so many more are short */
-    int recv_error; /* that io_recv_now() has met; the system reports it once, and then the end of the stream */
+    int recv_error;         /* that io_recv_now() has met: the system reports it only once */
     int connect_result;
     int64_t send_result;
     struct outgoing outgoing;

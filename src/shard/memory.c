@@ -382,8 +382,8 @@ void memory_free(struct shard *shard, int64_t slice_us)
     }
 }
 
-/* Pages that are free or nearly so go back, the latter as far as *slice reaches. False: it goes on in the next
- * slice of this tick. */
+/* Pages that are free or nearly so go back, the latter as far as *slice reaches. False: it goes on in the
+ * next slice of this tick. */
 static bool decay_partition(struct shard *shard, struct partition *partition, uint32_t *slice)
 {
     struct partition *locked = shard->node->partitions[partition->id];

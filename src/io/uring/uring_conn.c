@@ -92,8 +92,8 @@ int uring_on_recv(struct uring_io *u, struct uring_conn *c, const struct io_urin
     return n;
 }
 
-/* A receive in flight may have taken earlier bytes already. So the first call only ends the multishot receive.
- * The short receives that follow are single ones, and none is in flight between two io_wait(). */
+/* A receive in flight may have taken earlier bytes already. So the first call only ends the multishot
+ * receive. The short receives that follow are single ones, and none is in flight between two io_wait(). */
 size_t uring_recv_now(struct io_conn *conn, void *buf, size_t len)
 {
     struct uring_conn *c = of_base(conn);
