@@ -87,8 +87,10 @@ class Report(unittest.TestCase):
     def test_json_keeps_everything(self):
         self.assertEqual(json.loads(report.to_json(made_up())), made_up())
 
-    def test_published_reports_follow_from_their_slices(self):
-        for path in map(pathlib.Path, glob.glob(os.path.join(ROOT, 'docs', 'containers', '*.json'))):
+    def test_recorded_reports_follow_from_their_slices(self):
+        paths = glob.glob(os.path.join(ROOT, 'test', 'fixtures', 'containers', '*.json'))
+        self.assertTrue(paths)
+        for path in map(pathlib.Path, paths):
             self.assertEqual(report.to_markdown(json.loads(path.read_text())), path.with_suffix('.md').read_text())
 
 

@@ -38,7 +38,7 @@ each_file() {
 # The same for the manual and the files that it links to. They keep the layout of the source tree, so that links work.
 each_manual_file() {
     for file in LICENSE README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md docs/*.* docs/reference/* \
-        docs/containers/* bench/profiles/* $(find deploy -type f ! -path 'deploy/debian/*'); do
+        bench/profiles/* $(find deploy -type f ! -path 'deploy/debian/*'); do
         $1 644 "$file" "share/doc/weft/$file"
     done
 }
