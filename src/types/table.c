@@ -128,8 +128,12 @@ struct refill {
 
 static void prefetch_bucket_items(const struct slab *slab, const struct table_bucket *bucket)
 {
-    for (unsigned used = ~table_bucket_tags(bucket, 0) & 0xfff; used; used &= used - 1)
-        __builtin_prefetch(slab_ptr(slab, bucket->handles[__builtin_ctz(used)]));
+    for (unsigned used = ~table_bucket_tags(bucket, 0) & 0xfff; used; used &= used - 1) {
+        const char *item = slab_ptr(slab, bucket->handles[__builtin_ctz(used)]);
+        __builtin_prefetch(item);
+        __builtin_prefetch(item + 31); /* its key may reach into the next line */
+    }
+    TABLE_KEEP_PREFETCH();
 }
 
 /* Puts all items of refill->from into refill->to. -1, or the index of the segment that is too small. */
