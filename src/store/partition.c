@@ -96,47 +96,10 @@ __attribute__((always_inline)) static inline bool key_matches(void *context, sla
            slice_same_name(item_key_bytes(item), key->name.ptr, key->name.len);
 }
 
-/* The directory's word for this hash, as it seems to be. False: nonsense, or an empty table. */
-RACES static bool seen_segment(const struct partition *partition, const struct table *table, uint64_t hash,
-                               struct table_segment *segment)
-{
-    const struct slab *slab = &partition->slab;
-    *segment = table->only;
-    if (table->depth) {
-        uint64_t at = ((uint64_t)table->directory << 3) + (hash >> (64 - table->depth)) * sizeof *segment;
-        if (at + sizeof *segment > partition->limit_bytes) return false;
-        memcpy(segment, slab->base + at, sizeof *segment);
-    }
-    uint64_t buckets = (uint64_t)segment->homes + segment->stash;
-    if (segment->buckets % (sizeof(struct table_bucket) >> 3))
-        return false; /* they are read by aligned loads */
-    return segment->homes && ((uint64_t)segment->buckets << 3) + buckets * sizeof(struct table_bucket) <=
-                                 partition->limit_bytes;
-}
-
 RACES static const struct keyspace *seen_keyspace(const struct partition *partition, uint8_t db)
 {
     uint8_t at = *(const volatile uint8_t *)&partition->keyspace_of_db[db];
     return at ? &partition->others[at - 1] : &partition->first;
-}
-
-RACES static struct table seen_table(const struct partition *partition, const struct key *key)
-{
-    return *(const volatile struct table *)&seen_keyspace(partition, key->db)->table;
-}
-
-RACES void partition_prefetch_directory(struct partition *partition, const struct key *key)
-{
-    struct table table = seen_table(partition, key);
-    table_prefetch_directory(&table, &partition->slab, key->hash);
-}
-
-RACES void partition_prefetch_bucket(struct partition *partition, const struct key *key)
-{
-    struct table_segment segment;
-    struct table table = seen_table(partition, key);
-    if (seen_segment(partition, &table, key->hash, &segment))
-        table_prefetch(segment, &partition->slab, key->hash);
 }
 
 /* The pointer to the key's word in the directory, or to the table's only word. */

@@ -273,8 +273,6 @@ static inline void partition_prefetch(const struct partition *partition)
     __builtin_prefetch(partition);
     __builtin_prefetch(partition->keyspace_of_db);
 }
-void partition_prefetch_directory(struct partition *partition, const struct key *key);
-void partition_prefetch_bucket(struct partition *partition, const struct key *key);
 
 /* All stages after the first for several keys, so that their cache misses overlap. */
 struct key_lookup {

@@ -169,27 +169,7 @@ static inline uint32_t table_home(struct table_segment segment, uint64_t hash)
  * keeps it. */
 #define TABLE_KEEP_PREFETCH() __asm__ volatile("" :::)
 
-/* Stage 0: asks for the directory's line. */
-TABLE_INLINE static inline void table_prefetch_directory(const struct table *table, const struct slab *slab,
-                                                         uint64_t hash)
-{
-    if (table->depth) {
-        const struct table_segment *directory = slab_ptr(slab, table->directory);
-        __builtin_prefetch(&directory[hash >> (64 - table->depth)]);
-    }
-    TABLE_KEEP_PREFETCH();
-}
-
-/* Stage 1: asks for the bucket's line, in the segment that the directory names. */
-TABLE_INLINE static inline void table_prefetch(struct table_segment segment, const struct slab *slab,
-                                               uint64_t hash)
-{
-    const struct table_bucket *buckets = slab_ptr(slab, segment.buckets);
-    __builtin_prefetch(&buckets[table_home(segment, hash)]);
-    TABLE_KEEP_PREFETCH();
-}
-
-/* Stage 2, when the bucket has arrived: asks for the candidates' first lines. False: it has no candidate. */
+/* When the bucket has arrived: asks for the candidates' first lines. False: it has no candidate. */
 TABLE_INLINE static inline bool table_prefetch_items(const struct table_bucket *bucket,
                                                      const struct slab *slab, uint64_t hash)
 {

@@ -41,6 +41,7 @@ struct load_snapshot {
     const char *wrong; /* with a key */
     uint32_t count;    /* of the batch: all lie in the piece that is being taken */
     struct pending batch[BATCH];
+    struct key_lookup lookups[BATCH];
 };
 
 static bool wants(void *context, struct slice name)
@@ -89,8 +90,7 @@ static int put(struct load_snapshot *r, const struct pending *p)
 static int put_batch(struct load_snapshot *r)
 {
     int result = RDB_OK;
-    for (uint32_t i = 0; i < r->count; i++)
-        partition_prefetch_bucket(r->batch[i].partition, &r->batch[i].key);
+    partition_prefetch_keys(r->lookups, r->count);
     for (uint32_t i = 0; i < r->count && result == RDB_OK; i++) result = put(r, &r->batch[i]);
     r->count = 0;
     return result;
@@ -108,7 +108,7 @@ static int take_key(void *context, const struct rdb_file_key *from)
         r->expired_keys++;
         return RDB_OK;
     }
-    struct pending *p = &r->batch[r->count++];
+    struct pending *p = &r->batch[r->count];
     *p = (struct pending){
         .partition = r->partition,
         .key = {.name = from->name, .hash = key_hash(env, from->name), .db = (uint8_t)from->db},
@@ -116,7 +116,8 @@ static int take_key(void *context, const struct rdb_file_key *from)
         .deadline_ms = from->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : from->deadline_ms,
         .type = from->type,
         .has_metadata = from->has_metadata};
-    partition_prefetch_directory(p->partition, &p->key);
+    r->lookups[r->count++] =
+        (struct key_lookup){.partition = p->partition, .hash = p->key.hash, .db = p->key.db};
     return r->count == BATCH || !from->in_place ? put_batch(r) : RDB_OK;
 }
 
