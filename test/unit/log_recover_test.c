@@ -490,6 +490,90 @@ static void test_no_memory_for_a_value(void **state)
     assert_string_equal(play_record(LOG_BLOCK_UNITS, &record), "");
 }
 
+/* ---- queues and table sizes ---- */
+
+/* Plays a SET in a block of its own. The value begins with the sequence number. */
+static bool play_set(struct log_replay *replay, struct log_block head, uint64_t sequence, struct slice key,
+                     size_t len)
+{
+    static const int64_t never = INT64_MIN;
+    char value[3000] = "", reason[LOG_REASON_MAX];
+    memcpy(value, &sequence, sizeof sequence);
+    const struct record record = {.op = RECORD_STRING_SET,
+                                  .sequence = sequence,
+                                  .partition = head.partition,
+                                  .key = key,
+                                  .args = {{value, len}, record_int(&never)},
+                                  .args_count = 2};
+    struct file file;
+    struct log_block *block = memcpy(file.bytes, &head, sizeof head);
+    block->number = replay->number = 2;
+    log_block_seal(block, record_encode(&record, (uint8_t *)(block + 1)));
+    return log_replay(replay, file.bytes, sizeof *block + block->bytes, reason) > 0;
+}
+
+/* Records come in swapped pairs, some twice, and some are too large for the queue, which overflows too. */
+static void test_queued_records_keep_their_order(void **state)
+{
+    const struct log_block within = {.kind = LOG_BLOCK_UNITS, .partition = 20};
+    const struct log_block last = {.kind = LOG_BLOCK_UNITS, .partition = 20, .flags = LOG_BLOCK_EPOCH_ENDS};
+    struct log_replay *replay = replay_new();
+    char reason[LOG_REASON_MAX];
+    replay->may_queue = true;
+    replay->first = 19;
+    for (uint64_t n = 1; n < 2000; n += 2) {
+        assert_true(play_set(replay, within, n + 1, SLICE("key"), 100));
+        assert_true(play_set(replay, last, n, SLICE("key"), n % 601 ? 50 : 3000));
+        if (n % 701 == 0) assert_true(play_set(replay, last, n, SLICE("covered"), 50));
+    }
+    assert_in_range(replay->changes, 1800, 1999);
+    assert_false(play_set(replay, last, 2002, SLICE("key"), 50)); /* a gap behind the queue */
+    assert_true(log_replay_flush(replay, reason));
+    assert_int_equal(replay->changes, 2000);
+    assert_int_equal(replay->units.applied[20], 2000);
+    assert_int_equal(partition_keys(node->partitions[20], 0), 1);
+
+    assert_true(play_set(replay, last, 2001, SLICE("other"), 500));
+    slab_inject_failure(&node->partitions[20]->slab, 1, true);
+    assert_false(log_replay_flush(replay, reason));
+    slab_inject_failure(&node->partitions[20]->slab, 0, false);
+    assert_non_null(strstr(reason, "out of memory"));
+    log_replay_free(replay);
+    free(replay);
+}
+
+/* Returns the size of the table after the first key. */
+static uint64_t play_partition(struct log_replay *replay, uint16_t partition, uint64_t keys)
+{
+    const struct log_block head = {.kind = LOG_BLOCK_IMAGE, .partition = partition};
+    uint64_t bytes = 0;
+    for (uint64_t n = 1; n <= keys; n++) {
+        assert_true(play_set(replay, head, n, (struct slice){(const char *)&n, sizeof n}, 8));
+        if (n == 1) bytes = partition_table_bytes(node->partitions[partition], 0);
+    }
+    struct file file = {.len = sizeof head + sizeof(uint64_t)};
+    struct log_block *block = (struct log_block *)file.bytes;
+    *block = (struct log_block){.kind = LOG_BLOCK_IMAGED, .partition = partition, .number = replay->number};
+    log_block_seal(block, sizeof(uint64_t));
+    assert_string_equal(play(replay, &file), "");
+    return bytes;
+}
+
+static void test_tables_are_sized_like_those_before(void **state)
+{
+    struct log_replay *replay = replay_new();
+    const uint64_t smallest = play_partition(replay, 30, 2000);
+    assert_int_equal(play_partition(replay, 31, 500), smallest);
+    assert_int_equal(play_partition(replay, 32, 520), smallest); /* the two before it differ */
+    assert_true(play_partition(replay, 33, 500) >= 500 * sizeof(slab_handle));
+    presize_begin(&replay->presize, node->partitions[34]);
+    assert_true(partition_table_bytes(node->partitions[34], 0) > 0);
+    play_partition(replay, 34, 0);
+    assert_int_equal(partition_table_bytes(node->partitions[34], 0), 0);
+    log_replay_free(replay);
+    free(replay);
+}
+
 /* ---- images of partitions ---- */
 
 static void changed(void *context)
@@ -688,6 +772,8 @@ int main(void)
                                        cmocka_unit_test(test_records_that_make_no_sense),
                                        cmocka_unit_test(test_partitions_of_others),
                                        cmocka_unit_test(test_no_memory_for_a_value),
+                                       cmocka_unit_test(test_queued_records_keep_their_order),
+                                       cmocka_unit_test(test_tables_are_sized_like_those_before),
                                        cmocka_unit_test(test_no_memory_for_an_image),
                                        cmocka_unit_test(test_an_image_that_fills_its_chunk),
                                        cmocka_unit_test(test_an_image_after_another),

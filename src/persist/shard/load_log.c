@@ -26,6 +26,7 @@ static void *begin(struct shard *shard)
     r->replay.partitions = shard_node(shard)->partitions;
     r->replay.crdt = shard_node(shard)->crdt;
     r->replay.memory = shard_node(shard)->memory;
+    r->replay.may_queue = true;
     r->replay.home =
         (struct home_replay){.store = shard_node(shard)->home, .folds = !shard_node(shard)->home};
     if (shard_index(shard) == 0) {
@@ -90,7 +91,10 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     if (!input->is_last) return true;
     char reason[LOG_REASON_MAX] = "unexpected end of file";
     const bool is_whole = !r->large && (input->file > 0 || r->replay.has_image);
-    if (is_whole && (!input->is_last_file || log_replay_fold_home(&r->replay, reason))) return true;
+    /* At the end of each file, so that an error names the right one. */
+    if (is_whole && log_replay_flush(&r->replay, reason) &&
+        (!input->is_last_file || log_replay_fold_home(&r->replay, reason)))
+        return true;
     snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
     return false;
 }
@@ -99,6 +103,8 @@ static void end(void *reader)
 {
     struct reader *r = reader;
     struct node *node = shard_node(r->shard);
+    /* If the node stops during a restore, shard 0 may be filling in `found`. */
+    const uint64_t epoch = atomic_load(&node->loading.is_held) ? 0 : node->found->place.epoch;
     uint64_t keys = 0;
     log_replay_end(&r->replay);
     /* What a node deleted while it was alone must not be deleted in the cluster that it joins. */
@@ -106,7 +112,7 @@ static void end(void *reader)
     if (r->replay.libraries) script_sources_trim(r->replay.libraries, joins ? 0 : SOURCE_TOMBSTONES_MAX);
     if (r->replay.libraries && joins) r->replay.libraries->trimmed_stamp = 0;
     for (unsigned p = r->replay.first; p < r->replay.end; p++) {
-        node->partitions[p]->epoch = node->found->place.epoch;
+        node->partitions[p]->epoch = epoch;
         if (node->saves) node->saves->journals[p].wal.sequence = r->replay.units.applied[p];
         for (int db = 0; db < node->partitions[p]->databases; db++)
             keys += partition_keys(node->partitions[p], (uint8_t)db);

@@ -7,7 +7,9 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mark.h"
 #include "base/mutant.h"
+#include "base/prefetch.h"
 #include "script/source_record.h"
 #include "crdt/journal/replay.h"
 #include "persist/wal/orphans.h"
@@ -315,6 +317,9 @@ void log_found_free(struct log_found *found)
 /* ---- playing ---- */
 
 #define SAVE_TAIL_MAX_MS 60000
+#define BATCH_RECORDS    32
+#define QUEUE_BYTES      ((16u << 10) - 64) /* no power of two, so that the queues do not share cache sets */
+#define QUEUED_MAX       2048 /* bytes of a record; copying a larger one costs more than it saves */
 
 static const char gap[] = "earlier change records are missing";
 
@@ -375,6 +380,8 @@ struct any_record {
     struct dotted_record dotted;
     struct log_early place;
     bool is_dotted;
+    const uint8_t *bytes; /* encoded */
+    size_t len;
 };
 
 /* Returns its bytes; 0: it cannot be decoded. */
@@ -384,6 +391,8 @@ static size_t decode(const uint8_t *data, size_t len, struct any_record *out)
     out->is_dotted = n <= 0;
     if (out->is_dotted) n = (int64_t)dotted_decode(data, len, &out->dotted);
     if (n == 0) return 0;
+    out->bytes = data;
+    out->len = (size_t)n;
     out->place.sequence = out->is_dotted ? out->dotted.sequence : out->plain.sequence;
     out->place.partition = out->is_dotted ? out->dotted.partition : out->plain.partition;
     return out->place.partition < PARTITION_COUNT ? (size_t)n : 0;
@@ -430,6 +439,78 @@ static int by_place(const void *a, const void *b)
     return x->sequence < y->sequence ? -1 : x->sequence > y->sequence;
 }
 
+/* Neighbours in the WAL belong to any partitions, so each record would miss the caches for its partition's
+ * allocator and tables. Partitions do not depend on each other: their records are collected, and applied in
+ * runs. */
+struct log_queues {
+    struct log_queue {
+        uint32_t count, len; /* the records that follow the last applied one, without a gap */
+    } of[PARTITION_COUNT];
+    uint8_t bytes[][QUEUE_BYTES]; /* for the partitions from replay->first on */
+};
+
+/* Keys are prefetched in batches, so that their cache misses overlap. */
+static const char *apply_queue(struct log_replay *replay, unsigned partition)
+{
+    const uint8_t *at = replay->queues->bytes[partition - replay->first];
+    const uint8_t *end = at + replay->queues->of[partition].len;
+    const char *why = NULL;
+    replay->queues->of[partition] = (struct log_queue){0};
+    for (const uint8_t *line = at; line < end; line += 64) __builtin_prefetch(line);
+    while (at < end && !why) {
+        struct any_record records[BATCH_RECORDS];
+        struct key_lookup lookups[BATCH_RECORDS];
+        size_t count = 0, keys = 0;
+        for (; count < BATCH_RECORDS && at < end; at += records[count++].len) {
+            CHECK(decode(at, (size_t)(end - at), &records[count]) > 0);
+            if (!records[count].is_dotted)
+                keys +=
+                    record_find_lookup(replay->partitions[partition], &records[count].plain, &lookups[keys]);
+        }
+        partition_prefetch_keys(lookups, keys);
+        for (size_t i = 0; i < count && !why; i++) why = apply_any(replay, &replay->units, &records[i]);
+    }
+    return why;
+}
+
+/* Without memory for them, records are applied at once. */
+static bool has_queues(struct log_replay *replay)
+{
+    if (replay->queues || !replay->may_queue) return replay->may_queue;
+    replay->queues = malloc(sizeof *replay->queues + (size_t)(replay->end - replay->first) * QUEUE_BYTES);
+    if (replay->queues) memset(replay->queues->of, 0, sizeof replay->queues->of);
+    return replay->may_queue = replay->queues != NULL;
+}
+
+static void enqueue(struct log_queue *queue, uint8_t bytes[QUEUE_BYTES], const struct any_record *record)
+{
+    memcpy(bytes + queue->len, record->bytes, record->len);
+    queue->len += (uint32_t)record->len;
+    queue->count++;
+    const size_t next_end = queue->len + record->len; /* if the next record is as large */
+    for (size_t at = (queue->len | 63) + 1; at < next_end + 64 && at < QUEUE_BYTES; at += 64)
+        prefetch_to_write(bytes + at);
+}
+
+/* Applies or queues a record of the WAL. A gap is reported at once. */
+static const char *play_unit(struct log_replay *replay, const struct any_record *record)
+{
+    const unsigned partition = record->place.partition;
+    if (!is_wanted(replay, partition) || !has_queues(replay))
+        return apply_any(replay, &replay->units, record);
+    struct log_queue *queue = &replay->queues->of[partition];
+    const uint64_t next = replay->units.applied[partition] + queue->count + 1;
+    if (record->place.sequence > next && queue->count) return gap;
+    if (record->place.sequence == next && record->len <= QUEUED_MAX &&
+        record->len <= QUEUE_BYTES - queue->len) {
+        enqueue(queue, replay->queues->bytes[partition - replay->first], record);
+        return NULL;
+    }
+    if (queue->count) MARK("recover.queue_applied_early");
+    const char *why = queue->count ? apply_queue(replay, partition) : NULL;
+    return why ? why : apply_any(replay, &replay->units, record);
+}
+
 static const char *apply_early(struct log_replay *replay)
 {
     const char *why = NULL;
@@ -438,7 +519,7 @@ static const char *apply_early(struct log_replay *replay)
         struct any_record record;
         size_t at = replay->early[i].at;
         CHECK(decode(replay->text + at, replay->text_len - at, &record) > 0);
-        why = apply_any(replay, &replay->units, &record);
+        why = play_unit(replay, &record);
     }
     replay->early_count = replay->text_len = 0;
     return why;
@@ -469,22 +550,26 @@ static const char *play(struct log_replay *replay, const struct log_block *block
         if (len < 8) return "it is too short";
         len -= 8;
     }
+    struct partition *filled =
+        is_image && is_wanted(replay, block->partition) ? replay->partitions[block->partition] : NULL;
+    if (filled && len && !replay->images.applied[block->partition]) presize_begin(&replay->presize, filled);
     for (uint64_t at = 0; at < len;) {
         struct any_record record;
         size_t n = decode(records + at, len - at, &record);
         const char *why = n ? NULL : play_library(replay, records, len, &at);
         if (why) return why;
-        const uint8_t *bytes = records + at;
         at += n;
         if (n == 0 || !is_read(replay, &record)) continue;
-        why = apply_any(replay, is_image ? &replay->images : &replay->units, &record);
-        if (why == gap && !is_image && !MUTANT(early_is_damage)) why = keep(replay, &record.place, bytes, n);
+        why = is_image ? apply_any(replay, &replay->images, &record) : play_unit(replay, &record);
+        if (why == gap && !is_image && !MUTANT(early_is_damage))
+            why = keep(replay, &record.place, record.bytes, n);
         if (why) return why;
     }
     if (block->kind == LOG_BLOCK_IMAGED) {
         uint64_t sequence;
         memcpy(&sequence, records + len, sizeof sequence);
         applier_start(&replay->units, block->partition, sequence);
+        if (filled) presize_end(&replay->presize, filled);
     }
     return block->flags & LOG_BLOCK_EPOCH_ENDS ? apply_early(replay) : NULL;
 }
@@ -519,6 +604,15 @@ int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len,
     return n;
 }
 
+bool log_replay_flush(struct log_replay *replay, char reason[LOG_REASON_MAX])
+{
+    const char *why = NULL;
+    for (unsigned p = replay->first; replay->queues && p < replay->end && !why; p++)
+        why = apply_queue(replay, p);
+    if (why) snprintf(reason, LOG_REASON_MAX, "a block is damaged: %s", why);
+    return !why;
+}
+
 bool log_replay_fold_home(struct log_replay *replay, char reason[LOG_REASON_MAX])
 {
     const struct home_replay_place place = home_place(replay);
@@ -547,6 +641,7 @@ void log_replay_free(struct log_replay *replay)
 {
     journal_replay_destroy(replay->journal);
     home_replay_free(&replay->home);
+    free(replay->queues);
     free(replay->early);
     free(replay->text);
 }

@@ -13,6 +13,7 @@
 #include "persist/wal/home_replay.h"
 #include "persist/wal/log.h"
 #include "store/replay/apply.h"
+#include "store/replay/presize.h"
 
 struct crdt_node;
 struct journal_replay;
@@ -74,6 +75,11 @@ struct log_replay {
     unsigned first, end;              /* those that are wanted, */
     struct bitmap256 skipped;         /* apart from these */
     struct script_sources *libraries; /* NULL: they are not wanted */
+    /* WAL records may wait in a queue of their partition until log_replay_flush(). One that cannot be applied
+     * then fails a later call than that of its block. */
+    bool may_queue;
+    struct log_queues *queues;
+    struct presize presize;
     struct home_replay home;
     /* For dotted files: the node's replicated state or NULL, and where partitions get their memory. */
     struct crdt_node *crdt;
@@ -97,7 +103,9 @@ bool log_replay_reads(const struct log_replay *replay, unsigned partition); /* i
 /* Applies the next block. Returns its bytes; 0: more are needed; -1: damaged, `reason` says why. The
  * partitions are held by their environments, and nobody follows their changes. */
 int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len, char reason[LOG_REASON_MAX]);
-/* For a reader that folds the home keys, after the last block. False, with `reason`: no memory. */
+/* With `may_queue`: after the last block, at the latest. False: `reason`. */
+bool log_replay_flush(struct log_replay *replay, char reason[LOG_REASON_MAX]);
+/* For a reader that folds the home keys, after all that. False, with `reason`: no memory. */
 bool log_replay_fold_home(struct log_replay *replay, char reason[LOG_REASON_MAX]);
 /* All files have been played: the wanted partitions go on with their numbers. */
 void log_replay_end(struct log_replay *replay);

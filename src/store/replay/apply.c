@@ -465,6 +465,14 @@ static enum apply_result apply(struct partition *partition, const struct record 
     return of_value(mutate_swap_databases(partition, db, other));
 }
 
+bool record_find_lookup(struct partition *partition, const struct record *record, struct key_lookup *out)
+{
+    if (!record->key.len || !partition_database_of(partition, record->keyspace, &out->db)) return false;
+    out->partition = partition;
+    out->hash = key_hash(partition->env, record->key);
+    return true;
+}
+
 enum apply_result record_apply(struct applier *applier, struct partition *partition,
                                const struct record *record)
 {

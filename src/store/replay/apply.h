@@ -40,6 +40,8 @@ enum apply_result {
 void applier_start(struct applier *applier, uint16_t partition, uint64_t sequence);
 enum apply_result record_apply(struct applier *applier, struct partition *partition,
                                const struct record *record);
+/* Finds the record's key for partition_prefetch_keys(). False: it has none. The partition is held. */
+bool record_find_lookup(struct partition *partition, const struct record *record, struct key_lookup *out);
 /* Has it the arguments of its op, in number and length? What they say is not looked at. */
 bool record_is_well_formed(const struct record *record);
 /* The source was this node itself: its next change gets the next sequence. */
