@@ -148,6 +148,11 @@ bool import_begin(struct node *node, const char *path, char *error, size_t error
 #define FUNCTIONS_FILE LOG_FOLDER "/functions"
 #define FUNCTIONS_MAX  (64u << 20) /* bytes */
 
+bool import_has_functions(struct node *node)
+{
+    return io_file_size(shard_io(node->shards[0]), FUNCTIONS_FILE) >= 0;
+}
+
 int import_drop_functions(struct node *node)
 {
     int error = io_file_remove(shard_io(node->shards[0]), FUNCTIONS_FILE);

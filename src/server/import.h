@@ -13,6 +13,7 @@ bool import_begin(struct node *node, const char *path, char *error, size_t error
 /* 0.1.0 kept the function libraries of an import in a file beside its data. Adds them, before that data is
  * loaded, as older than any change in it. False: `error`. */
 bool import_recall_functions(struct node *node, char *error, size_t error_len);
+bool import_has_functions(struct node *node); /* is that file there? */
 /* Other data has replaced the node's own: removes that file. Returns 0 or -errno. */
 int import_drop_functions(struct node *node);
 

@@ -278,7 +278,8 @@ static bool go_on(struct node *node, const struct config *config, char *error, s
 bool start_loading(struct node *node, const struct config *config, char *error, size_t error_len)
 {
     persist_set_aside_orphans(node);
-    if (node->archive) return load_hold(node, go_on, error, error_len);
+    /* The libraries that 0.1.0 kept beside its data have to be loaded first, which go_on() does. */
+    if (node->archive) return load_hold(node, go_on, !import_has_functions(node), error, error_len);
     bool begun = load(node, config, error, error_len);
     if (begun && node->log && load_is_under_way(node) && !config->appendonly) log_relax(node->log);
     return begun;

@@ -591,6 +591,12 @@ def a_writer_leaves_another_archive_in_its_bucket_alone(t):
     equal(bucket.digest(), want)
 
 
+def fetched_percent(s):
+    """The download's part of the progress, which is at most half."""
+    info = s.info()
+    return 100 * int(info['archive_restored_bytes']) / max(1, int(info['loading_total_bytes']))
+
+
 @suite.test
 def a_restore_that_was_broken_off_is_no_data(t):
     bucket = Bucket(t, *SMALL)
@@ -602,7 +608,7 @@ def a_restore_that_was_broken_off_is_no_data(t):
     os.rename(pack, pack + '.away')
     os.mkdir(pack)      # it cannot be read for now
     data, s = bucket.objects('data'), spawn(bucket.node(start=False))
-    wait_until(lambda: 40 < float(s.info()['loading_loaded_perc']) < 50, 10, 'nearly all is fetched, none loaded')
+    wait_until(lambda: 40 < fetched_percent(s) < 50, 10, 'nearly all is fetched')
     equal((field(s, 'state'), field(s, 'shipped_bytes'), bucket.objects('data')), ('restoring', '0', data))
     true(int(s.info()['loading_eta_seconds']) >= 0 and s.conn().call('GET', 'a')[1].startswith(b'LOADING'), 'it loads')
     s.kill()
@@ -611,6 +617,75 @@ def a_restore_that_was_broken_off_is_no_data(t):
     refuses(s, 'is missing')
     os.rename(pack + '.away', pack)
     equal(digest(s.start()), want)
+
+
+def check_loading_during_download(t, from_snapshot):
+    """The last object is held back, and the restore then ends in each possible way."""
+    bucket, rng, keys = Bucket(t, *SMALL, '--durable'), random.Random(1), 200
+    s = t.start(args=['--durable']) if from_snapshot else bucket.node()
+    if not from_snapshot:
+        shipped(s)
+    with s.conn() as c:
+        for first in range(0, keys, 10):
+            c.pipeline([('SET', i, rng.randbytes(4000)) for i in range(first, first + 10)] + [('WAITAOF', 1, 0, 0)])
+    if from_snapshot:
+        save(s)
+        s.args = bucket.args
+        s.restart()
+    want = shipped(s)
+    s.kill()
+    last = max(set(bucket.objects('data')) - set(bucket.packs()) if from_snapshot else bucket.packs())
+    kept = bucket.path + '.kept'
+    os.rename(last, kept)
+    shutil.copy(kept, kept + '.damaged')
+    flip(kept + '.damaged')
+
+    def point_to(target):
+        os.symlink(target, kept + '.link')
+        os.rename(kept + '.link', last)
+
+    def start_and_load_most():
+        point_to(bucket.path)       # a directory, so the node retries
+        node = spawn(bucket.node('--save', '3600 1', start=False))
+        wait_until(lambda: int(node.info().get('db0', 'keys=0').split(',')[0][len('keys='):]) > keys * 0.6 and
+                   float(node.info()['loading_loaded_perc']) > 60, 60, 'most keys are in memory')
+        equal(field(node, 'state'), 'restoring')
+        true(node.conn().call('GET', 0)[1].startswith(b'LOADING'), 'it does not serve them')
+        return node
+
+    def has_no_data(node):
+        equal(glob.glob(os.path.join(node.dir, 'weft-data', '*.image')), [])
+        true(b'Ready to accept' not in node.log(), node.log_tail())
+
+    for target, words in (kept + '.absent', ' is missing'), (kept + '.damaged', ' is damaged'):
+        s = start_and_load_most()
+        point_to(target)
+        equal(s.process.wait(60), 1)
+        true((os.path.basename(last) + words).encode() in s.log(), s.log_tail())
+        has_no_data(s)
+        s.kill()
+    stopped = start_and_load_most()
+    stopped.process.terminate()
+    equal(stopped.process.wait(60), 0)
+    has_no_data(stopped)
+    s = start_and_load_most()
+    point_to(kept)
+    wait_until(lambda: s.info()['loading'] == '0', 60, 'it has restored')
+    equal(digest(s), want)
+    s.kill()
+    equal(digest(s.start()), want, 'from its own files')
+    s.kill()
+    equal(digest(stopped.start()), want, 'an interrupted restore starts over')
+
+
+@suite.test
+def a_snapshot_is_loaded_during_its_download(t):
+    check_loading_during_download(t, from_snapshot=True)
+
+
+@suite.test
+def a_wal_is_loaded_during_its_download(t):
+    check_loading_during_download(t, from_snapshot=False)
 
 
 # ---- clusters

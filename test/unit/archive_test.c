@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "persist/archive/manifest.h"
+#include "persist/archive/restored_files.h"
 #include "base/check.h"
 #include "base/moment.h"
 
@@ -231,11 +232,32 @@ static void a_generation_is_kept_like_a_snapshot_and_needs_version_2(void **stat
     free(again);
 }
 
+static void only_what_is_synced_and_read_by_all_leaves_the_cache(void **state)
+{
+    const struct log_name snapshot = {.number = 5, .is_image = true}, segment = {.number = 5};
+    struct restored_files list;
+    restored_files_init(&list);
+    assert_true(restored_files_extend(&list, (struct restored_file){snapshot, 100}));
+    assert_true(restored_files_extend(&list, (struct restored_file){snapshot, 900}));
+    restored_files_note_sync(&list, 500);
+    assert_int_equal(restored_files_note_read(&list, 0, 2, (struct restored_position){0, 800}), 0);
+    assert_int_equal(restored_files_note_read(&list, 1, 2, (struct restored_position){0, 300}), 300);
+    assert_int_equal(restored_files_note_read(&list, 1, 2, (struct restored_position){0, 900}), 500);
+    assert_true(restored_files_extend(&list, (struct restored_file){segment, 70}));
+    assert_int_equal(restored_files_note_read(&list, 1, 2, (struct restored_position){1, 70}), 0);
+    assert_int_equal(restored_files_note_read(&list, 0, 2, (struct restored_position){0, 900}), 900);
+    assert_int_equal(restored_files_note_read(&list, 0, 2, (struct restored_position){1, 70}), 0);
+    assert_true(restored_files_extend(&list, (struct restored_file){{.number = 7, .before = 70}, 56}));
+    assert_int_equal(restored_files_note_read(&list, 0, 2, (struct restored_position){1, 70}), 70);
+    restored_files_free(&list);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(moments_are_read_and_written),
         cmocka_unit_test(pieces_may_end_anywhere),
+        cmocka_unit_test(only_what_is_synced_and_read_by_all_leaves_the_cache),
         cmocka_unit_test(no_wrong_byte_passes),
         cmocka_unit_test(only_the_next_segment_follows),
         cmocka_unit_test(a_cut_leaves_what_an_image_needs),

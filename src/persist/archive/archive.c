@@ -178,6 +178,11 @@ enum archive_start archive_start(const struct archive *archive)
     return (enum archive_start)atomic_load(&archive->start);
 }
 
+struct restored_files *archive_restored_files(struct archive *archive)
+{
+    return &archive->restored;
+}
+
 void archive_decide(struct archive *a, enum archive_start start)
 {
     if (archive_start(a) != ARCHIVE_START_WAITS) return;
@@ -429,6 +434,7 @@ struct archive *archive_create(const struct archive_host *host, struct io *io, c
     snprintf(error, ARCHIVE_SENTENCE_MAX, "Cannot start the archive: out of memory");
     if (!a) return NULL;
     a->root = a;
+    restored_files_init(&a->restored);
     a->host = *host;
     a->io = io;
     a->log = log;
@@ -458,5 +464,6 @@ void archive_destroy(struct archive *a)
     child_destroy(&a->sharing.share);
     child_destroy(&a->sharing.visitor);
     child_unequip(a);
+    restored_files_free(&a->restored);
     free(a);
 }

@@ -13,7 +13,8 @@
  *  A3 Only what is durable on the disk is shipped: the folder of the last writer is never behind the bucket.
  *  A4 A node without data serves only when the bucket has answered. A node with data writes only into an
  *     archive that is empty, or was written last from its own folder (in a cluster: member.c).
- *  A5 A restore names its image last, and without one a folder holds no data.
+ *  A5 A restore names its image last, and without one a folder holds no data. Shards load its files
+ *     meanwhile (restored_files.h), but neither finish nor start the WAL before that.
  *  A6 An object goes when it has been of no use for archive-grace, by a writer of its term or a later one.
  *  A7 While members write shares (manifest.h), a node drops a partition only after another's share has it.
  *
@@ -26,6 +27,7 @@
 #include "bucket/bucket.h"
 #include "config/config.h"
 #include "persist/archive/merge.h"
+#include "persist/archive/restored_files.h"
 #include "persist/wal/log.h"
 
 #define ARCHIVE_SENTENCE_MAX 768
@@ -58,7 +60,8 @@ struct archive_host {
     char *const *environment; /* bucket_settings */
     struct merge_options partitions;
     void (*say)(void *context, enum config_log level, const char *sentence);
-    void (*decided)(void *context); /* archive_start() has changed */
+    void (*decided)(void *context);       /* archive_start() has changed */
+    void (*restored_more)(void *context); /* archive_restored_files() has grown; may be NULL */
     /* NULL: the node is alone. */
     struct archive_standing (*standing)(void *context);
     /* --verify-archive: whole blocks of the newest image, then of its log. False: a sentence. */
@@ -94,7 +97,11 @@ enum archive_start {
     ARCHIVE_START_REFUSED   /* it has said why */
 };
 enum archive_start archive_start(const struct archive *archive);
-/* After that, for a member: the nodes that restore other parts of the data, and that it has to wait for. */
+/* What may be loaded before that is decided. If it has any files, the decision will be
+ * ARCHIVE_START_RESTORED, _REJOINS or _REFUSED. A restore that joins several shares lists none. */
+struct restored_files *archive_restored_files(struct archive *archive);
+/* After the decision, for a member: the nodes that restore other parts of the data, and that it has to wait
+ * for. */
 uint64_t archive_restorers(const struct archive *archive);
 /* A7: may a peer drop data that this node had by that epoch of its WAL? */
 bool archive_has_secured(const struct archive *archive, uint64_t epoch, bool has_factor);

@@ -36,7 +36,7 @@ void child_unequip(struct archive *a)
 static void run_job(struct archive *a)
 {
     a->has_succeeded = a->job(a);
-    task_close(&a->main);
+    restore_abandon_file(a);
     if (!a->has_succeeded && !a->quits && a == a->root->sharing.share) archive_give_up(a);
 }
 

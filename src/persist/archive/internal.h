@@ -1,9 +1,10 @@
 /* What the files of archive/ share and nobody else includes.
  *
  * The actor runs three *tasks*, each on a stack of its own (io/fiber.h), so that what they do reads from top
- * to bottom: one looks, restores and ships the log, and alone writes manifests; one ships an image; one
- * deletes. A task stands still in the functions of task.c only. When the actor `quits` these return false at
- * once. What a task has taken belongs to struct archive, since a crash in the simulator drops its stack.
+ * to bottom: one looks, restores and ships the log, and alone writes manifests; one ships an image, or syncs
+ * what a restore writes; one deletes. A task stands still in the functions of task.c only. When the actor
+ * `quits` these return false at once. What a task has taken belongs to struct archive, since a crash in the
+ * simulator drops its stack.
  *
  * A struct archive works on one prefix of the bucket: the root's, or a share's (manifest.h). The root has up
  * to two *children*, with tasks of their own. One writes this member's share, as a node alone writes the
@@ -106,6 +107,7 @@ struct archive {
     _Atomic bool stop, abandons, listens;
     _Atomic uint64_t notice[NOTICE_WORDS(struct archive_report)];
     struct sharing sharing;
+    struct restored_files restored;
 
     struct archive *root; /* may be itself */
     struct share_id id;
@@ -170,6 +172,10 @@ struct archive {
     struct ZSTD_DCtx_s *unpacker;
     struct walk walk;          /* of what is read, or shipped */
     struct log_name opened;    /* main.file */
+    uint64_t written_bytes;    /* where its last write ended */
+    uint64_t sync_bytes;       /* the same, when its last sync began */
+    bool is_syncing;           /* by the imager */
+    int64_t sync_error;        /* of any sync in the background */
     struct task_buffer blocks; /* that have not been played: */
     uint64_t played;           /* their file's bytes from here on */
     struct merge *merge;       /* gets them in place of the host; NULL: none */
@@ -352,6 +358,7 @@ bool restore_write(struct archive *a, struct log_name name, uint64_t at, const u
 bool restore_fetch(struct archive *a, const struct manifest_image *image,
                    archive_sink *sink); /* NULL: files */
 bool restore_end_file(struct archive *a);
+void restore_abandon_file(struct archive *a); /* closes main.file, if it is open, without a sync */
 bool restore_commit(struct archive *a, struct log_name snapshot);
 void restore_add_to_total(const struct archive *a, const struct manifest_image *image,
                           struct archive_report *to);

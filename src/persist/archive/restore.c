@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/mark.h"
 #include "base/moment.h"
 
 static bool disk_fails(struct archive *a, int64_t error)
@@ -28,12 +29,37 @@ bool restore_clear(struct archive *a)
     return !error || disk_fails(a, error);
 }
 
+/* The imager's job during a restore: the disk works while the download goes on. */
+static void sync_in_background(struct archive *a)
+{
+    MARK("restore.background_sync");
+    a->sync_bytes = a->written_bytes;
+    io_file_sync(a->main.file, &a->imager);
+    const int64_t error = task_await_file(&a->imager);
+    if (error) a->sync_error = error; /* a later sync would not report it again */
+    if (!error && a->opened.is_image) restored_files_note_sync(&a->root->restored, a->sync_bytes);
+    a->is_syncing = false;
+}
+
+static void await_background_sync(struct archive *a)
+{
+    while (a->is_syncing) task_stand_still(&a->main, INT64_MAX);
+}
+
 bool restore_end_file(struct archive *a)
 {
     if (!a->main.file) return true;
+    await_background_sync(a);
+    if (a->sync_error) return disk_fails(a, a->sync_error);
     io_file_sync(a->main.file, &a->main);
     int64_t synced = task_await_file(&a->main), closed = task_close(&a->main);
     return (!synced && !closed) || disk_fails(a, synced ? synced : closed);
+}
+
+void restore_abandon_file(struct archive *a)
+{
+    await_background_sync(a);
+    task_close(&a->main);
 }
 
 bool restore_write(struct archive *a, struct log_name name, uint64_t at, const uint8_t *bytes, size_t len)
@@ -42,18 +68,29 @@ bool restore_write(struct archive *a, struct log_name name, uint64_t at, const u
     if (!a->main.file || !log_name_same(&name, &a->opened)) {
         if (!restore_end_file(a)) return false;
         a->opened = name;
+        a->sync_bytes = 0;
         int64_t error = task_open(&a->main, &name, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE);
         if (error) return disk_fails(a, error);
     }
     io_file_write(a->main.file, &(struct io_slice){bytes, len}, 1, at, &a->main);
     int64_t result = task_await_file(&a->main);
-    return result >= 0 || disk_fails(a, result);
+    if (result < 0) return disk_fails(a, result);
+    a->written_bytes = at + len;
+    if (a->written_bytes >= a->sync_bytes + a->settings.object_bytes && !a->is_syncing)
+        a->is_syncing = task_start(&a->imager, sync_in_background);
+    return true;
 }
 
 static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at, const uint8_t *bytes,
                         size_t len)
 {
-    return restore_write(a, walk->file, at, bytes, len);
+    if (!restore_write(a, walk->file, at, bytes, len)) return false;
+    /* What follows the last whole epoch may be overwritten, or never be completed. */
+    if (walk->whole.segment != walk->file.number || walk->whole.bytes <= at) return true;
+    if (!restored_files_extend(&a->root->restored, (struct restored_file){walk->file, walk->whole.bytes}))
+        return archive_fail(a, "out of memory");
+    if (a->host.restored_more) a->host.restored_more(a->host.context);
+    return true;
 }
 
 static bool name_image(struct archive *a, struct log_name name)
@@ -165,7 +202,7 @@ bool restore_run(struct archive *a)
                 (double)a->report.restore_bytes / 1e6, (double)a->report.download_bytes / 1e6,
                 moment_write(image.from_ms, text));
     bool is_here = restore_clear(a) && restore_fetch(a, &image, NULL) && restore_end_file(a);
-    task_close(&a->main);
+    restore_abandon_file(a);
     if (!is_here ||
         !restore_commit(a, (struct log_name){.number = image.number, .run = image.run, .is_image = true}))
         return false;

@@ -1,7 +1,10 @@
 /* Loading files at the start (contract in load.h).
  *
  * A piece has room for LOAD_PIECE bytes in front of those that are read: what the format has left of the
- * piece before is copied there, so that it sees one run of bytes. */
+ * piece before is copied there, so that it sees one run of bytes.
+ *
+ * While the node is held there is no plan, and a loader takes its files from the list of the restore. It
+ * waits at the end of the last of these, which may grow. Only the plan says where the data ends. */
 #include "persist/shard/load.h"
 
 #include "persist/archive/archive.h"
@@ -9,13 +12,15 @@
 #include "persist/shard/persist.h"
 #include "shard/take.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#define WINDOW      (32u << 10) /* bytes between two looks at the clock */
-#define LOG_LOOK_US 1000
-#define PROGRESS_US 5000000 /* between two lines in the log */
+#define WINDOW       (32u << 10) /* bytes between two looks at the clock */
+#define FORGET_BYTES (4u << 20)  /* leave the page cache at once; a multiple of its largest pages */
+#define LOG_LOOK_US  1000
+#define PROGRESS_US  5000000 /* between two lines in the log */
 
 struct load_plan {
     const struct load_format *format;
@@ -28,17 +33,27 @@ struct piece {
     struct loader *loader;
     uint8_t *bytes; /* 2 * LOAD_PIECE */
     size_t at, end; /* not taken yet */
-    bool is_full, is_last;
-    bool ends; /* nothing behind it counts */
+    size_t asked;   /* by its read */
+    enum { PIECE_UNUSED, PIECE_WANTED, PIECE_READING, PIECE_FULL } state;
+    bool is_last; /* nothing behind it counts */
+};
+
+/* How far the current file may be read. */
+struct extent {
+    uint64_t end; /* UINT64_MAX: as far as it goes */
+    bool may_grow;
 };
 
 struct loader {
     struct shard *shard;
-    const struct load_plan *plan;
+    const struct load_plan *plan; /* NULL: the node is held */
+    const struct load_format *format;
+    struct restored_files *restored; /* NULL: it waits for the plan */
     void *reader;
     struct io_file *file;
     struct file_wait opened, closed;
     uint64_t taken, next_read; /* offsets in the file */
+    uint64_t forgotten;        /* up to this one it has left the page cache */
     uint64_t told;             /* bytes that the node does not know of yet */
     uint64_t changes;          /* made by the commands of an append-only file */
     size_t index, window;      /* file; bytes that the format gets at once */
@@ -47,7 +62,9 @@ struct loader {
     uint8_t now;     /* piece */
     bool awaits_log; /* it has read everything: persist_may_end_load() */
     bool begun, waits, at_end, finished, failed;
+    bool opens_unnamed; /* the snapshot of a restore, under its temporary name */
     struct piece pieces[2];
+    char path[LOG_PATH_MAX]; /* of the current file */
 };
 
 /* The service's state on a shard: NULL, or it is loading. */
@@ -96,6 +113,7 @@ static struct loader *loader_create(struct shard *shard)
     }
     l->shard = shard;
     l->window = WINDOW;
+    snprintf(l->path, sizeof l->path, "the data");
     for (int i = 0; i < 2; i++) {
         l->pieces[i].loader = l;
         l->pieces[i].bytes = bytes + (size_t)i * 2 * LOAD_PIECE;
@@ -129,7 +147,7 @@ bool load_then(struct node *node, const struct load_format *format, const struct
     return node->loading.then;
 }
 
-static bool create_loaders(struct node *node)
+static bool create_loaders(struct node *node, struct restored_files *restored)
 {
     struct io *io = shard_io(node->shards[0]);
     struct node_loading *loading = &node->loading;
@@ -140,6 +158,7 @@ static bool create_loaders(struct node *node)
     for (uint16_t i = 0; i < loading->shards; i++) {
         struct loader *loader = loader_create(node->shards[i]);
         if (!loader) return false;
+        loader->restored = restored;
         set_loader(node->shards[i], loader);
     }
     return true;
@@ -153,18 +172,18 @@ bool load_begin(struct node *node, const struct load_format *format, const struc
     if (!measure(node, files, count, error, error_len)) return false;
     loading->rest_at = UINT64_MAX;
     loading->plan = plan_create(format, files, count);
-    if (loading->plan && (atomic_load(&loading->is_held) || create_loaders(node))) return true;
+    if (loading->plan && (atomic_load(&loading->is_held) || create_loaders(node, NULL))) return true;
     snprintf(error, error_len, "Cannot load %s: out of memory", count ? files[0].path : "the data");
     return false;
 }
 
 bool load_hold(struct node *node, bool (*go_on)(struct node *, const struct config *, char *, size_t),
-               char *error, size_t error_len)
+               bool follows_restore, char *error, size_t error_len)
 {
     node->loading.go_on = go_on;
     atomic_store(&node->loading.is_held, true);
     snprintf(error, error_len, "Cannot load the data: out of memory");
-    return create_loaders(node);
+    return create_loaders(node, follows_restore ? archive_restored_files(node->archive) : NULL);
 }
 
 static void load_end(struct node *node)
@@ -179,7 +198,7 @@ static void load_free(struct shard *shard)
 {
     struct loader *l = *loader_of(shard);
     if (!l) return;
-    if (l->reader) l->plan->format->end(l->reader);
+    if (l->reader) l->format->end(l->reader);
     free(l->pieces[0].bytes);
     free(l);
     set_loader(shard, NULL);
@@ -192,12 +211,6 @@ static void say(const struct shard *shard, enum config_log level, const char *se
     if (host->log) host->log(host->context, level, sentence);
 }
 
-static const char *file_name(const struct loader *l)
-{
-    size_t count = l->plan->count;
-    return count ? l->plan->files[l->index < count ? l->index : count - 1].path : "the data";
-}
-
 /* The first that fails says why; all meet the same bytes. */
 static void fail_with(struct loader *l, const char *why, const char *advice)
 {
@@ -205,7 +218,7 @@ static void fail_with(struct loader *l, const char *why, const char *advice)
     char line[LOAD_WHY_MAX + 1024];
     l->failed = true;
     if (atomic_exchange(&node->loading.failed, true)) return;
-    snprintf(line, sizeof line, "Cannot load %.400s: at byte %" PRIu64 ": %s%s", file_name(l), l->taken, why,
+    snprintf(line, sizeof line, "Cannot load %.400s: at byte %" PRIu64 ": %s%s", l->path, l->taken, why,
              advice);
     say(l->shard, CONFIG_LOG_WARNING, line);
     node_stop(node, 1);
@@ -219,7 +232,7 @@ static void fail_to_read(struct loader *l, int64_t error)
 /* The file's content is at fault. */
 static void fail(struct loader *l, const char *why)
 {
-    fail_with(l, why, l->plan->format->advise ? l->plan->format->advise(l->index) : "");
+    fail_with(l, why, l->format->advise ? l->format->advise(l->index) : "");
 }
 
 /* No restart finds what `--import` has loaded until it is saved, so `save` rules have to see it as changes.
@@ -238,7 +251,7 @@ static void finish(struct loader *l)
     struct node *node = shard_node(l->shard);
     struct node_loading *loading = &node->loading;
     char line[256];
-    l->plan->format->end(l->reader);
+    l->format->end(l->reader);
     l->reader = NULL;
     l->finished = true;
     persist_loaded(l->shard);
@@ -257,15 +270,39 @@ static void finish(struct loader *l)
 
 /* ---- reading ---- */
 
-static void read_on(struct loader *l, struct piece *piece)
+static struct extent find_extent(const struct loader *l)
 {
-    uint64_t end = l->plan->files[l->index].end, left = end ? end - l->next_read : LOAD_PIECE;
-    size_t len = left < LOAD_PIECE ? (size_t)left : LOAD_PIECE;
-    piece->is_full = false;
-    piece->ends = len < LOAD_PIECE;
-    l->flying++;
-    io_file_read(l->file, piece->bytes + LOAD_PIECE, len, l->next_read, &piece->read);
-    l->next_read += len;
+    if (l->plan) {
+        const uint64_t end = l->plan->files[l->index].end;
+        return (struct extent){.end = end ? end : UINT64_MAX};
+    }
+    struct restored_file file;
+    const size_t count = restored_files_get(l->restored, l->index, &file);
+    CHECK(l->index < count);
+    return (struct extent){.end = file.bytes, .may_grow = l->index + 1 == count};
+}
+
+static bool can_read(const struct loader *l)
+{
+    if (l->at_end || (l->pieces[0].state != PIECE_WANTED && l->pieces[1].state != PIECE_WANTED)) return false;
+    const struct extent extent = find_extent(l);
+    return !extent.may_grow || l->next_read < extent.end;
+}
+
+/* Fills the wanted pieces in their order, as far as the file has been written. */
+static void read_on(struct loader *l)
+{
+    while (can_read(l)) {
+        struct piece *piece = &l->pieces[l->pieces[l->now].state == PIECE_WANTED ? l->now : !l->now];
+        const struct extent extent = find_extent(l);
+        const uint64_t left = extent.end - l->next_read;
+        piece->asked = left < LOAD_PIECE ? (size_t)left : LOAD_PIECE;
+        piece->is_last = left < LOAD_PIECE && !extent.may_grow;
+        piece->state = PIECE_READING;
+        l->flying++;
+        io_file_read(l->file, piece->bytes + LOAD_PIECE, piece->asked, l->next_read, &piece->read);
+        l->next_read += piece->asked;
+    }
 }
 
 static void on_read(struct shard *shard, struct file_wait *wait, int64_t result)
@@ -277,27 +314,51 @@ static void on_read(struct shard *shard, struct file_wait *wait, int64_t result)
         fail_to_read(l, result);
         return;
     }
+    const bool is_short = (size_t)result < piece->asked;
+    if (is_short && !l->plan) fail_with(l, "the file was truncated during the restore", "");
     piece->at = LOAD_PIECE;
     piece->end = LOAD_PIECE + (size_t)result;
-    piece->is_last = piece->ends || result < LOAD_PIECE;
-    piece->is_full = true;
+    piece->is_last |= is_short;
+    piece->state = PIECE_FULL;
+}
+
+static void open_path(struct loader *l)
+{
+    l->flying++;
+    l->file = io_file_open(shard_io(l->shard), l->path, IO_FILE_READ, &l->opened);
+}
+
+static void open_restored(struct loader *l, bool is_unnamed)
+{
+    struct restored_file file;
+    CHECK(l->index < restored_files_get(l->restored, l->index, &file));
+    file.name.is_new = l->opens_unnamed = is_unnamed;
+    log_name_write(&file.name, shard_node(l->shard)->log->folder, l->path);
+    open_path(l);
 }
 
 static void on_opened(struct shard *shard, struct file_wait *wait, int64_t result)
 {
     struct loader *l = *loader_of(shard);
     l->flying--;
+    if (result == -ENOENT && l->opens_unnamed) { /* the restore has ended meanwhile */
+        MARK("load.snapshot_renamed");
+        open_restored(l, false);
+        return;
+    }
+    l->opens_unnamed = false;
     if (result < 0) {
         l->file = NULL;
         fail_to_read(l, result);
         return;
     }
-    uint64_t start = l->plan->files[l->index].start;
+    uint64_t start = l->plan ? l->plan->files[l->index].start : 0;
     l->taken = l->next_read = start == LOAD_REST ? shard_node(shard)->loading.rest_at : start;
+    l->forgotten = 0;
     l->now = 0;
     l->waits = l->at_end = false;
-    read_on(l, &l->pieces[0]);
-    read_on(l, &l->pieces[1]);
+    l->pieces[0].state = l->pieces[1].state = PIECE_WANTED;
+    read_on(l);
 }
 
 /* The snapshot there was all; shard 0 alone has written that, and asks. */
@@ -308,17 +369,21 @@ static bool has_no_rest(const struct loader *l)
 
 static void open_next(struct loader *l)
 {
+    l->opened.done = on_opened;
+    l->pieces[0].read.done = l->pieces[1].read.done = on_read;
+    l->pieces[0].state = l->pieces[1].state = PIECE_UNUSED;
+    if (!l->plan) {
+        open_restored(l, l->index == 0);
+        return;
+    }
     if (l->index < l->plan->count && has_no_rest(l)) l->index++;
     if (l->index == l->plan->count) {
         l->awaits_log = !persist_may_end_load(l->shard);
         if (!l->awaits_log) finish(l);
         return;
     }
-    l->flying++;
-    l->opened.done = on_opened;
-    l->pieces[0].read.done = l->pieces[1].read.done = on_read;
-    l->pieces[0].is_full = l->pieces[1].is_full = false;
-    l->file = io_file_open(shard_io(l->shard), l->plan->files[l->index].path, IO_FILE_READ, &l->opened);
+    snprintf(l->path, sizeof l->path, "%s", l->plan->files[l->index].path);
+    open_path(l);
 }
 
 static void on_closed(struct shard *shard, struct file_wait *wait, int64_t result)
@@ -349,12 +414,13 @@ static bool go_on_in_next(struct loader *l)
         fail(l, "the file is damaged: an entry exceeds the maximum size");
         return false;
     }
-    l->waits = !next->is_full;
+    l->waits = next->state != PIECE_FULL;
     if (l->waits) return false;
     next->at -= left;
     memcpy(next->bytes + next->at, piece->bytes + piece->at, left);
     l->now = !l->now;
-    if (!next->is_last) read_on(l, piece);
+    piece->state = next->is_last ? PIECE_UNUSED : PIECE_WANTED;
+    read_on(l);
     return true;
 }
 
@@ -368,10 +434,10 @@ static bool take_some(struct loader *l)
                                .len = len,
                                .file = l->index,
                                .is_last = piece->is_last && len == left,
-                               .is_last_file = l->index + 1 == l->plan->count};
+                               .is_last_file = l->plan && l->index + 1 == l->plan->count};
     char why[LOAD_WHY_MAX];
     size_t taken = 0;
-    bool is_right = l->plan->format->take(l->reader, &input, &taken, why);
+    bool is_right = l->format->take(l->reader, &input, &taken, why);
     bool is_enough = taken == LOAD_ENOUGH;
     if (is_enough) taken = left;
     piece->at += taken;
@@ -383,7 +449,7 @@ static bool take_some(struct loader *l)
     }
     if (input.is_last || is_enough) {
         if (taken < len) fail(l, "unexpected end of file");
-        piece->is_full = false;
+        piece->state = PIECE_UNUSED;
         l->at_end = true;
         return false;
     }
@@ -406,7 +472,9 @@ static void take_slice(struct loader *l)
     struct node_loading *loading = &shard_node(shard)->loading;
     unsigned first, end;
     shard_share(shard, &first, &end);
-    if (l->plan == loading->then) end = PARTITION_COUNT; /* the others have finished */
+    const bool is_alone = l->plan && l->plan == loading->then;
+    if (!l->plan) MARK("load.during_restore");
+    if (is_alone) end = PARTITION_COUNT; /* the others have finished */
     if (!take_share(shard, first, end)) return;
     const struct store_stats stats = shard_env(shard)->stats;
     uint32_t events = shard_env(shard)->event_classes;
@@ -416,13 +484,27 @@ static void take_slice(struct loader *l)
     while (take_some(l) && io_monotonic_us(shard_io(shard)) < until_us) {
     }
     shard_env(shard)->event_classes = events;
-    if (l->plan == loading->then) l->changes += shard_env(shard)->stats.dirty - stats.dirty;
+    if (is_alone) l->changes += shard_env(shard)->stats.dirty - stats.dirty;
     shard_env(shard)->stats = stats;
     take_leave_range(shard, first, end);
     /* What one reads alone counts as if all had. */
-    uint64_t told = l->plan == loading->then ? l->told * loading->shards : l->told;
+    uint64_t told = is_alone ? l->told * loading->shards : l->told;
     atomic_fetch_add_explicit(&loading->read_bytes, told, memory_order_relaxed);
     l->told = 0;
+}
+
+/* A restore would otherwise take its size in memory a second time, as page cache. */
+static void forget_restored(struct loader *l)
+{
+    _Static_assert(SHARDS_MAX <= RESTORED_READERS_MAX, "each shard reads");
+    if (!l->restored) return;
+    uint64_t end =
+        restored_files_note_read(l->restored, shard_index(l->shard), shard_node(l->shard)->loading.shards,
+                                 (struct restored_position){l->index, l->taken});
+    end -= end % FORGET_BYTES;
+    if (end <= l->forgotten) return;
+    io_file_forget(l->file, l->forgotten, end - l->forgotten);
+    l->forgotten = end;
 }
 
 /* ---- once per turn ---- */
@@ -438,7 +520,7 @@ static void tell_progress(struct loader *l)
     if (is_first) return;
     load_progress(shard_node(l->shard), now_us, &progress);
     snprintf(line, sizeof line, "Loading %.300s: %.0f %% of %" PRIu64 " MB, about %" PRId64 " s left",
-             file_name(l), progress.percent, progress.total_bytes >> 20, progress.left_s);
+             l->path, progress.percent, progress.total_bytes >> 20, progress.left_s);
     say(l->shard, CONFIG_LOG_NOTICE, line);
 }
 
@@ -460,7 +542,7 @@ void load_progress(const struct node *node, int64_t now_monotonic_us, struct loa
 
 static bool can_take(const struct loader *l)
 {
-    return l->pieces[l->now].is_full && (!l->waits || l->pieces[!l->now].is_full);
+    return l->pieces[l->now].state == PIECE_FULL && (!l->waits || l->pieces[!l->now].state == PIECE_FULL);
 }
 
 /* Shard 0, when it is the last. */
@@ -499,13 +581,33 @@ static void end_hold(struct loader *l)
     node_stop(node, 1);
 }
 
+static bool can_get_plan(const struct loader *l)
+{
+    return !l->plan && (!atomic_load(&shard_node(l->shard)->loading.is_held) || is_decided(l));
+}
+
+static void get_plan(struct loader *l)
+{
+    const struct node_loading *loading = &shard_node(l->shard)->loading;
+    if (atomic_load(&loading->is_held)) end_hold(l);
+    if (l->failed) return;
+    l->plan = loading->plan;
+    CHECK(!l->begun || (l->plan->format == l->format && l->index < l->plan->count));
+}
+
+static bool can_begin(const struct loader *l)
+{
+    struct restored_file snapshot;
+    return !l->begun && (l->plan || (l->restored && restored_files_get(l->restored, 0, &snapshot) > 0));
+}
+
 static bool load_has_work(const struct shard *shard)
 {
     const struct loader *l = *loader_of(shard);
     if (l->failed || atomic_load(&shard_node(shard)->stop)) return l->file && !l->flying;
-    if (atomic_load(&shard_node(shard)->loading.is_held)) return is_decided(l);
+    if (can_get_plan(l)) return true;
     if (l->finished) return !load_is_under_way(shard_node(shard)) || goes_on_alone(l);
-    return !l->begun || can_take(l) || (l->at_end && l->file && !l->flying);
+    return can_begin(l) || can_read(l) || can_take(l) || (l->at_end && l->file && !l->flying);
 }
 
 static bool delays_stop(const struct shard *shard)
@@ -517,27 +619,30 @@ static bool delays_stop(const struct shard *shard)
 static void load_step(struct shard *shard)
 {
     struct loader *l = *loader_of(shard);
-    if (l->failed || atomic_load(&shard_node(shard)->stop)) {
+    const bool stops = atomic_load(&shard_node(shard)->stop);
+    if (!l->failed && !stops && can_get_plan(l)) get_plan(l);
+    if (l->failed || stops) {
         if (l->file && !l->flying) close_file(l); /* clients hear -LOADING to the end */
-    } else if (atomic_load(&shard_node(shard)->loading.is_held)) {
-        if (is_decided(l)) end_hold(l);
     } else if (l->finished) {
         if (goes_on_alone(l))
             begin_alone(l);
         else if (!load_is_under_way(shard_node(shard)))
             load_free(shard);
-    } else if (!l->begun) {
+    } else if (can_begin(l)) {
         l->begun = true;
-        if (!l->plan) l->plan = shard_node(shard)->loading.plan;
-        l->reader = l->plan->format->begin(shard);
+        l->format = l->plan ? l->plan->format : &load_log;
+        l->reader = l->format->begin(shard);
         if (l->reader)
             open_next(l);
         else
             fail_with(l, "out of memory", "");
     } else if (l->awaits_log) {
         open_next(l);
+    } else if (can_read(l)) {
+        read_on(l);
     } else if (can_take(l)) {
         take_slice(l);
+        forget_restored(l);
         tell_progress(l);
     } else if (l->at_end && l->file && !l->flying) {
         close_file(l);

@@ -61,14 +61,16 @@ struct load_format {
 bool load_begin(struct node *node, const struct load_format *format, const struct load_file *files,
                 size_t count, char *error, size_t error_len);
 /* Before the actors run, in place of load_begin: clients hear -LOADING while the node's archive decides what
- * is to be loaded, and perhaps fetches it. Then shard 0 calls `go_on`, which calls load_begin. */
+ * is to be loaded, and perhaps fetches it. Then shard 0 calls `go_on`, which calls load_begin.
+ * With `follows_restore` the shards read the files of a restore while they grow. load_begin must then name
+ * the same files, with load_log. No shard finishes before that. */
 bool load_hold(struct node *node, bool (*go_on)(struct node *, const struct config *, char *, size_t),
-               char *error, size_t error_len);
+               bool follows_restore, char *error, size_t error_len);
 /* After load_begin: when all shards have finished, shard 0 alone takes these, and then holds all partitions.
  * False, with a sentence. */
 bool load_then(struct node *node, const struct load_format *format, const struct load_file *files,
                size_t count, char *error, size_t error_len);
-/* How far it is; of use while it is under way. What is fetched from an archive first counts twice. */
+/* How far it is; of use while it is under way. What is fetched from an archive counts twice. */
 struct load_progress {
     uint64_t total_bytes, loaded_bytes;
     double percent;

@@ -644,6 +644,12 @@ static void decided(void *context)
     node_knock_at(context, 0);
 }
 
+static void restored_more(void *context)
+{
+    struct node *node = context;
+    node_knock(node, (UINT64_C(2) << (atomic_load(&node->shard_count) - 1)) - 1);
+}
+
 struct merge_options persist_merge_options(const struct node *node)
 {
     const struct partition *partition = node->partitions[0];
@@ -660,6 +666,7 @@ static bool open_archive(struct node *node, const struct config *config, persist
                                       .partitions = persist_merge_options(node),
                                       .say = say,
                                       .decided = decided,
+                                      .restored_more = restored_more,
                                       .standing = config->cluster_node_id ? standing : NULL};
     bool has_data = node->found->count || config->import_file.len;
     int error = 0;
@@ -672,13 +679,23 @@ static bool open_archive(struct node *node, const struct config *config, persist
     return node->archive != NULL;
 }
 
+/* Shards may have loaded all that the restore has listed, so the WAL has to go on from exactly there. */
+static bool has_found_all_restored(const struct node *node)
+{
+    const struct log_found *found = node->found;
+    struct restored_file last;
+    if (!found->count) return false;
+    const size_t count = restored_files_get(archive_restored_files(node->archive), found->count - 1, &last);
+    return !count || (count == found->count && last.bytes == found->place.bytes);
+}
+
 bool persist_find_restored(struct node *node, const struct config *config, char reason[LOG_REASON_MAX])
 {
     if (!log_find(shard_io(node->shards[0]), config->dir.ptr, false, node->found, reason)) return false;
     log_go_on_from(node->log, &node->found->place);
     snprintf(reason, LOG_REASON_MAX, "The files restored from the archive are missing from %.900s",
              node->log->folder);
-    return node->found->count > 0;
+    return has_found_all_restored(node);
 }
 
 /* Fills node->found with the files to load. */
