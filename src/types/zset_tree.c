@@ -190,6 +190,7 @@ slab_handle zset_tree_item(const struct zset_tree_pos *pos)
 static void prefetch_item(const struct slab *slab, struct leaf *leaf, unsigned at)
 {
     if (at < leaf->count) __builtin_prefetch(slab_ptr(slab, leaf_items(leaf)[at]));
+    __asm__ volatile(""); /* or gcc drops the call as one without effects */
 }
 
 /* Goes down from the child that pos stands on at `level` to its first or last element. */
