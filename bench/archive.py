@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What the archive costs, and how far it is behind. The bucket is a folder, or lies under --url (s3://bucket/prefix?…).
 
-    bench/archive.py [--peers redis8] [--rounds 5] [--seconds 20] [SECTION ...]      all of them
+    bench/archive.py [--peers redis] [--rounds 5] [--seconds 20] [SECTION ...]      all of them
 
 lag      1,000 SETs a second of JSON: from each one's answer until INFO says that the bucket has it; requests and bytes,
          and what a month of that would cost
@@ -163,7 +163,7 @@ def price(options):
 def main():
     sections = {x.__name__: x for x in (lag, size, restore, price)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8')
+    parser.add_argument('--peers', default='redis')
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--seconds', type=float, default=20, help='of "lag"')
     parser.add_argument('--megabytes', type=int, default=400, help='of "restore"')

@@ -13,6 +13,7 @@ import re
 import resource
 import socket
 import sys
+import time
 from dataclasses import dataclass
 from typing import Callable, Iterable, Iterator, Sequence
 
@@ -59,11 +60,15 @@ class Rig:
         for at in range(0, len(requests), BATCH):
             exchange(self.main, b''.join(requests[at:at + BATCH]))
 
+    def cpu_ns(self) -> int:
+        time.sleep(0.002)  # the clock of another process lags while its thread is still running
+        return int(self.server.cpu_ns())
+
     def cpu_us(self, commands: Iterable[Command], operations: int) -> float:
         request = b''.join(encode(command) for command in commands)
-        before = self.server.cpu_ns()
+        before = self.cpu_ns()
         exchange(self.main, request)
-        return float(self.server.cpu_ns() - before) / 1000 / operations
+        return float(self.cpu_ns() - before) / 1000 / operations
 
 
 def each(count: int, *lines: str) -> Iterator[Command]:
@@ -99,10 +104,10 @@ def per_argument(line: str) -> Measure:
 
 
 def visits(rig: Rig, count: int = 100) -> float:
-    before = rig.server.cpu_ns()
+    before = rig.cpu_ns()
     for _ in range(count):
         rig.server.ask('PING')
-    return float(rig.server.cpu_ns() - before) / 1000 / count
+    return float(rig.cpu_ns() - before) / 1000 / count
 
 
 def subscribed(command: str) -> Fill:
